@@ -56,18 +56,34 @@ func TestDeclaredLengthIsRejectedImmediately(t *testing.T) {
 func TestLargeBodiesWaitForCapacityAndSmallOnesDoNot(t *testing.T) {
 	ts := start(t, func(c *Config, _ *stubs) { c.RequestTimeout = 50 * time.Millisecond })
 	large := `["` + strings.Repeat("x", 300<<10) + `"]`
-	for name, queue := range map[string]*fairshare.Queue{"CPU": ts.limits.CPU, "working memory": ts.limits.Processing} {
-		const all = 1 << 30
-		queue.Enter(t.Context(), fairshare.Client{}, all)
+	cpu, memory, node := ts.cfg.Resources.CPU, ts.cfg.Resources.Memory, fairshare.Client{}
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for name, exhaust := range map[string]func() (release func()){
+		"CPU": func() func() {
+			var clients []fairshare.Client
+			for app := uint32(100); cpu.Enter(canceled, node.In(app)); app++ {
+				clients = append(clients, node.In(app))
+			}
+			return func() {
+				for _, client := range clients {
+					cpu.Leave(client)
+				}
+			}
+		},
+		"memory": func() func() {
+			memory.Overdraw(node, memory.Size())
+			return func() { memory.Release(node, memory.Size()) }
+		},
+	} {
+		release := exhaust()
 		ts.send(t, "POST", "/acme/shop/x", "", large).want(t, "large body without "+name, 503, "overloaded")
 		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large)).want(t, "compressed body without "+name, 503, "overloaded")
-		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large[:9000]+`"]`)).want(t, "small body without "+name, 200, "")
-		queue.Leave(fairshare.Client{}, all)
+		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large[:4000]+`"]`)).want(t, "small body without "+name, 200, "")
+		release()
 		ts.send(t, "POST", "/acme/shop/x", "", large).want(t, "large body with "+name, 200, "")
 	}
-	if used, denied := ts.limits.Bodies.Used(), ts.limits.Stats.Denied.Load(); used != 0 || denied != 4 {
-		t.Errorf("%d bytes are still reserved, and %d reservations were denied", used, denied)
-	}
+	waittest.Until(t, "the memory is returned", func() bool { return memory.Used() == 0 })
 }
 
 func TestGzipBodyWithSeveralMembers(t *testing.T) {
@@ -109,16 +125,19 @@ func TestLargeResponseIsComplete(t *testing.T) {
 			t.Errorf("%q: %v in %.200s", headers, err, text)
 		}
 	}
-	waittest.Until(t, "the memory is returned", func() bool { return ts.limits.Responses.Used() == 0 })
+	waittest.Until(t, "the memory is returned", func() bool { return ts.cfg.Resources.Memory.Used() == 0 })
 }
 
 func TestForwardedResponseIsBudgeted(t *testing.T) {
 	t.Parallel()
 	const size = 2 << 20
 	there := start(t, func(_ *Config, p *stubs) { setData(p, largeResponse(size)) })
-	for _, budget := range []int64{1 << 20, 16 << 20} {
+	for _, budget := range []int64{1, 16 << 20} {
+		organization := entity.NewID()
 		here := start(t, func(c *Config, p *stubs) {
-			c.ResponsesBytes, c.RequestTimeout = budget, time.Minute
+			app, _ := p.ResolveID(t.Context(), shopID)
+			app.Organization = organization
+			c.Resources, c.RequestTimeout = fairshare.NewResources(budget, nil), time.Minute
 			p.CheckLocal = func(entity.AppID) error { return fault.New(fault.NoReplica, "not here") }
 			p.ForwardTargets = func(error) []string { return []string{"other"} }
 			p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
@@ -130,49 +149,34 @@ func TestForwardedResponseIsBudgeted(t *testing.T) {
 		if _, err := io.WriteString(conn, strings.Repeat("GET /acme/shop/x HTTP/1.1\r\nHost: x\r\n\r\n", requests)); err != nil {
 			t.Fatal(err)
 		}
-		waittest.Until(t, "the unread response is accounted for", func() bool { return here.limits.Responses.Used() > 0 })
+		pool := here.cfg.Resources.Memory
+		if budget < size { // The response is streamed.
+			pool = here.open
+		}
+		waittest.Until(t, "the organization pays for the unread response", func() bool { return pool.UsedBy(fairshare.Client{}.For(organization)) > 0 })
 		responses := bufio.NewReader(conn)
 		for range requests {
 			if a := read(t, responses, false); a.status != 200 || len(a.body) < 2*size {
 				t.Errorf("budget %d: status %d with %d bytes", budget, a.status, len(a.body))
 			}
 		}
-		waittest.Until(t, "the memory is returned", func() bool { return here.limits.Responses.Used() == 0 })
+		waittest.Until(t, "the memory is returned", func() bool { return here.cfg.Resources.Memory.Used() == 0 })
 	}
 }
 
 func TestFormBodyCountsForItsOrganization(t *testing.T) {
 	organization := entity.NewID()
-	canceled, cancel := context.WithCancel(t.Context())
-	cancel()
-	var ts *testServer
-	var limited atomic.Bool
-	ts = start(t, func(cfg *Config, p *stubs) {
-		cfg.WorkingBytes = 1 << 20
+	var charged atomic.Bool
+	ts := start(t, func(_ *Config, p *stubs) {
 		app, _ := p.ResolveID(t.Context(), shopID)
 		app.Organization = organization
-		p.Authenticate = func(*wire.Request, directory.Credentials) error {
-			limited.Store(!ts.limits.Oversized.Enter(canceled, fairshare.ID(entity.NewID()).For(organization), 1))
+		p.Authenticate = func(req *wire.Request, _ directory.Credentials) error {
+			charged.Store(req.Budget().Used() > 0 && req.Budget().Client() == fairshare.Address(req.Address()).For(organization))
 			return fault.New(fault.BadAccessToken, "invalid token")
 		}
 	})
 	ts.send(t, "POST", "/acme/shop/things", "Content-Type: application/x-www-form-urlencoded\r\n", "a="+strings.Repeat("x", 300<<10))
-	if !limited.Load() {
-		t.Error("the organization got both slots for oversized bodies")
-	}
-}
-
-func TestDescriptionWaitsForCPUWithoutItsSlot(t *testing.T) {
-	var ts *testServer
-	var held atomic.Bool
-	ts = start(t, func(cfg *Config, _ *stubs) {
-		cfg.Urgent = func() bool { // A request calls it before it waits for a CPU slot.
-			held.CompareAndSwap(false, len(ts.parts.Load().describing) > 0)
-			return false
-		}
-	})
-	ts.send(t, "GET", "/acme/shop/openapi.json", "", "").want(t, "description", 200, "")
-	if held.Load() {
-		t.Error("the request held a slot for descriptions before it had a CPU slot")
+	if !charged.Load() {
+		t.Error("the organization was not charged for the body")
 	}
 }

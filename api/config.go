@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/internal/tracing"
 )
@@ -20,16 +21,11 @@ type Config struct {
 	Portal         bool     `key:"portal" default:"true" help:"serve the web portal at /portal/; if false, serve only the API"`
 	LogRequests    bool     `key:"log-requests" help:"log the ID, path, caller, status and duration of every request, but not its query string"`
 
-	HeaderBytes    int   // maximum size of the request line and headers; also the size of each connection's read buffer
-	URIBytes       int   // maximum size of the path and query string
-	BodyBytes      int   // maximum size of one request body, after decompression
-	BodiesBytes    int64 // total memory for request bodies in flight, divided among clients by package fairshare
-	ResponsesBytes int64 // total memory for responses that clients have not yet read, divided among clients
-	WindowsBytes   int64 // total memory for HTTP/2 flow control windows, divided among clients
-	WorkingBytes   int   // total working memory for processing large bodies; requests wait when it is exhausted
-	// Urgent reports whether the node has high-priority work to do. While it returns true,
-	// CPU-intensive processing of large requests should pause. The field may be nil.
-	Urgent func() bool
+	HeaderBytes int // maximum size of the request line and headers; also the size of each connection's read buffer
+	URIBytes    int // maximum size of the path and query string
+	BodyBytes   int // maximum size of one request body, after decompression
+	// Resources is the node's memory and CPU time. If it is nil, the server creates its own.
+	Resources *fairshare.Resources
 	// LowMemory, which may be nil, reports whether the heap is almost full. While it returns true,
 	// the server admits few concurrent requests.
 	LowMemory func() bool
@@ -83,10 +79,6 @@ func DefaultConfig() Config {
 		HeaderBytes:    16 << 10,
 		URIBytes:       12 << 10,
 		BodyBytes:      16 << 20,
-		BodiesBytes:    96 << 20,
-		ResponsesBytes: 128 << 20,
-		WindowsBytes:   128 << 20,
-		WorkingBytes:   96 << 20,
 		Connections:    4096,
 		Handlers:       128,
 		Streams:        12_800, // One application can use at most 4/5 of the streams.
@@ -109,12 +101,6 @@ func (c *Config) validate() error {
 		{"header bytes", int64(c.HeaderBytes), 1 << 10},
 		{"URI bytes", int64(c.URIBytes), 256},
 		{"body bytes", int64(c.BodyBytes), 1 << 10},
-		// The total must be at least twice the maximum body size, because one client may use only
-		// half of the total.
-		{"total request body bytes", c.BodiesBytes, 2 * int64(c.BodyBytes)},
-		{"total response bytes", c.ResponsesBytes, 1 << 20},
-		{"total HTTP/2 window bytes", c.WindowsBytes, 2 * connWindow},
-		{"working bytes", int64(c.WorkingBytes), 1 << 20},
 		{"connections", int64(c.Connections), 1},
 		{"handlers", int64(c.Handlers), 1},
 		{"streams", int64(c.Streams), 1},

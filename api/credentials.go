@@ -31,6 +31,7 @@ func (p *Parts) identify(req *wire.Request) error {
 		if isApplicationPath(segments) { // The organization pays for the body's working memory.
 			if app, _, err := p.resolve(req.Context(), segments); err == nil {
 				req.Organization = app.Organization
+				req.Identify()
 			}
 		}
 		// Treat an unreadable body as containing no credentials. The handler reports the error when

@@ -5,7 +5,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // openAPIHandler returns the handler that serves the OpenAPI document. The document is built on the
@@ -20,7 +19,7 @@ func (p *Parts) openAPIHandler() route.Handler {
 // describeApplication serves the OpenAPI document of an application, limited to the collections
 // that the caller may see.
 func (p *Parts) describeApplication(c *route.Call) (*wire.Response, error) {
-	collections, err := p.Collections(c.Req)
+	collections, err := p.Collections(c.Req) // It also charges the memory for the document.
 	if err != nil {
 		return nil, err
 	}
@@ -29,14 +28,6 @@ func (p *Parts) describeApplication(c *route.Call) (*wire.Response, error) {
 	// Compute treats work as CPU-intensive if its first argument, a size in bytes, is large.
 	// Building the document is always CPU-intensive, so pass the maximum response size.
 	err = c.Req.Compute(wire.MaxResponseBytes, func() error {
-		// Take the CPU slot first, because a client can prolong its own wait for one. The wait here
-		// is short, because every holder of the semaphore is running.
-		select {
-		case p.describing <- struct{}{}:
-			defer func() { <-p.describing }()
-		case <-c.Req.Context().Done():
-			return fault.New(fault.Overloaded, "too many OpenAPI documents are being built; retry later")
-		}
 		document = p.apiDoc.Application(name, c.Req.BaseURL()+"/"+name, collections)
 		return nil
 	})

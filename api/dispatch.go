@@ -153,6 +153,7 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Respons
 		return nil, err
 	}
 	req.App = app
+	req.Identify()
 	req.SetSegments(rest)
 	access, err := p.Access(req.Context(), req.Principal, app)
 	if demote(req, err) {
@@ -221,6 +222,8 @@ func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 		return nil
 	}
 	req.SetLocalApplication(app.Number)
+	req.Organization = app.Organization // It also pays for forwarding the request.
+	req.Identify()
 	if m := &req.Mutation; m.IsCall && m.Partition == 0 {
 		m.Partition = parts.FirstPartition(req.Context(), app.Number)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/url"
 	"slices"
@@ -16,17 +17,12 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/tracing"
 )
 
 // forwardDialTimeout is the timeout for connecting to another node.
 const forwardDialTimeout = time.Second
-
-// maxForwarded is the maximum number of forwarded requests in flight. The limit is divided fairly
-// among clients.
-const maxForwarded = 2048
 
 const (
 	// peerIdleTimeout is the lifetime of an idle connection to another node. It is shorter than the
@@ -167,7 +163,7 @@ func (p *peers) client(node string, dial dialFunc) *fasthttp.HostClient {
 		DialTimeout: func(string, time.Duration) (net.Conn, error) {
 			return p.dial(context.Background(), node, dial)
 		},
-		MaxConns:                      maxForwarded,
+		MaxConns:                      math.MaxInt, // Each request holds a slot in Server.open.
 		MaxIdleConnDuration:           peerIdleTimeout,
 		MaxIdemponentCallAttempts:     1,
 		ReadBufferSize:                wire.MaxSiteHeaderBytes + 8<<10,
@@ -413,13 +409,19 @@ func (t *tables) isStream(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 	return fh.IsGet() && !req.Function && !req.IsSite() && t.mayTransfer(route.Stream, req.Segments())
 }
 
+// takePeerSlot takes a slot for the connection and the buffers with which a request is forwarded.
+// It reports whether the client's share allows that.
+func (s *Server) takePeerSlot(req *wire.Request) (release func(), ok bool) {
+	client := req.Budget().Client()
+	return func() { s.open.Release(client, 1) }, s.open.Take(client, 1)
+}
+
 // forwardTo sends out, the outgoing copy of req, to one node and relays the response.
 func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, parts *Parts, node string) error {
-	from := fairshare.Address(req.Address())
-	if !s.forwarding.Take(from, 1) {
+	release, ok := s.takePeerSlot(req)
+	if !ok {
 		return fault.New(fault.Overloaded, "too many concurrent forwarded requests")
 	}
-	release := func() { s.forwarding.Release(from, 1) }
 	switch {
 	case parts.tables.isStream(fh, req):
 		release()
@@ -461,11 +463,12 @@ func (s *Server) relayPooled(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	if fh.IsHead() || size == 0 || !resp.IsBodyStream() {
 		return resp.Close()
 	}
-	if size < 0 || req.ReserveResponse(size) != nil {
+	if size < 0 || size > wire.MaxResponseBytes || size > slotBytes && !req.Budget().TryCharge(size) {
 		// The response has an unknown size or does not fit in the memory budget, so stream it. The
-		// client must read it before the request's deadline. Do not return an error instead,
+		// client must read it before the request's deadline. Do not wait or fail instead,
 		// because the other node may already have applied a write.
-		return req.Relay(resp, max(size, -1))
+		req.Relay(resp, max(size, -1))
+		return nil
 	}
 	body := make([]byte, size)
 	_, err = io.ReadFull(resp, body)

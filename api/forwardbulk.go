@@ -166,7 +166,8 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 		_ = relayed.Close() // The response has been read completely.
 		return nil
 	}
-	return req.Relay(relayed, max(size, -1))
+	req.Relay(relayed, max(size, -1))
+	return nil
 }
 
 // mayBeLargeFile reports whether a path on a site may name a file that takes long to download, as

@@ -144,7 +144,7 @@ func TestBulkIsForwarded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if used := f.origin.limits.Responses.Used() + f.target.limits.Responses.Used(); used != 0 {
+	if used := f.origin.cfg.Resources.Memory.Used() + f.target.cfg.Resources.Memory.Used(); used != 0 {
 		t.Errorf("downloads leaked %d bytes of the response budget", used)
 	}
 }

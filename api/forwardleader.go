@@ -10,7 +10,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/tracing"
 )
@@ -64,12 +63,15 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 			return false
 		}
 	}
-	from := fairshare.Address(req.Address())
-	if repeatable, err := req.Rewind(bulkBytes); err != nil || !repeatable || !s.forwarding.Take(from, 1) {
+	if repeatable, err := req.Rewind(bulkBytes); err != nil || !repeatable {
+		return false
+	}
+	release, ok := s.takePeerSlot(req)
+	if !ok {
 		return false
 	}
 	out := parts.outgoingRequest(fh, req, span, true)
-	resp := &peerResponse{newPeerResponse(), func() { s.forwarding.Release(from, 1) }}
+	resp := &peerResponse{newPeerResponse(), release}
 	err := doWhile(req.Context(), s.peers.client(node, parts.DialAPI), out, resp, func() bool {
 		return leader.IsRemote() && slices.Index(parts.ForwardTargets(leader.Err), node) == 0
 	})

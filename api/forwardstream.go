@@ -10,9 +10,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const (
@@ -25,9 +23,9 @@ const (
 
 // forwardStream sends a request to another node and relays the response until either side closes
 // the connection. The stream counts against the stream limits of the client's address and of the
-// application in the path.
+// organization in the path.
 func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, node string, dial dialFunc) error {
-	from := fairshare.Address(req.Address()).In(uint32(s.appOf(req)))
+	from := req.Budget().Client()
 	if !s.limits.Streams.Take(from, 1) {
 		return fault.New(fault.Overloaded, "too many streams")
 	}
@@ -69,19 +67,6 @@ func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, out *
 		}
 	})
 	return nil
-}
-
-// appOf returns the application of a request that is being forwarded. Requests whose application
-// this node cannot resolve are attributed to the management application.
-func (s *Server) appOf(req *wire.Request) entity.AppID {
-	if req.App != nil {
-		return req.App.Number
-	}
-	app, _, err := s.parts.Load().resolve(req.Context(), req.Segments())
-	if err != nil {
-		return entity.Management
-	}
-	return app.Number
 }
 
 // idleTimeoutConn is a connection whose reads time out after relayIdleTimeout.

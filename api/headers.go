@@ -17,10 +17,8 @@ const (
 	maxReusedBytes  = 1 << 10
 	// maxIdleResponseBytes is the size of the response headers that an idle connection may retain.
 	maxIdleResponseBytes = 8 << 10
-	// freeHeadBytes is the memory for a parsed head that a slot in Server.open pays for. The rest is
-	// charged to a pool of headsBytes.
+	// freeHeadBytes is the memory for a parsed head that the request's slot in Server.open pays for.
 	freeHeadBytes = 24 << 10
-	headsBytes    = 64 << 20
 	// tooManyFieldsHeader marks a request whose headers [limitHeaders] has discarded.
 	tooManyFieldsHeader = "X-Trellis-Too-Many-Fields"
 )
@@ -77,10 +75,17 @@ func discardHead(fh *fasthttp.RequestCtx) {
 	fh.Request.Header = fasthttp.RequestHeader{}
 }
 
-// headCost estimates the memory of a parsed head, less the part that its connection pays for.
-func headCost(size, fields int) int64 { return int64(max(0, 5*size+192*fields-freeHeadBytes)) }
+// headCost returns the number of additional slots that pay for the memory of a parsed head.
+func headCost(size, fields int) int64 { return slotsFor(int64(5*size + 192*fields - freeHeadBytes)) }
 
-// reservation is an adjustable part of a pool. It is not safe for concurrent use.
+// slotBytes is the memory for which a connection takes an additional slot in Server.open. It does
+// not charge the memory pool, because its tenant is unknown and it cannot wait.
+const slotBytes = 64 << 10
+
+// slotsFor returns the number of slots that pay for size bytes, or 0 if size is negative.
+func slotsFor(size int64) int64 { return (max(0, size) + slotBytes - 1) / slotBytes }
+
+// reservation is an adjustable number of slots in Server.open. It is not safe for concurrent use.
 type reservation struct {
 	pool   *fairshare.Pool
 	client fairshare.Client

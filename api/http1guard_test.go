@@ -21,7 +21,7 @@ const (
 )
 
 func testBacklog() *streamBacklog {
-	return newStreamBacklog(reservation{pool: fairshare.NewPool(maxTotalBacklog)}, reservation{pool: fairshare.NewPool(headsBytes)})
+	return newStreamBacklog(reservation{pool: fairshare.NewPool(1024)})
 }
 
 func TestHeadGuardFollowsFraming(t *testing.T) {
@@ -36,7 +36,7 @@ func TestHeadGuardFollowsFraming(t *testing.T) {
 		openTrailers + strings.Repeat("a", 2000): errTrailersTooLong,
 	} {
 		for _, input := range []io.Reader{strings.NewReader(valid + rest), iotest.OneByteReader(strings.NewReader(valid + rest))} {
-			g := &headGuard{source: &scriptedConn{input: input}, memory: reservation{pool: fairshare.NewPool(headsBytes)}}
+			g := &headGuard{source: &scriptedConn{input: input}, memory: reservation{pool: fairshare.NewPool(1024)}}
 			if got, err := io.ReadAll(g); !errors.Is(err, want) || len(got) < len(valid) {
 				t.Errorf("%.100q: got %d bytes and %v, want %v", rest, len(got), err, want)
 			}
@@ -79,22 +79,26 @@ func TestLargeHeadsAreCharged(t *testing.T) {
 	long := strings.Repeat("x", 12<<10)
 	conn := ts.dialTLS(1)
 	_, _ = io.WriteString(conn, "GET /acme/shop/a HTTP/1.1\r\nHost: a\r\nA: "+long)
-	waittest.Until(t, "the incomplete head is charged", func() bool { return ts.heads.Used() > 0 })
+	waittest.Until(t, "the incomplete head is charged", func() bool { return ts.open.Used() > 1 })
 	_, _ = io.WriteString(conn, "\r\n\r\n")
 	read(t, bufio.NewReader(conn), false).want(t, "large head", 200, "")
-	waittest.Until(t, "the idle connection is free", func() bool { return ts.heads.Used() == 0 })
+	waittest.Until(t, "the idle connection has one slot", func() bool { return ts.open.Used() == 1 })
 
-	ts.heads.Overdraw(fairshare.Client{}, headsBytes)
-	ts.send(t, "GET", "/acme/shop/a", "A: "+long+"\r\n", "").want(t, "large head", 503, "overloaded")
-	ts.send(t, "GET", "/acme/shop/a", "", "").want(t, "small head", 200, "")
-	ts.heads.Release(fairshare.Client{}, headsBytes)
+	ts.open.Overdraw(fairshare.Client{}, ts.open.Size())
+	_, _ = io.WriteString(conn, "GET /acme/shop/a HTTP/1.1\r\nHost: a\r\n\r\n")
+	read(t, bufio.NewReader(conn), false).want(t, "small head", 200, "")
+	_, _ = io.WriteString(conn, "GET /acme/shop/a HTTP/1.1\r\nHost: a\r\nA: "+long+"\r\n\r\n")
+	read(t, bufio.NewReader(conn), false).want(t, "large head", 503, "overloaded")
+	ts.open.Release(fairshare.Client{}, ts.open.Size())
+	_ = conn.Close()
+	waittest.Until(t, "the connection is closed", func() bool { return ts.open.Used() == 0 })
 
 	c := ts.dialHTTP2(1, 0)
 	c.awaitStatus(c.get("download", "a", long), 200)
-	inHandler := ts.heads.Used()
+	inHandler := ts.open.Used()
 	c.awaitStatus(c.get("a", "a", long, "te", "invalid"), 400)
-	if inHandler == 0 || ts.heads.Used() <= inHandler {
-		t.Errorf("got charges of %d for a handler and %d with a backlog", inHandler, ts.heads.Used())
+	if inHandler <= 1 || ts.open.Used() <= inHandler {
+		t.Errorf("got charges of %d for a handler and %d with a backlog", inHandler, ts.open.Used())
 	}
 }
 
@@ -116,7 +120,7 @@ func FuzzHeadGuard(f *testing.F) {
 	f.Add(openTrailers + strings.Repeat("a:\n", 20))
 	f.Fuzz(func(t *testing.T, text string) {
 		accepts := func(input io.Reader) bool {
-			g := &headGuard{source: &scriptedConn{input: input}, memory: reservation{pool: fairshare.NewPool(headsBytes)}}
+			g := &headGuard{source: &scriptedConn{input: input}, memory: reservation{pool: fairshare.NewPool(1024)}}
 			got, err := io.ReadAll(g)
 			if !strings.HasPrefix(text, string(got)) || err == nil && len(got) != len(text) {
 				t.Errorf("read %q with error %v", got, err)

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,6 +28,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -67,8 +69,7 @@ func startTLS(t *testing.T, change func(*Config, *stubs)) *tlsServer {
 	go func() { served <- ts.ServeTLS(ln, config) }()
 	t.Cleanup(func() { // The test's connections have been closed by now.
 		waittest.Until(t, "all reservations are released", func() bool {
-			return ts.heads.Used()+ts.http2.backlogs.Used() == 0 &&
-				ts.open.Used()+ts.http2.windows.Used()+ts.http2.rejected.Used()+ts.limits.Responses.Used()+ts.limits.Streams.Used() == 0
+			return ts.open.Used()+ts.cfg.Resources.Memory.Used()+ts.limits.Streams.Used() == 0
 		})
 		_ = ln.Close() // Shutdown may have closed the listener.
 		if err := <-served; err != nil {
@@ -402,7 +403,7 @@ func TestHTTP2RejectsInvalidRequests(t *testing.T) {
 
 func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 	t.Parallel()
-	ts := startTLS(t, func(c *Config, _ *stubs) { c.Connections, c.BodyTimeout, c.RequestTimeout = 8, time.Hour, time.Hour })
+	ts := startTLS(t, func(c *Config, _ *stubs) { c.Connections, c.BodyTimeout, c.RequestTimeout = 38, time.Hour, time.Hour })
 	c := ts.dialHTTP2(2, largeWindow)
 	for range 20 {
 		c.awaitStatus(c.get("open"), 200)
@@ -411,8 +412,8 @@ func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 	for range 4 { // One client's share is half of the pool.
 		c.awaitStatus(c.post(1<<20, "expect", "100-continue"), 100)
 	}
-	if slots, window := ts.open.Used(), ts.http2.windows.Used(); slots != 4 || window != connWindow-freeWindow {
-		t.Errorf("got %d slots and %d bytes of window", slots, window)
+	if slots := ts.open.Used(); slots != 4+(connWindow-freeWindow)/slotBytes {
+		t.Errorf("got %d slots for 4 requests and their window", slots)
 	}
 	for name, c := range map[string]*frameClient{"excess stream": c, "excess connection": ts.dialHTTP2(2, largeWindow)} {
 		c.result(c.get("x")).want(t, name, 503, "overloaded")
@@ -432,11 +433,53 @@ func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 	other.result(other.get("x")).want(t, "another client", 200, "")
 }
 
+func TestHTTP2AttackersLeaveSlotsForOthers(t *testing.T) {
+	t.Parallel()
+	ts := startTLS(t, withoutTimeouts)
+	tenant := ts.cfg.Resources.NewBudget(fairshare.Client{}.In(99))
+	defer tenant.Close()
+	for tenant.TryCharge(1 << 20) {
+	}
+	long := strings.Repeat("x", 12<<10)
+	var attackers []*frameClient
+	for host := range byte(30) {
+		attackers = append(attackers, ts.dialHTTP2(10+host, largeWindow))
+	}
+	for len(attackers) > 0 { // Each opens streams until one is rejected.
+		attackers = slices.DeleteFunc(attackers, func(c *frameClient) bool {
+			r := c.streams[c.openBlock(headerBlock("POST", "/acme/shop/items", "expect", "100-continue"), false)]
+			c.readUntil(func() bool { return r.status != 0 || r.reset })
+			return r.status != 100
+		})
+	}
+	c := ts.dialHTTP2(2, largeWindow)
+	for range 8 {
+		c.awaitStatus(c.post(1<<20, "expect", "100-continue", "a", long), 100)
+	}
+	c.result(c.get("x", "a", long)).want(t, "another address", 200, "")
+}
+
+func TestRejectedStreamsAreLimited(t *testing.T) {
+	t.Parallel()
+	ts := startTLS(t, func(c *Config, p *stubs) {
+		withoutTimeouts(c, p)
+		c.Connections, c.HeadTimeout = 2, 2*time.Second
+	})
+	c := ts.dialHTTP2(2, 0)
+	for range maxBacklog + 3 {
+		r := c.streams[c.get("x")]
+		if c.tryReadUntil(func() bool { return r.status != 0 }) != nil {
+			return
+		}
+	}
+	t.Error("the server holds more unread overload responses than its backlog allows")
+}
+
 func TestRequestsThatAwaitBodiesHoldNoSlot(t *testing.T) {
 	const requests = 20
 	var entered atomic.Int32
 	ts := startTLS(t, func(c *Config, p *stubs) {
-		c.Handlers, c.BodyTimeout = 8, time.Hour
+		c.Handlers, c.BodyTimeout = 38, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			entered.Add(1)
 			_, err := req.Body()
@@ -451,6 +494,34 @@ func TestRequestsThatAwaitBodiesHoldNoSlot(t *testing.T) {
 		return entered.Load() == requests && ts.limits.Running.Stats().Running == 0
 	})
 	c.awaitStatus(c.get("/acme/shop/a"), 200)
+}
+
+// TestHTTP2BodiesDoNotBlockEachOther sends more bodies than the pool can process at a time. If they
+// waited unread, they would fill the connection's window.
+func TestHTTP2BodiesDoNotBlockEachOther(t *testing.T) {
+	ts := startTLS(t, func(c *Config, p *stubs) {
+		c.Resources = fairshare.NewResources(64<<20, nil)
+		setData(p, func(req *wire.Request) (*wire.Response, error) {
+			_ = req.LimitBody(1 << 20) // Body returns the same error.
+			_, err := req.Body()
+			return wire.Management("read"), err
+		})
+	})
+	conn, err := new(http2.Transport).NewClientConn(ts.dialTLS(1, "h2"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var requests sync.WaitGroup
+	for range 16 {
+		requests.Go(func() {
+			req := httptest.NewRequestWithContext(t.Context(), "POST", "https://localhost/acme/shop/items", bytes.NewReader(make([]byte, 1<<20)))
+			resp, err := conn.RoundTrip(req)
+			if err != nil || resp.Body.Close() != nil || resp.StatusCode != 200 {
+				t.Errorf("got %v and the error %v", resp, err)
+			}
+		})
+	}
+	requests.Wait()
 }
 
 func TestHTTP2Timeouts(t *testing.T) {
@@ -474,7 +545,7 @@ func TestHTTP2Timeouts(t *testing.T) {
 				t.Errorf("stream %d was not reset", id)
 			}
 		}
-		waittest.Until(t, "the streams are released", func() bool { return ts.open.Used() <= 1 && ts.limits.Responses.Used() == 0 })
+		waittest.Until(t, "the streams are released", func() bool { return ts.open.Used() <= 1 && ts.cfg.Resources.Memory.Used() == 0 })
 	})
 	t.Run("handshake", func(t *testing.T) {
 		waitClosed(t, startTLS(t, func(c *Config, _ *stubs) { c.HeadTimeout = short }).dialTCP(1))

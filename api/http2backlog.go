@@ -12,8 +12,6 @@ import (
 const maxBacklog = 8
 
 const (
-	// maxTotalBacklog is the number of streams in all backlogs beyond which connections must wait.
-	maxTotalBacklog = 256
 	// Each byte of a header block beyond freeBlockBytes is charged as blockExpansion bytes.
 	freeBlockBytes = 2 << 10
 	blockExpansion = 32
@@ -28,7 +26,8 @@ var errBacklog = errors.New("client has too many invalid or canceled HTTP/2 requ
 // streamBacklog counts the open streams of a connection that are not in the server's handler, and
 // that therefore no budget or timeout covers. A stream is normally in this state only briefly,
 // before and after the handler. However, net/http responds to some invalid requests itself, and
-// keeps their goroutines, headers and bodies until the client accepts the responses.
+// keeps their goroutines, headers and bodies until the client accepts the responses. Streams that
+// are being sent an overload response also count.
 //
 // It is safe for concurrent use.
 type streamBacklog struct {
@@ -38,11 +37,11 @@ type streamBacklog struct {
 	open     map[uint32]struct{}
 	lastID   uint32
 	handlers int  // running handlers
-	orphans  int  // running handlers whose streams are closed
+	orphans  int  // running handlers whose streams are closed or rejected
 	queued   int  // streams that have opened, but not started, since handlers reached busyHandlers
 	finished bool // whether the connection accepts no more streams
 
-	streams, blocks reservation // parts of http2State.backlogs and Server.heads
+	streams, blocks reservation // slots for all streams but the first, and for large header blocks
 	blockCost       int64       // memory for the largest header block since the backlog was last empty
 
 	// These fields follow the frame boundaries in sent data, like those of [frameGuard].
@@ -50,8 +49,8 @@ type streamBacklog struct {
 	filled, skip int
 }
 
-func newStreamBacklog(streams, blocks reservation) *streamBacklog {
-	return &streamBacklog{changed: make(chan struct{}, 1), open: map[uint32]struct{}{}, streams: streams, blocks: blocks}
+func newStreamBacklog(empty reservation) *streamBacklog {
+	return &streamBacklog{changed: make(chan struct{}, 1), open: map[uint32]struct{}{}, streams: empty, blocks: empty}
 }
 
 func streamID(header *[frameHeaderBytes]byte) uint32 {
@@ -105,7 +104,7 @@ func (b *streamBacklog) sent(data []byte) (urgent bool) {
 	}
 }
 
-// addHandlers changes the number of running handlers, and of those whose streams are closed.
+// addHandlers changes the number of running handlers, and of the orphans among them.
 func (b *streamBacklog) addHandlers(n, orphans int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -121,7 +120,7 @@ func (b *streamBacklog) addHandlers(n, orphans int) {
 // size returns the number of streams in the backlog. The caller must hold b.mu.
 func (b *streamBacklog) size() int64 { return int64(max(0, len(b.open)-b.handlers+b.orphans)) }
 
-// chargeBlock reserves memory for decoding a header block, and reports whether it succeeded.
+// chargeBlock takes the slots for decoding a header block, and reports whether it succeeded.
 func (b *streamBacklog) chargeBlock(size int) bool {
 	if size <= freeBlockBytes {
 		return true
@@ -129,7 +128,7 @@ func (b *streamBacklog) chargeBlock(size int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.blockCost = max(b.blockCost, int64(min(size, 2*maxFrameBytes)-freeBlockBytes)*blockExpansion)
-	return b.blocks.resize(b.size() * b.blockCost)
+	return b.blocks.resize(b.size() * b.blockCost / slotBytes)
 }
 
 // close releases the reservations of a closed connection.
@@ -147,8 +146,8 @@ func (b *streamBacklog) signal() {
 	if n == 0 {
 		b.blockCost = 0
 	}
-	b.streams.resize(min(b.streams.held, n))
-	b.blocks.resize(min(b.blocks.held, n*b.blockCost))
+	b.streams.resize(min(b.streams.held, max(0, n-1)))
+	b.blocks.resize(min(b.blocks.held, n*b.blockCost/slotBytes))
 	select {
 	case b.changed <- struct{}{}:
 	default:
@@ -158,7 +157,7 @@ func (b *streamBacklog) signal() {
 func (b *streamBacklog) exceeds(limit int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.finished && (b.size() > int64(limit) || b.queued > maxQueued || !b.streams.resize(b.size()))
+	return !b.finished && (b.size() > int64(limit) || b.queued > maxQueued || !b.streams.resize(max(0, b.size()-1)))
 }
 
 // wait blocks until the backlog has at most limit streams and net/http's queue is short. It returns

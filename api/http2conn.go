@@ -24,12 +24,9 @@ const (
 	streamWindow = 256 << 10
 	connWindow   = 1 << 20
 	// freeWindow is the part of connWindow that the connection's slot in Server.open pays for. The
-	// rest is charged to Config.WindowsBytes.
+	// rest takes additional slots.
 	freeWindow = 64 << 10
 
-	// maxRejectedStreams is the maximum number of overload responses in flight, divided among
-	// clients. Further excess streams are reset.
-	maxRejectedStreams = 512
 	// closeGrace is the time that a connection stays open after the server has canceled its
 	// requests, so that their responses can be sent.
 	closeGrace = time.Second
@@ -37,10 +34,6 @@ const (
 
 // http2State is the state that a server's HTTP/2 connections share.
 type http2State struct {
-	windows  *fairshare.Pool // memory reserved for flow control windows, in bytes
-	backlogs *fairshare.Pool // streams in a streamBacklog
-	rejected *fairshare.Pool // excess streams that are being sent an overload response
-
 	rejectTimeout, coalesceDelay time.Duration // fields so that tests can extend them
 
 	conns    atomic.Int64 // open connections
@@ -51,17 +44,15 @@ type http2State struct {
 	drain, stop       func() // close the channels; may be called more than once
 }
 
-func newHTTP2State(windowsBytes int64) *http2State {
+func newHTTP2State() *http2State {
 	h := &http2State{
-		windows: fairshare.NewPool(windowsBytes), rejected: fairshare.NewPool(maxRejectedStreams),
-		backlogs: fairshare.NewPool(maxTotalBacklog),
-		drained:  make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout, coalesceDelay: coalesceDelay,
+		drained: make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout, coalesceDelay: coalesceDelay,
 	}
 	h.drain, h.stop = sync.OnceFunc(func() { close(h.drained) }), sync.OnceFunc(func() { close(h.stopping) })
 	return h
 }
 
-// http2Conn is an HTTP/2 connection. It charges its streams to the client's fair shares.
+// http2Conn is an HTTP/2 connection. It charges its streams to the client's fair share.
 type http2Conn struct {
 	server   *Server
 	tls      *tlsConn
@@ -74,8 +65,8 @@ type http2Conn struct {
 
 	mu struct {
 		sync.Mutex
-		usage         connUsage
-		slots, window reservation // units held in Server.open and http2State.windows
+		usage connUsage
+		slots reservation
 	}
 }
 
@@ -87,13 +78,15 @@ type connUsage struct {
 	bodyBytes int64 // sum of the windows that the requests' bodies can fill
 }
 
-// slots returns the number of slots in Server.open that an HTTP/1.1 client would need for the same
-// work: one for each request, one for an idle connection, and none for an event stream.
+// slots returns the number of slots in Server.open for the connection's window, plus those that an
+// HTTP/1.1 client would need for the same work: one for each request, one for an idle connection,
+// and none for an event stream.
 func (u connUsage) slots() int64 {
+	window := slotsFor(min(u.bodyBytes, connWindow) - freeWindow)
 	if u.takenOver > 0 {
-		return u.requests
+		return window + u.requests
 	}
-	return max(u.requests, u.open)
+	return window + max(u.requests, u.open)
 }
 
 // serveHTTP2 serves a connection until it is closed. If admitted is true, the connection takes over
@@ -102,11 +95,11 @@ func (s *Server) serveHTTP2(conn *tlsConn, admitted bool) {
 	s.http2.conns.Add(1)
 	defer s.http2.conns.Add(-1)
 	c := &http2Conn{server: s, tls: conn, client: s.clientOf(conn), admitted: admitted}
-	c.frames = newFrameGuard(conn, newStreamBacklog(c.reserve(s.http2.backlogs), c.reserve(s.heads)), s.cfg.HeadTimeout, s.metrics.floods.Inc)
+	c.frames = newFrameGuard(conn, newStreamBacklog(c.newReservation()), s.cfg.HeadTimeout, s.metrics.floods.Inc)
 	c.frames.aborted = conn.socket.ctx.Done()
 	c.frames.writes = &coalescer{conn: conn, timeout: s.cfg.WriteTimeout, delay: s.http2.coalesceDelay, abort: c.abort}
 	defer c.frames.writes.flush() // The connection is closed by then, so this only stops the timer.
-	c.mu.slots, c.mu.window = c.reserve(s.open), c.reserve(s.http2.windows)
+	c.mu.slots = c.newReservation()
 	defer c.frames.backlog.close()
 	if admitted {
 		c.mu.usage.open, c.mu.slots.held = 1, 1
@@ -168,9 +161,9 @@ func (s *Server) serveHTTP2(conn *tlsConn, admitted bool) {
 	}
 }
 
-// reserve returns an empty reservation for the connection's client.
-func (c *http2Conn) reserve(pool *fairshare.Pool) reservation {
-	return reservation{pool: pool, client: c.client}
+// newReservation returns an empty reservation for the connection's client.
+func (c *http2Conn) newReservation() reservation {
+	return reservation{pool: c.server.open, client: c.client}
 }
 
 // goAway tells the client to open no more streams. The connection closes after the last stream.
@@ -183,17 +176,16 @@ func (c *http2Conn) goAway() {
 // abort closes the socket. Unlike closing the TLS connection, this never blocks.
 func (c *http2Conn) abort() { _ = c.tls.socket.Close() }
 
-// charge adds to the connection's usage, and reports whether the client's shares allow the result.
-// If they do not, the usage is unchanged.
+// charge adds to the connection's usage, and reports whether the client's share allows the result.
+// If it does not, the usage is unchanged.
 func (c *http2Conn) charge(more connUsage) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.addUsage(more, 1)
-	if c.updateReservations() {
+	if c.mu.slots.resize(c.mu.usage.slots()) {
 		return true
 	}
 	c.addUsage(more, -1)
-	c.updateReservations()
 	return false
 }
 
@@ -202,7 +194,7 @@ func (c *http2Conn) charge(more connUsage) bool {
 func (c *http2Conn) release(less connUsage) {
 	c.mu.Lock()
 	c.addUsage(less, -1)
-	ok := c.updateReservations()
+	ok := c.mu.slots.resize(c.mu.usage.slots())
 	c.mu.Unlock()
 	if !ok {
 		c.goAway()
@@ -218,13 +210,6 @@ func (c *http2Conn) addUsage(u connUsage, sign int64) {
 	total.bodyBytes += sign * u.bodyBytes
 	c.server.http2.requests.Add(sign * u.requests)
 	c.frames.expectsData.Store(total.bodyBytes > 0)
-}
-
-// updateReservations makes the connection's reservations match its usage, and reports whether it
-// succeeded. The caller must hold c.mu.
-func (c *http2Conn) updateReservations() bool {
-	hasSlots := c.mu.slots.resize(c.mu.usage.slots())
-	return c.mu.window.resize(max(0, min(c.mu.usage.bodyBytes, connWindow)-freeWindow)) && hasSlots
 }
 
 // singleConnListener is a listener that returns one connection and is then closed.

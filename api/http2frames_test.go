@@ -14,7 +14,7 @@ func TestSentDataPaysForWindowUpdates(t *testing.T) {
 		server, client := net.Pipe()
 		defer server.Close()
 		go func() { _, _ = io.Copy(io.Discard, client) }() // It ends when the server closes the pipe.
-		g := newFrameGuard(server, newStreamBacklog(reservation{}, reservation{}), time.Minute, nil)
+		g := newFrameGuard(server, testBacklog(), time.Minute, nil)
 		g.writes = &coalescer{conn: server, timeout: time.Minute}
 		defer g.writes.flush()
 		g.scan(make([]byte, prefaceBytes))

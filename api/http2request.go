@@ -77,7 +77,7 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 	if r.ContentLength >= 0 {
 		usage.bodyBytes = min(r.ContentLength, streamWindow)
 	}
-	head := c.reserve(s.heads)
+	head := c.newReservation()
 	defer head.resize(0)
 	if !head.resize(http2HeadCost(r)) {
 		return errNoHeadMemory // An overload response would retain the head until the client reads it.
@@ -118,11 +118,9 @@ func http2HeadCost(r *http.Request) int64 {
 // rejectStream sends an overload response, like [listener.respondOverloaded].
 func (c *http2Conn) rejectStream(st *http2Stream, r *http.Request) error {
 	s := c.server
-	_ = r.Body.Close() // Discard the body, because no memory is reserved for it.
-	if !s.http2.rejected.Take(c.client, 1) {
-		return errIncomplete
-	}
-	defer s.http2.rejected.Release(c.client, 1)
+	_ = r.Body.Close()                 // Discard the body, because no memory is reserved for it.
+	c.frames.backlog.addHandlers(0, 1) // The stream has no slot, so the backlog must limit it.
+	defer c.frames.backlog.addHandlers(0, -1)
 	if !c.admitted {
 		defer c.goAway()
 	}

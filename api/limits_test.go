@@ -12,9 +12,11 @@ import (
 	"net"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
@@ -135,7 +137,7 @@ func TestLimits(t *testing.T) {
 		want(t, "chunked over the limit", 413, "request_too_large")
 	ts.raw(t, "POST /acme/shop/x HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Type: application/json\r\nContent-Length: 1000000\r\n\r\n").
 		want(t, "expecting over the limit", 413, "request_too_large")
-	if used := ts.limits.Bodies.Used(); used != 0 {
+	if used := ts.cfg.Resources.Memory.Used(); used != 0 {
 		t.Errorf("leaked %d bytes of the request body budget", used)
 	}
 }
@@ -237,11 +239,10 @@ func TestDeclaredLengthDoesNotAllocateMemory(t *testing.T) {
 	}
 }
 
-// TestBodyBudget verifies that a large body is rejected while other bodies in flight exhaust the
-// memory budget, and is accepted after they finish.
+// TestBodyBudget verifies that a large body is not rejected because of other bodies in flight, and
+// that abandoned bodies return their memory.
 func TestBodyBudget(t *testing.T) {
-	// One client may use 2 MiB, which is half of the total budget.
-	ts := start(t, func(c *Config, _ *stubs) { c.BodyBytes, c.BodiesBytes = 1<<20, 4<<20 })
+	ts := start(t, func(c *Config, _ *stubs) { c.Resources = fairshare.NewResources(6<<20, nil) })
 	var held []net.Conn
 	for range 2 {
 		conn := ts.dial(t)
@@ -250,20 +251,19 @@ func TestBodyBudget(t *testing.T) {
 		}
 		held = append(held, conn)
 	}
-	waittest.Until(t, "most of the bodies has arrived", func() bool { return ts.limits.Bodies.Used() > 1_800_000 })
-	a := ts.send(t, "POST", "/acme/shop/x", "", `["`+strings.Repeat("x", 500_000)+`"]`)
-	a.want(t, "while other bodies are held", 503, "overloaded")
-	if a.header.Get("Retry-After") == "" {
-		t.Error("no Retry-After")
-	}
+	waittest.Until(t, "most of the bodies has arrived", func() bool { return ts.cfg.Resources.Memory.Used() > 1_800_000 })
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		ts.send(t, "POST", "/acme/shop/x", "", `["`+strings.Repeat("x", 500_000)+`"]`).want(t, "large body", 200, "")
+	})
 	ts.send(t, "POST", "/acme/shop/x", "", `["x"]`).want(t, "concurrent small body", 200, "")
 	for _, conn := range held {
 		if err := conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	waittest.Until(t, "the memory is given back", func() bool { return ts.limits.Bodies.Used() == 0 })
-	ts.send(t, "POST", "/acme/shop/x", "", `["`+strings.Repeat("x", 500_000)+`"]`).want(t, "afterwards", 200, "")
+	waiting.Wait()
+	waittest.Until(t, "the memory is given back", func() bool { return ts.cfg.Resources.Memory.Used() == 0 })
 }
 
 func TestConnectionLimit(t *testing.T) {
@@ -345,7 +345,6 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 func TestConfig(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"no body":        func(c *Config) { c.BodyBytes = 0 },
-		"small budget":   func(c *Config) { c.BodiesBytes = 1 },
 		"no timeout":     func(c *Config) { c.HeadTimeout = 0 },
 		"no connections": func(c *Config) { c.Connections = 0 },
 		"slash":          func(c *Config) { c.BaseURL = "http://x/" },

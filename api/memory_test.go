@@ -60,11 +60,11 @@ func TestHeaderFieldsAreLimited(t *testing.T) {
 	}
 }
 
-func TestLowMemoryStopsRunningRequests(t *testing.T) {
+func TestLowMemoryDelaysNewRequests(t *testing.T) {
 	var low atomic.Bool
 	entered, finish := make(chan struct{}), make(chan struct{})
 	ts := start(t, func(c *Config, p *stubs) {
-		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 10, time.Hour
+		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 32, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			if req.Segments()[0] == "held" {
 				entered <- struct{}{}
@@ -77,19 +77,14 @@ func TestLowMemoryStopsRunningRequests(t *testing.T) {
 			return req.Entities("/data"), nil
 		})
 	})
-	var kept, stopped sync.WaitGroup
-	for range 4 {
+	var kept sync.WaitGroup
+	for range 16 {
 		kept.Go(func() { ts.send(t, "GET", "/acme/shop/held", "", "").want(t, "old request", 200, "") })
 		<-entered
 	}
-	for range 6 {
-		stopped.Go(func() { ts.send(t, "GET", "/acme/shop/held", "", "").want(t, "new request", 503, "timeout") })
-		<-entered
-	}
+	low.Store(true)
 	kept.Go(func() { ts.send(t, "GET", "/acme/shop/a", "", "").want(t, "waiting request", 200, "") })
 	waittest.Until(t, "a request waits", func() bool { return ts.limits.Running.Stats().Waiting == 1 })
-	low.Store(true)
-	stopped.Wait()
 	ts.send(t, "GET", "/status", "", "").want(t, "health check", 200, "")
 	close(finish)
 	kept.Wait()
@@ -108,5 +103,5 @@ func TestResponseIsChargedWhileTheBodyIsDiscarded(t *testing.T) {
 	if _, err := io.WriteString(conn, "GET /acme/shop/a HTTP/1.1\r\nHost: a\r\nContent-Type: image/png\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	waittest.Until(t, "the response is charged", func() bool { return ts.limits.Responses.Used() >= size })
+	waittest.Until(t, "the response is charged", func() bool { return ts.cfg.Resources.Memory.Used() >= size })
 }

@@ -67,31 +67,21 @@ func statusClass(class int) string { return strconv.Itoa(class) + "xx" }
 
 // exportPools registers the metrics of the server's pools.
 func (s *Server) exportPools(reg prometheus.Registerer) {
+	s.cfg.Resources.Memory.Export(reg, "memory_bytes")
+	s.cfg.Resources.CPU.Export(reg, "cpu")
 	s.open.Export(reg, "connections")
-	s.forwarding.Export(reg, "forwarded_requests")
-	s.heads.Export(reg, "request_head_bytes")
-	s.http2.windows.Export(reg, "http2_window_bytes")
-	s.http2.backlogs.Export(reg, "http2_backlog")
-	s.http2.rejected.Export(reg, "http2_rejected_streams")
-	s.limits.Bodies.Export(reg, "body_bytes")
-	s.limits.Responses.Export(reg, "response_bytes")
 	s.limits.Streams.Export(reg, "streams")
-	s.limits.Processing.Export(reg, "body_processing_bytes", 1)
 }
 
 // collect reports the metrics that are read from the server's state at each scrape.
 func (s *Server) collect(out metrics.Scrape) {
-	out.Gauge("trellis_http_connections", "Open API connections. An HTTP/2 connection with several requests in progress counts once for each.", float64(s.open.Used()))
+	out.Gauge("trellis_http_connections", "Open API connections. An HTTP/2 connection with several requests in progress counts once for each. Forwarded requests, large headers and HTTP/2 request bodies count additionally.", float64(s.open.Used()))
 	out.Gauge("trellis_http2_connections", "Open HTTP/2 connections.", float64(s.http2.conns.Load()))
-	out.Gauge("trellis_http2_window_bytes", "Memory reserved for the flow control windows of HTTP/2 request bodies.", float64(s.http2.windows.Used()))
 	out.Gauge("trellis_http_streams", "Change streams and long polls that the node serves or relays. Streams are not counted as open connections.", float64(s.limits.Streams.Used()))
 	requests := s.limits.Running.Stats()
 	out.Gauge("trellis_http_running_requests", "Requests whose handlers are running, except for those that await a body, an action or a change.", float64(requests.Running))
 	out.Gauge("trellis_http_waiting_requests", "Requests that wait because their address has too many running requests.", float64(requests.Waiting))
-	out.Counter("trellis_http_low_memory_rejections_total", "Requests and connections that were rejected or stopped because the live heap was near the memory limit.", float64(requests.Shed+s.shedConns.Load()))
-	out.Gauge("trellis_http_body_bytes", "Memory held for request bodies.", float64(s.limits.Bodies.Used()))
-	out.Gauge("trellis_http_response_bytes", "Memory held for responses that clients have not yet read.", float64(s.limits.Responses.Used()))
-	out.Counter("trellis_http_budget_denied_total", "Memory or CPU reservations that were denied. A denial shortens a list response and may fail other requests.", float64(s.limits.Stats.Denied.Load()))
+	out.Counter("trellis_http_low_memory_rejections_total", "Connections that were rejected or closed because the live heap was near the memory limit.", float64(s.shedConns.Load()))
 	out.Counter("trellis_http_truncated_entities_total", "Written entities that were returned without their properties, for lack of memory or in the response to a retry.", float64(s.limits.Stats.Truncated.Load()))
 	if parts := s.parts.Load(); parts != nil {
 		out.Counter("trellis_http_rate_limited_total", "Requests rejected with 429 because they exceeded the rate limit of an application or organization.", float64(parts.meter.Rejected()))

@@ -35,10 +35,9 @@ type Parts struct {
 	// SecondaryEnvelopeKey, if not nil, is also accepted, so that the key can be rotated.
 	SecondaryEnvelopeKey *auth.Key
 
-	tables     tables
-	apiDoc     *openapi.API
-	describing chan struct{}    // semaphore for application documents, which can take 60 MB to build
-	meter      *fairshare.Meter // request counters for rate limiting
+	tables tables
+	apiDoc *openapi.API
+	meter  *fairshare.Meter // request counters for rate limiting
 }
 
 // Resolver identifies the caller and the application of a request, and enforces the policies of

@@ -12,15 +12,11 @@ import (
 )
 
 const (
-	// lowMemoryConns is the number of connections that a client may have while memory is low.
-	lowMemoryConns = 32
-	// lightLoad is the load up to which a client keeps its connections when memory becomes low.
-	lightLoad = 256
+	// lightLoad is the number of connections and HTTP/2 requests that a client may have while memory
+	// is low. Libraries hold memory for each of them that no budget covers.
+	lightLoad = 1024
 	// shedInterval is the time between checks for low memory.
 	shedInterval = 250 * time.Millisecond
-	// shedDecay lowers the tolerated load at each check. It halves in about six seconds, which
-	// leaves time for a garbage collection to show the effect of closing connections.
-	shedDecay = 0.97
 )
 
 // socket is a client's connection below TLS. It is in a [socketTable] until it is closed.
@@ -76,47 +72,39 @@ type socketTable struct {
 	watch sync.Once // starts Server.watchMemory
 }
 
-// shed closes all sockets of the clients with the highest load, which is the number of sockets plus
-// HTTP/2 requests. It takes and returns the tolerated load, which falls only gradually, so that a
-// light client is not next as soon as the heavy ones are disconnected.
-func (t *socketTable) shed(tolerated float64) (next float64, closed uint64) {
-	next = max(tolerated*shedDecay, lowMemoryConns)
-	loads := map[fairshare.Client]float64{}
+// shed closes all sockets of the clients that exceed lightLoad, and returns their number.
+func (t *socketTable) shed() (closed uint64) {
+	loads := map[fairshare.Client]int64{}
 	for key := range t.open.Range {
 		c := key.(*socket)
-		loads[c.client] += float64(1 + c.requests.Load())
-		next = max(next, loads[c.client]*3/4)
+		loads[c.client] += 1 + c.requests.Load()
 	}
 	for key := range t.open.Range {
-		if c := key.(*socket); loads[c.client] > next {
+		if c := key.(*socket); loads[c.client] > lightLoad {
 			_ = c.Close() // It fails if a canceled handshake closes the connection first.
 			closed++
 		}
 	}
-	return next, closed
+	return closed
 }
 
 // watchMemory closes connections while memory is low, until the server shuts down.
 func (s *Server) watchMemory() {
-	for tolerated := float64(lightLoad); ; {
+	for {
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-time.After(shedInterval):
 		}
-		if !s.lowMemory() {
-			tolerated = lightLoad
-			continue
+		if s.lowMemory() {
+			s.shedConns.Add(s.sockets.shed())
 		}
-		var closed uint64
-		tolerated, closed = s.sockets.shed(tolerated)
-		s.shedConns.Add(closed)
 	}
 }
 
 // admitConn takes a slot in s.open for a new connection, and reports whether it succeeded.
 func (s *Server) admitConn(client fairshare.Client) bool {
-	if s.lowMemory() && client != (fairshare.Client{}) && s.open.UsedBy(client) >= lowMemoryConns {
+	if s.lowMemory() && client != (fairshare.Client{}) && s.open.UsedBy(client) >= lightLoad {
 		s.shedConns.Add(1)
 		return false
 	}
@@ -129,7 +117,7 @@ func (s *Server) lowMemory() bool {
 	switch {
 	case s.wasLowMemory.Load() == low || s.wasLowMemory.Swap(low) == low:
 	case low:
-		s.log.Warn("live heap is near the memory limit; limiting requests and closing streams")
+		s.log.Warn("live heap is near the memory limit; limiting requests")
 	default:
 		s.log.Info("live heap is below the memory limit again")
 	}

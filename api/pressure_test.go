@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
@@ -29,16 +31,16 @@ func TestLowMemoryLimitsConnections(t *testing.T) {
 		c.LowMemory = low.Load
 	})
 	light := ts.dialHTTP2(2, largeWindow)
-	for range lowMemoryConns {
-		ts.dialTCP(3)
-	}
+	full := fairshare.Address(netip.AddrFrom4([4]byte{127, 0, 0, 3}))
+	ts.open.Overdraw(full, lightLoad)
+	defer ts.open.Release(full, lightLoad)
 	incomplete, stream := ts.dialTLS(1), ts.dialTLS(1)
 	_, _ = io.WriteString(incomplete, openHead)
 	_, _ = io.WriteString(stream, "GET /acme/shop/open HTTP/1.1\r\nHost: a\r\n\r\n")
 	heavy := []net.Conn{incomplete, stream, ts.dialTCP(1), ts.dialHTTP2(1, 0).conn}
-	for range 4 {
+	for range 16 {
 		c := ts.dialHTTP2(1, 0)
-		for range lightLoad / 4 {
+		for range lightLoad / 16 {
 			c.awaitStatus(c.get("a"), 200) // The body cannot be sent.
 		}
 		heavy = append(heavy, c.conn)
@@ -50,29 +52,6 @@ func TestLowMemoryLimitsConnections(t *testing.T) {
 	light.awaitStatus(light.get("a"), 200)
 	excess := ts.dialHTTP2(3, largeWindow)
 	excess.awaitStatus(excess.get("a"), 503)
-}
-
-func TestLighterClientsAreShedOnlyIfPressureLasts(t *testing.T) {
-	ts := startTLS(t, withoutTimeouts)
-	for host, n := range []int{300, 110, lowMemoryConns} {
-		for range n {
-			ts.dialTCP(byte(1 + host))
-		}
-	}
-	waittest.Until(t, "all are accepted", func() bool {
-		listed := 0 // A connection takes its slot in ts.open before it is listed.
-		for range ts.sockets.open.Range {
-			listed++
-		}
-		return listed == 410+lowMemoryConns
-	})
-	tolerated, closed := float64(lightLoad), make([]uint64, 200)
-	for i := range closed {
-		tolerated, closed[i] = ts.sockets.shed(tolerated)
-	}
-	if closed[0] != 300 || slices.Index(closed, 110) < 20 || slices.Contains(closed, lowMemoryConns) {
-		t.Errorf("connections closed by each check: %v", closed)
-	}
 }
 
 func TestTLSHandshakesAreLimited(t *testing.T) {

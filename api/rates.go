@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -28,44 +27,10 @@ const (
 	metersPath = "/meters"
 )
 
-// policy is a rate limit and the name under which the RateLimit response headers report it.
-type policy struct {
-	name string
-	fairshare.Limit
-}
-
-// policies returns the rate limits that apply to the caller of an application request. An
-// application's limits apply to its users, guests and limited API keys. An organization's limits
-// apply to every caller except the superuser.
-func policies(req *wire.Request, app *wire.Application) (all []policy) {
-	caller := req.Principal
-	if caller == nil {
-		caller = auth.Guest()
-	}
-	add := func(prefix string, of fairshare.Client, rates wire.Rates) {
-		from := fairshare.Address(req.Address())
-		if rates.Address > 0 && from != (fairshare.Client{}) {
-			all = append(all, policy{prefix + "address", fairshare.Limit{Owner: of, Client: from, Rate: rates.Address}})
-		}
-		if rates.User > 0 && caller.Kind != auth.Anonymous {
-			all = append(all, policy{prefix + "user", fairshare.Limit{Owner: of, Client: fairshare.ID(caller.Identity().Key()), Rate: rates.User}})
-		}
-		if rates.All > 0 {
-			all = append(all, policy{prefix + "all", fairshare.Limit{Owner: of, Rate: rates.All}})
-		}
-	}
-	if caller.Kind == auth.Anonymous || caller.Kind == auth.AppUser || caller.IsLimitedKey() {
-		add("", fairshare.ID(app.ID), app.Rates)
-	}
-	if caller.Kind != auth.Superuser {
-		add("organization-", fairshare.ID(app.Organization), app.OrganizationRates)
-	}
-	return all
-}
-
 // admit checks the rate limits of an application request, and counts the request in the
 // application's statistics.
 func (p *Parts) admit(req *wire.Request, app *wire.Application) error {
+	req.RateMeter = p.meter
 	err := p.checkRateLimits(req, app)
 	p.CountRequest(app.Number, req.Method() != "GET", err != nil)
 	return err
@@ -78,23 +43,23 @@ func (p *Parts) checkRateLimits(req *wire.Request, app *wire.Application) error 
 	if app.Rates == (wire.Rates{}) && app.OrganizationRates == (wire.Rates{}) {
 		return nil
 	}
-	applicable := policies(req, app)
+	applicable := app.RatePolicies(req.Principal, req.Address())
 	if len(applicable) == 0 {
 		return nil
 	}
 	limits, headerValues := make([]fairshare.Limit, len(applicable)), make([]string, len(applicable))
 	for i, pol := range applicable {
-		limits[i], headerValues[i] = pol.Limit, fmt.Sprintf("%q;q=%d;w=1", pol.name, pol.Rate)
+		limits[i], headerValues[i] = pol.Limit, fmt.Sprintf("%q;q=%d;w=1", pol.Name, pol.Rate)
 	}
 	quota, ok := p.meter.Take(limits)
 	tightest, retrySeconds := applicable[quota.Index], max(1, int(math.Ceil(quota.RetryAfter.Seconds())))
 	req.SetResponseHeader("RateLimit-Policy", strings.Join(headerValues, ", "))
-	req.SetResponseHeader("RateLimit", fmt.Sprintf("%q;r=%d;t=%d", tightest.name, quota.Remaining, retrySeconds))
+	req.SetResponseHeader("RateLimit", fmt.Sprintf("%q;r=%d;t=%d", tightest.Name, quota.Remaining, retrySeconds))
 	if ok {
 		return nil
 	}
 	req.SetResponseHeader("Retry-After", strconv.Itoa(retrySeconds))
-	return fault.New(fault.TooManyRequests, "rate limit of %d requests per second exceeded (policy %q); retry later", tightest.Rate, tightest.name)
+	return fault.New(fault.TooManyRequests, "rate limit of %d requests per second exceeded (policy %q); retry later", tightest.Rate, tightest.Name)
 }
 
 // countAuthFailure counts a request with invalid credentials as a guest request, so that rate

@@ -1,9 +1,8 @@
 package api
 
 import (
+	"net/netip"
 	"testing"
-
-	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -15,18 +14,15 @@ func TestCallersWithTheSameUUIDHaveSeparateRateLimits(t *testing.T) {
 	t.Parallel()
 	app := &wire.Application{Rates: wire.Rates{User: 1}, OrganizationRates: wire.Rates{User: 1}}
 	app.ID, app.Organization = entity.NewID(), entity.NewID()
-	req := wire.NewSiteRequest(t.Context(), new(fasthttp.RequestCtx), new(wire.Limits))
-	defer req.Abandon()
 	seen := map[fairshare.Limit]bool{}
 	for i, caller := range []*auth.Principal{
 		{Kind: auth.AppClient, ID: app.ID, App: app.ID},
 		{Kind: auth.AppUser, ID: app.ID, App: app.ID},
 		{Kind: auth.AppUser, ID: app.ID, App: entity.NewID()},
 	} {
-		req.Principal = caller
-		for _, p := range policies(req, app) {
+		for _, p := range app.RatePolicies(caller, netip.Addr{}) {
 			if seen[p.Limit] {
-				t.Errorf("caller %d shares the limit %q with another caller", i, p.name)
+				t.Errorf("caller %d shares the limit %q with another caller", i, p.Name)
 			}
 			seen[p.Limit] = true
 		}

@@ -31,27 +31,21 @@ import (
 // system call and one or two packets.
 const writeBuffer = 16 << 10
 
-// handlersPerCPUSlot makes the slots for large requests follow the memory budget, like
-// [Config.Handlers]. A small container can have many CPUs.
-const handlersPerCPUSlot = 32
-
 // Server is the HTTP server of the API. Create one with [New] or [NewStarting]. It is safe for
 // concurrent use.
 type Server struct {
-	cfg        Config
-	parts      atomic.Pointer[Parts] // nil until Install is called
-	peers      peers
-	log        *slog.Logger
-	limits     wire.Limits
-	http       *fasthttp.Server
-	http2      *http2State
-	ctx        context.Context // parent of all request contexts; canceled when the server shuts down
-	stop       context.CancelFunc
-	started    time.Time
-	open       *fairshare.Pool  // open connections and HTTP/2 requests
-	heads      *fairshare.Pool  // memory for large request heads, in bytes
-	forwarding *fairshare.Pool  // forwarded requests in flight
-	counts     [6]atomic.Uint64 // response counts, indexed by the first digit of the status code
+	cfg     Config
+	parts   atomic.Pointer[Parts] // nil until Install is called
+	peers   peers
+	log     *slog.Logger
+	limits  wire.Limits
+	http    *fasthttp.Server
+	http2   *http2State
+	ctx     context.Context // parent of all request contexts; canceled when the server shuts down
+	stop    context.CancelFunc
+	started time.Time
+	open    *fairshare.Pool  // slots for connections, HTTP/2 requests and forwarded requests; see slotBytes
+	counts  [6]atomic.Uint64 // response counts, indexed by the first digit of the status code
 
 	draining atomic.Bool // set by Drain
 
@@ -83,7 +77,6 @@ func (s *Server) Install(parts Parts) error {
 	}
 	parts.tables, parts.meter = t, fairshare.NewMeter(maxMetered)
 	parts.apiDoc = &openapi.API{Version: s.cfg.Version, Routes: t.entries}
-	parts.describing = make(chan struct{}, 2)
 	s.metrics.instrument(&parts.tables)
 	s.parts.Store(&parts)
 	return nil
@@ -95,11 +88,13 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	if cfg.Resources == nil {
+		cfg.Resources = fairshare.NewResources(fairshare.DefaultMemory, cfg.LowMemory)
+	}
 	s := &Server{cfg: cfg, log: log.With("part", "api"), started: time.Now(), metrics: newServerMetrics(cfg.Metrics)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	s.open, s.forwarding = fairshare.NewPool(int64(cfg.Connections)), fairshare.NewPool(maxForwarded)
-	s.heads = fairshare.NewPool(headsBytes)
-	s.http2 = newHTTP2State(cfg.WindowsBytes)
+	s.open = fairshare.NewPool(int64(cfg.Connections))
+	s.http2 = newHTTP2State()
 	s.limits = wire.Limits{
 		BodyBytes:         cfg.BodyBytes,
 		Timeout:           cfg.RequestTimeout,
@@ -108,14 +103,10 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		GzipFrom:          cfg.GzipFrom,
 		ChunkWriteTimeout: cfg.WriteTimeout,
 		ChunkReadTimeout:  cfg.BodyTimeout,
-		Bodies:            fairshare.NewPoolWithMinShare(cfg.BodiesBytes, wire.MinBodyShare),
-		Responses:         fairshare.NewPoolWithMinShare(cfg.ResponsesBytes, wire.MaxResponseBytes),
+		Resources:         cfg.Resources,
 		Streams:           fairshare.NewPool(int64(cfg.Streams)),
 		Running:           fairshare.NewAdmission(cfg.Handlers, s.lowMemory),
-		CPU:               wire.NewCPUQueue(cfg.Handlers/handlersPerCPUSlot, 2*cfg.Connections).AddSpareSlots(cfg.Metrics, "requests"),
 	}
-	s.limits.CPU.GiveWayTo(cfg.Urgent)
-	s.limits.SetWorkingMemory(cfg.WorkingBytes, 2*cfg.Connections)
 	s.http = &fasthttp.Server{
 		Handler:        s.serve,
 		ErrorHandler:   s.handleReadError,
@@ -466,7 +457,7 @@ func errHeadersTooLong(limit int) error {
 func (s *Server) connState(conn net.Conn, state fasthttp.ConnState) {
 	switch g, _ := wire.ReaderOf(conn).(*headGuard); {
 	case state == fasthttp.StateNew && wire.ReaderOf(conn) != nil:
-		g = &headGuard{memory: reservation{pool: s.heads, client: s.clientOf(conn)}}
+		g = &headGuard{memory: reservation{pool: s.open, client: s.clientOf(conn)}}
 		g.source = wire.SetReader(conn, g)
 	case g == nil: // The connection does not come from a listener.
 	case state == fasthttp.StateIdle:

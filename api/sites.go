@@ -208,6 +208,7 @@ func (p *Parts) findEndpoint(req *wire.Request, site route.Site) ([]string, erro
 		return nil, err
 	}
 	req.App = app
+	req.Identify()
 	if p.Starting() {
 		return nil, errStarting()
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/seal"
 	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/node/internal/gossip"
@@ -62,16 +63,20 @@ type Config struct {
 
 	ReadBudgets ReadBudgets // accounts for large values that views read; if nil, reads are free
 	// RequestOf returns the request to which a context belongs. It may be nil, and may return nil.
-	RequestOf      func(context.Context) Request
-	WriteScheduler WriteScheduler // admission control for writes; if nil, all writes are admitted immediately
-	QueueCommands  int            // maximum number of queued commands per partition; Propose rejects further commands
-	QueueBytes     int            // maximum total size of a partition's queued and in-flight commands, in bytes
-	EntryCommands  int            // maximum number of commands per log entry
-	EntryBytes     int            // maximum size of a log entry, in bytes; a larger command gets its own entry
-	LargeSlots     int            // maximum number of concurrent large applies, and of large appends
-	ProposeTimeout time.Duration  // timeout for a proposal, including retries
-	ReadTimeout    time.Duration  // maximum time that a read waits for the local replica to catch up
-	DrainTimeout   time.Duration  // maximum time that Close waits for in-flight commands
+	RequestOf func(context.Context) Request
+	// SourceOf returns the [command.Command.Source] of the request to which a context belongs. It may
+	// be nil.
+	SourceOf func(context.Context) uint32
+	// Memory is the pool to which the node charges the commands that other nodes forward. If it is
+	// nil, the node creates one. A local caller of [Node.Propose] must account for its own command.
+	Memory *fairshare.Pool
+
+	EntryCommands  int           // maximum number of commands per log entry
+	EntryBytes     int           // maximum size of a log entry, in bytes; a larger command gets its own entry
+	LargeSlots     int           // maximum number of concurrent large applies
+	ProposeTimeout time.Duration // timeout for a proposal, including retries
+	ReadTimeout    time.Duration // maximum time that a read waits for the local replica to catch up
+	DrainTimeout   time.Duration // maximum time that Close waits for in-flight commands
 	// MarkerInterval is the interval at which the node checks whether any partition needs a new
 	// marker. A marker is a checkpoint that allows the Raft log to be truncated.
 	MarkerInterval  time.Duration
@@ -127,25 +132,14 @@ type ReadBudgets interface {
 	ForTask() storage.Budget
 }
 
-// WriteScheduler decides the order in which writes are admitted. Implementations must be safe for
-// concurrent use.
-type WriteScheduler interface {
-	// Enter blocks until a command for app may be proposed. The writes and size arguments are the
-	// command's number of writes and its length in bytes. The caller must call the returned
-	// function once the command has completed. If Enter returns an error, the command must not be
-	// proposed.
-	Enter(ctx context.Context, app entity.AppID, writes, size int) (leave func(), err error)
-	// Source returns the [command.Command.Source] of the request to which ctx belongs.
-	Source(ctx context.Context) uint32
-}
+// defaultMemoryBytes is the size of the pool that replaces a nil [Config.Memory].
+const defaultMemoryBytes = 256 << 20
 
 // DefaultConfig returns the default configuration for the data directory dir. The caller must set
 // Log and Halt.
 func DefaultConfig(dir string) Config {
 	return setting.WithDefaults(Config{
 		Storage:        storage.DefaultConfig(dir),
-		QueueCommands:  8192,
-		QueueBytes:     64 << 20,
 		EntryCommands:  256,
 		EntryBytes:     1 << 20,
 		LargeSlots:     3,
@@ -174,10 +168,6 @@ func (c *Config) validate() error {
 	switch {
 	case c.Partitions < 1 || c.Partitions > 1024:
 		return fmt.Errorf("node: partition count must be between 1 and 1024 (got %d)", c.Partitions)
-	case c.QueueCommands < 1:
-		return fmt.Errorf("node: QueueCommands must be positive (got %d)", c.QueueCommands)
-	case c.QueueBytes < 1:
-		return fmt.Errorf("node: QueueBytes must be positive (got %d)", c.QueueBytes)
 	case c.EntryCommands < 1:
 		return fmt.Errorf("node: EntryCommands must be positive (got %d)", c.EntryCommands)
 	case c.EntryBytes < 1:

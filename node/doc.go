@@ -9,11 +9,10 @@
 //
 // # Writes
 //
-// Propose encodes the command and waits for the [WriteScheduler] to admit it (route.go). The leader
+// Propose encodes the command and sends it to the leader of its partition (route.go). The leader
 // queues commands and packs the queued commands into one log entry as soon as the previous entry
 // has been applied (replica/queue.go), so batches grow with the load. Raft commits the entry, the
-// state machine applies it, and the outcomes are returned to the callers. If the queue is full,
-// Propose immediately returns an Overloaded error.
+// state machine applies it, and the outcomes are returned to the callers.
 //
 // A node that is not the leader forwards the command, batched with other commands for the same
 // leader. If the leader changes or does not respond, the node retries with the same request ID.

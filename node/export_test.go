@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
@@ -115,3 +116,6 @@ func (n *Node) ServeHasReplica(ctx context.Context, p entity.Partition, r entity
 
 // Store returns the node's store, so that tests can change it without a command.
 func (n *Node) Store() *storage.Store { return n.store }
+
+// Memory returns [Config.Memory].
+func (n *Node) Memory() *fairshare.Pool { return n.cfg.Memory }

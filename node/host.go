@@ -68,7 +68,7 @@ func (n *Node) setHosted(p entity.Partition, r *replica.Replica) {
 func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []raft.Server) (*replica.Replica, error) {
 	return replica.Open(replica.Config{
 		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n.links, n}, Space: n.disk, Metrics: n.counters.replicas,
-		QueueCommands: n.cfg.QueueCommands, QueueBytes: n.cfg.QueueBytes, EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
+		EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.Rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,

@@ -63,7 +63,7 @@ func (n *Node) collectPartitions(out metrics.Scrape) {
 		out.Gauge("trellis_partition_marker_index", "Index of the last log entry whose effects are durable in the state database. Replay after a crash starts from this index.", float64(p.Marker), "partition", label)
 		out.Gauge("trellis_queue_commands", "Number of queued and in-flight writes. An increase indicates that the disk or the state machine cannot keep up with clients.", float64(p.Queued), "partition", label)
 		out.Counter("trellis_queue_accepted_total", "Number of writes accepted into the queue.", float64(p.Accepted), "partition", label)
-		out.Counter("trellis_queue_rejected_total", "Number of writes rejected with status 503 because the queue was full.", float64(p.Rejected), "partition", label)
+		out.Counter("trellis_queue_rejected_total", "Number of forwarded writes that the leader returned for lack of memory. The sender retries them until they time out.", float64(p.Rejected), "partition", label)
 		out.Counter("trellis_log_entries_total", "Number of log entries proposed. Accepted writes divided by this value gives the mean number of writes per log sync.", float64(p.Entries), "partition", label)
 		out.Counter("trellis_log_bytes_total", "Number of bytes appended to the Raft log.", float64(p.LogBytes), "partition", label)
 		out.Counter("trellis_apply_work_units_total", "Work units charged by the state machine. One unit corresponds to at most about one nanosecond of CPU time.", float64(p.Work), "partition", label)
@@ -71,7 +71,7 @@ func (n *Node) collectPartitions(out metrics.Scrape) {
 		out.Counter("trellis_apply_over_quota_total", "Commands rejected because they exceeded the storage quota of an application or a user.", float64(p.OverQuota), "partition", label)
 		out.Counter("trellis_apply_over_allowance_total", "Commands rejected because they exceeded an allowance for data that a storage quota does not count.", float64(p.OverAllowance), "partition", label)
 		out.Counter("trellis_apply_deferred_total", "Commands deferred to a later log entry because earlier commands exhausted the entry's work budget.", float64(p.Deferred), "partition", label)
-		out.Counter("trellis_apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested or other large writes were in flight.", float64(p.Throttled), "partition", label)
+		out.Counter("trellis_apply_throttled_total", "Attempts of expensive writes that were postponed because their organization had writes in flight in other partitions.", float64(p.Throttled), "partition", label)
 	}
 }
 

@@ -71,7 +71,7 @@ func (n *Node) stopMoves(ctx context.Context, p entity.Partition) (l raftfsm.Loc
 	if err != nil {
 		return l, err
 	}
-	l, err = raftfsm.ReadLocations(view.Streaming())
+	l, err = raftfsm.ReadLocations(view)
 	return l, errors.Join(err, view.Close())
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/archiver"
@@ -145,9 +146,12 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	if cfg.Memory == nil {
+		cfg.Memory = fairshare.NewPool(defaultMemoryBytes)
+	}
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
-	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, cfg.LargeSlots)
+	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, 1)
 	n.mover = n.newMover()
 	n.transfers = make(chan struct{}, maxTransfers)
 	n.permits = replica.NewPermits(cfg.LargeSlots)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/simtest"
@@ -27,6 +28,28 @@ func TestLeaderLimitsForwardedOutcomes(t *testing.T) {
 		for i, r := range n.ServePropose(t.Context(), []rpc.Proposal{proposal, proposal, proposal, proposal, proposal}) {
 			if retry := r.Fault != nil && r.Fault.Code == fault.Timeout; retry != (i == 4) || retry != (len(r.Outcome.Entities) == 0) {
 				t.Errorf("result %d has %d entities and error %v", i, len(r.Outcome.Entities), r.Fault)
+			}
+		}
+	})
+}
+
+func TestForwardedCommandsAreCharged(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		n := startInMemory(t)
+		cmd := create("a")
+		cmd.App, cmd.Protocol, cmd.Budget = newAppIn(t, n, "acme", 1), entity.Protocol, command.DefaultBudget
+		for _, tt := range []struct {
+			used     int64
+			size     int
+			returned bool
+		}{{0, 1 << 20, false}, {1 << 40, 1 << 20, true}, {1 << 40, 100, false}} {
+			cmd.Op.(command.CreateEntities).Items[0].JSON = []byte(`{"a":"` + strings.Repeat("a", tt.size) + `"}`)
+			n.Memory().Overdraw(fairshare.Client{}, tt.used)
+			r := n.ServePropose(t.Context(), []rpc.Proposal{{Partition: 1, Data: command.AppendCommand(nil, &cmd)}})[0]
+			n.Memory().Release(fairshare.Client{}, tt.used)
+			if r.Fault != nil || r.Outcome.Throttled != tt.returned || n.Memory().Used() != 0 {
+				t.Errorf("%+v: error %v, throttled: %t, %d bytes remain charged", tt, r.Fault, r.Outcome.Throttled, n.Memory().Used())
 			}
 		}
 	})

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"maps"
 	"math/rand/v2"
@@ -15,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
@@ -30,9 +32,8 @@ const (
 	maxRetryDelay = 100 * time.Millisecond
 )
 
-// throttledDelay is the mean delay before a throttled command is retried. Throttling is based on
-// the work that a client's recent commands have used, and each retry adds to that work. With a
-// shorter delay, the client could therefore stay throttled indefinitely.
+// throttledDelay is the mean delay before a throttled command is retried. A leader of release 0.3
+// charges each attempt to the client, which a shorter delay could keep throttled indefinitely.
 const throttledDelay = 2 * time.Second
 
 // proposeIn is like [Node.Propose], but replicates cmd in partition p, even if the command's
@@ -46,11 +47,11 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 		if err != nil || !out.IsPaused() || !backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) {
 			return out, err
 		}
-		cmd.Time = 0 // The pause of a deployment expires by the times of the commands.
+		cmd.Time = 0 // A pause expires by the times of the commands.
 	}
 }
 
-// encodeAndPropose is like [Node.proposeIn], but does not wait while a deployment pauses writes.
+// encodeAndPropose is like [Node.proposeIn], but does not wait while writes are paused.
 func (n *Node) encodeAndPropose(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
 	if n.stopping.Load() {
 		return command.Outcome{}, replica.Stopping()
@@ -68,8 +69,8 @@ func (n *Node) encodeAndPropose(ctx context.Context, p entity.Partition, cmd com
 	if err := n.clock.Check(); err != nil {
 		return command.Outcome{}, err
 	}
-	if n.cfg.WriteScheduler != nil {
-		cmd.Source = n.cfg.WriteScheduler.Source(ctx)
+	if n.cfg.SourceOf != nil {
+		cmd.Source = n.cfg.SourceOf(ctx)
 	}
 	data, err := command.Encode(make([]byte, 0, 512), &cmd) // Most commands fit in 512 bytes.
 	if err != nil {
@@ -78,14 +79,6 @@ func (n *Node) encodeAndPropose(ctx context.Context, p entity.Partition, cmd com
 	}
 	ctx, cancel := withMaxTimeout(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
-	// A move must not wait behind the writes that it delays. It sends only one chunk at a time.
-	if n.cfg.WriteScheduler != nil && cmd.Kind() != command.KindLoadKeys {
-		leave, err := n.cfg.WriteScheduler.Enter(ctx, cmd.App, cmd.Writes(), len(data))
-		if err != nil {
-			return command.Outcome{}, err
-		}
-		defer leave()
-	}
 	return n.propose(ctx, p, data)
 }
 
@@ -103,7 +96,10 @@ func (n *Node) propose(ctx context.Context, p entity.Partition, data []byte) (co
 		}
 		out, changed, err := n.proposeOnce(ctx, rpc.Proposal{Partition: p, Data: data, Shared: shared}, attempt)
 		if err == nil && out.Throttled {
-			shared = false
+			if shared { // The command may only have delayed the others in its call.
+				shared = false
+				continue
+			}
 			select {
 			case <-time.After(throttledDelay/2 + rand.N(throttledDelay)):
 				continue
@@ -271,6 +267,8 @@ func (n *Node) services() rpc.Services {
 func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.ProposalResult {
 	results := make([]rpc.ProposalResult, len(list))
 	waits := make([]*replica.Proposal, len(list))
+	release, reserved := n.reserveCall(list)
+	defer release()
 	var total atomic.Int64 // size of the outcomes so far, which arrive in any order
 	accept := func(out command.Outcome) error {
 		if size := int64(outcomeSize(&out)); total.Add(size)-size >= maxOutcomeBytes && size > maxOutcomeBytes/rpc.MaxProposals {
@@ -289,6 +287,11 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 		}
 		if n.mover.Delays(list[i].Partition, list[i].Data) {
 			results[i].Fault = errCatchingUp
+			continue
+		}
+		if !reserved {
+			r.RecordRejection()
+			results[i].Outcome.Throttled = true
 			continue
 		}
 		var err error
@@ -310,6 +313,34 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 		}
 	}
 	return results
+}
+
+// smallCallBytes is the memory up to which forwarded proposals are not charged. The senders
+// limit the number of their calls.
+const smallCallBytes = 32 << 10
+
+// reserveCall reserves the memory for the proposals of one call, which belong to one application
+// and share a buffer. It reports whether the memory is available, and always returns a function.
+func (n *Node) reserveCall(list []rpc.Proposal) (release func(), ok bool) {
+	const overhead = 1 << 10 // queue entry and result of a proposal, in bytes
+	var size int64
+	for i := range list {
+		size += 2*int64(len(list[i].Data)) + overhead // The RPC server keeps a second copy.
+	}
+	if size <= smallCallBytes {
+		return func() {}, true
+	}
+	origin := command.OriginOf(list[0].Data)
+	var source fairshare.UUID
+	binary.BigEndian.PutUint32(source[4:], uint32(origin.App))
+	if !list[0].Shared {
+		binary.BigEndian.PutUint32(source[:], origin.Source)
+	}
+	client := fairshare.ID(source).In(uint32(origin.App)).For(n.Organization(origin.App))
+	if !n.cfg.Memory.Take(client, size) {
+		return func() {}, false
+	}
+	return func() { n.cfg.Memory.Release(client, size) }, true
 }
 
 // maxOutcomeBytes is the size after which a response to forwarded proposals omits large outcomes.

@@ -4,16 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/notifier"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/push/provider"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -45,31 +46,31 @@ func stalledService() (s *service, resume func()) {
 }
 
 func TestApplicationIsLimitedToItsShare(t *testing.T) {
-	for name, c := range map[string]struct{ memory, pools, most int }{
-		"memory":             {400 << 10, 1000, 5},
-		"oversized delivery": {1, 1000, maxNodeReads / 2},
-		"pools":              {64 << 20, 8, 4},
+	for name, c := range map[string]struct{ payload, most int }{
+		"pools":  {1, 6},
+		"claims": {50 << 10, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				s, resume := stalledService()
 				e := w.start(fake(s), func(cfg *Config) {
-					cfg.MemoryBytes, cfg.MaxPools, cfg.MaxWait, cfg.IdleTimeout = c.memory, c.pools, cfg.Wait, 1000*time.Hour
+					cfg.Resources, cfg.MaxWait, cfg.IdleTimeout = fairshare.NewResources(2<<20, nil), cfg.Wait, 1000*time.Hour
 				}).engine
-				id := w.fanOut(12, strings.Repeat("x", 10<<10))
+				id := w.fanOut(12, strings.Repeat("x", c.payload))
 				time.Sleep(5 * time.Second)
 				if n := s.count(); n == 0 || n > c.most {
 					t.Errorf("%d messages in flight, want 1 to %d", n, c.most)
 				}
-				sibling := e.queueFor(partition, app+1).tenant()
-				if e.pools.room(sibling) <= 0 || c.memory > 1 && e.memory.room(sibling) <= 0 {
+				sibling := newPool(e.queueFor(partition, app+1), 1)
+				if !sibling.admit() {
 					t.Error("no room is left for another application")
 				}
+				sibling.budget.Close()
 				resume()
 				w.awaitSent(id, 12)
 				assertSentOnce(t, s, tokens(12))
 				synctest.Wait()
-				if got := e.memory.used(); got != 0 {
+				if got := e.cfg.Resources.Memory.Used() - e.pools.Load()*poolBytes; got != 0 {
 					t.Errorf("%d bytes are still charged", got)
 				}
 			})
@@ -78,36 +79,17 @@ func TestApplicationIsLimitedToItsShare(t *testing.T) {
 }
 
 func TestOrganizationCannotExhaustResources(t *testing.T) {
-	send := func(kind string, inFlight int) func(*pool) bool {
-		return func(p *pool) bool {
-			p.route, p.inFlight = &route{kind: kind}, inFlight
-			_, ok := p.acquireSend()
-			return ok
-		}
-	}
 	// Each function takes one more unit of a resource, and reports whether it was available.
 	for name, take := range map[string]func(*pool) bool{
 		"pools":  func(p *pool) bool { return p.e.startPool(newPool(p.queue, 1)) },
 		"memory": func(p *pool) bool { return p.charge(&item{}, &preparedNotification{bytes: 1 << 20}) },
-		"memory for the largest delivery": func(p *pool) bool {
-			size := 1 << 20
-			if p.e.memory.room(p.tenant) < 2*size {
-				size = payloadCopies*command.MaxEntity + maxReceiptPayload
-			}
-			return p.charge(&item{}, &preparedNotification{bytes: size})
+		"Web Push sends": func(p *pool) bool {
+			return p.charge(&item{route: &route{kind: provider.WebPush}}, &preparedNotification{})
 		},
-		"partial deliveries": func(p *pool) bool {
-			at := deliveryKey{device: entity.Seq(len(p.accepted))}
-			p.setAccepted(at, 1)
-			return p.accepted[at] == 1
-		},
-		"shared sends":     send(provider.Noop, reservedInFlight),
-		"Web Push sends":   send(provider.WebPush, 0),
-		"low-memory sends": send(provider.Noop, 0),
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				n := w.start(nil, func(c *Config) { c.LowMemory = func() bool { return name == "low-memory sends" } })
+				n := w.start(nil, nil)
 				synctest.Wait()
 				n.leads.Store(false) // Keep the pools from exiting before the clock advances.
 				for i := range entity.AppID(1000) {
@@ -122,21 +104,10 @@ func TestOrganizationCannotExhaustResources(t *testing.T) {
 	}
 }
 
-func TestCanceledWaiterIsNotCharged(t *testing.T) {
-	b := newBudget(1)
-	b.add(tenant{}, 1)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	err := b.acquire(ctx, tenant{})
-	if b.add(tenant{}, -1); err == nil || b.used() != 0 {
-		t.Errorf("acquire returned %v, and %d units are in use", err, b.used())
-	}
-}
-
 func TestStalledNotifierLeavesMemoryForOthers(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		s, resume := stalledService()
-		w.start(fake(s), func(c *Config) { c.MemoryBytes = 100 << 10 })
+		w.start(fake(s), func(c *Config) { c.Resources = fairshare.NewResources(1<<20, nil) })
 		w.notifier("stalled", "fake")
 		w.notifier("n", "noop")
 		w.devices("stalled", tokens(100)...)
@@ -153,15 +124,17 @@ func TestStalledNotifierLeavesMemoryForOthers(t *testing.T) {
 func TestBusyPoolYieldsAfterItsTurn(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		s := &service{respond: succeed, latency: 100 * time.Millisecond}
-		w.start(fake(s), func(c *Config) { c.MaxPools, c.MemoryBytes, c.IdleTimeout, c.MaxWait = 1, 1, time.Second, c.Wait })
+		w.start(fake(s), func(c *Config) {
+			c.Resources, c.IdleTimeout, c.MaxWait = fairshare.NewResources(4*poolBytes, nil), time.Second, c.Wait
+		})
 		w.notifier("busy", "fake")
 		w.notifier("n", "noop")
-		w.devices("busy", tokens(400)...)
+		w.devices("busy", tokens(2000)...)
 		w.devices("n", "late")
 		w.notify(`{"busy":"x"}`, "")
 		waittest.Until(t, "sending has started", func() bool { return s.count() > 0 })
 		w.awaitSent(w.notify(`{"n":"x"}`, ""), 1)
-		if s.count() == 400 {
+		if s.count() == 2000 {
 			t.Error("the second notifier waited for the whole broadcast")
 		}
 	})
@@ -197,11 +170,11 @@ func TestConcurrentReadsAreLimited(t *testing.T) {
 		for _, c := range []struct {
 			app  entity.AppID
 			want int64
-		}{{app, 2}, {app + 1, 3}, {app + 2, 3}, {otherApp, maxNodeReads}, {app + 3, maxNodeReads}} {
+		}{{app, 2}, {app + 1, 2}, {otherApp, 3}} {
 			l := e.queueFor(partition, c.app)
 			for range 10 {
 				e.done.Go(func() {
-					_ = l.limitRead(e.running, func() error {
+					_ = l.limitRead(e.running, func(context.Context) error {
 						reading.Add(1)
 						<-e.running.Done()
 						return nil
@@ -218,7 +191,7 @@ func TestConcurrentReadsAreLimited(t *testing.T) {
 func TestExpiryWritesReceiptsInLimitedBatches(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		e := w.start(nil, nil).engine
-		e.pools.add(tenant{}, e.cfg.MaxPools) // Keep the deliveries unclaimed.
+		e.cfg.Resources.Memory.Overdraw(fairshare.Client{}, e.cfg.Resources.Memory.Size()) // Keep the deliveries unclaimed.
 		w.notifier("n", "noop")
 		w.devices("n", tokens(10)...)
 		id := w.notify(fmt.Sprintf(`{"n":%q}`, strings.Repeat("x", maxBatchBytes/4)), fmt.Sprintf(`,"expire":%d`, time.Now().Add(5*time.Second).UnixMilli()))
@@ -297,32 +270,20 @@ func TestRetriesOfManyNotificationsAreNotLost(t *testing.T) {
 	})
 }
 
-func TestLowMemoryLimitsSends(t *testing.T) {
+func TestSendsAndPartialDeliveriesReturnTheirMemory(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		s, resume := stalledService()
-		w.start(fake(s), func(c *Config) { c.LowMemory = func() bool { return true } })
-		id := w.fanOut(6, "x")
-		if time.Sleep(5 * time.Second); s.count() != lowMemorySends/2 {
-			t.Errorf("%d messages in flight, want %d", s.count(), lowMemorySends/2)
+		p := newPool(w.start(nil, nil).engine.queueFor(partition, app), 1)
+		for parts, want := range slices.Backward([]int{0, partialBytes, partialBytes}) {
+			it := &item{route: &route{kind: provider.WebPush}}
+			if !p.charge(it, &preparedNotification{}) || p.budget.Used() < webSendBytes {
+				t.Fatal("the request was not charged")
+			}
+			p.releaseSend(sendResult{item: it})
+			p.setAccepted(it.deliveryKey, parts)
+			p.releaseClaims([]deliveryKey{it.deliveryKey})
+			if got := p.budget.Used(); got != want || p.bytes != 0 {
+				t.Errorf("%d accepted parts: %d bytes are charged and %d claimed, want %d and 0", parts, got, p.bytes, want)
+			}
 		}
-		resume()
-		w.awaitSent(id, 6)
 	})
-}
-
-func TestReservedWebPushSendsAreLimited(t *testing.T) {
-	e := &Engine{cfg: DefaultConfig(), webSends: newBudget(maxWebSends), sends: newBudget(lowMemorySends)}
-	p := &pool{e: e, route: &route{kind: provider.WebPush}}
-	var permits []sendPermit
-	for range maxWebSends {
-		if permit, ok := p.acquireSend(); ok {
-			permits = append(permits, permit)
-		}
-	}
-	for _, permit := range permits {
-		p.releaseSend(permit)
-	}
-	if len(permits) != maxWebSends/2 || e.webSends.used()+e.sends.used() != 0 {
-		t.Errorf("one application got %d permits, and %d are free afterward", len(permits), e.webSends.room(p.tenant))
-	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/push/provider"
 )
@@ -31,8 +32,6 @@ type Config struct {
 
 	Providers provider.Set
 
-	MaxPools            int // maximum number of concurrently active notifiers
-	MemoryBytes         int // memory for the claimed deliveries of all applications
 	MaxConcurrentWrites int // maximum number of concurrent outcome writes per notifier
 
 	BreakerPause           time.Duration // time for which a notifier is paused after its credentials are rejected
@@ -48,8 +47,8 @@ type Config struct {
 	IdleTimeout  time.Duration // idle time after which a notifier's connections are closed
 	CloseTimeout time.Duration // time that Close allows for in-flight messages to finish
 
-	// LowMemory reports whether the heap is almost full, in which case only two sends run at once.
-	LowMemory func() bool
+	// Resources is the node's memory and CPU time. If it is nil, they are not limited.
+	Resources *fairshare.Resources
 	// Metrics is the registry for the engine's metrics. It may be nil.
 	Metrics prometheus.Registerer
 }
@@ -68,9 +67,6 @@ type InFlightLimits struct {
 func DefaultConfig() Config {
 	return setting.WithDefaults(Config{
 		InFlight:               InFlightLimits{Apple: 100, Google: 100, Windows: 20, WebPush: 20, Noop: 100, Other: 20},
-		LowMemory:              func() bool { return false },
-		MaxPools:               1000,
-		MemoryBytes:            64 << 20,
 		MaxConcurrentWrites:    4,
 		BreakerPause:           time.Minute,
 		RetryCap:               5 * time.Minute,
@@ -91,10 +87,6 @@ func (c *Config) validate(log *slog.Logger) error {
 		return fmt.Errorf("push: no providers configured")
 	case min(c.InFlight.Apple, c.InFlight.Google, c.InFlight.Windows, c.InFlight.WebPush, c.InFlight.Noop, c.InFlight.Other) < 1:
 		return fmt.Errorf("push: InFlight limits must be positive (got %+v)", c.InFlight)
-	case c.MaxPools < 1:
-		return fmt.Errorf("push: MaxPools must be positive (got %d)", c.MaxPools)
-	case c.MemoryBytes < 1:
-		return fmt.Errorf("push: MemoryBytes must be positive (got %d)", c.MemoryBytes)
 	case c.MaxConcurrentWrites < 1:
 		return fmt.Errorf("push: MaxConcurrentWrites must be positive (got %d)", c.MaxConcurrentWrites)
 	case c.PageSize < 1 || c.PageSize > maxPageSize:

@@ -14,7 +14,7 @@
 //     failing push service affects only that notifier. Within a pool, notifications are served
 //     round-robin.
 //   - At most a few thousand deliveries of a broadcast are in memory at a time, regardless of its
-//     size. Each application has a share of Config.MemoryBytes and Config.MaxPools. Deliveries
+//     size. Each pool has a budget in its application's share of the node's memory. Deliveries
 //     that do not fit wait in storage.
 //   - Delivery outcomes are written in batches, with at most Config.MaxConcurrentWrites concurrent
 //     commands per pool. Client requests never wait for these writes.

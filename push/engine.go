@@ -8,8 +8,10 @@ import (
 	"maps"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/storage"
@@ -27,13 +29,8 @@ type Engine struct {
 	log     *slog.Logger
 	counts  *counts
 
-	slots    *budget // enforces Config.NodeInFlight
-	reads    *budget // enforces maxNodeReads
-	memory   *budget // enforces Config.MemoryBytes
-	pools    *budget // enforces Config.MaxPools
-	partials *budget // enforces maxPartialDeliveries
-	webSends *budget // enforces maxWebSends
-	sends    *budget // counts all sends, and enforces lowMemorySends while memory is low
+	slots *fairshare.Pool // enforces Config.NodeInFlight
+	pools atomic.Int64    // number of running pools
 
 	running context.Context // canceled by Close to prevent new work
 	stop    context.CancelFunc
@@ -60,9 +57,7 @@ func Start(cfg Config, host Host, targets Targets, secrets Secrets, log *slog.Lo
 		return nil, err
 	}
 	e := &Engine{cfg: cfg, host: host, targets: targets, secrets: secrets, log: log.With("part", "push")}
-	e.slots, e.webSends, e.sends = newBudget(cfg.NodeInFlight), newBudget(maxWebSends), newBudget(lowMemorySends)
-	e.reads = newBudget(maxNodeReads)
-	e.memory, e.pools, e.partials = newBudget(cfg.MemoryBytes), newBudget(cfg.MaxPools), newBudget(maxPartialDeliveries)
+	e.slots = fairshare.NewPool(int64(cfg.NodeInFlight))
 	e.counts = newCounts(cfg.Metrics)
 	e.mu.queues = map[queueKey]*appQueue{}
 	e.running, e.stop = context.WithCancel(context.Background())
@@ -233,17 +228,18 @@ func waitingNotifiers(v *storage.View, app entity.AppID) (list []entity.Seq, err
 }
 
 // startPool starts a pool's goroutine. It returns false if the engine is closed or the application
-// has used up its share of Config.MaxPools.
+// has used up its share of the memory.
 func (e *Engine) startPool(p *pool) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.mu.closed || !e.pools.take(p.tenant, 1) {
+	if e.mu.closed || !p.admit() {
 		return false
 	}
+	e.pools.Add(1)
 	e.done.Go(func() {
 		p.run()
-		e.pools.add(p.tenant, -1)
-		e.partials.add(p.tenant, -len(p.accepted))
+		e.pools.Add(-1)
+		p.budget.Close()
 	})
 	return true
 }

@@ -101,9 +101,9 @@ func (e *Engine) collect(out metrics.Scrape) {
 	}
 	out.Gauge("trellis_push_open", "Number of unfinished deliveries in the partitions this node leads, including those awaiting a retry. A steady increase means that deliveries are created faster than push services accept them.", float64(s.open))
 	out.Gauge("trellis_push_oldest_seconds", "Time for which the oldest unfinished delivery has been due. An increase means that a push service is unresponsive or a notifier is paused.", age)
-	out.Gauge("trellis_push_notifiers", "Number of notifiers that are active or were recently active on this node.", float64(e.pools.used()))
+	out.Gauge("trellis_push_notifiers", "Number of notifiers that are active or were recently active on this node.", float64(e.pools.Load()))
 	out.Gauge("trellis_push_busy", "Number of deliveries held in memory whose outcome has not yet been written.", float64(busy))
-	out.Gauge("trellis_push_in_flight", "Number of in-flight messages that count against the limit shared by all notifiers. An application can use half of push-in-flight, after which its messages wait.", float64(e.slots.used()))
+	out.Gauge("trellis_push_in_flight", "Number of in-flight messages that count against the limit shared by all notifiers. An application can use half of push-in-flight, after which its messages wait.", float64(e.slots.Used()))
 }
 
 func (e *Engine) addBacklog(l *appQueue, s *backlog) (err error) {

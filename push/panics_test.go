@@ -1,6 +1,7 @@
 package push
 
 import (
+	"context"
 	"log/slog"
 	"testing"
 
@@ -8,10 +9,10 @@ import (
 )
 
 func TestPanicsAreContained(t *testing.T) {
-	e := &Engine{log: slog.New(slog.DiscardHandler), host: &fakeNode{}, reads: newBudget(1)}
+	e := &Engine{log: slog.New(slog.DiscardHandler), host: &fakeNode{}}
 	l := &appQueue{e: e}
-	if err := l.limitRead(t.Context(), func() error { panic("scan") }); err == nil || e.reads.used() > 0 {
-		t.Errorf("scan returned %v, or kept a slot", err)
+	if err := l.limitRead(t.Context(), func(context.Context) error { panic("scan") }); err == nil {
+		t.Error("the scan returned no error")
 	}
 	e.closeSender(struct{ provider.Sender }{})
 	e.done.Wait()

@@ -1,9 +1,11 @@
 package push
 
 import (
+	"context"
 	"errors"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -33,21 +35,22 @@ type item struct {
 	payload      provider.Payload
 	queuedAt     time.Time
 	attempts     uint32 // number of previous attempts
+	sendBytes    int    // part of the claim that is released after the send
 }
 
 // sendResult reports the result of a completed send to the pool.
 type sendResult struct {
-	sender *senderHandle
-	permit sendPermit
-	item   *item
-	result provider.Result
+	sender  *senderHandle
+	hasSlot bool // whether the send counts against Config.NodeInFlight
+	item    *item
+	result  provider.Result
 }
 
 // pool sends the deliveries for a single notifier.
 type pool struct {
 	queue        *appQueue
 	e            *Engine
-	tenant       tenant
+	budget       *fairshare.Budget
 	notifier     entity.Seq
 	woken        chan struct{}
 	sendResults  chan sendResult
@@ -67,7 +70,7 @@ type pool struct {
 	ready          []*item
 	claimed        map[deliveryKey]int // bytes charged for each delivery whose outcome is not yet written
 	bytes          int                 // sum of claimed
-	memoryRetry    time.Time           // see awaitMemory
+	memoryRetry    time.Time           // earliest time of the next claim; see charge
 	yielding       bool                // whether the pool has stopped claiming in order to exit
 	load           map[entity.Seq]int
 	batches        map[entity.Seq]*verdictBatch
@@ -84,7 +87,7 @@ type pool struct {
 
 func newPool(l *appQueue, notifier entity.Seq) *pool {
 	p := &pool{
-		queue: l, e: l.e, tenant: l.tenant(), notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
+		queue: l, e: l.e, budget: l.newBudget(), notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
 		accepted: map[deliveryKey]int{}, scans: scanQueue{states: map[entity.Seq]*scanState{}, needsDiscovery: true}, lastUsed: time.Now(),
 	}
 	p.resetClaims()
@@ -108,7 +111,7 @@ func (p *pool) signal() {
 
 // run is the pool's main loop. It returns when leadership is lost or the pool has been idle for
 // Config.IdleTimeout, after all in-flight sends and pending writes have finished. If the
-// application is short of pools, it returns as soon as it has no work, or after a turn of
+// application is short of memory, it returns as soon as it has no work, or after a turn of
 // Config.IdleTimeout. The tasks of unfinished notifications start the pool again.
 func (p *pool) run() {
 	defer func() { p.retire(p.sender) }()
@@ -117,7 +120,7 @@ func (p *pool) run() {
 	turnEnd := time.Now().Add(p.e.cfg.IdleTimeout)
 	for {
 		now := time.Now()
-		short := p.queue.shortOfPools(p.tenant, now)
+		short := p.queue.shortOfMemory(now)
 		p.yielding = short && now.After(turnEnd)
 		done, isLeader := p.queue.ctx.Done(), p.queue.isLeader()
 		until := now.Add(rescanInterval)
@@ -131,7 +134,9 @@ func (p *pool) run() {
 		stopped := p.queue.ctx.Err() != nil
 		if p.inFlight == 0 && p.writes == 0 && len(p.claimed) == 0 {
 			finished := p.drained && p.next.IsZero()
-			if (stopped || p.yielding || short && finished || now.Sub(p.lastUsed) >= p.e.cfg.IdleTimeout) && p.queue.remove(p) {
+			// A pool that cannot claim anything exits, because pools could otherwise block each other.
+			starved := now.Before(p.memoryRetry)
+			if (stopped || p.yielding || starved || short && finished || now.Sub(p.lastUsed) >= p.e.cfg.IdleTimeout) && p.queue.remove(p) {
 				return
 			}
 		} else {
@@ -185,11 +190,11 @@ func (p *pool) work(now time.Time) (until time.Time) {
 	if !p.next.IsZero() && !now.Before(p.next) {
 		p.drained, p.next = false, time.Time{}
 	}
-	if p.wantsClaims() && !p.awaitMemory(now) {
-		if err := p.queue.limitRead(p.queue.ctx, func() error { return p.claimDue(time.Now()) }); err != nil {
+	if p.wantsClaims() && !now.Before(p.memoryRetry) {
+		if err := p.queue.limitRead(p.queue.ctx, func(context.Context) error { return p.claimDue(time.Now()) }); err != nil {
 			p.drained, p.next = true, p.logReadError(now, err)
 		}
-		if !p.awaitMemory(time.Now()) && p.wantsClaims() && len(p.ready) == 0 {
+		if !now.Before(p.memoryRetry) && p.wantsClaims() && len(p.ready) == 0 {
 			return now // The scan stopped at its size limit without finding a due delivery, so scan again immediately.
 		}
 	}
@@ -204,7 +209,7 @@ func (p *pool) work(now time.Time) (until time.Time) {
 
 // wantsClaims reports whether the pool should look for more deliveries.
 func (p *pool) wantsClaims() bool {
-	return !p.drained && !p.yielding && len(p.ready) < claimBatchSize/2 && len(p.claimed) < maxClaimed
+	return !p.drained && !p.yielding && len(p.ready) < claimBatchSize/2 && len(p.claimed) < maxClaimed && p.hasMemory()
 }
 
 // logReadError logs a failure to read the partition and returns the time at which to retry.
@@ -221,7 +226,7 @@ func (p *pool) refreshNotifier(now time.Time) error {
 	if len(p.ready) == 0 && !p.breaker.paused(now) || now.Sub(p.lastRefresh) < notifierRefreshInterval {
 		return nil
 	}
-	return p.queue.limitRead(p.queue.ctx, func() (err error) {
+	return p.queue.limitRead(p.queue.ctx, func(context.Context) (err error) {
 		v, err := p.queue.view()
 		if err != nil {
 			return err
@@ -243,8 +248,8 @@ func (p *pool) startSends() (slotsExhausted bool) {
 		limit = 1
 	}
 	for p.inFlight < limit && len(p.ready) > 0 && p.queue.isLeader() {
-		permit, ok := p.acquireSend()
-		if !ok {
+		needsSlot := p.inFlight >= reservedInFlight
+		if needsSlot && !p.e.slots.Take(p.budget.Client(), 1) {
 			return true
 		}
 		it := p.ready[0]
@@ -255,7 +260,7 @@ func (p *pool) startSends() (slotsExhausted bool) {
 		}
 		p.inFlight++
 		p.sender.inFlight++
-		p.sendAsync(p.sender, it, permit)
+		p.sendAsync(p.sender, it, needsSlot)
 	}
 	return false
 }
@@ -299,7 +304,7 @@ func (p *pool) releaseClaims(deliveries []deliveryKey) {
 		}
 	}
 	p.bytes -= size
-	p.e.memory.add(p.tenant, -size)
+	p.budget.Release(size)
 	if len(p.claimed) == 0 {
 		p.resetClaims()
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -24,8 +25,8 @@ type appQueue struct {
 
 	mu struct {
 		sync.Mutex
-		pools      map[entity.Seq]*pool // keyed by notifier
-		poolDenied time.Time            // last time at which a pool could not be started
+		pools        map[entity.Seq]*pool // keyed by notifier
+		memoryDenied time.Time            // last time at which a pool or a claim was denied
 		// The following maps are keyed by notification. When a notification finishes or restarts,
 		// its task removes it from the maps by calling forget.
 		halted  map[entity.Seq]bool // notifications for which sending has been stopped
@@ -88,9 +89,10 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 	return l
 }
 
-// tenant returns the tenant to charge for the queue's work. The caller must use the same value for
-// the refund, because the organization may become known in the meantime.
-func (l *appQueue) tenant() tenant { return tenant{l.e.host.Organization(l.app), l.app} }
+// newBudget returns an empty budget for the queue's application.
+func (l *appQueue) newBudget() *fairshare.Budget {
+	return l.e.cfg.Resources.NewBudget(fairshare.Client{}.In(uint32(l.app)).For(l.e.host.Organization(l.app)))
+}
 
 // isLeader reports whether the queue is running and the node leads the partition in which the
 // application is active, so that new work may start.
@@ -125,7 +127,7 @@ func (l *appQueue) wake(notifier, notification entity.Seq) {
 	if p == nil {
 		p = newPool(l, notifier)
 		if l.ctx.Err() != nil || !l.e.startPool(p) {
-			l.mu.poolDenied = time.Now()
+			l.mu.memoryDenied = time.Now()
 			return
 		}
 		l.mu.pools[notifier] = p
@@ -133,12 +135,19 @@ func (l *appQueue) wake(notifier, notification entity.Seq) {
 	p.requestScan(notification)
 }
 
-// shortOfPools reports whether the application has used up its share of the pools, or did so
-// recently enough that some of its idle pools may not have noticed.
-func (l *appQueue) shortOfPools(t tenant, now time.Time) bool {
+// noteShortage records that the application was denied memory.
+func (l *appQueue) noteShortage() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return now.Sub(l.mu.poolDenied) < 2*rescanInterval || l.e.pools.room(t) <= 0
+	l.mu.memoryDenied = time.Now()
+}
+
+// shortOfMemory reports whether the application was denied memory so recently that some of its idle
+// pools may not have noticed.
+func (l *appQueue) shortOfMemory(now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return now.Sub(l.mu.memoryDenied) < 2*rescanInterval
 }
 
 func (l *appQueue) wakeAll() {

@@ -124,7 +124,7 @@ func MessageID(notification, device entity.ID) entity.ID {
 }
 
 // sendAsync sends the message of a delivery in a new goroutine.
-func (p *pool) sendAsync(o *senderHandle, it *item, permit sendPermit) {
+func (p *pool) sendAsync(o *senderHandle, it *item, hasSlot bool) {
 	m := provider.Message{
 		ID: MessageID(it.notif.id, it.id), Token: it.registration.token.Text, Payload: it.payload, Expires: it.notif.expires(),
 		Priority: it.notif.priority, Attempt: int(it.attempts) + 1, Accepted: p.accepted[it.deliveryKey],
@@ -137,7 +137,7 @@ func (p *pool) sendAsync(o *senderHandle, it *item, permit sendPermit) {
 		case result.NewToken != "":
 			panics.Run(p.e.log, "push token", func() { p.e.replaceToken(p.queue, it, result.NewToken) })
 		}
-		p.sendResults <- sendResult{o, permit, it, result}
+		p.sendResults <- sendResult{o, hasSlot, it, result}
 	})
 }
 
@@ -158,7 +158,7 @@ func (e *Engine) closeSender(s provider.Sender) {
 
 func (p *pool) handleSendResult(l sendResult) {
 	p.inFlight--
-	p.releaseSend(l.permit)
+	p.releaseSend(l)
 	if l.sender.inFlight--; l.sender.retired && l.sender.inFlight == 0 {
 		p.e.closeSender(l.sender.sender)
 	}

@@ -1,6 +1,7 @@
 package push
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -65,12 +66,12 @@ func (e *Engine) clearTokenInProperty(l *appQueue, property, token string, drop 
 }
 
 func (e *Engine) devicesWithToken(l *appQueue, property, token string) (list []entity.ID, err error) {
-	err = l.limitRead(e.sending, func() error {
+	err = l.limitRead(e.sending, func(ctx context.Context) error {
 		v, err := l.view()
 		if err != nil {
 			return err
 		}
-		found, err := e.targets.DevicesWithToken(e.sending, v, l.app, property, token, tokenPageSize)
+		found, err := e.targets.DevicesWithToken(ctx, v, l.app, property, token, tokenPageSize)
 		for i := range found {
 			list = append(list, found[i].ID)
 		}
@@ -155,7 +156,7 @@ func (e *Engine) revise(l *appQueue, rules command.Rules, id entity.ID, change f
 	for range maxReviseAttempts {
 		var patch []byte
 		var rev entity.Seq
-		err := l.limitRead(e.sending, func() error {
+		err := l.limitRead(e.sending, func(context.Context) error {
 			stored, ok, err := l.readEntity(rules.Collection, id)
 			if err != nil || !ok {
 				return err

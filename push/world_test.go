@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
@@ -290,7 +291,7 @@ func (w *world) start(services provider.Set, change func(*Config)) *fakeNode {
 	n.leads.Store(true)
 	services = mapsWith(services, provider.Noop, noop.Provider{})
 	cfg := DefaultConfig()
-	cfg.Providers = services
+	cfg.Providers, cfg.Resources = services, fairshare.NewResources(256<<20, nil)
 	if change != nil {
 		change(&cfg)
 	}

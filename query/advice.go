@@ -60,6 +60,9 @@ const defaultHint = "add a condition that an index can narrow down, such as an e
 // message suggests how to make the query cheaper. The message includes counts only if the viewer
 // may read all entities, because counts could reveal hidden entities.
 func (s *search) tooCostly() error {
+	if s.meter.canHide && s.meter.retained <= MaxMemory/2 {
+		return fault.New(fault.QueryTooCostly, "query would examine too many keys: %s", defaultHint)
+	}
 	if s.meter.canHide {
 		return fault.New(fault.QueryTooCostly, "query exceeds its memory limit; simplify the condition or specify an entity type")
 	}

@@ -106,9 +106,7 @@ func (s *search) newAggregation() *Aggregation {
 	}
 	spec := s.req.Query.Aggregate
 	a := &Aggregation{spec: spec, maxGroups: s.req.MaxGroups, maxWork: aggregateKeyFactor * int64(s.cfg.MaxKeys), meter: &s.meter}
-	if !s.meter.canHide {
-		s.meter.limit += (aggregateKeyFactor - 1) * s.cfg.MaxKeys
-	}
+	s.meter.limit += (aggregateKeyFactor - 1) * s.cfg.MaxKeys
 	a.current = entityValues{a: a, outputs: map[string][]int{}, values: make([]outputValues, len(spec.Outputs))}
 	for i, o := range spec.Outputs {
 		zone, _ := o.Location()

@@ -146,7 +146,7 @@ func (s *Scope) innerSource(name string) (Collection, bool, error) {
 // newSearch returns a search that can evaluate the scope for given entities. It uses the group
 // memberships with which the scope was created.
 func (s *Scope) newSearch(v *storage.View) *search {
-	x := &search{execution: new(execution), tune: new(defaultTuning()), view: v.Prepaid(), order: &order{maxStringLen: keys.MaxValue}}
+	x := &search{execution: new(execution), tune: new(defaultTuning()), view: v.Prepaid(nil), order: &order{maxStringLen: keys.MaxValue}}
 	x.req = &Request{App: s.app, From: s.From, For: s.viewer, Inner: s.innerSource}
 	x.meter = meter{ctx: context.Background(), limit: math.MaxInt}
 	x.caller = caller{Caller: s.caller, viewer: s.viewer, groupsLoaded: s.groups}
@@ -166,16 +166,10 @@ func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*
 	if err != nil || s.dependencies == nil {
 		return s, err
 	}
-	err = e.withMemory(ctx, req.App, func(reserved int) (int, error) {
+	err = e.withMeter(ctx, req, func(m meter) (int, error) {
 		x := s.newSearch(v)
-		x.cfg, x.tune, x.meter = &e.cfg, &e.tune, e.newMeter(ctx, req, reserved)
+		x.cfg, x.tune, x.meter = &e.cfg, &e.tune, m
 		defer x.meter.release()
-		if e.cfg.Scheduler != nil {
-			if err := e.cfg.Scheduler.Enter(ctx, req.App); err != nil {
-				return 0, err
-			}
-			defer e.cfg.Scheduler.Leave(ctx, req.App)
-		}
 		x.meter.restrict(time.Now().Add(e.cfg.MaxTime), true)
 		p := x.parts[s.From.ID]
 		x.substitute(p)

@@ -38,8 +38,11 @@ func (s *search) direct() {
 	}
 	seen := make(map[entity.Seq]bool, len(targets))
 	for _, target := range targets {
+		if s.fail(s.meter.add(2)) { // This can yield, so it must not hold an uncharged entity.
+			return
+		}
 		e, ok, err := s.readTarget(target)
-		if s.fail(err) || s.fail(s.meter.add(2)) {
+		if s.fail(err) {
 			return
 		}
 		if !ok || !s.admit(s.req.From.ID, &e) || seen[e.Seq] || s.req.List != nil && !s.inList(e.Seq) || !s.matches(s.req.From.ID, &e) {

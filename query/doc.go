@@ -10,8 +10,8 @@
 //
 //   - Every query runs on behalf of a [Viewer]. A search that can encounter entities hidden from
 //     the viewer is called restricted. It evaluates the read rule before the query's condition, has
-//     no key limit, and uses its own plans (restricted.go), so that its result and its errors
-//     depend only on readable entities.
+//     a random key limit, and uses its own plans (restricted.go), so that its result depends
+//     only on readable entities.
 //   - Probes evaluate subqueries for each candidate (subquery.go). The values of a subquery only
 //     help to find candidates (subqueryplan.go).
 //   - A matcher (matcher.go) evaluates the condition with package cond, and computes the sort
@@ -30,8 +30,8 @@
 // # Limits
 //
 // The configuration limits both memory and work. A query that would examine too many keys fails
-// with a QueryTooCostly error, whose message suggests a suitable index. A restricted search has a
-// time limit instead of a key limit.
+// with a QueryTooCostly error, whose message suggests a suitable index. A restricted search also
+// has a time limit.
 //
 // The package reads keys and records. It is independent of HTTP, URL paths and permissions.
 package query

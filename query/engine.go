@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -22,17 +23,14 @@ import (
 // Config contains the limits and dependencies of an [Engine].
 type Config struct {
 	CursorKey cursor.Key // key that authenticates cursors, derived from the cluster key
-	// MaxKeys is the maximum number of keys that a query may examine. It does not apply to a query
-	// that can encounter entities hidden from the viewer.
+	// MaxKeys is the maximum number of keys that a query may examine. A query that can encounter
+	// entities hidden from the viewer may exceed it by a random margin.
 	MaxKeys   int
-	MaxSet    int       // maximum number of entities in one in-memory set
-	PageBytes int       // page size limit, in bytes of entity data; a page that exceeds it ends early with a cursor
-	Scheduler Scheduler // shares CPU time between queries; if nil, all queries run concurrently
-	Memory    Memory    // shares working memory between queries; if nil, memory is unlimited
+	MaxSet    int // maximum number of entities in one in-memory set
+	PageBytes int // page size limit, in bytes of entity data; a page that exceeds it ends early with a cursor
 
-	// Pages returns the budget of the request associated with ctx. If Pages or its result is nil,
-	// rows are charged to Memory, and only while the query runs.
-	Pages func(ctx context.Context) PageBudget
+	// Budget returns the budget that pays for a query. If it is nil, queries are not limited.
+	Budget func(ctx context.Context, app entity.AppID) Budget
 
 	// MaxTime is the time limit for queries with subqueries or hidden entities. It should exceed
 	// the request timeout, but be shorter than the timeout for one step of a background task.
@@ -47,28 +45,15 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
-// A Scheduler shares CPU time between queries. The context passed to each method identifies the
-// client that issued the query.
-type Scheduler interface {
-	// Enter blocks until the query may run. It returns an error if the query is rejected.
-	Enter(ctx context.Context, app entity.AppID) error
-	// Yield lets waiting queries run first. It returns early if ctx is canceled.
-	Yield(ctx context.Context, app entity.AppID)
-	// Leave reports that a query admitted by Enter has finished. Its arguments must be the same as
-	// those passed to Enter.
-	Leave(ctx context.Context, app entity.AppID)
-}
-
-// Memory shares a limited amount of working memory between queries. The context passed to each
-// method identifies the client that issued the query.
-type Memory interface {
-	// Take reserves the given number of bytes without blocking and reports whether it succeeded.
-	Take(ctx context.Context, app entity.AppID, bytes int) bool
-	// Wait blocks until it has reserved the given number of bytes. It returns an error if ctx is
-	// canceled first.
-	Wait(ctx context.Context, app entity.AppID, bytes int) error
-	// Give releases bytes that were reserved by Take or Wait.
-	Give(ctx context.Context, app entity.AppID, bytes int)
+// A Budget provides the CPU time and the working memory of a query. See [fairshare.Budget].
+type Budget interface {
+	Begin()
+	End()
+	Compute(ctx context.Context, size int, f func() error) error
+	Yield(ctx context.Context) error
+	Charge(ctx context.Context, bytes int) error
+	TryCharge(bytes int) bool
+	Release(bytes int)
 }
 
 // DefaultConfig returns a configuration with the default limits.
@@ -95,42 +80,9 @@ func (e *Engine) MaxKeys() int { return e.cfg.MaxKeys }
 
 // Run executes a request on a view. It returns an IllegalArgument error if the cursor belongs to a
 // different request, a QueryTooCostly error if the query exceeds its key, memory or time limit, and
-// a Timeout error if ctx is canceled. It also passes on errors from [Config.Scheduler] and
-// [Config.Memory], and from the [PageBudget].
-//
-// If the client's memory quota is exhausted, Run releases the query's resources, waits for a larger
-// reservation and restarts the query.
+// a Timeout error if ctx is canceled. It also passes on errors from the [Budget].
 func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
-	if req.HasCapacity == nil && !req.OmitJSON && e.cfg.Pages != nil {
-		if budget := e.cfg.Pages(ctx); budget != nil {
-			return e.runCharged(ctx, v, *req, budget)
-		}
-	}
-	return e.run(ctx, v, req)
-}
-
-// run is like [Engine.Run], but does not charge a [PageBudget].
-func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
-	// If the parsed query is large, reserve memory for it now, and reject the query if the
-	// reservation fails. Waiting for a reservation would not reduce memory use, because the parsed
-	// query has already been allocated.
-	if size := ParsedSize(req.Query); size > freeMemory/4 && e.cfg.Memory != nil {
-		if !e.cfg.Memory.Take(ctx, req.App, size) {
-			return nil, fault.New(fault.Overloaded, "too many large queries are in progress; retry later")
-		}
-		defer e.cfg.Memory.Give(ctx, req.App, size)
-	}
-	page, err := e.retry(ctx, v, req)
-	// The search has released its memory, and a page includes its first row even if the response
-	// has no capacity for it. Charge that row to the view's reader.
-	if err == nil && len(page.Rows) > 0 {
-		if size := len(page.Rows[0].Entity.JSON); !v.Reserve(size) {
-			if err := v.Wait(size); err != nil {
-				return nil, err
-			}
-			page, err = e.retry(ctx, v, req)
-		}
-	}
+	page, err := e.run(ctx, v, req)
 	if err != nil || !req.Total || req.Limit == 0 || page.Total != nil {
 		return page, err
 	}
@@ -140,7 +92,7 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page,
 		Aggregate: &ql.Aggregate{Outputs: []ql.Output{{Func: ql.Count, Name: "count"}}},
 	}
 	counting.Cursor, counting.Explain, counting.MaxGroups = "", false, 1
-	counted, err := e.retry(ctx, v, &counting)
+	counted, err := e.run(ctx, v, &counting)
 	if err != nil {
 		return nil, err
 	}
@@ -149,50 +101,73 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page,
 	return page, nil
 }
 
-// retry runs a search until it has enough memory to finish.
-func (e *Engine) retry(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
-	err = e.withMemory(ctx, req.App, func(reserved int) (needed int, err error) {
-		page, needed, err = e.attempt(ctx, v, req, reserved)
-		return needed, err
-	})
-	return page, err
-}
-
-// withMemory calls a function that behaves like [Engine.attempt] until it has enough memory.
-func (e *Engine) withMemory(ctx context.Context, app entity.AppID, attempt func(reserved int) (needed int, err error)) error {
-	for reserved := 0; ; {
-		needed, err := attempt(reserved)
+// withMeter calls attempt until it has enough memory. An attempt that lacks memory is abandoned,
+// because it has already loaded the entity that it cannot pay for. The next one waits for a larger
+// charge before it starts. A small query takes a CPU slot only when it first yields.
+func (e *Engine) withMeter(ctx context.Context, req *Request, attempt func(meter) (needed int, err error)) error {
+	m := meter{ctx: ctx, limit: e.cfg.MaxKeys - req.Spent, yieldTime: e.tune.yieldTime}
+	if e.cfg.Budget == nil {
+		_, err := attempt(m)
+		return err
+	}
+	m.budget = e.cfg.Budget(ctx, req.App)
+	m.budget.Begin()
+	defer m.budget.End()
+	if err := m.process(ParsedSize(req.Query)); err != nil {
+		return err
+	}
+	for {
+		needed, err := attempt(m)
 		if !errors.Is(err, errNoMemory) {
 			return err
 		}
-		// Grow the memory reservation exponentially, to limit the number of times that the query
-		// restarts.
-		reserved = min(max(needed+needed/4, 2*reserved), MaxMemory)
-		if err := e.cfg.Memory.Wait(ctx, app, reserved); err != nil {
+		m.reserved = min(max(needed+needed/4, 2*m.reserved), MaxMemory)
+		if err := m.budget.Charge(ctx, m.reserved); err != nil {
 			return err
 		}
 	}
 }
 
-func (e *Engine) newMeter(ctx context.Context, req *Request, reserved int) meter {
-	return meter{ctx: ctx, app: req.App, scheduler: e.cfg.Scheduler, memory: e.cfg.Memory, limit: e.cfg.MaxKeys - req.Spent, reserved: reserved, yieldTime: e.tune.yieldTime}
+// run executes one search.
+func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
+	err = e.withMeter(ctx, req, func(m meter) (int, error) {
+		s := &search{cfg: &e.cfg, tune: &e.tune, req: new(*req), execution: &execution{meter: m}}
+		s.view = v.Prepaid(s.meter.process)
+		defer s.meter.release()
+		page, err = e.attempt(s)
+		err = cmp.Or(s.meter.denied, err) // A value that was not loaded looks corrupt.
+		if err == nil {
+			err = page.keep(v, req)
+		}
+		return s.meter.needed(), err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return page, nil
 }
 
-// attempt runs the search once. It takes ownership of the caller's memory reservation and releases
-// it before returning. If it fails with errNoMemory, it also returns the number of bytes that the
-// search needed.
-func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, reserved int) (page *Page, needed int, err error) {
-	reqCopy := *req
-	// The meter charges the search's reads, because a search must not wait in its CPU slot.
-	s := &search{cfg: &e.cfg, tune: &e.tune, view: v.Prepaid(), req: &reqCopy}
-	s.execution = &execution{meter: e.newMeter(ctx, req, reserved)}
-	defer s.meter.release()
-	if e.cfg.Scheduler != nil {
-		if err := e.cfg.Scheduler.Enter(ctx, req.App); err != nil {
-			return nil, 0, err
-		}
-		defer e.cfg.Scheduler.Leave(ctx, req.App)
+// keep charges the page to the view's reader, before the search releases its memory.
+func (p *Page) keep(v *storage.View, req *Request) error {
+	rows := p.Rows
+	switch {
+	case req.OmitJSON:
+		p.dropJSON()
+		return nil
+	case req.HasCapacity != nil: // A page has its first row even if the caller has no capacity.
+		rows, v = rows[:min(1, len(rows))], v.Streaming()
+	case req.Transient:
+		v = v.Transient()
 	}
+	size := 0
+	for i := range rows {
+		size += len(rows[i].Entity.JSON)
+	}
+	return v.Keep(size)
+}
+
+// attempt runs the search once.
+func (e *Engine) attempt(s *search) (page *Page, err error) {
 	s.started = time.Now()
 	defer func() {
 		if closed := s.close(); err == nil && closed != nil {
@@ -211,10 +186,7 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 			clear(s.order.collators)
 		}
 	}()
-	if page, err = s.execute(); err == nil && req.OmitJSON {
-		page.dropJSON()
-	}
-	return page, s.meter.needed(), err
+	return s.execute()
 }
 
 // execute validates the request, runs the search and builds the page.
@@ -242,6 +214,9 @@ func (s *search) execute() (page *Page, err error) {
 	s.prepareSkipping()
 	if s.isRestricted() {
 		s.meter.restrict(s.started.Add(s.cfg.MaxTime), s.canHide())
+	}
+	if s.meter.canHide {
+		s.meter.limit -= req.SpentRestricted
 	}
 	s.run()
 	if s.err == nil && s.prober != nil {

@@ -156,8 +156,8 @@ func (g *indexAggregator) sourceIn(p *planner, x *entity.Composite) (aggregateSo
 	if len(src.inGroup.rest) > 0 || g.grouped != nil && groupedAt != src.fixed || src.measuredAt < src.trailing {
 		return src, false
 	}
-	// Arrays multiply the entries, which could exceed the key limit. A restricted search has no key
-	// limit, and its plan must not depend on the arrays of hidden entities.
+	// Arrays multiply the entries, which could exceed the key limit. The plan of a restricted search
+	// must not depend on the arrays of hidden entities.
 	multiplies := func(k entity.CompositeKey) bool {
 		return !p.s.meter.restricted && !p.c.singleValued(p.c.property(k.Property))
 	}

@@ -1,7 +1,6 @@
 package query
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -254,16 +253,6 @@ func TestRepeatedComparisonsDoNotMultiplyHiddenKeys(t *testing.T) {
 	}
 }
 
-// exhaustedMemory is a [Memory] that denies every reservation.
-type exhaustedMemory struct{}
-
-func (exhaustedMemory) Take(context.Context, entity.AppID, int) bool { return false }
-func (exhaustedMemory) Give(context.Context, entity.AppID, int)      {}
-
-func (exhaustedMemory) Wait(context.Context, entity.AppID, int) error {
-	return fault.New(fault.Overloaded, "no memory")
-}
-
 // TestHiddenEntitiesNeedNoMemory verifies that a caller who has exhausted their memory quota cannot
 // detect hidden entities through a 503 response.
 func TestHiddenEntitiesNeedNoMemory(t *testing.T) {
@@ -282,7 +271,7 @@ func TestHiddenEntitiesNeedNoMemory(t *testing.T) {
 			k.w.list(b, List{Owner: near, List: keys.Feed}, d.Seq, 1, true)
 		}
 	})
-	k.w.engine.cfg.Memory, k.w.engine.tune.baseSlice = exhaustedMemory{}, 1
+	k.w.engine.cfg.Budget, k.w.engine.tune.baseSlice = exhaustedBudget().get, 1
 	for _, text := range []string{"", "pin < 1000", "order by pin", "at within 1000 of 1, 1", "direct n0, n1"} {
 		for source, req := range map[string]Request{
 			"collection":  {},
@@ -301,8 +290,8 @@ func TestHiddenEntitiesNeedNoMemory(t *testing.T) {
 // regardless of which plan finishes first.
 func TestRivalsReleaseMemory(t *testing.T) {
 	k := notes(t, 20, nil, func(i int) string { return fmt.Sprintf(`"shared":true,"n":%d,"padding":%s`, i, padding(40<<10)) })
-	memory := &countedMemory{}
-	k.w.engine.cfg.Memory = memory
+	memory := &testBudget{}
+	k.w.engine.cfg.Budget = memory.get
 	for _, text := range []string{"order by n", "n > 0 order by missing, n", "n < 2"} {
 		if _, err := k.w.page(&Request{From: k.source(), Limit: 2, Query: mustParse(t, text)}); err != nil || memory.held != 0 {
 			t.Errorf("%q: error %v, %d bytes leaked", text, err, memory.held)
@@ -310,17 +299,8 @@ func TestRivalsReleaseMemory(t *testing.T) {
 	}
 }
 
-// countedMemory is a [Memory] that grants and counts every reservation.
-type countedMemory struct{ scarceMemory }
-
-func (m *countedMemory) Take(_ context.Context, _ entity.AppID, n int) bool {
-	m.held += n
-	return true
-}
-
 // TestRestrictedSearchHasTimeLimit verifies that a search is limited in time if a read rule applies
-// to it. Without the time limit, such a search could run indefinitely: it is exempt from the limit
-// on examined keys, and streams and background tasks have no request deadline.
+// to it, because streams and background tasks have no request deadline.
 func TestRestrictedSearchHasTimeLimit(t *testing.T) {
 	k := notes(t, checkEvery, nil, func(int) string { return `"shared":true` })
 	k.w.engine.cfg.MaxTime = -1
@@ -344,6 +324,22 @@ func TestScopeMatcherAppliesPatternsOnlyToReadableEntities(t *testing.T) {
 		m := &stoppingMeter{}
 		if _, err := NewScopeMatcher([]*Scope{scope}, m).Match(&d.Entity); err != nil || (m.pauses > 1) != (i == 0) {
 			t.Errorf("entity %d: error %v after %d pauses", i, err, m.pauses)
+		}
+	}
+}
+
+// TestRestrictedSearchHasRandomKeyLimit verifies that the same query sometimes exceeds the limit
+// and sometimes does not, so that a failure does not identify a hidden key.
+func TestRestrictedSearchHasRandomKeyLimit(t *testing.T) {
+	k := notes(t, 10, nil, func(int) string { return `"shared":true` })
+	for margin, want := range map[int]string{0: "map[false:true]", maxKeyMargin / 2: "map[false:true true:true]", maxKeyMargin: "map[true:true]"} {
+		rejected := map[bool]bool{}
+		for range 50 {
+			_, err := k.w.page(&Request{From: k.source(), Limit: 10, SpentRestricted: k.w.engine.cfg.MaxKeys + margin})
+			rejected[fault.Is(err, fault.QueryTooCostly)] = true
+		}
+		if got := fmt.Sprint(rejected); got != want {
+			t.Errorf("%d keys above the limit: got the rejections %s, want %s", margin, got, want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -187,8 +188,8 @@ func TestSettingsOfConnectedCollectionsAreCharged(t *testing.T) {
 			s.Plan.All, s.Plan.Fields = false, numberedTerms(1000, strings.Repeat("x", 500)+"#")
 			s.Rules[entity.RuleRead] = entity.RowRule{Text: text, Tree: r.Tree()}
 		})
-		memory := &scarceMemory{}
-		w.engine.cfg.Memory = memory
+		memory := &testBudget{scarce: true}
+		w.engine.cfg.Budget = memory.get
 		_, err = w.page(req)
 		if fails && !fault.Is(err, fault.QueryTooCostly) || !fails && err != nil || memory.waits == 0 || memory.held != 0 {
 			t.Errorf("rule %s: error %v, memory %+v", text, err, memory)
@@ -265,7 +266,7 @@ func TestLongGroupValueIsNotLookedUp(t *testing.T) {
 	v := w.state.View(testPartition)
 	defer v.Close()
 	r := &LiveResult{engine: w.engine, Page: &Page{Aggregation: a}, req: Request{App: testApp, From: k.source(), Query: &ql.Query{}}}
-	r.engine.cfg.Scheduler = rejectingScheduler{}
+	r.engine.cfg.Budget = (&testBudget{computeErr: fairshare.ErrNoCPU}).get
 	if err := r.restoreSpellings(t.Context(), v); err != nil || !r.stale {
 		t.Errorf("stale is %t; error %v", r.stale, err)
 	}
@@ -328,11 +329,4 @@ func TestLiveAggregateChargesItsCaller(t *testing.T) {
 			t.Errorf("%s: error is %v, want %v; stale is %t", name, err, tc.want, r.Stale())
 		}
 	}
-}
-
-// rejectingScheduler makes every query fail.
-type rejectingScheduler struct{ Scheduler }
-
-func (rejectingScheduler) Enter(context.Context, entity.AppID) error {
-	return fault.New(fault.Overloaded, "unexpected query")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// maxWindowBytes is the size of the entities at which a window ends early.
+// maxWindowBytes is the size of the entities at which the page of a window ends with a cursor.
 const maxWindowBytes = 4 << 20
 
 // LiveResult keeps the first page of a query (a window) or the rows of an aggregate up to date

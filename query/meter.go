@@ -1,9 +1,9 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"runtime"
 	"time"
@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/ql"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // These constants determine how often a search yields to other queries; see package cond.
@@ -30,8 +29,7 @@ const (
 const (
 	// freeMemory is the working memory that a search may use without a reservation.
 	freeMemory = 64 << 10
-	// MaxMemory is the working memory limit of one search. [Config.Memory] must be able to grant
-	// it.
+	// MaxMemory is the working memory limit of one search.
 	MaxMemory = 64 << 20
 	// EntityCopies is the number of copies of an entity that are in memory while it is evaluated:
 	// the stored record, a case-folded string and the copy in the result.
@@ -66,9 +64,8 @@ type Meter = cond.Meter
 // search at its deadline or at a limit. It implements [Meter].
 type meter struct {
 	ctx       context.Context
-	app       entity.AppID
-	scheduler Scheduler // shares CPU time between queries; may be nil
-	memory    Memory    // shares working memory between queries; may be nil
+	budget    Budget // may be nil
+	denied    error  // first error of process
 	examined  int
 	limit     int
 	check     int           // number of examined keys at which the search next yields to other queries
@@ -77,14 +74,14 @@ type meter struct {
 	resumed   time.Time     // time of the last yield, or of the first call of add
 	yieldTime time.Duration // see [tuning]
 
-	// caller, if it is not nil, provides the CPU time and memory instead of scheduler and memory. It
-	// is set during the update of a live aggregate, which runs in the caller's CPU slot.
+	// caller, if it is not nil, provides the CPU time and memory instead of budget. It is set
+	// during the update of a live aggregate, which runs in the caller's CPU slot.
 	caller    Meter
 	callerErr error // error with which caller.Pause has stopped the update
 
 	restricted bool // whether the search uses the plans in restricted.go, and has a deadline
 	// canHide is set if the search can encounter hidden entities. Errors must not reveal them, so such
-	// a search has no key limit.
+	// a search has a random key limit.
 	canHide  bool
 	deadline time.Time
 	// switchPlan, if it is not nil, is called whenever the search yields, so that competing query
@@ -103,14 +100,33 @@ type meter struct {
 	borrowed int // bytes reserved for optional optimizations; see borrow
 }
 
-// restrict sets a deadline, which replaces the limit on examined keys if canHide is true. Ordinary
-// requests time out before this deadline, so it affects only streaming requests and background
-// tasks.
+// maxKeyMargin is the upper bound of the random number of keys that [meter.restrict] adds.
+const maxKeyMargin = 1_000_000
+
+// restrict sets a deadline. Ordinary requests time out before this deadline, so it affects only
+// streaming requests and background tasks.
+//
+// If canHide is true, restrict raises the key limit by a random margin. With a fixed limit, a
+// caller could pad a query so that the key of one hidden entity decides whether it fails. The
+// margin is a sum, so that its distribution has no edge at which one key would stand out.
 func (m *meter) restrict(deadline time.Time, canHide bool) {
 	m.restricted, m.canHide, m.deadline = true, canHide, deadline
 	if canHide {
-		m.limit = math.MaxInt
+		const terms = 4
+		for range terms {
+			m.limit += rand.IntN(maxKeyMargin / terms)
+		}
 	}
+}
+
+// process takes a CPU slot for the rest of the query before it handles much data. The slots limit
+// the number of large entities that are loaded but not yet charged.
+func (m *meter) process(bytes int) error {
+	if m.budget == nil {
+		return nil
+	}
+	m.denied = cmp.Or(m.denied, m.budget.Compute(m.ctx, bytes, func() error { return nil }))
+	return m.denied
 }
 
 // read accounts for reading an entity of the given size.
@@ -134,8 +150,8 @@ func (m *meter) yield() error {
 		m.callerErr = m.caller.Pause(0)
 		return m.callerErr
 	}
-	if m.scheduler != nil {
-		m.scheduler.Yield(m.ctx, m.app)
+	if m.budget != nil {
+		_ = m.budget.Yield(m.ctx) // It fails only after the deadline, which checkpoint reports.
 	}
 	runtime.Gosched()
 	err := m.checkpoint()
@@ -230,10 +246,10 @@ func (m *meter) holdRows(bytes int) error {
 // borrow tries to reserve memory for an optional optimization and reports whether it succeeded.
 // Unlike the other methods, it never makes the search fail or wait.
 func (m *meter) borrow(bytes int) bool {
-	if m.memory == nil {
+	if m.budget == nil {
 		return true
 	}
-	if !m.memory.Take(m.ctx, m.app, bytes) {
+	if !m.budget.TryCharge(bytes) {
 		return false
 	}
 	m.borrowed += bytes
@@ -243,7 +259,7 @@ func (m *meter) borrow(bytes int) bool {
 // release returns all reserved memory to the pool.
 func (m *meter) release() {
 	if total := m.reserved + m.borrowed; total > 0 {
-		m.memory.Give(m.ctx, m.app, total)
+		m.budget.Release(total)
 	}
 	m.reserved, m.borrowed = 0, 0
 }
@@ -263,14 +279,13 @@ func (m *meter) needed() int {
 	return n
 }
 
-// reserve extends the reservation to the needed amount. It does not block, because searches that
-// wait while they hold memory could deadlock.
+// reserve extends the reservation to the needed amount. It does not block; see [Engine.withMeter].
 func (m *meter) reserve() error {
 	more := m.needed() - m.reserved
 	switch {
 	case m.caller != nil && m.scratch > freeMemory: // The caller itself charges for entities and groups.
 		return m.caller.Scratch(m.scratch - freeMemory)
-	case m.memory == nil:
+	case m.budget == nil:
 		return nil
 	case m.needed() > MaxMemory, m.restricted && m.retained > MaxMemory/2:
 		return errTooCostly
@@ -278,7 +293,7 @@ func (m *meter) reserve() error {
 		return nil
 	}
 	more += freeMemory // Reserve more than is needed now, so that small increases do not each have to lock the memory pool.
-	if !m.memory.Take(m.ctx, m.app, more) {
+	if !m.budget.TryCharge(more) {
 		return errNoMemory
 	}
 	m.reserved += more

@@ -105,44 +105,23 @@ func TestMatchesInLongStrings(t *testing.T) {
 	}
 }
 
-// cancelingScheduler is a [Scheduler] that cancels the query the fifth time that the query yields.
-type cancelingScheduler struct {
-	countingScheduler
-	cancel context.CancelFunc
-}
-
-func (t *cancelingScheduler) Yield(context.Context, entity.AppID) {
-	if t.yielded++; t.yielded == 5 {
-		t.cancel()
-	}
-}
-
 func TestQueryStopsWithinOneEntity(t *testing.T) {
 	k := collectionOf(t, `{"a":"`+strings.Repeat("x", 60_000)+`"}`)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	scheduler := &cancelingScheduler{cancel: cancel}
-	k.w.engine.cfg.Scheduler = scheduler
+	scheduler := &testBudget{}
+	scheduler.onYield = func() {
+		if scheduler.yielded == 5 {
+			cancel()
+		}
+	}
+	k.w.engine.cfg.Budget = scheduler.get
 	v := k.w.state.View(testPartition)
 	defer v.Close()
 	_, err := k.w.engine.Run(ctx, v, &Request{App: testApp, From: k.source(), Limit: 1, Query: mustParse(t, "a = '*"+strings.Repeat("?", 2000)+"y*'")})
 	if !fault.Is(err, fault.Timeout) || scheduler.yielded != 5 {
 		t.Errorf("got %v after %d yields, want a timeout after 5", err, scheduler.yielded)
 	}
-}
-
-// scarceMemory grants memory only to a query that waits for it.
-type scarceMemory struct{ held, waits int }
-
-func (m *scarceMemory) Take(context.Context, entity.AppID, int) bool  { return false }
-func (m *scarceMemory) Give(_ context.Context, _ entity.AppID, n int) { m.held -= n }
-
-func (m *scarceMemory) Wait(_ context.Context, _ entity.AppID, n int) error {
-	if m.held != 0 {
-		return fmt.Errorf("waiting while holding %d bytes", m.held)
-	}
-	m.held, m.waits = n, m.waits+1
-	return nil
 }
 
 func TestQueriesReserveWorkingMemory(t *testing.T) {
@@ -163,13 +142,13 @@ func TestQueriesReserveWorkingMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		req.HasCapacity = func(int, int) bool { return true }
-		tc.k.w.engine.cfg.Memory = nil
+		tc.k.w.engine.cfg.Budget = nil
 		want, err := tc.k.w.page(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		memory := &scarceMemory{}
-		tc.k.w.engine.cfg.Memory = memory
+		memory := &testBudget{scarce: true}
+		tc.k.w.engine.cfg.Budget = memory.get
 		got, err := tc.k.w.page(req)
 		if err != nil || names(got.Rows) != names(want.Rows) || got.Cursor != want.Cursor {
 			t.Errorf("%q: the result differs after waiting for memory (error: %v)", tc.query, err)
@@ -178,6 +157,7 @@ func TestQueriesReserveWorkingMemory(t *testing.T) {
 			t.Errorf("%q: %d waits, %d bytes leaked", tc.query, memory.waits, memory.held)
 		}
 	}
+	many.w.engine.cfg.Budget = exhaustedBudget().get
 	req, _ := many.request(anyOfN(500, "serial = %d"), 1)
 	if _, err := many.w.page(req); !fault.Is(err, fault.Overloaded) {
 		t.Errorf("a large query without memory returned %v", err)

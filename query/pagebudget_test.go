@@ -1,46 +1,41 @@
 package query
 
 import (
-	"context"
 	"testing"
 
-	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage"
 )
 
-type fixedPageBudget struct{ left int }
-
-func (b *fixedPageBudget) KeepPage(bytes int) { b.left -= bytes }
-
-func (b *fixedPageBudget) ReservePage(bytes int) error {
-	if bytes > b.left {
-		return fault.New(fault.Overloaded, "no memory")
-	}
-	return nil
+// pageBudget records the charges of pages. A query must not use the other methods of its view's
+// budget, because it would then pay for hidden entities.
+type pageBudget struct {
+	storage.Budget
+	kept, transient int
 }
 
-func TestPagesAddUp(t *testing.T) {
-	const body = `{"a":1}`
+func (b *pageBudget) Keep(size int) error             { b.kept += size; return nil }
+func (b *pageBudget) Charge(_ []byte, size int) error { b.transient += size; return nil }
+func (b *pageBudget) Close() error                    { return nil }
+
+func TestPagesAreChargedToTheView(t *testing.T) {
+	body := `{"a":` + padding(100<<10) + `}`
 	k := collectionOf(t, body, body)
-	for _, tc := range []struct {
-		transient, omit bool
-		rows, wantPages int
-	}{{false, false, 5, 2}, {true, false, 2, 4}, {true, false, 1, 0}, {false, true, 0, 4}} {
-		budget := &fixedPageBudget{tc.rows * len(body)}
-		k.w.engine.cfg.Pages = func(context.Context) PageBudget { return budget }
-		req, err := k.request("select *", 10)
-		if err != nil {
-			t.Fatal(err)
+	for name, tc := range map[string]struct {
+		req             Request
+		kept, transient int
+	}{
+		"default":     {kept: 2},
+		"Transient":   {req: Request{Transient: true}, transient: 2},
+		"OmitJSON":    {req: Request{OmitJSON: true}},
+		"HasCapacity": {req: Request{HasCapacity: func(int, int) bool { return false }}, transient: 1},
+	} {
+		v, budget := k.w.state.View(testPartition), new(pageBudget)
+		v.SetBudget(budget)
+		tc.req.App, tc.req.From, tc.req.Limit = testApp, k.source(), 10
+		_, err := k.w.engine.Run(t.Context(), v, &tc.req)
+		if err != nil || budget.kept != tc.kept*len(body) || budget.transient != tc.transient*len(body) {
+			t.Errorf("%s: charged %+v, error %v", name, budget, err)
 		}
-		req.Transient, req.OmitJSON = tc.transient, tc.omit
-		for i := range 4 {
-			page, err := k.w.page(req)
-			if i >= tc.wantPages {
-				if !fault.Is(err, fault.Overloaded) {
-					t.Errorf("%+v: page %d returned %v, want Overloaded", tc, i, err)
-				}
-			} else if err != nil || len(page.Rows) != 2 || (page.Rows[0].Entity.JSON == nil) != tc.omit {
-				t.Errorf("%+v: page %d is %+v, %v", tc, i, page, err)
-			}
-		}
+		v.Close()
 	}
 }

@@ -339,8 +339,8 @@ func TestLargeConditions(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		scheduler := &countingScheduler{}
-		k.w.engine.cfg.Scheduler = scheduler
+		scheduler := &testBudget{}
+		k.w.engine.cfg.Budget = scheduler.get
 		before := cpuTime(t)
 		page, err := k.w.page(req)
 		if err != nil && !fault.Is(err, fault.QueryTooCostly) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/trellisdb/trellis/query/cursor"
 	"github.com/trellisdb/trellis/query/ql"
@@ -40,12 +41,12 @@ type Request struct {
 	// HasCapacity reports whether the response can hold the given number of entities with the given
 	// total size. If it returns false, the page ends early with a cursor, but always includes at
 	// least one entity. A direct query has no cursor, so it fails with an Overloaded error instead.
-	// A caller that sets HasCapacity accounts for the page. Otherwise, the [PageBudget] is charged.
+	// A caller that sets HasCapacity accounts for the page. Otherwise, the view is charged.
 	HasCapacity func(entities, bytes int) bool
 	// Transient declares that the caller drops the rows, or charges them elsewhere, before its next
-	// query. The page must fit in the [PageBudget], but is not added to the pages that are kept.
+	// query. See [storage.View.Transient].
 	Transient bool
-	// OmitJSON returns the entities without their JSON, so that the page needs no [PageBudget]. The
+	// OmitJSON returns the entities without their JSON, so that the page is not charged. The
 	// caller may use only the fields of such a page, not its methods.
 	OmitJSON bool
 
@@ -63,6 +64,9 @@ type Request struct {
 	// Spent is the number of keys that earlier queries of the same HTTP request have examined. They
 	// count toward [Config.MaxKeys].
 	Spent int
+	// SpentRestricted is like Spent for the keys of pages that were [Page.Restricted]. They count only
+	// toward the random limit of another such query, because an exact limit would reveal them.
+	SpentRestricted int
 }
 
 // Pending describes writes to a collection that the view does not contain.
@@ -141,8 +145,7 @@ func (p *Page) Truncate(n int) (bool, error) {
 	if p.search == nil {
 		return false, nil
 	}
-	// The query has finished and is no longer registered with the scheduler, so switch to a meter
-	// that never calls the scheduler.
+	// The query has finished, so switch to a meter without a budget.
 	p.search.meter = meter{ctx: p.search.meter.ctx, limit: math.MaxInt}
 	pos, err := p.search.positionOf(&p.Rows[n-1])
 	err = cmp.Or(err, p.search.close()) // A join can open iterators.
@@ -186,4 +189,13 @@ type Plan struct {
 	// The following fields are set only in the root, and only for administrators.
 	Advice     *Advice `json:"advice,omitempty" doc:"advice for the query as the administrator ran it"`
 	UserAdvice *Advice `json:"userAdvice,omitempty" doc:"advice for the same query under the read rule"`
+}
+
+// dropJSON removes all references to the JSON of entities, including those in the search and in the
+// spare capacity of the rows.
+func (p *Page) dropJSON() {
+	p.Rows, p.search = slices.Clone(p.Rows), nil
+	for i := range p.Rows {
+		p.Rows[i].Entity.JSON = nil
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/query/ql"
@@ -322,7 +323,7 @@ func (s *search) race(rivals []*rival, base func()) (winner *rival) {
 		for _, r := range rivals {
 			s.fail(r.close())
 			s.meter.examined += r.s.meter.examined
-			if s.err == nil && !s.meter.canHide { // The limit applies to each plan.
+			if s.err == nil { // The base plan has its own limit.
 				s.meter.limit += r.s.meter.examined
 			}
 		}
@@ -336,6 +337,13 @@ func (s *search) race(rivals []*rival, base func()) (winner *rival) {
 		return err
 	}
 	s.meter.switchPlan = func() error {
+		examined := 0
+		for _, r := range rivals {
+			examined += r.s.meter.examined
+		}
+		if examined > s.meter.limit { // The competing plans share one limit.
+			return nil
+		}
 		for _, r := range rivals {
 			if err := step(r); err != nil {
 				return err
@@ -385,8 +393,9 @@ func (p *planner) newRival(name string) *rival {
 		s.enableProbes(base.prober.cache)
 	}
 	s.parts = map[entity.CollectionID]*collectionState{p.c.c: &own}
-	s.meter = meter{ctx: base.meter.ctx, app: base.meter.app, scheduler: base.meter.scheduler, memory: base.meter.memory, yieldTime: base.meter.yieldTime}
-	s.meter.restrict(base.meter.deadline, true) // The plan stops when the base plan reaches the key limit.
+	s.meter = meter{ctx: base.meter.ctx, budget: base.meter.budget, yieldTime: base.meter.yieldTime}
+	s.meter.restrict(base.meter.deadline, true)
+	s.meter.limit = math.MaxInt // [search.race] applies the key limit.
 	// Share the base plan's cache of property metadata, because the compiled condition holds
 	// pointers into that cache.
 	c := &catalog{s: s, c: p.c.c, storage: p.c.storage, settings: p.c.settings, known: p.c.known}

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,31 +10,71 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// countingScheduler is a [Scheduler] that counts the calls to its methods.
-type countingScheduler struct {
+// testBudget is a [Budget] that counts the calls of its methods.
+type testBudget struct {
 	entered, yielded, left int
-	enterErr               error
+	held, waits            int
+
+	scarce     bool   // whether only a query that waits gets memory
+	computeErr error  // result of Compute
+	chargeErr  error  // result of Charge
+	onYield    func() // may be nil
 }
 
-func (t *countingScheduler) Enter(context.Context, entity.AppID) error {
-	t.entered++
-	return t.enterErr
+// exhaustedBudget returns a budget that grants no memory.
+func exhaustedBudget() *testBudget {
+	return &testBudget{scarce: true, chargeErr: fairshare.ErrNoMemory}
 }
-func (t *countingScheduler) Yield(context.Context, entity.AppID) { t.yielded++ }
-func (t *countingScheduler) Leave(context.Context, entity.AppID) { t.left++ }
+
+// get is a value for [Config.Budget].
+func (b *testBudget) get(context.Context, entity.AppID) Budget { return b }
+
+func (b *testBudget) Begin()        { b.entered++ }
+func (b *testBudget) End()          { b.left++ }
+func (b *testBudget) Release(n int) { b.held -= n }
+
+func (b *testBudget) Compute(_ context.Context, _ int, f func() error) error {
+	return cmp.Or(b.computeErr, f())
+}
+
+func (b *testBudget) Yield(context.Context) error {
+	b.yielded++
+	if b.onYield != nil {
+		b.onYield()
+	}
+	return nil
+}
+
+func (b *testBudget) TryCharge(n int) bool {
+	if !b.scarce {
+		b.held += n
+	}
+	return !b.scarce
+}
+
+func (b *testBudget) Charge(_ context.Context, n int) error {
+	if b.held != 0 {
+		return fmt.Errorf("waiting while holding %d bytes", b.held)
+	}
+	if b.chargeErr == nil {
+		b.held, b.waits = n, b.waits+1
+	}
+	return b.chargeErr
+}
 
 // TestLongSearchesYield verifies that a query enters the scheduler once, and that a long query
 // yields periodically.
 func TestLongSearchesYield(t *testing.T) {
 	k := sampleCollection(t, 3000)
 	for text, least := range map[string]int{"": 0, "title = '*nothing*'": 3000/checkEvery - 1} {
-		scheduler := &countingScheduler{}
-		k.w.engine.cfg.Scheduler = scheduler
+		scheduler := &testBudget{}
+		k.w.engine.cfg.Budget = scheduler.get
 		req, err := k.request(text, 10)
 		if err != nil {
 			t.Fatal(err)
@@ -45,10 +86,10 @@ func TestLongSearchesYield(t *testing.T) {
 			t.Errorf("%q: %+v, want %d at least", text, scheduler, least)
 		}
 	}
-	scheduler := &countingScheduler{enterErr: errors.New("full")}
-	k.w.engine.cfg.Scheduler = scheduler
+	scheduler := &testBudget{computeErr: errors.New("full")}
+	k.w.engine.cfg.Budget = scheduler.get
 	req, _ := k.request("", 10)
-	if _, err := k.w.page(req); !errors.Is(err, scheduler.enterErr) || scheduler.left != 0 {
+	if _, err := k.w.page(req); !errors.Is(err, scheduler.computeErr) || scheduler.left != scheduler.entered {
 		t.Errorf("rejected query: error %v, scheduler %+v", err, scheduler)
 	}
 }
@@ -80,8 +121,8 @@ func TestSeeksOverDeletedKeysAreCharged(t *testing.T) {
 		_, err = k.w.page(req)
 		return err
 	}
-	scheduler := &countingScheduler{}
-	if err := run(func(cfg *Config) { cfg.Scheduler = scheduler }); err != nil || scheduler.yielded < terms {
+	scheduler := &testBudget{}
+	if err := run(func(cfg *Config) { cfg.Budget = scheduler.get }); err != nil || scheduler.yielded < terms {
 		t.Errorf("got %d yields and error %v, want at least %d yields", scheduler.yielded, err, terms)
 	}
 	if err := run(func(cfg *Config) { cfg.MaxKeys = deleted * terms / 2 }); !fault.Is(err, fault.QueryTooCostly) {
@@ -93,8 +134,8 @@ func TestSeeksOverDeletedKeysAreCharged(t *testing.T) {
 // few keys it examines.
 func TestSlowSearchYields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		scheduler := &countingScheduler{}
-		m := meter{ctx: t.Context(), scheduler: scheduler, limit: 1000, yieldTime: defaultTuning().yieldTime}
+		scheduler := &testBudget{}
+		m := meter{ctx: t.Context(), budget: scheduler, limit: 1000, yieldTime: defaultTuning().yieldTime}
 		for want := range 3 {
 			for range 2 * clockEvery {
 				if err := m.add(1); err != nil {

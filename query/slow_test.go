@@ -1,7 +1,6 @@
 package query
 
 import (
-	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -29,13 +28,6 @@ func TestSlowQueriesDoNotFloodTheLog(t *testing.T) {
 	}
 }
 
-// yieldHook implements [Scheduler] by calling a function at every yield.
-type yieldHook func()
-
-func (yieldHook) Enter(context.Context, entity.AppID) error { return nil }
-func (h yieldHook) Yield(context.Context, entity.AppID)     { h() }
-func (yieldHook) Leave(context.Context, entity.AppID)       {}
-
 // TestQueryBecomesSlowWhileCheckingUnindexedEntities covers a query that crosses the slow query
 // threshold during its last step, the evaluation of partially indexed entities. A query starts
 // recording its plan only once it is slow, so that step must not assume that a plan has been
@@ -53,11 +45,13 @@ func TestQueryBecomesSlowWhileCheckingUnindexedEntities(t *testing.T) {
 	// Repeat the query, making it become slow at a different yield each time.
 	for slowAt, yields := 1, 1; slowAt <= yields; slowAt++ {
 		yields, cfg.SlowAfter = 0, time.Hour
-		cfg.Scheduler = yieldHook(func() {
+		budget := &testBudget{}
+		cfg.Budget = budget.get
+		budget.onYield = func() {
 			if yields++; yields == slowAt {
 				cfg.SlowAfter = time.Nanosecond
 			}
-		})
+		}
 		if _, err := w.page(&Request{From: k.source(), Limit: 10, Query: mustParse(t, "data contains 'nothing'")}); err != nil {
 			t.Fatalf("slow from yield %d: %v", slowAt, err)
 		}

@@ -482,7 +482,7 @@ func TestEachValueIsProbedOnce(t *testing.T) {
 	}
 }
 
-func TestKeyLimitAppliesToSubqueriesUnlessEntitiesAreHidden(t *testing.T) {
+func TestKeyLimitAppliesToSubqueries(t *testing.T) {
 	c := newChat(newFixture(t))
 	c.rooms.settings.Plan.All, c.rooms.settings.Plan.Fields = false, []string{"n"}
 	c.commit(func(b *storage.Batch) {
@@ -498,8 +498,10 @@ func TestKeyLimitAppliesToSubqueriesUnlessEntitiesAreHidden(t *testing.T) {
 		t.Errorf("got %v, want query_too_costly with advice", err)
 	}
 	c.rooms.setRule("n = 1")
-	_, err = c.page(&req)
-	c.must(err)
+	req.SpentRestricted = maxKeyMargin
+	if _, err := c.page(&req); !fault.Is(err, fault.QueryTooCostly) || !strings.Contains(err.Error(), "too many keys") {
+		t.Errorf("under a rule: got %v, want query_too_costly", err)
+	}
 }
 
 func BenchmarkSubqueries(b *testing.B) {
@@ -693,7 +695,7 @@ func TestSearchWithSubquery(t *testing.T) {
 func TestHiddenInnerEntitiesHaveNoEffect(t *testing.T) {
 	c := busyChat(t, 50)
 	c.memberships.setRule("member = ${user} and not n > 0")
-	c.engine.cfg.Memory, c.engine.cfg.MaxKeys, c.engine.tune.maxValues = exhaustedMemory{}, 1, 5
+	c.engine.cfg.Budget, c.engine.cfg.MaxKeys, c.engine.tune.maxValues = exhaustedBudget().get, 1, 5
 	req := c.request(inFive, roomsOf(inFive))
 	observe := func() (*Scope, string) {
 		v := c.state.View(testPartition)

@@ -73,7 +73,7 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	if !ok || err != nil || !r.DeniesOrphans(settings) {
 		return ok, err
 	}
-	orphan, err := isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e, true)
+	orphan, err := isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, true)
 	return !orphan, err
 }
 
@@ -84,7 +84,7 @@ func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entit
 	if err != nil || !settings.Model.HasAction(entity.Cascade) {
 		return false, err
 	}
-	return isOrphan(rule.ViewSource(v.Transient().Streaming(), app), settings, e, false)
+	return isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, false)
 }
 
 // isCascading reports whether an application has a pending cascade.
@@ -132,7 +132,7 @@ type caller struct {
 // probeOn lets the caller evaluate the subqueries of a rule outside a search.
 func (c *caller) probeOn(v *storage.View, app entity.AppID, r *rule.Rule) {
 	if len(r.Subqueries()) > 0 {
-		source := rule.ViewSource(v.Transient().Streaming(), app)
+		source := rule.ViewSource(v.Streaming(), app)
 		source.Meter = &c.probes
 		c.Probe = new(probeCache).ruleProbe(source)
 	}

@@ -64,13 +64,11 @@ func TestAllowances(t *testing.T) {
 			return postOfUser(1000+i, 1)
 		}},
 		"names": {'d', fault.QuotaExceeded, func(_ *usageFixture, i int) command.Op {
-			json := `{"a":1`
+			json := `{"` + large[:200] + `":{"a":1`
 			for k := range 100 {
-				json += fmt.Sprintf(`,"%s%d":1`, large[:200], k)
+				json += fmt.Sprintf(`,"p%d":1`, k)
 			}
-			op := create(i, json+"}")
-			op.Rules.Collection = fmt.Sprint("c", i)
-			return command.Batch{Ops: []command.Op{op, command.DeleteEntity{Collection: op.Rules.Collection, Target: command.Target{ID: idOf(i)}}}}
+			return creationIn(fmt.Sprint("c", i), i, json+"}}")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -93,7 +91,10 @@ func TestAllowances(t *testing.T) {
 				f.ok(command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(2)}})
 				f.want("", user, tc.write(f, 200))
 			}
-			if tc.last == fault.QuotaExceeded { // Administrators have a higher ceiling.
+			if tc.last == fault.QuotaExceeded { // Another user still has a share.
+				f.ok(create(900, "{}"))
+				f.want("", idOf(900), tc.write(f, 901))
+				// Administrators have a higher ceiling.
 				f.ok(tc.write(f, 201))
 				f.fill(func(i int) command.Op { return tc.write(f, 300+i) })
 				if size := f.sizeOf(keys.KindRange(3, 16, tc.kind)); size > 3*quota {
@@ -180,7 +181,7 @@ func TestFeedsAreAdmittedWhenPosted(t *testing.T) {
 	f.want(fault.QuotaExceeded, idOf(1), postOfUser(1000, 100))
 	f.want("", idOf(1), postOfUser(1000, 50))
 	f.want(fault.QuotaExceeded, idOf(1), postOfUser(2000, 50)) // The first post is still pending.
-	f.ok(postOfUser(2000, 50))
+	f.ok(postOfUser(2000, 60))                                 // This also fills the reserve.
 	f.ok(creationIn("users", 500, "{}"))
 	f.want(fault.QuotaExceeded, idOf(500), followOfUser(500))
 
@@ -205,6 +206,7 @@ func TestFeedsAreAdmittedWhenPosted(t *testing.T) {
 
 func TestFirstNamesAreFree(t *testing.T) {
 	f := newAllowanceFixture(t)
+	f.protocol = 12 // It neither frees names nor has shares.
 	for i := 0; i < 100 && f.charged(tables.NameBytes) <= 1<<20; i++ {
 		json := `{"a":1`
 		for k := range 100 {

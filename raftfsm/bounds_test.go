@@ -68,8 +68,8 @@ func TestEachWriterHasACeiling(t *testing.T) {
 	f := newAllowanceFixture(t)
 	f.ok(deployOf(entity.Function{Name: "f", Kind: entity.FunctionMutation}))
 	id := 1
-	for used := range int64(4) {
-		for writer, ceiling := range map[string]int64{"guest": 1, "user": 1, "task": 2, "admin": 3} {
+	for used := range int64(7) { // in halves of the allowance
+		for writer, ceiling := range map[string]int64{"guest": 3, "user": 3, "task": 4, "admin": 6} {
 			id++
 			create := creationIn("notes", id, fmt.Sprintf(`{"p%0100d":1}`, id))
 			cause := map[string]entity.Cause{"user": {User: idOf(1)}, "admin": {Admin: true}}[writer]
@@ -78,9 +78,9 @@ func TestEachWriterHasACeiling(t *testing.T) {
 				f.ok(command.PutTask{Task: command.NewTask{ID: idOf(id), Kind: "test"}})
 				op = command.StepTask{ID: idOf(id), Effect: create}
 			}
-			f.setCharged(tables.NameBytes, used<<20)
+			f.setCharged(tables.NameBytes, used<<19)
 			if err := f.as(entity.ID{}, op).Fault; (err != nil) != (used >= ceiling) {
-				t.Errorf("%s at %d MiB: got %v", writer, used, err)
+				t.Errorf("%s at %d halves: got %v", writer, used, err)
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func TestFeedTasksAreLimited(t *testing.T) {
 	f.ok(command.StepTask{ID: idOf(2000)})
 
 	f.machine.tx.TaskCounts = nil
-	f.setCharged(tables.TaskBytes, 16<<20)
+	f.setCharged(tables.TaskBytes, 24<<20)
 	f.want("", idOf(1), postOfUser(3000, 100))
 	f.want(fault.TooManyRequests, idOf(1), postOfUser(4000, 100))
 	f.ok(command.StepTask{ID: idOf(3000), Finish: true})

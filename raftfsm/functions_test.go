@@ -284,7 +284,7 @@ func TestFullQueueRejectsBeforeWriting(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	f.do(deployOf(itemsTrigger))
 	b := f.state.NewBatch(3)
-	tables.CallQueue.In(16).Put(b, entity.CallQueue{Calls: entity.MaxCalls / 2})
+	tables.CallQueue.In(16).Put(b, entity.CallQueue{Calls: entity.MaxCalls*3/4 + 1})
 	if err := b.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +295,7 @@ func TestFullQueueRejectsBeforeWriting(t *testing.T) {
 		t.Errorf("import: %+v", out)
 	}
 	if out := f.do(command.QueueCalls{Calls: []command.NewCall{{ID: idOf(1)}}, Background: true}); out.Fault != nil {
-		t.Errorf("queued calls cannot use the second half: %v", out.Fault)
+		t.Errorf("queued calls cannot use the last quarter: %v", out.Fault)
 	}
 }
 
@@ -537,4 +537,43 @@ func TestSecretLimitsAndPurge(t *testing.T) {
 	f.do(command.PurgeApplication{})
 	wantFault(t, f.do(deployOf()), fault.NotFound, "application has been deleted")
 	f.mustVerify() // Verification reports any key that a purged application still has.
+}
+
+func TestWritePausesAreShortAndLeaveGaps(t *testing.T) {
+	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
+	f.do(deployOf())
+	stale := f.do(newItem(1, `{"name":"a"}`)).Entities[0]
+	f.do(newItem(2, `{"name":"b"}`))
+	write := changeItem("a", `{"n":1}`)
+	f.do(write)
+	conflicting := command.Commit{Deployment: 1, Reads: []command.Read{readset.Listed("items", &stale)}, PauseMillis: 1 << 62}
+	for _, step := range []struct {
+		name    string
+		time    int64
+		request byte
+		op      command.Op
+		paused  bool // whether a write must wait, or a commit owns the pause
+	}{
+		{"start", 10_000, 1, conflicting, true},
+		{"write", 10_001, 0, write, true},
+		{"unrelated write", 10_002, 0, changeItem("b", `{"n":1}`), false},
+		{"other mutation", 10_003, 2, conflicting, false},
+		{"owner conflicts again", 11_999, 1, conflicting, true},
+		{"expired", 12_000, 0, write, false},
+		{"slow clock", 11_000, 0, write, false},
+		{"gap", 16_000, 1, conflicting, false},
+		{"after the gap", 16_100, 2, conflicting, true},
+		{"owner commits", 16_110, 2, command.Commit{Deployment: 1}, false},
+		{"released", 16_111, 0, write, false},
+		{"wrong clock", 1 << 40, 3, conflicting, true},
+		{"correct clock", 16_200, 0, write, false},
+	} {
+		cmd := command.Command{App: 16, Time: step.time, Request: command.RequestID{step.request}, Op: step.op}
+		f.log = append(f.log, entryOf(f.index+1, cmd))
+		out := f.apply(cmd)[0]
+		if paused := out.IsPaused() || out.Conflict != nil && out.Conflict.Cause == command.ConflictPaused; paused != step.paused {
+			t.Errorf("%s: got %v, %v", step.name, out.Fault, out.Conflict)
+		}
+	}
+	f.checkReplica()
 }

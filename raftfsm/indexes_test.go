@@ -216,7 +216,7 @@ func TestVerifyFindsCorruptIndexes(t *testing.T) {
 		"no generations": {"missing entity count", func(b *storage.Batch) {
 			b.Set(keys.AppendCollection(nil, p, app, c), storage.AppendCollection(nil, &storage.Collection{NextSeq: 4, Count: 3}))
 		}},
-		"a name without number": {"assigned IDs", func(b *storage.Batch) { b.Delete(keys.AppendName(nil, p, app, c.FirstStorage(), "n")) }},
+		"a name without number": {"malformed statistics", func(b *storage.Batch) { b.Delete(keys.AppendName(nil, p, app, c.FirstStorage(), "n")) }},
 		"truncated key":         {"malformed index key", func(b *storage.Batch) { b.Set(keys.AppendOrdered(nil, p, app, c.FirstStorage(), 1), nil) }},
 	} {
 		t.Run(name, func(t *testing.T) {

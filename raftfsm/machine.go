@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -434,7 +435,7 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 	}
 	res, err := m.applyCommand(cmd)
 	// Clients retry a 429 with the same key, so recording a full queue would fail every retry.
-	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault {
+	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault || res.Fault == functions.ErrShareFull.Fault {
 		return res.Outcome, err
 	}
 	// The proposer repeats a compare-and-swap with the same request ID until it succeeds.
@@ -489,10 +490,16 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 			err = data.ReplanOutdated(tx)
 		}
 		if err == nil {
+			err = tx.PauseError()
+		}
+		if err == nil {
 			err = data.UpdateBuild(tx, op)
 		}
 		if err == nil {
-			err = data.CheckCollectionList(tx)
+			err = cmp.Or(data.CheckCollectionList(tx), functions.CheckShare(tx.Tx))
+		}
+		if err == nil && reversible && tx.Protocol >= 13 {
+			err = tx.Catalog.FreeNames()
 		}
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.

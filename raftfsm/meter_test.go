@@ -179,9 +179,6 @@ func TestThrottlingOnlyPostponesCommands(t *testing.T) {
 func TestThrottledCommandUsesATenthOfItsBudget(t *testing.T) {
 	f, cmd := parseWorkload("create default members short-names zeros 1MB x1").prepare(t)
 	encoded := command.AppendCommand(nil, &cmd)
-	if !command.MayThrottle(encoded) {
-		t.Fatal("a create cannot be throttled")
-	}
 	cmds, err := command.DecodeEntry(command.AppendEncoded(nil, [][]byte{command.Throttle(encoded)}))
 	if err != nil {
 		t.Fatal(err)

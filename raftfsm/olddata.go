@@ -79,7 +79,7 @@ func CheckSearchIndexes(state *storage.State, p entity.Partition) (err error) {
 	defer func() { err = errors.Join(err, view.Close()) }()
 	from, _ := keys.AppRange(p, entity.FirstApp)
 	_, upper := keys.PartitionRange(p)
-	it, err := view.Streaming().Scan(from, upper)
+	it, err := view.Scan(from, upper)
 	if err != nil {
 		return err
 	}

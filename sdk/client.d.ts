@@ -485,7 +485,8 @@ declare type Entity<T = Properties> = T & {
         readonly distance?: number;
         /**
          * True if a write succeeded, but its response lacks the entity's properties and `path`, for
-         * example because it is a late retry and the entity has changed since.
+         * example because it is a late retry and the entity has changed since. Also true if a large
+         * entity in a window, an expansion or a query function lacks some properties. Use `get` for them.
          */
         readonly truncated?: boolean;
         readonly [name: string]: unknown;
@@ -1462,6 +1463,8 @@ declare interface CollectionSettings {
     thumbnails?: string[] | null;
     /** The maximum size of a user or device that a guest writes, including its file. */
     guestBytes?: number | null;
+    /** The maximum size of an entity that a user or guest writes, excluding its file. */
+    entityBytes?: number | null;
     /** False permanently makes a name such as `events` a data collection. The built-in one moves to `_events`. */
     builtIn?: boolean;
     /**

@@ -851,7 +851,8 @@ var Query = class _Query {
       const page = await this.page({
         limit: Math.min(left, 100),
         cursor,
-        hidesStatus: true
+        hidesStatus: true,
+        once: true
       });
       yield* page.entities;
       left -= page.entities.length;
@@ -895,7 +896,7 @@ var Query = class _Query {
       page.cursor = response.cursor;
       page.total ?? (page.total = response.total);
       Object.assign(page, response.local);
-    } while (page.cursor && page.entities.length < limit);
+    } while (!options.once && page.cursor && page.entities.length < limit);
     return page;
   }
   /** Returns the number of matching entities that the caller can read, up to the query's limit. */

@@ -829,7 +829,7 @@ function merge(data, key, { rows, through }, isOld = false) {
     const { uuid, modified } = row;
     const { expand, distance: distance2, ...metadata } = row.metadata;
     const stored = data.entities[uuid];
-    if (!isOld || !stored || stored.entity.modified < modified)
+    if (!(isOld || metadata.truncated) || !stored || stored.entity.modified < modified)
       data.entities[uuid] = {
         entity: { ...row, metadata },
         through: Math.max(through, stored?.entity.modified === modified ? stored.through : 0)

@@ -158,7 +158,7 @@ func CollectionName(v *View, app entity.AppID, c entity.CollectionID) (string, b
 	}
 	found := ""
 	lower, upper := keys.NameRange(v.Partition(), app, 0)
-	err := v.Streaming().Each(lower, upper, func(key, value []byte) error {
+	err := v.Each(lower, upper, func(key, value []byte) error {
 		text, id, err := decodeDictionaryEntry(v, key, value)
 		if err != nil || text == "" {
 			return err

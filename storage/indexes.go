@@ -162,9 +162,8 @@ type Property struct {
 	PropertyStats
 }
 
-// Properties returns all properties of a collection, sorted by name. Property IDs are consecutive
-// and start at 1. A collection can have millions of properties, so only consistency checks should
-// call this function.
+// Properties returns all properties of a collection, sorted by name. A collection can have millions
+// of properties, so only consistency checks should call this function.
 func Properties(v *View, app entity.AppID, c entity.StorageID) (list []Property, err error) {
 	assigned := 0
 	lower, upper := keys.NameRange(v.Partition(), app, c)
@@ -183,23 +182,21 @@ func Properties(v *View, app entity.AppID, c entity.StorageID) (list []Property,
 	if err != nil {
 		return nil, err
 	}
-	numbered := make([]*Property, len(list))
-	for i := range list {
-		if n := int(list[i].ID); n <= len(list) {
-			numbered[n-1] = &list[i]
+	numbered := make(map[entity.PropertyID]*Property, len(list))
+	for i, p := range list {
+		if int(p.ID) > assigned || numbered[p.ID] != nil {
+			return nil, fault.New(fault.Corrupt, "partition %d: dictionary %d of application %d has the unassigned or duplicate ID %d", v.Partition(), c, app, p.ID)
 		}
-	}
-	if len(list) != assigned || slices.Contains(numbered, nil) {
-		return nil, fault.New(fault.Corrupt, "partition %d: dictionary %d of application %d has %d assigned IDs but %d names", v.Partition(), c, app, assigned, len(list))
+		numbered[p.ID] = &list[i]
 	}
 	lower, upper = keys.PropertyStatsRange(v.Partition(), app, c)
 	err = v.Each(lower, upper, func(key, value []byte) error {
 		_, _, id, _, _ := keys.DecodeIndex(key)
 		stats, ok := DecodePropertyStats(value)
-		if !ok || id == 0 || int(id) > len(numbered) {
+		if !ok || numbered[id] == nil {
 			return fault.New(fault.Corrupt, "partition %d: malformed statistics of collection %d of application %d at key %x", v.Partition(), c, app, key)
 		}
-		numbered[id-1].PropertyStats = stats
+		numbered[id].PropertyStats = stats
 		return nil
 	})
 	if err != nil {

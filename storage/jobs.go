@@ -5,7 +5,6 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -40,14 +39,10 @@ func EachJob(v *View, app entity.AppID, visit func(entity.Job)) (err error) {
 
 // JobFiles returns up to limit files of a job, starting at the given file number.
 func JobFiles(v *View, app entity.AppID, job entity.ID, from uint32, limit int) (list []entity.JobFile, err error) {
-	kept := v.List(job[:])
 	for n := from; len(list) < limit; n++ {
 		f, ok, err := tables.JobFiles.In(app).Of(job).Get(v, n)
 		if err != nil || !ok {
 			return list, err
-		}
-		if err := kept.Add(len(record.Append(nil, &f))); err != nil {
-			return nil, err
 		}
 		list = append(list, f)
 	}

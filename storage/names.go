@@ -13,6 +13,18 @@ import (
 // this size.
 const maxNames = 1 << 16
 
+// These limits are part of the replication protocol.
+const (
+	permanentNames   = 256
+	maxPermanentName = 64 // in bytes
+)
+
+// IsPermanentName reports whether a name is short and among the first of its dictionary. Any other
+// property name is deleted with its last value, and gets a new ID when it is used again.
+func IsPermanentName(text string, id uint32) bool {
+	return id <= permanentNames && len(text) <= maxPermanentName
+}
+
 // name is the key for looking up an ID by name in a [nameCache]. If text is empty, the ID is the
 // storage that is in use for the collection of owner.
 type name struct {
@@ -76,7 +88,7 @@ func ScanEntities(v *View, app entity.AppID, c entity.CollectionID, after, befor
 
 // nameCache caches the IDs that dictionaries assign to names. An ID changes only when its partition
 // is replaced or dropped, or when a collection switches its storage. Each of these changes a part
-// of the cache key, so entries need no invalidation.
+// of the cache key, so entries need no invalidation. Names that can be deleted are not cached.
 type nameCache struct {
 	mu struct {
 		sync.RWMutex

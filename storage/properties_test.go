@@ -24,14 +24,15 @@ func TestPropertiesMatchDictionary(t *testing.T) {
 	counted := func(b *storage.Batch, id entity.PropertyID) {
 		b.Set(keys.AppendPropertyStats(nil, p, app, things.FirstStorage(), id), storage.AppendPropertyStats(nil, storage.PropertyStats{With: 7, Several: 2}))
 	}
+	sound := []storage.Property{{Name: "age", ID: 2, PropertyStats: storage.PropertyStats{With: 7, Several: 2}}, {Name: "name", ID: 1}}
 	for name, tc := range map[string]struct {
 		change func(*storage.Batch)
 		want   []storage.Property // nil if a Corrupt error is expected
 	}{
-		"sound":                     {func(*storage.Batch) {}, []storage.Property{{Name: "age", ID: 2, PropertyStats: storage.PropertyStats{With: 7, Several: 2}}, {Name: "name", ID: 1}}},
+		"sound":                     {func(*storage.Batch) {}, sound},
 		"a number twice":            {func(b *storage.Batch) { number(b, "age", 1) }, nil},
 		"a number never given":      {func(b *storage.Batch) { number(b, "age", 1<<32-1) }, nil},
-		"more given than names":     {func(b *storage.Batch) { number(b, "", 1<<32-1) }, nil},
+		"freed names":               {func(b *storage.Batch) { number(b, "", 1<<32-1) }, sound},
 		"no counter":                {func(b *storage.Batch) { b.Delete(keys.AppendName(nil, p, app, things.FirstStorage(), "")) }, nil},
 		"no number":                 {func(b *storage.Batch) { b.Set(keys.AppendName(nil, p, app, things.FirstStorage(), "age"), []byte{0}) }, nil},
 		"statistics of no property": {func(b *storage.Batch) { counted(b, 3) }, nil},

@@ -95,7 +95,7 @@ func readNumber(r Reader, app entity.AppID, owner entity.StorageID, text string)
 	if !ok {
 		return 0, false, fault.New(fault.Corrupt, "partition %d: malformed ID for name %q in dictionary %d of application %d", r.Partition(), text, owner, app)
 	}
-	if cacheable {
+	if cacheable && (owner == 0 || owner == keys.Verbs || IsPermanentName(text, n)) {
 		view.state.names.put(cacheKey, n)
 	}
 	return n, true, nil

@@ -80,12 +80,9 @@ func (s cachingScanner) While(lower, upper []byte, visit func(key, value []byte)
 // visitEntries visits a cached range, whose value alternates length-prefixed key suffixes and
 // values. It uses the view's budget like a scan.
 func (s cachingScanner) visitEntries(r row, visit func(key, value []byte) (bool, error)) error {
-	if s.budget != nil {
-		if err := s.budget.Err(); err != nil {
-			return err
-		}
+	if err := s.stopped(); err != nil {
+		return err
 	}
-	list := s.List(r.key())
 	key, entries := append(make([]byte, 0, 64), r.key()...), r.value()
 	next := func() (field []byte) {
 		size, n := binary.Uvarint(entries)
@@ -95,7 +92,7 @@ func (s cachingScanner) visitEntries(r row, visit func(key, value []byte) (bool,
 	for len(entries) > 0 {
 		key = append(key[:r.keyLen], next()...)
 		value := next()
-		if err := list.Add(len(key) + len(value)); err != nil {
+		if err := s.collect(len(key) + len(value)); err != nil {
 			return err
 		}
 		if more, err := visit(key, value); err != nil || !more {

@@ -36,9 +36,6 @@ func Tasks(v *View, state entity.TaskState, limit int) (list []entity.Task, more
 		if !ok {
 			return nil, false, fault.New(fault.Corrupt, "partition %d: task %s is queued but has no record", v.Partition(), q.ID)
 		}
-		if err := it.list.Add(len(t.Body) + len(t.LastError)); err != nil {
-			return nil, false, err
-		}
 		list = append(list, t)
 	}
 	return list, false, it.Err()
@@ -65,10 +62,9 @@ func TasksOf(v *View, app entity.AppID, limit int) (list []entity.Task, more boo
 // application's queue, which is limited by [entity.MaxTasks], and reads only the records of
 // matching tasks.
 func TasksOfKind(v *View, app entity.AppID, kind string) (list []entity.Task, err error) {
-	kept := v.List([]byte(kind))
 	for _, state := range []entity.TaskState{entity.TaskReady, entity.TaskDead} {
 		for priority := entity.Urgent; priority <= entity.Idle; priority++ {
-			it, err := v.Streaming().Scan(keys.QueuedRange(v.Partition(), state, priority, app))
+			it, err := v.Scan(keys.QueuedRange(v.Partition(), state, priority, app))
 			if err != nil {
 				return nil, err
 			}
@@ -78,9 +74,7 @@ func TasksOfKind(v *View, app entity.AppID, kind string) (list []entity.Task, er
 					err = fault.New(fault.Corrupt, "partition %d: malformed task queue key %x", v.Partition(), it.Key())
 				} else if string(it.Value()) == kind {
 					var t entity.Task
-					if t, _, err = tables.Tasks.Get(v, q.ID); err == nil {
-						err = kept.Add(len(t.Body) + len(t.LastError))
-					}
+					t, _, err = tables.Tasks.Get(v, q.ID)
 					list = append(list, t)
 				}
 			}
@@ -120,9 +114,6 @@ func tasksOf(v *View, it *Iterator, app entity.AppID, list []entity.Task, limit 
 		}
 		if !found {
 			return nil, false, fault.New(fault.Corrupt, "partition %d: task %s is queued but has no record", v.Partition(), q.ID)
-		}
-		if err := it.list.Add(len(t.Body) + len(t.LastError)); err != nil {
-			return nil, false, err
 		}
 		list = append(list, t)
 		ok = it.Next()

@@ -15,7 +15,7 @@ func EachUsage(v *View, from entity.AppID, visit func(app entity.AppID, u entity
 	p := v.Partition()
 	lower, _ := keys.AppRange(p, max(from, entity.FirstApp))
 	_, upper := keys.PartitionRange(p)
-	it, err := v.Streaming().Scan(lower, upper)
+	it, err := v.Scan(lower, upper)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,8 @@ type Model struct {
 	Search     []string             `json:"search,omitempty" nullable:"true" doc:"properties for full-text search"`
 	Thumbnails []string             `json:"thumbnails,omitempty" nullable:"true" doc:"allowed thumbnail sizes"`
 	GuestBytes *uint64              `json:"guestBytes,omitempty" nullable:"true" doc:"maximum size of a user or device that a guest writes, including its file"`
+
+	EntityBytes *uint64 `json:"entityBytes,omitempty" nullable:"true" doc:"maximum size of an entity that a user or guest writes, excluding its file"`
 }
 
 // UniqueKey is the JSON form of a unique key: an object, or only its properties if it is not exact.
@@ -93,6 +95,9 @@ func FormatModel(collection string, m *entity.Model) Model {
 	if m.GuestBytes > 0 {
 		f.GuestBytes = new(m.GuestBytes)
 	}
+	if m.EntityBytes > 0 {
+		f.EntityBytes = new(m.EntityBytes)
+	}
 	if m.OrdinaryName {
 		f.UniqueName = new(bool)
 	}
@@ -130,6 +135,7 @@ var modelSettings = []modelSetting{
 	{"search", command.ModelSearch, nameList, func(m *Model) any { return &m.Search }},
 	{"thumbnails", command.ModelThumbnails, `an array of sizes such as "100x100"`, func(m *Model) any { return &m.Thumbnails }},
 	{"guestBytes", command.ModelGuestBytes, "a positive integer", func(m *Model) any { return &m.GuestBytes }},
+	{"entityBytes", command.ModelEntityBytes, "a positive integer", func(m *Model) any { return &m.EntityBytes }},
 }
 
 // maxModelSetting is the maximum size of the JSON of one data modeling setting, in bytes.
@@ -174,6 +180,12 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 	if f.GuestBytes != nil {
 		if m.GuestBytes = *f.GuestBytes; m.GuestBytes == 0 || m.GuestBytes > entity.MaxQuota {
 			return m, 0, fault.New(fault.IllegalArgument, "setting guestBytes must be between 1 and %d, or null for the default", int64(entity.MaxQuota))
+		}
+	}
+	if f.EntityBytes != nil {
+		m.EntityBytes = *f.EntityBytes
+		if m.EntityBytes == 0 || m.EntityBytes > command.MaxEntity {
+			return m, 0, fault.New(fault.IllegalArgument, "setting entityBytes must be between 1 and %d, or null for the default", command.MaxEntity)
 		}
 	}
 	if m.HasPublic = f.Public != nil; m.HasPublic {

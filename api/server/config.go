@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/counters/requests"
 	"github.com/trellisdb/trellis/api/internal/usergrid/management"
 	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/internal/tracing"
 	"github.com/trellisdb/trellis/node"
@@ -94,11 +95,8 @@ type Config struct {
 	// device tokens. The server then sends no notifications.
 	CheckPush notifications.Push
 
-	// QueryBytes is the total working memory for all queries. It must be at least 110 MiB, so that
-	// one client's share exceeds [query.MaxMemory].
-	QueryBytes int64
-	// ReadBytes is the total memory for large stored values that requests and tasks have read.
-	ReadBytes int64
+	// MemoryBytes is the size of the memory pool that requests, streams and background work share.
+	MemoryBytes int64
 
 	// Proposer, if not nil, wraps the cluster.Proposer through which application data is written.
 	// Tests use it to interrupt requests.
@@ -136,8 +134,7 @@ func DefaultConfig(dir string) Config {
 		Accounts:       accounts.DefaultConfig(),
 		Management:     management.DefaultConfig(),
 		RequestCounter: requests.DefaultConfig(),
-		ReadBytes:      128 << 20,
-		QueryBytes:     160 << 20,
+		MemoryBytes:    fairshare.DefaultMemory,
 		Push:           push.DefaultConfig(),
 		PushServices:   provider.DefaultConfig(),
 		Email:          email.Config{SMTPConfig: email.DefaultSMTPConfig()},

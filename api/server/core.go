@@ -1,14 +1,15 @@
 package server
 
 import (
+	"context"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/password"
+	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/requestlog"
-	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/activation"
@@ -28,7 +29,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/management"
 	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
 	"github.com/trellisdb/trellis/api/internal/usergrid/roles"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/cursor"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -38,7 +38,7 @@ import (
 func (s *Server) startCore() (err error) {
 	cfg, h := &s.cfg, &s.host
 	*h = ext.Host{
-		Node: dataNode{s.Node, s.Node}, Email: cfg.EmailSender, API: s, ReadMemory: s.ReadMemory, LowMemory: cfg.API.LowMemory, Urgent: cfg.API.Urgent,
+		Node: dataNode{s.Node, s.Node}, Email: cfg.EmailSender, API: s, Resources: s.Resources, LowMemory: cfg.API.LowMemory, Urgent: s.Resources.Urgent,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Log: cfg.Log, Metrics: s.registry,
 	}
 	h.Writes = &cluster.Chain{Proposer: s.Node}
@@ -62,25 +62,19 @@ func (s *Server) startCore() (err error) {
 	return s.startData(signing)
 }
 
-// startQueries creates the query engine and its schedulers.
+// startQueries creates the query engine.
 func (s *Server) startQueries() {
 	cfg := &s.cfg
-	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
-	scheduler.queue.AddSpareSlots(s.registry, "queries")
-	scheduler.queue.GiveWayTo(cfg.API.Urgent)
-	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare).Export(s.registry, "query_bytes")
-	s.QueryMemory.SuspendWhile(cfg.API.LowMemory)
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
-	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.QueryMemory}
+	budgets := readbudget.Source{Resources: s.Resources}
+	cfg.Query.Budget = func(ctx context.Context, app entity.AppID) query.Budget { return budgets.BudgetFor(ctx, app) }
 	cfg.Query.Log = cfg.Log.With("part", "query")
-	cfg.Query.Pages = wire.PagesIn
-	s.host.Queries, s.host.QueryCPU = query.New(cfg.Query), scheduler.queue
+	s.host.Queries = query.New(cfg.Query)
 }
 
 // startAccounts creates the services for organizations, applications and accounts.
 func (s *Server) startAccounts(signing auth.SigningKeys) error {
 	cfg, h := &s.cfg, &s.host
-	cfg.Accounts.Overloaded = cfg.API.Urgent
 	checker, err := password.New(cfg.Accounts.Config)
 	if err != nil {
 		return err

@@ -29,7 +29,6 @@ const (
 	gatherTimeout        = 3 * time.Second // time that other nodes have to respond
 	defaultRequestsLimit = 100
 	maxFilterBytes       = 256
-	gatherBytes          = 1 << 20  // memory that is reserved before the records are fetched
 	adviceBytes          = 32 << 10 // memory that is reserved for each record of an inefficient query
 )
 
@@ -217,9 +216,6 @@ func (d diagnostics) listSlowQueries(c *route.Call) (*wire.Response, error) {
 
 // listAdvice handles GET /management/orgs/{org}/apps/{app}/advice.
 func (d diagnostics) listAdvice(c *route.Call) (*wire.Response, error) {
-	if err := c.Req.ReserveResponse(gatherBytes); err != nil {
-		return nil, err
-	}
 	records, missing, err := gather(c.Req.Context(), d.server, peerShapesPath, c.App.Number, d.queries.ShapeRecords)
 	if err != nil {
 		return nil, err

@@ -9,11 +9,6 @@ import (
 	"sync"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
-
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
-	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/changes"
-	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 // referenceBudget is the budget, in bytes, for which the sizes in [DefaultConfig] are chosen.
@@ -107,30 +102,14 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 
 // ScalePools adjusts the pools and caches that have no setting to the budget.
 func (b MemoryBudget) ScalePools(sc *Config) {
-	// These pools reject an operation that exceeds its client's share, so they must stay large
-	// enough for the largest allowed operation and for other clients.
-	scalePool := func(size *int64, minShare int64) {
-		*size = max(b.scale(*size, 4), fairshare.MinPoolSize(minShare))
-	}
-	scalePool(&sc.API.BodiesBytes, wire.MinBodyShare)
-	scalePool(&sc.API.ResponsesBytes, wire.MaxResponseBytes)
-	scalePool(&sc.ReadBytes, readbudget.MaxBytes)
-	scalePool(&sc.QueryBytes, minQueryShare)
-	scalePool(&sc.Changes.MessageBytes, changes.MinMessageShare)
-	scalePool(&sc.Changes.ConditionBytes, changes.MinConditionShare)
-
-	// These queues admit an operation of any size, but it then delays or displaces others.
-	sc.API.WorkingBytes = int(b.scale(int64(sc.API.WorkingBytes), 2))
-	sc.Validation.WorkingBytes = int(b.scale(int64(sc.Validation.WorkingBytes), 2))
-	// The write queue only shrinks, because a longer one would add latency but no throughput.
-	sc.Node.QueueBytes = min(sc.Node.QueueBytes, int(b.scale(int64(sc.Node.QueueBytes), 2)))
+	// The pool shrinks faster than the budget, because connections and the runtime do not shrink.
+	shortfall := max(0, referenceBudget-b.Bytes)
+	sc.MemoryBytes = max(b.scale(sc.MemoryBytes, 3)-shortfall/8, sc.MemoryBytes/3)
 
 	// Requests and applies use memory that no pool counts, so their number follows the whole budget.
 	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)
 	sc.Node.LargeSlots = max(int(int64(sc.Node.LargeSlots)*min(b.Bytes, maxBudget)/referenceBudget), 1)
 
-	sc.Transfer.MaxSteps = int(b.scale(int64(sc.Transfer.MaxSteps), 2))
-	sc.API.WindowsBytes = b.scale(sc.API.WindowsBytes, 4)
 	sc.Validation.CacheBytes = int(b.scale(int64(sc.Validation.CacheBytes), 4))
 	sc.Sites.CacheBytes = b.scale(sc.Sites.CacheBytes, 4)
 	sc.Directory.CacheEntries = int(b.scale(int64(sc.Directory.CacheEntries), 4))
@@ -142,7 +121,7 @@ func (c *Config) logMemory(log *slog.Logger) {
 	if c.memory.err != nil {
 		log.Warn("failed to read a memory limit; set GOMEMLIMIT if the budget is too high", "error", c.memory.err)
 	}
-	log.Info("memory budget", "budget_mb", c.memory.Bytes>>20, "source", c.memory.source, "cache_mb", c.Node.Storage.CacheBytes>>20,
+	log.Info("memory budget", "budget_mb", c.memory.Bytes>>20, "source", c.memory.source, "pool_mb", c.MemoryBytes>>20, "cache_mb", c.Node.Storage.CacheBytes>>20,
 		"functions_mb", c.Functions.Memory>>20, "thumbnail_memory_mb", c.Thumbnails.MemoryBytes>>20)
 	if c.Node.Storage.PebbleBytes() > c.memory.Bytes/4*3 {
 		log.Warn("block cache and memtables exceed three quarters of the memory budget; raise GOMEMLIMIT (with a unit, as in 384MiB), lower --cache-mb or add memory")

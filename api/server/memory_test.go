@@ -4,19 +4,12 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
-
-	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/changes"
-	"github.com/trellisdb/trellis/internal/fairshare"
-	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestDetectMemory(t *testing.T) {
@@ -61,19 +54,19 @@ func configFor(t *testing.T, values map[string]any, budgetMB int64) (Config, str
 
 // TestSizesFollowTheMemoryBudget includes the table in docs/explanation/performance.md.
 func TestSizesFollowTheMemoryBudget(t *testing.T) {
-	type sizes struct{ cache, memtable, rows, bodies, responses, queries, functions, thumbnails int64 }
+	type sizes struct{ cache, memtable, rows, pool, functions, thumbnails int64 }
 	for budgetMB, want := range map[int64]sizes{
-		0:       {8, 16, 4, 66, 88, 110, 128, 128},
-		384:     {32, 16, 4, 66, 88, 110, 128, 128},
-		1536:    {128, 64, 16, 96, 128, 160, 512, 512},
-		6144:    {1049, 64, 22, 132, 176, 220, 704, 704},
-		24576:   {4736, 64, 46, 276, 368, 460, 1472, 1472},
-		1 << 40: {52249, 64, 355, 2132, 2842, 3553, 11370, 11370},
+		0:       {8, 16, 4, 256, 48, 128},
+		384:     {32, 16, 4, 256, 48, 128},
+		1536:    {128, 64, 16, 768, 192, 512},
+		6144:    {1049, 64, 22, 1056, 264, 704},
+		24576:   {4736, 64, 46, 2208, 552, 1472},
+		1 << 40: {52249, 64, 355, 17056, 4264, 11370},
 	} {
 		cfg, _ := configFor(t, nil, budgetMB)
 		store := cfg.Node.Storage
-		got := sizes{store.CacheBytes >> 20, int64(store.StateMemtableBytes >> 20), store.RowCacheBytes >> 20, cfg.API.BodiesBytes >> 20,
-			cfg.API.ResponsesBytes >> 20, cfg.QueryBytes >> 20, cfg.Functions.Memory >> 20, int64(cfg.Thumbnails.MemoryBytes >> 20)}
+		got := sizes{store.CacheBytes >> 20, int64(store.StateMemtableBytes >> 20), store.RowCacheBytes >> 20, cfg.MemoryBytes >> 20,
+			cfg.Functions.Memory >> 20, int64(cfg.Thumbnails.MemoryBytes >> 20)}
 		if got != want {
 			t.Errorf("budget of %d MiB: got %+v, want %+v", budgetMB, got, want)
 		}
@@ -82,42 +75,15 @@ func TestSizesFollowTheMemoryBudget(t *testing.T) {
 
 func TestInternalLimitsFollowTheMemoryBudget(t *testing.T) {
 	for budgetMB, want := range map[int64][]int{
-		384:  {110, 66, 32, 48, 64, 16, 8, 32, 2500, 1},
-		1536: {160, 96, 128, 96, 128, 64, 32, 64, 10_000, 3},
-		6144: {220, 132, 176, 132, 176, 88, 44, 64, 13_750, 12},
+		384:  {16, 8, 2500, 1},
+		1536: {64, 32, 10_000, 3},
+		6144: {88, 44, 13_750, 12},
 	} {
 		c, _ := configFor(t, nil, budgetMB)
-		got := []int{int(c.Changes.MessageBytes >> 20), int(c.Changes.ConditionBytes >> 20), int(c.API.WindowsBytes >> 20),
-			c.API.WorkingBytes >> 20, c.Validation.WorkingBytes >> 20, c.Validation.CacheBytes >> 20,
-			int(c.Sites.CacheBytes >> 20), c.Node.QueueBytes >> 20, c.Directory.CacheEntries, c.Node.LargeSlots}
+		got := []int{c.Validation.CacheBytes >> 20, int(c.Sites.CacheBytes >> 20), c.Directory.CacheEntries, c.Node.LargeSlots}
 		if !slices.Equal(got, want) {
 			t.Errorf("budget of %d MiB: got %v, want %v", budgetMB, got, want)
 		}
-	}
-}
-
-func TestSmallBudgetKeepsTheShareOfOneClient(t *testing.T) {
-	small, _ := configFor(t, nil, 384)
-	reference := DefaultConfig("")
-	first := fairshare.Address(netip.MustParseAddr("10.0.0.1")).In(uint32(entity.FirstApp))
-	second := fairshare.Address(netip.MustParseAddr("10.0.0.2")).In(uint32(entity.FirstApp))
-	for name, tc := range map[string]struct{ size, minShare, reference int64 }{
-		"bodies":     {small.API.BodiesBytes, wire.MinBodyShare, reference.API.BodiesBytes},
-		"responses":  {small.API.ResponsesBytes, wire.MaxResponseBytes, reference.API.ResponsesBytes},
-		"queries":    {small.QueryBytes, minQueryShare, reference.QueryBytes},
-		"messages":   {small.Changes.MessageBytes, changes.MinMessageShare, reference.Changes.MessageBytes},
-		"conditions": {small.Changes.ConditionBytes, changes.MinConditionShare, reference.Changes.ConditionBytes},
-	} {
-		p := fairshare.NewPoolWithMinShare(tc.size, tc.minShare)
-		if !p.Take(first, tc.reference/2) || p.Take(first, 1) {
-			t.Errorf("%s: a client's share differs from its share under the reference budget", name)
-		}
-		if !p.Take(second, 3<<20) {
-			t.Errorf("%s: another client of the application was rejected", name)
-		}
-	}
-	if minQueryShare <= query.MaxMemory {
-		t.Error("a client's share cannot hold the largest query")
 	}
 }
 

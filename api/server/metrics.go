@@ -52,8 +52,6 @@ func (s *Server) collect(out metrics.Scrape) {
 		resealed = 1
 	}
 	out.Gauge("trellis_cluster_resealed", "1 if all nodes encrypt with the same key and no stored value needs another key, otherwise 0.", resealed)
-	out.Gauge("trellis_read_memory_bytes", "Memory reserved for large stored values that requests and tasks have read.", float64(s.ReadMemory.Used()))
-	out.Gauge("trellis_query_memory_bytes", "Working memory reserved by queries.", float64(s.QueryMemory.Used()))
 	if b, err := s.backupStatus(); err == nil && b != nil {
 		last := b.Since
 		if b.Last != nil {

@@ -18,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"log/slog"
 	"net"
 	"sync"
@@ -27,6 +28,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api"
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
@@ -65,8 +67,7 @@ type Server struct {
 	AuditLog *audit.Log
 	Sites    *sites.Service
 
-	QueryMemory *fairshare.Pool  // working memory of queries, in bytes
-	ReadMemory  *readbudget.Pool // memory for large stored values
+	Resources *fairshare.Resources
 
 	cfg             Config
 	host            ext.Host
@@ -154,19 +155,21 @@ func (s *Server) start(ctx context.Context) error {
 func (s *Server) startNode(ctx context.Context) (err error) {
 	cfg, reg := &s.cfg, s.registry
 	cfg.API.Metrics, cfg.Node.Metrics, cfg.RequestCounter.Metrics, cfg.Query.Metrics, cfg.Push.Metrics = reg, reg, reg, reg, reg
-	var started atomic.Pointer[node.Node]
-	var overload fairshare.Overload
-	cfg.API.Urgent = func() bool {
-		n := started.Load()
-		return n != nil && n.LongApplyRunning() || overload.Active()
-	}
 	if files := storage.OpenFileLimit(); cfg.API.LimitToFiles(files) {
 		s.log.Warn("limit on open files is low; accepting fewer clients", "files", files, "connections", cfg.API.Connections, "streams", cfg.API.Streams)
 	}
 	if cfg.API.LowMemory == nil {
 		cfg.API.LowMemory = fairshare.NewMemoryPressure(ProcessMemory().Bytes).Active
 	}
-	cfg.Node.Tasks.LowMemory, cfg.Push.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
+	s.Resources = fairshare.NewResources(cfg.MemoryBytes, cfg.API.LowMemory)
+	cfg.API.Resources = s.Resources
+	var started atomic.Pointer[node.Node]
+	var overload fairshare.Overload
+	s.Resources.Urgent = func() bool {
+		n := started.Load()
+		return n != nil && n.LongApplyRunning() || overload.Active()
+	}
+	cfg.Node.Tasks.LowMemory, cfg.Node.Tasks.Resources, cfg.Push.Resources = cfg.API.LowMemory, s.Resources, s.Resources
 	s.newHTTPS()
 	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)
@@ -176,11 +179,8 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 	}
 
 	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
-	s.ReadMemory = readbudget.NewPool(cfg.ReadBytes)
-	s.ReadMemory.SuspendWhile(cfg.API.LowMemory)
-	s.ReadMemory.Export(reg)
-	cfg.Node.ReadBudgets, cfg.Node.RequestOf = s.ReadMemory, requestOf
-	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
+	cfg.Node.ReadBudgets, cfg.Node.RequestOf = readbudget.Source{Resources: s.Resources}, requestOf
+	cfg.Node.SourceOf, cfg.Node.Memory = newSourceHash(), s.Resources.Memory
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err
 	}
@@ -370,5 +370,19 @@ func (s *Server) flushRequestCounts(ctx context.Context) {
 	defer cancel()
 	if err := s.requests.Close(ctx); err != nil {
 		s.log.Warn("failed to flush request counters; some requests are not counted", "error", err)
+	}
+}
+
+// newSourceHash returns a function for node.Config.SourceOf. The hash has a random key, so the log
+// does not reveal the client's address.
+func newSourceHash() func(context.Context) uint32 {
+	seed := maphash.MakeSeed()
+	return func(ctx context.Context) uint32 {
+		address := auth.AddressOf(ctx)
+		if !address.IsValid() {
+			return 0
+		}
+		const sources = 1<<28 - 1 // The value is encoded in at most four bytes.
+		return 1 + uint32(maphash.Comparable(seed, fairshare.Site(address))%sources)
 	}
 }

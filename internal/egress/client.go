@@ -64,6 +64,7 @@ func DefaultConfig() Config { return Config{Timeout: 10 * time.Second} }
 // ClientOptions configures a Client.
 type ClientOptions struct {
 	Guarded     bool             // block private addresses; set this when tenants supply the URLs
+	Except      Exceptions       // private addresses that Guarded does not block
 	Loopback    bool             // connect only to loopback addresses; overrides Guarded
 	HTTP2       bool             // use only HTTP/2, over a single long-lived connection to a single host
 	Certificate *tls.Certificate // optional TLS client certificate
@@ -89,13 +90,19 @@ func NewClient(cfg Config, opt ClientOptions) *Client {
 	} else if opt.Guarded && !cfg.AllowPrivate {
 		dialer.Control = Guard
 	}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if opt.Except.allows(address) {
+			return dialForRequest(&net.Dialer{Timeout: cfg.Timeout})(ctx, network, address)
+		}
+		return dialForRequest(dialer)(ctx, network, address)
+	}
 	tlsConfig := &tls.Config{RootCAs: cfg.RootCAs, MinVersion: tls.VersionTLS12}
 	if opt.Certificate != nil {
 		tlsConfig.Certificates = []tls.Certificate{*opt.Certificate}
 	}
 	t := &http.Transport{
 		Proxy:                  nil, // Ignore proxy environment variables, which could divert credentials.
-		DialContext:            TrackDials(dialForRequest(dialer)),
+		DialContext:            TrackDials(dial),
 		TLSClientConfig:        tlsConfig,
 		TLSHandshakeTimeout:    cfg.Timeout,
 		ForceAttemptHTTP2:      true,

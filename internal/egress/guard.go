@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 )
 
@@ -26,6 +28,36 @@ func Guard(_, address string, _ syscall.RawConn) error {
 		return ErrForbidden
 	}
 	return nil
+}
+
+// Exceptions lists the destinations to which [Guard] does not apply. An entry is either "true", for
+// all, or a host and port as a URL spells them. Another name for the same address does not match.
+type Exceptions []string
+
+// ParseList implements setting.ListParser. A boolean entry replaces the entries before it.
+func (e *Exceptions) ParseList(entries []string) error {
+	*e = nil
+	for _, entry := range entries {
+		entry = strings.TrimSpace(entry)
+		all, notBool := strconv.ParseBool(entry)
+		host, port, _ := net.SplitHostPort(entry) // Both are empty if the entry is malformed.
+		number, err := strconv.ParseUint(port, 10, 16)
+		switch {
+		case all:
+			*e = Exceptions{"true"}
+		case notBool == nil:
+			*e = nil
+		case err != nil || number == 0 || host == "" || strings.ContainsAny(host, "/*@ "):
+			return fmt.Errorf("each entry must be host:port, true or false (got %q)", entry)
+		default:
+			*e = append(*e, entry)
+		}
+	}
+	return nil
+}
+
+func (e Exceptions) allows(address string) bool {
+	return slices.ContainsFunc(e, func(entry string) bool { return entry == "true" || strings.EqualFold(entry, address) })
 }
 
 // onlyLoopback is a net.Dialer Control function that rejects all addresses of other machines.

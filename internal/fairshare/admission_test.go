@@ -12,14 +12,12 @@ import (
 	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
-// job is a request that runs until it expires.
+// job is a request that runs until it is canceled.
 type job struct {
 	context.Context
 	cancel  context.CancelFunc
 	running atomic.Bool
 }
-
-func (j *job) Expire() { j.cancel() }
 
 // startJobs starts n requests of a new client, one after another.
 func startJobs(t *testing.T, a *fairshare.Admission, n int) []*job {
@@ -70,23 +68,14 @@ func TestAdmissionLimitsEachClient(t *testing.T) {
 	})
 }
 
-func TestAdmissionShedsHeavyClients(t *testing.T) {
+func TestLowMemoryDelaysOnlyNewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var low atomic.Bool
 		a := fairshare.NewAdmission(32, low.Load)
-		heavy, light := startJobs(t, a, 40), startJobs(t, a, 4)
+		started := startJobs(t, a, 32)
 		low.Store(true)
-		wantRunning(t, heavy, 4)
-		wantRunning(t, light, 4)
-		for range 62 {
-			wantRunning(t, startJobs(t, a, 4), 4)
-		}
-		wantRunning(t, startJobs(t, a, 1), 0)
-		if got, want := a.Stats(), (fairshare.AdmissionStats{Running: 256, Waiting: 8, Shed: 29}); got != want {
-			t.Errorf("got %+v, want %+v", got, want)
-		}
-		low.Store(false)
-		wantRunning(t, heavy[32:], 8)
+		wantRunning(t, startJobs(t, a, 32), 16)
+		wantRunning(t, started, 32)
 	})
 }
 

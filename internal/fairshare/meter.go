@@ -70,6 +70,28 @@ func (m *Meter) Take(limits []Limit) (Quota, bool) {
 		m.rejected++
 		return tightest, false
 	}
+	m.count(now, limits)
+	tightest.Remaining--
+	return tightest, true
+}
+
+// TakeSpare is like [Meter.Take] for work that can wait. It succeeds only while each limit has the
+// quota for the given part of a second left. It returns 0, or the time after which to retry.
+func (m *Meter) TakeSpare(limits []Limit, reserve time.Duration) (delay time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	for _, l := range limits {
+		busy := m.buckets[meterKey{l.Owner, l.Client}].Debt(now)
+		delay = max(delay, min(busy, busy+refillInterval(l.Rate)+reserve-time.Second))
+	}
+	if delay == 0 {
+		m.count(now, limits)
+	}
+	return delay
+}
+
+func (m *Meter) count(now time.Time, limits []Limit) {
 	for _, l := range limits {
 		key := meterKey{l.Owner, l.Client}
 		m.buckets.Charge(now, key, refillInterval(l.Rate), m.capacity)
@@ -81,8 +103,6 @@ func (m *Meter) Take(limits []Limit) (Quota, bool) {
 			}
 		}
 	}
-	tightest.Remaining--
-	return tightest, true
 }
 
 // Rejected returns the number of times that [Meter.Take] has returned false.

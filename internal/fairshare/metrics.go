@@ -13,13 +13,13 @@ func (p *Pool) Export(reg prometheus.Registerer, name string) *Pool {
 	return p
 }
 
-// Export is like [Pool.Export], for a queue that grants memory in slots of slotBytes each.
-func (q *Queue) Export(reg prometheus.Registerer, name string, slotBytes int64) *Queue {
+// Export is like [Pool.Export].
+func (q *Queue) Export(reg prometheus.Registerer, name string) *Queue {
 	metrics.OnScrape(reg, func(out metrics.Scrape) {
 		q.mu.Lock()
-		size, used := int64(q.size), int64(q.size-q.free)
+		used, denials := q.running.total, q.denials
 		q.mu.Unlock()
-		report(out, name, size*slotBytes, used*slotBytes, q.denials.Load())
+		report(out, name, q.size, used, denials)
 	})
 	return q
 }

@@ -1,6 +1,7 @@
 package fairshare
 
 import (
+	"context"
 	"maps"
 	"testing"
 
@@ -9,11 +10,13 @@ import (
 
 func TestExportReportsUsageAndDenials(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	p, q := NewPool(10).Export(reg, "p"), NewQueue(2, 0).Export(reg, "q", 100)
+	p, q := NewPool(10).Export(reg, "p"), NewQueue(1).Export(reg, "q")
 	p.Take(Client{}, 4)
 	p.Take(Client{}, 7)
-	q.Enter(t.Context(), Client{}, 3)
-	q.Enter(t.Context(), Client{}, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	q.Enter(ctx, Client{})
+	q.Enter(ctx, Client{})
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -26,7 +29,7 @@ func TestExportReportsUsageAndDenials(t *testing.T) {
 	}
 	want := map[string]float64{
 		"p trellis_pool_size": 10, "p trellis_pool_used": 4, "p trellis_pool_denials_total": 1,
-		"q trellis_pool_size": 200, "q trellis_pool_used": 300, "q trellis_pool_denials_total": 1,
+		"q trellis_pool_size": 2, "q trellis_pool_used": 1, "q trellis_pool_denials_total": 1,
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

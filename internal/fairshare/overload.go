@@ -18,7 +18,7 @@ const (
 
 // Overload detects when goroutines have to wait a long time for a CPU, whether the load comes from
 // this process or from others. Long-running work can then pause in favor of short requests; see
-// [Queue.GiveWayTo].
+// [Resources.Urgent].
 //
 // Overload measures the wait by checking how late a timer fires. It reports no overload while a
 // measurement is in progress. As a result, long-running work is never starved: it runs at least

@@ -14,11 +14,10 @@ func TestMemoryPressureFollowsLiveHeap(t *testing.T) {
 	const limit = 128 << 20
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
 	synctest.Test(t, func(t *testing.T) {
-		pool := fairshare.NewPool(100)
-		pool.SuspendWhile(fairshare.NewMemoryPressure(limit).Active)
+		pressure := fairshare.NewMemoryPressure(limit)
 		expect := func(state string, want bool) {
 			time.Sleep(time.Minute)
-			if got := !pool.Wait(t.Context(), fairshare.Client{}, 1); got != want {
+			if got := pressure.Active(); got != want {
 				t.Errorf("%s: got %v, want %v", state, got, want)
 			}
 		}

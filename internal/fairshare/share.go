@@ -7,21 +7,18 @@
 // switches share their buffers with the same technique (Choudhury and Hahne, "Dynamic Queue Length
 // Thresholds for Shared-Memory Packet Switches", 1998).
 //
-// A client qualified with [Client.In] is also limited together with the other clients that have the
-// same address or application, so an attacker cannot exhaust a resource by using more addresses,
-// applications or accounts.
+// A client is also limited together with the other clients of its site and of its tenant, so an
+// attacker cannot exhaust a resource by using more addresses, applications or accounts.
+//
+// Each request, stream and background job has a [Budget], which draws on the node's [Resources].
+// See docs/explanation/resources.md.
 package fairshare
 
 import (
-	"context"
-	"math/rand/v2"
 	"net/netip"
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"time"
-
-	"github.com/trellisdb/trellis/internal/backoff"
 )
 
 // NumCPU is the number of CPUs available when the process starts. At most this many queries and
@@ -61,11 +58,30 @@ func (h Client) As(account UUID) Client {
 	return h
 }
 
-// For returns a client that represents h working for the given organization, which may be zero. It
-// is intended for queues with [Queue.SetOrganizationLimit].
+// For returns a client that represents h working for the given organization, which may be zero.
 func (h Client) For(organization UUID) Client {
 	h.org = organization
 	return h
+}
+
+// tenant identifies an organization, or an application whose organization is unknown. Clients with
+// neither share the zero tenant.
+type tenant struct {
+	org UUID
+	app uint32
+}
+
+func (h Client) tenant() tenant {
+	if h.org != (UUID{}) {
+		return tenant{org: h.org}
+	}
+	return tenant{app: h.app}
+}
+
+// origin returns the key that groups all clients with h's site and tenant.
+func (h Client) origin() Client {
+	t := h.tenant()
+	return h.address().site().For(t.org).In(t.app)
 }
 
 // address returns the key that groups all clients with h's address, across applications.
@@ -112,60 +128,63 @@ func (h Client) site() Client {
 // ID returns the client for the user, application or organization with the given UUID.
 func ID(id UUID) Client { return Client{kind: byID, id: id} }
 
+// slotShare gives one account half of a pool of slots, one site two thirds within a tenant, and one
+// tenant four fifths.
+var slotShare = weights{4, 2, 2}
+
 // Pool is a fixed quantity of a resource that is shared fairly among clients. It is safe for
 // concurrent use.
 type Pool struct {
-	size     int64
-	minShare int64 // total usage up to which Take ignores the shares; see NewPoolWithMinShare
-
-	suspended func() bool // set by SuspendWhile; may be nil
+	size      int64
+	share     weights
+	lowMemory func() bool // may be nil
 	denials   atomic.Int64
 
 	mu     sync.Mutex
-	used   int64
-	usedBy map[Client]int64
-	bySite map[Client]int64 // usage by [Site] or UUID, summed over all applications and accounts
-
-	// The following totals include only clients created with Client.In.
-	byAddressAndApp map[Client]int64 // usage by address and application, summed over all accounts
-	byApp           map[uint32]int64
+	usage  usage
+	wasLow bool // last result of lowMemory
+	dispatcher
 }
 
-// NewPool returns a pool of size units.
-func NewPool(size int64) *Pool {
-	return &Pool{size: size, usedBy: map[Client]int64{}, byAddressAndApp: map[Client]int64{}, bySite: map[Client]int64{}, byApp: map[uint32]int64{}}
+// NewPool returns a pool of size slots. For memory, use [NewResources].
+func NewPool(size int64) *Pool { return &Pool{size: size, share: slotShare, usage: newUsage()} }
+
+// lock locks the pool, and reports whether the heap is almost full.
+func (p *Pool) lock() (lowMemory bool) {
+	lowMemory = p.lowMemory != nil && p.lowMemory()
+	p.mu.Lock()
+	p.wasLow = lowMemory
+	return lowMemory
 }
 
-// NewPoolWithMinShare returns a pool of size units in which [Pool.Take] always succeeds while the
-// total usage stays within minShare. One client can therefore run an operation of that size even if
-// it needs more than half of the pool. minShare has no effect if it is at most half of size, and is
-// ignored if size is below [MinPoolSize], because too little would remain for other clients.
-func NewPoolWithMinShare(size, minShare int64) *Pool {
-	p := NewPool(size)
-	if size >= MinPoolSize(minShare) {
-		p.minShare = minShare
+// Take acquires n units for client h and reports whether the client's share allowed it. It does not
+// block. If Take returns true, the caller must return the units with [Pool.Release].
+func (p *Pool) Take(h Client, n int64) bool {
+	low := p.lock()
+	defer p.mu.Unlock()
+	if !p.fits(h, n, p.share, low) {
+		p.denials.Add(1)
+		return false
 	}
-	return p
+	p.add(h, n)
+	return true
 }
 
-// MinPoolSize returns the size of the smallest pool that grants minShare units to one client. The
-// rest must exceed a quarter of minShare, because [Pool.load] charges that much to the other
-// clients of the same application.
-func MinPoolSize(minShare int64) int64 { return minShare + minShare*3/8 }
-
-// Take acquires n units for client h and reports whether the client's share allowed it. If Take
-// returns true, the caller must return the units with [Pool.Release].
-func (p *Pool) Take(h Client, n int64) bool { return p.take(h, n, 1, p.minShare) }
-
-// TakeSpare is like [Pool.Take], but lets a client use only about an eighth of the free units. It
-// is intended for optional allocations, and leaves most of the client's share available for
-// required ones.
-func (p *Pool) TakeSpare(h Client, n int64) bool { return p.take(h, n, 8, 0) }
-
-// Admit is like [Pool.Take], but lets a client use only about a quarter of the free units. It is
-// intended for the first units of an operation, so that admitted operations can still grow. An
-// unused pool admits any operation that fits.
-func (p *Pool) Admit(h Client, n int64) bool { return p.take(h, n, 4, n) }
+// fits reports whether the load of h, with n more units, is at most the units that then stay free.
+func (p *Pool) fits(h Client, n int64, share weights, lowMemory bool) bool {
+	free := p.size - p.usage.total - n
+	if lowMemory {
+		free = min(free, p.size/lowMemoryDivisor)
+	}
+	switch {
+	case h == Client{}:
+		return free >= 0
+	case share == slotShare && h.tenant() == tenant{}:
+		// Connections have no tenant, so they are not limited as one group.
+		return max(p.usage.byClient[h], (p.usage.bySite[h.site()]+n)/4) <= free
+	}
+	return p.usage.load(h, n, share)/8 <= free
+}
 
 // Overdraw acquires n units even if they are not available, for an operation that must not fail.
 func (p *Pool) Overdraw(h Client, n int64) {
@@ -174,141 +193,29 @@ func (p *Pool) Overdraw(h Client, n int64) {
 	p.add(h, n)
 }
 
-// SuspendWhile makes the pool act as if it were exhausted while condition returns true. [Pool.Wait]
-// then fails immediately, so that its caller frees its memory. Call SuspendWhile before the pool is
-// used.
-func (p *Pool) SuspendWhile(condition func() bool) { p.suspended = condition }
-
-func (p *Pool) isSuspended() bool { return p.suspended != nil && p.suspended() }
-
-func (p *Pool) take(h Client, n, factor, minShare int64) bool {
-	if p.isSuspended() {
-		p.denials.Add(1)
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	left := p.size - p.used - n
-	if left < 0 || h != (Client{}) && p.used+n > minShare && max(factor*p.load(h, n), p.siteLoad(h, n)) > left {
-		p.denials.Add(1)
-		return false
-	}
-	p.add(h, n)
-	return true
-}
-
-// siteLoad is like [Pool.load], but counts a quarter of all units of h's [Site]. A subscriber can
-// therefore use at most 4/5 of the pool, whichever addresses, applications and accounts it
-// combines.
-func (p *Pool) siteLoad(h Client, n int64) int64 {
-	if h.kind != byAddress {
-		return 0
-	}
-	return (p.bySite[h.site()] + n) / 4
-}
-
-// load returns the weighted usage that client h would have after taking n more units. The pool
-// grants a request only if the number of units left free afterward is at least this weighted usage.
-//
-// For a client created with [Client.In], the weighted usage is the sum of:
-//   - the client's own units
-//   - half of the units held by other accounts with the same address and application
-//   - a quarter of the remaining units held by the same site or by the same application,
-//     whichever holds more
-//
-// As a result, one account can use at most 1/2 of the pool. One address can use at most 2/3 within
-// a single application, and any address or application at most 4/5 in total.
-func (p *Pool) load(h Client, n int64) int64 {
-	own := p.usedBy[h]
-	if h.app == noApp {
-		return own
-	}
-	client := p.byAddressAndApp[h.As(UUID{})]
-	related := max(p.bySite[h.address().site()], p.byApp[h.app])
-	return own + n + (client-own)/2 + (related-client)/4
-}
-
-// add adds n units, which may be negative, to all totals that include h.
-func (p *Pool) add(h Client, n int64) {
-	p.used += n
-	addTo(p.usedBy, h, n)
-	if h.kind != 0 {
-		addTo(p.bySite, h.address().site(), n)
-	}
-	if h.app == noApp {
-		return
-	}
-	addTo(p.byAddressAndApp, h.As(UUID{}), n)
-	addTo(p.byApp, h.app, n)
-}
-
-// addTo adds n to totals[key] and returns the result. It deletes the entry if the result is zero.
-func addTo[K comparable](totals map[K]int64, key K, n int64) int64 {
-	total := totals[key] + n
-	if total == 0 {
-		delete(totals, key)
-	} else {
-		totals[key] = total
-	}
-	return total
-}
-
 // Release returns n of client h's units to the pool.
-func (p *Pool) Release(h Client, n int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.add(h, -n)
-}
+func (p *Pool) Release(h Client, n int64) { p.Overdraw(h, -n) }
 
-const (
-	minBackoff = 2 * time.Millisecond
-	maxBackoff = time.Second
-)
-
-// Wait is like [Pool.Take], but retries with exponential backoff until the client's share allows n
-// more units. It returns false if ctx is canceled first. To avoid a deadlock, the caller must not
-// hold other units of the pool for the same operation.
-//
-// Waiters are not queued. The fair-share limit already keeps units free for light users, and a
-// queue would force [Pool.Release] to check every waiter.
-func (p *Pool) Wait(ctx context.Context, h Client, n int64) bool {
-	taken := false
-	Retry(ctx, func() bool {
-		taken = p.Take(h, n)
-		return taken || p.isSuspended()
-	})
-	return taken
-}
-
-// Retry calls take with exponential backoff until it succeeds. It returns false if ctx is canceled
-// first.
-func Retry(ctx context.Context, take func() bool) bool {
-	for retry := 0; !take(); retry++ {
-		delay := backoff.Delay(minBackoff, maxBackoff, retry)
-		if !backoff.Sleep(ctx, delay/2+rand.N(delay/2)) {
-			return false
-		}
+func (p *Pool) add(h Client, n int64) {
+	p.usage.add(h, n)
+	if n < 0 {
+		p.dispatchSoon()
 	}
-	return true
 }
 
 // UsedBy returns the number of units that client h holds.
 func (p *Pool) UsedBy(h Client) int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.usedBy[h]
-}
-
-// UsedByOthers returns the number of units that clients other than h hold.
-func (p *Pool) UsedByOthers(h Client) int64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.used - p.usedBy[h]
+	return p.usage.byClient[h]
 }
 
 // Used returns the number of units in use.
 func (p *Pool) Used() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.used
+	return p.usage.total
 }
+
+// Size returns the number of units in the pool.
+func (p *Pool) Size() int64 { return p.size }

@@ -26,9 +26,9 @@ const (
 	MaxParts = 10_000
 )
 
-// putPartSize is the part size, in bytes, that Put uses for large objects. Put buffers one part in
+// PutPartSize is the part size, in bytes, that Put uses for large objects. Put buffers one part in
 // memory.
-const putPartSize = 8 << 20
+const PutPartSize = 8 << 20
 
 // Limits on responses, which may come from a server that a tenant controls. A document is any body
 // other than the data of an object. The limits allow a listing of 1,000 keys of the maximum length.
@@ -159,7 +159,7 @@ func (b *Bucket) Put(ctx context.Context, key string, r io.Reader, size int64) e
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	_, err := b.core.Client.PutObject(ctx, b.name, key, r, size, minio.PutObjectOptions{PartSize: putPartSize, NumThreads: 1})
+	_, err := b.core.Client.PutObject(ctx, b.name, key, r, size, minio.PutObjectOptions{PartSize: PutPartSize, NumThreads: 1})
 	return b.classify(ctx, "put", key, err)
 }
 

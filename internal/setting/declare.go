@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	validTags = regexp.MustCompile(`^((key|help|default|range|choices|unit|requires):"(\\.|[^"\\])+" ?)+$`)
+	validTags = regexp.MustCompile(`^((key|help|default|bare|range|choices|unit|requires):"(\\.|[^"\\])+" ?)+$`)
 	validKey  = regexp.MustCompile(`^[a-z][a-z0-9]*(-[a-z0-9]+)*$`)
 	secretKey = regexp.MustCompile(`(password|secret|token|(access|api|private|secret)-key)$`)
 )
@@ -35,7 +35,7 @@ func appendFields(l List, config reflect.Value) List {
 	for field, value := range config.Fields() {
 		key, noFlag := strings.CutSuffix(field.Tag.Get("key"), ",noflag")
 		if help := field.Tag.Get("help"); key != "" || help != "" {
-			l = append(l, &Setting{Key: key, Help: help, HasFlag: !noFlag, field: value, tag: field.Tag})
+			l = append(l, &Setting{Key: key, Help: help, HasFlag: !noFlag, Bare: field.Tag.Get("bare"), field: value, tag: field.Tag})
 		} else if value.Kind() == reflect.Struct {
 			l = appendFields(l, value)
 		}

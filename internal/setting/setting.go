@@ -12,6 +12,7 @@
 //   - help is the description in the help text and on the reference page.
 //   - default is the default value, written as in an environment variable. If the tag is absent,
 //     the default is the zero value.
+//   - bare is the value of a list's flag that is given without "=" and a value.
 //   - range has the form "MIN,MAX" or "MIN,". Both bounds are inclusive.
 //   - choices lists the allowed strings, separated by commas.
 //   - unit:"MiB" means that the operator and the other tags specify MiB, and the field holds bytes.
@@ -41,6 +42,7 @@ type Setting struct {
 	Key      string
 	Help     string
 	HasFlag  bool
+	Bare     string
 	Default  any      // a string, bool, int64, float64, time.Duration or []string
 	Requires *Setting // may be nil
 

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -531,6 +532,28 @@ func TestLowMemoryLimitsSteps(t *testing.T) {
 				t.Errorf("%d steps have started, want %d", started.Load(), want)
 			}
 			low.Store(false)
+		}
+	})
+}
+
+func TestStepsChargeTheirOrganization(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		w.owners = map[entity.AppID]entity.ID{someApp: {1}}
+		w.put(someApp, "large", entity.Normal)
+		resources := fairshare.NewResources(1<<20, nil)
+		var charged atomic.Int64
+		_, stop := w.run(func(c *Config) { c.Resources = resources },
+			Kind{Name: "large", Run: func(ctx context.Context, _ *Job) (Step, error) {
+				err := fairshare.BudgetOf(ctx).Charge(ctx, 100)
+				charged.Store(resources.Memory.UsedBy(fairshare.Client{}.In(uint32(someApp)).For(entity.ID{1})))
+				return Step{Finish: true}, err
+			}})
+		defer stop()
+		waittest.Pass(time.Second)
+		if used := resources.Memory.Used(); charged.Load() != 100 || used != 0 {
+			t.Errorf("got %d bytes during the step and %d afterward, want 100 and 0", charged.Load(), used)
 		}
 	})
 }

@@ -76,7 +76,7 @@ func countQueue(view *storage.View, state entity.TaskState, byKind map[string]*K
 	if err != nil {
 		return err
 	}
-	it, err := view.Streaming().Scan(keys.QueueRange(view.Partition(), state))
+	it, err := view.Scan(keys.QueueRange(view.Partition(), state))
 	if err != nil {
 		return err
 	}

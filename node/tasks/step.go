@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -52,6 +53,9 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	}
 	stored, _ := l.halvings.LoadAndDelete(t.ID)
 	halvings, _ := stored.(int)
+	budget := r.cfg.Resources.NewBudget(fairshare.Client{}.In(uint32(t.App)).For(r.host.Organization(t.App)))
+	defer budget.Close()
+	ctx = fairshare.WithBudget(ctx, budget)
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	release := func() { r.results <- stepResult{partitionState: l, id: q.ID, releaseOnly: true} }
 	s, err := r.runHandler(limited, kind.Run, &Job{

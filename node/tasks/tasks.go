@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -58,7 +59,8 @@ func (k *Kind) isPeriodicIn(p entity.Partition) bool {
 }
 
 // Handler runs one step of a task and returns the step's effect and the task's new state. It must
-// return promptly when ctx is canceled.
+// return promptly when ctx is canceled. The context has a [fairshare.Budget] for the task's
+// organization, which is closed after the step has been proposed.
 type Handler func(ctx context.Context, job *Job) (Step, error)
 
 // Job is the input to a [Handler]. It describes the task whose step is being run.
@@ -171,6 +173,8 @@ type Config struct {
 	Protocol func() uint32
 	// LowMemory reports whether the heap is almost full, in which case only two workers are used.
 	LowMemory func() bool
+	// Resources provides the budget of each step. If it is nil, the budgets have no limits.
+	Resources *fairshare.Resources
 }
 
 // DefaultConfig returns the default configuration. The caller must set Log.

@@ -64,7 +64,7 @@ func nextUnlisted(ctx context.Context, view *storage.View, from []byte) (depende
 	p := view.Partition()
 	lower, _ := keys.AppRange(p, entity.FirstApp)
 	_, upper := keys.PartitionRange(p)
-	it, err := view.Streaming().Scan(lower, upper)
+	it, err := view.Scan(lower, upper)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -55,7 +55,7 @@ func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.S
 func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
 	restricted := *m
 	restricted.Thumbnails = nil // Every collection supports thumbnails.
-	restricted.GuestBytes, restricted.Renamed = 0, false
+	restricted.GuestBytes, restricted.EntityBytes, restricted.Renamed = 0, 0, false
 	switch builtIn := m.IsBuiltIn(collection); {
 	case m.GuestBytes > 0 && !entity.HasGuestLimit(collection):
 		return invalid("setting guestBytes is allowed only for collections users and devices")

@@ -37,16 +37,6 @@ func ThrottledWork(budget work.Units) work.Units { return budget / 10 }
 // ThrottledSlice is like [Slice] for a throttled command.
 func ThrottledSlice(budget work.Units) work.Units { return ThrottledWork(budget) / 2 }
 
-// MayThrottle reports whether an encoded command may be throttled because of its client's recent
-// work. It returns true if the command has a work budget and either an idempotency key, validation
-// results, or an operation that is [Kind.Throttleable].
-func MayThrottle(data []byte) bool {
-	c := codec{Codec: record.Reader(data)}
-	var cmd Command
-	kind := c.prefix(&cmd)
-	return cmd.Budget != 0 && (kind.Throttleable() || kind == KindIdempotent || kind == KindValidated || kind == KindHooked)
-}
-
 // Throttle returns a copy of an encoded command in which [Command.Throttled] is set. It returns a
 // command without a work budget unchanged.
 //

@@ -533,6 +533,8 @@ func needsProtocol13(op Op) bool {
 	switch op := op.(type) {
 	case ImportEntities:
 		return op.Hooked
+	case Commit:
+		return op.PauseMillis != 0
 	case Together:
 		return len(op.Then) > MaxThen
 	case When:
@@ -542,7 +544,7 @@ func needsProtocol13(op Op) bool {
 		return hasGroupSchema || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isExtended)
 	case Configure:
 		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool {
-			return needsProtocol13(c.Settings) || c.Model.HasLists() || len(c.Model.ExactKeys) > 0 || c.Model.Renamed
+			return needsProtocol13(c.Settings) || c.Model.HasLists() || len(c.Model.ExactKeys) > 0 || c.Model.Renamed || c.Model.EntityBytes > 0
 		})
 	}
 	return false
@@ -564,30 +566,6 @@ func (c *Command) KeepsVersion() bool {
 		}
 	}
 	return true
-}
-
-// Writes estimates the cost of the command as an equivalent number of single-entity writes.
-func (c *Command) Writes() int {
-	n := 0
-	for op := range All(c.Op) {
-		switch op := op.(type) {
-		case Commit:
-			n += len(op.Calls)
-		case QueueCalls:
-			n += len(op.Calls)
-		case CreateEntities:
-			n += len(op.Items)
-		case UpdateEntities:
-			n += len(op.IDs)
-		case DeleteEntities:
-			n += len(op.IDs)
-		default:
-			if !HasNested(op) {
-				n++
-			}
-		}
-	}
-	return max(1, n)
 }
 
 // Outcome is the result of applying a command, and is the same on all replicas. If Fault is not

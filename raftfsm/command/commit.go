@@ -42,6 +42,9 @@ type Commit struct {
 	// record, queues no triggers, and queues [entity.MigrationsCall]. A modified record is a
 	// [ConflictCall].
 	Progress *RecordChange
+	// PauseMillis, if not 0, requests that a conflict pause the writes to the data in Reads until the
+	// same request commits, for at most this time; see [ConflictPaused]. It needs protocol 13.
+	PauseMillis int64
 }
 
 func (Commit) kind() Kind { return KindCommit }
@@ -57,14 +60,18 @@ func (o Commit) fields(c *codec) Op {
 	o.Result.fields(&c.Codec)
 	o.Cause.Fields(&c.Codec)
 	c.newCalls(&o.Calls)
-	completes, migrates := o.Completes != nil, o.Progress != nil
-	if c.Flags(&completes, &migrates); completes {
+	completes, migrates, pauses := o.Completes != nil, o.Progress != nil, o.PauseMillis != 0
+	if c.Flags(&completes, &migrates, &pauses); completes {
 		o.Completes = cmp.Or(o.Completes, new(CallRef))
 		o.Completes.fields(c)
 	}
 	if migrates {
 		o.Progress = cmp.Or(o.Progress, new(RecordChange))
 		o.Progress.fields(c)
+	}
+	if pauses {
+		c.Varint(&o.PauseMillis)
+		c.Check(o.PauseMillis > 0)
 	}
 	return o
 }
@@ -176,6 +183,7 @@ const (
 	ConflictBudget                              // There were too many changes to examine.
 	ConflictDeployment                          // The deployment was replaced or deleted.
 	ConflictCall                                // The call to complete was changed or removed; do not run it again.
+	ConflictPaused                              // A read was invalid, and other writes now wait; run it again immediately.
 )
 
 // Conflict describes why a [Commit] failed validation.

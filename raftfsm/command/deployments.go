@@ -8,9 +8,9 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// ErrPaused rejects a write while a build catches up with the writes to its collections. The
-// outcome is not recorded, so the proposer can repeat the command with a later time.
-var ErrPaused = fault.Replicated(fault.Overloaded, "a deployment is being activated; try again")
+// ErrPaused rejects a write while a build catches up with the writes to its collections, or during
+// an [entity.WritePause]. The outcome is not recorded, and the proposer retries.
+var ErrPaused = fault.Replicated(fault.Overloaded, "writes are briefly paused for a deployment or a mutation; try again")
 
 // IsPaused reports whether the command was rejected with [ErrPaused].
 func (o *Outcome) IsPaused() bool {

@@ -70,8 +70,9 @@ const (
 	ModelSearch
 	ModelThumbnails
 	ModelGuestBytes
+	ModelEntityBytes
 
-	AllModelFields = ModelGuestBytes<<1 - 1
+	AllModelFields = ModelEntityBytes<<1 - 1
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -93,6 +94,7 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelSearch, func() { m.Search = c.Model.Search }},
 		{ModelThumbnails, func() { m.Thumbnails = c.Model.Thumbnails }},
 		{ModelGuestBytes, func() { m.GuestBytes = c.Model.GuestBytes }},
+		{ModelEntityBytes, func() { m.EntityBytes = c.Model.EntityBytes }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()
@@ -136,10 +138,18 @@ func (o Configure) fields(c *codec) Op {
 	return o
 }
 
-// modelFields encodes or decodes a set of fields.
+// modelFields encodes or decodes a set of fields. Protocol 12 lacks [ModelEntityBytes], so it omits
+// a reset of that field.
 func (c *codec) modelFields(fields *ModelFields) {
+	known := AllModelFields
+	if c.protocol == 12 {
+		known &^= ModelEntityBytes
+	}
+	if !c.Reading() {
+		fields = new(*fields & known)
+	}
 	c.Uvarint32((*uint32)(fields))
-	c.Check(*fields <= AllModelFields)
+	c.Check(*fields <= known)
 }
 
 // FinishDrop removes the settings of a collection that is being dropped. It is the last step of an

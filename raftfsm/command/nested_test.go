@@ -41,10 +41,10 @@ func TestNestedOperations(t *testing.T) {
 		t.Errorf("All yields the kinds %v, want %v", got, want)
 	}
 	cmd := Command{Op: op}
-	if main := Main(op); main.kind() != KindDeleteEntity || cmd.Writes() != 4 {
-		t.Errorf("got the main operation %T and %d writes, want DeleteEntity and 4", main, cmd.Writes())
+	if main := Main(op); main.kind() != KindDeleteEntity {
+		t.Errorf("got the main operation %T, want DeleteEntity", main)
 	}
-	if n := testing.AllocsPerRun(10, func() { _, _, _ = cmd.Writes(), cmd.MinProtocol(), cmd.KeepsVersion() }); n != 0 {
+	if n := testing.AllocsPerRun(10, func() { _, _ = cmd.MinProtocol(), cmd.KeepsVersion() }); n != 0 {
 		t.Errorf("inspecting a command allocates %v times, want 0", n)
 	}
 }

@@ -19,14 +19,15 @@ type collectionStats struct {
 	index.Collection
 	settings           entity.Settings
 	counters           storage.Collection
-	numbered           []*storage.Property // properties in ID order; element i has ID i+1
+	properties         []storage.Property
+	positions          map[entity.PropertyID]int // indexes into properties and uses
 	named              map[string]*storage.Property
 	known, hasCounters bool // whether the scan found the collection's name and its counters record, respectively
 	entities           uint64
 	partiallyIndexed   uint64            // number of entities that are not completely indexed
 	generations        map[uint32]uint64 // number of entities per index generation
 	highest            entity.Seq        // highest sequence number or revision found
-	uses               []uses            // usage counts in property ID order; element i is for ID i+1
+	uses               []uses            // usage counts of the properties
 	sums               map[byte]*sum     // checksums of the expected and actual index entries, by index kind
 }
 
@@ -82,10 +83,11 @@ func (c *checker) storageStats(app entity.AppID, stored entity.StorageID) (*coll
 	if err != nil {
 		return nil, err
 	}
-	n.named, n.numbered = make(map[string]*storage.Property, len(list)), make([]*storage.Property, len(list))
+	n.properties = list
+	n.named, n.positions = make(map[string]*storage.Property, len(list)), make(map[entity.PropertyID]int, len(list))
 	for i := range list {
 		p := &list[i]
-		n.named[p.Name], n.numbered[p.ID-1] = p, p
+		n.named[p.Name], n.positions[p.ID] = p, i
 	}
 	for _, u := range n.settings.Unique {
 		if number, ok := n.Known(u.Name); !ok || number != u.ID {

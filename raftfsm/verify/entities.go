@@ -50,10 +50,11 @@ func (c *checker) entity(k, v []byte) error {
 	}
 	for _, u := range c.entries.Uses() {
 		n.sum(keys.KindPresent).wanted += c.fingerprintOf(u.Property, seq)
-		counted := &n.uses[u.Property-1]
+		at := n.positions[u.Property]
+		counted := &n.uses[at]
 		if counted.with++; u.MultiValued {
 			counted.several++
-			if p := n.numbered[u.Property-1]; len(p.Listed) > 0 && !slices.Contains(p.Listed, seq) {
+			if p := &n.properties[at]; len(p.Listed) > 0 && !slices.Contains(p.Listed, seq) {
 				c.problem(k, "entity %s has multiple values for property %s, but the statistics record does not list it", e.ID, p.Name)
 			}
 		}

@@ -109,7 +109,7 @@ func (c *checker) compareIndexes(ctx context.Context) error {
 		n := c.collections[at]
 		c.app = at.app
 		c.compareGenerations(n)
-		for i, p := range n.numbered {
+		for i, p := range n.properties {
 			if got := n.uses[i]; p.With != got.with || p.Several != got.several {
 				key := keys.AppendPropertyStats(nil, n.Partition, n.App, n.Storage, p.ID)
 				c.problem(key, "statistics record counts %d entities with property %s and %d with multiple values, but found %d and %d", p.With, p.Name, p.Several, got.with, got.several)

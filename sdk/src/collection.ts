@@ -29,7 +29,8 @@ export type Entity<T = Properties> = T & {
     readonly distance?: number
     /**
      * True if a write succeeded, but its response lacks the entity's properties and `path`, for
-     * example because it is a late retry and the entity has changed since.
+     * example because it is a late retry and the entity has changed since. Also true if a large
+     * entity in a window, an expansion or a query function lacks some properties. Use `get` for them.
      */
     readonly truncated?: boolean
     readonly [name: string]: unknown
@@ -149,6 +150,8 @@ export interface PageOptions extends RequestOptions {
   expand?: readonly (string | Ql)[]
   /** @internal */
   hidesStatus?: boolean
+  /** @internal Whether to send only one request, even if large entities end its page early. */
+  once?: boolean
 }
 
 /**
@@ -290,6 +293,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
         limit: Math.min(left, 100),
         cursor,
         hidesStatus: true,
+        once: true,
       })
       yield* page.entities
       left -= page.entities.length
@@ -343,7 +347,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
       page.cursor = response.cursor
       page.total ??= response.total
       Object.assign(page, response.local)
-    } while (page.cursor && page.entities.length < limit)
+    } while (!options.once && page.cursor && page.entities.length < limit)
     return page
   }
 

@@ -75,6 +75,8 @@ export interface CollectionSettings {
   thumbnails?: string[] | null
   /** The maximum size of a user or device that a guest writes, including its file. */
   guestBytes?: number | null
+  /** The maximum size of an entity that a user or guest writes, excluding its file. */
+  entityBytes?: number | null
   /** False permanently makes a name such as `events` a data collection. The built-in one moves to `_events`. */
   builtIn?: boolean
   /**

@@ -15,7 +15,7 @@ const (
 	MaxCallArgs       = 64 << 10
 	MaxCallError      = 1 << 10
 	MaxTriggerDepth   = 8
-	MaxTriggerVersion = 256 << 10 // larger entity versions are stored without their JSON
+	MaxTriggerVersion = DefaultEntityBytes // larger entity versions are stored without their JSON
 )
 
 // TaskCalls is the kind of the task that runs an application's queued calls.

@@ -33,14 +33,21 @@ type Model struct {
 	// GuestBytes limits the size of a user or device that a guest writes, including its file. If it
 	// is 0, the limit is [DefaultGuestBytes] in the access mode "owner", and otherwise there is none.
 	GuestBytes uint64
+	// EntityBytes limits the JSON of an entity that a user or guest writes, and needs protocol 13. If
+	// it is 0, the limit is [DefaultEntityBytes] in the access mode "owner".
+	EntityBytes uint64
 
 	// Renamed reports whether the application's [Renames] affect the collection. In a change of the
 	// settings, it declares that rename, and needs protocol 13.
 	Renamed bool
 }
 
-// DefaultGuestBytes is the default of [Model.GuestBytes]. It is part of the replication protocol.
-const DefaultGuestBytes = 16 << 10
+// Defaults of [Model.GuestBytes] and [Model.EntityBytes]. They are part of the replication
+// protocol.
+const (
+	DefaultGuestBytes  = 16 << 10
+	DefaultEntityBytes = 256 << 10
+)
 
 // HasGuestLimit reports whether [Model.GuestBytes] applies to a collection.
 func HasGuestLimit(collection string) bool { return collection == "users" || collection == "devices" }
@@ -197,7 +204,7 @@ func (s *Settings) UseNameKey() {
 // IsZero reports whether the model declares nothing.
 func (m *Model) IsZero() bool {
 	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.AllKeys())+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Thumbnails) == 0 &&
-		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && !m.Renamed
+		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && m.EntityBytes == 0 && !m.Renamed
 }
 
 // AllKeys returns Keys followed by ExactKeys. The caller must not modify the result.
@@ -218,8 +225,8 @@ func (m *Model) HasAction(action DeleteAction) bool {
 // Defaults; the lists of keys, references and sequences; and the optional parts.
 func (m *Model) Fields(c *record.Codec) {
 	hasThumbnails, hasGuestBytes := len(m.Thumbnails) > 0, m.GuestBytes > 0
-	hasLists, hasExactKeys := m.HasLists(), len(m.ExactKeys) > 0
-	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys, &m.Renamed)
+	hasLists, hasExactKeys, hasEntityBytes := m.HasLists(), len(m.ExactKeys) > 0, m.EntityBytes > 0
+	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys, &m.Renamed, &hasEntityBytes)
 	c.TextList(&m.ReadOnly, &m.Immutable, &m.Hidden, &m.Public, &m.Search)
 	c.Text(&m.Defaults)
 	for i := range record.List(c, &m.Keys, 1) {
@@ -252,6 +259,10 @@ func (m *Model) Fields(c *record.Codec) {
 			c.TextList(&m.ExactKeys[i])
 		}
 		c.Check(len(m.ExactKeys) > 0)
+	}
+	if hasEntityBytes {
+		c.Uvarint(&m.EntityBytes)
+		c.Check(m.EntityBytes > 0)
 	}
 }
 
@@ -295,7 +306,7 @@ func IsBuiltIn(collection string) bool {
 	return false
 }
 
-// MaxUserCollections is the number of collections at which users can no longer create collections
+// MaxUserCollections is the number of collections above which each user can create only a few more
 // in an application that has [AppModel.NameKeys] set.
 const MaxUserCollections = 200
 

@@ -25,6 +25,8 @@ type Task struct {
 	Total     uint64 `json:"Total"`     // total amount of work in the same units as Done, or 0 if unknown
 	Body      []byte `json:"Body"`      // kind-specific data, at most MaxTaskBody bytes
 	LastError string `json:"LastError"` // message of the last failure, at most MaxTaskError bytes
+	// User is the user whose shares the task and its steps use, if any. The zero ID represents guests.
+	User *ID `json:"-"`
 }
 
 // Size limits of task fields, in bytes. They are not configurable, because all replicas must apply
@@ -121,7 +123,7 @@ func ValidTaskKind(kind string) bool {
 
 // Fields encodes or decodes the task: a version byte; State and Priority (1 byte each); ID (16
 // bytes); App (uvarint); Created (varint); NotBefore, Step, Revision, Attempts, Done and Total as
-// uvarints; and the length-prefixed Kind, Body and LastError.
+// uvarints; the length-prefixed Kind, Body and LastError; and User (16 bytes), if it is set.
 func (t *Task) Fields(c *record.Codec) {
 	c.Version(1)
 	c.Byte((*byte)(&t.State), (*byte)(&t.Priority))
@@ -136,6 +138,12 @@ func (t *Task) Fields(c *record.Codec) {
 	c.Text(&t.Kind)
 	c.Bytes(&t.Body)
 	c.Text(&t.LastError)
+	if c.Reading() && !c.Done() {
+		t.User = new(ID)
+	}
+	if t.User != nil {
+		c.Fixed(t.User[:])
+	}
 	c.Check(ValidTaskKind(t.Kind) && len(t.Body) <= MaxTaskBody && len(t.LastError) <= MaxTaskError)
 }
 

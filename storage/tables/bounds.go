@@ -126,7 +126,7 @@ var bounds = []Bound{
 	// Edges, which are written and deleted together with their connection.
 	{scope: appScope, Prefixes: "C c V", Class: Proportional},
 	// The records of quotas and allowances, per entity or file.
-	{scope: appScope, Prefixes: "vu vr vc vt", Class: Proportional},
+	{scope: appScope, Prefixes: "vu vr vc vt vs", Class: Proportional},
 	// Counts, per name of a collection or property.
 	{scope: appScope, Prefixes: "M p vj Yw", Class: Proportional},
 	// The state of a build, per collection, entity or user.
@@ -153,7 +153,7 @@ var bounds = []Bound{
 	{scope: partitionScope, Prefixes: "t q", Class: Limited, Allowance: TaskBytes},
 
 	// Single records, recent deployments, and the functions with their schedules and secrets.
-	{scope: appScope, Prefixes: "e r w Ya va vb vl zn zd zb zc zr ud um uc us uz ur S" + zeroID + "\x00", Class: Capped},
+	{scope: appScope, Prefixes: "e r w Ya va vb vl zn zd zb zc zr ud um uc us uw uz ur S" + zeroID + "\x00", Class: Capped},
 
 	// The deduplication window.
 	{scope: partitionScope, Prefixes: "D", Class: Capped},

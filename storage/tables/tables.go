@@ -176,6 +176,8 @@ var (
 var (
 	// Bundle holds the header of the functions, if the application has ever had any.
 	Bundle = perApp(row[entity.Bundle]("ud", "bundle"))
+	// WritePause holds the most recent pause that a mutation has started.
+	WritePause = perApp(row[entity.WritePause]("uw", "write pause"))
 	// Manifest describes the deployed functions.
 	Manifest = perApp(row[entity.Manifest]("um", "manifest"))
 	// Code holds the source text of the deployed bundle.
@@ -222,6 +224,8 @@ var (
 	Creators = perApp(table[entity.End, entity.ID]("vc", "creator"))
 	// AllowanceUsage holds the bytes that are charged to each [Allowance] while there is a quota.
 	AllowanceUsage = perApp(table[byte, int64]("vb", "allowance usage"))
+	// Shares holds, for each resource, the amount that each user has taken above its limit.
+	Shares = perApp(groups[byte, entity.ID, int64]("vs", "share"))
 	// CollectionListSize holds the size of the list of collections, once there are enough of them
 	// to reach [entity.MaxCollectionListBytes].
 	CollectionListSize = perApp(row[int64]("vl", "collection list size"))

@@ -66,10 +66,6 @@ func (r *Reader) Raw() []byte { return r.s.object }
 // encountered an unrecoverable error.
 func (r *Reader) Broken() bool { return r.broken }
 
-// largeLines limits the number of large lines that the process decodes at the same time, because
-// decoding takes many times their size. A slot is never held while input is read.
-var largeLines = make(chan struct{}, 2)
-
 // Next returns the next line, or io.EOF at the end of the file. The line is valid until the next
 // call to Next.
 func (r *Reader) Next() (*Line, error) {
@@ -81,10 +77,6 @@ func (r *Reader) Next() (*Line, error) {
 	if r.sawTrailer {
 		r.broken = true
 		return nil, malformed(r.s.number, "unexpected data after the trailer")
-	}
-	if len(raw) > maxListValues {
-		largeLines <- struct{}{}
-		defer func() { <-largeLines }()
 	}
 	if !r.started {
 		r.started = true

@@ -116,6 +116,10 @@ export function Rules({
       hint="Comma-separated, and shared by all collections. The roles admin and member always exist."
       value=${teams.roles} change=${(roles) => edit({ teams: patch(teams, { roles }) })} />`
     }
+    <${Input} kind="number" label="Size limit for users, in bytes" name="entityBytes" min="1" step="1"
+      placeholder=${config.access === 'owner' ? '262144' : '5000000'}
+      hint="The maximum size of an entity that a user or guest writes, excluding its file."
+      value=${settings.entityBytes} change=${(entityBytes) => edit({ settings: patch(settings, { entityBytes }) })} />
     ${
       /^(users|devices)$/.test(collection) &&
       html`<${Input} kind="number" label="Size limit for guests, in bytes" name="guestBytes" min="1" step="1"

@@ -239,6 +239,7 @@ const titles = {
   search: 'Search index',
   fields: 'Automatic indexes',
   thumbnails: 'Thumbnail sizes',
+  entityBytes: 'Size limit for users',
   guestBytes: 'Size limit for guests',
   teams: 'Teams',
   'teams.roles': 'Team roles',

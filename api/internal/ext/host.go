@@ -14,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
@@ -58,10 +57,9 @@ type Host struct {
 	API   API
 	Hooks route.Hooks
 
-	QueryCPU   *fairshare.Queue // CPU scheduler for queries
-	ReadMemory *readbudget.Pool // memory for large stored values
-	LowMemory  func() bool      // reports whether the heap is almost full
-	Urgent     func() bool      // reports whether expensive work should yield to the state machine or to other clients
+	Resources *fairshare.Resources
+	LowMemory func() bool // reports whether the heap is almost full
+	Urgent    func() bool // reports whether expensive work should yield to the state machine or to other clients
 
 	// Backoff and MaxBackoff are the first and the longest delay before background work is retried.
 	Backoff, MaxBackoff time.Duration

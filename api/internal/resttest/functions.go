@@ -106,7 +106,7 @@ func (s *Shop) Eval(function, code string) apitest.Call {
 // CompileEngine compiles the JavaScript engine, once per process. Otherwise the first requests
 // would wait for it, which can take longer than their timeout on a busy machine.
 var CompileEngine = sync.OnceValue(func() error {
-	engine, err := sandbox.New(sandbox.Config{Memory: 64 << 20})
+	engine, err := sandbox.New(sandbox.Config{CacheBytes: 64 << 20})
 	if err != nil {
 		return err
 	}

@@ -173,7 +173,7 @@ func (a *attack) setUpAttacks(ctx context.Context) (*attackEnv, *attackJob, erro
 	env := &attackEnv{Tenant: t, testCluster: a.TestCluster, sandbox: t.User}
 	env.sandbox.App, env.sandbox.Token = "sandbox", ""
 	job := &attackJob{Nodes: a.Cluster.Addrs(), Clients: a.clients, Addresses: a.addresses}
-	var failures error
+	failures := env.allowLargeEntities(ctx)
 	for _, c := range a.cases {
 		plan, err := c.setUp(ctx, env)
 		if err == nil {

@@ -96,6 +96,21 @@ func (e *attackEnv) configure(ctx context.Context, collection, settings string) 
 	return harness.Send(ctx, e.Admin, http.MethodPut, collection+"/_settings", settings, nil)
 }
 
+// allowLargeEntities lets the attacking user write entities of the maximum size, as a hostile
+// administrator would.
+func (e *attackEnv) allowLargeEntities(ctx context.Context) error {
+	for _, collection := range []string{"blobs", "cubes", "drafts", "forms", "notes", "parts", "posters", "sheets", "slabs", "texts", "todos"} {
+		err := e.configure(ctx, collection, `{"entityBytes":5000000}`)
+		if rejected, ok := errors.AsType[*client.StatusError](err); ok && rejected.Status == http.StatusBadRequest {
+			return nil // Release 0.3 has neither the setting nor the limit.
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // create creates entities in a collection as the tenant's regular user.
 func (e *attackEnv) create(ctx context.Context, collection, body string) error {
 	return harness.Send(ctx, e.User, http.MethodPost, collection, body, nil)

@@ -26,7 +26,7 @@ type WriteLoad struct {
 func (l WriteLoad) IsSaturated() bool { return l.Utilization >= saturatedUtilization }
 
 // utilization returns the fraction of the last utilizationWindow that was spent applying entries,
-// or on expensive commands and their cooldowns if that is more. Apply time alone would miss a bulk
+// or on expensive commands and their pauses if that is more. Apply time alone would miss a bulk
 // load, which the scheduler slows down while its neighbors write. h must not be empty.
 func (h *applyHistory) utilization() float64 {
 	last := (*h)[len(*h)-1]

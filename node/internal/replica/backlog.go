@@ -21,7 +21,7 @@ const (
 	// bytesPerIndex is the maximum average size of consecutive log entries. It is slightly above the
 	// size of a full entry of ordinary commands, which therefore needs no padding.
 	bytesPerIndex = 1<<20 + 64<<10
-	// largeAppend is the size above which an append needs a slot of [Config.LargeAppends].
+	// largeAppend is the size above which an append must hold [Config.LargeAppends].
 	largeAppend = 8 << 20
 	// maxBacklog is the number of bytes that a follower accepts while its state machine is busy.
 	maxBacklog = 16 << 20

@@ -21,14 +21,16 @@ func (r *Replica) HeaviestApps(limit int) (list []AppShare) {
 	s := r.queue.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.decay(time.Now())
+	s.sweep(time.Now())
 	var total work.Units
-	for _, u := range s.apps {
-		total += u.total
+	for key, f := range s.flows {
+		if key.level == levelApp {
+			total += f.recentWork
+		}
 	}
-	for app, u := range s.apps {
-		if app >= entity.FirstApp && u.total > total/100 {
-			list = append(list, AppShare{app, float64(u.total) / float64(total)})
+	for key, f := range s.flows {
+		if key.level == levelApp && key.origin.App >= entity.FirstApp && f.recentWork > total/100 {
+			list = append(list, AppShare{key.origin.App, float64(f.recentWork) / float64(total)})
 		}
 	}
 	slices.SortFunc(list, func(a, b AppShare) int { return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.App, b.App)) })
@@ -36,7 +38,7 @@ func (r *Replica) HeaviestApps(limit int) (list []AppShare) {
 }
 
 // ExpensiveTime returns the total time for which this replica, as a leader, had an expensive
-// command in flight or was in the cooldown after one.
+// command in flight or was in the pause after one.
 func (r *Replica) ExpensiveTime() time.Duration {
 	s := r.queue.scheduler
 	s.mu.Lock()

@@ -33,31 +33,23 @@ var errHalted = wrapRaftError(raft.ErrRaftShutdown)
 // delivered the result.
 type Proposal struct {
 	data       []byte // the encoded command
-	members    int    // number of JSON object keys in the command
+	queue      *queue
 	done       chan result
 	accept     func(command.Outcome) error // see [Replica.Enqueue]
 	shared     bool                        // see [Replica.Enqueue]
 	enqueuedAt time.Time
 	origin     command.Origin
 	org        entity.ID // owner of the command's application, or zero
-	// abandoned is set when the caller has stopped waiting. An abandoned command is dropped if it
-	// has not been sent yet.
-	abandoned atomic.Bool
 
 	// The scheduler sets the remaining fields.
-	rank     [4]int64 // see scheduler.sort
-	estimate work.Units
-	// suspected is the estimate for the source of a command whose cost is unknown. If it is expensive,
-	// the client may be rotating accounts, and the command belongs to both classes.
-	suspected work.Units
-	// unknown reports that the command's user has sent no recent commands to base an estimate on.
-	unknown     bool
-	hadTurn     bool // whether the command has been the first in round-robin order
-	needsPermit bool // whether the command is expected to be large; see [Permits]
-	throttled   bool // whether the client is throttled
-	tentative   bool // whether the command is throttled only because its entry has no permit
-	// minimum is a lower bound for the work of the command, which an earlier attempt has revealed.
-	minimum work.Units
+	flows     [levels]*flow
+	arrival   uint64     // position in the order of arrival
+	minCost   work.Units // cost of the part of a log entry that the command occupies
+	start     work.Units // temporary value of sortByStart
+	taken     bool       // temporary value of scheduler.next
+	abandoned bool       // whether the caller has stopped waiting
+	large     bool       // whether the command is known to need a permit
+	throttled bool       // whether the command is sent without a permit; see [command.Throttle]
 }
 
 type result struct {
@@ -70,15 +62,15 @@ type applier interface {
 	Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture
 }
 
-// queue batches commands into log entries. Call close to stop its goroutines.
+// queue batches commands into log entries. It has no size limit of its own, because it holds only
+// commands whose callers are waiting and have paid for the memory. Call close to stop its
+// goroutines.
 type queue struct {
-	raft       applier
-	waiting    chan *Proposal
-	bytes      queueBytes
-	entryCount int
-	scheduler  *scheduler
-	inFlight   chan struct{}
-	newest     atomic.Pointer[inFlightEntry]
+	raft         applier
+	organization func(entity.AppID) entity.ID // see [Config.Organization]
+	scheduler    *scheduler
+	inFlight     chan struct{}
+	newest       atomic.Pointer[inFlightEntry]
 	// respondEarly reports whether callers may receive the outcomes of the log entry at the given
 	// index before its effects are visible to readers.
 	respondEarly func(index uint64) bool
@@ -97,18 +89,13 @@ func newQueue(cfg *Config, respondEarly func(index uint64) bool, delayLimit func
 	return &queue{
 		delayLimit:   delayLimit,
 		respondEarly: respondEarly,
-		waiting:      make(chan *Proposal, cfg.QueueCommands),
-		bytes: queueBytes{
-			limit: int64(cfg.QueueBytes), small: int64(cfg.QueueBytes / cfg.QueueCommands),
-			orgs: map[entity.ID]int64{}, sources: map[command.Origin]int64{},
-		},
-		entryCount: cfg.EntryCommands,
-		scheduler:  newScheduler(cfg.EntryCommands, cfg.EntryBytes, cfg.Organization, cfg.Permits),
-		inFlight:   make(chan struct{}, maxEntriesInFlight),
-		stop:       make(chan struct{}),
-		stopped:    make(chan struct{}),
-		batchDelay: batchDelay{full: make(chan struct{}, 1)},
-		metrics:    cfg.Metrics,
+		organization: cfg.Organization,
+		scheduler:    newScheduler(cfg),
+		inFlight:     make(chan struct{}, maxEntriesInFlight),
+		stop:         make(chan struct{}),
+		stopped:      make(chan struct{}),
+		batchDelay:   batchDelay{full: make(chan struct{}, 1)},
+		metrics:      cfg.Metrics,
 	}
 }
 
@@ -126,9 +113,9 @@ func (r *Replica) Propose(ctx context.Context, data []byte) (command.Outcome, er
 }
 
 // Enqueue adds an encoded command to the queue without blocking. Call [Proposal.Wait] to obtain the
-// outcome. Possible error codes are Overloaded and Stopping.
+// outcome. It returns a Stopping error if the replica is closed.
 //
-// If shared is set, other clients depend on a prompt outcome. If the command is expensive and
+// If shared is set, other clients depend on a prompt outcome. If the command of a busy source
 // cannot be proposed soon, its outcome is then [command.Outcome.Throttled].
 //
 // If accept is not nil, another goroutine calls it as soon as the outcome is known. An error from
@@ -136,6 +123,9 @@ func (r *Replica) Propose(ctx context.Context, data []byte) (command.Outcome, er
 func (r *Replica) Enqueue(data []byte, shared bool, accept func(command.Outcome) error) (*Proposal, error) {
 	return r.queue.enqueue(data, shared, accept)
 }
+
+// RecordRejection counts a command that was not queued for lack of memory.
+func (r *Replica) RecordRejection() { r.queue.rejected.Add(1) }
 
 func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, error) {
 	p, err := q.enqueue(data, false, nil)
@@ -147,23 +137,19 @@ func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, erro
 
 // enqueue adds a command to the queue without blocking.
 func (q *queue) enqueue(data []byte, shared bool, accept func(command.Outcome) error) (*Proposal, error) {
-	p := &Proposal{data: data, shared: shared, accept: accept, origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
-	if p.org = q.scheduler.ownerOf(p.origin.App); !q.bytes.take(p) {
-		q.rejected.Add(1)
-		return nil, fault.New(fault.Overloaded, "too many writes are queued; try again")
+	p := &Proposal{queue: q, data: data, shared: shared, accept: accept, origin: command.OriginOf(data), done: make(chan result, 1), enqueuedAt: time.Now()}
+	if q.organization != nil && p.origin.App >= entity.FirstApp {
+		p.org = q.organization(p.origin.App)
 	}
-	p.members = command.Members(data)
 	q.outstanding.Add(1)
-	select {
-	case q.waiting <- p:
-		q.accepted.Add(1)
-		q.batchDelay.recordQueued(len(q.waiting))
-		return p, nil
-	default:
-		q.release(p)
-		q.rejected.Add(1)
-		return nil, fault.New(fault.Overloaded, "too many writes are queued; try again")
+	pending := q.scheduler.add(p)
+	if pending == 0 {
+		q.outstanding.Add(-1)
+		return nil, Stopping()
 	}
+	q.accepted.Add(1)
+	q.batchDelay.recordQueued(pending)
+	return p, nil
 }
 
 // Wait blocks until the command's outcome is known and returns it. If ctx is canceled first, Wait
@@ -173,18 +159,15 @@ func (p *Proposal) Wait(ctx context.Context) (command.Outcome, error) {
 	case a := <-p.done:
 		return a.outcome, a.err
 	case <-ctx.Done():
-		p.abandoned.Store(true)
+		if p.queue.scheduler.withdraw(p) {
+			p.queue.outstanding.Add(-1)
+		}
 		return command.Outcome{}, fault.Wrap(context.Cause(ctx), fault.Timeout, "write was not confirmed in time and may still be applied")
 	}
 }
 
-func (q *queue) release(p *Proposal) {
-	q.bytes.release(p)
-	q.outstanding.Add(-1)
-}
-
 func (q *queue) respond(p *Proposal, a result) {
-	q.release(p)
+	q.outstanding.Add(-1)
 	if a.err == nil && p.accept != nil {
 		if err := p.accept(a.outcome); err != nil {
 			a = result{err: err}
@@ -201,9 +184,6 @@ func (q *queue) run() {
 	defer q.rejectAll()
 	var delay time.Duration
 	for q.awaitProposal(delay) && q.acquireSlot() {
-		for n := min(len(q.waiting), cap(q.waiting)-q.scheduler.len()); n > 0; n-- {
-			q.scheduler.add(<-q.waiting)
-		}
 		var batch, dropped []*Proposal
 		batch, dropped, delay = q.scheduler.next(time.Now())
 		for _, p := range dropped {
@@ -218,26 +198,22 @@ func (q *queue) run() {
 	}
 }
 
-// awaitProposal waits until a new proposal arrives. If the scheduler is holding proposals back, it
-// waits no longer than the given delay. It returns false if the queue is closed.
+// awaitProposal waits until the scheduler has a proposal. If delay is not zero, the scheduler is
+// holding its proposals back, so it also waits for a change or for that time. It returns false if
+// the queue is closed.
 func (q *queue) awaitProposal(delay time.Duration) bool {
 	var eligible <-chan time.Time
-	waiting := q.waiting
-	if pending := q.scheduler.len(); pending > 0 {
-		if delay == 0 {
-			return true
-		}
-		if eligible = time.After(delay); pending >= cap(q.waiting) {
-			waiting = nil
-		}
+	if delay > 0 {
+		eligible = time.After(delay)
 	}
-	select {
-	case p := <-waiting:
-		q.scheduler.add(p)
-	case <-q.scheduler.ready:
-	case <-eligible:
-	case <-q.stop:
-		return false
+	for eligible != nil || q.scheduler.isIdle() {
+		select {
+		case <-q.scheduler.ready:
+		case <-eligible:
+		case <-q.stop:
+			return false
+		}
+		eligible = nil
 	}
 	return true
 }
@@ -255,7 +231,7 @@ func (q *queue) acquireSlot() bool {
 	case <-q.stop:
 		return false
 	}
-	if waiting := len(q.waiting); waiting+q.scheduler.len() < q.entryCount {
+	if waiting := q.scheduler.len(); waiting < q.scheduler.maxCommands {
 		q.batchDelay.wait(waiting, q.delayLimit(), q.stop)
 	}
 	return true
@@ -275,7 +251,7 @@ func (q *queue) send(batch []*Proposal) {
 	now, size := time.Now(), 0
 	for i, p := range batch {
 		encoded[i], size = p.data, size+len(p.data)
-		if p.throttled || p.tentative {
+		if p.throttled {
 			encoded[i] = command.Throttle(p.data)
 		}
 		q.metrics.queueWait.Observe(now.Sub(p.enqueuedAt))
@@ -390,14 +366,6 @@ func detach(out *command.Outcome, commandBytes, entryBytes int) {
 func (q *queue) rejectAll() {
 	for _, p := range q.scheduler.close() {
 		q.respond(p, result{err: Stopping()})
-	}
-	for {
-		select {
-		case p := <-q.waiting:
-			q.respond(p, result{err: Stopping()})
-		default:
-			return
-		}
 	}
 }
 

@@ -82,8 +82,8 @@ func (r *fakeRaft) last() []byte {
 	return r.sent[len(r.sent)-1]
 }
 
-func testQueue(r *fakeRaft, change func(*Config)) *queue {
-	cfg := Config{QueueCommands: 8192, QueueBytes: 64 << 20, EntryCommands: 256, EntryBytes: 1 << 20, Metrics: NewMetrics(nil), Permits: NewPermits(1)}
+func testQueue(r applier, change func(*Config)) *queue {
+	cfg := Config{EntryCommands: 256, EntryBytes: 1 << 20, Metrics: NewMetrics(nil), Permits: NewPermits(1)}
 	if change != nil {
 		change(&cfg)
 	}
@@ -112,8 +112,8 @@ func testOutcomes(t *testing.T, r *fakeRaft) {
 		})
 	}
 	wg.Wait()
-	if n := q.bytes.total.Load(); n != 0 {
-		t.Errorf("%d bytes still counted as waiting", n)
+	if n := q.outstanding.Load(); n != 0 {
+		t.Errorf("%d commands still counted as waiting", n)
 	}
 }
 
@@ -171,46 +171,20 @@ func TestEntrySizeIsLimitedByMemberCount(t *testing.T) {
 	}
 }
 
-func TestFullQueueRejectsImmediately(t *testing.T) {
-	for name, tc := range map[string]struct {
-		change func(*Config)
-		most   uint64 // maximum number of queued and in-flight commands
-	}{
-		// At most six commands are accepted: four in the queue, one in flight and one held for the
-		// next log entry.
-		"commands": {func(c *Config) { c.QueueCommands = 4 }, 6},
-		"bytes":    {func(c *Config) { c.QueueBytes = 4 * len(encoded(0)) }, 4},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := &fakeRaft{gate: make(chan struct{})}
-			q := testQueue(r, tc.change)
-			ctx, cancel := context.WithCancel(t.Context())
-			const sent = 20
-			codes := make(chan fault.Code, sent)
-			var wg sync.WaitGroup
-			for i := range int64(sent) {
-				wg.Go(func() {
-					_, err := q.propose(ctx, encoded(i))
-					codes <- fault.CodeOf(err)
-				})
-				waittest.Until(t, "the command is accepted or rejected", func() bool { return q.accepted.Load()+q.rejected.Load() == uint64(i+1) })
-				// Wait until the first command has been sent, so that later commands do not join
-				// its entry.
-				waittest.Until(t, "the first entry is sent", func() bool { return len(r.sizes()) == 1 })
-			}
-			taken := q.accepted.Load()
-			cancel()
-			wg.Wait()
-			got := map[fault.Code]uint64{}
-			for range sent {
-				got[<-codes]++
-			}
-			if taken == 0 || taken > tc.most || got[fault.Timeout] != taken || got[fault.Overloaded] != sent-taken {
-				t.Errorf("accepted %d commands with results %v; want at most %d accepted and the others rejected as overloaded", taken, got, tc.most)
-			}
-			close(r.gate)
-			q.close()
-		})
+func TestStalledQueueKeepsNoAbandonedCommands(t *testing.T) {
+	r := &fakeRaft{gate: make(chan struct{})}
+	q := testQueue(r, nil)
+	defer q.close()
+	defer close(r.gate)
+	if _, err := q.enqueue(encoded(0), false, nil); err != nil {
+		t.Fatal(err)
+	}
+	waittest.Until(t, "the first entry is sent", func() bool { return len(r.sizes()) == 1 })
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := q.propose(ctx, encoded(1))
+	if !fault.Is(err, fault.Timeout) || q.scheduler.len() != 0 || q.outstanding.Load() != 1 {
+		t.Errorf("got %v, with %d pending and %d outstanding commands", err, q.scheduler.len(), q.outstanding.Load())
 	}
 }
 
@@ -355,28 +329,11 @@ func TestUnappliedEntryFailsWhenClosed(t *testing.T) {
 	})
 }
 
-func TestOneOrganizationCannotFillTheQueue(t *testing.T) {
-	r := &fakeRaft{gate: make(chan struct{})}
-	q := testQueue(r, func(cfg *Config) {
-		cfg.QueueBytes = 1 << 20
-		cfg.Organization = func(app entity.AppID) entity.ID { return entity.ID{byte(min(app, 17))} }
-	})
-	defer q.close()
-	enqueue := func(app entity.AppID, source uint32, size int) error {
-		op := command.CreateEntities{Items: []command.NewEntity{{JSON: make([]byte, size)}}}
-		_, err := q.enqueue(command.AppendCommand(nil, &command.Command{App: app, Protocol: 12, Budget: command.DefaultBudget, Source: source, Op: op}), false, nil)
-		return err
-	}
-	for enqueue(17, 1, 10<<10) == nil {
-	}
-	if err := enqueue(18, 1, 100<<10); !fault.Is(err, fault.Overloaded) {
-		t.Errorf("another application of the organization got %v", err)
-	}
-	if err := errors.Join(enqueue(17, 2, 10<<10), enqueue(16, 1, 400<<10)); err != nil {
-		t.Errorf("another source or organization got %v", err)
-	}
-	close(r.gate)
-	if err := q.drain(t.Context()); err != nil || q.bytes.total.Load() != 0 || len(q.bytes.orgs)+len(q.bytes.sources) != 0 {
-		t.Errorf("the drained queue still holds %d bytes (error: %v)", q.bytes.total.Load(), err)
+func TestOutcomeDoesNotKeepSharedEntry(t *testing.T) {
+	entry := make([]byte, 1<<20)
+	out := command.Outcome{Entities: []entity.Entity{{JSON: entry[:100]}}}
+	detach(&out, 200, len(entry))
+	if got := out.Entities[0].JSON; len(got) != 100 || &got[0] == &entry[0] {
+		t.Error("the entity was not copied")
 	}
 }

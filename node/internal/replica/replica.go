@@ -65,14 +65,12 @@ type Config struct {
 	LargeApplies chan struct{}
 	// Permits is shared by the node's replicas. It must not be nil.
 	Permits *Permits
-	// LargeAppends is the node's semaphore for large writes to the log. It must not be nil. It is
+	// LargeAppends is the node's lock for large writes to the log. It must not be nil. It is
 	// separate so that Raft's main loop never waits for another partition's state machine.
 	LargeAppends chan struct{}
 	// Transfers, if not nil, is the node's semaphore for leadership transfers that only balance load.
 	Transfers chan struct{}
 
-	QueueCommands   int           // maximum number of queued commands; Enqueue rejects further commands
-	QueueBytes      int           // maximum size of queued and in-flight commands, in bytes
 	EntryCommands   int           // maximum number of commands per log entry
 	EntryBytes      int           // maximum size of a log entry, in bytes; a larger command gets its own entry
 	ProposeTimeout  time.Duration // timeout for the command that a new leader proposes at the start of its term

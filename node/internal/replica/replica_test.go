@@ -116,7 +116,7 @@ func (g *group) open(i int, bootstrap []raft.Server) {
 	r, err := Open(Config{
 		Partition: partition, Replica: self(i), Store: g.stores[i], Network: g.networks[i], Peers: fakePeers{g}, Metrics: NewMetrics(nil),
 		LargeAppends: make(chan struct{}, 1), LargeApplies: make(chan struct{}, 1), Permits: NewPermits(1),
-		QueueCommands: 100, QueueBytes: 1 << 20, EntryCommands: 10, EntryBytes: 1 << 20,
+		EntryCommands: 10, EntryBytes: 1 << 20,
 		ProposeTimeout: 15 * time.Second, ReadTimeout: 5 * time.Second, MarkerLogBytes: 1, MarkerMaxAge: time.Hour, TrailingEntries: g.trailing,
 		Log: slog.New(slog.DiscardHandler), Halt: func(err error) { g.Errorf("halted: %v", err) }, Wake: func() {},
 	}, bootstrap)

@@ -44,7 +44,7 @@ type Status struct {
 	Marker   uint64 `json:"marker"`   // log index up to which the state is known to be durable
 	Queued   int64  `json:"queued"`   // number of queued and in-flight commands
 	Accepted uint64 `json:"accepted"` // number of commands accepted since startup
-	Rejected uint64 `json:"refused"`  // number of commands rejected because the queue was full
+	Rejected uint64 `json:"refused"`  // number of forwarded commands returned for lack of memory
 	Entries  uint64 `json:"entries"`  // number of log entries proposed since startup
 	LogBytes uint64 `json:"logBytes"` // bytes appended to the log since startup
 	Sending  int    `json:"sending"`  // number of followers to which a snapshot is being sent

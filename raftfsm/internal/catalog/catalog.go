@@ -32,15 +32,17 @@ const (
 
 // Catalog is the collection cache of a partition. It is not safe for concurrent use.
 type Catalog struct {
-	// OnName, if not nil, receives each new collection, property or verb name.
-	OnName func(app entity.AppID, owner entity.StorageID, name string, number uint32)
+	// OnName, if not nil, receives each new collection, property or verb name with sign 1, and each
+	// deleted name with sign -1. [Catalog.FreeNames] requires it.
+	OnName func(app entity.AppID, owner entity.StorageID, name string, number uint32, sign int64)
 
 	state *storage.State
 	batch *storage.Batch
 	meter *work.Meter
 	// command is a serial number that identifies the command being applied. It is never zero.
-	command uint64
-	uses    []*uint64 // paid fields that the current command has set, in order
+	command  uint64
+	uses     []*uint64      // paid fields that the current command has set, in order
+	freeable []propertyName // names that the current command has used and that are not permanent
 	// extended is the serial number of the last command that created a collection that is not built
 	// in.
 	extended uint64
@@ -155,7 +157,7 @@ func (cat *Catalog) Flush() error {
 		c.flush()
 	}
 	clear(cat.changed)
-	cat.changed = cat.changed[:0]
+	cat.changed, cat.freeable = cat.changed[:0], nil
 	if cat.IsFull() {
 		cat.known, cat.paths, cat.bytes, cat.value = make(map[name]*Collection), 0, 0, nil
 	}
@@ -257,7 +259,7 @@ func (cat *Catalog) next(app entity.AppID, owner entity.StorageID) (uint32, erro
 // the next ID to assign.
 func (cat *Catalog) putNumber(app entity.AppID, owner entity.StorageID, text string, number uint32) {
 	if text != "" && cat.OnName != nil {
-		cat.OnName(app, owner, text, number)
+		cat.OnName(app, owner, text, number, 1)
 	}
 	cat.key = keys.AppendName(cat.key[:0], cat.batch.Partition(), app, owner, text)
 	cat.value = storage.AppendNumber(cat.value[:0], number)

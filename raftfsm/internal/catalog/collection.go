@@ -107,9 +107,7 @@ func (c *Collection) Prepare(unique []string) error {
 // [Collection.Prepare]. Call it when an item of the command is rejected.
 func (c *Collection) DiscardProvisional() {
 	for _, p := range c.provisional[c.kept:] {
-		delete(c.properties, p.name)
-		delete(c.numbered, p.id)
-		c.catalog.paths--
+		c.evict(p)
 	}
 	clear(c.provisional[c.kept:])
 	c.provisional = c.provisional[:c.kept]
@@ -173,6 +171,9 @@ func (c *Collection) Number(path []byte) (entity.PropertyID, error) {
 	}
 	if c.catalog.firstUse(&p.paid) {
 		c.Meter.Add(priceProperty + work.Of(len(path), priceNameByte))
+		if !storage.IsPermanentName(p.name, uint32(p.id)) {
+			c.catalog.freeable = append(c.catalog.freeable, propertyName{c, p.name})
+		}
 	}
 	return p.id, nil
 }

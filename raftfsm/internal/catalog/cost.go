@@ -25,6 +25,7 @@ const (
 // StartCommand marks the start of a new command for the purpose of work accounting.
 func (cat *Catalog) StartCommand() {
 	cat.command++
+	cat.freeable = nil
 	cat.uses = slices.Delete(cat.uses, 0, len(cat.uses))
 }
 

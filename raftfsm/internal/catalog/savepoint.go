@@ -18,6 +18,9 @@ type savepoint struct {
 	collections []savedCollection
 	properties  []savedProperty
 	verbs       []name // verbs cached since the savepoint was created
+	// freed lists the deleted names. They stay cached until the savepoint is kept, because a rollback
+	// needs their unflushed statistics.
+	freed map[*property]*Collection
 }
 
 type savedCollection struct {
@@ -64,6 +67,10 @@ func (cat *Catalog) MeasureSettings(report func(app entity.AppID, c entity.Colle
 // Keep releases the savepoint and keeps all changes made since [Catalog.Save].
 func (cat *Catalog) Keep() {
 	s := &cat.save
+	for p, c := range s.freed {
+		c.evict(p)
+	}
+	s.freed = nil
 	clear(s.collections)
 	clear(s.properties)
 	s.open, s.collections, s.properties, s.verbs = false, s.collections[:0], s.properties[:0], s.verbs[:0]
@@ -73,6 +80,7 @@ func (cat *Catalog) Keep() {
 // cached.
 func (cat *Catalog) Rollback() {
 	s := &cat.save
+	s.freed = nil
 	for i := range s.properties {
 		old := &s.properties[i]
 		if *old.p = old.was; old.was.present != nil {
@@ -102,9 +110,7 @@ func (cat *Catalog) restore(c *Collection, was *Collection) {
 	// collection shares its maps with c, so restoring that copy would not remove them.
 	for id := was.last + 1; id <= c.last; id++ {
 		if p := c.numbered[id]; p != nil {
-			delete(c.properties, p.name)
-			delete(c.numbered, id)
-			cat.paths--
+			c.evict(p)
 		}
 	}
 	*c = *was

@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -105,9 +106,16 @@ func checkKnown(tx *Tx, c *catalog.Collection) error {
 }
 
 // checkCollectionLimit rejects a user's command that would create too many collections. pending is
-// the number of other collections that the command is about to create.
+// the number of other collections that the command is about to create. From protocol 13, it leaves
+// the decision to [checkCollectionShare].
 func checkCollectionLimit(tx *Tx, c *catalog.Collection, pending uint64) error {
-	if !tx.caller.subjectToRules || c.Live() || !c.Settings.Modeled { // Only entity.AppModel.NameKeys makes a new collection modeled.
+	// No rules apply to a mutation, but it uses the share of its caller.
+	limited := tx.caller.subjectToRules || tx.FromUser && tx.ShareUser() != nil
+	if !limited || c.Live() || !c.Settings.Modeled { // Only entity.AppModel.NameKeys makes a new collection modeled.
+		return nil
+	}
+	if tx.Protocol >= 13 {
+		tx.addsCollection = true
 		return nil
 	}
 	a, err := appModel(tx)
@@ -121,9 +129,36 @@ func checkCollectionLimit(tx *Tx, c *catalog.Collection, pending uint64) error {
 	return err
 }
 
+// checkCollectionShare charges the caller for the collections that the command has created.
+func checkCollectionShare(tx *Tx) error {
+	added := int64(0)
+	for before, after := range tx.Catalog.Opened() {
+		if !before.Live() && after.Live() {
+			added++
+		}
+	}
+	a, err := appModel(tx)
+	if err != nil || added == 0 {
+		return err
+	}
+	created, err := tx.Catalog.Created(tx.App)
+	level := usage.Level{App: tx.App, Resource: usage.CollectionCount, Used: created - a.Dropped, Limit: entity.MaxUserCollections}
+	tx.Ledger.ChargeShare(level, tx.Calls.Cause.User, added)
+	if err == nil && tx.Ledger.ExceedsShare(level, tx.Calls.Cause.User, usage.UserCeiling) {
+		err = command.Reject(fault.IllegalArgument, "application has more than %d collections, and the caller's share of further ones is used; an administrator can create more", entity.MaxUserCollections)
+	}
+	return err
+}
+
 // CheckCollectionList rejects a command that has created so many collections that the application
-// could soon no longer be listed or exported. It must be called at the end of every command.
+// could soon no longer be listed or exported, or more than the caller's share. It must be called at
+// the end of every command.
 func CheckCollectionList(tx *Tx) error {
+	if tx.addsCollection {
+		if err := checkCollectionShare(tx); err != nil {
+			return err
+		}
+	}
 	full, err := tx.Catalog.OverfillsList(tx.App)
 	if err == nil && full {
 		return command.Reject(fault.IllegalArgument, "application's collections must take at most %d bytes, counting %d bytes plus the name for each; drop a collection first",

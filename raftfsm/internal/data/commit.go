@@ -34,6 +34,7 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 	}
 	tx.Calls.Privileged = false
 	tx.Calls.Cause, tx.validation.hooks.skip = op.Cause, op.Progress == nil // A migration runs no hooks at all.
+	tx.FromUser = !op.Cause.Admin && op.Completes == nil
 	var call entity.Call
 	if op.Completes != nil {
 		var found bool
@@ -60,9 +61,11 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		if cause != 0 {
-			return conflict(cause, i), nil
+			cause, err = pauseAfterConflict(tx, op, cause)
+			return conflict(cause, i), err
 		}
 	}
+	checkPause(tx) // End the commit's own pause, even if it writes nothing.
 	if op.Progress != nil {
 		err := changeRecord(tx, op.Progress)
 		if f := command.RejectionCause(err); f != nil && f.Code == fault.Conflict {

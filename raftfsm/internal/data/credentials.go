@@ -27,6 +27,9 @@ func PutCredential(tx *Tx, owner entity.ID, kind byte, c *entity.Credential) {
 
 // RemoveAccessData removes the credentials and permissions of a deleted entity.
 func RemoveAccessData(tx *Tx, c *catalog.Collection, owner entity.ID) error {
+	if c.Name == users && tx.Protocol >= 13 {
+		tx.Ledger.RemoveShares(c.App, owner)
+	}
 	credentials := tables.Credentials.In(c.App).Of(owner)
 	for kind := byte(1); kind <= entity.LastCredential; kind++ {
 		if ok, err := credentials.Has(tx.Batch, kind); err != nil {

@@ -37,6 +37,7 @@ func putEdge(tx *Tx, e *edge, verb string, keep bool) (fresh bool, err error) {
 	if err != nil || exists && keep {
 		return false, err
 	}
+	checkEdgePause(tx, e)
 	if e.eseq, err = nextEdge(tx); err != nil {
 		return false, err
 	}
@@ -80,6 +81,7 @@ func dropEdge(tx *Tx, e *edge) (written int, err error) {
 	if err := dropRole(tx, e); err != nil {
 		return 0, err
 	}
+	checkEdgePause(tx, e)
 	unlistEdge(tx, e)
 	tx.Key = keys.AppendConnected(tx.Key[:0], tx.Partition, tx.App, e.source, e.verb, e.target)
 	tx.Batch.Delete(tx.Key)

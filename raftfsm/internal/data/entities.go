@@ -232,6 +232,9 @@ func draftNew(tx *Tx, d *draft, c *catalog.Collection, item *command.NewEntity, 
 	if err := assignNumbers(tx, c, &d.entity); err != nil {
 		return err
 	}
+	if err := checkUserSize(tx, c, nil, &d.entity); err != nil {
+		return err
+	}
 	d.built = c.Layout().ID
 	if err := buildEntries(tx, d, c); err != nil {
 		return err
@@ -498,6 +501,13 @@ func draftUpdate(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, 
 	}
 	if err := checkRevision(tx, c, old, &d.entity); err != nil {
 		return err
+	}
+	// A user must not be able to prevent a suspension by filling the profile.
+	const maxStatusPatch = 128
+	if c.Name != users || len(patch) > maxStatusPatch || !model.HasOnlyAccountState(patch, false) {
+		if err := checkUserSize(tx, c, old.JSON, &d.entity); err != nil {
+			return err
+		}
 	}
 	if err := rebuild(tx, d, c, old); err != nil {
 		return err

@@ -15,8 +15,13 @@ import (
 
 // journal appends the previous version of an entity to the collection's change journal, if the
 // collection has one. For a new entity, the previous version is nil. This method must be called for
-// every deletion and for every change that increments the entity's revision.
+// every deletion and for every change that increments the entity's revision, so it also calls
+// [checkPause].
 func journal(tx *Tx, c *catalog.Collection, seq entity.Seq, former *entity.Entity) {
+	checkPause(tx, pauseSubject{collection: c.Name})
+	if former != nil {
+		checkPause(tx, pauseSubject{collection: c.Name, id: former.ID})
+	}
 	if !c.Journaled {
 		return
 	}

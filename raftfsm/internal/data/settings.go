@@ -399,6 +399,7 @@ func ReindexStep(tx *Tx, op *command.ReindexStep) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
+	checkPause(tx, pauseSubject{collection: c.Name}) // Reindexing invalidates the reads of queries.
 	return eachEntity(tx, c, op.Seqs, func(i int, e *entity.Entity) error {
 		if e.Generation == c.Settings.Plan.Generation {
 			return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Tx extends [txn.Tx] with the private state that is needed to write entities.
@@ -21,18 +22,21 @@ type Tx struct {
 	*txn.Tx
 	*buffers
 
-	caller     caller
-	accounts   accountEvidence
-	validation schemaValidation
-	indexing   ruleIndexing
-	referenced referenceCache
-	batchUsage batchUsage
-	builder    *builder // nil unless the command changes the pending deployment
-	deploying  deploying
-	strict     bool // see command.Command.Strict
-	noTriggers bool // whether the command bypasses hooks and triggers
-	restoring  bool // whether the current operation restores an export; see command.ImportEntities.Restore
-	cascading  bool // whether the current operation is a command.Cascade
+	request        entity.ID
+	pauseErr       error // see [Tx.PauseError]
+	caller         caller
+	accounts       accountEvidence
+	validation     schemaValidation
+	indexing       ruleIndexing
+	referenced     referenceCache
+	batchUsage     batchUsage
+	builder        *builder // nil unless the command changes the pending deployment
+	deploying      deploying
+	strict         bool // see command.Command.Strict
+	noTriggers     bool // whether the command bypasses hooks and triggers
+	restoring      bool // whether the current operation restores an export; see command.ImportEntities.Restore
+	cascading      bool // whether the current operation is a command.Cascade
+	addsCollection bool // whether the command may create a collection that counts toward a share
 	// imported is the current operation if it imports entities, and otherwise nil.
 	imported *command.ImportEntities
 	// dropQuota limits how many more edges of deleted entities the operations of the current Batch
@@ -60,7 +64,7 @@ func NewTx(base *txn.Tx) *Tx { return &Tx{Tx: base, buffers: new(buffers)} }
 func (tx *Tx) Begin(cmd *command.Command) {
 	tx.Tx.Begin(cmd)
 	*tx = Tx{
-		Tx: tx.Tx, buffers: tx.buffers, accounts: accountEvidence{op: cmd.Op, session: cmd.Session},
+		Tx: tx.Tx, buffers: tx.buffers, request: entity.ID(cmd.Request), accounts: accountEvidence{op: cmd.Op, session: cmd.Session},
 		caller: callerOf(cmd.By), validation: validationOf(cmd), strict: cmd.Strict, noTriggers: skipsTriggers(cmd.Op),
 	}
 	tx.merger.Bounded = true

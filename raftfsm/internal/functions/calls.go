@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -18,9 +19,13 @@ const PriceCall = 30 * work.Microsecond
 // ErrQueueFull rejects a command that would add a call to a full queue.
 var ErrQueueFull = command.Rejection{Fault: fault.Replicated(fault.TooManyRequests, "the application's queue of function calls is full; retry later")}
 
+// ErrShareFull rejects a command whose calls exceed its user's share of the queue.
+var ErrShareFull = command.Rejection{Fault: fault.Replicated(fault.TooManyRequests,
+	"the caller's share of the queue of function calls is full; retry later, or write less in one request")}
+
 // AdmitCalls rejects a command that would add calls to a full queue. It decides once per command,
 // so that a bulk command is never rejected after its first write. The work budget bounds the amount
-// by which an admitted command can exceed the limit.
+// by which an admitted command can exceed the limit; see also [CheckShare].
 func AdmitCalls(tx *txn.Tx) error {
 	if tx.Calls.Admitted {
 		return nil
@@ -29,11 +34,54 @@ func AdmitCalls(tx *txn.Tx) error {
 	if err != nil {
 		return err
 	}
-	if IsQueueFull(tx, &q) || !tx.Calls.Background && (q.Calls >= entity.MaxCalls/2 || q.Bytes >= maxQueueBytes(tx)/2) {
+	calls, bytes := queueLevels(tx, &q)
+	rejectsRequests := calls.ExceedsReserve(usage.UserCeiling) || bytes.ExceedsReserve(usage.UserCeiling)
+	if tx.Protocol < 13 {
+		rejectsRequests = calls.Used >= calls.Limit || bytes.Used >= bytes.Limit
+	}
+	if IsQueueFull(tx, &q) || !tx.Calls.Background && rejectsRequests {
 		return ErrQueueFull
 	}
 	tx.Calls.Admitted = true
 	return nil
+}
+
+// queueLevels compares a queue with half of its limits, above which each user has only a share.
+func queueLevels(tx *txn.Tx, q *entity.CallQueue) (calls, bytes usage.Level) {
+	return usage.Level{App: tx.App, Resource: usage.CallCount, Used: q.Calls, Limit: entity.MaxCalls / 2},
+		usage.Level{App: tx.App, Resource: usage.Resource(tables.CallBytes), Used: q.Bytes, Limit: maxQueueBytes(tx) / 2}
+}
+
+// chargeShare charges the user who has caused a call that has entered (sign 1) or left (sign -1) q.
+func chargeShare(tx *txn.Tx, q *entity.CallQueue, call *entity.Call, sign int64) {
+	if tx.Protocol < 13 || call.Cause.Admin {
+		return
+	}
+	calls, bytes := queueLevels(tx, q)
+	tx.Ledger.ChargeShare(calls, call.Cause.User, sign)
+	tx.Ledger.ChargeShare(bytes, call.Cause.User, sign*int64(call.Size()))
+	if sign > 0 {
+		tx.Calls.ExceedsShare = tx.ExceedsShare(calls) || tx.ExceedsShare(bytes)
+	}
+}
+
+// CheckShare rejects a command whose calls exceed its user's share. It must be called at the end of
+// the command, because the calls of one command can be larger than the whole queue.
+func CheckShare(tx *txn.Tx) error {
+	if tx.Calls.Admitted && tx.Calls.ExceedsShare {
+		return ErrShareFull
+	}
+	return nil
+}
+
+// retryError returns the error message to store in a call that stays queued. In a queue that is
+// half full, it is no longer than the previous one, so that failures cannot fill the users' shares.
+func retryError(tx *txn.Tx, call *entity.Call, message string) (string, error) {
+	q, _, err := tables.CallQueue.In(tx.App).Get(tx.Unmetered)
+	if tx.Protocol >= 13 && q.Bytes > maxQueueBytes(tx)/2 {
+		return fault.Truncate(message, len(call.LastError)), err
+	}
+	return fault.Truncate(message, entity.MaxCallError), err
 }
 
 // IsQueueFull reports whether a queue has reached its limit on the number or size of calls.
@@ -110,6 +158,7 @@ func PutCall(tx *txn.Tx, call *entity.Call) error {
 	} else {
 		q.Calls++
 		q.Bytes += call.Size()
+		chargeShare(tx, &q, call, 1)
 		err = wakeCalls(tx)
 	}
 	tables.Calls.In(tx.App).Put(tx.Batch, call.ID, *call)
@@ -174,6 +223,7 @@ func removeCall(tx *txn.Tx, call *entity.Call) error {
 	} else {
 		q.Calls--
 		q.Bytes -= call.Size()
+		chargeShare(tx, &q, call, -1)
 	}
 	tables.Calls.In(tx.App).Delete(tx.Batch, call.ID)
 	tables.CallOrder.In(tx.App).Of(call.State).Delete(tx.Batch, call.Position())
@@ -262,8 +312,8 @@ func ChangeCall(tx *txn.Tx, op *command.ChangeCall) (txn.Result, error) {
 		}
 		return txn.Result{}, addCall(tx, &next)
 	case command.BackOffCall:
-		next.State, next.Attempts, next.LastError = entity.CallRetrying, call.Attempts+1, fault.Truncate(op.Error, entity.MaxCallError)
-		next.Due = max(op.Due, 0)
+		next.State, next.Attempts, next.Due = entity.CallRetrying, call.Attempts+1, max(op.Due, 0)
+		next.LastError, err = retryError(tx, &call, op.Error)
 	case command.PostponeCall:
 		next.Due = max(op.Due, 0)
 	case command.RetryCall:

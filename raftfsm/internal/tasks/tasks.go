@@ -59,6 +59,7 @@ func Step(tx *txn.Tx, op *command.StepTask) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
+	tx.TaskUser = old.User
 	next := old
 	next.Step++
 	next.Revision++

@@ -129,13 +129,14 @@ func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	return c, err
 }
 
-// maxDeployed limits the cached records of deployments. Each of their list items counts as one.
+// maxDeployed limits the cached records of deployments. A list item counts as at most one.
 const maxDeployed = 16384
 
 // deployed holds the records that every write to an application consults.
 type deployed struct {
 	bundle entity.Bundle
 	build  entity.Build
+	pause  entity.WritePause
 }
 
 // deployedIn returns an application's cached records. The reads are not metered, because they
@@ -146,14 +147,15 @@ func (tx *Tx) deployedIn(app entity.AppID) (*deployed, error) {
 	}
 	bundle, _, bundleErr := tables.Bundle.In(app).Get(tx.Unmetered)
 	build, _, err := tables.Build.In(app).Get(tx.Unmetered)
-	d := &deployed{bundle, build}
-	if err = cmp.Or(bundleErr, err); err != nil {
+	pause, _, pauseErr := tables.WritePause.In(app).Get(tx.Unmetered)
+	d := &deployed{bundle, build, pause}
+	if err := cmp.Or(bundleErr, pauseErr, err); err != nil {
 		return d, err
 	}
 	if tx.deployed == nil || tx.deployedItems >= maxDeployed {
 		tx.deployed, tx.deployedItems = make(map[entity.AppID]*deployed), 0
 	}
-	tx.deployedItems += 1 + len(bundle.Bindings) + len(build.Locked)
+	tx.deployedItems += 1 + len(bundle.Bindings) + len(build.Locked) + len(pause.Subjects)/8
 	tx.deployed[app] = d
 	return d, nil
 }
@@ -171,8 +173,15 @@ func (tx *Tx) Build(app entity.AppID) (*entity.Build, error) {
 	return &d.build, err
 }
 
-// ForgetDeployed evicts the bundle and the build of the command's application from the cache. Call
-// it after changing either.
+// WritePause returns the most recent pause in the command's application, which must not be
+// modified.
+func (tx *Tx) WritePause() (*entity.WritePause, error) {
+	d, err := tx.deployedIn(tx.App)
+	return &d.pause, err
+}
+
+// ForgetDeployed evicts the bundle, the build and the write pause of the command's application from
+// the cache. Call it after changing any of them.
 func (tx *Tx) ForgetDeployed() { delete(tx.deployed, tx.App) }
 
 // Get reads a small value from the batch. The value is valid until the next call.

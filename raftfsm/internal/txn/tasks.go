@@ -30,6 +30,13 @@ const maxTaskCounts = 4096
 // reservedTasks is the part of [entity.MaxTasks] that only administrators and the server can use.
 const reservedTasks = 1000
 
+// commonTasks is the number of tasks above which each user has only a share. The reserve for those
+// shares ends where reservedTasks starts.
+const commonTasks = 6000
+
+// userTasks lists the kinds that count toward the shares of the user who causes them.
+var userTasks = []string{entity.TaskFanOut, entity.TaskFollow, entity.TaskPush}
+
 // unlimitedTasks lists the kinds that are exempt from the task limit. They clean up after a
 // deletion or a recovery, or exist once per application.
 var unlimitedTasks = []string{
@@ -62,6 +69,9 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	case t.Kind == entity.TaskEmail:
 		err = tx.admitEmail(t.Priority)
 	default:
+		if user := tx.ShareUser(); user != nil && slices.Contains(userTasks, t.Kind) {
+			t.User = new(*user)
+		}
 		err = tx.admitTask(t)
 	}
 	if err != nil {
@@ -70,9 +80,23 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	tables.Tasks.Put(tx.Batch, t.ID, *t)
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(t))
 	tx.Batch.Set(tx.Key, []byte(t.Kind))
-	tx.Ledger.ChargeTask(t, 1)
-	tx.adjustTaskCount(taskChange{t.App, t.Kind == entity.TaskEmail, 1})
-	return nil
+	return tx.chargeTask(t, 1)
+}
+
+// chargeTask counts a task that has been stored (sign 1) or removed (sign -1).
+func (tx *Tx) chargeTask(t *entity.Task, sign int) error {
+	tx.Ledger.ChargeTask(t, int64(sign))
+	tx.adjustTaskCount(taskChange{t.App, t.Kind == entity.TaskEmail, sign})
+	if t.User == nil || t.App != tx.App {
+		return nil
+	}
+	count, err := tx.countTasks()
+	tx.Ledger.ChargeShare(tx.taskLevel(count), *t.User, int64(sign))
+	return err
+}
+
+func (tx *Tx) taskLevel(count TaskCount) usage.Level {
+	return usage.Level{App: tx.App, Resource: usage.TaskCount, Used: uint64(max(count.Others, 0)), Limit: commonTasks}
 }
 
 // admitTask applies the task limit to a new task, unless the task removes the roles of deleted
@@ -108,9 +132,7 @@ func (tx *Tx) removeTask(id entity.ID) (existed bool, err error) {
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(&t))
 	tx.Batch.Delete(tx.Key)
 	tables.Tasks.Delete(tx.Batch, id)
-	tx.Ledger.ChargeTask(&t, -1)
-	tx.adjustTaskCount(taskChange{t.App, t.Kind == entity.TaskEmail, -1})
-	return true, nil
+	return true, tx.chargeTask(&t, -1)
 }
 
 // adjustTaskCount applies a change to an application's cached task count.
@@ -156,8 +178,11 @@ func (tx *Tx) CheckTaskLimit() error {
 	if tx.ceiling() != usage.AdminCeiling {
 		limit -= reservedTasks
 	}
-	if n >= limit || tx.Ledger.ExceedsCeiling(tx.App, tables.TaskBytes, tx.ceiling()) {
+	if n >= limit || tx.ShareUser() == nil && tx.Ledger.ExceedsCeiling(tx.App, tables.TaskBytes, tx.ceiling()) {
 		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d background tasks", n)
+	}
+	if tx.ExceedsShare(tx.taskLevel(count)) || tx.ExceedsShare(tx.Ledger.Level(tx.App, tables.TaskBytes)) {
+		return command.Reject(fault.TooManyRequests, "caller has used its share of the application's background tasks; retry later")
 	}
 	return nil
 }

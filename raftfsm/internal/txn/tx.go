@@ -33,6 +33,8 @@ type Tx struct {
 	Protocol uint32
 	// Unversioned reports that the header has no version; see [command.Command.IsSupported].
 	Unversioned bool
+	// FromUser reports that a user or guest has requested the command, even if no rules apply to it.
+	FromUser bool
 
 	Budget work.Units // limit on the work; zero only for a TermStart
 	Meter  work.Meter // work performed so far
@@ -44,13 +46,15 @@ type Tx struct {
 	Calls CallContext
 
 	IsTaskStep bool
+	TaskUser   *entity.ID // [entity.Task.User] of the task whose step this is
 }
 
 // CallContext holds the state of a command that affects the function calls that it queues.
 type CallContext struct {
-	Cause      entity.Cause
-	Background bool // whether the command belongs to a queued call, and may use the whole queue
-	Admitted   bool // whether the queue has already accepted the command's calls
+	Cause        entity.Cause
+	Background   bool // whether the command belongs to a queued call, and may use the whole queue
+	Admitted     bool // whether the queue has already accepted the command's calls
+	ExceedsShare bool // whether the command's latest call has exceeded the user's share
 	// Privileged reports whether the command has an administrator's quotas regardless of its Cause,
 	// as a sign-in does. It is false for the commands of functions.
 	Privileged bool
@@ -85,6 +89,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, IsTaskStep: isTaskStep,
 		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
 		Unversioned: cmd.Protocol == 0,
+		FromUser:    actor.Kind == command.ActorUser || actor.Kind == command.ActorGuest,
 		MayStop:     command.MayStop(cmd.Op),
 		Calls:       CallContext{Cause: cause, Privileged: !cmd.By.SubjectToRules && !isTaskStep},
 	}
@@ -103,13 +108,31 @@ func (tx *Tx) ceiling() usage.Ceiling {
 	return usage.UserCeiling
 }
 
+// ShareUser returns the user whose shares the command uses, or nil if it uses none. The zero ID
+// represents guests, and the queued calls that neither a user nor an administrator has caused.
+func (tx *Tx) ShareUser() *entity.ID {
+	switch {
+	case tx.Protocol < 13, tx.ceiling() == usage.AdminCeiling:
+		return nil
+	case tx.IsTaskStep:
+		return tx.TaskUser
+	}
+	return &tx.Calls.Cause.User
+}
+
+// ExceedsShare reports whether the command uses a share of a resource, and that share is exceeded.
+func (tx *Tx) ExceedsShare(level usage.Level) bool {
+	user := tx.ShareUser()
+	return user != nil && tx.Ledger.ExceedsShare(level, *user, tx.ceiling())
+}
+
 // CheckQuotas rejects a command whose net effect exceeds a quota or an allowance. It must be called
 // once, at the end of the command's savepoint.
 func (tx *Tx) CheckQuotas() error {
 	if tx.Ledger.Quota(tx.App) != 0 {
 		tx.Catalog.MeasureSettings(tx.Ledger.ChargeSettings)
 	}
-	return cmp.Or(tx.Ledger.Check(tx.App), tx.Ledger.CheckAllowances(tx.App, tx.ceiling()))
+	return cmp.Or(tx.Ledger.Check(tx.App), tx.Ledger.CheckAllowances(tx.App, tx.ceiling(), tx.ShareUser()))
 }
 
 // Result is the outcome of an operation, with details that the proposer does not receive.

@@ -5,6 +5,7 @@ import (
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -21,13 +22,12 @@ const (
 
 // These constants are part of the replication protocol.
 const (
-	freeNames      = 256  // free names per dictionary, and collections that have free names
-	maxFreeName    = 64   // maximum length of a free name, in bytes
-	nameOverhead   = 64   // approximate size of the keys that accompany a name
-	feedEntryBytes = 76   // size of a feed entry and its reverse entry
-	freeSettings   = 4096 // free bytes in the settings of each collection that has free names
-	taskOverhead   = 160  // approximate size of a task and its queue entry, excluding its strings
-	freeComposites = 2048 // free bytes in the composite index entries of each entity
+	freeCollections = 256  // number of collections that have free names and settings
+	nameOverhead    = 64   // approximate size of the keys that accompany a name
+	feedEntryBytes  = 76   // size of a feed entry and its reverse entry
+	freeSettings    = 4096 // free bytes in the settings of each collection that has free names
+	taskOverhead    = 160  // approximate size of a task and its queue entry, excluding its strings
+	freeComposites  = 2048 // free bytes in the composite index entries of each entity
 
 	// maxRefundedCounters limits the work of removing a sequence. Further counters stay charged.
 	maxRefundedCounters = 20_000
@@ -180,21 +180,22 @@ func (l *Ledger) ChargeJournal(app entity.AppID, c entity.CollectionID, bytes in
 }
 
 // ChargeName charges a name that has received a number in the dictionary of owner. The first names
-// of each dictionary are free, so that writes to one collection cannot block those to another.
-func (l *Ledger) ChargeName(app entity.AppID, owner entity.StorageID, name string, number uint32) {
-	hasFreeNames := owner.Collection() <= freeNames || owner == keys.Verbs
+// of each dictionary are free, so that writes to one collection cannot block those to another. sign
+// is 1 to charge and -1 to release.
+func (l *Ledger) ChargeName(app entity.AppID, owner entity.StorageID, name string, number uint32, sign int64) {
+	hasFreeNames := owner.Collection() <= freeCollections || owner == keys.Verbs
 	// Guests can use up the first names of users, which must not prevent sign-ups.
 	forSignUp := model.IsAccountState(name) || name == "name" || name == "picture"
-	if hasFreeNames && (number <= freeNames && len(name) <= maxFreeName || forSignUp) {
+	if hasFreeNames && (storage.IsPermanentName(name, number) || forSignUp) {
 		return
 	}
-	l.Charge(app, tables.NameBytes, int64(len(name)+nameOverhead))
+	l.Charge(app, tables.NameBytes, sign*int64(len(name)+nameOverhead))
 }
 
 // ChargeSettings charges a change in the size of a collection's settings. Small settings of the
 // first collections are free, because ordinary writes create them.
 func (l *Ledger) ChargeSettings(app entity.AppID, c entity.CollectionID, before, after int) {
-	if c <= freeNames {
+	if c <= freeCollections {
 		before, after = max(before, freeSettings), max(after, freeSettings)
 	}
 	l.Charge(app, tables.SettingsBytes, int64(after-before))
@@ -207,7 +208,11 @@ func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
 	if t.Kind == entity.TaskEmail {
 		allowance = tables.EmailBytes
 	}
-	l.Charge(t.App, allowance, sign*int64(taskOverhead+len(t.Body)+len(t.LastError)))
+	delta := sign * int64(taskOverhead+len(t.Body)+len(t.LastError))
+	l.Charge(t.App, allowance, delta)
+	if t.User != nil {
+		l.ChargeShare(l.Level(t.App, allowance), *t.User, delta)
+	}
 	if t.Kind != entity.TaskFanOut || l.Quota(t.App) == 0 {
 		return
 	}
@@ -219,10 +224,18 @@ func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
 }
 
 // CheckAllowances returns a rejection if the current command has grown data that cannot be evicted
-// beyond its ceiling.
-func (l *Ledger) CheckAllowances(app entity.AppID, ceiling Ceiling) error {
+// beyond its ceiling. If user is not nil, it charges and checks that user's shares instead.
+func (l *Ledger) CheckAllowances(app entity.AppID, ceiling Ceiling, user *entity.ID) error {
 	for a := tables.OutcomeBytes; a <= tables.LastAllowance; a++ {
 		grown := l.HasGrown(a) && a.Rejects()
+		if user != nil && l.charged[a] != 0 && hasShares(a) {
+			level := l.Level(app, a)
+			l.ChargeShare(level, *user, l.charged[a])
+			if grown && l.ExceedsShare(level, *user, ceiling) {
+				return command.Reject(fault.QuotaExceeded, "write exceeds the caller's share of the space that the application's storage quota allows for %s; delete data or raise the quota", a.String())
+			}
+			grown = false
+		}
 		if !grown && !l.required[a] {
 			continue
 		}

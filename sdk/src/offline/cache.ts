@@ -111,7 +111,8 @@ function merge(
     const { uuid, modified } = row
     const { expand, distance, ...metadata } = row.metadata
     const stored = data.entities[uuid]
-    if (!isOld || !stored || stored.entity.modified < modified)
+    // A truncated entity must not replace a whole copy of the same version.
+    if (!(isOld || metadata.truncated) || !stored || stored.entity.modified < modified)
       data.entities[uuid] = {
         entity: { ...row, metadata } as Entity,
         through: Math.max(through, stored?.entity.modified === modified ? stored.through : 0),

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -281,17 +282,12 @@ func userGrantees(v *storage.View, app entity.AppID, user entity.ID, wasAnonymou
 		}
 	}
 	add(groups)
-	collected := v.List([]byte("grantees"))
 	for _, end := range append([]member{{end: self}}, groups...) {
 		roles, err := members(v, app, end.end, entity.VerbRoles)
 		if err != nil {
 			return h, err
 		}
-		before := len(h.ids)
 		add(roles)
-		if err := collected.Add((len(h.ids) - before) * len(entity.ID{})); err != nil {
-			return h, err
-		}
 	}
 	return h, nil
 }
@@ -380,13 +376,20 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 	}
 	size := auth.Size(rawPermissions...)
 	if size > freePermissions { // Let concurrent requests share one copy.
-		client := fairshare.Client{}.In(uint32(h.app))
-		if !d.compiling.Enter(ctx, client, 1) {
+		budget := cmp.Or(fairshare.BudgetOf(ctx), new(fairshare.Budget))
+		var lock *fairshare.Ticket[entity.AppID]
+		err := budget.Pause(ctx, func() { lock = d.compiling.Acquire(ctx, budget.Client(), []entity.AppID{h.app}) })
+		if lock == nil {
 			return g, true, fault.New(fault.Overloaded, "too many requests are waiting for their permissions; retry later")
 		}
-		defer d.compiling.Leave(client, 1)
+		defer lock.Release()
 		if g, at, ok := d.grants.get(h); ok && at == version.Grants {
-			return g, false, nil
+			return g, false, err
+		}
+		budget.Begin()
+		defer budget.End()
+		if err := budget.Acquire(ctx); err != nil {
+			return g, true, err
 		}
 	}
 	var list []*auth.Permission

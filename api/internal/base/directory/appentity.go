@@ -76,17 +76,6 @@ func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.E
 	return b.Finish(), nil
 }
 
-// ApplicationEntitySize estimates the number of bytes that [AppendApplicationEntity] appends.
-func ApplicationEntitySize(record *entity.Entity, collections []storage.Collection) int {
-	size := len(record.JSON)
-	var quoted []byte
-	for i := range collections {
-		quoted = jsontext.AppendString(quoted[:0], collections[i].Name)
-		size += 4*len(quoted) + 56
-	}
-	return size
-}
-
 // withStandardCollections adds the collections that are always listed, and sorts the result by
 // name.
 func withStandardCollections(collections []storage.Collection) []storage.Collection {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"math"
 	"slices"
 	"sync/atomic"
 
@@ -58,8 +57,8 @@ type Directory struct {
 	passwords *password.Checker
 	hmacKey   [32]byte // per-process random key used to derive credential cache keys
 	ring      *seal.Ring
-	patching  *fairshare.Queue // ensures that only one update of each record is in progress on this node; see AdmitPatch
-	compiling *fairshare.Queue // limits how many large sets of permissions are compiled at a time
+	patching  fairshare.Locks[entity.ID]    // held during the update of a record; see AdmitPatch
+	compiling fairshare.Locks[entity.AppID] // held while a large set of permissions is compiled
 
 	organizations cache[string, *Organization]
 	applications  cache[route, *Application]
@@ -86,10 +85,6 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 	}
 	d := &Directory{
 		cfg: cfg, cluster: node, tokenKey: auth.DeriveKey(key, "token"), passwords: passwords,
-		// The queues need no length limit, because the server's connection limit already bounds the
-		// number of waiting requests.
-		patching:      fairshare.NewQueue(math.MaxInt32, math.MaxInt32),
-		compiling:     fairshare.NewQueue(2, math.MaxInt32),
 		organizations: newCache[string, *Organization](cfg.CacheEntries),
 		applications:  newCache[route, *Application](cfg.CacheEntries),
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
@@ -103,8 +98,6 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		usages:        newCache[[32]byte, *tokenUsage](cfg.CacheEntries),
 		uses:          make(chan pendingUse, maxPendingUses),
 	}
-	d.compiling.SetClientLimit(1)
-	d.patching.SetClientLimit(1)
 	if _, err := rand.Read(d.hmacKey[:]); err != nil {
 		return nil, fmt.Errorf("directory: generate HMAC key: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -107,10 +108,11 @@ func (d *Directory) AdmitPatch(ctx context.Context, collection string, id entity
 	if customSize(collection, patch) == 0 {
 		return func() {}, nil
 	}
-	if !d.patching.Enter(ctx, fairshare.ID(id), 1) {
+	lock := d.patching.Acquire(ctx, fairshare.Address(auth.AddressOf(ctx)), []entity.ID{id})
+	if lock == nil {
 		return nil, fault.New(fault.Overloaded, "too many concurrent property updates; retry later")
 	}
-	done = func() { d.patching.Leave(fairshare.ID(id), 1) }
+	done = lock.Release
 	fresh := entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
 	err = d.withView(fresh, entity.Management, func(v *storage.View) error {
 		e, ok, err := find(v, entity.Management, collection, id)

@@ -195,7 +195,7 @@ type AppName struct {
 func (d *Directory) Applications(ctx context.Context, org entity.ID, deleted bool) ([]AppName, error) {
 	var names []AppName
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		names, err = readApplicationNames(v, newListing(v, org), org, deleted)
+		names, err = readApplicationNames(v, new(listing), org, deleted)
 		return err
 	})
 	return names, err
@@ -222,9 +222,6 @@ func readApplicationNames(v *storage.View, rows *listing, org entity.ID, deleted
 		rows.count(&e, 32)
 		name, err := recordName(&e)
 		if err != nil {
-			return nil, err
-		}
-		if err := rows.Add(len(id) + len(name)); err != nil {
 			return nil, err
 		}
 		names = append(names, AppName{ID: id, Name: strings.ToLower(name)})
@@ -362,7 +359,7 @@ func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f
 	if after > 0 {
 		lower = append(keys.AppendEntity(nil, entity.System, entity.Management, c.ID.FirstStorage(), after), 0)
 	}
-	it, err := v.Streaming().Scan(lower, upper) // Listings keep only names, or call reserveRecord.
+	it, err := v.Scan(lower, upper) // Listings keep only names, or call reserveRecord.
 	if err != nil {
 		return wrapRead("list "+collection, err)
 	}
@@ -383,7 +380,7 @@ func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f
 func (d *Directory) Members(ctx context.Context, org entity.ID) ([]*Account, error) {
 	var admins []*Account
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		admins, err = readMembers(ctx, v, newListing(v, org), org)
+		admins, err = readMembers(ctx, v, new(listing), org)
 		return err
 	})
 	return admins, err
@@ -393,7 +390,10 @@ func (d *Directory) Members(ctx context.Context, org entity.ID) ([]*Account, err
 // response, including the copies made during decoding and encoding. It reports whether it
 // succeeded. If it fails, the caller should omit the properties instead of failing the request, so
 // that one client's large properties cannot break another client's listing.
-func reserveRecord(ctx context.Context, size int) bool { return wire.ReserveIn(ctx, 3*size) == nil }
+func reserveRecord(ctx context.Context, size int) bool {
+	req := wire.RequestIn(ctx)
+	return req == nil || req.Keep(3*size, size)
+}
 
 // listedOrganization decodes an organization for a listing, without its settings. If there is not
 // enough memory to include the organization's custom properties in the response, it drops all of
@@ -414,18 +414,11 @@ func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, er
 	return o, nil
 }
 
-// listedBytes is the approximate size of an organization or administrator in a response, without
-// its names and custom properties.
-const listedBytes = 384
-
-// listing charges a request for the organizations, applications and members that it collects for
-// one organization or administrator.
+// listing measures the work of listing the organizations, applications and members of one
+// organization or administrator.
 type listing struct {
-	storage.List
 	cost int
 }
-
-func newListing(v *storage.View, owner entity.ID) *listing { return &listing{List: v.List(owner[:])} }
 
 // count adds the size of a record beyond 256 bytes to the cost. discount is 1 for a record that
 // is parsed, and higher for one that is only read.
@@ -449,9 +442,6 @@ func readMembers(ctx context.Context, v *storage.View, rows *listing, org entity
 		a, err := AccountOf(e, entity.Management)
 		if err == nil {
 			err = a.readEmailAddresses(v)
-		}
-		if err == nil { // A response repeats each name about three times.
-			err = rows.Add(listedBytes + 3*(len(a.Username)+len(a.Name)+len(a.Email)))
 		}
 		if err != nil {
 			return nil, err
@@ -503,7 +493,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, detail Det
 			return err
 		}
 		more = len(ids) > limit
-		rows, entries := newListing(v, admin), 0
+		rows, entries := new(listing), 0
 		for _, id := range ids[:min(limit, len(ids))] {
 			if rows.cost > maxMembershipCost {
 				more = true
@@ -534,7 +524,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, detail Det
 func (d *Directory) Describe(ctx context.Context, org entity.ID, detail Detail) (*Membership, error) {
 	var m *Membership
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		m, err = readMembership(ctx, v, newListing(v, org), org, detail)
+		m, err = readMembership(ctx, v, new(listing), org, detail)
 		return err
 	})
 	if err == nil && m == nil {
@@ -552,8 +542,8 @@ func readMembership(ctx context.Context, v *storage.View, rows *listing, id enti
 	if m.Organization, err = listedOrganization(ctx, e); err != nil {
 		return nil, err
 	}
-	if err := rows.Add(listedBytes + len(m.Organization.Name)); err != nil || detail == WithoutLists {
-		return m, err
+	if detail == WithoutLists {
+		return m, nil
 	}
 	if m.Applications, err = readApplicationNames(v, rows, id, false); err != nil {
 		return nil, err

@@ -139,7 +139,7 @@ func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, detail Deta
 		return d.Memberships(ctx, a.ID, detail, MaxListedOrganizations)
 	}
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
-		rows, scanned := newListing(v, a.ID), 0
+		rows, scanned := new(listing), 0
 		return scan(v, organizationsName, maxSuperuserOrganizations+1, func(e entity.Entity) error {
 			if scanned++; scanned > maxSuperuserOrganizations {
 				more = true

@@ -25,12 +25,9 @@ type Checker struct {
 	*throttle.Throttle // counts wrong passwords
 
 	cost  int
-	slots *fairshare.Queue
+	slots *fairshare.Queue   // separate from the CPU queue, because a hash cannot yield
 	dummy []byte             // hash of a random password, used to equalize timing for unknown accounts
 	PINs  *throttle.Throttle // separate, so that PINs do not affect the limits for passwords
-
-	size       int // number of slots
-	overloaded func() bool
 }
 
 // New returns a checker, or an error if cfg is invalid.
@@ -49,11 +46,10 @@ func New(cfg Config) (*Checker, error) {
 		return nil, fmt.Errorf("bcrypt cost must be between %d and %d (got %d)", bcrypt.MinCost, bcrypt.MaxCost, cfg.BcryptCost)
 	}
 	p := &Checker{
-		cost: cfg.BcryptCost, size: cfg.PasswordSlots, overloaded: cfg.Overloaded, slots: fairshare.NewQueue(cfg.PasswordSlots, cfg.PasswordQueue),
+		cost: cfg.BcryptCost, slots: fairshare.NewQueue(max(1, cfg.PasswordSlots/2)),
 		Throttle: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 		PINs:     throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 	}
-	p.slots.SetClientLimit(max(1, cfg.PasswordSlots/2))
 	secret, err := Random()
 	if err != nil {
 		return nil, err
@@ -74,20 +70,15 @@ func bcryptInput(password string) []byte {
 	return []byte(base64.RawStdEncoding.EncodeToString(sum[:]))
 }
 
-// slot waits for a hashing slot and returns a function that releases it. IP addresses are served in
-// round-robin order, and each may use at most half of the slots. It returns an Overloaded error if
-// the address's share of the queue is full or ctx is canceled. A [fairshare.Site] counts as one
-// address.
+// slot waits for a hashing slot and returns a function that releases it. It returns an Overloaded
+// error if ctx is canceled first.
 func (p *Checker) slot(ctx context.Context) (func(), error) {
-	client := fairshare.Site(auth.AddressOf(ctx))
-	slots := 1
-	if p.overloaded != nil && p.overloaded() {
-		// Under overload, take two slots per hash. This halves the concurrency and leaves CPU time
-		// for other requests.
-		slots = min(2, p.size)
+	client := fairshare.Address(auth.AddressOf(ctx))
+	if budget := fairshare.BudgetOf(ctx); budget != nil {
+		client = budget.Client()
 	}
-	if p.slots.Enter(ctx, client, slots) {
-		return func() { p.slots.Leave(client, slots) }, nil
+	if p.slots.Enter(ctx, client) {
+		return func() { p.slots.Leave(client) }, nil
 	}
 	return nil, fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent sign-ins; try again")
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
-// singleSlotConfig returns a configuration with one hashing slot and a queue of length one.
+// singleSlotConfig returns a configuration with one hashing slot for each client.
 func singleSlotConfig(cost int) Config {
 	c := DefaultConfig()
-	c.BcryptCost, c.PasswordSlots, c.PasswordQueue = cost, 1, 1
+	c.BcryptCost, c.PasswordSlots = cost, 2
 	return c
 }
 
@@ -54,8 +54,8 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-// TestPasswordSlots verifies that requests queue while all slots are busy, are rejected when the
-// queue is full, and stop waiting at their deadline.
+// TestPasswordSlots verifies that requests queue while all slots are busy, and stop waiting at
+// their deadline.
 func TestPasswordSlots(t *testing.T) {
 	p, err := New(singleSlotConfig(bcrypt.MinCost))
 	if err != nil {
@@ -70,9 +70,6 @@ func TestPasswordSlots(t *testing.T) {
 		var waited error
 		go func() { _, waited = p.slot(ctx) }()
 		synctest.Wait()
-		if _, err := p.slot(t.Context()); !fault.Is(err, fault.Overloaded) {
-			t.Errorf("full queue: got %v, want Overloaded", err)
-		}
 		cancel()
 		synctest.Wait()
 		if !fault.Is(waited, fault.Overloaded) || !errors.Is(waited, context.Canceled) {
@@ -121,10 +118,10 @@ func TestAddressIsLimitedToHalfOfTheSlots(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Each IP address may take half of the slots. The first two addresses take all of them, so
-		// the third gets none. An IPv6 /48 counts as one address.
+		// Each IP address may take half of the slots. A tenant leaves one for other tenants.
+		// An IPv6 /48 counts as one address.
 		addresses := []string{"2001:db8:0:1::1", "2001:db8:0:2::1", "192.0.2.1", "192.0.2.2"}
-		for i, want := range []int{2, 0, 2, 0} {
+		for i, want := range []int{2, 0, 1, 0} {
 			address := netip.MustParseAddr(addresses[i])
 			ctx := context.WithValue(t.Context(), auth.AddressKey{}, address)
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -136,25 +133,6 @@ func TestAddressIsLimitedToHalfOfTheSlots(t *testing.T) {
 			if got != want {
 				t.Errorf("%v got %d slots, want %d", address, got, want)
 			}
-		}
-	})
-}
-
-func TestOverloadHalvesTheSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := DefaultConfig()
-		cfg.BcryptCost, cfg.PasswordSlots, cfg.Overloaded = bcrypt.MinCost, 4, func() bool { return true }
-		p, err := New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, want := range []bool{true, true, false} {
-			ctx := context.WithValue(t.Context(), auth.AddressKey{}, netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}))
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			if _, err := p.slot(ctx); (err == nil) != want {
-				t.Errorf("address %d: error %v, want a slot: %v", i+1, err, want)
-			}
-			cancel()
 		}
 	})
 }

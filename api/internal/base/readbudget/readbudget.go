@@ -1,8 +1,5 @@
-// Package readbudget limits the memory that holds large stored values and lists. Each view charges
-// the [Account] of the request that opened it, so handlers need not reserve before they read.
-//
-// Only a reader that holds no charge may wait for memory. Other readers get an error instead,
-// because they could deadlock. See decision 0127.
+// Package readbudget charges the data that a view reads to the [fairshare.Budget] of its reader, so
+// that handlers need not account for it. See docs/explanation/resources.md.
 package readbudget
 
 import (
@@ -14,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -24,292 +19,245 @@ import (
 )
 
 const (
-	// MaxBytes is the maximum total size of the values that one request keeps.
-	MaxBytes = 64 << 20
 	// maxWait limits a wait for memory if the context has no earlier deadline.
 	maxWait = 15 * time.Second
-
-	// listCopies is the ratio of a list's charge to its size. It allows for decoding and rendering.
-	listCopies = 4
-	// minListBytes is the least that a request pays for lists that are not free. It limits how many
-	// requests are admitted, so that their lists can grow.
-	minListBytes = 1 << 20
-	// maxListBytes is the most that a request pays for lists. Only a few such requests fit in the
-	// pool, but no list is too long to be read.
-	maxListBytes = MaxBytes / 2
-	// listsKey is the ledger's key for the charge of all lists. It is not a storage key.
-	listsKey = "lists"
+	// itemCopies is the ratio of the charge for small values and scanned items to their size. It
+	// allows for decoding and rendering.
+	itemCopies = 4
+	// maxItemBytes is the most that a request pays for such items, because a request that reads more
+	// of them drops most.
+	maxItemBytes = 32 << 20
+	// maxOverdraft is the budget up to which a request that has written may overdraw the pool.
+	maxOverdraft = 8 << 20
 )
 
-// Pool is a node's memory for large stored values. It implements node.ReadBudgets.
-type Pool struct{ bytes *fairshare.Pool }
+// Source creates the budgets of a node's views. It implements node.ReadBudgets.
+type Source struct{ Resources *fairshare.Resources }
 
-// NewPool returns a pool of the given size in bytes.
-func NewPool(size int64) *Pool { return &Pool{fairshare.NewPoolWithMinShare(size, MaxBytes)} }
-
-// SuspendWhile denies new charges while condition returns true. Call it before the pool is used.
-func (p *Pool) SuspendWhile(condition func() bool) { p.bytes.SuspendWhile(condition) }
-
-// Export registers the pool's metrics with reg.
-func (p *Pool) Export(reg prometheus.Registerer) { p.bytes.Export(reg, "read_bytes") }
-
-// Used returns the number of bytes that are charged.
-func (p *Pool) Used() int64 { return p.bytes.Used() }
-
-// ForContext returns a budget that charges the [Account] in ctx. Without an account, as in a
-// stream, all values count as transient.
-func (p *Pool) ForContext(ctx context.Context, app entity.AppID) storage.Budget {
-	return &budget{pool: p.bytes, ctx: ctx, app: app}
+// BudgetFor returns the budget of ctx. If there is none, it returns a new budget for the address in
+// ctx and the application. In both cases, the caller must release each of its charges.
+func (s Source) BudgetFor(ctx context.Context, app entity.AppID) *fairshare.Budget {
+	if b := fairshare.BudgetOf(ctx); b != nil {
+		return b
+	}
+	return s.Resources.NewBudget(fairshare.Address(auth.AddressOf(ctx)).In(uint32(app)))
 }
 
-// ForTask returns a budget for work whose concurrency is limited by other means. Its reads are
-// transient. They neither wait nor fail, but leave less memory for requests.
-func (p *Pool) ForTask() storage.Budget {
-	return &budget{pool: p.bytes, ctx: context.Background(), task: true}
+// ForContext returns the budget for a view that is opened with ctx. Unless ctx has an [Account],
+// only the largest value is charged, until the view is closed.
+func (s Source) ForContext(ctx context.Context, app entity.AppID) storage.Budget {
+	r := &reader{ctx: ctx, budget: s.BudgetFor(ctx, app)}
+	if a, ok := ctx.Value(AccountKey{}).(*Account); ok && a.Budget == r.budget {
+		r.account = a
+	}
+	return r
+}
+
+// ForTask returns the budget for work whose concurrency is limited by other means. Its reads
+// neither wait nor fail, but leave less memory for requests.
+func (s Source) ForTask() storage.Budget {
+	return &reader{ctx: context.Background(), budget: s.Resources.NewBudget(fairshare.Client{}), task: true}
 }
 
 // AccountKey is the context key for an *[Account].
 type AccountKey struct{}
 
-type noWaitKey struct{}
-
-// NoWait returns a context whose reads fail instead of waiting for memory. Use it while holding a
-// resource that other readers may be waiting for.
-func NoWait(ctx context.Context) context.Context { return context.WithValue(ctx, noWaitKey{}, true) }
-
-// Wrote records that the request of ctx may have changed data. Its later reads, except those of
-// long lists, are never denied, because an error would hide the change from the client.
+// Wrote records that the request of ctx may have changed data. Its later reads of a few values
+// are never denied, because an error would hide the change from the client.
 func Wrote(ctx context.Context) {
 	if a, ok := ctx.Value(AccountKey{}).(*Account); ok {
 		a.wrote.Store(true)
 	}
 }
 
-// Account holds the charges of one request. The zero value is ready for concurrent use.
+// Account records the data that the views of one request have read, which stays charged until the
+// request ends. It is safe for concurrent use.
 type Account struct {
-	// Slots is the number of queues in which the request holds a slot. While it is positive, the
-	// request does not wait for memory; see [NoWait].
-	Slots atomic.Int32
+	Budget *fairshare.Budget
 
-	wrote  atomic.Bool
-	closed atomic.Bool
-	ledger atomic.Pointer[ledger] // nil until the first large value
+	wrote   atomic.Bool
+	items   atomic.Int64 // total size of the small values and scanned items
+	results atomic.Int64 // total size passed to Keep
+
+	mu      sync.Mutex // acquired after the mutex of a reader
+	charged int
+	kept    map[string]keptValue // by storage key, itemsKey or resultsKey
 }
 
-// ledger records the charges of a reader. Its mutex is acquired before the pool's.
-type ledger struct {
-	pool   *fairshare.Pool
-	client fairshare.Client
-
-	mu    sync.Mutex
-	total int                  // bytes of the kept values, and of the open views' transient values
-	kept  map[string]keptValue // by storage key
-
-	lists  map[string]int // largest size of each list, by name
-	listed int            // sum of those sizes
-}
+// These keys of Account.kept are shorter than any storage key.
+const itemsKey, resultsKey = "i", "r"
 
 type keptValue struct {
 	size int    // bytes charged
 	copy []byte // most recent result of Share
 }
 
-// Release ends the charges for the values that the request has kept. The caller must have dropped
-// those values.
+// Release ends the account's charges. The caller must have dropped the data.
 func (a *Account) Release() {
-	l := a.ledger.Load()
-	if l == nil {
-		return
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, v := range l.kept {
-		l.release(v.size)
-	}
-	clear(l.kept)
-	clear(l.lists)
-	l.listed = 0
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.Budget.Release(a.charged)
+	a.charged, a.kept = 0, nil
+	a.items.Store(0)
+	a.results.Store(0)
 }
 
-// Close is like [Account.Release], for the end of the request. Later reads are transient.
-func (a *Account) Close() {
-	a.closed.Store(true)
-	a.Release()
-}
-
-func (l *ledger) release(n int) {
-	l.pool.Release(l.client, int64(n))
-	l.total -= n
-}
-
-// budget implements [storage.Budget] for one view.
-type budget struct {
-	pool    *fairshare.Pool
+// reader implements [storage.Budget] for one view.
+type reader struct {
 	ctx     context.Context // stored because reads take no context
-	app     entity.AppID
+	budget  *fairshare.Budget
+	account *Account // nil if all values are transient
 	task    bool
-	account atomic.Pointer[Account] // nil until the first large value
 
-	// The ledger's mutex guards the following fields.
+	mu        sync.Mutex
 	transient int // size of the largest transient value
 	denied    error
 }
 
-// lock returns the reader's account and its locked ledger. It creates them on first use, so that
-// small requests do not pay for them.
-func (b *budget) lock() (*Account, *ledger) {
-	if b.account.Load() == nil {
-		a, ok := b.ctx.Value(AccountKey{}).(*Account)
-		if !ok {
-			a = new(Account)
-			a.Close()
+// record increases the charge for a key, or for the transient value if key is nil, to size. It
+// calls charge with the difference.
+func (r *reader) record(key []byte, size int, charge func(more int) error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a := r.account
+	if key == nil || a == nil {
+		err := charge(max(0, size-r.transient))
+		if err == nil {
+			r.transient = max(r.transient, size)
 		}
-		client := fairshare.Address(auth.AddressOf(b.ctx)).In(uint32(b.app))
-		a.ledger.CompareAndSwap(nil, &ledger{pool: b.pool, client: client, kept: map[string]keptValue{}, lists: map[string]int{}})
-		b.account.CompareAndSwap(nil, a)
+		return err
 	}
-	a := b.account.Load()
-	l := a.ledger.Load()
-	l.mu.Lock()
-	return a, l
-}
-
-func (b *budget) mayWait(a *Account, l *ledger) bool {
-	return l.total == 0 && a.Slots.Load() == 0 && b.ctx.Value(noWaitKey{}) == nil
-}
-
-// Reserve implements [storage.Budget]. A key that is read repeatedly is charged once.
-func (b *budget) Reserve(key []byte, size int) bool {
-	a, l := b.lock()
-	defer l.mu.Unlock()
-	take := l.pool.Take
-	if b.mayWait(a, l) {
-		take = l.pool.Admit // Leave memory for the readers that cannot wait.
-	}
-	return b.charge(a, l, key, size, func(more int) bool { return l.total+more <= MaxBytes && take(l.client, int64(more)) })
-}
-
-// charge records a value in the locked ledger, if acquire grants the bytes that it adds.
-func (b *budget) charge(a *Account, l *ledger, key []byte, size int, acquire func(more int) bool) bool {
-	keep := key != nil && !a.closed.Load()
-	more := size - b.transient
-	if keep {
-		more = size - l.kept[string(key)].size
-	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	more := size - a.kept[string(key)].size
 	if more <= 0 {
-		return true
+		return nil
 	}
-	if !acquire(more) {
-		return false
+	if err := charge(more); err != nil {
+		return err
 	}
-	l.total += more
-	if keep {
-		l.kept[string(key)] = keptValue{size: size}
-	} else {
-		b.transient = size
+	if a.kept == nil {
+		a.kept = map[string]keptValue{}
 	}
-	return true
+	a.kept[string(key)] = keptValue{size: size}
+	a.charged += more
+	return nil
 }
 
-// Collect implements [storage.Budget]. Only requests pay for lists. Other readers are limited in
-// number, or reserve memory in a pool of their own.
-func (b *budget) Collect(name []byte, size int) error {
-	a, l := b.lock()
-	if a.closed.Load() {
-		l.mu.Unlock()
+// TryCharge implements [storage.Budget].
+func (r *reader) TryCharge(key []byte, size int) bool {
+	err := r.record(key, size, func(more int) error {
+		if !r.budget.TryCharge(more) {
+			return fairshare.ErrNoMemory
+		}
+		return nil
+	})
+	return err == nil
+}
+
+// Charge implements [storage.Budget].
+func (r *reader) Charge(key []byte, size int) error {
+	return r.record(key, size, func(more int) error { return r.wait(more, true) })
+}
+
+// Collect implements [storage.Budget]. Only requests pay for items, because other readers are
+// limited in number or charge what they keep.
+func (r *reader) Collect(size int) error {
+	if r.account == nil {
 		return nil
 	}
-	if more := size - l.lists[string(name)]; more > 0 {
-		l.lists[string(name)] = size
-		l.listed += more
-	}
-	total := min(max(listCopies*l.listed, minListBytes), maxListBytes)
-	l.mu.Unlock()
-	if b.Reserve([]byte(listsKey), total) {
+	total := int(r.account.items.Add(int64(size)))
+	if total/storage.FreeValueBytes == (total-size)/storage.FreeValueBytes {
 		return nil
 	}
+	cost := min(itemCopies*total, maxItemBytes, r.budget.Limit()/4)
 	// A long list must not overdraw the pool, because any number of requests can write first.
-	return b.wait([]byte(listsKey), total, total == minListBytes)
+	return r.record([]byte(itemsKey), cost, func(more int) error { return r.wait(more, cost <= 1<<20) })
 }
 
-// Wait implements [storage.Budget].
-func (b *budget) Wait(key []byte, size int) error { return b.wait(key, size, true) }
-
-func (b *budget) wait(key []byte, size int, mayOverdraw bool) error {
-	a, l := b.lock()
-	mayWait, wrote := !b.task && b.mayWait(a, l), a.wrote.Load()
-	l.mu.Unlock()
-	if mayWait {
-		timeout := maxWait
-		if deadline, ok := b.ctx.Deadline(); ok && wrote {
-			timeout = min(timeout, time.Until(deadline)/2) // Leave time to complete the request.
-		}
-		ctx, cancel := context.WithTimeout(b.ctx, timeout)
-		defer cancel()
-		if fairshare.Retry(ctx, func() bool { return b.Reserve(key, size) }) {
-			return nil
-		}
+// Compute implements [storage.Budget].
+func (r *reader) Compute(size int, load func() error) error {
+	if r.task || r.account != nil && r.account.wrote.Load() {
+		return load()
 	}
+	return r.budget.Compute(r.ctx, size, load)
+}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if mayOverdraw && (b.task || wrote) {
-		b.charge(a, l, key, size, func(more int) bool {
-			l.pool.Overdraw(l.client, int64(more))
-			return true
-		})
+// Keep implements [storage.Budget].
+func (r *reader) Keep(size int) error {
+	if r.account != nil {
+		size = int(r.account.results.Add(int64(size)))
+	}
+	return r.record([]byte(resultsKey), size, func(more int) error { return r.wait(more, false) })
+}
+
+// wait charges n bytes. The caller must hold r.mu.
+func (r *reader) wait(n int, mayOverdraw bool) error {
+	if n == 0 || r.task {
+		r.budget.Overdraw(n)
 		return nil
 	}
-	var err error = fault.New(fault.Overloaded, "not enough memory to read large entities or lists; retry later")
-	if wrote { // The other codes would tell the client that the request had no effect.
-		err = fault.New(fault.Timeout, "not enough memory to read a long list; the request may have taken effect")
-	} else if l.total+size-l.kept[string(key)].size > MaxBytes {
-		err = fault.New(fault.QueryTooCostly, "request would hold more than %d bytes of stored data; request fewer entities", MaxBytes)
+	wrote := r.account != nil && r.account.wrote.Load()
+	timeout := maxWait
+	if deadline, ok := r.ctx.Deadline(); ok && wrote {
+		timeout = min(timeout, time.Until(deadline)/2) // Leave time to complete the request.
 	}
-	b.denied = cmp.Or(b.denied, err)
+	ctx, cancel := context.WithTimeout(r.ctx, timeout)
+	defer cancel()
+	err := r.budget.Charge(ctx, n)
+	switch {
+	case err == nil:
+		return nil
+	case wrote && mayOverdraw && r.budget.Used()+n <= min(r.budget.Limit(), maxOverdraft):
+		r.budget.Overdraw(n)
+		return nil
+	case wrote: // The other codes would tell the client that the request had no effect.
+		err = fault.New(fault.Timeout, "not enough memory to read stored data; the request may have taken effect")
+	}
+	r.denied = cmp.Or(r.denied, err)
 	return err
 }
 
-// Err implements [storage.Budget]. It stops the reads of a request whose deadline has passed, which
-// includes a request that was shed. It never stops a request that may have written, or a reader
-// that outlives its request or has none.
-func (b *budget) Err() error {
-	cause := b.ctx.Err()
+// Err implements [storage.Budget]. It stops the reads of a request whose deadline has passed,
+// unless the request may have written.
+func (r *reader) Err() error {
+	if r.account == nil || r.account.wrote.Load() {
+		return nil
+	}
+	cause := r.ctx.Err()
 	if !errors.Is(cause, context.DeadlineExceeded) {
 		return nil
 	}
-	a, l := b.lock()
-	defer l.mu.Unlock()
-	if a.closed.Load() || a.wrote.Load() {
-		return nil
-	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var err error = fault.Wrap(cause, fault.Timeout, "request timed out while reading stored data")
-	b.denied = cmp.Or(b.denied, err)
+	r.denied = cmp.Or(r.denied, err)
 	return err
 }
 
 // Share implements [storage.Budget]. Repeated reads of a kept value return the same copy.
-func (b *budget) Share(key, value []byte) []byte {
-	_, l := b.lock()
-	defer l.mu.Unlock()
-	v, kept := l.kept[string(key)]
+func (r *reader) Share(key, value []byte) []byte {
+	a := r.account
+	if a == nil || key == nil {
+		return bytes.Clone(value)[:len(value):len(value)]
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	v, kept := a.kept[string(key)]
 	if !bytes.Equal(v.copy, value) {
 		v.copy = bytes.Clone(value)[:len(value):len(value)]
 	}
 	if kept {
-		l.kept[string(key)] = v
+		a.kept[string(key)] = v
 	}
 	return v.copy
 }
 
 // Close implements [storage.Budget].
-func (b *budget) Close() error {
-	if b.account.Load() == nil {
-		return nil
-	}
-	_, l := b.lock()
-	defer l.mu.Unlock()
-	l.release(b.transient)
-	b.transient = 0
-	return b.denied
+func (r *reader) Close() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.budget.Release(r.transient)
+	r.transient = 0
+	return r.denied
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -24,9 +24,14 @@ const (
 
 func key(i int) []byte { return keys.AppendName(nil, 1, entity.FirstApp, 0, fmt.Sprint(i)) }
 
-func newRequest(t *testing.T) (context.Context, *readbudget.Account) {
-	a := new(readbudget.Account)
-	return context.WithValue(t.Context(), readbudget.AccountKey{}, a), a
+// newRequest returns the context of a request with a pool of the given size. The context
+// is canceled, so that a charge fails instead of waiting.
+func newRequest(t *testing.T, pool int64) (context.Context, *readbudget.Account, readbudget.Source) {
+	source := readbudget.Source{Resources: fairshare.NewResources(pool, nil)}
+	a := &readbudget.Account{Budget: source.BudgetFor(t.Context(), entity.FirstApp)}
+	ctx, cancel := context.WithCancel(fairshare.WithBudget(t.Context(), a.Budget))
+	cancel()
+	return context.WithValue(ctx, readbudget.AccountKey{}, a), a, source
 }
 
 func TestViewsChargeTheirReader(t *testing.T) {
@@ -56,7 +61,7 @@ func TestViewsChargeTheirReader(t *testing.T) {
 		{"Shared", shared, 5, 5, true},
 		{"one key", func(v *storage.View, _ int) error { return shared(v, 0) }, 1, 1, false},
 		{"Transient", func(v *storage.View, i int) error { return shared(v.Transient(), i) }, 1, 0, false},
-		{"Prepaid", func(v *storage.View, i int) error { return shared(v.Prepaid(), i) }, 0, 0, false},
+		{"Prepaid", func(v *storage.View, i int) error { return shared(v.Prepaid(nil), i) }, 0, 0, false},
 		{"scan", scan, 1, 0, false},
 		{"scan without memory", func(v *storage.View, i int) error {
 			if i < 5 {
@@ -65,21 +70,36 @@ func TestViewsChargeTheirReader(t *testing.T) {
 			return scan(v, i)
 		}, 5, 5, true},
 	} {
-		ctx, account := newRequest(t)
-		pool, view := readbudget.NewPool(poolSize), state.View(1)
-		view.SetBudget(pool.ForContext(ctx, entity.FirstApp))
+		ctx, account, source := newRequest(t, poolSize)
+		pool, view := source.Resources.Memory, state.View(1)
+		view.SetBudget(source.ForContext(ctx, entity.FirstApp))
 		var err error
 		for i := 0; i < values && err == nil; i++ {
 			err = c.read(view, i)
 		}
 		open := pool.Used()
-		if closeErr := view.Close(); fault.Is(err, fault.Overloaded) != c.denied || (closeErr != nil) != c.denied {
+		if closeErr := view.Close(); fault.Is(err, fault.QueryTooCostly) != c.denied || (closeErr != nil) != c.denied {
 			t.Errorf("%s: the read returned %v, and Close returned %v", c.name, err, closeErr)
 		}
 		closed := pool.Used()
-		if account.Close(); open != c.open*size || closed != c.closed*size || pool.Used() != 0 {
+		if account.Release(); open != c.open*size || closed != c.closed*size || pool.Used() != 0 {
 			t.Errorf("%s: charged %d, %d and %d bytes, want %d, %d and 0", c.name, open, closed, pool.Used(), c.open*size, c.closed*size)
 		}
+	}
+}
+
+func TestPrepaidViewAsksBeforeLoadingHugeValue(t *testing.T) {
+	state := storagetest.Open(t, storagetest.NewDisk()).State()
+	batch := state.NewBatch(1)
+	batch.Set(key(0), make([]byte, 2<<20))
+	if err := batch.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	view := state.View(1)
+	_, _, first := view.Shared(key(0)) // This makes the partition expect huge values.
+	_, _, second := view.Prepaid(func(int) error { return fairshare.ErrNoCPU }).Shared(key(0))
+	if err := view.Close(); err != nil || first != nil || !fault.Is(second, fault.Overloaded) {
+		t.Errorf("the reads returned %v and %v, and Close returned %v", first, second, err)
 	}
 }
 
@@ -101,79 +121,33 @@ func TestReadsOfExpiredRequestsFail(t *testing.T) {
 	if err := batch.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	for reader, stops := range map[string]bool{"list": true, "streaming scan": true, "write": false, "finished request": false, "no request": false} {
-		parent, account := newRequest(t)
+	for reader, stops := range map[string]bool{"list": true, "write": false, "finished request": false, "no request": false} {
+		parent, account, source := newRequest(t, 1<<30)
 		ctx, view := &expiringContext{Context: parent}, state.View(1)
-		view.SetBudget(readbudget.NewPool(1<<30).ForContext(ctx, entity.FirstApp))
-		v := view
 		switch reader {
-		case "streaming scan":
-			v = view.Streaming()
 		case "write":
 			readbudget.Wrote(ctx)
 		case "finished request":
-			account.Close()
+			account.Budget.Close()
 		case "no request":
 			ctx.Context = t.Context()
 		}
+		view.SetBudget(source.ForContext(ctx, entity.FirstApp))
 		visited := 0
-		running := v.Each(nil, nil, func(_, _ []byte) error {
+		running := view.Each(nil, nil, func(_, _ []byte) error {
 			visited, ctx.err = visited+1, context.DeadlineExceeded
 			return nil
 		})
 		if (visited < count) != stops {
 			t.Errorf("%s: visited %d of %d keys", reader, visited, count)
 		}
-		short := v.Each(key(0), key(1), func(_, _ []byte) error { return nil })
-		_, _, point := v.Get(nil, key(0))
+		short := view.Each(key(0), key(1), func(_, _ []byte) error { return nil })
+		_, _, point := view.Get(nil, key(0))
 		for step, err := range map[string]error{"running scan": running, "point read": point, "short scan": short, "Close": view.Close()} {
 			if stops && !fault.Is(err, fault.Timeout) || !stops && err != nil {
 				t.Errorf("%s: %s returned %v", reader, step, err)
 			}
 		}
-	}
-}
-
-func TestOnlyReadersThatHoldNothingWait(t *testing.T) {
-	for _, c := range []struct {
-		name                        string
-		charge, slot, noWait, wrote bool
-		waits, succeeds             bool
-	}{
-		{name: "nothing", waits: true, succeeds: true},
-		{name: "charge", charge: true},
-		{name: "slot", slot: true},
-		{name: "NoWait", noWait: true},
-		{name: "charge after a write", charge: true, wrote: true, succeeds: true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, account := newRequest(t)
-			if c.slot {
-				account.Slots.Add(1)
-			}
-			if c.noWait {
-				ctx = readbudget.NoWait(ctx)
-			}
-			if c.wrote {
-				readbudget.Wrote(ctx)
-			}
-			pool := readbudget.NewPool(poolSize)
-			reader, task := pool.ForContext(ctx, entity.FirstApp), pool.ForTask()
-			if c.charge {
-				reader.Reserve(key(0), size)
-			}
-			if err := task.Wait(nil, poolSize); err != nil || reader.Reserve(key(1), size) {
-				t.Fatalf("%s: the task did not exhaust the pool: %v", c.name, err)
-			}
-			result := make(chan error, 1)
-			go func() { result <- reader.Wait(key(1), size) }()
-			synctest.Wait()
-			waits := len(result) == 0
-			_ = task.Close()
-			if err := <-result; waits != c.waits || (err == nil) != c.succeeds {
-				t.Errorf("%s: waits = %v, error = %v", c.name, waits, err)
-			}
-		})
 	}
 }
 
@@ -184,25 +158,26 @@ func (p failingProposer) Propose(context.Context, entity.AppID, command.Command)
 }
 
 func TestOnlyPossibleWritesOverdraw(t *testing.T) {
-	for code, want := range map[fault.Code]int64{fault.Timeout: values * size, fault.Overloaded: 0, fault.DiskFull: 0, fault.Stopping: 0} {
-		ctx, account := newRequest(t)
+	for code, want := range map[fault.Code]int64{fault.Timeout: 5 * size, fault.Overloaded: 0, fault.DiskFull: 0, fault.Stopping: 0} {
+		ctx, account, source := newRequest(t, poolSize)
 		if _, err := cluster.Do(ctx, failingProposer(code), command.Unrestricted(), entity.FirstApp, command.Count{}); !fault.Is(err, code) {
 			t.Fatalf("got %v, want %s", err, code)
 		}
-		pool := readbudget.NewPool(poolSize)
-		reader := pool.ForContext(readbudget.NoWait(ctx), entity.FirstApp)
+		pool, task := source.Resources.Memory, source.ForTask()
+		_ = task.Charge(nil, poolSize)
+		reader := source.ForContext(ctx, entity.FirstApp)
 		for i := range values {
-			_ = reader.Wait(key(i), size)
+			_ = reader.Charge(key(i), size)
 		}
-		_ = reader.Close()
+		_, _ = reader.Close(), task.Close()
 		used := pool.Used()
-		if account.Close(); used != want || pool.Used() != 0 {
+		if account.Release(); used != want || pool.Used() != 0 {
 			t.Errorf("%s: charged %d and %d bytes, want %d and 0", code, used, pool.Used(), want)
 		}
 	}
 }
 
-func TestScansAreChargedAsLists(t *testing.T) {
+func TestSmallValuesAddUp(t *testing.T) {
 	const items, mib = 10_000, 1 << 20
 	state := storagetest.Open(t, storagetest.NewDisk()).State()
 	batch := state.NewBatch(1)
@@ -214,23 +189,25 @@ func TestScansAreChargedAsLists(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name             string
-		items, moreScans int
-		pool, charged    int64
+		items, charged   int
 		streaming, wrote bool
+		exhausted        bool
 		denied           fault.Code
 	}{
-		{name: "short", items: 50},
-		{name: "many short", items: 50, moreScans: 100, pool: 4 * mib, charged: mib},
-		{name: "smallest charge", items: 200, pool: 4 * mib, charged: mib},
-		{name: "largest charge", items: items, pool: 128 * mib, charged: 32 * mib},
+		{name: "few", items: 50},
+		{name: "many", items: 1100, charged: 4 * mib},
+		{name: "largest charge", items: items, charged: 32 * mib},
 		{name: "streaming", items: items, streaming: true},
-		{name: "no memory", items: items, pool: 4 * mib, denied: fault.Overloaded},
-		{name: "after a write", items: 200, wrote: true, charged: mib},
-		{name: "long after a write", items: items, wrote: true, denied: fault.Timeout},
+		{name: "no memory", items: 200, exhausted: true, denied: fault.Overloaded},
+		{name: "after a write", items: 200, exhausted: true, wrote: true},
+		{name: "many after a write", items: items, exhausted: true, wrote: true, denied: fault.Timeout},
 	} {
-		ctx, account := newRequest(t)
-		pool, view := readbudget.NewPool(c.pool), state.View(1)
-		view.SetBudget(pool.ForContext(readbudget.NoWait(ctx), entity.FirstApp))
+		ctx, account, source := newRequest(t, 512*mib)
+		view := state.View(1)
+		view.SetBudget(source.ForContext(ctx, entity.FirstApp))
+		if c.exhausted {
+			source.Resources.Memory.Overdraw(fairshare.Client{}, 512*mib)
+		}
 		if c.wrote {
 			readbudget.Wrote(ctx)
 		}
@@ -238,17 +215,16 @@ func TestScansAreChargedAsLists(t *testing.T) {
 			if c.streaming {
 				v = v.Streaming()
 			}
-			for range 3 + c.moreScans { // A repeated scan is charged once, and an ignored denial is still reported.
-				n := 0
-				_ = v.While(nil, nil, func(_, _ []byte) (bool, error) { n++; return n < c.items, nil })
+			n := 0 // An ignored denial is still reported.
+			_ = v.While(nil, nil, func(_, _ []byte) (bool, error) { n++; return n < c.items/2, nil })
+			for i := range c.items / 2 {
+				_, _, _ = v.Get(nil, key(i))
 			}
 			return nil
 		})
-		if c.denied != "" && !fault.Is(err, c.denied) || c.denied == "" && (err != nil || pool.Used() != c.charged) {
-			t.Errorf("%s: got %d bytes and the error %v, want %d and %q", c.name, pool.Used(), err, c.charged, c.denied)
-		}
-		if account.Close(); pool.Used() != 0 {
-			t.Errorf("%s: %d bytes remain charged", c.name, pool.Used())
+		used := account.Budget.Used()
+		if c.denied != "" && !fault.Is(err, c.denied) || c.denied == "" && (err != nil || used/mib != c.charged/mib) {
+			t.Errorf("%s: got %d bytes and the error %v, want %d and %q", c.name, used, err, c.charged, c.denied)
 		}
 	}
 }

@@ -69,7 +69,7 @@ type Metadata struct {
 	Expand      Object            `json:"expand,omitempty" doc:"related entities that the parameter expand selects"`
 	Role        string            `json:"role,omitempty" doc:"role in the team"`
 	Cursor      string            `json:"cursor,omitempty" doc:"cursor for the entities after this one"`
-	Truncated   bool              `json:"truncated,omitempty" doc:"whether the properties of a written entity were omitted, for lack of memory, because the application has moved or because a retry no longer has them"`
+	Truncated   bool              `json:"truncated,omitempty" doc:"whether properties were omitted, because they do not fit in the result, the application has moved or a retry no longer has them"`
 }
 
 // ItemError describes an array element or a selected entity that a bulk write has not written.

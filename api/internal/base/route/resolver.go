@@ -112,6 +112,7 @@ func (r *Resolver) Authenticate(req *wire.Request, c directory.Credentials) erro
 		return err
 	}
 	req.Principal = p
+	req.Identify()
 	req.Audit.SignIn = wire.SignIn{} // An earlier attempt may have failed on a stale replica.
 	return nil
 }

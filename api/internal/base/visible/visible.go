@@ -23,6 +23,9 @@ type Entity struct {
 // IsZero reports whether the caller may not see the entity at all.
 func (e *Entity) IsZero() bool { return !e.checked }
 
+// Reduce replaces the visible properties with a JSON object, which must be a subset of them.
+func (e *Entity) Reduce(properties []byte) { e.content.JSON = properties }
+
 // Content returns a copy of the entity's visible part. Its JSON must not be modified.
 func (e *Entity) Content() *entity.Entity {
 	content := e.content

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"compress/gzip"
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -447,12 +448,10 @@ func (r *Request) readBody() ([]byte, error) {
 	case "gzip", "x-gzip":
 		// Read the whole body before decompressing it, so that a slow client cannot hold a CPU
 		// slot.
-		before := r.budget.body
 		compressed, err := r.readAll(stream, firstSize(length), length)
 		if err != nil {
 			return nil, err
 		}
-		defer r.unreserve(r.budget.body - before)
 		return r.gunzip(compressed)
 	default:
 		return nil, fault.New(fault.NotSupported, "unsupported Content-Encoding: must be gzip or identity")
@@ -489,9 +488,7 @@ func (r *Request) gunzip(compressed []byte) (raw []byte, err error) {
 	if n := len(compressed); n >= 4 {
 		size = int(min(int64(binary.LittleEndian.Uint32(compressed[n-4:])), int64(maxDeflateRatio*n), int64(r.body.limit)))
 	}
-	before := r.budget.body
 	if err = read(size, size); err == nil && len(raw) > size {
-		r.unreserve(r.budget.body - before)
 		err = read(firstChunk, r.body.limit)
 	}
 	return raw, err
@@ -523,12 +520,27 @@ func (y *yieldingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// noWait is a canceled context, with which a charge fails instead of waiting.
+var noWait = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
 // readAll reads src until EOF into a buffer with the given initial size, and reserves memory before
 // each allocation. The expect argument is the likely length, or negative if it is unknown.
 func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 	limit := r.body.limit
+	charge := func(size int) error {
+		// An unread HTTP/2 body must not wait, because it blocks the other bodies of its connection.
+		if _, http2 := r.fh.Conn().(MultiplexedConn); http2 && src == &r.body.stream {
+			return r.budget.body.Grow(noWait, size)
+		}
+		size = max(size, expect) // Admit the whole body, so that it does not wait when it is half read.
+		return r.chargeBody(size, size/typicalMemberSize)
+	}
 	if size > 2*firstChunk+1 {
-		if err := r.Reserve(size); err != nil {
+		if err := charge(size); err != nil {
 			return nil, err
 		}
 	}
@@ -553,7 +565,7 @@ func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 			if expect >= len(buf) && next >= expect {
 				next = expect + 1
 			}
-			if err := r.Reserve(next - cap(buf)); err != nil {
+			if err := charge(next - 1); err != nil {
 				return nil, err
 			}
 			buf = append(make([]byte, 0, next), buf...)

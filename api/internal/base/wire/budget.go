@@ -3,15 +3,13 @@ package wire
 import (
 	"bytes"
 	"context"
-	"sync"
+	"errors"
 	"sync/atomic"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -20,58 +18,64 @@ const (
 	MaxParameterBytes = 64 << 10
 	// MaxResponseBytes is the maximum size of a response that is built in memory.
 	MaxResponseBytes = 64 << 20
-	// MinBodyShare is the part of Limits.Bodies that one client must be able to reserve, in bytes.
-	// It holds the largest body before and after decompression, or the largest API description.
-	MinBodyShare = 48 << 20
 
 	// bodyCopies is the number of copies of the request body that a write keeps in memory until its
-	// command is applied. The worst case is an upsert, which keeps a patch, a new entity, and a
-	// copy of each in the encoded command.
-	bodyCopies = 4
+	// command is applied. The worst case is an upsert, which keeps the body, a patch, a new entity,
+	// and a copy of the last two in the encoded command.
+	bodyCopies = 5
 	// memberBytes is the memory needed for each property of a parsed JSON document.
 	memberBytes = 128
+	// typicalMemberSize estimates the members of a body that has yet to be read.
+	typicalMemberSize = 24
+	// responseCopies allows for a response and for the entities from which it is built.
+	responseCopies = 2
 
-	// freeWork is the number of bytes of working memory that a request may use without reserving
-	// them.
+	// freeWork is the number of bytes that a body, and a handler, may each use without a charge.
 	freeWork = 64 << 10
-	// queuedWork is the amount of working memory, in bytes, above which a request must wait in the
-	// Limits.Processing queue. A request that needs less takes its memory directly from the
-	// Limits.Bodies pool, and waits in the queue only if its client already holds a large share of
-	// that pool.
-	queuedWork = 1 << 20
-	// freeCompute is the number of bytes that a request may process before it must acquire a CPU
-	// slot.
-	freeCompute = 128 << 10
+	// maxUncharged is the size of the largest result that a request holds while it waits for memory.
+	maxUncharged = 1 << 20
 )
 
-// budget tracks the memory and CPU that one request uses. All of its reservations are released when
-// the request finishes, except for the memory of a response that the client has yet to read.
-type budget struct {
-	client     fairshare.Client
-	identified bool // whether the client field has been set
+// charges records the parts of a request's budget, except for the data that its views have read.
+type charges struct {
+	permit   fairshare.Permit // slot in Limits.Running
+	body     fairshare.Reservation
+	work     fairshare.Reservation // see Request.Reserve
+	response fairshare.Reservation
+	reserved int          // sum of the sizes passed to Request.Reserve
+	held     map[any]bool // values charged by Hold
+	retained bool         // whether the budget outlives the request, for an unread response
 
-	permit     fairshare.Permit // slot in Limits.Running
-	body       int64            // bytes taken from Limits.Bodies
-	processing int              // number of slots held in Limits.Processing or Limits.Oversized
-	queue      *fairshare.Queue // queue that granted the processing slots
-	queuedAs   fairshare.Client // client that holds the processing slots
-	stopLimit  func()           // see limitHolding; may be nil
-	response   int64            // bytes taken from Limits.Responses
-	computed   int              // bytes processed since the request last held a CPU slot
-	computing  bool             // whether the request holds a CPU slot
+	wrote  bool // whether a command was proposed
+	kept   int  // sum of the sizes that Request.Keep has accepted
+	denied bool // whether Request.Keep has failed
+}
 
-	wrote   bool // whether a command was proposed
-	results int  // number of entities passed to ReserveResults
+// useBudget makes the request and its views charge b.
+func (r *Request) useBudget(b *fairshare.Budget) {
+	r.ctx.reads.Budget, r.budget = b, &r.ownBudget
+	r.budget.body, r.budget.work = b.Reservation(freeWork), b.Reservation(freeWork)
+	r.budget.response = b.Reservation(responseCopies * smallResponseBytes)
+}
 
-	kept  int // bytes of response memory reserved by ReserveLoaded and ReserveIn
-	pages int // total size of the query pages passed to KeepPage
+// Budget returns the request's budget, which is closed when the request finishes.
+func (r *Request) Budget() *fairshare.Budget { return r.ctx.reads.Budget }
 
-	held []any // values charged by Hold
+// Identify charges the request's budget to the address, the tenant and the caller that are known so
+// far. The dispatcher calls it after it has set one of them.
+func (r *Request) Identify() {
+	client := fairshare.Address(r.ctx.address).For(r.organization())
+	if r.App != nil {
+		client = client.In(uint32(r.App.Number))
+	}
+	if r.Principal != nil {
+		client = client.As(r.Principal.ID)
+	}
+	r.ctx.budget.SetClient(client)
 }
 
 // BudgetStats counts how often requests ran out of memory. It is safe for concurrent use.
 type BudgetStats struct {
-	Denied    atomic.Uint64 // reservations that were denied
 	Truncated atomic.Uint64 // entities whose properties were left out of a write's response because memory ran out
 }
 
@@ -80,44 +84,92 @@ func overloaded(what string) error {
 }
 
 // Run calls h once the client may run another request. It returns an Overloaded error if that does
-// not happen before the deadline. While memory is low, the deadline of a running request can expire
-// early. See decision 0129.
+// not happen before the deadline, or if there is no memory for the response.
 func (r *Request) Run(h Handler) (*Response, error) {
 	client := fairshare.Site(r.Address())
 	if !r.Address().IsValid() { // A scheduled or queued action has no caller.
 		client = fairshare.ID(r.ActionOf)
 	}
 	if !r.limits.Running.Enter(r.ctx, client, &r.budget.permit) {
-		r.limits.Stats.Denied.Add(1)
 		return nil, overloaded("more concurrent requests")
 	}
 	defer r.budget.permit.Leave()
-	return h(r)
+	p, err := h(r)
+	if err != nil || p == nil || p.err != nil {
+		return p, err
+	}
+	// Wait here, because the permit limits the number of responses that are not yet charged.
+	if err := r.chargeUnread(p); err != nil {
+		if p.kind == streamResponse {
+			err = errors.Join(err, p.stream.Close())
+		}
+		return nil, err
+	}
+	return p, nil
 }
 
-// Reserve reserves n bytes of working memory until the request finishes. A handler must call it
-// before it allocates memory that neither the body nor the response accounts for. It returns an
-// Overloaded error if the memory is not available.
-func (r *Request) Reserve(n int) error {
-	if !r.limits.Bodies.Take(r.client(), int64(n)) {
-		r.limits.Stats.Denied.Add(1)
-		return overloaded("large request bodies")
+// chargeUnread makes the budget cover the memory that p holds until the client has read it.
+func (r *Request) chargeUnread(p *Response) error {
+	size := len(p.raw) + len(p.entities) + len(p.fields)
+	switch {
+	case p.kind == streamResponse:
+		size = p.chunkBytes()
+	case p.shared, size <= smallResponseBytes, p.req != nil: // The last kind charges as it grows.
+		return nil
+	case size > MaxResponseBytes:
+		return errResponseSize()
 	}
-	r.budget.body += int64(n)
+	return r.responseError(r.Budget().Charge(r.ctx, size-r.Budget().Used()))
+}
+
+// responseError replaces the error of a response's charge if the request may have written, because
+// its code would tell the client that the request had no effect.
+func (r *Request) responseError(err error) error {
+	if err != nil && r.MayHaveWritten() {
+		return fault.New(fault.Timeout, "not enough memory for the response; the request may have taken effect")
+	}
+	return err
+}
+
+// Reserve charges n bytes until the request finishes. A handler calls it before it allocates much
+// more memory than its body, its reads and its response account for. Reserve may block, and returns
+// the errors of [fairshare.Budget.Charge].
+func (r *Request) Reserve(n int) error {
+	if err := r.budget.work.Grow(r.ctx, r.budget.reserved+n); err != nil {
+		return err
+	}
+	r.budget.reserved += n
 	return nil
 }
 
-// unreserve releases n bytes that were reserved by Reserve.
-func (r *Request) unreserve(n int64) {
-	if n > 0 {
-		r.limits.Bodies.Release(r.client(), n)
-		r.budget.body -= n
+// Hold charges a cached value of the given size, identified by a pointer, once for the request of
+// ctx, which can keep it after the cache has dropped it. Hold does nothing if ctx has no request.
+func Hold(ctx context.Context, value any, size int) error {
+	r := RequestIn(ctx)
+	if r == nil || r.budget.held[value] {
+		return nil
 	}
+	if err := r.Budget().Charge(ctx, size); err != nil {
+		return err
+	}
+	if r.budget.held == nil {
+		r.budget.held = map[any]bool{}
+	}
+	r.budget.held[value] = true
+	return nil
 }
 
-// admit reserves the working memory that a handler needs to process a body. If the body is large
-// and memory is short, the request waits in a round-robin queue instead of failing, because the
-// client would otherwise have to upload the body again.
+// chargeBody charges the memory for processing a body with the given size and number of members.
+// The estimate is for the worst case, so it is capped instead of rejecting the request.
+func (r *Request) chargeBody(size, members int) error {
+	cost := min(bodyCopies*size+memberBytes*members, max(size, r.Budget().Limit()*2/3))
+	if r.Budget().Used() == 0 && r.ActionOf.IsZero() { // An action's request is part of started work.
+		return r.budget.body.Admit(r.ctx, cost)
+	}
+	return r.budget.body.Grow(r.ctx, cost)
+}
+
+// admit charges the memory for processing a body that has been read.
 func (r *Request) admit(content []byte) error {
 	// Counting all colons gives a cheap upper bound on the number of object members.
 	members := bytes.Count(content, []byte{':'})
@@ -126,63 +178,8 @@ func (r *Request) admit(content []byte) error {
 			return err
 		}
 	}
-	cost := bodyCopies*len(content) + memberBytes*members
-	queue, slots := r.limits.Processing, cost
-	switch {
-	case cost <= freeWork:
-		return nil
-	case cost <= queuedWork && r.limits.Bodies.TakeSpare(r.client(), int64(cost)):
-		r.budget.body += int64(cost)
-		return nil
-	case cost > r.limits.OversizedFrom:
-		queue, slots = r.limits.Oversized, 1
-	}
-	client := fairshare.Site(r.ctx.address).For(r.organization()) // One turn per site and organization.
-	if !queue.Enter(r.ctx, client, slots) {
-		r.limits.Stats.Denied.Add(1)
-		return overloaded("large request bodies")
-	}
-	r.budget.queue, r.budget.queuedAs, r.budget.processing = queue, client, slots
-	r.ctx.reads.Slots.Add(1)
-	if !r.administers() {
-		r.budget.stopLimit = limitHolding(r.ctx, queue, client)
-	}
-	return nil
-}
-
-// administers reports whether the caller has full access to the organization that the request works
-// for.
-func (r *Request) administers() bool {
-	if r.App != nil {
-		return r.Access.Everything()
-	}
-	return r.Principal != nil && r.Principal.Kind != auth.Anonymous && r.Principal.Kind != auth.AppUser
-}
-
-// maxHolding is the time after which a guest or user must give up its working memory if another
-// site waits for it. A client can prolong its request in many ways, such as by queuing other work
-// ahead of it, so only a time limit keeps it from blocking the organization's other clients.
-const maxHolding = 5 * time.Second
-
-// limitHolding expires ctx once it has held slots for maxHolding and delays another site. The
-// caller must call stop when it releases the slots.
-func limitHolding(ctx *deadlineContext, queue *fairshare.Queue, client fairshare.Client) (stop func()) {
-	released := make(chan struct{})
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		for wait := maxHolding; ; wait = maxHolding / 10 {
-			select {
-			case <-released:
-				return
-			case <-time.After(wait):
-				if queue.Delays(client) {
-					ctx.Expire()
-					return
-				}
-			}
-		}
-	})
-	return func() { close(released); watcher.Wait() }
+	r.budget.body.Shrink(bodyCopies*len(content) + memberBytes*members)
+	return r.chargeBody(len(content), members)
 }
 
 // organization returns the organization that the request works for: that of its application, or
@@ -195,15 +192,6 @@ func (r *Request) organization() entity.ID {
 		return r.Principal.Organizations[0]
 	}
 	return r.Organization
-}
-
-// ReserveMembers reserves the memory for parsing the members of a JSON document that is not the
-// request's body, such as a part of a form. It returns the same errors as [Request.Reserve].
-func (r *Request) ReserveMembers(document []byte) error {
-	if cost := MembersCost(document); cost > freeWork {
-		return r.Reserve(cost)
-	}
-	return nil
 }
 
 // MembersCost estimates the memory for parsing the members of a JSON document, in bytes.
@@ -231,126 +219,42 @@ func countMembers(content []byte) (n int) {
 	return n
 }
 
-// SetWorkingMemory creates the queues in which requests with large bodies wait for working memory.
-// The total working memory is size bytes. A request keeps its part while it waits for its writes,
-// which its tenant can delay. One [fairshare.Site] may therefore use just under half, so that a
-// client with both IPv4 and IPv6 cannot close the queue, and one organization three quarters.
-//
-// A request that needs more than a quarter of the total would block others, so it uses one of two
-// dedicated slots instead. Each site and each organization may hold only one of those slots.
-func (l *Limits) SetWorkingMemory(size, waiting int) {
-	l.Processing, l.Oversized, l.OversizedFrom = fairshare.NewQueue(size, waiting), fairshare.NewQueue(2, waiting), size/4
-	l.Processing.SetStrictLimits((size-1)/2, (size-1)/2)
-	l.Processing.SetOrganizationLimit(size / 2) // Its last request can add a quarter.
-	l.Oversized.SetStrictLimits(1, 1)
-	l.Oversized.SetOrganizationLimit(1)
-}
-
-// releaseBody releases the memory reserved for the request body and for processing it. It does not
-// discard the body itself, which may still be used briefly afterward.
+// releaseBody releases the memory for the request body and for processing it. It does not discard
+// the body itself, which may still be used briefly afterward.
 func (r *Request) releaseBody() {
-	r.unreserve(r.budget.body)
-	if r.budget.stopLimit != nil {
-		r.budget.stopLimit()
-		r.budget.stopLimit = nil
-	}
-	if r.budget.processing > 0 {
-		r.budget.queue.Leave(r.budget.queuedAs, r.budget.processing)
-		r.budget.processing = 0
-		r.ctx.reads.Slots.Add(-1)
-	}
+	r.budget.body.Release()
+	r.budget.work.Release()
+	r.budget.reserved = 0
 }
 
-// Compute calls f, which does CPU-bound work on size bytes and must not block. Once a request has
-// processed more than a small amount of data, f runs in a slot of Limits.CPU, which serves clients
-// in round-robin order. Calls may be nested. Compute returns the error from f, or an Overloaded
-// error without calling f if no slot becomes free before the request's deadline.
-func (r *Request) Compute(size int, f func() error) error { return r.compute(r.ctx, size, f) }
+// Compute calls [fairshare.Budget.Compute] with the request's budget and context.
+func (r *Request) Compute(size int, f func() error) error { return r.Budget().Compute(r.ctx, size, f) }
 
-func (r *Request) compute(ctx context.Context, size int, f func() error) error {
-	b := r.budget
-	if b.computing {
-		return f()
-	}
-	if b.computed += size; b.computed <= freeCompute {
-		return f()
-	}
-	r.limits.CPU.GiveWay(ctx)
-	if !r.limits.CPU.Enter(ctx, r.client(), 1) {
-		r.limits.Stats.Denied.Add(1)
-		return overloaded("large requests")
-	}
-	b.computed, b.computing = 0, true
-	r.ctx.reads.Slots.Add(1)
-	defer func() {
-		r.ctx.reads.Slots.Add(-1)
-		b.computing = false
-		r.limits.CPU.Leave(r.client(), 1)
-	}()
-	return f()
-}
-
-// Yield lets waiting clients use the request's CPU slot, and blocks until the request has a slot
-// again. A function that runs for a long time in [Request.Compute] must call it regularly. Yield
-// returns an Overloaded error after the request's deadline, and the function must then stop.
-func (r *Request) Yield() error {
-	if r.budget.computing && r.limits.CPU != nil {
-		r.limits.CPU.Yield(r.ctx, r.client())
-	}
-	if r.ctx.Err() != nil {
-		r.limits.Stats.Denied.Add(1)
-		return overloaded("large requests")
-	}
-	return nil
-}
-
-// NewCPUQueue returns a queue for Limits.CPU that leaves one CPU free for small requests. It has at
-// most maxSlots regular slots, because the temporary memory of their work is not reserved.
-func NewCPUQueue(maxSlots, waiting int) *fairshare.Queue {
-	return fairshare.NewQueue(max(1, min(maxSlots, fairshare.NumCPU-1)), waiting)
-}
+// Yield calls [fairshare.Budget.Yield] with the request's budget and context.
+func (r *Request) Yield() error { return r.Budget().Yield(r.ctx) }
 
 // entityExtra is the approximate size of an entity's system properties and metadata.
 const entityExtra = 256
 
-// TryReserve reserves memory for a response that contains a list of entities, and reports whether
-// it succeeded. The arguments are the number of entities and the total size of their properties in
-// bytes. Repeated calls do not add up: the request holds the largest amount reserved so far.
-func (r *Request) TryReserve(entities, bytes int) bool {
-	return r.ReserveResponse(bytes+entities*entityExtra) == nil
+// responseCost returns the charge for a response of n bytes. It is rounded up, so that most
+// entities can be added to a list without locking the memory pool.
+func responseCost(n int) int {
+	return responseCopies * smallResponseBytes * ((n + smallResponseBytes - 1) / smallResponseBytes)
 }
 
-// reserveStep is the number of extra bytes reserved whenever a response's memory reservation grows,
-// so that most entities can be added to a list without locking the shared memory pool.
-const reserveStep = 128 << 10
+// MaxPageBytes returns the size at which a response should end if it can, so that half of the
+// budget remains for the request's body and reads.
+func (r *Request) MaxPageBytes() int {
+	return min(MaxResponseBytes, r.Budget().Limit()/2/responseCopies)
+}
 
-// ReserveResponse reserves memory for a response of n bytes in total. Repeated calls do not add up:
-// the request holds the largest amount reserved so far. ReserveResponse returns a QueryTooCostly
-// error if n exceeds [MaxResponseBytes], and an Overloaded error if the memory is not currently
-// available.
+// ReserveResponse charges a response of n bytes in total. Repeated calls do not add up. It returns
+// a QueryTooCostly error if n exceeds [MaxResponseBytes], and is otherwise like [Request.Reserve].
 func (r *Request) ReserveResponse(n int) error {
-	switch size := int64(n); {
-	case size <= smallResponseBytes || size <= r.budget.response:
-		return nil
-	case size > MaxResponseBytes:
-		r.limits.Stats.Denied.Add(1)
+	if n > MaxResponseBytes {
 		return errResponseSize()
-	case r.resizeReservation(min(size+reserveStep, MaxResponseBytes)) || r.resizeReservation(size):
-		return nil
 	}
-	r.limits.Stats.Denied.Add(1)
-	return errResponseMemory()
-}
-
-// ReserveResults reserves memory for a write's response before the write is performed. Its
-// arguments are the number of entities that the response will contain and their total size
-// according to [Shape.Size]. It returns the same errors as [Request.ReserveResponse].
-func (r *Request) ReserveResults(entities, bytes int) error {
-	if err := r.ReserveResponse(bytes + r.envelopeSize()); err != nil {
-		return err
-	}
-	r.budget.results = entities
-	return nil
+	return r.budget.response.Grow(r.ctx, responseCost(n))
 }
 
 // envelopeSize estimates the size of a response, excluding its entities and extra fields. The
@@ -358,67 +262,33 @@ func (r *Request) ReserveResults(entities, bytes int) error {
 // string, which appears once.
 func (r *Request) envelopeSize() int { return envelopeBytes + 4*len(r.path) + 2*len(r.rawQuery) }
 
-// ReserveLoaded adds the size of an entity to the response reservation. It is intended for handlers
-// that collect entities one at a time, and returns the same errors as [Request.ReserveResponse].
-func (r *Request) ReserveLoaded(e *entity.Entity) error { return r.reserveMore(len(e.JSON)) }
-
-func (r *Request) reserveMore(n int) error {
-	err := r.ReserveResponse(r.budget.kept + n)
-	if err == nil {
-		r.budget.kept += n
-	}
-	return err
-}
-
-// ReserveIn adds n bytes to the response reservation of the request associated with ctx. It is
-// intended for code that has a context but no [Request], and must be called from the handler's
-// goroutine. It does nothing if ctx has no request, as in a background task.
-func ReserveIn(ctx context.Context, n int) error {
-	if r := RequestIn(ctx); r != nil {
-		return r.reserveMore(n)
-	}
-	return nil
-}
-
-// ReservePage implements [query.PageBudget]. Pages share the response's reservation, because most
-// of them become the response. It returns the same errors as [Request.ReserveResponse].
-func (r *Request) ReservePage(bytes int) error { return r.ReserveResponse(r.budget.pages + bytes) }
-
-// KeepPage implements [query.PageBudget].
-func (r *Request) KeepPage(bytes int) { r.budget.pages += bytes }
-
-// PagesIn returns the page budget of the request associated with ctx, or nil if there is no
-// request. The budget must be used from the handler's goroutine.
-func PagesIn(ctx context.Context) query.PageBudget {
-	if r := RequestIn(ctx); r != nil {
-		return r
-	}
-	return nil
-}
-
 // ClientIn returns the client that pays for the request associated with ctx, or the zero client if
 // there is no request. The client includes the request's organization. ClientIn must be called from
 // the handler's goroutine.
 func ClientIn(ctx context.Context) fairshare.Client {
 	if r := RequestIn(ctx); r != nil {
-		return r.client().For(r.organization())
+		return r.client()
 	}
 	return fairshare.Client{}
 }
 
-// Retain reserves response memory for the entities that a write command has returned.
-//
-// The entities can be larger than expected, because other clients may have modified them
-// concurrently. The write has already been applied, so the request must not fail if memory runs
-// out. Instead, Retain drops the properties of each entity that does not fit, and [Response.Append]
-// marks that entity as truncated.
+// Retain calls [Request.Keep] for the entities that a write command has returned. It drops the
+// properties of each entity that does not fit, and [Response.Append] marks it as truncated.
 func (r *Request) Retain(entities []entity.Entity) {
+	held := 0
 	for i := range entities {
-		if e := &entities[i]; r.ReserveLoaded(e) != nil {
-			e.Truncate()
-		} else if n := len(e.JSON); cap(e.JSON) > n+n/4+1024 { // A merge or a mask keeps the former capacity.
+		e := &entities[i]
+		if n := len(e.JSON); cap(e.JSON) > n+n/4+1024 { // A merge or a mask keeps the former capacity.
 			e.JSON = bytes.Clone(e.JSON)
 		}
+		held += len(e.JSON)
+	}
+	for i := range entities {
+		size := len(entities[i].JSON)
+		if !r.Keep(size, held) {
+			entities[i].Truncate()
+		}
+		held -= size
 	}
 }
 
@@ -426,39 +296,44 @@ func (r *Request) Retain(entities []entity.Entity) {
 // already taken effect. If there is no memory for the entity, it omits the properties and sets
 // metadata.truncated.
 func (r *Request) EncodeOrTruncate(v *visible.Entity, s *Shape) []byte {
-	const copies = 2 // the result, and the response that includes it
-	if e := v.Content(); !v.IsZero() && r.reserveMore(copies*len(e.JSON)) != nil {
+	if e := v.Content(); !v.IsZero() && !r.Keep(len(e.JSON), 0) {
 		r.limits.Stats.Truncated.Add(1)
 		return appendTruncated(nil, e, s)
 	}
 	return AppendEntity(nil, v, s, nil)
 }
 
-// resizeReservation sets the response reservation to n bytes and reports whether it succeeded.
-func (r *Request) resizeReservation(n int64) bool {
-	switch more := n - r.budget.response; {
-	case more < 0:
-		r.limits.Responses.Release(r.client(), -more)
-	case more > 0 && !r.limits.Responses.Take(r.client(), more):
-		return false
+// Keep charges n more bytes of a response that must omit them instead of failing, and reports
+// whether it succeeded. uncharged is the memory that the caller holds without a charge. Unless that
+// is large, Keep waits for up to half of the request's remaining time.
+func (r *Request) Keep(n, uncharged int) bool {
+	b := r.budget
+	if cost := responseCost(b.kept + n); cost > b.response.Size() {
+		if b.kept+n > r.MaxPageBytes() {
+			return false
+		}
+		var timeout time.Duration
+		if deadline, _ := r.ctx.Deadline(); uncharged <= maxUncharged && !b.denied {
+			timeout = time.Until(deadline) / 2
+		}
+		ctx, cancel := context.WithTimeout(r.ctx, timeout)
+		defer cancel()
+		if b.response.Grow(ctx, cost) != nil {
+			b.denied = true
+			return false
+		}
 	}
-	r.budget.response = n
+	b.kept += n
 	return true
 }
 
-// detachReservation reserves exactly n bytes for a response that the client has not read yet. The
-// reservation outlives the request and lasts until the returned function is called.
-func (r *Request) detachReservation(n int64) (release func(), ok bool) {
-	if !r.resizeReservation(n) {
-		r.limits.Stats.Denied.Add(1)
-		return nil, false
-	}
-	responses, client := r.limits.Responses, r.client()
-	r.budget.response = 0
-	return func() { responses.Release(client, n) }, true
+// retain reduces the budget to n bytes for a response that the client has not read yet. The charge
+// outlives the request, until the returned function is called.
+func (r *Request) retain(n int) (release func()) {
+	r.budget.retained = true
+	r.ctx.budget.Retain(n)
+	return r.ctx.budget.Close
 }
-
-func errResponseMemory() error { return overloaded("large responses") }
 
 func errResponseSize() error {
 	return fault.New(fault.QueryTooCostly, "response would exceed %d bytes; request fewer entities or properties", MaxResponseBytes)

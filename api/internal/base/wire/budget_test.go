@@ -2,9 +2,9 @@ package wire
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
-	"fmt"
 	"net/netip"
 	"strings"
 	"sync"
@@ -12,7 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/valyala/fasthttp"
+
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -31,102 +32,66 @@ func FuzzCountMembers(f *testing.F) {
 
 func TestRetainDropsSpareCapacity(t *testing.T) {
 	list := []entity.Entity{{JSON: append(make([]byte, 0, 1<<20), "{}"...)}}
-	(&Request{budget: new(budget)}).Retain(list)
+	requestFrom(t.Context(), testLimits(), 1).Retain(list)
 	if got := list[0].JSON; string(got) != "{}" || cap(got) > 1024 {
 		t.Errorf("got %q with a capacity of %d", got, cap(got))
 	}
 }
 
 func testLimits() *Limits {
-	l := &Limits{Bodies: fairshare.NewPool(16 << 20), CPU: NewCPUQueue(1, 10)}
-	l.SetWorkingMemory(16<<20, 10)
-	return l
+	return &Limits{Resources: fairshare.NewResources(16<<20, nil), Timeout: time.Minute}
 }
 
-// admitNow requests memory for a body sent from the IP address 192.0.2.<host>. It fails instead of
-// waiting if none is available.
-func admitNow(t *testing.T, l *Limits, host byte, body string) (*Request, error) {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	r := &Request{limits: l, budget: new(budget), App: &Application{Number: 5}}
-	r.ctx = newDeadlineContext(ctx, time.Now(), time.Now().Add(time.Hour))
-	r.ctx.address = netip.AddrFrom4([4]byte{192, 0, 2, host})
-	t.Cleanup(r.releaseBody)
-	return r, r.admit([]byte(body))
+// requestFrom returns a request from the IP address 192.0.2.<host>.
+func requestFrom(ctx context.Context, l *Limits, host byte) *Request {
+	r := newRequest(ctx, new(fasthttp.RequestCtx), l)
+	r.App = &Application{Number: 5}
+	r.SetClient(netip.AddrFrom4([4]byte{192, 0, 2, host}), false)
+	return r
 }
 
-func TestOneBodyDoesNotBlockOthers(t *testing.T) {
+// TestBurstOfBodiesSucceeds sends far more bodies than fit in the pool. Each is admitted by its
+// length, and then needs more memory for its members and its response.
+func TestBurstOfBodiesSucceeds(t *testing.T) {
+	for _, size := range []int{40 << 10, 200 << 10, 500 << 10} {
+		for _, hosts := range []int{1, 30} {
+			synctest.Test(t, func(t *testing.T) {
+				l, body := testLimits(), []byte(strings.Repeat(`"name":"a typical value",`, size/25))
+				var requests sync.WaitGroup
+				for i := range 100 {
+					requests.Go(func() {
+						r := requestFrom(t.Context(), l, byte(i%hosts))
+						defer r.Abandon()
+						err := r.chargeBody(size, size/typicalMemberSize)
+						time.Sleep(time.Millisecond)
+						err = cmp.Or(err, r.admit(body), r.ReserveResponse(size))
+						if err != nil {
+							t.Errorf("%d bytes from %d hosts: %v", size, hosts, err)
+						}
+						time.Sleep(time.Millisecond)
+					})
+				}
+				requests.Wait()
+				if used := l.Resources.Memory.Used(); used != 0 {
+					t.Errorf("%d bytes leaked", used)
+				}
+			})
+		}
+	}
+}
+
+func TestParkedRequestsStayWithinTheirShare(t *testing.T) {
 	l := testLimits()
-	dense, large := "{"+strings.Repeat(`"":0,`, 200_000), `"`+strings.Repeat(":", 300<<10)+`"`
-	for i, step := range []struct {
-		host     byte
-		body     string
-		admitted bool
-	}{{1, dense, true}, {1, dense, false}, {2, dense, true}, {3, dense, false}, {3, large, true}, {1, large, true}} {
-		if _, err := admitNow(t, l, step.host, step.body); (err == nil) != step.admitted {
-			t.Errorf("step %d: %v", i, err)
+	l.Streams = fairshare.NewPool(1000)
+	memory, parked := l.Resources.Memory, int64(0)
+	size := memory.Size() / 50
+	for range 100 {
+		if _, err := requestFrom(t.Context(), l, 1).Park(int(size)); err == nil {
+			parked++
 		}
 	}
-}
-
-func TestOneTenantCannotTakeAllWorkingMemory(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	admit := func(l *Limits, from string, organization entity.ID, body []byte) (*Request, error) {
-		r := &Request{limits: l, budget: new(budget), App: &Application{Number: 5}}
-		r.App.Organization = organization
-		r.ctx = newDeadlineContext(ctx, time.Now(), time.Now().Add(time.Hour))
-		r.ctx.address = netip.MustParseAddr(from)
-		return r, r.admit(body)
-	}
-	own, network := entity.NewID(), func(i int) string { return fmt.Sprintf("2001:db8:0:%x::1", i) }
-	large, oversized := make([]byte, 512<<10), make([]byte, 2<<20)
-	for _, test := range []struct {
-		name   string
-		body   []byte
-		sender func(i int) (string, entity.ID)
-	}{
-		{"oversized, one site", oversized, func(i int) (string, entity.ID) { return network(i), entity.NewID() }},
-		{"oversized, one organization", oversized, func(i int) (string, entity.ID) { return fmt.Sprint("192.0.2.", i), own }},
-		{"large, one organization", large, func(i int) (string, entity.ID) { return fmt.Sprint("192.0.2.", i), own }},
-		{"large, two sites", large, func(i int) (string, entity.ID) { return []string{"192.0.2.1", network(i)}[i%2], entity.NewID() }},
-	} {
-		l := testLimits()
-		for i := range 20 {
-			from, organization := test.sender(i)
-			_, _ = admit(l, from, organization, test.body) // Most of these bodies are rejected.
-		}
-		other := entity.NewID()
-		for range 2 { // The second body needs the share that the first one has released.
-			r, err := admit(l, "198.51.100.1", other, test.body)
-			if err != nil {
-				t.Errorf("%s: %v", test.name, err)
-			}
-			r.releaseBody()
-		}
-	}
-}
-
-func TestBurstOfMediumBodiesIsAdmitted(t *testing.T) {
-	l, body := testLimits(), strings.Repeat("x", 240<<10)
-	for i := range 9 { // Together, these bodies need more working memory than Limits.Bodies allows a single client.
-		r, err := admitNow(t, l, 1, body)
-		if err == nil {
-			err = r.Reserve(len(body))
-		}
-		if err != nil {
-			t.Fatalf("body %d: %v", i, err)
-		}
-	}
-}
-
-func TestMembersOutsideTheBodyAreReserved(t *testing.T) {
-	r, err := admitNow(t, testLimits(), 1, "")
-	if err == nil {
-		err = r.ReserveMembers([]byte(strings.Repeat(`"":0,`, 1000)))
-	}
-	if err != nil || r.budget.body != 1000*memberBytes {
-		t.Errorf("reserved %d bytes: %v", r.budget.body, err)
+	if parked == 0 || parked > 25 || memory.Used() != parked*size || l.Streams.Used() != parked {
+		t.Errorf("%d parked requests hold %d slots and %d of %d bytes", parked, l.Streams.Used(), memory.Used(), memory.Size())
 	}
 }
 
@@ -153,46 +118,11 @@ func TestDecompressionStopsAtTheDeadline(t *testing.T) {
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r, _ := admitNow(t, testLimits(), 1, "")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	r := requestFrom(ctx, testLimits(), 1)
 	r.body.limit = 1 << 20
 	if _, err := r.gunzip(compressed.Bytes()); !fault.Is(err, fault.Overloaded) {
 		t.Errorf("got %v, want an Overloaded error", err)
 	}
-}
-
-func TestGuestCannotKeepWorkingMemoryFromOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l, oversized := testLimits(), []byte(strings.Repeat(":", 100_000))
-		request := func(host byte, kind auth.Kind) *Request {
-			r := &Request{limits: l, budget: new(budget), App: &Application{Number: 5}, Principal: &auth.Principal{Kind: kind}}
-			r.ctx = newDeadlineContext(t.Context(), time.Now(), time.Now().Add(time.Minute))
-			r.App.Organization, r.ctx.address = entity.ID{1}, netip.AddrFrom4([4]byte{192, 0, 2, host})
-			if kind == auth.Admin {
-				r.App, r.Principal.Organizations = nil, []entity.ID{{1}}
-			}
-			return r
-		}
-		// hold returns how long r can keep its slot while the other request waits.
-		hold := func(r, other *Request) time.Duration {
-			start := time.Now()
-			if err := r.admit(oversized); err != nil {
-				t.Fatal(err)
-			}
-			var waiting sync.WaitGroup
-			waiting.Go(func() { _ = other.admit(oversized); other.releaseBody() })
-			<-r.ctx.Done()
-			r.releaseBody()
-			waiting.Wait()
-			return time.Since(start)
-		}
-		if held := hold(request(1, auth.AppUser), request(2, auth.Admin)); held != maxHolding {
-			t.Errorf("a user delayed another site for %v", held)
-		}
-		if held := hold(request(1, auth.AppUser), request(1, auth.AppUser)); held != time.Minute {
-			t.Errorf("a user's own request displaced it after %v", held)
-		}
-		if held := hold(request(1, auth.Admin), request(2, auth.AppUser)); held != time.Minute {
-			t.Errorf("a user displaced an administrator after %v", held)
-		}
-	})
 }

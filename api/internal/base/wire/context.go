@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/readbudget"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -20,7 +21,8 @@ type deadlineContext struct {
 	fresh           entity.Freshness   // consistency required of reads that use this context
 	slot            atomic.Value       // see [SlotOf]
 	address         netip.Addr         // IP address of the client
-	reads           readbudget.Account // large stored values that the request has read
+	reads           readbudget.Account // stored data that the request has read
+	budget          fairshare.Budget
 	locality        Locality
 
 	mu struct {
@@ -28,7 +30,6 @@ type deadlineContext struct {
 		timed    context.Context
 		cancel   context.CancelFunc
 		finished bool
-		expired  bool     // set by Expire
 		req      *Request // nil after the request has finished
 	}
 }
@@ -47,7 +48,7 @@ func RequestIn(ctx context.Context) *Request {
 }
 
 // Value implements [context.Context]. It provides the required read freshness, the client's
-// address, the account for reads and the request.
+// address, the budget, the account for reads and the request.
 func (c *deadlineContext) Value(key any) any {
 	switch key {
 	case slotKey{}:
@@ -58,6 +59,8 @@ func (c *deadlineContext) Value(key any) any {
 		return c.address
 	case readbudget.AccountKey{}:
 		return &c.reads
+	case fairshare.BudgetKey{}:
+		return c.reads.Budget
 	case localityKey{}:
 		if c.locality.ctx != nil {
 			return &c.locality
@@ -96,7 +99,7 @@ func (c *deadlineContext) timed() context.Context {
 	defer c.mu.Unlock()
 	if c.mu.timed == nil {
 		c.mu.timed, c.mu.cancel = context.WithDeadline(c.Context, c.deadline)
-		if c.mu.finished || c.mu.expired {
+		if c.mu.finished {
 			c.mu.cancel()
 		}
 	}
@@ -108,8 +111,6 @@ func (c *deadlineContext) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.mu.expired:
-		return context.DeadlineExceeded
 	case c.mu.timed != nil:
 		return c.mu.timed.Err()
 	case c.mu.finished:
@@ -118,16 +119,6 @@ func (c *deadlineContext) Err() error {
 		return context.DeadlineExceeded
 	}
 	return c.Context.Err()
-}
-
-// Expire implements fairshare.Job. Neither reset nor extend undoes it.
-func (c *deadlineContext) Expire() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.expired = true
-	if c.mu.cancel != nil {
-		c.mu.cancel()
-	}
 }
 
 // reset restarts the context as if the request had begun at the given time. The deadline becomes
@@ -157,7 +148,7 @@ func (c *deadlineContext) extend(by time.Duration) {
 
 // finish cancels the context, stops its timer and ends the charges for its reads.
 func (c *deadlineContext) finish() {
-	c.reads.Close()
+	c.reads.Release()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.finished, c.mu.req = true, nil

@@ -17,8 +17,7 @@ func TestDerivedContextsSurviveNewDeadlines(t *testing.T) {
 	}
 	child, cancel := context.WithCancel(c)
 	defer cancel()
-	c.Expire()
-	c.reset(time.Now(), time.Hour)
+	c.reset(time.Now(), 0)
 	<-child.Done()
 	if <-c.Done(); !errors.Is(child.Err(), context.DeadlineExceeded) {
 		t.Errorf("got %v, want an exceeded deadline", child.Err())

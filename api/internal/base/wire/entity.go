@@ -42,6 +42,9 @@ type Details struct {
 	Properties []byte
 	Role       string // team role, for metadata.role; omitted if empty
 	Expand     []byte // JSON object with the related entities, for metadata.expand; omitted if empty
+	// Truncated is positive if some properties are omitted for their size. It sets metadata.truncated
+	// to true or, for a bare [Shape], to this number, with which a script can load them.
+	Truncated int
 }
 
 // AppendSystem appends e as a JSON object with its system properties and without metadata. It hides
@@ -130,6 +133,9 @@ func AppendEntity(dst []byte, v *visible.Entity, s *Shape, d *Details) []byte {
 		dst = s.appendVerbs(dst, `,"connections":{`, "", id, d.Out)
 		dst = s.appendVerbs(dst, `,"connecting":{`, "connecting/", id, d.In)
 		dst = d.appendComputed(dst)
+		if d.Truncated > 0 {
+			dst = append(dst, `,"truncated":true`...)
+		}
 		if d.Role != "" {
 			dst = jsontext.AppendString(append(dst, `,"role":`...), d.Role)
 		}
@@ -153,12 +159,15 @@ func (d *Details) appendComputed(dst []byte) []byte {
 
 // appendBare appends the metadata of an entity with a bare [Shape], if it has any.
 func (d *Details) appendBare(dst []byte) []byte {
-	if d == nil || d.Distance == nil && len(d.Expand) == 0 {
+	if d == nil || d.Distance == nil && len(d.Expand) == 0 && d.Truncated == 0 {
 		return dst
 	}
 	dst = append(dst, `,"metadata":`...)
 	start := len(dst)
 	dst = d.appendComputed(dst)
+	if d.Truncated > 0 {
+		dst = appendInt(append(dst, `,"truncated":`...), int64(d.Truncated))
+	}
 	dst[start] = '{'
 	return append(dst, '}')
 }
@@ -208,9 +217,6 @@ func appendTruncated(dst []byte, e *entity.Entity, s *Shape) []byte {
 	dst = e.ETag().Append(append(dst[:len(dst)-1], `,"metadata":{"etag":"`...))
 	return append(dst, `","truncated":true}}`...)
 }
-
-// truncatedSize returns an upper bound on the size of an entity that appendTruncated appends.
-func (s *Shape) truncatedSize() int { return 192 + quotedSize(s.Type) }
 
 // appendVerbs appends a JSON object that maps each connection verb to its path.
 func (s *Shape) appendVerbs(dst []byte, opening, under string, id []byte, verbs []string) []byte {

@@ -57,28 +57,19 @@ type Failure struct {
 func (r *Request) Finish(p *Response, err error) Failure {
 	defer r.release()
 	r.body.raw, r.body.content, r.body.form = nil, nil, nil
-	r.releaseBody() // Release memory first, because discarding a rejected body can take a long time.
 	if err == nil && p == nil {
 		err = fault.New(fault.Uncaught, "handler returned neither a response nor an error")
 	}
 	if err == nil && p.err != nil {
 		err = p.err
 	}
-	if err == nil && p.req == nil && !p.shared {
-		err = r.ReserveResponse(len(p.raw) + len(p.fields))
-	}
 	if err != nil {
-		p = nil // Do not hold an uncharged response while waiting for the client.
+		p = nil // Do not hold memory while discarding a rejected body, which can take a long time.
+		r.response = Response{}
+		r.ctx.reads.Release()
+		r.ctx.budget.Close()
 	}
 	r.finishBody()
-	var body *streamBody
-	if err == nil && p.kind == streamResponse {
-		size := int64(streamChunkBytes)
-		if p.sized {
-			size = downloadChunkBytes
-		}
-		body, err = r.streamBody(p.stream, size)
-	}
 	if r.site {
 		setHeader(r.fh, "X-Content-Type-Options", "nosniff")
 	} else {
@@ -117,10 +108,10 @@ func (r *Request) Finish(p *Response, err error) Failure {
 		case p.shared:
 			r.fh.Response.SetBodyRaw(p.raw)
 		default:
-			r.sendBuffers(buf, net.Buffers{p.raw}, len(p.raw))
+			r.sendBuffers(net.Buffers{p.raw}, len(p.raw))
 		}
 	case streamResponse:
-		r.sendStream(p, body)
+		r.sendStream(p, r.streamBody(p.stream, p.chunkBytes()))
 	case hijackResponse:
 		r.takeOver(p)
 	case redirectResponse:
@@ -138,7 +129,7 @@ func (r *Request) Finish(p *Response, err error) Failure {
 			r.fh.Response.Header.SetBytesV("ETag", append(p.etag.Append(append(scratch[:0], '"')), '"'))
 		}
 		if len(p.entities)+len(p.fields) > maxCopiedBytes {
-			r.sendLarge(buf, p)
+			r.sendLarge(p)
 			break
 		}
 		b := r.openJSONP(slices.Grow(buf.b[:0], len(p.entities)+len(p.fields)+envelopeBytes))
@@ -219,7 +210,7 @@ func (r *Request) send(buf *buffer, b []byte) {
 		return
 	}
 	buf.b = nil
-	r.sendBuffers(buf, net.Buffers{b}, len(b))
+	r.sendBuffers(net.Buffers{b}, len(b))
 }
 
 // prepareHeaders sets the headers of a JSON response of the given size, and reports whether the
@@ -240,7 +231,7 @@ func (r *Request) prepareHeaders(size int) (compress bool) {
 }
 
 // sendLarge sends a large JSON response without copying its entities and fields.
-func (r *Request) sendLarge(buf *buffer, p *Response) {
+func (r *Request) sendLarge(p *Response) {
 	var at spliceOffsets
 	envelope := r.closeJSONP(r.appendResponse(r.openJSONP(nil), p, r.elapsed(), &at))
 	size := len(envelope) + len(p.entities)
@@ -251,20 +242,16 @@ func (r *Request) sendLarge(buf *buffer, p *Response) {
 	}
 	parts = append(parts, envelope[rest:])
 	p.entities = nil // The HTTP response now owns the buffer.
-	if err := r.ReserveResponse(size); err != nil {
-		r.writeError(buf, err)
-		return
-	}
 	if r.prepareHeaders(size) {
 		// Compression is optional, so the response is sent uncompressed if no CPU slot is free.
 		var compressed bytes.Buffer
 		if r.Compute(size, func() error { return compress(&compressed, parts) }) == nil && compressed.Cap() < size {
 			r.fh.Response.Header.SetContentEncoding("gzip")
-			r.sendBuffers(buf, net.Buffers{compressed.Bytes()}, compressed.Cap())
+			r.sendBuffers(net.Buffers{compressed.Bytes()}, compressed.Cap())
 			return
 		}
 	}
-	r.sendBuffers(buf, parts, size)
+	r.sendBuffers(parts, size)
 }
 
 var gzipWriters = sync.Pool{New: func() any {
@@ -288,13 +275,7 @@ func compress(dst io.Writer, parts net.Buffers) error {
 
 // sendBuffers sends parts as the response body. It reserves the given amount of memory until the
 // client has read the body or disconnected.
-func (r *Request) sendBuffers(buf *buffer, parts net.Buffers, memory int) {
-	release, ok := r.detachReservation(int64(memory))
-	if !ok {
-		r.fh.Response.Header.Del("Content-Encoding")
-		r.writeError(buf, errResponseMemory())
-		return
-	}
+func (r *Request) sendBuffers(parts net.Buffers, memory int) {
 	size := 0
 	for i, part := range parts {
 		if cap(part) > len(part)*3/2 {
@@ -302,7 +283,7 @@ func (r *Request) sendBuffers(buf *buffer, parts net.Buffers, memory int) {
 		}
 		size += len(part)
 	}
-	r.fh.Response.SetBodyStream(&bufferedBody{Buffers: parts, release: release}, size)
+	r.fh.Response.SetBodyStream(&bufferedBody{Buffers: parts, release: r.retain(memory)}, size)
 }
 
 // findCallback returns the name of the JSONP callback, or "" if the client did not request JSONP.

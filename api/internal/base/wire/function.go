@@ -81,14 +81,24 @@ func (r *Request) AllowLong() {
 // Long reports whether [Request.AllowLong] has been called.
 func (r *Request) Long() bool { return r.long }
 
-// Park prepares the request to wait for an action. It extends the deadline and exchanges the memory
-// reserved for the body, which the caller must now account for, for a slot in Limits.Streams. The
+// parkedBytes is the charge that a parked request gets regardless of its share.
+const parkedBytes = 4 << 10
+
+// Park prepares the request to wait for an action. It extends the deadline, takes a slot in
+// Limits.Streams, and replaces the charges for the body and the reads with one of size bytes. The
 // slots keep waiting requests from occupying all connections. The caller must call release.
-func (r *Request) Park() (release func(), err error) {
+func (r *Request) Park(size int) (release func(), err error) {
 	streams, client := r.limits.Streams, r.client()
 	if !streams.Take(client, 1) {
 		return nil, overloaded("long-running requests")
 	}
+	// Waiting for memory here could take the permits that the running actions need to finish.
+	covered := min(size, max(r.Budget().Used(), parkedBytes))
+	if !r.Budget().TryCharge(size - covered) {
+		streams.Release(client, 1)
+		return nil, overloaded("long-running requests")
+	}
+	r.Budget().Overdraw(covered)
 	r.releaseBody()
 	r.ctx.reads.Release()
 	r.budget.permit.Leave() // The action's own requests need slots.

@@ -63,7 +63,7 @@ func (r *Request) NewID() (entity.ID, error) {
 // results as [Request.IdempotencyKey]. Before the request's first command, it also reserves memory
 // for a response as large as the request body, because most writes return the data that they store.
 func (r *Request) PrepareCommand(step int) (o IdempotencyKey, ok bool, err error) {
-	if size := len(r.body.content); !r.budget.wrote && r.budget.results == 0 && size > 0 {
+	if size := len(r.body.content); !r.budget.wrote && size > 0 {
 		if err := r.ReserveResponse(size + r.envelopeSize()); err != nil {
 			return IdempotencyKey{}, false, err
 		}

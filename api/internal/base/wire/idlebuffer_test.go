@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/valyala/fasthttp"
-
-	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 func TestSmallResponseDoesNotKeepLargeBuffer(t *testing.T) {
@@ -19,9 +17,8 @@ func TestSmallResponseDoesNotKeepLargeBuffer(t *testing.T) {
 }
 
 func TestSpareCapacityIsNotKept(t *testing.T) {
-	r := newRequest(t.Context(), new(fasthttp.RequestCtx), &Limits{Responses: fairshare.NewPool(1 << 20)})
-	r.budget.identified = true
-	r.sendBuffers(new(buffer), net.Buffers{make([]byte, 100<<10, 1<<20)}, 100<<10)
+	r := newRequest(t.Context(), new(fasthttp.RequestCtx), testLimits())
+	r.sendBuffers(net.Buffers{make([]byte, 100<<10, 1<<20)}, 100<<10)
 	if n := cap(r.fh.Response.BodyStream().(*bufferedBody).Buffers[0]); n > 150<<10 {
 		t.Errorf("the response keeps %d bytes", n)
 	}

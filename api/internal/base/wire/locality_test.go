@@ -8,7 +8,7 @@ import (
 )
 
 func newLocalRequest(t *testing.T) (*Request, *Locality) {
-	r := &Request{method: "GET", limits: testLimits(), budget: new(budget)}
+	r := &Request{method: "GET", limits: testLimits(), budget: new(charges)}
 	r.ctx = newDeadlineContext(t.Context(), time.Now(), time.Now().Add(time.Hour))
 	r.ctx.mu.req = r
 	r.SetLocalApplication(5)

@@ -57,25 +57,18 @@ type Rates struct {
 
 // Limits holds the limits, settings and shared resource pools that apply to requests.
 type Limits struct {
-	BodyBytes         int              // maximum body size, after decompression
-	Timeout           time.Duration    // maximum time from the start of a request until its response is ready
-	BaseURL           string           // public base URL; if empty, the request's scheme and host are used
-	Origins           []string         // origins whose pages may use Basic credentials cached by the browser
-	GzipFrom          int              // minimum response size for gzip compression, in bytes; 0 disables compression
-	ChunkWriteTimeout time.Duration    // timeout for the client to read one chunk of a streamed response
-	ChunkReadTimeout  time.Duration    // timeout for the client to send one chunk of an upload
-	Bodies            *fairshare.Pool  // memory for request bodies across all connections, in bytes
-	Responses         *fairshare.Pool  // memory for responses that clients have not yet read, in bytes
-	Streams           *fairshare.Pool  // slots for change streams and long polls
-	Processing        *fairshare.Queue // working memory for processing large request bodies, in bytes
-	Oversized         *fairshare.Queue // slots for bodies that need more working memory than OversizedFrom
-	OversizedFrom     int              // working memory, in bytes, above which a body waits in the Oversized queue
-	CPU               *fairshare.Queue // slots for CPU-bound work on large bodies and responses
+	BodyBytes         int           // maximum body size, after decompression
+	Timeout           time.Duration // maximum time from the start of a request until its response is ready
+	BaseURL           string        // public base URL; if empty, the request's scheme and host are used
+	Origins           []string      // origins whose pages may use Basic credentials cached by the browser
+	GzipFrom          int           // minimum response size for gzip compression, in bytes; 0 disables compression
+	ChunkWriteTimeout time.Duration // timeout for the client to read one chunk of a streamed response
+	ChunkReadTimeout  time.Duration // timeout for the client to send one chunk of an upload
+	Resources         *fairshare.Resources
+	Streams           *fairshare.Pool // slots for change streams and long polls
 	Stats             BudgetStats
 
 	Running *fairshare.Admission // slots for running handlers
-
-	held heldValues
 }
 
 // Request is an HTTP request from a client. It is not safe for concurrent use.
@@ -84,7 +77,7 @@ type Request struct {
 	Principal *auth.Principal
 	// App is the application named in the path, or nil if the request is not for an application.
 	App *Application
-	// Organization is the organization of App. It is set only if the body is read before App is.
+	// Organization is the organization of App. It may be set before App is.
 	Organization entity.ID
 	// Access holds the caller's permissions in App.
 	Access  auth.Access
@@ -108,6 +101,8 @@ type Request struct {
 	Deferred error
 	// ActionOf is the application whose action made the request through ctx.app, or zero.
 	ActionOf entity.ID
+	// RateMeter enforces the rate limits of App.
+	RateMeter *fairshare.Meter
 	// Audit describes the request for the audit log.
 	Audit Audit
 
@@ -143,8 +138,8 @@ type Request struct {
 	failure      Failure // set when an error response is written
 	// budget normally points to ownBudget. In a request created by [Request.As], it points to the
 	// budget of the original request.
-	budget    *budget
-	ownBudget budget
+	budget    *charges
+	ownBudget charges
 }
 
 var requests = sync.Pool{New: func() any { return new(Request) }}
@@ -178,7 +173,7 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 
 func newRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits) *Request {
 	r := requests.Get().(*Request)
-	r.fh, r.limits, r.budget = fh, limits, &r.ownBudget
+	r.fh, r.limits = fh, limits
 	r.body.limit = min(MaxParameterBytes, limits.BodyBytes)
 	r.start = fh.Time()
 	if r.start.IsZero() {
@@ -186,6 +181,8 @@ func newRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	}
 	r.ctx = newDeadlineContext(parent, r.start, r.start.Add(limits.Timeout))
 	r.ctx.mu.req = r
+	r.ctx.budget.Init(limits.Resources)
+	r.useBudget(&r.ctx.budget)
 	r.path, r.rawQuery = splitTarget(string(fh.Request.Header.RequestURI()))
 	r.method = methodOf(fh.Method())
 	return r
@@ -222,9 +219,9 @@ func Target(h *fasthttp.RequestHeader) (method string, segments []string) {
 // release returns the request to the pool. The request must not be used afterward.
 func (r *Request) release() {
 	r.ctx.finish()
-	r.releaseBody()
-	r.releaseHeld()
-	r.resizeReservation(0)
+	if !r.budget.retained {
+		r.ctx.budget.Close()
+	}
 	query, entities := r.query, r.response.entities
 	clear(query)
 	*r = Request{query: query[:0]}
@@ -275,8 +272,8 @@ func (r *Request) User() (user entity.ID, ok bool) {
 }
 
 // Internal returns a synthetic request for work that no client requested. It has no headers, query
-// or body, and its caller accounts for the CPU time that it uses. [Request.Finish] must not be
-// called on it; call done instead.
+// or body, and it charges the budget of ctx, if there is one. [Request.Finish] must not be called
+// on it; call done instead.
 func Internal(ctx context.Context, app *Application, p *auth.Principal, access auth.Access) (r *Request, done func()) {
 	now := time.Now()
 	deadline, ok := ctx.Deadline()
@@ -287,8 +284,12 @@ func Internal(ctx context.Context, app *Application, p *auth.Principal, access a
 		Principal: p, App: app, Access: access,
 		fh: new(fasthttp.RequestCtx), limits: new(Limits), ctx: newDeadlineContext(ctx, now, deadline), start: now, method: "POST", queryParsed: true,
 	}
-	r.budget, r.ownBudget.computing = &r.ownBudget, true
-	return r, r.ctx.finish
+	r.useBudget(cmp.Or(fairshare.BudgetOf(ctx), &r.ctx.budget))
+	return r, func() {
+		r.ctx.finish()
+		r.releaseBody()
+		r.budget.response.Release()
+	}
 }
 
 // RunHeader is the response header that carries the ID of a function run. A 5xx response with this
@@ -433,7 +434,10 @@ func setHeader(fh *fasthttp.RequestCtx, name, value string) {
 }
 
 // SetClient records the client's IP address and whether the client uses TLS.
-func (r *Request) SetClient(addr netip.Addr, secure bool) { r.ctx.address, r.secure = addr, secure }
+func (r *Request) SetClient(addr netip.Addr, secure bool) {
+	r.ctx.address, r.secure = addr, secure
+	r.Identify()
+}
 
 // Secure reports whether the client uses TLS.
 func (r *Request) Secure() bool { return r.secure }
@@ -442,19 +446,7 @@ func (r *Request) Secure() bool { return r.secure }
 // returns the address of the nearest such proxy.
 func (r *Request) Address() netip.Addr { return r.ctx.address }
 
-// client returns the identity to which the request's memory and CPU use is charged. The identity
-// consists of the IP address and, if it has already been resolved, the application. The first call
-// determines the result of all later calls.
-func (r *Request) client() fairshare.Client {
-	b := r.budget
-	if !b.identified {
-		b.client, b.identified = fairshare.Address(r.ctx.address), true
-		if r.App != nil {
-			b.client = b.client.In(uint32(r.App.Number))
-		}
-	}
-	return b.client
-}
+func (r *Request) client() fairshare.Client { return r.Budget().Client() }
 
 // BaseURL returns the public base URL, without a trailing slash.
 func (r *Request) BaseURL() string { return string(r.appendBaseURL(nil)) }

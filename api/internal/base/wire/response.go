@@ -84,13 +84,22 @@ func (r *Request) Root() *Response {
 // caller can return a shorter list instead. The response must have been created by
 // [Request.Entities].
 func (p *Response) Reserve(n int) error {
-	return p.req.ReserveResponse(len(p.entities) + len(p.fields) + n + p.req.envelopeSize())
+	return p.req.responseError(p.req.ReserveResponse(p.length() + n))
 }
 
-// Grow preallocates space for n more bytes of entities, to avoid repeatedly copying a large
-// response as it grows. It does nothing if the memory cannot be reserved.
-func (p *Response) Grow(n int) {
-	if n <= cap(p.entities)-len(p.entities) || p.Reserve(n) != nil {
+// HasCapacity is like [Response.Reserve] for entities whose properties have the given total size,
+// but does not block, and reports whether it succeeded.
+func (p *Response) HasCapacity(entities, bytes int) bool {
+	n := p.length() + bytes + entities*entityExtra
+	return n <= p.req.MaxPageBytes() && p.req.budget.response.TryGrow(responseCost(n))
+}
+
+func (p *Response) length() int { return len(p.entities) + len(p.fields) + p.req.envelopeSize() }
+
+// Preallocate allocates space for n more bytes of entities, to avoid repeatedly copying a large
+// response as it grows. It does nothing unless the memory has been charged.
+func (p *Response) Preallocate(n int) {
+	if n <= cap(p.entities)-len(p.entities) || p.length()+n > p.req.budget.response.Size() {
 		return
 	}
 	size := len(p.entities) + n + entityExtra
@@ -106,11 +115,11 @@ func (p *Response) Grow(n int) {
 // pageBuffers holds empty entity buffers that are too large to stay with a pooled request.
 var pageBuffers sync.Pool
 
-// extend prepares to append an n-byte element to the entities array. It reserves n+spare bytes in
+// extend prepares to append an n-byte element to the entities array. It reserves n bytes in
 // the request's memory budget, grows the buffer to hold n more bytes, and writes the separating
 // comma.
-func (p *Response) extend(n, spare int) error {
-	if err := p.Reserve(n + spare); err != nil {
+func (p *Response) extend(n int) error {
+	if err := p.Reserve(n); err != nil {
 		return err
 	}
 	if n >= cap(p.entities)-len(p.entities) {
@@ -126,20 +135,23 @@ func (p *Response) extend(n, spare int) error {
 // request has already written data, an error would hide the successful write, so Append adds the
 // entity without its properties and sets metadata.truncated, as for a truncated entity.
 func (p *Response) Append(v *visible.Entity, s *Shape, d *Details) *Response {
-	b, e := p.req.budget, v.Content()
-	switch {
-	case p.err != nil || v.IsZero():
-	case !b.wrote && !e.Truncated:
-		if p.err = p.extend(s.Size(e, d), 0); p.err == nil {
+	if p.err != nil || v.IsZero() {
+		return p
+	}
+	e := v.Content()
+	if !e.Truncated {
+		err := p.extend(s.Size(e, d))
+		if err == nil {
 			p.entities = AppendEntity(p.entities, v, s, d)
 		}
-	case !e.Truncated && p.extend(s.Size(e, d), max(0, b.results-p.n-1)*s.truncatedSize()) == nil:
-		p.entities = AppendEntity(p.entities, v, s, d)
-	default:
-		p.req.limits.Stats.Truncated.Add(1)
-		p.separate()
-		p.entities = appendTruncated(p.entities, e, s)
+		if err == nil || !p.req.budget.wrote {
+			p.err = err
+			return p
+		}
 	}
+	p.req.limits.Stats.Truncated.Add(1)
+	p.separate()
+	p.entities = appendTruncated(p.entities, e, s)
 	return p
 }
 
@@ -155,7 +167,7 @@ func (p *Response) Versioned(e *entity.Entity) *Response { p.etag = e.ETag(); re
 // memory is available, the client gets an error instead of the response.
 func (p *Response) AppendRaw(text []byte) *Response {
 	if p.err == nil {
-		if p.err = p.extend(len(text), 0); p.err == nil {
+		if p.err = p.extend(len(text)); p.err == nil {
 			p.entities = append(p.entities, text...)
 		}
 	}

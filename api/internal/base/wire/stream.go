@@ -2,7 +2,6 @@ package wire
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"sync"
@@ -34,36 +33,33 @@ func Download(status int, contentType string, body io.ReadCloser, size int64) *R
 	return &Response{kind: streamResponse, status: status, content: contentType, stream: body, size: size, sized: true}
 }
 
-// Relay streams body to the client as the response body. size is its length, or -1 if unknown. If
-// no memory is available for the buffer, Relay closes body and returns an Overloaded error.
-func (r *Request) Relay(body io.ReadCloser, size int) error {
-	p, err := r.streamBody(body, downloadChunkBytes)
-	if err != nil {
-		return err
-	}
-	r.fh.Response.SetBodyStream(p, size)
-	return nil
+// Relay streams body to the client as the response body. size is its length, or -1 if unknown. The
+// buffer is not charged, so the caller must limit the number of such responses.
+func (r *Request) Relay(body io.ReadCloser, size int) {
+	r.fh.Response.SetBodyStream(&streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: downloadChunkBytes}, size)
 }
 
-// RelayBytes sets the response body to the given bytes. The caller must have reserved memory for
-// them with [Request.ReserveResponse].
+// RelayBytes sets the response body to the given bytes. The caller must have charged a large body
+// to [Request.Budget].
 func (r *Request) RelayBytes(body []byte) {
 	if len(body) <= smallResponseBytes {
 		r.fh.Response.SetBodyRaw(body)
 		return
 	}
-	r.sendBuffers(new(buffer), net.Buffers{body}, len(body))
+	r.sendBuffers(net.Buffers{body}, len(body))
 }
 
-// streamBody reserves a buffer of size bytes for streaming body to the client. If no memory is
-// available, it closes body and returns an Overloaded error.
-func (r *Request) streamBody(body io.ReadCloser, size int64) (*streamBody, error) {
-	p := &streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: size}
-	var ok bool
-	if p.release, ok = r.detachReservation(size); !ok {
-		return nil, errors.Join(errResponseMemory(), body.Close())
+// streamBody returns a body that is sent in chunks of the given size, and keeps one chunk charged.
+func (r *Request) streamBody(body io.ReadCloser, size int) *streamBody {
+	return &streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: int64(size), release: r.retain(size)}
+}
+
+// chunkBytes returns the size of the chunks of a streamed response.
+func (p *Response) chunkBytes() int {
+	if p.sized {
+		return downloadChunkBytes
 	}
-	return p, nil
+	return streamChunkBytes
 }
 
 // bufferedBody is an in-memory response body that is larger than smallResponseBytes.

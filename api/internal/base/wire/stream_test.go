@@ -12,7 +12,6 @@ import (
 	"github.com/valyala/fasthttp"
 	"github.com/valyala/fasthttp/fasthttputil"
 
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
@@ -47,7 +46,7 @@ func TestStreamOutlastsTheWriteTimeout(t *testing.T) {
 	stream := func(body *slowReader, reads bool) (n int64, err error) {
 		ln := fasthttputil.NewInmemoryListener()
 		server := &fasthttp.Server{WriteTimeout: timeout, Handler: func(fh *fasthttp.RequestCtx) {
-			r, err := NewRequest(t.Context(), fh, &Limits{Timeout: time.Second, ChunkWriteTimeout: timeout, Bodies: fairshare.NewPool(1 << 20), Responses: fairshare.NewPool(1 << 20), CPU: NewCPUQueue(1, 1)})
+			r, err := NewRequest(t.Context(), fh, &Limits{Timeout: time.Second, ChunkWriteTimeout: timeout})
 			if err != nil {
 				t.Error(err)
 			}

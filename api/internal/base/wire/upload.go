@@ -171,7 +171,7 @@ type pacedReader struct {
 func (p pacedReader) Read(b []byte) (int, error) {
 	n, err := p.src.Read(b)
 	if err == nil {
-		err = p.req.compute(p.req.ctx.Context, n, func() error { return nil })
+		err = p.req.Budget().Compute(p.req.ctx.Context, n, func() error { return nil })
 	}
 	return n, err
 }

@@ -82,9 +82,6 @@ func keyOwner(c *route.Call) entity.ID {
 
 func listAPIKeys(c *route.Call) (*wire.Response, error) {
 	list, err := c.Directory.APIKeys(c.Req.Context(), keyOwner(c))
-	if err == nil {
-		err = c.Req.ReserveResponse(len(list) * maxKeyRequest)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -256,10 +256,11 @@ func (t *target) parseCollections(st *state, v *storage.View, collections map[st
 		return err
 	}
 	stored := func(name string) (entity.Entity, bool, error) {
+		v := v.Transient()
 		if id, isID := entity.ParseID(name); isID {
-			return storage.ReadEntityByID(v.Transient(), st.app.Number, groups, id)
+			return storage.ReadEntityByID(v, st.app.Number, groups, id)
 		}
-		return storage.ReadEntityByAlias(v.Transient(), st.app.Number, groups, "path", document.CleanPath(name))
+		return storage.ReadEntityByAlias(v, st.app.Number, groups, "path", document.CleanPath(name))
 	}
 	for _, path := range t.Groups {
 		if _, exists, err := stored(path); err != nil {

@@ -29,9 +29,9 @@ import (
 
 // Limits on the stored state that a configuration is built from.
 const (
-	// maxMemory is the memory that a request can always reserve on an idle node, in addition to the
-	// copies of its body.
-	maxMemory       = wire.MinBodyShare - 4*MaxBytes
+	// maxMemory limits the memory for a configuration. It is about a third of a request's budget on
+	// the smallest node, so the same configurations are accepted on every node.
+	maxMemory       = 44 << 20
 	submittedWeight = 4   // number of stored bytes that need as much memory as one submitted byte
 	memoryFactor    = 8   // bytes of memory needed per byte of settings
 	collectionBytes = 512 // size that is counted for each collection in addition to its settings
@@ -195,7 +195,7 @@ func (st *state) readRoles(v *storage.View, col entity.CollectionID) error {
 		return err
 	}
 	lower, upper := keys.EntityRange(v.Partition(), st.app.Number, id)
-	return v.Streaming().Each(lower, upper, func(_, value []byte) error {
+	return v.Each(lower, upper, func(_, value []byte) error {
 		role, err := entity.DecodeRecord(value)
 		if err != nil {
 			return err

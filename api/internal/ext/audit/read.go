@@ -124,7 +124,6 @@ func optionalID(id entity.ID) string {
 // Read returns the events that match q, newest first, including those that this node has queued.
 // The cursor is empty on the last page. Other pages can have fewer events than the limit.
 func (l *Log) Read(ctx context.Context, q *Query) (events []Event, cursor string, err error) {
-	const eventBytes = 384 // estimated size of the fields that a client cannot enlarge
 	l.Wait(ctx)
 	events = []Event{}
 	err = cluster.Read(ctx, l.cluster, entity.Management, func(v *storage.View) error {
@@ -132,7 +131,6 @@ func (l *Log) Read(ctx context.Context, q *Query) (events []Event, cursor string
 		if err != nil {
 			return err
 		}
-		kept := v.List([]byte("audit events"))
 		for i, seq := range seqs {
 			if i == maxExamined || len(events) == q.limit {
 				cursor = strconv.FormatUint(seqs[i-1], 10)
@@ -143,9 +141,6 @@ func (l *Log) Read(ctx context.Context, q *Query) (events []Event, cursor string
 				return err
 			}
 			if q.matches(&e) {
-				if err := kept.Add(eventBytes + len(e.ActorName) + len(e.Target) + len(e.Detail)); err != nil {
-					return err
-				}
 				events = append(events, Event{
 					ID: seq, Time: e.Time, LastTime: e.Last, Count: e.Count, Actor: Actor{e.ActorType, optionalID(e.Actor), e.ActorName}, Address: e.Address, Action: e.Action, Route: e.Route,
 					Organization: optionalID(e.Organization), Application: e.Application, Target: e.Target, Detail: e.Detail, Result: e.Result, Error: e.Error, Request: e.Request,

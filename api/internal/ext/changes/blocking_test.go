@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -59,15 +58,16 @@ func (c slowCluster) WaitApplied(ctx context.Context, _ entity.AppID, _ uint64) 
 
 func TestWaitingForTheStateMachineHoldsNoSlot(t *testing.T) {
 	t.Parallel()
-	queue, errFree := fairshare.NewQueue(1, 0), errors.New("the slot is free")
+	queue, errFree := fairshare.NewQueue(1), errors.New("the slot is free")
 	c := slowCluster{state: storagetest.Open(t, storagetest.NewDisk()).State(), wait: func() error {
-		if queue.Enter(t.Context(), fairshare.Client{}, 1) {
+		if queue.Enter(withoutWaiting(t.Context()), fairshare.Client{}) {
 			return errFree
 		}
 		return errors.New("the slot is in use")
 	}}
-	f := &feed{h: &Handlers{counts: newCounts(nil), Parts: Parts{Cluster: c, Queue: queue}}, app: &wire.Application{Number: entity.Management}, internal: true}
-	if _, err := f.buildNext(f.newWorker(t.Context(), false)); !errors.Is(err, errFree) {
+	f := feedWithoutCluster(t)
+	f.h.Cluster, f.h.Resources.CPU, f.app.Number, f.internal = c, queue, entity.Management, true
+	if _, err := f.buildNext(f.newWorker(t.Context())); !errors.Is(err, errFree) {
 		t.Error(err)
 	}
 }

@@ -3,7 +3,6 @@ package changes
 import (
 	"context"
 	"log/slog"
-	"math"
 	"sync"
 	"time"
 
@@ -51,29 +50,11 @@ type Config struct {
 	// confirming that the local replica is up to date.
 	Timeout    time.Duration
 	MaxRecords int // maximum number of journal records read in one scan
-
-	// These memory limits apply to all clients combined. A single client may use at most half of
-	// each limit, or [MinMessageShare] and [MinConditionShare] if those are larger.
-	MessageBytes   int64 // memory for messages that are being built or sent, in bytes
-	ConditionBytes int64 // memory for parsed and compiled conditions, in bytes
-
-	// LowMemory, which may be nil, reports whether the heap is almost full. While it returns true,
-	// all but a few streams, long polls and listeners of each client and application end.
-	LowMemory func() bool
 }
-
-// The memory that one client must be able to reserve for its largest feed, in bytes.
-const (
-	MinMessageShare   = 80 << 20
-	MinConditionShare = 48 << 20
-)
 
 // DefaultConfig returns the default configuration for live queries.
 func DefaultConfig() Config {
-	return setting.WithDefaults(Config{
-		KeepAliveInterval: 15 * time.Second, Timeout: 30 * time.Second, MaxRecords: 10_000,
-		MessageBytes: 160 << 20, ConditionBytes: 96 << 20,
-	})
+	return setting.WithDefaults(Config{KeepAliveInterval: 15 * time.Second, Timeout: 30 * time.Second, MaxRecords: 10_000})
 }
 
 // Parts contains the dependencies of [Handlers].
@@ -84,7 +65,7 @@ type Parts struct {
 	Engine    *query.Engine
 	Data      *entities.Handlers
 	Functions Functions
-	Queue     *fairshare.Queue // CPU scheduler that live queries share with ordinary queries
+	Resources *fairshare.Resources
 	Log       *slog.Logger
 
 	// Metrics is the registry for the package's metrics. It may be nil.
@@ -94,27 +75,18 @@ type Parts struct {
 // Handlers serves live queries. It is safe for concurrent use.
 type Handlers struct {
 	Parts
-	cfg   Config
-	types schema.Cache
-	// catchUpQueue schedules CPU time for streams that have fallen behind the log. Up-to-date
-	// streams use Parts.Queue.
-	catchUpQueue *fairshare.Queue
-	counts       counts
+	cfg    Config
+	types  schema.Cache
+	counts counts
 
-	authorizing *fairshare.Queue // limits how many streams can recheck their caller's permissions at the same time
-
-	messages, conditions *fairshare.Pool
-
-	ctx        context.Context // parent context of all streams, configured to allow stale reads from the local replica
-	stop       context.CancelFunc
-	running    sync.WaitGroup
-	subscribed chan struct{} // signals a new subscriber to watchMemory
-	mu         struct {
+	ctx     context.Context // parent context of all streams, configured to allow stale reads from the local replica
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	mu      struct {
 		sync.Mutex
-		closed      bool
-		subscribers map[*feed]context.CancelCauseFunc // cancels feed.subscription
-		tails       map[entity.AppID]*tailer
-		results     map[fingerprint]*sharedResults
+		closed  bool
+		tails   map[entity.AppID]*tailer
+		results map[fingerprint]*sharedResults
 	}
 }
 
@@ -161,35 +133,12 @@ const (
 
 // New returns the live query handlers. The caller must call [Handlers.Close] to stop them.
 func New(cfg Config, parts Parts) *Handlers {
-	h := &Handlers{
-		Parts: parts, cfg: cfg,
-		messages:     fairshare.NewPoolWithMinShare(cfg.MessageBytes, MinMessageShare),
-		conditions:   fairshare.NewPoolWithMinShare(cfg.ConditionBytes, MinConditionShare),
-		catchUpQueue: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32).AddSpareSlots(parts.Metrics, "catch_up"),
-		authorizing:  newAuthorizationQueue(),
-		counts:       newCounts(parts.Metrics),
-	}
-	metrics.GaugeFunc(parts.Metrics, "trellis_changes_message_bytes", "Memory reserved for messages of live queries and webhooks that are being built or sent.", h.messages.Used)
-	metrics.GaugeFunc(parts.Metrics, "trellis_changes_condition_bytes", "Memory reserved for large conditions of live queries and webhooks.", h.conditions.Used)
-	h.messages.Export(parts.Metrics, "change_message_bytes")
-	h.conditions.Export(parts.Metrics, "change_condition_bytes")
+	h := &Handlers{Parts: parts, cfg: cfg, counts: newCounts(parts.Metrics)}
 	h.Log = h.Log.With("part", "changes")
 	h.ctx, h.stop = context.WithCancel(entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}))
 	h.mu.tails, h.mu.results = map[entity.AppID]*tailer{}, map[fingerprint]*sharedResults{}
-	h.mu.subscribers, h.subscribed = map[*feed]context.CancelCauseFunc{}, make(chan struct{}, 1)
-	h.running.Go(h.watchMemory)
 	h.Cluster.Listen(h.onChange)
 	return h
-}
-
-// newAuthorizationQueue returns the queue for [feed.reauthorize]. A subscriber with a password
-// keeps its slot while it waits behind its site's other password checks, so one site gets only a
-// quarter of the slots.
-func newAuthorizationQueue() *fairshare.Queue {
-	perSite := max(1, fairshare.NumCPU/2)
-	q := fairshare.NewQueue(max(4, 2*fairshare.NumCPU), math.MaxInt32)
-	q.SetStrictLimits(perSite, perSite)
-	return q
 }
 
 // Close stops all streams and long-poll requests, and waits for them to exit.

@@ -184,12 +184,11 @@ func (f *feed) addPassed(w *worker, v *storage.View, d *draft) error {
 		req := f.request(i)
 		req.Query, req.Limit = new(*req.Query), len(ids)
 		req.HasCapacity = func(int, int) bool { return true }
-		reserve := func(bytes int) error { return w.reserve(2 * (d.bytes + bytes)) }
-		err := cmp.Or(req.Query.Restrict(ql.Any(ids...)), reserve(min(d.passed.bytes, MaxMessageBytes)))
-		if err != nil {
+		w.inUse = messageCopies * d.bytes
+		if err := cmp.Or(req.Query.Restrict(ql.Any(ids...)), w.count(min(d.passed.bytes, MaxMessageBytes))); err != nil {
 			return err
 		}
-		page, err := f.fetch(w, v, i, &entities.Read{Request: req, Reserve: reserve})
+		page, err := f.fetch(w, v, i, &entities.Read{Request: req})
 		if err != nil {
 			return f.inQuery(i, err)
 		}

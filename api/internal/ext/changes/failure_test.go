@@ -22,13 +22,14 @@ import (
 // feedWithoutCluster returns a feed that panics when it needs the cluster.
 func feedWithoutCluster(t *testing.T) *feed {
 	h := &Handlers{
-		Parts: Parts{Log: slog.New(slog.DiscardHandler), Engine: query.New(query.DefaultConfig())},
-		ctx:   t.Context(), counts: newCounts(nil), messages: fairshare.NewPool(1 << 20),
+		Parts: Parts{Log: slog.New(slog.DiscardHandler), Engine: query.New(query.DefaultConfig()), Resources: fairshare.NewResources(2<<20, nil)},
+		ctx:   t.Context(), counts: newCounts(nil),
 	}
 	h.Data = entities.New(entities.Parts{Engine: h.Engine})
 	h.mu.tails = map[entity.AppID]*tailer{}
-	h.mu.subscribers = map[*feed]context.CancelCauseFunc{}
-	return &feed{h: h, subscription: t.Context(), app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
+	f := &feed{h: h, app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
+	f.setClient(fairshare.Client{})
+	return f
 }
 
 // subscribe makes the server itself subscribe to a window or an aggregate over an empty collection.
@@ -60,8 +61,8 @@ func TestPanicStopsOnlyTheTailer(t *testing.T) {
 
 func TestPanicClosesOnlyTheStream(t *testing.T) {
 	released := make(chan struct{})
-	s := &stream{feed: feedWithoutCluster(t), tail: &tailer{ctx: t.Context()}, release: func() { close(released) }}
-	s.results.behind = true
+	s := &stream{feed: feedWithoutCluster(t), release: func() { close(released) }}
+	s.tail, s.results.behind = &tailer{ctx: t.Context()}, true
 	s.wake()
 	<-released
 }
@@ -69,20 +70,18 @@ func TestPanicClosesOnlyTheStream(t *testing.T) {
 func TestPanicDiscardsSharedResults(t *testing.T) {
 	f := feedWithoutCluster(t)
 	shared := f.results.shared
-	f.results.locked, shared.last, shared.memory = true, &update{}, f.h.messages.Reserve(f.client, 0)
-	if _, err := f.finishWithResults(f.newWorker(t.Context(), false), nil, 0, nil, &draft{}, false); err == nil || shared.last != nil {
+	f.results.locked, shared.last = true, &update{}
+	if _, err := f.finishWithResults(f.newWorker(t.Context()), nil, 0, nil, &draft{}, false); err == nil || shared.last != nil {
 		t.Errorf("error %v, last update %v", err, shared.last)
 	}
 }
 
-func TestRefreshReportsABriefShortageOfMemory(t *testing.T) {
+func TestRefreshReportsAShortageOfMemory(t *testing.T) {
 	f, v := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State().View(1)
 	defer v.Close()
-	next := errNoMemory
-	_, err := f.refresh(f.newWorker(t.Context(), false), v, 0, subscribe(t, f, v, "select count(*)"), &update{}, func(int) (err error) {
-		err, next = next, nil
-		return err
-	})
+	w := f.newWorker(t.Context())
+	w.base = f.budget.Limit() + freeBytes
+	_, err := f.refresh(w, v, 0, subscribe(t, f, v, "select count(*)"), &update{})
 	if !errors.Is(err, errNoMemory) {
 		t.Errorf("got %v, want the error of the reservation", err)
 	}
@@ -100,22 +99,18 @@ func TestReadSetsAreAlwaysCharged(t *testing.T) {
 	defer v.Close()
 	subscribe(t, f, v, "a = 1")
 	f.h.Cluster, f.queries[0].expand = unchangingCluster{}, []string{"room@rooms"}
-	for _, r := range []*fairshare.Reservation{&f.conditions, &f.message, &f.results.shared.memory} {
-		*r = f.h.messages.Reserve(f.client, 0)
+	f.message = f.budget.Reservation(0)
+	w, u := f.newWorker(t.Context()), &update{watches: &watchSet{}}
+	if err := errors.Join(f.bind(w, v), f.refreshResults(w, v, nil, u)); err != nil {
+		t.Fatal(err)
 	}
-	w, u := f.newWorker(t.Context(), false), &update{watches: &watchSet{}}
-	check := func(step string, err error) {
-		if err != nil {
-			t.Fatal(step, err)
-		}
-		if got, want := f.conditions.Size()-f.parsed-f.compiled, u.results[0].readsSize; got != want || want == 0 {
-			t.Errorf("%s: %d bytes are charged for read sets, want %d", step, got, want)
-		}
+	reads := u.results[0].readsSize
+	if got, want := f.budget.Used(), f.compiled+u.size()+reads; got < want || reads == 0 {
+		t.Errorf("%d bytes are charged, want %d, including %d for read sets", got, want, reads)
 	}
-	check("refresh", errors.Join(f.bind(w, v), f.refreshResults(w, v, nil, u)))
-	_, err := f.messageOf(w, u)
-	check("message", err)
-	check("bind", f.bind(w, v))
+	if _, err := f.messageOf(w, u); err != nil || f.readsSize != reads {
+		t.Errorf("the feed keeps %d bytes for read sets, want %d (error: %v)", f.readsSize, reads, err)
+	}
 }
 
 func TestAppliedChangesAreCharged(t *testing.T) {
@@ -135,28 +130,13 @@ func TestAppliedChangesAreCharged(t *testing.T) {
 		b := state.NewBatch(1)
 		b.Set(keys.AppendEntity(nil, 1, f.app.Number, 1, e.Seq), entity.AppendRecord(nil, e))
 		must(errors.Join(b.Commit(), b.Close()))
-		v, w, shared := state.View(1), f.newWorker(t.Context(), false), f.results.shared
-		w.queue, shared.memory = fairshare.NewQueue(1, 1), f.h.messages.Reserve(f.client, 0)
-		w.memory = new(f.h.messages.Reserve(f.client, 0))
-		_, err := f.refresh(w, v, 0, subscribe(t, f, v, tc.query), &update{}, func(int) error { return nil })
-		must(errors.Join(err, f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), v.Close()))
-		live, charge := shared.live[0], shared.memory.Size()
-		if live.Stale() != (tc.copies == 0) || charge < max(tc.copies*tc.size, live.GroupsSize()) {
-			t.Errorf("%+v: stale is %t, and %d bytes are charged", tc, live.Stale(), charge)
-		}
-	}
-}
-
-func TestShedSparesLightClients(t *testing.T) {
-	for _, tc := range []struct{ clients, apps, want int }{{1, 100, lowMemoryPerAddress}, {2000, 1, lowMemoryPerApp}, {2000, 100, lowMemoryTotal}, {100, 10, 400}} {
-		h, kept := feedWithoutCluster(t).h, 2000
-		for i := range kept {
-			client, app := i%tc.clients, entity.AppID(16+i%tc.apps)
-			f := &feed{app: &wire.Application{Number: app}, client: fairshare.ID(entity.ID{byte(client), byte(client >> 8)}).In(uint32(app))}
-			h.mu.subscribers[f] = func(error) { kept-- }
-		}
-		if h.shed(); kept != tc.want {
-			t.Errorf("%+v: kept %d subscribers", tc, kept)
+		v, w, shared := state.View(1), f.newWorker(t.Context()), f.results.shared
+		_, err := f.refresh(w, v, 0, subscribe(t, f, v, tc.query), &update{})
+		must(err)
+		err = errors.Join(f.applyChange(w, v, 1, &entity.JournalEntry{Seq: e.Seq}, []int{0}), w.count(tc.size), v.Close())
+		charge, denied := f.message.Size(), errors.Is(err, errNoMemory) || shared.live[0].Stale()
+		if denied != (tc.copies == 0) || !denied && charge < max(tc.copies*tc.size, shared.live[0].GroupsSize()) {
+			t.Errorf("%+v: %d bytes are charged (error: %v)", tc, charge, err)
 		}
 	}
 }
@@ -174,10 +154,7 @@ func TestRemovingALargeGroupRequestsATrim(t *testing.T) {
 func TestFeedsShareOnlyQueriesThatTheyPayFor(t *testing.T) {
 	keyOf := func(parsed int) fingerprint {
 		f := feedWithoutCluster(t)
-		f.conditions, f.parsed = fairshare.NewPool(1<<20).Reserve(f.client, freeBytes), parsed
-		if err := f.reserveConditions(0); err != nil {
-			t.Fatal(err)
-		}
+		f.parsed = parsed
 		return f.computeSharingKey()
 	}
 	if keyOf(100) != keyOf(freeBytes) || keyOf(40<<10) != keyOf(60<<10) {

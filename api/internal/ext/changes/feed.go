@@ -87,64 +87,54 @@ type feed struct {
 	// the feed has subqueries, expansions or functions.
 	watches *watchSet
 
-	subscription context.Context // set by acquireTailer; canceled if the tailer stops or the feed is shed
+	tail *tailer // set by acquireTailer
 
 	rebound bool // true if the fingerprint has changed since the last message
 
-	// client identifies the CPU and memory quotas that the feed is charged to. Ordinary subscribers
-	// have one quota per application and IP address. Webhooks have one per application and
-	// organization.
-	client     fairshare.Client
-	message    fairshare.Reservation // memory reserved for the message that is being built or sent
-	conditions fairshare.Reservation // memory reserved for the parsed and compiled queries
-	parsed     int                   // size of the parsed request, in bytes; included in the conditions reservation
-	compiled   int                   // size of the scopes, in bytes; also included
-	readsSize  int                   // size of the read sets of the last results, in bytes; also included
+	budget     *fairshare.Budget     // pays for the current message; empty while the feed is idle
+	message    fairshare.Reservation // part of budget that the worker charges
+	conditions *fairshare.Budget     // pays for the following sizes, which are in bytes
+	parsed     int                   // size of the parsed request
+	compiled   int                   // size of the scopes
+	readsSize  int                   // size of the read sets of the last results
 
-	strict    bool        // true if the request has strict=true
-	streaming bool        // true if the messages are sent as server-sent events
-	hashes    []queryHash // identify the compiled queries; set only if resetsEach is true
-	altered   querySet    // queries whose hashes have changed since the last message
-	results   feedResults
+	strict     bool        // true if the request has strict=true
+	subscribes bool        // true for a stream or a long poll
+	streaming  bool        // true if the messages are sent as server-sent events
+	hashes     []queryHash // identify the compiled queries; set only if resetsEach is true
+	altered    querySet    // queries whose hashes have changed since the last message
+	results    feedResults
+	runs       runQuota
 }
 
-// setClient sets the client and the caller that are charged for the feed's CPU time and
-// memory. The caller is the zero Identity if the subscriber is a guest or the server itself.
-func (f *feed) setClient(client fairshare.Client, caller auth.Identity) {
-	f.client = client.In(uint32(f.app.Number))
-	f.message = f.h.messages.Reserve(f.client.As(caller.Key()), freeBytes)
-	f.conditions = f.h.conditions.Reserve(f.client.As(caller.Key()), freeBytes)
+// setClient sets the client that pays for the feed's CPU time and memory.
+func (f *feed) setClient(client fairshare.Client) {
+	f.budget, f.conditions = f.h.Resources.NewBudget(client), f.h.Resources.NewBudget(client)
+	f.message = f.budget.Reservation(freeBytes)
 }
 
-// reserveConditions reserves memory for the feed's parsed queries and its last read sets, plus the
-// given number of bytes for scopes and new read sets.
-func (f *feed) reserveConditions(bytes int) error {
-	if !f.conditions.Grow(f.parsed + f.readsSize + bytes) {
-		return fault.New(fault.Overloaded, "too many open live queries with large conditions; retry later")
-	}
-	return nil
+// serverClient returns the client for the work that the server itself does for an application.
+func serverClient(app *wire.Application) fairshare.Client {
+	return fairshare.Client{}.In(uint32(app.Number)).For(app.Organization)
 }
 
-// replaceReadSets charges the feed for read sets of the given size instead of the previous ones.
-func (f *feed) replaceReadSets(size int) error {
-	f.readsSize = size
-	f.conditions.Shrink(f.parsed + f.compiled + size)
-	return f.reserveConditions(f.compiled)
+// releaseMessage releases all memory that was charged for building and sending a message.
+func (f *feed) releaseMessage() {
+	f.message.Release()
+	f.budget.Release(f.budget.Used())
 }
 
 func (f *feed) release() {
-	f.message.Release()
-	f.conditions.Release()
+	f.releaseMessage()
+	f.conditions.Close()
 	f.releaseResults()
 }
 
-// newWorker returns a worker whose resource use is charged to the feed's client. The boolean
-// argument is true if the feed has fallen behind the log, in which case the worker runs on the
-// throttled catch-up queue.
-func (f *feed) newWorker(ctx context.Context, late bool) *worker {
-	w := &worker{ctx: ctx, queue: f.h.Queue, client: f.client, memory: &f.message, clockScans: f.h.counts.clockScans}
-	if late {
-		w.queue, w.paced = f.h.catchUpQueue, true
+// newWorker returns a worker for the feed's next message. Its queries share its budget.
+func (f *feed) newWorker(ctx context.Context) *worker {
+	w := &worker{ctx: fairshare.WithBudget(ctx, f.budget), budget: f.budget, memory: &f.message, clockScans: f.h.counts.clockScans}
+	if f.scopes == nil {
+		w.base = f.parsed - freeBytes
 	}
 	return w
 }
@@ -203,8 +193,10 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 			AccessToken: req.Query("access_token"), Authorization: req.Header("Authorization"), ClientID: req.Query("client_id"), ClientSecret: req.Query("client_secret"),
 		},
 		fresh: req.Time(), waiter: waiter{inbox: make(chan *message, 1)},
+		runs: runQuota{meter: req.RateMeter, paid: 1}, // The request has been counted.
 	}
-	f.setClient(fairshare.Address(f.address), req.Principal.Identity())
+	f.setRateLimits(req.App)
+	f.setClient(req.Budget().Client())
 	f.parsed = 2*req.TargetSize() + len(f.credentials.Authorization)
 	if key := req.Principal.Key; key != nil { // A stream keeps its principal after the request ends.
 		f.parsed += auth.UnitBytes * key.Size
@@ -374,12 +366,13 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	if err != nil || f.authorized(now) {
 		return false, err
 	}
-	if !f.h.authorizing.Enter(ctx, f.client, 1) {
-		return false, fault.Wrap(context.Cause(ctx), fault.Overloaded, "too many live queries are waiting for authorization; retry later")
+	// A password must not delay the other subscribers, and waits in the queue for hashes instead.
+	if f.tail != nil && !strings.Contains(strings.ToLower(f.credentials.Authorization), "basic ") {
+		f.tail.authorizing.Lock()
+		defer f.tail.authorizing.Unlock()
 	}
-	defer f.h.authorizing.Leave(f.client, 1)
 	dir := f.h.Directory
-	ctx = context.WithValue(ctx, auth.AddressKey{}, f.address)
+	ctx = context.WithValue(fairshare.WithBudget(ctx, f.budget), auth.AddressKey{}, f.address)
 	if f.principal, err = dir.Authenticate(ctx, f.credentials); err != nil {
 		return false, err
 	}
@@ -387,6 +380,7 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	f.setRateLimits(&app.Application)
 	access, err := dir.Access(ctx, f.principal, &app.Application.Application, f.app.Number)
 	if err == nil {
 		err = f.checkAccess(&access)

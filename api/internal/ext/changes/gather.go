@@ -1,7 +1,6 @@
 package changes
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -214,11 +213,11 @@ func scanJournals(w *worker, v *storage.View, app entity.AppID, after keys.Chang
 		if r.more {
 			size += len(r.it.Value())
 		}
-		if err := errors.Join(r.suspend(), w.count(size)); err != nil {
+		if err := errors.Join(r.suspend(), w.skip(size)); err != nil {
 			return g, err
 		}
 	}
-	w.read = 0 // Bytes read while opening the journals do not count toward maxReadBytes.
+	w.read = 0 // Earlier work does not count toward maxReadBytes.
 	b := &batch{scanResult: &g, w: w, view: v, app: app, limit: batchLimit, known: map[entityKey]*changedEntity{}}
 	var current *journalReader
 	skipUntil := w.skipDeadline()
@@ -342,6 +341,9 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 	if err == nil && hidden > 0 {
 		err = b.w.skip(hidden)
 	}
+	if err == nil {
+		err = b.w.count(recordBytes + len(r.Former))
+	}
 	if err != nil {
 		return false, err
 	}
@@ -349,7 +351,7 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 	c, retained, adds, size := b.known[key], b.retained, 0, 0
 	isNew := c == nil
 	if isNew {
-		if c, err = b.matchCurrent(journal.from, r.Seq, len(r.Former)); err != nil {
+		if c, err = b.matchCurrent(journal.from, r.Seq); err != nil {
 			return false, err
 		}
 		retained += c.memory + 2*changeBytes
@@ -357,14 +359,6 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 	}
 	if !b.w.shared && size > maxMessage {
 		return false, errTooLarge
-	}
-	// Reserve twice the record's size, because evaluating a condition may make a case-folded copy
-	// of a string in the record.
-	if err := b.w.reserve(retained + 2*len(r.Former)); err != nil {
-		return false, err
-	}
-	if err := b.w.count(recordBytes + len(r.Former)); err != nil {
-		return false, err
 	}
 	left, err := journal.from.matchFormer(c, r.Former)
 	if err != nil {
@@ -381,7 +375,8 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 	if !b.w.shared {
 		encoded = b.bytes + size + (b.changes+adds)*changeBytes
 	}
-	if err := b.w.reserve(retained + encoded); err != nil {
+	b.w.inUse = retained
+	if err := b.w.Scratch(encoded); err != nil {
 		return false, err
 	}
 	if isNew {
@@ -395,10 +390,8 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 	return true, nil
 }
 
-// matchCurrent finds the queries that match the current version of an entity. The last argument is
-// the size, in bytes, of the journal record that the caller holds in memory; it is included in the
-// memory reservation.
-func (b *batch) matchCurrent(from *source, seq entity.Seq, pinned int) (*changedEntity, error) {
+// matchCurrent finds the queries that match the current version of an entity.
+func (b *batch) matchCurrent(from *source, seq entity.Seq) (*changedEntity, error) {
 	c := &changedEntity{}
 	e, found, err := storage.ReadEntity(b.view, b.app, from.id, seq)
 	if err != nil || !found {
@@ -409,17 +402,8 @@ func (b *batch) matchCurrent(from *source, seq entity.Seq, pinned int) (*changed
 		if ok, err := from.restricted.Admit(row); err != nil {
 			return nil, err
 		} else if !ok {
-			if err := b.w.reserve(b.retained + pinned); err != nil {
-				return nil, err
-			}
 			return c, b.w.skip(len(e.JSON))
 		}
-	}
-	// Reserve memory for the entity only now, because its size was unknown before it was read. The
-	// worker holds a CPU slot while reading, so the memory in use without a reservation is limited
-	// to one entity per slot.
-	if err := b.w.reserve(b.retained + pinned + 2*len(e.JSON) + entityOverhead(&from.shape)); err != nil {
-		return nil, err
 	}
 	if err := b.w.count(len(e.JSON)); err != nil {
 		return nil, err
@@ -472,10 +456,10 @@ func encodeEntity(w *worker, s *query.Scope, row *query.Row, shape *wire.Shape) 
 	size := len(e.Content().JSON)
 	var details *wire.Details
 	if s.Selection != nil { // Each subscriber can select other properties, so every encoding is charged.
-		held := w.inUse + entityOverhead(shape)
-		selected, err := projection.Of(s.Selection).Reduce(&e, shape.Type, func(n int) error { return w.reserve(held + size + n) })
+		selected, err := projection.Of(s.Selection).Reduce(&e, shape.Type, func(n int) error { return w.Scratch(query.EntityCopies*size + n) })
 		if err == nil {
-			err = cmp.Or(w.reserve(held+len(selected)), w.spend(size+compileCost(len(s.SelectionKey))))
+			w.inUse += len(selected) + entityOverhead(shape)
+			err = w.spend(size + compileCost(len(s.SelectionKey)))
 		}
 		if err != nil {
 			return nil, err

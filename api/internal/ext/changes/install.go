@@ -8,9 +8,8 @@ import (
 
 // Install adds the routes for live queries, including subscriptions to query functions.
 func Install(h *ext.Host, cfg Config, functions Functions) *Handlers {
-	cfg.LowMemory = h.LowMemory
 	feeds := New(cfg, Parts{
-		Cluster: h.Node, ID: h.Node.Cluster().ID, Directory: h.Directory, Engine: h.Queries, Queue: h.QueryCPU,
+		Cluster: h.Node, ID: h.Node.Cluster().ID, Directory: h.Directory, Engine: h.Queries, Resources: h.Resources,
 		Data: h.Entities, Functions: functions, Log: h.Log, Metrics: h.Metrics,
 	})
 	h.AddRoutes(feeds.Routes()...)

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -45,7 +44,7 @@ func TestLateWatchersAreCheckedBeforeTheyAdvance(t *testing.T) {
 		f := feedWithoutCluster(t)
 		f.at, f.watches = positionAfter(position), &tc.watches
 		tail := &tailer{h: f.h, app: f.app.Number, watches: watchIndex{table: watchTable{}, principalsAt: position + 1}}
-		tail.worker = worker{ctx: t.Context(), queue: fairshare.NewQueue(1, 1), shared: true}
+		tail.worker = worker{ctx: t.Context(), budget: f.budget, shared: true, memory: &f.message}
 		tail.mu.watching = watchGroups{at: tailerIndex, bySet: map[*watchSet]*subscriberGroup{}, unfiled: map[*subscriberGroup]struct{}{}}
 		if !tail.join(f, false) || !tail.leave(f) || !tail.join(f, false) || f.at.Index != position || tail.mu.changed {
 			t.Fatalf("%s: position %d before the first round; rebuild due: %t", tc.name, f.at.Index, tail.mu.changed)
@@ -87,7 +86,7 @@ func TestFeedThatJoinsAfterATruncatedRoundRereadsItsGroups(t *testing.T) {
 	}
 	f.h.Cluster, f.h.cfg.MaxRecords = changedCluster{state: state}, 1
 	tail := &tailer{h: f.h, app: f.app.Number, polled: 1, sources: []*source{{id: 1}}}
-	tail.worker = worker{ctx: t.Context(), queue: fairshare.NewQueue(1, 1), shared: true, memory: new(f.h.messages.Reserve(f.client, freeBytes))}
+	tail.worker = worker{ctx: t.Context(), budget: f.budget, shared: true, memory: &f.message}
 	tail.mu.at, tail.mu.groups, tail.mu.unindexed = position, map[fingerprint]*subscriberGroup{}, map[*subscriberGroup]struct{}{}
 	if _, err := tail.round(t.Context()); err != nil || tail.mu.at != firstChange {
 		t.Fatalf("the first round ended at %d with error %v, want %d", tail.mu.at, err, firstChange)

@@ -7,12 +7,15 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
 )
+
+// deliveryBytes is the memory for the connection on which the message of a [Listener] is sent. It
+// limits the number of concurrent deliveries.
+const deliveryBytes = 256 << 10
 
 // Listener is a live query that the server runs for its own use. It is not subject to row-level
 // rules. Like any other subscriber, it prevents the collection's journal from expiring. It is not
@@ -31,7 +34,7 @@ func (h *Handlers) Listen(app *wire.Application, renames entity.Renames, collect
 	q.Literal = true // A later change of the settings must not change the result.
 	f := &feed{h: h, app: app, renames: renames, internal: true, parsed: len(condition), viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
 	f.principal = &auth.Principal{Kind: auth.AppClient, ID: app.ID, App: app.ID}
-	f.setClient(fairshare.ID(app.Organization), auth.Identity{})
+	f.setClient(serverClient(app))
 	return &Listener{f}, f.add(collection, q, nil)
 }
 
@@ -67,29 +70,26 @@ type Update struct {
 func (l *Listener) Next(ctx context.Context, position string, since time.Time) (Update, error) {
 	f := l.feed
 	f.since, f.at, f.fresh = position, feedPosition{}, since
-	m, err := f.next(ctx, false)
+	m, err := f.next(ctx)
 	if err != nil {
 		return Update{}, err
 	}
 	body := m.json()
-	f.message.Shrink(len(body))
+	f.message.Shrink(deliveryBytes + len(body))
 	return Update{Body: body, Content: body[:len(m.encoded().text)], Position: m.encoded().position, Changes: m.n, First: m.first, Empty: m.isEmpty(), More: m.more}, nil
 }
 
 // Await waits in the background for further changes. It must be called only after an [Update] whose
 // More field is false. It calls done(true) when there may be new changes, or done(false) if ctx is
 // canceled or the server shuts down first. Await returns immediately, and the listener must not be
-// used afterward. It returns an Overloaded error while memory is low.
+// used afterward.
 func (l *Listener) Await(ctx context.Context, done func(changed bool)) error {
 	f := l.feed
-	if f.h.lowMemory() {
-		return errLowMemory
-	}
 	if err := f.h.beginRequest(); err != nil {
 		return err
 	}
 	l.feed = nil
-	f.message.Release()
+	f.releaseMessage()
 	go func() {
 		defer f.h.running.Done()
 		changed := true // After a panic, the caller must look for changes itself.
@@ -112,7 +112,7 @@ func (f *feed) waitForChange(ctx context.Context) bool {
 	select {
 	case <-f.waiter.inbox:
 		return true
-	case <-f.subscription.Done():
+	case <-t.ctx.Done():
 		return f.h.ctx.Err() == nil
 	case <-ctx.Done():
 		return false

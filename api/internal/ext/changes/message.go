@@ -29,6 +29,9 @@ const (
 	MaxMessageBytes   = 1 << 20
 )
 
+// messageCopies allows for an encoded message and for the entities from which it is built.
+const messageCopies = 2
+
 var messageLimit = batchLimit{changes: MaxMessageChanges, bytes: MaxMessageBytes}
 
 // message is a batch of changes that is sent to a client as a unit. It is immutable.
@@ -93,25 +96,23 @@ func (u journalNeededError) Error() string {
 	return fmt.Sprintf("journals of collections %q are missing or about to expire", u.collections)
 }
 
-// next builds the client's next message and advances the feed's position past it. The boolean
-// argument is true if the feed has fallen behind the log, in which case the work runs on the
-// throttled catch-up queue. On success, f.message holds a memory reservation for two copies of the
-// message, which the caller must release.
-func (f *feed) next(ctx context.Context, late bool) (*message, error) {
-	// Add the subscriber's IP address to the context, so that the query engine charges its CPU time
-	// to that address.
+// next builds the client's next message and advances the feed's position past it.
+// On success, the feed's budget covers two copies of the message until [feed.releaseMessage].
+func (f *feed) next(ctx context.Context) (*message, error) {
 	ctx = context.WithValue(ctx, auth.AddressKey{}, f.address)
+	f.runs.wait(ctx)
 	for {
-		w := f.newWorker(ctx, late)
+		w := f.newWorker(ctx)
 		build := f.buildNext
 		if f.results.queries != 0 && !f.pollsExpansions() {
 			build = f.buildWithResults
 		}
 		m, err := build(w)
+		keep(f.conditions, f.parsed+f.compiled+f.readsSize-freeBytes)
 		if err == nil {
 			return m, nil
 		}
-		f.message.Release()
+		f.releaseMessage()
 		var u journalNeededError
 		switch {
 		case errors.Is(err, errNoMemory):
@@ -139,8 +140,7 @@ func (f *feed) next(ctx context.Context, late bool) (*message, error) {
 const listenerMemoryTimeout = 100 * time.Millisecond
 
 // waitForMemory blocks until the feed has reserved the given number of bytes for its next message.
-// It reserves a little extra, so that the message need not be built again if it turns out slightly
-// larger.
+// It reserves extra memory, so that the message need not be built again for each further entity.
 func (f *feed) waitForMemory(ctx context.Context, bytes int) error {
 	f.h.counts.memoryWaits.Inc()
 	timeout := f.h.cfg.Timeout
@@ -149,8 +149,21 @@ func (f *feed) waitForMemory(ctx context.Context, bytes int) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if !f.message.Wait(ctx, bytes+bytes/16) {
-		return fault.New(fault.Overloaded, "too many unread live query messages; retry later")
+	return f.message.Admit(ctx, max(bytes+bytes/8, min(2*bytes, f.budget.Limit()/8)))
+}
+
+// admissionTimeout is the maximum time that [feed.admit] waits.
+const admissionTimeout = 2 * time.Second
+
+// admit returns an Overloaded error if the client's share has little free memory. Idle subscribers
+// keep their memory, so they would otherwise block the client's other requests indefinitely.
+func (f *feed) admit(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
+	defer cancel()
+	headroom := f.budget.Reservation(0)
+	defer headroom.Release()
+	if headroom.Admit(ctx, f.budget.Limit()/16) != nil {
+		return fault.New(fault.Overloaded, "not enough memory for more live queries with large conditions or results; retry later")
 	}
 	return nil
 }
@@ -159,6 +172,11 @@ func (f *feed) waitForMemory(ctx context.Context, bytes int) error {
 func (f *feed) buildNext(w *worker) (m *message, err error) {
 	defer w.leave()
 	ctx := w.ctx
+	if f.internal && wire.RequestIn(ctx) == nil { // A request only determines the first position.
+		w.base += deliveryBytes
+	} else if f.tail != nil {
+		w.base += buildBytes
+	}
 	var v *storage.View
 	if f.fresh.IsZero() {
 		// Acquire the CPU slot before opening the view. Otherwise the view could become outdated
@@ -166,6 +184,12 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		// subscribers.
 		if err := w.enter(); err != nil {
 			return nil, err
+		}
+		if err := w.count(recordBytes); err != nil {
+			return nil, err
+		}
+		if f.results.queries != 0 {
+			growStack(0)
 		}
 		if v, _, err = f.h.Cluster.StaleView(withoutWaiting(ctx), f.app.Number); err != nil {
 			w.leave() // Do not hold the slot while a move has fenced the application.
@@ -180,7 +204,7 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
-		v = v.Prepaid() // The worker reserves memory, and must not wait for it in a CPU slot.
+		v = v.Prepaid(nil) // The worker pays for the visible data.
 		applied, err := storage.AppIndex(v, f.app.Number)
 		if err != nil {
 			return err
@@ -241,15 +265,16 @@ func (f *feed) bind(w *worker, v *storage.View) error {
 			return f.inQuery(i, err)
 		}
 		bytes := scopes[i].Size()
-		size += bytes
-		if err := f.reserveConditions(size); err != nil {
-			return err
-		}
+		size, w.base = size+bytes, w.base+bytes
 		if err := w.count(compileCost(bytes)); err != nil {
 			return err
 		}
 	}
-	f.conditions.Shrink(f.parsed + f.readsSize + size)
+	if f.scopes == nil && f.subscribes && (f.results.queries != 0 || f.parsed+size > freeBytes) {
+		if err := f.admit(w.ctx); err != nil {
+			return err
+		}
+	}
 	before := f.fingerprint
 	f.scopes, f.compiled = scopes, size
 	f.fingerprint = f.computeFingerprint(f.fingerprintOf)
@@ -281,7 +306,7 @@ func (f *feed) compile(w *worker, v *storage.View, i int) (*query.Scope, error) 
 			return s, err
 		}
 	}
-	w.leave() // Release the CPU slot, because the query engine acquires its own.
+	w.leave() // Release the CPU slot, because loading the permissions may block.
 	access, err := f.access(w.ctx)
 	if err != nil {
 		return nil, err
@@ -480,19 +505,17 @@ func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) 
 		}
 		s := f.scopes[at.queryIndex]
 		shape := wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}
-		// Reserve twice the size of the data. Query rows are converted to message items and then to
-		// JSON, so two copies are in memory at any time.
-		reserve := func(rows, bytes int) error {
-			return w.reserve(2 * (p.bytes + bytes + rows*(entityOverhead(&shape)+changeBytes)))
-		}
+		w.inUse = messageCopies * p.bytes
 		var page entities.Result
 		if s.From.ID != 0 {
 			req := f.request(at.queryIndex)
 			req.Limit, req.Cursor = limit.changes-p.count(), at.cursor
-			req.HasCapacity = func(rows, bytes int) bool { return p.bytes+bytes < limit.bytes && reserve(rows, bytes) == nil }
+			req.HasCapacity = func(rows, bytes int) bool {
+				return p.bytes+bytes < limit.bytes && w.Scratch(messageCopies*(bytes+rows*(entityOverhead(&shape)+changeBytes))) == nil
+			}
 			// The query engine always returns at least one row, even if there is no memory for it.
 			var err error
-			page, err = f.fetch(w, v, at.queryIndex, &entities.Read{Request: req, Reserve: func(bytes int) error { return reserve(0, bytes) }})
+			page, err = f.fetch(w, v, at.queryIndex, &entities.Read{Request: req})
 			if errors.Is(err, errNoMemory) && p.count() > 0 {
 				break
 			} else if err != nil {

@@ -1,7 +1,6 @@
 package changes
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"hash/maphash"
@@ -32,19 +31,20 @@ func (f *feed) request(i int) *query.Request {
 
 // fetch performs a read for query i on behalf of the subscriber.
 func (f *feed) fetch(w *worker, v *storage.View, i int, r *entities.Read) (entities.Result, error) {
-	w.leave() // Release the CPU slot, because the query engine acquires its own.
+	w.leave() // Release the CPU slot, because loading the permissions may block.
 	access, err := f.access(w.ctx)
 	if err != nil {
 		return entities.Result{}, err
 	}
 	r.Type, r.Expand = f.queries[i].typ, f.queries[i].expand
+	r.Reserve = func(bytes int) error { return w.Scratch(messageCopies * bytes) }
 	call, done, err := f.h.Data.ListCall(w.ctx, f.app, f.principal, access, v, r.Type)
 	if err != nil {
 		return entities.Result{}, err
 	}
 	defer done()
-	if r.Expand != nil { // Lookups run outside the engine, so wait for a turn after each slice.
-		r.Count = func(bytes int) error {
+	if r.Complete { // Lookups and truncation run outside the engine, so wait for a turn after each slice.
+		r.Count = func(bytes, _ int) error {
 			if w.slice += recordBytes + bytes; w.slice < sliceBytes {
 				return nil
 			}
@@ -57,12 +57,12 @@ func (f *feed) fetch(w *worker, v *storage.View, i int, r *entities.Read) (entit
 
 // refresh returns the result of query i, a window or an aggregate, in a view. u holds the
 // previous result, if there is one, which refresh returns if it is still correct.
-func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult, u *update, reserve func(bytes int) error) (*result, error) {
+func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult, u *update) (*result, error) {
 	if live.Stale() {
 		f.h.counts.reruns.Inc()
 	}
 	// A window can be kept both as stored and as encoded entities.
-	changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return reserve(2 * bytes) })
+	changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return w.Scratch(2 * bytes) })
 	previous, expands := u.results[i], f.queries[i].expand != nil
 	// Expansions also depend on the caller's permissions and groups, which have no journal.
 	if err != nil || !changed && (!expands || !u.outdated.has(i) && f.samePermissions(previous.readAt, u.seen)) {
@@ -72,10 +72,10 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 	for n := range live.Page.Rows {
 		kept += len(live.Page.Rows[n].Entity.JSON) + 4*changeBytes
 	}
+	w.inUse = kept
 	read := &entities.Read{
 		Request: f.request(i), Set: &entities.ReadSet{},
-		Run:     func() (*query.Page, error) { return live.Page, nil },
-		Reserve: func(bytes int) error { return reserve(kept + bytes) },
+		First: live.Page, Complete: true, Truncator: &entities.Truncator{},
 	}
 	page, err := f.fetch(w, v, i, read)
 	if err != nil {
@@ -121,16 +121,9 @@ func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*mess
 	if err != nil {
 		return nil, err
 	}
-	w.leave() // Release the CPU slot, because the query engine acquires its own.
-	reserve := func(bytes int) error {
-		if w.reserve(2*bytes) != nil { // Waiting would repeat the reads for each further row.
-			return errNoResultMemory
-		}
-		return nil
-	}
-	r, err := f.refresh(w, v, 0, live, &update{}, reserve)
-	if err == nil { // A long poll keeps the watches after it has released its message.
-		err = cmp.Or(reserve(r.size), f.replaceReadSets(r.readsSize))
+	r, err := f.refresh(w, v, 0, live, &update{})
+	if err == nil {
+		err = w.addResult(r)
 	}
 	if err != nil {
 		return nil, err
@@ -148,6 +141,6 @@ func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*mess
 		f.addDifference(p, 0, r)
 	}
 	m := f.newMessage(positionAfter(applied), reset, false, p)
-	f.since, f.watches = m.encoded().position, f.watches.with(r.reads)
+	f.since, f.watches, f.readsSize = m.encoded().position, f.watches.with(r.reads), r.readsSize
 	return m, nil
 }

@@ -2,8 +2,6 @@ package changes
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"strconv"
 	"time"
 
@@ -30,7 +28,7 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 			return nil, fault.New(fault.IllegalArgument, "parameter \"wait\" must be an integer between 0 and %d seconds (got %.40q)", maxWait, text)
 		}
 	}
-	f.since = c.Req.Query("since")
+	f.since, f.subscribes = c.Req.Query("since"), f.streaming || wait > 0
 	if last := c.Req.Header("Last-Event-ID"); last != "" {
 		f.since = last
 	}
@@ -38,7 +36,7 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 		return f.serveStream(c.Req)
 	}
 	defer f.release()
-	m, err := f.firstMessage(c.Req)
+	m, err := f.next(c.Req.Context())
 	if err == nil && wait > 0 && m.isEmpty() {
 		m, err = f.longPoll(c.Req, time.Duration(wait)*time.Second, m)
 	}
@@ -49,30 +47,22 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 	if m.size <= chunkBytes {
 		return wire.Raw(200, "application/json", m.json()), nil
 	}
-	body := &reservedBody{}
+	body := &reservedBody{budget: f.budget}
 	body.Reset(m.json())
-	body.memory = f.message.Move()
-	body.memory.Shrink(body.Len())
+	f.budget.Retain(body.Len())
 	return wire.Download(200, "application/json", body, body.Size()), nil
 }
 
 // reservedBody is a response body that keeps its memory reserved until the client has read it.
 type reservedBody struct {
 	bytes.Reader
-	memory fairshare.Reservation
+	budget *fairshare.Budget
 }
 
 // Close implements io.Closer.
 func (b *reservedBody) Close() error {
-	b.memory.Release()
+	b.budget.Close()
 	return nil
-}
-
-func (f *feed) firstMessage(req *wire.Request) (*message, error) {
-	if err := f.reserveConditions(0); err != nil {
-		return nil, err
-	}
-	return f.next(req.Context(), false)
 }
 
 // serveStream starts an event stream. It acquires a stream slot first, so that no work is wasted on
@@ -91,7 +81,7 @@ func (f *feed) serveStream(req *wire.Request) (resp *wire.Response, err error) {
 			release()
 		}
 	}()
-	m, err := f.firstMessage(req)
+	m, err := f.next(req.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +90,7 @@ func (f *feed) serveStream(req *wire.Request) (resp *wire.Response, err error) {
 
 // acquireSlot reserves one of the node's stream slots for the caller.
 func (f *feed) acquireSlot(req *wire.Request) (free func(), err error) {
-	pool, client := req.Streams(), f.client.As(req.Principal.Identity().Key())
+	pool, client := req.Streams(), f.budget.Client()
 	if !pool.Take(client, 1) {
 		return nil, fault.New(fault.Overloaded, "too many streams and long-poll requests are open; retry later")
 	}
@@ -131,7 +121,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 	defer timer.Stop()
 	ctx := entity.WithFreshness(req.Context(), entity.Freshness{Stale: true})
 	for expired := false; m.isEmpty() && !expired; {
-		f.message.Release()
+		f.releaseMessage()
 		if !m.more && t.join(f, false) {
 			select {
 			// The tailer's message only signals that something has changed. Discard it, because
@@ -140,10 +130,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 				f.at = f.waiter.position()
 				// If this node is stopping or can no longer serve the application, return the empty message.
 			// The client's next request will be forwarded to another node or fail.
-			case <-f.subscription.Done():
-				if err := context.Cause(f.subscription); errors.Is(err, errLowMemory) {
-					return nil, err // After an empty message, the client would poll again immediately.
-				}
+			case <-t.ctx.Done():
 				return m, nil
 			case <-req.Abandoned():
 				return m, nil
@@ -154,7 +141,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 				expired = true // The position of m would reveal whether a hidden change woke the request.
 			}
 		}
-		next, err := f.next(ctx, false)
+		next, err := f.next(ctx)
 		if fault.Is(err, fault.NoReplica) { // Forwarding would lose the position of a poll since "now".
 			return m, nil
 		} else if err != nil {

@@ -29,8 +29,6 @@ const (
 	windowRowBytes = 32   // memory that a feed needs to remember one entity of a window
 )
 
-var errNoResultMemory = fault.New(fault.Overloaded, "not enough memory for the results of live queries; retry later")
-
 // feedResults is the state of a feed's windows and aggregates.
 type feedResults struct {
 	queries querySet
@@ -82,20 +80,7 @@ type sharedResults struct {
 	live      [maxQueries]*query.LiveResult
 	last      *update // nil if there are no results yet
 	notBefore time.Time
-	memory    fairshare.Reservation
-	kept      int // part of memory that the results use while changes are applied, in bytes
-}
-
-// reserveScratch reserves memory for the results and for n more bytes. If the memory is not
-// available, it invalidates the given queries and returns false.
-func (s *sharedResults) reserveScratch(n int, queries []int) bool {
-	ok := s.memory.Grow(s.kept + n)
-	if !ok {
-		for _, i := range queries {
-			s.live[i].Invalidate()
-		}
-	}
-	return ok
+	memory    *fairshare.Budget // pays for last
 }
 
 // update is the state of a feed's queries at one point in the log.
@@ -113,6 +98,28 @@ type update struct {
 	base    [maxQueries]*summary
 }
 
+// size returns the memory of the update, which may be nil, in bytes.
+func (u *update) size() (bytes int) {
+	if u == nil {
+		return 0
+	}
+	for _, r := range u.results {
+		if r != nil {
+			bytes += r.size
+		}
+	}
+	if u.message != nil {
+		bytes += u.message.size
+	}
+	return bytes + u.changes.bytes
+}
+
+// addResult charges a new result until the message has been built.
+func (w *worker) addResult(r *result) error {
+	w.base, w.inUse = w.base+r.size+r.readsSize, 0
+	return w.Scratch(0)
+}
+
 // releaseResults releases the feed's reference to the shared results, if it has one.
 func (f *feed) releaseResults() {
 	shared := f.results.shared
@@ -124,7 +131,7 @@ func (f *feed) releaseResults() {
 	defer f.h.mu.Unlock()
 	if shared.refs--; shared.refs == 0 {
 		delete(f.h.mu.results, shared.key)
-		shared.memory.Release()
+		shared.memory.Close()
 	}
 }
 
@@ -139,7 +146,7 @@ func (f *feed) acquireResults() *sharedResults {
 	defer f.h.mu.Unlock()
 	shared := f.h.mu.results[f.sharingKey]
 	if shared == nil {
-		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.h.messages.Reserve(f.client.As(f.principal.Identity().Key()), 0)}
+		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.h.Resources.NewBudget(f.budget.Client())}
 		f.h.mu.results[f.sharingKey] = shared
 	}
 	shared.refs++
@@ -167,7 +174,11 @@ func (f *feed) buildWithResults(w *worker) (*message, error) {
 		return nil, fault.Wrap(w.ctx.Err(), fault.Timeout, "timed out while waiting for the results of live queries")
 	}
 	f.results.locked = true
-	defer func() { f.results.locked = false; <-shared.lock }()
+	defer func() {
+		keep(shared.memory, shared.last.size())
+		f.results.locked = false
+		<-shared.lock
+	}()
 	if f.canUse(shared.last) {
 		m, err := f.messageOf(w, shared.last)
 		if err == nil {
@@ -188,7 +199,6 @@ func (f *feed) buildWithResults(w *worker) (*message, error) {
 
 // buildAt calls [feed.buildNext]. now must be read before the call.
 func (f *feed) buildAt(w *worker, now versions) (*message, error) {
-	growStack(0)
 	m, err := f.buildNext(w)
 	if err == nil {
 		f.results.boundAt = now
@@ -234,24 +244,30 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 		r.sent, r.resetDue = [maxQueries]*summary{}, true
 	}
 	if !r.locked || r.shared.key != f.sharingKey || d.more || len(d.resets) > 0 || reset && d.count() > 0 {
-		r.behind = true
-		// Postpone the reset if there is nothing to send with it.
-		if reset = r.resetDue && (d.count() > 0 || d.at.listing); reset {
-			r.resetDue = false
-		}
-		return f.newMessage(d.at, reset, d.more || f.streaming, &d.changeSet), nil
+		return f.withoutResults(d), nil
 	}
 	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, clock: d.at.clock, changes: d.changeSet, watches: f.watches}
 	started := time.Now()
 	err := panics.Catch(f.h.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
 	r.shared.notBefore = time.Now().Add(delayFactor * time.Since(started))
+	if errors.Is(err, errNoQuota) {
+		return f.withoutResults(d), nil
+	}
 	if err != nil { // Some results may be ahead of the others.
 		r.shared.last, r.shared.live = nil, [maxQueries]*query.LiveResult{}
-		r.shared.memory.Release()
 		return nil, err
 	}
 	r.shared.last = u
 	return f.messageOf(w, u)
+}
+
+// withoutResults completes a draft, and leaves the results for a later message.
+func (f *feed) withoutResults(d *draft) *message {
+	r := &f.results
+	// Postpone the reset if there is nothing to send with it.
+	reset := r.resetDue && (d.count() > 0 || d.at.listing)
+	r.behind, r.resetDue = true, r.resetDue && !reset
+	return f.newMessage(d.at, reset, d.more || f.streaming, &d.changeSet)
 }
 
 // refreshResults brings the shared results up to date with a view, and stores them in u.
@@ -260,19 +276,13 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 	if err := f.applyJournals(w, v, floors, u); err != nil {
 		return err
 	}
-	w.leave() // Release the CPU slot, because the query engine acquires its own.
+	w.leave() // Release the CPU slot, because the calls below may block.
 	if u.seen, err = f.h.versions(w.ctx, f.app.Number); err != nil {
 		return err
 	}
-	size, newReads := u.changes.bytes, 0
+	w.base += u.changes.bytes
 	if shared.last != nil {
 		u.results = shared.last.results
-	}
-	reserve := func(bytes int) error {
-		if !shared.memory.Grow(size + bytes) {
-			return errNoResultMemory
-		}
-		return nil
 	}
 	for i := range f.results.queries.all {
 		previous := u.results[i]
@@ -281,40 +291,35 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		}
 		switch q := &f.queries[i]; {
 		case q.teamList != nil:
-			u.results[i], err = f.refreshTeamList(w, v, i, u, reserve)
+			u.results[i], err = f.refreshTeamList(w, v, i, u)
 		case q.function != nil:
-			u.results[i], err = f.refreshFunction(w, v, i, u, reserve)
+			u.results[i], err = f.refreshFunction(w, v, i, u)
 		case shared.live[i] == nil:
 			if shared.live[i], err = f.h.Engine.NewLiveResult(f.request(i), f.scopes[i]); err != nil {
 				break
 			}
 			fallthrough
 		default:
-			u.results[i], err = f.refresh(w, v, i, shared.live[i], u, reserve)
+			u.results[i], err = f.refresh(w, v, i, shared.live[i], u)
 		}
 		if err == nil && u.results[i] != previous {
-			newReads += u.results[i].readsSize
-			err = f.reserveConditions(f.compiled + newReads)
+			err = w.addResult(u.results[i])
 		}
 		if err != nil {
 			return f.inQuery(i, err)
 		}
-		size, u.watches = size+u.results[i].size, u.watches.with(u.results[i].reads)
+		u.watches = u.watches.with(u.results[i].reads)
 	}
-	// The update's message is a further copy of whatever has changed, and is charged when it is built.
-	shared.memory.Shrink(size)
-	return reserve(0)
+	return nil
 }
 
 // applyJournals passes the changes since the last update to the shared results, and sets
-// u.outdated.
+// u.outdated. It first admits the runs of the outdated functions.
 func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *update) error {
 	shared := f.results.shared
 	if shared.last == nil {
-		return nil
+		return f.admitRuns(f.results.queries)
 	}
-	shared.kept = shared.memory.Size()
-	defer func() { shared.memory.Shrink(shared.kept) }()
 	after, clock := shared.last.at, shared.last.clock
 	if a := f.waiter.subscriberGroup; a != nil && a.watches != nil && a.watches == shared.last.watches {
 		after, clock = max(after, f.waiter.from), max(clock, f.waiter.clock) // The tailer has ruled out the changes in between.
@@ -329,6 +334,9 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *upd
 		reads = append(reads, shared.last.results[i].reads...)
 	}
 	if u.outdated, err = f.affectedQueries(w, v, reads, since, nil); err != nil {
+		return err
+	}
+	if err := f.admitRuns(u.outdated); err != nil {
 		return err
 	}
 	byCollection := map[entity.CollectionID][]int{}
@@ -351,8 +359,8 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *upd
 }
 
 // applyJournal passes the changes of one collection to the given queries. It applies the oldest
-// replaced version and the current version of each changed entity. If there are too many changes
-// or memory is short, it invalidates the results instead.
+// replaced version and the current version of each changed entity. If there are too many changes,
+// it invalidates the results instead.
 func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, after uint64, queries []int) (err error) {
 	shared, app := f.results.shared, f.app.Number
 	journal := &journalReader{from: &source{id: id}}
@@ -369,9 +377,6 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 			return nil
 		}
 		r, err := entity.DecodeJournalEntry(journal.it.Value())
-		if !shared.reserveScratch(len(r.Former), queries) {
-			return err
-		}
 		if err == nil {
 			err = w.count(recordBytes + len(r.Former))
 		}
@@ -408,22 +413,19 @@ func (f *feed) applyChange(w *worker, v *storage.View, id entity.CollectionID, r
 	if current != nil {
 		size = len(current.JSON)
 	}
-	// The worker yields while it holds both versions and the case-folded text of one.
-	shared, scratch := f.results.shared, len(r.Former)+size+max(len(r.Former), size)
-	if err != nil || !shared.reserveScratch(scratch, queries) {
+	if err != nil {
 		return err
 	}
 	for _, i := range queries {
 		if err := w.count(len(r.Former) + size); err != nil {
 			return err
 		}
-		before := shared.live[i].GroupsSize()
-		err := shared.live[i].Apply(former, current, w)
-		growth := shared.live[i].GroupsSize() - before
-		if err != nil || !shared.reserveScratch(scratch+growth, queries) {
+		live := f.results.shared.live[i]
+		before := live.GroupsSize()
+		if err := live.Apply(former, current, w); err != nil {
 			return err
 		}
-		shared.kept += growth
+		w.inUse += max(0, live.GroupsSize()-before)
 	}
 	return nil
 }
@@ -437,9 +439,6 @@ func (f *feed) messageOf(w *worker, u *update) (*message, error) {
 	for i := range r.queries.all {
 		size += u.results[i].readsSize
 	}
-	if err := f.replaceReadSets(size); err != nil {
-		return nil, err
-	}
 	shareable := r.sent == u.base && !r.resetDue
 	m := u.message
 	if !shareable || m == nil {
@@ -451,10 +450,11 @@ func (f *feed) messageOf(w *worker, u *update) (*message, error) {
 		at.clock = u.clock
 		m = f.newMessage(at, r.resetDue, false, &p)
 	}
-	if err := w.reserve(2 * m.size); err != nil {
+	if err := w.Scratch(messageCopies*m.size + max(0, size-f.readsSize)); err != nil {
 		return nil, err
 	}
-	if m.encoded(); shareable && u.message == nil && r.shared.memory.Grow(r.shared.memory.Size()+m.size) {
+	f.readsSize = size
+	if m.encoded(); shareable {
 		u.message = m
 	}
 	for i := range r.queries.all {

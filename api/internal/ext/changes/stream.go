@@ -21,7 +21,6 @@ import (
 // to do, because a goroutine stack would dominate the memory use of an idle stream.
 type stream struct {
 	*feed
-	tail *tailer
 	conn net.Conn
 	// wakeups counts the calls to wake that have not been handled yet. It is positive while the
 	// stream's goroutine is running, and stays positive after the stream closes.
@@ -58,11 +57,12 @@ func (f *feed) streamResponse(first *message, release func()) *wire.Response {
 			return s.writeFirst(fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500)), first.encoded().event)
 		})
 		first = nil // Allow the message to be garbage collected now that it has been sent.
-		f.message.Release()
+		f.releaseMessage()
 		unwatch()
 
-		f.waiter.stream, s.tail, s.keepAliveTimer = s, f.h.acquireTailer(f), time.AfterFunc(f.h.cfg.KeepAliveInterval, s.wake)
-		unwatch = context.AfterFunc(s.subscription, s.interrupt)
+		f.h.acquireTailer(f)
+		f.waiter.stream, s.keepAliveTimer = s, time.AfterFunc(f.h.cfg.KeepAliveInterval, s.wake)
+		unwatch = context.AfterFunc(s.tail.ctx, s.interrupt)
 		unwatchClient := context.AfterFunc(wire.ClientContext(conn), s.wake)
 		s.release = func() {
 			unwatch()
@@ -152,7 +152,7 @@ func writeEscaped(w io.Writer, b []byte) error {
 
 // keepAlive sends an event that contains only the current position.
 func (s *stream) keepAlive() error {
-	return s.write(s.subscription, []byte("id: "+s.encodePosition(&s.at)+"\n\n"))
+	return s.write(s.tail.ctx, []byte("id: "+s.encodePosition(&s.at)+"\n\n"))
 }
 
 // interrupt aborts any blocked write and wakes the stream, so that the stream notices that its
@@ -174,7 +174,7 @@ func (s *stream) wake() {
 func (s *stream) work() {
 	for calls := s.wakeups.Load(); calls > 0; calls = s.wakeups.Add(-calls) {
 		if err := panics.Catch(s.h.Log, "live query stream", s.run); err != nil {
-			if s.subscription.Err() == nil {
+			if s.tail.ctx.Err() == nil {
 				s.h.Log.Debug("live query stream closed", "application", s.app.Number, "error", err)
 			}
 			s.release()
@@ -186,7 +186,7 @@ func (s *stream) work() {
 // run sends messages until the stream has to wait for more changes. A non-nil error means that the
 // stream must be closed.
 func (s *stream) run() error {
-	for s.subscription.Err() == nil {
+	for s.tail.ctx.Err() == nil {
 		if err := wire.ClientContext(s.conn).Err(); err != nil {
 			return err
 		}
@@ -200,12 +200,12 @@ func (s *stream) run() error {
 			}
 		}
 		err = s.send(m)
-		s.message.Release()
+		s.releaseMessage()
 		if err != nil {
 			return err
 		}
 	}
-	return s.subscription.Err()
+	return s.tail.ctx.Err()
 }
 
 // send writes a message, unless it contains nothing that the client needs.
@@ -219,16 +219,15 @@ func (s *stream) send(m *message) error {
 	}
 	s.morePending = m.more
 	s.h.counts.messages.Inc()
-	return s.write(s.subscription, m.encoded().event)
+	return s.write(s.tail.ctx, m.encoded().event)
 }
 
 // catchUp builds a message specifically for this stream, for use when it cannot use the tailer's
-// shared message. The work is throttled so that writes take priority, unless the stream is sending
-// the full query results.
+// shared message.
 func (s *stream) catchUp() (*message, error) {
 	s.h.counts.behind.Inc()
 	defer s.h.counts.behind.Dec()
-	return s.next(s.subscription, !s.at.listing)
+	return s.next(s.tail.ctx)
 }
 
 // receive returns the message that the tailer has delivered. It returns nil if the stream is still
@@ -276,17 +275,17 @@ func (s *stream) receive() (*message, error) {
 func (s *stream) acceptMessage(m *message) (*message, error) {
 	s.at = s.waiter.position()
 	// For a feed with windows or aggregates, the message only signals that something has changed.
-	if m == nil || s.results.queries != 0 || m.size > 2*maxMessage || !s.message.Grow(m.size) {
+	if m == nil || s.results.queries != 0 || m.size > 2*maxMessage || !s.message.TryGrow(m.size) {
 		return nil, nil
 	}
 	if !s.authorized(m.seen) {
 		if rebind, err := s.reauthorize(s.h.ctx); err != nil || rebind {
-			s.message.Release()
+			s.releaseMessage()
 			return nil, err
 		}
 	}
 	if m.size > sliceBytes {
-		w := s.newWorker(s.subscription, false)
+		w := s.newWorker(s.tail.ctx)
 		if err := w.enter(); err != nil {
 			return nil, err
 		}

@@ -25,9 +25,6 @@ const (
 	// delayFactor times the duration of the previous round.
 	minRoundDelay = 10 * time.Millisecond
 	delayFactor   = 3
-	// maxPacingDelay is the maximum time that a CPU slot is left idle after each time slice spent
-	// on a stream that is catching up. The delay leaves CPU time for writes.
-	maxPacingDelay = 250 * time.Millisecond
 	// deliveryBatchSize is the number of subscribers that the tailer notifies at a time. It pauses
 	// between batches to leave CPU time for writes.
 	//
@@ -59,6 +56,10 @@ type tailer struct {
 	ctx  context.Context // canceled when the node can no longer serve the application, or shuts down
 	stop context.CancelFunc
 	refs int // number of subscribers; guarded by Handlers.mu
+
+	// authorizing is held while a subscriber rechecks its caller's access, because one change can make
+	// all of them do so. A check may block, so it cannot hold a CPU slot.
+	authorizing sync.Mutex
 
 	accessChanged chan struct{} // signals that credentials or permissions may have changed
 	trimDue       atomic.Bool   // true if removed groups, which are no longer charged, hold too much memory
@@ -221,15 +222,8 @@ func (t *tailer) recheckAccess() time.Duration {
 	return max(minRecheckDelay, delay)
 }
 
-// tailerAccount is a placeholder account ID that gives tailers their own resource quota, separate
-// from clients at the same address.
-var tailerAccount = entity.ID{15: 1}
-
 // acquireTailer returns the tailer of a feed's application, and starts one if necessary. The caller
 // must release it with releaseTailer.
-//
-// The resources that a new tailer uses count against the IP address of the subscriber that started
-// it. This prevents a client from multiplying its quota by subscribing to many applications.
 func (h *Handlers) acquireTailer(f *feed) *tailer {
 	app := f.app.Number
 	h.mu.Lock()
@@ -242,9 +236,9 @@ func (h *Handlers) acquireTailer(f *feed) *tailer {
 		t.mu.watching = watchGroups{bySet: map[*watchSet]*subscriberGroup{}, unfiled: map[*subscriberGroup]struct{}{}}
 		t.watches = watchIndex{table: watchTable{}, usesAccount: map[*watcher]struct{}{}}
 		t.ctx, t.stop = context.WithCancel(h.ctx)
-		client := f.client.As(tailerAccount)
-		t.memory, t.cache = h.messages.Reserve(client, freeBytes), h.messages.Reserve(client, freeBytes)
-		t.worker = worker{ctx: t.ctx, queue: h.Queue, client: client, shared: true, memory: &t.memory, clockScans: h.counts.clockScans}
+		budget := h.Resources.NewBudget(serverClient(f.app))
+		t.memory, t.cache = budget.Reservation(freeBytes), budget.Reservation(freeBytes)
+		t.worker = worker{ctx: t.ctx, budget: budget, shared: true, memory: &t.memory, clockScans: h.counts.clockScans}
 		h.mu.tails[app] = t
 		h.running.Go(func() {
 			if !panics.Run(h.Log, "live query tailer", func() { t.run(t.ctx) }) && t.ctx.Err() == nil {
@@ -253,8 +247,7 @@ func (h *Handlers) acquireTailer(f *feed) *tailer {
 		})
 	}
 	t.refs++
-	f.subscription, h.mu.subscribers[f] = context.WithCancelCause(t.ctx)
-	notify(h.subscribed)
+	f.tail = t
 	return t
 }
 
@@ -265,10 +258,6 @@ func (h *Handlers) releaseTailer(t *tailer, f *feed) {
 	t.mu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if cancel := h.mu.subscribers[f]; cancel != nil {
-		cancel(nil)
-		delete(h.mu.subscribers, f)
-	}
 	if t.refs--; t.refs == 0 {
 		t.stop()
 		if h.mu.tails[t.app] == t {
@@ -311,7 +300,7 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	if a == nil {
 		a = &subscriberGroup{
 			feed:    &feed{h: f.h, app: f.app, queries: f.queries, multiQuery: f.multiQuery, scopes: f.scopes, fingerprint: f.fingerprint, sharingKey: f.sharingKey, strict: f.strict, hashes: f.hashes},
-			waiting: map[*waiter]struct{}{}, cachedSince: notIndexed, size: max(freeBytes, f.conditions.Size()),
+			waiting: map[*waiter]struct{}{}, cachedSince: notIndexed, size: max(freeBytes, f.parsed+f.compiled),
 		}
 		for i, s := range f.scopes {
 			a.usesAccount = a.usesAccount || s.UsesAccount() || f.queries[i].teamList != nil
@@ -439,7 +428,7 @@ func (t *tailer) run(ctx context.Context) {
 		case <-t.watches.nextTick():
 		case <-t.wake:
 		}
-		t.worker.busy, t.worker.pauses, t.worker.pauseLimit = 0, 0, roundPauses()
+		t.worker.busy, t.worker.inUse, t.worker.pauses, t.worker.pauseLimit = 0, 0, 0, roundPauses()
 		list, err := t.round(ctx)
 		if err != nil {
 			if ctx.Err() == nil {

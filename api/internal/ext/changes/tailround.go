@@ -27,7 +27,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
-		v = v.Prepaid()                // The worker reserves memory, and must not wait for it in a CPU slot.
+		v = v.Prepaid(nil)
 		if v.Partition() != t.polled { // The application may have moved.
 			stop, err := t.h.Cluster.PollCommitIndex(ctx, t.app)
 			if err != nil {
@@ -73,7 +73,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		changeSets := make(map[*subscriberGroup]*changeSet)
 		for _, c := range g.list {
 			t.distribute(changeSets, c)
-			if err := t.worker.count(8 * (len(c.out) + len(c.in))); err != nil {
+			if err := t.worker.skip(8 * (len(c.out) + len(c.in))); err != nil {
 				return err
 			}
 		}
@@ -237,7 +237,7 @@ func (t *tailer) advance(applied uint64, seen versions, changeSets map[*subscrib
 		m := a.feed.newMessage(positionAfter(applied), false, more, p.split()...)
 		m.seen = seen
 		send(a, m)
-		if cached += m.size; cached > roundLimit.bytes || !t.cache.Grow(cached) {
+		if cached += m.size; cached > roundLimit.bytes || !t.cache.TryGrow(cached) {
 			a.cachedSince = applied
 			continue
 		}

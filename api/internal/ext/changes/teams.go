@@ -33,7 +33,7 @@ func (f *feed) teamListScope(v *storage.View, q *collectionQuery) (*query.Scope,
 }
 
 // refreshTeamList is like [feed.refresh], for a team list. u holds the previous result.
-func (f *feed) refreshTeamList(w *worker, v *storage.View, i int, u *update, reserve func(bytes int) error) (*result, error) {
+func (f *feed) refreshTeamList(w *worker, v *storage.View, i int, u *update) (*result, error) {
 	if previous := u.results[i]; previous != nil && f.samePermissions(previous.readAt, u.seen) {
 		return previous, nil
 	}
@@ -42,10 +42,8 @@ func (f *feed) refreshTeamList(w *worker, v *storage.View, i int, u *update, res
 	}
 	defer w.leave()
 	rows, err := f.queries[i].teamList.Read(v, f.app.Number, f.viewer.User, func(read, size int) error {
-		if err := reserve(2 * size); err != nil {
-			return err
-		}
-		return w.skip(recordBytes + read)
+		w.inUse = messageCopies * size
+		return w.count(recordBytes + read)
 	})
 	if err != nil {
 		return nil, err

@@ -12,13 +12,17 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query"
 )
 
 const (
-	// freeBytes is the amount of memory, in bytes, that a feed may use without drawing on a shared
-	// pool. A feed gets this allowance once for its query conditions and once for its current
+	// freeBytes is the amount of memory, in bytes, that a feed may use without a charge.
+	// A feed gets this allowance once for its query conditions and once for its current
 	// message. The total is bounded because the number of streams and connections is limited.
 	freeBytes = 4 << 10
+	// buildBytes is the memory for the stack, the view and the iterators of a stream that builds its
+	// own message. It limits the number of streams that catch up concurrently.
+	buildBytes = 128 << 10
 	// changeBytes is the memory overhead of tracking one change for one query, in bytes.
 	changeBytes = 64
 	// maxMessage is the size limit, in bytes, for the changes that describe a single entity, which
@@ -54,7 +58,7 @@ func roundPauses() int { return maxPauses/2 + rand.IntN(maxPauses) }
 const maxSkipTime = 5 * time.Second
 
 var (
-	// errNoMemory indicates that the client's share of message memory is exhausted. The required
+	// errNoMemory indicates that the client's share of memory is exhausted. The required
 	// amount is recorded in worker.needed.
 	errNoMemory = errors.New("not enough memory for live query message")
 	// errTooCostly indicates that a tailer's round has exceeded its limit on time slices.
@@ -63,13 +67,11 @@ var (
 	errTooLarge = errors.New("change exceeds the maximum message size")
 )
 
-// A worker charges the CPU time and memory used to build messages to one client. It runs in short
-// time slices on a fair queue. It implements query.Meter and is not safe for concurrent use.
+// A worker charges the CPU time and memory used to build messages to one budget. It runs in short
+// time slices. It implements query.Meter and is not safe for concurrent use.
 type worker struct {
 	ctx    context.Context // stored because the methods of query.Meter take no context
-	queue  *fairshare.Queue
-	client fairshare.Client
-	paced  bool // true if the CPU slot is kept idle briefly after each time slice, to leave CPU time for writes
+	budget *fairshare.Budget
 	shared bool // true if the work is done on behalf of all streams of an application
 
 	clockScans prometheus.Counter
@@ -81,8 +83,10 @@ type worker struct {
 	read       int           // total bytes read
 	slice      int           // bytes read in the current slice
 
+	// The next charge covers the sum of base and inUse, in bytes.
 	memory *fairshare.Reservation
-	inUse  int // size of the current memory reservation, in bytes
+	base   int // memory for everything except the message, such as conditions and new results
+	inUse  int // memory for the message
 	needed int // size of the most recently denied reservation, in bytes
 }
 
@@ -91,8 +95,10 @@ func (w *worker) enter() error {
 	if !w.started.IsZero() {
 		return nil
 	}
-	if !w.queue.Enter(w.ctx, w.client, 1) {
-		return fault.Wrap(context.Cause(w.ctx), fault.Overloaded, "too many live queries are waiting for CPU time; retry later")
+	w.budget.Begin()
+	if err := w.budget.Acquire(w.ctx); err != nil {
+		w.budget.End()
+		return err
 	}
 	w.started, w.slice = time.Now(), 0
 	return nil
@@ -103,13 +109,8 @@ func (w *worker) leave() {
 	if w.started.IsZero() {
 		return
 	}
-	took, queue, client := time.Since(w.started), w.queue, w.client
-	w.started, w.busy = time.Time{}, w.busy+took
-	if w.paced {
-		time.AfterFunc(min(delayFactor*took, maxPacingDelay), func() { queue.Leave(client, 1) })
-	} else {
-		queue.Leave(client, 1)
-	}
+	w.started, w.busy = time.Time{}, w.busy+time.Since(w.started)
+	w.budget.End()
 }
 
 // Pause implements query.Meter.
@@ -129,30 +130,43 @@ func (m probeMeter) Pause(int) error { return m.yield() }
 
 // yield releases the CPU slot and waits for the next time slice.
 func (w *worker) yield() error {
-	w.queue.Pause(w.ctx, w.client, func() {
-		w.leave()
-		runtime.Gosched()
-	})
+	if err := w.enter(); err != nil {
+		return err
+	}
+	w.busy += time.Since(w.started)
+	err := w.budget.Yield(w.ctx)
+	runtime.Gosched()
 	w.started, w.slice = time.Now(), 0
-	if err := w.ctx.Err(); err != nil {
+	if err != nil {
 		w.leave()
-		return fault.Wrap(err, fault.Timeout, "timed out while building the live query message")
+		return fault.Wrap(w.ctx.Err(), fault.Timeout, "timed out while building the live query message")
 	}
 	return nil
 }
 
-// Scratch implements [query.Meter].
-func (w *worker) Scratch(bytes int) error { return w.grow(w.inUse + bytes) }
+// Scratch implements [query.Meter]. It charges the worker's memory and the given number of further
+// bytes, or returns errNoMemory. It never waits, because thousands of streams could each hold a
+// view and a large entity in the meantime. Instead, the message ends early, or [feed.next] waits.
+func (w *worker) Scratch(bytes int) error {
+	if total := w.base + w.inUse + bytes; !w.memory.TryGrow(total) {
+		w.needed = total
+		return errNoMemory
+	}
+	return nil
+}
 
-// count records that the given number of bytes were processed, and yields if the current time slice
-// is used up.
+// count charges the memory for processing data of the given size, and yields if the current time
+// slice is used up. The data may already have been read, because the worker holds a CPU slot.
 func (w *worker) count(bytes int) error {
+	if err := w.Scratch(query.EntityCopies * bytes); err != nil {
+		return err
+	}
 	w.read += bytes
 	return w.skip(bytes)
 }
 
-// skip is like count, but does not add to the total bytes read. It is used for data that the client
-// cannot read, which must not affect where a message ends.
+// skip is like count, but records only CPU time. It is used for data that the client cannot read,
+// which must not affect where a message ends.
 func (w *worker) skip(bytes int) error {
 	if w.slice += bytes; w.slice < sliceBytes {
 		return nil
@@ -184,24 +198,9 @@ func (w *worker) skipDeadline() time.Time {
 	return time.Now().Add(limit)
 }
 
-// reserve grows the worker's memory reservation to the given total number of bytes, or returns
-// errNoMemory. It never waits for memory, because workers that each hold some memory while waiting
-// for more could deadlock.
-func (w *worker) reserve(bytes int) error {
-	err := w.grow(bytes)
-	if err == nil {
-		w.inUse = bytes
-	}
-	return err
-}
-
-func (w *worker) grow(bytes int) error {
-	if !w.memory.Grow(bytes) {
-		w.needed = bytes
-		return errNoMemory
-	}
-	return nil
-}
+// keep moves memory that a worker has charged to a budget that outlives the message, so that this
+// budget holds the given total. The caller must then release the worker's charge.
+func keep(b *fairshare.Budget, bytes int) { b.Overdraw(max(0, bytes) - b.Used()) }
 
 // entityOverhead returns an upper bound for the bytes that [wire.AppendEntity] adds to the stored
 // JSON of an entity.

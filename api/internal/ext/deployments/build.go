@@ -185,7 +185,7 @@ func (b *builder) catchUp(ctx context.Context) error {
 	for _, cp := range b.Copies {
 		var marked []entity.Seq
 		err := b.read(ctx, func(v *storage.View) error {
-			return tables.Each(v.Streaming(), tables.Marks.In(b.task.App).Of(cp.ID), func(seq entity.Seq, _ struct{}) {
+			return tables.Each(v, tables.Marks.In(b.task.App).Of(cp.ID), func(seq entity.Seq, _ struct{}) {
 				backlog++
 				if len(marked) < maxListed {
 					marked = append(marked, seq)
@@ -276,11 +276,12 @@ func (b *builder) count(ctx context.Context) {
 // step migrates, validates and copies the next entities of the scan. If marked is not nil, it takes
 // the leading entities of that list instead, and removes them from it.
 func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq) error {
-	client, start := fairshare.ID(b.app.Organization), time.Now()
-	if !b.s.steps.Enter(ctx, client, 1) {
+	start := time.Now()
+	ticket := b.s.steps.Acquire(ctx, fairshare.Client{}, []entity.ID{b.app.Organization})
+	if ticket == nil {
 		return context.Cause(ctx)
 	}
-	defer b.s.steps.Leave(client, 1)
+	defer ticket.Release()
 	b.queued += time.Since(start)
 	var stored []entity.Entity
 	err := b.read(ctx, func(v *storage.View) (err error) {
@@ -325,7 +326,7 @@ func (b *builder) reportFailure(ctx context.Context, op command.BuildStep, list 
 // readUnscanned returns the entities for the next step of a scan. The last step ends with the
 // sequence number cp.Last, which has only a placeholder if no entity has it.
 func readUnscanned(v *storage.View, app entity.AppID, cp *entity.Copy) (list []entity.Entity, err error) {
-	it, err := storage.ScanEntities(v.Streaming(), app, cp.ID, cp.Cursor, cp.Last+1)
+	it, err := storage.ScanEntities(v, app, cp.ID, cp.Cursor, cp.Last+1)
 	if err != nil {
 		return nil, err
 	}
@@ -349,7 +350,7 @@ func readUnscanned(v *storage.View, app entity.AppID, cp *entity.Copy) (list []e
 func readListed(v *storage.View, app entity.AppID, c entity.CollectionID, seqs []entity.Seq) (list []entity.Entity, err error) {
 	for size := 0; len(list) < min(len(seqs), stepEntities) && size < stepBytes && err == nil; {
 		var e entity.Entity
-		e, _, err = storage.ReadEntity(v.Transient(), app, c, seqs[len(list)])
+		e, _, err = storage.ReadEntity(v, app, c, seqs[len(list)])
 		e.Seq = seqs[len(list)]
 		list, size = append(list, e), size+len(e.JSON)
 	}

@@ -44,8 +44,9 @@ type service struct {
 	directory *directory.Directory
 	backoff   time.Duration // delay before a build repeats a failed step
 	log       *slog.Logger
-	// steps limits the concurrent steps of all builds, and therefore their memory.
-	steps *fairshare.Queue
+	// steps lets each organization run one step at a time. A charge could not limit the steps,
+	// because they could then fill the share in which their migrations must be admitted.
+	steps fairshare.Locks[entity.ID]
 
 	builds *prometheus.CounterVec
 	pauses prometheus.Counter
@@ -53,14 +54,11 @@ type service struct {
 
 // Install adds the routes and the task of deployments, and deploys the settings of collections.
 func Install(h *ext.Host, parts Parts) {
-	slots := max(2, fairshare.NumCPU)
 	s := &service{
 		Parts: parts, cluster: h.Cluster, directory: h.Directory, backoff: h.Backoff, log: h.Log.With("part", "deployments"),
-		steps:  fairshare.NewQueue(slots, math.MaxInt32),
 		builds: metrics.CounterVec(h.Metrics, "trellis_deployments_builds_total", "Builds that this node has completed, by state: active, failed or passed.", "state"),
 		pauses: metrics.Counter(h.Metrics, "trellis_deployments_pauses_total", "Times that a build has paused writes for up to one second in order to activate."),
 	}
-	s.steps.SetClientLimit(slots / 2)                          // A handler can make a step take seconds.
 	s.builds.WithLabelValues(entity.DeploymentFailed.String()) // An alert needs a zero to detect the first failure.
 	h.AddRoutes(s.routes()...)
 	// A step lasts for the whole build, which ends itself if it makes no progress.

@@ -70,7 +70,7 @@ func (p *plan) park() error {
 	if p.parked {
 		return nil
 	}
-	release, err := p.req.Park()
+	release, err := p.req.Park(p.req.BodyMemory())
 	if err == nil {
 		p.parked, p.release = true, append(p.release, release)
 	}
@@ -151,11 +151,9 @@ func (p *plan) addSite(c *route.Call, text []byte) error {
 // addFunctions adds a bundle if it has changed or has pending migrations, or if always is true. It
 // returns the bundle's manifest.
 func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.Manifest, error) {
-	release, err := p.s.Functions.Reserve(&c.App.Application, len(source))
-	if err != nil {
+	if err := p.req.Budget().Charge(p.req.Context(), functions.PlanBytes(source)); err != nil {
 		return nil, err
 	}
-	p.release = append(p.release, release)
 	if err := cmp.Or(c.InitializeApp(), p.park()); err != nil {
 		return nil, err
 	}

@@ -44,6 +44,7 @@ type eventLoop struct {
 	pending              map[int]context.CancelFunc // unfinished requests, by number; nil if aborted
 	responded            []int                      // numbers of the fetches whose headers have arrived
 	fetches, appRequests int
+	requestBytes         int            // memory of the unfinished requests
 	response             *wire.Response // result of an endpoint
 	responseBytes        int
 	redirects            bool // whether the response is a redirect
@@ -56,8 +57,15 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 	ctx, cancel := context.WithTimeout(parent, r.runtime.elapsed)
 	defer cancel()
 	defer context.AfterFunc(r.s.stopping, cancel)()
+	// All actions of an organization are one client. However long they wait, they therefore leave
+	// memory for the organization's other work, which includes their own requests to ctx.app.
+	org := r.app.Organization
+	ctx = fairshare.WithBudget(ctx, r.s.parts.Resources.NewBudget(fairshare.ID(org).For(org)))
 	if err := r.startAction(ctx); err != nil {
 		return nil, err
+	}
+	if r.onStart != nil {
+		r.onStart()
 	}
 	l := &eventLoop{
 		id: id, ctx: ctx, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
@@ -70,7 +78,7 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 		cancel()
 		l.timer.Stop()
 		l.workers.Wait()
-		r.guest.Close()
+		r.guest.Stop()
 	}()
 	err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name)
 	for err == nil && r.result == nil {
@@ -134,8 +142,8 @@ func (r *run) startAction(ctx context.Context) (err error) {
 		r.secrets, err = r.s.openSecrets(v, r.app)
 		return err
 	})
-	if err == nil {
-		err = r.guest.Charge(secretBytes(r.secrets))
+	for _, value := range r.secrets {
+		r.inputBytes += len(value)
 	}
 	if err != nil {
 		r.guest.Close()
@@ -159,10 +167,7 @@ func (s *Service) StopActions() { s.stopActions() }
 // opContext returns the parts of ctx that only actions and endpoints have.
 func opContext(_ context.Context, r *run, _ string) (string, error) {
 	text, err := json.Marshal(map[string]any{"id": r.loop.id, "secrets": r.secrets})
-	if err != nil {
-		return "", err
-	}
-	return string(text), r.guest.Charge(2 * int64(len(text)))
+	return string(text), err
 }
 
 // opWake sets the delay until the next timer event, in milliseconds. An empty payload clears it.
@@ -186,37 +191,23 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 	if err != nil {
 		return nil, err
 	}
-	// The arguments stay in memory for minutes. Limit them by caller, so that one caller cannot take
-	// the organization's whole share. The request also keeps its body, which can be far larger.
-	size, from := int64(len(r.args)+max(len(r.args), req.BodyMemory())), fairshare.Address(req.Address()).In(uint32(req.App.Number))
-	if !s.actionArgs.Take(from, size) {
-		return nil, errNoMemory()
-	}
-	defer s.actionArgs.Release(from, size)
-	if !s.engine.Reserve(req.App.Organization, size) {
-		return nil, errNoMemory()
-	}
-	defer s.engine.Release(req.App.Organization, size)
 	// From here on the request may have effects, so it must not be forwarded. Its outcome must not
 	// be recorded under its idempotency key either, because a retry runs the action again.
 	if _, _, err := req.PrepareCommand(0); err != nil {
 		return nil, err
 	}
-	release, err := req.Park()
+	r.inputBytes = req.BodyMemory()
+	size := len(r.args) + r.inputBytes // The caller pays until the action is admitted.
+	release, err := req.Park(size)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+	r.onStart = func() { req.Budget().Release(size) }
 	// Other goroutines use the context, so it must not refer to the request.
 	result, err := r.act(req.StreamContext(), id.String())
 	if l := wire.LocalityOf(req.Context()); l != nil && r.loop == nil && fault.Is(err, fault.NoReplica) {
 		l.Retract(req.App.Number) // The function has not been called, so another node can run it.
 	}
-	if err == nil { // The run's memory has been released, but a slow client can keep the response in memory.
-		err = req.ReserveResponse(len(result.JSON) + r.loop.responseBytes)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return result, nil
+	return result, err
 }

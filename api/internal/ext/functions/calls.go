@@ -75,9 +75,6 @@ func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
 		}
 		first, after = state, at
 	}
-	if err := req.ReserveResponse(limit * (entity.MaxCallError + 256)); err != nil {
-		return nil, err
-	}
 	calls, cursor := []Call{}, ""
 	err = cluster.Read(req.Context(), s.parts.Cluster, app.Number, func(v *storage.View) error {
 		size, position := uint64(0), ""

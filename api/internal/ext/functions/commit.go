@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/internal/backoff"
@@ -19,19 +18,20 @@ import (
 )
 
 const (
-	maxReloads    = 10                    // attempts to start a run while its deployment keeps being replaced
-	backoffAfter  = 10                    // conflicts after which a mutation backs off between attempts
-	maxConflicts  = 100                   // conflicts after which a mutation fails
-	reserveAfter  = 2                     // conflicts after which a mutation reserves the failed read
-	commitTime    = 2 * time.Second       // time that must remain for an attempt after a backoff
-	maxRetryDelay = 50 * time.Millisecond // upper bound of the random backoff
-	maxProposals  = 3                     // attempts to propose a command that times out
-	journalTime   = 10 * time.Minute      // time for which a conflict keeps a collection's journal
-	maxCommand    = 4 << 20               // maximum size of a Commit, in bytes
+	maxReloads   = 10                    // attempts to start a run while its deployment keeps being replaced
+	backoffAfter = 10                    // conflicts after which a mutation backs off between attempts
+	maxConflicts = 100                   // conflicts after which a mutation fails
+	pauseAfter   = 2                     // conflicts after which a mutation requests a pause of other writes
+	pauseMargin  = 50 * time.Millisecond // added to that pause for each conflict, for replication and clock skew
+	commitTime   = 2 * time.Second       // time that must remain for an attempt after a backoff
+	retryDelay   = 5 * time.Millisecond  // added to the upper bound of the random backoff for each conflict
+	maxProposals = 3                     // attempts to propose a command that times out
+	journalTime  = 10 * time.Minute      // time for which a conflict keeps a collection's journal
+	maxCommand   = 4 << 20               // maximum size of a Commit, in bytes
 )
 
 var (
-	queryRuntime    = runtime{cpu: time.Second, elapsed: 15 * time.Second, maxArgs: 1 << 20, maxResult: 1 << 20, ops: []map[string]hostOp{callOps, readOps}}
+	queryRuntime    = runtime{cpu: time.Second, elapsed: 15 * time.Second, maxArgs: 1 << 20, maxResult: maxReadBytes, ops: []map[string]hostOp{callOps, readOps}}
 	mutationRuntime = runtime{cpu: time.Second, elapsed: 15 * time.Second, maxArgs: 1 << 20, maxResult: command.MaxResult, ops: []map[string]hostOp{callOps, readOps, writeOps, scheduleOps}}
 )
 
@@ -63,7 +63,6 @@ func (e contentionError) Unwrap() error { return e.error }
 // attempt runs the function once on a new view, and returns the transaction and sets r.result. It
 // holds neither the view nor an instance afterward.
 func (r *run) attempt(ctx context.Context) (tx *transaction, err error) {
-	ctx = readbudget.NoWait(ctx) // Other readers may be waiting for the run's instance or locks.
 	for range maxReloads {
 		if r.record.Attempts > 0 {
 			ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
@@ -85,11 +84,6 @@ func (r *run) attemptOn(ctx context.Context, v *storage.View) (*transaction, err
 	if err := r.refresh(ctx, v); err != nil {
 		return nil, err
 	}
-	release, err := r.reserveHookTurn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
 	data, done, err := r.s.parts.Data.Direct(ctx, r.app, v)
 	if err != nil {
 		return nil, err
@@ -141,6 +135,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		return contentionError{fault.New(fault.Overloaded, "the mutation conflicted with too many concurrent writes; retry later (nothing was written)"), lastRead}
 	}
 	for conflicts, first := 0, true; ; first = false {
+		started := time.Now()
 		tx, err := r.attempt(ctx)
 		if err != nil {
 			return nil, err
@@ -155,21 +150,28 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		if first && !writes && o.key == nil && o.completes == nil && !o.repeated {
 			return r.result, nil
 		}
+		if conflicts >= pauseAfter && r.s.parts.Protocol() >= 13 {
+			commit.PauseMillis = (3*time.Since(started) + time.Duration(conflicts)*pauseMargin).Milliseconds()
+		}
 		wanted := tx.rewritten()
-		var failed *command.Read
 		if busy := position.busy(wanted); !first || !writes || busy == nil {
-			out, err := r.propose(ctx, request, &commit, tx.size+tx.decoded, o, func() { position.yield(ctx, tx.written) })
+			out, err := r.propose(ctx, request, &commit, o)
 			if out.Conflict == nil {
 				return resultOf(&out, err)
 			}
 			r.s.conflicts.Inc()
-			if failed, err = r.resolveConflict(ctx, &commit, out.Conflict); err != nil {
+			failed, err := r.resolveConflict(ctx, &commit, out.Conflict)
+			if err != nil {
 				return nil, err
 			}
 			if failed != nil {
 				lastRead, wanted = describeRead(failed), append([]*command.Read{failed}, wanted...)
 			}
-			if conflicts++; conflicts == maxConflicts || conflicts >= backoffAfter && !waitToRetry(ctx) {
+			conflicts++
+			if conflicts < maxConflicts && out.Conflict.Cause == command.ConflictPaused {
+				continue // Join no queue, because its head may be waiting for the end of the pause.
+			}
+			if conflicts == maxConflicts || conflicts >= backoffAfter && !waitToRetry(ctx, conflicts) {
 				return nil, contended()
 			}
 		} else { // Do not overtake the calls that are waiting.
@@ -180,26 +182,18 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 				return nil, err
 			}
 		}
-		var subject writtenKey
-		if failed != nil {
-			subject = subjectOf(failed)
-		}
 		names := queueNames(wanted...)
 		r.result = nil // Retain nothing of the attempt while waiting.
+		r.release()
 		if !position.enter(ctx, names) {
 			return nil, contended()
-		}
-		if conflicts >= backoffAfter { // The likely cause is plain writes, which ignore reservations.
-			position.unreserve()
-		} else if conflicts >= reserveAfter && subject.kind != 0 {
-			position.reserve(subject)
 		}
 	}
 }
 
 // waitToRetry waits before another attempt, and reports whether enough time remains for it.
-func waitToRetry(ctx context.Context) bool {
-	backoff.Sleep(ctx, rand.N(maxRetryDelay))
+func waitToRetry(ctx context.Context, conflicts int) bool {
+	backoff.Sleep(ctx, rand.N(time.Duration(conflicts)*retryDelay))
 	deadline, _ := ctx.Deadline()
 	return ctx.Err() == nil && time.Until(deadline) > commitTime
 }
@@ -224,14 +218,8 @@ func (r *run) resolveConflict(ctx context.Context, commit *command.Commit, c *co
 	return read, err
 }
 
-// propose proposes a Commit. After a timeout, it proposes the same command again. It calls wait
-// after it has reserved the memory of the command.
-func (r *run) propose(ctx context.Context, request command.RequestID, commit *command.Commit, size int, o commitOptions, wait func()) (out command.Outcome, err error) {
-	if !r.s.engine.Reserve(r.app.Organization, int64(size)) {
-		return out, errNoMemory()
-	}
-	defer r.s.engine.Release(r.app.Organization, int64(size))
-	wait()
+// propose proposes a Commit. After a timeout, it proposes the same command again.
+func (r *run) propose(ctx context.Context, request command.RequestID, commit *command.Commit, o commitOptions) (out command.Outcome, err error) {
 	if o.prepare != nil {
 		if err := o.prepare(); err != nil {
 			return out, err

@@ -5,9 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -17,9 +15,6 @@ import (
 
 // maxHeldQueues is the maximum number of queues that a call joins. An entity can have two.
 const maxHeldQueues = 128
-
-// maxYield is the maximum time for which a commit waits for the reservations of other calls.
-const maxYield = time.Second
 
 type queueKey struct {
 	app  entity.AppID
@@ -34,21 +29,6 @@ type queueKey struct {
 type queues struct {
 	heads        fairshare.Locks[queueKey] // the call at the head of a queue holds its lock
 	lastPosition atomic.Uint64
-
-	mu sync.Mutex
-	// reserved holds the subjects (entities, collections and verbs) on which a call has repeatedly
-	// conflicted.
-	reserved map[reservation]reservationOwner
-}
-
-type reservationOwner struct {
-	position uint64
-	released chan struct{} // closed when the reservation is released
-}
-
-type reservation struct {
-	app     entity.AppID
-	subject writtenKey
 }
 
 // ticket is one call's position at the head of some queues.
@@ -58,8 +38,6 @@ type ticket struct {
 	position uint64   // 0 until the call first waits
 	held     []string // names of the queues
 	locks    *fairshare.Ticket[queueKey]
-	// reserved lists the reservations that the call owns.
-	reserved []reservation
 }
 
 // describeRead describes the entity, query, connections or settings that a read observed.
@@ -141,57 +119,7 @@ func (t *ticket) enter(ctx context.Context, names []string) bool {
 	return true
 }
 
-// reserve delays the commits of other mutations that write a subject, until the call leaves its
-// queues. Without it, mutations that write without reading, and so join no queue, could starve the
-// call.
-func (t *ticket) reserve(subject writtenKey) {
-	q, key := t.queues, reservation{t.app, subject}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.reserved == nil {
-		q.reserved = map[reservation]reservationOwner{}
-	}
-	if _, taken := q.reserved[key]; !taken {
-		q.reserved[key], t.reserved = reservationOwner{t.position, make(chan struct{})}, append(t.reserved, key)
-	}
-}
-
-func (t *ticket) unreserve() {
-	for _, key := range t.reserved {
-		t.queues.mu.Lock()
-		close(t.queues.reserved[key].released)
-		delete(t.queues.reserved, key)
-		t.queues.mu.Unlock()
-	}
-	t.reserved = nil
-}
-
-// yield waits up to maxYield until other calls release their reservations of the written subjects.
-// A call that owns a reservation waits only for earlier calls, so calls cannot wait for each other.
-func (t *ticket) yield(ctx context.Context, written map[writtenKey]bool) {
-	var releases []chan struct{}
-	t.queues.mu.Lock()
-	for subject := range written {
-		if owner, ok := t.queues.reserved[reservation{t.app, subject}]; ok && (len(t.reserved) == 0 || owner.position < t.position) {
-			releases = append(releases, owner.released)
-		}
-	}
-	t.queues.mu.Unlock()
-	if len(releases) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, maxYield)
-	defer cancel()
-	for _, released := range releases {
-		select {
-		case <-released:
-		case <-ctx.Done():
-		}
-	}
-}
-
 func (t *ticket) leave() {
-	t.unreserve()
 	if t.locks != nil {
 		t.locks.Release()
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -79,19 +78,16 @@ type Plan struct {
 	Changed    bool              // whether the code or the source map differs from the active bundle
 }
 
-// Reserve reserves the memory for processing a request or a command that contains a bundle. The
-// caller must call release.
-func (s *Service) Reserve(app *wire.Application, bytes int) (release func(), err error) {
-	size := 4 * int64(bytes) // the text, its decoded form, the command and its encoding
-	if !s.engine.Reserve(app.Organization, size) {
-		return nil, errNoMemory()
-	}
-	return func() { s.engine.Release(app.Organization, size) }, nil
+// PlanBytes returns an upper bound on the memory for planning and proposing a bundle.
+func PlanBytes(source []byte) int {
+	// The copies are the text, its decoded form, the command and its encoding. A few bytes of code can
+	// generate the longest list of exports.
+	return 4*len(source) + 24*entity.MaxManifest
 }
 
 // Plan validates a bundle, which is the JSON form of a [Source], and compares it with the active
-// one. It can outlast the timeout of a request, so the request must be parked, and must have called
-// [Service.Reserve].
+// one. It can outlast the timeout of a request, so the request must be parked, and must have
+// charged [PlanBytes].
 func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte, renames entity.Renames) (*Plan, error) {
 	if err := s.checkEnabled(ctx, app); err != nil {
 		return nil, err
@@ -164,11 +160,6 @@ func (s *Service) loadManifest(ctx context.Context, app *wire.Application, b san
 	if err != nil {
 		return entity.Manifest{}, err
 	}
-	size := 24 * int64(len(exports)) // A few bytes of code can generate the longest list.
-	if !s.engine.Reserve(app.Organization, size) {
-		return entity.Manifest{}, errNoMemory()
-	}
-	defer s.engine.Release(app.Organization, size)
 	return s.parseManifest(ctx, exports, renames)
 }
 
@@ -191,7 +182,7 @@ func (s *Service) listExports(ctx context.Context, app *wire.Application, progra
 		exports = payload
 		return "", nil
 	}
-	guest, err := program.Start(ctx, sandbox.Options{Client: fairshare.Address(auth.AddressOf(ctx)), CPU: time.Second, Host: host})
+	guest, err := program.Start(ctx, sandbox.Options{Budget: fairshare.BudgetOf(ctx), CPU: time.Second, Host: host})
 	if err != nil {
 		return "", err
 	}

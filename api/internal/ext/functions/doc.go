@@ -17,27 +17,26 @@
 //
 // A mutation reads one view, records its reads and buffers its writes, and then proposes both in
 // one command. If the state machine finds that a read has changed, the mutation waits in a
-// contention queue and runs again. It reserves the subject of the failed read after 2 conflicts,
-// backs off instead after 10, and fails after 100 or shortly before its deadline. The contention
-// queues are in memory, so package api forwards mutations to the leader where possible. If
-// forwarding fails, the mutation runs on the node that received it.
+// contention queue and runs again. From the third conflict, the state machine briefly pauses other
+// writes to the data that it has read. It backs off after 10 conflicts, and fails after 100 or
+// shortly before its deadline. The contention queues are in memory, so package api forwards
+// mutations to the leader where possible. If forwarding fails, the mutation runs on the node that
+// received it.
 //
 // # Invariants
 //
 //   - The stored manifest, not the running code, decides a function's kind and who may call it.
-//   - Guest code is hostile. Host operations validate its payloads, and charge memory to the
-//     organization before they use it.
+//   - Guest code is hostile. Host operations validate its payloads. The sandbox charges for each
+//     payload and for [run.retainedBytes]; an operation that needs much more charges it first.
 //   - A host operation that can wait must use [sandbox.Run.Block] or [sandbox.Run.BlockCounted], so
 //     that it does not hold a CPU slot.
 //   - All attempts of a mutation, on all nodes, commit with the same request ID, so at most one is
 //     applied. If an attempt may have committed, no error may claim that nothing was written.
-//   - Contention queues and reservations only reduce conflicts. Correctness does not depend on
-//     them, and they never delay a write that does not come from a mutation.
+//   - Contention queues and pauses only reduce conflicts. Correctness does not depend on them.
 //   - A queued mutation completes its call in its own commit, so it takes effect exactly once. A
 //     queued action or email can be attempted again after it has taken effect.
 //   - A migration has no effect but its result, because a build runs it again after each write.
-//   - Logs use at most a quarter of the memory pool, and so do the arguments of actions that
-//     requests call.
+//   - A run uses the budget of its request or queued call, except that an action has its own.
 //   - [Meter] charges the writes of queued calls to their organization's share of the apply time.
 //   - A 5xx response has the run header only if the tenant caused it. Without the header, it counts
 //     as a failure of the server.

@@ -108,7 +108,7 @@ func (s *Service) sendEmail(ctx context.Context, app *wire.Application, call *en
 	}
 	rec.DurationMs = float64(time.Since(started).Microseconds()) / 1000
 	s.runner.emailOutcomes.WithLabelValues(outcome).Inc()
-	s.maskRecord(app, &rec, nil)
+	s.maskRecord(app, &rec, nil, nil)
 	s.logs.add(app, &rec)
 	return change
 }

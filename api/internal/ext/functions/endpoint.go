@@ -112,7 +112,7 @@ func opRespond(_ context.Context, r *run, payload string) (response string, err 
 		return "", err
 	}
 	r.loop.responseBytes = len(payload)
-	return "null", r.guest.Charge(int64(len(payload)))
+	return "null", nil
 }
 
 // parseResponse converts a response from guest code to one that is safe in the request's origin.

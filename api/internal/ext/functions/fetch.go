@@ -32,7 +32,7 @@ const (
 	maxHeaders            = 100
 	maxHeaderBytes        = 32 << 10 // including the URL
 	maxRedirects          = 10
-	connectionBytes       = 160 << 10 // memory charged for a request in flight
+	connectionBytes       = 256 << 10 // memory of a request in flight, with its buffer and two events
 )
 
 // appHeaders lists the request headers that ctx.app may send.
@@ -157,10 +157,8 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		return "", err
 	}
 	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
-	t := &transfer{r: r, charged: int64(len(payload)) + 8<<10}
-	if err := r.guest.Charge(t.charged); err != nil {
-		return "", err
-	}
+	t := &transfer{r: r, toApp: out.App, size: len(payload) + 8<<10}
+	l.requestBytes += t.size
 	id := l.fetches + l.appRequests
 	t.id = id
 	ctx, cancel := context.WithCancel(l.ctx)
@@ -200,11 +198,12 @@ func opCancel(_ context.Context, r *run, payload string) (string, error) {
 type transfer struct {
 	r       *run
 	id      int
+	toApp   bool
+	size    int   // part of eventLoop.requestBytes
 	charged int64 // bytes charged to the run; only the run's goroutine uses it
 }
 
-// charge reserves n bytes until the response has been delivered. If they are not available, the run
-// ends.
+// charge charges n bytes until the response has been delivered. An error ends the run.
 func (t *transfer) charge(n int) error {
 	done := make(chan error, 1)
 	if !t.r.loop.post(func() error {
@@ -223,6 +222,7 @@ func (t *transfer) deliver(in *incoming, asText bool, err error) error {
 	r := t.r
 	defer r.guest.Release(t.charged)
 	delete(r.loop.pending, in.ID)
+	r.loop.requestBytes -= t.size
 	switch {
 	case guestFailure(err) != nil:
 		return err
@@ -231,7 +231,7 @@ func (t *transfer) deliver(in *incoming, asText bool, err error) error {
 	case errors.Is(err, errRedirect):
 		in.Error = errRedirect.Error()
 	case errors.Is(err, egress.ErrForbidden):
-		in.Error = egress.Describe(err) + "; to allow private addresses, start the server with --functions-allow-private"
+		in.Error = egress.Describe(err) + "; to allow it, start the server with --functions-allow-private=HOST:PORT"
 	case err != nil:
 		in.Error, in.Network = egress.Describe(err), true
 	}
@@ -240,12 +240,10 @@ func (t *transfer) deliver(in *incoming, asText bool, err error) error {
 		text, in.Body = in.Body, nil
 	}
 	event, err := json.Marshal(in)
-	if err == nil {
-		err = r.guest.Charge(r.integers.Add(text))
-	}
 	if err != nil {
 		return err
 	}
+	r.integers.Add(text)
 	return r.guest.Call(r.loop.ctx, "event", string(event)+"\n"+string(text))
 }
 
@@ -255,6 +253,20 @@ var errRedirect = errors.New("the service redirected too often, or the request d
 
 func errResponseTooLarge() error {
 	return exceeded("a response must be at most %d bytes long after decompression", maxFetchBytes)
+}
+
+// RoundTrip implements [http.RoundTripper]. Each redirect is charged, because the request keeps its
+// headers and certificates.
+func (t *transfer) RoundTrip(req *http.Request) (*http.Response, error) {
+	switch err := t.charge(connectionBytes); {
+	case err != nil:
+		return nil, err
+	case !t.toApp:
+		return t.r.s.egress.RoundTrip(req)
+	case isClientRequest(req):
+		return t.r.s.parts.ServeAction(entity.ID{}, req)
+	}
+	return t.r.s.parts.ServeAction(t.r.app.ID, req)
 }
 
 // exchange sends a request and returns its last event.
@@ -272,21 +284,11 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	case <-req.Context().Done():
 		return in, req.Context().Err()
 	}
-	if err := t.charge(connectionBytes); err != nil {
-		return in, err
-	}
 	var resp *http.Response
-	if out.App && isClientRequest(req) {
-		resp, err = t.r.s.parts.ServeAction(entity.ID{}, req)
-	} else if out.App {
-		resp, err = t.r.s.parts.ServeAction(t.r.app.ID, req)
+	if out.App {
+		resp, err = t.RoundTrip(req)
 	} else {
-		c := http.Client{Transport: t.r.s.egress, CheckRedirect: func(next *http.Request, via []*http.Request) error {
-			if err := checkRedirect(out.Redirect, next, via); err != nil {
-				return err
-			}
-			return t.charge(connectionBytes) // A request keeps the headers and certificates of each redirect.
-		}}
+		c := http.Client{Transport: t, CheckRedirect: func(next *http.Request, via []*http.Request) error { return checkRedirect(out.Redirect, next, via) }}
 		if resp, err = c.Do(req); err == nil {
 			in.URL, in.Redirected = resp.Request.URL.String(), resp.Request.Response != nil
 		}
@@ -325,9 +327,6 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 // the guest to read, so that an unread response does not keep its slot.
 func (t *transfer) stream(head incoming, body io.Reader) error {
 	const chunkBytes = 16 << 10
-	if err := t.charge(6 * chunkBytes); err != nil { // the buffer and two encoded events
-		return err
-	}
 	err := t.emit(&head)
 	for chunk, size := make([]byte, chunkBytes), 0; err == nil; {
 		var n int

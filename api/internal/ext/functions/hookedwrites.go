@@ -5,10 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
-	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -17,29 +14,6 @@ import (
 // This file runs hooks for the writes of a mutation. The host runs the hook to completion in a
 // separate instance while the mutation is suspended in the write. The mutation's code therefore
 // cannot skip the hook, interleave with it or share state with it.
-
-const (
-	memoryPerHookedRun = 64 << 20 // bytes of the pool for each run that [run.reserveHookTurn] admits
-	maxHookedWaiters   = 4096
-)
-
-// reserveHookTurn limits the concurrent transactions of a deployment that has hooks. Otherwise they
-// could take all of the organization's memory, and then all wait for memory for their hooks.
-func (r *run) reserveHookTurn(ctx context.Context) (release func(), err error) {
-	d := r.deployment
-	isHook := func(f entity.Function) bool { return f.Kind == entity.FunctionBefore }
-	if isReadOnly(r.function) || !slices.ContainsFunc(d.manifest.Functions, isHook) {
-		return func() {}, nil
-	}
-	d.hookTurnsOnce.Do(func() {
-		d.hookTurns = fairshare.NewQueue(int(max(2, r.s.config.Memory/memoryPerHookedRun)), maxHookedWaiters)
-	})
-	client := fairshare.Address(auth.AddressOf(ctx))
-	if !d.hookTurns.Enter(ctx, client, 1) {
-		return nil, sandbox.ErrOverloaded
-	}
-	return func() { d.hookTurns.Leave(client, 1) }, nil
-}
 
 // hookRejection is a hook's Rejection of a write, which is thrown in the mutation.
 type hookRejection struct{ reason, message, property string }
@@ -67,21 +41,8 @@ func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Fun
 	if tx.hooks == nil {
 		tx.hooks = &hookRunner{s: r.s, app: r.app, caller: r.caller}
 	}
-	// The suspended write keeps the new version and the patch that led to it.
-	held := 2 * int64(len(v.Entity))
-	if err := r.guest.Charge(held); err != nil {
-		return result, err
-	}
-	defer func() { r.guest.Release(held) }()
 	var cause error
-	if err := r.guest.Block(func() {
-		if result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v); cause == nil {
-			if cause = r.guest.Charge(int64(len(result.Patch))); cause != nil {
-				result.Patch = nil
-			}
-			held += int64(len(result.Patch))
-		}
-	}); err != nil {
+	if err := r.guest.Block(func() { result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v) }); err != nil {
 		return result, err
 	}
 	switch failed := guestFailure(cause); {

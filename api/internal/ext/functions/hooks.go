@@ -26,9 +26,6 @@ const (
 	requestSetupCPU = 4 * time.Second        // limit for the top-level code that those runs repeat
 	hookTimeout     = 15 * time.Second       // applies only if the write has no deadline
 	maxHookRecords  = 20                     // log records of one request, excluding a failure
-	hookValueBytes  = 64 << 20               // minimum size of [Service.hookValues]
-	conversionBytes = 2 << 20                // size of the running conversions at which others wait
-	smallConversion = 8 << 10                // size of the largest conversion without a slot, in bytes
 )
 
 // hookRunner runs the hooks of one request, or of one attempt of a mutation. Each run has a fresh
@@ -40,21 +37,31 @@ type hookRunner struct {
 	cpu    time.Duration // total of all runs so far
 	setup  time.Duration // total of [sandbox.Run.SetupCPU] so far
 	logged int           // number of log records so far
-	held   int64         // bytes of [Service.hookValues] that the current run holds
 }
 
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
-// for the client. If the deployment has been replaced, both are errReplaced. The caller must charge
-// for the patch before it waits for anything.
+// for the client. If the deployment has been replaced, both are errReplaced. The context must have
+// a budget, to which the caller must charge the patch.
 func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
 	numbers := hookNumbers{offered: v.Numbers}
 	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps, {"number": numbers.serve}}}
-	defer h.release()
-	args, err := h.convert(ctx, len(v.Entity)+len(v.Former), func() ([]byte, error) { return hookArgs(typ, v) })
+	// The arguments, and the write that waits for the hook, each hold copies of the versions.
+	budget, size := fairshare.BudgetOf(ctx), len(v.Entity)+len(v.Former)
+	memory := budget.Reservation(storage.FreeValueBytes)
+	defer memory.Release()
+	if err := memory.Grow(ctx, 3*size); err != nil {
+		return result, err, err
+	}
+	var args []byte
+	err = budget.Compute(ctx, size, func() (err error) {
+		args, err = hookArgs(typ, v)
+		return err
+	})
 	if err != nil {
 		return result, err, err
 	}
 	r := h.s.newRunWith(limits, h.app, d, f, h.caller, args)
+	defer r.release()
 	r.omitRecord = h.omitRecord
 	cause = sandbox.ErrCPU
 	if r.runtime.cpu > 0 {
@@ -91,29 +98,6 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	return result, cause, err
 }
 
-// hold reserves memory for the one value that a run keeps outside the sandbox: first its arguments,
-// then its result, and then its patch.
-func (h *hookRunner) hold(value []byte) error {
-	if more := int64(len(value)) - h.held; more > storage.FreeValueBytes {
-		if !h.s.hookValues.Take(fairshare.ID(h.app.Organization), more) {
-			return errHooksBusy()
-		}
-		h.held += more
-	}
-	return nil
-}
-
-func (h *hookRunner) release() {
-	if h.held > 0 {
-		h.s.hookValues.Release(fairshare.ID(h.app.Organization), h.held)
-		h.held = 0
-	}
-}
-
-func errHooksBusy() error {
-	return fault.New(fault.Overloaded, "too many large entities are waiting for hooks; retry later")
-}
-
 // resultOf converts the list of at most one replacement that a hook returned. It returns a failure
 // if the replacement is invalid regardless of the collection's settings. A repeated name only
 // rejects the write, because the caller chooses the spellings of its input. The replacement may
@@ -129,16 +113,19 @@ func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command
 		}
 		replacement = element
 	}
-	if err := h.hold(list); err != nil || replacement == nil {
-		return result, err
+	if replacement == nil {
+		return result, nil
 	}
-	result.Patch, err = h.convert(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() ([]byte, error) {
+	err = fairshare.BudgetOf(ctx).Compute(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() error {
 		patch, err := validation.HookPatch(collection, v, replacement)
 		patch = withoutNumbers(patch, read)
 		if err == nil && patch != nil {
 			err = model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false)
 		}
-		return patch, err
+		if err == nil {
+			result.Patch = patch
+		}
+		return err
 	})
 	switch f := fault.ClientError(err); {
 	case errors.Is(err, document.ErrDuplicateName):
@@ -164,26 +151,6 @@ func (h *hookRunner) omitRecord(rec *logRecord) bool {
 		rec.Console = append(rec.Console, consoleLine{"warn", "further runs of hooks in this request are logged only if they fail"})
 	}
 	return false
-}
-
-// convert calls f, which converts size bytes to or from JavaScript, and holds its result. A large
-// conversion waits for its turn, because it takes many times that size.
-func (h *hookRunner) convert(ctx context.Context, size int, f func() ([]byte, error)) ([]byte, error) {
-	if size > smallConversion {
-		client, slots := fairshare.ID(h.app.Organization), min(fairshare.NumCPU, 1+size*fairshare.NumCPU/conversionBytes)
-		if !h.s.converting.Enter(ctx, client, slots) {
-			return nil, errHooksBusy()
-		}
-		defer h.s.converting.Leave(client, slots)
-	}
-	value, err := f()
-	if err == nil {
-		err = h.hold(value)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return value, nil
 }
 
 // hookArgs returns the two versions that a hook sees.
@@ -229,6 +196,7 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 		return err
 	}
 	h.runner.app = &app.Application
+	ctx = s.withBudget(ctx, h.runner.app)
 	if err := s.checkEnabled(ctx, h.runner.app); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func Install(h *ext.Host, cfg Config, validator *validation.Validator, proposer 
 		Cluster: h.Cluster, Node: string(h.Node.ID()), Paused: h.Node.Paused, ClockJump: h.Node.ClockJump, Protocol: h.Node.Protocol,
 		Directory: h.Directory, Data: h.Entities, HasAdminMFAToken: h.Accounts.HasAdminMFAToken,
 		Validator: validator, CallPeer: h.API.CallPeer, ServeAction: h.API.ServeAction,
-		Backoff: h.Backoff, MaxBackoff: h.MaxBackoff, LowMemory: h.LowMemory, Log: h.Log, Metrics: h.Metrics,
+		Backoff: h.Backoff, MaxBackoff: h.MaxBackoff, Resources: h.Resources, Log: h.Log, Metrics: h.Metrics,
 	}
 	// If the server only logs emails, those of functions belong in the function log instead.
 	if _, logs := h.Email.(*email.Log); !logs {

@@ -10,26 +10,18 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/storagetest"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
-	engine, err := sandbox.New(sandbox.Config{Memory: 64 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer engine.Close()
-	s, secrets := &Service{engine: engine, masking: fairshare.NewQueue(1, 1)}, map[string]string{}
+	secrets := map[string]string{}
 	mask := func(text string) string {
 		rec := logRecord{Error: text}
-		s.maskRecord(&wire.Application{}, &rec, secrets)
+		new(Service).maskRecord(&wire.Application{}, &rec, secrets, nil)
 		return rec.Error
 	}
 	for i := range 100 {
@@ -88,14 +80,9 @@ func TestDecodeRejectsLongLists(t *testing.T) {
 	}
 }
 
-func TestLogsOfManyOrganizationsLeaveMemoryForRuns(t *testing.T) {
+func TestLogsOfManyOrganizationsAreLimited(t *testing.T) {
 	const memory = 1 << 20
-	engine, err := sandbox.New(sandbox.Config{Memory: memory})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer engine.Close()
-	l := logs{engine: engine, limit: memory / 4, orgLimit: memory / 16, orgs: map[entity.ID]*orgLog{}}
+	l := logs{limit: memory / 4, orgs: map[entity.ID]*orgLog{}}
 	for range 40 {
 		app := new(wire.Application)
 		app.ID, app.Organization = entity.NewID(), entity.NewID()
@@ -106,68 +93,33 @@ func TestLogsOfManyOrganizationsLeaveMemoryForRuns(t *testing.T) {
 			t.Error("the newest organization has no log")
 		}
 	}
-	if !engine.Reserve(entity.NewID(), memory/2) {
-		t.Error("logs hold more than half of the pool")
+	if l.size > l.limit {
+		t.Error("logs exceed their limit")
 	}
 }
 
-func TestManifestsLeaveMemoryForRuns(t *testing.T) {
+func TestManifestsAreLimited(t *testing.T) {
 	const memory = 1 << 20
-	engine, err := sandbox.New(sandbox.Config{Memory: memory})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer engine.Close()
-	p := programs{engine: engine, limit: memory / 8, byApp: map[entity.AppID]*deployed{}}
-	add := func(d *deployed) {
-		if !engine.Reserve(d.org, d.size) {
-			t.Fatalf("no memory for the manifest of application %d", d.app)
-		}
-		p.add(d)
-	}
+	p := programs{limit: memory / 8, byApp: map[entity.AppID]*deployed{}}
 	small, org := &deployed{app: 1, org: entity.NewID(), size: 1000}, entity.NewID()
-	add(small)
+	p.add(small)
 	for app := range entity.AppID(100) {
-		add(&deployed{app: 2 + app, org: org, size: memory / 64})
+		p.add(&deployed{app: 2 + app, org: org, size: memory / 64})
 	}
-	if !engine.Reserve(org, memory/4) {
-		t.Error("manifests hold the organization's share of the pool")
+	if p.size > p.limit {
+		t.Error("manifests exceed their limit")
 	}
 	if small.dropped {
 		t.Error("the deployment of another organization was dropped")
 	}
 }
 
-func TestSitesNeedNoMemoryForFunctions(t *testing.T) {
-	engine, err := sandbox.New(sandbox.Config{Memory: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer engine.Close()
-	state, app := storagetest.Open(t, storagetest.NewDisk()).State(), &wire.Application{Number: entity.FirstApp}
-	batch := state.NewBatch(1)
-	tables.Bundle.In(app.Number).Put(batch, entity.Bundle{Number: 1, Live: true})
-	tables.Manifest.In(app.Number).Put(batch, entity.Manifest{Functions: []entity.Function{{Name: "m", Kind: entity.FunctionMutation}}})
-	if err := batch.Commit(); err != nil {
-		t.Fatal(err)
-	}
-	v, p := state.View(1), &programs{engine: engine, byApp: map[entity.AppID]*deployed{}}
-	defer v.Close()
-	for app.Organization = entity.NewID(); engine.Reserve(app.Organization, 64); {
-	}
-	if _, err := p.get(v, app); !fault.Is(err, fault.Overloaded) {
-		t.Fatalf("got %v, want a full pool", err)
-	}
-	if m, err := p.manifest(v, app); err != nil || m.Function("m") == nil {
-		t.Errorf("got manifest %v and error %v", m, err)
-	}
-}
-
-func TestOutputIsWithheldWithoutAMaskingSlot(t *testing.T) {
+func TestOutputIsWithheldWithoutACPUSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, rec := &Service{masking: fairshare.NewQueue(1, 1)}, logRecord{Error: "text"}
-		s.masking.Enter(t.Context(), fairshare.Client{}, 1)
-		if s.maskRecord(&wire.Application{}, &rec, map[string]string{}); rec.Error != withheldText {
+		s := &Service{parts: Parts{Resources: &fairshare.Resources{CPU: fairshare.NewQueue(0)}}}
+		rec := logRecord{Error: "text"}
+		s.maskRecord(&wire.Application{}, &rec, map[string]string{}, nil)
+		if rec.Error != withheldText {
 			t.Errorf("got %q", rec.Error)
 		}
 	})
@@ -189,36 +141,12 @@ func TestLargeExportsAreNotDecoded(t *testing.T) {
 	}
 }
 
-func TestValuesOfHooksNeedMemory(t *testing.T) {
-	s := &Service{hookValues: fairshare.NewPool(1 << 20), converting: fairshare.NewQueue(1, 1)}
-	h := hookRunner{s: s, app: new(wire.Application)}
-	large := `{"a":"` + strings.Repeat("x", 1<<20) + `"}`
-	if _, _, err := h.run(t.Context(), nil, nil, "item", &command.HookVersion{Entity: []byte(large)}); !fault.Is(err, fault.Overloaded) {
-		t.Errorf("arguments: got %v", err)
-	}
-	v := &command.HookVersion{Entity: []byte(`{"a":10000000000000000.` + strings.Repeat("0", 80) + "1}")}
-	for name, replacement := range map[string]string{"result": large, "patch": `{"a":[` + strings.Repeat("1e16,", 20_000) + "1]}"} {
-		if _, err := h.resultOf(t.Context(), "items", v, []byte("["+replacement+"]")); !fault.Is(err, fault.Overloaded) {
-			t.Errorf("%s: got %v", name, err)
-		}
-	}
-	if h.release(); s.hookValues.Used() != 0 {
-		t.Errorf("leaked %d bytes", s.hookValues.Used())
-	}
-}
-
-func TestValuesOfHooksAreSharedByOrganization(t *testing.T) {
-	s := &Service{hookValues: fairshare.NewPool(1 << 20)}
-	value := make([]byte, 128<<10)
-	hold := func(organization entity.ID) error {
-		h := hookRunner{s: s, app: new(wire.Application)}
-		h.app.ID, h.app.Organization = entity.NewID(), organization
-		return h.hold(value)
-	}
-	for greedy := entity.NewID(); hold(greedy) == nil; {
-	}
-	if err := hold(entity.NewID()); err != nil {
-		t.Errorf("another organization got %v", err)
+func TestArgumentsOfHooksNeedMemory(t *testing.T) {
+	budget := fairshare.NewResources(4<<20, nil).NewBudget(fairshare.Client{})
+	large := &command.HookVersion{Entity: []byte(`{"a":"` + strings.Repeat("x", 1<<20) + `"}`)}
+	_, _, err := new(hookRunner).run(fairshare.WithBudget(t.Context(), budget), nil, nil, "item", large)
+	if !fault.Is(err, fault.QueryTooCostly) || budget.Used() != 0 {
+		t.Errorf("got %v with %d bytes charged", err, budget.Used())
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/storage"
@@ -19,7 +18,7 @@ import (
 // It returns an Overloaded error if the deployment in v has been replaced, in which case the caller
 // should retry on a newer view. A Rejection is also returned as an error.
 func (s *Service) RunQuery(ctx context.Context, v *storage.View, app *wire.Application, p *auth.Principal, access auth.Access, name string, args []byte) ([]byte, *entities.ReadSet, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryRuntime.elapsed)
+	ctx, cancel := context.WithTimeout(s.withBudget(ctx, app), queryRuntime.elapsed)
 	defer cancel()
 	d, f, by, err := s.liveFunction(ctx, v, app, p, access, name)
 	if err != nil {
@@ -32,7 +31,7 @@ func (s *Service) RunQuery(ctx context.Context, v *storage.View, app *wire.Appli
 	}
 	r := s.newRun(app, d, f, by, args)
 	r.watched = &entities.ReadSet{Deployment: d.number}
-	_, err = r.attemptOn(readbudget.NoWait(ctx), v)
+	_, err = r.attemptOn(ctx, v)
 	if err = r.finish(r.result, err); err != nil {
 		return nil, nil, err
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -52,16 +51,13 @@ type logEntry struct {
 
 func (e *logEntry) size() int64 { return int64(len(e.Record) + entryOverhead) }
 
-// logs holds the recent runs on this node. Its memory is charged to the organizations, and limited
-// for each, so that the logs of many applications cannot leave an organization unable to run code.
-// It is also limited in total, because the engine cannot evict it.
+// logs holds the recent runs on this node. When it is full, the organization with the largest logs
+// loses records.
 type logs struct {
-	engine   *sandbox.Engine
-	limit    int64
-	orgLimit int64
-	mu       sync.Mutex
-	size     int64
-	orgs     map[entity.ID]*orgLog
+	limit int64
+	mu    sync.Mutex
+	size  int64
+	orgs  map[entity.ID]*orgLog
 }
 
 type orgLog struct {
@@ -98,12 +94,6 @@ func (l *logs) add(app *wire.Application, r *logRecord) {
 		largest := slices.MaxFunc(slices.Collect(maps.Keys(l.orgs)), func(a, b entity.ID) int { return cmp.Compare(l.orgs[a].size, l.orgs[b].size) })
 		l.dropOldest(largest, l.orgs[largest].largestApp())
 	}
-	for org.size+e.size() > l.orgLimit || !l.engine.Reserve(app.Organization, e.size()) {
-		if len(org.apps) == 0 {
-			return
-		}
-		l.dropOldest(app.Organization, org.largestApp())
-	}
 	l.size += e.size()
 	a := org.apps[app.ID]
 	if a == nil {
@@ -128,7 +118,6 @@ func (l *logs) dropOldest(org, app entity.ID) {
 		delete(o.apps, app)
 	}
 	l.size -= size
-	l.engine.Release(org, size)
 }
 
 // logFilter selects runs.

@@ -39,7 +39,6 @@ type Migrator struct {
 	app        *wire.Application
 	bundle     *deployed // nil if the deployment keeps the functions
 	migrations []entity.Function
-	release    func()
 }
 
 // MigrationError reports that the code or the data of a migration has made it fail.
@@ -57,11 +56,7 @@ func (s *Service) NewMigrator(ctx context.Context, app *wire.Application, op *co
 	if bundle == nil {
 		return m, nil
 	}
-	err := s.checkEnabled(ctx, app)
-	if err == nil {
-		m.release, err = s.Reserve(app, (len(bundle.Code)+len(bundle.SourceMap))/2) // It holds two copies.
-	}
-	if err != nil {
+	if err := s.checkEnabled(ctx, app); err != nil {
 		return nil, err
 	}
 	m.bundle = &deployed{app: app.Number, org: app.Organization, manifest: bundle.Manifest}
@@ -75,7 +70,6 @@ func (s *Service) NewMigrator(ctx context.Context, app *wire.Application, op *co
 func (m *Migrator) Close() {
 	if m.bundle != nil {
 		m.bundle.programs[basicProgram].Close()
-		m.release()
 	}
 }
 
@@ -134,9 +128,9 @@ type migrationStep struct {
 	done, bytes int // number and size of the results
 	maxBytes    int
 
-	offered *entity.Entity // argument of the running handler, or nil
-	numbers *validation.NumberMap
-	charged int64 // memory of offered and numbers
+	offered      *entity.Entity // argument of the running handler, or nil
+	numbers      *validation.NumberMap
+	offeredBytes int // memory of offered and numbers
 }
 
 func (s *migrationStep) isDone() bool { return s.done == len(s.entities) || s.bytes >= s.maxBytes }
@@ -175,9 +169,10 @@ func (s *migrationStep) edit(declared string) error {
 // the limits of the run, so a failure counts only if it concerns the first.
 func (m *Migrator) runHandler(ctx context.Context, f *entity.Function, step *migrationStep) error {
 	r := m.s.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
+	defer r.release()
 	r.step = step
 	r.omitRecord = func(rec *logRecord) bool { return rec.Outcome == "ok" && len(rec.Console) == 0 }
-	ctx, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
+	ctx, cancel := context.WithTimeout(m.s.withBudget(ctx, m.app), r.runtime.elapsed)
 	defer cancel()
 	_, cause := r.attempt(ctx)
 	if cause == nil && r.result.Rejected {
@@ -214,10 +209,7 @@ func opNextEntity(_ context.Context, r *run, _ string) (string, error) {
 		return "null", nil
 	}
 	s.offered = new(s.entities[s.done])
-	s.charged = int64(len(s.offered.JSON) + wire.MembersCost(s.offered.JSON) + validation.NumberMapBytes(s.offered.JSON))
-	if err := r.guest.Charge(s.charged); err != nil {
-		return "", err
-	}
+	s.offeredBytes = len(s.offered.JSON) + validation.NumberMapBytes(s.offered.JSON)
 	clear(r.integers)
 	r.integers.Add(s.offered.JSON)
 	s.numbers = validation.NewNumberMap(s.offered.JSON)
@@ -241,11 +233,6 @@ func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) 
 	if id, _ := jsontext.FindText(replacement, "uuid"); id != s.offered.ID.String() {
 		return "", invalid("a migration must return nothing, or the whole entity with its uuid, as in { ...entity, amount }")
 	}
-	parsing := int64(wire.MembersCost(replacement))
-	if err := r.guest.Charge(parsing); err != nil {
-		return "", err
-	}
-	defer r.guest.Release(parsing)
 	patch, err := validation.MigrationPatch(s.typ, s.offered, s.numbers, replacement)
 	if patch != nil {
 		patch, _ = r.integers.Restore(patch) // s.numbers has resolved the entity's own ambiguities.
@@ -254,8 +241,7 @@ func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) 
 		err = s.accept(patch)
 	}
 	if err == nil {
-		r.guest.Release(s.charged)
-		s.offered, s.numbers = nil, nil
+		s.offered, s.numbers, s.offeredBytes = nil, nil, 0
 	}
 	return "null", cmp.Or(r.guest.Check(), err)
 }

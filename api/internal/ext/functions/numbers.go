@@ -145,7 +145,7 @@ func (tx *transaction) advanceCounters(c *collection, former, next *version) err
 	for i := range c.writer.Model.Sequences {
 		s := &c.writer.Model.Sequences[i]
 		n, err := tx.nextNumber(c, s, next.JSON)
-		if err := cmp.Or(err, tx.run.guest.Charge(1024)); err != nil {
+		if err != nil {
 			return err
 		}
 		at, isPending := c.unnumbered[next.ID][s.Name]

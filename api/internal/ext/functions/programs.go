@@ -7,10 +7,8 @@ import (
 	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
@@ -37,10 +35,7 @@ type deployed struct {
 	org      entity.ID
 	number   uint64
 	manifest entity.Manifest
-	size     int64 // bytes reserved for the manifest
-
-	hookTurnsOnce sync.Once
-	hookTurns     *fairshare.Queue // see [run.reserveHookTurn]
+	size     int64 // memory of the manifest, in bytes
 
 	// The following fields are guarded by programs.mu.
 	programs [programKinds]*sandbox.Program // each is nil until its first run
@@ -49,8 +44,7 @@ type deployed struct {
 
 // programs caches the newest deployment of each application.
 type programs struct {
-	engine *sandbox.Engine
-	limit  int64 // maximum total size of the cached manifests, which the engine cannot evict
+	limit int64 // maximum total size of the cached manifests
 
 	mu    sync.Mutex
 	byApp map[entity.AppID]*deployed
@@ -84,13 +78,10 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	for i := range d.manifest.Functions {
 		d.size += int64(128 + 32*len(d.manifest.Functions[i].Roles) + 32*len(d.manifest.Functions[i].Paths))
 	}
-	if !p.engine.Reserve(d.org, d.size) {
-		return nil, errNoMemory()
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if other := p.byApp[app.Number]; other != nil && other.number >= d.number {
-		if p.engine.Release(d.org, d.size); other.number == d.number {
+		if other.number == d.number {
 			return other, nil
 		}
 		return d, nil
@@ -101,21 +92,17 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	return d, nil
 }
 
-// manifest returns the manifest in v, even if there is no memory to cache it, because the files of
-// a site must not depend on the memory for functions. The caller must not retain the result.
+// manifest returns the manifest in v.
 func (p *programs) manifest(v *storage.View, app *wire.Application) (*entity.Manifest, error) {
 	d, err := p.get(v, app)
-	if errors.As(err, new(tenantOverload)) {
-		m, _, err := tables.Manifest.In(app.Number).Get(v)
-		return &m, err
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return &d.manifest, nil
 }
 
-// add caches a deployment whose size is reserved. If the cache is full, it drops deployments of the
-// organization that occupies the most. The caller must hold p.mu.
+// add caches a deployment. If the cache is full, it drops deployments of the organization that
+// occupies the most. The caller must hold p.mu.
 func (p *programs) add(d *deployed) {
 	for len(p.byApp) >= maxPrograms || len(p.byApp) > 0 && p.size+d.size > p.limit {
 		var largest *deployed
@@ -135,7 +122,6 @@ func (p *programs) add(d *deployed) {
 func (p *programs) drop(d *deployed) {
 	delete(p.byApp, d.app)
 	p.size -= d.size
-	p.engine.Release(d.org, d.size)
 	d.dropped = true
 	for _, program := range d.programs {
 		if program != nil {
@@ -159,7 +145,7 @@ func (s *Service) program(d *deployed, rt *runtime) (*sandbox.Program, error) {
 		return program, nil
 	}
 	d.programs[kind] = s.engine.NewProgram(sandbox.Source{Org: d.org, Library: s.libraries[kind], Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
-		err = cluster.Read(readbudget.NoWait(ctx), s.parts.Cluster, d.app, func(v *storage.View) error {
+		err = cluster.Read(ctx, s.parts.Cluster, d.app, func(v *storage.View) error {
 			header, _, err := tables.Bundle.In(d.app).Get(v)
 			if err != nil || header.Number != d.number {
 				return cmp.Or(err, errReplaced)

@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -16,29 +14,6 @@ func TestApplyBudgetAllowsAQuarter(t *testing.T) {
 	b.charge(now, time.Second)
 	if got, want := b.delay(now), 4*time.Second-applyBurst; got != want {
 		t.Errorf("got a delay of %v, want %v", got, want)
-	}
-}
-
-func TestOrganizationLeavesSlotsForOthers(t *testing.T) {
-	r, q, greedy := newRunner(prometheus.NewRegistry()), &callQueue{wake: make(chan struct{}, 1)}, entity.NewID()
-	held := 0
-	for r.acquire(q, greedy, false) {
-		held++
-	}
-	if held != maxNodeCalls/2 || !r.acquire(q, entity.NewID(), false) {
-		t.Errorf("one organization holds %d slots", held)
-	}
-	if r.release(greedy); len(q.wake) == 0 {
-		t.Error("the waiting queue was not woken")
-	}
-}
-
-func TestLowMemoryLimitsQueuedCalls(t *testing.T) {
-	r, q, first := newRunner(prometheus.NewRegistry()), &callQueue{}, entity.NewID()
-	for i, org := range []entity.ID{first, first, entity.NewID(), entity.NewID()} {
-		if got, want := r.acquire(q, org, true), i%2 == 0; got != want {
-			t.Errorf("call %d: got a slot = %t, want %t", i, got, want)
-		}
 	}
 }
 

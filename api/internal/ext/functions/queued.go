@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -62,7 +63,7 @@ func (c *storedCall) ref() (ref command.CallRef, err error) {
 }
 
 // runCall attempts a queued call once. If it cannot record an outcome, the call stays due, so
-// runCall waits before it returns.
+// runCall waits before it returns. The budget of ctx must hold [maxCallBytes].
 func (s *Service) runCall(ctx context.Context, app *wire.Application, id entity.ID) {
 	if err := panics.Catch(s.parts.Log, "queued call", func() error { return s.attemptCall(ctx, app, id) }); err != nil {
 		s.warnUnlessTransient(ctx, "failed to run queued call; retrying", app.Number, err)
@@ -85,11 +86,7 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	if err != nil || d == nil {
 		return err
 	}
-	size := 2 * int64(call.Size()) // the record and the arguments
-	if !s.engine.Reserve(app.Organization, size) {
-		return errNoMemory()
-	}
-	defer s.engine.Release(app.Organization, size)
+	fairshare.BudgetOf(ctx).Release(max(0, maxCallBytes-2*int(call.Size())))
 	var change command.ChangeCall
 	switch {
 	case call.Kind == entity.CallEmail:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -22,7 +23,66 @@ import (
 const maxQueryText = 64 << 10
 
 // readOps are the host operations that read data.
-var readOps = map[string]hostOp{"read": onCollection("", (*transaction).read)}
+var readOps = map[string]hostOp{"read": onCollection("", (*transaction).read), "property": opProperty}
+
+// opProperty returns an array with a property of a truncated entity, or an empty array. With All,
+// it returns the result of [listProperties].
+func opProperty(_ context.Context, r *run, payload string) (string, error) {
+	var in struct {
+		Truncated int
+		Name      string
+		All       bool
+	}
+	if decode([]byte(payload), &in) != nil {
+		return "", sandbox.ErrMisuse
+	}
+	memory := readMemory{guest: r.guest}
+	defer memory.release()
+	properties, err := r.tx.truncator.Properties(in.Truncated, memory.reserve)
+	m, _ := jsontext.Find(properties, casefold.String(in.Name))
+	value := m.Value
+	if in.All {
+		value = listProperties(properties)
+	}
+	return "[" + string(value) + "]", cmp.Or(err, r.tx.countBytes(len(value)), r.guest.Check())
+}
+
+// listProperties returns a comma-separated array for each member of an object, with its name and,
+// unless it is large, its value.
+func listProperties(object []byte) (list []byte) {
+	const maxValueBytes = 256
+	for m := range jsontext.Members(object) {
+		if list != nil {
+			list = append(list, ',')
+		}
+		list = append(append(list, '['), m.Key...)
+		if len(m.Value) <= maxValueBytes {
+			list = append(append(list, ','), m.Value...)
+		}
+		list = append(list, ']')
+	}
+	return list
+}
+
+// readMemory charges a run for the peak memory of one read.
+type readMemory struct {
+	guest   *sandbox.Run
+	charged int
+	err     error // first denial
+}
+
+func (m *readMemory) reserve(size int) error {
+	const step = 8 << 10
+	if m.err == nil && size > m.charged {
+		m.err = m.guest.Charge(int64(size + step - m.charged))
+		if m.err == nil {
+			m.charged = size + step
+		}
+	}
+	return m.err
+}
+
+func (m *readMemory) release() { m.guest.Release(int64(m.charged)) }
 
 // read returns one entity or null if the request is for a single entity. Otherwise it returns a
 // page of a collection or of an entity's connections, with the fields of a REST response.
@@ -103,12 +163,16 @@ func errQueryLimit() error {
 
 // readEntity returns an entity as the transaction's own writes have left it.
 func (tx *transaction) readEntity(c *collection, in *request) ([]byte, error) {
-	v, err := tx.lookup(c, in.ID)
-	if err != nil || v == nil {
-		return nil, err
+	v, reads, err := tx.resolve(c, in.ID)
+	if err == nil {
+		err = tx.record(reads...)
 	}
-	if in.Expand == "" {
-		return c.render(v), nil
+	if err != nil || v == nil {
+		return nil, cmp.Or(err, tx.countRead(0))
+	}
+	if in.Expand == "" && tx.truncator.Admit(v.JSON) {
+		tx.extendCPU(len(v.JSON))
+		return c.render(v), tx.countRead(len(v.JSON))
 	}
 	id, _, err := storage.ReadCollectionID(tx.view, tx.app, c.Collection)
 	if err != nil {
@@ -154,29 +218,19 @@ func (tx *transaction) buildQuery(in *request) (*query.Request, error) {
 // fetch runs a read within the function's limits, and records its dependencies. It never returns
 // fewer results than exist within the limit of the query.
 func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand string) (entities.Result, error) {
-	var stopped error
-	loaded, charged := 0, 0
-	defer func() { tx.run.guest.Release(int64(charged)) }()
-	read.Reserve = func(size int) error {
-		const step = 8 << 10
-		if need := loaded + size - charged; stopped == nil && need > 0 {
-			if stopped = tx.run.guest.Charge(int64(need + step)); stopped == nil {
-				charged += need + step
-			}
+	memory := readMemory{guest: tx.run.guest}
+	defer memory.release()
+	read.Reserve, read.Truncator, read.Bare, read.Complete = memory.reserve, &tx.truncator, true, true
+	read.Request.Spent = tx.keysExamined
+	read.Count = func(loaded, returned int) error {
+		tx.extendCPU(max(loaded, returned))
+		if expand == "" && loaded <= returned { // The read limits bound the work.
+			return tx.countRead(returned)
 		}
-		return stopped
+		return cmp.Or(tx.countRead(returned), tx.run.guest.Check())
 	}
-	req := read.Request
-	req.HasCapacity = func(_, size int) bool {
-		if loaded = size; stopped == nil && tx.bytesRead+size > 2*maxReadBytes { // The size includes an estimate of the metadata.
-			stopped = errReadLimit()
-		}
-		return read.Reserve(0) == nil
-	}
-	req.Spent, read.Bare, read.Count = tx.keysExamined, true, tx.countRead
 	if expand != "" {
 		read.Expand = []string{expand}
-		read.Count = func(size int) error { return cmp.Or(tx.countRead(size), tx.run.guest.Check()) }
 	}
 	if tx.isMutation() || tx.run.watched != nil {
 		read.Set = &entities.ReadSet{}
@@ -185,10 +239,10 @@ func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand st
 	if fault.Is(err, fault.QueryTooCostly) {
 		err = exceeded("%s", fault.ClientError(err).Message)
 	}
-	if err = cmp.Or(stopped, err); err != nil && fault.ClientError(err) == nil {
+	if err = cmp.Or(memory.err, err); err != nil && fault.ClientError(err) == nil {
 		return result, err
 	}
-	if tx.keysExamined += result.Examined; tx.keysExamined > maxKeys || len(result.Entities) < req.Limit && result.Cursor != "" {
+	if tx.keysExamined += result.Examined; tx.keysExamined > maxKeys {
 		return result, exceeded("the queries of a function can examine at most %d keys; use a more selective query or an index", maxKeys)
 	}
 	// An error that the function can catch is also an observation.

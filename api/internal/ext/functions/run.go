@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
@@ -75,6 +74,7 @@ type run struct {
 	caller  caller
 	args    []byte // valid JSON
 	runtime *runtime
+	budget  *fairshare.Budget // nil until the first attempt
 	started time.Time
 	record  logRecord
 
@@ -94,6 +94,10 @@ type run struct {
 	endpoint *endpointCall
 	// step is nil unless the function is a migration.
 	step *migrationStep
+	// inputBytes is the size of the request body and the secrets that an action keeps.
+	inputBytes int
+	// onStart, if not nil, is called when an action has been admitted.
+	onStart func()
 
 	// The following fields are valid during an attempt.
 	guest     *sandbox.Run
@@ -140,9 +144,11 @@ func (r *run) refresh(ctx context.Context, v *storage.View) error {
 	return nil
 }
 
-// start creates the sandbox instance for an attempt. The caller must close r.guest. Only the last
+// start creates the sandbox instance for an attempt. The caller must stop r.guest. Only the last
 // attempt's console output is logged.
 func (r *run) start(ctx context.Context) error {
+	r.release()
+	r.budget = fairshare.BudgetOf(ctx)
 	r.record.Attempts++
 	r.record.Console, r.result, r.unhandled = nil, nil, ""
 	r.integers = validation.Integers{}
@@ -151,9 +157,35 @@ func (r *run) start(ctx context.Context) error {
 		return err
 	}
 	r.guest, err = program.Start(ctx, sandbox.Options{
-		Client: fairshare.Address(auth.AddressOf(ctx)), CPU: r.runtime.cpu, Host: r.host, Console: r.console, Background: r.runtime.background,
+		Budget: r.budget, Retained: r.retainedBytes, CPU: r.runtime.cpu, Host: r.host, Console: r.console, Background: r.runtime.background,
 	})
 	return err
+}
+
+// retainedBytes estimates the memory that the run keeps outside the sandbox.
+func (r *run) retainedBytes() int {
+	const integerBytes, collectionBytes, numberBytes = 80, 2 << 10, 1 << 10
+	n := 2*len(r.args) + r.inputBytes + integerBytes*len(r.integers)
+	if r.result != nil {
+		n += len(r.result.JSON)
+	}
+	if tx := r.tx; tx != nil {
+		n += tx.size + tx.decoded + tx.bytesRead + collectionBytes*len(tx.collections) + numberBytes*len(tx.numbers)
+	}
+	if r.loop != nil {
+		n += r.loop.requestBytes + r.loop.responseBytes
+	}
+	if r.step != nil {
+		n += r.step.offeredBytes
+	}
+	return n
+}
+
+// release ends the charge for the result and the writes of the last attempt.
+func (r *run) release() {
+	if r.guest != nil {
+		r.guest.Close()
+	}
 }
 
 // execute runs one attempt of a function that waits for nothing outside the sandbox, and sets
@@ -162,7 +194,7 @@ func (r *run) execute(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
 	}
-	defer r.guest.Close()
+	defer r.guest.Stop()
 	switch err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name); {
 	case err != nil:
 		return err
@@ -186,18 +218,13 @@ func (r *run) console(level, text string) {
 	r.record.Console = append(r.record.Console, consoleLine{level, text})
 }
 
-func (r *run) host(ctx context.Context, guest *sandbox.Run, op, payload string) (string, error) {
+func (r *run) host(ctx context.Context, _ *sandbox.Run, op, payload string) (string, error) {
 	for _, ops := range r.runtime.ops {
 		serve := ops[op]
 		if serve == nil {
 			continue
 		}
-		scratch := 4 * int64(len(payload)) // for decoding
-		if err := guest.Charge(scratch); err != nil {
-			return "", err
-		}
 		result, err := r.serveExactly(ctx, serve, op, payload)
-		guest.Release(scratch)
 		if f := fault.ClientError(err); f != nil && !errors.As(err, new(callError)) {
 			err = sandbox.ThrowError(f.Message)
 		}
@@ -224,10 +251,8 @@ func (r *run) serveExactly(ctx context.Context, serve hostOp, op, payload string
 		payload = string(restored)
 	}
 	result, err := serve(ctx, r, payload)
-	if err != nil {
-		return result, err
-	}
-	return result, r.guest.Charge(r.integers.Add([]byte(result)))
+	r.integers.Add([]byte(result))
+	return result, err
 }
 
 // callError is a client error that aborts the run instead of being thrown in the guest.
@@ -236,10 +261,9 @@ type callError struct{ error }
 func (e callError) Unwrap() error { return e.error }
 
 // validateArgs returns an IllegalArgument error unless args have distinct names and match the
-// schema of f. It releases the CPU slot, because the validator can wait for a long time in its own
-// queues.
+// schema of f. It releases the CPU slot, because the validator can block.
 func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte) (err error) {
-	err = r.checkArgNames(f, args)
+	err = checkArgNames(f, args)
 	if err != nil || f.Args == "" {
 		return err
 	}
@@ -258,11 +282,10 @@ func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte)
 
 // checkArgNames rejects top-level names that differ only in case. A function that removes one of
 // them would otherwise keep the other.
-func (r *run) checkArgNames(f *entity.Function, args []byte) error {
+func checkArgNames(f *entity.Function, args []byte) error {
 	if jsontext.First(args) != '{' {
 		return nil
 	}
-	const entryBytes = 64
 	spellings := map[string]string{}
 	for m := range jsontext.Members(args) {
 		name, folded := m.Name(), m.Folded()
@@ -271,19 +294,12 @@ func (r *run) checkArgNames(f *entity.Function, args []byte) error {
 			return fault.New(fault.IllegalArgument, "invalid arguments for function %s: the names %.100q and %.100q must not differ only in case; send one of them", f.Name, other, name).WithProperty(name)
 		}
 		spellings[folded] = name
-		err := r.guest.Charge(entryBytes)
-		if err != nil {
-			return err
-		}
 	}
 	return nil
 }
 
 // opStart validates the arguments and returns them with the caller.
 func opStart(ctx context.Context, r *run, _ string) (string, error) {
-	if err := r.guest.Charge(2 * int64(len(r.args))); err != nil {
-		return "", err
-	}
 	if err := r.validateArgs(ctx, r.function, r.args); fault.Is(err, fault.IllegalArgument) {
 		return "", callError{err}
 	} else if err != nil {
@@ -308,7 +324,7 @@ func opReturn(_ context.Context, r *run, payload string) (string, error) {
 		result = []byte("null")
 	}
 	r.result = &command.FunctionResult{JSON: result}
-	return "null", r.guest.Charge(int64(len(result)))
+	return "null", nil
 }
 
 func opReject(_ context.Context, r *run, payload string) (string, error) {
@@ -370,6 +386,7 @@ func (s *Service) sandboxError(app *wire.Application, err error) error {
 
 // finish logs the run and returns the error for its caller, which is also set for a Rejection.
 func (r *run) finish(result *command.FunctionResult, err error) error {
+	defer r.release()
 	rec := &r.record
 	f := guestFailure(err)
 	switch {
@@ -396,12 +413,12 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 	default:
 		rec.Outcome = "ok"
 	}
-	// Masking can wait, so drop the values that are no longer charged.
+	// Masking can wait, so drop the values that are no longer needed.
 	r.args, r.integers = nil, nil
 	if err != nil {
 		r.result, r.loop = nil, nil
 	}
-	r.s.maskRecord(r.app, rec, r.secrets)
+	r.s.maskRecord(r.app, rec, r.secrets, r.budget)
 	if f != nil && r.caller.Admin {
 		masked := failure{rec.Error, rec.Stack}
 		err = fault.New(fault.FunctionFailed, "%s", masked.describe())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -20,10 +21,10 @@ import (
 )
 
 const (
-	maxAppCalls    = 64               // concurrent queued calls of one application
-	maxNodeCalls   = 1024             // concurrent queued calls on one node
-	lowMemoryCalls = 2                // replaces maxNodeCalls while memory is low
-	maxQueueIdle   = 10 * time.Minute // idle time after which RunQueue returns, so that a purge is noticed
+	maxAppCalls  = 64                           // concurrent queued calls of one application
+	callOverhead = 64 << 10                     // memory of a running call, excluding its data
+	maxCallBytes = 4 * entity.MaxTriggerVersion // memory of the largest record and its arguments
+	maxQueueIdle = 10 * time.Minute             // idle time after which RunQueue returns, so that a purge is noticed
 	// fullScanInterval is the minimum time between scans from the start of a queue, which must skip
 	// the tombstones of all recently completed calls.
 	fullScanInterval = time.Second
@@ -35,9 +36,6 @@ type runner struct {
 	mu      sync.Mutex
 	queues  map[entity.AppID]*callQueue
 	budgets map[orgPartition]*applyBudget
-	free    int                 // unused slots; each running call holds one
-	held    map[entity.ID]int   // slots by organization
-	starved map[*callQueue]bool // queues that wait for a slot
 
 	emails        emailLimiter
 	outcomes      *prometheus.CounterVec
@@ -52,43 +50,12 @@ type orgPartition struct {
 
 func newRunner(reg prometheus.Registerer) *runner {
 	return &runner{
-		queues: map[entity.AppID]*callQueue{}, budgets: map[orgPartition]*applyBudget{}, free: maxNodeCalls, held: map[entity.ID]int{}, starved: map[*callQueue]bool{},
+		queues: map[entity.AppID]*callQueue{}, budgets: map[orgPartition]*applyBudget{},
 		emails:        emailLimiter{orgs: map[entity.ID]*emailWindow{}},
 		outcomes:      metrics.CounterVec(reg, "trellis_functions_queued_calls_total", "Attempts of queued calls by outcome: completed, retrying, failed or postponed.", "outcome"),
 		emailOutcomes: metrics.CounterVec(reg, "trellis_functions_emails_total", "Attempts to send the emails of functions by outcome: sent, logged, limited, failed or rejected.", "outcome"),
 		throttled:     metrics.Counter(reg, "trellis_functions_queue_throttled_total", "Times that a call queue waited because its organization had used its share of the apply time."),
 	}
-}
-
-// acquire takes a slot. An organization must hold fewer slots than are free, so some always remain
-// for other organizations. If acquire fails, q is woken when a slot is released.
-func (r *runner) acquire(q *callQueue, org entity.ID, lowMemory bool) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	free := r.free
-	if lowMemory {
-		free -= maxNodeCalls - lowMemoryCalls
-	}
-	if r.held[org] >= free {
-		r.starved[q] = true
-		return false
-	}
-	r.held[org]++
-	r.free--
-	return true
-}
-
-func (r *runner) release(org entity.ID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.free++
-	if r.held[org]--; r.held[org] == 0 {
-		delete(r.held, org)
-	}
-	for q := range r.starved {
-		q.signal()
-	}
-	clear(r.starved)
 }
 
 func (r *runner) budget(key orgPartition) *applyBudget {
@@ -153,7 +120,6 @@ func (s *Service) RunQueue(ctx context.Context, app entity.AppID, view func() (*
 		if s.runner.queues[app] == q { // After a move, the target may have started its queue already.
 			delete(s.runner.queues, app)
 		}
-		delete(s.runner.starved, q)
 	}()
 	for ctx.Err() == nil {
 		for len(q.done) > 0 {
@@ -226,18 +192,18 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 		return delay, true, nil
 	}
 	metered := context.WithValue(ctx, budgetKey{}, budget)
-	lowMemory := q.s.parts.LowMemory()
-	if lowMemory {
-		wait = min(wait, fullScanInterval) // Nothing wakes the queue when memory becomes free.
-	}
 	for _, at := range due {
-		if len(q.running) == maxAppCalls || !shared.acquire(q, app.Organization, lowMemory) {
+		if len(q.running) == maxAppCalls {
 			break
+		}
+		memory := q.s.newBudget(app)
+		if err := memory.Admit(ctx, callOverhead+maxCallBytes); err != nil {
+			return 0, true, err
 		}
 		q.running[at.ID] = true
 		q.workers.Go(func() {
-			q.s.runCall(metered, app, at.ID)
-			shared.release(app.Organization)
+			q.s.runCall(fairshare.WithBudget(metered, memory), app, at.ID)
+			memory.Close()
 			q.done <- at.ID
 		})
 	}

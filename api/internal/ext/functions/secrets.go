@@ -1,6 +1,7 @@
 package functions
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -108,15 +109,12 @@ func (s *Service) localSecrets(app *wire.Application) (secrets map[string]string
 	return secrets, err
 }
 
-const (
-	maskingSlots   = 4 // each slot can need about 10 MB
-	maxMaskingWait = 10 * time.Second
-)
+const maxMaskingWait = 10 * time.Second
 
-// maskRecord hides secrets in a log record that contains output. If secrets is nil, it reads those
-// of the application. It applies to all kinds of functions, because an action can pass a secret to
-// a mutation.
-func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[string]string) {
+// maskRecord hides secrets in a log record that contains output. It applies to all kinds of
+// functions, because an action can pass a secret to a mutation. If secrets is nil, it reads those
+// of the application. It pauses the budget of the caller, which may be nil.
+func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[string]string, caller *fairshare.Budget) {
 	fields := []*string{&rec.Error, &rec.Stack}
 	for i := range rec.Console {
 		fields = append(fields, &rec.Console[i].Text)
@@ -126,37 +124,29 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), maxMaskingWait)
 	defer cancel()
-	var err error
-	client := fairshare.Client{}.In(uint32(app.Number))
-	size := secretBytes(secrets) // The charge of the run has ended.
-	reserved := size > 0 && s.engine.Reserve(app.Organization, size)
-	if reserved {
-		defer s.engine.Release(app.Organization, size)
-	}
-	if (reserved || size == 0) && s.masking.Enter(ctx, client, 1) {
-		defer s.masking.Leave(client, 1)
-		if secrets == nil {
-			secrets, err = s.localSecrets(app)
+	// Masking can need 10 MB, so it takes a CPU slot. It is a separate client, because the error of an
+	// overloaded caller must not wait behind that caller's other runs.
+	masking := s.parts.Resources.NewBudget(fairshare.ID(app.ID).For(app.Organization))
+	// A caller that does not get its own slot back acquires one when it next yields.
+	_ = cmp.Or(caller, masking).Pause(ctx, func() {
+		if masking.Compute(ctx, fairshare.FreeCompute+1, func() error { return s.maskFields(app, fields, secrets) }) != nil {
+			for _, field := range fields {
+				*field = withheldText
+			}
 		}
-	} else {
-		secrets, err = nil, context.DeadlineExceeded
+	})
+}
+
+func (s *Service) maskFields(app *wire.Application, fields []*string, secrets map[string]string) (err error) {
+	if secrets == nil {
+		secrets, err = s.localSecrets(app)
 	}
 	longest := slices.MaxFunc(fields, func(a, b *string) int { return len(*a) - len(*b) })
 	forms := secretForms(secrets, len(*longest))
 	for _, field := range fields {
-		if err != nil {
-			*field = withheldText
-		} else {
-			*field = maskSecrets(*field, forms)
-		}
+		*field = maskSecrets(*field, forms)
 	}
-}
-
-func secretBytes(secrets map[string]string) (n int64) {
-	for _, value := range secrets {
-		n += int64(len(value))
-	}
-	return n
+	return err
 }
 
 // secretForms returns each secret as it is, as it is escaped in JSON, and as console.log escapes it

@@ -83,6 +83,7 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 		item.JSON = next.JSON
 		w.ops[0] = command.CreateEntities{Rules: change.Rules, Items: []command.NewEntity{item}}
 	}
+	tx.decoded += next.footprint()
 	return w, nil
 }
 

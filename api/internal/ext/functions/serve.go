@@ -120,8 +120,8 @@ func (s *Service) serveByKind(req *wire.Request, d *deployed) (*command.Function
 		}
 	} else if f.Kind == entity.FunctionAction {
 		result, err = s.serveAction(req, r)
-	} else if result, err = r.query(ctx); err == nil {
-		err = req.ReserveResponse(len(result.JSON))
+	} else {
+		result, err = r.query(ctx)
 	}
 	return result, r.finishRequest(req, result, err)
 }
@@ -141,6 +141,14 @@ func (s *Service) checkCall(req *wire.Request, f *entity.Function, admit func(co
 
 // finishRequest is like [run.finish], but also identifies the run in the response.
 func (r *run) finishRequest(req *wire.Request, result *command.FunctionResult, err error) error {
+	// The response takes over the run's charge. A mutation has a small result, and must not fail now.
+	if err == nil && r.function.Kind != entity.FunctionMutation {
+		size := len(result.JSON)
+		if r.loop != nil {
+			size += r.loop.responseBytes
+		}
+		err = req.ReserveResponse(size)
+	}
 	err = r.finish(result, err)
 	// Without the header, a 5xx response counts as a failure of the server.
 	byTenant := fault.Is(err, fault.FunctionFailed) || errors.As(err, new(tenantOverload)) || errors.As(err, new(contentionError))

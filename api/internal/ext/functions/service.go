@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math"
 	"net/http"
 	"strings"
 	"time"
@@ -30,15 +29,15 @@ import (
 
 // Config holds the operator's settings.
 type Config struct {
-	Enabled       bool     `key:"functions" default:"true" help:"allow the organizations in --functions-orgs to deploy and run functions"`
-	EmailsPerHour int      `key:"functions-emails-per-hour" default:"200" range:"1,1000000" help:"emails that the functions of one organization may send per hour, counted on each node; further emails wait in the queue"`
-	Organizations []string `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default on an exposed server: the first organization); a loopback server also allows the organization that was created with the setup link"`
-	Memory        int64    `key:"functions-mb" unit:"MiB" range:"32,1048576" help:"memory for function runs, cached code and function logs, in MiB; one organization can use at most half; 0 derives the size from the available memory"`
-	AllowPrivate  bool     `key:"functions-allow-private" help:"allow functions to fetch from loopback and private addresses; unsafe unless all deployed code is trusted"`
+	Enabled       bool              `key:"functions" default:"true" help:"allow the organizations in --functions-orgs to deploy and run functions"`
+	EmailsPerHour int               `key:"functions-emails-per-hour" default:"200" range:"1,1000000" help:"emails that the functions of one organization may send per hour, counted on each node; further emails wait in the queue"`
+	Organizations []string          `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default on an exposed server: the first organization); a loopback server also allows the organization that was created with the setup link"`
+	Memory        int64             `key:"functions-mb" unit:"MiB" range:"32,1048576" help:"memory for cached function code and function logs, in MiB; 0 derives the size from the available memory"`
+	AllowPrivate  egress.Exceptions `key:"functions-allow-private" bare:"true" help:"loopback and private addresses from which functions may fetch, as host:port; true allows all, which is unsafe unless all deployed code is trusted"`
 }
 
 // DefaultConfig returns the default settings.
-func DefaultConfig() Config { return setting.WithDefaults(Config{Memory: 512 << 20}) }
+func DefaultConfig() Config { return setting.WithDefaults(Config{Memory: 192 << 20}) }
 
 // Cluster is the part of a node that functions use. Its Propose method must validate schemas,
 // and must be wrapped by [Meter].
@@ -58,6 +57,7 @@ type Parts struct {
 	Backoff, MaxBackoff time.Duration
 
 	Cluster   Cluster
+	Resources *fairshare.Resources
 	Node      string // this node's name
 	Directory *directory.Directory
 	Data      *entities.Handlers
@@ -73,8 +73,6 @@ type Parts struct {
 	ClockJump func() time.Time
 	// Protocol returns the protocol of the cluster.
 	Protocol func() uint32
-	// LowMemory reports whether the heap is almost full.
-	LowMemory func() bool
 	// ServeAction serves a request of ctx.app in process, as the client of the application. If app is
 	// zero, the request has only the rights of its own credentials.
 	ServeAction func(app entity.ID, req *http.Request) (*http.Response, error)
@@ -93,10 +91,6 @@ type Service struct {
 	queues    queues
 	runner    *runner
 
-	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
-	masking     *fairshare.Queue // limits how many log records are masked at a time
-	hookValues  *fairshare.Pool  // bytes of the large arguments and results of hooks
-	converting  *fairshare.Queue // limits how many large values of hooks are converted at a time
 	egress      *egress.Client
 	stopping    context.Context // canceled by StopActions
 	stopActions context.CancelFunc
@@ -146,26 +140,20 @@ func New(config Config, parts Parts) (*Service, error) {
 		return nil, err
 	}
 	parts.Log = parts.Log.With("part", "functions")
-	engine, err := sandbox.New(sandbox.Config{Memory: config.Memory, Log: parts.Log, Metrics: parts.Metrics})
+	engine, err := sandbox.New(sandbox.Config{Resources: parts.Resources, CacheBytes: config.Memory / 4 * 3, Log: parts.Log, Metrics: parts.Metrics})
 	if err != nil {
 		return nil, err
 	}
-	outbound := egress.DefaultConfig()
-	outbound.AllowPrivate = config.AllowPrivate
 	stopping, stopActions := context.WithCancel(context.Background())
 	migrations := metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that a build has finished, or whose handler has failed, by outcome: finished or failed.", "outcome")
 	migrations.WithLabelValues(stateFailed) // The alert needs a zero to detect the first failure.
 	return &Service{
-		egress: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: 256}), stopping: stopping, stopActions: stopActions,
+		egress: egress.NewClient(egress.DefaultConfig(), egress.ClientOptions{Guarded: true, Except: config.AllowPrivate, Connections: 256}), stopping: stopping, stopActions: stopActions,
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
 
 		parts: parts, config: config, libraries: libraries, engine: engine,
-		actionArgs: fairshare.NewPool(config.Memory/4).Export(parts.Metrics, "action_argument_bytes"),
-		programs:   programs{engine: engine, limit: config.Memory / 8, byApp: map[entity.AppID]*deployed{}},
-		logs:       logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
-		hookValues: fairshare.NewPool(max(hookValueBytes, config.Memory/4)).Export(parts.Metrics, "hook_value_bytes"),
-		converting: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
-		masking:    fairshare.NewQueue(maskingSlots, math.MaxInt32),
+		programs:   programs{limit: config.Memory / 8, byApp: map[entity.AppID]*deployed{}},
+		logs:       logs{limit: config.Memory / 8, orgs: map[entity.ID]*orgLog{}},
 		runner:     newRunner(parts.Metrics),
 		runs:       metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
 		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
@@ -202,6 +190,15 @@ type tenantOverload struct{ error }
 
 func (e tenantOverload) Unwrap() error { return e.error }
 
-func errNoMemory() error {
-	return tenantOverload{fault.New(fault.Overloaded, "the organization has no memory left for functions; retry later")}
+// withBudget returns a context that has a budget. The caller must release each of its charges.
+func (s *Service) withBudget(ctx context.Context, app *wire.Application) context.Context {
+	if fairshare.BudgetOf(ctx) != nil {
+		return ctx
+	}
+	return fairshare.WithBudget(ctx, s.newBudget(app))
+}
+
+// newBudget returns a budget for work that no request pays for.
+func (s *Service) newBudget(app *wire.Application) *fairshare.Budget {
+	return s.parts.Resources.NewBudget(fairshare.Client{}.In(uint32(app.Number)).For(app.Organization))
 }

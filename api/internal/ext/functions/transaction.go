@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -22,7 +23,7 @@ import (
 // Limits on one attempt.
 const (
 	maxEntities  = 2000
-	maxReadBytes = 8 << 20
+	maxReadBytes = entities.MaxResultBytes
 	maxKeys      = 1_000_000
 	maxName      = 4 << 10 // length of a name or a verb in a request
 )
@@ -34,13 +35,16 @@ type transaction struct {
 	view *storage.View
 	data entities.Direct
 
+	truncator   entities.Truncator
+	bytesLoaded int // size of the entities before projection and truncation
+
 	hooks *hookRunner // nil until a write needs a hook
 
 	numbers []counterChange // in the order of the writes
 
 	commit      command.Commit
 	size        int             // upper bound on the encoded size of commit
-	decoded     int             // memory of commit's increments beyond their encoded size
+	decoded     int             // memory of the settings, versions and increments, beyond size
 	recorded    map[string]bool // lookups and settings in the read set
 	collections map[string]*collection
 	// written holds the names of the written collections, the descriptions of the written entities
@@ -81,6 +85,9 @@ type version struct {
 	// them only if the function later reads the entity.
 	unread []command.Read
 }
+
+// footprint returns the memory of a written version and its operation, in bytes.
+func (v *version) footprint() int { return 2 * len(v.JSON) }
 
 // rawJSON is like json.RawMessage, but does not reuse its buffer if a member is repeated. A short
 // value could otherwise retain the memory of a long one.
@@ -123,8 +130,10 @@ func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction
 	}
 	return &transaction{
 		run: r, app: r.app.Number, view: v, data: data, size: 1024,
-		commit:   command.Commit{Deployment: r.deployment.number, Index: index, Cause: r.caller.Cause},
-		recorded: map[string]bool{}, collections: map[string]*collection{}, written: map[writtenKey]bool{},
+		// A function that writes could store an incomplete copy.
+		truncator: entities.Truncator{ForScript: true, Disabled: r.function.Kind != entity.FunctionQuery},
+		commit:    command.Commit{Deployment: r.deployment.number, Index: index, Cause: r.caller.Cause},
+		recorded:  map[string]bool{}, collections: map[string]*collection{}, written: map[writtenKey]bool{},
 	}, err
 }
 
@@ -178,9 +187,9 @@ func (tx *transaction) collection(name string) (*collection, error) {
 	c := tx.collections[typ.Collection]
 	if c == nil {
 		c = &collection{Type: typ}
-		tx.collections[typ.Collection], err = c, tx.run.guest.Charge(int64(1024+4*len(name)))
+		tx.collections[typ.Collection] = c
 	}
-	return c, err
+	return c, nil
 }
 
 // grow accounts for n more bytes in the command.
@@ -188,7 +197,7 @@ func (tx *transaction) grow(n int) error {
 	if tx.size += n; tx.size > maxCommand-command.MaxResult {
 		return exceeded("the reads and writes of a mutation must fit in a command of %d bytes", maxCommand)
 	}
-	return tx.run.guest.Charge(int64(n))
+	return nil
 }
 
 func (tx *transaction) isMutation() bool { return !isReadOnly(tx.run.function) }
@@ -243,14 +252,26 @@ func (tx *transaction) record(reads ...command.Read) error {
 // countRead applies the read limits to one entity, or to a lookup that found nothing.
 func (tx *transaction) countRead(size int) error {
 	tx.entitiesRead++
-	if tx.bytesRead += size; tx.entitiesRead > maxEntities || tx.bytesRead > maxReadBytes {
-		return errReadLimit()
-	}
-	return tx.run.guest.Charge(int64(size))
+	return tx.countBytes(size)
 }
 
-func errReadLimit() error {
-	return exceeded("a function can read at most %d entities and %d bytes; use take() or a narrower query", maxEntities, maxReadBytes)
+// extendCPU gives a query function time for an entity of the given size. Returning a user's largest
+// entity takes most of a second if it consists of small values.
+func (tx *transaction) extendCPU(size int) {
+	const maxExtraSeconds = 4
+	if tx.run.function.Kind == entity.FunctionQuery {
+		tx.bytesLoaded = min(tx.bytesLoaded+size, maxExtraSeconds*entity.DefaultEntityBytes)
+		tx.run.guest.SetCPULimit(tx.run.runtime.cpu + time.Duration(tx.bytesLoaded)*time.Second/entity.DefaultEntityBytes)
+	}
+}
+
+// countBytes applies the read limits to JSON that enters JavaScript.
+func (tx *transaction) countBytes(size int) error {
+	tx.bytesRead += size
+	if tx.entitiesRead > maxEntities || tx.bytesRead > maxReadBytes {
+		return exceeded("a function can read at most %d entities and %d bytes; use take(), or select fewer properties", maxEntities, maxReadBytes)
+	}
+	return nil
 }
 
 // settingsOf returns a collection's settings, which must be unchanged at commit.
@@ -268,7 +289,8 @@ func (tx *transaction) settingsOf(c *collection) (*entity.Settings, error) {
 	}
 	c.settings = &s
 	const copies = 4 // allows for decoding and for the compiled model
-	return c.settings, cmp.Or(tx.record(read), tx.run.guest.Charge(copies*int64(len(record.Append(nil, &s)))))
+	tx.decoded += copies * len(record.Append(nil, &s))
+	return c.settings, tx.record(read)
 }
 
 // resolve returns the entity that a name or a UUID identifies after the transaction's own writes,

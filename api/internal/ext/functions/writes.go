@@ -71,15 +71,12 @@ func (tx *transaction) bufferChecked(c *collection, w *checkedWrite) error {
 		}
 	}
 	next := w.next
-	if err := tx.run.guest.Charge(int64(len(next.JSON))); err != nil {
-		return err
-	}
 	next.firstWrite, next.lastWrite = c.revisions, c.revisions
 	if !next.deleted {
 		c.revisions++
 	}
 	if at := slices.IndexFunc(c.versions, func(v *version) bool { return v.ID == next.ID }); at >= 0 {
-		tx.run.guest.Release(int64(len(c.versions[at].JSON)))
+		tx.decoded -= c.versions[at].footprint()
 		if !c.versions[at].deleted {
 			next.firstWrite = c.versions[at].firstWrite
 		}
@@ -136,7 +133,7 @@ func (tx *transaction) create(ctx context.Context, c *collection, in *request) (
 		if list[i], err = tx.check(ctx, c, op, nil, false); err != nil {
 			return nil, err
 		}
-		if err := cmp.Or(tx.run.guest.Charge(2*int64(len(list[i].next.JSON))), tx.run.guest.Check()); err != nil {
+		if err := tx.run.guest.Check(); err != nil {
 			return nil, err
 		}
 	}
@@ -292,12 +289,10 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 		return nil, cmp.Or(tx.record(reads...), err)
 	}
 	w.next.unread = reads
-	decoded := 0
 	for _, a := range put.Add {
-		decoded += 96 + 32*len(a.Nested)
+		tx.decoded += 96 + 32*len(a.Nested)
 	}
-	tx.decoded += decoded
-	return nil, cmp.Or(tx.run.guest.Charge(int64(decoded)), tx.bufferChecked(c, w))
+	return nil, tx.bufferChecked(c, w)
 }
 
 // link returns the operation that connects or disconnects two entities. It reads neither of them.

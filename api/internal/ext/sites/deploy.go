@@ -74,7 +74,7 @@ func (s *Service) upload(c *route.Call, isNew func(*packer) (bool, error), propo
 		return nil, err
 	}
 	req, app, store := c.Req, c.App, s.parts.Assets
-	if err := store.Admit(); err != nil {
+	if err := store.CheckSpace(); err != nil {
 		return nil, err
 	}
 	up, err := req.Upload(wire.UploadAny)
@@ -96,7 +96,7 @@ func (s *Service) upload(c *route.Call, isNew func(*packer) (bool, error), propo
 	if ok, err := isNew(p); err != nil || !ok {
 		return p, err
 	}
-	blob, err := store.Put(req.StreamContext(), app.Number, app.ID.String(), packed)
+	blob, err := store.Put(req.StreamContext(), req.Budget(), app.Number, app.ID.String(), packed)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func (s *Service) stageRelease(c *route.Call) (*wire.Response, error) {
 
 // checkSite validates the tar archive in the request body, and compares it with the active release.
 func (s *Service) checkSite(c *route.Call) (*wire.Response, error) {
-	if err := s.parts.Assets.Admit(); err != nil {
+	if err := s.parts.Assets.CheckSpace(); err != nil {
 		return nil, err
 	}
 	up, err := c.Req.Upload(wire.UploadAny)

@@ -70,15 +70,12 @@ func decodeManifest(raw []byte, contentSize int64) (*manifest, error) {
 	return m, nil
 }
 
-// manifestOf returns the manifest of a release. Loading it is charged to the request's budgets.
+// manifestOf returns the manifest of a release. Loading it is charged to the request's budget.
 func (s *Service) manifestOf(req *wire.Request, r *release) (m *manifest, err error) {
 	if m, ok := s.manifests.Get(r.Blob); ok {
 		return m, nil
 	}
-	size, total := int64(r.ManifestSize), int64(r.blob.Size)                        // #nosec G115 -- both are bounded by the size of a blob
-	if err := req.Reserve(int(r.ManifestSize + fileOverhead*r.Files)); err != nil { // #nosec G115 -- bounded by Deploy
-		return nil, err
-	}
+	size, total := int64(r.ManifestSize), int64(r.blob.Size) // #nosec G115 -- both are bounded by the size of a blob
 	raw, err := s.readBlob(req, r, total-size, size)
 	if err != nil {
 		return nil, err
@@ -109,9 +106,13 @@ func (s *Service) manifestOf(req *wire.Request, r *release) (m *manifest, err er
 	return m, nil
 }
 
-// readBlob reads a part of a release into memory, which it charges to the request.
+// maxParsedMemory estimates the most memory that a manifest or a rule file of the given size needs,
+// in bytes. The overhead of its entries is bounded, because their number is.
+func maxParsedMemory(size int64) int { return int(5*size + min(32*size, 12<<20)) }
+
+// readBlob reads a part of a release into memory, and charges the request for parsing it.
 func (s *Service) readBlob(req *wire.Request, r *release, offset, size int64) ([]byte, error) {
-	if err := req.Reserve(int(size)); err != nil || size == 0 {
+	if err := req.Reserve(maxParsedMemory(size)); err != nil || size == 0 {
 		return nil, err
 	}
 	body, err := s.parts.Assets.Open(req.Context(), r.app, r.Blob, &r.blob, offset, size)

@@ -247,6 +247,9 @@ func (p *packer) startFile(h *tar.Header) error {
 			memory += capacity - p.compressed.Cap()
 		}
 	}
+	if isRuleFile(name) {
+		memory += maxParsedMemory(h.Size)
+	}
 	if err := p.budget.Reserve(memory); err != nil {
 		return err
 	}
@@ -351,9 +354,6 @@ func (p *packer) warn(format string, args ...any) {
 
 // readRules validates and emits the current file, which is a rule file.
 func (p *packer) readRules(name string, size int64) error {
-	if err := p.budget.Reserve(int(size)); err != nil {
-		return err
-	}
 	p.pending = make([]byte, size)
 	if _, err := io.ReadFull(p.archive, p.pending); err != nil {
 		return archiveError(err)

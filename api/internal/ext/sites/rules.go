@@ -61,9 +61,6 @@ func ruleMemory(text string) int {
 
 // parse adds the rules of headersFile or redirectsFile. Its error names the invalid lines.
 func (rs *rules) parse(b budget, name, text string) error {
-	if err := b.Reserve(ruleMemory(text)); err != nil {
-		return err
-	}
 	rs.size += len(text)
 	add := rs.addRedirect
 	if name == headersFile {

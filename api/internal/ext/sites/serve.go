@@ -66,6 +66,7 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 		return nil, err
 	}
 	req.App = app.Detached
+	req.Identify()
 	if err := admit(req.App); err != nil {
 		return nil, err
 	}

@@ -6,16 +6,14 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Limits on a live list, which is sent in full after every change.
-const (
-	maxLiveEntries = 1000
-	maxLiveBytes   = 16 << 20 // total size of the stored entities
-)
+// maxLiveEntries limits a live list, which is sent in full after every change.
+const maxLiveEntries = 1000
 
 // LiveList identifies a list that a user can subscribe to: the user's teams, or the members or the
 // invitations of one team. Every write that changes a list also changes the application's
@@ -47,23 +45,24 @@ func (l *LiveList) Read(v *storage.View, app entity.AppID, user entity.ID, charg
 	if user.IsZero() { // A reader without a user would be unrestricted.
 		return nil, fault.New(fault.Unauthorized, "live team lists require a signed-in user")
 	}
-	array, entries, total := jsonArray("["), 0, 0
+	array, entries := jsonArray{text: []byte("[")}, 0
 	scan := func(v *storage.View, lower, upper []byte, visit visitor) error {
 		return v.While(lower, upper, func(key, value []byte) (bool, error) {
 			size, err := visit(key, value)
 			if err != nil {
 				return false, err
 			}
-			if entries, total = entries+1, total+size; entries > maxLiveEntries || total > maxLiveBytes {
-				return false, fault.New(fault.IllegalArgument, "live team list exceeds %d entries or %d bytes; read it in pages instead", maxLiveEntries, maxLiveBytes)
+			entries++
+			if entries > maxLiveEntries {
+				return false, fault.New(fault.IllegalArgument, "live team list exceeds %d entries; read it in pages instead", maxLiveEntries)
 			}
-			return true, charge(size, len(array))
+			return true, charge(size, len(array.text))
 		})
 	}
 	if err := l.write(v, newReader(visible.User(app, user)), listWriter{array.add, array.addJSON, scan}); err != nil {
 		return nil, err
 	}
-	return append(array, ']'), nil
+	return append(array.text, ']'), nil
 }
 
 // write authorizes the caller and lists the entries in the same view.
@@ -89,17 +88,22 @@ func (l *LiveList) write(v *storage.View, c *reader, out listWriter) error {
 }
 
 // jsonArray is a JSON array without its closing bracket.
-type jsonArray []byte
+type jsonArray struct {
+	text      []byte
+	truncator entities.Truncator
+}
 
 func (a *jsonArray) add(e *visible.Entity, shape *wire.Shape, role string) {
 	if !e.IsZero() {
-		a.addJSON(wire.AppendEntity(nil, e, shape, &wire.Details{Role: role}))
+		d := &wire.Details{Role: role}
+		a.truncator.Apply(e, d)
+		a.addJSON(wire.AppendEntity(nil, e, shape, d))
 	}
 }
 
 func (a *jsonArray) addJSON(text []byte) {
-	if len(*a) > 1 {
-		*a = append(*a, ',')
+	if len(a.text) > 1 {
+		a.text = append(a.text, ',')
 	}
-	*a = append(*a, text...)
+	a.text = append(a.text, text...)
 }

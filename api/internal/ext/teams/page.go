@@ -58,7 +58,7 @@ func (c *call) writePage(v *storage.View, resp *wire.Response, lower, upper []by
 		lower = append(bytes.Clone(lower), position...)
 	}
 	scanned, total := 0, 0
-	return v.Streaming().While(lower, upper, func(key, value []byte) (bool, error) {
+	return v.While(lower, upper, func(key, value []byte) (bool, error) {
 		if scanned++; resp.Len() == limit || total > maxPageBytes || scanned > maxScanned {
 			resp.Cursor(c.QueryEngine().EncodeCursor(binding, key[prefix:]))
 			return false, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -31,7 +32,7 @@ type Data interface {
 	// Remote reports whether new files are written to an object store.
 	Remote() bool
 	// PutObject writes a blob to the object store without attaching it to an entity.
-	PutObject(ctx context.Context, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error
+	PutObject(ctx context.Context, b *fairshare.Budget, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error
 	// FileBytes returns the maximum size of a file attached to an entity, in bytes.
 	FileBytes() int64
 }
@@ -190,7 +191,7 @@ func (h *Handlers) putObject(ctx, uploadCtx context.Context, app App, d *transfe
 	if err != nil {
 		return err
 	}
-	err = h.data.PutObject(uploadCtx, app.Number, app.ID.String(), d.Blob, body, int64(d.Size)) // #nosec G115 -- at most FileBytes
+	err = h.data.PutObject(uploadCtx, fairshare.BudgetOf(ctx), app.Number, app.ID.String(), d.Blob, body, int64(d.Size)) // #nosec G115 -- at most FileBytes
 	// Report an upload failure as a transient error, so that the upload is retried and the input
 	// line is not rejected as invalid.
 	if err != nil {

@@ -85,11 +85,13 @@ type exportFile struct {
 // callback receives a storage view and returns the file's name, media type and write function. The
 // callback must not retain req.
 func (h *Handlers) streamResponse(req *wire.Request, app *wire.Application, open func(*storage.View) (exportFile, error)) (*wire.Response, error) {
-	slot := &exportSlot{organization: fairshare.ID(app.Organization), site: fairshare.Site(req.Address())}
-	if !h.exportSlots.take(slot) {
-		return nil, fault.New(fault.Overloaded, "too many concurrent exports for this organization; retry later")
+	// The export outlives the request's budget. All exports of an organization have one share, because
+	// their readers decide how long they last.
+	budget := h.cfg.Resources.NewBudget(fairshare.Client{}.For(app.Organization))
+	if err := budget.Admit(req.Context(), workingBytes); err != nil {
+		return nil, err
 	}
-	s := &stream{release: func() { h.exportSlots.release(slot) }}
+	s := &stream{release: budget.Close}
 	var err error
 	if s.view, err = h.cluster.LongView(req.Context(), app.Number); err != nil {
 		s.release()
@@ -101,9 +103,8 @@ func (h *Handlers) streamResponse(req *wire.Request, app *wire.Application, open
 		return nil, errors.Join(err, s.view.Close())
 	}
 	s.write = f.write
-	s.ctx, s.cancel = context.WithTimeoutCause(req.StreamContext(), h.cfg.MaxDuration,
+	s.ctx, s.cancel = context.WithTimeoutCause(fairshare.WithBudget(req.StreamContext(), budget), h.cfg.MaxDuration,
 		fault.New(fault.Timeout, "export exceeded the time limit of %s", h.cfg.MaxDuration))
-	h.exportSlots.started(slot, func() { _ = s.Close() }) // The client of an aborted export gets the error of Read.
 	return wire.Stream(f.mediaType, s).Header("Content-Disposition", attachment(f.name)), nil
 }
 

@@ -5,11 +5,13 @@ import (
 	"context"
 	"io"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -103,6 +105,11 @@ func exportLayout(d rows.Dialect) (rows.Layout, error) {
 
 // startWithFile creates a job together with its task and an empty file.
 func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wire.Application, job entity.Job, task command.NewTask, body any) (JobStatus, error) {
+	ticket := h.starts.Acquire(ctx, fairshare.Client{}, []entity.AppID{app.Number})
+	if ticket == nil {
+		return JobStatus{}, fault.Wrap(ctx.Err(), fault.Overloaded, "too many imports and exports are being started; retry later")
+	}
+	defer ticket.Release()
 	checkQuota := func(v *storage.View) error { return checkFileQuota(v, app.Number, order.ID) }
 	if err := h.read(ctx, app.Number, checkQuota); err != nil {
 		return JobStatus{}, err
@@ -116,7 +123,7 @@ func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wir
 	if err != nil {
 		return status, err
 	}
-	// Check the file quota again, because concurrent requests may all have passed the first check.
+	// Check the file quota again, because requests to other nodes may also have passed the first check.
 	quotaErr := h.read(ctx, app.Number, checkQuota)
 	if !fault.Is(quotaErr, fault.IllegalArgument) {
 		return status, nil // The job has been created, so report success even if the quota could not be checked.
@@ -143,18 +150,19 @@ func emptyFile(job entity.ID) command.BeginBlob {
 }
 
 // checkFileQuota returns an error if the application already has the maximum number of job files,
-// not counting the file of the given job.
+// counting only those that precede the given job, so that concurrent jobs do not reject each other.
 func checkFileQuota(v *storage.View, app entity.AppID, job entity.ID) error {
 	jobs, err := storage.Jobs(v, app)
+	slices.SortFunc(jobs, compareJobs)
 	others := 0
-	for i := 0; i < len(jobs) && err == nil; i++ {
+	for i := 0; i < len(jobs) && jobs[i].ID != job && err == nil; i++ {
 		var has bool
-		if _, has, err = tables.Blobs.In(app).Get(v, jobs[i].ID); has && jobs[i].ID != job {
+		if _, has, err = tables.Blobs.In(app).Get(v, jobs[i].ID); has {
 			others++
 		}
 	}
 	if err == nil && others >= maxFiles {
-		err = fault.New(fault.IllegalArgument, "too many import and export files (maximum %d); delete an export or cancel a task", others)
+		err = fault.New(fault.IllegalArgument, "too many import and export files (maximum %d); delete an export or cancel a task", maxFiles)
 	}
 	return err
 }

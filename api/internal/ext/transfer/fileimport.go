@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/background"
@@ -25,6 +24,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
@@ -64,6 +64,9 @@ const (
 	warnRenamed = "columns were renamed because their names are reserved or repeated, for example to original_type or price_2"
 	warnRepeats = "the values of the column name are not unique strings, so the collection has uniqueName false and its entities are addressed by UUID"
 )
+
+// maxRowMemory is the memory for converting a row with the maximum size and number of properties.
+const maxRowMemory = 64 << 20
 
 // surveyBytes is the number of bytes of a file that one task step surveys.
 const surveyBytes = 4 << 20
@@ -265,7 +268,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 				return s, err
 			}
 		}
-		b, err := body.next(r, typ, declared, p, &h.largeRow)
+		b, err := body.next(ctx, r, typ, declared, p)
 		if errors.Is(err, io.EOF) {
 			skipped, err := p.o.skippedFunctions(f.view, typ.Collection)
 			if err != nil {
@@ -295,7 +298,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		op.Note = note
 		s.Effect = *op
 		s.Propose = func(ctx context.Context, cmd command.Command) (command.Outcome, error) {
-			ctx, cancel := context.WithTimeout(validation.ChargeTo(ctx, host.Organization()), jobTimeout)
+			ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 			defer cancel()
 			cmd.OnBehalfOf.Kind = command.ActorAdmin
 			return h.cluster.Propose(ctx, task.App, cmd)
@@ -411,7 +414,7 @@ var (
 
 // next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
 // See [keepOriginals] for declared.
-func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner, largeRow *sync.Mutex) (*batch, error) {
+func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner) (*batch, error) {
 	b := &batch{scale: p.o.batchSize}
 	for start, jsonBytes := im.At, 0; !b.isFull() && max(im.At.Offset-start.Offset, int64(jsonBytes)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
@@ -422,14 +425,13 @@ func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Pat
 			break
 		}
 		jsonBytes += len(row.JSON)
-		add := func() error {
-			if len(row.JSON) > batchBytes {
-				largeRow.Lock()
-				defer largeRow.Unlock()
-			}
-			return im.addRow(p, b, typ, declared, row)
+		memory := fairshare.BudgetOf(ctx).Reservation(workingBytes / 2)
+		if err := memory.Grow(ctx, min(decodedGrowth*len(row.JSON), maxRowMemory)); err != nil {
+			return nil, err
 		}
-		if err = add(); errors.Is(err, errFull) {
+		err = im.addRow(p, b, typ, declared, row)
+		memory.Release()
+		if errors.Is(err, errFull) {
 			break
 		}
 		if lineErr, isLineErr := asLineError(err); isLineErr {

@@ -2,10 +2,7 @@ package transfer
 
 import (
 	"context"
-	"sync"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -60,43 +57,36 @@ type Settings interface {
 	Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool, warn func(string)) error
 }
 
+// workingBytes is the memory for a streamed export, a step of a job, or the decoded lists of an
+// imported line. The first two hold a batch, or a few copies of one large entity.
+const workingBytes = 16 << 20
+
 // Config limits exports and imports.
 type Config struct {
-	MaxExports  int           // maximum number of concurrent streamed exports per node; one organization may use at most half
 	MaxDuration time.Duration // time limit for a streamed export; deleted data stays on disk while an export runs
-	// MaxSteps is the maximum number of concurrent import and export steps per node, each of which
-	// buffers a batch of rows. One organization may use at most half.
-	MaxSteps int
-
-	Metrics prometheus.Registerer // may be nil
+	// Resources provides the budgets of streamed exports. If it is nil, they have no limits.
+	Resources *fairshare.Resources
 }
 
 // DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
-	return Config{MaxExports: 8, MaxSteps: 8, MaxDuration: 2 * time.Hour}
+	return Config{MaxDuration: 2 * time.Hour}
 }
 
 // Handlers serves exports and imports and runs the steps of their tasks. It is safe for concurrent
 // use.
 type Handlers struct {
-	cfg         Config
-	cluster     Cluster
-	dir         Directory
-	data        Data
-	apps        Settings
-	engine      *query.Engine
-	schemas     *validation.Validator
-	exportSlots *exportSlots
-	stepSlots   *fairshare.Pool // limits the number of import and export task steps that run concurrently
-	largeRow    sync.Mutex      // held while a large row is converted, which takes many times its size
+	cfg     Config
+	cluster Cluster
+	dir     Directory
+	data    Data
+	apps    Settings
+	engine  *query.Engine
+	schemas *validation.Validator
+	starts  fairshare.Locks[entity.AppID] // held while a job with a file is created
 }
 
 // New returns the export and import handlers.
 func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine, schemas *validation.Validator) *Handlers {
-	return &Handlers{
-		exportSlots: &exportSlots{pool: fairshare.NewPool(int64(cfg.MaxExports)).Export(cfg.Metrics, "streamed_exports")},
-		stepSlots:   fairshare.NewPool(int64(cfg.MaxSteps)).Export(cfg.Metrics, "transfer_steps"),
-
-		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas,
-	}
+	return &Handlers{cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas}
 }

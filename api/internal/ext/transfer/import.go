@@ -24,6 +24,9 @@ const (
 	maxErrors = 1000
 )
 
+// decodedGrowth is the maximum ratio of the memory for decoded values to the size of their JSON.
+const decodedGrowth = 40
+
 // Import imports the lines in the request body, which is one chunk of a file that the client sends
 // in several requests. It is safe to resend a chunk. Only a chunk that starts with the header of an
 // export can be restored. Import accepts these query parameters:
@@ -57,6 +60,9 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	}
 	if bytes.Count(body, []byte("\n")) > maxLines {
 		return nil, fault.New(fault.IllegalArgument, "request must contain at most %d lines", maxLines)
+	}
+	if err := req.Reserve(min(decodedGrowth*len(body), workingBytes)); err != nil {
+		return nil, err
 	}
 	if err := h.dir.SeedRoles(req.Context(), app.Application, app.Number); err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ import (
 
 // Install adds the routes and tasks for exports and imports.
 func Install(h *ext.Host, cfg Config, apps Settings, schemas *validation.Validator) {
-	cfg.Metrics = h.Metrics
+	cfg.Resources = h.Resources
 	t := New(cfg, h.Cluster, h.Directory, h.Assets, apps, h.Queries, schemas)
 	h.AddRoutes(t.Routes()...)
 	h.AddTasks(t.Tasks()...)

@@ -119,6 +119,11 @@ func (h *Handlers) pruneJobs(ctx context.Context, app entity.AppID) error {
 	return err
 }
 
+// compareJobs orders jobs from the oldest to the newest.
+func compareJobs(a, b entity.Job) int {
+	return cmp.Or(cmp.Compare(a.Created, b.Created), bytes.Compare(a.ID[:], b.ID[:]))
+}
+
 // jobsToPrune returns the oldest completed jobs that must be deleted so that one more job fits
 // within limit. It returns false if too few jobs have completed.
 func jobsToPrune(jobs []entity.Job, limit int) (finished []entity.ID, ok bool) {
@@ -127,9 +132,7 @@ func jobsToPrune(jobs []entity.Job, limit int) (finished []entity.ID, ok bool) {
 		return nil, true
 	}
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j entity.Job) bool { return !j.State.IsTerminal() })
-	slices.SortFunc(jobs, func(a, b entity.Job) int {
-		return cmp.Or(cmp.Compare(a.Created, b.Created), bytes.Compare(a.ID[:], b.ID[:]))
-	})
+	slices.SortFunc(jobs, compareJobs)
 	if excess > len(jobs) {
 		return nil, false
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
@@ -419,15 +418,8 @@ func (p *planner) foreignEntity(typ *schema.Type, e *transfer.Entity) (item comm
 	return item, err
 }
 
-// largeEntity is held while a large entity is converted, which can take many times its size.
-var largeEntity sync.Mutex
-
-// convertEntity calls convert and checks the result, for one large entity at a time.
+// convertEntity calls convert and checks the result.
 func convertEntity(convert func(*schema.Type, *transfer.Entity) (command.NewEntity, error), typ *schema.Type, e *transfer.Entity) (command.NewEntity, error) {
-	if len(e.JSON) > batchBytes {
-		largeEntity.Lock()
-		defer largeEntity.Unlock()
-	}
 	item, err := convert(typ, e)
 	if err != nil {
 		return item, err

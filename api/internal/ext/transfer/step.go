@@ -36,11 +36,11 @@ const sealedJob byte = 'j'
 // the state and the job's file to do, and encrypts the updated state. If the step fails
 // permanently, it marks the job as failed and finishes the task.
 func fileStep[Body any](ctx context.Context, h *Handlers, task *entity.Task, host background.Host, do func(*Body, *storedFile) (background.Step, error)) (background.Step, error) {
-	owner := fairshare.ID(host.Organization())
-	if !h.stepSlots.Take(owner, 1) {
-		return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil
+	budget := fairshare.BudgetOf(ctx)
+	if err := budget.Admit(ctx, workingBytes); err != nil {
+		return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil //nolint:nilerr // waiting is not a failed attempt
 	}
-	defer h.stepSlots.Release(owner, 1)
+	defer budget.Release(workingBytes)
 	var body Body
 	if err := h.openBody(task, &body); err != nil {
 		return background.Step{}, err

@@ -37,6 +37,8 @@ type evaluator struct {
 
 	matcher    regex.Matcher
 	meter      regex.Meter // the session's charge method
+	matchMeter regex.Meter // the chargeMatch method
+	matchSteps int         // steps that remain for the current match; negative for an excess
 	results    map[application]bool
 	maxResults int
 

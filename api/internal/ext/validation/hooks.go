@@ -7,11 +7,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -92,21 +91,25 @@ func (c *checked) isStale(v *command.HookVersion) bool {
 // requestHooks is the state that the commands of one request share. A bulk command can stop before
 // it has used all of its verdicts, so the request keeps them for its next command.
 type requestHooks struct {
-	app entity.AppID
+	app    entity.AppID
+	shared bool // whether the state lasts until the request's budget is closed
 
 	mu      sync.Mutex // held while hooks run
 	session HookSession
 	cache   map[[32]byte]*checked
-	bytes   int // size of cache
+	bytes   int                   // size of cache
+	memory  fairshare.Reservation // pays for cache, and for the patches of the current command
 }
 
-func requestHooksOf(ctx context.Context, app entity.AppID) *requestHooks {
-	r := &requestHooks{app: app}
-	if slot := wire.SlotOf(ctx); slot != nil && !slot.CompareAndSwap(nil, r) {
-		if shared, ok := slot.Load().(*requestHooks); ok && shared.app == app {
-			return shared
+func (p *Proposer) requestHooksOf(ctx context.Context, app entity.AppID) *requestHooks {
+	r := &requestHooks{app: app, shared: true, memory: p.validator.budgetFor(ctx).Reservation(freePatchBytes)}
+	if slot := wire.SlotOf(ctx); slot != nil && fairshare.BudgetOf(ctx) != nil {
+		slot.CompareAndSwap(nil, r)
+		if stored, ok := slot.Load().(*requestHooks); ok && stored.app == app {
+			return stored
 		}
 	}
+	r.shared = false
 	return r
 }
 
@@ -125,7 +128,6 @@ type commandHooks struct {
 	list     []entityVerdicts
 	position map[entity.ID]int // index into list
 	bytes    int
-	memory   storage.Budget // charged for the patches; nil while they are small
 }
 
 // entityVerdicts holds the verdicts for the consecutive writes of a command to one entity.
@@ -143,20 +145,11 @@ func (e *entityVerdicts) precede(u *command.Unhooked, v *command.HookVersion) bo
 		!slices.ContainsFunc(e.list, func(c *checked) bool { return c.isStale(v) })
 }
 
-// reservePatches charges the patches that the request has cached, and a command with patches of the
-// given total size. The charge lasts as long as the cache, until the request ends. It never
-// overdraws the pool, because any number of requests can write first.
-func (p *Proposer) reservePatches(ctx context.Context, h *commandHooks, size int) error {
-	if size = h.request.bytes + 2*size; size <= freePatchBytes {
-		return nil
+// close releases the memory of the verdicts, unless the request keeps them.
+func (h *commandHooks) close() {
+	if h.request != nil && !h.request.shared {
+		h.request.memory.Release()
 	}
-	if h.memory == nil {
-		h.memory = p.memory.ForContext(readbudget.NoWait(ctx), h.request.app)
-	}
-	if h.memory.Reserve([]byte("patches"), size) {
-		return nil
-	}
-	return fault.New(fault.Overloaded, "not enough memory for the changes that hooks made; retry later")
 }
 
 // conflicts reports whether an entity, its numbers or the deployment changed after the hook ran.
@@ -220,7 +213,7 @@ func (p *Proposer) runHooks(ctx context.Context, app entity.AppID, by command.Ac
 		return fault.New(fault.FunctionsDisabled, "collection %s has a hook, but this node cannot run functions", missing[0].Collection)
 	}
 	if h.request == nil {
-		h.request = requestHooksOf(ctx, app)
+		h.request = p.requestHooksOf(ctx, app)
 	}
 	h.request.mu.Lock()
 	defer h.request.mu.Unlock()
@@ -267,7 +260,7 @@ func (p *Proposer) runHook(ctx context.Context, by command.Actor, h *commandHook
 		if !stopped {
 			verdict := verdictOf(&call.Versions[len(verdicts)], &result)
 			verdicts, size = append(verdicts, verdict), size+len(verdict.Patch)
-			denied = p.reservePatches(ctx, h, size)
+			denied = h.request.memory.Grow(ctx, h.request.bytes+2*size)
 			stopped = denied != nil || size > maxVerdictBytes || len(verdicts) == len(call.Versions)
 		}
 		return !stopped

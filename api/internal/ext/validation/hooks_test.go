@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -78,7 +78,7 @@ func newHookedApp(t *testing.T, hook func(v *command.HookVersion) (HookResult, e
 		t.Fatal(err)
 	}
 	a := &hookedApp{machine: machine, state: state, hook: hook}
-	a.Proposer = NewProposer(machineOf{a}, NewValidator(DefaultConfig(), nil), readbudget.NewPool(1<<30), peers(0))
+	a.Proposer = NewProposer(machineOf{a}, NewValidator(DefaultConfig(), nil), peers(0))
 	a.SetHooks(a)
 	a.deploy()
 	return a
@@ -212,20 +212,14 @@ func FuzzHookPatch(f *testing.F) {
 	})
 }
 
-func TestPatchesAreChargedUntilTheRequestEnds(t *testing.T) {
+func TestPatchesAreCharged(t *testing.T) {
 	patch := []byte(`{"a":"` + strings.Repeat("x", 1<<20) + `"}`)
 	a := newHookedApp(t, func(*command.HookVersion) (HookResult, error) { return HookResult{Patch: patch}, nil })
 	for _, size := range []int64{1 << 20, 1 << 30} {
-		a.memory = readbudget.NewPool(size)
-		account := new(readbudget.Account)
-		ctx := context.WithValue(t.Context(), readbudget.AccountKey{}, account)
-		readbudget.Wrote(ctx)
-		_, err := cluster.Do(ctx, a.Proposer, command.Unrestricted(), 16, createItems(`{}`))
-		if fits := size > 1<<20; fault.Is(err, fault.Overloaded) == fits || a.memory.Used() > 1<<20 != fits {
-			t.Errorf("pool of %d bytes: charged %d, error %v", size, a.memory.Used(), err)
-		}
-		if account.Close(); a.memory.Used() != 0 {
-			t.Errorf("leaked %d bytes", a.memory.Used())
+		budget := fairshare.NewResources(size, nil).NewBudget(fairshare.Client{})
+		_, err := cluster.Do(fairshare.WithBudget(t.Context(), budget), a.Proposer, command.Unrestricted(), 16, createItems(`{}`))
+		if fits := size > 1<<20; fault.Is(err, fault.QueryTooCostly) == fits || budget.Used() != 0 {
+			t.Errorf("pool of %d bytes: leaked %d, error %v", size, budget.Used(), err)
 		}
 	}
 }

@@ -8,14 +8,13 @@ import (
 // Install validates every write of an entity or an account against the schema of its collection,
 // and lets collections declare schemas.
 func Install(h *ext.Host, cfg Config) (*Validator, *Proposer) {
-	cfg.LowMemory = h.LowMemory
+	cfg.Resources = h.Resources
 	v := NewValidator(cfg, h.Metrics)
-	v.GiveWayTo(h.Urgent)
 	h.Collections.UseSchemas(v)
 
 	var p *Proposer
 	h.Writes.Wrap(func(next cluster.Proposer) cluster.Proposer {
-		p = NewProposer(next, v, h.ReadMemory, h.Node.LivePeers)
+		p = NewProposer(next, v, h.Node.LivePeers)
 		return &protocol12Check{Proposer: p, views: h.Node, protocol: h.Node.Protocol, validator: v}
 	})
 	return v, p

@@ -98,7 +98,9 @@ func (w *writeSet) add(op command.Op) {
 	case command.Together:
 		w.add(op.First)
 	case command.Commit:
-		w.add(command.Batch{Ops: op.Ops})
+		if op.PauseMillis == 0 { // Otherwise, the holders of the locks may be waiting for this commit.
+			w.add(command.Batch{Ops: op.Ops})
+		}
 	case command.Batch:
 		for _, one := range op.Ops {
 			w.add(one)

@@ -1,6 +1,8 @@
 package validation
 
 import (
+	"fmt"
+
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/trellisdb/trellis/api/internal/ext/validation/regex"
@@ -8,6 +10,17 @@ import (
 
 // maxInstructions is the maximum total size of a schema's distinct regular expressions.
 const maxInstructions = 250_000
+
+// A match may take time in proportion to the lengths of its text and its expression. Further work,
+// which only backtracking and large counted repetitions need, has one limit for all strings of a
+// write. The limits count steps, so the result does not depend on the load of the node.
+const (
+	minPatternStepsPerByte = 16
+	maxPatternStepsPerByte = 200
+	maxExcessSteps         = 2_000_000
+)
+
+var errPatternTooCostly = fmt.Errorf("%w; shorten the strings that must match a pattern, write fewer at a time, or simplify the pattern", errTooCostly)
 
 // pattern is a compiled regular expression.
 type pattern struct {
@@ -68,9 +81,19 @@ func (e *evaluator) matchPattern(re jsonschema.Regexp, text []byte) bool {
 	if e.stopped != nil {
 		return false
 	}
-	matched, err := e.matcher.Match(re.(*pattern).Program, text, e.meter)
+	p := re.(*pattern)
+	// The matcher allocates memory for each instruction of the program.
+	e.matchSteps = p.Size()/4 + 4*len(p.text) + (len(text)+1)*min(minPatternStepsPerByte+len(p.text), maxPatternStepsPerByte)
+	matched, err := e.matcher.Match(p.Program, text, e.matchMeter)
+	e.excessSteps = min(maxExcessSteps, e.excessSteps+max(0, -e.matchSteps))
 	if err != nil {
-		return e.halt(errTooCostly)
+		return e.halt(errPatternTooCostly)
 	}
 	return matched
+}
+
+// chargeMatch is the [regex.Meter] of a match.
+func (e *evaluator) chargeMatch(steps int) bool {
+	e.matchSteps -= steps
+	return e.charge(steps) && e.excessSteps-e.matchSteps <= maxExcessSteps
 }

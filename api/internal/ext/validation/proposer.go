@@ -8,11 +8,9 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/revision"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -24,7 +22,6 @@ const (
 // Proposer proposes commands and ensures that the entities they write conform to their collections'
 // schemas and hooks. It is safe for concurrent use.
 type Proposer struct {
-	memory    *readbudget.Pool
 	inner     cluster.Proposer
 	validator *Validator
 	declared  *lru.Cache[collectionKey, string] // most recently seen schema of each collection
@@ -39,9 +36,9 @@ type collectionKey struct {
 
 // NewProposer returns a Proposer that passes commands to inner. The function passed as others must
 // return all live nodes in the cluster except this node.
-func NewProposer(inner cluster.Proposer, validator *Validator, memory *readbudget.Pool, others func() []string) *Proposer {
+func NewProposer(inner cluster.Proposer, validator *Validator, others func() []string) *Proposer {
 	declared, _ := lru.New[collectionKey, string](maxCollections) // lru.New fails only if the size is less than 1.
-	return &Proposer{inner: inner, validator: validator, memory: memory, declared: declared, locks: newEntityLocks(others)}
+	return &Proposer{inner: inner, validator: validator, declared: declared, locks: newEntityLocks(others)}
 }
 
 // Propose proposes a command. If the command would write entity content that has not been
@@ -64,14 +61,9 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	defer func() { held.release() }()
 	lockedFrom := 0 // index of the first attempt made while holding the locks
 	var hooks commandHooks
-	var versions storage.Budget // charged for the versions that await a verdict; nil if all are small
-	defer func() {
-		for _, budget := range [...]storage.Budget{versions, hooks.memory} {
-			if budget != nil {
-				_ = budget.Close() // Close only repeats the error from Wait.
-			}
-		}
-	}()
+	defer hooks.close()
+	versions := p.validator.budgetFor(ctx).Reservation(freeMemory) // pays for those that await a verdict
+	defer versions.Release()
 	for attempt := range maxAttempts {
 		cmd.Validated = hooks.validated(verdicts)
 		if step, ok := op.(command.StepTask); ok { // A step encodes the results with its effect.
@@ -84,15 +76,13 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 			held.finish(attempt + 1 - lockedFrom)
 			return out, err
 		}
-		if size := pendingBytes(&out); size > storage.FreeValueBytes {
-			if versions == nil { // Waiting would not help, because the versions are already in memory.
-				versions = p.memory.ForContext(readbudget.NoWait(ctx), app)
+		if size := pendingBytes(&out); !versions.TryGrow(size) {
+			// A small update can return a large entity, so drop the versions while waiting.
+			out = command.Outcome{}
+			if err := versions.Grow(ctx, size); err != nil {
+				return notWritten(err)
 			}
-			if !versions.Reserve(nil, size) {
-				if err := versions.Wait(nil, size); err != nil {
-					return notWritten(err)
-				}
-			}
+			continue
 		}
 		p.locks.observe(time.Since(start))
 		conflict := attempt > 0 && len(out.Unvalidated) > 0 || hooks.conflicts(out.Unhooked)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -91,7 +90,7 @@ func TestContendedWritesSucceed(t *testing.T) {
 			state := &counters{values: map[entity.ID]int{}}
 			var nodes []*Proposer
 			for _, latency := range latencies {
-				nodes = append(nodes, NewProposer(simulatedNode{state, latency}, NewValidator(DefaultConfig(), nil), readbudget.NewPool(1<<30), peers(len(latencies)-1)))
+				nodes = append(nodes, NewProposer(simulatedNode{state, latency}, NewValidator(DefaultConfig(), nil), peers(len(latencies)-1)))
 			}
 			end := time.Now().Add(6000 * latencies[0])
 			var clients sync.WaitGroup
@@ -127,7 +126,7 @@ func TestContendedWritesSucceed(t *testing.T) {
 func TestOverwritesAreNotSerializedAfterConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := &counters{values: map[entity.ID]int{}}
-		p := NewProposer(simulatedNode{state, time.Millisecond}, NewValidator(DefaultConfig(), nil), readbudget.NewPool(1<<30), peers(0))
+		p := NewProposer(simulatedNode{state, time.Millisecond}, NewValidator(DefaultConfig(), nil), peers(0))
 		held, _ := p.locks.acquire(t.Context(), 1, increment(1))
 		start := time.Now()
 		var clients sync.WaitGroup

@@ -8,7 +8,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	compiledsettings "github.com/trellisdb/trellis/api/internal/base/compiled"
-	"github.com/trellisdb/trellis/api/internal/base/readbudget"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
@@ -53,7 +52,7 @@ func (c *protocol12Check) Propose(ctx context.Context, app entity.AppID, cmd com
 func (c *protocol12Check) check(ctx context.Context, meter *work.Meter, app entity.AppID, collection string, objects [][]byte) (err error) {
 	// Authorizing the request has brought the local replica up to date. Reads must not wait for
 	// memory, because other readers may be waiting for the CPU slot.
-	v, err := c.views.View(readbudget.NoWait(entity.WithFreshness(ctx, entity.Freshness{Stale: true})), app)
+	v, err := c.views.View(entity.WithFreshness(ctx, entity.Freshness{Stale: true}), app)
 	if err != nil {
 		return err
 	}
@@ -64,7 +63,7 @@ func (c *protocol12Check) check(ctx context.Context, meter *work.Meter, app enti
 	}
 	session := c.validator.Start(ctx)
 	defer session.Close()
-	err = session.reserve(len(s.Schema))
+	err = session.nextSlice()
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
@@ -231,18 +231,45 @@ func TestValidationIsBounded(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 		cached, _ := v.schemas.Get(c.schema)
-		if reserved := cached.memoryFor(extentOf([]byte(c.entity))); allocated > uint64(reserved+len(c.entity)+memoryUnit) {
+		if reserved := cached.memoryFor(extentOf([]byte(c.entity))); allocated > uint64(reserved+len(c.entity)+256<<10) {
 			t.Errorf("%s: allocated %d bytes, reserved %d", name, allocated, reserved)
 		}
 	}
 }
 
-func TestSmallEntityHasASmallWorkLimit(t *testing.T) {
-	s := NewValidator(DefaultConfig(), nil).Start(t.Context())
-	defer s.Close()
-	reason, err := s.Validate(`{"properties":{"a":{"pattern":"^(a*)*\\1b$"}}}`, []byte(`{"a":"`+strings.Repeat("a", 60)+`"}`))
-	if reason != errTooCostly.Error() || err != nil || s.spent > 20_000_000 {
-		t.Errorf("got %q, %v after %d steps; want a rejection within 20 million steps", reason, err, s.spent)
+func TestPatternWorkIsLimitedForAWholeWrite(t *testing.T) {
+	const tooCostly, mismatch = "simplify the pattern", "does not match"
+	long := strings.Repeat("a", 15_000)
+	for _, c := range []struct {
+		pattern, text     string
+		strings, entities int
+		want              string // part of the reason for the last entity
+	}{
+		{`(?=.*\d)`, long, 1, 1, mismatch},
+		{`(?=.*\d)`, strings.Repeat(long, 17), 1, 1, mismatch},
+		{`(?=.*\d)(?=.*[A-Z])`, long + "\nA1", 3, 3, ""},
+		{`^(?=.*\d)(?=.*[A-Z]).{8,20000}$`, long + "A1", 3, 3, ""},
+		{`^(?!.*(\w)\1{3})`, strings.Repeat("ab", 7_500), 3, 3, ""},
+		{`.{1,5000}b`, long, 1, 1, tooCostly},
+		{`(?=.{0,5000}\d)`, long, 1, 1, tooCostly},
+		{`(.*)\1b`, long, 1, 1, tooCostly},
+		{`(.*)\1` + strings.Repeat("b", 200), long, 1, 1, tooCostly},
+		{`^(a*)*\1b$`, long[:60], 1, 1000, tooCostly},
+		{`^(a*)*\1b|a`, long[:12], 1, 1, ""},
+		{`^(a*)*\1b|a`, long[:12], 1000, 1, tooCostly},
+		{`^(a*)*\1b|a`, long[:12], 1, 1000, tooCostly},
+	} {
+		s := NewValidator(DefaultConfig(), nil).Start(t.Context())
+		schema := fmt.Sprintf(`{"properties":{"a":{"items":{"pattern":%q}}}}`, c.pattern)
+		var reason string
+		var err error
+		for range c.entities {
+			reason, err = s.Validate(schema, []byte(`{"a":[`+list(c.strings, fmt.Sprintf("%q", c.text))+`]}`))
+		}
+		s.Close()
+		if err != nil || (reason == "") != (c.want == "") || !strings.Contains(reason, c.want) || s.spent > 9_000_000 {
+			t.Errorf("%s: got %q, %v after %d steps; want %q", c.pattern, reason, err, s.spent, c.want)
+		}
 	}
 }
 
@@ -269,12 +296,12 @@ func from(ctx context.Context, client byte) context.Context {
 }
 
 // TestSlowValidationsYieldAndCancel runs validations that never finish on their own. It passes only
-// if they yield to another client and stop when they are canceled.
+// if they yield to another session and stop when they are canceled.
 func TestSlowValidationsYieldAndCancel(t *testing.T) {
 	v := NewValidator(DefaultConfig(), nil)
-	v.short, v.long = fairshare.NewQueue(1, maxWaiting), fairshare.NewQueue(1, maxWaiting)
-	v.cpu, v.entitySteps = fairshare.NewQueue(1, maxWaiting), 1<<60
-	text := fanOut("allOf", 10, `{"pattern":"[ab]{400}c|a$"}`)
+	v.resources = fairshare.NewResources(fairshare.DefaultMemory, nil)
+	v.resources.CPU, v.entitySteps = fairshare.NewQueue(1), 1<<60
+	text := fanOut("allOf", 10, `{"pattern":"[ab]{4}c|a$"}`)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	for range 3 {
@@ -285,12 +312,8 @@ func TestSlowValidationsYieldAndCancel(t *testing.T) {
 			done <- err
 		}()
 	}
-	// Wait until a slow validation has moved to the queue for long-running sessions.
-	canceled, stop := context.WithCancel(t.Context())
-	for stop(); v.long.Enter(canceled, fairshare.Client{}, 1); time.Sleep(time.Millisecond) {
-		v.long.Leave(fairshare.Client{}, 1)
-	}
-	s := v.Start(from(t.Context(), 2))
+	waittest.Until(t, "a slow validation runs", func() bool { return v.schemas.Bytes() > 0 })
+	s := v.Start(from(t.Context(), 1))
 	reason, err := s.Validate(`{"required":["a"]}`, []byte(`{"a":[`+list(50_000, "0")+`]}`))
 	if s.Close(); reason != "" || err != nil {
 		t.Errorf("got %q, %v", reason, err)
@@ -308,15 +331,19 @@ func TestOnlyLargeValidationsWaitForMemory(t *testing.T) {
 		const text = `{"required":["a"]}`
 		v := NewValidator(DefaultConfig(), nil)
 		validate(t, v, text, `{}`)
-		v.short.Enter(t.Context(), fairshare.Client{}, DefaultConfig().WorkingBytes/4/memoryUnit)
+		v.resources = fairshare.NewResources(2<<20, nil)
+		others := v.resources.NewBudget(fairshare.Client{})
+		others.Overdraw(2 << 20)
 		validate(t, v, text, `{"a":1}`)
 		done := make(chan string, 1)
 		go func() { done <- validate(t, v, text, `{"a":"`+strings.Repeat("x", freeMemory)+`"}`) }()
 		if synctest.Wait(); len(done) > 0 {
 			t.Error("a large entity was validated without a reservation")
 		}
-		v.short.Leave(fairshare.Client{}, DefaultConfig().WorkingBytes/4/memoryUnit)
-		<-done
+		others.Close()
+		if reason := <-done; reason != "" || v.resources.Memory.Used() != 0 {
+			t.Errorf("got %q, and %d bytes remain charged", reason, v.resources.Memory.Used())
+		}
 	})
 }
 

@@ -38,92 +38,49 @@ const (
 	maxEntitySteps = 300_000_000 // maximum number of steps for validating one entity
 	stepsPerSlice  = 100_000     // number of steps after which a session yields the CPU to another client
 	freeSteps      = 20_000      // number of steps that a session may use before it has to wait for a CPU slot
-	shortSteps     = 3_000_000   // number of steps after which a session is considered long-running
-	// shortCompile is the maximum number of steps for a schema compilation that runs in a CPU slot.
-	// Longer compilations run one at a time and do not hold a slot.
-	shortCompile = 500_000
 )
 
-// Memory limits, in bytes.
+// Memory sizes, in bytes.
 const (
-	shortMemory = 6 << 20   // sessions that need more memory than this are treated as long-running
-	memoryUnit  = 256 << 10 // granularity of reservations
-	freeMemory  = 64 << 10  // memory that a session may use without a reservation
+	freeMemory = 128 << 10 // memory that a session may use without a charge or a CPU slot
+	// A compilation is charged compileMemory, plus compileExpansion for each byte of the schema.
+	compileMemory, compileExpansion = 8 << 20, 256
 )
 
-// Config holds the memory limits of a [Validator], in bytes. All fields are required.
+// Config configures a [Validator].
 type Config struct {
-	// WorkingBytes is the total memory for sessions, a quarter of which is for short-running ones.
-	// It is a soft limit: up to three very large sessions may push memory use above it.
-	WorkingBytes int
-	CacheBytes   int // size of the cache of compiled schemas
-
-	// LowMemory, which may be nil, reports whether the heap is almost full. A compilation then
-	// clears the cache, because the sizes of its entries are only estimates.
-	LowMemory func() bool
+	CacheBytes int // size of the cache of compiled schemas
+	// Resources, which may be nil, pays for the sessions whose contexts have no budget.
+	Resources *fairshare.Resources
 }
 
-// DefaultConfig returns the default memory limits.
-func DefaultConfig() Config { return Config{WorkingBytes: 128 << 20, CacheBytes: 64 << 20} }
+// DefaultConfig returns the default configuration.
+func DefaultConfig() Config { return Config{CacheBytes: 64 << 20} }
 
-// maxWaiting is the maximum number of waiters in each queue. It is deliberately high, because the
-// connection limit already bounds the number of waiters.
-const maxWaiting = 1 << 16
+// errTooCostly stops a validation session. A session can also stop with an Overloaded error.
+var errTooCostly = errors.New("entity is too large or complex to validate against the schema of its collection")
 
-// These errors stop a validation session. A session can also stop with an Overloaded error.
-var (
-	errTooCostly = errors.New("entity is too large or complex to validate against the schema of its collection")
-	errMustQueue = errors.New("schema validation exceeded the work limit of its current queue")
-)
-
-// Validator compiles schemas and validates entities for one node. It limits the CPU time and memory
-// that validation uses, and shares both fairly between clients. It is safe for concurrent use.
+// Validator compiles schemas and validates entities for one node. It is safe for concurrent use.
 type Validator struct {
-	// A session must reserve memory before it acquires a CPU slot. It releases both before it
-	// starts a long schema compilation. Short-running and long-running sessions wait for memory in
-	// separate queues, so that short sessions are not delayed by long ones, which hold their memory
-	// for seconds.
-	short, long *fairshare.Queue // memory queues, in units of memoryUnit
-	cpu         *fairshare.Queue // CPU slots, each held for one time slice
-	compiling   *fairshare.Queue // allows only one long compilation at a time
-
-	// shortShare and longShare are the units that one site may hold in each queue. A larger session
-	// is charged only that much and runs as the site's only one, so two sites cannot close a queue.
-	shortShare, longShare int
-
+	resources   *fairshare.Resources
 	entitySteps int // step limit per entity
 
 	steps, tooCostly, conflicts prometheus.Counter
 
-	schemas   *bytecache.Cache[string, *compiled] // keyed by the schema's JSON
-	lowMemory func() bool
+	schemas *bytecache.Cache[string, *compiled] // keyed by the schema's JSON
 }
 
-// GiveWayTo registers a function that reports whether the node has higher-priority work to do. Long
-// validations pause for as long as that function returns true. GiveWayTo must be called before the
-// first validation.
-func (v *Validator) GiveWayTo(urgent func() bool) { v.cpu.GiveWayTo(urgent) }
-
-// NewValidator returns a validator that uses at most half of the CPUs, but at least one. It
-// registers its metrics with reg, which may be nil.
+// NewValidator returns a validator that registers its metrics with reg, which may be nil.
 func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
-	shortTotal, longTotal := cfg.WorkingBytes/4, cfg.WorkingBytes/4*3
 	v := &Validator{
-		short:       fairshare.NewQueue(shortTotal/memoryUnit, maxWaiting).Export(reg, "schema_short_bytes", memoryUnit),
-		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting).Export(reg, "schema_long_bytes", memoryUnit),
-		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting).AddSpareSlots(reg, "schemas"),
-		compiling:   fairshare.NewQueue(1, maxWaiting),
+		resources:   cfg.Resources,
 		entitySteps: maxEntitySteps,
-		lowMemory:   cfg.LowMemory,
 		schemas:     bytecache.New[string, *compiled](cfg.CacheBytes),
 
 		steps:     metrics.Counter(reg, "trellis_schema_steps_total", "Work spent on compiling JSON Schemas and validating entities; a step is roughly 10 ns of CPU time."),
 		tooCostly: metrics.Counter(reg, "trellis_schema_too_costly_total", "Entities rejected because validating them would exceed a limit."),
 		conflicts: metrics.Counter(reg, "trellis_schema_conflicts_total", "Writes retried because a concurrent write changed an entity during its validation."),
 	}
-	v.shortShare, v.longShare = max(1, shortTotal/memoryUnit*3/8), max(1, longTotal/memoryUnit*3/8)
-	v.short.SetStrictLimits(v.shortShare, v.shortShare)
-	v.long.SetStrictLimits(v.longShare, v.longShare)
 	metrics.GaugeFunc(reg, "trellis_schema_cache_bytes", "Estimated memory used by compiled JSON Schemas.", v.schemas.Bytes)
 	return v
 }
@@ -135,12 +92,8 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 type Session struct {
 	validator *Validator
 	ctx       context.Context
-	client    fairshare.Client
-
-	memory   *fairshare.Queue // queue from which the session's memory is reserved
-	units    int              // slots held in memory
-	reserved int              // bytes that the session may use, which can exceed its units
-	hasCPU   bool
+	budget    *fairshare.Budget
+	memory    fairshare.Reservation
 
 	spent    int   // number of steps used so far
 	sliceEnd int   // step count at which the current time slice ends and the session must wait for a CPU slot
@@ -148,68 +101,52 @@ type Session struct {
 	stopped  error // error that stopped work on the current entity or schema
 
 	invalidProperty string
+	excessSteps     int // see maxExcessSteps
 }
 
-// Start returns a session for the [fairshare.Site] in ctx. All work without an address counts as a
-// single client. The session stops when ctx is canceled.
-func (v *Validator) Start(ctx context.Context) *Session {
-	client, ok := ctx.Value(clientKey{}).(fairshare.Client)
-	if !ok {
-		client = fairshare.Site(auth.AddressOf(ctx))
+// budgetFor returns the budget of ctx, or a new one for its address.
+func (v *Validator) budgetFor(ctx context.Context) *fairshare.Budget {
+	if b := fairshare.BudgetOf(ctx); b != nil {
+		return b
 	}
-	return &Session{validator: v, ctx: ctx, client: client, sliceEnd: freeSteps}
+	return v.resources.NewBudget(fairshare.Address(auth.AddressOf(ctx)))
 }
 
-// Close releases the session's memory and CPU slot.
+// Start returns a session that charges the budget of ctx, and stops when ctx is canceled.
+func (v *Validator) Start(ctx context.Context) *Session {
+	b := v.budgetFor(ctx)
+	b.Begin()
+	return &Session{validator: v, ctx: ctx, budget: b, memory: b.Reservation(freeMemory), sliceEnd: freeSteps}
+}
+
+// Close releases the session's memory and CPU slot. It must be called exactly once.
 func (s *Session) Close() {
-	s.release()
+	s.memory.Release()
+	s.budget.End()
 	s.validator.steps.Add(float64(s.spent))
 }
 
-func (s *Session) release() {
-	if s.hasCPU {
-		s.validator.cpu.Leave(s.client, 1)
-	}
-	if s.units > 0 {
-		s.memory.Leave(s.client, s.units)
-	}
-	s.hasCPU, s.units, s.reserved = false, 0, 0
+// covers reports whether the session may start work that needs up to n bytes.
+func (s *Session) covers(n int) bool { return s.chargeFor(n) <= s.memory.Size() }
+
+// chargeFor caps an estimate for the worst case, so that it fits in a budget with a large body.
+func (s *Session) chargeFor(n int) int {
+	others := s.budget.Used() - (s.memory.Size() - freeMemory)
+	return min(n, s.budget.Limit()/4, (s.budget.Limit()-others)/2)
 }
 
-// enter waits for slots in a queue.
-func (s *Session) enter(q *fairshare.Queue, slots int) error {
-	if s.ctx.Err() != nil || !q.Enter(s.ctx, s.client, slots) {
-		return fault.Wrap(context.Cause(s.ctx), fault.Overloaded, "schema validation did not finish in time; retry later")
-	}
-	return nil
-}
-
-// reserve replaces the session's memory reservation with one of at least n bytes, and then waits
-// for a CPU slot. It releases the old reservation first, so that sessions cannot deadlock waiting
-// for each other's memory.
+// reserve waits for n bytes of memory, and then for a time slice.
 func (s *Session) reserve(n int) error {
-	s.release()
-	share := s.validator.shortShare
-	if s.memory = s.validator.short; n > shortMemory || s.spent > shortSteps {
-		s.memory, share = s.validator.long, s.validator.longShare
-	}
-	units := min(1+n/memoryUnit, share)
-	if err := s.enter(s.memory, units); err != nil {
+	if err := s.memory.Grow(s.ctx, s.chargeFor(n)); err != nil {
 		return err
 	}
-	s.units, s.reserved = units, (1+n/memoryUnit)*memoryUnit
 	return s.nextSlice()
 }
 
 // nextSlice lets other clients use the CPU, and waits for the session's next time slice.
 func (s *Session) nextSlice() error {
-	if s.hasCPU {
-		s.validator.cpu.Leave(s.client, 1)
-		s.validator.cpu.GiveWay(s.ctx)
-	}
-	err := s.enter(s.validator.cpu, 1)
-	s.hasCPU, s.sliceEnd = err == nil, s.spent+stepsPerSlice
-	return err
+	s.sliceEnd = s.spent + stepsPerSlice
+	return s.budget.Yield(s.ctx)
 }
 
 // startWork resets the session for a new entity or schema, and allows up to n steps of work for it.
@@ -223,11 +160,8 @@ func (s *Session) charge(n int) bool {
 }
 
 func (s *Session) checkpoint() bool {
-	switch {
-	case s.spent > s.limit:
+	if s.spent > s.limit {
 		return s.halt(errTooCostly)
-	case s.units == 0, s.memory == s.validator.short && s.spent > shortSteps:
-		return s.halt(errMustQueue)
 	}
 	err := s.nextSlice()
 	return err == nil || s.halt(err)
@@ -261,34 +195,32 @@ func (s *Session) validate(settings *entity.Settings, properties, patch []byte) 
 		x = extent{x.bytes + added.bytes, x.values + added.values, x.members + added.members, max(x.depth, added.depth)}
 		copies = 2*x.bytes + 128*added.members
 	}
-	for {
-		c, err := s.load(settings.Schema)
-		if err != nil {
+	c, err := s.load(settings.Schema)
+	if err != nil {
+		return nil, "", err
+	}
+	// The cache can evict the schema, so the session pays for it, and does not keep it while it waits.
+	if need := c.memoryFor(x) + copies + c.memory; !s.covers(need) {
+		if err := s.reserve(need); err != nil {
 			return nil, "", err
 		}
-		need := c.memoryFor(x) + copies
-		// The reservation includes the compiled schema, because the session keeps the schema in
-		// memory even if the cache evicts it.
-		if s.units == 0 && need <= freeMemory || need+c.memory <= s.reserved {
-			input, err := schemaInput(settings, properties, patch)
-			if err != nil {
-				return nil, "", err
-			}
-			if c.problem != "" {
-				return input, "the schema of the collection is not supported and must be replaced: " + c.problem, nil
-			}
-			switch reason := s.evaluate(c, len(settings.Schema), input, x); {
-			case errors.Is(s.stopped, errTooCostly):
-				s.validator.tooCostly.Inc()
-				return input, errTooCostly.Error(), nil
-			case !errors.Is(s.stopped, errMustQueue):
-				return input, reason, s.stopped
-			}
-		}
-		if err := s.reserve(need + c.memory); err != nil {
+		if c, err = s.load(settings.Schema); err != nil {
 			return nil, "", err
 		}
 	}
+	input, err := schemaInput(settings, properties, patch)
+	if err != nil {
+		return nil, "", err
+	}
+	if c.problem != "" {
+		return input, "the schema of the collection is not supported and must be replaced: " + c.problem, nil
+	}
+	reason := s.evaluate(c, len(settings.Schema), input, x)
+	if errors.Is(s.stopped, errTooCostly) {
+		s.validator.tooCostly.Inc()
+		return input, s.stopped.Error(), nil
+	}
+	return input, reason, s.stopped
 }
 
 // schemaInput returns the properties that a schema sees after a patch, which may be nil.
@@ -305,6 +237,7 @@ func schemaInput(settings *entity.Settings, properties, patch []byte) (_ []byte,
 // have a schema. It also checks the spelling of the collection's declared paths.
 func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, properties []byte) (reason string, err error) {
 	if settings.Schema != "" {
+		s.excessSteps = 0 // The result must not depend on other stored entities.
 		if _, reason, err = s.validate(settings, properties, nil); err != nil || reason != "" {
 			return reason, err
 		}
@@ -324,8 +257,7 @@ func pathReason(err error) string {
 	return fault.ClientError(err).Message
 }
 
-// evaluate performs a single attempt to validate an entity. The result is meaningless if s.stopped
-// is set.
+// evaluate validates an entity. The result is meaningless if s.stopped is set.
 func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent) (reason string) {
 	s.startWork(min(s.validator.entitySteps, minEntitySteps+stepsPerByte*len(entity)))
 	// Before starting, count two costs against the work limit: the buffers that this function
@@ -340,6 +272,7 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 	}
 	scanSteps := s.spent - before // cost of scanning each level of the entity
 	e := evaluator{Session: s, schema: c, scratch: c.scratchFor(x), nesting: c.nestingFor(x), maxResults: c.resultsFor(x), meter: s.charge}
+	e.matchMeter = e.chargeMatch
 	if valid := e.check(c.root, encoder.out, nil); !valid && s.stopped == nil {
 		s.invalidProperty = e.failedProperty()
 		return e.reason()
@@ -362,35 +295,11 @@ func (s *Session) load(text string) (*compiled, error) {
 	if c, ok := v.schemas.Get(text); ok {
 		return c, nil
 	}
-	// Reserve enough memory to decode the schema and to compile it if the compilation is short.
-	if need := 1<<20 + 64*len(text); s.reserved < need {
-		if err := s.reserve(need); err != nil {
-			return nil, err
-		}
-	}
-	c, err := s.compileAndStore(text, shortCompile)
-	if c != nil || err != nil {
-		return c, err
-	}
-	// A long compilation cannot be paused to let other clients run, so it does not hold a CPU slot.
-	// It needs no memory reservation either, because maxCompileSteps bounds its memory use and only
-	// one long compilation runs at a time.
-	s.release()
-	if err := s.enter(v.compiling, 1); err != nil {
+	defer s.memory.Shrink(s.memory.Size())
+	if err := s.reserve(compileMemory + compileExpansion*len(text)); err != nil {
 		return nil, err
 	}
-	defer v.compiling.Leave(s.client, 1)
-	s.sliceEnd = math.MaxInt
-	c, err = s.compileAndStore(text, maxCompileSteps)
-	s.sliceEnd = s.spent
-	return c, err
-}
-
-// compileAndStore compiles and caches a schema, unless another session has already done so. It
-// returns nil if compilation would take more than the given number of steps, in which case the
-// schema's validity is unknown.
-func (s *Session) compileAndStore(text string, steps int) (*compiled, error) {
-	if c, ok := s.validator.schemas.Get(text); ok {
+	if c, ok := v.schemas.Get(text); ok { // Another session has compiled it in the meantime.
 		return c, nil
 	}
 	s.startWork(math.MaxInt32)
@@ -399,27 +308,18 @@ func (s *Session) compileAndStore(text string, steps int) (*compiled, error) {
 	switch d, err := decodeDocument(text); {
 	case err != nil:
 		c = invalidSchema(err)
-	case d.compileSteps() > steps:
-		return nil, nil
 	case s.charge(d.compileSteps()):
-		s.startWork(steps)
+		s.startWork(maxCompileSteps)
 		c = s.compile(d)
 	}
 	switch {
 	case s.stopped == nil:
-	case errors.Is(s.stopped, errMustQueue):
-		return nil, nil
 	case !errors.Is(s.stopped, errTooCostly):
 		return nil, s.stopped
-	case steps < maxCompileSteps:
-		return nil, nil
 	default:
 		c = invalidSchema(errors.New("regular expressions or constants are too complex to compile"))
 	}
-	if low := s.validator.lowMemory; low != nil && low() {
-		s.validator.schemas.Clear()
-	}
-	s.validator.schemas.Add(text, c, len(text)+c.memory)
+	v.schemas.Add(text, c, len(text)+c.memory)
 	return c, nil
 }
 
@@ -482,12 +382,4 @@ func (s *Session) verdict(settings *entity.Settings, properties, patch []byte) (
 		return command.ValidationResult{}, err
 	}
 	return command.ValidationResult{Sum: command.ValidationSum(settings.Schema, input), Violation: reason, Property: s.invalidProperty}, nil
-}
-
-type clientKey struct{}
-
-// ChargeTo returns a context whose validations are charged to an organization. It is for background
-// tasks, which have no client address.
-func ChargeTo(ctx context.Context, org entity.ID) context.Context {
-	return context.WithValue(ctx, clientKey{}, fairshare.ID(org))
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/ext/changes"
 	"github.com/trellisdb/trellis/internal/backoff"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -23,11 +22,7 @@ const (
 	// restorePollInterval is the interval at which a webhook of a deleted application checks
 	// whether the application has been restored.
 	restorePollInterval = time.Minute
-	// maxConcurrentDeliveries is the maximum number of webhooks that can wait for their receivers
-	// concurrently. Each of them holds a message in memory.
-	maxConcurrentDeliveries = 256
-	// busyDelay is how long a webhook waits before retrying when the limit on concurrent deliveries
-	// has been reached.
+	// busyDelay is the delay of a webhook whose organization has used its share of memory.
 	busyDelay = time.Second
 	// maxFailureDuration is the period of continuous failures after which delivery to a receiver
 	// stops.
@@ -70,11 +65,6 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 	if err != nil {
 		return background.Step{}, err
 	}
-	owner := fairshare.ID(app.Organization)
-	if s.LowMemory() && s.delivering.Used() > 0 || !s.delivering.Take(owner, 1) {
-		return background.Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
-	}
-	defer s.delivering.Release(owner, 1)
 	// The listener reads with the same freshness, so both share one read index.
 	renames, err := cluster.Renames(entity.WithFreshness(ctx, entity.Freshness{Since: now}), s.Cluster, app.Number)
 	if err != nil {
@@ -171,7 +161,7 @@ func (s *Service) wakeOnChange(app entity.AppID, id entity.ID, listener *changes
 			wake()
 		}
 	}
-	if listener.Await(ctx, done) != nil { // The server is shutting down or low on memory.
+	if listener.Await(ctx, done) != nil { // The server is shutting down.
 		done(false)
 		return time.Second
 	}

@@ -25,9 +25,9 @@ const (
 	// maxResponseBytes is the maximum number of bytes read from a receiver's response. The body is
 	// discarded.
 	maxResponseBytes = 4 << 10
-	// maxConnsPerHost is the maximum number of connections to one host. With a lower limit, a
-	// tenant's slow receivers could block those of other tenants on a shared host.
-	maxConnsPerHost = maxConcurrentDeliveries
+	// maxConnsPerHost exceeds the number of deliveries that a tenant has memory for, so that its slow
+	// receivers cannot block those of other tenants on a shared host.
+	maxConnsPerHost = 1 << 16
 )
 
 // Message is a webhook message.

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
@@ -17,7 +15,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/changes"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -61,17 +58,13 @@ type Parts struct {
 	Keep       time.Duration // retention period of the change feed
 	Backoff    time.Duration // initial retry delay, which doubles after each failure
 	MaxBackoff time.Duration
-	LowMemory  func() bool // reports whether the heap is almost full; deliveries then take turns
-
-	Metrics prometheus.Registerer // may be nil
 }
 
 // Service manages and delivers the webhooks of all applications. It is safe for concurrent use.
 type Service struct {
 	Parts
-	key        auth.Key
-	refresh    time.Duration   // interval at which a webhook's position is saved even if no message was posted
-	delivering *fairshare.Pool // delivery slots, shared fairly between organizations
+	key     auth.Key
+	refresh time.Duration // interval at which a webhook's position is saved even if no message was posted
 
 	mu struct {
 		sync.Mutex
@@ -81,8 +74,7 @@ type Service struct {
 
 // New creates a Service. A Service does not need to be closed.
 func New(parts Parts) *Service {
-	s := &Service{Parts: parts, key: auth.DeriveKey(parts.Key, "webhook"), refresh: min(10*time.Minute, parts.Keep/4), delivering: fairshare.NewPool(maxConcurrentDeliveries)}
-	s.delivering.Export(parts.Metrics, "webhook_deliveries")
+	s := &Service{Parts: parts, key: auth.DeriveKey(parts.Key, "webhook"), refresh: min(10*time.Minute, parts.Keep/4)}
 	s.mu.waits = map[entity.AppID][]*idleWaiter{}
 	return s
 }

@@ -20,11 +20,11 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 		t.Skip("reads large pages until the memory for responses is exhausted")
 	}
 	t.Parallel()
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 }})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.MemoryBytes = 2 << 20 }})
 	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
 	large := strings.Repeat("-", 160<<10)
 	for i := range 8 {
-		r.OK("POST", "/users", fmt.Sprintf(`{"username":"u%d","large":%q}`, i, large))
+		r.OK("POST", "/users", fmt.Sprintf(`{"username":"u%d","large":%q}`, i, large[:70<<10]))
 		r.OK("POST", "/hubs", fmt.Sprintf(`{"name":"h%d"}`, i))
 		r.OK("POST", fmt.Sprintf("/hubs/h%d/has/parts", i), resttest.LargeBody(len(large)))
 		r.OK("POST", fmt.Sprintf("/hubs/h%d/likes/users/u0", i), "")
@@ -48,15 +48,16 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 
 	// Each page fits, but the collected data does not.
 	for i := range 8 {
-		r.OK("POST", fmt.Sprintf("/users/u%d/devices", i), resttest.LargeBody(len(large)))
+		device := apitest.UUIDOf(t, r.OK("POST", "/devices", resttest.LargeBody(len(large))))
+		r.OK("POST", fmt.Sprintf("/users/u%d/devices/%s", i, device), "")
 	}
-	r.Fails("GET", "/users/*/devices/*/receipts", "", http.StatusServiceUnavailable, "overloaded")
-	for i := range 2 {
+	r.Fails("GET", "/users/*/devices/*/receipts", "", http.StatusBadRequest, "query_too_costly")
+	for i := range 4 {
 		r.OK("GET", "/users/u0/rolenames", "")
-		r.OK("POST", "/users/u0/roles", fmt.Sprintf(`{"name":"r%d","title":%q}`, i, large[:80<<10]))
+		r.OK("POST", "/users/u0/roles", fmt.Sprintf(`{"name":"r%d","title":%q}`, i, large[:100<<10]))
 	}
-	r.Fails("GET", "/users/u0/rolenames", "", http.StatusServiceUnavailable, "overloaded")
-	r.Fails("GET", "/rolenames", "", http.StatusServiceUnavailable, "overloaded")
+	r.Fails("GET", "/users/u0/rolenames", "", http.StatusBadRequest, "query_too_costly")
+	r.Fails("GET", "/rolenames", "", http.StatusBadRequest, "query_too_costly")
 
 	// Each intermediate entity has a copy of the path.
 	loop := "/" + strings.Repeat("v", 256) + "/" + apitest.UUIDOf(t, r.OK("GET", "/hubs/h0", ""))
@@ -65,12 +66,12 @@ func TestRequestsPayForThePagesThatTheyKeep(t *testing.T) {
 		r.OK("POST", "/hubs/h0/owns/bits", `{"n":1}`)
 	}
 	r.OK("GET", "/hubs/h0/owns;limit=1000/has", "")
-	r.Fails("GET", "/hubs/h0"+strings.Repeat(loop, 5)+"/owns;limit=1000/has", "", http.StatusServiceUnavailable, "overloaded")
+	r.Fails("GET", "/hubs/h0"+strings.Repeat(loop, 5)+"/owns;limit=1000/has", "", http.StatusBadRequest, "query_too_costly")
 }
 
 func TestExpandedAggregatePaysForItsGroups(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 }})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.MemoryBytes = 2 << 20 }})
 	r := &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	numbers := []byte("0")
 	for i := range 70 {
@@ -78,7 +79,7 @@ func TestExpandedAggregatePaysForItsGroups(t *testing.T) {
 	}
 	r.OK("POST", "/parts", fmt.Sprintf(`{"hub":%q,"a":[%s],"b":[%[2]s]}`, apitest.UUIDOf(t, r.OK("POST", "/hubs", `{"n":1}`)), numbers))
 	r.OK("GET", "/hubs?expand="+url.QueryEscape("parts:hub(select a, count(*) group by a limit 1)"), "")
-	r.Fails("GET", "/hubs?expand="+url.QueryEscape("parts:hub(select a, b, count(*) group by a, b limit 1)"), "", http.StatusServiceUnavailable, "overloaded")
+	r.Fails("GET", "/hubs?expand="+url.QueryEscape("parts:hub(select a, b, count(*) group by a, b limit 1)"), "", http.StatusBadRequest, "query_too_costly")
 }
 
 func TestBatchPathsAreLimited(t *testing.T) {

@@ -490,7 +490,7 @@ func TestDroppedCollectionStartsAgain(t *testing.T) {
 		t.Error("the new collection does not have the default rules")
 	}
 	var names []string
-	for i := range 200 {
+	for i := range 300 {
 		names = append(names, fmt.Sprintf(`"c%dx":{}`, i))
 	}
 	app.OK("PUT", "", `{"metadata":{"collections":{`+strings.Join(names, ",")+`}}}`)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/api/internal/ext/transfer"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
@@ -117,15 +116,12 @@ func TestClientDisconnectDuringExport(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
 	fillContents(w, "shop")
-	for range 2 * transfer.DefaultConfig().MaxExports {
+	for range 8 {
 		if a, err := w.Do("HEAD", "/acme/shop/export", w.Admin, ""); err != nil || a.Status >= 500 && a.Status != 503 {
 			t.Errorf("HEAD: %v %d", err, a.Status)
 		}
 		ctx, cancel := context.WithCancel(w.Context())
 		abortExport(ctx, w, cancel)
 	}
-	waittest.Until(t, "others can export", func() bool {
-		a, err := w.Do("GET", "/acme/shop/export?format=ndjson", w.Admin, "")
-		return err == nil && a.Status == 200
-	})
+	waittest.Until(t, "the memory is returned", func() bool { return w.Resources.Memory.Used() == 0 })
 }

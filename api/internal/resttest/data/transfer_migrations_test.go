@@ -5,10 +5,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // deployToCents deploys a migration that must run exactly once for each entity.
@@ -117,34 +118,32 @@ func TestImportFailsAfterMigration(t *testing.T) {
 	w.run("shop", "POST ~/import?part=entities"+fmt.Sprintf(line, "items", 2))
 }
 
-// TestExportJobFailsAfterMigration delays the job with a server that cannot run its steps.
+// TestExportJobFailsAfterMigration delays the job until the migration has finished.
 func TestExportJobFailsAfterMigration(t *testing.T) {
-	t.Parallel()
 	if err := resttest.CompileEngine(); err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	run := func(maxSteps int, use func(restoreEnv)) {
-		s, err := apitest.OpenWith(dir, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Transfer.MaxSteps = maxSteps }})
+	r, withoutTasks := startPausable(t)
+	w := restoreEnv{&resttest.TransferEnv{Server: r.Server, T: t}}
+	w.run("sandbox", `POST /items {"name":"tea","price":3}`)
+	var job string
+	schedule := func(at time.Time) {
+		id, _ := entity.ParseID(job[strings.LastIndex(job, "/")+1:])
+		app, err := w.Directory.Application(t.Context(), "acme", "sandbox")
+		if err == nil {
+			_, err = w.Node.Propose(t.Context(), app.Number, command.Command{Op: command.ScheduleTask{ID: id, NotBefore: at.UnixMilli()}})
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() {
-			if err := s.Close(); err != nil {
-				t.Error(err)
-			}
-		}()
-		use(restoreEnv{&resttest.TransferEnv{Server: s, T: t}})
 	}
-	var job string
-	run(0, func(w restoreEnv) {
-		w.run("sandbox", `POST /items {"name":"tea","price":3}`)
+	withoutTasks(func() {
 		job = startJob(w.TransferEnv, "/management/orgs/acme/apps/sandbox/exports", `{"collection":"items","format":"json"}`)
-		w.run("sandbox", deployToCents)
+		schedule(time.Now().Add(time.Hour))
 	})
-	run(8, func(w restoreEnv) {
-		if status := waitForJob(w.TransferEnv, job); status.State != "FAILED" || !strings.Contains(w.Must("GET", job, w.Admin, "").Body, "toCents") {
-			t.Errorf("job: %+v, want a failure that names the migration", status)
-		}
-	})
+	w.run("sandbox", deployToCents)
+	schedule(time.Now())
+	if status := waitForJob(w.TransferEnv, job); status.State != "FAILED" || !strings.Contains(w.Must("GET", job, w.Admin, "").Body, "toCents") {
+		t.Errorf("job: %+v, want a failure that names the migration", status)
+	}
 }

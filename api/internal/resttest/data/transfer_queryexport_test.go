@@ -10,9 +10,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/trellisdb/trellis/api/internal/ext/transfer"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // exportQuery exports the result of a query on a collection and returns the file's content.
@@ -114,9 +114,5 @@ func TestExportQueryErrors(t *testing.T) {
 			t.Errorf("%s: %v %d %s", query, err, a.Status, a.Body)
 		}
 	}
-	// The number of concurrent exports is limited, so these exports would fail if the invalid ones
-	// above still counted toward the limit.
-	for range 2 * transfer.DefaultConfig().MaxExports {
-		exportQuery(w, "json", "wides", "")
-	}
+	waittest.Until(t, "the memory is returned", func() bool { return w.Resources.Memory.Used() == 0 })
 }

@@ -4,6 +4,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -11,26 +13,23 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 )
 
-// TestStalledExportsDoNotBlockOtherOrganizations fills all slots with exports that are not read.
+// TestStalledExportsDoNotBlockOtherOrganizations fills an organization's share with exports that
+// are not read.
 func TestStalledExportsDoNotBlockOtherOrganizations(t *testing.T) {
 	if testing.Short() {
-		t.Skip("writes 24 entities of 1 MiB")
+		t.Skip("writes 12 entities of 1 MiB")
 	}
 	t.Parallel()
-	w := &resttest.TransferEnv{T: t, Server: apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Transfer.MaxExports = 3 }})}
-	for _, name := range []string{"second", "third"} {
-		w.Must("POST", "/management/users/dana/orgs", w.Admin, `{"organization":"`+name+`"}`)
-	}
+	w := &resttest.TransferEnv{T: t, Server: apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.MemoryBytes = 256 << 20 }})}
+	w.Must("POST", "/management/users/dana/orgs", w.Admin, `{"organization":"second"}`)
 	transport := apitest.NewTransport()
 	transport.DisableKeepAlives = true
 	for range 12 { // Each export is larger than the buffers of a connection.
-		for _, app := range []string{"/acme/sandbox", "/second/sandbox"} {
-			w.Must("POST", app+"/items", w.Admin, `{"text":"`+strings.Repeat(" ", 1<<20)+`"}`)
-		}
+		w.Must("POST", "/acme/sandbox/items", w.Admin, `{"text":"`+strings.Repeat(" ", 1<<20)+`"}`)
 	}
 	var streams []io.Reader
-	for i, app := range []string{"/acme/sandbox", "/acme/sandbox", "/second/sandbox"} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, w.URL+app+"/export?format=ndjson", nil)
+	for i := range 5 {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, w.URL+"/acme/sandbox/export?format=ndjson", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,10 +41,33 @@ func TestStalledExportsDoNotBlockOtherOrganizations(t *testing.T) {
 		defer resp.Body.Close()
 		streams = append(streams, resp.Body)
 	}
-	w.Must("GET", "/third/sandbox/export?format=ndjson", w.Admin, "")
+	if used := w.Resources.Memory.Used(); used < 5*16<<20 {
+		t.Errorf("the exports are charged only %d bytes", used)
+	}
+	w.Must("GET", "/second/sandbox/export?format=ndjson", w.Admin, "")
 	for i, stream := range streams {
-		if n, err := io.Copy(io.Discard, stream); (err != nil) != (i == 1) {
-			t.Errorf("export %d ended after %d bytes with error %v; only export 1 must be aborted", i, n, err)
+		if n, err := io.Copy(io.Discard, stream); err != nil {
+			t.Errorf("export %d ended after %d bytes with error %v", i, n, err)
 		}
+	}
+}
+
+func TestSimultaneousFileExportsDoNotRejectEachOther(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	w.Must("POST", "/acme/shop/items", w.Admin, `{"n":1}`)
+	var started atomic.Int32
+	var requests sync.WaitGroup
+	for range 32 {
+		requests.Go(func() {
+			a, err := w.Do("POST", resttest.ShopManagement+"/exports", w.Admin, `{"collection":"items","format":"csv"}`)
+			if err == nil && a.Status < 300 {
+				started.Add(1)
+			}
+		})
+	}
+	requests.Wait()
+	if got := started.Load(); got != 8 {
+		t.Errorf("%d exports have started, want 8", got)
 	}
 }

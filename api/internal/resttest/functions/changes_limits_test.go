@@ -13,15 +13,17 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 )
 
-// otherTenant creates a second application on r's server and returns a client authenticated as its
+// otherTenant creates a second organization on r's server and returns a client authenticated as its
 // administrator.
 func otherTenant(r *apitest.Rest) *apitest.Rest {
 	r.Helper()
-	if a, err := r.Do("POST", "/management/orgs/acme/apps", r.Admin, `{"name":"other"}`); err != nil || a.Status != 200 {
-		r.Fatal(err, a.Body)
+	for _, step := range [][2]string{{"/management/users/me/orgs", `{"organization":"other"}`}, {"/management/orgs/other/apps", `{"name":"app"}`}} {
+		if a, err := r.Do("POST", step[0], r.Admin, step[1]); err != nil || a.Status != 200 {
+			r.Fatal(err, a.Body)
+		}
 	}
 	s := *r.Server
-	s.App = "/acme/other"
+	s.App = "/other/app"
 	return &apitest.Rest{T: r.T, Server: &s, Token: r.Admin}
 }
 
@@ -100,7 +102,7 @@ func TestStreamSlotsAreSharedByAddressAndApplication(t *testing.T) {
 
 func TestConditionsOfIdleStreamsAreBounded(t *testing.T) {
 	t.Parallel()
-	r := startDirect(t, func(c *server.Config) { c.Changes.ConditionBytes = 4 << 20 })
+	r := startDirect(t, func(c *server.Config) { c.MemoryBytes = 16 << 20 })
 	path := "/things/_changes?ql=" + url.QueryEscape(alternatives(500, "p%d=1"))
 	open := 0
 	for open < 20 && accepted(r, 1, path) {
@@ -109,7 +111,8 @@ func TestConditionsOfIdleStreamsAreBounded(t *testing.T) {
 	if open == 0 || open == 20 {
 		t.Errorf("%d streams with large conditions were accepted", open)
 	}
+	r.OK("PUT", "/others/a", `{"text":"`+strings.Repeat("x", 80<<10)+`"}`) // The streams leave memory for requests.
 	if !accepted(r, 1, "/things/_changes?ql=p=1") || !accepted(otherTenant(r), 1, path) {
-		t.Error("a small condition or another application was rejected")
+		t.Error("a small condition or another tenant was rejected")
 	}
 }

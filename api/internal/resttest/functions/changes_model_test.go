@@ -33,7 +33,7 @@ func TestRandomChanges(t *testing.T) {
 	t.Run("one replica", func(t *testing.T) { randomChanges(startSingleReplica(t), clients, 2) })
 	t.Run("little memory", func(t *testing.T) { // Low memory limits cause messages to be truncated, dropped and delayed.
 		t.Parallel()
-		randomChanges(startConfigured(t, func(c *server.Config) { c.Changes.MessageBytes = 16 << 10 }), 20, 7)
+		randomChanges(startConfigured(t, func(c *server.Config) { c.MemoryBytes = 1 << 20 }), 20, 7)
 	})
 	t.Run("small steps", func(t *testing.T) {
 		t.Parallel()

@@ -9,12 +9,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -332,6 +334,46 @@ func TestLiveFunctions(t *testing.T) {
 		for revoke.apply(); s.next(); { // The server closes the stream.
 		}
 		s.body.Close()
+	}
+}
+
+func TestLiveFunctionRunsCountTowardRateLimit(t *testing.T) {
+	const rate, writes = 2, 30
+	c := newLiveChat(t)
+	c.deploy(`export const get = query({allow: 'users'}, async ctx => (await ctx.collection('flags').get('a')).n)`)
+	c.OK("POST", "/flags", `{"name":"a","n":0}`)
+	s := &resttest.Subscriber{Client: c.SignUp("ana").Rest, Strict: true}
+	connectSubscriber(s, "_functions/get:1", "_functions/get:2", "flags:")
+	awaitResults(s)
+	c.Manage("PUT", "/ratelimits", fmt.Sprintf(`{"user":%d}`, rate), 200)
+	start, before := time.Now(), c.Metric(t, "trellis_changes_reruns_total")
+	for n := range writes {
+		c.OK("PUT", "/flags/a", fmt.Sprintf(`{"n":%d}`, n+1))
+		time.Sleep(20 * time.Millisecond) // Faster writes are coalesced even without a limit.
+	}
+	for _, reconnect := range []bool{false, true} {
+		if reconnect {
+			time.Sleep(time.Second) // Let the quota refill.
+			var on []string
+			for i := range 7 * rate { // The stream starts before it has the quota for all of these.
+				on = append(on, fmt.Sprint("_functions/get:", i+3))
+			}
+			connectSubscriber(s, on...)
+		}
+		waittest.Until(t, "the last result arrives", func() bool {
+			s.Mu.Lock()
+			defer s.Mu.Unlock()
+			for on, r := range s.Results {
+				if on != "flags:" && r.Rows != fmt.Sprintf("[%d]", writes) {
+					return false
+				}
+			}
+			return s.Complete
+		})
+		runs := c.Metric(t, "trellis_changes_reruns_total") - before
+		if allowed := rate * (1 + time.Since(start).Seconds()); float64(runs) > allowed {
+			t.Errorf("got %v runs, but the limit allows %.1f", runs, allowed)
+		}
 	}
 }
 

@@ -22,11 +22,11 @@ func TestUnreadMessagesAreBounded(t *testing.T) {
 		t.Skip("sends an entity of 4.9 MB to 30 stalled clients")
 	}
 	t.Parallel()
-	const clients, pool = 10, 56 << 20
+	const clients, pool = 10, 96 << 20
 	for _, kind := range []string{"first message", "later message", "single request"} {
 		t.Run(kind, func(t *testing.T) {
 			r := startDirect(t, func(c *server.Config) {
-				c.Changes.MessageBytes, c.Changes.Timeout, c.API.WriteTimeout, c.API.RequestTimeout = pool, time.Hour, time.Hour, time.Hour
+				c.MemoryBytes, c.Changes.Timeout, c.API.WriteTimeout, c.API.RequestTimeout = pool, time.Hour, time.Hour, time.Hour
 			})
 			other, accept := otherTenant(r), "text/event-stream"
 			if kind == "single request" {
@@ -46,7 +46,7 @@ func TestUnreadMessagesAreBounded(t *testing.T) {
 				r.OK("PUT", "/things/a", largeText)
 			}
 			waittest.Until(t, "messages wait for memory", func() bool { return metric(r, "changes_memory_waits_total") > 0 })
-			if used := metric(r, "changes_message_bytes"); used > pool*2/3 {
+			if used := metric(r, `pool_used{pool="memory_bytes"}`); used > pool*2/3 {
 				t.Errorf("one address holds %d of %d bytes", used, pool)
 			}
 
@@ -72,7 +72,7 @@ func TestUnreadMessagesAreBounded(t *testing.T) {
 			r.OK("DELETE", "/things/a", "") // This write makes the streams notice that their clients have disconnected.
 			other.OK("DELETE", "/things/b", "")
 			waittest.Until(t, "all memory is released", func() bool {
-				return metric(r, "changes_message_bytes") == 0 && metric(r, "query_memory_bytes") == 0
+				return metric(r, `pool_used{pool="memory_bytes"}`) == 0
 			})
 		})
 	}

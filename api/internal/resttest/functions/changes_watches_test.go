@@ -178,15 +178,15 @@ func TestLiveNestedSubqueries(t *testing.T) {
 
 func TestLiveFunctionsHaveTheLimitsOfFunctions(t *testing.T) {
 	t.Parallel()
-	r := startDirect(t, func(c *server.Config) { c.Functions.Organizations, c.Functions.Memory = []string{"*"}, 32<<20 })
+	r := startDirect(t, func(c *server.Config) { c.Functions.Organizations, c.MemoryBytes = []string{"*"}, 64<<20 })
 	c := &liveChat{ModeledApp: resttest.NewModeledApp(r, "chat", "")}
 	c.deploy(`export const allocate = query({allow: 'users'}, async ctx => new Uint8Array((await ctx.collection('flags').get('size')).mb << 20).length)`)
 	c.OK("POST", "/flags", `{"name":"size","mb":0}`)
 	s := streamOf((&resttest.LiveClient{Client: c.Rest, Path: "/_changes?on=_functions/allocate"}))
 	defer s.body.Close()
-	for c.OK("PUT", "/flags/size", `{"mb":40}`); s.next(); { // The run exceeds the organization's memory.
+	for c.OK("PUT", "/flags/size", `{"mb":40}`); s.next(); { // The run exceeds its budget.
 	}
-	for _, outcome := range []string{"ok", "overloaded"} {
+	for _, outcome := range []string{"ok", "failed"} {
 		if c.Metric(t, `trellis_functions_runs_total{kind="query",outcome="`+outcome+`"}`) == 0 {
 			t.Errorf("no run was counted as %s", outcome)
 		}

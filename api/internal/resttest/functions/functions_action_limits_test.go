@@ -24,7 +24,7 @@ func TestShutdownInterruptsActions(t *testing.T) {
 	}))
 	t.Cleanup(service.Close)
 	t.Run("server", func(t *testing.T) { // The server closes at the end of the subtest.
-		s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+		s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Functions.AllowPrivate = []string{"true"} }}))
 		s.Deploy(resttest.Actor)
 		body := strings.NewReader(`"await fetch('` + service.URL + `')"`)
 		req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodPost, s.URL+resttest.ShopPath+"/_functions/act?access_token="+s.AdminToken, body)
@@ -73,7 +73,7 @@ func TestStalledFetchesDoNotBlockTheApplication(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	t.Cleanup(service.Close)
-	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = []string{"true"} }}))
 	s.Deploy(resttest.Actor)
 	s.Returns("[]", s.Eval("act", `for (let i = 0; i < 16; i++) await fetch('`+service.URL+`')
 		return ctx.collection('items').take(1)`))

@@ -118,7 +118,7 @@ func TestActionFetch(t *testing.T) {
 	}))
 	defer service.Close()
 	defer close(testDone)
-	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = []string{"true"} }}))
 	code := resttest.Actor + "const base = '" + service.URL + "';"
 	s.Deploy(code)
 	for _, c := range [][2]string{

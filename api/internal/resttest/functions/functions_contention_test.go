@@ -47,15 +47,26 @@ func repeatDuring(s *resttest.Shop, c apitest.Call, f func()) int64 {
 	return calls.Load()
 }
 
-func TestBlindWritesDoNotStarveMutation(t *testing.T) {
+func TestContinuousWritesDoNotStarveMutation(t *testing.T) {
 	s := resttest.NewShop(t, counterCode)
-	s.AsAdmin("POST", "/sums", `{"name":"a","n":0}`)
-	repeatDuring(s, resttest.FunctionCall(s.AdminToken, "blind", ""), func() {
-		for range 3 {
-			s.OK(resttest.FunctionCall(s.AdminToken, "slow", ""))
-		}
-	})
-	s.Returns("3", s.Eval("read", "return (await c('sums').get('a')).n"))
+	s.AsAdmin("POST", "/sums", `[{"name":"a","n":0},{"name":"b"}]`)
+	s.AsAdmin("PUT", "/checks/_settings", `{"schema":{"type":"object"}}`)
+	s.AsAdmin("POST", "/checks", `{"name":"a","n":0}`)
+	const get, delay = "c('sums').get('a')", "for (const end = Date.now() + 100; Date.now() < end;);"
+	for _, c := range []struct{ method, path, body, read string }{
+		{"POST", "/_functions/blind", "", get},
+		{"POST", "/_functions/bump", "", get},
+		{"PUT", "/sums/a", `{"x":1}`, get},
+		{"PUT", "/sums?ql=name='a'", `{"x":1}`, get},
+		{"POST", "/_batch", `{"operations":[{"method":"PUT","path":"/checks/a","add":{"n":1}}]}`, "c('checks').update('a', e => ({n: e.n + 1}))"},
+		{"POST", "/votes", `{"n":1}`, "c('votes').find`n > 0`.count()"},
+		{"POST", "/sums/b/has/parts", `{"n":1}`, "c('sums').connected('b', 'has').take(1)"},
+	} {
+		t.Log(c.method, c.path)
+		repeatDuring(s, resttest.ShopRequest(s.AdminToken, c.method, c.path, c.body), func() {
+			s.OK(s.Eval("write", "await "+c.read+";"+delay+"await c('logs').create({})"))
+		})
+	}
 }
 
 func TestFollowersDoNotLoseToLeader(t *testing.T) {
@@ -87,6 +98,10 @@ func TestFollowersDoNotLoseToLeader(t *testing.T) {
 			s.OK(large)
 		}
 	})
+	for _, writer := range shops {
+		repeatDuring(writer, resttest.ShopRequest(s.AdminToken, "PUT", "/sums/a", `{"x":1}`), func() { s.OK(large) })
+		total++
+	}
 	burst := testscale.Pick(40, 200)
 	for _, s := range shops[:2] {
 		callConcurrently(s, burst, func(int) apitest.Call { return resttest.FunctionCall(s.AdminToken, "blind", "") })

@@ -39,7 +39,7 @@ func TestOverload(t *testing.T) {
 		var s *resttest.Shop
 		var commits atomic.Int64
 		s = resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
-			c.Functions.Memory = 32 << 20
+			c.MemoryBytes = 64 << 20
 			c.Proposer = func(p cluster.Proposer) cluster.Proposer {
 				return interferer{p, func() {
 					if _, err := s.Try(resttest.ShopRequest(s.AdminToken, "PUT", "/things/a", apitest.Object{"n": commits.Add(1)})); err != nil {
@@ -53,7 +53,7 @@ func TestOverload(t *testing.T) {
 		if logs := functionLogs(s, "write"); commits.Load() < 10 || !strings.Contains(logs.Str("data", 0, "error"), "things") {
 			t.Errorf("%d commits: %s", commits.Load(), logs.Text)
 		}
-		s.Fails("503 overloaded", "memory", s.Eval("read", `new Uint8Array(40 << 20)`))
+		s.Fails(resttest.FunctionFailed, "memory", s.Eval("read", `new Uint8Array(40 << 20)`))
 		s.Returns(`null`, s.Eval("read", `return (await c('things').get('a')).lost`))
 	})
 }
@@ -88,8 +88,8 @@ func TestReadAndLogLimits(t *testing.T) {
 		s := newSimulatedShop(t, "", nil)
 		s.AsAdmin("POST", "/things", apitest.Object{"name": "large", "list": []string{strings.Repeat("x", 1<<20)}})
 		s.Fails(resttest.FunctionFailed, "2000 entities", s.Eval("read", `try { for (let i = 0; i < 2001; i++) await c('things').get('') } catch {}`))
-		s.Fails(resttest.FunctionFailed, "8388608 bytes", s.Eval("read", `try { for (let i = 0; i < 8; i++) await c('things').get('large') } catch {}`))
-		s.Fails(resttest.FunctionFailed, "8388608 bytes", s.Eval("read", `try { for (let i = 0; i < 8; i++) await c('things').all() } catch {}`))
+		s.Fails(resttest.FunctionFailed, "16777216 bytes", s.Eval("read", `try { for (let i = 0; i < 16; i++) (await c('things').get('large')).list } catch {}`))
+		s.Fails(resttest.FunctionFailed, "16777216 bytes", s.Eval("read", `try { for (let i = 0; i < 16; i++) (await c('things').all())[0].list } catch {}`))
 		var last string
 		for range 80 {
 			last = s.OK(s.Eval("write", `for (let i = 0; i < 20; i++) console.log('x'.repeat(1000))`)).Header.Get("X-Trellis-Run-Id")
@@ -189,7 +189,7 @@ func TestIsolation(t *testing.T) {
 			}
 		})
 	}
-	gauges := regexp.MustCompile(`(?ms)^trellis_functions_memory_bytes (\S+).*^trellis_functions_memory_limit_bytes (\S+)`)
+	gauges := regexp.MustCompile(`(?ms)^trellis_pool_size{pool="memory_bytes"} (\S+).*^trellis_pool_used{pool="memory_bytes"} (\S+)`)
 	for done := false; !done; {
 		done = running.Load() == 0
 		s.OK(apitest.Call{Method: "POST", Path: "/other/shop/_functions/count", Token: s.Other.Owner})
@@ -199,9 +199,9 @@ func TestIsolation(t *testing.T) {
 		if match == nil {
 			t.Fatalf("memory metrics are missing: %v", err)
 		}
-		used, _ := strconv.ParseFloat(match[1], 64)
-		if limit, _ := strconv.ParseFloat(match[2], 64); used > limit || limit == 0 {
-			t.Errorf("the pool holds %s of %s bytes", match[1], match[2])
+		used, _ := strconv.ParseFloat(match[2], 64)
+		if limit, _ := strconv.ParseFloat(match[1], 64); used > limit || limit == 0 {
+			t.Errorf("the pool holds %s of %s bytes", match[2], match[1])
 		}
 	}
 	s.Returns(`1`, s.Eval("read", `return 1`))

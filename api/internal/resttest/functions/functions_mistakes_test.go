@@ -39,6 +39,9 @@ func TestCommonMistakesAreExplained(t *testing.T) {
 		{"read", `ctx.secrets.KEY`, "only in actions"},
 		{"write", `ctx.app.call('read')`, "only in actions"},
 		{"act", `await fetch('http://127.0.0.1:1')`, "--functions-allow-private"},
+		{"act", `await fetch('http://127.0.0.1:1').catch(cause => { throw new Error('Connection error.', {cause}) })`, "--functions-allow-private"},
+		{"read", `throw new Error('first', {cause: new Error('second', {cause: 'third'})})`, "first: second: third"},
+		{"read", `const e = new Error('circular'); e.cause = e; throw e`, "circular"},
 	} {
 		s.Fails(resttest.FunctionFailed, c[2], s.Eval(c[0], c[1]))
 	}

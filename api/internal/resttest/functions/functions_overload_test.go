@@ -3,7 +3,6 @@ package functions_test
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -36,7 +35,7 @@ func (g gate) Propose(ctx context.Context, app entity.AppID, cmd command.Command
 func newGatedShop(t *testing.T, memory int64, code string, before func(context.Context, command.Command) error) *resttest.Shop {
 	t.Parallel()
 	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.Functions.Memory = memory
+		c.MemoryBytes = memory
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return gate{p, before} }
 	}}))
 	s.Deploy(code)
@@ -44,7 +43,7 @@ func newGatedShop(t *testing.T, memory int64, code string, before func(context.C
 }
 
 func TestClusterOverloadIsNotAttributedToTheTenant(t *testing.T) {
-	s := newGatedShop(t, 32<<20, resttest.Evaluators, func(_ context.Context, cmd command.Command) error {
+	s := newGatedShop(t, 64<<20, resttest.Evaluators, func(_ context.Context, cmd command.Command) error {
 		if _, ok := cmd.Op.(command.Commit); ok {
 			return fault.New(fault.Overloaded, "the write queue is full")
 		}
@@ -53,8 +52,8 @@ func TestClusterOverloadIsNotAttributedToTheTenant(t *testing.T) {
 	if a := s.Fails("503 overloaded", "write queue", s.Eval("write", `await c('things').create({})`)); a.Header.Get(wire.RunHeader) != "" {
 		t.Error("the cluster's overload does not count as a server error")
 	}
-	if a := s.Fails("503 overloaded", "memory", s.Eval("read", `new Uint8Array(40 << 20)`)); a.Header.Get(wire.RunHeader) == "" {
-		t.Error("the tenant's overload counts as a server error")
+	if a := s.Fails(resttest.FunctionFailed, "memory", s.Eval("read", `new Uint8Array(40 << 20)`)); a.Header.Get(wire.RunHeader) == "" {
+		t.Error("the tenant's failure counts as a server error")
 	}
 }
 
@@ -99,27 +98,12 @@ func TestActionsThatWaitForTheClusterHoldNoCPUSlot(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer close(proceed)
-	slots := max(1, fairshare.NumCPU/2)
+	slots := 2 * max(2, fairshare.NumCPU)
 	for range slots {
 		wg.Go(func() { _, _ = s.Try(s.Eval("act", `await ctx.schedule(write, '')`)) })
 	}
 	waittest.Until(t, "the actions to propose", func() bool { return waiting.Load() >= int64(slots) })
 	s.Returns("1", s.Eval("read", "return 1"))
-}
-
-func TestActionArgumentsAreLimitedToAQuarterOfTheMemory(t *testing.T) {
-	s := newGatedShop(t, 24<<20, resttest.Actor, func(context.Context, command.Command) error { return nil })
-	// The arguments are reserved twice, which the organization's share would allow.
-	s.Fails("503 overloaded", "no memory left", s.Eval("act", strings.Repeat(" ", 7<<19)))
-	s.Returns("1", s.Eval("act", "return 1"))
-}
-
-func TestPaddingOfActionArgumentsIsCharged(t *testing.T) {
-	s := newGatedShop(t, 16<<20, resttest.Actor, func(context.Context, command.Command) error { return nil })
-	call := s.Eval("act", "return 1")
-	s.Returns("1", call)
-	call.Body = `"return 1"` + strings.Repeat(" ", 7<<19)
-	s.Fails("503 overloaded", "no memory left", call)
 }
 
 func TestParsedWritesOfMutationsAreCharged(t *testing.T) {
@@ -128,17 +112,17 @@ func TestParsedWritesOfMutationsAreCharged(t *testing.T) {
 	}
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		const gauge, writes = "trellis_functions_memory_bytes", 20
+		const writes = 20
 		var s *resttest.Shop
 		var committing atomic.Int64
 		s = resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
-			c.Functions.Memory = 80 << 20
+			c.MemoryBytes = 80 << 20
 			c.Proposer = func(p cluster.Proposer) cluster.Proposer {
 				return gate{p, func(_ context.Context, cmd command.Command) error {
 					if _, ok := cmd.Op.(command.Commit); !ok {
 						return nil
 					}
-					committing.Store(int64(shopMetric(s, gauge)))
+					committing.Store(int64(shopMetric(s, memoryGauge)))
 					return fault.New(fault.Overloaded, "the write queue is full")
 				}}
 			}
@@ -149,12 +133,12 @@ func TestParsedWritesOfMutationsAreCharged(t *testing.T) {
 			for (let i = 0; i < 15; i++) sums = {a: sums}
 			for (let i = 0; i < %d; i++) await c('things').add('a', sums)`, writes)))
 		// Each increment has 16 names, whose string headers alone take 256 bytes.
-		if got, want := committing.Load()-int64(shopMetric(s, gauge)), int64(writes*100*256); got < want {
+		if got, want := committing.Load()-int64(shopMetric(s, memoryGauge)), int64(writes*100*256); got < want {
 			t.Errorf("the increments reserved %d bytes during the commit, want at least %d", got, want)
 		}
 
-		// The body has less than 2 MB, but its 300,000 properties exceed the organization's share.
-		s.Fails("503 overloaded", "memory", s.Eval("write", `const part = {}
+		// The body has less than 2 MB, but its 300,000 properties exceed the budget.
+		s.Fails(resttest.FunctionFailed, "memory", s.Eval("write", `const part = {}
 			for (let i = 0; i < 10; i++) part[i] = 0
 			await c('things').create({list: Array(30000).fill(part)})`))
 	})

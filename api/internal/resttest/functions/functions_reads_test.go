@@ -156,11 +156,11 @@ func TestCopyWithoutUUIDIgnoresDistance(t *testing.T) {
 func TestGetWithExpandCountsItsEntityOnce(t *testing.T) {
 	s := newBlog(t)
 	s.AsAdmin("PUT", "/posts/p1", apitest.Object{"text": strings.Repeat("-", 1_000_000)})
-	// Eight reads of the post fit into the limit.
-	const failures = `for (let i = 0; i < %d; i++) await c('posts').get('p1', {expand: ['unknown']}).catch(() => {})
-		return (await c('posts').get('p1', {expand: ['writer']})).n`
-	s.Returns(`1`, s.Eval("read", fmt.Sprintf(failures, 7)))
-	s.Fails(resttest.FunctionFailed, "can read at most", s.Eval("read", fmt.Sprintf(failures, 8)))
+	// Sixteen reads of the post fit into the limit.
+	const reads = `for (let i = 0; i < %d; i++) await c('posts').get('p1', {expand: ['writer']})
+		return (await c('posts').get('p1')).n`
+	s.Returns(`1`, s.Eval("write", fmt.Sprintf(reads, 15)))
+	s.Fails(resttest.FunctionFailed, "can read at most", s.Eval("write", fmt.Sprintf(reads, 16)))
 }
 
 func TestDatesCompareThroughReferences(t *testing.T) {

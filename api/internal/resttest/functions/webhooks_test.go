@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
@@ -88,16 +89,17 @@ func TestSlowReceiver(t *testing.T) {
 }
 
 // TestSlowReceiversDoNotBlockOtherOrganizations verifies that an organization with unresponsive
-// receivers occupies at most half of the delivery slots, and that its messages are eventually
-// delivered.
+// receivers occupies at most half of the memory, and that its messages are eventually delivered.
 func TestSlowReceiversDoNotBlockOtherOrganizations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates 140 webhooks")
 	}
-	const slots, apps, ofApp = 128, 7, 20
+	const slots, apps, ofApp = 100, 7, 20
 	other := resttest.NewReceiver(t)
 	r := resttest.StartForReceiver(t, other)
-	var slow []*resttest.Receiver // Use several receivers, because connections per host are limited.
+	// Leave enough memory for twice as many deliveries, each of which is charged at least 248 KiB.
+	r.Resources.NewBudget(fairshare.Client{}).Overdraw(int(r.Resources.Memory.Size()) - 2*slots*248<<10)
+	var slow []*resttest.Receiver
 	for range ofApp {
 		slow = append(slow, resttest.NewReceiver(t))
 	}
@@ -130,7 +132,7 @@ func TestSlowReceiversDoNotBlockOtherOrganizations(t *testing.T) {
 			}
 			app.OK("POST", "/todos", `{"name":"a"}`)
 		}
-		waittest.Until(t, "all places are taken", func() bool { return received() >= slots })
+		waittest.Until(t, "the share is used up", func() bool { return received() >= slots*9/10 })
 		resttest.AdminRequest(r, "POST", "/management/orgs", `{"organization":"globex","username":"hank","name":"Hank","email":"hank@example.test","password":"hank-secret"}`)
 		a, err := r.Do("POST", "/management/token", "", `{"grant_type":"password","username":"hank","password":"hank-secret"}`)
 		if err != nil {
@@ -140,8 +142,8 @@ func TestSlowReceiversDoNotBlockOtherOrganizations(t *testing.T) {
 		other.Create(globex, `"collection":"todos"`)
 		globex.OK("POST", "/todos", `{"name":"b"}`)
 		other.WaitForNames("b")
-		if n := received(); n != slots {
-			t.Errorf("%d messages are in flight for one organization, want %d", n, slots)
+		if n := received(); n > slots {
+			t.Errorf("%d messages are in flight for one organization, want at most %d", n, slots)
 		}
 	}()
 	waittest.Until(t, "all messages have come", func() bool { return received() == apps*ofApp })

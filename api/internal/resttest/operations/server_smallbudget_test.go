@@ -64,8 +64,10 @@ func TestLargestOperationsSucceedWithASmallBudget(t *testing.T) {
 		const columns = wire.MaxResponseBytes/size - 2
 		wantOK(columns*size, "GET", "/notes?ql=select+b"+strings.Repeat(",b", columns-1), "")
 
-		if !s.QueryMemory.Take(fairshare.Address(netip.Addr{}).In(uint32(entity.FirstApp)), query.MaxMemory) {
-			t.Error("the memory for the largest query was denied")
+		budget := s.Resources.NewBudget(fairshare.Address(netip.Addr{}).In(uint32(entity.FirstApp)))
+		defer budget.Close()
+		if err := budget.Charge(t.Context(), query.MaxMemory); err != nil {
+			t.Errorf("the memory for the largest query was denied: %v", err)
 		}
 	})
 }

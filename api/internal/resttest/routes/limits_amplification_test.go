@@ -41,9 +41,8 @@ const (
 	// cost does not depend on the request size. Indexing an entity with many properties allocates
 	// about half a byte per unit. The test limits the number of work units separately.
 	allocPerWorkUnit = 1
-	// allocPerBudgetByte is the number of bytes that a read request may allocate per byte of the
-	// server's memory budget for responses. That budget limits how much stored data a read loads,
-	// renders and sends.
+	// allocPerBudgetByte is the number of bytes that a read request may allocate per byte that
+	// it has charged to its budget.
 	allocPerBudgetByte = 8
 )
 
@@ -52,8 +51,7 @@ const (
 	workFixed = 150_000_000 // work units allowed for any request; roughly the limit for one command
 	// workPerByte is the number of work units allowed per byte of the request and the response. An
 	// update by query may process entities that a row-level rule then hides from the response. For
-	// such an update, the byte count therefore also includes the server's memory budget for
-	// responses.
+	// such an update, the byte count therefore also includes the request's charges.
 	workPerByte = 2000
 )
 
@@ -113,9 +111,8 @@ func TestAmplification(t *testing.T) {
 		t.Skip("sends inflated requests to every route")
 	}
 	size := *amplificationScale * 40 << 10
-	w := &victim{size: size, budget: 24 * size, statuses: map[int]int{}}
+	w := &victim{size: size, statuses: map[int]int{}}
 	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.API.ResponsesBytes = int64(max(w.budget, 1<<20*5/4)) // One address can use 4/5 of it.
 		// Use a long timeout, so that the test fails if the server blocks waiting for a request
 		// body.
 		c.API.BodyTimeout = time.Hour
@@ -201,11 +198,12 @@ func builtinOperations() []*route.Entry {
 // victim sends attacks to one route at a time.
 type victim struct {
 	*routeTest
-	size, budget int         // size of an attack, and the server's memory budget for responses
-	statuses     map[int]int // number of responses to allowed callers
+	size     int         // size of an attack
+	statuses map[int]int // number of responses to allowed callers
 
 	watched *exampleServer
 	handled atomic.Pointer[route.Route] // route of the watched server whose handler ran last
+	charged atomic.Int64                // bytes in the budget when that handler returned
 
 	conn   net.Conn
 	reader *bufio.Reader
@@ -292,13 +290,13 @@ func (w *victim) check(caller string, a attack) apitest.Response {
 	}
 }
 
-// maxResponse returns the maximum size of a response that is held in memory. Live queries reserve
-// their messages in a separate pool, and end a message with the entity that reaches its size limit.
+// maxResponse returns the maximum size of a response that is held in memory. Live queries end
+// a message with the entity that reaches its size limit.
 func (w *victim) maxResponse() int {
 	if w.entry.Flags.Has(route.Stream) {
 		return changes.MaxMessageBytes + w.size + 16<<10 // The limit does not count metadata.
 	}
-	return max(w.budget, 1<<20)
+	return max(int(w.charged.Load()), 24*w.size, 1<<20)
 }
 
 // limit returns the resources that r may use, given the sizes of its decompressed body and of the
@@ -313,12 +311,13 @@ func (w *victim) limit(r exampleRequest, size, response, work int) usage {
 	if routeName(w.entry) == "GET /system/cluster/debug" {
 		limit.allocated += allocPerByte * response
 	}
+	budget := max(int(w.charged.Load()), 24*w.size) // Any request may read and drop some entities.
 	byQuery := strings.Contains(r.query, "ql=")
 	if r.method == "PUT" && byQuery {
-		limit.work += workPerByte * w.budget
+		limit.work += workPerByte * budget
 	}
 	if byQuery || r.method == "GET" || r.method == "DELETE" {
-		limit.allocated += allocPerBudgetByte * w.budget
+		limit.allocated += allocPerBudgetByte * budget
 	}
 	// A subquery can load each inner entity twice: to list its values, and to probe one of them.
 	limit.allocated += strings.Count(r.query, url.QueryEscape("(select ")) * 2 * largeEntities * w.size
@@ -351,6 +350,7 @@ func (w *victim) watch() {
 		if handle := e.Handle; handle != nil {
 			e.Handle = func(c *route.Call) (*wire.Response, error) {
 				w.handled.Store(e.Route)
+				defer func() { w.charged.Store(int64(c.Req.Budget().Used())) }()
 				return handle(c)
 			}
 		}
@@ -496,7 +496,7 @@ func queryAttacks(size int) []attack {
 	return []attack{
 		{"unchanged", reachesSuccess, func(*exampleRequest) {}, nil},
 		{"many parameters", reachesHandler, func(r *exampleRequest) { r.query += strings.Repeat("&a=0123456789", 240) }, nil},
-		{"repeated columns", reachesHandler, query("select " + fill(600, "b")), nil},
+		{"repeated columns", reachesHandler, query("select " + fill(20, "b")), nil},
 		{"ordered", reachesHandler, query("select * order by n"), nil},
 		{"subqueries", reachesHandler, query("select * where " + subqueries("in")), nil},
 		{"body", reachesHandler, addMembers(`"a":[` + strings.Repeat("0,", size/2) + `0]`), encodeGzip},
@@ -549,6 +549,7 @@ func (w *victim) measure(caller string, r exampleRequest) (a apitest.Response, s
 		send = func() (apitest.Response, int) { return w.exchange(text.Bytes()) }
 	}
 	w.handled.Store(nil)
+	w.charged.Store(0)
 	before := w.usage()
 	a, size = send()
 	return a, size, w.usage().minus(before)

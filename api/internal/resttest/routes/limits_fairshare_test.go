@@ -55,10 +55,10 @@ func (g *greedyClient) sendRaw(text string) net.Conn {
 }
 
 // TestWriteFloodDoesNotStarveOtherClients verifies that writes from other clients are accepted
-// while an unauthenticated client sends more writes than the proposal queue can hold.
+// while an unauthenticated client sends more writes than a log entry can hold.
 func TestWriteFloodDoesNotStarveOtherClients(t *testing.T) {
 	t.Parallel()
-	g := newGreedyClient(t, func(c *server.Config) { c.Node.QueueCommands, c.Node.EntryCommands = 16, 8 })
+	g := newGreedyClient(t, func(c *server.Config) { c.Node.EntryCommands = 8 })
 	const connections = 64
 	var flood sync.WaitGroup
 	var written, rejected atomic.Int64

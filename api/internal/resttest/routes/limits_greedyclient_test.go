@@ -1,7 +1,6 @@
 package routes_test
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -20,7 +19,7 @@ func TestOneClientCannotExhaustResources(t *testing.T) {
 		t.Skip("sends 12 bodies of 16 MiB and writes 40 entities of 1 MiB")
 	}
 	const connections = 40
-	g := newGreedyClient(t, func(c *server.Config) { c.API.Connections = connections })
+	g := newGreedyClient(t, func(c *server.Config) { c.API.Connections, c.MemoryBytes = connections, 256<<20 })
 	if a, err := g.s.Do("POST", g.s.App+"/users", "", `{"username":"ana","password":"ana-secret"}`); err != nil || a.Status != http.StatusOK {
 		t.Fatal(err, a.Body)
 	}
@@ -32,7 +31,7 @@ func TestOneClientCannotExhaustResources(t *testing.T) {
 	for range 12 {
 		g.sendRaw(stalled)
 	}
-	waittest.Until(t, "the client holds as much as it gets", func() bool { return g.metric("http_body_bytes") > size })
+	waittest.Until(t, "the client holds as much as it gets", func() bool { return g.memory() > size })
 	g.checkOtherClients("bodies that never end")
 	g.closeAll()
 
@@ -49,21 +48,16 @@ func TestOneClientCannotExhaustResources(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
-	rejected := 0
+	const denials = `pool_denials_total{pool="memory_bytes"}`
 	for range connections / 2 {
-		c := g.sendRaw(fmt.Sprintf("GET %s/pages?limit=30 HTTP/1.1\r\nHost: x\r\n\r\n", g.s.App))
-		status, err := bufio.NewReaderSize(c, 16).ReadString('\n')
-		if err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(status, " 503 ") {
-			rejected++
-		}
+		held, denied := g.memory(), g.metric(denials)
+		g.sendRaw(fmt.Sprintf("GET %s/pages?limit=30 HTTP/1.1\r\nHost: x\r\n\r\n", g.s.App))
+		waittest.Until(t, "the request is charged or waits", func() bool { return g.memory() != held || g.metric(denials) > denied })
 	}
 	runtime.GC()
 	runtime.ReadMemStats(&after)
-	if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); rejected == 0 || grown > 100<<20 {
-		t.Errorf("unread responses use %d MiB; %d requests were rejected", grown>>20, rejected)
+	if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); grown > 192<<20 {
+		t.Errorf("unread responses use %d MiB", grown>>20)
 	}
 	g.checkOtherClients("unread responses")
 	g.closeAll()
@@ -90,6 +84,9 @@ func (g *greedyClient) checkOtherClients(when string) {
 	}
 }
 
+// memory returns the number of bytes that are charged to the server's memory pool.
+func (g *greedyClient) memory() int { return int(g.s.Resources.Memory.Used()) }
+
 // closeAll closes all of the client's connections.
 func (g *greedyClient) closeAll() {
 	g.t.Helper()
@@ -98,7 +95,7 @@ func (g *greedyClient) closeAll() {
 	}
 	g.conns = nil
 	waittest.Until(g.t, "the client's connections are closed", func() bool {
-		return g.metric("http_connections") < 5 && g.metric("http_body_bytes")+g.metric("http_response_bytes") == 0
+		return g.metric("http_connections") < 5 && g.memory() == 0
 	})
 }
 
@@ -106,7 +103,7 @@ func (g *greedyClient) closeAll() {
 // the client receives a partial page and a cursor for the remainder.
 func TestPageIsShortenedWhenMemoryIsLow(t *testing.T) {
 	t.Parallel()
-	g := newGreedyClient(t, func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 })
+	g := newGreedyClient(t, func(c *server.Config) { c.MemoryBytes = 2 << 20 })
 	const entities = 60
 	for i := range entities {
 		a, err := g.s.Do("POST", g.s.App+"/pages", "", fmt.Sprintf(`{"name":"p%d","text":%q}`, i, strings.Repeat("y", 40<<10)))
@@ -137,5 +134,5 @@ func TestPageIsShortenedWhenMemoryIsLow(t *testing.T) {
 			t.Errorf("%q: %d entities on %d pages", ql, len(seen), pages)
 		}
 	}
-	waittest.Until(t, "the memory is given back", func() bool { return g.metric("http_response_bytes") == 0 })
+	waittest.Until(t, "the memory is given back", func() bool { return g.memory() == 0 })
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
-// withSmallBudget returns a client for a server with a response memory budget of 1 MiB.
+// withSmallBudget returns a client for a server on which a request can use 1 MiB.
 func withSmallBudget(t *testing.T) *apitest.Rest {
-	g := newGreedyClient(t, func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 })
+	g := newGreedyClient(t, func(c *server.Config) { c.MemoryBytes = 2 << 20 })
 	apitest.Cleanup(t, func() {
-		waittest.Until(t, "all memory is returned", func() bool { return g.metric("http_response_bytes")+g.metric("http_body_bytes") == 0 })
+		waittest.Until(t, "all memory is returned", func() bool { return g.memory() == 0 })
 	})
 	return &apitest.Rest{T: t, Server: g.s}
 }
@@ -73,7 +73,7 @@ func TestLargeListsEndEarlyWithACursor(t *testing.T) {
 
 	// A single result row that exceeds the memory budget is an error, because a row cannot be split
 	// across pages.
-	r.Fails("GET", "/items?ql=select+"+fill(2*100, "b"), "", http.StatusServiceUnavailable, "overloaded")
+	r.Fails("GET", "/items?ql=select+"+fill(2*100, "b"), "", http.StatusBadRequest, "query_too_costly")
 	r.Fails("GET", "/items?ql=select+"+fill(2*2000, "b"), "", http.StatusBadRequest, "query_too_costly")
 }
 
@@ -97,8 +97,10 @@ func TestRetryOfAShortenedWriteReturnsTheSameEntities(t *testing.T) {
 func TestWriteIsNotReportedAsFailedForLackOfMemory(t *testing.T) {
 	t.Parallel()
 	r := withSmallBudget(t)
-	chunk := strings.Repeat("-", 300<<10)
-	r.OK("PUT", "/notes/big", `{"a":"`+chunk+`"}`)
+	chunk := strings.Repeat("-", 100<<10)
+	for _, name := range []string{"a", "c", "d", "e", "f"} {
+		r.OK("PUT", "/notes/big", `{"`+name+`":"`+chunk+`"}`)
+	}
 	e := r.OK("PUT", "/notes/big", `{"b":"`+chunk+`"}`).Entity()
 	if metadata, _ := e["metadata"].(map[string]any); metadata["truncated"] != true || e["uuid"] == nil || e["a"] != nil {
 		t.Errorf("an entity that exceeds the budget was returned with the metadata %v", e["metadata"])
@@ -106,7 +108,7 @@ func TestWriteIsNotReportedAsFailedForLackOfMemory(t *testing.T) {
 
 	// If the server can tell in advance that the response would exceed the memory budget, it must
 	// reject the request without storing any data.
-	r.Fails("POST", "/drafts", `{"a":"`+chunk+chunk+`"}`, http.StatusServiceUnavailable, "overloaded")
+	r.Fails("POST", "/drafts", `{"a":"`+strings.Repeat(chunk, 6)+`"}`, http.StatusBadRequest, "query_too_costly")
 	if n := len(r.OK("GET", "/drafts", "").Entities()); n != 0 {
 		t.Errorf("the rejected request created %d entities", n)
 	}
@@ -198,11 +200,11 @@ func TestWaitingRequestsAreChargedForTheirPermissions(t *testing.T) {
 	for copies := 1; copies <= 3; copies++ {
 		admin.OK("POST", "/users/ana/permissions", fmt.Sprintf(`{"permission":"get:/q%d"}`, copies))
 		g.sendRaw(fmt.Sprintf("GET %s/items/_changes?since=now&wait=60&access_token=%s HTTP/1.1\r\nHost: localhost\r\n\r\n", g.s.App, token))
-		waittest.Until(t, "each copy is charged", func() bool { return g.metric("http_body_bytes")/size == copies })
+		waittest.Until(t, "each copy is charged", func() bool { return g.memory()/size == copies })
 	}
 	waittest.Until(t, "the charges end with the polls", func() bool {
 		admin.OK("POST", "/items", `{"n":1}`)
-		return g.metric("http_body_bytes") == 0
+		return g.memory() == 0
 	})
 }
 

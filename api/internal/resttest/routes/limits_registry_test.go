@@ -70,14 +70,11 @@ func TestRegistryKeepsNewestActivities(t *testing.T) {
 
 func TestRegistryListingsAreCharged(t *testing.T) {
 	t.Parallel()
-	r := registryClient(t, func(c *server.Config) { c.ReadBytes = 1 << 20 })
+	r := registryClient(t, func(c *server.Config) { c.MemoryBytes = 256 << 10 })
 	for i := range 360 {
 		registryOK(r, "POST", "/users/dana/orgs", fmt.Sprintf(`{"organization":"org%d"}`, i))
 	}
-	// The list outgrows the pool.
-	if a := r.Request("GET", "/users/dana", ""); a.Status != http.StatusServiceUnavailable {
-		t.Errorf("got %d %.200s, want status 503", a.Status, a.Body)
-	}
+	r.Fails("GET", "/users/dana", "", http.StatusBadRequest, "query_too_costly")
 }
 
 // registryOK sends a request that must succeed.

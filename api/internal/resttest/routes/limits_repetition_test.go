@@ -57,7 +57,7 @@ func TestRepeatedValuesAreBounded(t *testing.T) {
 // TestQueueDoesNotRetainNotifiers uses notifiers that together exceed the memory for responses.
 func TestQueueDoesNotRetainNotifiers(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 }})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.MemoryBytes = 2 << 20 }})
 	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
 	const notifiers = 24
 	for i := range notifiers {

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -42,7 +43,7 @@ func TestLargeStoredData(t *testing.T) {
 		t.Fatalf("only %d of the routes %q exist", len(routes), sample)
 	}
 	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.ReadBytes, c.API.ResponsesBytes, c.API.RequestTimeout = 64<<20, 32<<20, time.Minute
+		c.MemoryBytes, c.API.RequestTimeout = 128<<20, time.Minute
 	}}
 	access := readAccessMatrix(t)
 	forEachRoute(t, routes, opts, func(rt *routeTest) {
@@ -67,7 +68,7 @@ func TestLargeStoredData(t *testing.T) {
 		if slices.Contains(statuses, http.StatusInternalServerError) || slices.Contains(row, succeeded) && statuses[0] >= 400 {
 			rt.t.Errorf("got the statuses %v, want a success and no internal error", statuses)
 		}
-		waittest.Until(rt.t, "all memory is returned", func() bool { return rt.ReadMemory.Used() == 0 })
+		waittest.Until(rt.t, "all memory is returned", func() bool { return rt.Resources.Memory.Used() == 0 })
 	})
 }
 
@@ -91,12 +92,12 @@ func paddedCounters() string {
 
 // This test measures the whole process, so it must not run in parallel with other tests.
 func TestListsStopGrowingWithoutMemory(t *testing.T) {
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.ReadBytes, c.API.ResponsesBytes = 1<<20, 1<<20 }})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.MemoryBytes = 2 << 20 }})
 	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
 	r.OK("POST", "/notes", `{"n":1}`)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	r.Fails("GET", paddedCounters(), "", http.StatusServiceUnavailable, "overloaded")
+	r.Fails("GET", paddedCounters(), "", http.StatusBadRequest, "query_too_costly")
 	runtime.ReadMemStats(&after)
 	if n := (after.TotalAlloc - before.TotalAlloc) >> 20; n > 16 {
 		t.Errorf("the rejected request allocated %d MiB, want at most 16", n)
@@ -169,43 +170,41 @@ func heapGrowth(f func()) (peak int) {
 	}
 }
 
-func TestReadsAreCharged(t *testing.T) {
+func TestRequestsWaitForMemory(t *testing.T) {
 	t.Parallel()
-	const size = 100 << 10
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.ReadBytes = 10 * size }})
-	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
+	const size, pool = 100 << 10, 64 << 20
+	g := newGreedyClient(t, func(c *server.Config) { c.MemoryBytes = pool })
+	r := (&apitest.Rest{T: t, Server: g.s}).As(g.s.Admin)
 	r.OK("POST", "/users", `{"username":"ana"}`)
-	const entities = 16
-	for i := range entities {
-		r.OK("PUT", fmt.Sprint("/groups/g", i), resttest.LargeBody(size))
-		r.OK("POST", fmt.Sprint("/users/ana/groups/g", i), "")
+	for _, name := range []string{"a", "b", "c"} {
+		r.OK("PUT", "/notes/"+name, resttest.LargeBody(size))
 	}
-	// A request can read more than the pool holds.
-	for _, path := range []string{"/groups?limit=100", "/users/ana/groups?limit=100", "/groups?limit=100&ql=order+by+path"} {
-		if n := len(r.OK("GET", path, "").Entities()); n != entities {
-			t.Errorf("%s returned %d entities, want %d", path, n, entities)
-		}
+	for _, tc := range []struct {
+		method, path, body string
+		entities           int
+	}{
+		{"GET", "/notes/a", "", 1},
+		{"GET", "/notes?ql=direct+a,b,c", "", 3},
+		{"PUT", "/notes/a", `{"n":1}`, 1},
+		{"PUT", "/notes?ql=select+*", `{"n":2}`, 3},
+		{"DELETE", "/notes?ql=n%3D2", "", 3},
+	} {
+		const denials = `pool_denials_total{pool="memory_bytes"}`
+		other, before := g.s.Resources.NewBudget(fairshare.Client{}), g.metric(denials)
+		other.Overdraw(pool)
+		r.OK("GET", "/users/ana", "") // A small request needs no charge.
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			a, err := r.Do(tc.method, r.App+tc.path, r.Token, tc.body)
+			if err != nil || len(a.Entities()) != tc.entities || len(a.Body) < tc.entities*size {
+				t.Errorf("%s %s: %v, %d %.300s", tc.method, tc.path, err, a.Status, a.Body)
+			}
+		})
+		waittest.Until(t, "the request lacks memory", func() bool { return g.metric(denials) > before })
+		other.Close()
+		wg.Wait()
 	}
-
-	r.OK("PUT", "/notes/free", resttest.LargeBody(size))
-	r.OK("PUT", "/drafts/checked", resttest.LargeBody(size))
-	r.OK("PUT", "/drafts/_settings", `{"schema":{"type":"object"}}`)
-	task := s.ReadMemory.ForTask()
-	if err := task.Wait(nil, 10*size); err != nil {
-		t.Fatal(err)
-	}
-	r.OK("GET", "/users/ana", "")
-	r.OK("PUT", "/notes/free", `{"n":1}`)
-	r.Fails("PUT", "/drafts/checked", `{"n":1}`, http.StatusServiceUnavailable, "overloaded")
-	// A request with a large body holds a slot, so its reads fail instead of waiting.
-	r.Fails("PUT", "/notes?ql=n%3D1", resttest.LargeBody(3*size), http.StatusServiceUnavailable, "overloaded")
-	if err := task.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if e := r.OK("GET", "/drafts/checked", "").Entity(); e["n"] != nil {
-		t.Error("the rejected write was applied")
-	}
-	waittest.Until(t, "all memory is returned", func() bool { return s.ReadMemory.Used() == 0 })
+	waittest.Until(t, "all memory is returned", func() bool { return g.memory() == 0 })
 }
 
 func TestWriteByQueryLimitsItsGrowth(t *testing.T) {

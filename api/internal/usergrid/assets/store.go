@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -54,15 +53,11 @@ const (
 	maxInlineBytes = 256 << 10
 	// maxInFlightChunks is the maximum number of chunks of one file that are proposed concurrently.
 	maxInFlightChunks = 10
-	// storing limits the number of files that a Store writes concurrently. Further files wait in
-	// the spool.
-	storing = 16
-	// storingPerSite is the part of storing that one client network may use. It is small because a
-	// client can keep its own files waiting behind its other writes.
-	storingPerSite = 4
-	// maxQueuedUploads is the maximum number of files waiting to be stored. Each waiting file also
-	// holds a client connection.
-	maxQueuedUploads = 8192
+	// chunkCopies is the number of copies of a chunk in its buffer, its command, the log, the messages
+	// to the followers and the state machine.
+	chunkCopies = 8
+	// maxMemoryWait limits the time for which a file waits in the spool for the memory to store it.
+	maxMemoryWait = 10 * time.Minute
 	// minUnattachedTTL and maxUnattachedTTL bound the time after which a stored blob is deleted if
 	// it has not been attached to an entity. The minimum covers objectBaseTimeout, the command that
 	// attaches the blob, and clock skew between nodes.
@@ -84,7 +79,6 @@ type Store struct {
 	spool   *Spool
 	objects Objects // nil if no object store is configured
 	remote  bool    // true if new files are written to the object store
-	slots   *fairshare.Queue
 
 	uploadedBytes, downloadedBytes, failed prometheus.Counter
 	served, stored, missing                prometheus.Counter
@@ -96,12 +90,10 @@ type Store struct {
 func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
 	metrics.GaugeFunc(reg, "trellis_uploads_spooled_bytes", "Bytes of uploads that are being received or waiting to be stored. Near the --uploads-mb limit, further uploads are rejected with status 503.", spool.Used)
 	spool.capacity.Export(reg, "upload_spool_bytes")
-	slots := fairshare.NewQueue(storing, maxQueuedUploads)
-	slots.SetClientLimit(storingPerSite)
 	return &Store{
-		cluster: cluster, spool: spool, slots: slots,
+		cluster: cluster, spool: spool,
 
-		storing:         metrics.Gauge(reg, "trellis_uploads_storing", "Number of uploads being stored. The limit is 16, and 4 for one client network; further uploads are queued."),
+		storing:         metrics.Gauge(reg, "trellis_uploads_storing", "Number of uploads being stored. Further uploads may be waiting for memory."),
 		stored:          metrics.Counter(reg, "trellis_uploads_stored_total", "Total number of uploads stored."),
 		uploadedBytes:   metrics.Counter(reg, "trellis_uploads_bytes_total", "Total size of stored uploads, in bytes."),
 		served:          metrics.Counter(reg, "trellis_downloads_total", "Total number of downloads started."),
@@ -132,13 +124,13 @@ func uploadTTL(size int64) time.Duration {
 // caller must fill in the target entity and propose the command. Until the command is applied, the
 // blob is unattached and [Store.Drop] can remove it. If the command fails, the caller must call
 // [Store.DropIfFailed]. The object argument is the application's key prefix in the object store.
-func (s *Store) Put(ctx context.Context, app entity.AppID, object string, f *File) (command.AttachBlob, error) {
+func (s *Store) Put(ctx context.Context, b *fairshare.Budget, app entity.AppID, object string, f *File) (command.AttachBlob, error) {
 	op := command.AttachBlob{Blob: entity.NewID()}
-	release, err := s.acquireSlot(ctx)
+	done, err := s.start(ctx, b, f.Size)
 	if err != nil {
 		return op, err
 	}
-	defer release()
+	defer done()
 	switch {
 	case !s.remote && f.Size <= maxInlineBytes:
 		op.Whole, op.Data = true, make([]byte, f.Size)
@@ -161,23 +153,30 @@ func (s *Store) Put(ctx context.Context, app entity.AppID, object string, f *Fil
 	return op, nil
 }
 
-// acquireSlot blocks until a slot for storing a file is free. Slots are shared fairly among client
-// networks.
-func (s *Store) acquireSlot(ctx context.Context) (release func(), err error) {
-	client := fairshare.Site(auth.AddressOf(ctx))
+// start waits for the memory to store a file of the given size. The caller must call done when it
+// has stored the file.
+func (s *Store) start(ctx context.Context, b *fairshare.Budget, size int64) (done func(), err error) {
+	memory := chunkCopies * min(size, maxInFlightChunks*chunkSize(size))
+	if s.remote {
+		memory = min(size, objects.PutPartSize)
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, maxMemoryWait)
+	defer cancel()
+	charged := min(int(memory), b.Limit()/2)
+	err = b.Charge(waitCtx, charged)
 	switch {
-	case s.slots.Enter(ctx, client, 1):
+	case err == nil:
 		s.storing.Inc()
-		return func() { s.storing.Dec(); s.slots.Leave(client, 1) }, nil
+		return func() { s.storing.Dec(); b.Release(charged) }, nil
 	case ctx.Err() != nil:
 		return nil, fault.Wrap(context.Cause(ctx), fault.Stopping, "node is shutting down")
 	}
-	return nil, fault.New(fault.Overloaded, "too many files are waiting to be stored; retry later")
+	return nil, err
 }
 
-// Admit checks whether an upload can be accepted, before its body is read. It returns a DiskFull
+// CheckSpace checks whether an upload can be accepted, before its body is read. It returns a DiskFull
 // error if the node's disk is nearly full.
-func (s *Store) Admit() error {
+func (s *Store) CheckSpace() error {
 	if s.cluster.DiskFull() {
 		return fault.New(fault.DiskFull, "disk is nearly full; uploads are rejected until space is freed")
 	}
@@ -194,12 +193,12 @@ func (s *Store) FileBytes() int64 { return s.spool.FileBytes() }
 // to an entity. The object argument is the application's key prefix in the object store. A cleanup
 // task deletes the blob if it is never attached. It is safe to repeat the call with the same
 // content.
-func (s *Store) PutObject(ctx context.Context, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error {
-	release, err := s.acquireSlot(ctx)
+func (s *Store) PutObject(ctx context.Context, b *fairshare.Budget, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error {
+	done, err := s.start(ctx, b, size)
 	if err != nil {
 		return err
 	}
-	defer release()
+	defer done()
 	key := objects.UniqueName(object + "/" + id.String())              // A deleted file may have had the same ID.
 	err = s.putObject(ctx, app, key, id, body, size, maxUnattachedTTL) // A repeated import reuses the blob.
 	if err != nil {

@@ -2,7 +2,6 @@ package assets
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/netip"
 	"strings"
@@ -10,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -69,20 +67,20 @@ func TestRepeatedImportKeepsTheSizeOfAnObject(t *testing.T) {
 	}
 }
 
-func TestOneNetworkCannotHoldAllSlots(t *testing.T) {
+func TestOneClientCannotBlockOtherUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(nil, &Spool{capacity: fairshare.NewPool(1)}, nil)
-		acquire := func(address string) error {
-			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), auth.AddressKey{}, netip.MustParseAddr(address)), time.Minute)
-			defer cancel()
-			_, err := s.acquireSlot(ctx)
+		s, resources := New(nil, &Spool{capacity: fairshare.NewPool(1)}, nil), fairshare.NewResources(256<<20, nil)
+		start := func(address string) error {
+			_, err := s.start(t.Context(), resources.NewBudget(fairshare.Address(netip.MustParseAddr(address))), 1<<30)
 			return err
 		}
-		for i := range storing { // The errors only mean that the client has used its share.
-			_, _ = acquire("192.0.2.1"), acquire(fmt.Sprintf("2001:db8:1:%x::1", i))
+		for n := 0; start("192.0.2.1") == nil; n++ {
+			if n == 32 {
+				t.Fatal("one client stores too many files concurrently")
+			}
 		}
-		if err := acquire("192.0.2.2"); err != nil {
-			t.Errorf("another client got no slot: %v", err)
+		if err := start("192.0.2.2"); err != nil {
+			t.Errorf("another client cannot store a file: %v", err)
 		}
 	})
 }

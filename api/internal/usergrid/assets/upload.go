@@ -69,7 +69,7 @@ func (f *Files) handleUpload(c *entities.Call, expected wire.UploadMode, handle 
 
 // receive reads an upload completely and spools its file. The caller must close the returned file.
 func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
-	if err := c.store.Admit(); err != nil {
+	if err := c.store.CheckSpace(); err != nil {
 		return receivedUpload{}, err
 	}
 	if in.strict, err = c.Req.Strict(); err != nil {
@@ -93,18 +93,16 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	default:
 		err = take(up)
 	}
-	if err == nil && in.form != nil && !in.strict {
-		// Escaping can multiply the size of the properties by six.
-		growth := len(in.propertiesJSON())
-		for _, p := range in.form.Properties {
-			growth -= len(p.Name) + len(p.Value)
-		}
-		if growth > freeFormBytes {
-			err = c.Req.Reserve(formCopies * growth)
-		}
-	}
 	if err == nil && in.strict {
 		err = c.checkStrict(&in)
+	}
+	if err == nil && in.form != nil {
+		text := in.propertiesJSON()
+		growth := len(text) // Escaping can multiply the size of the properties by six.
+		for _, p := range in.form.Properties {
+			growth -= len(p.Value)
+		}
+		err = c.Req.Reserve(formCopies*growth + wire.MembersCost(text))
 	}
 	if err != nil {
 		return receivedUpload{}, errors.Join(err, in.file.Close())
@@ -139,12 +137,7 @@ func (c *call) checkStrict(in *receivedUpload) error {
 	if jsontext.First(text) != '{' {
 		return fault.New(fault.IllegalArgument, "form part %q must be a JSON object", propertiesPart)
 	}
-	if err := c.Req.Compute(len(text), func() error {
-		if err := c.Req.ReserveMembers(text); err != nil {
-			return err
-		}
-		return wire.CheckJSON(text)
-	}); err != nil {
+	if err := c.Req.Compute(len(text), func() error { return wire.CheckJSON(text) }); err != nil {
 		return err
 	}
 	if _, found := jsontext.Find(text, fileText); found {
@@ -418,7 +411,7 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		if metadata, ok := jsontext.Find(op.Change.Patch, command.FileMetadata); ok {
 			c.Echo(command.FileMetadata, metadata.Value)
 		}
-		stored, err := c.store.Put(c.Req.StreamContext(), c.Req.App.Number, c.Req.App.ID.String(), in.file)
+		stored, err := c.store.Put(c.Req.StreamContext(), c.Req.Budget(), c.Req.App.Number, c.Req.App.ID.String(), in.file)
 		if err != nil {
 			return command.Outcome{}, err
 		}

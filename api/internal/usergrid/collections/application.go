@@ -75,11 +75,7 @@ func (h *Handlers) rootResponse(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	size := directory.ApplicationEntitySize(&record, collections)
-	if err := c.Req.ReserveResponse(size); err != nil {
-		return nil, err
-	}
-	encoded, err := directory.AppendApplicationEntity(make([]byte, 0, size), c.Req.App, &record, collections, renames, c.Req.Access.Everything(), uncounted...)
+	encoded, err := directory.AppendApplicationEntity(nil, c.Req.App, &record, collections, renames, c.Req.Access.Everything(), uncounted...)
 	if err != nil {
 		return nil, err
 	}

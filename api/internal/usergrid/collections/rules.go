@@ -25,6 +25,7 @@ func groupFinder(c *entities.Call, v *storage.View) (schema.GroupFinder, error) 
 		return nil, err
 	}
 	referenced, err := referencedGroups(c, v)
+	v = v.Transient()
 	return func(name string) (entity.ID, error) {
 		id, isID := entity.ParseID(name)
 		if isID && slices.Contains(referenced, id) {
@@ -33,9 +34,9 @@ func groupFinder(c *entities.Call, v *storage.View) (schema.GroupFinder, error) 
 		if hasGroups {
 			e, found, err := entity.Entity{}, false, error(nil)
 			if isID {
-				e, found, err = storage.ReadEntityByID(v.Transient(), app, groups, id)
+				e, found, err = storage.ReadEntityByID(v, app, groups, id)
 			} else {
-				e, found, err = storage.ReadEntityByAlias(v.Transient(), app, groups, "path", document.CleanPath(name))
+				e, found, err = storage.ReadEntityByAlias(v, app, groups, "path", document.CleanPath(name))
 			}
 			if err != nil || found {
 				return e.ID, err
@@ -115,7 +116,7 @@ func countUnstamped(c *entities.Call, v *storage.View, stamp string) (missing ma
 	for m := range jsontext.Members([]byte(stamp)) {
 		names = append(names, m.Name())
 	}
-	it, err := storage.ScanEntities(v.Streaming(), c.Req.App.Number, col, 0, 0)
+	it, err := storage.ScanEntities(v, c.Req.App.Number, col, 0, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -42,9 +42,8 @@ const (
 )
 
 // Estimates of the memory needed to build an API description, in bytes. Given the limits above, the
-// total fits in one client's memory quota.
+// total fits in a request's budget. Entities and schemas are decoded one at a time, in a CPU slot.
 const (
-	treeFactor      = 80       // bytes of memory needed to decode one byte of an entity's JSON
 	declaredFactor  = 3        // memory per byte of a declared schema
 	modeledBytes    = 128      // size of a schema that is equivalent to one modeled property
 	shapeBytes      = 1 << 10  // memory for the description of one property or array element type
@@ -54,18 +53,6 @@ const (
 // budget tracks how much more work may be spent on describing an application.
 type budget struct {
 	bytes, declared, lookups, shapes int
-
-	tree int // memory already reserved for decoding one entity or schema, in bytes
-}
-
-// reserveTree makes sure that enough memory is reserved to decode JSON of the given size.
-func (b *budget) reserveTree(req *wire.Request, size int) error {
-	more := treeFactor*size - b.tree
-	if more <= 0 {
-		return nil
-	}
-	b.tree += more
-	return req.Reserve(more)
 }
 
 // Describer returns a function that describes the collections that the caller is allowed to list.
@@ -93,7 +80,11 @@ func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 			if len(all) == maxDescribed {
 				return nil
 			}
+			before := remaining
 			described, err := describeCollection(c, v, &stored[i], typ, &remaining)
+			if err == nil {
+				err = req.Reserve(collectionBytes + declaredFactor*(before.declared-remaining.declared) + shapeBytes*(before.shapes-remaining.shapes))
+			}
 			if err != nil {
 				return err
 			}
@@ -105,9 +96,6 @@ func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 
 func describeCollection(c *entities.Call, v *storage.View, col *storage.Collection, typ *schema.Type, remaining *budget) (openapi.Collection, error) {
 	d := openapi.Collection{Name: typ.Collection, Type: typ.Name}
-	if err := c.Req.Reserve(collectionBytes); err != nil {
-		return d, err
-	}
 	settings, err := storage.ReadSettings(v, c.Req.App.Number, col.ID)
 	if err != nil {
 		return d, err
@@ -124,22 +112,12 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 		return d, nil
 	}
 	remaining.declared -= size
-	if err := c.Req.Reserve(declaredFactor * size); err != nil {
-		return d, err
-	}
 	d.Modeled = modeled
 	if settings.Schema != "" {
 		if len(settings.Schema) > remaining.declared {
 			return d, nil
 		}
 		remaining.declared -= len(settings.Schema)
-		if err := c.Req.Reserve(declaredFactor * len(settings.Schema)); err != nil {
-			return d, err
-		}
-		// One schema at a time is decoded when the description is rendered.
-		if err := remaining.reserveTree(c.Req, len(settings.Schema)); err != nil {
-			return d, err
-		}
 		d.Declared, d.Properties = true, json.RawMessage(settings.Schema)
 		return d, nil
 	}
@@ -165,7 +143,7 @@ type sample struct {
 	shape     openapi.Shape
 	names     map[string]bool // case-folded names of the properties seen so far
 	remaining *budget
-	used      int // bytes charged for this collection
+	used      int // bytes counted for this collection
 }
 
 // mayRead reports whether another entity may be sampled. It returns false once limit bytes have
@@ -174,7 +152,7 @@ func (s *sample) mayRead(limit int) bool {
 	return s.used < limit && s.remaining.bytes > 0 && s.remaining.shapes > 0
 }
 
-func (s *sample) charge(bytes int) {
+func (s *sample) count(bytes int) {
 	s.used += bytes
 	s.remaining.bytes -= bytes
 }
@@ -189,7 +167,7 @@ func (s *sample) read() error {
 	}
 	lookups := 0
 	for _, name := range names {
-		s.charge(len(name))
+		s.count(len(name))
 		top, _, _ := strings.Cut(name, ".")
 		if s.names[top] || lookups == maxCollectionLookups || s.remaining.lookups <= 0 || !s.mayRead(maxCollectionBytes) {
 			continue
@@ -204,7 +182,7 @@ func (s *sample) read() error {
 }
 
 func (s *sample) addNewest() (err error) {
-	it, err := storage.ScanEntities(s.v.Streaming(), s.app, s.c, 0, 0)
+	it, err := storage.ScanEntities(s.v, s.app, s.c, 0, 0)
 	if err != nil {
 		return err
 	}
@@ -232,7 +210,7 @@ func (s *sample) addByProperty(name string) (err error) {
 		return err
 	}
 	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id)
-	it, err := s.v.Streaming().Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id+1))
+	it, err := s.v.Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id+1))
 	if err != nil {
 		return err
 	}
@@ -241,7 +219,7 @@ func (s *sample) addByProperty(name string) (err error) {
 		if !found() {
 			return it.Err()
 		}
-		e, ok, err := storage.ReadEntity(s.v.Transient(), s.app, s.c, keys.Tail(it.Key()))
+		e, ok, err := storage.ReadEntity(s.v, s.app, s.c, keys.Tail(it.Key()))
 		if err == nil && ok {
 			err = s.add(&e)
 		}
@@ -257,14 +235,11 @@ func (s *sample) addByProperty(name string) (err error) {
 func (s *sample) add(e *entity.Entity) error {
 	size := len(e.JSON)
 	if size > maxSampledEntity {
-		s.charge(size / skipDiscount)
+		s.count(size / skipDiscount)
 		// Charge the client for the CPU time spent reading the entity.
 		return s.req.Compute(size, func() error { return nil })
 	}
-	s.charge(size)
-	if err := s.remaining.reserveTree(s.req, size); err != nil {
-		return err
-	}
+	s.count(size)
 	return s.req.Compute(skipDiscount*size, func() error {
 		dec := json.NewDecoder(bytes.NewReader(e.JSON))
 		dec.UseNumber()
@@ -272,13 +247,12 @@ func (s *sample) add(e *entity.Entity) error {
 		if err := dec.Decode(&value); err != nil {
 			return err
 		}
-		before := s.remaining.shapes
 		s.shape.Add(value, &s.remaining.shapes)
 		for name := range value {
 			if s.shape.Has(name) {
 				s.names[casefold.String(name)] = true
 			}
 		}
-		return s.req.Reserve(shapeBytes * (before - s.remaining.shapes))
+		return nil
 	})
 }

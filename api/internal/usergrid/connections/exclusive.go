@@ -77,7 +77,7 @@ func sourcesOf(c *entities.Call, v *storage.View, link *command.Connect) ([]enti
 	if err != nil || !ok {
 		return nil, err
 	}
-	e, found, err := storage.ReadEntityByID(v.Transient(), app, col, link.Target.Target.ID)
+	e, found, err := storage.ReadEntityByID(v, app, col, link.Target.Target.ID)
 	if err != nil || !found {
 		return nil, err
 	}

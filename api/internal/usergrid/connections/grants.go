@@ -99,18 +99,16 @@ func authorizeGrant(c *entities.Call, v *storage.View, grantor *Owner, self bool
 	grantorIDs := []entity.ID{grantor.id}
 	var roleNames []string
 	if grantor.typ.Grantee == schema.Group {
-		size := 0
 		err := EachRole(c, v, grantor, func(role *entity.Entity) error {
 			name := roleName(role.JSON)
 			grantorIDs, roleNames = append(grantorIDs, role.ID), append(roleNames, name)
-			size += len(role.ID) + len(name)
-			return c.Req.ReservePage(size)
+			return nil
 		})
 		if err != nil {
 			return err
 		}
 	} else {
-		role, _, err := storage.ReadEntity(v.Transient(), c.Req.App.Number, grantor.end.Collection, grantor.end.Seq)
+		role, _, err := storage.ReadEntity(v, c.Req.App.Number, grantor.end.Collection, grantor.end.Seq)
 		if err != nil {
 			return err
 		}

@@ -181,7 +181,6 @@ func writePage(c *entities.Call, v *storage.View, o *Owner, r *relation, queryRe
 			return err
 		}
 	}
-	queryReq.HasCapacity = c.Req.TryReserve
 	_, err := c.Fetch(v, &entities.Read{
 		Request: queryReq, Type: r.typ, Expand: c.Req.QueryAll("expand"), Response: resp, Path: o.path + "/" + r.itemPath,
 		Run: func() (*query.Page, error) { return runEdges(c, v, o, r, queryReq) },
@@ -256,16 +255,14 @@ func writeMerged(c *entities.Call, v *storage.View, owners []Owner, r *relation,
 		offset = int(n)
 	}
 	const seenBytes = 40 // memory for an entry of seen
-	if err := c.Req.ReservePage(seenBytes * offset); err != nil {
+	if err := c.Req.Reserve(seenBytes * offset); err != nil {
 		return err
 	}
 	seen, at := map[entity.ID]bool{}, ""
 	s := c.NewPageWriter(v, queryReq, resp, func(*schema.Type) string { return at })
 	found := &query.Page{}
 	end := offset + queryReq.Limit
-	// Reserve memory for each entity as it is loaded, because the loaded entities are kept until
-	// the response is complete.
-	queryReq.HasCapacity = func(_, bytes int) bool { return resp.Reserve(bytes) == nil }
+	queryReq.Transient = true
 	for i := range owners {
 		if i > 0 && len(seen) == end {
 			break
@@ -274,6 +271,10 @@ func writeMerged(c *entities.Call, v *storage.View, owners []Owner, r *relation,
 		s.ResetPaths()
 		queryReq.Cursor = ""
 		for first := true; first || queryReq.Cursor != "" && len(seen) < end; first = false {
+			if resp.Len() > 0 && !resp.HasCapacity(1, 0) {
+				end = len(seen)
+				break
+			}
 			queryReq.Limit = min(end-len(seen), entities.MaxLimit)
 			page, err := runEdges(c, v, &owners[i], r, queryReq)
 			if err != nil {
@@ -331,11 +332,7 @@ func getIndexes(c *entities.Call, v *storage.View, owners []Owner, r *relation) 
 				}
 				if !slices.Contains(reached, typ.Collection) {
 					reached = append(reached, typ.Collection)
-					c.Req.KeepPage(len(typ.Collection) + 32) // Include the list element and spare capacity.
 				}
-			}
-			if err := c.Req.ReservePage(0); err != nil {
-				return nil, err
 			}
 		}
 	}

@@ -26,13 +26,13 @@ func roleRelation(c *entities.Call, v *storage.View, o *Owner, role string) (*re
 }
 
 // EachRole calls visit for each role of a user or group that the caller may see. It stops at the
-// first error. The visit function must reserve memory for the data that it keeps.
+// first error.
 func EachRole(c *entities.Call, v *storage.View, o *Owner, visit func(role *entity.Entity) error) error {
 	r, err := roleRelation(c, v, o, "")
 	if err != nil {
 		return err
 	}
-	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: entities.MaxLimit, Transient: true}
+	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: entities.MaxLimit}
 	for first := true; first || queryReq.Cursor != ""; first = false {
 		page, err := runEdges(c, v, o, r, &queryReq)
 		if err != nil {

@@ -178,7 +178,7 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 			}
 			next = append(next, ownerOf(row.Collection, &row.Entity, typ, owners[i].path+"/"+r.itemPath))
 			pathBytes += len(next[len(next)-1].path)
-			if err := c.Req.ReservePage(pathBytes); err != nil {
+			if err := c.Req.ReserveResponse(pathBytes); err != nil {
 				return nil, err
 			}
 		}

@@ -147,6 +147,7 @@ func (c *Call) NewArray(text []byte) (op *command.CreateEntities, err error) {
 func newArray(c *Call, elements [][]byte, size int) (*command.CreateEntities, error) {
 	op := &command.CreateEntities{Rules: c.Type.Rules(), Partial: true}
 	grown := 0
+	size += len(elements) * (c.Shape().Size(&entity.Entity{}, nil) + skippedBytes)
 	for i, element := range elements {
 		if err := c.Req.Context().Err(); err != nil {
 			return nil, fault.Wrap(err, fault.Overloaded, "array was not processed in time; retry later")
@@ -157,23 +158,18 @@ func newArray(c *Call, elements [][]byte, size int) (*command.CreateEntities, er
 		} else {
 			op.Items = append(op.Items, item)
 			grown += max(0, len(item.JSON)-len(element))
-			err = CheckGrowth(grown)
+			// The body's charge does not cover the command's copies of the added bytes.
+			err = cmp.Or(CheckGrowth(grown), c.Req.ReserveResponse(size+2*grown))
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return op, c.reserveCreated(len(elements), size+grown)
+	return op, nil
 }
 
-// reserveCreated reserves memory for a response with n new entities of the given total size.
-func (c *Call) reserveCreated(n, size int) error {
-	return c.Req.ReserveResults(n, size+n*(c.Shape().Size(&entity.Entity{}, nil)+skippedBytes))
-}
-
-// Elements splits a JSON array of new entities into its objects, and reserves memory for a response
-// that contains those entities. The caller must pass each element to [Call.RejectElement], or
-// propose it in the order of the array.
+// Elements splits a JSON array of new entities into its objects. The caller must pass each element
+// to [Call.RejectElement], or propose it in the order of the array.
 func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
 	err = c.Req.Compute(len(text), func() (err error) {
 		elements, err = splitArray(text)
@@ -183,7 +179,7 @@ func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
 		return nil, err
 	}
 	c.bulk.isArray, c.bulk.items = true, make([]bulkItem, len(elements))
-	return elements, c.reserveCreated(len(elements), len(text))
+	return elements, nil
 }
 
 func splitArray(text []byte) (elements [][]byte, err error) {
@@ -199,28 +195,14 @@ func splitArray(text []byte) (elements [][]byte, err error) {
 	return elements, nil
 }
 
-// NewItem parses a JSON object and returns the entity to create, with a new UUID. It reserves
-// memory for the properties that hooks add, which the size of the body does not account for.
+// NewItem parses a JSON object and returns the entity to create, with a new UUID.
 func (c *Call) NewItem(text []byte) (command.NewEntity, error) {
 	id, created := NewID()
 	doc, err := c.Normalize(text, document.ForCreate, created)
 	if err != nil {
 		return command.NewEntity{}, err
 	}
-	item, err := c.NewEntity(doc, id)
-	if err == nil {
-		err = c.ReserveGrowth(len(item.JSON) - len(text))
-	}
-	return item, err
-}
-
-// ReserveGrowth reserves memory for the bytes that the server has added to a new entity. It returns
-// an Overloaded error if no memory is available.
-func (c *Call) ReserveGrowth(added int) error {
-	if added <= freeGrowth {
-		return nil
-	}
-	return c.Req.Reserve(2 * added) // The item and the encoded command each hold a copy.
+	return c.NewEntity(doc, id)
 }
 
 // CheckGrowth returns a RequestTooLarge error if the server has added too many bytes to the

@@ -25,7 +25,13 @@ import (
 // Limits on the expansions of one page.
 const (
 	maxExpandedEntities = 10_000
-	maxExpandedBytes    = 16 << 20
+	// maxTruncatedTotal is the size of a result after which expanded entities keep no properties.
+	maxTruncatedTotal = wholeBytes + 4<<20
+	// maxListBytes is the size of the entities that a step's query loads at a time.
+	maxListBytes = 4 << 20
+	// maxReusedBytes is the size of the largest encoding that is kept. Few larger ones fit in a page.
+	maxReusedBytes  = 64 << 10
+	cacheEntryBytes = 128 // memory of a cache entry without its JSON
 	// expandedCopies is the number of copies of an expanded entity that exist while its row is
 	// encoded: the stored entity, and the encodings of two adjacent levels.
 	expandedCopies = 3
@@ -52,7 +58,35 @@ type expander struct {
 	entities, bytes int  // totals for the page
 	rowBytes        int  // size of the expansions that are not yet part of the response
 	keys            int  // number of keys examined, excluding those that depend on hidden entities
+	restrictedKeys  int  // number of the other keys examined
 	full            bool // whether the page has reached a limit
+
+	// targets holds the visible parts of loaded targets, up to about wholeBytes. A nil entry means
+	// that the target is missing or hidden.
+	targets map[recordedKey]*expandTarget
+	// encodings spares a step from loading, projecting and expanding the same target again.
+	encodings map[encodingKey]expandEncoding
+
+	targetBytes, encodingBytes int // memory of the two maps
+	held                       int // size of the entities and pages that the running steps hold
+}
+
+// expandTarget is a related entity that the caller may read.
+type expandTarget struct {
+	row     query.Row // has no JSON
+	visible visible.Entity
+}
+
+type encodingKey struct {
+	step *expandStep
+	recordedKey
+}
+
+// expandEncoding is a target with its own expansions, and what it adds to the totals of a page.
+type expandEncoding struct {
+	text                  []byte
+	entities, bytes, used int
+	capacity              int // result of [expander.capacity] for which the text was built
 }
 
 // prepareExpansions makes the writer add the related entities that a read names.
@@ -64,6 +98,10 @@ func (s *PageWriter) prepareExpansions(r *Read) (err error) {
 		return err
 	}
 	s.expander = &expander{c: s.c, v: s.v, root: s, set: r.Set, keys: r.Request.Spent}
+	s.expander.targets, s.expander.encodings = map[recordedKey]*expandTarget{}, map[encodingKey]expandEncoding{}
+	if r.Response != nil {
+		s.truncator = &Truncator{}
+	}
 	if r.Set != nil {
 		s.expander.recorded = map[recordedKey]bool{}
 	}
@@ -169,33 +207,55 @@ func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
 }
 
 // count adds the keys that a query has examined to the request's total.
-func (x *expander) count(page *query.Page) { x.keys += x.c.examined(page) }
+func (x *expander) count(page *query.Page) {
+	known := x.c.examined(page)
+	x.keys += known
+	x.restrictedKeys += page.Examined - known
+}
 
 // startRow accounts for an entity of the page itself, whose expansions follow.
-func (x *expander) startRow(size int) { x.bytes, x.rowBytes = x.bytes+size, 0 }
+func (x *expander) startRow(size int) {
+	x.rowBytes = 0
+	if x.root.collected != nil {
+		x.bytes = x.root.collected.size
+		return
+	}
+	// A response can end early, so only the expansions of a single row must be bounded.
+	if x.capacity() < command.MaxEntity { // Some encodings may be truncated.
+		clear(x.encodings)
+		x.encodingBytes = 0
+	}
+	x.bytes, x.root.truncator.used = x.bytes+size, 0
+}
 
-// fits returns an error, and marks the page as full, unless the page has capacity for the given
-// number of additional entities and bytes.
-func (x *expander) fits(entities, bytes int) (err error) {
-	if max(x.entities+entities, len(x.recorded)) > maxExpandedEntities || x.bytes+bytes > maxExpandedBytes {
+// capacity returns the maximum size of the properties of the next expanded entity.
+func (x *expander) capacity() int {
+	t := x.root.truncator
+	if t.used > maxTruncatedTotal {
+		return 0
+	}
+	return t.capacity()
+}
+
+// take adds entities and bytes to the page. If they do not fit, it returns an error and marks the
+// page as full.
+func (x *expander) take(entities, bytes int) error {
+	if max(x.entities+entities, len(x.recorded)) > maxExpandedEntities || x.bytes+bytes > MaxResultBytes {
 		unit := "entity"
 		if x.root.collected != nil { // The page cannot end early.
 			unit = "result"
 		}
-		err = fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, maxExpandedBytes)
-	} else {
-		err = x.root.reserve(expandedCopies*(x.rowBytes+bytes) + dependencyBytes*len(x.recorded))
+		x.full = true
+		return fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, MaxResultBytes)
 	}
-	x.full = err != nil
-	return err
+	x.entities, x.bytes, x.rowBytes = x.entities+entities, x.bytes+bytes, x.rowBytes+bytes
+	return x.reserve(0)
 }
 
-// take is like fits, but also consumes the capacity.
-func (x *expander) take(entities, bytes int) error {
-	err := x.fits(entities, bytes)
-	if err == nil {
-		x.entities, x.bytes, x.rowBytes = x.entities+entities, x.bytes+bytes, x.rowBytes+bytes
-	}
+// reserve reserves the expander's memory and n more bytes, or marks the page as full.
+func (x *expander) reserve(n int) error {
+	err := x.root.reserve(expandedCopies*x.rowBytes + dependencyBytes*len(x.recorded) + x.targetBytes + x.encodingBytes + x.held + n)
+	x.full = err != nil
 	return err
 }
 
@@ -218,6 +278,7 @@ func (x *expander) expand(steps []*expandStep, typ *schema.Type, row *query.Row)
 		if step.writer == nil {
 			step.writer = x.c.NewPageWriter(x.v, &query.Request{Query: step.query}, nil, collectionPath)
 			step.writer.expander, step.writer.steps, step.writer.collected = x, step.children, x.root.collected
+			step.writer.truncator = x.root.truncator
 		}
 		if text = append(jsontext.AppendString(append(text, "{,"[min(i, 1)]), step.name), ':'); step.kind <= explicitStep {
 			text, err = x.appendTargets(text, step, typ, &row.Entity)
@@ -275,6 +336,39 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err := x.lookUp(); err != nil {
 		return dst, false, err
 	}
+	key, t, capacity := encodingKey{step, recordedKey{typ.Collection, id}}, x.root.truncator, x.capacity()
+	known, ok := x.encodings[key]
+	if ok && (known.used <= capacity || known.capacity == capacity) {
+		t.used += known.used
+		err = x.take(known.entities, known.bytes)
+		for i := 0; i < known.entities && err == nil; i++ {
+			err = x.root.collected.count(0, len(known.text)/known.entities)
+		}
+		return append(dst, known.text...), true, err
+	}
+	target, err := x.load(step, typ, id)
+	if err != nil || target == nil {
+		return dst, false, cmp.Or(err, x.root.collected.count(0, 0))
+	}
+	entities, bytes, used := x.entities, x.bytes, t.used
+	text, err := x.appendRow(dst, step, target)
+	if err != nil {
+		return dst, false, err
+	}
+	if added := text[len(dst):]; len(added) <= maxReusedBytes {
+		x.encodings[key] = expandEncoding{slices.Clone(added), x.entities - entities, x.bytes - bytes, t.used - used, capacity}
+		x.encodingBytes += cacheEntryBytes + len(added) - len(known.text)
+	}
+	return text, true, nil
+}
+
+// load returns the target of a reference, or nil if it is missing or hidden from the caller.
+func (x *expander) load(step *expandStep, typ *schema.Type, id entity.ID) (*expandTarget, error) {
+	key := recordedKey{typ.Collection, id}
+	target, known := x.targets[key]
+	if known {
+		return target, nil
+	}
 	e, col, exists, err := x.c.locate(x.v.Transient(), typ, &command.Target{ID: id}, x.c.Viewer())
 	if err == nil && exists { // A hidden entity also takes time to load.
 		err = x.c.Req.Compute(len(e.JSON), func() error { return nil })
@@ -282,51 +376,65 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err == nil && !slices.Contains(x.unreadable, typ.Collection) && x.isUnrecorded(typ, id) {
 		x.set.addLookup(typ.Collection, id, &e)
 	}
-	text, orphan := dst, false
+	orphan := false
 	if err == nil && exists {
 		orphan, err = x.c.IsHiddenOrphan(&e)
 	}
 	if err == nil && exists && !orphan {
-		text, err = x.appendRow(dst, step, &query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
-	}
-	if err == nil && len(text) == len(dst) {
-		err = x.root.collected.count(0)
+		target, err = step.filter(query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
 	}
 	if err != nil {
-		return dst, false, err
+		return nil, err
 	}
-	return text, len(text) > len(dst), nil
+	size := cacheEntryBytes
+	if target != nil {
+		size = 4*cacheEntryBytes + len(target.visible.Content().JSON)
+	}
+	if target == nil || x.targetBytes+size <= wholeBytes {
+		x.targets[key] = target
+		x.targetBytes += size
+	}
+	return target, nil
 }
 
-// appendRow appends a related entity with its own expansions, unless the check hides the entity.
-func (x *expander) appendRow(dst []byte, step *expandStep, row *query.Row, check Check) ([]byte, error) {
-	w := step.writer
-	e, shape, err := w.filterRow(row, check)
+// filter returns the visible part of a row, or nil if the check hides it. The limits must not
+// depend on the size of hidden properties.
+func (s *expandStep) filter(row query.Row, check Check) (*expandTarget, error) {
+	e, _, err := s.writer.filterRow(&row, check)
 	if err != nil || e.IsZero() {
-		return dst, err
+		return nil, err
 	}
-	row.Entity.JSON = nil // Only the visible part is charged while the child steps run.
+	row.Entity.JSON = nil
+	return &expandTarget{row, e}, nil
+}
 
-	size := shape.Size(e.Content(), nil) // The limits must not depend on the size of hidden properties.
-	if err := cmp.Or(w.collected.count(len(e.Content().JSON)), x.take(1, size)); err != nil {
-		return nil, err
-	}
+// appendRow appends a related entity with its own expansions.
+func (x *expander) appendRow(dst []byte, step *expandStep, target *expandTarget) ([]byte, error) {
+	w, e := step.writer, target.visible
+	size := len(e.Content().JSON)
+	x.held += size
+	defer func() { x.held -= size }()
+	shape, err := w.shape(target.row.Collection)
 	var d wire.Details
-	if _, err = w.describe(&d, shape.typ, row, &e); err != nil {
-		return nil, err
-	}
-	if w.project != nil {
+	if err == nil && w.project != nil {
 		mark := w.project.Mark()
-		err = x.c.Req.Compute(len(e.Content().JSON), func() (err error) {
-			d.Properties, err = w.project.Reduce(&e, shape.Type, func(n int) error { return x.fits(0, n) })
-			return err
-		})
+		err = w.reduce(&e, shape.Type, &d, x.reserve)
 		w.project.Reset(mark)
 	}
-	if err == nil { // Replace the estimate with the size that remains after a projection.
-		err = x.take(0, shape.Size(e.Content(), &d)-len(d.Expand)-size)
+	if err == nil {
+		err = w.fit(target.row.Collection, &e, &d, x.capacity())
 	}
 	if err != nil {
+		return nil, err
+	}
+	estimate := shape.Size(e.Content(), &d)
+	if err := x.take(1, estimate); err != nil {
+		return nil, err
+	}
+	if _, err := w.describe(&d, shape.typ, &target.row, &target.visible); err != nil {
+		return nil, err
+	}
+	if err := x.take(0, shape.Size(e.Content(), &d)-len(d.Expand)-estimate); err != nil {
 		return nil, err
 	}
 	return wire.AppendEntity(dst, &e, shape.Shape, &d), nil
@@ -334,40 +442,59 @@ func (x *expander) appendRow(dst []byte, step *expandStep, row *query.Row, check
 
 // appendList appends the result of a reverseStep or a connectionStep.
 func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type, row *query.Row) ([]byte, error) {
-	if err := x.lookUp(); err != nil {
-		return nil, err
-	}
-	var tooLarge error
-	queryReq := &query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups, Spent: x.keys}
-	queryReq.HasCapacity = func(entities, bytes int) bool {
-		if entities <= step.limit { // The last entity only shows that there are more.
-			tooLarge = x.fits(entities, bytes)
+	held := x.held
+	defer func() { x.held = held }()
+	// The last entity only shows that there are more.
+	rest := query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups}
+	rest.HasCapacity = func(entities, bytes int) bool {
+		if bytes > maxListBytes && entities > 1 {
+			return false
 		}
-		return tooLarge == nil
+		x.held = held + bytes
+		return x.reserve(0) == nil
 	}
-	page, err := x.runList(step, source, row, queryReq)
-	if err = cmp.Or(err, tooLarge); err != nil {
-		return nil, err
+	list, found := append(dst, `{"entities":[`...), 0
+	for more := true; more; {
+		if err := x.lookUp(); err != nil {
+			return nil, err
+		}
+		queryReq := rest
+		queryReq.Spent, queryReq.SpentRestricted = x.keys, x.restrictedKeys
+		page, err := x.runList(step, source, row, &queryReq)
+		if err == nil && found+len(page.Rows) == 0 {
+			err = x.root.collected.count(0, 0)
+		}
+		if err != nil {
+			return nil, err
+		}
+		x.count(page)
+		if step.query.Aggregate != nil {
+			return x.appendAggregate(dst, page.Aggregation, step.limit)
+		}
+		list, err = x.appendRows(list, step, page.Rows[:min(len(page.Rows), step.limit-found)])
+		if err != nil {
+			return nil, err
+		}
+		found, more = found+len(page.Rows), continueAfter(&rest, page)
 	}
-	if len(page.Rows) == 0 {
-		if err := x.root.collected.count(0); err != nil {
+	return append(strconv.AppendBool(append(list, `],"more":`...), found > step.limit), '}'), nil
+}
+
+// appendRows appends the entities that a step has listed to an unfinished array.
+func (x *expander) appendRows(dst []byte, step *expandStep, rows []query.Row) ([]byte, error) {
+	for i := range rows {
+		target, err := step.filter(rows[i], readListed)
+		if target != nil {
+			if dst[len(dst)-1] != '[' {
+				dst = append(dst, ',')
+			}
+			dst, err = x.appendRow(dst, step, target)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
-	if x.count(page); step.query.Aggregate != nil {
-		return x.appendAggregate(dst, page.Aggregation, step.limit)
-	}
-	clear(page.Rows[min(len(page.Rows), step.limit):]) // No memory is reserved for the extra row.
-	dst = append(dst, `{"entities":[`...)
-	for i := range min(len(page.Rows), step.limit) {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		if dst, err = x.appendRow(dst, step, &page.Rows[i], readListed); err != nil {
-			return nil, err
-		}
-	}
-	return append(strconv.AppendBool(append(dst, `],"more":`...), len(page.Rows) > step.limit), '}'), nil
+	return dst, nil
 }
 
 // readListed is the [Check] for the rows from [expander.runList], which has checked the permission
@@ -395,7 +522,8 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 		return nil, err
 	}
 	if queryReq.Query = step.queryFor(row.Entity.ID); x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
-		if queryReq.From, err = x.c.Source(x.v, typ); err == nil {
+		queryReq.From, err = x.c.Source(x.v, typ)
+		if err == nil && queryReq.Cursor == "" {
 			err = x.recordList(step, queryReq.From, row.Entity.ID)
 		}
 	}
@@ -406,13 +534,14 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 }
 
 func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) ([]byte, error) {
-	rows, more, err := x.c.aggregateRows(a, limit, func(bytes int) error {
-		err := cmp.Or(x.fits(0, bytes), x.root.reserve(expandedCopies*(x.rowBytes+bytes)+a.Size()))
-		x.full = err != nil
-		return err
-	})
+	estimate := a.RowsSize(limit)
+	x.held += a.Size() // The caller restores it.
+	if err := x.take(0, estimate); err != nil {
+		return nil, err
+	}
+	rows, more, err := x.c.aggregateRows(a, limit)
 	if err == nil {
-		err = x.take(0, len(rows))
+		err = x.take(0, len(rows)-estimate)
 	}
 	b := jsontext.BuildObject(dst)
 	b.Name("rows").Raw(rows)

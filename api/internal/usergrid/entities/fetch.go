@@ -1,6 +1,8 @@
 package entities
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -18,6 +20,9 @@ type Read struct {
 	// Run, if not nil, supplies the page instead of [Call.Run]. The caller is then responsible for
 	// the dependencies of the page itself, and Set receives only those of the expansions.
 	Run func() (*query.Page, error)
+	// First, if not nil, is the page that Request has already returned. Set is then treated as with
+	// Run.
+	First *query.Page
 	// Expand holds the values of the parameter expand.
 	Expand []string
 	// Set, if not nil, receives the dependencies of the result or of the error.
@@ -32,13 +37,16 @@ type Read struct {
 	// Reserve is required without a Response. It is called with the total memory that the result
 	// needs so far, in bytes. An error fails the read.
 	Reserve func(bytes int) error
-	// Count, if not nil, is called with the visible size of each entity that is read, and with 0 for
-	// each lookup or list of a step that returns none. An error fails the read.
-	Count func(bytes int) error
-	// Bare omits all metadata except distances and expansions.
+	// Count, if not nil, is called for each entity with its visible size and with the size of the
+	// returned properties, and with zeros for each lookup or list of a step that returns none. An
+	// error fails the read.
+	Count func(loaded, returned int) error
+	// Bare omits all metadata except distances, expansions and the mark of a truncated entity.
 	Bare bool
-
-	counted bool // whether Count applies only to the expansions
+	// Complete continues a page that ends early for its size. Response must be nil.
+	Complete bool
+	// Truncator, if not nil, bounds a result without a Response.
+	Truncator *Truncator
 }
 
 // Result is the result of a [Read] without a Response.
@@ -67,33 +75,61 @@ func (c *Call) Fetch(v *storage.View, r *Read) (_ Result, err error) {
 	}
 	s := c.NewPageWriter(v, req, r.Response, path)
 	if r.Response == nil {
-		s.collected = &collector{reserve: r.Reserve, onRead: r.Count, bare: r.Bare, counted: r.counted}
+		s.collected = &collector{reserve: r.Reserve, onRead: r.Count, bare: r.Bare}
+		s.truncator = cmp.Or(r.Truncator, &Truncator{Disabled: true})
 	}
 	if len(r.Expand) > 0 {
 		if err := s.prepareExpansions(r); err != nil {
 			return Result{}, err
 		}
 	}
-	var page *query.Page
-	if r.Run != nil {
-		page, err = r.Run()
-	} else {
-		page, err = c.runRecorded(v, req, r.Set)
+	if r.Complete {
+		req.HasCapacity = func(_, bytes int) bool {
+			s.collected.loaded = bytes
+			return s.reserve(0) == nil
+		}
+		defer func(original query.Request) { *req = original }(*req)
 	}
-	if err == nil {
-		err = s.page(page)
+	for spent := req.Spent; ; {
+		page, err := c.nextPage(v, r)
+		if err == nil {
+			err = s.page(page)
+		}
+		if err != nil || s.collected == nil {
+			return Result{}, err
+		}
+		req.Spent += c.examined(page)
+		if s.expander != nil {
+			req.Spent = s.expander.keys
+		}
+		result := &s.collected.Result
+		result.Cursor, result.Total, result.Examined = page.Cursor, cmp.Or(result.Total, page.Total), req.Spent-spent
+		if !r.Complete || !continueAfter(req, page) {
+			return *result, nil
+		}
 	}
-	if err != nil || s.collected == nil {
-		return Result{}, err
+}
+
+// nextPage returns the page for the current cursor of a read.
+func (c *Call) nextPage(v *storage.View, r *Read) (*query.Page, error) {
+	switch {
+	case r.Run != nil:
+		return r.Run()
+	case r.First == nil:
+		return c.runRecorded(v, r.Request, r.Set)
+	case r.Request.Cursor == "":
+		return r.First, nil
 	}
-	result := s.collected.Result
-	result.Cursor, result.Total = page.Cursor, page.Total
-	if s.expander != nil {
-		result.Examined = s.expander.keys - req.Spent
-	} else {
-		result.Examined = c.examined(page)
+	return c.Run(v, r.Request)
+}
+
+// continueAfter reports whether a page has ended early, and if so makes req request the rest.
+func continueAfter(req *query.Request, page *query.Page) bool {
+	if page.Cursor == "" || len(page.Rows) >= req.Limit {
+		return false
 	}
-	return result, nil
+	req.Cursor, req.Limit, req.Total = page.Cursor, req.Limit-len(page.Rows), false
+	return true
 }
 
 // examined returns the number of keys that a query has examined, or 0 if that number could reveal
@@ -105,10 +141,10 @@ func (c *Call) examined(page *query.Page) int {
 	return page.Examined
 }
 
-// ReadOf returns a Read for one entity that the caller has already looked up and counted.
+// ReadOf returns a Read for one entity that the caller has already looked up.
 func ReadOf(typ *schema.Type, row *query.Row) Read {
 	page := &query.Page{Rows: []query.Row{*row}}
-	return Read{Request: &query.Request{Query: wholeEntities}, Type: typ, counted: true, Run: func() (*query.Page, error) { return page, nil }}
+	return Read{Request: &query.Request{Query: wholeEntities}, Type: typ, First: page}
 }
 
 func collectionPath(typ *schema.Type) string { return "/" + typ.Collection }
@@ -118,31 +154,22 @@ func collectionPath(typ *schema.Type) string { return "/" + typ.Collection }
 type collector struct {
 	Result
 	size    int // memory of the entities, in bytes
+	loaded  int // memory of the current page of a [Read.Complete], in bytes
 	reserve func(bytes int) error
-	onRead  func(bytes int) error // may be nil
+	onRead  func(loaded, returned int) error // may be nil
 	bare    bool
-	counted bool // whether onRead applies only to the expansions
 }
 
 // count calls [Read.Count]. The receiver may be nil.
-func (o *collector) count(bytes int) error {
+func (o *collector) count(loaded, returned int) error {
 	if o == nil || o.onRead == nil {
 		return nil
 	}
-	return o.onRead(bytes)
+	return o.onRead(loaded, returned)
 }
 
-func (o *collector) add(e *visible.Entity, shape *wire.Shape, d *wire.Details) error {
+func (o *collector) add(e *visible.Entity, shape *wire.Shape, d *wire.Details) {
 	size := shape.Size(e.Content(), d)
-	if !o.counted {
-		if err := o.count(len(e.Content().JSON)); err != nil {
-			return err
-		}
-	}
-	if err := o.reserve(o.size + size); err != nil {
-		return err
-	}
 	o.size += size
 	o.Entities = append(o.Entities, Encoded{e.Content().ID, wire.AppendEntity(make([]byte, 0, size), e, shape, d)})
-	return nil
 }

@@ -48,7 +48,6 @@ func ServeList(c *Call, p *Params) (*wire.Response, error) {
 				return err
 			}
 		}
-		queryReq.HasCapacity = c.Req.TryReserve
 		_, err := c.Fetch(v, &Read{Request: &queryReq, Type: c.Type, Expand: c.Req.QueryAll("expand"), Response: resp, Path: c.Path})
 		return err
 	})
@@ -91,10 +90,8 @@ func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.R
 
 // Run runs a query that returns only the entities that the client may read.
 //
-// Memory is reserved for the entities as they are loaded. A handler that passes the page's cursor
-// to the client should set [query.Request.HasCapacity], so that the page ends early if memory is
-// low. If that field is nil, Run returns an error when memory is low, because the handler would
-// otherwise silently miss entities. Such pages add up, unless [query.Request.Transient] is set.
+// The page is charged to the request, and Run waits if memory is low, unless [Call.NewPageWriter]
+// has prepared the query. Pages add up, unless [query.Request.Transient] is set.
 func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
 	queryReq.For, queryReq.Owner, queryReq.Inner = c.Viewer(), c.Req.App, c.Reader().InnerSource
 	ctx := c.directCtx

@@ -36,19 +36,17 @@ const skippedBytes = 128
 // machine, the outcomes and the response each hold a copy of them.
 const maxGrowth = 16 << 20
 
-// freeGrowth is the number of bytes that hooks may add to a new entity without a reservation.
-const freeGrowth = 512
-
 // wholeEntities is a query that selects all properties of each entity.
 var wholeEntities = &ql.Query{}
 
-// selectWithinBudget selects the entities for a bulk write and reserves memory for the response. If
-// there is not enough memory for all of them, the page ends early with a cursor, so that the write
+// selectWithinBudget selects the entities for a bulk write and waits for the response's memory. If
+// they would exceed the request's budget, the page ends early with a cursor, so that the write
 // never modifies an entity that it cannot return. The path argument is the prefix of each entity's
 // path in the response.
 func selectWithinBudget(c *Call, v *storage.View, queryReq *query.Request, path string, run func() (*query.Page, error)) (*query.Page, error) {
 	growth := growth(c)
-	queryReq.HasCapacity = c.Req.TryReserve
+	maxSize := c.Req.MaxPageBytes()
+	queryReq.HasCapacity = func(_, bytes int) bool { return bytes <= maxSize && c.Req.ReserveResponse(bytes) == nil }
 	page, err := run()
 	if err != nil {
 		return nil, err
@@ -69,7 +67,10 @@ func selectWithinBudget(c *Call, v *storage.View, queryReq *query.Request, path 
 			return nil, err
 		}
 		size += shape.Size(&row.Entity, &d) + growth
-		if err := c.Req.ReserveResults(i+1, size); err != nil {
+		if i > 0 && size > maxSize {
+			return page, truncate(c, page, i, fault.New(fault.QueryTooCostly, "response would exceed %d bytes; select fewer entities", maxSize))
+		}
+		if err := c.Req.ReserveResponse(size); err != nil {
 			return page, truncate(c, page, i, err)
 		}
 	}

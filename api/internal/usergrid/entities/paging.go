@@ -204,11 +204,8 @@ func StrictLimit(limits []string, most int) (limit int, err error) {
 	return limit, nil
 }
 
-// aggregateRows returns the rows of an aggregate as JSON, after reserving memory for them.
-func (c *Call) aggregateRows(a *query.Aggregation, limit int, reserve func(bytes int) error) (rows []byte, more bool, err error) {
-	if err := reserve(a.RowsSize(limit)); err != nil {
-		return nil, false, err
-	}
+// aggregateRows returns the rows of an aggregate as JSON. The caller must have charged them.
+func (c *Call) aggregateRows(a *query.Aggregation, limit int) (rows []byte, more bool, err error) {
 	err = c.Req.Compute(a.Size(), func() error {
 		rows, more = a.Rows(limit)
 		return nil
@@ -219,13 +216,16 @@ func (c *Call) aggregateRows(a *query.Aggregation, limit int, reserve func(bytes
 // aggregate writes the result of an aggregate query.
 func (s *PageWriter) aggregate(page *query.Page) error {
 	a := page.Aggregation
-	rows, more, err := s.c.aggregateRows(a, s.limit, func(bytes int) error { return s.reserve(a.Size() + bytes) })
+	if err := s.reserve(a.Size() + a.RowsSize(s.limit)); err != nil {
+		return err
+	}
+	rows, more, err := s.c.aggregateRows(a, s.limit)
 	if err != nil {
 		return err
 	}
 	if s.collected != nil {
 		s.collected.Rows, s.collected.More = rows, more
-		return s.collected.count(len(rows))
+		return s.collected.count(len(rows), len(rows))
 	}
 	if page.Plan != nil {
 		s.resp.Field("plan", page.Plan)

@@ -96,7 +96,7 @@ func reloadSelection(c *Call, all *command.Selection) (*query.Page, error) {
 	shape, growth, size := c.Shape(), growth(c), 0
 	return page, c.ReadLatest(func(v *storage.View) error {
 		for i, s := range all.Entities {
-			e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, s.Collection, s.ID)
+			e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, s.Collection, s.ID)
 			if err != nil {
 				return err
 			}
@@ -107,7 +107,7 @@ func reloadSelection(c *Call, all *command.Selection) (*query.Page, error) {
 			// An earlier attempt of this request may already have applied the patch, so subtract
 			// the entity's current size from that amount.
 			size += shape.Size(&e, nil) + max(0, growth-len(e.JSON))
-			if err := c.Req.ReserveResults(i+1, size); err != nil {
+			if err := c.Req.ReserveResponse(size); err != nil {
 				return err
 			}
 			page.Rows[i] = query.Row{Collection: s.Collection, Entity: e, Distance: query.NoDistance}

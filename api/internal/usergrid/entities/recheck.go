@@ -103,7 +103,6 @@ type conditionalWriter struct {
 	equivalent    string // the condition as a rule, if possible; set after the first conflict
 	conflicts     int    // version conflicts since the last progress
 	wasted        int    // see maxWastedPatch
-	held          int    // total size of the entities of all changes
 }
 
 // WriteSelected applies changes in order, and takes ownership of the slice. All changes must set
@@ -114,7 +113,6 @@ func (c *Call) WriteSelected(changes []Change) (Written, error) {
 	w := conditionalWriter{c: c, pending: changes, opsPerChange: 1, stale: c.IsResumed()}
 	for i := range changes {
 		changes[i].matched = !c.IsResumed()
-		w.held += len(changes[i].Entity.JSON)
 		if changes[i].Edge != nil {
 			w.opsPerChange = 2
 		}
@@ -314,18 +312,13 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 		}
 		ch := &w.pending[n]
 		if w.equivalent != "" { // The state machine would not follow a reference.
-			settings, _, err := storage.SharedSettings(v.Transient(), w.c.Req.App.Number, ch.Collection)
+			settings, _, err := storage.SharedSettings(v, w.c.Req.App.Number, ch.Collection)
 			if err != nil || model.HasRelations(w.c.selected.condition, settings) {
 				w.equivalent = ""
 			}
 		}
-		e, keep, err := storage.ReadEntityByID(v.Transient(), w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
+		e, keep, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
 		if err == nil && keep && (!ch.matched || e.ETag() != ch.Entity.ETag()) {
-			w.held += len(e.JSON) - len(ch.Entity.JSON)
-			if w.c.Req.ReservePage(w.held) != nil {
-				// The other codes would tell the client that the request had no effect.
-				return fault.New(fault.Timeout, "not enough memory for the selected entities; the request may have taken effect")
-			}
 			ch.Entity, ch.matched = e, true
 			err = w.c.ForType(ch.Type).Recheck(v, e.ID)
 		}
@@ -369,9 +362,6 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 				if e, err = w.writtenVersion(v, ch, e.ETag()); err != nil {
 					return err
 				}
-				if w.c.Req.ReserveLoaded(&e) != nil {
-					e.Truncate()
-				}
 			}
 			if replayed {
 				readable, err := w.c.Reader().CanSee(v, ch.Type, &query.Row{Collection: ch.Collection, Entity: e})
@@ -402,7 +392,7 @@ func (w *conditionalWriter) writtenVersion(v *storage.View, ch *Change, version 
 	if ch.deletes() && ch.matched || !ch.deletes() && ch.Entity.ETag() == version {
 		return ch.Entity, nil
 	}
-	e, found, err := storage.ReadEntityByID(v.Transient(), w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
+	e, found, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
 	if !found || e.ETag() != version {
 		e = entity.Entity{ID: ch.Entity.ID, Created: ch.Entity.Created, Modified: version.Modified, Rev: version.Rev}
 		e.Truncate()

@@ -35,7 +35,7 @@ func (c *Call) Respond(entities []entity.Entity) (*wire.Response, error) {
 		for i := range list {
 			size += shape.Size(list[i].Content(), nil) + 1
 		}
-		resp.Grow(size)
+		resp.Preallocate(size)
 	}
 	if c.Req.Method() == "DELETE" || !slices.ContainsFunc(list, isConnected) {
 		shape := c.Shape()
@@ -107,15 +107,20 @@ type PageWriter struct {
 	steps    []*expandStep          // steps to apply to each entity
 
 	collected *collector // replaces resp for a [Read] without a Response
+	truncator *Truncator // nil for a response without expansions
 }
 
 // NewPageWriter returns a writer that adds the results of a query to resp. Given an entity type,
 // the path function returns the prefix of the "metadata.path" field for entities of that type, such
-// as "/items".
+// as "/items". It makes later pages of the query end early with a cursor if resp lacks memory. A
+// direct query has no cursor, so it waits instead.
 func (c *Call) NewPageWriter(v *storage.View, queryReq *query.Request, resp *wire.Response, path func(*schema.Type) string) *PageWriter {
 	s := &PageWriter{c: c, v: v, resp: resp, path: path, shapes: map[entity.CollectionID]collectionFormat{}, project: projection.Of(queryReq.Query), limit: queryReq.Limit}
 	s.out, s.in = connectionDirections(c)
 	s.near = len(queryReq.Query.Near()) > 0
+	if resp != nil && queryReq.Query.Direct == nil {
+		queryReq.HasCapacity = resp.HasCapacity
+	}
 	return s
 }
 
@@ -176,6 +181,10 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 	return shape, nil
 }
 
+// actionPageBytes is the size of the entities at which a page for an action ends early. An action
+// accepts responses of 8 MiB, and a select list returns each value twice.
+const actionPageBytes = 3 << 20
+
 // page writes a page of results. If memory is low, the page of a response ends early.
 func (s *PageWriter) page(page *query.Page) error {
 	if page.Aggregation != nil {
@@ -185,7 +194,7 @@ func (s *PageWriter) page(page *query.Page) error {
 		s.expander.count(page)
 	}
 	if s.collected != nil {
-		s.collected.Entities = make([]Encoded, 0, len(page.Rows))
+		s.collected.Entities = slices.Grow(s.collected.Entities, len(page.Rows))
 	} else if s.project == nil && len(page.Rows) > 0 {
 		shape, err := s.shape(page.Rows[0].Collection)
 		if err != nil {
@@ -195,9 +204,21 @@ func (s *PageWriter) page(page *query.Page) error {
 		for i := range page.Rows {
 			size += shape.Size(&page.Rows[i].Entity, nil)
 		}
-		s.resp.Grow(size)
+		s.resp.Preallocate(size)
 	}
-	for i := 0; i < len(page.Rows); i++ {
+	for i, size := 0, 0; i < len(page.Rows); i++ {
+		if s.expander != nil {
+			size = s.expander.bytes
+		}
+		size += len(page.Rows[i].Entity.JSON)
+		if size > actionPageBytes && i > 0 && s.collected == nil && !s.c.Req.ActionOf.IsZero() {
+			if err := truncate(s.c, page, i, nil); err != nil {
+				return err
+			}
+			if len(page.Rows) == i { // A direct query cannot end early.
+				break
+			}
+		}
 		err := s.Row(&page.Rows[i])
 		if s.denied && s.collected == nil {
 			err = truncate(s.c, page, i, err)
@@ -215,7 +236,7 @@ func (s *PageWriter) page(page *query.Page) error {
 // reserve reserves memory for n more bytes in the response.
 func (s *PageWriter) reserve(n int) error {
 	if s.collected != nil {
-		return s.collected.reserve(s.collected.size + n)
+		return s.collected.reserve(s.collected.loaded + s.collected.size + n)
 	}
 	err := s.resp.Reserve(n)
 	s.denied = err != nil
@@ -262,21 +283,33 @@ func (s *PageWriter) RowWith(row *query.Row, check Check) error {
 	if !detailed && s.project == nil {
 		details = nil
 	}
-	switch {
-	case s.project != nil:
-		err = s.reduce(&e, shape.Shape, details)
-	// Only a GET reserves memory here. A write request reserves it before modifying any data, so
-	// that it cannot run out of memory afterward.
-	case s.collected == nil && s.c.Req.Method() == "GET":
-		err = s.reserve(shape.Size(e.Content(), details))
+	listSize := 0
+	if s.project != nil {
+		mark := s.project.Mark()
+		defer func() {
+			if err != nil || s.collected != nil { // Only a response has the list of selected values.
+				s.project.Reset(mark)
+			}
+		}()
+		err = s.reduce(&e, shape.Type, &d, s.reserve)
+		listSize = s.project.Size()
+	}
+	if err == nil && s.collected != nil {
+		details, err = &d, s.fit(row.Collection, &e, &d, s.truncator.capacity())
+	}
+	// A write reserves the memory for whole entities before it modifies any data, so that it cannot
+	// run out of memory afterward.
+	if err == nil && (s.collected != nil || s.project != nil || s.c.Req.Method() == "GET") {
+		err = s.reserve(shape.Size(e.Content(), details) + listSize)
 	}
 	if err != nil {
 		return err
 	}
 	if s.collected != nil {
-		return s.collected.add(&e, shape.Shape, details)
+		s.collected.add(&e, shape.Shape, details)
+	} else {
+		s.resp.Append(&e, shape.Shape, details)
 	}
-	s.resp.Append(&e, shape.Shape, details)
 	return nil
 }
 
@@ -299,21 +332,12 @@ func (s *PageWriter) describe(d *wire.Details, typ *schema.Type, row *query.Row,
 	return detailed || d.Expand != nil, err
 }
 
-// reduce removes from an entity all properties that the query does not select, and reserves memory
-// for the result.
-func (s *PageWriter) reduce(e *visible.Entity, shape *wire.Shape, d *wire.Details) error {
-	mark := s.project.Mark()
-	err := s.c.Req.Compute(len(e.Content().JSON), func() (err error) {
-		d.Properties, err = s.project.Reduce(e, shape.Type, s.reserve)
+// reduce stores the properties that the query selects from an entity in d.
+func (s *PageWriter) reduce(e *visible.Entity, typ string, d *wire.Details, reserve func(n int) error) error {
+	return s.c.Req.Compute(len(e.Content().JSON), func() (err error) {
+		d.Properties, err = s.project.Reduce(e, typ, reserve)
 		return err
 	})
-	if err == nil {
-		err = s.reserve(shape.Size(e.Content(), d) + s.project.Size())
-	}
-	if err != nil || s.collected != nil { // Only a response has the list of selected values.
-		s.project.Reset(mark)
-	}
-	return err
 }
 
 // verbs adds the verbs of an entity's connections to its metadata, and reports

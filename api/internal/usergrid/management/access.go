@@ -76,11 +76,6 @@ func applicationAccess(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range withoutReadRule {
-		if err := wire.ReserveIn(ctx, len(name)*len(`\u0000`)); err != nil {
-			return nil, err
-		}
-	}
 	grants, cursor, err := c.Directory.Grants(ctx, app, c.Req.Query("cursor"), maxGrants)
 	if err != nil {
 		return nil, err

@@ -130,8 +130,6 @@ func (h *Handlers) feed(c *route.Call, action, path string, viewer entity.ID) (*
 	request := query.Request{
 		App: entity.Management, For: query.Unrestricted, Query: q, Limit: min(limit, 1000), Cursor: c.Req.Query("cursor"),
 		From: query.Collection{Name: activitiesName, Type: "activity"},
-		// The page, the rendered activities and the encoded field each hold a copy.
-		HasCapacity: func(n, bytes int) bool { return c.Req.TryReserve(3*n, 3*bytes) },
 	}
 	entities := []json.RawMessage{}
 	var cursor string

@@ -51,8 +51,8 @@ func (h *Handlers) pruneActivities(c *route.Call, org entity.ID) error {
 	}
 	request := query.Request{
 		App: entity.Management, For: query.Unrestricted, Query: q, Limit: activitiesPerPage,
-		From:        query.Collection{Name: activitiesName, Type: "activity"},
-		HasCapacity: c.Req.TryReserve,
+		From:      query.Collection{Name: activitiesName, Type: "activity"},
+		Transient: true,
 	}
 	var old []entity.ID
 	err = c.Read(entity.Management, func(v *storage.View) (err error) {

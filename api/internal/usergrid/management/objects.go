@@ -31,11 +31,7 @@ func applicationEntity(c *route.Call, a *directory.Application) (json.RawMessage
 	if err != nil {
 		return nil, fmt.Errorf("list collections of application %s: %w", a.ID, err)
 	}
-	size := directory.ApplicationEntitySize(&a.Record, collections)
-	if err := c.Req.ReserveResponse(size); err != nil {
-		return nil, err
-	}
-	return directory.AppendApplicationEntity(make([]byte, 0, size), &a.Application, &a.Record, collections, renames, true)
+	return directory.AppendApplicationEntity(nil, &a.Application, &a.Record, collections, renames, true)
 }
 
 func illegalArgument(format string, args ...any) error {

@@ -85,7 +85,7 @@ func (h *Handlers) measureCollections(c *route.Call, wanted func(string) bool) (
 }
 
 func measure(c *route.Call, v *storage.View, col *storage.Collection) (size int64, err error) {
-	it, err := storage.ScanEntities(v.Streaming(), c.App.Number, col.ID, 0, 0)
+	it, err := storage.ScanEntities(v, c.App.Number, col.ID, 0, 0)
 	if err != nil {
 		return 0, err
 	}

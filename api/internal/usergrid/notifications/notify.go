@@ -262,9 +262,8 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 			if err != nil {
 				return err
 			}
-			added := max(0, len(n.item.JSON)-len(text))
-			grown += added
-			if err := cmp.Or(entities.CheckGrowth(grown), c.ReserveGrowth(added)); err != nil {
+			grown += max(0, len(n.item.JSON)-len(text))
+			if err := cmp.Or(entities.CheckGrowth(grown), c.Req.ReserveResponse(2*grown)); err != nil {
 				return err
 			}
 			items = append(items, n)

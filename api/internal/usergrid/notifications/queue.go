@@ -79,14 +79,11 @@ func (c *call) selectNotifications(v *storage.View, p *entities.PathSelection) (
 		return list, path, nil
 	}
 	for _, id := range ids[:min(len(ids), maxQueues)] {
-		e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, from.ID, id)
+		e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, from.ID, id)
 		if err != nil {
 			return nil, "", err
 		}
 		if found {
-			if err := c.Req.ReserveLoaded(&e); err != nil {
-				return nil, "", err
-			}
 			list = append(list, e)
 		}
 	}
@@ -218,9 +215,9 @@ func (c *call) inFlightDevices(v *storage.View, notification entity.Seq, positio
 		return nil, nil, err
 	}
 	err = storage.OpenDeliveries(v, app, notification, after, func(device entity.Seq, _ entity.Delivery) (bool, error) {
-		e, found, err := storage.ReadEntity(v.Transient(), app, col, device)
+		e, found, err := storage.ReadEntity(v, app, col, device)
 		if found {
-			devices, err = append(devices, e), c.Req.ReserveLoaded(&e)
+			devices = append(devices, e)
 		}
 		if len(devices) == limit {
 			next = binary.BigEndian.AppendUint64([]byte{positionInFlight}, uint64(device))
@@ -247,18 +244,18 @@ func (c *call) prospectiveDevices(v *storage.View, e *entity.Entity, position []
 	filters, _ := jsontext.Find(e.JSON, "filters")
 	graph, _ := jsontext.Find(e.JSON, "useGraph")
 	next = position
-	for range maxQueueReads {
+	for reads, size := 0, 0; reads < maxQueueReads && size < maxScanBytes; reads++ {
 		batch, rest, err := c.Devices(c.Req.Context(), v, c.Req.App.Number, target.Value, filters.Value, string(graph.Value) == "true", next, limit-len(devices))
 		if err != nil {
 			return nil, nil, err
 		}
 		for i := range batch {
+			size += len(batch[i].JSON)
 			err := c.Req.Compute(len(batch[i].JSON), func() error {
-				if !c.hasToken(batch[i].JSON, notifiers) {
-					return nil
+				if c.hasToken(batch[i].JSON, notifiers) {
+					devices = append(devices, batch[i])
 				}
-				devices = append(devices, batch[i])
-				return c.Req.ReserveLoaded(&batch[i])
+				return nil
 			})
 			if err != nil {
 				return nil, nil, err
@@ -292,9 +289,6 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (map[string][
 		}
 		// A notifier has many spellings, but is kept only once.
 		if found && !seen[n.Seq] {
-			if err := c.Req.ReserveLoaded(&n); err != nil {
-				return nil, err
-			}
 			seen[n.Seq] = true
 			name, _ := jsontext.FindText(n.JSON, "name")
 			for _, key := range []string{n.ID.String(), casefold.String(name)} {

@@ -85,7 +85,7 @@ func (c *call) notificationsOfReceipts(p entities.PathSelection) (resp *wire.Res
 			return err
 		}
 		for _, id := range ids {
-			e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, col, id)
+			e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, col, id)
 			if err != nil {
 				return err
 			}
@@ -105,6 +105,9 @@ func (c *call) notificationsOfReceipts(p entities.PathSelection) (resp *wire.Res
 // notifications that have receipts.
 const maxReceiptScan = 1000
 
+// maxScanBytes is the total size of the notifications or devices at which a scan ends its page.
+const maxScanBytes = 16 << 20
+
 // notificationsWithReceipts lists the notifications that have receipts. It may return a short page
 // even if more results follow.
 func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Response, error) {
@@ -120,10 +123,9 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 		return nil, err
 	}
 	queryReq.Binding = []byte(path)
-	queryReq.Transient = true // The rows that are kept are reserved below.
 	wanted := queryReq.Limit
 	found := &query.Page{}
-	for scanned := 0; scanned < maxReceiptScan && wanted > 0; {
+	for scanned, size := 0, 0; scanned < maxReceiptScan && size < maxScanBytes && wanted > 0; {
 		queryReq.Limit = wanted
 		page, err := c.Run(v, &queryReq)
 		if err != nil {
@@ -131,15 +133,12 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 		}
 		scanned += len(page.Rows)
 		for i := range page.Rows {
+			size += len(page.Rows[i].Entity.JSON)
 			has, err := c.Receipts(c.Req.Context(), v, c.Req.App.Number, page.Rows[i].Entity.ID, 1)
 			if err != nil {
 				return nil, err
 			}
 			if len(has) > 0 {
-				if err := c.Req.ReserveLoaded(&page.Rows[i].Entity); err != nil {
-					return nil, err
-				}
-				page.Rows[i].Entity.JSON = slices.Clone(page.Rows[i].Entity.JSON) // Small rows share blocks.
 				found.Rows = append(found.Rows, page.Rows[i])
 				wanted--
 			}

@@ -283,10 +283,8 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 		}
 	}
 	w.bytes += len(row.Entity.JSON)
-	if budget := wire.PagesIn(w.ctx); budget != nil {
-		if err := budget.ReservePage(w.bytes); err != nil {
-			return false, err
-		}
+	if err := w.v.Keep(len(row.Entity.JSON)); err != nil {
+		return false, err
 	}
 	row.Entity.JSON = slices.Clone(row.Entity.JSON) // Small rows share blocks with rejected rows.
 	w.found = append(w.found, row.Entity)
@@ -295,7 +293,7 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 
 // walkNamed is like walkStep, for a step that selects a single entity by ID.
 func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner entity.End) (done bool, err error) {
-	e, found, err := storage.ReadEntityByID(w.v.Transient(), w.app, col, w.steps[i].id)
+	e, found, err := storage.ReadEntityByID(w.v, w.app, col, w.steps[i].id)
 	if err != nil || !found {
 		return true, err
 	}
@@ -324,7 +322,7 @@ func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner enti
 		req.Limit = min(w.limit-len(w.found), entities.MaxLimit)
 		req.Transient = true // The devices that are kept are reserved by visit.
 		// A task has no page budget. A list of names has no cursor, so its page must not end early.
-		if wire.PagesIn(w.ctx) == nil && s.query.Direct == nil {
+		if wire.RequestIn(w.ctx) == nil && s.query.Direct == nil {
 			req.HasCapacity = func(_, bytes int) bool { return bytes <= maxWalkBytes }
 		}
 	} else {

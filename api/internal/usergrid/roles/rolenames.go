@@ -75,24 +75,13 @@ func prepareRoleNames(c *entities.Call, v *storage.View, o *connections.Owner, r
 // rolesOf returns the roles of a user or group, keyed by name.
 func rolesOf(c *entities.Call, v *storage.View, o *connections.Owner) (map[string]roleInfo, error) {
 	all := map[string]roleInfo{}
-	err := connections.EachRole(c, v, o, roleCollector(c, all))
+	err := connections.EachRole(c, v, o, roleCollector(all))
 	return all, err
 }
 
-// roleCollector returns a function that reserves memory for a role and adds it to all.
-func roleCollector(c *entities.Call, all map[string]roleInfo) func(*entity.Entity) error {
-	const (
-		copies     = 4 // the map, two buffers during encoding, and the response
-		entryBytes = 64
-	)
-	size := 0
+// roleCollector returns a function that adds a role to all.
+func roleCollector(all map[string]roleInfo) func(*entity.Entity) error {
 	return func(role *entity.Entity) error {
-		name, _ := jsontext.Find(role.JSON, "name")
-		title, _ := jsontext.Find(role.JSON, "title")
-		size += copies*(2*len(name.Value)+len(title.Value)) + entryBytes // The name is also the key.
-		if err := c.Req.ReserveResponse(size); err != nil {
-			return err
-		}
 		info := roleInfoOf(role)
 		all[info.Name] = info
 		return nil
@@ -126,8 +115,8 @@ func roleInfoOf(e *entity.Entity) (info roleInfo) {
 func allRoles(c *entities.Call) (map[string]roleInfo, error) {
 	of := c.ForType(schema.Role.Type())
 	all := map[string]roleInfo{}
-	collect := roleCollector(c, all)
-	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: entities.MaxLimit, Transient: true}
+	collect := roleCollector(all)
+	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: entities.MaxLimit}
 	if err := excludeGroupRoles(&queryReq); err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,6 +30,29 @@ func configure(t *testing.T, text string, environment ...string) (Config, error)
 		t.Fatal(err)
 	}
 	return loadConfig(fs)
+}
+
+func TestPrivateAddressesOfFunctions(t *testing.T) {
+	for value, want := range map[string]string{
+		"true": "true", "false": "", "[model:80, '[::1]:8']": "model:80 [::1]:8", "a:1,b:2": "a:1 b:2", "model": "error", "http://model:80": "error",
+	} {
+		cfg, err := configure(t, "functions-allow-private: "+value)
+		got := "error"
+		if err == nil {
+			got = strings.Join(cfg.Functions.AllowPrivate, " ")
+		}
+		if got != want {
+			t.Errorf("%s: got %q and error %v, want %q", value, got, err, want)
+		}
+	}
+	fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	addServeFlags(fs)
+	if err := fs.Parse([]string{"--functions-allow-private"}); err != nil {
+		t.Fatal(err)
+	}
+	if cfg, err := loadConfig(fs); err != nil || !slices.Equal(cfg.Functions.AllowPrivate, []string{"true"}) {
+		t.Errorf("flag without a value: got %v and error %v", cfg.Functions.AllowPrivate, err)
+	}
 }
 
 func TestAccountsConfig(t *testing.T) {

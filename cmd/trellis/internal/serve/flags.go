@@ -38,6 +38,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 			fs.Duration(s.Key, value, s.Help)
 		case []string:
 			fs.StringSlice(s.Key, value, s.Help)
+			fs.Lookup(s.Key).NoOptDefVal = s.Bare
 		}
 	}
 }

@@ -1,6 +1,6 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
 import { encode, send } from 'trellis:core'
-import { toEntity, numbered } from 'trellis:entity'
+import { loadOnUse, numbered, toEntity } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
@@ -43,7 +43,10 @@ export function received(entity) {
   entity = numbered(entity)
   const steps = entity?.metadata?.expand
   if (steps) for (const name of Object.keys(steps)) steps[name] = expanded(steps[name])
-  return toEntity(entity)
+  const truncated = entity?.metadata?.truncated
+  if (typeof truncated !== 'number') return toEntity(entity)
+  entity.metadata.truncated = true
+  return toEntity(entity, loadOnUse(truncated))
 }
 
 // Replaces the SDK's HTTP client. The path of a query is an object that identifies its source.

@@ -49,12 +49,23 @@ export const transactionContext = unavailable({
 // Maps the proxy of each entity to its properties, which can be encoded much faster.
 export const proxyTargets = new WeakMap()
 
+// Replaces a large value in a copy of a truncated entity. Every operation on it throws.
+export const omitted = new Proxy({}, new Proxy({}, { get: () => rejectOmitted }))
+
+function rejectOmitted(_, name) {
+  if (name !== 'toJSON')
+    throw new TypeError(
+      'A copy of a truncated entity lacks this large value: read it from the original entity',
+    )
+}
+
 // Like JSON.stringify, but throws for a value that it would silently drop or replace.
 export function encode(body) {
   return JSON.stringify(body, function (key, value) {
     const type = typeof value
     if (type === 'string' || type === 'boolean') return value
     if (proxyTargets.has(value)) return proxyTargets.get(value)
+    if (value === omitted && this.metadata?.truncated) return undefined
     let problem
     if (value === null) problem = this[key] instanceof Date && 'an invalid Date'
     else if (type === 'number') problem = !Number.isFinite(value) && String(value)

@@ -1,4 +1,4 @@
-import { proxyTargets, send } from 'trellis:core'
+import { omitted, proxyTargets, send } from 'trellis:core'
 
 // Like keys.Fold in the server, which maps each letter to one letter regardless of its context.
 const fold = (name) =>
@@ -28,12 +28,56 @@ const ignoreCase = {
   getOwnPropertyDescriptor: trap(Reflect.getOwnPropertyDescriptor),
 }
 
+// These keys enclose those of a truncated entity. Only a copy, such as { ...post }, visits symbols.
+const copyStart = Symbol()
+const copyEnd = Symbol()
+
+// Like ignoreCase, but loads the omitted properties of a truncated entity when they are first used.
+// A copy loads no large values, so that they cannot fail a function that only returns it.
+export function loadOnUse(truncated) {
+  const used = new Set()
+  let listed = false
+  let copying = false
+  const define = (target, name, value) =>
+    Object.defineProperty(target, name, {
+      value,
+      writable: true,
+      enumerable: true,
+      configurable: true,
+    })
+  const load = (target, name) => {
+    for (const value of send('property', { truncated, name })) define(target, name, value)
+  }
+  const loading = (kind) => (target, name) => {
+    if (name === copyStart || name === copyEnd) copying = name === copyStart
+    const mayBeMissing = !listed && typeof name === 'string' && name !== 'then' && name !== 'toJSON'
+    if (mayBeMissing && !used.has(fold(name))) {
+      used.add(fold(name))
+      if (kind !== 'deleteProperty' && !ignoreCase.has(target, name)) load(target, name)
+    }
+    const result = ignoreCase[kind](target, name)
+    if (result !== omitted || copying) return result
+    load(target, name)
+    return target[name]
+  }
+  return {
+    ...Object.fromEntries(Object.keys(ignoreCase).map((kind) => [kind, loading(kind)])),
+    ownKeys(target) {
+      if (!listed)
+        for (const [name, value = omitted] of send('property', { truncated, all: true }))
+          if (!Object.hasOwn(target, name) && !used.has(fold(name))) define(target, name, value)
+      listed = true
+      return [copyStart, ...Reflect.ownKeys(target), copyEnd]
+    },
+  }
+}
+
 // Returns the form in which hooks, triggers and reads receive an entity, which may be null. The
 // server ignores the case of top-level property names, so code that checks entity.approved must also
 // see "Approved".
-export function toEntity(properties) {
+export function toEntity(properties, traps = ignoreCase) {
   if (!properties) return properties
-  const entity = new Proxy(properties, ignoreCase)
+  const entity = new Proxy(properties, traps)
   proxyTargets.set(entity, properties)
   return entity
 }

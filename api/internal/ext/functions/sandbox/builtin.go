@@ -25,12 +25,6 @@ const (
 // builtin serves the operations of the prelude, whose names start with "$". Bytes are encoded in
 // base64, and a name may have a parameter after a colon.
 func (r *Run) builtin(op, payload string) (string, error) {
-	// An operation that allocates more than four times the size of its input charges the rest.
-	scratch := 4 * int64(len(payload))
-	if err := r.Charge(scratch); err != nil {
-		return "", err
-	}
-	defer r.Release(scratch)
 	if err := r.Check(); err != nil {
 		return "", err
 	}

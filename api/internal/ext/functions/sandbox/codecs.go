@@ -45,23 +45,17 @@ func (m meteredInput) Read(p []byte) (int, error) {
 	return m.src.Read(p[:min(len(p), codecStepBytes)])
 }
 
-// meteredOutput is a buffer that charges the run before it grows.
+// meteredOutput is a buffer that enforces the run's limits before it grows.
 type meteredOutput struct {
-	run     *Run
-	data    []byte
-	charged int64
-}
-
-func (m *meteredOutput) charge(n int) {
-	abortOn(cmp.Or(m.run.Check(), m.run.Charge(int64(n))))
-	m.charged += int64(n)
+	run  *Run
+	data []byte
 }
 
 func (m *meteredOutput) Write(p []byte) (int, error) {
 	if len(m.data)+len(p) > maxCodecBytes {
 		return 0, fmt.Errorf("the output must be at most %d MiB", maxCodecBytes>>20)
 	}
-	m.charge(4 * len(p)) // the buffer, and its base64 encoding as bytes and as a string
+	abortOn(m.run.Check())
 	m.data = append(m.data, p...)
 	return len(p), nil
 }
@@ -69,8 +63,6 @@ func (m *meteredOutput) Write(p []byte) (int, error) {
 // convert applies [compress] or [decompress] to bytes from the guest.
 func (r *Run) convert(codec func(string, io.Writer, *bufio.Reader) error, format, payload string) (string, error) {
 	out := &meteredOutput{run: r}
-	defer func() { r.Release(out.charged) }()
-	out.charge(codecOverhead)
 	if err := codec(format, out, r.newInput(payload)); err != nil {
 		return "", ThrowError(fmt.Sprintf("cannot convert the %s data: %v", format, err))
 	}
@@ -129,10 +121,6 @@ func (r *Run) parseMultipart(payload string) (string, error) {
 	if err != nil || media != "multipart/form-data" || params["boundary"] == "" {
 		return "", ThrowError("the Content-Type of a form must be application/x-www-form-urlencoded, or multipart/form-data with a boundary")
 	}
-	if err := r.Charge(codecOverhead); err != nil {
-		return "", err
-	}
-	defer r.Release(codecOverhead)
 	// The reader takes the end of the input in a header for the end of the form. The extra line makes
 	// such a header malformed.
 	reader := multipart.NewReader(io.MultiReader(r.newInput(body), strings.NewReader("\r\n\x00\r\n")), params["boundary"])
@@ -197,10 +185,6 @@ func (r *Run) transcode(parameter, payload string) (string, error) {
 		return "", fmt.Errorf("%w: malformed decoding request", ErrMisuse)
 	}
 	size := 3*len(src) + utf8.UTFMax
-	if err := r.Charge(int64(size)); err != nil {
-		return "", err
-	}
-	defer r.Release(int64(size))
 	text, read := make([]byte, 0, size), len(src)
 	if table, ok := encoding.(*charmap.Charmap); ok {
 		for _, b := range src {

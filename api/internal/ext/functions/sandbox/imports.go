@@ -95,8 +95,8 @@ func (r *Run) hostCall(args []uint64) uint64 {
 	}
 	r.inHost = true
 	argv := r.in.slice(args[4], 8)
-	op, opBytes := r.readString(binary.LittleEndian.Uint32(argv), maxNameBytes)
-	payload, payloadBytes := r.readString(binary.LittleEndian.Uint32(argv[4:]), MaxPayloadBytes)
+	op := r.readString(binary.LittleEndian.Uint32(argv), maxNameBytes, "")
+	payload := r.readString(binary.LittleEndian.Uint32(argv[4:]), MaxPayloadBytes, op)
 	var result string
 	var handle uint64
 	var err error
@@ -117,15 +117,30 @@ func (r *Run) hostCall(args []uint64) uint64 {
 		abortOn(err)
 		handle = r.in.newString(result)
 	}
-	r.Release(opBytes + payloadBytes)
+	r.memory.scratch = 0
 	abortOn(r.Check())
 	r.inHost = false
 	return handle
 }
 
-// readString copies a string out of the guest, and returns it with the number of bytes that it has
-// charged. It rejects other values, because converting them would run guest code.
-func (r *Run) readString(handle uint32, limit uint64) (s string, charged int64) {
+// scratchBytes returns an upper bound on the memory for serving op with a payload of n bytes.
+func scratchBytes(op string, n int) int {
+	const copies = 5 // the payload, its decoded forms and the result
+	const maxDeflateRatio = 1032
+	switch name, _, _ := strings.Cut(op, ":"); name {
+	case "$decompress":
+		return codecOverhead + n + 4*min(maxDeflateRatio*n, maxCodecBytes)
+	case "$compress", "$multipart":
+		return codecOverhead + copies*n
+	case "$transcode":
+		return (copies + 3) * n
+	}
+	return copies * n
+}
+
+// readString copies a string out of the guest, after charging the memory that op needs for it. It
+// rejects other values, because converting them would run guest code.
+func (r *Run) readString(handle uint32, limit uint64, op string) string {
 	in := r.in
 	if in.call("qjs_is_string", uint64(handle)) == 0 {
 		abortOn(fmt.Errorf("%w: arguments must be strings", ErrMisuse))
@@ -138,13 +153,11 @@ func (r *Run) readString(handle uint32, limit uint64) (s string, charged int64) 
 	if length > limit {
 		abortOn(fmt.Errorf("%w: a string must be at most %d bytes (got %d)", ErrMisuse, limit, length))
 	}
-	if length > 4096 { // Smaller strings are part of instanceOverhead.
-		charged = int64(length)
-		abortOn(r.Charge(charged))
-	}
-	s = strings.ToValidUTF8(string(in.slice(address, length)), "\uFFFD")
+	r.memory.scratch = scratchBytes(op, int(length))
+	abortOn(r.updateCharge(r.ctx))
+	s := strings.ToValidUTF8(string(in.slice(address, length)), "\uFFFD")
 	in.call("qjs_free_cstring", address)
-	return s, charged
+	return s
 }
 
 // throw sets the guest's pending exception to a string, because creating an Error could run guest

@@ -1,9 +1,9 @@
 package sandbox
 
 import (
-	"cmp"
 	"context"
 	_ "embed"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -73,6 +73,9 @@ func (e *Engine) compile() {
 	if module, err := compileOnce(); err == nil && module.interpreted {
 		e.config.Log.Warn("executable memory is unavailable, so functions run about 50 times slower; remove MemoryDenyWriteExecute from the systemd unit")
 	}
+	if _, err := openPageMap(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		e.config.Log.Warn("failed to open the page map, so fewer actions with large bundles can wait concurrently", "error", err)
+	}
 }
 
 func compileEngine() (c *compiledModule, err error) {
@@ -140,13 +143,11 @@ func (m *linearMemory) Reallocate(size uint64) []byte {
 	if size > MaxMemoryBytes {
 		abortOn(fmt.Errorf("%w of %d MiB", ErrMemory, MaxMemoryBytes>>20))
 	}
-	if more := int(size) - m.size; more > 0 {
+	if int(size) > m.size {
 		r := m.in.run
-		if r.loading && r.options.Background { // Deferred top-level code needs this memory in every run.
-			abortOn(r.program.engine.checkPoolSize(4 * (r.charged + int64(more))))
-		}
-		abortOn(r.Charge(int64(more)))
-		m.size += more
+		r.memory.linear = int(size)
+		abortOn(r.updateCharge(r.ctx))
+		m.size = int(size)
 	}
 	if err := unix.Mprotect(m.bytes(), unix.PROT_READ|unix.PROT_WRITE); err != nil {
 		abortOn(fmt.Errorf("%w: grow the memory: %w", ErrInternal, err))
@@ -177,15 +178,24 @@ type instance struct {
 	depthLimit          api.MutableGlobal
 }
 
-// instantiate gives the run a new instance with size bytes of linear memory.
+// instantiate gives the run an idle or new instance with size bytes of linear memory.
 func (r *Run) instantiate(ctx context.Context, size int) (err error) {
-	e := r.program.engine
-	if charge := func() bool { return r.Charge(int64(size+instanceOverhead)) == nil }; !charge() {
-		// The runs that hold the memory may need the CPU slot to finish.
-		ended := r.Block(func() { err = e.waitFor(ctx, charge) })
-		if err = cmp.Or(err, ended); err != nil {
-			return err
+	p, e := r.program, r.program.engine
+	r.memory.linear = size
+	if err := r.updateCharge(ctx); err != nil {
+		return err
+	}
+	e.mu.Lock()
+	if p.image == r.image {
+		r.in = p.popIdle()
+	}
+	e.mu.Unlock()
+	if r.in != nil {
+		r.in.run = r
+		if !r.in.stackIsZero {
+			clearSparse(r.in.memory.bytes()[:stackBytes])
 		}
+		return nil
 	}
 	defer func() {
 		if p := recover(); p != nil {

@@ -9,41 +9,59 @@ import (
 	"time"
 	"weak"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestGreedyOrganizationDoesNotEmptyOtherCaches(t *testing.T) {
-	e, greedy := newEngine(t, 64<<20), entity.ID{2}
+	e := newEngine(t, 16<<20)
 	victim := evaluator(t, e, 1)
-	for e.Reserve(greedy, 1<<20) {
-		defer e.Release(greedy, 1<<20)
+	for range 8 {
+		evaluator(t, e, 2)
 	}
-	if victim.image == nil {
-		t.Error("the snapshot was evicted")
+	if victim.image == nil || e.cachedBytes() > e.config.CacheBytes {
+		t.Errorf("the snapshot was evicted, or the cache is too large with %d bytes", e.cachedBytes())
 	}
 }
 
-func TestWaitingRunCanResumeWhenMemoryIsFull(t *testing.T) {
-	p := evaluator(t, newEngine(t, 32<<20), 1)
-	r, err := p.Start(t.Context(), Options{CPU: time.Minute, Background: true, Host: func(context.Context, *Run, string, string) (string, error) { return "", nil }})
+func TestWaitingRunIsChargedForItsChangedPages(t *testing.T) {
+	if _, err := openPageMap(); err != nil {
+		t.Skip(err)
+	}
+	e := newEngine(t, 64<<20)
+	p, err := load(e, 1, Bundle{Code: `const table = new Uint8Array(12 << 20).fill(1);` + evalBundle})
+	if err != nil {
+		t.Fatal(err)
+	}
+	budget := p.newBudget()
+	r, err := p.Start(t.Context(), Options{Budget: budget, CPU: time.Minute, Background: true, Host: func(context.Context, *Run, string, string) (string, error) { return "", nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	for err = r.Call(t.Context(), "", `1`); err == nil; {
-		err = r.Charge(64 << 10)
+	for _, step := range []struct {
+		code     string
+		min, max int // MiB
+	}{{`table.indexOf(2)`, 1, 4}, {`void table.fill(1)`, 1, 4}, {`void table.fill(2, 4 << 20)`, 8, 10}, {`void (globalThis.more = table.slice())`, 20, 22}} {
+		err := r.Call(t.Context(), "", step.code)
+		if got := budget.Used() >> 20; err != nil || got < step.min || got > step.max {
+			t.Errorf("%s: got %d MiB and error %v; want %d to %d MiB", step.code, got, err, step.min, step.max)
+		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := r.Call(ctx, "", `1`); err != nil {
-		t.Error(err)
+	p.Close()
+	if got := int(e.config.Resources.Memory.Used()) - budget.Used(); got < 12<<20 {
+		t.Errorf("the evicted snapshot is charged %d bytes", got)
 	}
 }
 
 func TestLoadReadsTheBundleOnlyWithMemory(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	_, err := newEngine(t, 1<<20).NewProgram(Source{Org: entity.ID{1}, Library: testLibrary, Bundle: func(context.Context) (Bundle, error) {
+	e := newEngine(t, 16<<20)
+	other := e.config.Resources.NewBudget(fairshare.Client{})
+	defer other.Close()
+	other.Overdraw(32 << 20)
+	_, err := e.NewProgram(Source{Org: entity.ID{1}, Library: testLibrary, Bundle: func(context.Context) (Bundle, error) {
 		t.Error("the bundle was read")
 		return Bundle{}, nil
 	}}).Start(ctx, Options{})
@@ -138,7 +156,7 @@ func TestNativeStacksAreCharged(t *testing.T) {
 	p := evaluator(t, newEngine(t, 512<<20), 1)
 	before := liveHeap()
 	r, err := p.Start(t.Context(), Options{CPU: time.Minute, Host: func(_ context.Context, r *Run, _, _ string) (string, error) {
-		if used, charged := liveHeap()-before, r.nativeStack+instanceOverhead; used > charged {
+		if used, charged := liveHeap()-before, int64(r.nativeStack+instanceOverhead); used > charged {
 			t.Errorf("used %d bytes, charged %d", used, charged)
 		}
 		return "", nil

@@ -37,7 +37,7 @@ func (r *Run) evalModule(name string) uint64 {
 // compileScript returns the bytecode of a trusted script. All organizations share the result, so it
 // uses an instance that has never run a bundle.
 func compileScript(name, source string) (bytecode string, err error) {
-	e, err := New(Config{Memory: 4 * MaxMemoryBytes, Slots: 1})
+	e, err := New(Config{})
 	if err != nil {
 		return "", err
 	}

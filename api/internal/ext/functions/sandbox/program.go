@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -67,7 +68,7 @@ type Source struct {
 type Program struct {
 	engine  *Engine
 	source  Source
-	loading chan struct{} // semaphore that admits one load at a time
+	loading chan struct{} // mutex for loading, whose wait can be canceled
 	closed  atomic.Bool
 
 	deferredBy *randomnessError // error of an earlier load, or nil; guarded by loading
@@ -86,10 +87,11 @@ type image struct {
 	file      *os.File // that memory, if runs map it copy-on-write
 	memory    []byte   // that memory, if file is nil
 	isZero    []bool   // for each part of memory with the size of zeroPage
+	footprint int64    // bytes, including the source map
 	handles   handles
 	sourceMap *sourceMap
-	charged   int64
-	refs      int // one for the program's cache and one for each run
+	budget    *fairshare.Budget // pays for the image while runs use it outside the cache
+	refs      int               // one for the program's cache and one for each run
 
 	deferredBy *randomnessError // reason why the top-level code has not run, or nil
 }
@@ -127,17 +129,19 @@ func (p *Program) Close() {
 	p.dropImage()
 }
 
-// acquire returns a reference to the image, and loads the bundle if necessary.
-func (p *Program) acquire(ctx context.Context) (*image, error) {
-	if img, err := p.cachedImage(); img != nil || err != nil {
-		return img, err
-	}
+// newBudget returns a budget for memory that the program's callers share.
+func (p *Program) newBudget() *fairshare.Budget {
+	return p.engine.config.Resources.NewBudget(fairshare.Client{}.For(p.source.Org))
+}
+
+// load returns a reference to the image, and loads the bundle unless another caller has done so.
+func (p *Program) load(ctx context.Context) (*image, error) {
 	select {
 	case p.loading <- struct{}{}:
 	case <-ctx.Done():
 		return nil, waitError(ctx)
 	}
-	r, started := p.newRun(Options{CPU: loadCPU}), false
+	r, started := p.newRun(Options{Budget: p.newBudget(), CPU: loadCPU}), false
 	defer func() {
 		if !started {
 			r.Close()
@@ -187,9 +191,14 @@ func (p *Program) finishLoad(r *Run, results chan<- loadResult, abandoned <-chan
 		return err
 	})
 	e.mu.Lock()
-	if err == nil && !p.closed.Load() && !e.closed.Load() {
+	if err == nil {
 		img.refs++
 		p.image, p.element = img, e.cached.PushBack(p)
+		e.imageBytes += img.footprint
+		if p.closed.Load() || e.closed.Load() {
+			p.dropImage()
+		}
+		e.trimCache()
 	}
 	if errors.As(err, new(*Exception)) || errors.Is(err, ErrCPU) || errors.Is(err, ErrMemory) || errors.Is(err, ErrStack) || errors.Is(err, ErrMisuse) {
 		p.failure, p.failedAt = err, time.Now()
@@ -229,6 +238,7 @@ func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
 		return err
 	}
 	// Wait for memory first, so that a waiting load does not hold a bundle.
+	r.memory.charged = entity.MaxCode + entity.MaxSourceMap
 	if err := r.instantiate(ctx, initialMemory); err != nil {
 		return err
 	}
@@ -243,16 +253,17 @@ func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
 	}
 	r.options.CPU += (loadCPU * time.Duration(len(bundle.Code)) >> 20).Truncate(time.Second)
 	r.loading, r.code, r.sourceMap = true, bundle.Code, &sourceMap{text: bundle.SourceMap}
-	return r.Charge(int64(len(bundle.Code) + len(bundle.SourceMap)))
+	r.memory.charged = len(bundle.Code) + len(bundle.SourceMap)
+	return nil
 }
 
 // takeSnapshot runs the top-level code of the bundle, unless that code is deferred.
 func (p *Program) takeSnapshot(r *Run) (*image, error) {
-	codeBytes, mapBytes := len(r.code), len(r.sourceMap.text)
+	mapBytes := len(r.sourceMap.text)
 	if r.gated = p.deferredBy != nil; r.gated {
 		r.code += "\n;import '" + gateModule + "'"
 	}
-	err := r.enter(context.Background(), func() {
+	err := r.enter(p.engine.lifetime, func() {
 		r.in.boot()
 		r.invoke("load", "", "")
 		if !r.gated {
@@ -269,14 +280,10 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Release(int64(codeBytes + mapBytes))
 	memory := r.in.memory.bytes()[stackBytes:]
-	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, charged: int64(len(memory) + 2*mapBytes), refs: 1, deferredBy: p.deferredBy}
-	if err := p.engine.checkPoolSize(2 * (r.charged + img.charged)); err != nil {
-		return nil, err
-	}
-	if !p.engine.Reserve(p.source.Org, img.charged) {
-		return nil, ErrOverloaded
+	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, budget: p.newBudget(), footprint: int64(len(memory) + 2*mapBytes), refs: 1, deferredBy: p.deferredBy}
+	if img.footprint > p.engine.config.CacheBytes {
+		return nil, &Exception{Message: fmt.Sprintf("the loaded bundle is too large for this server; remove imports, or raise --functions-mb above %d", 3*img.footprint>>20)}
 	}
 	if img.size >= minMappedBytes {
 		if img.file = newMemoryFile(memory); img.file != nil {
@@ -290,12 +297,6 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 	return img, nil
 }
 
-func (p *Program) discardIdle(in *instance) {
-	size := in.footprint()
-	in.close()
-	p.engine.Release(p.source.Org, size)
-}
-
 // The following methods require engine.mu.
 
 func (p *Program) unref(img *image) {
@@ -303,7 +304,7 @@ func (p *Program) unref(img *image) {
 		if img.file != nil {
 			img.file.Close()
 		}
-		p.engine.Release(p.source.Org, img.charged)
+		img.budget.Close()
 	}
 }
 
@@ -314,15 +315,19 @@ func (p *Program) popIdle() *instance {
 	}
 	in := p.idle[last]
 	p.idle[last], p.idle = nil, p.idle[:last]
+	p.engine.idleBytes -= in.footprint()
 	return in
 }
 
 func (p *Program) dropImage() {
 	for len(p.idle) > 0 {
-		p.discardIdle(p.popIdle())
+		p.popIdle().close()
 	}
 	if p.image != nil {
 		p.engine.cached.Remove(p.element)
+		p.engine.imageBytes -= p.image.footprint
+		// Until its last run ends, the image delays the organization's further loads and runs.
+		p.image.budget.Overdraw(int(p.image.footprint))
 		p.unref(p.image)
 		p.image, p.element = nil, nil
 	}

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
@@ -29,15 +27,17 @@ type Host func(ctx context.Context, run *Run, op, payload string) (string, error
 
 // Options configures a run.
 type Options struct {
-	Client fairshare.Client // the caller's address, for scheduling within the organization
-	CPU    time.Duration    // limit on the total CPU time of all calls; required
+	Budget *fairshare.Budget // pays for the run; nil means no limits
+	CPU    time.Duration     // limit on the total CPU time of all calls; required
 	Host   Host
 	// Console receives console output. The level is "debug", "log", "info", "warn" or "error", or
 	// "unhandled" for a rejected promise that has no handler at the end of a call. It may be nil.
 	Console func(level, text string)
-	// Background marks a run that may wait for a long time. Together, an organization's background
-	// runs get a quarter of the pool, which is half of its largest share. They return the memory of
-	// their stack between calls.
+	// Retained, which may be nil, returns the bytes that the run's owner currently keeps for it. They
+	// are charged in each [Run.Check], and so after each call of the host. It must be fast.
+	Retained func() int
+	// Background marks a run that may wait for a long time. Between calls, it is not charged for its
+	// stack or for the pages that it shares with the snapshot.
 	Background bool
 }
 
@@ -45,16 +45,14 @@ type Options struct {
 type Run struct {
 	program   *Program
 	options   Options
-	org       *organization
 	image     *image // nil in the run that loads the bundle
 	sourceMap *sourceMap
 	in        *instance
 	err       error // reason why the run has stopped
-	charged   int64 // bytes held in the pool
+	memory    runMemory
 	created   time.Time
 	started   bool
 	parked    bool // the memory of the stack has been returned
-	closed    bool
 	loading   bool
 	gated     bool   // the bundle may import gateModule
 	code      string // the bundle, while it is loading
@@ -65,33 +63,36 @@ type Run struct {
 	cpu      time.Duration // CPU time used before cpuMark
 	setupCPU time.Duration // see [Run.SetupCPU]
 
-	// The following fields describe the current entry.
-	ctx         context.Context // nil outside of an entry
+	// The following fields describe the current or most recent entry.
+	ctx         context.Context
+	entered     bool
 	hasSlot     bool
 	inHost      bool
 	cpuMark     time.Duration // reading of the thread's CPU clock
 	sliceStart  time.Time
-	nativeStack int64 // bytes charged for the native stack
+	nativeStack int // bytes charged for the native stack
 }
 
 // Start returns a new run, which the caller must close. A background run waits for memory here,
 // until ctx is canceled. Other runs wait for it in their first call. An error in loading the bundle
 // is an [*Exception] or an exceeded limit.
 func (p *Program) Start(ctx context.Context, options Options) (*Run, error) {
-	img, err := p.acquire(ctx)
-	if errors.As(err, new(*randomnessError)) { // The next load defers the top-level code.
-		img, err = p.acquire(ctx)
+	r := p.newRun(options)
+	img, err := p.cachedImage()
+	if img == nil && err == nil {
+		r.fail(ctx, r.options.Budget.Pause(ctx, func() {
+			img, err = p.load(ctx)
+			if errors.As(err, new(*randomnessError)) { // The next load defers the top-level code.
+				img, err = p.load(ctx)
+			}
+		}))
 	}
 	if err != nil {
 		return nil, err
 	}
-	r := p.newRun(options)
 	r.image, r.sourceMap = img, img.sourceMap
 	if options.Background {
-		if err = p.engine.checkPoolSize(4 * int64(stackBytes+img.size+instanceOverhead)); err == nil {
-			err = r.restore(ctx)
-		}
-		if err != nil {
+		if err := r.restore(ctx); err != nil {
 			r.Close()
 			return nil, err
 		}
@@ -103,23 +104,8 @@ func (p *Program) Start(ctx context.Context, options Options) (*Run, error) {
 // CPU slot, so that waiting runs hold no instances, and the most recently used instance is still in
 // the CPU cache.
 func (r *Run) restore(ctx context.Context) error {
-	p, img := r.program, r.image
-	p.engine.mu.Lock()
-	if p.image == img {
-		r.in = p.popIdle()
-	}
-	p.engine.mu.Unlock()
-	if r.in != nil && !r.addBackground(r.in.footprint()) {
-		p.discardIdle(r.in)
-		r.in = nil
-	}
-	if r.in != nil {
-		r.in.run = r
-		r.charged += r.in.footprint()
-		if !r.in.stackIsZero {
-			clearSparse(r.in.memory.bytes()[:stackBytes])
-		}
-	} else if err := r.instantiate(ctx, stackBytes+img.size); err != nil {
+	img := r.image
+	if err := r.instantiate(ctx, stackBytes+img.size); err != nil {
 		return err
 	}
 	if err := img.copyTo(r.in.memory.bytes()[stackBytes:]); err != nil {
@@ -143,16 +129,10 @@ func clearSparse(memory []byte) {
 }
 
 func (p *Program) newRun(options Options) *Run {
-	e := p.engine
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	org := e.orgs[p.source.Org]
-	if org == nil {
-		org = &organization{slots: fairshare.NewQueue(e.config.Slots, maxWaiters)}
-		e.orgs[p.source.Org] = org
+	if options.Budget == nil {
+		options.Budget = new(fairshare.Budget)
 	}
-	org.runs++
-	return &Run{program: p, options: options, org: org, created: time.Now()}
+	return &Run{program: p, options: options, memory: runMemory{held: options.Budget.Reservation(0)}, created: time.Now()}
 }
 
 // Call calls the default export of "trellis:main" with op and payload, and then runs all pending
@@ -175,38 +155,36 @@ func (r *Run) Call(ctx context.Context, op, payload string) error {
 
 // enter runs f, which may call the guest, with a CPU slot. It converts panics to errors.
 func (r *Run) enter(ctx context.Context, f func()) (err error) {
-	if r.ctx != nil {
+	if r.entered {
 		return fmt.Errorf("%w: the run was entered recursively", ErrInternal)
 	}
 	if r.err != nil {
 		return r.err
 	}
-	r.ctx = ctx
+	r.ctx, r.entered = ctx, true
+	r.options.Budget.Begin()
 	defer func() {
 		if p := recover(); p != nil {
 			r.err = r.classify(p)
 		}
-		r.releaseSlot()
 		if r.nativeStack > 0 {
 			clear(r.in.functions) // Each function retains the native stack that it has grown.
-			r.Release(r.nativeStack)
 			r.nativeStack = 0
 		}
-		if r.options.Background && !r.parked && unix.Madvise(r.in.memory.bytes()[:stackBytes], unix.MADV_DONTNEED) == nil {
-			r.Release(stackBytes)
-			r.parked = true
+		if r.options.Background && r.err == nil {
+			r.park()
 		}
-		r.ctx, err = nil, r.err
+		r.stopClock()
+		r.options.Budget.End()
+		r.entered, err = false, r.err
 	}()
-	if r.parked {
-		abortOn(r.program.engine.waitFor(ctx, func() bool { return r.Charge(stackBytes) == nil }))
-		r.parked = false
-	}
-	abortOn(r.acquireSlot())
+	r.fail(ctx, r.options.Budget.Acquire(ctx))
+	abortOn(r.err)
 	if r.in == nil {
 		abortOn(r.restore(ctx))
-		r.cpu, r.cpuMark = 0, threadCPU() // The limit does not include the restore.
 	}
+	r.parked, r.memory.linear = false, r.in.memory.size
+	r.startClock()
 	abortOn(r.Check())
 	r.in.depthLimit.Set(depthStep)
 	f()
@@ -229,49 +207,8 @@ func (r *Run) classify(p any) error {
 	return fmt.Errorf("%w: %v", ErrInternal, p)
 }
 
-// Charge reserves n bytes for the run until [Run.Release] or [Run.Close]. It does not block, and
-// returns [ErrOverloaded] if the organization's share is exhausted.
-func (r *Run) Charge(n int64) error {
-	e := r.program.engine
-	if r.closed {
-		return ErrClosed
-	}
-	if !r.addBackground(n) {
-		return ErrOverloaded
-	}
-	if !e.Reserve(r.program.source.Org, n) {
-		r.addBackground(-n)
-		return ErrOverloaded
-	}
-	r.charged += n
-	return nil
-}
-
-// Release returns bytes that [Run.Charge] reserved.
-func (r *Run) Release(n int64) {
-	n = min(n, r.charged)
-	r.charged -= n
-	r.addBackground(-n)
-	r.program.engine.Release(r.program.source.Org, n)
-}
-
-func (r *Run) addBackground(n int64) bool {
-	if !r.options.Background {
-		return true
-	}
-	e := r.program.engine
-	limit := e.config.Memory / 4
-	if r.parked && r.ctx == nil { // Keep one stack free; otherwise no run could resume and release memory.
-		limit -= stackBytes
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if n > 0 && r.org.background+n > limit {
-		return false
-	}
-	r.org.background += n
-	return true
-}
+// SetCPULimit replaces [Options.CPU].
+func (r *Run) SetCPULimit(limit time.Duration) { r.options.CPU = limit }
 
 // MapStack maps the stack frames in text to the original source and removes trusted frames. It
 // truncates text to [MaxConsoleBytes].
@@ -281,31 +218,31 @@ func (r *Run) MapStack(text string) string {
 
 // Close stops the run and releases its memory. It must not be called during [Run.Call].
 func (r *Run) Close() {
-	if r.closed {
-		return
-	}
+	r.freeInstance()
+	r.memory.held.Release()
+}
+
+// Stop is like [Run.Close], but [Options.Retained] stays charged until the run is closed.
+func (r *Run) Stop() {
+	r.freeInstance()
+	r.memory.held.Shrink(r.retained())
+}
+
+func (r *Run) freeInstance() {
 	p, e := r.program, r.program.engine
 	// An instance that has not trapped has its initial stack pointer and call depth.
 	reusable := r.err == nil && r.in != nil && r.image != nil && r.in.memory.size == stackBytes+r.image.size
-	if reusable && r.parked { // An idle instance is charged for its stack.
-		reusable = r.Charge(stackBytes) == nil
-	}
-	r.closed, r.err = true, ErrClosed
+	r.err = ErrClosed
 	e.mu.Lock()
-	if reusable && p.image == r.image && len(p.idle) < 4*e.config.Slots {
-		r.charged -= r.in.footprint()
-		if r.options.Background {
-			r.org.background -= r.in.footprint()
-		}
+	if reusable && p.image == r.image && len(p.idle) < 4*fairshare.NumCPU {
+		e.idleBytes += r.in.footprint()
 		// Only Linux guarantees that returned pages read as zero.
 		r.in.run, r.in.stackIsZero = nil, r.parked && runtime.GOOS == "linux"
 		p.idle, r.in = append(p.idle, r.in), nil
+		e.trimCache()
 	}
 	if r.image != nil {
 		p.unref(r.image)
-	}
-	if r.org.runs--; r.org.runs == 0 {
-		delete(e.orgs, p.source.Org)
 	}
 	e.mu.Unlock()
 	if r.in != nil {
@@ -313,5 +250,4 @@ func (r *Run) Close() {
 		r.in = nil
 	}
 	r.image, r.sourceMap = nil, nil // The owner may keep the run after the image is evicted.
-	r.Release(r.charged)
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/testutil/leaktest"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -32,14 +33,16 @@ const evalBundle = `import { host } from 'trellis'; export default code => eval(
 // newEngine returns an engine that must have released all memory at the end of the test.
 func newEngine(tb testing.TB, memory int64) *Engine {
 	tb.Helper()
-	e, err := New(Config{Memory: memory, Slots: 1})
+	resources := fairshare.NewResources(2*memory, nil)
+	resources.CPU = fairshare.NewQueue(1)
+	e, err := New(Config{Resources: resources, CacheBytes: memory / 4})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
 		e.Close()
-		if e.pool.Used() != 0 || e.instances.Load() != 0 || len(e.orgs) != 0 {
-			tb.Errorf("leaked %d bytes, %d instances and %d organizations", e.pool.Used(), e.instances.Load(), len(e.orgs))
+		if resources.Memory.Used() != 0 || e.instances.Load() != 0 || e.cachedBytes() != 0 {
+			tb.Errorf("leaked %d bytes, %d instances and %d cached bytes", resources.Memory.Used(), e.instances.Load(), e.cachedBytes())
 		}
 	})
 	return e
@@ -77,7 +80,7 @@ func evaluate(p *Program, cpu time.Duration, code string) (string, error) {
 		}
 		return payload, nil
 	}
-	r, err := p.Start(context.Background(), Options{CPU: cpu, Host: host, Console: func(level, text string) { fmt.Fprintf(&out, "%s: %s|", level, text) }})
+	r, err := p.Start(context.Background(), Options{Budget: p.newBudget(), CPU: cpu, Host: host, Console: func(level, text string) { fmt.Fprintf(&out, "%s: %s|", level, text) }})
 	if err != nil {
 		return "", err
 	}
@@ -185,7 +188,7 @@ func TestAttacksAreStopped(t *testing.T) {
 	}
 }
 
-// The first run never ends by itself and the engine has one slot, so the test finishes only if the
+// The first run never ends by itself and a client has one slot, so the test finishes only if the
 // run yields to the garbage collector and to other organizations and runs.
 func TestEndlessBuiltinBlocksNothing(t *testing.T) {
 	e := newEngine(t, 512<<20)
@@ -193,7 +196,7 @@ func TestEndlessBuiltinBlocksNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	started := make(chan struct{})
-	r, err := hog.Start(ctx, Options{CPU: time.Hour, Host: func(context.Context, *Run, string, string) (string, error) { close(started); return "", nil }})
+	r, err := hog.Start(ctx, Options{Budget: hog.newBudget(), CPU: time.Hour, Host: func(context.Context, *Run, string, string) (string, error) { close(started); return "", nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,10 +234,10 @@ func TestRunsStartFreshDespiteEviction(t *testing.T) {
 	}
 }
 
-func TestBackgroundRunsKeepStateAndLeaveMemory(t *testing.T) {
+func TestBackgroundRunsKeepStateWithinTheirBudget(t *testing.T) {
 	p := evaluator(t, newEngine(t, 32<<20), 1)
 	var result atomic.Value
-	r, err := p.Start(t.Context(), Options{CPU: time.Minute, Background: true, Host: func(_ context.Context, r *Run, _, payload string) (string, error) {
+	r, err := p.Start(t.Context(), Options{Budget: p.newBudget(), CPU: time.Minute, Background: true, Host: func(_ context.Context, r *Run, _, payload string) (string, error) {
 		return "", r.Block(func() { result.Store(payload) })
 	}})
 	if err != nil {
@@ -244,8 +247,8 @@ func TestBackgroundRunsKeepStateAndLeaveMemory(t *testing.T) {
 	if err := errors.Join(r.Call(t.Context(), "", `globalThis.n = 1`), r.Call(t.Context(), "", `n + 1`)); err != nil || result.Load() != "2" {
 		t.Fatalf("got %v, %v", result.Load(), err)
 	}
-	if err := r.Charge(8 << 20); !errors.Is(err, ErrOverloaded) {
-		t.Errorf("got %v; want %v", err, ErrOverloaded)
+	if err := r.Charge(32 << 20); !errors.Is(err, ErrMemory) {
+		t.Errorf("got %v; want %v", err, ErrMemory)
 	}
 }
 
@@ -254,7 +257,7 @@ func TestBackgroundRunsReuseAFreshInstance(t *testing.T) {
 	instances := map[*instance]bool{}
 	for range 3 {
 		var result string
-		r, err := p.Start(t.Context(), Options{CPU: time.Minute, Background: true, Host: func(_ context.Context, _ *Run, _, payload string) (string, error) {
+		r, err := p.Start(t.Context(), Options{Budget: p.newBudget(), CPU: time.Minute, Background: true, Host: func(_ context.Context, _ *Run, _, payload string) (string, error) {
 			result = payload
 			return "", nil
 		}})
@@ -262,14 +265,14 @@ func TestBackgroundRunsReuseAFreshInstance(t *testing.T) {
 			t.Fatal(err)
 		}
 		instances[r.in] = true
-		if r.org.background != r.in.footprint() || strings.Trim(string(r.in.memory.bytes()[:stackBytes]), "\x00") != "" {
-			t.Errorf("the instance is charged %d of %d bytes, or its stack is not clear", r.org.background, r.in.footprint())
+		if int64(r.options.Budget.Used()) < r.in.footprint() || strings.Trim(string(r.in.memory.bytes()[:stackBytes]), "\x00") != "" {
+			t.Errorf("the instance is charged %d of %d bytes, or its stack is not clear", r.options.Budget.Used(), r.in.footprint())
 		}
 		if err := r.Call(t.Context(), "", `globalThis.n = (globalThis.n ?? 0) + 1`); err != nil || result != "1" {
 			t.Errorf("got %q, %v; want 1", result, err)
 		}
-		if r.Close(); r.org.background != 0 {
-			t.Errorf("%d bytes of background memory are still charged", r.org.background)
+		if r.Close(); r.options.Budget.Used() != 0 {
+			t.Errorf("%d bytes of background memory are still charged", r.options.Budget.Used())
 		}
 	}
 	if len(instances) != 1 {

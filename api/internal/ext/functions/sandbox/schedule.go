@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 const (
@@ -29,30 +27,20 @@ func threadCPU() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// acquireSlot waits among the organization's clients and then among organizations. The goroutine is
-// locked to its thread while it holds the slot, so that the thread's clock measures only this run.
-func (r *Run) acquireSlot() error {
-	if !r.org.slots.Enter(r.ctx, r.options.Client, 1) {
-		return waitError(r.ctx)
-	}
-	if !r.program.engine.slots.Enter(r.ctx, fairshare.ID(r.program.source.Org), 1) {
-		r.org.slots.Leave(r.options.Client, 1)
-		return waitError(r.ctx)
-	}
+// startClock locks the goroutine to its thread, so that the thread's clock measures only this run.
+// The run must have a CPU slot.
+func (r *Run) startClock() {
 	runtime.LockOSThread()
 	r.hasSlot, r.sliceStart = true, time.Now()
 	r.cpuMark = threadCPU()
-	return nil
 }
 
-func (r *Run) releaseSlot() {
+func (r *Run) stopClock() {
 	if !r.hasSlot {
 		return
 	}
 	r.cpu, r.hasSlot = r.CPU(), false
 	runtime.UnlockOSThread()
-	r.program.engine.slots.Leave(fairshare.ID(r.program.source.Org), 1)
-	r.org.slots.Leave(r.options.Client, 1)
 }
 
 // CPU returns the CPU time that the run has used.
@@ -63,8 +51,8 @@ func (r *Run) CPU() time.Duration {
 	return r.cpu + threadCPU() - r.cpuMark
 }
 
-// Check enforces the run's limits and passes the CPU slot on if the time slice is over. A [Host]
-// should call it regularly during long computations. An error aborts the run.
+// Check enforces the run's limits, charges its memory, and passes the CPU slot on after each time
+// slice. A [Host] should call it regularly during long computations. An error aborts the run.
 func (r *Run) Check() error {
 	switch {
 	case r.err != nil || !r.hasSlot:
@@ -72,6 +60,7 @@ func (r *Run) Check() error {
 		r.err = ErrClosed
 	case r.ctx.Err() != nil:
 		r.err = fmt.Errorf("%w: %w", ErrCanceled, r.ctx.Err())
+	case r.updateCharge(r.ctx) != nil:
 	case r.cpu+time.Since(r.sliceStart) < r.options.CPU && time.Since(r.sliceStart) < timeSlice:
 		// CPU time cannot exceed elapsed time, so the system call is unnecessary.
 	case r.CPU() >= r.options.CPU:
@@ -86,10 +75,10 @@ func (r *Run) Check() error {
 // calls it on the goroutine on which the Host was called. An error aborts the run.
 func (r *Run) Block(f func()) error {
 	held := r.hasSlot
-	r.releaseSlot()
-	f()
+	r.stopClock()
+	r.fail(r.ctx, r.options.Budget.Pause(r.ctx, f))
 	if held && r.err == nil {
-		r.err = r.acquireSlot()
+		r.startClock()
 	}
 	return r.err
 }
@@ -112,7 +101,6 @@ func (r *Run) tick() {
 		if limit >= maxDepth {
 			abortOn(ErrStack)
 		}
-		abortOn(r.Charge(depthStep * frameBytes))
 		r.nativeStack += depthStep * frameBytes
 		r.in.depthLimit.Set(uint64(limit + depthStep))
 	}

@@ -3,7 +3,6 @@ package sandbox
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 )
@@ -38,11 +37,8 @@ func TestDeferredCodeReportsItsCost(t *testing.T) {
 		}
 		err = r.Call(t.Context(), "", "1")
 		r.Close()
-		if background && (err == nil || !strings.Contains(err.Error(), "--functions-mb")) {
-			t.Errorf("background run: got %v, want advice to enlarge the pool", err)
-		}
-		if !background && (err != nil || r.SetupCPU() == 0) {
-			t.Errorf("foreground run: got %v and a setup time of %v", err, r.SetupCPU())
+		if err != nil || r.SetupCPU() == 0 {
+			t.Errorf("background %t: got %v and a setup time of %v", background, err, r.SetupCPU())
 		}
 	}
 }

@@ -3,7 +3,6 @@ package anonymous
 import (
 	"cmp"
 	"context"
-	"math"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -46,24 +45,22 @@ type anonymousMarker struct {
 // creator limits and serializes the creation of anonymous users.
 type creator struct {
 	limit *throttle.Window // counts the users created per IP address
-	locks *fairshare.Queue // has one slot for each application
+	locks fairshare.Locks[entity.AppID]
 }
 
 func newCreator(maxTracked int) *creator {
-	cr := &creator{limit: throttle.NewWindow(anonymousPerHour, time.Hour, maxTracked), locks: fairshare.NewQueue(math.MaxInt32, math.MaxInt32)}
-	cr.locks.SetClientLimit(1)
-	return cr
+	return &creator{limit: throttle.NewWindow(anonymousPerHour, time.Hour, maxTracked)}
 }
 
 // serialize calls f while no other creation of the application runs on this node, because they all
 // update the same counter. Applications must not share a lock, because f waits for a write, which
 // its application can delay.
 func (cr *creator) serialize(ctx context.Context, app entity.AppID, f func() error) error {
-	client := fairshare.Client{}.In(uint32(app))
-	if !cr.locks.Enter(ctx, client, 1) {
+	ticket := cr.locks.Acquire(ctx, fairshare.Site(auth.AddressOf(ctx)), []entity.AppID{app})
+	if ticket == nil {
 		return fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent anonymous sign-ins; retry later")
 	}
-	defer cr.locks.Leave(client, 1)
+	defer ticket.Release()
 	return f()
 }
 

@@ -17,18 +17,12 @@ import (
 
 // NewClient returns a value for [Config.Client] that contacts providers through all.
 func NewClient(all *idp.Tenants, log *slog.Logger) Client {
-	calls := fairshare.NewQueue(maxProviderCalls, maxProviderWaiters)
-	calls.SetStrictLimits(maxProviderCalls/4, maxProviderCalls/4)
-	calls.SetOrganizationLimit(maxProviderCalls / 2) // An organization chooses its providers, which can be slow.
-	return &tenants{all, log, calls}
+	return &tenants{all, log, fairshare.NewQueue(maxProviderCalls / 2)}
 }
 
-// Limits on the concurrent calls of a node to the identity providers of applications. Each call can
-// hold a response of the maximum size.
-const (
-	maxProviderCalls   = 64
-	maxProviderWaiters = 4096
-)
+// maxProviderCalls limits the concurrent calls of a node to the identity providers of applications.
+// Each call can hold a response of the maximum size.
+const maxProviderCalls = 64
 
 // tenants implements [Client] for identity providers that are configured per application.
 type tenants struct {
@@ -40,10 +34,10 @@ type tenants struct {
 // enter waits until the request may call a provider. The caller must call leave afterward.
 func (t *tenants) enter(ctx context.Context) (leave func(), err error) {
 	client := wire.ClientIn(ctx)
-	if !t.calls.Enter(ctx, client, 1) {
+	if !t.calls.Enter(ctx, client) {
 		return nil, fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent sign-ins with identity providers; retry later")
 	}
-	return func() { t.calls.Leave(client, 1) }, nil
+	return func() { t.calls.Leave(client) }, nil
 }
 
 // Check implements [Client].

@@ -17,7 +17,9 @@ func TestProviderCallsNeedSlot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all.(*tenants).calls.Enter(t.Context(), fairshare.Client{}.In(1), maxProviderCalls)
+	for range maxProviderCalls / 2 {
+		all.(*tenants).calls.Enter(t.Context(), fairshare.Client{})
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	p := &Provider{Issuer: "https://issuer.example", ClientIDs: []string{"client"}}
@@ -36,10 +38,10 @@ func TestSlowProviderLeavesSlotsForOthers(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // Fail instead of waiting.
 	for i := range byte(maxProviderCalls) {
-		calls.Enter(ctx, fairshare.Address(netip.AddrFrom4([4]byte{192, 0, 2, i})).For(organization), 1)
-		calls.Enter(ctx, fairshare.Address(netip.AddrFrom16([16]byte{0: 0x20, 7: i})).For(entity.NewID()), 1)
+		calls.Enter(ctx, fairshare.Address(netip.AddrFrom4([4]byte{192, 0, 2, i})).For(organization))
+		calls.Enter(ctx, fairshare.Address(netip.AddrFrom16([16]byte{0: 0x20, 7: i})).For(entity.NewID()))
 	}
-	if !calls.Enter(ctx, fairshare.Address(netip.MustParseAddr("198.51.100.1")).For(entity.NewID()), 1) {
+	if !calls.Enter(ctx, fairshare.Address(netip.MustParseAddr("198.51.100.1")).For(entity.NewID())) {
 		t.Error("one organization and one site took all slots")
 	}
 }

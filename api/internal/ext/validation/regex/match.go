@@ -28,6 +28,7 @@ type Matcher struct {
 	generation uint64
 	active     []int32 // instructions to run at the current position
 	advanced   []int32 // instructions to run at the next position
+	tables     []byte  // see [Matcher.table]
 
 	// State of a backtracking match.
 	slots  []int32
@@ -49,7 +50,7 @@ func (p *Program) MatchMemory(textBytes int) int {
 	if p.slots > 0 {
 		return stack + 8*int(p.slots) + 20*p.frameLimit(textBytes)
 	}
-	return stack + 32*len(p.code)
+	return stack + 32*len(p.code) + len(p.tables)*(textBytes/8+1)
 }
 
 // Match reports whether text contains a match of p. It returns [ErrTooComplex] if the result is
@@ -65,7 +66,8 @@ func (m *Matcher) Match(p *Program, text []byte, meter Meter) (matched bool, err
 			m.visited = make([]uint64, len(p.code))
 			m.steps += len(p.code) / 4
 		}
-		matched = m.simulate(p.start, 0, false, anchored)
+		m.fillTables()
+		matched = m.simulate(p.start, 0, false, anchored, nil)
 	}
 	if m.stopped || !meter(m.steps) {
 		return false, ErrTooComplex
@@ -112,8 +114,26 @@ func (m *Matcher) holds(i *instruction, position int32) bool {
 	return (m.contains(i.class, before) != m.contains(i.class, r)) != i.negated
 }
 
-// simulate runs the NFA at start. It runs each instruction at most once for each position.
-func (m *Matcher) simulate(start, position int32, backward, anchored bool) bool {
+// table returns the bit set of the positions at which the lookaround of a [table] matches.
+func (m *Matcher) table(i int) []byte {
+	size := len(m.text)/8 + 1
+	return m.tables[i*size:][:size]
+}
+
+func (m *Matcher) fillTables() {
+	m.tables = make([]byte, len(m.program.tables)*(len(m.text)/8+1))
+	for i, t := range m.program.tables {
+		var position int32
+		if t.backward {
+			position = int32(len(m.text))
+		}
+		m.simulate(t.start, position, t.backward, false, m.table(i))
+	}
+}
+
+// simulate runs the NFA at start. It runs each instruction at most once for each position. If ends
+// is not nil, it adds the end of every match to that bit set instead of returning at the first.
+func (m *Matcher) simulate(start, position int32, backward, anchored bool, ends []byte) bool {
 	code, activeBase, advancedBase := m.program.code, len(m.active), len(m.advanced)
 	m.active = append(m.active, start)
 	for len(m.active) > activeBase {
@@ -127,7 +147,7 @@ func (m *Matcher) simulate(start, position int32, backward, anchored bool) bool 
 			for ok := true; ok && m.visited[pc] != generation; pc = code[pc].next {
 				m.visited[pc] = generation
 				switch i := &code[pc]; {
-				case !m.step(), i.op == opMatch:
+				case !m.step(), i.op == opMatch && ends == nil:
 					m.active, m.advanced = m.active[:activeBase], m.advanced[:advancedBase]
 					return !m.stopped
 				case i.op == opClass:
@@ -137,7 +157,12 @@ func (m *Matcher) simulate(start, position int32, backward, anchored bool) bool 
 				case i.op == opSplit:
 					m.active = append(m.active, i.arg)
 				case i.op == opLookahead, i.op == opLookbehind:
-					ok = m.simulate(i.arg, position, i.op == opLookbehind, true) != i.negated
+					ok = m.simulate(i.arg, position, i.op == opLookbehind, true, nil) != i.negated
+				case i.op == opTable:
+					ok = (m.table(int(i.arg))[position/8]&(1<<(position%8)) != 0) != i.negated
+				case i.op == opMatch:
+					ends[position/8] |= 1 << (position % 8)
+					ok = false
 				default:
 					ok = m.holds(i, position)
 				}

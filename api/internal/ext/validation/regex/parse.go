@@ -20,6 +20,7 @@ type node struct {
 	op       opcode
 	negated  bool // for lookarounds and word boundaries
 	lazy     bool
+	hasLoop  bool // whether it contains an unbounded repetition; set by the compiler
 	class    *class
 	children []*node
 	min, max int32 // bounds of a repetition

@@ -5,13 +5,14 @@
 // is valid only in Go's syntax has Go's meaning, because stored schemas may use that syntax.
 //
 // An expression without backreferences runs as a nondeterministic finite automaton (NFA), in
-// linear time unless it has lookarounds. Only expressions with backreferences backtrack. See
+// linear time unless it has many lookarounds. Only expressions with backreferences backtrack. See
 // docs/decisions/0152-meter-patterns-and-recursive-schemas.md.
 package regex
 
 import (
 	"errors"
 	"regexp/syntax"
+	"slices"
 )
 
 // Meter accounts for steps of work of roughly 10 ns each. It may block, and it returns false if
@@ -47,6 +48,7 @@ const (
 	opSave     // stores the position in the slot arg
 	opClear    // resets the slot arg
 	opProgress // asserts that the position differs from the slot arg
+	opTable    // looks up the position in the results of the lookaround Program.tables[arg]
 	opMatch
 )
 
@@ -91,18 +93,31 @@ type Program struct {
 	slots       int32 // number of positions that a backtracking match records; 0 for an NFA
 	classBytes  int
 	lookarounds int
+	tables      []table // inner lookarounds precede outer ones
+}
+
+// maxTables limits the memory for the results of lookarounds, which need a bit for each position.
+const maxTables = 16
+
+// table is a lookaround that is evaluated for all positions in one pass, because a run at each
+// position would take quadratic time. Its code runs in the opposite direction, so it ends at the
+// positions for which the lookaround matches.
+type table struct {
+	start    int32
+	backward bool
 }
 
 // Size returns the number of instructions.
 func (p *Program) Size() int { return len(p.code) }
 
 // Retained returns an upper bound on the memory of the program, in bytes.
-func (p *Program) Retained() int { return 128 + 24*cap(p.code) + p.classBytes }
+func (p *Program) Retained() int { return 128 + 24*cap(p.code) + 8*cap(p.tables) + p.classBytes }
 
 // Compile returns a program of at most maxSize instructions, or [ErrTooComplex].
 func (s *Syntax) Compile(maxSize int, meter Meter) (*Program, error) {
 	c := compiler{Program: &Program{slots: 2 * s.groups}, maxSize: maxSize, meter: meter}
 	c.measure(s.root)
+	c.anchored = anchoredLookaheads(s.root)
 	if c.start = c.compile(s.root, c.emit(instruction{op: opMatch}), false); !c.charge() {
 		return nil, ErrTooComplex
 	}
@@ -112,9 +127,26 @@ func (s *Syntax) Compile(maxSize int, meter Meter) (*Program, error) {
 // compiler emits the instructions for each node after those of its successor.
 type compiler struct {
 	*Program
-	maxSize int
-	meter   Meter
-	failed  bool
+	maxSize    int
+	meter      Meter
+	failed     bool
+	anchored   []*node // lookaheads that run only once
+	tableCount int     // includes the tables that are being compiled
+}
+
+// anchoredLookaheads returns the first lookaheads that directly follow a leading "^".
+func anchoredLookaheads(root *node) []*node {
+	if root.op != opAlternatives || root.children[0].op != opSequence {
+		return nil
+	}
+	terms, end := root.children[0].children, 1
+	if len(terms) == 0 || terms[0].op != opStart || len(terms[0].class.spans) > 0 {
+		return nil
+	}
+	for end < min(len(terms), maxTables) && terms[end].op == opLookahead {
+		end++
+	}
+	return terms[1:end]
 }
 
 func (c *compiler) measure(n *node) {
@@ -123,6 +155,7 @@ func (c *compiler) measure(n *node) {
 	}
 	for _, child := range n.children {
 		c.measure(child)
+		n.hasLoop = n.hasLoop || child.hasLoop || n.max == unbounded
 	}
 }
 
@@ -166,6 +199,13 @@ func (c *compiler) compile(n *node, next int32, backward bool) int32 {
 		body := c.compile(n.children[0], c.emit(instruction{op: opSave, arg: 2*n.group + 1, next: next}), backward)
 		return c.emit(instruction{op: opSave, arg: 2 * n.group, next: body})
 	case opLookahead, opLookbehind:
+		if c.slots == 0 && n.hasLoop && c.tableCount < maxTables && !slices.Contains(c.anchored, n) {
+			c.tableCount++
+			t := table{backward: n.op == opLookahead}
+			t.start = c.compile(n.children[0], c.emit(instruction{op: opMatch}), t.backward)
+			c.tables = append(c.tables, t)
+			return c.emit(instruction{op: opTable, negated: n.negated, arg: int32(len(c.tables) - 1), next: next})
+		}
 		c.lookarounds++
 		body := c.compile(n.children[0], c.emit(instruction{op: opMatch}), n.op == opLookbehind)
 		return c.emit(instruction{op: n.op, negated: n.negated, arg: body, next: next})

@@ -33,6 +33,7 @@ func match(pattern, text string, steps int) (bool, error) {
 
 var examples = []struct{ pattern, match, mismatch string }{
 	{`^(?=.*\d)(?!.*\s).{4,}$`, "abc1", "ab 1"},
+	{`é(?=.*(?<!a+)\d$)(?!b+)`, "ébéc1", "ébéca1"},
 	{`(?<=\$\d*)(?<!0)5`, "$125", "$105"},
 	{`^(["'])\w*\1$`, `"a"`, `"a'`},
 	{`^(?:(?<q>a)|(?<q>b))\k<q>$`, "bb", "ba"},
@@ -83,7 +84,7 @@ func TestWorkIsLinearOrReported(t *testing.T) {
 	for pattern, want := range map[string]error{
 		`^(a+)+$`: nil, `(a|aa)*b`: nil, `^(?=(a*)*$)`: nil, `^(?:(?!b)\w)*$`: nil, `^a{1,20000}$`: nil,
 		strings.Repeat("(", 20) + "b" + strings.Repeat(")+", 20): nil,
-		`^(a+)+\1$`: ErrTooComplex, `^(?!(a+)+\1$)`: ErrTooComplex, `(?=.*b)`: ErrTooComplex,
+		`^(a+)+\1$`: ErrTooComplex, `^(?!(a+)+\1$)`: ErrTooComplex, `(?=.*b)`: nil, `(?<=b.*)`: nil, `(?=.*!)(?!.*!)`: nil, `^(?=.{500,})b`: nil,
 		`^(?:a()()()()()()()())*\1`: ErrTooComplex, `(?:(?:){99999}){99999999999}`: ErrTooComplex, `(a{999}){999}`: ErrTooComplex,
 	} {
 		if got, err := match(pattern, text, 50*len(text)); got || !errors.Is(err, want) {

@@ -4,7 +4,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -548,12 +547,11 @@ func TestLoginThrottle(t *testing.T) {
 	w.Usable(w.Acme.User, "/acme/shop/users/me")
 }
 
-// TestSignInsAreBounded verifies that sign-ins fail instead of blocking when the hashing queue is
-// full.
-func TestSignInsAreBounded(t *testing.T) {
+// TestSignInsWaitForASlot verifies that a burst of sign-ins from one address is not rejected.
+func TestSignInsWaitForASlot(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorld(t, t.TempDir(), func(c *accounts.Config) {
-		c.BcryptCost, c.PasswordSlots, c.PasswordQueue = 10, 1, 1
+		c.BcryptCost, c.PasswordSlots = 6, 1
 	})
 	var wg sync.WaitGroup
 	results := make([]string, 24)
@@ -568,11 +566,8 @@ func TestSignInsAreBounded(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if !slices.Contains(results, "503 overloaded") || !slices.Contains(results, "400 invalid_grant") {
-		t.Errorf("%v", results)
-	}
 	for _, r := range results {
-		if r != "503 overloaded" && r != "400 invalid_grant" {
+		if r != "400 invalid_grant" {
 			t.Errorf("%v", results)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -188,6 +189,25 @@ func TestSignedURLs(t *testing.T) {
 		r.wantStatus(404, urls[2].Path)
 		waittest.Until(t, "the URL expires", func() bool { return strings.Contains(r.get(short, "").Body, "has expired") })
 	})
+}
+
+// The images need more memory than their files suggest, and together more than the node has.
+func TestGalleryWaitsForMemory(t *testing.T) {
+	apitest.RequireExtension(t, "thumbnail")
+	t.Parallel()
+	r := newClientWithOptions(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.MemoryBytes = 16 << 20 }})
+	r.as(r.Admin).OK("PUT", "/pics/_settings", `{"thumbnails":["20x20"]}`)
+	paths, file := make([]string, 12), photo(t, 800, 600)
+	for i := range paths {
+		paths[i] = fmt.Sprint("/pics/p", i)
+		r.upload("PUT", paths[i], file)
+	}
+	var requests sync.WaitGroup
+	for _, path := range paths {
+		requests.Go(func() { r.wantThumbnail(path+"/_file?thumb=20x20", 20, 20) })
+	}
+	requests.Wait()
+	waittest.Until(t, "all memory is released", func() bool { return r.Resources.Memory.Used() == 0 })
 }
 
 func TestThumbnails(t *testing.T) {

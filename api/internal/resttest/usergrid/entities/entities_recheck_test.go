@@ -182,7 +182,7 @@ func TestWriteByQueryPaysForEntitiesThatGrow(t *testing.T) {
 	t.Parallel()
 	var before atomic.Pointer[func()]
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.API.ResponsesBytes = 1 << 20
+		c.MemoryBytes = 2 << 20
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return racingProposer{p, &before} }
 	}})
 	r := restFor(t, s, s.Admin)
@@ -194,7 +194,7 @@ func TestWriteByQueryPaysForEntitiesThatGrow(t *testing.T) {
 			r.Request("PUT", fmt.Sprint("/carts/c", i), resttest.LargeBody(160<<10))
 		}
 	}))
-	if status, _ := r.keyed("key", "PUT", "/carts?ql=phase+contains+'op*'", `{"done":true}`); status != http.StatusServiceUnavailable {
-		t.Errorf("got status %d, want 503", status)
+	if status, _ := r.keyed("key", "PUT", "/carts?ql=phase+contains+'op*'", `{"done":true}`); status != http.StatusBadRequest {
+		t.Errorf("got status %d, want 400, because the entities exceed the budget before the first write", status)
 	}
 }

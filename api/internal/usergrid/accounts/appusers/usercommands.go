@@ -70,8 +70,7 @@ func serveUserCommand(s *accounts.Accounts, c *entities.Call) (resp *wire.Respon
 	return resp, true, err
 }
 
-// userID returns the UUID of the user that the path identifies. It omits the entity, so that
-// requests do not hold a large profile while they wait.
+// userID returns the UUID of the user that the path identifies.
 func userID(c *entities.Call) (entity.ID, error) {
 	t, err := c.Target(c.Segments()[1])
 	if err != nil {
@@ -80,7 +79,7 @@ func userID(c *entities.Call) (entity.ID, error) {
 	var e entity.Entity
 	var found bool
 	err = c.ReadLatest(func(v *storage.View) error {
-		e, found, err = c.Find(v.Transient(), &t)
+		e, found, err = c.Find(v.Transient(), &t) // The request must not keep a large profile.
 		return err
 	})
 	if err == nil && !found {

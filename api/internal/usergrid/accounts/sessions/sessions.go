@@ -51,9 +51,6 @@ func serveListSessions(c *accounts.Call) (*wire.Response, error) {
 		}
 	}
 	list, next, err := c.Directory.Sessions(ctx, a, from, limit)
-	if err == nil {
-		err = c.Req.ReserveResponse(len(list) * 2 * entity.MaxUserAgent)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -12,10 +12,17 @@ function host(op, payload = '', ErrorType = Error) {
   }
 }
 
-// hint returns the cause of a network error, or advice for the use of a missing global. The global
-// must stay undefined, because packages detect their environment with typeof.
+// causes lists the chain of an error's causes, which may be circular. It omits a message that the
+// previous error already includes.
+function causes({ message, cause }, depth = 0) {
+  if (cause === undefined || cause === null || depth === 4) return ''
+  const text = typeof cause === 'object' ? (cause.message ?? '') : String(cause)
+  return (`${message}`.includes(text) ? '' : `: ${text}`) + causes(cause, depth + 1)
+}
+
+// hint returns advice for the use of a missing global. The global must stay undefined, because
+// packages detect their environment with typeof.
 function hint(error) {
-  if (error.message === 'fetch failed' && error.cause) return `: ${error.cause.message}`
   return error instanceof ReferenceError ? require('hints').hint(error.message) : ''
 }
 
@@ -24,7 +31,7 @@ function describe(thrown) {
   try {
     if (thrown instanceof Error)
       return {
-        message: `${thrown.name}: ${thrown.message}${hint(thrown)}`,
+        message: `${thrown.name}: ${thrown.message}${hint(thrown)}${causes(thrown)}`,
         stack: `${thrown.stack ?? ''}`,
       }
     return { message: format([thrown]), stack: '' }

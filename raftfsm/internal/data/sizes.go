@@ -1,6 +1,8 @@
 package data
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -8,6 +10,23 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
+
+// checkUserSize rejects a user's or guest's write that makes an entity exceed both
+// [entity.Model.EntityBytes] and its former properties, which are nil for a new entity.
+func checkUserSize(tx *Tx, c *catalog.Collection, former []byte, e *entity.Entity) error {
+	limit := cmp.Or(c.Settings.Model.EntityBytes, entity.DefaultEntityBytes)
+	if tx.Protocol < 13 || !tx.FromUser || uint64(len(e.JSON)) <= limit || len(e.JSON) <= len(former) {
+		return nil
+	}
+	if c.Settings.Model.EntityBytes == 0 {
+		if _, owned, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch); err != nil || !owned {
+			return err
+		}
+	}
+	// The message omits the size, which includes hidden properties.
+	return command.Reject(fault.EntityTooLarge,
+		"entity exceeds the %d bytes that the setting entityBytes of collection %s allows for users and guests; store large data in a file", limit, c.Name)
+}
 
 // checkGuestSize rejects a guest's write of a user or device that, together with its file, exceeds
 // [entity.Model.GuestBytes]. An anonymous user counts as a guest.

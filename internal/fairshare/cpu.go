@@ -1,0 +1,134 @@
+package fairshare
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fault"
+)
+
+const (
+	// FreeCompute is the number of bytes that a budget may process without a CPU slot.
+	FreeCompute = 128 << 10
+	// urgentInterval is the interval at which paused work checks whether urgent work has finished.
+	urgentInterval = 10 * time.Millisecond
+)
+
+// ErrNoCPU is the error of work that has stopped waiting for a CPU slot.
+var ErrNoCPU error = fault.New(fault.Overloaded, "not enough CPU time for the request; retry later")
+
+// Compute calls f, which does CPU-bound work on size bytes, between [Budget.Begin] and
+// [Budget.End]. Once the budget has processed [FreeCompute] bytes, it first waits for a CPU slot.
+// It returns the error from f, or [ErrNoCPU] if ctx is canceled first.
+func (b *Budget) Compute(ctx context.Context, size int, f func() error) error {
+	b.cpu.Lock()
+	b.cpu.depth++
+	b.cpu.bytes += min(size, FreeCompute+1)
+	needsSlot := b.cpu.bytes > FreeCompute && !b.cpu.hasSlot
+	b.cpu.Unlock()
+	defer b.End()
+	if needsSlot {
+		b.awaitUrgent(ctx)
+		if err := b.Acquire(ctx); err != nil {
+			return err
+		}
+	}
+	return f()
+}
+
+// Begin starts a computation, which lasts until [Budget.End]. The computation has no CPU slot until
+// it calls [Budget.Yield] or [Budget.Acquire], so a short one never waits. It must not block,
+// except in a charge or in [Budget.Pause]. Nested computations share one slot.
+func (b *Budget) Begin() {
+	b.cpu.Lock()
+	defer b.cpu.Unlock()
+	b.cpu.depth++
+}
+
+// End finishes a computation.
+func (b *Budget) End() {
+	b.cpu.Lock()
+	defer b.cpu.Unlock()
+	b.cpu.depth--
+	if b.cpu.depth == 0 {
+		b.releaseSlot()
+	}
+}
+
+// Acquire blocks until the current computation has a CPU slot. It returns [ErrNoCPU] if ctx is
+// canceled first.
+func (b *Budget) Acquire(ctx context.Context) error { return b.acquire(ctx, math.MaxInt) }
+
+func (b *Budget) acquire(ctx context.Context, position int) error {
+	b.cpu.Lock()
+	hasSlot := b.cpu.hasSlot
+	b.cpu.Unlock()
+	if hasSlot || b.resources == nil {
+		return nil
+	}
+	if !b.resources.CPU.enter(ctx, b.client, position) {
+		return ErrNoCPU
+	}
+	b.cpu.Lock()
+	defer b.cpu.Unlock()
+	if b.cpu.hasSlot || b.cpu.depth == 0 {
+		b.resources.CPU.Leave(b.client)
+	} else {
+		b.cpu.hasSlot = true
+	}
+	return nil
+}
+
+// releaseSlot reports whether the budget had a slot. The caller must hold the mutex.
+func (b *Budget) releaseSlot() bool {
+	if !b.cpu.hasSlot {
+		return false
+	}
+	b.cpu.hasSlot, b.cpu.bytes = false, 0
+	b.resources.CPU.Leave(b.client)
+	return true
+}
+
+// Yield lets urgent work and waiting clients run, and then continues with a CPU slot. A long
+// computation must call it every few milliseconds. It returns [ErrNoCPU] if ctx is canceled.
+func (b *Budget) Yield(ctx context.Context) error {
+	err := b.Pause(ctx, func() { b.awaitUrgent(ctx) })
+	if err != nil || ctx.Err() != nil {
+		return ErrNoCPU
+	}
+	return b.Acquire(ctx)
+}
+
+// Pause calls f, which may block, without the budget's CPU slot. If the budget had a slot, Pause
+// then waits for one again, and returns [ErrNoCPU] if ctx is canceled first.
+func (b *Budget) Pause(ctx context.Context, f func()) error {
+	b.cpu.Lock()
+	hadSlot, depth := b.releaseSlot(), b.cpu.depth
+	b.cpu.depth = 0 // A computation in f must release its slot when it ends.
+	b.cpu.Unlock()
+	func() {
+		defer func() {
+			b.cpu.Lock()
+			defer b.cpu.Unlock()
+			b.cpu.depth += depth
+			if b.cpu.depth == 0 {
+				b.releaseSlot()
+			}
+		}()
+		f()
+	}()
+	if !hadSlot {
+		return nil
+	}
+	return b.acquire(ctx, maxInterleaved-1)
+}
+
+func (b *Budget) awaitUrgent(ctx context.Context) {
+	if b.resources == nil || b.resources.Urgent == nil {
+		return
+	}
+	for b.resources.Urgent() && backoff.Sleep(ctx, urgentInterval) {
+	}
+}

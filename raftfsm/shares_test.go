@@ -1,0 +1,98 @@
+package raftfsm
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// TestNamesAreFreed mixes values, locations and commands that the quota reverts.
+func TestNamesAreFreed(t *testing.T) {
+	f, rng := newAllowanceFixture(t), rand.New(rand.NewPCG(1, 2))
+	f.ok(command.SetQuota{Bytes: new(int64(20_000))})
+	rules := command.Rules{Collection: "notes", Unique: []string{fmt.Sprintf("p%0100d", 0)}}
+	update := func(id int, patch string) command.Op {
+		return command.UpdateEntity{Rules: rules, Target: command.Target{ID: idOf(id)}, Patch: []byte(patch)}
+	}
+	f.ok(creationIn("notes", 2, `{"a":1}`))
+	f.ok(creationIn("notes", 3, `{}`))
+	f.ok(update(2, `{}`))
+	size, charged := f.sizeOf(keys.KindRange(3, 16, keys.KindName)), f.charged(tables.NameBytes)
+	values := []string{"null", "null", `"a b"`, "[1,2]", `{"latitude":1,"longitude":2}`}
+	for range 100 {
+		f.as(idOf(1), update(2+rng.IntN(2), fmt.Sprintf(`{"p%0100d":%s,"a":%q}`, rng.IntN(3), values[rng.IntN(5)], strings.Repeat("x", 12_000*rng.IntN(2)))))
+		f.mustVerify()
+	}
+	for id := 2; id <= 3; id++ {
+		f.ok(command.DeleteEntity{Collection: "notes", Target: command.Target{ID: idOf(id)}})
+	}
+	if got := f.sizeOf(keys.KindRange(3, 16, keys.KindName)); got != size || f.charged(tables.NameBytes) != charged {
+		t.Errorf("names take %d bytes and are charged %d, want %d and %d", got, f.charged(tables.NameBytes), size, charged)
+	}
+	f.checkReplica()
+
+	f.protocol = 12
+	f.ok(creationIn("notes", 2, fmt.Sprintf(`{"p%0100d":1}`, 1)))
+	f.ok(command.DeleteEntity{Collection: "notes", Target: command.Target{ID: idOf(2)}})
+	if f.charged(tables.NameBytes) == charged {
+		t.Error("protocol 12 has freed a name")
+	}
+}
+
+func TestSharesOfQueuedWork(t *testing.T) {
+	eve, ana := idOf(1), idOf(2)
+	queue := func(background bool, size int) func(entity.ID, int) command.Op {
+		return func(user entity.ID, i int) command.Op {
+			return command.QueueCalls{Cause: entity.Cause{User: user}, Background: background && user == eve, Calls: []command.NewCall{{ID: idOf(i), Function: "f", Args: make([]byte, size)}}}
+		}
+	}
+	finishCall := func(i int) command.Op {
+		op := command.ChangeCall{Change: command.FinishCall}
+		op.Call.ID = idOf(i)
+		return op
+	}
+	for name, tc := range map[string]struct {
+		add    func(user entity.ID, i int) command.Op
+		finish func(i int) command.Op
+	}{
+		"calls":           {queue(false, 10_000), finishCall},
+		"chains of calls": {queue(true, 10_000), finishCall},
+		"tasks": {func(_ entity.ID, i int) command.Op {
+			return command.Together{First: creationIn("notes", i, "{}"), Then: []command.Op{command.PutTask{Task: command.NewTask{ID: idOf(i), Kind: entity.TaskPush}}}}
+		}, func(i int) command.Op { return command.StepTask{ID: idOf(i), Finish: true} }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newAllowanceFixture(t)
+			f.ok(creationIn("users", 2, "{}"))
+			f.machine.tx.TaskCounts = map[entity.AppID]txn.TaskCount{16: {Others: 6000}}
+			for i := range 400 {
+				f.as(eve, tc.add(eve, 10+i))
+			}
+			for i := 1000; i < 1400; i++ { // Finished work returns to the share that it came from.
+				f.want("", ana, tc.add(ana, i))
+				f.ok(tc.finish(i))
+			}
+			f.want(fault.TooManyRequests, eve, tc.add(eve, 2000))
+			f.ok(tc.finish(10))
+			f.want("", eve, tc.add(eve, 2000))
+			f.ok(command.DeleteEntity{Collection: "users", Target: command.Target{ID: eve}})
+			if size := f.sizeOf(tables.Shares.In(16).Range(3)); size != 0 {
+				t.Errorf("%d bytes of shares remain", size)
+			}
+			f.mustVerify()
+			f.want("", ana, tc.add(ana, 2001))
+			f.ok(command.PurgeApplication{})
+			if size := f.sizeOf(keys.AppRange(3, 16)); size != 0 {
+				t.Errorf("%d bytes remain after a purge", size)
+			}
+		})
+	}
+}
