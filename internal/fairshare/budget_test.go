@@ -23,19 +23,68 @@ func chargeNow(t *testing.T, b *fairshare.Budget, n int) error {
 	return b.Charge(ctx, n)
 }
 
+// admit admits a percentage of the pool within the deadline of a request.
+func admit(t *testing.T, b *fairshare.Budget, percent int) error {
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	defer cancel()
+	return b.Admit(ctx, poolSize*percent/100)
+}
+
 func TestFullShareDoesNotBlockLargeWorkOfOthers(t *testing.T) {
 	for _, c := range []struct {
 		address, app, percent int
-		granted               bool
-	}{{1, 1, 18, true}, {1, 1, 20, false}, {1, 0, 18, false}, {0, 1, 18, false}} {
+		lowMemory, granted    bool
+	}{{1, 1, 50, false, true}, {1, 1, 18, true, true}, {1, 1, 20, true, false}, {1, 0, 18, false, false}, {0, 1, 18, false, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			r := fairshare.NewResources(poolSize, nil)
+			r := fairshare.NewResources(poolSize, func() bool { return c.lowMemory })
 			r.NewBudget(appClient(0, 0)).Overdraw(poolSize * 3 / 4)
-			ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
-			defer cancel()
-			if err := r.NewBudget(appClient(c.address, c.app)).Admit(ctx, poolSize*c.percent/100); (err == nil) != c.granted {
+			if err := admit(t, r.NewBudget(appClient(c.address, c.app)), c.percent); (err == nil) != c.granted {
 				t.Errorf("%+v: got %v", c, err)
 			}
+		})
+	}
+}
+
+// TestStalledRequestsDoNotBlockOtherAddresses lets one address hold memory in many tenants.
+func TestStalledRequestsDoNotBlockOtherAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fairshare.NewResources(poolSize, nil)
+		for percent := 32; percent > 0; percent /= 2 {
+			for app := range 9 {
+				_ = admit(t, r.NewBudget(appClient(0, app)), percent) // Most are denied.
+			}
+		}
+		for app := range 10 {
+			large, small := r.NewBudget(appClient(1, app)), r.NewBudget(appClient(2, 20))
+			if err := errors.Join(admit(t, large, 33), chargeNow(t, large, poolSize/6), chargeNow(t, small, poolSize/10)); err != nil {
+				t.Errorf("application %d: %v", app, err)
+			}
+			if admit(t, r.NewBudget(appClient(3, 21)), 33) == nil {
+				t.Fatal("two budgets exceed the pool")
+			}
+			large.Close()
+			small.Close()
+		}
+	})
+}
+
+func TestLargeJobsDoNotFailEachOther(t *testing.T) {
+	for _, percent := range []int{10, 17, 25, 33} {
+		synctest.Test(t, func(t *testing.T) {
+			r := fairshare.NewResources(poolSize, nil)
+			var jobs sync.WaitGroup
+			for i := range 8 {
+				jobs.Go(func() {
+					b := r.NewBudget(appClient(i, 0))
+					defer b.Close()
+					err := admit(t, b, percent)
+					time.Sleep(time.Second)
+					if err := errors.Join(err, b.Charge(t.Context(), b.Used()/2)); err != nil {
+						t.Errorf("job of %d%%: %v", percent, err)
+					}
+				})
+			}
+			jobs.Wait()
 		})
 	}
 }
@@ -210,10 +259,8 @@ func TestYieldingJobsStartInSmallGroups(t *testing.T) {
 
 func TestLongWorkPausesForUrgentWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var urgent atomic.Bool
 		r, resumed := fairshare.NewResources(poolSize, nil), make(chan error, 10)
-		r.Urgent = urgent.Load
-		urgent.Store(true)
+		r.Urgent = func() bool { return true }
 		for range cap(resumed) {
 			b := r.NewBudget(appClient(0, 0))
 			b.Begin()
@@ -223,12 +270,11 @@ func TestLongWorkPausesForUrgentWork(t *testing.T) {
 				resumed <- b.Yield(t.Context())
 			}()
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second / 2)
 		if len(resumed) > 0 {
 			t.Error("a job resumed during urgent work")
 		}
-		urgent.Store(false)
-		for range cap(resumed) {
+		for range cap(resumed) { // Urgent work that never ends must not stop the jobs.
 			if err := <-resumed; err != nil {
 				t.Error(err)
 			}

@@ -40,7 +40,9 @@ type claim struct {
 	done   chan bool // receives whether a waiting claim was granted; has a buffer of one
 }
 
-// finisher is the budget of a tenant that may use finishShare.
+func (c *claim) isOverdue() bool { return !c.queued.IsZero() && time.Since(c.queued) > starvationTime }
+
+// finisher is a budget that may exceed its share until it has released the additional memory.
 type finisher struct {
 	budget *Budget
 	base   int64 // bytes that it held before
@@ -48,9 +50,10 @@ type finisher struct {
 
 // dispatcher is the state of a [Pool] that budgets charge. The pool's mutex guards it.
 type dispatcher struct {
-	claims    []*claim // started work before new work, and otherwise the oldest budget first
-	finishers map[tenant]finisher
-	budgets   uint64 // number of budgets that have made a claim
+	claims    []*claim            // started work before new work, and otherwise the oldest budget first
+	finishers map[tenant]finisher // may use finishShare
+	overdraft finisher            // may exceed the pool
+	budgets   uint64              // number of budgets that have made a claim
 	timer     *time.Timer
 	soon      bool // whether the timer is set to dispatchDelay
 }
@@ -61,7 +64,7 @@ func (p *Pool) grant(c *claim, lowMemory bool) bool {
 	if c.isNew {
 		share = admitShare
 	}
-	if !p.fits(c.budget.client, c.bytes, share, lowMemory) && !p.mayFinish(c) {
+	if !p.fits(c.budget.client, c.bytes, share, lowMemory) && !p.mayFinish(c) && (lowMemory || !p.mayOverdraw(c)) {
 		return false
 	}
 	p.resize(c.budget, c.bytes)
@@ -73,11 +76,14 @@ func (p *Pool) grant(c *claim, lowMemory bool) bool {
 func (p *Pool) mayFinish(c *claim) bool {
 	b, large := c.budget, p.size/8
 	t := b.client.tenant()
-	// New work gets this share only if it might otherwise never start.
-	isOverdue := !c.queued.IsZero() && time.Since(c.queued) > starvationTime
-	isStarved := (c.bytes > large || isOverdue) && p.usage.byClient[b.client] <= large
-	if c.isNew && !isStarved && p.usage.byTenant[t] > large/4 {
-		return false
+	needed := c.bytes
+	if c.isNew {
+		// New work gets this share only if it might otherwise never start, and if it can then grow.
+		needed = min(c.bytes*3/2, int64(b.Limit()))
+		isStarved := (c.bytes > large || c.isOverdue()) && p.usage.byClient[b.client] <= large
+		if !isStarved && p.usage.byTenant[t] > large/4 || p.usage.group(b.client)+needed > p.size*3/4 {
+			return false
+		}
 	}
 	f, taken := p.finishers[t]
 	if taken && f.budget != b && !p.fits(f.budget.client, 0, admitShare, p.wasLow) {
@@ -85,14 +91,35 @@ func (p *Pool) mayFinish(c *claim) bool {
 	}
 	// Otherwise one tenant's full share would block the large requests of all others indefinitely.
 	isAlone := p.usage.group(b.client)-b.used.Load() <= large/4
-	mayExceed := isAlone && (isOverdue || f.budget == b) && p.size-p.usage.total-c.bytes >= large/2
-	if !mayExceed && !p.fits(b.client, c.bytes, finishShare, false) {
+	mayExceed := isAlone && (c.isOverdue() || f.budget == b) && p.free()-c.bytes >= large/2
+	if !mayExceed && !p.fits(b.client, needed, finishShare, false) {
 		return false
 	}
 	if f.budget != b {
 		p.finishers[t] = finisher{b, b.used.Load()}
 	}
 	return true
+}
+
+// mayOverdraw lets one budget at a time exceed the pool, if its claim has starved because of other
+// networks and tenants. Their memory can be idle for longer than the claim can wait.
+func (p *Pool) mayOverdraw(c *claim) bool {
+	b, own := c.budget, c.budget.used.Load()
+	isLight := p.usage.bySite[b.client.address().site()]-own <= p.size/32 && p.usage.byTenant[b.client.tenant()]-own <= p.size/2
+	isBlocked := p.usage.total-p.usage.byOrigin[b.client.origin()] > p.size/4
+	if p.overdraft.budget == nil && isLight && isBlocked && c.isOverdue() {
+		p.overdraft = finisher{b, own}
+	}
+	return p.overdraft.budget == b
+}
+
+// free returns the number of available units. The overdraft does not reduce them.
+func (p *Pool) free() int64 {
+	free := p.size - p.usage.total
+	if o := p.overdraft; o.budget != nil {
+		free += o.budget.used.Load() - o.base
+	}
+	return free
 }
 
 // Idle reports that the budget's work is about to wait for another system. If the budget is its
@@ -118,6 +145,9 @@ func (p *Pool) resize(b *Budget, n int64) {
 	used := b.used.Add(n)
 	if f := p.finishers[b.client.tenant()]; f.budget == b && used <= f.base {
 		delete(p.finishers, b.client.tenant())
+	}
+	if p.overdraft.budget == b && used <= p.overdraft.base {
+		p.overdraft = finisher{}
 	}
 }
 

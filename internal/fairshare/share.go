@@ -172,7 +172,7 @@ func (p *Pool) Take(h Client, n int64) bool {
 
 // fits reports whether the load of h, with n more units, is at most the units that then stay free.
 func (p *Pool) fits(h Client, n int64, share weights, lowMemory bool) bool {
-	free := p.size - p.usage.total - n
+	free := p.free() - n
 	if lowMemory {
 		free = min(free, p.size/lowMemoryDivisor)
 	}
