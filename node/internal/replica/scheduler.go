@@ -17,9 +17,15 @@ const (
 	activeTime = 5 * time.Second
 	// expensiveWork is the work from which a command is expensive.
 	expensiveWork = 5 * work.Millisecond
-	// After an expensive command, a flow pauses for pauseFactor times as long, up to maxPause.
-	pauseFactor = 4
-	maxPause    = 2 * time.Second
+	// contentionTime is the time after another client's command in which a flow must pause.
+	contentionTime = time.Second
+	// A pause is as long as the entry took, times the number of pauseSteps that it took, because
+	// slow entries harm other clients most. It is limited by maxPauseFactor and maxPause.
+	pauseStep      = 75 * time.Millisecond
+	maxPauseFactor = 4
+	maxPause       = 2 * time.Second
+	// maxReplicationCharge limits the part of an entry's latency that its commands share as a cost.
+	maxReplicationCharge = 10 * time.Millisecond
 	// maxSharedWait is the time for which the command of a busy source may stay pending while other
 	// clients wait for the same call; see [Replica.Enqueue].
 	maxSharedWait = time.Second
@@ -83,10 +89,23 @@ type flow struct {
 
 	// The remaining fields describe the flow's children.
 	virtualTime work.Units
-	backlogged  int       // number of children that have commands
-	lastChild   *flow     // child of the last applied command
-	servedAt    time.Time // time of that command
-	contendedAt time.Time // time of the last applied command of any other child
+	backlogged  int     // number of children that have commands
+	served      history // all applied commands
+	expensive   history // expensive commands only
+}
+
+// history records when the children of a flow were served.
+type history struct {
+	last    *flow     // child of the last command
+	lastAt  time.Time // time of that command
+	otherAt time.Time // time of the last command of any other child
+}
+
+func (h *history) record(child *flow, now time.Time) {
+	if h.last != child {
+		h.last, h.otherAt = child, h.lastAt
+	}
+	h.lastAt = now
 }
 
 // start returns the virtual time at which the flow's next command starts.
@@ -98,10 +117,10 @@ func (f *flow) charge(used, minCost work.Units, now time.Time) {
 	f.finish, f.lastWork, f.recentWork = start+cost, used, f.recentWork+used
 	// Virtual time advances by at least a fair share, so that a series of new flows cannot stop it.
 	parent.virtualTime = max(start, parent.virtualTime+cost/work.Units(parent.backlogged))
-	if parent.lastChild != f {
-		parent.lastChild, parent.contendedAt = f, parent.servedAt
+	parent.served.record(f, now)
+	if used >= expensiveWork {
+		parent.expensive.record(f, now)
 	}
-	parent.servedAt = now
 }
 
 func newScheduler(cfg *Config) *scheduler {
@@ -311,13 +330,15 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 		return false
 	}
 	s.releasePermits(s.held)
+	// Without this charge, a series of tiny entries would postpone a large command for seconds.
+	replication := work.Units(min(now.Sub(sent), maxReplicationCharge)) / work.Units(len(entry))
 	for i := range outcomes {
 		p, out := entry[i], &outcomes[i]
 		if out.Deferred {
 			continue
 		}
 		for _, f := range p.flows {
-			f.charge(out.Work, p.minCost, now)
+			f.charge(out.Work, max(p.minCost, replication), now)
 		}
 		if out.Work >= expensiveWork {
 			s.pause(p, sent, now)
@@ -337,15 +358,19 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 	return true
 }
 
-// pause holds back the highest flow of p that has an active sibling. Fair queuing alone would keep
-// the leader busy, so a slower follower would fall behind until its reads time out, and each
-// command of a sequence would wait for an expensive one.
+// pause holds back the sender of p if other clients are active. Fair queuing alone would keep the
+// leader busy, so a slower follower would fall behind until its reads time out, and each command of
+// a sequence would wait for an expensive one. A flow pauses as a whole only if several of its
+// children send expensive commands.
 func (s *scheduler) pause(p *Proposal, sent, now time.Time) {
-	end := now.Add(min(pauseFactor*now.Sub(sent), maxPause))
+	elapsed := now.Sub(sent)
+	end := now.Add(min(elapsed*min(max(elapsed/pauseStep, 1), maxPauseFactor), maxPause))
 	s.expensiveTime += min(end.Sub(sent), end.Sub(s.expensiveEnd)) // Overlapping periods count once.
 	s.expensiveEnd = end
-	for _, f := range p.flows {
-		if now.Sub(f.parent.contendedAt) < activeTime {
+	isContended := false
+	for level, f := range p.flows {
+		isContended = isContended || f.parent.backlogged > 1 || sent.Sub(f.parent.served.otherAt) < contentionTime
+		if isContended && (level == levelUser || sent.Sub(f.expensive.otherAt) < activeTime) {
 			f.pausedUntil = end
 			return
 		}

@@ -192,6 +192,37 @@ func TestSchedulerKeepsAnUncontendedPartitionBusy(t *testing.T) {
 	}
 }
 
+// TestImportSharesThePartition runs an import while two other clients write: one of the same
+// application, and one of another organization.
+func TestImportSharesThePartition(t *testing.T) {
+	for _, c := range []struct {
+		interval        time.Duration
+		imported, small int64 // minimum numbers of commands in 8 s
+	}{{time.Millisecond, 50, 1000}, {4 * time.Second, 120, 2}} {
+		synctest.Test(t, func(t *testing.T) {
+			queues := simulatedNode(t, 1)
+			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+			defer cancel()
+			for _, app := range []entity.AppID{victimApp, attackerApp} {
+				go func() {
+					var n int64
+					for ; ctx.Err() == nil; <-time.After(c.interval) {
+						if _, err := queues[0].propose(ctx, simulatedCommand(command.Origin{App: app, Source: 1}, smallWork, 0)); err == nil {
+							n++
+						}
+					}
+					if n < c.small {
+						t.Errorf("%+v: application %d has applied %d small commands", c, app, n)
+					}
+				}()
+			}
+			if n := (flood{costs: []work.Units{50 * work.Millisecond}}).run(ctx, queues); n < c.imported {
+				t.Errorf("%+v: the import has applied %d commands", c, n)
+			}
+		})
+	}
+}
+
 func TestBusySourceLeavesASharedCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, start := simulatedNode(t, 1)[0], time.Now()
