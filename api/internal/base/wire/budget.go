@@ -144,9 +144,10 @@ func (r *Request) Reserve(n int) error {
 
 // Hold charges a cached value of the given size, identified by a pointer, once for the request of
 // ctx, which can keep it after the cache has dropped it. Hold does nothing if ctx has no request.
+// It also ignores work with a separate budget, such as a live query, which drops what it reloads.
 func Hold(ctx context.Context, value any, size int) error {
 	r := RequestIn(ctx)
-	if r == nil || r.budget.held[value] {
+	if r == nil || fairshare.BudgetOf(ctx) != r.Budget() || r.budget.held[value] {
 		return nil
 	}
 	if err := r.Budget().Charge(ctx, size); err != nil {

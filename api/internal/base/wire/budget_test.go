@@ -95,6 +95,16 @@ func TestParkedRequestsStayWithinTheirShare(t *testing.T) {
 	}
 }
 
+func TestHoldIgnoresWorkWithASeparateBudget(t *testing.T) {
+	l := testLimits()
+	r := requestFrom(t.Context(), l, 1)
+	feed := fairshare.WithBudget(r.Context(), l.Resources.NewBudget(r.Budget().Client()))
+	err := cmp.Or(Hold(r.Context(), new(int), 1000), Hold(feed, new(int), 2000))
+	if used := r.Budget().Used(); err != nil || used != 1000 {
+		t.Errorf("the request holds %d bytes, want 1000; error: %v", used, err)
+	}
+}
+
 func TestFieldIsMeasuredBeforeItIsEncoded(t *testing.T) {
 	type row struct{ Name any }
 	// Encoding would fail at the first row, with another error.
