@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -295,6 +296,40 @@ func TestThreeNodeCluster(t *testing.T) {
 			}
 		}
 		c.verifyReplicas(0, 0, 1, 2)
+	})
+}
+
+func TestWriteToABusyLeaderTimesOut(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var slow atomic.Bool
+		c, app := startWithApp(t, 3, func(_ int, cfg *node.Config) {
+			cfg.Partitions = 1
+			cfg.BeforeCommand = func(cmd *command.Command) {
+				if cmd.App > entity.Management && slow.Load() {
+					time.Sleep(time.Second)
+				}
+			}
+		})
+		time.Sleep(30 * time.Second) // Let leadership reach the preferred nodes.
+		slow.Store(true)
+		var writers sync.WaitGroup
+		var timeouts atomic.Int64
+		for i := range 30 {
+			writers.Go(func() {
+				_, err := c.nodes[i%3].Propose(t.Context(), app, create(fmt.Sprint("item", i)))
+				if fault.Is(err, fault.Timeout) {
+					timeouts.Add(1)
+				} else if err != nil {
+					t.Errorf("node %d returned %v, want Timeout", i%3, err)
+				}
+			})
+		}
+		writers.Wait()
+		slow.Store(false)
+		if timeouts.Load() == 0 {
+			t.Error("no write timed out")
+		}
 	})
 }
 

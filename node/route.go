@@ -112,7 +112,7 @@ func (n *Node) propose(ctx context.Context, p entity.Partition, data []byte) (co
 			return out, err
 		}
 		if ctx.Err() != nil {
-			return out, fault.Wrap(err, fault.NoQuorum, "write was not confirmed in time and may still be applied")
+			return out, unconfirmedError(err)
 		}
 		delay := backoff.Delay(minRetryDelay, maxRetryDelay, retries)
 		timer := time.NewTimer(delay/2 + rand.N(delay))
@@ -125,9 +125,19 @@ func (n *Node) propose(ctx context.Context, p entity.Partition, data []byte) (co
 		}
 		timer.Stop()
 		if ctx.Err() != nil {
-			return out, fault.Wrap(err, fault.NoQuorum, "write was not confirmed in time and may still be applied")
+			return out, unconfirmedError(err)
 		}
 	}
+}
+
+// unconfirmedError returns the error for a proposal whose deadline has passed, given the error of
+// its last attempt.
+func unconfirmedError(last error) error {
+	code := fault.NoQuorum
+	if fault.Is(last, fault.Timeout) {
+		code = fault.Timeout
+	}
+	return fault.Wrap(last, code, "write was not confirmed in time and may still be applied")
 }
 
 // retryableError wraps the error of a proposal that should be retried, either because the leader
@@ -179,7 +189,12 @@ func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt i
 	switch {
 	case err != nil:
 		n.setLeaderHint(p, "")
-		return command.Outcome{}, changed, retryableError{fault.Wrap(err, fault.NoQuorum, "leader of partition %d did not respond", p)}
+		code := fault.NoQuorum
+		var timeout interface{ Timeout() bool }
+		if errors.As(err, &timeout) && timeout.Timeout() && !n.links.HasFailed(to) {
+			code = fault.Timeout // The leader responds to other calls, so it is only busy.
+		}
+		return command.Outcome{}, changed, retryableError{fault.Wrap(err, code, "leader of partition %d did not respond", p)}
 	case result.NotLeader:
 		n.setLeaderHint(p, result.Leader)
 		return command.Outcome{}, changed, retryableError{fault.New(fault.NoQuorum, "partition %d has no leader yet; try again", p)}
