@@ -47,6 +47,45 @@ func TestNamesAreFreed(t *testing.T) {
 	}
 }
 
+func TestBulkOperationsFreeNames(t *testing.T) {
+	withName := func(n int) string { return fmt.Sprintf(`{"p%0100d":1}`, n) }
+	remove := command.DeleteEntities{Collection: "notes", IDs: []entity.ID{idOf(2)}}
+	submit, activate := command.SubmitDeployment{Migrated: []string{"notes"}}, command.ActivateDeployment{Deployment: 1}
+	migrate := func(to string) command.Op {
+		return command.BuildStep{Deployment: 1, Collection: 2, Scans: true, Items: []command.BuildItem{{Seq: 1, Rev: 1, JSON: []byte(to)}, {Seq: 2}}}
+	}
+	for name, tc := range map[string]struct {
+		ops   []command.Op
+		names int // number of names that stay charged, out of a used one and one that 0.3 left behind
+	}{
+		"delete by query":       {[]command.Op{remove}, 1},
+		"clear":                 {[]command.Op{command.ClearStep{Collection: "notes", Seqs: []entity.Seq{1}}}, 1},
+		"migration removes":     {[]command.Op{submit, migrate(`{}`), activate}, 0},
+		"migration renames":     {[]command.Op{submit, migrate(withName(3)), activate}, 1},
+		"delete during a build": {[]command.Op{submit, migrate(withName(3)), remove, activate}, 0},
+		"delete after a build":  {[]command.Op{submit, migrate(withName(3)), activate, remove}, 0},
+		"canceled build":        {[]command.Op{submit, migrate(withName(3)), command.EndDeployment{Deployment: 1}}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newAllowanceFixture(t)
+			f.protocol = 12
+			f.ok(creationIn("notes", 2, withName(1)))
+			want := tc.names * int(f.charged(tables.NameBytes))
+			f.ok(creationIn("notes", 3, withName(2)))
+			f.ok(command.DeleteEntity{Collection: "notes", Target: command.Target{ID: idOf(3)}})
+			f.protocol = 13
+			for _, op := range tc.ops {
+				f.ok(op)
+			}
+			if got := int(f.charged(tables.NameBytes)); got != want {
+				t.Errorf("names are charged %d bytes, want %d", got, want)
+			}
+			f.mustVerify()
+			f.checkReplica()
+		})
+	}
+}
+
 func TestSharesOfQueuedWork(t *testing.T) {
 	eve, ana := idOf(1), idOf(2)
 	queue := func(background bool, size int) func(entity.ID, int) command.Op {

@@ -33,7 +33,7 @@ const (
 // Catalog is the collection cache of a partition. It is not safe for concurrent use.
 type Catalog struct {
 	// OnName, if not nil, receives each new collection, property or verb name with sign 1, and each
-	// deleted name with sign -1. [Catalog.FreeNames] requires it.
+	// deleted name with sign -1.
 	OnName func(app entity.AppID, owner entity.StorageID, name string, number uint32, sign int64)
 
 	state *storage.State

@@ -10,7 +10,7 @@ import (
 )
 
 // ForCopies returns an empty catalog for the copies of a build. It serves a single command, which
-// must flush it before it ends, so it needs no savepoint. Its property names count toward no quota.
+// must flush it before it ends, so it needs no savepoint. The activation charges its names.
 func (cat *Catalog) ForCopies() *Catalog {
 	copies := New(cat.state, cat.batch, cat.meter)
 	copies.ofCopies = true

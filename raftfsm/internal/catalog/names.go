@@ -38,7 +38,9 @@ func (cat *Catalog) FreeNames() error {
 		}
 		cat.key = keys.AppendName(cat.key[:0], c.Partition, c.App, c.Storage, p.name)
 		cat.batch.Delete(cat.key)
-		cat.OnName(c.App, c.Storage, p.name, uint32(p.id), -1)
+		if cat.OnName != nil {
+			cat.OnName(c.App, c.Storage, p.name, uint32(p.id), -1)
+		}
 		if cat.save.freed == nil {
 			cat.save.freed = map[*property]*Collection{}
 		}

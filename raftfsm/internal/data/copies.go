@@ -539,6 +539,10 @@ func (b *builder) growComposites(active *catalog.Collection, original *entity.En
 	return err
 }
 
+// maxRecountedNames limits the bytes of former property names, and of new ones, that an activation
+// reads. It is part of the replication protocol.
+const maxRecountedNames = 16 << 20
+
 // switchTo replaces a collection's entities and indexes with a complete copy. The collection must
 // already have its new settings.
 func (b *builder) switchTo(cp *entity.Copy) error {
@@ -565,6 +569,7 @@ func (b *builder) switchTo(cp *entity.Copy) error {
 	if err = cmp.Or(err, b.copies.Flush()); err != nil {
 		return err
 	}
+	tx.Ledger.ReplaceNames(tx.App, active.Storage, cp.Storage, maxRecountedNames/len(b.Copies))
 	deleteStorage(tx, active.Storage)
 	duplicates := tables.Duplicates.In(tx.App)
 	lower, _ := duplicates.Of(tables.Constraint{Collection: cp.ID}).Range(tx.Partition)

@@ -258,7 +258,8 @@ func UpdateBuild(tx *Tx, op command.Op) error {
 	}
 	tables.Build.In(tx.App).Put(tx.Unmetered, b.Build)
 	tx.ForgetDeployed()
-	return b.copies.Flush()
+	defer free(tx)()
+	return cmp.Or(b.copies.FreeNames(), b.copies.Flush())
 }
 
 // builderFor is like [builderOf], but rejects the command unless the given deployment is pending.

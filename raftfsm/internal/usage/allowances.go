@@ -179,17 +179,46 @@ func (l *Ledger) ChargeJournal(app entity.AppID, c entity.CollectionID, bytes in
 	}
 }
 
-// ChargeName charges a name that has received a number in the dictionary of owner. The first names
-// of each dictionary are free, so that writes to one collection cannot block those to another. sign
-// is 1 to charge and -1 to release.
+// ChargeName charges a name that has received a number in the dictionary of owner. sign is 1 to
+// charge and -1 to release.
 func (l *Ledger) ChargeName(app entity.AppID, owner entity.StorageID, name string, number uint32, sign int64) {
+	l.Charge(app, tables.NameBytes, sign*nameBytes(owner, name, number))
+}
+
+// nameBytes returns the charge for a name. The first names of each dictionary are free, so that
+// writes to one collection cannot block those to another.
+func nameBytes(owner entity.StorageID, name string, number uint32) int64 {
 	hasFreeNames := owner.Collection() <= freeCollections || owner == keys.Verbs
 	// Guests can use up the first names of users, which must not prevent sign-ups.
 	forSignUp := model.IsAccountState(name) || name == "name" || name == "picture"
 	if hasFreeNames && (storage.IsPermanentName(name, number) || forSignUp) {
+		return 0
+	}
+	return int64(len(name) + nameOverhead)
+}
+
+// ReplaceNames charges the property names of a collection's new storage, and releases those of its
+// former one. It never rejects the command. It reads about maxBytes of each dictionary, and ignores
+// further names.
+func (l *Ledger) ReplaceNames(app entity.AppID, former, next entity.StorageID, maxBytes int) {
+	if l.Quota(app) == 0 {
 		return
 	}
-	l.Charge(app, tables.NameBytes, sign*int64(len(name)+nameOverhead))
+	measure := func(s entity.StorageID) (size int64) {
+		remaining := maxBytes
+		lower, upper := keys.NameRange(l.p, app, s)
+		l.failed(l.batch.Scan(lower, upper, func(key, value []byte) bool {
+			name := string(key[len(lower):])
+			if number, ok := storage.DecodeNumber(value); ok && name != "" {
+				size += nameBytes(s, name, number)
+			}
+			remaining -= len(name) + nameOverhead
+			return remaining > 0
+		}))
+		return size
+	}
+	defer l.Suspend(tables.NameBytes)()
+	l.Charge(app, tables.NameBytes, measure(next)-measure(former))
 }
 
 // ChargeSettings charges a change in the size of a collection's settings. Small settings of the
