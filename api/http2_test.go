@@ -661,6 +661,14 @@ func TestHTTP2LimitsStreamsOutsideTheHandler(t *testing.T) {
 			waitClosed(t, conn)
 		})
 	}
+	t.Run("event stream", func(t *testing.T) {
+		ts := startTLS(t, withoutTimeouts)
+		c := ts.dialHTTP2(1, 0)
+		c.awaitStatus(c.get("open"), 200)
+		waittest.Until(t, "the connection has no slot", func() bool { return ts.open.Used() == 0 })
+		c.openBlock(invalid, false)
+		waittest.Until(t, "the invalid stream has a slot", func() bool { return ts.open.Used() == 1 })
+	})
 	t.Run("accepted responses", func(t *testing.T) {
 		c := startTLS(t, nil).dialHTTP2(1, largeWindow)
 		c.awaitStatus(c.get("open"), 200)

@@ -40,8 +40,10 @@ type streamBacklog struct {
 	orphans  int  // running handlers whose streams are closed or rejected
 	queued   int  // streams that have opened, but not started, since handlers reached busyHandlers
 	finished bool // whether the connection accepts no more streams
+	// hasEventStream is true if the connection may have no slot of its own; see [connUsage.slots].
+	hasEventStream bool
 
-	streams, blocks reservation // slots for all streams but the first, and for large header blocks
+	streams, blocks reservation // slots for the streams, and for large header blocks
 	blockCost       int64       // memory for the largest header block since the backlog was last empty
 
 	// These fields follow the frame boundaries in sent data, like those of [frameGuard].
@@ -120,6 +122,26 @@ func (b *streamBacklog) addHandlers(n, orphans int) {
 // size returns the number of streams in the backlog. The caller must hold b.mu.
 func (b *streamBacklog) size() int64 { return int64(max(0, len(b.open)-b.handlers+b.orphans)) }
 
+// streamSlots returns the number of slots for the streams in the backlog. The connection's own slot
+// pays for the first stream. The caller must hold b.mu.
+func (b *streamBacklog) streamSlots() int64 {
+	if b.hasEventStream {
+		return b.size()
+	}
+	return max(0, b.size()-1)
+}
+
+// setEventStream records whether the connection has an event stream. The backlog immediately takes
+// the slot that the connection has released, because the client might not send another frame.
+func (b *streamBacklog) setEventStream(has bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if has != b.hasEventStream {
+		b.hasEventStream = has
+		b.streams.resize(b.streamSlots())
+	}
+}
+
 // chargeBlock takes the slots for decoding a header block, and reports whether it succeeded.
 func (b *streamBacklog) chargeBlock(size int) bool {
 	if size <= freeBlockBytes {
@@ -146,7 +168,7 @@ func (b *streamBacklog) signal() {
 	if n == 0 {
 		b.blockCost = 0
 	}
-	b.streams.resize(min(b.streams.held, max(0, n-1)))
+	b.streams.resize(min(b.streams.held, b.streamSlots()))
 	b.blocks.resize(min(b.blocks.held, n*b.blockCost/slotBytes))
 	select {
 	case b.changed <- struct{}{}:
@@ -157,7 +179,7 @@ func (b *streamBacklog) signal() {
 func (b *streamBacklog) exceeds(limit int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.finished && (b.size() > int64(limit) || b.queued > maxQueued || !b.streams.resize(max(0, b.size()-1)))
+	return !b.finished && (b.size() > int64(limit) || b.queued > maxQueued || !b.streams.resize(b.streamSlots()))
 }
 
 // wait blocks until the backlog has at most limit streams and net/http's queue is short. It returns

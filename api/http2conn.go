@@ -195,6 +195,7 @@ func (c *http2Conn) release(less connUsage) {
 	c.mu.Lock()
 	c.addUsage(less, -1)
 	ok := c.mu.slots.resize(c.mu.usage.slots())
+	c.frames.backlog.setEventStream(c.mu.usage.takenOver > 0)
 	c.mu.Unlock()
 	if !ok {
 		c.goAway()
