@@ -347,6 +347,17 @@ func TestOnlyLargeValidationsWaitForMemory(t *testing.T) {
 	})
 }
 
+func TestShortValidationsIgnoreUrgentWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		text := `{"description":"` + strings.Repeat("x", freeMemory/8) + `"}`
+		v := NewValidator(DefaultConfig(), nil)
+		validate(t, v, text, `{}`)
+		v.resources = fairshare.NewResources(fairshare.DefaultMemory, nil)
+		v.resources.Urgent = func() bool { t.Error("the validation checked for urgent work"); return false }
+		validate(t, v, text, `{}`)
+	})
+}
+
 func unlimited(int) bool { return true }
 
 // unmeteredPattern is a valid regular expression for the library's evaluator.

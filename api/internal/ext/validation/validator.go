@@ -145,7 +145,11 @@ func (s *Session) reserve(n int) error {
 
 // nextSlice lets other clients use the CPU, and waits for the session's next time slice.
 func (s *Session) nextSlice() error {
+	isFirst := s.sliceEnd == freeSteps
 	s.sliceEnd = s.spent + stepsPerSlice
+	if isFirst && s.ctx.Err() == nil { // A short validation must not pause for urgent work.
+		return s.budget.Acquire(s.ctx)
+	}
 	return s.budget.Yield(s.ctx)
 }
 
