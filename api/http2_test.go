@@ -507,7 +507,7 @@ func TestHTTP2BodiesDoNotBlockEachOther(t *testing.T) {
 			return wire.Management("read"), err
 		})
 	})
-	conn, err := new(http2.Transport).NewClientConn(ts.dialTLS(1, "h2"))
+	conn, err := new(http2.Transport).NewClientConn(ts.dialTLS(1, "h2")) //nolint:staticcheck // the replacement cannot use an open connection
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -62,7 +62,7 @@ func TestStalledRequestsDoNotBlockOtherAddresses(t *testing.T) {
 			if admit(t, r.NewBudget(appClient(3, 21)), 33) == nil {
 				t.Fatal("two budgets exceed the pool")
 			}
-			large.Close()
+			large.Retain(1) // An unread response must not keep the overdraft.
 			small.Close()
 		}
 	})

@@ -14,9 +14,9 @@ const (
 	FreeCompute = 128 << 10
 	// urgentInterval is the interval at which paused work checks whether urgent work has finished.
 	urgentInterval = 10 * time.Millisecond
-	// urgentPerSecond is the part of each second in which work pauses. It runs in the remainder,
+	// maxUrgentPause is the part of each second in which work pauses. It runs in the remainder,
 	// because one tenant can cause urgent work continuously.
-	urgentPerSecond = 850 * time.Millisecond
+	maxUrgentPause = 850 * time.Millisecond
 )
 
 // ErrNoCPU is the error of work that has stopped waiting for a CPU slot.
@@ -132,6 +132,6 @@ func (b *Budget) awaitUrgent(ctx context.Context) {
 	if b.resources == nil || b.resources.Urgent == nil {
 		return
 	}
-	for time.Duration(time.Now().Nanosecond()) < urgentPerSecond && b.resources.Urgent() && backoff.Sleep(ctx, urgentInterval) {
+	for time.Duration(time.Now().Nanosecond()) < maxUrgentPause && b.resources.Urgent() && backoff.Sleep(ctx, urgentInterval) {
 	}
 }

@@ -102,12 +102,14 @@ func (p *Pool) mayFinish(c *claim) bool {
 }
 
 // mayOverdraw lets one budget at a time exceed the pool, if its claim has starved because of other
-// networks and tenants. Their memory can be idle for longer than the claim can wait.
+// networks and tenants. Their memory can be idle for longer than the claim can wait. A budget loses
+// this role to the next one once the pool can cover it.
 func (p *Pool) mayOverdraw(c *claim) bool {
 	b, own := c.budget, c.budget.used.Load()
 	isLight := p.usage.bySite[b.client.address().site()]-own <= p.size/32 && p.usage.byTenant[b.client.tenant()]-own <= p.size/2
 	isBlocked := p.usage.total-p.usage.byOrigin[b.client.origin()] > p.size/4
-	if p.overdraft.budget == nil && isLight && isBlocked && c.isOverdue() {
+	isAvailable := p.overdraft.budget == nil || p.overdraft.budget != b && p.usage.total <= p.size-p.size/16
+	if isAvailable && isLight && isBlocked && c.isOverdue() {
 		p.overdraft = finisher{b, own}
 	}
 	return p.overdraft.budget == b

@@ -29,9 +29,6 @@ var NumCPU = runtime.GOMAXPROCS(0)
 // UUID identifies an account, an organization or another owner of resources.
 type UUID = [16]byte
 
-// noApp is the application number of a client that uses no application.
-const noApp = 0
-
 // Client identifies a consumer of resources: an IP address, account, application or organization.
 // Clients are comparable with ==. The zero Client represents the node's own work and is exempt from
 // the fair-share limit.

@@ -365,8 +365,10 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 func (s *scheduler) pause(p *Proposal, sent, now time.Time) {
 	elapsed := now.Sub(sent)
 	end := now.Add(min(elapsed*min(max(elapsed/pauseStep, 1), maxPauseFactor), maxPause))
-	s.expensiveTime += min(end.Sub(sent), end.Sub(s.expensiveEnd)) // Overlapping periods count once.
-	s.expensiveEnd = end
+	if end.After(s.expensiveEnd) { // Overlapping periods count once.
+		s.expensiveTime += min(end.Sub(sent), end.Sub(s.expensiveEnd))
+		s.expensiveEnd = end
+	}
 	isContended := false
 	for level, f := range p.flows {
 		isContended = isContended || f.parent.backlogged > 1 || sent.Sub(f.parent.served.otherAt) < contentionTime

@@ -123,7 +123,7 @@ func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wir
 	if err != nil {
 		return status, err
 	}
-	// Check the file quota again, because requests to other nodes may also have passed the first check.
+	// Check the file quota again, because requests to other nodes may have passed the first check.
 	quotaErr := h.read(ctx, app.Number, checkQuota)
 	if !fault.Is(quotaErr, fault.IllegalArgument) {
 		return status, nil // The job has been created, so report success even if the quota could not be checked.

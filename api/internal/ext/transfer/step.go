@@ -32,12 +32,17 @@ func (h *Handlers) Tasks() []background.Kind {
 // export task.
 const sealedJob byte = 'j'
 
+// maxMemoryWait limits the time for which a step holds a task worker while it waits for memory.
+const maxMemoryWait = 5 * time.Second
+
 // fileStep runs one step of an import or export task. It decrypts the task's saved state, passes
 // the state and the job's file to do, and encrypts the updated state. If the step fails
 // permanently, it marks the job as failed and finishes the task.
 func fileStep[Body any](ctx context.Context, h *Handlers, task *entity.Task, host background.Host, do func(*Body, *storedFile) (background.Step, error)) (background.Step, error) {
 	budget := fairshare.BudgetOf(ctx)
-	if err := budget.Admit(ctx, workingBytes); err != nil {
+	waitCtx, cancel := context.WithTimeout(ctx, maxMemoryWait)
+	defer cancel()
+	if err := budget.Admit(waitCtx, workingBytes); err != nil {
 		return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil //nolint:nilerr // waiting is not a failed attempt
 	}
 	defer budget.Release(workingBytes)

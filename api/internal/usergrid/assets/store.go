@@ -174,8 +174,8 @@ func (s *Store) start(ctx context.Context, b *fairshare.Budget, size int64) (don
 	return nil, err
 }
 
-// CheckSpace checks whether an upload can be accepted, before its body is read. It returns a DiskFull
-// error if the node's disk is nearly full.
+// CheckSpace checks whether an upload can be accepted, before its body is read. It returns a
+// DiskFull error if the node's disk is nearly full.
 func (s *Store) CheckSpace() error {
 	if s.cluster.DiskFull() {
 		return fault.New(fault.DiskFull, "disk is nearly full; uploads are rejected until space is freed")
