@@ -558,15 +558,15 @@ func TestWritePausesAreShortAndLeaveGaps(t *testing.T) {
 		{"write", 10_001, 0, write, true},
 		{"unrelated write", 10_002, 0, changeItem("b", `{"n":1}`), false},
 		{"other mutation", 10_003, 2, conflicting, false},
-		{"owner conflicts again", 11_999, 1, conflicting, true},
-		{"expired", 12_000, 0, write, false},
+		{"owner conflicts again", 14_999, 1, conflicting, true},
+		{"expired", 15_000, 0, write, false},
 		{"slow clock", 11_000, 0, write, false},
-		{"gap", 16_000, 1, conflicting, false},
-		{"after the gap", 16_100, 2, conflicting, true},
-		{"owner commits", 16_110, 2, command.Commit{Deployment: 1}, false},
-		{"released", 16_111, 0, write, false},
+		{"gap", 20_000, 1, conflicting, false},
+		{"after the gap", 20_100, 2, conflicting, true},
+		{"owner commits", 20_110, 2, command.Commit{Deployment: 1}, false},
+		{"released", 20_111, 0, write, false},
 		{"wrong clock", 1 << 40, 3, conflicting, true},
-		{"correct clock", 16_200, 0, write, false},
+		{"correct clock", 20_200, 0, write, false},
 	} {
 		cmd := command.Command{App: 16, Time: step.time, Request: command.RequestID{step.request}, Op: step.op}
 		f.log = append(f.log, entryOf(f.index+1, cmd))

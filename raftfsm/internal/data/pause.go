@@ -12,12 +12,11 @@ import (
 )
 
 // This file lets a mutation that keeps conflicting pause the writes to the data that it reads. Any
-// caller of a mutation can cause a pause, so each is short and is followed by a longer gap.
+// caller of a mutation can cause a pause, so each is limited and is followed by an equal gap.
 
-const (
-	maxPauseMillis = 2000 // allows for a mutation's CPU limit and for replication
-	pauseGapFactor = 2    // length of the gap after a pause, as a multiple of the pause
-)
+// maxPauseMillis is a third of a mutation's time limit, because its third run is the first that a
+// pause can protect. The CPU limit is not enough, because a run on a busy node also waits.
+const maxPauseMillis = 5000
 
 // pauseSubject is an entity, all entities of a collection, or an entity's edges in one direction.
 type pauseSubject struct {
@@ -55,7 +54,7 @@ func pauseSubjects(reads []command.Read) (hashes []uint32) {
 // isWithin reports whether the command's time is in the interval of p. It allows for commands that
 // were proposed shortly before, but not for an interval that a wrong clock has put in the future.
 func isWithin(tx *Tx, p *entity.WritePause) bool {
-	return tx.Time > p.From-5*maxPauseMillis && tx.Time < p.Until
+	return tx.Time > p.From-2*maxPauseMillis && tx.Time < p.Until
 }
 
 func putPause(tx *Tx, p entity.WritePause) {
@@ -67,7 +66,7 @@ func putPause(tx *Tx, p entity.WritePause) {
 // because the pause has still held back the writes of nodes whose clocks are behind.
 func endPause(tx *Tx, p *entity.WritePause) {
 	length := 1 + max(0, min(tx.Time, p.Until)-p.From)
-	putPause(tx, entity.WritePause{From: tx.Time, Until: tx.Time + pauseGapFactor*length})
+	putPause(tx, entity.WritePause{From: tx.Time, Until: tx.Time + length})
 }
 
 // pauseAfterConflict starts the pause that a commit has requested, if one may start now. It returns

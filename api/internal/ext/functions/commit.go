@@ -21,8 +21,8 @@ const (
 	maxReloads   = 10                    // attempts to start a run while its deployment keeps being replaced
 	backoffAfter = 10                    // conflicts after which a mutation backs off between attempts
 	maxConflicts = 100                   // conflicts after which a mutation fails
-	pauseAfter   = 2                     // conflicts after which a mutation requests a pause of other writes
-	pauseMargin  = 50 * time.Millisecond // added to that pause for each conflict, for replication and clock skew
+	starvedAfter = 3                     // conflicts after which a mutation joins [pauseQueue]
+	pauseMargin  = 50 * time.Millisecond // added to a write pause for each conflict, for replication and clock skew
 	commitTime   = 2 * time.Second       // time that must remain for an attempt after a backoff
 	retryDelay   = 5 * time.Millisecond  // added to the upper bound of the random backoff for each conflict
 	maxProposals = 3                     // attempts to propose a command that times out
@@ -134,6 +134,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 	contended := func() error {
 		return contentionError{fault.New(fault.Overloaded, "the mutation conflicted with too many concurrent writes; retry later (nothing was written)"), lastRead}
 	}
+	var proposalTime time.Duration // duration of the last proposal, including its waits
 	for conflicts, first := 0, true; ; first = false {
 		started := time.Now()
 		tx, err := r.attempt(ctx)
@@ -150,12 +151,16 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		if first && !writes && o.key == nil && o.completes == nil && !o.repeated {
 			return r.result, nil
 		}
-		if conflicts >= pauseAfter && r.s.parts.Protocol() >= 13 {
-			commit.PauseMillis = (3*time.Since(started) + time.Duration(conflicts)*pauseMargin).Milliseconds()
+		// A call that conflicts at the head of its queues has lost to writes that do not queue.
+		canPause := r.s.parts.Protocol() >= 13
+		if !first && canPause && position.mayPause() {
+			commit.PauseMillis = (3*(time.Since(started)+proposalTime) + time.Duration(conflicts+1)*pauseMargin).Milliseconds()
 		}
 		wanted := tx.rewritten()
 		if busy := position.busy(wanted); !first || !writes || busy == nil {
+			proposed := time.Now()
 			out, err := r.propose(ctx, request, &commit, o)
+			proposalTime = time.Since(proposed)
 			if out.Conflict == nil {
 				return resultOf(&out, err)
 			}
@@ -183,6 +188,9 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 			}
 		}
 		names := queueNames(wanted...)
+		if canPause && conflicts >= starvedAfter {
+			names = append([]string{pauseQueue}, names...)
+		}
 		r.result = nil // Retain nothing of the attempt while waiting.
 		r.release()
 		if !position.enter(ctx, names) {

@@ -16,6 +16,10 @@ import (
 // maxHeldQueues is the maximum number of queues that a call joins. An entity can have two.
 const maxHeldQueues = 128
 
+// pauseQueue is the queue of the calls that have failed to get the application's write pause.
+// Without it, faster mutations would start each pause before a slow one has finished its run.
+const pauseQueue = "the write pause"
+
 type queueKey struct {
 	app  entity.AppID
 	read string
@@ -88,6 +92,11 @@ func (t *ticket) busy(reads []*command.Read) *command.Read {
 		}
 	}
 	return nil
+}
+
+// mayPause reports whether the call can request a write pause without overtaking another call.
+func (t *ticket) mayPause() bool {
+	return slices.Contains(t.held, pauseQueue) || !t.queues.heads.InUse(queueKey{t.app, pauseQueue})
 }
 
 // enter waits until the call is at the head of the named queues, and reports whether it got there
