@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	hookCPU         = 100 * time.Millisecond // limit for one run of a hook
-	requestHookCPU  = time.Second            // limit for all runs of one request
+	hookCPU         = 100 * time.Millisecond // limit for one run of a hook, excluding [inputCPU]
+	requestHookCPU  = time.Second            // limit for all runs of one request, excluding [inputCPU]
 	requestSetupCPU = 4 * time.Second        // limit for the top-level code that those runs repeat
 	hookTimeout     = 15 * time.Second       // applies only if the write has no deadline
 	maxHookRecords  = 20                     // log records of one request, excluding a failure
@@ -36,6 +36,7 @@ type hookRunner struct {
 	caller caller
 	cpu    time.Duration // total of all runs so far
 	setup  time.Duration // total of [sandbox.Run.SetupCPU] so far
+	input  int           // size of all versions so far, in bytes
 	logged int           // number of log records so far
 }
 
@@ -44,7 +45,6 @@ type hookRunner struct {
 // a budget, to which the caller must charge the patch.
 func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
 	numbers := hookNumbers{offered: v.Numbers}
-	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps, {"number": numbers.serve}}}
 	// The arguments, and the write that waits for the hook, each hold copies of the versions.
 	budget, size := fairshare.BudgetOf(ctx), len(v.Entity)+len(v.Former)
 	memory := budget.Reservation(storage.FreeValueBytes)
@@ -60,6 +60,9 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	if err != nil {
 		return result, err, err
 	}
+	h.input += size
+	runCPU := hookCPU + inputCPU(size)
+	limits := &runtime{cpu: min(runCPU, requestHookCPU+inputCPU(h.input)-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps, {"number": numbers.serve}}}
 	r := h.s.newRunWith(limits, h.app, d, f, h.caller, args)
 	defer r.release()
 	r.omitRecord = h.omitRecord
@@ -75,10 +78,10 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	switch {
 	case errors.Is(cause, errReplaced), errors.Is(cause, sandbox.ErrClosed):
 		return result, errReplaced, errReplaced
-	case errors.Is(cause, sandbox.ErrCPU) && r.runtime.cpu < hookCPU:
-		cause = exceeded("the hooks of one request exceeded their CPU time limit of %v; write fewer entities per request", requestHookCPU)
+	case errors.Is(cause, sandbox.ErrCPU) && r.runtime.cpu < runCPU:
+		cause = exceeded("the hooks of one request exceeded their CPU time limit of %v plus the allowance for their input; write fewer entities per request", requestHookCPU)
 	case errors.Is(cause, sandbox.ErrCPU):
-		cause = exceeded("the hook exceeded its CPU time limit of %v", hookCPU)
+		cause = exceeded("the hook exceeded its CPU time limit of %v plus %v for its input", hookCPU, inputCPU(size).Round(time.Millisecond))
 	case cause != nil:
 	case h.setup > requestSetupCPU:
 		cause = exceeded("the top-level code runs before each hook because it uses random values, and exceeded its CPU time limit of %v per request; move that use into a handler, or write fewer entities per request", requestSetupCPU)

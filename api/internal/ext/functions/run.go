@@ -38,12 +38,20 @@ type hostOp func(ctx context.Context, r *run, payload string) (string, error)
 
 // runtime holds the limits and the host operations of one kind of function.
 type runtime struct {
-	cpu        time.Duration // limit per attempt
+	cpu        time.Duration // limit per attempt; see also [transaction.extendCPU]
 	elapsed    time.Duration // limit for all attempts
 	maxArgs    int
 	maxResult  int
 	background bool
 	ops        []map[string]hostOp
+}
+
+// inputCPU returns the CPU time that is added to a limit for moving size bytes of JSON into and out
+// of the sandbox. The rate allows for JSON that consists of small values. The maximum keeps a run
+// within the limit of an action.
+func inputCPU(size int) time.Duration {
+	const bytesPerSecond, maxSeconds = 64 << 10, 9
+	return time.Duration(min(size, maxSeconds*bytesPerSecond)) * time.Second / bytesPerSecond
 }
 
 // runtimeOf returns the runtime for a kind of function. The kind must not be FunctionBefore, for
@@ -300,6 +308,9 @@ func checkArgNames(f *entity.Function, args []byte) error {
 
 // opStart validates the arguments and returns them with the caller.
 func opStart(ctx context.Context, r *run, _ string) (string, error) {
+	if r.tx != nil {
+		r.tx.extendCPU(len(r.args))
+	}
 	if err := r.validateArgs(ctx, r.function, r.args); fault.Is(err, fault.IllegalArgument) {
 		return "", callError{err}
 	} else if err != nil {

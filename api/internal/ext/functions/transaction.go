@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -36,7 +35,7 @@ type transaction struct {
 	data entities.Direct
 
 	truncator   entities.Truncator
-	bytesLoaded int // size of the entities before projection and truncation
+	bytesLoaded int // size of the arguments, and of the entities before projection and truncation
 
 	hooks *hookRunner // nil until a write needs a hook
 
@@ -255,14 +254,10 @@ func (tx *transaction) countRead(size int) error {
 	return tx.countBytes(size)
 }
 
-// extendCPU gives a query function time for an entity of the given size. Returning a user's largest
-// entity takes most of a second if it consists of small values.
+// extendCPU adds the [inputCPU] for an entity or arguments of the given size to the run's limit.
 func (tx *transaction) extendCPU(size int) {
-	const maxExtraSeconds = 4
-	if tx.run.function.Kind == entity.FunctionQuery {
-		tx.bytesLoaded = min(tx.bytesLoaded+size, maxExtraSeconds*entity.DefaultEntityBytes)
-		tx.run.guest.SetCPULimit(tx.run.runtime.cpu + time.Duration(tx.bytesLoaded)*time.Second/entity.DefaultEntityBytes)
-	}
+	tx.bytesLoaded += size
+	tx.run.guest.SetCPULimit(tx.run.runtime.cpu + inputCPU(tx.bytesLoaded))
 }
 
 // countBytes applies the read limits to JSON that enters JavaScript.

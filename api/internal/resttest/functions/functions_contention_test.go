@@ -69,6 +69,24 @@ func TestContinuousWritesDoNotStarveMutation(t *testing.T) {
 	}
 }
 
+func TestSlowMutationGetsAPause(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs slow mutations")
+	}
+	s := resttest.ShopIn(apitest.NewWorld(t)) // Parallel tests would lengthen the runs.
+	s.Deploy(counterCode)
+	// The padding raises the CPU limit, so that a run can take as long as on a busy node.
+	s.AsAdmin("POST", "/sums", `[{"name":"a"},{"name":"b"}]`)
+	s.AsAdmin("PUT", "/pads/b", resttest.LargeBody(250_000))
+	read := func(name string, millis int) apitest.Call {
+		return s.Eval("write", fmt.Sprintf("await c('sums').get(%q); await c('pads').get(%[1]q); for (const end = Date.now() + %d; Date.now() < end;); await c('logs').create({})", name, millis))
+	}
+	repeatDuring(s, resttest.ShopRequest(s.AdminToken, "PUT", "/sums?ql=select+*", `{"x":1}`), func() {
+		repeatDuring(s, read("a", 50), func() { s.OK(read("b", 500)) })
+		s.OK(read("b", 2100))
+	})
+}
+
 func TestFollowersDoNotLoseToLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("sends bursts of function calls to three nodes")

@@ -148,6 +148,26 @@ func TestLargeEntitiesDoNotBreakReaders(t *testing.T) {
 	})
 }
 
+// TestValidInputDoesNotExhaustCPULimits does not run in parallel, for the same reason as
+// [TestFunctionEndsAtItsCPULimit].
+func TestValidInputDoesNotExhaustCPULimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves large entities through JavaScript")
+	}
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	s.Deploy(resttest.Evaluators + `
+export const mark = before('notes', ({entity}) => ({...entity, marked: true}))
+export const copy = after('lists', async (ctx, {entity}) => { await ctx.collection('copies').create({list: entity.list}) })`)
+	list := func(value string, n int) string { return `{"list":[` + strings.Repeat(value+",", n) + `0]}` }
+	for i, body := range []string{list("{}", 20_000), resttest.LargeBody(2_000_000)} {
+		s.AsAdmin("PUT", fmt.Sprint("/notes/n", i), body)
+		s.AsAdmin("PUT", fmt.Sprint("/notes/n", i), `{"n":1}`)
+	}
+	s.AsAdmin("POST", "/lists", list("1e-300", 20_000)) // These numbers are the slowest to convert.
+	s.WaitForQueue(0)
+	s.Returns("20001", s.Eval("write", `return (await c('copies').first()).list.length`))
+}
+
 // loadCounter is a [storage.Budget] that counts the loads of large values.
 type loadCounter struct {
 	storage.Budget
