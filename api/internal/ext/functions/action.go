@@ -57,10 +57,15 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 	ctx, cancel := context.WithTimeout(parent, r.runtime.elapsed)
 	defer cancel()
 	defer context.AfterFunc(r.s.stopping, cancel)()
-	// All actions of an organization are one client. However long they wait, they therefore leave
-	// memory for the organization's other work, which includes their own requests to ctx.app.
+	// An organization's queued actions and its called actions are two accounts of one client. However
+	// long they wait, they therefore leave memory for each other and for the organization's other
+	// work, which includes their own requests to ctx.app.
 	org := r.app.Organization
-	ctx = fairshare.WithBudget(ctx, r.s.parts.Resources.NewBudget(fairshare.ID(org).For(org)))
+	client := fairshare.ID(org).For(org)
+	if r.queued {
+		client = client.As(org)
+	}
+	ctx = fairshare.WithBudget(ctx, r.s.parts.Resources.NewBudget(client))
 	if err := r.startAction(ctx); err != nil {
 		return nil, err
 	}

@@ -159,7 +159,7 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 		return none, err
 	}
 	r := s.newRun(app, d, f, by, args)
-	r.discardsResult = true
+	r.queued = true
 	r.admit = func(_ context.Context, next *entity.Function) error {
 		if next != nil && next.Collection != f.Collection {
 			return errCallChanged

@@ -94,8 +94,8 @@ type run struct {
 	admit func(context.Context, *entity.Function) error
 	// omitRecord, if not nil, reports whether the finished run is left out of the log.
 	omitRecord func(*logRecord) bool
-	// discardsResult is set if no caller receives the result, which is then null.
-	discardsResult bool
+	// queued is set for a queued call. No caller receives its result, which is therefore null.
+	queued bool
 	// watched receives the reads of a live function. It is nil for other runs.
 	watched *entities.ReadSet
 	// endpoint is nil unless the function is an endpoint.
@@ -331,7 +331,7 @@ func opReturn(_ context.Context, r *run, payload string) (string, error) {
 	if r.result != nil || !json.Valid(result) {
 		return "", sandbox.ErrMisuse
 	}
-	if r.discardsResult {
+	if r.queued {
 		result = []byte("null")
 	}
 	r.result = &command.FunctionResult{JSON: result}

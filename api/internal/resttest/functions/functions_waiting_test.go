@@ -67,6 +67,9 @@ func TestWaitingActionsFinishAndBlockNoOtherFunctions(t *testing.T) {
 			s.Returns("1", s.Eval("read", "return 1"))
 			s.AsAdmin("POST", "/reviews", `{"text":"request"}`)
 			callConcurrently(s, 20, func(int) apitest.Call { return s.Eval("write", "await c('reviews').create({text: 'mutation'})") })
+			callConcurrently(s, 20, func(int) apitest.Call {
+				return s.Eval("act", "await ctx.collection('reviews').create({text: 'action'})")
+			})
 			model.respond()
 			s.WaitForQueue(0)
 			if got := model.calls.Load(); got != c.answers {
