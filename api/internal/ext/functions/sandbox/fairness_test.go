@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/trellisdb/trellis/internal/fairshare"
 )
 
 func TestRunsTakeACleanInstanceOnlyWhenTheyExecute(t *testing.T) {
@@ -65,6 +67,25 @@ func TestRunWaitsForMemoryWithoutASlot(t *testing.T) {
 	}
 	holder.Close()
 	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
+
+func TestChargeOfAWaitingRunBlocksNoOtherWork(t *testing.T) {
+	p := evaluator(t, newEngine(t, 32<<20), 1)
+	resources, org := fairshare.NewResources(256<<20, nil), fairshare.UUID{1}
+	actions, requests := resources.NewBudget(fairshare.ID(org).For(org)), resources.NewBudget(fairshare.Client{}.For(org))
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	r, err := p.Start(ctx, Options{Budget: actions, CPU: time.Minute, Background: true, Host: func(context.Context, *Run, string, string) (string, error) { return "", nil }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	// Each further charge needs the role of the organization's finisher.
+	actions.Overdraw(75 << 20)
+	requests.Overdraw(60 << 20)
+	if err := errors.Join(r.Call(ctx, "", `1`), r.Charge(1<<20), requests.Charge(ctx, 15<<20)); err != nil {
 		t.Error(err)
 	}
 }

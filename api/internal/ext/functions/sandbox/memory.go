@@ -68,7 +68,11 @@ func (r *Run) fail(ctx context.Context, err error) {
 // context of the current or most recent [Run.Call]. An error aborts the run.
 func (r *Run) Charge(n int64) error {
 	r.memory.charged += int(n)
-	return r.updateCharge(r.ctx)
+	err := r.updateCharge(r.ctx)
+	if r.parked { // The run continues to wait, for example for the response to a fetch.
+		r.options.Budget.Idle()
+	}
+	return err
 }
 
 // Release returns bytes that [Run.Charge] has charged.
