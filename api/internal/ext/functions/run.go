@@ -38,12 +38,20 @@ type hostOp func(ctx context.Context, r *run, payload string) (string, error)
 
 // runtime holds the limits and the host operations of one kind of function.
 type runtime struct {
-	cpu        time.Duration // limit per attempt
+	cpu        time.Duration // limit per attempt; see also [transaction.extendCPU]
 	elapsed    time.Duration // limit for all attempts
 	maxArgs    int
 	maxResult  int
 	background bool
 	ops        []map[string]hostOp
+}
+
+// inputCPU returns the CPU time that is added to a limit for moving size bytes of JSON into and out
+// of the sandbox. The rate allows for JSON that consists of small values. The maximum keeps a run
+// within the limit of an action.
+func inputCPU(size int) time.Duration {
+	const bytesPerSecond, maxSeconds = 64 << 10, 9
+	return time.Duration(min(size, maxSeconds*bytesPerSecond)) * time.Second / bytesPerSecond
 }
 
 // runtimeOf returns the runtime for a kind of function. The kind must not be FunctionBefore, for
@@ -86,8 +94,8 @@ type run struct {
 	admit func(context.Context, *entity.Function) error
 	// omitRecord, if not nil, reports whether the finished run is left out of the log.
 	omitRecord func(*logRecord) bool
-	// discardsResult is set if no caller receives the result, which is then null.
-	discardsResult bool
+	// queued is set for a queued call. No caller receives its result, which is therefore null.
+	queued bool
 	// watched receives the reads of a live function. It is nil for other runs.
 	watched *entities.ReadSet
 	// endpoint is nil unless the function is an endpoint.
@@ -300,6 +308,9 @@ func checkArgNames(f *entity.Function, args []byte) error {
 
 // opStart validates the arguments and returns them with the caller.
 func opStart(ctx context.Context, r *run, _ string) (string, error) {
+	if r.tx != nil {
+		r.tx.extendCPU(len(r.args))
+	}
 	if err := r.validateArgs(ctx, r.function, r.args); fault.Is(err, fault.IllegalArgument) {
 		return "", callError{err}
 	} else if err != nil {
@@ -320,7 +331,7 @@ func opReturn(_ context.Context, r *run, payload string) (string, error) {
 	if r.result != nil || !json.Valid(result) {
 		return "", sandbox.ErrMisuse
 	}
-	if r.discardsResult {
+	if r.queued {
 		result = []byte("null")
 	}
 	r.result = &command.FunctionResult{JSON: result}
