@@ -453,8 +453,8 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 		x.held = held + bytes
 		return x.reserve(0) == nil
 	}
-	dst = append(dst, `{"entities":[`...)
 	list, found := dst, 0
+	list = append(list, `{"entities":[`...)
 	for more := true; more; {
 		if err := x.lookUp(); err != nil {
 			return nil, err
