@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
@@ -150,14 +149,13 @@ func emptyFile(job entity.ID) command.BeginBlob {
 }
 
 // checkFileQuota returns an error if the application already has the maximum number of job files,
-// counting only those that precede the given job, so that concurrent jobs do not reject each other.
+// not counting the file of the given job.
 func checkFileQuota(v *storage.View, app entity.AppID, job entity.ID) error {
 	jobs, err := storage.Jobs(v, app)
-	slices.SortFunc(jobs, compareJobs)
 	others := 0
-	for i := 0; i < len(jobs) && jobs[i].ID != job && err == nil; i++ {
+	for i := 0; i < len(jobs) && err == nil; i++ {
 		var has bool
-		if _, has, err = tables.Blobs.In(app).Get(v, jobs[i].ID); has {
+		if _, has, err = tables.Blobs.In(app).Get(v, jobs[i].ID); has && jobs[i].ID != job {
 			others++
 		}
 	}
