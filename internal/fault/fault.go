@@ -102,7 +102,7 @@ const (
 
 	// Server errors.
 	NoQuorum   Code = "no_quorum"  // there is no leader or no quorum; the outcome of a write may be unknown
-	Overloaded Code = "overloaded" // a bounded queue is full; the attempt changed only the entities that it lists
+	Overloaded Code = "overloaded" // the node lacked memory, CPU time or another shared resource; the attempt changed only the entities that it lists
 	DiskFull   Code = "disk_full"  // there is not enough disk space for writes; the attempt changed only the entities that it lists
 	Timeout    Code = "timeout"    // the deadline expired; the outcome of a write is unknown
 	NoReplica  Code = "not_here"   // this node has no replica of the partition; the request had no effect
