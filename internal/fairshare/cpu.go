@@ -97,7 +97,10 @@ func (b *Budget) releaseSlot() bool {
 // Yield lets urgent work and waiting clients run, and then continues with a CPU slot. A long
 // computation must call it every few milliseconds. It returns [ErrNoCPU] if ctx is canceled.
 func (b *Budget) Yield(ctx context.Context) error {
-	err := b.Pause(ctx, func() { b.awaitUrgent(ctx) })
+	var err error
+	if r := b.resources; r != nil && (r.CPU.hasWaiters() || r.Urgent != nil && r.Urgent()) {
+		err = b.Pause(ctx, func() { b.awaitUrgent(ctx) })
+	}
 	if err != nil || ctx.Err() != nil {
 		return ErrNoCPU
 	}

@@ -99,6 +99,12 @@ func (q *Queue) leave(h Client) {
 	}
 }
 
+func (q *Queue) hasWaiters() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.scheduled) > 0
+}
+
 func (q *Queue) allows(h Client) bool {
 	return q.running.load(h, 0, queueShare) < 8*(q.size-q.running.total)
 }
