@@ -46,6 +46,9 @@ type Report struct {
 	// WriteLoads describes the application partitions that the node led at its last measurement.
 	WriteLoads map[entity.Partition]load.WriteLoad `json:"writeLoads,omitempty"`
 	Clock      clock.Status                        `json:"clock,omitzero"`
+	// DiskLatency is the typical duration of the node's recent syncs, or 0 if it is unknown.
+	DiskLatency time.Duration `json:"diskLatency,omitempty"`
+	SlowDisk    bool          `json:"slowDisk,omitempty"` // whether DiskLatency counts as slow
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
