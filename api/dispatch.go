@@ -49,14 +49,14 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 	if e.requiresFresh() {
 		req.IgnoreStale()
 	}
-	diagnostic := req.Method() == "GET" && e.has("GET", route.Diagnostic)
+	diagnostic := e.has(req.Method(), route.Diagnostic)
 	if parts.Starting() && !diagnostic && !req.Stale() {
 		return nil, errStarting()
 	}
 	if err := checkLocal(req, parts, e.neededApplication(req.Method(), segments)); err != nil {
 		return nil, err
 	}
-	if parts.Peers != nil && !diagnostic {
+	if parts.Peers != nil && (!diagnostic || req.Method() != "GET") {
 		if err := parts.CheckClock(); err != nil {
 			return nil, err
 		}

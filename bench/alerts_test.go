@@ -48,9 +48,9 @@ func TestAlerts(t *testing.T) {
 	// not scaled. alerts.test.yaml tests their rules.
 	covered = append(covered, "ArchiveLate", "ArchiveGap")
 	// These alerts need changed files. alerts.test.yaml tests their rules.
-	covered = append(covered, "ReplicasDiffer", "NoMajority", "SavedState", "CorruptFile")
+	covered = append(covered, "ReplicasDiffer", "NoMajority", "CorruptFile")
 	// These alerts need a replaced data directory or zones. alerts.test.yaml tests their rules.
-	covered = append(covered, "NodeRolledBack", "NodeLostDisk", "ZoneAtRisk")
+	covered = append(covered, "DataDirectoryRejected", "ZoneAtRisk")
 	// These alerts need a failing command. alerts.test.yaml tests their rules.
 	covered = append(covered, "PartitionFailed", "ReplicaStopped", "RepairStuck")
 	// This alert needs a restored cluster. alerts.test.yaml tests its rule, and api/internal/resttest

@@ -41,7 +41,7 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 		return nil, replica.Stopping()
 	}
 	// Check the disk now, because an error in the stream reaches a client only as a truncation.
-	if err := errors.Join(n.checkBackupSpace(), n.checkUnclaimed()); err != nil {
+	if err := n.checkBackupSpace(); err != nil {
 		return nil, err
 	}
 	if !n.backups.creating.CompareAndSwap(false, true) {
@@ -267,8 +267,8 @@ func (n *Node) checkBackupSpace() error {
 // fails when half of the reserve is left.
 func (n *Node) spoolIntoReserve(ctx context.Context, r *replica.Replica, since time.Time) (rpc.SpoolReader, error) {
 	// The empty cluster of a node that lost its disk must not write to its former cluster's store.
-	if err := n.checkUnclaimed(); err != nil {
-		return rpc.SpoolReader{}, err
+	if r := n.rejections.own.Load(); r != nil {
+		return rpc.SpoolReader{}, r
 	}
 	dir := fmt.Sprintf("backup-%d-%d", r.Partition(), n.backups.spools.Add(1))
 	return r.Spool(ctx, since, n.store.FS().PathJoin(n.store.SpoolDir(), dir))

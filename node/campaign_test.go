@@ -271,7 +271,7 @@ func (c *campaign) awaitSettled() {
 		}
 		// If the changed replica has sent a snapshot, an operator must choose the state to keep.
 		if v.NoMajority && !agree {
-			if i := slices.IndexFunc(hosts, func(i int) bool { return !c.hasPlantedValue(i) }); i >= 0 {
+			if i := slices.IndexFunc(hosts, func(i int) bool { return !c.hasPlantedValue(i, 1) }); i >= 0 {
 				c.resolve(hosts[i])
 			}
 		}
@@ -279,30 +279,19 @@ func (c *campaign) awaitSettled() {
 	})
 	c.awaitRedundancy()
 	hosts, _ := c.hostsOf(1)
-	if slices.ContainsFunc(hosts, c.hasPlantedValue) {
+	if slices.ContainsFunc(hosts, func(i int) bool { return c.hasPlantedValue(i, 1) }) {
 		c.t.Fatalf("the changed state of %s has survived", c.changed)
 	}
 	c.changed, c.mismatches = "", c.verification(0, 1).Mismatches
-}
-
-func (c *campaign) hasPlantedValue(i int) bool {
-	view := c.nodes[i].Store().State().View(1)
-	defer view.Close()
-	_, found, _ := view.Get(nil, plantedKey(1))
-	return found
 }
 
 // resolve keeps the state of node i, as the runbook for differing replicas describes.
 func (c *campaign) resolve(i int) {
 	c.t.Logf("keeping the state of node %d", i+1)
 	n := c.nodes[i]
-	digests, err := n.Verifier().Resolve(c.t.Context(), 1, n.ID(), true)
-	if rejected := slices.DeleteFunc(digests, func(d node.ReplicaDigest) bool { return !d.Rejected }); err != nil || len(rejected) < 2 {
-		return
-	}
 	waittest.Until(c.t, "the partition is repaired", func() bool {
 		time.Sleep(time.Second)
-		_, err := n.Repairer().Repair(c.t.Context(), 1, accept)
+		_, err := n.Repairer().Repair(c.t.Context(), 1, node.RepairOptions{AcceptDataLoss: true, Keep: string(n.ID())})
 		return err == nil
 	})
 }

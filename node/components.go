@@ -31,9 +31,7 @@ func (n *Node) createComponents() {
 	n.outages = outages.New(outages.Config{Log: n.log, Started: n.started, LogInterval: n.cfg.interval(outageInterval)}, host)
 	n.load = load.New(load.Config{Store: n.store, Log: n.log}, host)
 	n.verifier = verifier.New(verifier.Config{Store: n.store, Log: n.log, Interval: n.cfg.VerifyEvery}, verifyHost{host})
-	n.integrity = integrity.New(integrity.Config{
-		Store: n.store, Log: n.log, Version: n.cfg.Version, MinFreeBytes: n.cfg.MinFreeBytes, Halt: n.halt,
-	}, verifyHost{host})
+	n.integrity = integrity.New(integrity.Config{Store: n.store, Log: n.log}, verifyHost{host})
 	n.repairer = repairer.New(repairer.Config{
 		Store: n.store, Dir: n.cfg.Storage.Dir, Log: n.log, Poll: n.cfg.interval(reconcileInterval),
 		MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,

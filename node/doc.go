@@ -44,7 +44,7 @@
 //   - diskspace rejects writes while disks are nearly full.
 //   - load measures partitions and applications; see [Node.Load].
 //   - verifier compares the replicas of a partition; see [Node.Verifier].
-//   - integrity stops replicas that have bad data; see [Node.Integrity].
+//   - integrity stops replicas that have bad data.
 //   - repairer rebuilds a partition that cannot elect a leader; see [Node.Repairer].
 //   - mover moves applications between partitions.
 //   - archiver copies the Raft logs to the backup store.

@@ -119,3 +119,9 @@ func (n *Node) Store() *storage.Store { return n.store }
 
 // Memory returns [Config.Memory].
 func (n *Node) Memory() *fairshare.Pool { return n.cfg.Memory }
+
+// FreezeSystem keeps the local replica of the system partition from receiving further log entries.
+func (n *Node) FreezeSystem(ctx context.Context) error {
+	number := n.hosted(entity.System).Number()
+	return repairHost{baseHost{n}}.ReopenSystem(ctx, number, func() error { return n.store.Renumber(entity.System, number+10) })
+}

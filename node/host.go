@@ -54,8 +54,10 @@ func (n *Node) localReplicas() []*replica.Replica {
 }
 
 // setHosted records r as this node's replica of partition p, or removes the entry if r is nil.
-// Calls to setHosted must not be concurrent; after startup, only hostLoop calls it.
+// After startup, only hostLoop calls it for an application partition.
 func (n *Node) setHosted(p entity.Partition, r *replica.Replica) {
+	n.hosting.Lock()
+	defer n.hosting.Unlock()
 	list := slices.Clone(*n.replicas.Load())
 	for int(p) >= len(list) {
 		list = append(list, nil)
@@ -230,9 +232,6 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 	}
 	if n.wasRemoved(n.ID()) {
 		return n.keepReplica(p, number)
-	}
-	if saved, err := n.ensureSaved(p, number); !saved {
-		return err
 	}
 	return n.dropReplica(ctx, p, number)
 }

@@ -270,6 +270,9 @@ func (n *Node) replan(ctx context.Context, members []entity.Member, table []enti
 			in.Unsettled[pl.Partition] = true
 		}
 	}
+	if err := n.holdDisputed(&in); err != nil {
+		return err
+	}
 	n.addLoads(&in, reports)
 	n.addFailures(&in, reports)
 	changes := placement.Plan(in)

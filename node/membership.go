@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -315,7 +314,7 @@ func (n *Node) serveJoin(ctx context.Context, j rpc.Join) (rpc.JoinResponse, err
 	if cluster.IsZero() || !n.formed.Load() {
 		return rpc.JoinResponse{}, fault.New(fault.NoQuorum, "node %s does not belong to a cluster yet", n.ID())
 	}
-	if err := cmp.Or(n.checkUnclaimed(), n.checkLateShare(j)); err != nil {
+	if err := n.checkLateShare(j); err != nil {
 		return rpc.JoinResponse{}, err
 	}
 	if !j.Cluster.IsZero() && j.Cluster != cluster {

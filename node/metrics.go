@@ -121,7 +121,6 @@ func (n *Node) collectStorage(out metrics.Scrape) {
 
 func (n *Node) collectCluster(out metrics.Scrape) {
 	out.Gauge("trellis_cluster_zone_at_risk", "1 if zones are set and the loss of one zone would leave a partition without a majority, otherwise 0.", toFloat(n.zoneAtRisk.Load()))
-	out.Gauge("trellis_cluster_claimed", "1 while this single-node cluster rejects writes because another cluster dials it as a member, otherwise 0.", toFloat(n.checkUnclaimed() != nil))
 	out.Gauge("trellis_clock_disagrees", "1 while this node's clock does not agree with a majority of the nodes within a minute, otherwise 0.", toFloat(n.clock.Status().Problem() != ""))
 	out.Gauge("trellis_tasks_suspended", "1 while this node runs no background tasks, because of its clock or because its membership is not confirmed, otherwise 0.", toFloat(n.Suspended()))
 	faults := n.diskFaults()
@@ -129,8 +128,8 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 		for _, m := range members {
 			out.Gauge("trellis_cluster_member_up", "1 if gossip reports the member as alive, otherwise 0.", toFloat(m.Alive), "node", string(m.ID))
 			out.Gauge("trellis_cluster_link_up", "0 if the member's cluster port has not responded to this node for 3 seconds, otherwise 1. At 0, this node rejects the member's Raft messages.", toFloat(!n.links.HasFailed(m.ID)), "node", string(m.ID))
-			for _, kind := range []DiskFault{RolledBack, OtherCluster} {
-				out.Gauge("trellis_cluster_member_disk_fault", "1 if the member started from an old copy of its disk (rolled_back), or if a node of another cluster has its address (other_cluster), otherwise 0.", toFloat(faults[m.ID] == kind), "fault", string(kind), "node", string(m.ID))
+			for _, kind := range []DiskFault{RolledBack, Corrupt, OtherCluster} {
+				out.Gauge("trellis_cluster_member_disk_fault", "1 if the member has rejected its data directory for the given reason, otherwise 0.", toFloat(faults[m.ID] == kind), "fault", string(kind), "node", string(m.ID))
 			}
 		}
 	}

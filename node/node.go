@@ -56,6 +56,7 @@ type Node struct {
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
 	replicas atomic.Pointer[[]*replica.Replica] // indexed by partition; nil for partitions without a local replica
+	hosting  sync.Mutex                         // held while replicas is replaced, and while a repair adds to work
 	// owners caches the organization that owns each application, for the task runner. It maps an
 	// entity.AppID to an entity.ID.
 	owners sync.Map
@@ -77,6 +78,7 @@ type Node struct {
 	formed      atomic.Bool // whether the cluster record has been read
 	opened      atomic.Bool // whether Start has opened the replicas
 	stopping    atomic.Bool
+	reopening   atomic.Bool // whether reopenSystem is running
 	resumed     atomic.Bool // whether Paused has found that the cluster is not paused
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
@@ -89,8 +91,8 @@ type Node struct {
 	lastConfirmed  atomic.Pointer[time.Time] // see isConfirmedMember
 
 	rollback   rollbackGuard
-	lastClaim  atomic.Pointer[time.Time] // see recordClaim
-	zoneAtRisk atomic.Bool               // whether the loss of a zone would stop a partition; set by measureLoop
+	rejections rejections
+	zoneAtRisk atomic.Bool // whether the loss of a zone would stop a partition; set by measureLoop
 
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
@@ -140,9 +142,9 @@ type Node struct {
 // returns; a node in a larger cluster is ready when [Node.Serving] returns nil. Background tasks do
 // not run until [Node.RunTasks] is called. The caller must stop the node with [Node.Close].
 //
-// If stored data is missing or corrupt, Start returns a Corrupt error that identifies the affected
-// data.
-func Start(ctx context.Context, cfg Config) (*Node, error) {
+// Start returns a Corrupt error if the data directory is rejected; see [DiskFault].
+func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
+	defer func() { err = asRejection(err) }()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -170,9 +172,6 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	if err := store.CheckQuarantine(); err != nil {
-		return nil, errors.Join(err, store.Close())
-	}
 	if err := raftfsm.CheckStore(store); err != nil {
 		return nil, errors.Join(fmt.Errorf("open data directory: %w", err), store.Close())
 	}
@@ -191,13 +190,13 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	tc := cfg.Tasks
 	tc.Log, tc.Paused, tc.Protocol, tc.ClockJump = cfg.Log, n.Paused, n.Protocol, n.clock.Jump
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
-		err = n.loadShare()
+		err = errors.Join(n.loadRejection(), n.loadShare())
 	}
 	if err == nil {
 		err = n.connect(ctx)
 	}
 	if err == nil {
-		err = n.checkRollback(ctx)
+		err = n.checkDirectory(ctx)
 	}
 	if err == nil {
 		err = n.startReplicas(ctx)
@@ -206,12 +205,12 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.stopWorkers()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), n.closeStore())
 	}
-	n.awaitClaims(ctx)
+	n.awaitFormerCluster(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	jobs := []func(context.Context){
 		n.watchPeerSpace, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
-		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run,
+		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run, n.fenceLoop,
 	}
 	for _, job := range jobs {
 		n.work.Go(func() { job(n.workCtx) })
@@ -230,7 +229,7 @@ func (n *Node) connect(ctx context.Context) error {
 		var err error
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
-			Verify: n.compareGenerations, OnOtherCluster: n.recordClaim,
+			Verify: n.compareGenerations, OnOtherCluster: n.onOtherCluster,
 			Secret: n.cfg.Secret, SecondarySecret: n.cfg.SecondarySecret, TLS: n.cfg.tlsFiles(), Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
 		})
 		if err != nil {
@@ -405,9 +404,6 @@ func (n *Node) ID() entity.NodeID { return n.store.Identity().NodeID }
 func (n *Node) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	if n.stopping.Load() {
 		return command.Outcome{}, replica.Stopping()
-	}
-	if err := n.checkUnclaimed(); err != nil {
-		return command.Outcome{}, err
 	}
 	cmd.App = app
 	out, err := n.proposeToResidence(ctx, cmd)
@@ -624,13 +620,12 @@ func (n *Node) Close(ctx context.Context) error {
 	return n.closeErr
 }
 
-// stopWorkers cancels n.workCtx and waits for the goroutines in n.work, and for those that they
-// have started in the components.
+// stopWorkers cancels n.workCtx and waits for the goroutines in n.work.
 func (n *Node) stopWorkers() {
+	n.hosting.Lock()
 	n.stopWork()
+	n.hosting.Unlock()
 	n.work.Wait()
-	n.integrity.Wait()
-	n.repairer.Wait()
 }
 
 // disconnect closes all connections to other nodes except the Raft connections, which the replicas

@@ -2,14 +2,23 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/backoff"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/repairer"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// RepairTimeout is a timeout for a repair that allows for the replay of a long log.
-const RepairTimeout = repairer.Timeout
+const (
+	// RepairTimeout is a timeout for a repair that allows for the replay of a long log.
+	RepairTimeout = 10 * time.Minute
+	// RestoreTimeout is a timeout for a repair that allows for the upload of a large partition.
+	RestoreTimeout = 24 * time.Hour
+)
 
 // RepairOptions are the parameters of a repair.
 type RepairOptions = repairer.Options
@@ -43,9 +52,6 @@ func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uin
 		return err
 	}
 	if has != 0 && has != pl.Repair.From {
-		if saved, err := n.ensureSaved(p, has); !saved {
-			return err
-		}
 		if err := n.dropReplica(ctx, p, has); err != nil {
 			return err
 		}
@@ -61,7 +67,7 @@ func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uin
 	if err != nil {
 		return err
 	}
-	n.repairer.StartRebuild(ctx, old, pl.Repair, locations)
+	n.repairer.StartRebuild(old, pl.Repair, locations)
 	return nil
 }
 
@@ -75,6 +81,30 @@ func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
 	old := n.local(p)
 	n.setHosted(p, nil)
 	return true, old.Close()
+}
+
+// isFenced reports whether a node was removed, and is no longer needed by the Raft group that a
+// repair of the system partition has created. Such nodes can be a majority of the old group, which
+// would consider itself the cluster. They must not connect, and a handshake makes them stop.
+func (n *Node) isFenced(id entity.NodeID) bool {
+	table, err := n.placements()
+	if err != nil || len(table) == 0 || table[entity.System].Repair.Number == 0 {
+		return false
+	}
+	_, placed := table[entity.System].Replica(id)
+	return !placed && n.wasRemoved(id)
+}
+
+// fenceLoop dials the fenced nodes that are running, until ctx is canceled. A node that was only
+// paused or disconnected still has its connections, so it may not start a handshake itself.
+func (n *Node) fenceLoop(ctx context.Context) {
+	for n.gossip != nil && backoff.Sleep(ctx, time.Second) {
+		for _, p := range n.gossip.Peers() {
+			if n.isFenced(p.ID) {
+				n.handshake(ctx, p.ClusterAddr)
+			}
+		}
+	}
 }
 
 // repairHost adapts a Node to the [repairer.Host] interface.
@@ -95,10 +125,67 @@ func (h repairHost) ApplyVerdicts(ctx context.Context, p entity.Partition) error
 	return h.n.integrity.StopRejected()
 }
 
-func (h repairHost) ApplicationNames(p entity.Partition) (names []string, err error) {
-	apps, err := h.n.load.ListApplications(p)
+func (h repairHost) Placements() ([]entity.Placement, error) { return h.n.placements() }
+
+func (h repairHost) Remove(ctx context.Context, id entity.NodeID) error {
+	return h.n.removeMember(ctx, id, true)
+}
+
+func (h repairHost) DiskFull() bool { return h.n.DiskFull() }
+
+func (h repairHost) Go(f func(context.Context)) {
+	h.n.hosting.Lock() // Keep stopWorkers from starting to wait concurrently.
+	defer h.n.hosting.Unlock()
+	if h.n.workCtx.Err() == nil {
+		h.n.work.Go(func() { f(h.n.workCtx) })
+	}
+}
+
+func (h repairHost) ReopenSystem(ctx context.Context, number uint32, change func() error) error {
+	done := make(chan error, 1)
+	h.Go(func(context.Context) { done <- h.n.reopenSystem(number, change) })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// reopenSystem implements [repairer.Host.ReopenSystem]. The closed replica stays in n.replicas until
+// its successor is open, because callers rely on a system replica. Its operations fail until then.
+func (n *Node) reopenSystem(number uint32, change func() error) error {
+	if !n.opened.Load() || !n.reopening.CompareAndSwap(false, true) {
+		return fault.New(fault.Conflict, "node %s is starting, or is part of another repair", n.ID())
+	}
+	defer n.reopening.Store(false)
+	old := n.hosted(entity.System)
+	if old.Number() != number {
+		return fault.New(fault.Conflict, "another repair has changed the replica on node %s", n.ID())
+	}
+	changeErr := old.Close()
+	if changeErr == nil {
+		changeErr = change()
+	}
+	number, err := n.store.Replica(entity.System)
+	var r *replica.Replica
+	if err == nil {
+		r, err = n.openSystem(number, nil)
+	}
+	if err != nil {
+		n.halt(fmt.Errorf("reopen replica of the system partition: %w", err))
+		return err
+	}
+	n.setHosted(entity.System, r)
+	n.notifyListener(raftfsm.ChangeScope{})
+	return changeErr
+}
+
+func (h repairHost) ApplicationNames() (map[entity.Partition][]string, error) {
+	apps, err := h.n.load.ListApplications(entity.System)
+	names := map[entity.Partition][]string{}
 	for _, a := range apps {
-		names = append(names, a.Name)
+		names[a.Partition] = append(names[a.Partition], a.Name)
 	}
 	return names, err
 }

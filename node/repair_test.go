@@ -77,9 +77,14 @@ func wantObstacle(t *testing.T, n *node.Node, opts node.RepairOptions, want stri
 
 func mustRepair(t *testing.T, n *node.Node, opts node.RepairOptions) node.RepairPlan {
 	t.Helper()
+	return mustRepairPartition(t, n, 1, opts)
+}
+
+func mustRepairPartition(t *testing.T, n *node.Node, p entity.Partition, opts node.RepairOptions) node.RepairPlan {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	plan, err := n.Repairer().Repair(ctx, 1, opts)
+	plan, err := n.Repairer().Repair(ctx, p, opts)
 	if err != nil || !plan.Repaired {
 		t.Fatalf("repair: %v; plan %+v", err, plan)
 	}

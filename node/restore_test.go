@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
@@ -24,8 +22,6 @@ import (
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
-	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/archive"
@@ -256,25 +252,6 @@ func (c *cluster) exportedPartition(file []byte) (entity.Partition, error) {
 	return s.LoadApplication(c.t.Context(), recovery.Application{Application: command.Application{Number: entity.FirstApp, Partition: 1}}, 0, load)
 }
 
-func TestRecoverDuringAMove(t *testing.T) {
-	t.Parallel()
-	for step, home := range map[node.MoveStep]entity.Partition{"activate": 1, "clean up": 2} {
-		simtest.Run(t, func(t *testing.T) {
-			var gate moveGate
-			c, app := startWithApp(t, 2, gate.install)
-			c.moveUntil(&gate, app, 2, step)
-			c.network.Cut(simtest.Isolation(c.machines[0].ip)...)
-			time.Sleep(5 * time.Second) // Let the leaders step down, so that the move cannot continue.
-			c.stop(1)
-			c.stop(0)
-			r, err := recovery.PlanRecovery(t.Context(), c.recoveryConfig(0, recovery.Share{}))
-			c.must(err)
-			c.must(errors.Join(r.Run(t.Context(), false), r.Close()))
-			c.wantOnlyCopy(app, home, 2)
-		})
-	}
-}
-
 func TestBackupFailsIfACleanupOvertakesIt(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
@@ -444,40 +421,6 @@ func TestExportFromIncompleteArchives(t *testing.T) {
 			}
 			c.must(os.RemoveAll(filepath.Dir(base)))
 		}
-	})
-}
-
-func TestRecoverReportsLostApplications(t *testing.T) {
-	t.Parallel()
-	simtest.Run(t, func(t *testing.T) {
-		c, app := startWithApp(t, 2, new(moveGate).install)
-		c.stop(1)
-		c.stop(0)
-		// The unapplied log of the source deletes its copy, and the target has received nothing.
-		cfg := c.recoveryConfig(0, recovery.Share{})
-		store, err := storage.Open(cfg.Storage)
-		c.must(err)
-		log, err := raftlog.Open(store, 1)
-		c.must(err)
-		end, err := raftlog.End(store, 1)
-		c.must(err)
-		for i, state := range []entity.ResidenceState{entity.ResidenceFenced, entity.ResidenceGone} {
-			cmd := command.Command{App: entity.NoApp, Request: command.RequestID(entity.NewID()), Op: command.SetResidence{App: app, State: state, Attempt: 1}}
-			c.must(log.StoreLog(&raft.Log{Index: end.Index + uint64(i+1), Term: end.Term, Data: commandtest.Entry(cmd)}))
-		}
-		c.must(store.Close())
-		for _, want := range []error{raftfsm.ErrNoCopy, nil} {
-			r, err := recovery.PlanRecovery(t.Context(), cfg)
-			c.must(err)
-			planned := r.Lost
-			if err := r.Run(t.Context(), want == nil); !errors.Is(err, want) || r.Resumes {
-				t.Errorf("got error %v, want %v; the directory had been changed: %v", err, want, r.Resumes)
-			}
-			if c.must(r.Close()); len(planned) != 1 || !strings.HasPrefix(planned[0], "acme/") || !slices.Equal(planned, r.Lost) {
-				t.Fatalf("the plan loses %v and the recovery %v, want the application in both", planned, r.Lost)
-			}
-		}
-		c.wantOnlyCopy(app, 1, 0)
 	})
 }
 

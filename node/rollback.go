@@ -3,11 +3,11 @@ package node
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/links"
@@ -24,14 +24,15 @@ import (
 // generationInterval is the interval at which a node that has peers advances its generation.
 const generationInterval = time.Second
 
-var errRolledBack = errors.New("data directory is an old copy, because another node has seen a later state of it; " +
-	"rejoin with an empty data directory (see docs/operations/runbooks/disk-was-rolled-back.md)")
+var errRolledBack = newRejection(RolledBack, "it is an old copy, because another node has seen a later state of it")
+
+// fenceGeneration is the generation that a node claims to have seen of a fenced node; see
+// [Node.isFenced]. No history contains it, so a node of release 0.3 also stops.
+var fenceGeneration = storage.Generation{Count: math.MaxUint64}
 
 // rollbackGuard is the state of a node's rollback detection.
 type rollbackGuard struct {
-	peers  sync.Map      // its keys are the IDs of the nodes whose last handshake reported a rollback
 	newRun chan struct{} // signals that a peer has restarted; has a capacity of one
-	armed  atomic.Bool   // whether a rollback must halt the node, because Start no longer checks for it
 	// advancing tracks advanceGenerations separately from Node.work, because a hung disk blocks it.
 	advancing sync.WaitGroup
 }
@@ -44,32 +45,50 @@ func exchange[T any](conn io.ReadWriter, sent T) (received T, err error) {
 	return received, err
 }
 
-// compareGenerations implements [peer.Config.Verify]. It fails if either node was rolled back. Each
-// node checks its own history, because a copy of that history could be outdated when it arrives.
+// compareGenerations implements [peer.Config.Verify]. It fails if the data directory of either node
+// is rejected. Each node checks its own history, because a copy of that history could be outdated
+// when it arrives.
 func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 	g := n.store.Generations()
-	remote, err := exchange(conn, struct{ Sender, Receiver storage.Generation }{g.Current(), g.Peer(id)})
+	seen := g.Peer(id)
+	if n.isFenced(id) {
+		seen = fenceGeneration
+	}
+	remote, err := exchange(conn, struct{ Sender, Receiver storage.Generation }{g.Current(), seen})
 	if err != nil {
 		return err
 	}
-	g.Check(remote.Receiver)
-	rolledBack := g.IsRolledBack()
-	remoteRolledBack, err := exchange(conn, rolledBack)
+	if remote.Receiver != fenceGeneration {
+		g.Check(remote.Receiver)
+	}
+	own, code := n.rejections.own.Load(), 0
+	if own == nil && g.IsRolledBack() {
+		own = errRolledBack
+	}
+	if own != nil {
+		code = slices.Index(diskFaultCodes, own.fault)
+	}
+	remoteCode, err := exchange(conn, byte(code))
 	switch {
-	case rolledBack:
-		if n.rollback.armed.Swap(false) {
-			n.haltRolledBack()
-		}
-		return errRolledBack
+	case own != nil:
+		n.reject(own)
+		return own
 	case err != nil:
 		return err
-	case remoteRolledBack:
-		if _, known := n.rollback.peers.Swap(id, true); !known {
-			n.log.Error("node was started from an old copy of its data directory; rejecting its connections", "node", id)
+	case remoteCode != 0:
+		f := diskFaultCodes[min(int(remoteCode), len(diskFaultCodes)-1)]
+		if _, known := n.rejections.peers.Swap(id, f); !known {
+			n.log.Error("node has rejected its data directory", "node", id, "reason", f)
 		}
-		return fmt.Errorf("node %s was rolled back", id)
+		return fmt.Errorf("node %s has rejected its data directory", id)
+	case remote.Receiver == fenceGeneration && !n.wasRemoved(id):
+		removed := newRejection(fencedOff, "node %s reports that this node was removed, and that the system partition was repaired", id)
+		n.reject(removed)
+		return removed
+	case remote.Receiver == fenceGeneration || seen == fenceGeneration:
+		return fmt.Errorf("node %s was removed", id)
 	}
-	n.rollback.peers.Delete(id)
+	n.rejections.peers.Delete(id)
 	if g.Observe(id, remote.Sender) {
 		select {
 		case n.rollback.newRun <- struct{}{}:
@@ -79,13 +98,12 @@ func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 	return nil
 }
 
-// haltRolledBack rejects further writes, saves the evidence of the rollback, and halts the node. It
-// does not wait for a hung disk, because the replicas still use their open connections.
-func (n *Node) haltRolledBack() {
-	n.stopping.Store(true)
-	timeout := time.AfterFunc(time.Second, func() { n.halt(errRolledBack) })
-	if err := n.store.Generations().Advance(); timeout.Stop() {
-		n.halt(errors.Join(errRolledBack, err))
+// handshake connects to the node at addr, only in order to compare generations.
+func (n *Node) handshake(ctx context.Context, addr string) {
+	ctx, cancel := context.WithTimeout(ctx, links.DialTimeout)
+	defer cancel()
+	if conn, err := n.network.Dial(ctx, addr, peer.StreamRPC); err == nil {
+		conn.Close()
 	}
 }
 
@@ -104,13 +122,7 @@ func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
 			return
 		}
 		dialed[addr] = true
-		dials.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, links.DialTimeout)
-			defer cancel()
-			if conn, err := n.network.Dial(ctx, addr, peer.StreamRPC); err == nil {
-				conn.Close()
-			}
-		})
+		dials.Go(func() { n.handshake(ctx, addr) })
 	}
 	for _, m := range members {
 		if m.State != entity.Removed {
@@ -129,31 +141,13 @@ func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
 	}
 }
 
-// checkRollback connects to all reachable members, and returns an error if this node was rolled
-// back. It must run before the replicas open. Otherwise, the node could form a majority with peers
-// that have no evidence before it contacts one that has.
-func (n *Node) checkRollback(ctx context.Context) error {
-	if n.network == nil {
-		return nil
-	}
-	members, _, err := n.readMembers()
-	if err != nil {
-		return err
-	}
-	n.dialMembers(ctx, members)
-	g := n.store.Generations()
-	if !g.IsRolledBack() {
-		n.rollback.armed.Store(true)
-	}
-	if g.IsRolledBack() { // Check again, because a concurrent handshake may not have been armed.
-		return errors.Join(errRolledBack, g.Advance())
-	}
-	// The node has announced the zero generation until now, because a peer that recorded the run of
-	// a copy would reject the original directory.
-	_ = g.Advance() // advanceGenerations retries, and logs a failure.
+// startGenerations starts a new generation and announces it. The node has announced the zero
+// generation until now, because a peer that recorded the run of a copy would reject the original
+// directory.
+func (n *Node) startGenerations(members []entity.Member) {
+	_ = n.store.Generations().Advance() // advanceGenerations retries, and logs a failure.
 	n.rollback.advancing.Go(func() { n.advanceGenerations(n.workCtx) })
-	n.work.Go(func() { n.dialMembers(n.workCtx, members) }) // Announce the new run.
-	return nil
+	n.work.Go(func() { n.dialMembers(n.workCtx, members) })
 }
 
 // advanceGenerations advances this node's generation and saves those of its peers until ctx is
@@ -176,30 +170,4 @@ func (n *Node) advanceGenerations(ctx context.Context) {
 		}
 		failed = err != nil
 	}
-}
-
-// DiskFault is the reason why a member cannot return with its current data directory.
-type DiskFault string
-
-// These are the faults that a node detects when it connects to a member.
-const (
-	RolledBack   DiskFault = "rolled_back"   // the member started from an old copy of its disk
-	OtherCluster DiskFault = "other_cluster" // a node of another cluster has the member's address
-)
-
-// diskFaults returns the faults that this node has detected in the current members.
-func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
-	faults := map[entity.NodeID]DiskFault{}
-	members, _, _ := n.readMembers() // Other readers of the system partition report the error.
-	for _, m := range members {
-		_, rolledBack := n.rollback.peers.Load(m.ID)
-		switch {
-		case m.State == entity.Removed:
-		case n.links.ReachedOtherCluster(m.ID):
-			faults[m.ID] = OtherCluster
-		case rolledBack:
-			faults[m.ID] = RolledBack
-		}
-	}
-	return faults
 }

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
-	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -175,6 +173,15 @@ func TestRollbackWithoutWitnessIsDetectedLate(t *testing.T) {
 	})
 }
 
+// wantRejected checks that node i does not start, and names the cause and the remedy.
+func (c *cluster) wantRejected(i int, cause string) {
+	c.t.Helper()
+	err := c.launch(i, c.config(i, 1))
+	if !fault.Is(err, fault.Corrupt) || !strings.Contains(err.Error(), cause) || !strings.Contains(err.Error(), "replace-a-data-directory.md") {
+		c.t.Fatalf("node %d started with error %v, want a rejection with %q", i+1, err, cause)
+	}
+}
+
 func (c *cluster) waitForDiskFault(i int, id entity.NodeID, want node.DiskFault) {
 	c.t.Helper()
 	waittest.Until(c.t, fmt.Sprintf("node %d reports fault %q", i+1, want), func() bool { return c.nodes[i].Report().DiskFaults[id] == want })
@@ -193,7 +200,7 @@ func growFromFirst(t *testing.T) (*cluster, entity.AppID) {
 	return c, app
 }
 
-func TestFirstNodeWithLostDiskIsNotReady(t *testing.T) {
+func TestFirstNodeWithLostDiskIsRejected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("grows a cluster and replaces a disk")
 	}
@@ -204,55 +211,26 @@ func TestFirstNodeWithLostDiskIsNotReady(t *testing.T) {
 		c.stop(0)
 		time.Sleep(20 * time.Second) // Let the peers back off.
 		c.machines[0].disk = storagetest.NewDisk()
-		c.startFirst()
-		for range 35 {
-			if _, err := c.nodes[0].Propose(t.Context(), entity.Management, create("lost")); !fault.Is(err, fault.NoQuorum) || c.nodes[0].Serving(t.Context()) == nil {
-				t.Fatalf("the empty cluster is ready, or a write returned %v instead of NoQuorum", err)
-			}
-			time.Sleep(time.Second)
+		var halted atomic.Bool
+		cfg := c.config(0, 1)
+		cfg.Join, cfg.Halt = nil, func(error) { halted.Store(true) }
+		c.must(c.launch(0, cfg))
+		if _, err := c.nodes[0].Propose(t.Context(), entity.Management, create("lost")); err == nil || !halted.Load() {
+			t.Fatalf("the empty cluster has not halted; a write returned %v", err)
 		}
-		if _, err := c.nodes[0].Backup(t.Context()); !fault.Is(err, fault.NoQuorum) {
-			t.Errorf("a backup of the empty cluster returned %v, want NoQuorum", err)
+		if _, err := c.nodes[0].Backup(t.Context()); err == nil {
+			t.Error("the empty cluster has started a backup")
 		}
-		c.waitForLog(0, "lost its disk")
+		c.stop(0)
+		c.wantRejected(0, "lost its disk")
 		leader := 1
 		if c.nodes[leader].Partitions()[0].Role != "leader" {
 			leader++
 		}
 		c.waitForDiskFault(leader, id, node.OtherCluster)
-		c.stop(0)
 		c.machines[0].disk = storagetest.NewDisk()
 		c.start(1, 0)
 		c.write(0, app, "rejoined")
 		c.waitForDiskFault(leader, id, "")
-	})
-}
-
-// TestRecoveredCopyIsReady recovers a first node that was stopped for a rollback, while its former
-// cluster keeps dialing it.
-func TestRecoveredCopyIsReady(t *testing.T) {
-	t.Parallel()
-	simtest.Run(t, func(t *testing.T) {
-		c, app := growFromFirst(t)
-		c.stop(0)
-		old := storagetest.CutPower(c.machines[0].disk, 0, nil)
-		c.start(1, 0)
-		c.stop(0)
-		c.machines[0].disk = old
-		cfg := c.config(0, 1)
-		if err := c.launch(0, cfg); !isRollback(err) {
-			t.Fatalf("the node started with error %v", err)
-		}
-		cfg.Storage.Log = cfg.Log
-		plan, err := recovery.PlanRecovery(t.Context(), recovery.Config{Storage: cfg.Storage})
-		if err == nil {
-			err = errors.Join(plan.Run(t.Context(), false), plan.Close())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.startFirst()
-		c.waitForLog(0, "other_cluster")
-		c.write(0, app, "recovered")
 	})
 }

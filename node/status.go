@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -35,14 +34,11 @@ type Report struct {
 	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
 	// respond to this node. Releases before 0.2.1 omit it.
 	Unreachable []entity.NodeID `json:"unreachable,omitempty"`
-	// DiskFaults holds the faults that this node has detected in other members.
+	// DiskFaults holds the rejections of other members that this node has observed.
 	DiskFaults map[entity.NodeID]DiskFault `json:"diskFaults,omitempty"`
-	// Claimed reports that another cluster dials this single-node cluster as its member.
-	Claimed bool `json:"claimed,omitempty"`
 	// Corrupt holds the error of each local replica that has a corrupt file.
-	Corrupt     map[entity.Partition]string `json:"corrupt,omitempty"`
-	SavedStates []storage.SavedState        `json:"savedStates,omitempty"`
-	BackingUp   bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
+	Corrupt   map[entity.Partition]string `json:"corrupt,omitempty"`
+	BackingUp bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
 	// WriteLoads describes the application partitions that the node led at its last measurement.
 	WriteLoads map[entity.Partition]load.WriteLoad `json:"writeLoads,omitempty"`
 	Clock      clock.Status                        `json:"clock,omitzero"`
@@ -71,9 +67,7 @@ func (n *Node) Report() Report {
 		WriteLoads:  n.load.WriteLoads(),
 		Unreachable: n.links.UnreachablePeers(),
 		DiskFaults:  n.diskFaults(),
-		Claimed:     n.checkUnclaimed() != nil,
 		Corrupt:     n.store.Corrupt(),
-		SavedStates: n.integrity.SavedStates(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),
 	}
@@ -306,9 +300,6 @@ func (n *Node) Serving(context.Context) error {
 	}
 	if !n.formed.Load() {
 		return fault.New(fault.NoQuorum, "this node does not belong to a cluster yet")
-	}
-	if err := n.checkUnclaimed(); err != nil {
-		return err
 	}
 	if err := n.clock.Check(); err != nil {
 		return err

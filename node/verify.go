@@ -2,9 +2,10 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
-	"github.com/trellisdb/trellis/node/internal/integrity"
+	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -21,9 +22,6 @@ type ReplicaDigest = verifier.ReplicaDigest
 // Verifier returns the component that compares the replicas of a partition.
 func (n *Node) Verifier() *verifier.Verifier { return n.verifier }
 
-// Integrity returns the component that stops replicas with bad data and holds their saved states.
-func (n *Node) Integrity() *integrity.Guard { return n.integrity }
-
 // verifications returns the local copies of the verification records. The caller must not modify
 // the result.
 func (n *Node) verifications() (map[entity.Partition]entity.Verification, error) {
@@ -33,17 +31,17 @@ func (n *Node) verifications() (map[entity.Partition]entity.Verification, error)
 	})
 }
 
-// ensureSaved reports whether a replica that has left its group may be deleted. See
-// [integrity.Guard.EnsureSaved].
-func (n *Node) ensureSaved(p entity.Partition, number uint32) (bool, error) {
-	if n.removalFailed(p) {
-		return true, nil
+// holdDisputed keeps the planner from changing a partition whose replicas differ without a majority.
+// A change could delete the only correct replica, or copy a wrong one.
+func (n *Node) holdDisputed(in *placement.Cluster) error {
+	verifications, err := n.verifications()
+	in.Placements = slices.Clone(in.Placements)
+	for i := range in.Placements {
+		if pl := &in.Placements[i]; pl.Partition != entity.System && verifications[pl.Partition].IsUnresolved(pl) {
+			pl.Formed = false // The planner leaves such a placement unchanged.
+		}
 	}
-	r, err := n.ensureOpen(p, number)
-	if err != nil {
-		return false, err
-	}
-	return n.integrity.EnsureSaved(n.workCtx, r, number)
+	return err
 }
 
 // verifyHost adapts a Node to the [verifier.Host] and [integrity.Host] interfaces.
@@ -54,6 +52,10 @@ func (h verifyHost) Cluster() entity.Cluster { return h.n.cluster }
 func (h verifyHost) Status(ctx context.Context) (verifier.Status, error) {
 	s, err := h.n.ClusterStatus(ctx)
 	return verifier.Status{Placements: s.Placements, Verifications: s.Verifications, HealthyReplicas: s.healthyReplicas}, err
+}
+
+func (h verifyHost) RejectDirectory(cause string) {
+	h.n.reject(newRejection(Corrupt, "its replica of the system partition has bad data (%s)", cause))
 }
 
 func (h verifyHost) AwaitSystem(ctx context.Context) error {

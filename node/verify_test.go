@@ -12,11 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/simtest"
-	"github.com/trellisdb/trellis/storage/archive"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -131,7 +129,7 @@ func TestVerificationScheduleSurvivesRestarts(t *testing.T) {
 	})
 }
 
-func TestChangedLeaderIsSavedAndReplaced(t *testing.T) {
+func TestChangedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
 		c, app := startWithApp(t, 3, verifyOften)
@@ -146,27 +144,8 @@ func TestChangedLeaderIsSavedAndReplaced(t *testing.T) {
 			t.Errorf("got %d entities, want %d", got, want)
 		}
 		c.verifyReplicas(bad, 1)
-		saved := n.Report().SavedStates
-		if v := c.verification(bad, 1); len(saved) != 1 || v.Mismatches != 1 {
-			t.Fatalf("got saved states %v and record %+v, want one state and one mismatch", saved, v)
-		}
-		file, err := n.Integrity().OpenSavedState(saved[0].Name)
-		c.mustSucceed(err)
-		in, err := archive.NewReader(file)
-		c.mustSucceed(err)
-		p, err := in.Next()
-		state := storagetest.Open(t, storagetest.NewDisk()).State()
-		c.mustSucceed(errors.Join(err, state.Restore(t.Context(), p, in), file.Close()))
-		view := state.View(1)
-		defer view.Close()
-		if _, found, err := view.Get(nil, plantedKey(1)); !found {
-			t.Errorf("the saved state lacks the changed value: %v", err)
-		}
-		if err := n.Integrity().DeleteSavedState("../identity"); !fault.Is(err, fault.EntityNotFound) {
-			t.Errorf("deleting another file returned %v", err)
-		}
-		if c.mustSucceed(n.Integrity().DeleteSavedState(saved[0].Name)); len(n.Report().SavedStates) != 0 {
-			t.Error("the deleted state is still listed")
+		if v := c.verification(bad, 1); v.Mismatches != 1 {
+			t.Errorf("got %+v, want one mismatch", v)
 		}
 	})
 }
@@ -194,47 +173,48 @@ func TestCopyOfChangedLeaderDoesNotOutvoteCorrectReplica(t *testing.T) {
 		c.start(3, copied)
 		_, _, err := c.nodes[good].Verifier().Verify(t.Context(), 1)
 		c.mustSucceed(err)
-		for _, confirmed := range []bool{false, true} {
-			waittest.Pass(time.Second)
-			if v := c.verification(good, 1); !v.NoMajority || len(v.Rejected) > 0 {
-				t.Fatalf("got %+v, want no majority", v)
-			}
-			_, err = c.nodes[good].Verifier().Resolve(t.Context(), 1, c.nodes[good].ID(), confirmed)
-			c.mustSucceed(err)
+		if v := c.verification(good, 1); !v.NoMajority || len(v.Rejected) > 0 {
+			t.Fatalf("got %+v, want no majority", v)
 		}
-		waittest.Pass(2 * time.Second)
-		for i, n := range c.nodes {
-			if f := n.Partitions()[1].Failure; (f == nil) != (i == good) {
-				t.Errorf("node %d has failure %+v after node %d was kept", i+1, f, good+1)
-			}
+		wantObstacle(t, c.nodes[good], accept, "--keep")
+		stop := c.writeSteadily(bad, app, 20*time.Millisecond)
+		mustRepair(t, c.nodes[bad], node.RepairOptions{AcceptDataLoss: true, Keep: c.nodes[good].ID().Name()})
+		c.wantRedundant(good, app, stop()+13)
+		if v := c.verification(good, 1); v.NoMajority || c.hasPlantedValue(bad, 1) {
+			t.Errorf("the changed state has survived, or the record is %+v", v)
 		}
-		c.stop(bad)
-		if c.mustSucceed(c.launch(bad, c.config(bad, 3))); c.nodes[bad].LongApplyRunning() {
-			t.Error("a replica that has not started is applying an entry")
-		}
-		waittest.Pass(17 * time.Second)
-		_, err = c.nodes[good].Repairer().Repair(t.Context(), 1, node.RepairOptions{AcceptDataLoss: true})
-		c.mustSucceed(err)
-		for _, i := range []int{bad, copied} {
-			c.awaitRebuilt(i)
-			waittest.Until(t, "the rejected state is listed", func() bool { return len(c.nodes[i].Report().SavedStates) == 1 })
-		}
-		c.verifyReplicas(good, 1)
 	})
 }
 
-func TestDisputedReplicaIsSavedWhenItMoves(t *testing.T) {
+func (c *cluster) hasPlantedValue(i int, p entity.Partition) bool {
+	view := c.nodes[i].Store().State().View(p)
+	defer view.Close()
+	_, found, _ := view.Get(nil, plantedKey(p))
+	return found
+}
+
+func TestDisputedReplicaIsNeitherMovedNorReplaced(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
-		c := newCluster(t, 4, func(_ int, cfg *node.Config) { cfg.Partitions = 1 })
+		c := newCluster(t, 4, func(_ int, cfg *node.Config) { cfg.Partitions, cfg.ReplaceAfter = 1, time.Second })
 		c.start(3, 0, 1, 2)
 		c.plantValue(1, 1, 1)
 		c.plantValue(2, 1, 2)
-		n := c.nodes[0]
+		n, correct := c.nodes[1], c.nodes[0].ID()
 		_, _, err := n.Verifier().Verify(t.Context(), 1)
-		c.mustSucceed(errors.Join(err, n.SetMemberState(t.Context(), n.ID(), entity.Draining, false)))
+		c.mustSucceed(errors.Join(err, n.SetMemberState(t.Context(), correct, entity.Draining, false)))
 		c.start(1, 3)
-		waittest.Until(t, "the replica is saved and deleted", func() bool { return len(n.Partitions()) == 1 && len(n.Report().SavedStates) == 1 })
+		c.stop(0)
+		waittest.Pass(20 * time.Second)
+		if !slices.Contains(c.replicaNodes(1, 1), correct) {
+			t.Fatal("the only correct replica was replaced")
+		}
+		c.start(3, 0)
+		mustRepair(t, n, node.RepairOptions{AcceptDataLoss: true, Keep: string(correct)})
+		waittest.Until(t, "the replica has moved", func() bool { return !c.nodes[0].Hosts(1) })
+		if c.hasPlantedValue(3, 1) {
+			t.Error("a changed state has spread")
+		}
 	})
 }
 
@@ -282,7 +262,7 @@ func TestCorruptReplicaWaitsForHealthyMajority(t *testing.T) {
 	})
 }
 
-func TestBadSystemReplicaQuarantinesNode(t *testing.T) {
+func TestBadSystemReplicaRejectsTheDataDirectory(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []string{"differs", "checksum"} {
 		t.Run(cause, func(t *testing.T) {
@@ -293,6 +273,7 @@ func TestBadSystemReplicaQuarantinesNode(t *testing.T) {
 					cfg.Halt = func(error) { halted[i].Store(true) }
 				})
 				bad := c.leaderOf(entity.System)
+				id := c.nodes[bad].ID()
 				if cause == "differs" {
 					c.plantValue(bad, entity.System, 1)
 				} else {
@@ -300,34 +281,12 @@ func TestBadSystemReplicaQuarantinesNode(t *testing.T) {
 				}
 				waittest.Until(t, "the node halts", halted[bad].Load)
 				c.stop(bad)
-				if err := c.launch(bad, c.config(bad, 3)); !fault.Is(err, fault.Corrupt) || !strings.Contains(err.Error(), cause) {
-					t.Errorf("a restart returned %v, want the reason for the quarantine", err)
-				}
+				c.waitForDiskFault((bad+1)%3, id, node.Corrupt)
+				c.wantRejected(bad, cause)
 				c.write((bad+1)%3, app, "after")
 			})
 		})
 	}
-}
-
-func TestDisputedReplicaIsSavedIfReplacedWhileDown(t *testing.T) {
-	t.Parallel()
-	simtest.Run(t, func(t *testing.T) {
-		c := newCluster(t, 4, func(_ int, cfg *node.Config) { cfg.Partitions, cfg.ReplaceAfter = 1, time.Second })
-		c.start(3, 0, 1, 2)
-		c.plantValue(1, 1, 1)
-		c.plantValue(2, 1, 2)
-		_, _, err := c.nodes[0].Verifier().Verify(t.Context(), 1)
-		c.mustSucceed(err)
-		c.stop(0)
-		c.start(1, 3)
-		waittest.Until(t, "the replica is replaced", func() bool { return c.failureTolerance(1, 1) > 0 })
-		for i := 1; i < 4; i++ {
-			c.plantValue(i, 1, 1)
-		}
-		c.verifyReplicas(1, 1)
-		c.start(3, 0)
-		waittest.Until(t, "the replica is saved", func() bool { return len(c.nodes[0].Report().SavedStates) == 1 })
-	})
 }
 
 func TestCorruptLeaderLetsAnotherReplicaSendASnapshot(t *testing.T) {

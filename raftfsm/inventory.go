@@ -116,26 +116,6 @@ func (inv *Inventory) Choose(app entity.AppID, route tables.Route, latest entity
 	return best, found
 }
 
-// Predict updates the inventory with an unapplied operation from the log of partition p. It assumes
-// that a copy has all its chunks when it is activated. The inventory must not be reconciled later.
-func (inv *Inventory) Predict(p entity.Partition, op *command.SetResidence) {
-	i := slices.IndexFunc(inv.copies[op.App], func(c Copy) bool { return c.Partition == p })
-	c := Copy{Partition: p}
-	if i >= 0 {
-		c = inv.copies[op.App][i]
-	} else if op.State == entity.ResidenceIncoming {
-		c.State = entity.ResidenceGone
-	}
-	if c.Sequence = op.Sequence; !moves.Allows(c.Residence, op) {
-		return
-	}
-	if c.State, c.Attempt = op.State, op.Attempt; i >= 0 {
-		inv.copies[op.App][i] = c
-	} else {
-		inv.copies[op.App] = append(inv.copies[op.App], c)
-	}
-}
-
 // Lost returns the sorted names of the applications that have a route in state, but no complete
 // copy in the inventory.
 func (inv *Inventory) Lost(state *storage.State) (names []string, err error) {
@@ -152,8 +132,8 @@ func (inv *Inventory) Lost(state *storage.State) (names []string, err error) {
 
 // Reconcile routes each application to the copy that [Inventory.Choose] returns, lifts its fence,
 // deletes all other data and ends all moves. It also prevents the reuse of application and attempt
-// numbers. The applications that [Inventory.Lost] returns become empty. The state must contain the
-// system partition; partitions that it lacks are skipped.
+// numbers. [Inventory.Lost] must return no application. The state must contain the system
+// partition; partitions that it lacks are skipped.
 //
 // Like [ReplaceTopology], Reconcile bypasses the Raft log, and the caller must flush the state.
 func (inv *Inventory) Reconcile(state *storage.State) (orphans []Orphan, err error) {
@@ -165,11 +145,7 @@ func (inv *Inventory) Reconcile(state *storage.State) (orphans []Orphan, err err
 	}
 	chosen := map[entity.AppID]Copy{}
 	for app, route := range routes {
-		c, found := inv.Choose(app, route, l.Moves[app])
-		if !found {
-			c = Copy{Partition: route.Partition}
-		}
-		chosen[app] = c
+		chosen[app], _ = inv.Choose(app, route, l.Moves[app])
 	}
 	for _, app := range slices.Sorted(maps.Keys(inv.copies)) {
 		kept, routed := chosen[app]
@@ -227,6 +203,11 @@ func (c Copy) reconcile(state *storage.State, app entity.AppID, kept Copy, orpha
 	if !orphaned {
 		return nil
 	}
+	return r.purge(app)
+}
+
+// purge deletes all data of an application without the log.
+func (r *Replayer) purge(app entity.AppID) error {
 	r.m.tx.Begin(&command.Command{App: app, Op: command.PurgeApplication{}})
 	if _, err := r.m.dispatch(command.PurgeApplication{}); err != nil {
 		return err
@@ -252,7 +233,7 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 		if m.IsFinished() {
 			continue
 		}
-		m.State, m.Error, m.Changed = entity.MoveAborted, "the cluster was restored or recovered", time.Now().UnixMilli()
+		m.State, m.Error, m.Changed = entity.MoveAborted, "the cluster was restored", time.Now().UnixMilli()
 		if chosen[app].Partition == m.To {
 			m.State, m.Error, m.Percent = entity.MoveDone, "", 100
 		}

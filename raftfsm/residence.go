@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -71,15 +72,17 @@ func (r *Replayer) PutResidence(app entity.AppID, residence entity.Residence) er
 type Locations struct {
 	Routes map[entity.AppID]tables.Route
 	Moves  map[entity.AppID]entity.Move // latest move of each application, if it is still recorded
+	Exists map[entity.AppID]bool        // all applications that have a route, including unmoved ones
 }
 
 // ReadLocations reads the routes and moves from a view of the system partition.
 func ReadLocations(system *storage.View) (Locations, error) {
-	l := Locations{map[entity.AppID]tables.Route{}, map[entity.AppID]entity.Move{}}
+	l := Locations{map[entity.AppID]tables.Route{}, map[entity.AppID]entity.Move{}, map[entity.AppID]bool{}}
 	if err := tables.Each(system, tables.Moves, func(_ uint32, m entity.Move) { l.Moves[m.App] = m }); err != nil {
 		return l, err
 	}
 	return l, tables.Each(system, tables.Routes, func(app entity.AppID, route tables.Route) {
+		l.Exists[app] = true
 		if route.Attempt != 0 || l.Moves[app].Attempt != 0 {
 			l.Routes[app] = route
 		}
@@ -87,7 +90,7 @@ func ReadLocations(system *storage.View) (Locations, error) {
 }
 
 // ReconcileResidences corrects a partition that a repair has rebuilt without its last log entries,
-// which may have fenced or activated an application. Like [SkipTo], it bypasses the log.
+// which may have fenced, activated or purged an application. Like [SkipTo], it bypasses the log.
 func ReconcileResidences(state *storage.State, p entity.Partition, l Locations) error {
 	r, err := OpenReplayer(state, p)
 	if err != nil {
@@ -101,7 +104,15 @@ func ReconcileResidences(state *storage.State, p entity.Partition, l Locations) 
 			}
 		}
 	}
-	return nil
+	var stored []entity.AppID
+	view := state.View(p)
+	err = errors.Join(eachApplication(view, p, func(app entity.AppID) { stored = append(stored, app) }), view.Close())
+	for _, app := range stored {
+		if err == nil && !l.Exists[app] {
+			err = r.purge(app)
+		}
+	}
+	return err
 }
 
 // corrections returns the records that must replace an application's residence in p, in order.

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
@@ -61,4 +62,56 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 		tables.Placements.Put(b, p.Partition, *p)
 	}
 	return errors.Join(b.Commit(), b.Close())
+}
+
+// numberGap is the count of application and attempt numbers that [RepairSystem] skips. Other
+// partitions can have data under the numbers that only the lost log entries have assigned.
+const numberGap = 1 << 16
+
+// RepairSystem prepares the state of the system partition for a new Raft group with the given
+// placement, and removes the lost members. activated holds the latest location of each moved
+// application according to the application partitions, which corrects a move whose switch was lost.
+// Like [SkipTo], RepairSystem bypasses the log. It may be repeated.
+func RepairSystem(state *storage.State, placement entity.Placement, lost []entity.NodeID, activated map[entity.AppID]tables.Route) (err error) {
+	r, err := OpenReplayer(state, entity.System)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	view := state.View(entity.System)
+	defer func() { err = errors.Join(err, view.Close()) }()
+	l, err := ReadLocations(view)
+	if err != nil {
+		return err
+	}
+	for app, to := range activated {
+		if !l.Exists[app] || to.Attempt <= l.Routes[app].Attempt {
+			continue
+		}
+		if m, recorded := l.Moves[app]; recorded && !m.IsFinished() {
+			m.State, m.Percent = entity.MoveDone, 100
+			tables.Moves.Put(r.m.tx.Unmetered, m.ID, m)
+		}
+		if err := r.SetRoute(app, Copy{Partition: to.Partition, Residence: entity.Residence{Activated: to.Attempt}}); err != nil {
+			return err
+		}
+	}
+	b := r.m.tx.Unmetered
+	err = tables.Each(view, tables.Members, func(id entity.NodeID, m entity.Member) {
+		if slices.Contains(lost, id) {
+			m.State = entity.Removed
+			tables.Members.Put(b, id, m)
+		}
+	})
+	old, _, placementErr := tables.Placements.Get(view, entity.System)
+	next, _, appErr := tables.NextApp.Get(view)
+	attempt, _, attemptErr := tables.LastAttempt.Get(view)
+	if err := errors.Join(err, placementErr, appErr, attemptErr); err != nil {
+		return err
+	}
+	placement.Version, placement.Next = old.Version+1, max(placement.Next, old.Next)
+	tables.Placements.Put(b, entity.System, placement)
+	tables.NextApp.Put(b, next+numberGap)
+	tables.LastAttempt.Put(b, attempt+numberGap)
+	return r.m.commit()
 }

@@ -197,17 +197,3 @@ func (c *containment) checkRewrite(input *pebble.BlobFileInfo) error {
 	}
 	return errors.Join(cause, err)
 }
-
-// Quarantine durably records why no node may start on this data directory.
-func (s *Store) Quarantine(reason string) error {
-	return writeFile(s.fs, s.path(quarantineName), []byte(reason+"\n"))
-}
-
-// CheckQuarantine returns a Corrupt error if [Store.Quarantine] has been called for the directory.
-func (s *Store) CheckQuarantine() error {
-	reason, err := readFile(s.fs, s.path(quarantineName), 4<<10)
-	if isNotExist(err) {
-		return nil
-	}
-	return errors.Join(fault.New(fault.Corrupt, "data directory is quarantined: %s", strings.TrimSpace(string(reason))), err)
-}

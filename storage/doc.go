@@ -9,9 +9,8 @@
 //	log/       log DB: Raft logs, votes and markers; writes are synced
 //	marks      high-water mark of each partition's log, kept outside the log DB
 //	spool/     snapshots being sent, received or restored
-//	saved/     states of deleted replicas, kept until an operator deletes them
 //	corrupt    partitions whose state has a corrupt file, as a JSON object
-//	quarantine reason why no node may start on this directory
+//	rejected   reason why no node may start on this directory
 //
 // # Guarantees
 //

@@ -27,8 +27,8 @@ type Generation struct {
 	Run uint64 `json:"run"`
 }
 
-// generationsFile is the content of the generations file. Its two flags are cluster IDs, so that
-// they do not apply to the new cluster that a recovery creates.
+// generationsFile is the content of the generations file. Its two flags are cluster IDs. Only
+// release 0.3 sets RolledBack; later releases call [Store.Reject] instead.
 type generationsFile struct {
 	Runs         []Generation                 `json:"runs"`      // last generation of each run, oldest first
 	Forgotten    uint64                       `json:"forgotten"` // highest count of the runs that were discarded
@@ -48,7 +48,8 @@ type Generations struct {
 	mu     struct {
 		sync.Mutex
 		generationsFile
-		durable Generation
+		durable    Generation
+		rolledBack bool // set by Check
 	}
 }
 
@@ -71,7 +72,7 @@ func (g *Generations) load(s *Store) error {
 	line, _, _ := bytes.Cut(b, []byte("\n"))
 	if !bytes.Equal(appendChecksumLine(line), b) || json.Unmarshal(line, &g.mu.generationsFile) != nil {
 		return fault.New(fault.Corrupt, "generations file: malformed contents or checksum mismatch; "+
-			"rejoin with an empty data directory or, if this is the only node or you are recovering from it, delete %s", s.path(generationsName))
+			"if this node has the last copy of some data, delete %s", s.path(generationsName))
 	}
 	return nil
 }
@@ -140,18 +141,22 @@ func (g *Generations) Observe(id entity.NodeID, announced Generation) bool {
 // Check marks the directory as rolled back if its history lacks a generation that another node has
 // observed.
 func (g *Generations) Check(observed Generation) {
-	cluster := g.store.Identity().Cluster
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if observed.Count > g.mu.Forgotten && !slices.ContainsFunc(g.mu.Runs, func(last Generation) bool {
 		return last.Run == observed.Run && last.Count >= observed.Count
 	}) {
-		g.mu.RolledBack = cluster
+		g.mu.rolledBack = true
 	}
 }
 
-// IsRolledBack reports whether [Generations.Check] has marked the directory in its current cluster.
-func (g *Generations) IsRolledBack() bool { return g.isCurrentCluster(&g.mu.RolledBack) }
+// IsRolledBack reports whether [Generations.Check] has marked the directory.
+func (g *Generations) IsRolledBack() bool {
+	g.mu.Lock()
+	marked := g.mu.rolledBack
+	g.mu.Unlock()
+	return marked || g.isCurrentCluster(&g.mu.RolledBack)
+}
 
 // SetBootstrapped durably records that the node creates the given cluster by itself and empty.
 func (g *Generations) SetBootstrapped(cluster entity.ID) error {

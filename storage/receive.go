@@ -22,6 +22,8 @@ type Incoming struct {
 	name  string
 	file  vfs.File
 
+	applied uint64 // set by Commit
+
 	buffer []byte // copy of the chunk being written
 }
 
@@ -130,10 +132,18 @@ func (in *Incoming) verify(ctx context.Context) error {
 		_, err := io.Copy(io.Discard, table)
 		return err
 	})
+	in.applied = h.Applied
 	if err == nil && h.Partition != in.p {
 		err = fault.New(fault.Corrupt, "snapshot belongs to partition %d, not partition %d", h.Partition, in.p)
 	}
 	return errors.Join(err, f.Close())
+}
+
+// Detach keeps [Store.Drop] from deleting the committed stream, so that it can replace the current
+// replica. It returns the stream's applied index. The caller must call [Store.DropReceived].
+func (in *Incoming) Detach() uint64 {
+	in.store.received.remove(in.name)
+	return in.applied
 }
 
 // Abort deletes the partially received stream.

@@ -9,8 +9,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Work describes a multi-step operation on a whole store, such as a restore or a recovery. The
-// store cannot be used for anything else until the operation is finished.
+// Work describes a multi-step operation on a whole store, such as a restore. The store
+// cannot be used for anything else until the operation is finished.
 type Work struct {
 	Name    string    // single-word name of the operation
 	Cluster entity.ID // cluster that the store will belong to when the operation finishes
@@ -36,9 +36,8 @@ func DecodeWork(b []byte) (Work, error) {
 	return Work{}, fault.New(fault.Corrupt, "file \"unfinished\" contains an invalid cluster ID")
 }
 
-// Unfinished returns the operation that was started with [Store.StartWork] and has not finished, if
-// any.
-func (s *Store) Unfinished() (Work, bool, error) {
+// unfinished returns the operation that has been started and has not finished, if any.
+func (s *Store) unfinished() (Work, bool, error) {
 	b, err := readFile(s.fs, s.path(unfinishedName), maxIdentity)
 	if isNotExist(err) {
 		return Work{}, false, nil
@@ -50,34 +49,32 @@ func (s *Store) Unfinished() (Work, bool, error) {
 	return w, err == nil, err
 }
 
-// checkFinished returns a Conflict error if the store has an unfinished operation other than the
-// one named by Config.Resume.
+// checkFinished returns a Conflict error if the store has an unfinished operation.
 func (s *Store) checkFinished() error {
-	w, found, err := s.Unfinished()
+	w, found, err := s.unfinished()
 	switch {
 	case err != nil:
 		return err
-	case found && w.Name != s.cfg.Resume:
+	case found:
 		return fault.New(fault.Conflict, "directory cannot be used because it contains an unfinished %s", w.Name)
 	}
 	return nil
 }
 
-// StartWork durably records that the operation w is in progress. It must be called before the
-// operation's first step. Until [Store.FinishWork] is called, [Open] fails unless Config.Resume
-// equals w.Name.
-func (s *Store) StartWork(w Work) error {
+// startWork durably records that the operation w is in progress. It must be called before the
+// operation's first step. Until [Store.FinishWork] is called, [Open] fails.
+func (s *Store) startWork(w Work) error {
 	if err := writeFile(s.fs, s.path(unfinishedName), AppendWork(nil, w)); err != nil {
 		return fmt.Errorf("record start of %s: %w", w.Name, err)
 	}
 	return nil
 }
 
-// FinishWork makes all changes durable and marks the operation started by [Store.StartWork] as
+// FinishWork makes all changes durable and marks the operation of [Config.New] as
 // complete. The store then belongs to the cluster specified in the [Work], regardless of its
 // previous cluster, and can be opened normally.
 func (s *Store) FinishWork() error {
-	w, found, err := s.Unfinished()
+	w, found, err := s.unfinished()
 	if err == nil && !found {
 		err = errors.New("store has no operation in progress")
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -45,10 +44,21 @@ func (s *Server) clusterRoutes() []route.Route {
 		Doc:          "Cancels a move. Returns 409 unless its state is `copying`.",
 		Placeholders: map[string]string{"id": "ID of the move"}, Response: route.Result[MoveView]{},
 	}, {
-		Pattern: "POST /system/cluster/repair/{partition}", Handle: s.repair, Allow: route.Superuser, Audit: "cluster.repair",
-		Doc: "Describes how an application partition without a leader can be rebuilt from its most complete replica. With " +
-			"`acceptDataLoss`, carries out the repair and waits for it, or returns 409 if there are `obstacles`.",
+		Pattern: "GET /system/cluster/verify/{partition}", Handle: s.verify, Allow: route.Superuser, Audit: "cluster.verify",
+		Doc:          "Compares the data of all replicas of a partition. A replica that differs from a majority is replaced.",
+		Placeholders: placeholders, Response: route.Result[Verification]{},
+	}, {
+		Pattern: "POST /system/cluster/repair/{partition}", Handle: s.repair,
+		Allow: route.Superuser, Audit: "cluster.repair", Flags: route.Diagnostic,
+		Doc: "Describes how a partition can be rebuilt from one of its replicas. With `acceptDataLoss`, carries out the repair " +
+			"and waits for it, or returns 409 if there are `obstacles`. A repair of partition 0 needs no quorum.",
 		Placeholders: placeholders, Params: repairParams{}, Response: route.Result[node.RepairPlan]{},
+	}, {
+		Pattern: "POST /system/cluster/restore/{partition}", Handle: s.restorePartition,
+		Allow: route.Superuser, Audit: "cluster.restore", Flags: route.Upload,
+		Doc: "Replaces an application partition that has no usable replica with the snapshot in the body, which must be sent with " +
+			"chunked encoding if it is larger than a file may be. Used by `trellis restore --partition`.",
+		Placeholders: placeholders, Params: lossParams{}, Request: route.Media("application/octet-stream"), Response: route.Result[node.RepairPlan]{},
 	}, {
 		Pattern: "PUT /system/cluster/resume", Handle: s.resume, Allow: route.Superuser, Audit: "cluster.resume",
 		Doc:      "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.",
@@ -232,9 +242,8 @@ type NodeView struct {
 
 	ClockProblem string `json:"clockProblem,omitempty" doc:"set if the node's clock does not agree with a majority within a minute"`
 
-	DownSince   int64                `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
-	DiskFault   node.DiskFault       `json:"diskFault,omitempty" enum:"rolled_back,other_cluster" doc:"set if the node started from an old copy of its disk, or if two clusters have a member at its address"`
-	SavedStates []storage.SavedState `json:"savedStates,omitempty" doc:"states of deleted replicas that differed from others"`
+	DownSince int64          `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
+	DiskFault node.DiskFault `json:"diskFault,omitempty" enum:"rolled_back,corrupt,other_cluster,removed" doc:"reason why the node has rejected its data directory"`
 }
 
 // PartitionView describes a partition in a [ClusterView].
@@ -321,7 +330,7 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
-			nv.SavedStates, nv.ClockProblem = m.Report.SavedStates, m.Report.Clock.Problem()
+			nv.ClockProblem = m.Report.Clock.Problem()
 			for _, to := range m.Report.Unreachable {
 				v.Unreachable = append(v.Unreachable, BrokenLink{From: nv.ID, To: string(to)})
 			}
@@ -351,12 +360,9 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 	return v
 }
 
-// diskFaultOf returns the fault of a member according to its own report or, if that is missing,
-// according to the other members.
+// diskFaultOf returns the reason why a missing member has rejected its data directory, if another
+// member has observed that.
 func diskFaultOf(s *node.ClusterStatus, m *node.MemberStatus) (found node.DiskFault) {
-	if m.Report != nil && m.Report.Claimed {
-		return node.OtherCluster
-	}
 	for _, other := range s.Members {
 		if m.Report == nil && other.Report != nil {
 			found = cmp.Or(found, other.Report.DiskFaults[m.ID])

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/subtle"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -50,7 +51,7 @@ func (s *Server) startCore() (err error) {
 	s.startQueries()
 	s.diagnostics = diagnostics{server: s, queries: h.Queries, requests: new(requestlog.Log)}
 	h.Hooks.PeerCalls = s.diagnostics.peerCalls()
-	h.AddRoutes(slices.Concat(s.clusterRoutes(), s.verifyRoutes(), s.diagnostics.routes())...)
+	h.AddRoutes(slices.Concat(s.clusterRoutes(), s.diagnostics.routes())...)
 
 	signing, err := s.signingKeys()
 	if err != nil {
@@ -170,6 +171,10 @@ func (s *Server) openDirectory(passwords *password.Checker) (*directory.Director
 	}
 	dc.Warn = func(app entity.ID) {
 		s.cfg.Log.Warn("default role grants unrestricted access to all users of the application", "part", "directory", "application", app.String())
+	}
+	dc.IsPendingReset = func(given string) bool {
+		isPending := s.cfg.Accounts.ResetSuperuserMFA && s.cfg.SuperuserPassword != "" && !s.started.Load()
+		return isPending && subtle.ConstantTimeCompare([]byte(given), []byte(s.cfg.SuperuserPassword)) == 1
 	}
 	return directory.New(dc, s.Node.Cluster().Key, s.Node, passwords)
 }

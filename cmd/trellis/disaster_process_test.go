@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,6 +27,8 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/nodetest"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // member is a node process of a test cluster, together with its gossip address.
@@ -264,11 +268,6 @@ func testCorruptBackups(t *testing.T, raw []byte) {
 	}
 }
 
-// digests returns the lines of a "trellis check" report that describe the application partitions.
-func digests(report string) string {
-	return strings.Join(regexp.MustCompile(`(?m)^partition [1-9].*$`).FindAllString(report, -1), "\n")
-}
-
 // testInterruptedRestores kills one restore halfway through and others at arbitrary times. Each
 // resulting data directory must either be complete or be rejected when it is opened.
 func testInterruptedRestores(t *testing.T, backup string, raw []byte, whole string) {
@@ -362,108 +361,103 @@ func TestRestoredClusterCanGrow(t *testing.T) {
 	s.verify(t, last.url, s.acknowledged())
 }
 
-// TestRecoverFromSingleSurvivor recovers a three-node cluster after two nodes are permanently lost.
-// Raft guarantees only that an acknowledged write is on two of the three nodes, so the test waits
-// for the third node to catch up before it stops the other two.
-func TestRecoverFromSingleSurvivor(t *testing.T) {
+// TestRepairFromSingleSurvivor follows the runbook after two of three nodes are permanently lost, and
+// the superuser's password is unknown. Raft guarantees only that an acknowledged write is on two
+// nodes, so the test waits for the third node to catch up before it stops the other two.
+func TestRepairFromSingleSurvivor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster of processes")
 	}
 	t.Parallel()
-	old := startThree(t)
+	old := startThree(t, "TRELLIS_PARTITIONS=2", "TRELLIS_SUPERUSER_PASSWORD=a-forgotten-password")
 	s := newTestApp(t, old[1].url, 50)
-	waittest.Until(t, "n1 has caught up", func() bool { return old[0].replicated(3) })
 	before, _ := pollChanges(t, old[2].url, "")
-	if _, reset := pollChanges(t, old[1].url, before); reset {
+	if _, reset := pollChanges(t, old[0].url, before); reset {
 		t.Error("a change position from one node is invalid on another")
 	}
-	dir := old[0].dir
-	if out, err := runCommand(t, "recover", "--data-dir", dir); err == nil {
-		t.Errorf("a running node was recovered:\n%s", out)
-	}
+	s.verify(t, old[0].url, s.acknowledged())
 	for _, m := range old {
 		_ = m.stop(syscall.SIGKILL)
 	}
-	if err := os.RemoveAll(old[1].dir); err != nil {
-		t.Fatal(err)
-	}
 
-	plan := mustRun(t, "recover", "--data-dir", dir)
-	id := regexp.MustCompile(`n1~[0-9a-f]{8}`).FindString(plan)
-	if id == "" || !strings.Contains(plan, "Nothing was changed") || strings.Count(plan, "permanently removed") != 2 {
-		t.Fatalf("the plan:\n%s", plan)
+	first := joinWithEnv(t, []string{"TRELLIS_SUPERUSER_RESET_MFA=true"}, old[0].dir, "n1", old[0].gossip, 1)
+	repair := []string{"cluster", "repair", "--url", first.url}
+	var plan string
+	waittest.Until(t, "the repair can start", func() bool {
+		plan, _ = runCommand(t, append(repair, "0", "--lost", "n2,n3")...)
+		return strings.Contains(plan, "Nothing was changed") && !strings.Contains(plan, "cannot be carried out")
+	})
+	if !strings.Contains(plan, "removed permanently: n2~") || !strings.Contains(plan, "trellis cluster repair 1 2") {
+		t.Errorf("the plan:\n%s", plan)
 	}
-	if out, err := runCommand(t, "recover", "--data-dir", dir, "--accept-data-loss", "n1"); err == nil {
-		t.Errorf("recover accepted a partial node ID:\n%s", out)
-	}
-	copies := runInterruptedRecoveries(t, dir, id)
-	mustRun(t, "recover", "--data-dir", dir, "--accept-data-loss", id)
-	whole := mustRun(t, "check", "--data-dir", dir)
-	for _, other := range copies {
-		if digests(other) != digests(whole) {
-			t.Errorf("state after a killed and repeated recovery:\n%s\nwant\n%s", other, whole)
+	for want, arguments := range map[string][]string{"add --lost n3~": {"0", "--lost", "n2"}, "first run": {"1", "--lost", "n2,n3"}} {
+		if out, err := runCommand(t, slices.Concat(repair, arguments, []string{"--accept-data-loss"})...); err == nil || !strings.Contains(out, want) {
+			t.Errorf("repair %v: got %v, want an error with %q\n%s", arguments, err, want, out)
 		}
 	}
-	if out, err := runCommand(t, "recover", "--data-dir", dir, "--accept-data-loss", id); err == nil || !strings.Contains(out, "already a single-node cluster") {
-		t.Errorf("recovered twice: %v\n%s", err, out)
-	}
-
-	first := join(t, dir, "n1", old[0].gossip, 1)
+	mustRun(t, append(repair, "0", "--lost", "n2,n3", "--accept-data-loss")...)
 	first.awaitServing()
+	mustRun(t, append(repair, "1", "2", "--accept-data-loss")...)
 	s.verify(t, first.url, s.acknowledged())
 	if _, reset := pollChanges(t, first.url, before); !reset {
-		t.Error("a change position from before the recovery is still accepted")
+		t.Error("a change position from before the repair is still accepted")
 	}
+
 	back := join(t, old[2].dir, "n3", nodetest.FreeAddr(t), 3, first.gossip)
+	waittest.Until(t, "the old node n3 is rejected", func() bool { return strings.Contains(back.out.String(), "data directory is rejected (removed)") })
 	for i := range 2 {
 		m := join(t, filepath.Join(t.TempDir(), "d"), fmt.Sprintf("n%d", i+2), nodetest.FreeAddr(t), 1, first.gossip)
 		m.awaitServing()
 	}
 	waittest.Until(t, "all partitions have three replicas", func() bool { return first.replicated(3) })
 	s.verify(t, first.url, s.acknowledged())
-	waittest.Until(t, "the old node n3 is rejected", func() bool { return strings.Contains(back.out.String(), "another cluster") })
-	if back.isServing() {
-		t.Error("node from the old cluster is serving requests")
+}
+
+// TestRestoreOnePartition replaces the only replica of a partition, after its data is lost.
+func TestRestoreOnePartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
 	}
-	v, err := first.cluster()
-	if err != nil {
-		t.Fatal(err)
+	t.Parallel()
+	dir, store := filepath.Join(t.TempDir(), "d"), t.TempDir()
+	env := []string{"TRELLIS_PARTITIONS=1", "TRELLIS_BACKUP_TO=" + store}
+	p := startProcess(t, dir, env...)
+	p.awaitServing()
+	s := newTestApp(t, p.url, 20)
+	file := filepath.Join(t.TempDir(), "backup")
+	mustRun(t, "backup", "--url", p.url, "--out", file)
+	if out, err := runCommand(t, "restore", "--partition", "1", "--from", file, "--url", p.url, "--accept-data-loss"); err == nil || !strings.Contains(out, "has a usable replica") {
+		t.Errorf("a healthy partition was restored: %v\n%s", err, out)
 	}
-	states := map[string]int{}
-	for _, n := range v.Nodes {
-		states[n.State]++
-	}
-	if states["active"] != 3 || states["removed"] != 2 {
-		t.Errorf("nodes: %+v", v.Nodes)
+	for _, from := range []string{store, file} {
+		if err := p.stop(syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+		dropPartition(t, dir, 1)
+		p = startProcess(t, dir, env...)
+		p.awaitServing()
+		restore := []string{"restore", "--partition", "1", "--from", from, "--url", p.url}
+		if plan := mustRun(t, restore...); !strings.Contains(plan, "All writes after") || !strings.Contains(plan, "Nothing was changed") {
+			t.Errorf("the plan:\n%s", plan)
+		}
+		mustRun(t, append(restore, "--accept-data-loss")...)
+		s.verify(t, p.url, s.acknowledged())
 	}
 }
 
-// runInterruptedRecoveries makes several copies of the data directory dir. On each copy, it runs
-// "trellis recover", kills the command at a random time and then runs it again. It returns the
-// "trellis check" report of each copy.
-func runInterruptedRecoveries(t *testing.T, dir, id string) (reports []string) {
-	for range 3 {
-		other := filepath.Join(t.TempDir(), "d")
-		if err := os.CopyFS(other, os.DirFS(dir)); err != nil {
-			t.Fatal(err)
-		}
-		arguments := []string{"recover", "--data-dir", other, "--accept-data-loss", id}
-		cmd := exec.Command(binary, arguments...)
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(rand.N(400 * time.Millisecond))
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if _, err := os.Stat(filepath.Join(other, "unfinished")); err == nil {
-			if out, err := runCommand(t, "check", "--data-dir", other); err == nil {
-				t.Errorf("an incomplete recovery was treated as complete:\n%s", out)
-			}
-		}
-		if out, err := runCommand(t, arguments...); err != nil && !strings.Contains(out, "already a single-node cluster") {
-			t.Fatalf("run again: %v\n%s", err, out)
-		}
-		reports = append(reports, mustRun(t, "check", "--data-dir", other))
+func dropPartition(t *testing.T, dir string, p entity.Partition) {
+	cfg := storage.DefaultConfig(dir)
+	cfg.Log = slog.New(slog.DiscardHandler)
+	store, err := storage.Open(cfg)
+	if err == nil {
+		err = errors.Join(store.Drop(t.Context(), p), store.Close())
 	}
-	return reports
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// digests returns the lines of a "trellis check" report that describe the application partitions.
+func digests(report string) string {
+	return strings.Join(regexp.MustCompile(`(?m)^partition [1-9].*$`).FindAllString(report, -1), "\n")
 }

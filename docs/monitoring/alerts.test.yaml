@@ -86,7 +86,6 @@ tests:
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="b",fault="rolled_back"}', values: 1x60}
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="c",fault="rolled_back"}', values: 0x60}
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="c",fault="other_cluster"}', values: 1x60}
-      - {series: 'trellis_cluster_claimed{job="trellis",instance="c"}', values: 1x60}
       - {series: 'trellis_cluster_zone_at_risk{job="trellis",instance="a"}', values: 1x60}
       - {series: 'trellis_partition_leader{job="trellis",instance="a",partition="1"}', values: 0x60}
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="1"}', values: 0x60}
@@ -130,8 +129,7 @@ tests:
           - {labels: '{alertname="TrellisNodeDown"}', value: 1}
           - {labels: '{alertname="TrellisLinkDown"}', value: 1}
           - {labels: '{alertname="TrellisClockWrong"}', value: 1}
-          - {labels: '{alertname="TrellisNodeRolledBack"}', value: 1}
-          - {labels: '{alertname="TrellisNodeLostDisk"}', value: 2}
+          - {labels: '{alertname="TrellisDataDirectoryRejected"}', value: 2}
           - {labels: '{alertname="TrellisZoneAtRisk"}', value: 1}
           - {labels: '{alertname="TrellisPartitionWithoutLeader"}', value: 1}
           - {labels: '{alertname="TrellisReplicaNotReady"}', value: 1}
@@ -187,7 +185,6 @@ tests:
     input_series:
       - {series: 'trellis_verify_mismatches_total{job="trellis",instance="a",partition="1"}', values: 0x5 1x90}
       - {series: 'trellis_verify_no_majority{job="trellis",instance="a",partition="1"}', values: 0x5 1x20 0x70}
-      - {series: 'trellis_saved_states{job="trellis",instance="a"}', values: 0x5 1x20 0x70}
       - {series: 'trellis_corrupt_replicas{job="trellis",instance="a"}', values: 0x5 1x20 0x70}
       - {series: 'trellis_corruptions_total{job="trellis",instance="b"}', values: 0x5 1x90}
     promql_expr_test:
@@ -197,7 +194,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="TrellisReplicasDiffer"}', value: 1}
           - {labels: '{alertname="TrellisNoMajority"}', value: 1}
-          - {labels: '{alertname="TrellisSavedState"}', value: 1}
           - {labels: '{alertname="TrellisCorruptFile"}', value: 2}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 70m, exp_samples: []}
 

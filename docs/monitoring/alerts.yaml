@@ -31,22 +31,13 @@ groups:
           meaning: The node runs no background tasks. If no majority of the clocks agree, no node runs backups, webhooks or queued calls.
           action: Run `trellis cluster status`, and synchronize the clocks; see docs/operations/troubleshooting.md#wrong-clocks.
 
-      - alert: TrellisNodeRolledBack
-        expr: max by (job, node) (trellis_cluster_member_disk_fault{fault="rolled_back"}) == 1
+      - alert: TrellisDataDirectoryRejected
+        expr: max by (job, node, fault) (trellis_cluster_member_disk_fault) == 1
         labels: {severity: page}
         annotations:
-          summary: Node {{ $labels.node }} was started from an old copy of its disk.
-          meaning: The node has forgotten votes and writes that it acknowledged. It has stopped, and does not start again with this data.
-          action: First start all other nodes, and then let this one rejoin with an empty data directory; see docs/operations/runbooks/disk-was-rolled-back.md.
-
-      - alert: TrellisNodeLostDisk
-        expr: max by (job, node) (trellis_cluster_member_disk_fault{fault="other_cluster"}) == 1 or trellis_cluster_claimed == 1
-        for: 1m
-        labels: {severity: page}
-        annotations:
-          summary: Two clusters have a member at the address of node {{ or $labels.node $labels.instance }}.
-          meaning: The node has probably lost its disk and created an empty cluster, because it has no --join.
-          action: Confirm which cluster has the data, and let the node rejoin; see docs/operations/runbooks/node-lost-its-disk.md.
+          summary: Node {{ $labels.node }} has rejected its data directory ({{ $labels.fault }}).
+          meaning: The directory is an old copy, is corrupt, or belongs to another cluster. The node does not start again with this data.
+          action: First start all other nodes, and then let this one rejoin with an empty data directory; see docs/operations/runbooks/replace-a-data-directory.md.
 
       - alert: TrellisZoneAtRisk
         expr: min by (job) (trellis_cluster_zone_at_risk) == 1
@@ -74,7 +65,7 @@ groups:
         annotations:
           summary: The replica of partition {{ $labels.partition }} on {{ $labels.instance }} has failed.
           meaning: The replica has stopped because of a failed command, bad data or a repair, and has not been replaced. If a majority has stopped, the partition's applications get 503.
-          action: Run `trellis cluster status`, which shows the cause, and follow docs/operations/runbooks/partition-failed.md.
+          action: Run `trellis cluster status`, which shows the cause, and follow docs/operations/runbooks/repair-a-partition.md.
 
       - alert: TrellisReplicaStopped
         expr: increase(trellis_replica_failures_total{cause="apply"}[1h]) > 0
@@ -82,7 +73,7 @@ groups:
         annotations:
           summary: A replica on {{ $labels.instance }} failed to apply a command in the last hour.
           meaning: The replica may already have been replaced or repaired, but the bug or the hardware fault remains.
-          action: Search the node's log for "replica stopped"; see docs/operations/runbooks/partition-failed.md.
+          action: Search the node's log for "replica stopped"; see docs/operations/runbooks/repair-a-partition.md.
 
       - alert: TrellisRepairStuck
         expr: max by (job, partition) (trellis_partition_repairing) == 1
@@ -107,8 +98,8 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Replicas of partition {{ $labels.partition }} had different data.
-          meaning: Clients may have read wrong data. If a majority agrees, the differing replica is saved and replaced automatically.
-          action: Run `trellis cluster status`, and follow docs/operations/runbooks/replicas-differ.md.
+          meaning: Clients may have read wrong data. If a majority agrees, the differing replica is replaced automatically.
+          action: Run `trellis cluster status`, and follow docs/operations/runbooks/repair-a-partition.md#choose-the-replica-to-keep.
 
       - alert: TrellisNoMajority
         expr: max by (job, partition) (trellis_verify_no_majority) == 1
@@ -116,15 +107,7 @@ groups:
         annotations:
           summary: No majority of the replicas of partition {{ $labels.partition }} agrees.
           meaning: Responses can depend on the node that serves them. Trellis cannot tell which state is correct, and has deleted nothing.
-          action: Do not remove nodes. Follow docs/operations/runbooks/replicas-differ.md#choose-the-correct-state.
-
-      - alert: TrellisSavedState
-        expr: trellis_saved_states > 0
-        labels: {severity: ticket}
-        annotations:
-          summary: Node {{ $labels.instance }} has saved the state of a differing replica.
-          meaning: The file uses disk space until you delete it. If the majority was wrong, it has the only correct copy.
-          action: Follow docs/operations/runbooks/replicas-differ.md#review-a-saved-state.
+          action: Do not remove nodes. Follow docs/operations/runbooks/repair-a-partition.md#choose-the-replica-to-keep.
 
       - alert: TrellisCorruptFile
         expr: trellis_corrupt_replicas > 0 or increase(trellis_corruptions_total[1h]) > 0
@@ -132,7 +115,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has found a corrupt file.
           meaning: A block has a bad checksum. The replica is rebuilt automatically if a majority is healthy without it. Otherwise, requests that need the block fail.
-          action: Run `trellis cluster status`, check the disk, and follow docs/operations/runbooks/corrupt-file.md.
+          action: Run `trellis cluster status`, check the disk, and follow docs/operations/runbooks/repair-a-partition.md.
 
       - alert: TrellisLeadersChange
         expr: max by (job, partition) (changes(trellis_partition_term[15m])) > 5

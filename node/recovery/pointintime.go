@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -193,8 +192,14 @@ func (s *Scratch) Load(ctx context.Context, plan *backup.Plan) (Loaded, error) {
 	return load(ctx, s.State(), plan, nil)
 }
 
-// errOmitted reports an empty section, which is normal in the saved state of another partition.
-var errOmitted = errors.New("backup does not contain the partition")
+// Snapshot returns a snapshot stream of a loaded partition. The caller must close it.
+func (s *Scratch) Snapshot(ctx context.Context, p entity.Partition) (io.ReadCloser, error) {
+	spool, err := s.State().Spool(ctx, p, filepath.Join(s.dir, "snapshot")) // Close deletes it.
+	if err != nil {
+		return nil, err
+	}
+	return spool.Open()
+}
 
 // LoadBackup restores a partition from a backup file. The system partition is stored last, so
 // loading it also verifies the checksum of the whole file.
@@ -206,11 +211,7 @@ func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Parti
 			err = ctx.Err()
 		}
 		if err == nil && next == p {
-			section := bufio.NewReader(in)
-			if _, err := section.Peek(1); errors.Is(err, io.EOF) {
-				return in.Manifest, errOmitted
-			}
-			if err = restoreSection(ctx, s.State(), p, section); err != nil || p != entity.System {
+			if err = restoreSection(ctx, s.State(), p, in); err != nil || p != entity.System {
 				return in.Manifest, err
 			}
 		}
@@ -340,7 +341,7 @@ func (s *Scratch) search(ctx context.Context, app Application, in copySearch) (e
 		if p == entity.System || slices.Contains(order[:i], p) || agrees && !in.mayReplace(best, p, moving && p == move.To) {
 			continue
 		}
-		if err := in.load(p); errors.Is(err, errOmitted) || i > 0 && backup.IsBeforeFirstBase(err) {
+		if err := in.load(p); i > 0 && backup.IsBeforeFirstBase(err) {
 			continue
 		} else if err != nil {
 			return 0, err

@@ -1,10 +1,12 @@
 package recovery_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -113,20 +116,6 @@ func TestRestoreAndRecoverDeleteApplicationsWithoutRoute(t *testing.T) {
 		t.Errorf("restore deleted %v, want %v", done.Orphans, want)
 	}
 	wantState(t, dir, [2]uint64{3, 0}, entity.FirstApp+3)
-
-	store, err := storage.Open(config(dir).Storage)
-	must(t, err)
-	replayer, err := raftfsm.OpenReplayer(store.State(), 1)
-	must(t, err)
-	must(t, replayer.Apply([]*raft.Log{{Index: 6, Term: 1, Data: commandtest.Entry(createItem(40))}}))
-	replayer.Close()
-	must(t, errors.Join(store.State().Flush(), store.StartWork(storage.Work{Name: "recover", Cluster: entity.NewID()}), store.Close()))
-	r := plan(t, dir)
-	must(t, errors.Join(r.Run(t.Context(), false), r.Close()))
-	if want := []raftfsm.Orphan{{Partition: 1, App: 40}}; !slices.Equal(r.Orphans, want) {
-		t.Errorf("recover deleted %v, want %v", r.Orphans, want)
-	}
-	wantState(t, dir, [2]uint64{3, 0}, 41)
 }
 
 func TestRestoreFromCorruptSegmentLeavesNoDirectory(t *testing.T) {
@@ -230,4 +219,23 @@ func TestAmbiguousTimeNamesEveryPartition(t *testing.T) {
 		}
 	})
 	must(t, err)
+}
+
+func start(t *testing.T, dir string) *node.Node {
+	t.Helper()
+	cfg := node.DefaultConfig(dir)
+	cfg.Name, cfg.Partitions = "n", 2
+	cfg.Log = slog.New(slog.DiscardHandler)
+	cfg.Halt = func(err error) { t.Errorf("halt: %v", err) }
+	n, err := node.Start(context.Background(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+func config(dir string) recovery.Config {
+	c := recovery.Config{Storage: storage.DefaultConfig(dir)}
+	c.Storage.Log = slog.New(slog.DiscardHandler)
+	return c
 }

@@ -26,9 +26,10 @@ type Survivor struct {
 	Partition     entity.Partition
 	Log           *slog.Logger
 	BeforeCommand func(*command.Command) // see [raftfsm.Config.BeforeCommand]
-	Locations     raftfsm.Locations      // current routes and moves; used only by Rebuild
-	// MayDiscard returns an error if a failing entry, and the entries up to last, must be kept.
-	MayDiscard func(failed *raftfsm.ApplyError, last uint64) error
+	// Adjust corrects the state after the replay, without the log. It must be repeatable.
+	Adjust func(*storage.State) error
+	// MayDiscard returns an error if a failing entry must be kept.
+	MayDiscard func(failed *raftfsm.ApplyError) error
 }
 
 // DiscardedFile returns the name of the file in the data directory with the log entries that were
@@ -46,14 +47,14 @@ func (s *Survivor) Rebuild(ctx context.Context, repair entity.Repair) error {
 	if err := s.Store.Adopt(p, repair.From); err != nil {
 		return err
 	}
-	if _, err := s.replay(ctx, DiscardedFile(p, repair.Number)); err != nil {
+	if err := s.replay(ctx, DiscardedFile(p, repair.Number)); err != nil {
 		return err
 	}
 	// A store whose state is ahead of its log opens only if it has a marker.
 	if err := raftlog.MakeStandalone(s.Store, p, server); err != nil {
 		return err
 	}
-	if err := raftfsm.ReconcileResidences(state, p, s.Locations); err != nil {
+	if err := s.Adjust(state); err != nil {
 		return err
 	}
 	if err := raftfsm.SkipTo(state, p, repair.Index); err != nil {
@@ -66,11 +67,11 @@ func (s *Survivor) Rebuild(ctx context.Context, repair entity.Repair) error {
 }
 
 // replay applies the whole log. If an entry fails twice, replay moves that entry and all later ones
-// to the named file, and reports that it did so.
-func (s *Survivor) replay(ctx context.Context, file string) (discarded bool, err error) {
+// to the named file.
+func (s *Survivor) replay(ctx context.Context, file string) error {
 	end, err := raftlog.End(s.Store, s.Partition)
 	if err != nil {
-		return false, err
+		return err
 	}
 	cfg := raftfsm.Config{Partition: s.Partition, State: s.Store.State(), Log: s.Log, BeforeCommand: s.BeforeCommand}
 	keep := end.Index
@@ -83,19 +84,19 @@ func (s *Survivor) replay(ctx context.Context, file string) (discarded bool, err
 		if failures[failed.Index]++; failures[failed.Index] < 2 {
 			continue
 		}
-		if err := s.MayDiscard(failed, end.Index); err != nil {
-			return false, err
+		if err := s.MayDiscard(failed); err != nil {
+			return err
 		}
 		keep = failed.Index - 1
 	}
 	if err != nil || keep == end.Index {
-		return false, err
+		return err
 	}
 	if err := s.Store.WriteFile(file, func(w io.Writer) error { return s.writeEntries(w, keep+1, end.Index) }); err != nil {
-		return false, fmt.Errorf("save discarded log entries: %w", err)
+		return fmt.Errorf("save discarded log entries: %w", err)
 	}
 	s.Log.Error("discarding log entries", "partition", s.Partition, "first", keep+1, "last", end.Index, "file", file)
-	return true, s.Store.Log().DeleteSuffix(s.Partition, keep+1)
+	return s.Store.Log().DeleteSuffix(s.Partition, keep+1)
 }
 
 // discardedEntry is a line of a [DiscardedFile].

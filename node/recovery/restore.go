@@ -1,14 +1,10 @@
-// Package recovery creates a single-node cluster, either from a backup and the archived log or
-// from the data directory of a node whose cluster has lost its quorum. It also restores single
-// partitions temporarily, so that an application can be exported as it was in the past. A restore
-// can be divided among several machines; see [Share].
+// Package recovery restores data from a backup and the archived log, and rebuilds a partition from
+// a surviving replica.
 //
-// Both operations run offline on a data directory and assign a new cluster ID. If nodes of the old
-// cluster come back, their gossip messages and connections are rejected.
-//
-// The directory is marked as unfinished until all data is durable, and only the same operation can
-// open an unfinished directory. A crash therefore leaves the old data, the new data, or a directory
-// on which no node will start.
+// A restore creates the data directory of a single-node cluster, or one of several shares of a
+// cluster; see [Share]. It runs offline and assigns a new cluster ID, so the nodes of the original
+// cluster cannot connect. The directory is marked as unfinished until all data is durable, and no
+// node starts on an unfinished directory. A [Scratch] restores single partitions temporarily.
 package recovery
 
 import (
@@ -20,6 +16,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -31,12 +28,8 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// Names of the restore and recover operations. While an operation is in progress, its name is
-// stored in the data directory.
-const (
-	workRestore = "restore"
-	workRecover = "recover"
-)
+// workRestore is the name that marks a data directory while a restore is in progress.
+const workRestore = "restore"
 
 // explainOldData adds the remedy for a backup to an error that wraps [entity.ErrOldData].
 func explainOldData(err error) error {
@@ -46,7 +39,7 @@ func explainOldData(err error) error {
 	return fmt.Errorf("backup requires Trellis 0.3; restore or export it with that release, and upgrade the restored cluster afterward: %w", err)
 }
 
-// Config specifies the data directory and version of the restored or recovered node.
+// Config specifies the data directory and version of the restored node.
 type Config struct {
 	Storage storage.Config
 	Version string // program version, for display only
@@ -87,6 +80,10 @@ func Restore(ctx context.Context, cfg Config, backup io.Reader) (Restored, error
 			}
 		}
 	})
+}
+
+func noCopyError(names []string) error {
+	return fmt.Errorf("%w of application %s", raftfsm.ErrNoCopy, strings.Join(names, ", "))
 }
 
 // restoreSection restores partition p from its section of a backup file.

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -88,12 +89,7 @@ func MakeStandalone(s *storage.Store, p entity.Partition, server string) error {
 	if err := s.Log().SetStable(p, kvUint64(keyCurrentTerm, term)); err != nil {
 		return err
 	}
-	id := raft.ServerID(server)
-	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: id, Address: raft.ServerAddress(id)}}}
-	_, err = s.Log().SetMarker(p, storage.Marker{
-		Index: applied, Term: term, ConfigurationIndex: applied, Configuration: raft.EncodeConfiguration(only),
-	}, nil)
-	if err != nil {
+	if _, err := s.Log().SetMarker(p, standaloneMarker(server, applied, term), nil); err != nil {
 		return err
 	}
 	if s.Log().Last(p) > applied {
@@ -102,4 +98,29 @@ func MakeStandalone(s *storage.Store, p entity.Partition, server string) error {
 		}
 	}
 	return s.Log().DeletePrefix(p, applied)
+}
+
+func standaloneMarker(server string, index, term uint64) storage.Marker {
+	id := raft.ServerID(server)
+	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: id, Address: raft.ServerAddress(id)}}}
+	return storage.Marker{Index: index, Term: term, ConfigurationIndex: index, Configuration: raft.EncodeConfiguration(only)}
+}
+
+// Install fills an empty replica from the received snapshot with the given name and applied index,
+// and makes server the only member of its group. Raft must be stopped. If a crash interrupts the
+// installation, the store completes it when it opens.
+func Install(ctx context.Context, s *storage.Store, p entity.Partition, server, name string, index uint64) error {
+	marker := standaloneMarker(server, index, 1)
+	marker.Spool = name
+	if _, err := s.Log().SetMarker(p, marker, nil); err != nil {
+		return err
+	}
+	stream, _, err := s.OpenReceived(name)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(s.State().Restore(ctx, p, stream), stream.Close()); err != nil {
+		return err
+	}
+	return s.DropReceived(name)
 }

@@ -8,8 +8,7 @@ type Verification struct {
 	Version   uint64    `json:"-"` // incremented on every change
 	// Agreed is the latest log index at which all remaining voters had the same state.
 	Agreed uint64 `json:"-"`
-	// Disputed lists the replicas that have differed from another one and have not been confirmed
-	// since. It includes replicas that were replaced while down, which must still save their state.
+	// Disputed is used only by release 0.3.
 	Disputed []string `json:"-"`
 
 	Time       int64    `json:"time" doc:"end of the last comparison, in milliseconds since the Unix epoch"`
@@ -18,6 +17,12 @@ type Verification struct {
 	NoMajority bool     `json:"noMajority" doc:"whether the replicas differ, and an operator must choose the state to keep"`
 	Rejected   []string `json:"rejected,omitempty" doc:"replicas that must stop because their state differs"`
 	Mismatches uint64   `json:"mismatches" doc:"number of comparisons that have found different states"`
+}
+
+// IsUnresolved reports whether the replicas differ without a majority, and no repair has chosen one
+// of them since. p is the partition's current placement.
+func (v Verification) IsUnresolved(p *Placement) bool {
+	return v.NoMajority && v.Index >= p.Repair.Index
 }
 
 // Fields encodes or decodes the record.

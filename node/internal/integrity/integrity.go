@@ -1,6 +1,5 @@
 // Package integrity stops the local replicas that have bad data: those that a verification has
-// rejected, and those that have a corrupt file and can be rebuilt. It also saves the state of a
-// disputed replica before the node deletes it, because that state may be the correct one.
+// rejected, and those that have a corrupt file and can be rebuilt.
 package integrity
 
 import (
@@ -9,8 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,8 +27,6 @@ const checkInterval = 500 * time.Millisecond
 type Host interface {
 	// ID returns the node's ID.
 	ID() entity.NodeID
-	// Cluster returns the cluster record as it was at startup.
-	Cluster() entity.Cluster
 	// Partitions returns the current number of application partitions.
 	Partitions() uint32
 	// Replicas returns the node's running replicas.
@@ -46,35 +41,26 @@ type Host interface {
 	Verifications() (map[entity.Partition]entity.Verification, error)
 	// Status collects the reports of all members.
 	Status(context.Context) (verifier.Status, error)
+	// RejectDirectory halts the node, and keeps it from starting on its data directory again.
+	RejectDirectory(cause string)
 	// Stopping reports whether the node is shutting down or has halted.
 	Stopping() bool
 }
 
 // Config configures a [Guard].
 type Config struct {
-	Store        *storage.Store
-	Log          *slog.Logger
-	Version      string      // release that the manifest of a saved state names
-	MinFreeBytes uint64      // disk space that must remain free after a state is saved
-	Halt         func(error) // stops the node
+	Store *storage.Store
+	Log   *slog.Logger
 }
 
 // Guard protects a node from the bad data of its replicas. It is safe for concurrent use.
 type Guard struct {
 	cfg  Config
 	host Host
-
-	saved   atomic.Pointer[[]storage.SavedState] // cached, so that a report does not wait for the disk
-	saving  atomic.Bool                          // whether a state is being saved
-	running sync.WaitGroup                       // tracks the goroutine that saves a state
 }
 
 // New returns a Guard. Call [Guard.Run] to start it.
 func New(cfg Config, host Host) *Guard { return &Guard{cfg: cfg, host: host} }
-
-// Wait blocks until the work that [Guard.EnsureSaved] has started is finished. The caller must
-// first cancel that work's context, and must not call EnsureSaved concurrently.
-func (g *Guard) Wait() { g.running.Wait() }
 
 // Run stops the local replicas that have bad data, until ctx is canceled.
 func (g *Guard) Run(ctx context.Context) {
@@ -83,7 +69,7 @@ func (g *Guard) Run(ctx context.Context) {
 		if fault.Is(err, fault.NoQuorum) { // The system partition is installing a snapshot.
 			err = nil
 		}
-		err = errors.Join(err, g.stopCorrupt(ctx), g.listSavedStates())
+		err = errors.Join(err, g.stopCorrupt(ctx))
 		if err != nil && ctx.Err() == nil {
 			g.cfg.Log.Warn("failed to check the integrity of local replicas; retrying", "error", err)
 		}
@@ -173,21 +159,19 @@ func hasMajorityWithout(s *verifier.Status, p entity.Partition, server string) b
 }
 
 // stopBadReplica durably stops a replica. Every request needs the system partition, so for that
-// partition it quarantines the data directory and halts the node.
+// partition it rejects the whole data directory.
 func (g *Guard) stopBadReplica(r *replica.Replica, f replica.Failure) error {
 	if r.Partition() != entity.System {
 		return r.Fail(f)
 	}
-	reason := fmt.Sprintf("replica of the system partition has bad data (%s); see docs/operations/runbooks/node-is-quarantined.md", f.Error)
-	g.cfg.Halt(errors.Join(errors.New("data directory is quarantined: "+reason), g.cfg.Store.Quarantine(reason)))
+	g.host.RejectDirectory(f.Error)
 	return nil
 }
 
-// Collect reports the metrics of corruption, saved states and verifications.
+// Collect reports the metrics of corruption and verifications.
 func (g *Guard) Collect(out metrics.Scrape) {
 	out.Gauge("trellis_corrupt_replicas", "Number of local replicas that have a file with a bad checksum.", float64(len(g.cfg.Store.Corrupt())))
 	out.Counter("trellis_corruptions_total", "Number of times that a local replica was found to have a corrupt file.", float64(g.cfg.Store.Corruptions()))
-	out.Gauge("trellis_saved_states", "Number of saved states of deleted replicas on this node. See trellis cluster saved.", float64(len(g.SavedStates())))
 	all, err := g.host.Verifications()
 	if err != nil {
 		return

@@ -46,14 +46,16 @@ type Link struct {
 	health     linkHealth
 	probes     sync.WaitGroup
 
-	otherCluster atomic.Bool // whether the last dial reached a node of another cluster
+	otherCluster atomic.Bool // see [Set.ReachedOtherCluster]
 }
 
 // newClient returns a client that reports its calls and responses to l.health.
 func (l *Link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Client {
 	c := rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
 		conn, err := dial(ctx)
-		l.otherCluster.Store(peer.IsOtherCluster(err))
+		if err == nil || peer.IsOtherCluster(err) {
+			l.otherCluster.Store(err != nil)
+		}
 		if peer.IsBusy(err) { // The node is overloaded, but reachable.
 			l.health.recordResponse()
 		}
@@ -194,8 +196,8 @@ func (s *Set) Client(id entity.NodeID) (*rpc.Client, error) {
 	return k.client, nil
 }
 
-// ReachedOtherCluster reports whether the last dial of a node's address reached a node of another
-// cluster.
+// ReachedOtherCluster reports whether the last node that responded at a member's address belongs
+// to another cluster.
 func (s *Set) ReachedOtherCluster(id entity.NodeID) bool {
 	k := s.existing(id)
 	return k != nil && k.otherCluster.Load()

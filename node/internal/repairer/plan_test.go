@@ -27,10 +27,10 @@ func TestRepairChoosesTheBestSurvivor(t *testing.T) {
 	} {
 		tc.other.Node = "a"
 		s := survey{
-			placement: &entity.Placement{Formed: true, Repair: entity.Repair{Number: 5}, Replicas: []entity.Replica{{Node: "a"}, {Node: "b"}}},
+			placement: &entity.Placement{Partition: 1, Formed: true, Repair: entity.Repair{Number: 5}, Replicas: []entity.Replica{{Node: "a"}, {Node: "b"}}},
 			responses: map[entity.NodeID]Survivor{"a": tc.other, "b": best},
 		}
-		plan := s.plan(false, 0)
+		plan := s.plan(0)
 		if losses := strings.Join(plan.Losses, " "); plan.Node != "b" || !strings.Contains(losses, tc.loss) || tc.loss == "" && !strings.HasPrefix(losses, "If a log entry from 9 to 9") {
 			t.Errorf("%s: chose node %s with losses %q, want b with %q", name, plan.Node, losses, tc.loss)
 		}
@@ -52,11 +52,11 @@ func TestRepeatedRepairKeepsAppliedEntries(t *testing.T) {
 	} {
 		tc.a.Node, tc.a.Number, tc.b.Node, tc.b.Number = "a", 1, "b", 2
 		s := survey{
-			placement: &entity.Placement{Repair: entity.Repair{From: 2, Number: 5}, Replicas: []entity.Replica{{Node: "b", Number: 5}}},
+			placement: &entity.Placement{Partition: 1, Repair: entity.Repair{From: 2, Number: 5}, Replicas: []entity.Replica{{Node: "b", Number: 5}}},
 			responses: map[entity.NodeID]Survivor{"a": tc.a, "b": tc.b},
 		}
-		plan := s.plan(false, 0)
-		keep, losses := repairedPlacement(s.placement, &plan, false).Repair.Keep, strings.Join(plan.Losses, " ")
+		plan := s.plan(0)
+		keep, losses := s.repairedPlacement(&plan, nil).Repair.Keep, strings.Join(plan.Losses, " ")
 		if plan.Node != tc.want || keep != 100 || !strings.Contains(losses, tc.loss) {
 			t.Errorf("%s: node %s keeps index %d with losses %q, want %s, 100 and %q", name, plan.Node, keep, losses, tc.want, tc.loss)
 		}

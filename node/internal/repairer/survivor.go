@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -29,6 +30,11 @@ type Survivor struct {
 	FailedRepair uint32           `json:"failedRepair,omitempty" doc:"number of the replica that could not be rebuilt from this one"`
 	RepairError  string           `json:"repairError,omitempty" doc:"reason why that repair failed"`
 	Discarded    string           `json:"discarded,omitempty" doc:"file with the log entries that the repair which created this replica discarded"`
+
+	SupportsOptions bool `json:"supportsOptions,omitempty" doc:"false for a node of release 0.3, which cannot take part in all repairs"`
+	// Activated is set for the system partition. It holds the location of each moved application that
+	// is active in a replica on the node.
+	Activated []Activation `json:"activated,omitempty" doc:"moved applications that are active on the node"`
 }
 
 // IsUsable reports whether a partition can be rebuilt from the replica.
@@ -36,11 +42,17 @@ func (s Survivor) IsUsable() bool { return s.LastIndex > 0 && !s.hasBadData() }
 
 func (s Survivor) hasBadData() bool { return s.Corrupt || s.Failure.HasBadData() }
 
-// ServeSurvey describes the local replica of a partition, after stopping it if q requests that and
-// it knows no leader.
+// ServeSurvey describes the local replica of a partition, after carrying out the steps that q
+// requests.
 func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
 	p := q.Partition
-	s.Node = rp.host.ID()
+	s.Node, s.SupportsOptions = rp.host.ID(), true
+	if p == entity.System {
+		s.Activated = rp.activations()
+		if err := rp.changeSystem(ctx, q); err != nil || q.Rebuild != nil {
+			return s, err
+		}
+	}
 	s.Number, err = rp.cfg.Store.Replica(p)
 	if err != nil || s.Number == 0 {
 		return s, err
@@ -50,17 +62,25 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 		return s, fault.New(fault.NoQuorum, "the replica of partition %d is being opened or deleted", p)
 	}
 	// Apply the latest verdicts first, so that a replica that failed verification is never chosen.
-	if err := rp.host.ApplyVerdicts(ctx, p); err != nil {
-		return s, err
+	if p != entity.System {
+		if err := rp.host.ApplyVerdicts(ctx, p); err != nil {
+			return s, err
+		}
 	}
-	d, leaderless := r.Leaderless()
-	if leaderless {
-		s.LeaderlessMs = max(1, d.Milliseconds())
+	if q.TransferTo != "" && q.TransferTo != s.Node && r.Failure() == nil {
+		for _, server := range r.Servers() {
+			if to, _ := entity.ParseServerID(string(server.ID)); to.Node == q.TransferTo {
+				r.TransferLeadershipTo(ctx, server.ID)
+			}
+		}
 	}
-	if leaderless && s.Number < q.StopBelow {
+	if _, leaderless := r.Leaderless(); (leaderless || q.Force) && s.Number < q.StopBelow {
 		if err := StopReplica(ctx, r); err != nil {
 			return s, err
 		}
+	}
+	if d, leaderless := r.Leaderless(); leaderless {
+		s.LeaderlessMs = max(1, d.Milliseconds())
 	}
 	if last := rp.lastRebuild(p); last != nil && last.done.Load() && last.err != nil && last.repair.From == s.Number {
 		s.FailedRepair, s.RepairError = last.repair.Number, last.err.Error()
@@ -104,20 +124,22 @@ func (rp *Repairer) HasAttempted(p entity.Partition, repair entity.Repair) bool 
 	return last != nil && last.repair == repair
 }
 
-// StartRebuild rebuilds a partition from the stopped replica old. The work runs in the background
-// until it is finished or ctx is canceled.
-func (rp *Repairer) StartRebuild(ctx context.Context, old *replica.Replica, repair entity.Repair, locations raftfsm.Locations) {
-	p := old.Partition()
+// StartRebuild rebuilds an application partition from the stopped replica old, in the background.
+func (rp *Repairer) StartRebuild(old *replica.Replica, repair entity.Repair, locations raftfsm.Locations) {
+	rp.startRebuild(old.Partition(), repair, func(ctx context.Context) error { return rp.runRebuild(ctx, old, repair, locations) })
+}
+
+func (rp *Repairer) startRebuild(p entity.Partition, repair entity.Repair, run func(context.Context) error) {
 	attempt := &rebuild{repair: repair}
 	rp.rebuilds.Store(p, attempt)
-	rp.running.Go(func() {
+	rp.host.Go(func(ctx context.Context) {
 		defer attempt.done.Store(true)
-		attempt.err = rp.runRebuild(ctx, old, attempt.repair, locations)
+		attempt.err = run(ctx)
 		if attempt.err != nil {
 			rp.cfg.Log.Error("failed to repair partition", "partition", p, "error", attempt.err)
 			return
 		}
-		rp.cfg.Log.Info("partition repaired", "partition", p, "replica", attempt.repair.Number, "index", attempt.repair.Index)
+		rp.cfg.Log.Info("partition repaired", "partition", p, "replica", repair.Number, "index", repair.Index)
 	})
 }
 
@@ -156,9 +178,15 @@ func (rp *Repairer) runRebuild(ctx context.Context, old *replica.Replica, repair
 	if hasBadData() {
 		return fault.New(fault.Corrupt, "the replica has bad data")
 	}
+	if err := rp.installUpload(ctx, old.Partition(), repair); err != nil {
+		return err
+	}
 	s := recovery.Survivor{
-		Store: rp.cfg.Store, Partition: old.Partition(), Log: rp.cfg.Log, BeforeCommand: rp.cfg.BeforeCommand, Locations: locations,
-		MayDiscard: func(failed *raftfsm.ApplyError, _ uint64) error {
+		Store: rp.cfg.Store, Partition: old.Partition(), Log: rp.cfg.Log, BeforeCommand: rp.cfg.BeforeCommand,
+		Adjust: func(state *storage.State) error {
+			return raftfsm.ReconcileResidences(state, old.Partition(), locations)
+		},
+		MayDiscard: func(failed *raftfsm.ApplyError) error {
 			if failed.Index <= repair.Keep || hasBadData() {
 				return failed // The cause is local.
 			}

@@ -352,7 +352,8 @@ func (r *Replica) startRaft(bootstrap []raft.Server, logger hclog.Logger) error 
 		return fmt.Errorf("start raft: %w", err)
 	}
 	paced.raft.Store(r.raft)
-	r.standalone.Store(len(r.Servers()) == 1)
+	servers := r.Servers()
+	r.standalone.Store(len(servers) == 1 && servers[0].ID == r.id)
 	r.trans.Attach(r.raft)
 	r.store.Overlap(func() bool { return r.raft.State() == raft.Leader && !r.standalone.Load() })
 	return nil
@@ -475,6 +476,7 @@ func (r *Replica) stopRaft() error {
 	err := errors.Join(down.Error(), closed)
 	r.queue.close()
 	r.running.Wait()
+	r.readableTerm.Store(0)
 	r.reads.close()
 	r.spoolers.close()
 	return err

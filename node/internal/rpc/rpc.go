@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // CallTimeout is the usual timeout for a call that is not on the path of client requests.
@@ -75,6 +76,23 @@ type Survey struct {
 	// If the replica's number is lower than StopBelow, the replica first stops durably. A delayed
 	// request therefore cannot stop a later replica.
 	StopBelow uint32 `json:"stopBelow"`
+	// Force stops the replica even if it knows a leader.
+	Force bool `json:"force,omitempty"`
+	// TransferTo, if not empty, makes a leader first transfer its leadership to that node.
+	TransferTo entity.NodeID `json:"transferTo,omitempty"`
+
+	// The remaining fields apply to a replica of the system partition, which must have the number
+	// Number. It leaves its group by taking the number Renumber, or founds the group in Rebuild.
+	Number   uint32         `json:"number,omitempty"`
+	Renumber uint32         `json:"renumber,omitempty"`
+	Rebuild  *SystemRebuild `json:"rebuild,omitempty"`
+}
+
+// SystemRebuild holds the arguments of raftfsm.RepairSystem.
+type SystemRebuild struct {
+	Placement entity.Placement              `json:"placement"`
+	Lost      []entity.NodeID               `json:"lost"`
+	Activated map[entity.AppID]tables.Route `json:"activated"`
 }
 
 // Applications requests a node's statistics about applications.

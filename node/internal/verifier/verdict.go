@@ -1,7 +1,6 @@
 package verifier
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -14,17 +13,9 @@ type comparison struct {
 	digests  []ReplicaDigest // in the order of replicas
 }
 
-// sumOf returns the hash that a node has returned, or "".
-func (c *comparison) sumOf(id entity.NodeID) string {
-	if i := slices.IndexFunc(c.digests, func(d ReplicaDigest) bool { return d.Node == id }); i >= 0 {
-		return c.digests[i].Sum
-	}
-	return ""
-}
-
-// judge returns the record that follows previous, and sets [ReplicaDigest.Rejected]. The correct
-// state is the one on the node keep, or that of the majority if keep is empty.
-func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) entity.Verification {
+// judge returns the record that follows previous, and sets [ReplicaDigest.Rejected] for the
+// replicas that a majority outvotes.
+func (c *comparison) judge(previous entity.Verification) entity.Verification {
 	v := previous
 	v.Version, v.Complete, v.Rejected = previous.Version+1, true, nil
 	sums := map[string]bool{}
@@ -43,11 +34,11 @@ func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) ent
 			v.Complete = false
 		}
 	}
-	correct, allVoted := cmp.Or(c.sumOf(keep), c.majority(previous.Agreed)), true
+	correct, allVoted := c.majority(previous.Agreed), true
 	for i, r := range c.replicas {
 		d := &c.digests[i]
 		differs := correct != "" && d.Sum != "" && d.Sum != correct
-		d.Rejected = d.Rejected || differs || keep != "" && d.Corrupt
+		d.Rejected = d.Rejected || differs
 		if d.Rejected {
 			v.Rejected = append(v.Rejected, r.ServerID())
 		} else if r.Voter && d.Sum == "" {
@@ -63,21 +54,8 @@ func (c *comparison) judge(previous entity.Verification, keep entity.NodeID) ent
 	if allVoted && !v.NoMajority {
 		v.Agreed = v.Index
 	}
-	v.Disputed = slices.Clone(previous.Disputed)
-	for i, r := range c.replicas {
-		if d := &c.digests[i]; d.Sum != "" {
-			v.Disputed = slices.DeleteFunc(v.Disputed, func(id string) bool { return id == r.ServerID() })
-			if v.NoMajority || d.Rejected {
-				v.Disputed = append(v.Disputed, r.ServerID())
-			}
-		}
-	}
-	v.Disputed = v.Disputed[max(0, len(v.Disputed)-maxDisputed):]
 	return v
 }
-
-// maxDisputed is the maximum length of [entity.Verification.Disputed]. The oldest IDs are dropped.
-const maxDisputed = 64
 
 // majority returns the hash that most of the voters share, or "" if there is none.
 //

@@ -11,7 +11,7 @@ import (
 func TestVerdicts(t *testing.T) {
 	// Each letter is a voter's hash. Uppercase marks an unverified copy, and "-" a missing hash.
 	for _, test := range []struct {
-		sums, keep, rejected          string
+		sums, rejected                string
 		disputed, noMajority, advance bool
 	}{
 		{sums: "a", advance: true},
@@ -28,7 +28,6 @@ func TestVerdicts(t *testing.T) {
 		{sums: "aaab-", rejected: "3"},
 		{sums: "aA-", disputed: true, noMajority: true},
 		{sums: "aaa", disputed: true, advance: true},
-		{sums: "aAb", disputed: true, keep: "2", rejected: "01", advance: true},
 	} {
 		var c comparison
 		for i, sum := range strings.Split(test.sums, "") {
@@ -38,7 +37,7 @@ func TestVerdicts(t *testing.T) {
 			}
 			c.digests, c.replicas = append(c.digests, d), append(c.replicas, entity.Replica{Node: d.Node, Number: 1, Voter: true})
 		}
-		v, rejected := c.judge(entity.Verification{Agreed: 10, NoMajority: test.disputed}, entity.NodeID(test.keep)), ""
+		v, rejected := c.judge(entity.Verification{Agreed: 10, NoMajority: test.disputed}), ""
 		for _, server := range v.Rejected {
 			rejected += server[:1]
 		}

@@ -106,29 +106,12 @@ type ReplicaDigest struct {
 func (v *Verifier) Verify(ctx context.Context, p entity.Partition) (digests []ReplicaDigest, agree bool, err error) {
 	c, err := v.compare(ctx, p)
 	if err == nil {
-		err = v.storeRecord(ctx, c, "")
+		err = v.storeRecord(ctx, c)
 	}
 	if err != nil {
 		return nil, false, err
 	}
 	return c.digests, !slices.ContainsFunc(c.digests, func(d ReplicaDigest) bool { return d.Sum == "" || d.Sum != c.digests[0].Sum }), nil
-}
-
-// Resolve is like [Verifier.Verify], but rejects the replicas that are corrupt or differ from the
-// one on the node keep, even if they are a majority. Unless confirmed is set, it only marks them in
-// the result. It returns a Conflict error if that node returns no hash.
-func (v *Verifier) Resolve(ctx context.Context, p entity.Partition, keep entity.NodeID, confirmed bool) ([]ReplicaDigest, error) {
-	c, err := v.compare(ctx, p)
-	switch {
-	case err != nil:
-		return nil, err
-	case c.sumOf(keep) == "":
-		return nil, fault.New(fault.Conflict, "node %s has no working replica of partition %d", keep, p)
-	case !confirmed:
-		c.judge(c.before, keep)
-		return c.digests, nil
-	}
-	return c.digests, v.storeRecord(ctx, c, keep)
 }
 
 // compare fetches the digests of all replicas of partition p.
@@ -213,17 +196,14 @@ func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDige
 
 // storeRecord stores the result of [comparison.judge], unless a later comparison has
 // finished first.
-func (v *Verifier) storeRecord(ctx context.Context, c *comparison, keep entity.NodeID) error {
+func (v *Verifier) storeRecord(ctx context.Context, c *comparison) error {
 	for {
 		previous, err := v.CurrentRecord(ctx, c.before.Partition)
 		if err != nil {
 			return err
 		}
-		record := c.judge(previous, keep)
-		if slices.ContainsFunc(c.digests, func(d ReplicaDigest) bool { return d.Node == keep && d.Rejected }) {
-			return fault.New(fault.Conflict, "the replica on node %s has already been rejected", keep)
-		}
-		if keep == "" && previous.Version != c.before.Version && previous.Index >= record.Index {
+		record := c.judge(previous)
+		if previous.Version != c.before.Version && previous.Index >= record.Index {
 			return nil
 		}
 		if record.Mismatches > previous.Mismatches {

@@ -30,7 +30,7 @@ func SetResidence(tx *txn.Tx, op *command.SetResidence) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	if !Allows(r, op) {
+	if !allows(r, op) {
 		return txn.Result{}, command.Reject(fault.Conflict, "the copy of the application in partition %d does not match attempt %d", tx.Partition, op.Attempt)
 	}
 	if r.State == entity.ResidenceIncoming && op.State == entity.ResidenceActive {
@@ -46,9 +46,9 @@ func SetResidence(tx *txn.Tx, op *command.SetResidence) (txn.Result, error) {
 	return txn.Result{}, ResetJournals(tx)
 }
 
-// Allows reports whether op may change a residence. Only a fence and a new copy start an attempt,
+// allows reports whether op may change a residence. Only a fence and a new copy start an attempt,
 // so a delayed command cannot undo a later step. No command deletes an active copy.
-func Allows(r entity.Residence, op *command.SetResidence) bool {
+func allows(r entity.Residence, op *command.SetResidence) bool {
 	incoming, fenced := r.State == entity.ResidenceIncoming, r.State == entity.ResidenceFenced
 	switch op.State {
 	case entity.ResidenceIncoming:

@@ -402,6 +402,14 @@ func (d *Directory) basic(ctx context.Context, name, password string) (*auth.Pri
 	if a == nil || !casefold.Equal(a.Username, name) {
 		return nil, wrong
 	}
+	var p *auth.Principal
+	if d.cfg.IsPendingReset != nil && d.cfg.IsPendingReset(password) {
+		err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+			p, err = principalOfAdmin(v, a)
+			return err
+		})
+		return p, err
+	}
 	right, err := d.passwords.Check(ctx, entity.Management, a.ID.String(), a.Password.Value, password)
 	if err != nil {
 		return nil, err
@@ -409,7 +417,6 @@ func (d *Directory) basic(ctx context.Context, name, password string) (*auth.Pri
 	if !right {
 		return nil, wire.Challenge(fault.New(fault.Unauthorized, "No system access authorized"))
 	}
-	var p *auth.Principal
 	err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
 		if err := checkNoSecondFactor(v, a); err != nil {
 			return err

@@ -118,7 +118,7 @@ const (
 	Conditional
 	// Cacheable lets clients cache the responses. Other responses may contain secrets.
 	Cacheable
-	// Diagnostic marks a GET route that must work without a quorum and while the node is starting.
+	// Diagnostic marks a route that must work without a quorum and while the node is starting.
 	// The caller is then authenticated against the local replica, which may be stale.
 	Diagnostic
 	// AllowStale marks a GET route that honors [wire.ConsistencyHeader]. It must not issue tokens,

@@ -8,7 +8,7 @@ import "github.com/spf13/cobra"
 func Commands() []*cobra.Command {
 	return []*cobra.Command{
 		newCluster(), newCertificates(),
-		newBackup(), newRestore(), newRecover(), newCheck(),
+		newBackup(), newRestore(), newCheck(),
 		newQuota(), newAdvice(), newAudit(),
 	}
 }

@@ -41,8 +41,6 @@ func newCluster() *cobra.Command {
 		o.newMoveCommand(),
 		o.newMovesCommand(),
 		o.verify(),
-		o.resolve(),
-		o.saved(),
 		o.purge(),
 		o.repair(),
 		o.resume(),
@@ -114,7 +112,7 @@ func (o *clusterCommand) verify() *cobra.Command {
 		Use: "verify", Short: "Compare the state hashes of all replicas",
 		Long: `Compare the state hashes of all replicas, one partition at a time. Each replica
 reads its entire state to compute the hash. A replica that differs from a
-majority is stopped, saved and replaced.`,
+majority is stopped and replaced.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var all server.ClusterView

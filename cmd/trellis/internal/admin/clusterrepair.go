@@ -2,10 +2,13 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,67 +17,112 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/storage/entity"
 )
+
+// lossFlags holds the flags of the commands that rebuild a partition.
+type lossFlags struct {
+	accept bool
+	lost   []string
+}
+
+func (f *lossFlags) add(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.accept, "accept-data-loss", false, "carry out the plan instead of only printing it")
+	cmd.Flags().StringSliceVar(&f.lost, "lost", nil, "IDs or names of the nodes that will never return; they are removed from the cluster")
+}
+
+func (f *lossFlags) query() url.Values { return url.Values{"lost": {strings.Join(f.lost, ",")}} }
 
 func (o *clusterCommand) repair() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "repair PARTITION", Short: "Rebuild an application partition that cannot elect a leader",
-		Long: `Rebuild an application partition from its most complete replica, while the other
-partitions keep running. Use this command if a majority of the replicas is
-permanently lost, or fails to apply a log entry. Each node with a replica must
-respond, or must have been stopped and removed.
+		Use: "repair PARTITION...", Short: "Rebuild partitions from a surviving replica",
+		Long: `Rebuild each partition from its most complete replica, and keep the replicas of
+all other partitions. Use this command if a majority of the replicas is
+permanently lost or fails to apply a log entry, or with --keep if the replicas
+differ. If partition 0 has no leader, repair it first. If no replica survives,
+use "trellis restore --partition".
 
-Without --accept-data-loss, the command prints the surviving replicas, the
-affected applications and the data that can be lost, and changes nothing.`,
-		Args: cobra.ExactArgs(1),
+Without --accept-data-loss, the command prints the surviving replicas and the
+data that can be lost, and changes nothing.`,
+		Args: cobra.MinimumNArgs(1),
 	}
-	accept := cmd.Flags().Bool("accept-data-loss", false, "carry out the repair")
-	empty := cmd.Flags().Bool("empty", false, "recreate the partition without its data, if no usable replica exists")
+	var loss lossFlags
+	loss.add(cmd)
+	keep := cmd.Flags().String("keep", "", "ID or name of the node whose replica has the correct data")
+	empty := cmd.Flags().Bool("empty", false, "recreate the partition without its data, if it has neither a usable replica nor a backup")
 	cmd.RunE = func(c *cobra.Command, args []string) error {
-		request := func(accept bool) (plan node.RepairPlan, err error) {
-			path := fmt.Sprintf("/system/cluster/repair/%s?empty=%t&acceptDataLoss=%t", url.PathEscape(args[0]), *empty, accept)
-			err = o.DoWithTimeout(c.Context(), node.RepairTimeout+time.Minute, http.MethodPost, path, nil, &plan)
-			return plan, err
-		}
-		w := c.OutOrStdout()
-		plan, err := request(o.json && *accept)
-		if err != nil {
-			return err
-		}
-		if o.json {
-			return printJSON(w, plan)
-		}
-		if *accept && len(plan.Obstacles) > 0 {
-			return fmt.Errorf("cannot repair partition %d: %s", plan.Partition, strings.Join(plan.Obstacles, "; "))
-		}
-		if printRepairPlan(w, &plan); !*accept {
-			printList(w, "The repair cannot start yet:", plan.Obstacles)
-			fmt.Fprintln(w, "Nothing was changed. The repair requires --accept-data-loss.")
-			return nil
-		}
-		if plan, err = request(true); err != nil {
-			return err
-		}
-		fmt.Fprintf(w, "Repaired partition %d on node %s. Further replicas are added in the background.\n", plan.Partition, plan.Node)
-		if plan.Discarded != "" {
-			fmt.Fprintf(w, "The failing log entry and all later ones were moved to %s on that node.\n", plan.Discarded)
-			fmt.Fprintln(w, "Until the bug is fixed, the same request stops the partition again.")
+		query := loss.query()
+		query.Set("keep", *keep)
+		query.Set("empty", strconv.FormatBool(*empty))
+		for i, partition := range args {
+			if i > 0 {
+				fmt.Fprintln(c.OutOrStdout())
+			}
+			request := func(accept bool) (node.RepairPlan, error) {
+				return o.requestRepair(c.Context(), partition, query, accept)
+			}
+			if err := o.runPlan(c.OutOrStdout(), loss.accept, request); err != nil {
+				return err
+			}
 		}
 		return nil
 	}
 	return cmd
 }
 
+func (o *clusterCommand) requestRepair(ctx context.Context, partition string, query url.Values, accept bool) (plan node.RepairPlan, err error) {
+	path := fmt.Sprintf("/system/cluster/repair/%s?%s&acceptDataLoss=%t", url.PathEscape(partition), query.Encode(), accept)
+	err = o.DoWithTimeout(ctx, node.RepairTimeout+time.Minute, http.MethodPost, path, nil, &plan)
+	return plan, err
+}
+
+// runPlan prints the plan that request returns for a dry run. If accept is set, it then requests
+// the change, and prints its result.
+func (o *clusterCommand) runPlan(w io.Writer, accept bool, request func(accept bool) (node.RepairPlan, error)) error {
+	plan, err := request(o.json && accept)
+	switch {
+	case err != nil:
+		return err
+	case o.json:
+		return printJSON(w, plan)
+	case accept && len(plan.Obstacles) > 0:
+		return fmt.Errorf("cannot rebuild partition %d: %s", plan.Partition, strings.Join(plan.Obstacles, "; "))
+	}
+	printRepairPlan(w, &plan)
+	if !accept {
+		printList(w, "The other partitions then need these commands:", plan.NextSteps)
+		printList(w, "The plan cannot be carried out yet:", plan.Obstacles)
+		fmt.Fprintln(w, "Nothing was changed. To carry out the plan, add --accept-data-loss.")
+		return nil
+	}
+	done, err := request(true)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "Rebuilt partition %d on node %s. Further replicas are added in the background.\n", done.Partition, done.Node)
+	if !slices.Equal(done.Losses, plan.Losses) {
+		printList(w, "After the replicas had stopped, the possible losses were:", done.Losses)
+	}
+	if done.Discarded != "" {
+		fmt.Fprintf(w, "The failing log entry and all later ones were moved to %s on that node.\n", done.Discarded)
+		fmt.Fprintln(w, "Until the bug is fixed, the same request stops the partition again.")
+	}
+	printList(w, "The other partitions now need these commands:", done.NextSteps)
+	return nil
+}
+
 func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
-	fmt.Fprintf(w, "applications of partition %d: %s\n\n", plan.Partition, cmp.Or(strings.Join(plan.Applications, ", "), "none"))
+	if plan.Partition == entity.System {
+		fmt.Fprint(w, "partition 0 is the system partition\n\n")
+	} else {
+		fmt.Fprintf(w, "applications of partition %d: %s\n\n", plan.Partition, cmp.Or(strings.Join(plan.Applications, ", "), "none"))
+	}
 	client.PrintTable(w, func(add func(...any)) {
 		add("NODE", "LAST TERM", "LAST INDEX", "LAST ENTRY", "APPLIED", "ACTION", "STATE")
 		for _, r := range plan.Replicas {
-			action, state, last := "delete", "running", "unknown"
+			action, state, last := "replace", "running", "unknown"
 			if r.Node == plan.Node && r.IsUsable() {
 				action = "keep"
-			} else if r.Failure != nil && r.Failure.Cause == "mismatch" && !r.Corrupt {
-				action = "save, then delete"
 			}
 			if r.Corrupt {
 				state = "corrupt file"
@@ -89,8 +137,12 @@ func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 			add(r.Node, r.LastTerm, r.LastIndex, last, r.Applied, action, state)
 		}
 	})
-	if printList(w, "The repair loses:", plan.Losses); len(plan.Losses) == 0 && plan.Node != "" {
-		fmt.Fprintln(w, "The repair loses no acknowledged write.")
+	if len(plan.Removes) > 0 {
+		fmt.Fprintf(w, "These nodes are removed permanently: %s\n\n", strings.Trim(fmt.Sprint(plan.Removes), "[]"))
+	}
+	printList(w, "This data is lost:", plan.Losses)
+	if len(plan.Losses) == 0 && plan.Node != "" {
+		fmt.Fprintln(w, "No acknowledged write is lost.")
 	}
 }
 

@@ -83,10 +83,8 @@ func (e *PastExport) addFlags(cmd *cobra.Command) {
 		case e.from != "":
 			return checkOfflineInput(cmd, args)
 		}
-		for _, name := range []string{"at", "before", "last-entry", "scratch", "cluster", "config"} {
-			if flags.Changed(name) {
-				return fmt.Errorf("--%s requires --from", name)
-			}
+		if err := rejectFlags(cmd, "requires --from", "at", "before", "last-entry", "scratch", "cluster", "config"); err != nil {
+			return err
 		}
 		return configureClient(cmd, args)
 	}

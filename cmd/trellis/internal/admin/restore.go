@@ -46,7 +46,7 @@ func (*shareFlag) Type() string { return "K/N" }
 func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore",
-		Short: "Create a data directory from a backup or from a point in time",
+		Short: "Restore a cluster or one lost partition from a backup or a point in time",
 		Long: `Create a data directory from a backup. The result is a single-node cluster that
 stores all partitions, regardless of the size of the original cluster. To grow
 the cluster, start more nodes with --join.
@@ -65,6 +65,10 @@ fails or is interrupted, a node will not start from the incomplete directory.
 The restored cluster is paused, so that it cannot repeat or undo the work of the
 original. See "trellis cluster resume".
 
+With --partition, the command instead replaces one partition of a running cluster,
+which must have no usable replica of it. It needs the superuser's password, and
+only prints its plan unless --accept-data-loss is given.
+
 ` + StoreHelp,
 		Args: cobra.NoArgs,
 	}
@@ -75,9 +79,9 @@ original. See "trellis cluster resume".
 	name := cmd.Flags().String("node-id", "", "name of the restored node (env: TRELLIS_NODE_ID; default: random)")
 	var share shareFlag
 	cmd.Flags().Var(&share, "share", "keep only share K of N of the partitions, to restore onto N machines")
-	_ = cmd.MarkFlagRequired("from") // cannot fail, because both flags are defined above
-	_ = cmd.MarkFlagRequired("data-dir")
-	cmd.PreRunE = defaultToNodeSettings("data-dir", "node-id")
+	_ = cmd.MarkFlagRequired("from") // cannot fail, because the flag is defined above
+	one := &partitionRestore{source: source}
+	one.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if share.IsValid() && source.at.relative {
 			return errors.New("--at must be an absolute time with --share, so that all shares have the same restore point")
@@ -85,6 +89,12 @@ original. See "trellis cluster resume".
 		isFile, err := source.isFile()
 		if err != nil {
 			return err
+		}
+		if one.partition != 0 {
+			return one.run(cmd.Context(), isFile, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		}
+		if *dir == "" {
+			return errors.New(`required flag "data-dir" not set; to restore one partition of a running cluster, use --partition`)
 		}
 		cfg := recoveryConfig(*dir, "restore")
 		cfg.Storage.NodeName, cfg.Share = *name, share.Share

@@ -81,14 +81,13 @@ func oversubscribeCPUs() {
 	}
 }
 
-// explainCorruption adds the runbook to an error that reports corrupt data, and removes the
-// placeholder line that Pebble appends. It returns other errors unchanged.
+// explainCorruption removes the placeholder line that Pebble appends to an error that reports corrupt
+// data. It returns other errors unchanged.
 func explainCorruption(err error) error {
-	if !fault.Is(err, fault.Corrupt) || strings.Contains(err.Error(), "/runbooks/") {
+	if !fault.Is(err, fault.Corrupt) {
 		return err
 	}
-	text := strings.ReplaceAll(err.Error(), "\n<corruption detail carrier>", "")
-	return fmt.Errorf("%s; see docs/operations/runbooks/corrupt-file.md", text)
+	return errors.New(strings.ReplaceAll(err.Error(), "\n<corruption detail carrier>", ""))
 }
 
 // serve runs a node until ctx is canceled. It writes the startup banner to out.

@@ -7,9 +7,9 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
-func TestCorruptionAtStartupNamesTheRunbook(t *testing.T) {
+func TestCorruptionAtStartupOmitsThePlaceholder(t *testing.T) {
 	err := explainCorruption(fault.New(fault.Corrupt, "bad block\n<corruption detail carrier>"))
-	if want := "bad block; see docs/operations/runbooks/corrupt-file.md"; !strings.HasSuffix(err.Error(), want) {
+	if want := "bad block"; !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("got %q, want the suffix %q", err, want)
 	}
 }
