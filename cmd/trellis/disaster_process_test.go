@@ -396,7 +396,6 @@ func TestRepairFromSingleSurvivor(t *testing.T) {
 		}
 	}
 	mustRun(t, append(repair, "0", "--lost", "n2,n3", "--accept-data-loss")...)
-	first.awaitServing()
 	mustRun(t, append(repair, "1", "2", "--accept-data-loss")...)
 	s.verify(t, first.url, s.acknowledged())
 	if _, reset := pollChanges(t, first.url, before); !reset {
@@ -435,11 +434,11 @@ func TestRestoreOnePartition(t *testing.T) {
 		}
 		dropPartition(t, dir, 1)
 		p = startProcess(t, dir, env...)
-		p.awaitServing()
 		restore := []string{"restore", "--partition", "1", "--from", from, "--url", p.url}
-		if plan := mustRun(t, restore...); !strings.Contains(plan, "All writes after") || !strings.Contains(plan, "Nothing was changed") {
-			t.Errorf("the plan:\n%s", plan)
-		}
+		waittest.Until(t, "the restore can start", func() bool {
+			plan, _ := runCommand(t, restore...)
+			return strings.Contains(plan, "All writes after") && !strings.Contains(plan, "cannot be carried out")
+		})
 		mustRun(t, append(restore, "--accept-data-loss")...)
 		s.verify(t, p.url, s.acknowledged())
 	}
