@@ -54,7 +54,11 @@ func mergeLoads(reports []Report) Loads {
 	merged := Loads{}
 	for i := range reports {
 		for p, measured := range reports[i].Loads {
-			merged[p] = placement.Load{Bytes: max(merged[p].Bytes, measured.Bytes), Apply: max(merged[p].Apply, measured.Apply)}
+			merged[p] = placement.Load{
+				Bytes:     max(merged[p].Bytes, measured.Bytes),
+				Apply:     max(merged[p].Apply, measured.Apply),
+				FileBytes: max(merged[p].FileBytes, measured.FileBytes),
+			}
 		}
 	}
 	return merged

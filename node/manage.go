@@ -216,6 +216,7 @@ func (n *Node) fetchReports(ctx context.Context, members []entity.Member) []Repo
 		wg.Go(func() {
 			var r Report
 			if client.Report(ctx, &r) == nil {
+				r.received = time.Now()
 				mu.Lock()
 				defer mu.Unlock()
 				reports = append(reports, r)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -49,6 +50,13 @@ type Report struct {
 	// DiskLatency is the typical duration of the node's recent syncs, or 0 if it is unknown.
 	DiskLatency time.Duration `json:"diskLatency,omitempty"`
 	SlowDisk    bool          `json:"slowDisk,omitempty"` // whether DiskLatency counts as slow
+
+	// Releases before 0.4 omit the following fields.
+	NotServing      string        `json:"notServing,omitempty"`      // reason why Serving is false
+	SchedulingDelay time.Duration `json:"schedulingDelay,omitempty"` // see [load.Tracker.SchedulingDelay]
+	Time            int64         `json:"time,omitempty"`            // wall clock, in Unix milliseconds
+
+	received time.Time // time at which this node created or received the report
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -62,9 +70,10 @@ func (n *Node) Partitions() []replica.Status {
 
 // Report returns the current status of this node.
 func (n *Node) Report() Report {
-	return Report{
+	notServing := n.Serving(context.Background())
+	r := Report{
 		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.DiskFull(), Space: n.disk.Measured(),
-		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
+		Ready: n.Healthy(context.Background()) == nil, Serving: notServing == nil, Partitions: n.Partitions(),
 		Archive:     n.archiveStatus(),
 		Keys:        n.keys.report.Load(),
 		Loads:       n.load.Loads(),
@@ -77,6 +86,13 @@ func (n *Node) Report() Report {
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),
 	}
+	if notServing != nil {
+		r.NotServing = notServing.Error()
+	}
+	r.SchedulingDelay = n.load.SchedulingDelay()
+	r.received = time.Now()
+	r.Time = n.clock.WallClock(r.received).UnixMilli()
+	return r
 }
 
 // MemberStatus describes a cluster member and its current status.
@@ -98,6 +114,23 @@ type ClusterStatus struct {
 	Weights     map[entity.Partition]placement.Weight // weights of the application partitions
 
 	Verifications map[entity.Partition]entity.Verification
+}
+
+// ClockOffsets returns the time by which each member's clock is ahead of the median clock. It omits
+// the members that have not reported their time. The error is the latency of a report.
+func (s *ClusterStatus) ClockOffsets() map[entity.NodeID]time.Duration {
+	now := time.Now()
+	offsets := map[entity.NodeID]time.Duration{}
+	for _, m := range s.Members {
+		if m.Report != nil && m.Report.Time != 0 {
+			offsets[m.ID] = time.UnixMilli(m.Report.Time).Add(now.Sub(m.Report.received)).Sub(now)
+		}
+	}
+	sorted := slices.Sorted(maps.Values(offsets))
+	for id := range offsets {
+		offsets[id] -= sorted[len(sorted)/2]
+	}
+	return offsets
 }
 
 // StuckPartitions returns the application partitions whose replicas cannot be moved off the given

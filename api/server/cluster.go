@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -24,8 +25,8 @@ func (s *Server) clusterRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET /system/cluster", Handle: s.showCluster,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
-		Doc: "Returns the nodes of the cluster and the placement of its partitions. `unreachable` lists the pairs of live nodes in " +
-			"which `from` cannot reach the cluster port of `to`.",
+		Doc: "Returns the cluster's health, its problems, its nodes and the placement of its partitions. `unreachable` lists the pairs " +
+			"of live nodes in which `from` cannot reach the cluster port of `to`.",
 		Response: route.Result[ClusterView]{},
 	}, {
 		Pattern: "PUT /system/cluster/settings", Handle: s.setClusterSettings, Allow: route.Superuser, Audit: "cluster.settings",
@@ -180,6 +181,10 @@ type StateChange struct {
 
 // ClusterView is the response of GET /system/cluster.
 type ClusterView struct {
+	Verdict  string    `json:"verdict,omitempty" enum:"healthy,degraded,unavailable" doc:"unavailable if any partition cannot serve reads or writes"`
+	Summary  string    `json:"summary,omitempty" doc:"numbers of ready nodes, partitions with a leader and tolerated failures, as text"`
+	Problems []Problem `json:"problems,omitempty" doc:"problems, advice and notes, most severe first"`
+
 	Cluster    string          `json:"cluster"`
 	Protocol   uint32          `json:"protocol"`
 	Paused     bool            `json:"paused" doc:"whether the cluster has been restored and not yet resumed"`
@@ -230,7 +235,14 @@ type NodeView struct {
 	// FreeBytes is the node's free disk space, including its reserve. It is nil if unknown.
 	FreeBytes *uint64 `json:"freeBytes,omitempty"`
 
-	ClockProblem string `json:"clockProblem,omitempty" doc:"set if the node's clock does not agree with a majority within a minute"`
+	ClockProblem   string `json:"clockProblem,omitempty" doc:"set if the node's clock does not agree with a majority within a minute"`
+	ClockOffset    *int64 `json:"clockOffsetMs,omitempty" doc:"time by which the node's clock is ahead of the median of all clocks; absent if unknown"`
+	clocksDisagree bool   // whether ClockProblem concerns all clocks instead of this node's
+
+	NotReady        string  `json:"notReady,omitempty" doc:"reason why a responding node is not ready"`
+	DiskLatency     float64 `json:"diskLatencyMs,omitempty" doc:"typical duration of the node's recent syncs; absent if unknown"`
+	SlowDisk        bool    `json:"slowDisk,omitempty"`
+	SchedulingDelay float64 `json:"schedulingDelayMs,omitempty" doc:"99th percentile of the time for which work has recently waited for a CPU"`
 
 	DownSince   int64                `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
 	DiskFault   node.DiskFault       `json:"diskFault,omitempty" enum:"rolled_back,other_cluster" doc:"set if the node started from an old copy of its disk, or if two clusters have a member at its address"`
@@ -243,6 +255,7 @@ type PartitionView struct {
 	Leader    string        `json:"leader" doc:"ID of the leader's node; empty if no leader is known"`
 	Survives  int           `json:"survives" doc:"number of additional node failures that the partition can tolerate"`
 	Bytes     uint64        `json:"bytes" doc:"estimated size of the largest replica"`
+	FileBytes uint64        `json:"fileBytes,omitempty" doc:"estimated part of bytes that files use; absent for a partition below 128 MiB"`
 	Apply     float64       `json:"apply" doc:"fraction of the last hour that was spent applying writes"`
 	Weight    float64       `json:"weight" doc:"share of all bytes plus share of all apply time"`
 	Replicas  []ReplicaView `json:"replicas"`
@@ -261,11 +274,13 @@ type PartitionView struct {
 
 // ReplicaView describes a replica in a [PartitionView].
 type ReplicaView struct {
-	Node    string `json:"node"`
-	Role    string `json:"role" doc:"leader, follower, nonvoter or failed; missing if the node did not report the replica"`
-	Wanted  bool   `json:"wanted" doc:"whether the placement table includes the replica; if false, it is being removed"`
-	Applied uint64 `json:"applied" doc:"index of the last applied log entry"`
-	Lag     uint64 `json:"lag" doc:"number of log entries by which the replica is behind the leader's commit index"`
+	Node   string `json:"node"`
+	Role   string `json:"role" doc:"leader, follower, nonvoter or failed; missing if the node did not report the replica"`
+	Wanted bool   `json:"wanted" doc:"whether the placement table includes the replica; if false, it is being removed"`
+
+	Applied   *uint64 `json:"applied,omitempty" doc:"index of the last applied log entry; absent if the replica is missing or has failed"`
+	Lag       *uint64 `json:"lag,omitempty" doc:"number of log entries by which the replica is behind the leader's commit index; absent without applied or without a leader"`
+	SlowApply int64   `json:"slowApplyMs,omitempty" doc:"time spent on the current log entries, if that is unusually long"`
 
 	Failure  *node.Failure `json:"failure,omitempty" doc:"reason why a failed replica has stopped"`
 	Corrupt  string        `json:"corrupt,omitempty" doc:"error from reading a corrupt file of the replica"`
@@ -287,8 +302,11 @@ func (s *Server) clusterView(ctx context.Context) (ClusterView, error) {
 	}
 	v := viewOf(&status)
 	v.Paused = s.Node.Paused()
-	err = s.addWriteLoads(&v, &status)
-	return v, err
+	if err := s.addWriteLoads(&v, &status); err != nil {
+		return ClusterView{}, err
+	}
+	v.diagnose(time.Now(), s.cfg.hasSpareKey())
+	return v, nil
 }
 
 // resume handles PUT /system/cluster/resume.
@@ -306,6 +324,7 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 	if zones, zoned := s.CriticalZones(); zoned {
 		v.SurvivesZoneLoss, v.CriticalZones = new(len(zones) == 0), zones
 	}
+	offsets := s.ClockOffsets()
 	for _, m := range s.Members {
 		nv := NodeView{
 			ID: string(m.ID), Name: m.ID.Name(), State: m.State.String(), Alive: m.Alive, Zone: m.Zone, Version: m.Version,
@@ -318,10 +337,18 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 			v.Missing = append(v.Missing, nv.ID)
 			nv.Replicas, nv.Bytes = placedOn(s, m.ID)
 		}
+		if offset, known := offsets[m.ID]; known {
+			nv.ClockOffset = new(offset.Milliseconds())
+		}
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
 			nv.SavedStates, nv.ClockProblem = m.Report.SavedStates, m.Report.Clock.Problem()
+			nv.clocksDisagree, nv.SlowDisk = m.Report.Clock.NoMajority, m.Report.SlowDisk
+			nv.DiskLatency, nv.SchedulingDelay = milliseconds(m.Report.DiskLatency), milliseconds(m.Report.SchedulingDelay)
+			if !nv.Ready {
+				nv.NotReady = cmp.Or(m.Report.NotServing, "the node reports no reason")
+			}
 			for _, to := range m.Report.Unreachable {
 				v.Unreachable = append(v.Unreachable, BrokenLink{From: nv.ID, To: string(to)})
 			}
@@ -350,6 +377,8 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 	}
 	return v
 }
+
+func milliseconds(d time.Duration) float64 { return rounded(1000 * d.Seconds()) }
 
 // diskFaultOf returns the fault of a member according to its own report or, if that is missing,
 // according to the other members.
@@ -382,6 +411,7 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 	v.Repairing = placement.IsRepairing()
 	load := s.Loads[placement.Partition]
 	v.Bytes, v.Apply, v.Weight = load.Bytes, rounded(load.Apply), s.Weights[placement.Partition].Float()
+	v.FileBytes = load.FileBytes
 	verification, verified := s.Verifications[placement.Partition]
 	if verified {
 		v.Verification = &verification
@@ -407,9 +437,12 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 				v.Leader, commit = string(m.ID), p.Commit
 			}
 			_, wanted := placement.Replica(m.ID)
-			v.Replicas = append(v.Replicas, ReplicaView{Node: string(m.ID), Role: p.Role, Wanted: wanted, Applied: p.Applied, Failure: p.Failure})
+			v.Replicas = append(v.Replicas, ReplicaView{Node: string(m.ID), Role: p.Role, Wanted: wanted, Failure: p.Failure, SlowApply: p.SlowApply})
 			added := &v.Replicas[len(v.Replicas)-1]
 			added.Corrupt, added.Rejected = m.Report.Corrupt[p.Partition], slices.Contains(verification.Rejected, p.Server)
+			if p.Failure == nil {
+				added.Applied = &p.Applied
+			}
 			held = append(held, p.Held)
 		}
 	}
@@ -419,8 +452,8 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 		}
 	}
 	for i, through := range held {
-		if through < commit && v.Replicas[i].Failure == nil {
-			v.Replicas[i].Lag = commit - through
+		if v.Leader != "" && v.Replicas[i].Failure == nil {
+			v.Replicas[i].Lag = new(commit - min(commit, through))
 		}
 	}
 	return v

@@ -36,6 +36,13 @@ func (c *Config) configuredSecrets() [][]byte {
 	return secrets
 }
 
+// hasSpareKey reports whether a second encryption key or cluster secret is configured, as it is
+// during a rotation.
+func (c *Config) hasSpareKey() bool {
+	fileKeys := len(c.Directory.Keys) - len(c.clusterSecrets()) // The list ends with the cluster secrets.
+	return fileKeys > 1 || len(c.Node.SecondarySecret) > 0
+}
+
 // clusterSecrets returns the cluster secret and then the secondary secret, if they are set.
 func (c *Config) clusterSecrets() [][]byte {
 	return slices.DeleteFunc([][]byte{c.Node.Secret, c.Node.SecondarySecret}, func(secret []byte) bool { return len(secret) == 0 })

@@ -93,7 +93,7 @@ func (p *process) replicated(replicas int) bool {
 	for _, part := range v.Partitions {
 		n := 0
 		for _, r := range part.Replicas {
-			if (r.Role == "leader" || r.Role == "follower") && r.Lag == 0 && r.Wanted {
+			if (r.Role == "leader" || r.Role == "follower") && r.Lag != nil && *r.Lag == 0 && r.Wanted {
 				n++
 			}
 		}

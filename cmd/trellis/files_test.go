@@ -120,7 +120,7 @@ func TestMoveFilesToObjectStore(t *testing.T) {
 	restored := joinWithEnv(t, env, dir, "restored", nodetest.FreeAddr(t), 1)
 	restored.awaitServing()
 	for _, paused := range []bool{true, false} {
-		if out := mustRun(t, "cluster", "status", "--url", restored.url); strings.Contains(out, "The cluster is paused:") != paused {
+		if out := mustRun(t, "cluster", "status", "--url", restored.url); strings.Contains(out, "paused: the cluster was restored") != paused {
 			t.Errorf("want paused %t:\n%s", paused, out)
 		}
 		mustRun(t, "cluster", "resume", "--url", restored.url)

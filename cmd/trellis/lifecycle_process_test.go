@@ -51,7 +51,7 @@ func TestShutdownDelayAndDiagnosticsWithoutQuorum(t *testing.T) {
 			return missing == 2
 		}, m.out)
 		out := mustRun(t, "cluster", "status", "--url", m.url)
-		if !strings.Contains(out, "missing nodes: n1~") || !strings.Contains(out, ", n2~") {
+		if !strings.HasPrefix(out, "unavailable: ") || !strings.Contains(out, "missing nodes: no contact with n1") || !strings.Contains(out, " and n2") {
 			t.Errorf("cluster status does not name the missing nodes:\n%s", out)
 		}
 		for _, password := range []string{"", "wrong"} {

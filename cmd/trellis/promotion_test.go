@@ -126,7 +126,7 @@ func TestLostDiskThenLostLeader(t *testing.T) {
 		m.awaitServing()
 	}
 	waittest.Until(t, "cluster status reports that a node failure can be tolerated", func() bool {
-		return strings.Contains(mustRun(t, "cluster", "status", "--url", nodes[0].url), "every partition can survive 1 node failure")
+		return strings.Contains(mustRun(t, "cluster", "status", "--url", nodes[0].url), "can survive 1 node failure")
 	})
 	s.verify(t, nodes[0].url, s.acknowledged())
 }
@@ -134,7 +134,9 @@ func TestLostDiskThenLostLeader(t *testing.T) {
 // maxAppliedIndex returns the highest applied index among the replicas of a partition.
 func maxAppliedIndex(v *server.PartitionView) (highest uint64) {
 	for _, r := range v.Replicas {
-		highest = max(highest, r.Applied)
+		if r.Applied != nil {
+			highest = max(highest, *r.Applied)
+		}
 	}
 	return highest
 }

@@ -1,7 +1,7 @@
 // The cluster page (superuser only): health, nodes and partitions.
 
 import { request, segment } from './api.js'
-import { Moves, Saturation, percent } from './moves.js'
+import { MoveButtons, Moves, percent } from './moves.js'
 import {
   html,
   usePolling,
@@ -26,18 +26,32 @@ export function Cluster() {
   usePolling(30_000, status.reload)
   return html`<${PageHeader} title="Cluster" description="The nodes, and the partitions of data that they replicate." />
     <${Loaded} of=${loaded}>${({ data }) => html`
-      <${Paused} ...${data} />
-      <${Integrity} ...${data} />
-      <${Health} ...${data} nodes=${data.nodes.filter((n) => n.state !== 'removed')} />
-      <${Membership} ...${data} />
-      <${Failures} ...${data} />
-      <${Saturation} ...${data} move=${setDraft} />
+      <${Problems} ...${data} move=${setDraft} />
       <${Summary} ...${data} status=${status.data?.status.node} />
       <${Nodes} ...${data} reload=${loaded.reload} />
-      <${Resealed} ...${data} />
       <${Moves} ...${data} draft=${draft} setDraft=${setDraft} />
       <${Partitions} ...${data} />`}
     <//>`
+}
+
+const verdictTones = { healthy: 'good', degraded: 'warn', unavailable: 'bad' }
+const severityStyles = { critical: 'problem', warning: 'problem', advice: 'notice', note: 'quiet' }
+
+/** Displays the commands in a next step, which the server puts in quotes, as code. */
+const withCommands = (text) =>
+  text.split(/"(trellis [^"]*)"/).map((part, i) => (i % 2 ? html`<code>${part}</code>` : part))
+
+/** Displays the verdict and the problems that the server has found. */
+function Problems({ verdict, summary, problems = [], partitions, move }) {
+  const problem = ({ severity, kind, text, nextStep }) =>
+    html`<div class=${severityStyles[severity]} role=${severityStyles[severity] === 'problem' ? 'alert' : null}>
+      <p><b>${kind}:</b> ${text}${nextStep && html`<br />Next step: ${withCommands(nextStep)}`}</p>
+      ${kind === 'saturated' && html`<${MoveButtons} partitions=${partitions} move=${move} />`}
+    </div>`
+  return html`<div class="diagnosis">
+    ${verdict && html`<p role="status"><${Badge} tone=${verdictTones[verdict]}>${verdict}<//> ${summary}</p>`}
+    ${problems.map(problem)}
+  </div>`
 }
 
 function Summary({ nodes, partitions, status }) {
@@ -68,100 +82,18 @@ function FreeSpace({ diskFull, freeBytes }) {
   return freeBytes === undefined ? '–' : size(freeBytes)
 }
 
-/** Displays whether an old encryption key can be removed. */
-function Resealed({ resealed, resealPending, resealError }) {
-  if (resealError)
-    return html`<div class="problem" role="alert">Key rotation is incomplete: ${resealError}</div>`
-  return resealed
-    ? html`<p>Stored secrets are resealed: they need only the current key.</p>`
-    : html`<p>Stored secrets may need an older key: ${resealPending}.</p>`
+function DiskLatency({ diskLatencyMs, slowDisk }) {
+  const text = diskLatencyMs ? `${diskLatencyMs.toFixed(1)} ms` : '–'
+  return slowDisk ? html`<${Badge} tone="bad">${text}<//>` : text
 }
 
-/** Warns about replicas that differ or have corrupt files, and about saved states. */
-function Integrity({ nodes, partitions }) {
-  const name = (id) => nodes.find((n) => n.id === id)?.name ?? id
-  const problems = []
-  for (const { partition, replicas, verification } of partitions) {
-    if (verification?.noMajority)
-      problems.push(`The replicas of partition ${partition} differ, and no majority agrees.`)
-    for (const r of replicas) {
-      if (r.corrupt) problems.push(`Partition ${partition} has a corrupt file on ${name(r.node)}.`)
-      if (r.rejected && partition === 0)
-        problems.push(`${name(r.node)} is quarantined because its system partition differs.`)
-    }
-  }
-  for (const n of nodes)
-    for (const s of n.savedStates ?? [])
-      problems.push(`${n.name} has saved a differing replica as ${s.name} (${size(s.bytes)}).`)
-  return problems.map(
-    (text) =>
-      html`<div class="problem" role="alert">${text} Run <code>trellis cluster status</code> to find the runbook.</div>`,
-  )
+function ClockOffset({ clockOffsetMs, clockProblem }) {
+  const text = clockOffsetMs === undefined ? '–' : `${Math.round(clockOffsetMs / 100) / 10} s`
+  return clockProblem ? html`<${Badge} tone="bad">${text}<//>` : text
 }
 
 function lastVerified({ verification: v }) {
   return v ? new Date(v.time).toLocaleString() + (v.complete ? '' : ' (incomplete)') : '–'
-}
-
-/** Warns that a restored cluster has not been resumed. */
-function Paused({ paused }) {
-  return paused
-    ? html`<div class="problem" role="alert">This cluster was restored and is paused. It sends no webhooks, emails or notifications until you run <code>trellis cluster resume</code>.</div>`
-    : null
-}
-
-const diskFaults = {
-  rolled_back: 'was started from an old copy of its disk, and has been stopped',
-  other_cluster: 'has probably lost its disk, because two clusters have a member at its address',
-}
-
-/** Reports the outages and disk faults of nodes, and the zones that must not fail. */
-function Membership({ nodes, criticalZones }) {
-  return html`
-    ${nodes.map((n) => n.diskFault && html`<div class="problem" role="alert">${n.name} ${diskFaults[n.diskFault]}. Run <code>trellis cluster status</code> to find the runbook.</div>`)}
-    ${criticalZones && html`<div class="problem" role="alert">Some data will be unavailable if any of these zones fails: ${criticalZones.map((z) => z || '(no zone)').join(', ')}.</div>`}
-    ${nodes.map((n) => n.downSince && html`<p class="quiet">${n.name} has been down since ${new Date(n.downSince).toLocaleString()}.</p>`)}`
-}
-
-const failureCauses = {
-  apply: 'it could not apply a command',
-  mismatch: 'its data differs from that of the other replicas',
-  corrupt: 'its data has a bad checksum',
-  repair: 'a repair was requested',
-}
-
-/** Lists the failed replicas and the running repairs. */
-function Failures({ nodes, partitions }) {
-  const describe = ({ node, failure: f }) => {
-    const details = [f.index && `log index ${f.index}`, f.command, f.application, f.error]
-    const name = nodes.find((n) => n.id === node)?.name ?? node
-    const suffix = details.some(Boolean) ? ` (${details.filter(Boolean).join(', ')})` : ''
-    return `The replica on ${name} has stopped because ${failureCauses[f.cause]}${suffix}. `
-  }
-  const outlook = (p) => {
-    if (p.repairing) return 'A repair is in progress.'
-    if (p.leader) return 'The cluster replaces failed replicas automatically.'
-    return html`To see what a repair would lose, run <code>trellis cluster repair ${p.partition}</code>.`
-  }
-  return partitions
-    .filter((p) => p.repairing || p.replicas.some((r) => r.failure))
-    .map(
-      (p) =>
-        html`<div class="problem" role="alert">Partition ${p.partition}: ${p.replicas.filter((r) => r.failure).map(describe)}${outlook(p)}</div>`,
-    )
-}
-
-/** Displays how many node failures the cluster can currently tolerate. */
-function Health({ nodes, partitions }) {
-  const tolerated = Math.min(...partitions.map((p) => p.survives)),
-    leaderless = partitions.filter((p) => !p.leader).length
-  if (leaderless)
-    return html`<div class="problem" role="alert">${leaderless === 1 ? 'A partition has' : `${count(leaderless)} partitions have`} no leader. The affected data is unavailable for reads and writes.</div>`
-  if (tolerated > 0)
-    return html`<p class="good">The cluster can tolerate the failure of ${tolerated === 1 ? 'any one node' : `any ${tolerated} nodes`} without data loss or downtime.</p>`
-  return nodes.length > 2
-    ? html`<div class="problem" role="alert">${nodes.filter((n) => !n.alive).map((n) => n.name + ' is unreachable. ')}If another node fails, some data will be unavailable until that node recovers.</div>`
-    : html`<p class="quiet">${nodes.length === 1 ? 'If this node fails' : 'If one of the two nodes fails'}, all data will be unavailable until it recovers. A three-node cluster tolerates one node failure.</p>`
 }
 
 function Nodes({ nodes, partitions, reload }) {
@@ -223,6 +155,8 @@ function Nodes({ nodes, partitions, reload }) {
       ['Leader of', (n) => n.leads, 'end'],
       ['Size', (n) => estimate(n.bytes), 'end'],
       ['Free space', (n) => html`<${FreeSpace} ...${n} />`, 'end'],
+      ['Disk sync', (n) => html`<${DiskLatency} ...${n} />`, 'end'],
+      ['Clock', (n) => html`<${ClockOffset} ...${n} />`, 'end'],
       [
         '',
         (n) =>
@@ -249,6 +183,11 @@ function partitionLabel({ partition, pending, dedicatedTo }) {
 
 function Partitions({ nodes, partitions }) {
   const names = Object.fromEntries(nodes.map((n) => [n.id, n.name]))
+  const replicaLabel = ({ node, role, lag }) => {
+    const name = names[node] ?? node
+    if (role === 'missing' || role === 'failed') return `${name} (${role})`
+    return lag ? `${name} (${count(lag)} behind)` : name
+  }
   return html`<${Card} title="Partitions"><${Table} rows=${partitions} columns=${[
     ['Partition', partitionLabel],
     ['Leader', (p) => names[p.leader] ?? html`<${Badge} tone="bad">none<//>`],
@@ -256,13 +195,7 @@ function Partitions({ nodes, partitions }) {
     ['Utilization', (p) => (p.partition === 0 ? '–' : percent(p.utilization)), 'end'],
     ['Failure tolerance', (p) => ['none', '1 node'][p.survives] ?? `${p.survives} nodes`],
     ['Last verified', lastVerified],
-    [
-      'Replicas',
-      (p) =>
-        p.replicas
-          .map((r) => `${names[r.node] ?? r.node}${r.lag ? ` (${count(r.lag)} behind)` : ''}`)
-          .join(', '),
-    ],
+    ['Replicas', (p) => p.replicas.map(replicaLabel).join(', ')],
     [
       '',
       (p) => p.replicas.length > 1 && html`<${Verify} names=${names} partition=${p.partition} />`,

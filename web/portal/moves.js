@@ -22,22 +22,16 @@ const tones = { moved: 'good', done: 'good', aborted: 'warn' }
 
 export const percent = (fraction) => `${Math.round(100 * fraction)}%`
 
-/** Names the saturated partitions, and offers to move their heaviest applications. */
-export function Saturation({ partitions, move }) {
-  const application = (p, a) =>
-    html`<li>${a.application}: ${percent(a.share)} of the work ${
-      a.application === p.dedicatedTo
-        ? '(already in a dedicated partition)'
-        : html`<button onClick=${() => move({ application: a.application, from: p.partition })}>Move ${a.application}</button>`
-    }</li>`
-  return partitions
-    .filter((p) => p.saturated)
-    .map(
-      (p) => html`<div class="problem">
-        <span role="alert">Partition ${p.partition} is saturated, so its writes wait for each other.</span>
-        ${p.heaviest && html`<ul>${p.heaviest.map((a) => application(p, a))}</ul>`}
-      </div>`,
-    )
+/** Offers to move the heaviest applications of saturated partitions, unless they are dedicated. */
+export function MoveButtons({ partitions, move }) {
+  const buttons = ({ partition, heaviest = [], dedicatedTo }) =>
+    heaviest
+      .filter(({ application }) => application !== dedicatedTo)
+      .map(
+        ({ application }) =>
+          html`<button onClick=${() => move({ application, from: partition })}>Move ${application}</button>`,
+      )
+  return html`<p>${partitions.flatMap(buttons)}</p>`
 }
 
 /** Lists the moves, newest first. If draft is set, it also displays the dialog that starts one. */

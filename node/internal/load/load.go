@@ -63,6 +63,10 @@ type Tracker struct {
 	writeLoads atomic.Pointer[map[entity.Partition]WriteLoad]
 	weights    atomic.Pointer[Weights]
 
+	files            map[*replica.Replica]fileSize // used only by Measure
+	schedulingCounts []uint64                      // used only by Measure
+	schedulingDelay  atomic.Int64
+
 	traffic    traffic
 	ranking    applicationRanking
 	appCounter appCounter
@@ -116,10 +120,10 @@ func (h *applyHistory) add(s applySample) float64 {
 	return float64(s.total-oldest.total) / float64(max(minApplyWindow, s.at.Sub(oldest.at)))
 }
 
-// Measure measures the running replicas. Calls must not be concurrent.
+// Measure measures the running replicas and the scheduling delay. Calls must not be concurrent.
 func (t *Tracker) Measure() {
 	histories, loads := map[*replica.Replica]*applyHistory{}, Loads{}
-	writeLoads := map[entity.Partition]WriteLoad{}
+	writeLoads, files := map[entity.Partition]WriteLoad{}, map[*replica.Replica]fileSize{}
 	for _, r := range t.host.Replicas() {
 		histories[r] = t.histories[r]
 		if histories[r] == nil {
@@ -130,14 +134,18 @@ func (t *Tracker) Measure() {
 			t.cfg.Log.Debug("failed to measure replica", "partition", r.Partition(), "error", err)
 			continue
 		}
-		loads[r.Partition()] = placement.Load{Bytes: size, Apply: histories[r].add(applySample{time.Now(), r.ApplyTime(), r.ExpensiveTime()})}
+		load := placement.Load{Bytes: size, Apply: histories[r].add(applySample{time.Now(), r.ApplyTime(), r.ExpensiveTime()})}
 		if r.IsLeader() && r.Partition() != entity.System {
 			writeLoads[r.Partition()] = measureWriteLoad(r, histories[r])
+			files[r] = t.measureFiles(r.Partition(), size, t.files[r])
+			load.FileBytes = min(size, files[r].bytes)
 		}
+		loads[r.Partition()] = load
 	}
 	t.loads.Store(&loads)
 	t.writeLoads.Store(&writeLoads)
-	t.histories = histories
+	t.histories, t.files = histories, files
+	t.measureSchedulingDelay()
 }
 
 // Collect reports the metrics of the local replicas and of the largest and busiest applications.

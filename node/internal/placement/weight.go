@@ -27,6 +27,8 @@ func (w Weight) Float() float64 { return float64(w) / weightScale }
 type Load struct {
 	Bytes uint64  `json:"bytes"` // estimated disk usage of one replica
 	Apply float64 `json:"apply"` // fraction of the last hour that the state machine spent applying entries
+	// FileBytes is the part of Bytes that files use. Only the leader of a large partition measures it.
+	FileBytes uint64 `json:"fileBytes,omitempty"`
 }
 
 // Weights returns the weight of each application partition. Sizes do not count while their total is

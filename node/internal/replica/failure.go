@@ -46,6 +46,24 @@ func (f *Failure) HasBadData() bool {
 	return f != nil && (f.Cause == CauseMismatch || f.Cause == CauseCorrupt)
 }
 
+// Describe returns the cause and the details of the failure, on one line.
+func (f *Failure) Describe() string {
+	text := "cause " + f.Cause
+	if f.Index != 0 {
+		text += fmt.Sprint(", log index ", f.Index)
+	}
+	if f.Command != "" {
+		text += ", command " + f.Command
+	}
+	if f.Application != "" {
+		text += ", application " + f.Application
+	}
+	if f.Error != "" {
+		text += fmt.Sprintf(": %q", f.Error) // The error can contain a tenant's control characters.
+	}
+	return text
+}
+
 // storedFailure is a failure that outlasts a restart. It applies only to the replica with the given
 // number, so it ends when a repair renumbers the replica.
 type storedFailure struct {

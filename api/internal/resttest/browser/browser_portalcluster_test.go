@@ -56,7 +56,7 @@ func TestBrowserPortalCluster(t *testing.T) {
 	v := visit(t, first.URL)
 	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
 	v.open("#cluster")
-	v.see(`//p[starts-with(., "The cluster can tolerate the failure of any one node")]`)
+	v.see(`//p[span="healthy"][contains(., "can survive 1 node failure")]`)
 	dir := v.enableDownloads()
 	v.open("#backups")
 	v.see(`//h3[.="Scheduled backups are disabled"]`)
@@ -99,7 +99,7 @@ func TestBrowserPortalCluster(t *testing.T) {
 	v.see(`//span[.="cannot check n3"]`)
 	press("n3", "Remove", "is unreachable", "can rejoin only as a new node")
 	v.do(chromedp.WaitNotPresent(chromedp.Search(`//tr[td[1]="n3"]`)))
-	v.see(`//p[starts-with(., "If one of the two nodes fails")]`)
+	v.see(`//div[@role="alert"]/p[b="too few nodes:"]`)
 	waittest.Until(t, "n3 is removed", func() bool { is := state("n3"); return is == "" || is == "removed" })
 	for _, complaint := range v.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)
@@ -125,9 +125,10 @@ func TestBrowserPortalMoves(t *testing.T) {
 		if (!response.url.endsWith('/system/cluster')) return response
 		const body = await response.json()
 		Object.assign(body.data.partitions[1], { saturated: true, heaviest: [{ application: 'acme/sandbox', share: 0.9 }] })
+		body.data.problems.push({ severity: 'advice', kind: 'saturated', text: 'partition 1 is 90% utilized' })
 		return Response.json(body)
 	})(fetch))`)
-	v.see(`//div[starts-with(span, "Partition 1 is saturated")]//li[contains(., "90%")]`)
+	v.see(`//p[b="saturated:"][contains(., "90%")]`)
 	v.click("Move acme/sandbox")
 	v.click("Start move")
 	v.see(`//tr[td[3]="1 to 3"]//span[.="moved" or .="done"]`)
@@ -168,5 +169,6 @@ func TestBrowserPortalClusterShowsFailedReplica(t *testing.T) {
 	v := visit(t, w.URL)
 	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
 	v.open("#cluster")
-	v.see(`//div[@role="alert"][contains(., "CreateEntities, acme/sandbox")]/code[.="trellis cluster repair 1"]`)
+	v.see(`//div[@role="alert"][contains(., "CreateEntities, application acme/sandbox")]`)
+	v.see(`//div[@role="alert"]//code[.="trellis cluster repair 1"]`)
 }

@@ -281,7 +281,7 @@ func TestBrowserPortalSurvivesNodeFailure(t *testing.T) {
 
 	v.open("#cluster")
 	v.see(`//td[.="unreachable"]`)
-	v.see(`//div[@role="alert"][contains(., "If another node fails")]`)
+	v.see(`//p[span="degraded"][contains(., "no redundancy")]`)
 	for _, complaint := range v.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)
 	}

@@ -1,7 +1,9 @@
 package functions_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -41,7 +43,14 @@ func TestNodeWithWrongClockOnlyForwardsRequests(t *testing.T) {
 	if !responds(503, "ahead of the majority", "GET", "/management/me", org.Admin, "") {
 		t.Error("the node has checked a token with its own clock")
 	}
-	waittest.Until(t, "the cluster status names the clock", func() bool { return responds(200, "clockProblem", "GET", "/system/cluster", super, "") })
+	waittest.Until(t, "the cluster status names the clock", func() bool {
+		var view struct{ Data server.ClusterView }
+		a, _ := first.Do("GET", "/system/cluster", super, "")
+		isAhead := func(n server.NodeView) bool {
+			return n.ClockProblem != "" && n.ClockOffset != nil && *n.ClockOffset > (fortyDays-time.Hour).Milliseconds()
+		}
+		return json.Unmarshal([]byte(a.Body), &view) == nil && view.Data.Verdict == "degraded" && slices.ContainsFunc(view.Data.Nodes, isAhead)
+	})
 	waittest.Until(t, "a write is forwarded", func() bool { return responds(200, "tea", "PUT", org.App+"/items/tea", org.Admin, `{}`) })
 	offset.Store(0)
 	waittest.Until(t, "the node is ready", func() bool { return responds(200, "", "GET", "/status", "", "") })

@@ -14,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // clusterCommand holds the state shared by the subcommands of "trellis cluster".
@@ -29,7 +28,7 @@ func newCluster() *cobra.Command {
 	o.AddFlags(c)
 	c.PersistentFlags().BoolVar(&o.json, "json", false, "print the output as JSON")
 	c.AddCommand(
-		o.newViewCommand("status", "Show a summary of the cluster, its nodes and its partitions", func(w io.Writer, v *server.ClusterView) {
+		o.newViewCommand("status", "Show the cluster's health, its problems with their next steps, its nodes and its partitions", func(w io.Writer, v *server.ClusterView) {
 			printSummary(w, v)
 			printNodes(w, v)
 			printPartitions(w, v)
@@ -184,108 +183,38 @@ func printJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
+// printSummary prints the verdict and the problems that the server has found.
 func printSummary(w io.Writer, v *server.ClusterView) {
-	ready, members, leaderless := 0, 0, 0
-	for _, n := range v.Nodes {
-		if n.Ready {
-			ready++
-		}
-		if n.State != entity.Removed.String() {
-			members++
-		}
+	if v.Verdict == "" {
+		fmt.Fprintln(w, "unknown: this node runs a release before 0.4, which reports no verdict and no problems")
+	} else {
+		fmt.Fprintf(w, "%s: %s\n", v.Verdict, v.Summary)
 	}
-	for _, p := range v.Partitions {
-		if p.Leader == "" {
-			leaderless++
+	for _, p := range v.Problems {
+		fmt.Fprintf(w, "\n%-8s  %s: %s\n", strings.ToUpper(p.Severity), p.Kind, client.EscapeLine(p.Text))
+		if p.NextStep != "" {
+			fmt.Fprintf(w, "%-8s  next step: %s\n", "", client.EscapeLine(p.NextStep))
 		}
 	}
-	fmt.Fprintf(w, "cluster %s, protocol %d: %d of %d nodes ready, %d partitions, %d without a leader\n%s\n",
-		v.Cluster, v.Protocol, ready, members, len(v.Partitions), leaderless, redundancy(v.Partitions))
-	fmt.Fprintf(w, "replicas per application partition: up to %d\n", v.Replicas)
-	if v.Paused {
-		fmt.Fprint(w, pausedNotice)
-	}
-	printResealed(w, v)
-	printArchive(w, v.Partitions)
-	printFullDisks(w, v.Nodes)
-	printFailures(w, v.Partitions)
-	printIntegrity(w, v)
-	printScaling(w, v.Partitions)
-	if len(v.Missing) > 0 {
-		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
-	}
-	printMembership(w, v)
-	for _, link := range v.Unreachable {
-		fmt.Fprintf(w, "broken link: %s cannot reach %s\n", link.From, link.To)
-	}
-	if len(v.Partitions) > 0 && v.Partitions[0].Leader == "" {
-		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date; start the missing nodes, or see docs/operations/disaster-recovery.md")
-	}
-	fmt.Fprintln(w)
-}
-
-// printMembership prints the outages, clocks and disk faults of nodes, and whether a zone may fail.
-func printMembership(w io.Writer, v *server.ClusterView) {
-	for _, n := range v.Nodes {
-		if n.DownSince != 0 {
-			fmt.Fprintf(w, "outage: %s has been down for %v; after replace-after, its replicas are rebuilt on other nodes if possible\n", n.ID, since(n.DownSince))
-		}
-		if n.ClockProblem != "" {
-			fmt.Fprintf(w, "wrong clock: %s: %s\n", n.ID, n.ClockProblem)
-		}
-		switch n.DiskFault {
-		case node.RolledBack:
-			fmt.Fprintf(w, "rolled-back disk: %s started from an old copy of its data and was stopped; see docs/operations/runbooks/disk-was-rolled-back.md\n", n.ID)
-		case node.OtherCluster:
-			fmt.Fprintf(w, "lost disk: two clusters have a member at the address of %s; see docs/operations/runbooks/node-lost-its-disk.md\n", n.ID)
-		}
-	}
-	if len(v.CriticalZones) > 0 {
-		fmt.Fprintf(w, "no zone redundancy: a partition has no majority without any one of the zones %q; see docs/operations/runbooks/zone-loss-would-stop-a-partition.md\n", v.CriticalZones)
-	} else if v.SurvivesZoneLoss != nil {
-		fmt.Fprintln(w, "zone fault tolerance: every partition can survive the loss of any one zone")
-	}
-}
-
-// redundancy returns a sentence that describes how many node failures the cluster can currently
-// tolerate.
-func redundancy(list []server.PartitionView) string {
-	minTolerance, atRisk, leaderless := 0, 0, 0
-	for i, p := range list {
-		if p.Pending {
-			continue // It has no applications yet.
-		}
-		if i == 0 || p.Survives < minTolerance {
-			minTolerance = p.Survives
-		}
-		if p.Survives == 0 {
-			atRisk++
-		}
-		if p.Leader == "" {
-			leaderless++
-		}
-	}
-	if leaderless == 1 {
-		return "no redundancy: 1 partition is unavailable until it elects a leader"
-	}
-	if leaderless > 0 {
-		return fmt.Sprintf("no redundancy: %d partitions are unavailable until they elect a leader", leaderless)
-	}
-	if atRisk > 0 {
-		return fmt.Sprintf("no redundancy: a single node failure could make %s unavailable", client.FormatCount(atRisk, "partition"))
-	}
-	return fmt.Sprintf("node fault tolerance: every partition can survive %s", client.FormatCount(minTolerance, "node failure"))
+	fmt.Fprintf(w, "\ncluster %s, protocol %d, up to %d replicas per application partition\n\n", v.Cluster, v.Protocol, v.Replicas)
 }
 
 func printNodes(w io.Writer, v *server.ClusterView) {
 	client.PrintTable(w, func(add func(...any)) {
-		add("NODE", "STATE", "ALIVE", "READY", "REPLICAS", "LEADS", "SIZE", "WEIGHT", "FREE", "ZONE", "VERSION", "CLUSTER ADDRESS", "API", "JOINED")
+		add("NODE", "STATE", "ALIVE", "READY", "REPLICAS", "LEADS", "SIZE", "WEIGHT", "FREE", "SYNC", "CLOCK", "ZONE", "VERSION", "CLUSTER ADDRESS", "API", "JOINED")
 		for _, n := range v.Nodes {
 			free := "unknown"
 			if n.FreeBytes != nil {
 				free = formatBytes(*n.FreeBytes)
 			}
-			add(n.ID, n.State, n.Alive, n.Ready, n.Replicas, n.Leads, formatBytes(n.Bytes), fmt.Sprintf("%.2f", n.Weight), free, n.Zone, n.Version, n.ClusterAddr, n.HTTPAddr, since(n.Joined).String()+" ago")
+			sync, clock := "-", "-"
+			if n.DiskLatency != 0 {
+				sync = fmt.Sprintf("%.1fms", n.DiskLatency)
+			}
+			if n.ClockOffset != nil {
+				clock = (time.Duration(*n.ClockOffset) * time.Millisecond).Round(100 * time.Millisecond).String()
+			}
+			add(n.ID, n.State, n.Alive, n.Ready, n.Replicas, n.Leads, formatBytes(n.Bytes), fmt.Sprintf("%.2f", n.Weight), free, sync, clock, n.Zone, n.Version, n.ClusterAddr, n.HTTPAddr, since(n.Joined).String()+" ago")
 		}
 	})
 }
@@ -299,10 +228,17 @@ func printPartitions(w io.Writer, v *server.ClusterView) {
 				if !r.Wanted {
 					note = "leaving"
 				}
-				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, client.FormatCount(p.Survives, "node failure"), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
+				add(p.Partition, r.Node, r.Role, formatOptional(r.Applied), formatOptional(r.Lag), client.FormatCount(p.Survives, "node failure"), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
 			}
 		}
 	})
+}
+
+func formatOptional(n *uint64) string {
+	if n == nil {
+		return "-"
+	}
+	return fmt.Sprint(*n)
 }
 
 // since returns the time elapsed since ms, a Unix time in milliseconds, rounded to seconds.

@@ -169,28 +169,3 @@ func (o *clusterCommand) newMovesCommand() *cobra.Command {
 	})
 	return cmd
 }
-
-// printScaling prints the saturated, dedicated and pending partitions.
-func printScaling(w io.Writer, list []server.PartitionView) {
-	var pending []entity.Partition
-	for _, p := range list {
-		if p.Saturated {
-			fmt.Fprintf(w, "saturated: partition %d is %.0f%% utilized", p.Partition, 100*p.Utilization)
-			separator := " by"
-			for _, a := range p.Heaviest {
-				fmt.Fprintf(w, "%s %s (%.0f%%)", separator, a.Application, 100*a.Share)
-				separator = ","
-			}
-			fmt.Fprintln(w, "; see docs/operations/scale-out.md")
-		}
-		if p.DedicatedTo != "" {
-			fmt.Fprintf(w, "partition %d is dedicated to %s\n", p.Partition, p.DedicatedTo)
-		}
-		if p.Pending {
-			pending = append(pending, entity.Partition(p.Partition))
-		}
-	}
-	if len(pending) > 0 {
-		fmt.Fprintf(w, "pending: %s cannot receive applications without a first leader and, if logs are archived, a timeline\n", formatPartitions(pending))
-	}
-}

@@ -22,33 +22,6 @@ func TestVerifyReportsDivergenceOnlyAtTheSameIndex(t *testing.T) {
 	}
 }
 
-func TestStatusReportsLeaderlessPartitionsAsUnavailable(t *testing.T) {
-	got := redundancy([]server.PartitionView{{Leader: "a"}, {}, {}})
-	if want := "2 partitions are unavailable"; !strings.Contains(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
-func TestStatusListsBrokenLinks(t *testing.T) {
-	var out strings.Builder
-	printSummary(&out, &server.ClusterView{Unreachable: []server.BrokenLink{{From: "a", To: "b"}}})
-	if want := "broken link: a cannot reach b\n"; !strings.Contains(out.String(), want) {
-		t.Errorf("got %q, want %q", out.String(), want)
-	}
-}
-
-func TestStatusReportsOutagesDiskFaultsAndZones(t *testing.T) {
-	var out strings.Builder
-	printSummary(&out, &server.ClusterView{CriticalZones: []string{"east"}, Nodes: []server.NodeView{
-		{ID: "a", DownSince: 1, DiskFault: node.RolledBack}, {ID: "b", DiskFault: node.OtherCluster},
-	}})
-	for _, want := range []string{"outage: a ", "rolled-back disk: a ", "at the address of b;", `zones ["east"]`} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("got %q, want %q", out.String(), want)
-		}
-	}
-}
-
 func TestResolveWarnsBeforeRejectingAMajority(t *testing.T) {
 	for _, majority := range []bool{false, true} {
 		var out strings.Builder
@@ -59,15 +32,16 @@ func TestResolveWarnsBeforeRejectingAMajority(t *testing.T) {
 	}
 }
 
-func TestStatusNamesSaturatedAndPendingPartitions(t *testing.T) {
-	var out strings.Builder
-	printSummary(&out, &server.ClusterView{Partitions: []server.PartitionView{
-		{Partition: 1, Saturated: true, Utilization: 0.9, Heaviest: []server.ApplicationShare{{Application: "a/b", Share: 0.7}, {Application: "c/d", Share: 0.2}}},
-		{Partition: 2, Pending: true},
-	}})
-	for _, want := range []string{"saturated: partition 1 is 90% utilized by a/b (70%), c/d (20%);", "pending: partition 2 "} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("got %q, want %q", out.String(), want)
+func TestStatusStartsWithTheVerdict(t *testing.T) {
+	problems := []server.Problem{{Severity: "warning", Kind: "disk full", Text: "a\x1b", NextStep: "add space"}}
+	for want, view := range map[string]server.ClusterView{
+		"degraded: summary\n\nWARNING   disk full: a\\u001b\n          next step: add space\n": {Verdict: "degraded", Summary: "summary", Problems: problems},
+		"unknown: this node runs a release before 0.4":                                         {},
+	} {
+		var out strings.Builder
+		printSummary(&out, &view)
+		if !strings.HasPrefix(out.String(), want) {
+			t.Errorf("got %q, want the prefix %q", out.String(), want)
 		}
 	}
 }

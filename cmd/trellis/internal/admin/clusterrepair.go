@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 	"github.com/trellisdb/trellis/node"
 )
@@ -79,7 +78,7 @@ func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 			if r.Corrupt {
 				state = "corrupt file"
 			} else if r.Failure != nil {
-				state = describeFailure(r.Failure)
+				state = r.Failure.Describe()
 			} else if r.LastIndex == 0 {
 				state = "empty"
 			}
@@ -97,46 +96,5 @@ func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 func printList(w io.Writer, title string, items []string) {
 	if len(items) > 0 {
 		fmt.Fprintf(w, "%s\n- %s\n\n", title, strings.Join(items, "\n- "))
-	}
-}
-
-func describeFailure(f *node.Failure) string {
-	text := "cause " + f.Cause
-	if f.Index != 0 {
-		text += fmt.Sprint(", log index ", f.Index)
-	}
-	if f.Command != "" {
-		text += ", command " + f.Command
-	}
-	if f.Application != "" {
-		text += ", application " + f.Application
-	}
-	if f.Error != "" {
-		text += fmt.Sprintf(": %q", f.Error) // The error can contain a tenant's control characters.
-	}
-	return text
-}
-
-// printFailures prints the failed replicas and the unavailable application partitions.
-func printFailures(w io.Writer, partitions []server.PartitionView) {
-	for _, p := range partitions {
-		runbook := ""
-		for _, r := range p.Replicas {
-			if r.Failure != nil {
-				runbook = "partition-failed"
-				fmt.Fprintf(w, "failed replica: partition %d on %s, %v ago: %s\n", p.Partition, r.Node, since(r.Failure.Time), describeFailure(r.Failure))
-			}
-		}
-		state := "is available, and its failed replicas will be replaced"
-		if p.Repairing {
-			state, runbook = "is being repaired", "repair-a-partition"
-		} else if p.Leader == "" && (!p.Pending || runbook != "") {
-			if state = "has no leader"; partitions[0].Leader != "" {
-				runbook = cmp.Or(runbook, "repair-a-partition")
-			}
-		}
-		if runbook != "" {
-			fmt.Fprintf(w, "partition %d %s; see docs/operations/runbooks/%s.md\n", p.Partition, state, runbook)
-		}
 	}
 }

@@ -17,10 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 )
 
-const (
-	savedStatesPath = "/system/cluster/saved/"
-	mismatchRunbook = "docs/operations/runbooks/replicas-differ.md"
-)
+const savedStatesPath = "/system/cluster/saved/"
 
 func (o *clusterCommand) resolve() *cobra.Command {
 	cmd := &cobra.Command{
@@ -120,36 +117,4 @@ func (o *clusterCommand) saved() *cobra.Command {
 	}
 	cmd.AddCommand(download, remove)
 	return cmd
-}
-
-// printIntegrity prints the results of verification for "trellis cluster status".
-func printIntegrity(w io.Writer, v *server.ClusterView) {
-	var times []int64
-	var mismatches uint64
-	for _, p := range v.Partitions {
-		for _, r := range p.Replicas {
-			if r.Corrupt != "" {
-				fmt.Fprintf(w, "corrupt file: partition %d on %s: %s; see docs/operations/runbooks/corrupt-file.md\n", p.Partition, r.Node, r.Corrupt)
-			}
-			if r.Rejected && p.Partition == 0 {
-				fmt.Fprintf(w, "quarantined node: the system partition differs on %s; see docs/operations/runbooks/node-is-quarantined.md\n", r.Node)
-			}
-		}
-		if p.Verification == nil {
-			continue
-		}
-		if mismatches += p.Verification.Mismatches; p.Verification.NoMajority {
-			fmt.Fprintf(w, "no majority: the replicas of partition %d differ (a recent copy of another replica does not count); see %s\n", p.Partition, mismatchRunbook)
-		} else if p.Verification.Complete {
-			times = append(times, p.Verification.Time)
-		}
-	}
-	if len(times) > 0 {
-		fmt.Fprintf(w, "verified: %d of %d partitions in the last %s; comparisons with a mismatch so far: %d\n", len(times), len(v.Partitions), since(slices.Min(times)), mismatches)
-	}
-	for _, n := range v.Nodes {
-		for _, s := range n.SavedStates {
-			fmt.Fprintf(w, "saved state: %s on %s; see %s\n", s.Name, n.ID, mismatchRunbook)
-		}
-	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 )
 
-// pausedNotice is printed by "restore" and by "cluster status" for a cluster that is paused.
+// pausedNotice is printed by "restore".
 const pausedNotice = `The cluster is paused: it sends no webhooks, emails or notifications, runs no queued function calls, and deletes no objects.
 If the original cluster is permanently down or uses another bucket for files, run: trellis cluster resume
 `

@@ -2,14 +2,11 @@ package admin
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
-
-	"github.com/trellisdb/trellis/api/server"
 )
 
 // purge returns the command that deletes an application without a retention period.
@@ -47,16 +44,4 @@ and a deleted application have the name, the command fails and prints their UUID
 	}
 	cmd.Flags().BoolVar(&confirmed, "yes", false, "confirm that the application's data is deleted permanently")
 	return cmd
-}
-
-// printFullDisks prints a line for each node whose free disk space is below its reserve.
-func printFullDisks(w io.Writer, nodes []server.NodeView) {
-	for i := range nodes {
-		switch n := &nodes[i]; {
-		case n.DiskFull && n.AcceptedWrites != "":
-			fmt.Fprintf(w, "disk full: %s is below its reserve; accepted writes: %s\n", n.Name, n.AcceptedWrites)
-		case n.DiskFull:
-			fmt.Fprintf(w, "disk full: %s is below its reserve\n", n.Name)
-		}
-	}
 }
