@@ -94,7 +94,7 @@ func (g *Generations) Advance() error {
 	line, err := json.Marshal(f)
 	g.mu.Unlock()
 	if err == nil {
-		err = writeFile(g.store.fs, g.store.path(generationsName), appendChecksumLine(line))
+		err = g.store.probe.writeFile(g.store.fs, g.store.path(generationsName), appendChecksumLine(line))
 	}
 	if err != nil {
 		return fmt.Errorf("write generations file: %w", err)
