@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -48,7 +49,7 @@ func TestPartialFailures(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, 0))
 				c := startCampaign(t, rng, []int{3, 3, 3, 5}[rng.IntN(4)])
 				for c.injected < min(left, faultsPerCluster) && !t.Failed() {
-					c.round()
+					c.anyRound()
 				}
 				// Check the history only at the end, because unfinished writes make the check exponential.
 				if !t.Failed() {
@@ -100,6 +101,7 @@ func TestTwoBrokenLinks(t *testing.T) {
 // campaign is the state of one cluster of TestPartialFailures. It has one application partition.
 type campaign struct {
 	faultRun
+	ailments   []ailments // indexed by node
 	injected   int
 	buggy      []atomic.Bool // whether a node panics at every write of the application partition
 	changed    string        // server ID of the replica whose state the current round has changed
@@ -107,22 +109,25 @@ type campaign struct {
 }
 
 func startCampaign(t *testing.T, rng *rand.Rand, size int) *campaign {
-	c := &campaign{faultRun: faultRun{rng: rng}, buggy: make([]atomic.Bool, size)}
-	c.workload = startWorkload(newCluster(t, len(c.buggy), func(i int, cfg *node.Config) {
+	c := &campaign{faultRun: faultRun{rng: rng}, buggy: make([]atomic.Bool, size), ailments: make([]ailments, size)}
+	nodes := newCluster(t, len(c.buggy), func(i int, cfg *node.Config) {
 		cfg.Partitions, cfg.VerifyEvery = 1, campaignVerifyEvery
 		cfg.MarkerLogBytes, cfg.TrailingEntries = 8<<10, 8 // Make lagging nodes need snapshots.
+		c.ailments[i].configure(cfg)
 		cfg.BeforeCommand = func(cmd *command.Command) {
 			if cmd.App > entity.Management && c.buggy[i].Load() {
 				panic("injected bug")
 			}
 		}
-	}), time.Second)
+	})
+	nodes.kindsOf = func(i int) []tasks.Kind { return []tasks.Kind{c.ailments[i].witnessTask(t, i)} }
+	c.workload = startWorkload(nodes, time.Second)
 	c.awaitSettled()
 	return c
 }
 
 func (c *campaign) faultKinds() []faultKind {
-	return append(slices.Clone(faultKinds),
+	return append(slices.Concat(faultKinds, c.ailmentKinds()),
 		faultKind{name: "cluster port of one link", inject: func(_ *faultRun, victim, peer int) {
 			c.network.Cut(simtest.Cut{From: c.machines[peer].ip, To: c.machines[victim].ip, Port: clusterPort})
 		}},
@@ -167,7 +172,7 @@ func (c *campaign) round() {
 		kinds[k].inject(&c.faultRun, victim, peer)
 		c.injected++
 	}
-	deadline := time.Now().Add(recoveryLimit)
+	deadline := time.Now().Add(c.serviceLimit())
 	c.checkService("after the faults", hosts, deadline)
 	if c.rng.IntN(4) == 0 { // The service must also outlast the detection of the faults.
 		time.Sleep(time.Until(deadline))
@@ -182,6 +187,7 @@ func (c *campaign) round() {
 	// A single failed replica is left to the planner. Otherwise, the nodes get a fixed binary.
 	restart := !c.hasMajority(hosts, c.isWorking)
 	c.network.Heal()
+	c.cure()
 	for i, n := range c.nodes {
 		if c.buggy[i].Swap(false) && restart && n != nil {
 			c.crash(100, i)
@@ -198,7 +204,7 @@ func (c *campaign) round() {
 // isWorking reports whether node i has a replica of the application partition without a fault.
 func (c *campaign) isWorking(i int) bool {
 	n := c.nodes[i]
-	return n != nil && !c.buggy[i].Load() && failureOf(n, 1) == nil && !strings.HasPrefix(c.changed, string(n.ID()))
+	return c.isWell(i) && !c.buggy[i].Load() && failureOf(n, 1) == nil && !strings.HasPrefix(c.changed, string(n.ID()))
 }
 
 // hasMajority reports whether a majority of the given nodes work and can all reach each other.
@@ -223,7 +229,7 @@ func (c *campaign) hasMajority(nodes []int, works func(int) bool) bool {
 // then not ready. A majority of the nodes must serve them.
 func (c *campaign) checkService(when string, hosts []int, deadline time.Time) {
 	all := c.rng.Perm(len(c.nodes))
-	if !c.hasMajority(all, func(i int) bool { return c.nodes[i] != nil }) {
+	if !c.hasMajority(all, c.isWell) {
 		return
 	}
 	ctx, cancel := context.WithDeadline(c.t.Context(), deadline)
@@ -231,7 +237,7 @@ func (c *campaign) checkService(when string, hosts []int, deadline time.Time) {
 	var probes sync.WaitGroup
 	var unready atomic.Int64
 	for i, n := range c.nodes {
-		if n == nil {
+		if !c.isWell(i) {
 			unready.Add(1)
 			continue
 		}

@@ -103,6 +103,9 @@ type Config struct {
 	// BeforeCommand, if not nil, is called before a replica applies a command. Tests use it to inject
 	// a panic.
 	BeforeCommand func(*command.Command)
+	// BeforeLogWrite, if not nil, is called before a replica stores log entries, a term or a vote,
+	// while no lock is held. Tests use it to simulate a slow disk.
+	BeforeLogWrite func()
 	// BeforeMoveStep, if not nil, is called before each step of a move. Tests use it to inject faults.
 	BeforeMoveStep func(context.Context, entity.Move, MoveStep)
 

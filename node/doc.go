@@ -31,7 +31,8 @@
 // assigned to the node, and manage.go updates the placement table and the Raft configurations using
 // the pure functions of node/internal/placement. Gossip provides node addresses and liveness, but
 // is never authoritative. The code in background.go runs the tasks of the partitions led by the
-// node, unless its membership or its clock is in doubt (suspension.go).
+// node, unless its membership or its clock is in doubt (suspension.go). Leadership moves away from
+// a node that is less healthy than another voter (health.go).
 //
 // # Components
 //

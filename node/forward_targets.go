@@ -53,9 +53,9 @@ func (n *Node) unavailable(r *replica.Replica) bool {
 
 // ForwardTargets returns the nodes to which a request that failed with a NotHere error can be
 // forwarded, in order of preference. These are the other nodes that have a replica of the
-// partition. The probable leader comes first. Nodes that lack a leader, are unreachable or are down
-// come last instead of being omitted, because that information may be out of date. If the
-// application has moved since the error, the result can include this node.
+// partition. The probable leader comes first. Nodes that lack a leader, have a slow disk, are
+// unreachable or are down come last instead of being omitted, because that information may be out
+// of date. If the application has moved since the error, the result can include this node.
 func (n *Node) ForwardTargets(err error) []string {
 	var a replica.NotHereError
 	if !errors.As(err, &a) {
@@ -81,7 +81,7 @@ func (n *Node) ForwardTargets(err error) []string {
 		case r.Node == n.ID():
 		case !n.alive(r.Node) || n.links.HasFailed(r.Node):
 			down = append(down, string(r.Node))
-		case !n.links.MayServe(r.Node, a.Partition):
+		case !n.links.MayServe(r.Node, a.Partition) || n.hasSlowDisk(r.Node):
 			leaderless = append(leaderless, string(r.Node))
 		case r.Node == leader:
 			up = slices.Insert(up, 0, string(r.Node))

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -21,8 +20,6 @@ func (h linksHost) Address(id entity.NodeID) (string, error) { return h.n.addres
 
 func (h linksHost) WasRemoved(id entity.NodeID) bool { return h.n.wasRemoved(id) }
 
-func (h linksHost) HasFullerDisk(id entity.NodeID) bool { return h.n.disk.Fuller(id) }
-
 func (h linksHost) Placements() ([]entity.Placement, error) { return h.n.placements() }
 
 // peers implements [replica.Peers] using the node's links.
@@ -37,12 +34,8 @@ func (o peers) Address(id entity.NodeID) (string, error) { return o.n.addressOf(
 // Alive implements [replica.Peers].
 func (o peers) Alive(id entity.NodeID) bool { return o.n.alive(id) }
 
-// IsWorseLeader implements [replica.Peers].
-func (o peers) IsWorseLeader(p entity.Partition, id entity.NodeID) bool {
-	stored, _ := o.n.peerCorrupt.Load(id)
-	corrupt, _ := stored.([]entity.Partition)
-	return slices.Contains(corrupt, p) || o.HasWorseLinks(id) || o.n.clock.IsPeerWrong(id)
-}
+// MayLead implements [replica.Peers].
+func (o peers) MayLead(p entity.Partition, id entity.NodeID) bool { return o.n.mayLead(p, id) }
 
 // addressOf returns the cluster address of a node. It prefers the address from gossip, which is the
 // most recent, and falls back to the member table.

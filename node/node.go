@@ -84,7 +84,8 @@ type Node struct {
 	shares      shareAssembly
 	keys        keyState
 
-	peerCorrupt    sync.Map                  // maps the ID of each peer to the partitions of its corrupt replicas
+	peerHealth     sync.Map                  // maps the ID of each peer that responded to the last poll to its health
+	slowDisk       atomic.Bool               // see [health.SlowDisk]
 	partitionCount atomic.Uint32             // number of application partitions that Cluster has last read
 	lastConfirmed  atomic.Pointer[time.Time] // see isConfirmedMember
 
@@ -210,7 +211,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	jobs := []func(context.Context){
-		n.watchPeerSpace, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
+		n.watchHealth, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
 		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run,
 	}
 	for _, job := range jobs {

@@ -11,45 +11,30 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// watchPeerSpace polls the other nodes until ctx is canceled. After each poll, it transfers
-// leadership if this node has a wrong clock, broken links or a full disk.
-func (n *Node) watchPeerSpace(ctx context.Context) {
-	if n.network == nil {
-		return
-	}
-	tick := time.NewTicker(n.cfg.SpaceInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		n.pollPeerSpace(ctx)
-		n.clock.AvoidWrongClock(ctx)
-		n.links.AvoidBrokenLinks(ctx)
-		n.disk.AvoidFullDisk(ctx)
-	}
-}
-
-// spaceResponse is the response to the call with which nodes poll each other.
-type spaceResponse struct {
-	DiskSpace
+// pollResponse is the response to the call with which nodes poll each other.
+type pollResponse struct {
+	health
 	Leaderless links.LeaderlessTimes `json:"leaderless,omitempty"` // omitted by release 0.2.0
 	// Generation belongs to Node, which is not the polled node if the address has been reassigned.
 	// Release 0.2 omits both fields.
 	Node       entity.NodeID      `json:"node"`
 	Generation storage.Generation `json:"generation"`
 
-	Delays  links.ResponseDelays `json:"delays"` // nil in release 0.2
-	Corrupt []entity.Partition   `json:"corrupt,omitempty"`
+	Delays links.ResponseDelays `json:"delays"` // nil in release 0.2
 
 	Time int64 `json:"time,omitempty"` // wall clock, in Unix milliseconds; omitted before release 0.3.1
 }
 
-// pollPeerSpace updates the records of the other nodes' disk space, links, leaders and clocks. A
-// live node that does not respond keeps its previous disk space.
-func (n *Node) pollPeerSpace(ctx context.Context) {
+func (n *Node) servePoll() pollResponse {
+	return pollResponse{
+		health: n.health(), Leaderless: n.leaderlessTimes(), Node: n.ID(), Generation: n.store.Generations().Current(),
+		Delays: n.links.Delays(), Time: n.clock.WallClock(time.Now()).UnixMilli(),
+	}
+}
+
+// pollPeers updates the records of the other nodes' health, links, leaders and clocks. A live node
+// that does not respond keeps its previous disk space.
+func (n *Node) pollPeers(ctx context.Context) {
 	members, _, err := n.readMembers()
 	if err != nil {
 		return
@@ -69,21 +54,23 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) && !pollsAll {
 			n.disk.ForgetPeer(m.ID)
 			n.links.ForgetLeaderless(m.ID)
+			n.peerHealth.Delete(m.ID)
 			continue
 		}
 		tiers[i] = n.disk.TierOf(m.ID)
 		wg.Go(func() {
-			var s spaceResponse
+			var s pollResponse
 			if client, err := n.links.Client(m.ID); err == nil && client.Space(ctx, &s) == nil {
 				tiers[i], delays[i] = s.MinTier(), s.Delays
 				n.outages.RecordResponse(m.ID)
-				n.peerCorrupt.Store(m.ID, s.Corrupt)
+				n.peerHealth.Store(m.ID, s.health)
 				n.disk.RecordPeer(m.ID, s.DiskSpace)
 				n.links.RecordLeaderless(m.ID, s.Leaderless)
 				n.store.Generations().Observe(s.Node, s.Generation)
 				n.clock.RecordPeer(m.ID, s.Time, sent)
 			} else {
 				n.links.ForgetLeaderless(m.ID)
+				n.peerHealth.Delete(m.ID)
 			}
 		})
 	}

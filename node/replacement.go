@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -37,10 +35,8 @@ func (n *Node) recordVoters(members []MemberStatus) {
 // local replica and this node has not collected any reports yet.
 func (n *Node) knownVoters(pl *entity.Placement) (voters []entity.NodeID) {
 	if r := n.hosted(pl.Partition); r != nil {
-		for _, s := range r.Servers() {
-			if other, ok := entity.ParseServerID(string(s.ID)); ok && s.Suffrage == raft.Voter {
-				voters = append(voters, other.Node)
-			}
+		for _, voter := range r.Voters() {
+			voters = append(voters, voter.Node)
 		}
 		return voters
 	}

@@ -5,9 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -265,15 +263,9 @@ func (n *Node) services() rpc.Services {
 		API:          n.serveAPICall,
 		Report:       func() any { return n.Report() },
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.load.ReportApplications(q) },
-		Space: func() any {
-			corrupt := slices.Collect(maps.Keys(n.store.Corrupt()))
-			return spaceResponse{
-				DiskSpace: n.DiskSpace(), Leaderless: n.leaderlessTimes(), Node: n.ID(), Generation: n.store.Generations().Current(),
-				Delays: n.links.Delays(), Corrupt: corrupt, Time: n.clock.WallClock(time.Now()).UnixMilli(),
-			}
-		},
-		Tasks:  func() (any, error) { return n.localTasks() },
-		Survey: func(ctx context.Context, q rpc.Survey) (any, error) { return n.repairer.ServeSurvey(ctx, q) },
+		Space:        func() any { return n.servePoll() },
+		Tasks:        func() (any, error) { return n.localTasks() },
+		Survey:       func(ctx context.Context, q rpc.Survey) (any, error) { return n.repairer.ServeSurvey(ctx, q) },
 	}
 }
 

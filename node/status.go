@@ -76,6 +76,8 @@ func (n *Node) Report() Report {
 		SavedStates: n.integrity.SavedStates(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),
+		DiskLatency: n.store.DiskLatency(),
+		SlowDisk:    n.slowDisk.Load(),
 	}
 }
 

@@ -81,7 +81,7 @@ func (n *Node) watchSuspension(ctx context.Context) {
 	var logged error // reason for the suspension, if it was logged
 	for {
 		if n.network != nil && !n.clock.HasCompared() {
-			n.pollPeerSpace(ctx)
+			n.pollPeers(ctx)
 		}
 		err := n.checkBackgroundWork()
 		to, jumps := n.clock.DetectJump()

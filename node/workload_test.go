@@ -286,6 +286,9 @@ func (w *workload) probeBriefly(ctx context.Context, i int, p entity.Partition) 
 }
 
 func (w *workload) step(_ context.Context, job *tasks.Job) (tasks.Step, error) {
+	if due := time.UnixMilli(job.Task.NotBefore); time.Now().Before(due) {
+		w.t.Errorf("a step ran %v early", time.Until(due))
+	}
 	done := job.Task.Done + 1
 	return tasks.Step{Effect: create(entity.NewID().String()).Op, Done: done, Finish: done == w.lastStep.Load(), NotBefore: job.Now.Add(stepDelay)}, nil
 }

@@ -14,6 +14,7 @@ tests:
       - {series: 'trellis_partition_applied_index{job="trellis",instance="a",partition="1"}', values: 90+600x180}
       - {series: 'trellis_partition_slow_apply_seconds{job="trellis",instance="a",partition="1"}', values: 0x180}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="a"}', values: 50000000000-1000000x180}
+      - {series: 'trellis_disk_slow{job="trellis",instance="a"}', values: 0x30 1x1 0x147}
       - {series: 'trellis_disk_reserve_bytes{job="trellis",instance="a"}', values: 536870912x180}
       - {series: 'trellis_disk_full_rejected_total{job="trellis",instance="a"}', values: 0x60 5x119}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="0.01"}', values: 0+60x180}
@@ -82,6 +83,7 @@ tests:
       - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="b"}', values: 0x60}
       - {series: 'trellis_cluster_link_up{job="trellis",instance="a",node="c"}', values: 0x60}
       - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="c"}', values: 1x60}
+      - {series: 'trellis_disk_slow{job="trellis",instance="a"}', values: 1x60}
       - {series: 'trellis_clock_disagrees{job="trellis",instance="a"}', values: 1x60}
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="b",fault="rolled_back"}', values: 1x60}
       - {series: 'trellis_cluster_member_disk_fault{job="trellis",instance="a",node="c",fault="rolled_back"}', values: 0x60}
@@ -139,6 +141,7 @@ tests:
           - {labels: '{alertname="TrellisDiskFull"}', value: 2}
           - {labels: '{alertname="TrellisWritesRejectedForSpace"}', value: 1}
           - {labels: '{alertname="TrellisDiskSlow"}', value: 1}
+          - {labels: '{alertname="TrellisNodeAvoidsLeadership"}', value: 1}
           - {labels: '{alertname="TrellisWritesSlow"}', value: 1}
           - {labels: '{alertname="TrellisApplyBehind"}', value: 1}
           - {labels: '{alertname="TrellisApplySlow"}', value: 1}

@@ -170,6 +170,15 @@ groups:
           meaning: Every write waits for a disk sync on a majority of the replicas. A clustered node exits if its disk hangs for 4 seconds.
           action: Check for competing I/O (iostat -x), the disk's health and the I/O limits of a cloud volume. CPU saturation also makes a disk appear slow. If only one node is slow, drain it; see docs/operations/nodes.md#remove-a-node.
 
+      - alert: TrellisNodeAvoidsLeadership
+        expr: trellis_disk_slow == 1
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: The disk of {{ $labels.instance }} needs 200 ms or longer for a sync.
+          meaning: The node hands over its partitions if other disks are faster. Its own clients are slow, and so are all writes if another node fails.
+          action: Check for competing I/O and the limits of a cloud volume, or replace the node; see docs/operations/troubleshooting.md#slow-disk.
+
       - alert: TrellisWritesSlow
         expr: histogram_quantile(0.99, sum by (job, le) (rate(trellis_proposal_duration_seconds_bucket[5m]))) > 1
         for: 10m

@@ -50,7 +50,7 @@ func (t *gossipTransport) WriteTo(b []byte, address string) (time.Time, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t.host.sent++
-	if l := n.listeners[to]; l != nil && l.receive != nil && t.isOpen() && !n.drops(t.host.ip, to) {
+	if l := n.listeners[to]; l != nil && l.receive != nil && t.isOpen() && !n.drops(t.host.ip, to) && !t.host.isPaused() && !l.host.isPaused() {
 		l.receive(t.addr, b)
 	}
 	return time.Now(), nil

@@ -103,12 +103,14 @@ func (n *Network) Host(ip string) *Host { return &Host{network: n, ip: netip.Mus
 
 // Pause delays the data that the process sends or receives on its connections until d has elapsed.
 // As with a suspended process, and unlike with a [Cut], the connections stay open and old messages
-// arrive afterward. The process's timers and datagrams are not affected.
+// arrive afterward. Its datagrams are lost, and its timers are not affected.
 func (h *Host) Pause(d time.Duration) {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	h.resumes = time.Now().Add(d)
 }
+
+func (h *Host) isPaused() bool { return time.Now().Before(h.resumes) }
 
 // Kill closes all sockets of the process and prevents it from opening new ones. Connections to its
 // ports are then refused. To simulate the loss of the machine, apply [Isolation] first.

@@ -6,8 +6,13 @@
 //
 // The simulation has these limits:
 //
-//   - Computation and disk writes take no time. Overload and paused processes need tests with real
-//     processes.
+//   - Computation and disk writes take no time. Overload needs tests with real processes.
+//   - A slow disk can delay only the writes that hold no contended mutex: those of Raft, through
+//     node.Config.BeforeLogWrite, and those of the generations file. Flushes remain fast.
+//   - [Host.Pause] holds a process's traffic, but its goroutines and timers keep running. A paused
+//     leader therefore steps down during the pause, whereas a real one resumes as the leader.
+//   - node.Config.ClockOffset changes only the clock that a node compares with its peers.
+//     Timestamps and task schedules use the true time.
 //   - A real socket, a loop that never sleeps, or a goroutine that waits for a mutex stops the
 //     clock. Block with nodetest.Gate instead of a mutex. [Run] reports such a mutex.
 //   - Channels and timers belong to the test that created them. Initialize process-wide ones in

@@ -8,14 +8,11 @@
 package clock
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -80,8 +77,6 @@ func clocksAgree(a, b time.Time) bool { return a.Sub(b).Abs() <= entity.MaxClock
 
 // Host is the interface through which a [Monitor] accesses its node.
 type Host interface {
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
 	// Replica returns the running local replica of partition p, or nil.
 	Replica(p entity.Partition) *replica.Replica
 	// IsConfirmedMember reports whether the node's membership has been confirmed recently.
@@ -171,12 +166,7 @@ func (m *Monitor) HasCompared() bool {
 	if m.compared.Load() {
 		return true
 	}
-	voters := 0
-	for _, s := range m.host.Replica(entity.System).Servers() {
-		if s.Suffrage == raft.Voter {
-			voters++
-		}
-	}
+	voters := len(m.host.Replica(entity.System).Voters())
 	if voters == 0 || len(*m.peers.Load()) < voters/2 {
 		return false
 	}
@@ -223,29 +213,6 @@ func (m *Monitor) Check() error {
 		return fault.New(fault.NoQuorum, "%s", s.Problem())
 	}
 	return nil
-}
-
-// IsPeerWrong reports whether a peer is known to disagree with a majority.
-func (m *Monitor) IsPeerWrong(id entity.NodeID) bool {
-	peers, local := *m.peers.Load(), m.origin()
-	_, found := peers.majority(local)
-	return found && !peers[id].origin.IsZero() && !peers.agreeWith(peers[id].origin, local)
-}
-
-// AvoidWrongClock transfers the leadership of all partitions if this node's clock is wrong.
-func (m *Monitor) AvoidWrongClock(ctx context.Context) {
-	if m.Check() == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
-	defer cancel()
-	var transfers sync.WaitGroup
-	for _, r := range m.host.Replicas() {
-		transfers.Go(func() {
-			r.TransferLeadershipAmong(ctx, func(id entity.NodeID) bool { return !m.IsPeerWrong(id) })
-		})
-	}
-	transfers.Wait()
 }
 
 // Jump returns the time to which this node's clock has recently jumped ahead, or the zero time

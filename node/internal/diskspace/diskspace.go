@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -26,8 +25,6 @@ import (
 type Host interface {
 	// ID returns the node's ID.
 	ID() entity.NodeID
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
 	// Alive reports whether gossip considers a node to be alive.
 	Alive(entity.NodeID) bool
 }
@@ -130,31 +127,21 @@ func (m *Monitor) TierOf(id entity.NodeID) command.Tier {
 	return max(command.TierOrdinary, (*m.fullPeers.Load())[id])
 }
 
-// majorityTier returns the lowest tier that a majority of the voters of r accept, and the voter
-// that accepts the lowest tier. Nodes that are down cannot be part of the majority.
-func (m *Monitor) majorityTier(r *replica.Replica) (tier command.Tier, best raft.ServerID) {
+// majorityTier returns the lowest tier that a majority of the voters of r accept. Nodes that are
+// down cannot be part of the majority.
+func (m *Monitor) majorityTier(r *replica.Replica) command.Tier {
 	var live []command.Tier
-	voters := 0
-	for _, s := range r.Servers() {
-		voter, ok := entity.ParseServerID(string(s.ID))
-		if !ok || s.Suffrage != raft.Voter {
-			continue
+	voters := r.Voters()
+	for _, voter := range voters {
+		if m.host.Alive(voter.Node) {
+			live = append(live, m.TierOf(voter.Node))
 		}
-		voters++
-		if !m.host.Alive(voter.Node) {
-			continue
-		}
-		t := m.TierOf(voter.Node)
-		if len(live) == 0 || t < slices.Min(live) {
-			best = s.ID
-		}
-		live = append(live, t)
 	}
-	if len(live) <= voters/2 {
-		return command.TierOrdinary, "" // The write will fail with NoQuorum, which is the more useful error.
+	if len(live) <= len(voters)/2 {
+		return command.TierOrdinary // The write will fail with NoQuorum, which is the more useful error.
 	}
 	slices.Sort(live)
-	return live[voters/2], best
+	return live[len(voters)/2]
 }
 
 // CheckProposal returns a DiskFull error if the leader r must not propose an encoded command,
@@ -163,8 +150,7 @@ func (m *Monitor) majorityTier(r *replica.Replica) (tier command.Tier, best raft
 func (m *Monitor) CheckProposal(r *replica.Replica, data []byte) *fault.Error {
 	required := m.Current().MinTier()
 	if len(*m.fullPeers.Load()) > 0 {
-		majority, _ := m.majorityTier(r)
-		required = max(required, majority)
+		required = max(required, m.majorityTier(r))
 	}
 	if required == command.TierOrdinary {
 		return nil
@@ -221,26 +207,6 @@ func (m *Monitor) Run(ctx context.Context) {
 	})
 }
 
-// AvoidFullDisk transfers the leadership of the partitions that would accept more writes under
-// another leader.
-func (m *Monitor) AvoidFullDisk(ctx context.Context) {
-	own := m.Current().MinTier()
-	if own == command.TierOrdinary {
-		return
-	}
-	wait, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
-	defer cancel()
-	var transfers sync.WaitGroup
-	for _, r := range m.host.Replicas() {
-		transfers.Go(func() {
-			if majority, best := m.majorityTier(r); best != "" && majority < own {
-				r.TransferLeadershipTo(wait, best)
-			}
-		})
-	}
-	transfers.Wait()
-}
-
 // RecordPeer stores the disk space with which a peer has responded to a poll.
 func (m *Monitor) RecordPeer(id entity.NodeID, space Space) { m.peerSpace.Store(id, space) }
 
@@ -263,11 +229,6 @@ func (m *Monitor) Remote(id entity.NodeID) (free, floor uint64, known bool) {
 	stored, _ := m.peerSpace.Load(id)
 	space, known := stored.(Space)
 	return space.Free, space.Reserve / 4, known
-}
-
-// Fuller implements [replica.Space].
-func (m *Monitor) Fuller(id entity.NodeID) bool {
-	return m.TierOf(id) > m.Current().MinTier()
 }
 
 // Local implements [replica.Space].

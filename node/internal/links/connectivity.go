@@ -1,15 +1,11 @@
 package links
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -74,38 +70,11 @@ func (c connectivity) brokenLinks(id entity.NodeID, timeout time.Duration) (coun
 	return count
 }
 
-// HasWorseLinks reports whether a peer is known to have more broken links than this node.
-func (s *Set) HasWorseLinks(id entity.NodeID) bool {
+// BrokenLinks returns the number of a node's links that had failed at the last poll, and the
+// number of those that had failed or were suspected to have.
+func (s *Set) BrokenLinks(id entity.NodeID) (failed, suspected int) {
 	c := *s.connectivity.Load()
-	return c.brokenLinks(id, suspectTimeout) > c.brokenLinks(s.host.ID(), suspectTimeout)
-}
-
-// AvoidBrokenLinks transfers leadership of the system partition if this node leads it and another
-// voter has fewer broken links.
-func (s *Set) AvoidBrokenLinks(ctx context.Context) {
-	system, c := s.host.Replica(entity.System), *s.connectivity.Load()
-	fewest := c.brokenLinks(s.host.ID(), linkTimeout)
-	if fewest == 0 || !system.IsLeader() {
-		return
-	}
-	var best raft.ServerID
-	for _, server := range system.Servers() {
-		voter, _ := entity.ParseServerID(string(server.ID))
-		_, responded := c[voter.Node]
-		if !responded || server.Suffrage != raft.Voter || !s.MayServe(voter.Node, entity.System) || s.host.HasFullerDisk(voter.Node) {
-			continue
-		}
-		if broken := c.brokenLinks(voter.Node, suspectTimeout); broken < fewest {
-			best, fewest = server.ID, broken
-		}
-	}
-	if best == "" {
-		return
-	}
-	s.cfg.Log.Warn("transferring leadership to a node with fewer broken links", "partition", entity.System, "server", string(best))
-	ctx, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
-	defer cancel()
-	system.TransferLeadershipTo(ctx, best)
+	return c.brokenLinks(id, linkTimeout), c.brokenLinks(id, suspectTimeout)
 }
 
 // CheckReachable returns a NoQuorum error if broken links keep this node from both serving and

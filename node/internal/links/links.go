@@ -104,8 +104,6 @@ type Host interface {
 	Alive(entity.NodeID) bool
 	// WasRemoved reports whether the local member table lists a node as removed.
 	WasRemoved(entity.NodeID) bool
-	// HasFullerDisk reports whether a node rejects writes for which this node has enough space.
-	HasFullerDisk(entity.NodeID) bool
 	// Replica returns the running local replica of partition p, or nil.
 	Replica(p entity.Partition) *replica.Replica
 	// Placements returns the local copy of the placement table.

@@ -55,6 +55,16 @@ func (r *Replica) Servers() []raft.Server {
 	return future.Configuration().Servers
 }
 
+// Voters returns the voters of the group's latest configuration.
+func (r *Replica) Voters() (voters []entity.Replica) {
+	for _, s := range r.Servers() {
+		if voter, ok := entity.ParseServerID(string(s.ID)); ok && s.Suffrage == raft.Voter {
+			voters = append(voters, voter)
+		}
+	}
+	return voters
+}
+
 // IsVoter reports whether the replica is a voter in the group's latest configuration.
 func (r *Replica) IsVoter() bool {
 	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return s.ID == r.id && s.Suffrage == raft.Voter })
@@ -177,19 +187,15 @@ func (r *Replica) TransferLeadershipTo(ctx context.Context, id raft.ServerID) {
 	r.transfer(ctx, func() raft.Future { return r.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)) })
 }
 
-// TransferLeadershipAmong is like [Replica.TransferLeadership], but selects a voter on an eligible
-// node that has just reported that it is up to date. It does nothing if there is none, because a
+// TransferLeadershipAmong is like [Replica.TransferLeadership], but selects the first of the given
+// voters that has just reported that it is up to date. It does nothing if there is none, because a
 // transfer to any other voter blocks writes until it times out.
-func (r *Replica) TransferLeadershipAmong(ctx context.Context, isEligible func(entity.NodeID) bool) {
-	if !r.IsLeader() {
-		return
-	}
-	servers := serversOf(r.Servers())
-	health := r.fetchHealth(ctx, servers)
-	for _, s := range servers {
-		target, _ := entity.ParseServerID(s.ID)
-		if s.Voter && s.ID != string(r.id) && health[s.ID].CaughtUp && isEligible(target.Node) {
-			r.TransferLeadershipTo(ctx, raft.ServerID(s.ID))
+func (r *Replica) TransferLeadershipAmong(ctx context.Context, voters []entity.Replica) {
+	health := r.fetchHealth(ctx, serversOf(r.Servers()))
+	for _, voter := range voters {
+		if health[voter.ServerID()].CaughtUp {
+			r.log.Warn("transferring leadership to a healthier node", "node", voter.Node)
+			r.TransferLeadershipTo(ctx, raft.ServerID(voter.ServerID()))
 			return
 		}
 	}

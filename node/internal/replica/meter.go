@@ -52,6 +52,15 @@ type meteredLog struct {
 	syncs       metrics.Timer
 	lastSync    atomic.Int64 // time that the most recent append took to become durable, in nanoseconds
 	onAppend    func()       // called after each append; must return quickly
+	beforeWrite func()       // see [Config.BeforeLogWrite]
+}
+
+// SetUint64 implements raft.StableStore.
+func (l *meteredLog) SetUint64(key []byte, value uint64) error {
+	if l.beforeWrite != nil {
+		l.beforeWrite()
+	}
+	return l.Store.SetUint64(key, value)
 }
 
 // StoreLog implements raft.LogStore.
@@ -59,6 +68,9 @@ func (l *meteredLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raf
 
 // StoreLogs implements raft.LogStore.
 func (l *meteredLog) StoreLogs(entries []*raft.Log) error {
+	if l.beforeWrite != nil {
+		l.beforeWrite()
+	}
 	l.storing.Store(true)
 	var n uint64
 	for _, e := range entries {

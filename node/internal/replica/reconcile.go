@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -19,6 +20,9 @@ const (
 	// ProgressTimeout is the timeout for fetching the progress of other replicas.
 	ProgressTimeout = 500 * time.Millisecond
 	minLeaderTenure = 10 * time.Second // minimum time as leader before leadership is transferred to the preferred replica
+	// maxApplyDelay is the time by which the preferred replica may apply entries later than the
+	// leader. An idle follower learns of a commit within two commit timeouts.
+	maxApplyDelay = 3 * commitTimeout
 )
 
 // heldIndex returns the highest index up to which the replica has both stored and applied the log.
@@ -74,9 +78,8 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 		change = r.raft.RemoveServer(id, future.Index(), ChangeTimeout)
 	case placement.Transfer:
 		target, _ := entity.ParseServerID(step.Server)
-		worse := r.isFuller(id) || r.cfg.Peers.IsWorseLeader(r.cfg.Partition, target.Node)
 		_, wanted := want.Replica(r.cfg.Replica.Node)
-		if wanted && (worse || time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure) {
+		if wanted && !r.mayYieldTo(ctx, target) {
 			return nil
 		}
 		if wanted && r.cfg.Transfers != nil {
@@ -94,6 +97,27 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 	}
 	r.log.Info("configuration changed", "step", step.Kind.String(), "server", step.Server)
 	return nil
+}
+
+// mayYieldTo reports whether this leader may transfer leadership to a replica although it could
+// keep it. [CaughtUp] does not suffice, because a restarted replica can need a long time for a few
+// entries, and a new leader serves nothing until it has applied all of them.
+func (r *Replica) mayYieldTo(ctx context.Context, target entity.Replica) bool {
+	if time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure || !r.cfg.Peers.MayLead(r.cfg.Partition, target.Node) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxApplyDelay)
+	defer cancel()
+	applied, held := r.heldIndex(), make(chan uint64, 1)
+	for {
+		r.cfg.Peers.Progress(r.cfg.Partition, target, func(p rpc.ReplicaProgress, _ error) { held <- p.Held })
+		if <-held >= applied {
+			return true
+		}
+		if !backoff.Sleep(ctx, maxApplyDelay/10) {
+			return false
+		}
+	}
 }
 
 // isQuiescent reports whether Reconcile can skip querying the health of the other replicas. Two

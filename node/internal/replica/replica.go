@@ -100,6 +100,8 @@ type Config struct {
 	Halt func(error) // exits the process if it is unsafe to continue; see raftfsm.Config
 	// BeforeCommand is [raftfsm.Config.BeforeCommand].
 	BeforeCommand func(*command.Command)
+	// BeforeLogWrite, if not nil, is called before Raft stores entries, a term or a vote.
+	BeforeLogWrite func()
 	// Wake notifies the task runner that it should check the partition for work. It is called when
 	// the partition's tasks change and when this replica gains or loses leadership. It must return
 	// quickly.
@@ -115,9 +117,8 @@ type Peers interface {
 	Address(entity.NodeID) (string, error)
 	// Alive reports whether a node is believed to be alive.
 	Alive(entity.NodeID) bool
-	// IsWorseLeader reports whether a node has more broken links than this node, or a corrupt
-	// replica of the partition.
-	IsWorseLeader(entity.Partition, entity.NodeID) bool
+	// MayLead reports whether a node is healthy enough to take over a partition from this node.
+	MayLead(entity.Partition, entity.NodeID) bool
 	// ReadIndex requests a read index from the leader of a partition. It returns early if ctx is
 	// canceled or leaderChanged is closed.
 	ReadIndex(ctx context.Context, leaderChanged <-chan struct{}, at entity.NodeID, q rpc.ReadIndexRequest) (rpc.Index, error)
@@ -250,7 +251,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 			return nil, fmt.Errorf("partition %d: hold unarchived log entries: %w", p, err)
 		}
 	}
-	r.entries = &meteredLog{Store: r.store, large: cfg.LargeAppends, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake}
+	r.entries = &meteredLog{Store: r.store, large: cfg.LargeAppends, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake, beforeWrite: cfg.BeforeLogWrite}
 	r.fsm = &meteredMachine{Machine: r.machine, waitDurable: r.entries.waitDurable, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
 	r.snaps = r.store.Snapshots()
 
@@ -348,7 +349,7 @@ func (r *Replica) startRaft(bootstrap []raft.Server, logger hclog.Logger) error 
 		}
 	}
 	paced := &pacedLog{meteredLog: r.entries, fsm: r.fsm}
-	if r.raft, err = raft.NewRaft(rc, r.fsm, paced, r.store, r.snaps, r.trans); err != nil {
+	if r.raft, err = raft.NewRaft(rc, r.fsm, paced, r.entries, r.snaps, r.trans); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	paced.raft.Store(r.raft)

@@ -173,7 +173,7 @@ func (o fakePeers) Address(id entity.NodeID) (string, error) {
 
 func (o fakePeers) Alive(id entity.NodeID) bool { _, err := o.g.on(id); return err == nil }
 
-func (fakePeers) IsWorseLeader(entity.Partition, entity.NodeID) bool { return false }
+func (fakePeers) MayLead(entity.Partition, entity.NodeID) bool { return true }
 
 func (o fakePeers) ReadIndex(ctx context.Context, _ <-chan struct{}, at entity.NodeID, q rpc.ReadIndexRequest) (rpc.Index, error) {
 	r, err := o.g.on(at)

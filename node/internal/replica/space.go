@@ -16,8 +16,6 @@ type Space interface {
 	Local() (free, floor uint64)
 	// Remote is like Local for another node. It also reports whether that node's space is known.
 	Remote(entity.NodeID) (free, floor uint64, known bool)
-	// Fuller reports whether a node rejects writes for which this node has enough space.
-	Fuller(entity.NodeID) bool
 }
 
 const (
@@ -85,10 +83,4 @@ func (r *Replica) isRejecting(id raft.ServerID, snapshotBytes int64) bool {
 	}
 	free, floor, known := r.cfg.Space.Remote(other.Node)
 	return known && !snapshotFits(snapshotBytes, free, floor)
-}
-
-// isFuller reports whether the given server would accept fewer writes as the leader than this one.
-func (r *Replica) isFuller(id raft.ServerID) bool {
-	other, ok := entity.ParseServerID(string(id))
-	return ok && r.cfg.Space != nil && r.cfg.Space.Fuller(other.Node)
 }
