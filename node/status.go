@@ -79,6 +79,8 @@ func (n *Node) Report() Report {
 		Corrupt:     n.store.Corrupt(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),
+		DiskLatency: n.store.DiskLatency(),
+		SlowDisk:    n.slowDisk.Load(),
 	}
 	if notServing != nil {
 		r.NotServing = notServing.Error()
