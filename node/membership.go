@@ -292,11 +292,15 @@ func (n *Node) join(ctx context.Context, members []gossip.Peer) (*replica.Replic
 			n.log.Debug("join request failed", "by", m.ID, "error", err)
 			continue
 		}
-		if err := n.setClusterID(a.Cluster); err != nil {
-			return nil, err
+		// A node that has a cluster ID but no replica would try to resume a bootstrap, so only a share,
+		// which never bootstraps, stores the ID before it has been assigned a replica.
+		if a.System.Number != 0 || share != nil {
+			if err := n.setClusterID(a.Cluster); err != nil {
+				return nil, err
+			}
 		}
 		if a.System.Number == 0 {
-			return nil, nil // The node is now a member, but has not been assigned a replica yet.
+			return nil, nil
 		}
 		n.log.Info("joined the cluster", "cluster", a.Cluster, "through", m.ID)
 		return n.openSystem(a.System.Number, nil)
