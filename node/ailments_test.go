@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,12 +30,21 @@ type ailments struct {
 	syncDelay   atomic.Int64
 	resumes     atomic.Int64 // end of the latest pause, in Unix nanoseconds
 	removed     atomic.Bool  // whether the disk belongs to a removed member
+	halted      atomic.Bool  // whether the node has halted because of its removal
 }
 
 func (a *ailments) remainingPause() time.Duration { return time.Until(time.Unix(0, a.resumes.Load())) }
 
 func (a *ailments) configure(cfg *node.Config) {
 	cfg.ClockOffset = func() time.Duration { return time.Duration(a.clockOffset.Load()) }
+	unexpected := cfg.Halt
+	cfg.Halt = func(err error) {
+		if errors.Is(err, node.ErrRemoved) {
+			a.halted.Store(true)
+		} else {
+			unexpected(err)
+		}
+	}
 	cfg.BeforeLogWrite = func() { time.Sleep(max(time.Duration(a.syncDelay.Load()), a.remainingPause())) }
 	cfg.Storage.FS = errorfs.Wrap(cfg.Storage.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSync && strings.HasPrefix(filepath.Base(op.Path), "generations") {
@@ -110,6 +120,8 @@ func (c *campaign) anyRound() {
 		c.returnRemovedNode()
 	case 1:
 		c.replaceDisksInTurn()
+	case 2:
+		c.loseMajority()
 	default:
 		c.round()
 	}
@@ -129,13 +141,67 @@ func (c *campaign) returnRemovedNode() {
 	time.Sleep(c.upTo(5*time.Second) * time.Duration(c.rng.IntN(2)))
 	c.startStopped()
 	c.checkService("after the return", hosts, time.Now().Add(recoveryLimit))
-	select {
-	case <-c.nodes[victim].Removed():
-	case <-time.After(testTimeout):
-		c.t.Fatalf("node %d has not noticed its removal", victim+1)
-	}
+	c.awaitExit(victim)
 	time.Sleep(c.upTo(3 * time.Second))
 	c.replaceDisk(victim)
+	c.awaitSettled()
+}
+
+// awaitExit waits until removed node i has exited or would exit.
+func (c *campaign) awaitExit(i int) {
+	waittest.Until(c.t, "the node has noticed its removal", func() bool {
+		if c.nodes[i] == nil || c.ailments[i].halted.Swap(false) {
+			return true
+		}
+		select {
+		case <-c.nodes[i].Removed():
+			return true
+		default:
+			return false
+		}
+	})
+}
+
+// loseMajority destroys a majority of the nodes, and repairs the cluster as the runbook describes.
+// No write may be lost, because it waits until one survivor has the whole log of both partitions.
+// Some lost nodes then return with their old disks.
+func (c *campaign) loseMajority() {
+	hosts, _ := c.hostsOf(1)
+	survivor := hosts[c.rng.IntN(len(hosts))]
+	lost := slices.DeleteFunc(c.rng.Perm(len(c.nodes)), func(i int) bool { return i == survivor })[:len(c.nodes)/2+1]
+	c.t.Logf("%s: fault \"loss of the majority\"; victims %v, hosts %v", time.Now().Format("15:04:05.000"), lost, hosts)
+	c.injected++
+	waittest.Until(c.t, "the survivor has all entries", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(n *node.Node) bool {
+			isAhead := func(p entity.Partition) bool { return n.Raft(p).LastIndex() > c.nodes[survivor].Raft(p).LastIndex() }
+			return isAhead(0) || n.Hosts(1) && isAhead(1)
+		})
+	})
+	c.crash(50*c.rng.IntN(3), lost...)
+	if c.rng.IntN(3) == 0 {
+		c.crash(100, survivor)
+		c.startNodes(survivor)
+	}
+	running := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node.Node) bool { return n == nil })
+	through := running[c.rng.IntN(len(running))]
+	time.Sleep(17 * time.Second)
+	mustRepairPartition(c.t, through, 0, losing(lost...))
+	c.repairLeaderless(slices.Index(c.nodes, through))
+	returning := lost[:c.rng.IntN(len(lost)+1)]
+	for _, i := range lost {
+		c.ailments[i].removed.Store(true)
+	}
+	c.startNodes(returning...)
+	for _, i := range lost {
+		c.awaitExit(i)
+		c.crash(0, i)
+		c.machines[i].disk = storagetest.NewDisk()
+	}
+	time.Sleep(time.Second) // The old processes stop their tasks.
+	for _, i := range lost {
+		c.ailments[i].removed.Store(false)
+	}
+	c.startStopped()
 	c.awaitSettled()
 }
 

@@ -59,6 +59,11 @@ func (r *rejection) Error() string {
 
 func (r *rejection) Unwrap() error { return r.cause }
 
+// Is lets callers treat a fenced node like any other that was removed.
+func (r *rejection) Is(target error) bool {
+	return r.fault == fencedOff && errors.Is(target, ErrRemoved)
+}
+
 // rejections holds the rejections of this node and of its peers.
 type rejections struct {
 	own   atomic.Pointer[rejection] // nil unless the local directory is rejected

@@ -129,15 +129,19 @@ func startWorkload(c *cluster, thinkTime time.Duration) *workload {
 
 // startStopped starts the nodes that are not running, and lets clients use them before they have
 // caught up.
-func (w *workload) startStopped() {
+func (w *workload) startStopped() { w.startNodes(rand.Perm(len(w.nodes))...) }
+
+func (w *workload) startNodes(which ...int) {
 	var starting sync.WaitGroup
-	for i, n := range w.nodes {
-		if n != nil {
+	for _, i := range which {
+		if w.nodes[i] != nil {
 			continue
 		}
 		starting.Go(func() {
 			if err := w.launch(i, w.config(i, len(w.nodes))); err != nil {
-				w.t.Errorf("start node %d: %v", i+1, err)
+				if !errors.Is(err, node.ErrRemoved) {
+					w.t.Errorf("start node %d: %v", i+1, err)
+				}
 				return
 			}
 			p := &process{Node: w.nodes[i]}

@@ -403,7 +403,7 @@ func TestRepairFromSingleSurvivor(t *testing.T) {
 	}
 
 	back := join(t, old[2].dir, "n3", nodetest.FreeAddr(t), 3, first.gossip)
-	waittest.Until(t, "the old node n3 is rejected", func() bool { return strings.Contains(back.out.String(), "data directory is rejected (removed)") })
+	waittest.Until(t, "the old node n3 is rejected", func() bool { return strings.Contains(back.out.String(), "was removed") })
 	for i := range 2 {
 		m := join(t, filepath.Join(t.TempDir(), "d"), fmt.Sprintf("n%d", i+2), nodetest.FreeAddr(t), 1, first.gossip)
 		m.awaitServing()
