@@ -140,10 +140,10 @@ func (n *Node) checkDirectory(ctx context.Context) error {
 	return nil
 }
 
-// mayHaveLostDisk reports whether this node created its cluster empty, and no node has joined it.
-// That is also what a node without join addresses does after it has lost its disk.
+// mayHaveLostDisk reports whether this node has recently created its cluster empty, and no node has
+// joined it. That is also what a node without join addresses does after it has lost its disk.
 func (n *Node) mayHaveLostDisk() bool {
-	if n.network == nil || !n.store.Generations().IsBootstrapped() {
+	if n.network == nil || !n.store.Generations().IsBootstrapped() || time.Since(time.UnixMilli(n.cluster.Created)) >= newClusterAge {
 		return false
 	}
 	members, _, err := n.readMembers()
@@ -162,7 +162,7 @@ func (n *Node) onOtherCluster(from entity.NodeID, cluster entity.ID) {
 // awaitFormerCluster delays the start of a new single-node cluster, so that it accepts no write
 // before the node's former cluster, if any, has dialed it.
 func (n *Node) awaitFormerCluster(ctx context.Context) {
-	if n.mayHaveLostDisk() && time.Since(time.UnixMilli(n.cluster.Created)) < newClusterAge {
+	if n.mayHaveLostDisk() {
 		select {
 		case <-time.After(n.cfg.interval(claimWait)):
 		case <-ctx.Done():

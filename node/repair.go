@@ -83,9 +83,10 @@ func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
 	return true, old.Close()
 }
 
-// isFenced reports whether a node was removed, and is no longer needed by the Raft group that a
-// repair of the system partition has created. Such nodes can be a majority of the old group, which
-// would consider itself the cluster. They must not connect, and a handshake makes them stop.
+// isFenced reports whether a node must not connect, and must stop at its next handshake. After a
+// repair of the system partition, the lost nodes can be a majority of the old group, which would
+// consider itself the cluster. The tables do not distinguish them, so from then on this applies to
+// every removed node that has left the placement of the system partition.
 func (n *Node) isFenced(id entity.NodeID) bool {
 	table, err := n.placements()
 	if err != nil || len(table) == 0 || table[entity.System].Repair.Number == 0 {

@@ -81,11 +81,16 @@ func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 			n.log.Error("node has rejected its data directory", "node", id, "reason", f)
 		}
 		return fmt.Errorf("node %s has rejected its data directory", id)
-	case remote.Receiver == fenceGeneration && !n.wasRemoved(id):
+	case remote.Receiver == fenceGeneration && seen == fenceGeneration:
+		if _, known := n.rejections.peers.Swap(id, fencedOff); !known {
+			n.log.Error("another part of this cluster was repaired separately; stop the nodes of one part", "node", id)
+		}
+		return fmt.Errorf("node %s was repaired separately", id)
+	case remote.Receiver == fenceGeneration:
 		removed := newRejection(fencedOff, "node %s reports that this node was removed, and that the system partition was repaired", id)
 		n.reject(removed)
 		return removed
-	case remote.Receiver == fenceGeneration || seen == fenceGeneration:
+	case seen == fenceGeneration:
 		return fmt.Errorf("node %s was removed", id)
 	}
 	n.rejections.peers.Delete(id)

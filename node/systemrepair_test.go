@@ -127,13 +127,20 @@ func TestSystemRepairKeepsTheReplicasOfAllSurvivors(t *testing.T) {
 }
 
 // TestSystemRepairAfterLostEntries loses the log entries that have created an application and
-// switched a move, while the survivor has the later writes of both applications.
+// switched a move, while the survivor has the later writes of both applications. After a power loss,
+// they are only in its logs.
 func TestSystemRepairAfterLostEntries(t *testing.T) {
 	t.Parallel()
+	for _, powerLoss := range []bool{false, true} {
+		testSystemRepairAfterLostEntries(t, powerLoss)
+	}
+}
+
+func testSystemRepairAfterLostEntries(t *testing.T, powerLoss bool) {
 	simtest.Run(t, func(t *testing.T) {
 		var gate moveGate
 		c, moved := startWithApp(t, 3, gate.install)
-		c.must(c.nodes[0].FreezeSystem(t.Context()))
+		c.must(errors.Join(c.nodes[0].FlushRegistry(), c.nodes[0].FreezeSystem(t.Context())))
 		c.healthy(1)
 		forgotten := newAppIn(t, c.nodes[1], "forgotten", 1)
 		c.write(1, forgotten, "secret")
@@ -145,7 +152,13 @@ func TestSystemRepairAfterLostEntries(t *testing.T) {
 		waittest.Until(t, "the move has switched", func() bool { p, _ := c.nodes[1].PartitionOf(t.Context(), moved); return p == 2 })
 		c.write(1, moved, "in the target")
 		waittest.Pass(time.Second)
+		image := storagetest.CutPower(c.machines[0].disk, 0, nil)
 		c.destroy(1, 2)
+		if powerLoss {
+			c.stop(0)
+			c.machines[0].disk = image
+			c.mustLaunch(0)
+		}
 		waittest.Pass(17 * time.Second)
 		mustRepairPartition(t, c.nodes[0], 0, losing(1, 2))
 		c.repairLeaderless(0)
@@ -182,8 +195,82 @@ func TestSystemRepairKeepsTheNamedReplica(t *testing.T) {
 	})
 }
 
-// crashImages makes node i record the state of its disk before some disk operations, while the
-// returned flag is set.
+// TestRepairStopsAMajorityThatHasRemovedTheSurvivor repairs the smaller side of a network partition.
+func TestRepairStopsAMajorityThatHasRemovedTheSurvivor(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var halted [3]atomic.Bool
+		c, _ := startWithApp(t, 3, func(i int, cfg *node.Config) { cfg.Halt = func(error) { halted[i].Store(true) } })
+		c.network.Cut(simtest.Cut{From: c.machines[0].ip, Port: clusterPort}, simtest.Cut{To: c.machines[0].ip, Port: clusterPort})
+		waittest.Pass(17 * time.Second)
+		if _, err := c.nodes[0].Repairer().Repair(t.Context(), 0, losing(1, 2)); !strings.Contains(fmt.Sprint(err), "is not lost") {
+			t.Fatalf("a repair without nodes that gossip reaches returned %v", err)
+		}
+		c.network.Cut(simtest.Isolation(c.machines[0].ip)...)
+		waittest.Pass(17 * time.Second)
+		mustRepairPartition(t, c.nodes[0], 0, losing(1, 2))
+		c.must(c.nodes[1].SetMemberState(t.Context(), c.nodes[0].ID(), entity.Removed, true))
+		c.network.Heal()
+		waittest.Until(t, "only the old majority halts", func() bool { return !halted[0].Load() && halted[1].Load() && halted[2].Load() })
+	})
+}
+
+func TestRepairDoesNotKeepALaggingReplica(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var lagging [3]atomic.Bool
+		c, app := startWithApp(t, 3, func(i int, cfg *node.Config) {
+			cfg.BeforeLogWrite = func() {
+				for lagging[i].Load() {
+					time.Sleep(time.Second)
+				}
+			}
+		})
+		leader := c.leaderOf(1)
+		kept := (leader + 1) % 3
+		if c.nodes[kept].Leads(0) {
+			kept = (leader + 2) % 3
+		}
+		lagging[kept].Store(true)
+		c.write(leader, app, "missed")
+		opts := node.RepairOptions{AcceptDataLoss: true, Keep: c.nodes[kept].ID().Name()}
+		_, err := c.nodes[leader].Repairer().Repair(t.Context(), 1, opts)
+		lagging[kept].Store(false)
+		if !fault.Is(err, fault.Conflict) {
+			t.Fatalf("got %v, want Conflict", err)
+		}
+		c.healthy(kept)
+		mustRepair(t, c.nodes[leader], opts)
+		c.wantRedundant(leader, app, 4)
+	})
+}
+
+func TestRestoreReplacesACorruptLeader(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 1, verifyOften)
+		snapshot := c.snapshotOfFirstPartition()
+		storagetest.Flip(t, c.machines[0].disk, c.plantFile(0, 1, ".blob").Path, 100, 0)
+		waittest.Until(t, "the corruption is found", func() bool { return c.nodes[0].Report().Corrupt[1] != "" })
+		mustRepair(t, c.nodes[0], node.RepairOptions{AcceptDataLoss: true, Empty: true, Snapshot: bytes.NewReader(snapshot)})
+		if got, corrupt := count(t, c.nodes[0], app), c.nodes[0].Report().Corrupt; got != 1 || len(corrupt) > 0 {
+			t.Errorf("got %d entities and corruption %v, want 1 and none", got, corrupt)
+		}
+	})
+}
+
+func (c *cluster) snapshotOfFirstPartition() []byte {
+	in, err := archive.NewReader(bytes.NewReader(c.takeBackup()))
+	c.must(err)
+	_, err = in.Next()
+	c.must(err)
+	snapshot, err := io.ReadAll(in)
+	c.must(err)
+	return snapshot
+}
+
+// crashImages returns a file system that records the state of disk before some of its operations,
+// while the returned flag is set.
 func crashImages(disk *storagetest.Disk, images *[]*storagetest.Disk) (storage.FS, *atomic.Bool) {
 	var mu sync.Mutex
 	var recording atomic.Bool
@@ -213,12 +300,8 @@ func TestSystemRepairAndRestoreSurvivePowerLoss(t *testing.T) {
 				cfg.Storage.FS = watched
 			}
 		})
-		in, err := archive.NewReader(bytes.NewReader(c.takeBackup()))
-		c.must(err)
-		_, err = in.Next()
-		c.must(err)
-		snapshot, err := io.ReadAll(in)
-		c.must(errors.Join(err, c.nodes[0].FlushRegistry(), c.nodes[0].RejectReplica(1)))
+		snapshot := c.snapshotOfFirstPartition()
+		c.must(errors.Join(c.nodes[0].FlushRegistry(), c.nodes[0].RejectReplica(1)))
 		c.destroy(1)
 		recoverAll := func() {
 			n := c.nodes[0]

@@ -180,8 +180,9 @@ func TestCopyOfChangedLeaderDoesNotOutvoteCorrectReplica(t *testing.T) {
 		stop := c.writeSteadily(bad, app, 20*time.Millisecond)
 		mustRepair(t, c.nodes[bad], node.RepairOptions{AcceptDataLoss: true, Keep: c.nodes[good].ID().Name()})
 		c.wantRedundant(good, app, stop()+13)
-		if v := c.verification(good, 1); v.NoMajority || c.hasPlantedValue(bad, 1) {
-			t.Errorf("the changed state has survived, or the record is %+v", v)
+		waittest.Until(t, "the record shows a majority", func() bool { return !c.verification(good, 1).NoMajority })
+		if c.hasPlantedValue(bad, 1) {
+			t.Error("the changed state has survived")
 		}
 	})
 }

@@ -69,10 +69,9 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 const numberGap = 1 << 16
 
 // RepairSystem prepares the state of the system partition for a new Raft group with the given
-// placement, and removes the lost members. activated holds the latest location of each moved
-// application according to the application partitions, which corrects a move whose switch was lost.
-// Like [SkipTo], RepairSystem bypasses the log. It may be repeated.
-func RepairSystem(state *storage.State, placement entity.Placement, lost []entity.NodeID, activated map[entity.AppID]tables.Route) (err error) {
+// placement, and removes the lost members. It also switches the moves whose switch was lost, but
+// whose activation survives. Like [SkipTo], RepairSystem bypasses the log. It may be repeated.
+func RepairSystem(state *storage.State, placement entity.Placement, lost []entity.NodeID, activations []entity.Activation) (err error) {
 	r, err := OpenReplayer(state, entity.System)
 	if err != nil {
 		return err
@@ -84,15 +83,19 @@ func RepairSystem(state *storage.State, placement entity.Placement, lost []entit
 	if err != nil {
 		return err
 	}
-	for app, to := range activated {
-		if !l.Exists[app] || to.Attempt <= l.Routes[app].Attempt {
+	for _, a := range activations {
+		if !l.Exists[a.App] || a.Attempt <= l.Routes[a.App].Attempt {
 			continue
 		}
-		if m, recorded := l.Moves[app]; recorded && !m.IsFinished() {
-			m.State, m.Percent = entity.MoveDone, 100
+		l.Routes[a.App] = tables.Route{Attempt: a.Attempt}
+		if m, recorded := l.Moves[a.App]; recorded && !m.IsFinished() {
+			m.State, m.Attempt, m.Sequence, m.Index = entity.MoveMoved, a.Attempt, a.Sequence, a.Index
+			if m.To != a.To { // The whole record of a later move was lost.
+				m.State = entity.MoveDone
+			}
 			tables.Moves.Put(r.m.tx.Unmetered, m.ID, m)
 		}
-		if err := r.SetRoute(app, Copy{Partition: to.Partition, Residence: entity.Residence{Activated: to.Attempt}}); err != nil {
+		if err := r.SetRoute(a.App, Copy{Partition: a.To, Residence: entity.Residence{Activated: a.Attempt}}); err != nil {
 			return err
 		}
 	}

@@ -369,8 +369,11 @@ func TestRepairFromSingleSurvivor(t *testing.T) {
 		t.Skip("starts a cluster of processes")
 	}
 	t.Parallel()
-	old := startThree(t, "TRELLIS_PARTITIONS=2", "TRELLIS_SUPERUSER_PASSWORD=a-forgotten-password")
+	old := startThree(t, "TRELLIS_SUPERUSER_PASSWORD=a-forgotten-password")
 	s := newTestApp(t, old[1].url, 50)
+	if status, _, _, err := call(http.DefaultClient, "POST", old[1].url+"/acme/sandbox/items", "{}"); status != http.StatusOK {
+		t.Fatalf("create an item: %d %v", status, err)
+	}
 	before, _ := pollChanges(t, old[2].url, "")
 	if _, reset := pollChanges(t, old[0].url, before); reset {
 		t.Error("a change position from one node is invalid on another")
@@ -387,7 +390,7 @@ func TestRepairFromSingleSurvivor(t *testing.T) {
 		plan, _ = runCommand(t, append(repair, "0", "--lost", "n2,n3")...)
 		return strings.Contains(plan, "Nothing was changed") && !strings.Contains(plan, "cannot be carried out")
 	})
-	if !strings.Contains(plan, "removed permanently: n2~") || !strings.Contains(plan, "trellis cluster repair 1 2") {
+	if !strings.Contains(plan, "removed permanently: n2~") || !strings.Contains(plan, "trellis cluster repair 1 2 3") {
 		t.Errorf("the plan:\n%s", plan)
 	}
 	for want, arguments := range map[string][]string{"add --lost n3~": {"0", "--lost", "n2"}, "first run": {"1", "--lost", "n2,n3"}} {
@@ -396,7 +399,7 @@ func TestRepairFromSingleSurvivor(t *testing.T) {
 		}
 	}
 	mustRun(t, append(repair, "0", "--lost", "n2,n3", "--accept-data-loss")...)
-	mustRun(t, append(repair, "1", "2", "--accept-data-loss")...)
+	mustRun(t, append(repair, "1", "2", "3", "--accept-data-loss")...)
 	s.verify(t, first.url, s.acknowledged())
 	if _, reset := pollChanges(t, first.url, before); !reset {
 		t.Error("a change position from before the repair is still accepted")

@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Survivor is a stopped replica that becomes the only member of its Raft group.
@@ -97,6 +98,35 @@ func (s *Survivor) replay(ctx context.Context, file string) error {
 	}
 	s.Log.Error("discarding log entries", "partition", s.Partition, "first", keep+1, "last", end.Index, "file", file)
 	return s.Store.Log().DeleteSuffix(s.Partition, keep+1)
+}
+
+// Activations lists the moved applications that the store's replica of partition p has activated, or
+// would activate if it applied its whole log.
+func Activations(store *storage.Store, p entity.Partition) (list []entity.Activation, err error) {
+	view := store.State().View(p)
+	applied, err := view.Applied()
+	err = errors.Join(err, tables.Each(view, tables.Residences, func(app entity.AppID, r entity.Residence) {
+		if r.IsActive() && r.Activated != 0 {
+			list = append(list, entity.Activation{App: app, To: p, Attempt: r.Activated, Sequence: r.Sequence, Index: r.Index + r.Offset})
+		}
+	}), view.Close())
+	log, openErr := raftlog.Open(store, p)
+	if err := errors.Join(err, openErr); err != nil {
+		return nil, err
+	}
+	for index := applied + 1; ; index++ {
+		var e raft.Log
+		if err := log.GetLog(index, &e); errors.Is(err, raft.ErrLogNotFound) {
+			return list, nil
+		} else if err != nil {
+			return nil, err
+		}
+		for _, op := range residenceChanges(&e) {
+			if op.State == entity.ResidenceActive && op.Sequence != 0 { // Lifting a fence needs no sequence.
+				list = append(list, entity.Activation{App: op.App, To: p, Attempt: op.Attempt, Sequence: op.Sequence, Index: op.Index})
+			}
+		}
+	}
 }
 
 // discardedEntry is a line of a [DiscardedFile].

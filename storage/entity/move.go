@@ -86,3 +86,13 @@ func (m *Move) Fields(c *record.Codec) {
 
 // IsFinished reports whether the move is done or aborted.
 func (m *Move) IsFinished() bool { return m.State >= MoveDone }
+
+// Activation describes the end of a move as the target partition has recorded it. Its fields are
+// those of the [Move].
+type Activation struct {
+	App      AppID     `json:"app"`
+	To       Partition `json:"to"`
+	Attempt  uint32    `json:"attempt"`
+	Sequence uint64    `json:"sequence"`
+	Index    uint64    `json:"index"`
+}

@@ -19,7 +19,8 @@ type survey struct {
 	table        []entity.Placement // placements of all partitions
 	members      []entity.Member
 	applications map[entity.Partition][]string
-	differs      bool                       // whether the replicas differ, and no majority agrees
+	verification entity.Verification
+	isAlive      func(entity.NodeID) bool   // see [Host.Alive]
 	responses    map[entity.NodeID]Survivor // includes the nodes without a replica
 	stopped      bool                       // whether the replicas were told to stop
 }
@@ -47,8 +48,9 @@ func (s *survey) plan(minLeaderless time.Duration) RepairPlan {
 	case source != nil && s.opts.Empty:
 		obstacle(`node %s has a usable replica; keep its data with "trellis cluster repair %d"`, source.Node, p)
 	case source != nil:
-		plan.Node, plan.Losses = source.Node, s.losses(source, group)
-		if s.differs && s.opts.Keep == "" {
+		plan.Node = source.Node
+		plan.Losses, plan.ahead = s.losses(source, group)
+		if s.verification.IsUnresolved(s.placement) && s.opts.Keep == "" {
 			obstacle("the replicas differ; name the node with the correct data with --keep")
 		}
 		if p == entity.System {
@@ -78,18 +80,20 @@ func (s *survey) checkLeaderless(replicas []Survivor, minLeaderless time.Duratio
 		}
 	}
 	switch {
-	case leaderless == 0 && s.opts.Keep != "" && !s.stopped:
-	case leaderless == 0 && !s.differs:
-		obstacles = append(obstacles, "the partition has a leader, so it needs no repair")
+	case leaderless == 0 && !s.stopped && (s.opts.Keep != "" || s.opts.Empty):
+	case leaderless == 0 && !s.verification.IsUnresolved(s.placement):
+		obstacles = append(obstacles, "the partition has a leader, so it needs no repair; to rebuild the other replicas from one of them anyway, use --keep")
 	case leaderless == 0 && s.stopped:
 		obstacles = append(obstacles, "a replica has not stopped")
 	case leaderless > 0 && leaderless < minLeaderless:
 		wait := (minLeaderless - leaderless + time.Second).Truncate(time.Second)
 		obstacles = append(obstacles, fmt.Sprintf("the partition must be without a leader for %v; try again in %v", minLeaderless, wait))
 	}
-	r, responded := s.responses[s.placement.Replicas[0].Node]
-	if responded && s.placement.IsRepairing() && r.Number < s.placement.Repair.Number && r.FailedRepair != s.placement.Repair.Number {
-		obstacles = append(obstacles, fmt.Sprintf("node %s is already repairing the partition; see its log", r.Node))
+	for id, r := range s.responses {
+		isRequested := s.placement.IsRepairing() && id == s.placement.Replicas[0].Node
+		if r.Rebuilding || isRequested && r.Number < s.placement.Repair.Number && r.FailedRepair != s.placement.Repair.Number {
+			obstacles = append(obstacles, fmt.Sprintf("node %s is already repairing the partition; see its log", id))
+		}
 	}
 	return obstacles
 }
@@ -113,8 +117,8 @@ func (s *survey) checkNodes(plan *RepairPlan, group []entity.NodeID) (obstacles 
 			if r.Number != 0 {
 				obstacle("removed node %s is still running; stop it", id)
 			}
-		case responded && isLost:
-			obstacle("node %s responds, so it is not lost", id)
+		case isLost && (responded || s.isAlive(id)):
+			obstacle("node %s is running, so it is not lost", id)
 		case isLost:
 			plan.Removes = append(plan.Removes, id)
 		case !responded && slices.Contains(group, id):
@@ -254,10 +258,10 @@ func (s *survey) group(source *Survivor) (nodes []entity.NodeID) {
 	return slices.Compact(nodes)
 }
 
-// losses describes the data that a repair from source can lose.
-func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
-	list := []string{}
-	var lost []string
+// losses describes the data that a repair from source can lose. It also returns the nodes that may
+// have acknowledged writes that source lacks.
+func (s *survey) losses(source *Survivor, group []entity.NodeID) (list, lost []string) {
+	list = []string{}
 	var failed uint64
 	for _, id := range group {
 		r := s.responses[id]
@@ -287,7 +291,7 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) []string {
 	} else if source.Applied < source.LastIndex && s.placement.Partition != entity.System {
 		list = append(list, fmt.Sprintf("If a log entry from %d to %d cannot be applied, that entry and all later ones. No replica reports such a failure.", source.Applied+1, source.LastIndex))
 	}
-	return list
+	return list, lost
 }
 
 // emptyTarget returns a node for an empty replica. It avoids nodes that would first have to delete

@@ -39,8 +39,6 @@ type Host interface {
 	ID() entity.NodeID
 	// LocalReplica returns the local replica of partition p, even if it has failed, or nil.
 	LocalReplica(p entity.Partition) *replica.Replica
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
 	// Members returns the local copy of the member table.
 	Members() ([]entity.Member, error)
 	// Alive reports whether gossip considers a node to be alive.
@@ -121,6 +119,8 @@ type RepairPlan struct {
 	NextSteps    []string         `json:"nextSteps,omitempty" doc:"what other partitions need after a repair of the system partition"`
 	Repaired     bool             `json:"repaired" doc:"false for a dry run"`
 	Discarded    string           `json:"discarded,omitempty" doc:"file on the node to which the repair has moved log entries"`
+
+	ahead []string // nodes that may have acknowledged writes that the chosen replica lacks
 }
 
 // err returns a Conflict error if the plan has obstacles.
@@ -165,9 +165,12 @@ func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options
 		return plan, err
 	}
 	// Plan again, because the logs could grow until the replicas stopped.
-	removes := plan.Removes
+	announced := plan
 	plan = s.plan(0)
-	plan.Removes = removes
+	plan.Removes = announced.Removes
+	if slices.ContainsFunc(plan.ahead, func(id string) bool { return !slices.Contains(announced.ahead, id) }) {
+		plan.Obstacles = append(plan.Obstacles, "it could now lose more than its plan has stated; review the new plan")
+	}
 	if err := plan.err(); err != nil {
 		return plan, fault.New(fault.Conflict, "%v; some replicas stay stopped until you repeat the repair", err)
 	}
@@ -177,7 +180,7 @@ func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options
 	next := s.repairedPlacement(&plan, snapshot)
 	rp.cfg.Log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", opts.Empty, "index", next.Repair.Index)
 	if p == entity.System {
-		err = rp.requestSystemRebuild(ctx, s, &plan, &next)
+		err = rp.requestSystemRebuild(ctx, &plan, &next)
 	} else {
 		err = rp.host.SetPlacements(ctx, []entity.Placement{next})
 	}
@@ -199,7 +202,9 @@ func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPla
 			}
 		}
 	}
-	stop := func(entity.NodeID) rpc.Survey { return rpc.Survey{StopBelow: s.placement.Next, Force: keeps} }
+	stop := func(entity.NodeID) rpc.Survey {
+		return rpc.Survey{StopBelow: s.placement.Next, Force: keeps || s.opts.Empty}
+	}
 	if p == entity.System {
 		stop = s.renumbering()
 	}
@@ -214,8 +219,10 @@ func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPla
 				return rpc.Survey{}
 			}
 		}
-		transfer := func(entity.NodeID) rpc.Survey { return rpc.Survey{TransferTo: plan.Node} }
-		steps = []func(entity.NodeID) rpc.Survey{transfer, only(false), only(true)}
+		steps = []func(entity.NodeID) rpc.Survey{only(false), only(true)}
+		if err := rp.makeLeader(ctx, s, plan.Node); err != nil {
+			return nil, err
+		}
 	}
 	for _, step := range steps {
 		next, err := rp.survey(ctx, p, s.opts, step)
@@ -228,6 +235,23 @@ func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPla
 		next.stopped, s = true, next
 	}
 	return s, nil
+}
+
+// makeLeader transfers the leadership to the replica on the given node, if s has found a leader.
+func (rp *Repairer) makeLeader(ctx context.Context, s *survey, id entity.NodeID) (err error) {
+	p := s.placement.Partition
+	if !slices.ContainsFunc(s.rank(), func(r Survivor) bool { return r.Leads }) {
+		return nil
+	}
+	deadline := time.Now().Add(replica.ChangeTimeout)
+	for err == nil && !s.responses[id].Leads {
+		if !backoff.Sleep(ctx, rp.cfg.Poll) || time.Now().After(deadline) {
+			return fault.New(fault.Conflict, "node %s has not become the leader of partition %d, so it may lack writes; "+
+				"no replica was stopped; repeat the repair when the node has caught up", id, p)
+		}
+		s, err = rp.survey(ctx, p, s.opts, func(entity.NodeID) rpc.Survey { return rpc.Survey{TransferTo: id} })
+	}
+	return err
 }
 
 // awaitRepair waits until the repair that pl requests is complete, and returns the path of the file
@@ -289,6 +313,10 @@ func (rp *Repairer) survey(ctx context.Context, p entity.Partition, opts Options
 		wg.Wait()
 		pending = nil
 		for _, r := range responses {
+			// A replica of the system partition may not have learned of the verdict, or may be renumbered.
+			if p == entity.System && slices.ContainsFunc(s.verification.Rejected, func(server string) bool { return strings.HasPrefix(server, string(r.Node)+"#") }) {
+				r.Failure = &replica.Failure{Cause: replica.CauseMismatch}
+			}
 			if r.Node != "" {
 				s.responses[r.Node] = r
 			}
@@ -320,7 +348,7 @@ func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *surv
 	s.placement = &s.table[p]
 	s.members, err = rp.host.Members()
 	verified, verifiedErr := rp.host.Verifications()
-	s.differs = verified[p].IsUnresolved(s.placement)
+	s.verification, s.isAlive = verified[p], rp.host.Alive
 	applications, appsErr := rp.host.ApplicationNames()
 	s.applications = applications
 	return s, errors.Join(err, verifiedErr, appsErr)

@@ -32,9 +32,10 @@ type Survivor struct {
 	Discarded    string           `json:"discarded,omitempty" doc:"file with the log entries that the repair which created this replica discarded"`
 
 	SupportsOptions bool `json:"supportsOptions,omitempty" doc:"false for a node of release 0.3, which cannot take part in all repairs"`
-	// Activated is set for the system partition. It holds the location of each moved application that
-	// is active in a replica on the node.
-	Activated []Activation `json:"activated,omitempty" doc:"moved applications that are active on the node"`
+	Leads           bool `json:"leads,omitempty" doc:"whether the replica is the leader"`
+	Rebuilding      bool `json:"rebuilding,omitempty" doc:"whether the node is rebuilding the partition"`
+
+	Activations []entity.Activation `json:"activations,omitempty" doc:"used only between nodes"`
 }
 
 // IsUsable reports whether a partition can be rebuilt from the replica.
@@ -47,8 +48,11 @@ func (s Survivor) hasBadData() bool { return s.Corrupt || s.Failure.HasBadData()
 func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
 	p := q.Partition
 	s.Node, s.SupportsOptions = rp.host.ID(), true
+	if q.Activations {
+		s.Activations, err = rp.activations()
+		return s, err
+	}
 	if p == entity.System {
-		s.Activated = rp.activations()
 		if err := rp.changeSystem(ctx, q); err != nil || q.Rebuild != nil {
 			return s, err
 		}
@@ -82,7 +86,9 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 	if d, leaderless := r.Leaderless(); leaderless {
 		s.LeaderlessMs = max(1, d.Milliseconds())
 	}
-	if last := rp.lastRebuild(p); last != nil && last.done.Load() && last.err != nil && last.repair.From == s.Number {
+	last := rp.lastRebuild(p)
+	s.Leads, s.Rebuilding = r.Failure() == nil && r.IsLeader(), last != nil && !last.done.Load()
+	if last != nil && !s.Rebuilding && last.err != nil && last.repair.From == s.Number {
 		s.FailedRepair, s.RepairError = last.repair.Number, last.err.Error()
 	}
 	end, err := raftlog.End(rp.cfg.Store, p)

@@ -3,16 +3,17 @@ package repairer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Every request needs a replica of the system partition, so a repair cannot stop these replicas.
@@ -20,13 +21,6 @@ import (
 // read, but neither votes nor appends. The chosen replica then founds a new group, whose placement
 // lists the others under their new numbers, and its snapshot replaces their states. An interrupted
 // repair can be repeated, because each replica keeps its log until then.
-
-// Activation identifies the copy of a moved application that a partition has activated.
-type Activation struct {
-	App       entity.AppID     `json:"app"`
-	Partition entity.Partition `json:"partition"`
-	Attempt   uint32           `json:"attempt"`
-}
 
 // renumbering returns the request that takes a node's replica out of its group.
 func (s *survey) renumbering() func(entity.NodeID) rpc.Survey {
@@ -39,18 +33,18 @@ func (s *survey) renumbering() func(entity.NodeID) rpc.Survey {
 
 // requestSystemRebuild adds the other survivors to the placement next, and sends it to the chosen
 // node.
-func (rp *Repairer) requestSystemRebuild(ctx context.Context, s *survey, plan *RepairPlan, next *entity.Placement) error {
+func (rp *Repairer) requestSystemRebuild(ctx context.Context, plan *RepairPlan, next *entity.Placement) error {
 	next.Formed = true
 	for _, r := range plan.Replicas[1:] {
 		next.Replicas = append(next.Replicas, entity.Replica{Node: r.Node, Number: r.Number})
 	}
-	rebuild := rpc.SystemRebuild{Placement: *next, Lost: plan.Removes, Activated: map[entity.AppID]tables.Route{}}
-	for _, r := range s.responses {
-		for _, a := range r.Activated {
-			if a.Attempt > rebuild.Activated[a.App].Attempt {
-				rebuild.Activated[a.App] = tables.Route{Partition: a.Partition, Attempt: a.Attempt}
-			}
+	rebuild := rpc.SystemRebuild{Placement: *next, Lost: plan.Removes}
+	for _, r := range plan.Replicas {
+		response, err := rp.surveyNode(ctx, r.Node, rpc.Survey{Activations: true})
+		if err != nil {
+			return fault.New(fault.Conflict, "failed to read the moves on node %s: %v; repeat the repair", r.Node, err)
 		}
+		rebuild.Activations = append(rebuild.Activations, response.Activations...)
 	}
 	_, err := rp.surveyNode(ctx, plan.Node, rpc.Survey{Number: next.Repair.From, Rebuild: &rebuild})
 	return err
@@ -67,7 +61,7 @@ func (rp *Repairer) changeSystem(ctx context.Context, q rpc.Survey) error {
 	s := recovery.Survivor{
 		Store: rp.cfg.Store, Partition: entity.System, Log: rp.cfg.Log, BeforeCommand: rp.cfg.BeforeCommand,
 		Adjust: func(state *storage.State) error {
-			return raftfsm.RepairSystem(state, q.Rebuild.Placement, q.Rebuild.Lost, q.Rebuild.Activated)
+			return raftfsm.RepairSystem(state, q.Rebuild.Placement, q.Rebuild.Lost, q.Rebuild.Activations)
 		},
 		MayDiscard: func(failed *raftfsm.ApplyError) error { return failed },
 	}
@@ -78,23 +72,23 @@ func (rp *Repairer) changeSystem(ctx context.Context, q rpc.Survey) error {
 	return nil
 }
 
-// activations lists the moved applications that are active in the local replicas.
-func (rp *Repairer) activations() (list []Activation) {
-	for _, r := range rp.host.Replicas() {
-		for app, residence := range r.Machine().Residences() {
-			if residence.IsActive() && residence.Activated != 0 {
-				list = append(list, Activation{app, r.Partition(), residence.Activated})
-			}
+// activations lists the activations in the local replicas that are not corrupt.
+func (rp *Repairer) activations() (all []entity.Activation, err error) {
+	numbers, err := rp.cfg.Store.Replicas()
+	for p := range numbers {
+		list, readErr := recovery.Activations(rp.cfg.Store, p)
+		if !fault.Is(readErr, fault.Corrupt) {
+			all, err = append(all, list...), errors.Join(err, readErr)
 		}
 	}
-	return list
+	return all, err
 }
 
 // describeSystemRepair explains what a loss in the system partition means, and what the removal of
 // the lost nodes does to the application partitions.
 func (s *survey) describeSystemRepair(plan *RepairPlan) {
 	if len(plan.Losses) > 0 {
-		plan.Losses[0] += " This partition stores organizations, administrators, their credentials and the list of applications."
+		plan.Losses[0] += " This partition stores organizations, administrators, their credentials and the list of applications. An application whose creation is lost also loses its data."
 	}
 	var needRepair []string
 	for _, pl := range s.table[1:] {

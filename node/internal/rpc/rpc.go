@@ -16,7 +16,6 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // CallTimeout is the usual timeout for a call that is not on the path of client requests.
@@ -81,6 +80,9 @@ type Survey struct {
 	// TransferTo, if not empty, makes a leader first transfer its leadership to that node.
 	TransferTo entity.NodeID `json:"transferTo,omitempty"`
 
+	// Activations requests the activations of moved applications in all replicas of the node.
+	Activations bool `json:"activations,omitempty"`
+
 	// The remaining fields apply to a replica of the system partition, which must have the number
 	// Number. It leaves its group by taking the number Renumber, or founds the group in Rebuild.
 	Number   uint32         `json:"number,omitempty"`
@@ -90,9 +92,9 @@ type Survey struct {
 
 // SystemRebuild holds the arguments of raftfsm.RepairSystem.
 type SystemRebuild struct {
-	Placement entity.Placement              `json:"placement"`
-	Lost      []entity.NodeID               `json:"lost"`
-	Activated map[entity.AppID]tables.Route `json:"activated"`
+	Placement   entity.Placement    `json:"placement"`
+	Lost        []entity.NodeID     `json:"lost"`
+	Activations []entity.Activation `json:"activations"`
 }
 
 // Applications requests a node's statistics about applications.
