@@ -373,7 +373,7 @@ func (d *diagnosis) checkCPU() {
 		severity = warning
 	}
 	if len(delays) > 0 {
-		d.add(severity, "short of CPU time", "work waits for a CPU for up to "+formatList(delays)+", which slows down requests, elections and recovery",
+		d.add(severity, "short of CPU time", "work often waits for a CPU ("+formatList(delays)+"), which slows down requests, elections and recovery",
 			"raise the CPU limit, or reduce the load; a restart does not help; see docs/operations/runbooks/tenant-overloads-the-cluster.md")
 	}
 }

@@ -171,4 +171,5 @@ func TestBrowserPortalClusterShowsFailedReplica(t *testing.T) {
 	v.open("#cluster")
 	v.see(`//div[@role="alert"][contains(., "CreateEntities, application acme/sandbox")]`)
 	v.see(`//div[@role="alert"]//code[.="trellis cluster repair 1"]`)
+	v.checkScreen("cluster")
 }
