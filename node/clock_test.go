@@ -121,6 +121,68 @@ func TestLeaderWithWrongClockIsSidelined(t *testing.T) {
 	})
 }
 
+// TestWrongClockLeavesNoTimeInTheLog protects restores to a time, which need the times of a log to
+// increase.
+func TestWrongClockLeavesNoTimeInTheLog(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		start := time.Now()
+		c := startClockCluster(t, 3, nil)
+		waittest.Pass(15 * time.Second) // Leadership moves to the preferred replicas.
+		leader := c.leaderOf(1)
+		other := (leader + 1) % 3
+		c.offsets[leader].Store(int64(-time.Hour))
+		c.write(other, c.app, "before the transfer")
+
+		// After a restart of all nodes, any of them can be elected before it has compared clocks.
+		for wrong := range 3 {
+			for i := range 3 {
+				c.stop(i)
+				c.offsets[i].Store(0)
+			}
+			c.offsets[wrong].Store(int64(-time.Hour))
+			for i := range 3 {
+				if err := c.launch(i, c.config(i, 3)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			waittest.Pass(10 * time.Second)
+		}
+		for p := range entity.Partition(2) {
+			entries, err := c.nodes[0].ReadLog(p, c.nodes[0].FirstLogIndex(p))
+			if err != nil || len(entries) == 0 {
+				t.Fatalf("read %d entries of partition %d: %v", len(entries), p, err)
+			}
+			for _, e := range entries {
+				if !e.AppendedAt.IsZero() && e.AppendedAt.Before(start) {
+					t.Errorf("entry %d of partition %d has a time %v before the test", e.Index, p, start.Sub(e.AppendedAt))
+				}
+			}
+		}
+	})
+}
+
+func TestStartWaitsForTheClockThatBreaksATie(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startClockCluster(t, 3, nil)
+		c.stop(2)
+		c.stop(0)
+		c.offsets[0].Store(int64(-time.Hour))
+		if err := c.launch(0, c.config(0, 3)); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Pass(3 * time.Second)
+		if clock := c.nodes[0].Clock(); !clock.Status().NoMajority || clock.HasCompared() {
+			t.Errorf("got %+v, want a tie that does not complete the comparison", clock.Status())
+		}
+		waittest.Pass(5 * time.Second)
+		if !c.nodes[0].Clock().HasCompared() {
+			t.Error("the node still waits for a node that is down")
+		}
+	})
+}
+
 func TestTasksAreSuspendedWithoutAMajorityOfClocks(t *testing.T) {
 	t.Parallel()
 	for size := 2; size <= 3; size++ {

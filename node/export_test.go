@@ -51,6 +51,11 @@ func (n *Node) ReadIndexRounds() uint64 {
 // FirstLogIndex returns the index of the first entry in the local log of partition p.
 func (n *Node) FirstLogIndex(p entity.Partition) uint64 { return n.store.Log().First(p) }
 
+// ReadLog returns the entries of the local replica of partition p, starting at an index.
+func (n *Node) ReadLog(p entity.Partition, from uint64) ([]*raft.Log, error) {
+	return n.hosted(p).ReadLog(from, servedLogBytes)
+}
+
 // ProposeUnpublished is like Propose, but does not wait for other nodes to observe the registry.
 func (n *Node) ProposeUnpublished(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	cmd.App = app

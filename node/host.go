@@ -73,7 +73,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.Rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
-		BeforeCommand: n.cfg.BeforeCommand, Transfers: n.transfers, ApplicationName: n.ApplicationName,
+		BeforeCommand: n.cfg.BeforeCommand, Transfers: n.transfers, ApplicationName: n.ApplicationName, CorrectTime: n.correctTime,
 	}, bootstrap)
 }
 

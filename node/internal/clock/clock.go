@@ -35,6 +35,9 @@ const (
 	// longDowntime is the downtime above which a start counts as a jump, because a machine can boot
 	// with a wrong clock.
 	longDowntime = 24 * time.Hour
+	// tieWait is the time for which a starting node waits for the remaining clocks, if those of a
+	// quorum have no majority. Without them, the node would serve requests even if its clock is wrong.
+	tieWait = 5 * time.Second
 )
 
 // peerClock is the result of the last successful poll of a peer.
@@ -103,6 +106,7 @@ type Monitor struct {
 
 	peers    atomic.Pointer[peerClocks] // never nil; replaced only while mu is held
 	compared atomic.Bool                // whether a quorum has responded to a poll since the start
+	tiedAt   atomic.Pointer[time.Time]  // time at which HasCompared first found no majority
 
 	mu struct {
 		sync.Mutex
@@ -166,7 +170,8 @@ func (m *Monitor) ForgetPeer(id entity.NodeID) {
 	m.peers.Store(&peers)
 }
 
-// HasCompared reports whether this node has polled enough peers to form a quorum with them.
+// HasCompared reports whether this node has polled enough peers to form a quorum with them. If
+// their clocks have no majority, it also waits briefly for the other voters.
 func (m *Monitor) HasCompared() bool {
 	if m.compared.Load() {
 		return true
@@ -179,6 +184,12 @@ func (m *Monitor) HasCompared() bool {
 	}
 	if voters == 0 || len(*m.peers.Load()) < voters/2 {
 		return false
+	}
+	if len(*m.peers.Load()) < voters-1 && m.Status().NoMajority {
+		m.tiedAt.CompareAndSwap(nil, new(time.Now()))
+		if time.Since(*m.tiedAt.Load()) < tieWait {
+			return false
+		}
 	}
 	m.compared.Store(true)
 	return true

@@ -85,6 +85,10 @@ type Config struct {
 	// concurrently.
 	Rejects func(entity.NodeID) bool
 
+	// CorrectTime, if not nil, converts a reading of the local clock to the time of the majority. It
+	// also reports whether that time is known. It must not block.
+	CorrectTime func(time.Time) (time.Time, bool)
+
 	// Organization, if not nil, returns the ID of the organization that owns an application, or the
 	// zero ID. It is called concurrently, and must return quickly.
 	Organization func(entity.AppID) entity.ID
@@ -348,7 +352,7 @@ func (r *Replica) startRaft(bootstrap []raft.Server, logger hclog.Logger) error 
 		}
 	}
 	paced := &pacedLog{meteredLog: r.entries, fsm: r.fsm}
-	if r.raft, err = raft.NewRaft(rc, r.fsm, paced, r.store, r.snaps, r.trans); err != nil {
+	if r.raft, err = raft.NewRaft(rc, r.fsm, timedLog{paced, r.cfg.CorrectTime}, r.store, r.snaps, r.trans); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	paced.raft.Store(r.raft)

@@ -1,0 +1,55 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+)
+
+// timedLog is a [raft.LogStore] that corrects the times of the entries that this replica appends as
+// the leader. A node with a wrong clock can win an election, and needs a moment to transfer its
+// leadership. A single entry with a time that is an hour behind would make a restore to any time
+// within that hour ambiguous.
+type timedLog struct {
+	*pacedLog
+	correct func(time.Time) (time.Time, bool) // see [Config.CorrectTime]
+}
+
+// StoreLog implements raft.LogStore.
+func (l timedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+
+// StoreLogs implements raft.LogStore. Followers receive the corrected times, because Raft reads the
+// entries from the store to replicate them.
+func (l timedLog) StoreLogs(entries []*raft.Log) error {
+	if r := l.raft.Load(); l.correct == nil || r == nil || r.State() != raft.Leader || len(entries) == 0 {
+		return l.pacedLog.StoreLogs(entries)
+	}
+	// Raft gives all entries of one call the same time.
+	at, isKnown := l.correct(entries[0].AppendedAt)
+	if !isKnown && len(entries) == 1 && startsTerm(entries[0]) {
+		// The entry changes no application data, so it can share the time of its predecessor.
+		var previous raft.Log
+		if l.meteredLog.GetLog(entries[0].Index-1, &previous) == nil && !previous.AppendedAt.IsZero() {
+			at = previous.AppendedAt
+		}
+	}
+	for _, e := range entries {
+		e.AppendedAt = at
+	}
+	return l.pacedLog.StoreLogs(entries)
+}
+
+// startsTerm reports whether e is one of the two entries that every new leader appends.
+func startsTerm(e *raft.Log) bool {
+	if e.Type != raft.LogCommand {
+		return e.Type == raft.LogNoop
+	}
+	commands, err := command.DecodeEntry(e.Data)
+	if err != nil || len(commands) != 1 {
+		return false
+	}
+	_, isStart := commands[0].Op.(command.TermStart)
+	return isStart
+}
