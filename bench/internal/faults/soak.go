@@ -65,7 +65,7 @@ func (s *soaker) Flags(f *pflag.FlagSet) {
 	f.DurationVar(&s.convergeTimeout, "agree", 30*time.Second, "timeout for the nodes to converge and accept writes after the last fault is healed")
 	f.BoolVar(&s.keepGoing, "keep-going", false, "continue after a schedule fails")
 	f.BoolVar(&s.single, "single", false, "run only single-entity operations, without row-level rules, batches, change feeds or functions")
-	f.IntVar(&s.restores, "restores", 20, fmt.Sprintf("number of random times to restore from the log archive, after every %d schedules and after the last; 0, --single and --clock disable archiving", schedulesPerRound))
+	f.IntVar(&s.restores, "restores", 20, fmt.Sprintf("number of random times to restore from the log archive, after every %d schedules and after the last; 0 and --single disable archiving", schedulesPerRound))
 	f.IntVar(&s.moveEvery, "move-every", 2, "move each application about once in this many schedules, and then wait for the cleanup; 0 and --single disable moves and new partitions")
 	f.BoolVar(&s.strict, "strict", false, "fail if a period without acknowledged writes exceeds its goal")
 	f.DurationVar(&s.VerifyEvery, "verify-every", 10*time.Second, "interval at which the cluster compares its replicas; any mismatch fails the run")
@@ -89,11 +89,7 @@ func (s *soaker) Prepare(context.Context) (err error) {
 		return fmt.Errorf("--move-every must not be negative (got %d)", s.moveEvery)
 	}
 	if s.single {
-		s.moveEvery = 0
-	}
-	// With --clock, the clients cannot tell which writes precede a time in the leader's log.
-	if s.single || s.Clock {
-		s.restores = 0
+		s.moveEvery, s.restores = 0, 0
 	}
 	if s.restores > 0 {
 		// Retain the backups of more than one round, because a round restores only its own history.
@@ -496,9 +492,8 @@ func (s *soaker) sideWorkloads(ctx context.Context, cfg history.Config) ([]sideW
 		return []sideWorkload{ruled, transfers}, err
 	}
 	constraints, err := history.NewConstraintWorkload(cfg)
-	// A call that is queued under a fast clock stays queued until its due time, an hour later.
-	if err != nil || s.Clock {
-		return []sideWorkload{ruled, transfers, constraints}, err
+	if err != nil {
+		return nil, err
 	}
 	effects, err := history.NewEffectWorkload(cfg)
 	return []sideWorkload{ruled, transfers, constraints, effects}, err

@@ -18,6 +18,9 @@ const (
 	signalCollection = "signals" // has a hook and a trigger; see functions.js
 	signals          = 4         // number of entities in signalCollection
 	sharedCounter    = "shared"
+	// scheduleDelay is the delay of half of the scheduled mutations. It is long enough for a fault to
+	// find calls that are not due yet.
+	scheduleDelay = 3 * time.Second
 )
 
 // effectAction is the type of an operation in the effect workload.
@@ -38,6 +41,7 @@ type effectOp struct {
 	Op
 	action  effectAction
 	request []byte // kept while the outcome is unknown
+	due     int64  // earliest time at which a scheduled mutation may run, in Unix milliseconds
 }
 
 func (o effectOp) record() Op { return o.Op }
@@ -53,11 +57,14 @@ func (o effectOp) String() string {
 type counter struct {
 	Name     string
 	Count    int
-	Unmarked int // number of triggers whose entity had not passed through the hook
+	Unmarked int   // number of triggers whose entity had not passed through the hook
+	Ran      int64 // time at which a scheduled mutation ran, by its node's clock, in Unix milliseconds
 }
 
 // EffectWorkload tests that keyed mutations, scheduled mutations and triggers take effect exactly
-// once. [EffectWorkload.Settle] performs the check. It is not safe for concurrent use.
+// once, and that no scheduled mutation runs early or on a node with a wrong clock. The other nodes
+// must share this machine's clock. [EffectWorkload.Settle] performs the check. It is not safe for
+// concurrent use.
 type EffectWorkload struct {
 	sideWorkload[effectOp]
 	resolved int // number of operations whose outcome was unknown until Settle
@@ -87,7 +94,9 @@ func (w *EffectWorkload) start(ctx context.Context, c *session, collection strin
 		o.Key = sharedCounter
 		method, path, body = http.MethodPost, functionPath("increment"), map[string]any{"collection": collection, "name": o.Key}
 	case actionSchedule:
-		method, path, body = http.MethodPost, functionPath("addLater"), map[string]any{"collection": collection, "name": o.Key}
+		delay := c.rng.Int64N(2) * scheduleDelay.Milliseconds()
+		o.due = time.Now().UnixMilli() + delay
+		method, path, body = http.MethodPost, functionPath("addLater"), map[string]any{"collection": collection, "name": o.Key, "delay": delay}
 	case actionSignalInMutation:
 		method, path, body = http.MethodPost, functionPath("signal"), map[string]any{"name": signal, "properties": properties}
 	}
@@ -146,7 +155,7 @@ func (w *EffectWorkload) Settle(ctx context.Context, limit time.Duration, waitFo
 		}); err != nil {
 			return fmt.Errorf("read counters: %w", err)
 		}
-		for _, problem := range checkCounters(w.done[collection], counters) {
+		for _, problem := range checkCounters(w.done[collection], counters, time.Now()) {
 			c.addViolation("%s: %s", collection, problem)
 		}
 	}
@@ -172,14 +181,16 @@ func (w *EffectWorkload) resolve(ctx context.Context, c *session, o *effectOp, l
 
 // checkCounters compares the counters of a collection with its operations, whose outcomes must be
 // known. It returns a description of each violation.
-func checkCounters(ops []effectOp, counters []counter) (problems []string) {
+func checkCounters(ops []effectOp, counters []counter, now time.Time) (problems []string) {
 	want, got, cause := map[string]int{}, map[string]int{}, map[string]string{}
+	due := map[string]int64{}
 	var results []uint64
 	for _, o := range ops {
 		if o.Outcome != Done {
 			continue
 		}
 		want[o.Key]++
+		due[o.Key] = o.due
 		if cause[o.Key] = o.String(); o.action == actionIncrement {
 			results = append(results, o.Value)
 		}
@@ -187,6 +198,12 @@ func checkCounters(ops []effectOp, counters []counter) (problems []string) {
 	for _, c := range counters {
 		if got[c.Name] += c.Count; want[c.Name] == 0 {
 			problems = append(problems, fmt.Sprintf("counter %s is %d, but no successful operation changed it", c.Name, c.Count))
+		}
+		switch {
+		case c.Ran < due[c.Name]:
+			problems = append(problems, fmt.Sprintf("the mutation for counter %s ran %d ms early, or with a clock that was behind", c.Name, due[c.Name]-c.Ran))
+		case c.Count == 1 && c.Ran > now.UnixMilli():
+			problems = append(problems, fmt.Sprintf("the mutation for counter %s ran with a clock that was ahead", c.Name))
 		}
 		if c.Unmarked != 0 {
 			problems = append(problems, fmt.Sprintf("the write for counter %s bypassed the hook", c.Name))

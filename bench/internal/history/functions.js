@@ -59,10 +59,12 @@ export const increment = mutation(async (ctx, { collection, name }) => {
 })
 
 export const addOne = mutation((ctx, { collection, name }) =>
-  ctx.collection(collection).add(name, { count: 1 }),
+  ctx.collection(collection).add(name, { count: 1, ran: Date.now() }),
 )
 
-export const addLater = mutation((ctx, counter) => ctx.schedule(addOne, counter))
+export const addLater = mutation((ctx, { delay, ...counter }) =>
+  ctx.schedule(addOne, counter, delay ? { at: Date.now() + delay } : {}),
+)
 
 export const signal = mutation(async (ctx, { name, properties }) => {
   await ctx.collection('signals').upsert(name, properties)

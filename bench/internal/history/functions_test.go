@@ -58,6 +58,8 @@ func TestCheckCounters(t *testing.T) {
 		"a (scheduled mutation) is 2, want 1": func(_ []effectOp, c []counter) []counter { c[1].Count++; return c },
 		"b (trigger of a plain write) is 0":   func(_ []effectOp, c []counter) []counter { return c[:2] },
 		"b (trigger of a plain write) is 2":   func(_ []effectOp, c []counter) []counter { c[1].Count, c[2].Count = 0, 2; return c },
+		"a ran 1 ms early":                    func(_ []effectOp, c []counter) []counter { c[1].Ran--; return c },
+		"a ran with a clock that was ahead":   func(_ []effectOp, c []counter) []counter { c[1].Ran++; return c },
 		"bypassed the hook":                   func(_ []effectOp, c []counter) []counter { c[2].Unmarked++; return c },
 		"no successful operation changed it":  func(o []effectOp, c []counter) []counter { o[3].Outcome = Rejected; return c },
 		"result 2 in ascending order is 1":    func(o []effectOp, c []counter) []counter { o[0].Value = 1; return c },
@@ -65,11 +67,11 @@ func TestCheckCounters(t *testing.T) {
 		ops := []effectOp{
 			{Op: Op{Key: sharedCounter, Value: 2}},
 			{Op: Op{Key: sharedCounter, Value: 1}},
-			{Op: Op{Key: "a"}, action: actionSchedule},
+			{Op: Op{Key: "a"}, action: actionSchedule, due: 5},
 			{Op: Op{Key: "b"}, action: actionSignal},
 		}
-		counters := corrupt(ops, []counter{{Name: sharedCounter, Count: 2}, {Name: "a", Count: 1}, {Name: "b", Count: 1}})
-		if got := strings.Join(checkCounters(ops, counters), "; "); !strings.Contains(got, want) || want == "" && got != "" {
+		counters := corrupt(ops, []counter{{Name: sharedCounter, Count: 2}, {Name: "a", Count: 1, Ran: 5}, {Name: "b", Count: 1}})
+		if got := strings.Join(checkCounters(ops, counters, time.UnixMilli(5)), "; "); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("got violations %q, want %q", got, want)
 		}
 	}
