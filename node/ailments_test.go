@@ -18,8 +18,12 @@ import (
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
 
-// handOverLimit bounds the time for which a node with a slow disk remains a leader.
-const handOverLimit = 30 * time.Second
+const (
+	// handOverLimit bounds the time for which a node with a slow disk remains a leader.
+	handOverLimit = 30 * time.Second
+	// exitDelay is the time in which the goroutines of a crashed process stop running tasks.
+	exitDelay = 100 * time.Millisecond
+)
 
 // ailments holds the faults of a machine whose node keeps running. They outlast a restart. See
 // package simtest for the limits of their simulation.
@@ -124,6 +128,7 @@ func (c *campaign) returnRemovedNode() {
 	c.injected++
 	hosts, _ := c.hostsOf(1)
 	c.crash(50*c.rng.IntN(3), victim)
+	time.Sleep(exitDelay)
 	waittest.Until(c.t, "the node is removed", func() bool { return through.SetMemberState(c.t.Context(), id, entity.Removed, true) == nil })
 	c.ailments[victim].removed.Store(true)
 	time.Sleep(c.upTo(5*time.Second) * time.Duration(c.rng.IntN(2)))
@@ -156,7 +161,7 @@ func (c *campaign) replaceDisksInTurn() {
 func (c *campaign) replaceDisk(i int) {
 	c.crash(0, i)
 	c.machines[i].disk = storagetest.NewDisk()
-	time.Sleep(time.Second) // The old process stops its tasks.
+	time.Sleep(exitDelay)
 	c.ailments[i].removed.Store(false)
 	c.startStopped()
 	c.healthy(i)

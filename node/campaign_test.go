@@ -34,8 +34,9 @@ const (
 
 // TestPartialFailures injects up to two simultaneous faults into clusters of three and five nodes.
 // If a partition and the system partition each have a connected majority of working replicas, every
-// ready node must serve the partition within recoveryLimit. Histories must be linearizable, and
-// verifications must reject exactly the replicas whose state was changed.
+// ready node must serve the partition within recoveryLimit, or handOverLimit if a disk is slow.
+// Histories must be linearizable, verifications must reject exactly the replicas whose state was
+// changed, and no task may run early, with a wrong clock or on a removed node.
 func TestPartialFailures(t *testing.T) {
 	t.Parallel()
 	for left := *faultCount; left > 0; left -= faultsPerCluster {
@@ -249,14 +250,14 @@ func (c *campaign) checkService(when string, hosts []int, deadline time.Time) {
 				c.probeBriefly(ctx, i, p)
 			}
 			if ctx.Err() != nil && n.Serving(ctx) == nil {
-				c.t.Errorf("%s: node %d is ready, but has not served partition %d within %v: %+v", when, i+1, p, recoveryLimit, n.Report())
+				c.t.Errorf("%s: node %d is ready, but has not served partition %d in time: %+v", when, i+1, p, n.Report())
 			} else if ctx.Err() != nil {
 				unready.Add(1)
 			}
 		})
 	}
 	if probes.Wait(); 2*int(unready.Load()) > len(c.nodes) {
-		c.t.Errorf("%s: %d nodes are not ready after %v", when, unready.Load(), recoveryLimit)
+		c.t.Errorf("%s: %d nodes are not ready in time", when, unready.Load())
 	}
 }
 

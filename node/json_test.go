@@ -13,7 +13,7 @@ func TestJSONMessagesAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "json.golden", map[string]any{
 		"applications response": load.ApplicationReport{},
 		"report response":       Report{},
-		"poll response":         pollResponse{},
+		"space response":        pollResponse{},
 		"tasks response":        TaskList{},
 		"digest response":       ReplicaDigest{},
 	})
