@@ -222,7 +222,7 @@ soak:
 # Injects partial failures into simulated clusters. The default takes about an hour of CPU time.
 FAULTS ?= 10000
 campaign:
-	$(GO) test -vet=off -count 1 -timeout 0 -run TestPartialFailures ./node -faults $(FAULTS)
+	GOGC=400 $(GO) test -vet=off -count 1 -timeout 0 -run TestPartialFailures ./node -faults $(FAULTS)
 	$(GO) test -vet=off -count 1 -timeout 0 -run TestTwoBrokenLinks ./node -faults 120
 	$(GO) test -vet=off -count 1 -timeout 0 -run TestMoveSurvivesFaults ./node -move-clusters 30
 
