@@ -273,9 +273,9 @@ func (g *Gossip) SameName(id entity.NodeID) []Peer {
 }
 
 // Ignored returns the number of node announcements that could not be decoded plus the number of
-// messages rejected because the sender lacked the cluster secret.
+// messages rejected because they were malformed or the sender lacked the cluster secret.
 func (g *Gossip) Ignored() uint64 {
-	return g.roster.ignored.Load() + g.logWriter.occurrences(msgUnauthenticated)
+	return g.roster.ignored.Load() + g.logWriter.occurrences(msgUnauthenticated) + g.logWriter.occurrences(msgMalformed)
 }
 
 // Changed returns a channel that receives a value whenever the peers or their metadata may have

@@ -691,6 +691,28 @@ func TestNodeWithWrongSecretCannotJoin(t *testing.T) {
 	})
 }
 
+func TestStalledStreamIsNotRejectedAsUnauthenticated(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		var log logBuffer
+		cfg := config("a~01")
+		cfg.Log = log.logger()
+		a := mustStart(t, host, cfg)
+		for _, silence := range []time.Duration{0, 2 * streamTimeout} {
+			conn, err := host.DialContext(t.Context(), "tcp", a.Addr())
+			if err != nil {
+				t.Fatal(err)
+			}
+			waittest.Pass(silence)
+			conn.Close()
+		}
+		if log.times("gossip rejected") != 0 || a.Ignored() != 0 {
+			t.Error("a timeout was reported as a rejected message")
+		}
+	})
+}
+
 func TestRejoinAtDifferentAddress(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {

@@ -8,18 +8,24 @@ import (
 	"time"
 )
 
-const msgUnauthenticated = "gossip rejected: wrong cluster secret or not a gossip message"
+const (
+	msgUnauthenticated = "gossip rejected: wrong cluster secret"
+	msgMalformed       = "gossip rejected: not a gossip message"
+)
 
 // warnings lists the memberlist log messages that operators should see. They are matched by
-// substring, because memberlist has no message codes. All other messages, including reports of
-// unresponsive nodes, are useful only for debugging gossip.
+// substring, because memberlist has no message codes, and the first match applies. All other
+// messages, and those that map to "", are useful only for debugging gossip. They include timeouts.
 var warnings = []struct{ part, message string }{
-	{"Decrypt packet failed", msgUnauthenticated},
-	{"failed to receive", msgUnauthenticated},
-	{"discarding", msgUnauthenticated}, // memberlist dropped a packet that lacks the Trellis gossip label
-	{"label header", msgUnauthenticated},
-	{"cannot decode label", msgUnauthenticated},
-	{"UDP probes failed", "gossip works only over TCP; UDP may be blocked"},
+	{"no installed keys could decrypt", msgUnauthenticated},
+	{"Decrypt packet failed", msgMalformed},
+	{"remote state is not encrypted", msgMalformed},
+	{`stream with unacceptable label ""`, ""}, // a node's dial can time out before it sends the label
+	{"unacceptable label", msgMalformed},      // the message lacks the Trellis gossip label
+	{"unexpected double", msgMalformed},
+	{"label header cannot be empty", msgMalformed},
+	{"cannot decode label", msgMalformed},
+	{"UDP probes failed", "gossip probe succeeded only over TCP; UDP may be blocked, or a node is short of CPU time"},
 	{"queue full", "gossip messages are arriving faster than they can be processed"},
 	{"Too many pending push/pull", "gossip messages are arriving faster than they can be processed"},
 	{"Error accepting TCP", "failed to accept gossip stream"},
@@ -54,13 +60,16 @@ func (w *logWriter) Write(b []byte) (int, error) {
 	line := string(b)
 	w.log.Debug("memberlist", "line", strings.TrimSpace(line))
 	for _, known := range warnings {
-		if strings.Contains(line, known.part) {
-			if count, shouldLog := w.count(known.message); shouldLog {
-				w.log.Warn(known.message,
-					"times", count, "last", strings.TrimSpace(line))
-			}
+		if !strings.Contains(line, known.part) {
+			continue
+		}
+		if known.message == "" {
 			break
 		}
+		if count, shouldLog := w.count(known.message); shouldLog {
+			w.log.Warn(known.message, "times", count, "last", strings.TrimSpace(line))
+		}
+		break
 	}
 	return len(b), nil
 }
