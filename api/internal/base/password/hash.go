@@ -1,6 +1,7 @@
 package password
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -26,7 +27,7 @@ type Checker struct {
 
 	cost  int
 	slots *fairshare.Queue   // separate from the CPU queue, because a hash cannot yield
-	dummy []byte             // hash of a random password, used to equalize timing for unknown accounts
+	dummy []byte             // hash that matches no password, used to equalize timing for unknown accounts
 	PINs  *throttle.Throttle // separate, so that PINs do not affect the limits for passwords
 }
 
@@ -46,18 +47,18 @@ func New(cfg Config) (*Checker, error) {
 		return nil, fmt.Errorf("bcrypt cost must be between %d and %d (got %d)", bcrypt.MinCost, bcrypt.MaxCost, cfg.BcryptCost)
 	}
 	p := &Checker{
-		cost: cfg.BcryptCost, slots: fairshare.NewQueue(max(1, cfg.PasswordSlots/2)),
+		cost: cfg.BcryptCost, dummy: dummyHash(cfg.BcryptCost), slots: fairshare.NewQueue(max(1, cfg.PasswordSlots/2)),
 		Throttle: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 		PINs:     throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 	}
-	secret, err := Random()
-	if err != nil {
-		return nil, err
-	}
-	if p.dummy, err = bcrypt.GenerateFromPassword([]byte(secret), p.cost); err != nil {
-		return nil, fmt.Errorf("hash password: %w", err)
-	}
 	return p, nil
+}
+
+// dummyHash returns a well-formed bcrypt hash whose salt and digest are zero, so that no password
+// matches it. Computing a real hash would take a second on a node with a tenth of a core.
+func dummyHash(cost int) []byte {
+	const saltLen, digestLen = 22, 31
+	return fmt.Appendf(nil, "$2a$%02d$%s", cost, bytes.Repeat([]byte("."), saltLen+digestLen))
 }
 
 // bcryptInput returns the bytes to pass to bcrypt. Because bcrypt accepts at most 72 bytes, a

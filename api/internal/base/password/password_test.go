@@ -136,3 +136,15 @@ func TestAddressIsLimitedToHalfOfTheSlots(t *testing.T) {
 		}
 	})
 }
+
+// TestDummyHashCostsAsMuchAsARealOne verifies that bcrypt runs, instead of rejecting the format.
+func TestDummyHashCostsAsMuchAsARealOne(t *testing.T) {
+	const want = bcrypt.MinCost + 1
+	hash := dummyHash(want)
+	if cost, err := bcrypt.Cost(hash); err != nil || cost != want {
+		t.Errorf("cost = %d, %v; want %d", cost, err, want)
+	}
+	if err := bcrypt.CompareHashAndPassword(hash, nil); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+		t.Errorf("compare: %v, want a mismatch", err)
+	}
+}
