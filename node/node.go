@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
@@ -338,14 +339,13 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	return nil
 }
 
-// waitUntil calls ok repeatedly until it returns true or ctx is canceled.
+// waitUntil calls ok repeatedly until it returns true or ctx is canceled. It polls less often as the
+// wait continues, to leave the CPU to the elections for which a starting node waits.
 func (n *Node) waitUntil(ctx context.Context, condition string, ok func() bool) error {
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+	const minDelay, maxDelay = 2 * time.Millisecond, 100 * time.Millisecond
+	for start := time.Now(); !ok(); {
+		delay := min(minDelay+time.Since(start)/20, maxDelay)
+		if !backoff.Sleep(ctx, delay) {
 			return fmt.Errorf("wait until %s: %w", condition, context.Cause(ctx))
 		}
 	}
