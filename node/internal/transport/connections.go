@@ -24,6 +24,7 @@ type connections struct {
 		closed bool
 		open   map[*link]struct{}
 		idle   map[raft.ServerAddress]*link // at most one idle connection per peer
+		dials  map[raft.ServerAddress]int   // number of dials in progress
 	}
 }
 
@@ -31,11 +32,27 @@ func newConnections(cfg *Config) *connections {
 	c := &connections{cfg: cfg}
 	c.mu.open = make(map[*link]struct{})
 	c.mu.idle = make(map[raft.ServerAddress]*link)
+	c.mu.dials = make(map[raft.ServerAddress]int)
 	return c
+}
+
+// isConnecting reports whether a peer has no idle connection, but is being dialed.
+func (c *connections) isConnecting(id raft.ServerAddress) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.idle[id] == nil && c.mu.dials[id] > 0
+}
+
+func (c *connections) countDials(id raft.ServerAddress, delta int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.dials[id] += delta
 }
 
 // dial resolves the address of the node with the given ID and connects to it.
 func (c *connections) dial(id raft.ServerAddress) (*link, error) {
+	c.countDials(id, 1)
+	defer c.countDials(id, -1)
 	address := string(id)
 	if c.cfg.Resolve != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), c.cfg.DialTimeout)

@@ -277,6 +277,11 @@ func (t *Transport) RequestPreVote(
 	_ raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
 	t.waitForFastHeartbeats()
+	// A candidate retries sooner than a slow peer completes a handshake. Each retry would otherwise
+	// add a handshake, and slow down the others.
+	if t.conns.isConnecting(target) {
+		return fmt.Errorf("skipped pre-vote request, because a dial of node %s is in progress", target)
+	}
 	return t.call(target, kindPreVote, (*preVoteRequest)(req), (*preVoteResponse)(resp))
 }
 
