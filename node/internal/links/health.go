@@ -17,7 +17,7 @@ import (
 // respond to its calls. This is safe because Raft tolerates the loss of any message.
 
 const (
-	// linkTimeout is the time without a response to any call after which a link has failed.
+	// linkTimeout is the time without a response to any call or handshake after which a link has failed.
 	linkTimeout = 3 * time.Second
 	// linkCheckInterval is the interval at which links are checked and, if necessary, probed.
 	linkCheckInterval = 250 * time.Millisecond
@@ -40,6 +40,10 @@ type linkHealth struct {
 func (h *linkHealth) recordCall()     { h.age.CompareAndSwap(0, 1) }
 func (h *linkHealth) recordResponse() { h.age.Store(0) }
 func (h *linkHealth) hasFailed() bool { return h.age.Load() >= failedAge }
+
+// recordHandshake records that the peer has responded in a handshake. It restarts the timeout
+// instead of stopping it, because the call that dialed has had no response yet.
+func (h *linkHealth) recordHandshake() { h.age.Store(1) }
 
 // delay returns a lower bound of the time for which calls have had no response.
 func (h *linkHealth) delay() time.Duration {

@@ -18,7 +18,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// DialTimeout is the timeout for connecting to another node.
+// DialTimeout is the time for which a call waits for a new connection. A slower handshake continues,
+// and serves a later call.
 const DialTimeout = time.Second
 
 // These constants are the timeouts and concurrency limits for RPCs to another node. An RPC that
@@ -54,8 +55,11 @@ func (l *Link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Clie
 	c := rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
 		conn, err := dial(ctx)
 		l.otherCluster.Store(peer.IsOtherCluster(err))
-		if peer.IsBusy(err) { // The node is overloaded, but reachable.
+		switch {
+		case peer.IsBusy(err): // The node is overloaded, but reachable.
 			l.health.recordResponse()
+		case err == nil, peer.IsSlow(err):
+			l.health.recordHandshake()
 		}
 		return conn, err
 	}, DialTimeout)

@@ -93,7 +93,7 @@ func (n *Network) handleConn(raw net.Conn) {
 // requested stream's listener. On success, a slot in the listener's queue is reserved for the
 // connection.
 func (n *Network) serverHandshake(raw net.Conn) (*streamListener, *conn, error) {
-	end, err := n.trackHandshake(func() { _ = raw.Close() })
+	end, err := n.trackHandshake(&handshake{abort: func() { _ = raw.Close() }})
 	if err != nil {
 		return nil, nil, err
 	}

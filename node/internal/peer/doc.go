@@ -17,6 +17,8 @@
 // secret, the stream is not registered, or the stream's queue is full. Otherwise, both ends run
 // [Config.Verify], and payload data follows.
 //
+// A handshake outlives the call that started it, and the next call resumes it; see [Network.Dial].
+//
 // Operators may supply their own certificates ([TLSFiles]). The derived authority then signs the
 // key of the operator's certificate, which is appended to the chain and also verified. A single
 // handshake thus proves possession of both the secret and the certificate.

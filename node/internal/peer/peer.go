@@ -22,6 +22,7 @@ var (
 	errOtherCluster = errors.New("peer belongs to a different cluster")
 	errNoStream     = errors.New("peer does not serve this stream")
 	errBusy         = errors.New("peer's accept queue for this stream is full")
+	errSlow         = errors.New("handshake is still in progress")
 	errOldBuild     = errors.New("peer runs an older build that does not support TLS; stop and upgrade all nodes")
 )
 
@@ -53,9 +54,9 @@ func (l StreamID) String() string {
 }
 
 const (
-	// defaultHandshakeTimeout is the default timeout for a handshake. It is ample, because a
-	// handshake takes only 1.5 round trips.
-	defaultHandshakeTimeout = 2 * time.Second
+	// defaultHandshakeTimeout is the default timeout for a handshake. It allows for a node that is
+	// short of CPU time. Failure detection does not depend on it; see [Network.Dial].
+	defaultHandshakeTimeout = 10 * time.Second
 	// maxHandshakes is the maximum number of concurrent inbound handshakes.
 	maxHandshakes = 256
 	// maxQueuedDials is the number of handshakes that DialQueued runs concurrently for one address.
@@ -85,7 +86,7 @@ type Config struct {
 	SecondarySecret []byte
 
 	// HandshakeTimeout is the timeout for inbound and outbound handshakes, including TLS. Zero
-	// means two seconds.
+	// means ten seconds.
 	HandshakeTimeout time.Duration
 
 	Sockets Sockets      // nil means the operating system's network
@@ -101,7 +102,7 @@ type Network struct {
 	slots     chan struct{} // semaphore that limits inbound handshakes
 	dialSlots sync.Map      // maps an address to the semaphore of DialQueued, a chan struct{}
 	counts    counts
-	running   sync.WaitGroup // tracks the accept loop and inbound handshakes
+	running   sync.WaitGroup // tracks the accept loop and all handshakes
 	closing   sync.Once
 	closed    chan struct{}
 
@@ -116,6 +117,8 @@ type Network struct {
 // handshake is an inbound or outbound handshake in progress.
 type handshake struct {
 	abort func() // makes the handshake fail promptly; called at most once, with Network.mu held
+
+	outbound *outbound // nil unless a dial can resume the handshake
 }
 
 // Listen listens on addr (HOST:PORT) and starts accepting connections. Connections are rejected
@@ -229,21 +232,22 @@ func (n *Network) unregister(l *streamListener) {
 	}
 }
 
-// trackHandshake registers a handshake so that Close can cancel it by calling abort. It returns
+// trackHandshake registers a handshake so that Close can abort it and wait for it. It returns
 // net.ErrClosed if the network is closed. Otherwise, the caller must call the returned function
 // when the handshake finishes.
-func (n *Network) trackHandshake(abort func()) (untrack func(), err error) {
+func (n *Network) trackHandshake(h *handshake) (untrack func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.mu.closed {
 		return nil, net.ErrClosed
 	}
-	h := &handshake{abort: abort}
+	n.running.Add(1)
 	n.mu.handshakes[h] = struct{}{}
 	return func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		delete(n.mu.handshakes, h)
+		n.running.Done()
 	}, nil
 }
 

@@ -596,3 +596,36 @@ func TestQueuedDialsAreLimitedPerAddress(t *testing.T) {
 		expect(1500*time.Millisecond, 1) // The dial that waited has its full timeout.
 	})
 }
+
+func TestDialResumesAbandonedHandshake(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		host := simtest.NewNetwork(300 * time.Millisecond).Host("127.0.0.1")
+		cfg := config("a")
+		cfg.Sockets = host
+		a, b := start(t, cfg), start(t, cfg)
+		echo(t, b, StreamRPC)
+		// Connecting takes 0.6 s, TLS ends after 1.2 s, and the response arrives after 1.8 s.
+		dial := func(timeout time.Duration) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			return a.Dial(ctx, b.Addr().String(), StreamRPC)
+		}
+		for i, timeout := range []time.Duration{time.Second, 400 * time.Millisecond, 100 * time.Millisecond} {
+			if _, err := dial(timeout); !errors.Is(err, context.DeadlineExceeded) || IsSlow(err) != (i == 1) {
+				t.Fatalf("dial %d: %v", i, err)
+			}
+		}
+		waittest.Pass(time.Second)
+		c, err := dial(time.Millisecond)
+		if err != nil {
+			t.Fatalf("dial after the end of the handshake: %v", err)
+		}
+		defer c.Close()
+
+		dial(time.Second)
+		waittest.Pass(cfg.HandshakeTimeout)
+		if n := a.pendingDials(); n != 0 {
+			t.Errorf("%d handshakes that no dial resumed are still open", n)
+		}
+	})
+}

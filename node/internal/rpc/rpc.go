@@ -343,14 +343,15 @@ type Client struct {
 // NewClient returns a client that uses dial to connect to a node. Call [Client.Close] to release
 // its idle connections.
 func NewClient(dial func(ctx context.Context) (net.Conn, error), dialTimeout time.Duration) *Client {
-	connect := func() (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+	connect := func(timeout time.Duration) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		return dial(ctx)
 	}
-	c := &Client{OnCall: func() {}, OnResponse: func() {}, dial: connect, http: &fasthttp.HostClient{
-		Addr:        "peer",
-		DialTimeout: func(string, time.Duration) (net.Conn, error) { return connect() },
+	c := &Client{OnCall: func() {}, OnResponse: func() {}, dial: func() (net.Conn, error) { return connect(dialTimeout) }, http: &fasthttp.HostClient{
+		Addr: "peer",
+		// A dial ends with its call, because fasthttp would close a connection that arrives later.
+		DialTimeout: func(_ string, remaining time.Duration) (net.Conn, error) { return connect(min(remaining, dialTimeout)) },
 		// The connection limit is high because each application's writes are forwarded over
 		// separate connections.
 		MaxConns:                  4096,
