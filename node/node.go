@@ -339,8 +339,8 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	return nil
 }
 
-// waitUntil calls ok repeatedly until it returns true or ctx is canceled. It polls less often as the
-// wait continues, to leave the CPU to the elections for which a starting node waits.
+// waitUntil calls ok repeatedly until it returns true or ctx is canceled. It polls less often as
+// the wait continues, to leave the CPU to the elections for which a starting node waits.
 func (n *Node) waitUntil(ctx context.Context, condition string, ok func() bool) error {
 	const minDelay, maxDelay = 2 * time.Millisecond, 100 * time.Millisecond
 	for start := time.Now(); !ok(); {

@@ -17,7 +17,7 @@ import (
 // respond to its calls. This is safe because Raft tolerates the loss of any message.
 
 const (
-	// linkTimeout is the time without a response to any call or handshake after which a link has failed.
+	// linkTimeout is the time without a response to a call or handshake after which a link fails.
 	linkTimeout = 3 * time.Second
 	// linkCheckInterval is the interval at which links are checked and, if necessary, probed.
 	linkCheckInterval = 250 * time.Millisecond

@@ -18,8 +18,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// DialTimeout is the time for which a call waits for a new connection. A slower handshake continues,
-// and serves a later call.
+// DialTimeout is the time for which a call waits for a new connection. A slower handshake
+// continues, and serves a later call.
 const DialTimeout = time.Second
 
 // These constants are the timeouts and concurrency limits for RPCs to another node. An RPC that

@@ -51,8 +51,8 @@ func (n *Network) DialQueued(ctx context.Context, addr string, l StreamID, timeo
 // IsBusy reports whether Dial failed only because the stream's accept queue was full.
 func IsBusy(err error) bool { return errors.Is(err, errBusy) }
 
-// IsSlow reports whether Dial's context was done after the peer had authenticated itself, but before
-// the end of the handshake. It is true at most once for a handshake, so it is a sign of life.
+// IsSlow reports whether Dial's context was done after the peer had authenticated itself, but
+// before the end of the handshake. It is true at most once per handshake, so it is a sign of life.
 func IsSlow(err error) bool { return errors.Is(err, errSlow) }
 
 // IsOtherCluster reports whether Dial failed because the peer belongs to another cluster.
