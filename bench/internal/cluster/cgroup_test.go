@@ -13,7 +13,7 @@ func TestCgroupParent(t *testing.T) {
 		{"0::/\n", "/sys/fs/cgroup", 2},
 		{"1:cpu:/\n", "", 0},
 	} {
-		if dir, version := cgroupParent(tc.membership); dir != tc.dir || version != tc.version {
+		if dir, version := cgroupParent(tc.membership, "memory"); dir != tc.dir || version != tc.version {
 			t.Errorf("%+v: got %q and version %d", tc, dir, version)
 		}
 	}

@@ -43,6 +43,7 @@ type Config struct {
 	Network     bool          // whether each node runs in its own network namespace
 	Disks       bool          // whether each node has its own file system
 	MemoryBytes int64         // if not 0, each node runs in its own cgroup with this memory limit
+	CPUs        float64       // if not 0, each node runs in its own cgroup with this CPU quota, in cores
 	Seed        uint64        // seed for simulated packet loss
 }
 
@@ -58,9 +59,9 @@ type node struct {
 	http, peers, gossip string          // listen addresses
 	process             *server.Process // nil if the node is stopped
 	paused              bool
-	disk                *disk  // nil unless the node has its own file system
-	cgroup              string // directory of the node's cgroup; empty if it has none
-	clock               int    // wall clock offset, in seconds
+	disk                *disk    // nil unless the node has its own file system
+	cgroups             []string // directories of the node's cgroups
+	clock               int      // wall clock offset, in seconds
 }
 
 // New allocates the nodes' addresses and creates their network and disks, if configured. It does
@@ -150,8 +151,12 @@ func (c *Cluster) Resize(nodes int) error {
 	case nodes < c.cfg.Nodes || nodes > MaxNodes:
 		return fmt.Errorf("cluster: node count must be between %d and %d (got %d)", c.cfg.Nodes, MaxNodes, nodes)
 	case nodes <= len(c.nodes):
+		var err error
+		for _, n := range c.nodes[nodes:] {
+			err = errors.Join(err, n.removeCgroups())
+		}
 		c.nodes = c.nodes[:nodes]
-		return nil
+		return err
 	}
 	addrs, err := freeAddrs(3 * (nodes - len(c.nodes)))
 	if err != nil {
@@ -262,10 +267,8 @@ func (c *Cluster) Start(i int) error {
 	if err := os.MkdirAll(filepath.Dir(c.LogFile(i)), 0o755); err != nil {
 		return fmt.Errorf("create log directory of node %d: %w", i, err)
 	}
-	if c.cfg.MemoryBytes != 0 && n.cgroup == "" {
-		if err := n.limitMemory(c.cfg.MemoryBytes); err != nil {
-			return errors.Join(fmt.Errorf("create cgroup of node %d: %w", i, err), n.removeCgroup())
-		}
+	if err := n.createCgroups(c.cfg); err != nil {
+		return errors.Join(fmt.Errorf("create cgroup of node %d: %w", i, err), n.removeCgroups())
 	}
 	p, err := server.Launch(c.config(i))
 	if err != nil {
@@ -409,7 +412,7 @@ func (c *Cluster) Check(ctx context.Context, i int) (server.CheckReport, error) 
 func (c *Cluster) Close() error {
 	err := c.KillAll()
 	for _, n := range c.nodes {
-		err = errors.Join(err, n.removeCgroup())
+		err = errors.Join(err, n.removeCgroups())
 	}
 	if c.mesh != nil {
 		err = errors.Join(err, c.mesh.Close())

@@ -63,6 +63,7 @@ func (s *soaker) Flags(f *pflag.FlagSet) {
 	f.DurationVar(&s.think, "think", 6*time.Millisecond, "maximum client delay between operations, which leaves CPU time for the nodes")
 	f.DurationVar(&s.checkTimeout, "decide", 20*time.Second, "time limit of the linearizability checker for each key")
 	f.DurationVar(&s.convergeTimeout, "agree", 30*time.Second, "timeout for the nodes to converge and accept writes after the last fault is healed")
+	f.Float64Var(&s.CPUs, "cpus", 0, "limit each node to this number of cores, and fail if it rejects a peer; implies --single and --faults kill-all (requires root)")
 	f.BoolVar(&s.keepGoing, "keep-going", false, "continue after a schedule fails")
 	f.BoolVar(&s.single, "single", false, "run only single-entity operations, without row-level rules, batches, change feeds or functions")
 	f.IntVar(&s.restores, "restores", 20, fmt.Sprintf("number of random times to restore from the log archive, after every %d schedules and after the last; 0, --single and --clock disable archiving", schedulesPerRound))
@@ -87,6 +88,9 @@ func (s *soaker) Prepare(context.Context) (err error) {
 		return fmt.Errorf("--restores must not be negative (got %d)", s.restores)
 	case s.moveEvery < 0:
 		return fmt.Errorf("--move-every must not be negative (got %d)", s.moveEvery)
+	}
+	if err := s.prepareCPULimit(); err != nil {
+		return err
 	}
 	if s.single {
 		s.moveEvery = 0
@@ -272,7 +276,7 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	}); err != nil {
 		return err
 	}
-	if err := recorder.AwaitAbandoned(ctx); err != nil {
+	if err := errors.Join(s.checkNoRejections(), recorder.AwaitAbandoned(ctx)); err != nil {
 		return err
 	}
 	if err := s.settle(ctx, others); err != nil {

@@ -47,6 +47,7 @@ type TestCluster struct {
 	Clock       bool          // whether the nodes have an adjustable wall clock
 	TLS         bool          // whether Args enable TLS
 	MemoryMB    int64         // memory limit of each node's cgroup, in MiB; 0 for none
+	CPUs        float64       // CPU quota of each node's cgroup, in cores; 0 for none
 	VerifyEvery time.Duration // verify-every of the nodes; 0 keeps their default
 
 	Out       io.Writer        // receives the command's report
@@ -203,7 +204,7 @@ func (b *TestCluster) Config() cluster.Config {
 		env = append([]string{"TRELLIS_VERIFY_EVERY=" + b.VerifyEvery.String()}, env...)
 	}
 	return cluster.Config{Nodes: b.Nodes, Growing: b.Growing, Binary: b.Binary, Dir: b.Dir(), Superuser: b.Superuser, Password: b.Password,
-		Secret: b.Secret(), Args: b.Args, TLS: b.TLS, Env: env, Ready: b.Ready, Network: b.Netns, Disks: b.Disks, MemoryBytes: b.MemoryMB << 20, Seed: b.Seed}
+		Secret: b.Secret(), Args: b.Args, TLS: b.TLS, Env: env, Ready: b.Ready, Network: b.Netns, Disks: b.Disks, MemoryBytes: b.MemoryMB << 20, CPUs: b.CPUs, Seed: b.Seed}
 }
 
 // Secret returns the cluster secret. It is derived from the password, so that a later run can reuse
