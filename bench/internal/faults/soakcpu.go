@@ -25,7 +25,7 @@ func (s *soaker) prepareCPULimit() error {
 		return errors.New("--cpus cannot be combined with --faults")
 	}
 	s.only = []string{"kill-all"}
-	s.single = true // Compiling the engine for functions would exceed the clients' timeouts.
+	s.single = true // Otherwise, compiling the engine for functions would dominate the run.
 	return nil
 }
 
