@@ -18,7 +18,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// DialTimeout is the timeout for connecting to another node.
+// DialTimeout is the time for which a call waits for a new connection. A slower handshake
+// continues, and serves a later call.
 const DialTimeout = time.Second
 
 // These constants are the timeouts and concurrency limits for RPCs to another node. An RPC that
@@ -56,8 +57,11 @@ func (l *Link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Clie
 		if err == nil || peer.IsOtherCluster(err) {
 			l.otherCluster.Store(err != nil)
 		}
-		if peer.IsBusy(err) { // The node is overloaded, but reachable.
+		switch {
+		case peer.IsBusy(err): // The node is overloaded, but reachable.
 			l.health.recordResponse()
+		case err == nil, peer.IsSlow(err):
+			l.health.recordHandshake()
 		}
 		return conn, err
 	}, DialTimeout)
