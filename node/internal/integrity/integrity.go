@@ -10,8 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -35,8 +33,6 @@ type Host interface {
 	Replica(p entity.Partition) *replica.Replica
 	// LocalReplica is like Replica, but also returns a failed replica.
 	LocalReplica(p entity.Partition) *replica.Replica
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
 	// Verifications returns the local copies of the verification records.
 	Verifications() (map[entity.Partition]entity.Verification, error)
 	// Status collects the reports of all members.
@@ -112,29 +108,9 @@ func (g *Guard) stopCorrupt(ctx context.Context) error {
 	for _, r := range affected {
 		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(g.host.Replicas(), isNeeded)) {
 			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseCorrupt, Error: corrupt[p]}))
-		} else if r.IsLeader() {
-			g.handOverCorrupt(ctx, &s, r)
 		}
 	}
 	return err
-}
-
-// handOverCorrupt transfers leadership to an intact voter if a live replica lags, because a corrupt
-// leader cannot send a snapshot.
-func (g *Guard) handOverCorrupt(ctx context.Context, s *verifier.Status, leader *replica.Replica) {
-	_, healthy := s.HealthyReplicas(leader.Partition())
-	var intact raft.ServerID
-	lagging := false
-	for _, server := range leader.Servers() {
-		if other, _ := entity.ParseServerID(string(server.ID)); !healthy[string(server.ID)].Ready {
-			lagging = lagging || other.Node != g.host.ID() && g.host.Alive(other.Node)
-		} else if server.Suffrage == raft.Voter {
-			intact = server.ID
-		}
-	}
-	if lagging && intact != "" {
-		leader.TransferLeadershipTo(ctx, intact)
-	}
 }
 
 // hasMajorityWithout reports whether a majority of the voters of partition p are healthy and not
