@@ -120,7 +120,7 @@ func TestRepairReconcilesResidences(t *testing.T) {
 		f.mustApply(app, newItem(1, `{}`))
 		route := tables.Route{Partition: tc.move.To, Attempt: 4}
 		tc.move.Attempt = 4
-		if err := ReconcileResidences(f.machine.cfg.State, here, Locations{map[entity.AppID]tables.Route{app: route}, map[entity.AppID]entity.Move{app: tc.move}}); err != nil {
+		if err := ReconcileResidences(f.machine.cfg.State, here, Locations{map[entity.AppID]tables.Route{app: route}, map[entity.AppID]entity.Move{app: tc.move}, map[entity.AppID]bool{app: true}}); err != nil {
 			t.Fatal(err)
 		}
 		r, _, _ := tables.Residences.Get(f.view(), app)

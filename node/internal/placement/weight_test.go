@@ -19,12 +19,12 @@ func TestWeights(t *testing.T) {
 		one, two Load
 		want     [2]Weight
 	}{
-		"idle and small": {Load{gib / 2, 0.03}, Load{gib / 4, 0.01}, [2]Weight{0, 0}},
-		"large":          {Load{3 * gib, 0.01}, Load{gib, 0.03}, [2]Weight{750_000, 250_000}},
-		"busy":           {Load{gib / 2, 0.125}, Load{0, 0.375}, [2]Weight{250_000, 750_000}},
-		"large and busy": {Load{3 * gib, 0.5}, Load{gib, 0.5}, [2]Weight{1_250_000, 750_000}},
+		"idle and small": {Load{Bytes: gib / 2, Apply: 0.03}, Load{Bytes: gib / 4, Apply: 0.01}, [2]Weight{0, 0}},
+		"large":          {Load{Bytes: 3 * gib, Apply: 0.01}, Load{Bytes: gib, Apply: 0.03}, [2]Weight{750_000, 250_000}},
+		"busy":           {Load{Bytes: gib / 2, Apply: 0.125}, Load{Bytes: 0, Apply: 0.375}, [2]Weight{250_000, 750_000}},
+		"large and busy": {Load{Bytes: 3 * gib, Apply: 0.5}, Load{Bytes: gib, Apply: 0.5}, [2]Weight{1_250_000, 750_000}},
 	} {
-		got := Weights(map[entity.Partition]Load{0: {10 * gib, 1}, 1: tc.one, 2: tc.two}, gib)
+		got := Weights(map[entity.Partition]Load{0: {Bytes: 10 * gib, Apply: 1}, 1: tc.one, 2: tc.two}, gib)
 		if want := (map[entity.Partition]Weight{1: tc.want[0], 2: tc.want[1]}); !maps.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", name, got, want)
 		}

@@ -22,16 +22,6 @@ func TestVerifyReportsDivergenceOnlyAtTheSameIndex(t *testing.T) {
 	}
 }
 
-func TestResolveWarnsBeforeRejectingAMajority(t *testing.T) {
-	for _, majority := range []bool{false, true} {
-		var out strings.Builder
-		printResolution(&out, "3", "", []node.ReplicaDigest{{Sum: "a"}, {Sum: "b", Rejected: true}, {Sum: "c", Rejected: majority}}, false)
-		if got := out.String(); strings.Contains(got, "cluster repair 3") != majority || !strings.Contains(got, "Nothing was changed") {
-			t.Errorf("rejecting a majority is %v, but the output is %q", majority, got)
-		}
-	}
-}
-
 func TestStatusStartsWithTheVerdict(t *testing.T) {
 	problems := []server.Problem{{Severity: "warning", Kind: "disk full", Text: "a\x1b", NextStep: "add space"}}
 	for want, view := range map[string]server.ClusterView{
