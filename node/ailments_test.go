@@ -176,6 +176,7 @@ func (c *campaign) loseMajority() {
 	lost := slices.DeleteFunc(c.rng.Perm(len(c.nodes)), func(i int) bool { return i == survivor })[:len(c.nodes)/2+1]
 	c.t.Logf("%s: fault \"loss of the majority\"; victims %v, hosts %v", time.Now().Format("15:04:05.000"), lost, hosts)
 	c.injected++
+	c.must(c.nodes[survivor].FlushRegistry()) // A server does this before it first becomes ready.
 	waittest.Until(c.t, "the survivor has all entries", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *node.Node) bool {
 			isAhead := func(p entity.Partition) bool { return n.Raft(p).LastIndex() > c.nodes[survivor].Raft(p).LastIndex() }
