@@ -42,8 +42,8 @@ type health struct {
 // Zero means that the node does not have the problem.
 func (h health) problems(p entity.Partition) []float64 {
 	return []float64{
-		toFloat(h.WrongClock), float64(h.MinTier()), toFloat(slices.Contains(h.Corrupt, p)),
-		toFloat(h.Suspended), toFloat(h.SlowDisk), float64(h.brokenLinks),
+		toFloat(h.WrongClock), toFloat(slices.Contains(h.Corrupt, p)), toFloat(h.Suspended),
+		float64(h.MinTier()), toFloat(h.SlowDisk), float64(h.brokenLinks),
 	}
 }
 
@@ -58,8 +58,17 @@ func (n *Node) health() health {
 	return health{
 		DiskSpace: n.DiskSpace(), Corrupt: slices.Collect(maps.Keys(n.store.Corrupt())),
 		WrongClock: n.clock.Check() != nil, Suspended: n.Suspended(),
-		DiskLatency: n.store.DiskLatency(), SlowDisk: n.slowDisk.Load(),
+		DiskLatency: n.diskLatency(), SlowDisk: n.slowDisk.Load(),
 	}
+}
+
+// diskLatency returns the typical duration of a recent sync. It returns 0 on a node without peers,
+// which does not repeat the measurement.
+func (n *Node) diskLatency() time.Duration {
+	if system := n.hosted(entity.System); system == nil || system.Standalone() {
+		return 0
+	}
+	return n.store.DiskLatency()
 }
 
 // candidateHealth returns a node's health, including the problems that have not lasted yet. It
@@ -70,6 +79,7 @@ func (n *Node) candidateHealth(id entity.NodeID) (health, bool) {
 	if id == n.ID() {
 		h, known = n.health(), true
 	}
+	h.WrongClock = h.WrongClock || n.clock.IsPeerWrong(id) // Release 0.3.1 reports only its time.
 	h.SlowDisk = h.SlowDisk || h.DiskLatency >= slowLatency
 	_, h.brokenLinks = n.links.BrokenLinks(id)
 	return h, known
@@ -159,7 +169,7 @@ func (n *Node) watchHealth(ctx context.Context) {
 // judgeDisk updates n.slowDisk after a poll. It takes and returns a score, which is the number of
 // fast polls that are needed to forget the slow ones.
 func (n *Node) judgeDisk(score int) int {
-	latency, wasSlow := n.store.DiskLatency(), n.slowDisk.Load()
+	latency, wasSlow := n.diskLatency(), n.slowDisk.Load()
 	switch {
 	case wasSlow && latency >= slowLatency/2:
 		return recoveryPolls

@@ -30,6 +30,10 @@ const (
 	fencedOff    DiskFault = "removed"       // the system partition was repaired without it
 )
 
+// RepairedSeparately describes a running node that has not rejected its data directory, because it
+// and the reporting node have each removed the other in a repair.
+const RepairedSeparately DiskFault = "repaired_separately"
+
 // diskFaultCodes lists the faults by their number in a handshake. Release 0.3 sends only 0 and 1.
 var diskFaultCodes = []DiskFault{"", RolledBack, Corrupt, OtherCluster, fencedOff}
 
@@ -170,7 +174,7 @@ func (n *Node) awaitFormerCluster(ctx context.Context) {
 	}
 }
 
-// diskFaults returns the rejections of the current members that this node has observed.
+// diskFaults returns the rejections of other nodes that this node has observed.
 func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
 	faults := map[entity.NodeID]DiskFault{}
 	members, _, _ := n.readMembers() // Other readers of the system partition report the error.
@@ -180,7 +184,7 @@ func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
 		if n.links.ReachedOtherCluster(m.ID) {
 			f = cmp.Or(f, OtherCluster)
 		}
-		if f != "" && m.State != entity.Removed {
+		if f != "" && m.State != entity.Removed || f == RepairedSeparately && n.alive(m.ID) {
 			faults[m.ID] = f
 		}
 	}

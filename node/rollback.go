@@ -82,7 +82,7 @@ func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 		}
 		return fmt.Errorf("node %s has rejected its data directory", id)
 	case remote.Receiver == fenceGeneration && seen == fenceGeneration:
-		if _, known := n.rejections.peers.Swap(id, fencedOff); !known {
+		if _, known := n.rejections.peers.Swap(id, RepairedSeparately); !known {
 			n.log.Error("another part of this cluster was repaired separately; stop the nodes of one part", "node", id)
 		}
 		return fmt.Errorf("node %s was repaired separately", id)

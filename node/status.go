@@ -79,7 +79,7 @@ func (n *Node) Report() Report {
 		Corrupt:     n.store.Corrupt(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),
-		DiskLatency: n.store.DiskLatency(),
+		DiskLatency: n.diskLatency(),
 		SlowDisk:    n.slowDisk.Load(),
 	}
 	if notServing != nil {

@@ -215,6 +215,21 @@ func TestRepairStopsAMajorityThatHasRemovedTheSurvivor(t *testing.T) {
 	})
 }
 
+func TestSeparateRepairsAreReported(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, _ := startWithApp(t, 2, nil)
+		c.network.Cut(simtest.Isolation(c.machines[0].ip)...)
+		waittest.Pass(17 * time.Second)
+		mustRepairPartition(t, c.nodes[0], 0, losing(1))
+		mustRepairPartition(t, c.nodes[1], 0, losing(0))
+		c.stop(1)
+		c.network.Heal()
+		c.mustLaunch(1)
+		c.waitForDiskFault(0, c.nodes[1].ID(), node.RepairedSeparately)
+	})
+}
+
 func TestRepairDoesNotKeepALaggingReplica(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {

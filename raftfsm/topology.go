@@ -84,13 +84,16 @@ func RepairSystem(state *storage.State, placement entity.Placement, lost []entit
 		return err
 	}
 	for _, a := range activations {
-		if !l.Exists[a.App] || a.Attempt <= l.Routes[a.App].Attempt {
+		// An activation whose attempt has a recorded result is no news, and may have been rejected.
+		m, recorded := l.Moves[a.App]
+		hasResult := m.Attempt > a.Attempt || m.Attempt == a.Attempt && m.State != entity.MoveCopying
+		if hasResult || !l.Exists[a.App] || a.Attempt <= l.Routes[a.App].Attempt {
 			continue
 		}
 		l.Routes[a.App] = tables.Route{Attempt: a.Attempt}
-		if m, recorded := l.Moves[a.App]; recorded && !m.IsFinished() {
+		if recorded && !m.IsFinished() {
 			m.State, m.Attempt, m.Sequence, m.Index = entity.MoveMoved, a.Attempt, a.Sequence, a.Index
-			if m.To != a.To { // The whole record of a later move was lost.
+			if m.To != a.To || a.Sequence == 0 { // The record of a later move was lost, so this one has ended.
 				m.State = entity.MoveDone
 			}
 			tables.Moves.Put(r.m.tx.Unmetered, m.ID, m)

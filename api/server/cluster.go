@@ -255,7 +255,7 @@ type NodeView struct {
 	SchedulingDelay float64 `json:"schedulingDelayMs,omitempty" doc:"99th percentile of the time for which work has recently waited for a CPU"`
 
 	DownSince int64          `json:"downSince,omitempty" doc:"start of the node's current outage, in milliseconds since the Unix epoch"`
-	DiskFault node.DiskFault `json:"diskFault,omitempty" enum:"rolled_back,corrupt,other_cluster,removed" doc:"reason why the node has rejected its data directory"`
+	DiskFault node.DiskFault `json:"diskFault,omitempty" enum:"rolled_back,corrupt,other_cluster,removed,repaired_separately" doc:"reason why the node cannot run on its data directory"`
 }
 
 // PartitionView describes a partition in a [ClusterView].
@@ -294,6 +294,8 @@ type ReplicaView struct {
 	Failure  *node.Failure `json:"failure,omitempty" doc:"reason why a failed replica has stopped"`
 	Corrupt  string        `json:"corrupt,omitempty" doc:"error from reading a corrupt file of the replica"`
 	Rejected bool          `json:"rejected,omitempty" doc:"whether verification has rejected the state of the replica"`
+
+	isNonvoter bool // also set for a missing replica
 }
 
 func (s *Server) showCluster(c *route.Call) (*wire.Response, error) {
@@ -339,8 +341,9 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 			ID: string(m.ID), Name: m.ID.Name(), State: m.State.String(), Alive: m.Alive, Zone: m.Zone, Version: m.Version,
 			ClusterAddr: m.ClusterAddr, GossipAddr: m.GossipAddr, HTTPAddr: m.HTTPAddr, Protocol: m.Protocol, Joined: m.Joined,
 		}
+		nv.DiskFault = diskFaultOf(s, &m)
 		if m.State != entity.Removed {
-			nv.DownSince, nv.DiskFault = m.DownSince, diskFaultOf(s, &m)
+			nv.DownSince = m.DownSince
 		}
 		if m.Report == nil && m.State != entity.Removed {
 			v.Missing = append(v.Missing, nv.ID)
@@ -444,7 +447,7 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 				v.Leader, commit = string(m.ID), p.Commit
 			}
 			_, wanted := placement.Replica(m.ID)
-			v.Replicas = append(v.Replicas, ReplicaView{Node: string(m.ID), Role: p.Role, Wanted: wanted, Failure: p.Failure, SlowApply: p.SlowApply})
+			v.Replicas = append(v.Replicas, ReplicaView{Node: string(m.ID), Role: p.Role, Wanted: wanted, isNonvoter: p.Role == "nonvoter", Failure: p.Failure, SlowApply: p.SlowApply})
 			added := &v.Replicas[len(v.Replicas)-1]
 			added.Corrupt, added.Rejected = m.Report.Corrupt[p.Partition], slices.Contains(verification.Rejected, p.Server)
 			if p.Failure == nil {
@@ -455,7 +458,7 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 	}
 	for _, r := range placement.Replicas {
 		if !reported[r.Node] {
-			v.Replicas = append(v.Replicas, ReplicaView{Node: string(r.Node), Role: "missing", Wanted: true, Rejected: slices.Contains(verification.Rejected, r.ServerID())})
+			v.Replicas = append(v.Replicas, ReplicaView{Node: string(r.Node), Role: "missing", Wanted: true, isNonvoter: !r.Voter, Rejected: slices.Contains(verification.Rejected, r.ServerID())})
 		}
 	}
 	for i, through := range held {

@@ -173,13 +173,19 @@ func (d *diagnosis) rejection(n *NodeView) string {
 }
 
 func (d *diagnosis) checkMissingNodes() {
+	for _, n := range d.view.Nodes {
+		if n.DiskFault == node.RepairedSeparately {
+			d.add(critical, "split cluster", "removed node "+n.ID+" belongs to a part of this cluster that was repaired separately, and accepts its own writes",
+				"stop the nodes of one part; to read their data, see docs/operations/runbooks/replace-a-data-directory.md")
+		}
+	}
 	var down, unresponsive []string
 	for _, n := range d.members {
 		name := d.name(n.ID)
 		switch reason := d.rejection(&n); {
 		case reason != "":
 			d.add(warning, "rejected disk", fmt.Sprintf("the data directory of %s is rejected (%s)", name, reason),
-				"start the node with an empty data directory and --join; see docs/operations/runbooks/replace-a-data-directory.md")
+				"keep the directory, and follow docs/operations/runbooks/replace-a-data-directory.md to let the node rejoin with an empty one")
 		case !slices.Contains(d.view.Missing, n.ID):
 		case n.Alive:
 			unresponsive = append(unresponsive, name)
@@ -263,15 +269,16 @@ func (d *diagnosis) checkLinks() {
 func (d *diagnosis) checkAvailability(p *PartitionView) {
 	var missing, failed, full, voters int
 	for _, r := range p.Replicas {
-		if r.Role != "nonvoter" {
-			voters++
+		if r.isNonvoter {
+			continue
 		}
+		voters++
 		switch {
 		case slices.Contains(d.view.Missing, r.Node):
 			missing++
 		case r.Failure != nil:
 			failed++
-		case r.Role != "nonvoter" && slices.ContainsFunc(d.members, func(n NodeView) bool { return n.ID == r.Node && n.DiskFull }):
+		case slices.ContainsFunc(d.members, func(n NodeView) bool { return n.ID == r.Node && n.DiskFull }):
 			full++
 		}
 	}

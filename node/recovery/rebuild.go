@@ -106,9 +106,14 @@ func Activations(store *storage.Store, p entity.Partition) (list []entity.Activa
 	view := store.State().View(p)
 	applied, err := view.Applied()
 	err = errors.Join(err, tables.Each(view, tables.Residences, func(app entity.AppID, r entity.Residence) {
-		if r.IsActive() && r.Activated != 0 {
-			list = append(list, entity.Activation{App: app, To: p, Attempt: r.Activated, Sequence: r.Sequence, Index: r.Index + r.Offset})
+		if r.Activated == 0 || !r.IsActive() && r.State != entity.ResidenceFenced {
+			return
 		}
+		a := entity.Activation{App: app, To: p, Attempt: r.Activated}
+		if r.Attempt == r.Activated {
+			a.Sequence, a.Index = r.Sequence, r.Index+r.Offset
+		}
+		list = append(list, a)
 	}), view.Close())
 	log, openErr := raftlog.Open(store, p)
 	if err := errors.Join(err, openErr); err != nil {

@@ -88,7 +88,7 @@ func (m *Move) Fields(c *record.Codec) {
 func (m *Move) IsFinished() bool { return m.State >= MoveDone }
 
 // Activation describes the end of a move as the target partition has recorded it. Its fields are
-// those of the [Move].
+// those of the [Move]. Sequence and Index are 0 if a later move has fenced the copy.
 type Activation struct {
 	App      AppID     `json:"app"`
 	To       Partition `json:"to"`

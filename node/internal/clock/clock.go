@@ -226,6 +226,13 @@ func (m *Monitor) Check() error {
 	return nil
 }
 
+// IsPeerWrong reports whether a peer is known to disagree with a majority.
+func (m *Monitor) IsPeerWrong(id entity.NodeID) bool {
+	peers, local := *m.peers.Load(), m.origin()
+	_, found := peers.majority(local)
+	return found && !peers[id].origin.IsZero() && !peers.agreeWith(peers[id].origin, local)
+}
+
 // Jump returns the time to which this node's clock has recently jumped ahead, or the zero time
 // if it has not. While it is not zero, work that became due before that time and that cannot be
 // undone must wait. A caller must read the clock before it calls Jump, not afterward.

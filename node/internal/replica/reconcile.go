@@ -78,7 +78,8 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 		change = r.raft.RemoveServer(id, future.Index(), ChangeTimeout)
 	case placement.Transfer:
 		target, _ := entity.ParseServerID(step.Server)
-		_, wanted := want.Replica(r.cfg.Replica.Node)
+		planned, _ := want.Replica(r.cfg.Replica.Node)
+		wanted := planned.Voter
 		if wanted && !r.mayYieldTo(ctx, target) {
 			return nil
 		}
