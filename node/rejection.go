@@ -53,7 +53,7 @@ type rejection struct {
 }
 
 func newRejection(f DiskFault, format string, args ...any) *rejection {
-	return &rejection{f, fault.New(fault.Corrupt, format, args...)}
+	return &rejection{f, fmt.Errorf(format, args...)}
 }
 
 func (r *rejection) Error() string {
@@ -61,7 +61,10 @@ func (r *rejection) Error() string {
 		"as docs/operations/runbooks/replace-a-data-directory.md describes", r.fault, r.cause)
 }
 
-func (r *rejection) Unwrap() error { return r.cause }
+// Unwrap gives every rejection the code Corrupt.
+func (r *rejection) Unwrap() error {
+	return fault.Wrap(r.cause, fault.Corrupt, "data directory is rejected")
+}
 
 // Is lets callers treat a fenced node like any other that was removed.
 func (r *rejection) Is(target error) bool {

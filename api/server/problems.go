@@ -37,8 +37,9 @@ const (
 	seeRepair = "see docs/operations/runbooks/repair-a-partition.md"
 	seeClocks = "see docs/operations/troubleshooting.md#wrong-clocks"
 
-	// partitionPlaceholder is replaced with the first partition of a problem in its next step.
-	partitionPlaceholder = "{partition}"
+	// These are replaced in a next step with the first partition of its problem, and with all of them.
+	partitionPlaceholder  = "{partition}"
+	partitionsPlaceholder = "{partitions}"
 
 	// clockDriftMillis is far above the error of the measurement, and far below entity.MaxClockSkew.
 	clockDriftMillis = 5000
@@ -85,6 +86,7 @@ func (v *ClusterView) diagnose(now time.Time, hasSpareKey bool) {
 		if p := &d.problems[i]; len(p.Partitions) > 0 {
 			p.Text = formatPartitions(p.Partitions) + " " + p.Text
 			p.NextStep = strings.ReplaceAll(p.NextStep, partitionPlaceholder, fmt.Sprint(p.Partitions[0]))
+			p.NextStep = strings.ReplaceAll(p.NextStep, partitionsPlaceholder, strings.Trim(fmt.Sprint(p.Partitions), "[]"))
 		}
 	}
 	order := []string{critical, warning, advice, note}
@@ -232,8 +234,12 @@ func (d *diagnosis) checkNodes() {
 		if n.NotReady != "" && (n.ClockProblem == "" || n.clocksDisagree) && d.rejection(&n) == "" && d.view.Partitions[entity.System].Leader != "" {
 			notReady[n.NotReady] = append(notReady[n.NotReady], name)
 		}
-		if n.State == entity.Draining.String() {
-			d.add(note, "draining", name+" is giving up its replicas", fmt.Sprintf(`when it has only partition 0, run "trellis cluster remove %s"`, name))
+		switch {
+		case n.State != entity.Draining.String():
+		case n.Replicas > 1:
+			d.add(note, "draining", name+" is giving up its replicas", "wait until it is drained")
+		default:
+			d.add(note, "drained", name+" has only partition 0", fmt.Sprintf(`run "trellis cluster remove %s"`, name))
 		}
 	}
 	if len(slow) > 0 {
@@ -267,8 +273,10 @@ func (d *diagnosis) checkLinks() {
 
 // checkAvailability reports why partition p cannot serve requests, if it cannot.
 func (d *diagnosis) checkAvailability(p *PartitionView) {
-	var missing, failed, full, voters int
+	var missing, removed, failed, full, voters int
+	hasData := false
 	for _, r := range p.Replicas {
+		hasData = hasData || r.Applied != nil && *r.Applied > 0 && r.Corrupt == "" || r.Failure != nil && !r.Failure.HasBadData()
 		if r.isNonvoter {
 			continue
 		}
@@ -276,25 +284,35 @@ func (d *diagnosis) checkAvailability(p *PartitionView) {
 		switch {
 		case slices.Contains(d.view.Missing, r.Node):
 			missing++
+		case !slices.ContainsFunc(d.members, func(n NodeView) bool { return n.ID == r.Node }):
+			removed++
 		case r.Failure != nil:
 			failed++
 		case slices.ContainsFunc(d.members, func(n NodeView) bool { return n.ID == r.Node && n.DiskFull }):
 			full++
 		}
 	}
-	const repair = `run "trellis cluster repair ` + partitionPlaceholder + `", which only prints a plan, and continue with any other partition in the listed order; ` + seeRepair
+	repair := `run "trellis cluster repair ` + partitionsPlaceholder + `", which only prints a plan; ` + seeRepair
+	if d.view.Partitions[entity.System].Leader == "" {
+		repair = `run "trellis cluster repair 0", which only prints a plan, and then this command again; ` + seeRepair
+	}
 	switch {
 	case p.Repairing:
 		d.addFor(p, critical, "repair in progress", "will be available when the repair has finished", "wait; if it does not finish, "+seeRepair)
-	case p.Leader != "" && full > 0 && 2*(voters-missing-failed-full) <= voters:
+	case p.Leader != "" && full > 0 && 2*(voters-missing-removed-failed-full) <= voters:
 		d.addFor(p, critical, "writes rejected", "cannot accept most writes, because no majority has disk space", "see docs/operations/runbooks/disk-is-full.md")
 	case p.Pending && failed == 0:
 		d.addFor(p, note, "pending", "cannot receive applications without a first leader and, if logs are archived, a timeline", "if this lasts, see docs/operations/scale-out.md#add-partitions")
 	case p.Leader != "":
 	case missing > 0:
 		d.addFor(p, critical, "no leader", "cannot serve requests, because nodes are missing", "start the missing nodes; if they are lost, "+repair)
+	case !hasData && removed+failed > 0:
+		d.addFor(p, critical, "no leader", "cannot serve requests, because no usable replica was found",
+			`for each, run "trellis restore --partition `+partitionPlaceholder+` --from STORE" with the value of backup-to, which only prints a plan; `+seeRepair)
 	case failed > 0:
 		d.addFor(p, critical, "no leader", "cannot serve requests, because replicas have failed", repair)
+	case removed > 0:
+		d.addFor(p, critical, "no leader", "cannot serve requests, because nodes with replicas were removed", repair)
 	default:
 		d.addFor(p, critical, "no leader", "cannot serve requests, although all nodes with replicas respond",
 			"wait a few seconds for an election, and fix any problem with links, disks or CPU time; if that does not help, "+seeRepair)
@@ -345,7 +363,7 @@ func (d *diagnosis) checkRedundancy() {
 				"stop no node until this ends; if the lag does not shrink, check the free disk space and the log of the replica's node")
 		}
 	}
-	const addNodes = "add nodes until there are three; see docs/operations/nodes.md#add-a-node"
+	const addNodes = "add nodes until there are at least three; see docs/operations/nodes.md#add-a-node"
 	switch {
 	case len(d.members) < 3 && len(names) >= 3:
 		d.add(warning, "too few nodes", "nodes have been removed, so the failure of any node now stops the cluster", addNodes)
@@ -376,7 +394,7 @@ func (d *diagnosis) checkCPU() {
 	}
 	if len(delays) > 0 {
 		d.add(severity, "short of CPU time", "work often waits for a CPU ("+formatList(delays)+"), which slows down requests, elections and recovery",
-			"raise the CPU limit, or reduce the load; a restart does not help; see docs/operations/runbooks/tenant-overloads-the-cluster.md")
+			"give each node at least one core, or reduce the load; a restart does not help; see docs/limits.md#cpu-time and docs/operations/runbooks/tenant-overloads-the-cluster.md")
 	}
 }
 

@@ -288,7 +288,7 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) (list, lost []s
 			verdict = "Not every replica reports that failure, so they may have been acknowledged."
 		}
 		list = append(list, fmt.Sprintf("Log entry %d and any later ones (the log ends at %d), if it fails again. %s", failed, source.LastIndex, verdict))
-	} else if source.Applied < source.LastIndex && s.placement.Partition != entity.System {
+	} else if source.Applied < source.LastIndex && s.placement.Partition != entity.System && s.opts.Keep == "" {
 		list = append(list, fmt.Sprintf("If a log entry from %d to %d cannot be applied, that entry and all later ones. No replica reports such a failure.", source.Applied+1, source.LastIndex))
 	}
 	return list, lost

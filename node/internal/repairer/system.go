@@ -87,7 +87,7 @@ func (rp *Repairer) activations() (all []entity.Activation, err error) {
 // describeSystemRepair explains what a loss in the system partition means, and what the removal of
 // the lost nodes does to the application partitions.
 func (s *survey) describeSystemRepair(plan *RepairPlan) {
-	if len(plan.Losses) > 0 {
+	if len(plan.ahead) > 0 {
 		plan.Losses[0] += " This partition stores organizations, administrators, their credentials and the list of applications. An application whose creation is lost also loses its data."
 	}
 	var needRepair []string
@@ -101,7 +101,7 @@ func (s *survey) describeSystemRepair(plan *RepairPlan) {
 		switch {
 		case survivors == 0:
 			names := cmp.Or(strings.Join(s.applications[pl.Partition], ", "), "none")
-			plan.Losses = append(plan.Losses, fmt.Sprintf("Partition %d, which has no replica on the remaining nodes. Its applications: %s.", pl.Partition, names))
+			plan.Losses = append(plan.Losses, fmt.Sprintf("Partition %d, unless you restore it from a backup, because the remaining nodes have no replica of it. Its applications: %s.", pl.Partition, names))
 			plan.NextSteps = append(plan.NextSteps, fmt.Sprintf("trellis restore --partition %d --from STORE", pl.Partition))
 		case 2*survivors <= len(pl.Replicas):
 			needRepair = append(needRepair, fmt.Sprint(pl.Partition))

@@ -136,6 +136,10 @@ func (r *Replica) Fail(f Failure) error {
 
 func (r *Replica) logFailure() {
 	f := r.Failure()
+	if f.Cause == CauseRepair {
+		r.log.Warn("replica stopped", "cause", f.Cause)
+		return
+	}
 	r.log.Error("replica stopped", "cause", f.Cause, "index", f.Index, "app", f.Application, "command", f.Command, "error", f.Error)
 }
 

@@ -91,7 +91,10 @@ func (o *clusterCommand) runPlan(w io.Writer, accept bool, request func(accept b
 	if !accept {
 		printList(w, "The other partitions then need these commands:", plan.NextSteps)
 		printList(w, "The plan cannot be carried out yet:", plan.Obstacles)
-		fmt.Fprintln(w, "Nothing was changed. To carry out the plan, add --accept-data-loss.")
+		fmt.Fprintln(w, "Nothing was changed.")
+		if len(plan.Obstacles) == 0 {
+			fmt.Fprintln(w, "To carry out the plan, add --accept-data-loss.")
+		}
 		return nil
 	}
 	done, err := request(true)

@@ -81,7 +81,7 @@ func (r *partitionRestore) run(ctx context.Context, isFile bool, out, stderr io.
 				return fmt.Errorf("restore partition %d from %s: %w", r.partition, r.source.from, err)
 			}
 			if len(plan.Losses) > 0 {
-				plan.Losses[0] = fmt.Sprintf("All writes after %s, including revocations and password changes. "+
+				plan.Losses[0] = fmt.Sprintf("All writes after %s, if there were any, including revocations and password changes. "+
 					"Applications that were created in the partition or moved to it later become empty.", backup.FormatTime(at))
 			}
 		}
