@@ -60,6 +60,11 @@ func TestDiagnosis(t *testing.T) {
 				v.Partitions[p].Leader = ""
 			}
 		}, []string{"unavailable", `critical no leader: partitions 0 to 2, 4 and 5 …start the missing nodes…"trellis cluster repair 0"`, "warning missing nodes…n2 and n3"}},
+		{"majority removed", func(v *ClusterView) {
+			v.Nodes[1].State, v.Nodes[2].State, v.Nodes[2].DiskFault = "removed", "removed", node.RepairedSeparately
+			v.Partitions[1].Leader, v.Partitions[2].Leader, v.Partitions[3].Leader = "", "", ""
+			v.Partitions[1].Replicas[0].Applied, v.Partitions[3].Replicas[0].Applied = new(uint64(9)), new(uint64(9))
+		}, []string{"unavailable", "split cluster…n3", `partitions 1 and 3 …"trellis cluster repair 1 3"`, `"trellis restore --partition 2 `, "too few nodes"}},
 		{"short of CPU time", func(v *ClusterView) { v.Partitions[1].Leader, v.Nodes[0].SchedulingDelay = "", 90 },
 			[]string{"unavailable", "critical no leader…all nodes with replicas respond", "warning short of CPU time…90 ms on n1"}},
 		{"busy", func(v *ClusterView) { v.Nodes[0].SchedulingDelay = 90 }, []string{"healthy", "advice short of CPU time"}},
@@ -74,7 +79,7 @@ func TestDiagnosis(t *testing.T) {
 		{"rejected disks", func(v *ClusterView) {
 			stopNode(v, 2)
 			v.Nodes[2].DiskFault, v.Partitions[0].Replicas[1].Rejected = node.RolledBack, true
-		}, []string{"degraded", "of n2 is rejected…--join", "of n3 is rejected (it is an old copy)…replace-a-data-directory.md"}},
+		}, []string{"degraded", "of n2 is rejected…keep the directory", "of n3 is rejected (it is an old copy)…replace-a-data-directory.md"}},
 		{"failed replicas", func(v *ClusterView) {
 			v.Partitions[2].Leader = ""
 			v.Partitions[2].Replicas[0].Failure = &node.Failure{Cause: "apply", Index: 8}
