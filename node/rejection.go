@@ -30,6 +30,10 @@ const (
 	fencedOff    DiskFault = "removed"       // the system partition was repaired without it
 )
 
+// RepairedSeparately describes a running node that has not rejected its data directory, because it
+// and the reporting node have each removed the other in a repair.
+const RepairedSeparately DiskFault = "repaired_separately"
+
 // diskFaultCodes lists the faults by their number in a handshake. Release 0.3 sends only 0 and 1.
 var diskFaultCodes = []DiskFault{"", RolledBack, Corrupt, OtherCluster, fencedOff}
 
@@ -49,7 +53,7 @@ type rejection struct {
 }
 
 func newRejection(f DiskFault, format string, args ...any) *rejection {
-	return &rejection{f, fault.New(fault.Corrupt, format, args...)}
+	return &rejection{f, fmt.Errorf(format, args...)}
 }
 
 func (r *rejection) Error() string {
@@ -57,7 +61,10 @@ func (r *rejection) Error() string {
 		"as docs/operations/runbooks/replace-a-data-directory.md describes", r.fault, r.cause)
 }
 
-func (r *rejection) Unwrap() error { return r.cause }
+// Unwrap gives every rejection the code Corrupt.
+func (r *rejection) Unwrap() error {
+	return fault.Wrap(r.cause, fault.Corrupt, "data directory is rejected")
+}
 
 // Is lets callers treat a fenced node like any other that was removed.
 func (r *rejection) Is(target error) bool {
@@ -170,7 +177,7 @@ func (n *Node) awaitFormerCluster(ctx context.Context) {
 	}
 }
 
-// diskFaults returns the rejections of the current members that this node has observed.
+// diskFaults returns the rejections of other nodes that this node has observed.
 func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
 	faults := map[entity.NodeID]DiskFault{}
 	members, _, _ := n.readMembers() // Other readers of the system partition report the error.
@@ -180,7 +187,7 @@ func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
 		if n.links.ReachedOtherCluster(m.ID) {
 			f = cmp.Or(f, OtherCluster)
 		}
-		if f != "" && m.State != entity.Removed {
+		if f != "" && m.State != entity.Removed || f == RepairedSeparately && n.alive(m.ID) {
 			faults[m.ID] = f
 		}
 	}
