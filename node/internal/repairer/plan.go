@@ -38,7 +38,8 @@ func (s *survey) plan(minLeaderless time.Duration) RepairPlan {
 		source = nil // The replica has only the configuration with which it was bootstrapped.
 	}
 	group := s.group(source)
-	plan.Obstacles = slices.Concat([]string{}, s.checkLeaderless(plan.Replicas, minLeaderless), s.checkNodes(&plan, group))
+	plan.Obstacles = append([]string{}, s.checkLeaderless(plan.Replicas, minLeaderless)...)
+	plan.Obstacles = append(plan.Obstacles, s.checkNodes(&plan, group)...)
 	obstacle := func(format string, args ...any) {
 		plan.Obstacles = append(plan.Obstacles, fmt.Sprintf(format, args...))
 	}

@@ -16,7 +16,7 @@ func TestRepairAfterAPanic(t *testing.T) {
 		repair := func(suffix string) apitest.Call {
 			return apitest.Call{Method: "POST", Path: "/system/cluster/repair/" + suffix, Token: w.Super}
 		}
-		w.Rejected("400 illegal_argument", repair("0"))
+		w.Rejected("400 illegal_argument", repair("0?empty=true"))
 		w.Rejected("400 illegal_argument", repair("one"))
 		w.Rejected("400 illegal_argument", repair("1?acceptDataLoss=perhaps"))
 		w.Rejected("404 entity_not_found", repair("2"))

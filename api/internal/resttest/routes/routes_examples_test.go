@@ -25,7 +25,6 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -101,6 +100,7 @@ func adjustSystemExamples() {
 	adjust("GET /testproperties", routeExample{alwaysFails: "405"})
 	adjust("GET /management/tokendetails", routeExample{alwaysFails: "501"})
 	adjust("POST /system/cluster/repair/{partition}", routeExample{path: "/system/cluster/repair/1", repeatable: true})
+	adjust("POST /system/cluster/restore/{partition}", routeExample{path: "/system/cluster/restore/1", repeatable: true})
 	adjust("GET /docs/{path}", routeExample{path: "/docs/api"})
 	adjust("GET /portal/{file}", routeExample{path: "/portal/main.js"})
 	adjust("GET /portal/lib/{file}", routeExample{path: "/portal/lib/preact.js"})
@@ -125,19 +125,6 @@ func adjustSystemExamples() {
 			})
 		},
 		config: func(_ *testing.T, c *server.Config) { resttest.SuspendFirstMove(c) }})
-	adjust("POST /system/cluster/resolve/{partition}", routeExample{path: "/system/cluster/resolve/1", query: "keep=kept", repeatable: true,
-		config: func(_ *testing.T, c *server.Config) { c.Node.Name = "kept" }})
-	adjust("GET,DELETE /system/cluster/saved/{name}", routeExample{path: "/system/cluster/saved/a.tar", changesServer: true, config: func(t *testing.T, c *server.Config) {
-		cfg := c.Node.Storage
-		cfg.NodeName, cfg.Log = c.Node.Name, c.Log
-		store, err := storage.Open(cfg)
-		if err == nil {
-			err = cmp.Or(store.Save("a.tar", strings.NewReader("state")), store.Close())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}})
 	absentNode := routeExample{config: ownServer, before: func(f *fixture) {
 		name := f.value("unique")
 		f.app["node"] = name
