@@ -188,17 +188,17 @@ func (r *Replica) TransferLeadershipTo(ctx context.Context, id raft.ServerID) {
 }
 
 // TransferLeadershipAmong is like [Replica.TransferLeadership], but selects the first of the given
-// voters that has just reported that it is up to date. It does nothing if there is none, because a
-// transfer to any other voter blocks writes until it times out.
+// voters that applies the whole log promptly, or else the first one that is [CaughtUp]. It does
+// nothing if there is none, because a transfer to any other voter blocks writes until it times out.
 func (r *Replica) TransferLeadershipAmong(ctx context.Context, voters []entity.Replica) {
 	health := r.fetchHealth(ctx, serversOf(r.Servers()))
-	for _, voter := range voters {
-		if health[voter.ServerID()].CaughtUp {
-			r.log.Warn("transferring leadership to a healthier node", "node", voter.Node)
-			r.TransferLeadershipTo(ctx, raft.ServerID(voter.ServerID()))
-			return
-		}
+	voters = slices.DeleteFunc(slices.Clone(voters), func(v entity.Replica) bool { return !health[v.ServerID()].CaughtUp })
+	if len(voters) == 0 {
+		return
 	}
+	target := voters[max(0, slices.IndexFunc(voters, func(v entity.Replica) bool { return r.appliesPromptly(ctx, v) }))]
+	r.log.Warn("transferring leadership to a healthier node", "node", target.Node)
+	r.TransferLeadershipTo(ctx, raft.ServerID(target.ServerID()))
 }
 
 func (r *Replica) transfer(ctx context.Context, start func() raft.Future) {

@@ -104,9 +104,13 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 // keep it. [CaughtUp] does not suffice, because a restarted replica can need a long time for a few
 // entries, and a new leader serves nothing until it has applied all of them.
 func (r *Replica) mayYieldTo(ctx context.Context, target entity.Replica) bool {
-	if time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure || !r.cfg.Peers.MayLead(r.cfg.Partition, target.Node) {
-		return false
-	}
+	tenure := time.Since(time.Unix(0, r.leaderSince.Load()))
+	return tenure >= minLeaderTenure && r.cfg.Peers.MayLead(r.cfg.Partition, target.Node) && r.appliesPromptly(ctx, target)
+}
+
+// appliesPromptly reports whether target applies, within maxApplyDelay, all entries that this
+// replica has applied.
+func (r *Replica) appliesPromptly(ctx context.Context, target entity.Replica) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxApplyDelay)
 	defer cancel()
 	applied, held := r.heldIndex(), make(chan uint64, 1)
