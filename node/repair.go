@@ -153,8 +153,9 @@ func (h repairHost) ReopenSystem(ctx context.Context, number uint32, change func
 	}
 }
 
-// reopenSystem implements [repairer.Host.ReopenSystem]. The closed replica stays in n.replicas until
-// its successor is open, because callers rely on a system replica. Its operations fail until then.
+// reopenSystem implements [repairer.Host.ReopenSystem]. The closed replica stays in n.replicas
+// until its successor is open, because callers rely on a system replica. Its operations fail until
+// then.
 func (n *Node) reopenSystem(number uint32, change func() error) error {
 	if !n.opened.Load() || !n.reopening.CompareAndSwap(false, true) {
 		return fault.New(fault.Conflict, "node %s is starting, or is part of another repair", n.ID())

@@ -127,8 +127,8 @@ func TestSystemRepairKeepsTheReplicasOfAllSurvivors(t *testing.T) {
 }
 
 // TestSystemRepairAfterLostEntries loses the log entries that have created an application and
-// switched a move, while the survivor has the later writes of both applications. After a power loss,
-// they are only in its logs.
+// switched a move, while the survivor has the later writes of both applications. After a power
+// loss, they are only in its logs.
 func TestSystemRepairAfterLostEntries(t *testing.T) {
 	t.Parallel()
 	for _, powerLoss := range []bool{false, true} {
@@ -195,7 +195,8 @@ func TestSystemRepairKeepsTheNamedReplica(t *testing.T) {
 	})
 }
 
-// TestRepairStopsAMajorityThatHasRemovedTheSurvivor repairs the smaller side of a network partition.
+// TestRepairStopsAMajorityThatHasRemovedTheSurvivor repairs the smaller side of a network
+// partition.
 func TestRepairStopsAMajorityThatHasRemovedTheSurvivor(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {

@@ -31,8 +31,8 @@ func (n *Node) verifications() (map[entity.Partition]entity.Verification, error)
 	})
 }
 
-// holdDisputed keeps the planner from changing a partition whose replicas differ without a majority.
-// A change could delete the only correct replica, or copy a wrong one.
+// holdDisputed keeps the planner from changing a partition whose replicas differ without a
+// majority. A change could delete the only correct replica, or copy a wrong one.
 func (n *Node) holdDisputed(in *placement.Cluster) error {
 	verifications, err := n.verifications()
 	in.Placements = slices.Clone(in.Placements)

@@ -15,8 +15,8 @@ type Verification struct {
 	Replicas  []node.ReplicaDigest `json:"replicas"`
 }
 
-// verify handles GET /system/cluster/verify/{partition}. It uses a separate timeout, because hashing
-// can take longer than the request timeout.
+// verify handles GET /system/cluster/verify/{partition}. It uses a separate timeout, because
+// hashing can take longer than the request timeout.
 func (s *Server) verify(c *route.Call) (*wire.Response, error) {
 	p, err := partitionParam(c)
 	if err != nil {

@@ -361,9 +361,9 @@ func TestRestoredClusterCanGrow(t *testing.T) {
 	s.verify(t, last.url, s.acknowledged())
 }
 
-// TestRepairFromSingleSurvivor follows the runbook after two of three nodes are permanently lost, and
-// the superuser's password is unknown. Raft guarantees only that an acknowledged write is on two
-// nodes, so the test waits for the third node to catch up before it stops the other two.
+// TestRepairFromSingleSurvivor follows the runbook after two of three nodes are permanently lost,
+// and the superuser's password is unknown. Raft guarantees only that an acknowledged write is on
+// two nodes, so the test waits for the third node to catch up before it stops the other two.
 func TestRepairFromSingleSurvivor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster of processes")

@@ -1,7 +1,6 @@
 package recovery_test
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -219,19 +217,6 @@ func TestAmbiguousTimeNamesEveryPartition(t *testing.T) {
 		}
 	})
 	must(t, err)
-}
-
-func start(t *testing.T, dir string) *node.Node {
-	t.Helper()
-	cfg := node.DefaultConfig(dir)
-	cfg.Name, cfg.Partitions = "n", 2
-	cfg.Log = slog.New(slog.DiscardHandler)
-	cfg.Halt = func(err error) { t.Errorf("halt: %v", err) }
-	n, err := node.Start(context.Background(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
 }
 
 func config(dir string) recovery.Config {

@@ -100,8 +100,8 @@ func (s *Survivor) replay(ctx context.Context, file string) error {
 	return s.Store.Log().DeleteSuffix(s.Partition, keep+1)
 }
 
-// Activations lists the moved applications that the store's replica of partition p has activated, or
-// would activate if it applied its whole log.
+// Activations lists the moved applications that the store's replica of partition p has activated,
+// or would activate if it applied its whole log.
 func Activations(store *storage.Store, p entity.Partition) (list []entity.Activation, err error) {
 	view := store.State().View(p)
 	applied, err := view.Applied()

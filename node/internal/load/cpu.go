@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// SchedulingDelay returns the 99th percentile of the time for which runnable goroutines waited for a
-// CPU between the last two measurements. Unlike the statistics of a cgroup, it also reflects limits
-// of parent groups, other processes and a hypervisor.
+// SchedulingDelay returns the 99th percentile of the time for which runnable goroutines waited for
+// a CPU between the last two measurements. Unlike the statistics of a cgroup, it also reflects
+// limits of parent groups, other processes and a hypervisor.
 func (t *Tracker) SchedulingDelay() time.Duration { return time.Duration(t.schedulingDelay.Load()) }
 
 func (t *Tracker) measureSchedulingDelay() {

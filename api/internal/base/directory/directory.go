@@ -45,9 +45,9 @@ type Config struct {
 	// alongside the encrypted data.
 	Keys [][]byte
 
-	// IsPendingReset, if not nil, reports whether the node is waiting for a quorum in order to give the
-	// superuser this password and no second factor. The password is accepted in the meantime, because
-	// restoring the quorum can require the superuser.
+	// IsPendingReset, if not nil, reports whether the node is waiting for a quorum in order to give
+	// the superuser this password and no second factor. The password is accepted in the meantime,
+	// because restoring the quorum can require the superuser.
 	IsPendingReset func(password string) bool
 }
 

@@ -81,8 +81,8 @@ func oversubscribeCPUs() {
 	}
 }
 
-// explainCorruption removes the placeholder line that Pebble appends to an error that reports corrupt
-// data. It returns other errors unchanged.
+// explainCorruption removes the placeholder line that Pebble appends to an error that reports
+// corrupt data. It returns other errors unchanged.
 func explainCorruption(err error) error {
 	if !fault.Is(err, fault.Corrupt) {
 		return err
