@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -29,7 +28,9 @@ type Snapshots struct {
 	store   *Store
 	created atomic.Uint64 // counter for generating unique names for received snapshots and spools
 	sending atomic.Int64
-	marking sync.Mutex // prevents a snapshot transfer from starting while a snapshot marker is being created
+	// marking prevents a snapshot transfer from starting while a marker is being created. It is not a
+	// mutex, because its holder waits for Raft, and waiting for a mutex stops a simulated clock.
+	marking chan struct{}
 
 	superseded atomic.Bool // whether creating a marker failed because a newer snapshot had been received
 
@@ -40,7 +41,7 @@ type Snapshots struct {
 
 // Snapshots returns the snapshot store of the partition.
 func (s *Store) Snapshots() *Snapshots {
-	snaps := &Snapshots{store: s}
+	snaps := &Snapshots{store: s, marking: make(chan struct{}, 1)}
 	snaps.spooling, snaps.stopSpooling = context.WithCancel(context.Background())
 	return snaps
 }
@@ -59,8 +60,8 @@ func (s *Snapshots) Sending() int { return int(s.sending.Load()) }
 // returns the function's error, unless the marker failed because a newer snapshot was received from
 // the leader, in which case it returns nil.
 func (s *Snapshots) Mark(take func() error) error {
-	s.marking.Lock()
-	defer s.marking.Unlock()
+	s.marking <- struct{}{}
+	defer func() { <-s.marking }()
 	err := take()
 	// Ignore the error if a snapshot received from the leader has superseded this one. errors.Is
 	// cannot detect that case, because the Raft library does not wrap the sink's error.
@@ -144,9 +145,9 @@ func (s *Snapshots) openLocal() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	dir := st.FS().PathJoin(st.SpoolDir(), fmt.Sprintf("send-%d-%d", s.store.partition, s.created.Add(1)))
 	// If a snapshot marker is being created, wait for it to complete, because creating a marker
 	// could truncate log entries that the snapshot being opened needs.
-	s.marking.Lock()
+	s.marking <- struct{}{}
 	s.sending.Add(1)
-	s.marking.Unlock()
+	<-s.marking
 	spool, err := st.State().Spool(s.spooling, s.store.partition, dir)
 	if err != nil {
 		s.sending.Add(-1)
