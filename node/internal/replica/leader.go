@@ -182,9 +182,10 @@ func (r *Replica) TransferLeadership(ctx context.Context) {
 	r.transfer(ctx, r.raft.LeadershipTransfer)
 }
 
-// TransferLeadershipTo is like [Replica.TransferLeadership], but selects the new leader.
-func (r *Replica) TransferLeadershipTo(ctx context.Context, id raft.ServerID) {
-	r.transfer(ctx, func() raft.Future { return r.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)) })
+// TransferLeadershipTo is like [Replica.TransferLeadership], but selects the new leader. It
+// reports whether this replica has stepped down.
+func (r *Replica) TransferLeadershipTo(ctx context.Context, id raft.ServerID) bool {
+	return r.transfer(ctx, func() raft.Future { return r.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)) })
 }
 
 // TransferLeadershipAmong is like [Replica.TransferLeadership], but selects the first of the given
@@ -201,17 +202,22 @@ func (r *Replica) TransferLeadershipAmong(ctx context.Context, voters []entity.R
 	r.TransferLeadershipTo(ctx, raft.ServerID(target.ServerID()))
 }
 
-func (r *Replica) transfer(ctx context.Context, start func() raft.Future) {
+// transfer starts a leadership transfer, and reports whether this replica has stepped down within
+// the election timeout. It ignores the transfer's future, which never completes if Raft shuts down
+// before it has started the transfer.
+func (r *Replica) transfer(ctx context.Context, start func() raft.Future) bool {
+	leader := r.Leader()
 	if !r.IsLeader() || r.Standalone() || r.IsSoleVoter() {
-		return
+		return false
 	}
-	done := make(chan error, 1)
-	go func() { done <- start().Error() }() // The goroutine exits within one election timeout.
+	start()
 	select {
-	case err := <-done:
-		if err != nil {
-			r.log.Info("failed to transfer leadership", "error", err)
-		}
+	case <-leader.Changed():
+		return true
+	case <-time.After(r.raft.ReloadableConfig().ElectionTimeout):
+		r.log.Info("failed to transfer leadership within the election timeout")
 	case <-ctx.Done():
+	case <-r.ctx.Done():
 	}
+	return false
 }

@@ -91,7 +91,10 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 				return nil
 			}
 		}
-		change = r.raft.LeadershipTransferToServer(id, at)
+		if r.TransferLeadershipTo(ctx, id) {
+			r.log.Info("configuration changed", "step", step.Kind.String(), "server", step.Server)
+		}
+		return nil
 	}
 	if err := change.Error(); err != nil {
 		return fmt.Errorf("change raft configuration (%s %s): %w", step.Kind, step.Server, err)
