@@ -118,11 +118,12 @@ func (n *Node) handOver(ctx context.Context, r *replica.Replica, own health) {
 	if p == entity.System { // Requests avoid the broken links of other leaders by forwarding.
 		own.brokenLinks, _ = n.links.BrokenLinks(n.ID())
 	}
-	own.SlowDisk = own.SlowDisk && n.hasFastMajority(r, own.DiskLatency/minDiskSpeedup)
+	disksTie := own.SlowDisk && !n.hasFastMajority(r, own.DiskLatency/minDiskSpeedup)
 	healths := map[entity.NodeID]health{}
 	candidates := slices.DeleteFunc(r.Voters(), func(voter entity.Replica) bool {
 		h, known := n.candidateHealth(voter.Node)
 		healths[voter.Node] = h
+		h.SlowDisk = h.SlowDisk || disksTie // Other problems then decide.
 		return !known || voter.Node == n.ID() || h.compare(own, p) >= 0 || !n.links.MayServe(voter.Node, p)
 	})
 	if len(candidates) == 0 {

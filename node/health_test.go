@@ -125,6 +125,24 @@ func TestLeadershipStaysUnlessOtherDisksAreMuchFaster(t *testing.T) {
 	})
 }
 
+func TestSlowDisksDoNotKeepALeaderWithABrokenLink(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := startDiskCluster(t)
+		leader := c.leaderOf(entity.System)
+		recovering, separated := (leader+1)%3, (leader+2)%3
+		c.setLatency(time.Second, leader, recovering)
+		waittest.Until(t, "both disks are slow", func() bool { return c.nodes[leader].Report().SlowDisk && c.nodes[recovering].Report().SlowDisk })
+		c.setLatency(0, recovering)
+		c.network.Cut(simtest.Link(c.machines[leader].ip, c.machines[separated].ip)...)
+		waittest.Pass(handOverLimit)
+		if !c.nodes[recovering].Leads(entity.System) {
+			t.Error("the only node that reaches all others does not lead the system partition")
+		}
+		c.setLatency(0, leader)
+	})
+}
+
 func TestLeadershipReturnsOnlyAfterTheLogIsApplied(t *testing.T) {
 	t.Parallel()
 	simtest.Run(t, func(t *testing.T) {
