@@ -111,7 +111,10 @@ func (c *campaign) serviceLimit() time.Duration {
 func (c *campaign) cure() {
 	for i := range c.ailments {
 		a := &c.ailments[i]
-		a.clockOffset.Store(0)
+		if a.clockOffset.Swap(0) != 0 {
+			// Until its peers have read this clock again, it would confirm the next wrong clock.
+			time.Sleep(2 * time.Second)
+		}
 		time.Sleep(max(time.Duration(a.syncDelay.Swap(0)), a.remainingPause()))
 	}
 }
@@ -190,7 +193,10 @@ func (c *campaign) loseMajority() {
 	}
 	running := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node.Node) bool { return n == nil })
 	through := running[c.rng.IntN(len(running))]
-	time.Sleep(17 * time.Second)
+	waittest.Until(c.t, "no survivor knows a leader", func() bool {
+		return !slices.ContainsFunc(running, func(n *node.Node) bool { return n.Raft(0).Leader() != "" })
+	})
+	time.Sleep(16 * time.Second)
 	mustRepairPartition(c.t, through, 0, losing(lost...))
 	c.repairLeaderless(slices.Index(c.nodes, through))
 	returning := lost[:c.rng.IntN(len(lost)+1)]
