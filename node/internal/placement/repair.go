@@ -132,10 +132,10 @@ func (pl *planner) unblockedReplicas(p *entity.Placement) []entity.Replica {
 // blockingReplica returns the index of the replica that may be preventing a partition from reaching
 // its planned configuration, or -1 if there is none.
 //
-// It prefers the newest replica on a dead node. However, if all older replicas are also dead and
-// the node has not been removed from the cluster, that replica may hold the last copy of the data
-// and is not chosen. The fallback is the partition's newest replica, provided that its node has
-// been removed from the cluster.
+// It prefers the newest replica on a node that is dead, or both removed and down. However, if all
+// older replicas are also dead and the node has not been removed from the cluster, that replica may
+// hold the last copy of the data and is not chosen. The fallback is the partition's newest replica,
+// provided that its node has been removed from the cluster.
 func (pl *planner) blockingReplica(p *entity.Placement) int {
 	order := byNumber(p.Replicas)
 	oldest := slices.IndexFunc(order, func(i int) bool { return !pl.node(p.Replicas[i]).Dead })
@@ -143,7 +143,7 @@ func (pl *planner) blockingReplica(p *entity.Placement) int {
 		return -1
 	}
 	for at, i := range slices.Backward(order) {
-		if n := pl.node(p.Replicas[i]); n.Dead && (at > oldest || n.State == entity.Removed) {
+		if n := pl.node(p.Replicas[i]); n.Dead && at > oldest || n.State == entity.Removed && (n.Dead || n.Down) {
 			return i
 		}
 	}
