@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -238,4 +240,22 @@ func (c *campaign) replaceDisk(i int) {
 	c.ailments[i].removed.Store(false)
 	c.startStopped()
 	c.healthy(i)
+}
+
+func TestNodeThatStoredNoStateLearnsOfItsRemoval(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		nodes := newCluster(t, 5, func(_ int, cfg *node.Config) { cfg.MarkerInterval = time.Hour })
+		c := faultRun{workload: startWorkload(nodes, time.Second), rng: rand.New(rand.NewPCG(1, 0))}
+		id := c.nodes[0].ID()
+		c.crash(0, 0)
+		waittest.Until(t, "the node is removed", func() bool { return c.nodes[1].SetMemberState(t.Context(), id, entity.Removed, true) == nil })
+		waittest.Pass(recoveryLimit)
+		err := c.launch(0, c.config(0, 5))
+		if err == nil { // In some runs, the node has stored its state.
+			<-c.nodes[0].Removed()
+		} else if !errors.Is(err, node.ErrRemoved) {
+			t.Error(err)
+		}
+	})
 }

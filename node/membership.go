@@ -467,8 +467,17 @@ func (n *Node) registerSelf(ctx context.Context) error {
 	callCtx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	err := n.register(callCtx, n.localMember(), false)
 	cancel()
-	if err == nil || fault.Is(err, fault.Conflict) || n.gossip == nil {
+	if err == nil || fault.Is(err, fault.Conflict) {
 		return err
+	}
+	return n.registerThroughPeer(ctx, err)
+}
+
+// registerThroughPeer asks the other members in turn to write this node's record. It returns
+// [ErrRemoved] if one reports the removal of this node, and fallback if none responds.
+func (n *Node) registerThroughPeer(ctx context.Context, fallback error) error {
+	if n.gossip == nil {
+		return fallback
 	}
 	for _, p := range n.gossip.Peers() {
 		if p.ID == n.ID() || p.Cluster.IsZero() {
@@ -488,5 +497,5 @@ func (n *Node) registerSelf(ctx context.Context) error {
 			return err
 		}
 	}
-	return err
+	return fallback
 }

@@ -356,9 +356,17 @@ func (n *Node) waitUntil(ctx context.Context, condition string, ok func() bool) 
 // stores the record in n.cluster.
 func (n *Node) awaitCluster(ctx context.Context) error {
 	var failed error
+	checked := time.Now()
 	err := n.waitUntil(ctx, "the cluster record exists", func() bool {
 		cluster, found, err := n.readCluster()
 		n.cluster, failed = cluster, ignoreNoQuorum(err)
+		// No leader sends the record to a node that was removed before it had stored any state.
+		if !found && time.Since(checked) > rpc.CallTimeout {
+			if errors.Is(n.registerThroughPeer(ctx, nil), ErrRemoved) {
+				failed = ErrRemoved
+			}
+			checked = time.Now()
+		}
 		return (found && err == nil) || failed != nil
 	})
 	if err = errors.Join(err, failed); err != nil {
