@@ -59,6 +59,8 @@ func TestAlerts(t *testing.T) {
 	// api/internal/resttest tests the metrics of these alerts, and alerts.test.yaml tests their rules.
 	covered = append(covered, "QuotaAlmostReached", "AllowanceAlmostFull", "KeyRotationIncomplete")
 	covered = append(covered, "PartitionSaturated", "MoveStuck", "MoveAborted")
+	// No case below injects the faults of these alerts. alerts.test.yaml tests their rules.
+	covered = append(covered, "LinkDown", "ClockWrong", "NodeAvoidsLeadership", "WritesRejectedForSpace", "AuditEventsNotStored", "LowMemory")
 	for _, c := range []struct {
 		alerts string
 		// fault causes the failure that should trigger the alerts, and repairs it before returning.

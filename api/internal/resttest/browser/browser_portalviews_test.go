@@ -274,8 +274,8 @@ func TestBrowserPortalSurvivesNodeFailure(t *testing.T) {
 	v.open("#/acme/shop/transfer")
 	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
 	v.click("Import")
-	// The application is empty, so the import also restores its three roles.
-	v.see(`//span[starts-with(., "4 entities imported")][contains(., "connections.")]`)
+	// The application is in use, so the import keeps its three roles.
+	v.see(`//span[starts-with(., "1 entities imported, 3 already existed")][contains(., "connections.")]`)
 	v.open("#/acme/shop/data/items")
 	v.see(`//tr[contains(., "tea")]/td[text()="4"]`)
 
