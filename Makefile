@@ -17,7 +17,7 @@ SHORT_E2E = TestGuideExamples
 SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
 	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
 	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \
-	TestActionClient TestSiteServesFiles TestMalformedRequests TestClientsUseTheSelectedProtocol
+	TestActionClient TestStreamedResponses TestSiteServesFiles TestMalformedRequests TestClientsUseTheSelectedProtocol
 SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges TestRandomFaults \
 	TestLiveResultsShow TestThreeNodeCluster
 SHORT_BROWSER = TestBrowser$$ TestBrowserPortalSuggestsRelations TestBrowserSignsIn TestBrowserFirstRun TestBrowserUploads \

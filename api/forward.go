@@ -161,7 +161,11 @@ func (p *peers) client(node string, dial dialFunc) *fasthttp.HostClient {
 	c := &fasthttp.HostClient{
 		Addr: node,
 		DialTimeout: func(string, time.Duration) (net.Conn, error) {
-			return p.dial(context.Background(), node, dial)
+			conn, err := p.dial(context.Background(), node, dial)
+			if err != nil {
+				return nil, err
+			}
+			return pooledConn{conn}, nil
 		},
 		MaxConns:                      math.MaxInt, // Each request holds a slot in Server.open.
 		MaxIdleConnDuration:           peerIdleTimeout,
@@ -178,6 +182,18 @@ func (p *peers) client(node string, dial dialFunc) *fasthttp.HostClient {
 	}
 	p.clients[node] = c
 	return c
+}
+
+// pooledConn is a connection of a fasthttp client. A response exposes only the addresses of its
+// connection, so the local address also has a Close method.
+type pooledConn struct{ net.Conn }
+
+// LocalAddr implements [net.Conn].
+func (c pooledConn) LocalAddr() net.Addr {
+	return struct {
+		net.Addr
+		io.Closer
+	}{c.Conn.LocalAddr(), c.Conn}
 }
 
 func (p *peers) close() {
@@ -463,6 +479,10 @@ func (s *Server) relayPooled(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	if fh.IsHead() || size == 0 || !resp.IsBodyStream() {
 		return resp.Close()
 	}
+	if isLive(&resp.Header) {
+		req.RelayLive(resp)
+		return nil
+	}
 	if size < 0 || size > wire.MaxResponseBytes || size > slotBytes && !req.Budget().TryCharge(size) {
 		// The response has an unknown size or does not fit in the memory budget, so stream it. The
 		// client must read it before the request's deadline. Do not wait or fail instead,
@@ -481,6 +501,11 @@ func (s *Server) relayPooled(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	return nil
 }
 
+// isLive reports whether another node's response is a [wire.Live] response.
+func isLive(h *fasthttp.ResponseHeader) bool {
+	return h.ContentLength() < 0 && len(h.Peek(wire.BufferingHeader)) > 0
+}
+
 // newPeerResponse returns a response that does not get a default Content-Type if the other node
 // omits the header.
 func newPeerResponse() *fasthttp.Response {
@@ -497,6 +522,13 @@ type peerResponse struct {
 
 // Read implements io.Reader.
 func (r *peerResponse) Read(p []byte) (int, error) { return r.BodyStream().Read(p) }
+
+// Interrupt implements [wire.LiveBody]. The connection of a live response is never reused.
+func (r *peerResponse) Interrupt() {
+	if conn, ok := r.LocalAddr().(io.Closer); ok {
+		_ = conn.Close() // Read reports the error.
+	}
+}
 
 // Close releases the response and its connection. It may be called more than once.
 func (r *peerResponse) Close() error {

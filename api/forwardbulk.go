@@ -98,6 +98,9 @@ func (r *bulkResponse) Read(p []byte) (int, error) {
 	return r.body.Read(p)
 }
 
+// Interrupt implements [wire.LiveBody].
+func (r *bulkResponse) Interrupt() { _ = r.conn.Close() }
+
 // Close releases the response and closes the connection. It may be called more than once.
 func (r *bulkResponse) Close() error {
 	if r.closed {
@@ -164,6 +167,11 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 	relayed := &bulkResponse{resp: resp, body: resp.BodyStream(), conn: conn, timeout: s.cfg.WriteTimeout, stop: stop}
 	if relayed.body == nil || size == 0 {
 		_ = relayed.Close() // The response has been read completely.
+		return nil
+	}
+	if isLive(&resp.Header) {
+		relayed.timeout += wire.MaxActionTime
+		req.RelayLive(relayed)
 		return nil
 	}
 	req.Relay(relayed, max(size, -1))

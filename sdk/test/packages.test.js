@@ -39,6 +39,10 @@ const service = createServer(async (request, response) => {
     return respond({ name: file.name, text: await file.text() })
   }
   const body = await message.text()
+  if (request.url.startsWith('/ai/')) {
+    response.setHeader('Content-Type', 'text/event-stream').flushHeaders()
+    return service.emit('model', response)
+  }
   if (body.includes('"stream":true')) {
     events = response.setHeader('Content-Type', 'text/event-stream')
     return events.write('data: {"id":"first"}\n\n')
@@ -73,6 +77,43 @@ test('openai completes, streams and uploads', async () => {
     'second',
     { name: 'a.txt', text: 'é' },
   ])
+})
+
+// Calls the endpoint that uses ai. Returns the model's response, and a reader of the client's.
+async function openAnswer() {
+  const called = once(service, 'model')
+  const body = JSON.stringify({ baseURL: `${base}/ai` })
+  const response = await fetch(`${url}/acme/sandbox/_functions/answer`, { method: 'POST', body })
+  assert.equal(response.headers.get('content-type'), 'text/event-stream')
+  const [model] = await called
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader()
+  const send = (choice) => model.write(`data: ${JSON.stringify({ choices: [choice] })}\n\n`)
+  async function readUntil(text) {
+    for (let received = ''; !received.includes(text);) {
+      const { done, value } = await reader.read()
+      assert.ok(!done, `the response ended before ${text}: ${received}`)
+      received += value
+    }
+  }
+  return { model, reader, send, readUntil }
+}
+
+test('ai relays each token before the model sends the next', async () => {
+  const { model, send, readUntil } = await openAnswer()
+  for (let i = 0; i < Number(process.env.TOKENS ?? 50); i++) {
+    send({ delta: { content: `token ${i};` } })
+    await readUntil(`token ${i};`)
+  }
+  send({ delta: {}, finish_reason: 'stop' })
+  model.end('data: [DONE]\n\n')
+  await readUntil('[DONE]')
+})
+
+test('ai closes the request to the model when the client disconnects', async () => {
+  const { model, reader, send, readUntil } = await openAnswer()
+  send({ delta: { content: 'first token' } })
+  await readUntil('first token')
+  await Promise.all([once(model, 'close'), reader.cancel()])
 })
 
 for (const alg of ['HS256', 'RS256', 'ES256', 'EdDSA'])

@@ -1,4 +1,6 @@
 // One deployment that uses popular packages as their documentation shows.
+import { createOpenAICompatible } from '@ai-sdk/openai-compatible'
+import * as ai from 'ai'
 import { AwsClient } from 'aws4fetch'
 import { Hono } from 'hono'
 import { streamText } from 'hono/streaming'
@@ -58,5 +60,12 @@ const app = new Hono().post('/:org/:app/_functions/api/:id', async (c) => {
   })
 })
 export const api = endpoint(open, (ctx, request) => app.fetch(request))
+
+export const answer = endpoint(open, async (ctx, request) => {
+  const { baseURL } = await request.json()
+  const model = createOpenAICompatible({ name: 'local', baseURL })('m')
+  const result = ai.streamText({ model, prompt: 'Hello', abortSignal: request.signal })
+  return result.toUIMessageStreamResponse()
+})
 
 export const guarded = query(open, () => import('node:fs').catch(String))

@@ -67,7 +67,7 @@ func (r *Request) takeOver(p *Response) {
 	h := &r.fh.Response.Header
 	h.SetContentType(p.content)
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no")
+	h.Set(BufferingHeader, "no")
 	if r.session != nil {
 		r.session.Close()
 	}

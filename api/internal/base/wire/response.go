@@ -57,6 +57,7 @@ type Response struct {
 	stream   io.ReadCloser
 	serve    func(conn net.Conn, head []byte)
 	sized    bool // whether the stream is a download with a known size
+	live     bool // whether the stream is a [LiveBody]
 	size     int64
 	headers  []header // extra headers for a raw response, a redirect or a download
 	etag     entity.ETag

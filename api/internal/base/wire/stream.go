@@ -2,8 +2,10 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -33,6 +35,71 @@ func Download(status int, contentType string, body io.ReadCloser, size int64) *R
 	return &Response{kind: streamResponse, status: status, content: contentType, stream: body, size: size, sized: true}
 }
 
+// liveChunkBytes is the size of the buffer used to write a live response.
+const liveChunkBytes = 16 << 10
+
+// BufferingHeader has the value "no" in a response that proxies must not buffer.
+const BufferingHeader = "X-Accel-Buffering"
+
+// LiveBody is a response body whose Read method can wait for minutes.
+type LiveBody interface {
+	io.ReadCloser
+	// Interrupt makes the current or next Read fail. It is called at most once, on another goroutine,
+	// when the client has disconnected. It must not block.
+	Interrupt()
+}
+
+// Live is like [Stream] for a body that is produced while the client receives it. The headers and
+// the result of each Read are sent immediately. The handler must set Cache-Control.
+func Live(status int, contentType string, body LiveBody) *Response {
+	return &Response{kind: streamResponse, status: status, content: contentType, stream: body, live: true}
+}
+
+// RelayLive is like [Request.Relay] for another node's [Live] response.
+func (r *Request) RelayLive(body LiveBody) {
+	r.sendLive(&streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: liveChunkBytes})
+}
+
+// sendLive sends a [LiveBody], and interrupts it if the client disconnects.
+func (r *Request) sendLive(body *streamBody) {
+	body.unwatch = r.watchClient(body.body.(LiveBody).Interrupt)
+	r.fh.Response.Header.Set(BufferingHeader, "no")
+	r.fh.Response.ImmediateHeaderFlush = true
+	r.fh.Response.SetBodyStream(body, -1)
+}
+
+// watchClient calls interrupt when the client disconnects. After unwatch has returned, interrupt is
+// neither running nor called.
+func (r *Request) watchClient(interrupt func()) (unwatch func()) {
+	conn, done := r.fh.Conn(), make(chan struct{})
+	if c, ok := conn.(MultiplexedConn); ok {
+		stop := context.AfterFunc(c.Context(), func() { interrupt(); close(done) })
+		return func() {
+			if !stop() {
+				<-done
+			}
+		}
+	}
+	// In HTTP/1.1, only a read detects a disconnect. It would discard the client's next request, so
+	// the connection cannot be reused.
+	r.fh.SetConnectionClose()
+	if l := findLingerConn(conn); l != nil {
+		conn = l.Conn
+	}
+	_ = conn.SetReadDeadline(time.Time{}) // If this fails, so does the read.
+	go func() {
+		defer close(done)
+		_, err := io.CopyN(io.Discard, conn, smallResponseBytes)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			interrupt()
+		}
+	}()
+	return func() {
+		_ = conn.SetReadDeadline(time.Unix(1, 0)) // If this fails, so does the read.
+		<-done
+	}
+}
+
 // Relay streams body to the client as the response body. size is its length, or -1 if unknown. The
 // buffer is not charged, so the caller must limit the number of such responses.
 func (r *Request) Relay(body io.ReadCloser, size int) {
@@ -56,8 +123,11 @@ func (r *Request) streamBody(body io.ReadCloser, size int) *streamBody {
 
 // chunkBytes returns the size of the chunks of a streamed response.
 func (p *Response) chunkBytes() int {
-	if p.sized {
+	switch {
+	case p.sized:
 		return downloadChunkBytes
+	case p.live:
+		return liveChunkBytes
 	}
 	return streamChunkBytes
 }
@@ -87,6 +157,11 @@ func (r *Request) StreamContext() context.Context {
 func (r *Request) sendStream(p *Response, body *streamBody) {
 	h := &r.fh.Response.Header
 	h.SetContentType(p.content)
+	if p.live {
+		r.fh.Response.SetStatusCode(p.status)
+		r.sendLive(body)
+		return
+	}
 	if p.sized {
 		if len(h.Peek("Cache-Control")) == 0 {
 			h.Set("Cache-Control", "private, no-cache")
@@ -108,6 +183,7 @@ type streamBody struct {
 	timeout time.Duration
 	size    int64 // chunk size, in bytes
 	release func()
+	unwatch func() // see [Request.watchClient]
 }
 
 var downloadBuffers = sync.Pool{New: func() any { return new([downloadChunkBytes]byte) }}
@@ -118,7 +194,7 @@ func (p *streamBody) SupportsBodyWriteTo() bool { return true }
 // Read implements io.Reader.
 func (p *streamBody) Read(b []byte) (int, error) {
 	n, err := p.body.Read(b)
-	if n > 0 && p.timeout > 0 {
+	if p.timeout > 0 { // The end of a chunked body also needs a write.
 		if deadlineErr := p.conn.SetWriteDeadline(time.Now().Add(p.timeout)); deadlineErr != nil {
 			return 0, deadlineErr
 		}
@@ -138,6 +214,10 @@ func (p *streamBody) WriteTo(w io.Writer) (int64, error) {
 
 // Close releases the memory reservation and closes the underlying body.
 func (p *streamBody) Close() error {
+	if p.unwatch != nil {
+		p.unwatch()
+		p.unwatch = nil
+	}
 	if p.release != nil {
 		p.release()
 		p.release = nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -29,12 +30,17 @@ var actionRuntime = runtime{
 	ops: []map[string]hostOp{callOps, actionOps, scheduleOps},
 }
 
-var actionOps = map[string]hostOp{"context": opContext, "wake": opWake, "fetch": opFetch, "cancel": opCancel, "respond": opRespond, "authenticate": opAuthenticate}
+var actionOps = map[string]hostOp{
+	"context": opContext, "wake": opWake, "fetch": opFetch, "cancel": opCancel,
+	"respond": opRespond, "write": opWrite, "authenticate": opAuthenticate,
+}
 
 // eventLoop is the state of a running action. Only the run's goroutine may change it.
 type eventLoop struct {
 	id       string
 	ctx      context.Context // canceled when the run finishes
+	parent   context.Context
+	stop     func() // stops the guest, and all of its timers and requests
 	workers  sync.WaitGroup
 	tasks    chan func() error // work that other goroutines hand to the run's goroutine
 	timer    *time.Timer       // fires when the guest's earliest timer is due
@@ -48,15 +54,23 @@ type eventLoop struct {
 	response             *wire.Response // result of an endpoint
 	responseBytes        int
 	redirects            bool // whether the response is a redirect
+
+	// stream is the body of the response, if it is streamed. Other goroutines may load it.
+	stream atomic.Pointer[responseStream]
 }
 
 // act runs an action or an endpoint once. The function receives id as ctx.id. It needs no HTTP
-// request. It stops all timers and requests of the run before it returns. A new deployment does not
-// affect a run that has started.
+// request. It stops all timers and requests of the run before it returns, unless it sets r.stream. A
+// new deployment does not affect a run that has started.
 func (r *run) act(parent context.Context, id string) (*command.FunctionResult, error) {
 	ctx, cancel := context.WithTimeout(parent, r.runtime.elapsed)
-	defer cancel()
-	defer context.AfterFunc(r.s.stopping, cancel)()
+	unwatch := context.AfterFunc(r.s.stopping, cancel)
+	stop := func() { unwatch(); cancel() }
+	defer func() {
+		if r.stream == nil {
+			stop()
+		}
+	}()
 	// An organization's queued actions and its called actions are two accounts of one client. However
 	// long they wait, they therefore leave memory for each other and for the organization's other
 	// work, which includes their own requests to ctx.app.
@@ -73,43 +87,70 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 		r.onStart()
 	}
 	l := &eventLoop{
-		id: id, ctx: ctx, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
+		id: id, ctx: ctx, parent: parent, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
 		fetchSlots: make(chan struct{}, maxConcurrentRequests), appSlots: make(chan struct{}, maxConcurrentRequests),
 		pending: map[int]context.CancelFunc{},
 	}
 	l.timer.Stop()
 	r.loop = l
-	defer func() {
+	l.stop = func() {
+		unwatch()
 		cancel()
 		l.timer.Stop()
 		l.workers.Wait()
 		r.guest.Stop()
-	}()
+	}
+	stop = l.stop
 	err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name)
 	for err == nil && r.result == nil {
-		if !l.sleeping && len(l.pending) == 0 {
-			return nil, &failure{message: "the function returned a promise that never settles"}
+		if l.isIdle() {
+			return nil, r.stalled("the function returned a promise that never settles")
 		}
-		select {
-		case <-l.timer.C:
-			l.sleeping = false
-			err = r.guest.Call(ctx, "event", "")
-		case task := <-l.tasks:
-			err = task()
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
+		err = r.handleEvent(nil)
 	}
-	switch {
-	case err == nil:
+	if err != nil {
+		return nil, r.explainInterruption(err)
+	}
+	if !r.result.Rejected {
+		r.stream = l.stream.Load()
+	}
+	if r.stream == nil {
 		r.warnOfUnfinishedRequests()
-		return r.result, nil
-	case ctx.Err() == nil:
-		return nil, err
-	case parent.Err() == nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return nil, exceeded("the function exceeded the time limit of %v", r.runtime.elapsed)
 	}
-	return nil, tenantOverload{fault.New(fault.Overloaded, "the function was interrupted, possibly because the node is stopping; retry")}
+	return r.result, nil
+}
+
+// isIdle reports whether the guest has neither timers nor requests, so that no event can follow.
+func (l *eventLoop) isIdle() bool { return !l.sleeping && len(l.pending) == 0 }
+
+var errInterrupted = errors.New("the wait for an event was interrupted")
+
+// handleEvent waits for one event, and passes it to the guest. It returns errInterrupted if
+// interrupt is closed first.
+func (r *run) handleEvent(interrupt <-chan struct{}) error {
+	l := r.loop
+	select {
+	case <-l.timer.C:
+		l.sleeping = false
+		return r.guest.Call(l.ctx, "event", "")
+	case task := <-l.tasks:
+		return task()
+	case <-interrupt:
+		return errInterrupted
+	case <-l.ctx.Done():
+		return l.ctx.Err()
+	}
+}
+
+// explainInterruption replaces an error of the event loop if the run's context has caused it.
+func (r *run) explainInterruption(err error) error {
+	switch l := r.loop; {
+	case l.ctx.Err() == nil:
+		return err
+	case l.parent.Err() == nil && errors.Is(l.ctx.Err(), context.DeadlineExceeded):
+		return exceeded("the function exceeded the time limit of %v", r.runtime.elapsed)
+	}
+	return tenantOverload{fault.New(fault.Overloaded, "the function was interrupted, possibly because the node is stopping; retry")}
 }
 
 // warnOfUnfinishedRequests logs the number of requests that the end of the run cancels.
@@ -207,7 +248,13 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 	if err != nil {
 		return nil, err
 	}
-	defer release()
+	defer func() {
+		if r.stream == nil {
+			release()
+		} else {
+			r.stream.freeSlot = release
+		}
+	}()
 	r.onStart = func() { req.Budget().Release(size) }
 	// Other goroutines use the context, so it must not refer to the request.
 	result, err := r.act(req.StreamContext(), id.String())

@@ -49,7 +49,7 @@
 //   - Queries and mutations: transaction.go, reads.go and writes.go implement the data operations,
 //     commit.go the retry loop, contention.go the queues, and leader.go the move to the leader.
 //   - Hooks: hooks.go runs them, and hookedwrites.go applies them to the writes of a mutation.
-//   - Actions and endpoints: action.go, endpoint.go and fetch.go.
+//   - Actions and endpoints: action.go, endpoint.go, endpointstream.go and fetch.go.
 //   - Queued calls: schedule.go adds them, runner.go starts them, queued.go and email.go run them,
 //     throttle.go limits their apply time, and calls.go lists and changes them for administrators.
 //   - Migrations: migrations.go selects and lists them, migrator.go runs them for package

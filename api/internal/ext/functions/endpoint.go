@@ -31,12 +31,13 @@ const (
 var (
 	// framingHeaders lists the response headers that the server replaces with its own. Frameworks
 	// set them, and the result of a fetch has them.
-	framingHeaders = []string{"Alt-Svc", "Connection", "Content-Length", "Date", "Keep-Alive", "Transfer-Encoding", "X-Content-Type-Options"}
+	framingHeaders = []string{"Alt-Svc", "Connection", "Content-Length", "Date", "Keep-Alive", "Transfer-Encoding", "X-Content-Type-Options", wire.BufferingHeader}
 
 	// passedHeaders and passedTypes list what an endpoint can send on the origin of the API.
 	passedHeaders = []string{"Content-Type", "Content-Disposition", "Cache-Control", "Etag", "Location", "Retry-After"}
 	passedTypes   = []string{
 		"application/json", "application/problem+json", "application/xml", "text/xml", "text/plain", "text/csv", "application/pdf",
+		wire.EventStream, "application/x-ndjson",
 		"image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "image/bmp", "image/tiff",
 	}
 )
@@ -96,6 +97,14 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	if err == nil && r.loop.redirects && call.otherWithheld {
 		err = exceeded("an endpoint must not redirect a request whose credentials were withheld from it")
 	}
+	if r.stream != nil && err == nil {
+		req.SetResponseHeader(wire.RunHeader, r.record.ID)
+		req.AllowCaching()
+		return r.loop.response, nil
+	}
+	if r.stream != nil {
+		r.stream.stop()
+	}
 	if err := r.finishRequest(req, result, err); err != nil {
 		return nil, err
 	}
@@ -108,26 +117,34 @@ func opRespond(_ context.Context, r *run, payload string) (response string, err 
 	if r.endpoint == nil || r.loop.response != nil {
 		return "", sandbox.ErrMisuse
 	}
-	if r.loop.response, r.loop.redirects, err = r.endpoint.parseResponse(payload); err != nil {
+	var stream *responseStream
+	r.loop.response, r.loop.redirects, err = r.endpoint.parseResponse(payload, func(first []byte) wire.LiveBody {
+		stream = newResponseStream(r, first)
+		return stream
+	})
+	if err != nil {
 		return "", err
 	}
+	r.loop.stream.Store(stream)
 	r.loop.responseBytes = len(payload)
 	return "null", nil
 }
 
-// parseResponse converts a response from guest code to one that is safe in the request's origin.
-func (c *endpointCall) parseResponse(payload string) (_ *wire.Response, redirects bool, _ error) {
+// parseResponse converts a response from guest code to one that is safe in the request's origin. If
+// the body is streamed, it calls stream with its first bytes.
+func (c *endpointCall) parseResponse(payload string, stream func([]byte) wire.LiveBody) (_ *wire.Response, redirects bool, _ error) {
 	var in struct {
 		Status  int
 		Headers [][2]string
 		Body    []byte
+		More    bool // whether the rest of the body is streamed
 	}
 	switch err := decode([]byte(payload), &in); {
 	case err != nil:
 		return nil, false, sandbox.ErrMisuse
 	case in.Status < 200 || in.Status > 599:
 		return nil, false, exceeded("the status of a response must be from 200 to 599 (got %d)", in.Status)
-	case len(in.Body) > 0 && slices.Contains([]int{204, 205, 304}, in.Status):
+	case (len(in.Body) > 0 || in.More) && slices.Contains([]int{204, 205, 304}, in.Status):
 		return nil, false, exceeded("a response with status %d must not have a body", in.Status)
 	case len(in.Body) > maxBody || len(in.Headers) > maxHeaders:
 		return nil, false, exceeded("a response must have at most %d bytes and %d headers", maxBody, maxHeaders)
@@ -152,7 +169,7 @@ func (c *endpointCall) parseResponse(payload string) (_ *wire.Response, redirect
 		header.Add(name, value)
 	}
 	contentType := header.Get("Content-Type")
-	if contentType == "" && len(in.Body) > 0 {
+	if contentType == "" && (len(in.Body) > 0 || in.More) {
 		contentType = binaryType
 	}
 	if !c.onSite && contentType != "" && contentType != binaryType {
@@ -166,6 +183,9 @@ func (c *endpointCall) parseResponse(payload string) (_ *wire.Response, redirect
 		header.Set("Cache-Control", "no-store")
 	}
 	resp := wire.Raw(in.Status, contentType, in.Body)
+	if in.More {
+		resp = wire.Live(in.Status, contentType, stream(in.Body))
+	}
 	for name, values := range header {
 		for _, value := range values {
 			resp.Header(name, value)

@@ -331,7 +331,9 @@ func (t *transfer) stream(head incoming, body io.Reader) error {
 	for chunk, size := make([]byte, chunkBytes), 0; err == nil; {
 		var n int
 		n, err = body.Read(chunk)
-		if size += n; size > maxFetchBytes {
+		size += n
+		// A streaming endpoint gets events only when its client wants more, so it can relay any size.
+		if size > maxFetchBytes && t.r.loop.stream.Load() == nil {
 			return errResponseTooLarge()
 		}
 		if n > 0 {

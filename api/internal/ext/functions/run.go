@@ -113,6 +113,7 @@ type run struct {
 	integers  validation.Integers
 	result    *command.FunctionResult
 	loop      *eventLoop        // only for actions and endpoints
+	stream    *responseStream   // set if the run continues after its handler has returned
 	secrets   map[string]string // nil until they are needed
 	unhandled string            // first rejected promise without a handler
 }
@@ -207,16 +208,30 @@ func (r *run) execute(ctx context.Context) error {
 	case err != nil:
 		return err
 	case r.result == nil:
-		return &failure{message: "the function returned a promise that never settles"}
+		return r.stalled("the function returned a promise that never settles")
 	case r.guest.Unhandled() && !r.result.Rejected: // For example, a write that was not awaited has failed.
-		// The failure reports the rejection, so remove it from the console output.
-		if at := slices.Index(r.record.Console, consoleLine{"error", r.unhandled}); at >= 0 {
-			r.record.Console = slices.Delete(r.record.Console, at, at+1)
-		}
-		message, stack, _ := strings.Cut(strings.TrimPrefix(r.unhandled, "Unhandled promise rejection: "), "\n")
-		return &failure{message: "a promise was rejected without a handler; check for a missing await: " + message, stack: stack}
+		return r.withRejection("a promise was rejected without a handler; check for a missing await")
 	}
 	return nil
+}
+
+// stalled returns the error of a run that waits although nothing can happen. An unhandled rejection
+// is the likely cause.
+func (r *run) stalled(message string) *failure {
+	if r.unhandled == "" {
+		return &failure{message: message}
+	}
+	return r.withRejection(message + ", after a promise was rejected without a handler")
+}
+
+// withRejection returns a failure that reports the first unhandled rejection, which it removes from
+// the console output.
+func (r *run) withRejection(message string) *failure {
+	if at := slices.Index(r.record.Console, consoleLine{"error", r.unhandled}); at >= 0 {
+		r.record.Console = slices.Delete(r.record.Console, at, at+1)
+	}
+	reason, stack, _ := strings.Cut(strings.TrimPrefix(r.unhandled, "Unhandled promise rejection: "), "\n")
+	return &failure{message: message + ": " + reason, stack: stack}
 }
 
 func (r *run) console(level, text string) {

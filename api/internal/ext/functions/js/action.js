@@ -34,12 +34,35 @@ export const action = (handler) => respond((caller, args) => run(handler, caller
 
 const authenticate = async (token) => JSON.parse(host('authenticate', String(token)))
 
+let request // the request of an endpoint
+let source // yields the chunks of a streamed response
+
 export const endpoint = (handler) =>
-  respond(async (caller, request) => {
+  respond(async (caller, fields) => {
     Object.assign(caller, { client: connectAs, authenticate })
     const http = require('http')
-    send(
-      'respond',
-      await http.encodeResponse(await run(handler, caller, http.decodeRequest(request))),
-    )
+    request = http.decodeRequest(fields)
+    const { rest, ...response } = await http.encodeResponse(await run(handler, caller, request))
+    source = rest
+    send('respond', { ...response, more: !!rest })
   })
+
+// Passes the next chunk of a streamed response to the host.
+export async function pull() {
+  try {
+    const chunk = await source.next()
+    if (source) host('write', chunk?.toBase64() ?? '')
+  } catch (error) {
+    if (source) throw error // After a disconnect, the stream is expected to fail.
+  }
+}
+
+export function disconnect() {
+  const reason = new DOMException('The client disconnected', 'AbortError')
+  const canceled = source
+  source = null
+  require('http').abortRequest(request, reason)
+  Promise.resolve(canceled.cancel(reason)).catch((error) => {
+    if (error?.name !== 'AbortError') throw error
+  })
+}

@@ -2,7 +2,7 @@
 import { host } from 'trellis:host'
 import * as bundle from 'trellis:bundle'
 import { declarative, definitions, encode } from 'trellis:core'
-import { action, endpoint, event } from 'trellis:action'
+import { action, disconnect, endpoint, event, pull } from 'trellis:action'
 import before from 'trellis:before'
 import { toArguments, toChange } from 'trellis:entity'
 import migration from 'trellis:migration'
@@ -47,6 +47,8 @@ function manifest() {
 export default function (op, name) {
   if (op === 'manifest') return manifest()
   if (op === 'event') return event(name)
+  if (op === 'pull') return pull()
+  if (op === 'disconnect') return disconnect()
   const definition = definitions.get(bundle[name])
   if (definition?.kind !== op)
     throw new TypeError(`Export "${name}" is no longer the ${op} that was deployed`)

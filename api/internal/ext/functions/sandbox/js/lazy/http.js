@@ -108,39 +108,54 @@ function setBody(state, body) {
   if (type && !state.headers.has('content-type')) state.headers.set('content-type', type)
 }
 
+// Holds the streams of bodies whose bytes are all known. Frameworks copy a response through them.
+const completeStreams = new WeakSet()
+
 function streamOf(state) {
   if (state.source && !state.stream) {
     state.stream = byteStream(state.source)
+    if (state.source.bytes) completeStreams.add(state.stream)
     if (state.used) state.stream.getReader()
   }
   return state.stream ?? null
 }
 
+// Marks a body as used, and returns a source of its nonempty chunks.
+function openBody(state) {
+  checkUnused(state)
+  state.used = !!(state.source || state.stream)
+  if (!state.stream) return state.source
+  const reader = state.stream.getReader()
+  async function next() {
+    for (;;) {
+      const { done, value } = await reader.read()
+      if (done) return
+      if (!(value instanceof Uint8Array))
+        throw new TypeError(
+          'Each chunk of a body must be a Uint8Array: use a TextEncoderStream for strings',
+        )
+      if (value.length) return new Uint8Array(value)
+    }
+  }
+  return { next, cancel: (reason) => reader.cancel(reason) }
+}
+
 // Reads a whole body. The limit stops an endless stream.
 async function consume(message, limit = Infinity, signal = undefined) {
   const state = states.get(message)
-  checkUnused(state)
-  state.used = !!(state.source || state.stream)
+  const source = openBody(state)
+  if (state.stream)
+    signal?.addEventListener('abort', () => source.cancel(signal.reason).catch(() => {}))
   const chunks = []
-  if (!state.stream) {
-    for (let chunk; (chunk = await state.source?.next());) chunks.push(chunk)
-    return chunks.length === 1 ? chunks[0] : concat(chunks)
-  }
-  const reader = state.stream.getReader()
-  signal?.addEventListener('abort', () => reader.cancel(signal.reason).catch(() => {}))
-  for (let size = 0; ;) {
-    const { done, value } = await reader.read()
-    if (done) return concat(chunks)
-    if (!(value instanceof Uint8Array))
+  for (let chunk, size = 0; (chunk = await source?.next());) {
+    size += chunk.length
+    if (size > limit)
       throw new TypeError(
-        'Each chunk of a body must be a Uint8Array: use a TextEncoderStream for strings',
+        `A request body is sent when its stream ends, and must be at most ${limit} bytes long`,
       )
-    if ((size += value.length) > limit)
-      throw new TypeError(
-        `A body is sent when its stream ends, and must be at most ${limit} bytes long`,
-      )
-    chunks.push(new Uint8Array(value))
+    chunks.push(chunk)
   }
+  return chunks.length === 1 ? chunks[0] : concat(chunks)
 }
 
 function create({ prototype }, state) {
@@ -209,13 +224,23 @@ const allowedValues = Object.entries({
   duplex: ['half'],
 })
 
+function signalOf(state) {
+  const { AbortController, AbortSignal } = require('events')
+  if (state.incoming) return (state.incoming.controller ??= new AbortController()).signal
+  return (state.signal ??= new AbortSignal())
+}
+
 class Request extends Body {
   constructor(input, init = undefined) {
     super()
     init ??= {}
     const from =
       input instanceof Request ? states.get(input) : { url: new (require('url').URL)(input).href }
-    const { headers = from.headers, signal = from.signal, body = null } = init
+    const {
+      headers = from.headers,
+      signal = from.incoming ? input.signal : from.signal,
+      body = null,
+    } = init
     const state = { url: from.url, headers: new Headers(headers ?? []), signal }
     states.set(this, state)
     for (const name in requestDefaults)
@@ -237,7 +262,7 @@ class Request extends Body {
     }
   }
   get signal() {
-    return (states.get(this).signal ??= new (require('events').AbortSignal)())
+    return signalOf(states.get(this))
   }
   clone() {
     return copy(Request, this)
@@ -334,11 +359,28 @@ async function fetch(input, init) {
   return send(request, request.url, false)
 }
 
-const decodeRequest = (fields) => create(Request, { ...requestDefaults, ...decodeMessage(fields) })
+// The copies of an endpoint's request share incoming, whose controller is created on demand.
+const decodeRequest = (fields) =>
+  create(Request, { ...requestDefaults, ...decodeMessage(fields), incoming: {} })
 
-async function encodeResponse(response) {
-  if (!(response instanceof Response)) throw new TypeError('An endpoint must return a Response')
-  return encodeMessage(response, null, (fields) => ({ status: response.status, ...fields }))
+function abortRequest(request, reason) {
+  const state = states.get(request)
+  signalOf(state)
+  state.incoming.controller.abort(reason)
 }
 
-return { fetch, Request, Response, Headers, send, decodeRequest, encodeResponse }
+// Returns the fields of a response for the host. If the body is not complete yet, rest is a source
+// of the remaining chunks.
+async function encodeResponse(response) {
+  if (!(response instanceof Response)) throw new TypeError('An endpoint must return a Response')
+  const { status, headers } = response
+  const state = states.get(response)
+  if (state.stream ? completeStreams.has(state.stream) : !state.source || state.source.bytes)
+    return encodeMessage(response, null, (fields) => ({ status, ...fields }))
+  const rest = openBody(state)
+  // The host needs the first bytes to detect a body that fetch has decompressed.
+  const first = headers.has('content-encoding') ? await rest.next() : undefined
+  return { status, headers: [...headers], body: first?.toBase64() ?? '', rest }
+}
+
+return { fetch, Request, Response, Headers, send, decodeRequest, abortRequest, encodeResponse }
