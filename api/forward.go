@@ -480,7 +480,7 @@ func (s *Server) relayPooled(fh *fasthttp.RequestCtx, req *wire.Request, node st
 		return resp.Close()
 	}
 	if isLive(&resp.Header) {
-		req.RelayLive(resp)
+		req.RelayLive(s.stopping, resp)
 		return nil
 	}
 	if size < 0 || size > wire.MaxResponseBytes || size > slotBytes && !req.Budget().TryCharge(size) {

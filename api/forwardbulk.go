@@ -171,7 +171,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 	}
 	if isLive(&resp.Header) {
 		relayed.timeout += wire.MaxActionTime
-		req.RelayLive(relayed)
+		req.RelayLive(s.stopping, relayed)
 		return nil
 	}
 	req.Relay(relayed, max(size, -1))

@@ -296,13 +296,13 @@ func (st *http2Stream) writeResponse(resp *fasthttp.Response, isHead bool) error
 		st.w.Header()["Content-Length"] = []string{strconv.Itoa(size)}
 	}
 	st.writeHeader(status, nil)
-	if isHead || !hasBody {
-		return nil
-	}
 	if resp.ImmediateHeaderFlush {
 		if err := st.writeChunk(nil); err != nil {
 			return err
 		}
+	}
+	if isHead || !hasBody {
+		return nil
 	}
 	if size > 0 && size < maxCoalescedBytes {
 		st.conn.frames.writes.corked.Store(true)

@@ -54,6 +54,9 @@ type Server struct {
 	sockets      socketTable
 
 	metrics serverMetrics
+
+	stopping  context.Context // canceled when Shutdown starts
+	beginStop context.CancelFunc
 }
 
 // New validates cfg and returns a server that uses parts. It does not start serving.
@@ -93,6 +96,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, log: log.With("part", "api"), started: time.Now(), metrics: newServerMetrics(cfg.Metrics)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.stopping, s.beginStop = context.WithCancel(s.ctx)
 	s.open = fairshare.NewPool(int64(cfg.Connections))
 	s.http2 = newHTTP2State()
 	s.limits = wire.Limits{
@@ -167,6 +171,7 @@ func (s *Server) Drain() {
 // first, it cancels the remaining requests, waits up to one more second, and returns an error if
 // any are still running.
 func (s *Server) Shutdown(ctx context.Context) error {
+	s.beginStop()
 	s.http2.stop()
 	err := s.http.ShutdownWithContext(ctx)
 	if !poll(ctx, func() bool { return s.http2.requests.Load() == 0 }) {

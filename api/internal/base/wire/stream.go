@@ -55,30 +55,39 @@ func Live(status int, contentType string, body LiveBody) *Response {
 	return &Response{kind: streamResponse, status: status, content: contentType, stream: body, live: true}
 }
 
-// RelayLive is like [Request.Relay] for another node's [Live] response.
-func (r *Request) RelayLive(body LiveBody) {
-	r.sendLive(&streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: liveChunkBytes})
+// RelayLive is like [Request.Relay] for another node's [Live] response. It also interrupts the body
+// when ctx is canceled.
+func (r *Request) RelayLive(ctx context.Context, body LiveBody) {
+	r.sendLive(ctx, &streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: liveChunkBytes})
 }
 
-// sendLive sends a [LiveBody], and interrupts it if the client disconnects.
-func (r *Request) sendLive(body *streamBody) {
-	body.unwatch = r.watchClient(body.body.(LiveBody).Interrupt)
+// sendLive sends a [LiveBody], and interrupts it if the client disconnects or ctx is canceled.
+func (r *Request) sendLive(ctx context.Context, body *streamBody) {
+	interrupt := sync.OnceFunc(body.body.(LiveBody).Interrupt)
+	unwatchClient, unwatchContext := r.watchClient(interrupt), watchContext(ctx, interrupt)
+	body.unwatch = func() { unwatchClient(); unwatchContext() }
 	r.fh.Response.Header.Set(BufferingHeader, "no")
 	r.fh.Response.ImmediateHeaderFlush = true
 	r.fh.Response.SetBodyStream(body, -1)
 }
 
-// watchClient calls interrupt when the client disconnects. After unwatch has returned, interrupt is
-// neither running nor called.
+// watchContext is like [context.AfterFunc], but f is neither running nor called after unwatch has
+// returned.
+func watchContext(ctx context.Context, f func()) (unwatch func()) {
+	done := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() { f(); close(done) })
+	return func() {
+		if !stop() {
+			<-done
+		}
+	}
+}
+
+// watchClient is like [watchContext] for a disconnect of the client.
 func (r *Request) watchClient(interrupt func()) (unwatch func()) {
 	conn, done := r.fh.Conn(), make(chan struct{})
 	if c, ok := conn.(MultiplexedConn); ok {
-		stop := context.AfterFunc(c.Context(), func() { interrupt(); close(done) })
-		return func() {
-			if !stop() {
-				<-done
-			}
-		}
+		return watchContext(c.Context(), interrupt)
 	}
 	// In HTTP/1.1, only a read detects a disconnect. It would discard the client's next request, so
 	// the connection cannot be reused.
@@ -159,7 +168,7 @@ func (r *Request) sendStream(p *Response, body *streamBody) {
 	h.SetContentType(p.content)
 	if p.live {
 		r.fh.Response.SetStatusCode(p.status)
-		r.sendLive(body)
+		r.sendLive(context.Background(), body)
 		return
 	}
 	if p.sized {

@@ -40,7 +40,8 @@ type eventLoop struct {
 	id       string
 	ctx      context.Context // canceled when the run finishes
 	parent   context.Context
-	stop     func() // stops the guest, and all of its timers and requests
+	abort    context.CancelCauseFunc // cancels ctx
+	stop     func()                  // stops the guest, and all of its timers and requests
 	workers  sync.WaitGroup
 	tasks    chan func() error // work that other goroutines hand to the run's goroutine
 	timer    *time.Timer       // fires when the guest's earliest timer is due
@@ -63,9 +64,11 @@ type eventLoop struct {
 // request. It stops all timers and requests of the run before it returns, unless it sets r.stream. A
 // new deployment does not affect a run that has started.
 func (r *run) act(parent context.Context, id string) (*command.FunctionResult, error) {
-	ctx, cancel := context.WithTimeout(parent, r.runtime.elapsed)
+	ctx, abort := context.WithCancelCause(parent)
+	ctx, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
 	unwatch := context.AfterFunc(r.s.stopping, cancel)
-	stop := func() { unwatch(); cancel() }
+	release := func() { unwatch(); cancel(); abort(nil) }
+	stop := release
 	defer func() {
 		if r.stream == nil {
 			stop()
@@ -87,15 +90,14 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 		r.onStart()
 	}
 	l := &eventLoop{
-		id: id, ctx: ctx, parent: parent, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
+		id: id, ctx: ctx, parent: parent, abort: abort, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
 		fetchSlots: make(chan struct{}, maxConcurrentRequests), appSlots: make(chan struct{}, maxConcurrentRequests),
 		pending: map[int]context.CancelFunc{},
 	}
 	l.timer.Stop()
 	r.loop = l
 	l.stop = func() {
-		unwatch()
-		cancel()
+		release()
 		l.timer.Stop()
 		l.workers.Wait()
 		r.guest.Stop()
@@ -131,8 +133,7 @@ func (r *run) handleEvent(interrupt <-chan struct{}) error {
 	l := r.loop
 	select {
 	case <-l.timer.C:
-		l.sleeping = false
-		return r.guest.Call(l.ctx, "event", "")
+		return r.runTimer()
 	case task := <-l.tasks:
 		return task()
 	case <-interrupt:
@@ -142,11 +143,30 @@ func (r *run) handleEvent(interrupt <-chan struct{}) error {
 	}
 }
 
+// handleReadyEvent is like [run.handleEvent], but does not wait.
+func (r *run) handleReadyEvent() error {
+	select {
+	case <-r.loop.timer.C:
+		return r.runTimer()
+	case task := <-r.loop.tasks:
+		return task()
+	default:
+		return nil
+	}
+}
+
+func (r *run) runTimer() error {
+	r.loop.sleeping = false
+	return r.guest.Call(r.loop.ctx, "event", "")
+}
+
 // explainInterruption replaces an error of the event loop if the run's context has caused it.
 func (r *run) explainInterruption(err error) error {
 	switch l := r.loop; {
 	case l.ctx.Err() == nil:
 		return err
+	case guestFailure(context.Cause(l.ctx)) != nil:
+		return context.Cause(l.ctx)
 	case l.parent.Err() == nil && errors.Is(l.ctx.Err(), context.DeadlineExceeded):
 		return exceeded("the function exceeded the time limit of %v", r.runtime.elapsed)
 	}

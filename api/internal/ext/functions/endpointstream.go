@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
@@ -30,12 +31,19 @@ type responseStream struct {
 	ended        bool   // whether the guest has written the whole body
 	err          error  // result of Read after the run has finished
 	disconnected chan struct{}
+	startGrace   func() // limits the rest of the run to disconnectGrace
 	freeSlot     func() // releases the slot in Limits.Streams
 }
 
 func newResponseStream(r *run, first []byte) *responseStream {
 	r.guest.SetCPULimit(streamCPU)
-	return &responseStream{r: r, chunk: first, disconnected: make(chan struct{})}
+	abort := r.loop.abort
+	startGrace := sync.OnceFunc(func() {
+		time.AfterFunc(disconnectGrace, func() {
+			abort(exceeded("the function must finish within %v after its client disconnects; stop its timers and requests when request.signal is aborted", disconnectGrace))
+		})
+	})
+	return &responseStream{r: r, chunk: first, disconnected: make(chan struct{}), startGrace: startGrace}
 }
 
 // opWrite responds to a "pull" with the next chunk in base64, which is empty at the end.
@@ -75,6 +83,10 @@ func (s *responseStream) fill() error {
 	if err != nil || len(s.chunk) > 0 {
 		return err
 	}
+	// A stream that always has a chunk ready must not starve the timers and the requests.
+	if err := r.handleReadyEvent(); err != nil {
+		return err
+	}
 	s.pulling = true
 	err = r.guest.Call(r.loop.ctx, "pull", "")
 	for err == nil && s.pulling {
@@ -87,7 +99,10 @@ func (s *responseStream) fill() error {
 }
 
 // Interrupt implements [wire.LiveBody].
-func (s *responseStream) Interrupt() { close(s.disconnected) }
+func (s *responseStream) Interrupt() {
+	s.startGrace()
+	close(s.disconnected)
+}
 
 // Close cancels the stream unless it has ended, and waits until the run has finished.
 func (s *responseStream) Close() error {
@@ -101,15 +116,10 @@ func (s *responseStream) Close() error {
 func (s *responseStream) cancel() error {
 	r := s.r
 	r.console("info", "the client disconnected before the end of the response")
-	grace, cancel := context.WithTimeout(context.Background(), disconnectGrace)
-	defer cancel()
-	r.guest.SetCPULimit(min(streamCPU, r.guest.CPU()+disconnectGrace))
+	s.startGrace()
 	err := r.guest.Call(r.loop.ctx, "disconnect", "")
 	for err == nil && !r.loop.isIdle() {
-		err = r.handleEvent(grace.Done())
-	}
-	if errors.Is(err, errInterrupted) {
-		return nil
+		err = r.handleEvent(nil)
 	}
 	return err
 }

@@ -310,7 +310,7 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	var body io.Reader = resp.Body
 	if strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
 		// Also limit the compressed size, because a gzip stream can be long and yield nothing.
-		if body, err = gzip.NewReader(io.LimitReader(body, 2*maxFetchBytes)); errors.Is(err, io.EOF) {
+		if body, err = gzip.NewReader(http.MaxBytesReader(nil, resp.Body, 2*maxFetchBytes)); errors.Is(err, io.EOF) {
 			return in, nil
 		} else if err != nil {
 			return in, err

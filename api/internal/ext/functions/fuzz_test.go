@@ -31,10 +31,11 @@ func FuzzGuestInput(f *testing.F) {
 func FuzzActionInput(f *testing.F) {
 	f.Add(`"/api/*"`)
 	f.Add(`{"status":200,"headers":[["location","a\r\nb: c"]],"body":"AA=="}`)
+	f.Add(`{"status":200,"headers":[["content-encoding","gzip"]],"more":true}`)
 	f.Add(`{"app":true,"method":"GET","url":"/items?a=b","headers":[["accept","*/*"]]}`)
 	f.Fuzz(func(t *testing.T, payload string) {
 		for _, onSite := range []bool{false, true} {
-			_, _, _ = (&endpointCall{onSite: onSite}).parseResponse(payload)
+			_, _, _ = (&endpointCall{onSite: onSite}).parseResponse(payload, func([]byte) wire.LiveBody { return nil })
 		}
 		if paths, err := parsePaths([]byte(payload)); err == nil && len(paths) == 1 && matchRank(paths, paths[0]) == 0 {
 			t.Errorf("path %q does not match itself", paths[0])

@@ -25,7 +25,13 @@ export const relay = endpoint(open('/relay'), async (ctx, request) => {
   return new Response(upstream.body, {status: 201, headers: {'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'yes'}})
 })
 export const proxy = endpoint(open('/proxy'), (ctx, request) => fetch(model + new URL(request.url).search, {headers: {'Accept-Encoding': 'gzip'}}))
-export const copy = endpoint(open('/copy'), () => new Response(new Response('complete').body))
+export const copy = endpoint(open('/copy'), () => new Response(new Response('complete').body).clone())
+export const busy = endpoint(open('/busy'), () => {
+  let done = false
+  setTimeout(() => { done = true }, 20)
+  return new Response(new ReadableStream({pull: c => done ? c.close() : c.enqueue(bytes('.'))}))
+})
+export const lingers = endpoint(open('/lingers'), () => new Response(new ReadableStream({start() { setInterval(() => {}, 1000) }})))
 const after = next => () => new Response(ReadableStream.from((async function* () { yield bytes('first\n'); yield await next() })()))
 export const throws = endpoint(open('/throws'), after(() => { throw new Error('outer', {cause: new Error('inner')}) }))
 export const text = endpoint(open('/text'), after(() => 'a string'))
@@ -118,6 +124,7 @@ func TestStreamedResponses(t *testing.T) {
 		t.Run(fmt.Sprint("forward=", forward), func(t *testing.T) {
 			t.Parallel()
 			s := newStreamShop(t, forward)
+			_ = s.open("GET /lingers").Body.Close()
 			for i, request := range []string{"POST relay", "GET /relay", "POST /relay"} {
 				s.checkRelay(request, false)
 				s.checkRelay(request, true)
@@ -127,9 +134,18 @@ func TestStreamedResponses(t *testing.T) {
 			}
 			s.checkFailures()
 			s.checkSizes()
+			s.awaitLog("lingers", "must finish within 5s")
 			waittest.Until(t, "all runs are released", func() bool {
 				return shopMetric(s.Shop, "trellis_http_streams") == 0 && shopMetric(s.Shop, memoryGauge) == 0
 			})
+			resp := s.open("GET /lingers")
+			defer resp.Body.Close()
+			if err := s.Close(); err != nil {
+				t.Errorf("shut down with an open stream: %v", err)
+			}
+			if _, err := io.ReadAll(resp.Body); err == nil {
+				t.Error("a stream appears complete after a shutdown")
+			}
 		})
 	}
 }
@@ -187,4 +203,9 @@ func (s *streamShop) checkSizes() {
 		}
 	}
 	s.awaitLog("endless", "chunks")
+	resp := s.open("GET /busy")
+	defer resp.Body.Close()
+	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
+		s.T.Errorf("a stream that a timer ends has failed: %v", err)
+	}
 }

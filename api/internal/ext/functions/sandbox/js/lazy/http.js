@@ -169,7 +169,11 @@ function copy(type, message) {
   checkUnused(state)
   const other = { ...state, headers: received(state.headers) }
   if (state.source?.bytes && !state.stream) other.source = sourceOf(state.source.bytes)
-  else if (streamOf(state)) [state.stream, other.stream] = state.stream.tee()
+  else if (streamOf(state)) {
+    const isComplete = completeStreams.has(state.stream)
+    ;[state.stream, other.stream] = state.stream.tee()
+    if (isComplete) completeStreams.add(state.stream).add(other.stream)
+  }
   return create(type, other)
 }
 
