@@ -9,11 +9,14 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis"
 )
+
+var markdownCode = regexp.MustCompile("(?ms)^ *```.*?^ *```")
 
 // crawler fetches pages of the documentation, each at most once.
 type crawler struct {
@@ -88,6 +91,27 @@ func (c *crawler) checkPage(t *testing.T, page, body string) {
 	}
 }
 
+// followMarkdown checks the links of a Markdown page, and of every such page that they lead to.
+func (c *crawler) followMarkdown(t *testing.T, page *url.URL, body string) {
+	for _, link := range between(markdownCode.ReplaceAllString(body, ""), "](", ")") {
+		target, err := page.Parse(link)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, seen := c.bodies[target.RequestURI()]; seen || target.Host != page.Host {
+			continue
+		}
+		resp, body := c.get(t, target.RequestURI())
+		c.bodies[target.RequestURI()] = body
+		media := resp.Header.Get("Content-Type")
+		if resp.StatusCode != http.StatusOK || strings.HasPrefix(media, "text/html") {
+			t.Errorf("%s links to %s, which has the status %d and the type %s", page, link, resp.StatusCode, media)
+		} else if strings.HasPrefix(media, "text/markdown") {
+			c.followMarkdown(t, target, body)
+		}
+	}
+}
+
 func TestDocumentationSite(t *testing.T) {
 	c := &crawler{start(t.Context(), t, trellis.Config{DataDir: t.TempDir()}).URL(), map[string]string{}}
 
@@ -96,6 +120,25 @@ func TestDocumentationSite(t *testing.T) {
 		err := fs.WalkDir(os.DirFS("."), "docs", func(name string, _ fs.DirEntry, err error) error {
 			if page, ok := strings.CutSuffix(name, ".md"); ok && c.bodies["/"+strings.TrimSuffix(page, "/README")] == "" {
 				t.Errorf("no page links to %s", name)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
+
+	t.Run("llms.txt leads to the Markdown of every page", func(t *testing.T) {
+		resp, body := c.get(t, "/llms.txt")
+		c.followMarkdown(t, resp.Request.URL, body)
+		err := fs.WalkDir(os.DirFS("."), "docs", func(name string, _ fs.DirEntry, err error) error {
+			if err != nil || path.Ext(name) != ".md" {
+				return err
+			}
+			source, err := os.ReadFile(name)
+			served := c.bodies["/"+name]
+			if served == "" || !slices.Equal(markdownCode.FindAllString(served, -1), markdownCode.FindAllString(string(source), -1)) {
+				t.Errorf("%s is unreachable, or its code blocks have changed", name)
 			}
 			return err
 		})
@@ -139,7 +182,12 @@ func TestDocumentationSite(t *testing.T) {
 			media, policy, phrase string
 		}{
 			{"/docs/", 200, "text/html", strict, "<summary>Tutorials</summary>"},
-			{"/docs/guides/crud.md", 200, "text/html", strict, `href="/docs/guides/crud" aria-current="page"`},
+			{"/docs/guides/crud", 200, "text/html", strict, `href="/docs/guides/crud" aria-current="page"`},
+			{"/docs/guides/crud.md", 200, "text/markdown", "sandbox", "[guide project](setup.md)"},
+			{"/docs/decisions.md", 200, "text/markdown", "sandbox", "](0001-"},
+			{"/docs/repository/CONTRIBUTING.md", 200, "text/markdown", "sandbox", "contributing_test.go` in the source repository"},
+			{"/llms.txt", 200, "text/plain", "", "# Trellis\n\n> Trellis is a backend"},
+			{"/llms.txt", 200, "text/plain", "", "\n## Data\n\n- [Create, read, update and delete data](" + c.server + "/docs/guides/crud.md): This guide shows the basic CRUD operations on JSON documents.\n"},
 			{"/docs/repository/CONTRIBUTING", 200, "text/html", strict, `In the source repository">api/internal/resttest/operations/contributing_test.go<`},
 			{"/docs/examples/todo.html", 200, "text/html", strict, "&lt;script"},
 			{"/docs/examples/todo.html?raw", 200, "text/plain", "sandbox", "<script"},

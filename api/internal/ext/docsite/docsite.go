@@ -1,5 +1,6 @@
 // Package docsite serves the documentation as a web site at /docs. It renders the repository's
-// Markdown files, and displays OpenAPI documents in a sandboxed viewer.
+// Markdown files, and displays OpenAPI documents in a sandboxed viewer. For coding assistants, it
+// also serves each page as Markdown, and lists the pages at /llms.txt.
 //
 // Each page is rendered on its first request and then kept. The files are fixed at build time, so
 // requests cannot grow that cache beyond one copy of the site.
@@ -31,6 +32,7 @@ var layoutText string
 const (
 	rootURL = "/docs"
 	apiURL  = rootURL + "/api"
+	llmsURL = "/llms.txt"
 
 	// pagePolicy is as strict as the portal's policy, because the two share an origin. The only
 	// markup that a script may insert is the output of the syntax highlighter.
@@ -79,7 +81,10 @@ func routes(cfg Config) []route.Route {
 		Doc: "Serves the start page of the documentation.", Response: route.Media("text/html"),
 	}, {
 		Pattern: "GET /docs/{path}", Handle: serve, Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
-		Doc: "Serves a page or a file of the documentation. The path can have several segments.", Params: pageParams{}, Response: route.Media("*/*"),
+		Doc: "Serves a page or a file of the documentation. The path can have several segments. A page's file name, such as guides/crud.md, returns Markdown.", Params: pageParams{}, Response: route.Media("*/*"),
+	}, {
+		Pattern: "GET " + llmsURL, Handle: serve, Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
+		Doc: "Lists the pages of the documentation for coding assistants, with links to their Markdown.", Response: route.Media("text/plain"),
 	}}
 }
 
@@ -87,10 +92,11 @@ func routes(cfg Config) []route.Route {
 // [newSite] returns.
 type site struct {
 	Config
-	layout *template.Template
-	menu   []group
-	pages  map[string]func() (*page, error)
-	files  map[string]wire.Handler // assets, images and the sources of pages
+	layout  *template.Template
+	menu    []group
+	pages   map[string]func() (*page, error)
+	files   map[string]wire.Handler // assets, images and the sources of pages
+	sources map[string]string       // the result of [sourceURL] for each page and image
 }
 
 func newSite(cfg Config) (*site, error) {
@@ -98,7 +104,8 @@ func newSite(cfg Config) (*site, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &site{Config: cfg, layout: layout, pages: map[string]func() (*page, error){}, files: map[string]wire.Handler{}}
+	s := &site{Config: cfg, layout: layout, pages: map[string]func() (*page, error){}, files: map[string]wire.Handler{}, sources: map[string]string{}}
+	s.files[llmsURL] = s.serveLLMsIndex
 	s.files[rootURL+"/search.json"] = serveLazily("application/json", s.searchIndex)
 	err = fs.WalkDir(web.Files, "docs", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
@@ -124,14 +131,24 @@ func (s *site) add(name string, entry fs.DirEntry, err error) error {
 	if !entry.IsDir() {
 		s.files[urlOf(name)] = serveFile(s.Files, name, imageTypes)
 	}
+	source := sourceURL(name, entry.IsDir())
+	s.sources[urlOf(name)] = source
+	if path.Ext(source) == ".md" {
+		s.files[source] = serveLazily(markdownType, func() ([]byte, error) { return s.exportMarkdown(name, entry.IsDir()) })
+	}
 	if imageTypes[path.Ext(name)] == "" {
 		s.pages[urlOf(name)] = sync.OnceValues(func() (*page, error) { return s.render(name, entry.IsDir()) })
 	}
 	return nil
 }
 
-// urlOf returns the URL path for a path in the repository.
+// urlOf returns the URL path of the page or image for a path in the repository.
 func urlOf(name string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(fileURL(name), "/README.md"), ".md")
+}
+
+// fileURL returns the URL path for a path in the repository, including its file name.
+func fileURL(name string) string {
 	switch dir, _, _ := strings.Cut(name, "/"); dir {
 	case "docs":
 	case "examples":
@@ -139,7 +156,7 @@ func urlOf(name string) string {
 	default:
 		name = "docs/repository/" + name
 	}
-	return path.Clean("/" + strings.TrimSuffix(strings.TrimSuffix(name, "/README.md"), ".md"))
+	return path.Clean("/" + name)
 }
 
 // serveFile returns a handler for a file. If types lacks its extension, the file is served as plain
@@ -179,8 +196,8 @@ func (s *site) serve(req *wire.Request) (*wire.Response, error) {
 		return s.respond(req, 200, "reference", pagePolicy, &page{link: link{"API reference", apiURL}})
 	case url == apiURL+"/viewer":
 		return s.respond(req, 200, "viewer", viewerPolicy, nil)
-	case s.pages[urlOf(url[1:])] != nil: // Help texts and alerts refer to pages by their file names.
-		return wire.Redirect(pathPrefix(req) + urlOf(url[1:])), nil
+	case s.pages[strings.TrimSuffix(url, ".md")] != nil: // llmstxt.org appends ".md" to any page.
+		return wire.Redirect(pathPrefix(req) + s.sources[strings.TrimSuffix(url, ".md")]), nil
 	}
 	return s.respond(req, 404, "missing", pagePolicy, &page{link: link{Title: "Page not found"}})
 }

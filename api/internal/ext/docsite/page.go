@@ -28,6 +28,7 @@ type page struct {
 	link
 	Body, Menu     template.HTML
 	Sections       []section
+	Summary        string // first sentence, as plain text
 	Group          string // title of the page's group in the menu, if any
 	Previous, Next link
 }
@@ -65,7 +66,7 @@ func (s *site) render(name string, isDir bool) (*page, error) {
 		return nil, err
 	}
 	doc := s.parse(name, source)
-	p := &page{link: link{name, urlOf(name)}, Sections: splitSections(doc, source)}
+	p := &page{link: link{name, urlOf(name)}, Sections: splitSections(doc, source), Summary: summaryOf(doc, source)}
 	if len(p.Sections) > 0 {
 		p.Title = p.Sections[0].Title
 	}
@@ -91,13 +92,12 @@ func (s *site) parse(name string, source []byte) ast.Node {
 		default:
 			return
 		}
-		relative, _, _ := strings.Cut(string(*destination), "#")
-		if relative == "" || path.IsAbs(relative) || strings.Contains(relative, ":") {
+		target, fragment, ok := resolveLink(name, string(*destination))
+		if !ok {
 			return
 		}
-		target := path.Join(path.Dir(name), relative)
 		if url := urlOf(target); s.pages[url] != nil || s.files[url] != nil {
-			*destination = append([]byte(url), (*destination)[len(relative):]...)
+			*destination = []byte(url + fragment)
 			return
 		}
 		label := html.EscapeString(textOf(n, source))
@@ -109,6 +109,16 @@ func (s *site) parse(name string, source []byte) ast.Node {
 		n.Parent().ReplaceChild(n.Parent(), n, mention)
 	})
 	return doc
+}
+
+// resolveLink returns the path in the repository to which a link in the named file refers, and the
+// link's fragment with its "#". It returns false if the destination has no relative path.
+func resolveLink(name, destination string) (target, fragment string, ok bool) {
+	relative, _, _ := strings.Cut(destination, "#")
+	if relative == "" || path.IsAbs(relative) || strings.Contains(relative, ":") {
+		return "", "", false
+	}
+	return path.Join(path.Dir(name), relative), destination[len(relative):], true
 }
 
 // walk calls visit for the descendants of n and then for n. visit may replace its argument.

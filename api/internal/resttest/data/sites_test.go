@@ -207,7 +207,7 @@ func TestSiteNeverSharesAnOriginWithTheAPI(t *testing.T) {
 	deploySite(c, 200, "index.html", "home", "404.html", "lost")
 	approveHost(c, "B%C3%BCcher.example.", 200)
 	for _, host := range []string{c.Host, "ACME.Example.ORG.:8443", "xn--bcher-kva.example", "sandbox.acme.localhost:8080"} {
-		for _, path := range []string{"/portal/", "/portal/api/management/me", "/client.js", "/status", "/metrics", "/docs", "/docs/api", "/system/hosts", "/acme/sandbox/users", "/acme/sandbox/authorize"} {
+		for _, path := range []string{"/portal/", "/portal/api/management/me", "/client.js", "/status", "/metrics", "/docs", "/docs/api", "/llms.txt", "/system/hosts", "/acme/sandbox/users", "/acme/sandbox/authorize"} {
 			wantFromSite(c, "GET "+path, 404, "lost", "Host: "+host, "Authorization: Bearer "+c.Admin)
 		}
 		for _, method := range []string{"POST", "PUT", "DELETE", "OPTIONS", "PATCH"} {

@@ -360,6 +360,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"GET", "/openapi.json", nil, ignoresCredentials(yes)},
 		{"GET", "/docs", nil, ignoresCredentials(yes)},
 		{"GET", "/docs/api", nil, ignoresCredentials(yes)},
+		{"GET", "/llms.txt", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/main.js", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/lib/preact.js", nil, ignoresCredentials(yes)},
