@@ -47,6 +47,9 @@ send POST /my-org/apps '{"name":"my-app","access":"owner"}'`
 // setupGuide creates the project in which the other guides run.
 const setupGuide = "docs/guides/setup.md"
 
+// agentsPage is the AGENTS.md of a new project. It runs like a guide, but cannot link to one.
+const agentsPage = "cmd/trellis/internal/app/starter-agents.md"
+
 // These patterns implement the conventions that docs/contributing/guides.md describes.
 var (
 	setupGuideLink = regexp.MustCompile(`[(/]setup\.md[)#]`)
@@ -65,7 +68,7 @@ func guidePages(t *testing.T) (shared, standalone, plain []string) {
 		text := readRepositoryFile(t, page)
 		switch {
 		case slices.Contains(testedElsewhere, page) || !strings.Contains(text, "```"):
-		case !setupGuideLink.MatchString(text):
+		case !setupGuideLink.MatchString(text) && page != agentsPage:
 			if len(parseSteps(t, page, "")) > 0 {
 				plain = append(plain, page)
 			}

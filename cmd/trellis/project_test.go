@@ -80,11 +80,19 @@ func TestInitNeverOverwrites(t *testing.T) {
 		t.Errorf("a failed command created files: %v", files)
 	}
 	os.Remove("public")
+	saveFile(t, "AGENTS.md", "mine")
 	expectCommand(t, "", "init", "Created")
+	if got, _ := os.ReadFile("AGENTS.md"); string(got) != "mine" {
+		t.Errorf("got AGENTS.md %q", got)
+	}
 	if got, _ := os.ReadFile(".gitignore"); !strings.HasPrefix(string(got), "node_modules/\nmine\n.trellis/\n.env.local\ntrellis") {
 		t.Errorf("got .gitignore %q", got)
 	}
 	expectCommand(t, "", "init", "!trellis.yaml already exists")
+	expectCommand(t, "", "init backend", "Created")
+	if got, _ := os.ReadFile("backend/AGENTS.md"); !strings.Contains(string(got), "/llms.txt") {
+		t.Errorf("got AGENTS.md %q in a new directory", got)
+	}
 }
 
 // TestLoopbackServerTrustsOnlyApprovedOrganizations verifies that a client that can register, as it

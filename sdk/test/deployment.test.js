@@ -179,10 +179,11 @@ test('the functions in the guides compile in strict mode', (t) => {
   const types = readFileSync(here('../../cmd/trellis/internal/bundle/trellis.d.ts'))
   write('trellis-client.d.ts', readFileSync(here('../client.d.ts')))
   const guides = here('../../docs/guides/')
-  const files = readdirSync(guides).flatMap((page) => {
+  const agents = '../../cmd/trellis/internal/app/starter-agents.md'
+  const files = [...readdirSync(guides), agents].flatMap((page) => {
     const text = readFileSync(new URL(page, guides), 'utf8')
     const blocks = [...text.matchAll(/^```ts\n(\/\/ functions\/.*?)^```/gms)]
-    return blocks.map(([, code], i) => write(`${page}${i}.ts`, code))
+    return blocks.map(([, code], i) => write(`${page.split('/').pop()}${i}.ts`, code))
   })
   assert.ok(files.length >= 8)
   const options = ['--strict', '--noEmit', '--skipLibCheck', '--target', 'es2022']

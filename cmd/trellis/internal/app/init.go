@@ -18,6 +18,12 @@ import (
 //go:embed starter
 var starterFiles embed.FS
 
+// agentsText is the content of a new project's AGENTS.md. It is not one of the [starterFiles],
+// because a directory that already has that file can still become a project.
+//
+//go:embed starter-agents.md
+var agentsText string
+
 // ignoredFiles lists the patterns that a project's .gitignore must have. The last one is the
 // default data directory of "trellis serve".
 var ignoredFiles = []string{client.DevDir + "/", client.LocalSecretsFile, "node_modules/", "trellis.d.ts", "trellis-client.d.ts", "trellis-data/"}
@@ -27,8 +33,9 @@ func newInit() *cobra.Command {
 		Use:   "init [DIR]",
 		Short: "Create a project",
 		Long: `Create a small project in DIR or in the working directory: trellis.yaml, a
-function and a web page. If one of its files exists, the command changes
-nothing. It adds its patterns to an existing .gitignore.`,
+function and a web page. If one of these exists, the command changes nothing.
+It adds its patterns to an existing .gitignore, and writes instructions for
+coding assistants to AGENTS.md unless that file exists.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir := append(args, ".")[0]
@@ -63,7 +70,21 @@ func initProject(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(extendGitignore(p.Path(".gitignore")), writeAppTypes(p, settings), writeFunctionTypes(p, p.FunctionsDir()))
+	return errors.Join(extendGitignore(p.Path(".gitignore")), writeAgentsFile(p.Path("AGENTS.md")),
+		writeAppTypes(p, settings), writeFunctionTypes(p, p.FunctionsDir()))
+}
+
+// writeAgentsFile writes [agentsText] to path, unless a file exists there.
+func writeAgentsFile(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(agentsText)
+	return errors.Join(err, f.Close())
 }
 
 // extendGitignore appends the missing [ignoredFiles] to the file at path, which need not exist.
