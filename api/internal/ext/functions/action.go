@@ -61,8 +61,8 @@ type eventLoop struct {
 }
 
 // act runs an action or an endpoint once. The function receives id as ctx.id. It needs no HTTP
-// request. It stops all timers and requests of the run before it returns, unless it sets r.stream. A
-// new deployment does not affect a run that has started.
+// request. It stops all timers and requests of the run before it returns, unless it sets r.stream.
+// A new deployment does not affect a run that has started.
 func (r *run) act(parent context.Context, id string) (*command.FunctionResult, error) {
 	ctx, abort := context.WithCancelCause(parent)
 	ctx, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
