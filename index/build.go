@@ -168,7 +168,7 @@ func (s *Set) sortEntries() {
 // propertyID returns the ID of the property at path. It returns false if the property must not be
 // indexed.
 func (b *builder) propertyID(path []byte) (entity.PropertyID, bool) {
-	if b.numberErr != nil || !b.flat.charge(coversCost(b.plan, path)) || !b.plan.Covers(unsafeString(path)) {
+	if b.numberErr != nil || !b.flat.charge(coversCost(b.plan, path)) || !b.plan.HasEntries(unsafeString(path)) {
 		return 0, false
 	}
 	number, err := b.c.Properties.Number(path)

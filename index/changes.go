@@ -223,7 +223,7 @@ func (b *builder) skipUnchanged(path, value []byte) bool {
 	}
 	skipped := &b.set.skipped
 	skipped.cost += decodeCost(value)
-	if b.flat.charge(coversCost(b.plan, path)+work.Of(len(path)+len(value), priceByte)) && b.plan.Covers(unsafeString(path)) {
+	if b.flat.charge(coversCost(b.plan, path)+work.Of(len(path)+len(value), priceByte)) && b.plan.HasEntries(unsafeString(path)) {
 		skipped.hashes = append(skipped.hashes, hashOf(path))
 		if skipped.cost += maxValueCost; value[0] == '"' {
 			// A Unicode escape is at least two bytes longer than its character.

@@ -149,6 +149,8 @@ func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.En
 			err = s.addReference(c, k, e)
 		case k.Kind == entity.LookupConstraint:
 			err = s.addLookup(c, k, e)
+		case k.Kind == entity.VectorConstraint:
+			err = s.addVector(c, k, e)
 		case k.Kind != entity.SearchConstraint:
 		case !k.AllScripts:
 			err = ErrOldSearch

@@ -83,7 +83,7 @@ func (s *survey) add(path []byte, weight int) {
 // find returns the index of path in s.paths, adding the path if necessary. It returns -1 if the
 // plan does not cover the path.
 func (s *survey) find(path []byte) int32 {
-	if !s.flat.charge(coversCost(s.plan, path)+hashCost(path)) || !s.plan.Covers(unsafeString(path)) {
+	if !s.flat.charge(coversCost(s.plan, path)+hashCost(path)) || !s.plan.HasEntries(unsafeString(path)) {
 		return -1
 	}
 	hash := hashOf(path)

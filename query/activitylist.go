@@ -37,7 +37,7 @@ func (s *search) listed() {
 		return
 	}
 	s.eachListed(true, func(published int64, e *entity.Entity) bool {
-		distance := int64(NoDistance)
+		distance := float64(NoDistance)
 		if l != nil {
 			matches, ok := s.evaluate(l, e)
 			if !ok || !matches {

@@ -20,6 +20,7 @@ type Advice struct {
 	Message  string     `json:"message"`
 	Indexes  [][]string `json:"indexes,omitempty" doc:"composite indexes to add to the setting indexes"`
 	Search   []string   `json:"search,omitempty" doc:"properties to add to the setting search"`
+	Vectors  []string   `json:"vectors,omitempty" doc:"properties to add to the setting vectors"`
 	Fields   []string   `json:"fields,omitempty" doc:"properties to add to the setting fields"`
 	Building bool       `json:"building,omitempty" doc:"whether an index for the query is still being built"`
 
@@ -31,6 +32,7 @@ type Advice struct {
 type indexNeeds struct {
 	Properties  []string     `json:"properties,omitempty"` // all tested properties
 	Search      []string     `json:"search,omitempty"`
+	Vector      string       `json:"vector,omitempty"`  // property of "near"
 	Fixed       []string     `json:"fixed,omitempty"`   // properties that have one value or are null
 	Scanned     []neededKey  `json:"scanned,omitempty"` // keys that must follow Fixed in an index
 	Sorted      bool         `json:"sorted,omitempty"`  // whether the directions in Scanned matter
@@ -115,6 +117,12 @@ func (s *search) indexNeeds() *indexNeeds {
 	n.IndexedOnly, n.Aggregate = q.IndexedOnly, q.Aggregate != nil
 	if s.order.search != nil {
 		n.Search = s.order.search.Properties
+	}
+	if s.order.near != nil {
+		n.Vector = s.order.near.Property
+		n.Properties = slices.DeleteFunc(n.Properties, func(name string) bool { return name == n.Vector })
+	}
+	if n.Search != nil || n.Vector != "" {
 		return n
 	}
 	ranged := ""
@@ -216,11 +224,13 @@ func (s *search) hint() string {
 		return "query the list without another order, or query the activities collection, which is indexed"
 	case s.offset > 0 && !s.examinedMany(s.req.Limit):
 		return "use the cursor of the previous page instead of a large offset"
+	case s.order.near != nil:
+		return "near compares every candidate; add an equality that narrows them down, such as a team or a document"
 	case s.order.search != nil:
 		return "search for longer or rarer words, or add a condition that an index can narrow down"
 	case s.lacksPoints:
 		return "the GeoJSON points are not indexed yet; update one entity that has a point, and wait for the reindex that this starts"
-	case s.order.near != nil:
+	case s.order.circle != nil:
 		return "use a smaller radius"
 	}
 	return ""
@@ -260,7 +270,7 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 	for _, name := range n.Properties {
 		switch {
 		case plan.Covers(name):
-			a.Building = a.Building || !settings.Usable(name)
+			a.Building = a.Building || plan.HasEntries(name) && !settings.Usable(name)
 		case n.IndexedOnly: // The property counts as missing, so an index would change the result.
 			return Advice{Message: cmp.Or(n.Hint, defaultHint)}
 		case len(a.Fields) < maxAdvisedFields:
@@ -277,6 +287,11 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 			a.Building = true
 		}
 	}
+	if k := plan.VectorIndex(n.Vector); k != nil {
+		a.Building = a.Building || settings.Building(k.Number)
+	} else if n.Vector != "" {
+		a.Vectors = []string{n.Vector}
+	}
 	for _, prefix := range rulePrefixes(settings, underRule) {
 		n.adviseComposite(&a, settings, prefix)
 	}
@@ -290,6 +305,9 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 	}
 	if a.Search != nil {
 		steps = append(steps, fmt.Sprintf("add %s to the collection setting search", quoteAll(a.Search)))
+	}
+	if a.Vectors != nil {
+		steps = append(steps, fmt.Sprintf("add %s to the collection setting vectors", quoteAll(a.Vectors)))
 	}
 	for _, index := range a.Indexes {
 		steps = append(steps, fmt.Sprintf("add the composite index [%s] to the collection setting indexes", quoteAll(index)))

@@ -39,16 +39,19 @@ type collectionState struct {
 	usesProperties bool           // whether the read rule has a ${user.PROPERTY}
 	usesGroups     bool           // whether the read rule depends on the viewer's groups
 	hasSubqueries  bool           // whether the condition or the read rule has subqueries
+	hasNear        bool           // whether the condition has "near"
 	resolved       *ql.Query      // the query after resolving its subqueries; nil if it has none
 	joins          []*ql.Subquery // see [ql.Query.Joins]
 	// The following fields are set by [search.substitute].
 	substituted bool
 	values      []ql.Node      // conjuncts that it has added to the condition, if a composite index could use them
 	large       []*ql.Subquery // subqueries that have too many values
+	// sufficient maps a subquery to equalities that imply it.
+	sufficient map[ql.Node]ql.Node
 }
 
 // isRestricted reports whether the collection needs the plans in restricted.go.
-func (p *collectionState) isRestricted() bool { return p.rule != nil || p.hasSubqueries }
+func (p *collectionState) isRestricted() bool { return p.rule != nil || p.hasSubqueries || p.hasNear }
 
 // hidesAll reports whether the read rule hides every entity.
 func (p *collectionState) hidesAll() bool {
@@ -70,7 +73,7 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 	}
 	var p *collectionState
 	if from, ok := s.source(c); ok {
-		p = &collectionState{from: from, condition: conditionOf(s.req.Query)}
+		p = &collectionState{from: from, condition: conditionOf(s.req.Query), hasNear: s.order != nil && s.order.near != nil}
 		if s.req.Edges != nil && s.cache(p, collectionStateSize) != nil || s.fail(s.loadReadRule(p)) {
 			return nil
 		}
@@ -193,9 +196,9 @@ func (s *search) isUnderRule() bool {
 	return s.meter.restricted && (s.req.Edges != nil || p != nil && p.rule != nil)
 }
 
-// isRestricted reports whether the search has subqueries or can encounter hidden entities. A
-// query over connections can reach any collection, including collections that the viewer has no
-// permission to read.
+// isRestricted reports whether the search has subqueries or "near", or can encounter hidden
+// entities. A query over connections can reach any collection, including collections that the
+// viewer has no permission to read.
 func (s *search) isRestricted() bool {
 	if s.req.Edges != nil {
 		if only := s.req.Edges.Only; only != 0 {
@@ -215,6 +218,9 @@ func (s *search) isRestricted() bool {
 func (s *search) canHide() bool {
 	if s.req.Edges != nil || s.parts[s.req.From.ID].rule != nil {
 		return true
+	}
+	if s.prober == nil {
+		return false
 	}
 	for _, inner := range s.prober.searches {
 		if inner.parts[inner.req.From.ID].rule != nil {

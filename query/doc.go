@@ -12,6 +12,8 @@
 //     the viewer is called restricted. It evaluates the read rule before the query's condition, has
 //     a random key limit, and uses its own plans (restricted.go), so that its result depends
 //     only on readable entities.
+//   - A query with "near" uses the same plans, and skips candidates by their entries in a vector
+//     index (vector.go).
 //   - Probes evaluate subqueries for each candidate (subquery.go). The values of a subquery only
 //     help to find candidates (subqueryplan.go).
 //   - A matcher (matcher.go) evaluates the condition with package cond, and computes the sort

@@ -496,7 +496,7 @@ func (s *search) reserveRow(bytes int) bool {
 
 // emit appends a copy of e to the page if memory for it can be reserved. It returns false when the
 // page is full.
-func (s *search) emit(c entity.CollectionID, e *entity.Entity, eseq entity.Seq, distance int64) bool {
+func (s *search) emit(c entity.CollectionID, e *entity.Entity, eseq entity.Seq, distance float64) bool {
 	if s.skipped < s.offset {
 		s.skipped++
 		return true

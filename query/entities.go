@@ -28,7 +28,7 @@ func (s *search) scanInOrder(l *matcher, from uint64, a attempt) (next uint64, d
 	if s.req.Limit == 0 {
 		return 0, true
 	}
-	distance := int64(NoDistance)
+	distance := float64(NoDistance)
 	for ok := s.seekRank(all, c, from); ok; ok = s.stepRank(all) {
 		_, seq, _ := keys.DecodeEntity(all.key())
 		if s.isSeparate(seq) {

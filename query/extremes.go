@@ -19,7 +19,7 @@ const maxSortedExtremes = 4
 // that runs again; see [Aggregation.remove].
 func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool {
 	settings, err := s.settings(part)
-	if s.fail(err) || len(a.spec.Outputs) > maxSortedExtremes || s.order.near != nil || part.joins != nil {
+	if s.fail(err) || len(a.spec.Outputs) > maxSortedExtremes || s.order.circle != nil || part.joins != nil {
 		return false
 	}
 	for _, o := range a.spec.Outputs {

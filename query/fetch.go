@@ -205,7 +205,7 @@ func (s *search) row(it *item, entities *scan) (Row, bool) {
 		return Row{}, false
 	}
 	row := Row{Collection: it.end.Collection, Entity: e, Distance: NoDistance, Eseq: it.eseq}
-	if s.order.near != nil {
+	if s.order.circle != nil || s.order.near != nil {
 		l := s.matcher(it.end.Collection)
 		if l == nil {
 			return row, false

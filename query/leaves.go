@@ -372,7 +372,7 @@ func (c *catalog) withinIndex(n *ql.Within) *term {
 // center specified by n.
 func (c *catalog) circle(p *property, n *ql.Within, meters float64) *leaf {
 	prefix := keys.AppendGeo(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id)
-	l := &leaf{index: p.name + " geo", near: n}
+	l := &leaf{index: p.name + " geo", circle: n}
 	for _, cells := range index.Cover(n.Lat, n.Lng, meters, coverCells) {
 		l.ranges = append(l.ranges, keyRange{
 			lower: keys.AppendCell(bytes.Clone(prefix), cells.Lo), upper: keys.Successor(keys.AppendCell(bytes.Clone(prefix), cells.Hi))})

@@ -213,8 +213,8 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 			r.stale = r.stale || o.Func != ql.Value || g.cells[k].Class == 0 || len(g.cells[k].String) > maxRespelledBytes
 			_ = req.Query.Restrict(&ql.Compare{Property: o.Property, Op: ql.Equal, Value: g.cells[k].Value, Literal: true}) // It fails only for direct queries.
 		}
-		// A search or a location would change the order of the lookup.
-		if lookups++; r.stale || lookups > maxRespelled || r.matcher.order.near != nil || r.matcher.ranked {
+		// A search, a location or a vector would change the order of the lookup.
+		if lookups++; r.stale || lookups > maxRespelled || r.matcher.order.circle != nil || r.matcher.order.near != nil || r.matcher.ranked {
 			r.stale = true
 			return nil
 		}

@@ -25,15 +25,15 @@ type matcher struct {
 	// The following fields describe the most recently evaluated entity.
 	matched     bool
 	encodedKeys [][]byte // encoded sort values
-	distance    int64    // distance from the center of the "within" condition, in millimeters
+	distance    float64  // see [Row.Distance]
 
 	scratch []byte
 	idText  [36]byte
 }
 
-// nearTag is the tag under which a matcher observes the locations for its distance. The other tags
+// circleTag is the tag under which a matcher observes the locations for its distance. The other tags
 // are the positions of sort keys.
-const nearTag = -1
+const circleTag = -1
 
 // init prepares the matcher for a condition and a sort order, either of which may be nil.
 func (l *matcher) init(condition ql.Node, order *order, plan *entity.IndexPlan, typ string) {
@@ -46,8 +46,8 @@ func (l *matcher) init(condition ql.Node, order *order, plan *entity.IndexPlan, 
 	if order != nil {
 		// Substituting a subquery can remove "search" and "within" from the condition.
 		l.ranked = order.search != nil && slices.Contains(conjunctsOf(condition), ql.Node(order.search))
-		if order.near != nil {
-			b.Observe(order.near.Property, nearTag)
+		if order.circle != nil {
+			b.Observe(order.circle.Property, circleTag)
 		}
 		l.encodedKeys = make([][]byte, len(order.keys))
 		for i, key := range order.keys {
@@ -68,7 +68,7 @@ func needsIndexes(condition ql.Node) (found bool) {
 			found = found || !n.Stored
 		case *ql.Exists:
 			found = found || !n.Stored
-		case *ql.Contains, *ql.Within, *ql.Search:
+		case *ql.Contains, *ql.Within, *ql.Search, *ql.Near:
 			found = true
 		}
 	})
@@ -110,20 +110,26 @@ func (l *matcher) readOwn(e *entity.Entity) error {
 	for i := range l.encodedKeys {
 		l.encodedKeys[i] = l.encodedKeys[i][:0]
 	}
-	return l.Read(e)
+	if err := l.Read(e); err != nil {
+		return err
+	}
+	if l.order != nil && l.order.near != nil && len(l.Stored.Vector) == len(l.order.near.Vector) {
+		l.distance = l.order.near.Vector.Distance(l.Stored.Vector)
+	}
+	return nil
 }
 
 // ObserveValue implements [cond.Observer].
 func (l *matcher) ObserveValue(tag int, v *entity.Value) {
-	if tag != nearTag && l.order.keys[tag].kind != byDistance {
+	if tag != circleTag && l.order.keys[tag].kind != byDistance {
 		l.sortValue(tag, v)
 	}
 }
 
 // ObservePoint implements [cond.Observer].
 func (l *matcher) ObservePoint(tag int, lat, lng float64) {
-	if tag == nearTag {
-		d := index.Distance(l.order.near.Lat, l.order.near.Lng, lat, lng)
+	if tag == circleTag {
+		d := float64(index.Distance(l.order.circle.Lat, l.order.circle.Lng, lat, lng)) / 1000
 		if l.distance == NoDistance || d < l.distance {
 			l.distance = d
 		}

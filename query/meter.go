@@ -346,6 +346,8 @@ func (e *sizeEstimate) add(n ql.Node) {
 		e.addLeaf(n.Property, textSize*len(n.Text))
 	case *ql.Within:
 		e.addLeaf(n.Property, nodeSize)
+	case *ql.Near:
+		e.addLeaf(n.Property, 4*len(n.Vector))
 	case *ql.Subquery:
 		e.addLeaf(n.Property, nodeSize+len(n.Column)+len(n.Collection))
 		e.add(n.Where)

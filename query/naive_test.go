@@ -347,7 +347,7 @@ func (w *fixture) naive(req *Request, plan func(*testCollection) *entity.IndexPl
 	} else {
 		list = w.naiveTargets(req.Edges)
 	}
-	near := q.Near()
+	near := q.Circles()
 	var found []candidate
 	for _, c := range list {
 		p := plan(c.doc.collection)
@@ -382,7 +382,7 @@ func planOf(k *testCollection) *entity.IndexPlan { return &k.settings.Plan }
 // naiveOrder returns the comparison function for the result order of a request.
 func naiveOrder(req *Request) func(a, b candidate) int {
 	q := req.Query
-	oldest := len(q.Order) == 0 && (req.OldestFirst || len(q.Near()) > 0)
+	oldest := len(q.Order) == 0 && (req.OldestFirst || len(q.Circles()) > 0)
 	return func(a, b candidate) int {
 		for i := range a.keys {
 			if c := a.keys[i].compare(b.keys[i], i < len(q.Order) && q.Order[i].Desc); c != 0 {
@@ -395,7 +395,7 @@ func naiveOrder(req *Request) func(a, b candidate) int {
 		c := cmp.Compare(b.added(), a.added())
 		// All activities have the same type, so sorting by type has no effect.
 		typed := !slices.ContainsFunc(q.Order, func(k ql.SortKey) bool { return k.Property != "type" })
-		if req.List != nil && typed && (len(q.Order) > 0 || len(q.Near()) == 0) {
+		if req.List != nil && typed && (len(q.Order) > 0 || len(q.Circles()) == 0) {
 			c = cmp.Or(cmp.Compare(b.published, a.published), c)
 		}
 		if oldest {

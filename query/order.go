@@ -19,9 +19,9 @@ const (
 	// maxSortKeys is the maximum number of sort keys in a query. The limit ensures that a cursor
 	// has enough space for the value of each key.
 	maxSortKeys = 32
-	// maxNear is the maximum number of "within" conditions that are used as implicit sort keys when
+	// maxCircles is the maximum number of "within" conditions that are used as implicit sort keys when
 	// a query has no "order by" clause. Further conditions do not affect the order.
-	maxNear = 8
+	maxCircles = 8
 )
 
 // order is the total order of a query result. Entities are compared by their sort keys. Ties are
@@ -34,7 +34,8 @@ type order struct {
 	explicit     bool       // whether the query has an "order by" clause
 	oldest       bool       // whether ties are ordered oldest first instead of newest first
 	maxStringLen int        // number of leading bytes of a string that are significant for sorting
-	near         *ql.Within // condition whose center is the origin for Row.Distance; may be nil
+	near         *ql.Near   // the query's "near" condition; may be nil
+	circle       *ql.Within // condition whose center is the origin for Row.Distance; may be nil
 	listed       bool       // whether the query reads an activity list, which has its own default order
 	search       *ql.Search // the query's search condition; may be nil
 
@@ -53,6 +54,7 @@ const (
 	byDistance
 	byRelevance
 	byCollation
+	byVector
 )
 
 // sortKey is one component of a sort order.
@@ -72,22 +74,27 @@ func newOrder(q *ql.Query, oldestFirst, oneType bool) (*order, error) {
 		o.oldest = oldestFirst
 		return o, nil
 	}
-	near := q.Near()
-	if len(near) > 0 {
-		o.near = near[0]
+	circles := q.Circles()
+	if len(circles) > 0 {
+		o.circle = circles[0]
 	}
 	o.explicit = len(q.Order) > 0
 	var err error
 	if o.search, err = q.Search(); err != nil {
 		return nil, err
 	}
+	if o.near, err = q.Near(); err != nil {
+		return nil, err
+	}
 	switch {
+	case o.near != nil:
+		o.keys, o.oldest = []sortKey{{kind: byVector}}, oldestFirst
 	case len(q.Order) > maxSortKeys:
 		return nil, fault.New(fault.IllegalArgument, "too many sort keys: %d (maximum %d)", len(q.Order), maxSortKeys)
 	case o.explicit:
 		o.collators = map[string]*collator{}
 		for _, k := range q.Order {
-			key := newSortKey(k, near)
+			key := newSortKey(k, circles)
 			if oneType && key.kind == byType {
 				continue
 			}
@@ -96,9 +103,9 @@ func newOrder(q *ql.Query, oldestFirst, oneType bool) (*order, error) {
 				break // This key is unique within a collection, so later keys have no effect.
 			}
 		}
-	case len(near) > 0:
+	case len(circles) > 0:
 		o.oldest = true
-		for _, n := range near[:min(len(near), maxNear)] {
+		for _, n := range circles[:min(len(circles), maxCircles)] {
 			o.keys = append(o.keys, sortKey{kind: byDistance, property: n.Property, lat: n.Lat, lng: n.Lng})
 		}
 	case o.search != nil:
@@ -112,7 +119,7 @@ func newOrder(q *ql.Query, oldestFirst, oneType bool) (*order, error) {
 	return o, nil
 }
 
-func newSortKey(k ql.SortKey, near []*ql.Within) sortKey {
+func newSortKey(k ql.SortKey, circles []*ql.Within) sortKey {
 	key := sortKey{property: k.Property, desc: k.Desc}
 	switch k.Property {
 	case "created":
@@ -127,7 +134,7 @@ func newSortKey(k ql.SortKey, near []*ql.Within) sortKey {
 		if k.Collation != "" {
 			key.kind, key.collation = byCollation, k.Collation
 		}
-		for _, n := range near {
+		for _, n := range circles {
 			if n.Property == k.Property {
 				key.kind, key.lat, key.lng = byDistance, n.Lat, n.Lng
 				break
@@ -216,6 +223,8 @@ func (l *matcher) appendPosition(dst []byte, e *entity.Entity, seq entity.Seq) [
 			dst = l.appendText(dst, unsafeString(e.ID.AppendText(l.idText[:0])))
 		case byType:
 			dst = l.appendText(dst, l.typ)
+		case byVector:
+			dst = appendDistance(dst, l.distance)
 		case byRelevance:
 			dst = keys.AppendNumber(dst, entity.Int(l.Rank))
 		default:

@@ -59,7 +59,8 @@ type planner struct {
 	// uuidsScattered is set if a walk of the UUID index was abandoned because it found too many
 	// entities of other collections.
 	uuidsScattered bool
-	mismatches     int // number of readable candidates that did not match; see [readableRanges]
+	vectors        *runFilter // see [planner.vectorEntries]; may be nil
+	mismatches     int        // number of readable candidates that did not match; see [readableRanges]
 }
 
 // maxProbes is the maximum number of times per query that the planner tests whether a conjunct of

@@ -481,16 +481,16 @@ func (w *fixture) compare(m generator, req Request, what string) {
 	if d := difference(got, want); d != "" {
 		w.t.Fatalf("%s: %s", what, d)
 	}
-	near := req.Query.Near()
+	near := req.Query.Circles()
 	for i, c := range want {
-		distance := int64(NoDistance)
+		distance := float64(NoDistance)
 		if len(near) > 0 {
 			if at := naiveKey(atoms(c.doc, planOf(c.doc.collection)), c.doc, near[0].Property, false, near[0]); at.group == 0 {
-				distance = at.num.Num().Int64()
+				distance = float64(at.num.Num().Int64()) / 1000
 			}
 		}
 		if got[i].Distance != distance {
-			w.t.Fatalf("%s: entity %d is %d mm away, want %d", what, c.doc.Seq, got[i].Distance, distance)
+			w.t.Fatalf("%s: entity %d is %v m away, want %v", what, c.doc.Seq, got[i].Distance, distance)
 		}
 	}
 }

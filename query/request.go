@@ -162,9 +162,9 @@ func (p *Page) Truncate(n int) (bool, error) {
 type Row struct {
 	Collection entity.CollectionID
 	Entity     entity.Entity
-	// Distance is the entity's distance in millimeters from the center of the first non-negated
-	// "within" condition, or [NoDistance].
-	Distance  int64
+	// Distance is the entity's cosine distance from the vector of "near", its distance in meters from
+	// the center of the first non-negated "within" condition, or [NoDistance].
+	Distance  float64
 	Eseq      entity.Seq // sequence number of the edge to the entity; 0 unless the query is over connections
 	Published int64      // publication time in Unix milliseconds; set only for an activity list in its default order
 	Cursor    string     // cursor that resumes after this row; set only if Request.Cursors is true
@@ -173,8 +173,8 @@ type Row struct {
 	viewer   Viewer
 }
 
-// NoDistance is the value of [Row.Distance] if the entity has no location or the query has no
-// "within" condition.
+// NoDistance is the value of [Row.Distance] if the entity has no location, or if the query has
+// neither "within" nor "near".
 const NoDistance = -1
 
 // Plan is a node in a query plan tree. Parts contains the nodes that provide its input.

@@ -45,7 +45,7 @@ const maxBranches = 256
 const maxSharedRuns = 8
 
 // runRestricted executes a query on a collection whose read rule can hide entities from the viewer,
-// or a query with subqueries.
+// or a query with subqueries or "near".
 func (s *search) runRestricted(part *collectionState) {
 	if s.req.Limit == 0 {
 		s.explain(func() *Plan { return &Plan{Kind: "candidates"} })
@@ -112,7 +112,7 @@ func (p *planner) candidates() superset {
 		b = filterBuilder{catalog: p.c, among: readable.filter}
 		set, nulls = b.build(part.condition, false), superset{}
 	}
-	if set = intersect(readable, set, nulls); !set.finite {
+	if set = intersect(readable, set, nulls, p.vectorEntries()); !set.finite {
 		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.c.storage)
 		set = intersect(set, b.run(all))
 	}
@@ -150,8 +150,12 @@ func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) 
 	if (s.offset > 0 || len(p.factors) > 0) && s.order.isDefault() {
 		unproven = p.unprovenCandidates()
 	}
+	canUseEntry := func(uint64) bool { return false }
+	if p.vectors != nil {
+		canUseEntry = p.provenReadable()
+	}
 	for at, ok := candidates.seek(from); ok && s.err == nil; at, ok = candidates.seek(at + 1) {
-		if s.isSeparate(s.order.seq(at)) {
+		if s.isSeparate(s.order.seq(at)) || canUseEntry(at) && p.isTooFar(best, at) {
 			continue
 		}
 		if s.skipped < s.offset && !unproven.contains(at) {

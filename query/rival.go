@@ -41,7 +41,7 @@ func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 	ranges := 0
 	for _, f := range factors {
 		source := rangeSource(f)
-		if source == nil || source.kind != nothing && !hasRange(source) || circle != nil && f.leaf != nil && f.leaf.near == circle {
+		if source == nil || source.kind != nothing && !hasRange(source) || circle != nil && f.leaf != nil && f.leaf.circle == circle {
 			continue
 		}
 		r := p.newRival("range")

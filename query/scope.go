@@ -208,9 +208,9 @@ func (s *Scope) Candidates() ql.Node {
 	return conjunction(s.rule, s.condition)
 }
 
-// Near returns the condition from whose center [Row.Distance] is measured, or nil if there is none.
-func (s *Scope) Near() *ql.Within {
-	if list := (&ql.Query{Where: s.condition}).Near(); len(list) > 0 && s.plan.Covers(list[0].Property) {
+// Circle returns the condition from whose center [Row.Distance] is measured, or nil if there is none.
+func (s *Scope) Circle() *ql.Within {
+	if list := (&ql.Query{Where: s.condition}).Circles(); len(list) > 0 && s.plan.Covers(list[0].Property) {
 		return list[0]
 	}
 	return nil

@@ -43,6 +43,7 @@ func (s *search) substitute(p *collectionState) {
 	if !p.hasSubqueries || p.substituted {
 		return
 	}
+	p.sufficient = map[ql.Node]ql.Node{}
 	replace := func(n ql.Node, positive bool) ql.Node {
 		if n, ok := n.(*ql.Subquery); ok && s.err == nil && !p.hidesAll() {
 			return s.substitution(p, n, positive)
@@ -62,6 +63,9 @@ func (s *search) substitution(p *collectionState, n *ql.Subquery, positive bool)
 		if isID {
 			found, err := s.probeIn(p, n, value)
 			holds = !s.fail(err) && found != n.Negated
+		}
+		if holds && !n.Negated && !n.Every {
+			p.sufficient[n] = fixed
 		}
 		if holds {
 			return n
@@ -89,6 +93,9 @@ func (s *search) substitution(p *collectionState, n *ql.Subquery, positive bool)
 		equalities[i] = equalsID(n.Property, value)
 	}
 	some := ql.Any(equalities...)
+	if !n.Every {
+		p.sufficient[n] = some
+	}
 	if slices.Contains(conjunctsOf(p.condition), ql.Node(n)) && inComposite(p.settings, n.Property) {
 		p.values = append(p.values, some)
 	}

@@ -48,7 +48,7 @@ type leaf struct {
 	ranges []keyRange // index key ranges, if the term's kind is inRanges
 	test   func(key, value []byte) verdict
 	ranks  []uint64 // ranks of the matching entities, if the term is an explicit list of entities
-	near   *ql.Within
+	circle *ql.Within
 	// inexact is set if the index can yield entities that do not satisfy the comparison.
 	inexact bool
 }

@@ -82,7 +82,7 @@ func (s *search) findUnindexed(part *collectionState) {
 func (s *search) queriedProperties() []string {
 	names := ql.AppendProperties(nil, conditionOf(s.query()))
 	for _, key := range s.order.keys {
-		if key.kind != byRelevance {
+		if key.kind != byRelevance && key.kind != byVector {
 			names = append(names, key.property)
 		}
 	}

@@ -67,7 +67,7 @@ const omitUnused = {
 const { outputFiles: sandboxFiles } = await build({
   stdin: {
     contents: `
-      export { Ql, ql, pattern, property } from './src/ql.ts'
+      export { Ql, ql, pattern, property, vector } from './src/ql.ts'
       export { Aggregate, Query } from './src/collection.ts'
       export { entityBody } from './src/json.ts'`,
     resolveDir: '.',

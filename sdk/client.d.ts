@@ -160,6 +160,13 @@ declare function pattern(text: string): Pattern;
  */
 declare function property(name: string): Ql;
 /**
+ * Encodes an embedding of 2 to 4,096 numbers, to store it in a property or to search with it:
+ * ``chunks.find`embedding near ${vector(numbers)}` ``. It keeps the direction with 8 bits for each
+ * number, and discards the length. It throws a `TypeError` unless all numbers are finite and one is
+ * not zero.
+ */
+declare function vector(numbers: ArrayLike<number>): string;
+/**
  * Builds a query or query fragment and escapes the interpolated values:
  * ``ql`price < ${5} and name = ${name}` ``. Fragments can be nested:
  * ``ql`${open} order by price` ``. After `in`, a fragment that starts with `select` is a subquery.
@@ -481,7 +488,7 @@ declare type Entity<T = Properties> = T & {
         readonly path: string;
         /** The related entities, by step. It is present only if the request used `expand`. */
         readonly expand: Properties;
-        /** The distance from the center of a `within` query, in meters. */
+        /** The distance in meters for a `within` query, or the cosine distance (0 to 2) for `near`. */
         readonly distance?: number;
         /**
          * True if a write succeeded, but its response lacks the entity's properties and `path`, for
@@ -1459,6 +1466,7 @@ declare interface CollectionSettings {
     }> | null;
     /** The properties that have an index for `search`. */
     search?: string[] | null;
+    vectors?: string[] | null;
     /** The allowed thumbnail sizes: `'100x100'` crops, and `'800x600f'` fits. */
     thumbnails?: string[] | null;
     /** The maximum size of a user or device that a guest writes, including its file. */
@@ -1510,6 +1518,7 @@ declare interface InefficientQuery {
         message: string;
         indexes?: string[][];
         search?: string[];
+        vectors?: string[];
         fields?: string[];
         building?: boolean;
     };
@@ -1623,7 +1632,7 @@ declare class Management extends Client<Admin> {
 }
 export { App, type CollectionName, type User, type UserProperties };
 export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewOrganization, type Quota, };
-export { ql, pattern, property, type Ql, type Pattern, type Value };
+export { ql, pattern, property, vector, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
 export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, LiveStatus, New, Page, PendingOptions, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };

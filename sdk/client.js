@@ -227,6 +227,15 @@ function pattern(text) {
 function property(name) {
   return new Ql(`"${name.replace(/[\\"]/g, "\\$&")}"`);
 }
+function vector(numbers) {
+  const list = Array.from(numbers ?? []);
+  if (list.length < 2 || list.length > 4096)
+    throw new TypeError(`A vector must be an array of 2 to 4096 numbers (got ${list.length})`);
+  const largest = list.every(Number.isFinite) && Math.max(...list.map(Math.abs));
+  if (!largest) throw new TypeError("A vector must have only finite numbers, and not only zeros");
+  const bytes = list.map((n) => Math.round(n / largest * 127) & 255);
+  return btoa(String.fromCharCode(...bytes)).replace(/\+/g, "-").replace(/\//g, "_").replace(/=/g, "");
+}
 var quote = (text) => `'${text.replace(/[\\']/g, "\\$&")}'`;
 function ql(strings, ...values) {
   if (!Array.isArray(strings?.raw))
@@ -398,7 +407,7 @@ function sortKeys(query) {
     sign: 1
   }));
   const byRelevance = !order && !circles.length && /(?<![\w.-])search\s*\(/i.test(syntax);
-  if (byRelevance || /\scollate\s*_/i.test(syntax)) return void 0;
+  if (byRelevance || /\s(collate|near)\s*_/i.test(syntax)) return void 0;
   return order ? [...order.matchAll(new RegExp(property2 + String.raw`(?:\s+(asc|desc)\b)?`, "gi"))].map(
     ([, name, direction]) => ({
       path: pathOf(name),
@@ -2643,7 +2652,7 @@ var Feed = class _Feed {
     const order = isList ? void 0 : comparator(query);
     if (!isList && (!order || expand))
       throw new TypeError(
-        "A live query that has expand, or is sorted by relevance or with collate, requires a limit"
+        "A live query that has expand, or is sorted by relevance, by near or with collate, requires a limit"
       );
     const paths = sortKeys(query)?.map(({ path: path2 }) => path2) ?? [];
     const text = isList ? query : widen(paths.join().includes(".") ? query : filter, paths);
@@ -3778,6 +3787,7 @@ export {
   UnavailableError,
   pattern,
   property,
-  ql
+  ql,
+  vector
 };
 //# sourceMappingURL=client.js.map

@@ -165,7 +165,7 @@ function sortKeys(query) {
     sign: 1
   }));
   const byRelevance = !order && !circles.length && /(?<![\w.-])search\s*\(/i.test(syntax);
-  if (byRelevance || /\scollate\s*_/i.test(syntax)) return void 0;
+  if (byRelevance || /\s(collate|near)\s*_/i.test(syntax)) return void 0;
   return order ? [...order.matchAll(new RegExp(property + String.raw`(?:\s+(asc|desc)\b)?`, "gi"))].map(
     ([, name, direction]) => ({
       path: pathOf(name),
@@ -300,6 +300,7 @@ var Parser = class {
         return isNegated ? not(isNull) : isNull;
       }
       case "contains":
+      case "near":
         this.value();
         return unknown;
       case "within":

@@ -30,6 +30,7 @@ type Model struct {
 	References map[string]Reference `json:"references,omitempty" nullable:"true"`
 	Sequences  map[string]Sequence  `json:"sequences,omitempty" nullable:"true"`
 	Search     []string             `json:"search,omitempty" nullable:"true" doc:"properties for full-text search"`
+	Vectors    []string             `json:"vectors,omitempty" nullable:"true" doc:"properties that have an index for near"`
 	Thumbnails []string             `json:"thumbnails,omitempty" nullable:"true" doc:"allowed thumbnail sizes"`
 	GuestBytes *uint64              `json:"guestBytes,omitempty" nullable:"true" doc:"maximum size of a user or device that a guest writes, including its file"`
 
@@ -81,7 +82,7 @@ type Sequence struct {
 // FormatModel returns the JSON form of a model. It omits the settings that have their default
 // values.
 func FormatModel(collection string, m *entity.Model) Model {
-	f := Model{ReadOnly: m.ReadOnly, Immutable: m.Immutable, Hidden: m.Hidden, Defaults: json.RawMessage(m.Defaults), Search: m.Search, Thumbnails: m.Thumbnails}
+	f := Model{ReadOnly: m.ReadOnly, Immutable: m.Immutable, Hidden: m.Hidden, Defaults: json.RawMessage(m.Defaults), Search: m.Search, Vectors: m.Vectors, Thumbnails: m.Thumbnails}
 	for i, properties := range m.AllKeys() {
 		f.Unique = append(f.Unique, UniqueKey{properties, i >= len(m.Keys)})
 	}
@@ -133,6 +134,7 @@ var modelSettings = []modelSetting{
 	{"references", command.ModelReferences, "an object that maps properties to objects with collection, list, onDelete, match and memberOf", func(m *Model) any { return &m.References }},
 	{"sequences", command.ModelSequences, "an object that maps properties to objects with an optional per", func(m *Model) any { return &m.Sequences }},
 	{"search", command.ModelSearch, nameList, func(m *Model) any { return &m.Search }},
+	{"vectors", command.ModelVectors, nameList, func(m *Model) any { return &m.Vectors }},
 	{"thumbnails", command.ModelThumbnails, `an array of sizes such as "100x100"`, func(m *Model) any { return &m.Thumbnails }},
 	{"guestBytes", command.ModelGuestBytes, "a positive integer", func(m *Model) any { return &m.GuestBytes }},
 	{"entityBytes", command.ModelEntityBytes, "a positive integer", func(m *Model) any { return &m.EntityBytes }},
@@ -164,7 +166,7 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 		}
 		changed |= s.field
 	}
-	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Search: f.Search, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
+	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Search: f.Search, Vectors: f.Vectors, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
 	m.Renamed = t.IsRenamed()
 	if f.BuiltIn != nil && *f.BuiltIn != t.Default {
 		return m, 0, fault.New(fault.IllegalArgument, "setting builtIn of collection %s must be %t; "+

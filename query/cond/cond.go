@@ -24,7 +24,8 @@ type Condition struct {
 	selection   index.Selection
 	comparisons int // number of tests that read the entity, without subqueries
 	searches    []*searchTest
-	searched    int  // total number of properties in searches
+	searched    int // total number of properties in searches
+	vectors     []vectorLeaf
 	isRule      bool // whether the entity is read only as far as the comparisons need it
 }
 
@@ -138,5 +139,7 @@ func (b *Builder) addComparison(n ql.Node, leaf int32) {
 		}
 	case *ql.Search:
 		b.addSearch(n, leaf)
+	case *ql.Near:
+		b.c.vectors = append(b.c.vectors, vectorLeaf{n, leaf})
 	}
 }

@@ -84,6 +84,8 @@ type Matcher struct {
 
 	// Rank is the relevance of the last entity that matched a search. Lower ranks come first.
 	Rank int64
+	// Stored has the last entity's vector, if the condition has one "near".
+	Stored index.VectorReader
 
 	c         *Condition
 	counts    []int32      // for each node, the change in the number of its true children
@@ -120,7 +122,9 @@ func (m *Matcher) reset() {
 }
 
 // ReleaseScratch drops the meter and the working memory for one entity.
-func (m *Matcher) ReleaseScratch() { m.Meter, m.words, m.flat = nil, nil, index.Flattener{} }
+func (m *Matcher) ReleaseScratch() {
+	m.Meter, m.words, m.flat, m.Stored = nil, nil, index.Flattener{}, index.VectorReader{}
+}
 
 // Err returns the error that has stopped the evaluation of the last entity, if any.
 func (m *Matcher) Err() error { return m.err }
@@ -148,7 +152,20 @@ func (m *Matcher) Read(e *entity.Entity) error {
 			m.set(t.leaf)
 		}
 	}
+	for _, t := range c.vectors {
+		if m.Spend(1 + len(e.JSON)/StepBytes) {
+			m.testVector(t, e)
+		}
+	}
 	return m.err
+}
+
+func (m *Matcher) testVector(t vectorLeaf, e *entity.Entity) {
+	if err := m.Stored.Read(nil, e.JSON, t.Property); err != nil {
+		m.err = fault.Wrap(err, fault.Corrupt, "evaluate entity %s", e.ID)
+	} else if len(m.Stored.Vector) == len(t.Vector) {
+		m.set(t.leaf)
+	}
 }
 
 func (m *Matcher) flatten(e *entity.Entity, s index.Selection, v index.Visitor) {

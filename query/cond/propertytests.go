@@ -92,6 +92,12 @@ type circleLeaf struct {
 	leaf         int32
 }
 
+// vectorLeaf tests the number of dimensions of a vector. It does not compare the elements.
+type vectorLeaf struct {
+	*ql.Near
+	leaf int32
+}
+
 // compare registers a comparison of the property with a value.
 func (w *propertyTests) compare(n *ql.Compare, leaf int32, inRule bool) {
 	switch {

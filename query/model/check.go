@@ -60,6 +60,9 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 	if (place == InLiveQuery || place == InWebhook) && slices.ContainsFunc(q.Columns, func(c ql.Column) bool { return c.Label == "uuid" && c.Property != "uuid" }) {
 		return illegal("%s identifies its entities by uuid; choose another label", place.name)
 	}
+	if place == InWebhook && q.HasNear() {
+		return illegal("condition of a webhook must not use near, which only sorts results")
+	}
 	if !q.Exact {
 		return q.Misleading
 	}
@@ -108,6 +111,8 @@ func checkTest(place Place, n ql.Node, s *entity.Settings, types PropertyTypes) 
 		}
 	case *ql.Within:
 		property, operand = n.Property, 0 // A location has no value class.
+	case *ql.Near:
+		property = n.Property
 	case *ql.Contains:
 	default:
 		return nil

@@ -139,7 +139,7 @@ func FoldCost(lists ...[]string) (cost work.Units) {
 
 // NamesCost returns the cost of case-folding each property name that a model lists once.
 func NamesCost(m *entity.Model) work.Units {
-	cost := FoldCost(m.ReadOnly, m.Immutable, m.Hidden, m.Public, m.Search) + FoldCost(m.AllKeys()...)
+	cost := FoldCost(m.ReadOnly, m.Immutable, m.Hidden, m.Public, m.Search, m.Vectors) + FoldCost(m.AllKeys()...)
 	for _, r := range m.References {
 		cost += FoldCost([]string{r.Property, r.MemberOf}, r.Match)
 	}
@@ -166,6 +166,9 @@ func Constraints(m *entity.Model) (list []entity.Constraint) {
 	for _, path := range m.Search {
 		list = append(list, entity.Constraint{Kind: entity.SearchConstraint, Properties: []string{casefold.String(path)}})
 	}
+	for _, path := range m.Vectors {
+		list = append(list, entity.Constraint{Kind: entity.VectorConstraint, Properties: []string{casefold.String(path)}})
+	}
 	return list
 }
 
@@ -174,7 +177,8 @@ func Constraints(m *entity.Model) (list []entity.Constraint) {
 func AddsConstraint(before, after *entity.Settings) bool {
 	former := Constraints(&before.Model)
 	for _, k := range Constraints(&after.Model) {
-		if k.Kind != entity.SearchConstraint && !slices.ContainsFunc(former, func(o entity.Constraint) bool { return k.Same(&o) }) {
+		isIndex := k.Kind == entity.SearchConstraint || k.Kind == entity.VectorConstraint
+		if !isIndex && !slices.ContainsFunc(former, func(o entity.Constraint) bool { return k.Same(&o) }) {
 			return true
 		}
 	}

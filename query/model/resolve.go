@@ -105,6 +105,8 @@ func findRelation(condition ql.Node, s *entity.Settings) (found string) {
 			check(n.Properties...)
 		case *ql.Within:
 			check(n.Property)
+		case *ql.Near:
+			check(n.Property)
 		default:
 			check(pathOf(n))
 		}
@@ -238,6 +240,8 @@ func (r *resolver) resolve(n ql.Node, s *entity.Settings) (ql.Node, error) {
 		return n, r.checkOuterOnly(s, "search", n.Properties...)
 	case *ql.Within:
 		return n, r.checkOuterOnly(s, "within", n.Property)
+	case *ql.Near:
+		return n, r.checkOuterOnly(s, "near", n.Property)
 	case *ql.Subquery:
 		return r.subquery(*n, s)
 	}

@@ -34,7 +34,7 @@ func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.S
 	if err := validateNames(collection, &s.Model); err != nil {
 		return err
 	}
-	if err := validateSearch(s); err != nil {
+	if err := cmp.Or(validateSearch(s), validateVectors(s)); err != nil {
 		return err
 	}
 	if err := validateThumbnails(s.Model.Thumbnails); err != nil {
@@ -100,6 +100,31 @@ func validateSearch(s *entity.Settings) error {
 	}
 	return nil
 }
+
+// validateVectors checks the properties that have a vector index.
+func validateVectors(s *entity.Settings) error {
+	paths := foldAll(s.Model.Vectors)
+	if len(paths) > entity.MaxVectors {
+		return invalid("vectors must list at most %d properties (got %d)", entity.MaxVectors, len(paths))
+	}
+	for i, path := range paths {
+		hasKey := func(x entity.Composite) bool {
+			return slices.ContainsFunc(x.Keys, func(k entity.CompositeKey) bool { return k.Property == path })
+		}
+		switch {
+		case path == "" || len(path) > index.MaxPath || slices.Contains(paths[:i], path):
+			return invalid("vectors must list distinct properties (got %.100q)", path)
+		case slices.Contains(serverIndexed, topLevel(path)):
+			return invalid("vectors must not list property %.100q, because the server depends on it", path)
+		case slices.ContainsFunc(s.Plan.Composites, hasKey):
+			return invalid("property %.100q must not be in both vectors and indexes; index only the properties that filter the search", path)
+		}
+	}
+	return nil
+}
+
+// serverIndexed lists the properties that are not stored, or whose index the server needs.
+var serverIndexed = []string{"uuid", "type", "created", "modified", "metadata", "name", "username", "email", "path"}
 
 // validateThumbnails checks the allowed thumbnail sizes.
 func validateThumbnails(sizes []string) error {
@@ -179,7 +204,7 @@ func isReserved(collection, setting, name string, m *entity.Model) bool {
 // and with the protection settings.
 func (m *Model) validateConstraints(protocol uint32, s *entity.Settings, renames entity.Renames) error {
 	constraints := Constraints(&s.Model)
-	for i, c := range constraints[:len(constraints)-len(s.Model.Search)] {
+	for i, c := range constraints[:len(constraints)-len(s.Model.Search)-len(s.Model.Vectors)] {
 		if slices.ContainsFunc(constraints[:i], func(o entity.Constraint) bool { return o.Same(&c) }) {
 			return invalid("duplicate unique key on %s", strings.Join(c.Properties, ", "))
 		}

@@ -55,8 +55,8 @@ type SortKey struct {
 }
 
 // Node is a node in the syntax tree of a condition. The implementations are [And], [Or], [Not],
-// [Compare], [Contains], [Within], [Exists], [Search], [Subquery] and [Truth]. Rules can also
-// contain [Caller], [Member] and [Attribute], but not Contains, Within or Search.
+// [Compare], [Contains], [Within], [Exists], [Search], [Near], [Subquery] and [Truth]. Rules can
+// also contain [Caller], [Member] and [Attribute], but not Contains, Within, Search or Near.
 type Node interface {
 	// Pos returns the position in the source text at which the condition starts, excluding any
 	// enclosing parentheses.
@@ -195,6 +195,17 @@ type Search struct {
 	Properties []string // in order of decreasing relevance
 	At         Position
 }
+
+// Near is true if the property is one vector with as many dimensions as Vector. It also sorts the
+// results by their distance from Vector.
+type Near struct {
+	Property string
+	Vector   entity.Vector
+	At       Position
+}
+
+// Pos implements [Node].
+func (n *Near) Pos() Position { return n.At }
 
 // Pos implements [Node].
 func (n *In) Pos() Position { return n.At }

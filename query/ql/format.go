@@ -290,3 +290,7 @@ func (n *Search) appendTo(dst []byte, _ int) []byte {
 	}
 	return append(dst, ')')
 }
+
+func (n *Near) appendTo(dst []byte, _ int) []byte {
+	return append(append(append(appendProperty(dst, n.Property), " near '"...), n.Vector.String()...), '\'')
+}

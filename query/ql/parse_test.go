@@ -583,7 +583,7 @@ func TestNear(t *testing.T) {
 			t.Fatal(err)
 		}
 		var names []string
-		for _, n := range q.Near() {
+		for _, n := range q.Circles() {
 			names = append(names, n.Property)
 		}
 		if got := strings.Join(names, " "); got != tc.want {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // This file parses the syntax that Usergrid does not have. Its words are not reserved, so they
@@ -35,13 +36,15 @@ func (p *parser) atLimit() bool {
 // predicate parses the rest of the following production. The caller has already consumed the
 // property. If none of the operators follows, done is false and no token has been consumed.
 //
-//	predicate = property ( ( "!=" | "==" ) value | [ "not" ] "in" list | "is" [ "not" ] "null" ) | subquery .
+//	predicate = property ( ( "!=" | "==" ) value | [ "not" ] "in" list | "is" [ "not" ] "null" ) | subquery | near .
 func (p *parser) predicate(property string, at Position) (n Node, done bool, err error) {
 	ahead, negated := p.lex, false
 	switch {
 	case p.atSubquery():
 		n, err = p.subquery(property, at)
 		return n, true, err
+	case p.atWord("near"):
+		n, err = p.near(property, at)
 	case p.accept(tokExact):
 		n, err = p.exactOperand(property, at)
 	case p.accept(tokNotEqual):
@@ -75,6 +78,24 @@ func (p *parser) exactOperand(property string, at Position) (_ Node, err error) 
 	}
 	n.Value, err = p.value()
 	return n, err
+}
+
+// near parses the rest of the following production, after the property:
+//
+//	near = property "near" string .
+func (p *parser) near(property string, at Position) (Node, error) {
+	operator := p.take()
+	if p.rule != nil {
+		return nil, tokenError(operator, fault.QueryParse, "cannot be used in a rule or in the condition of a write")
+	}
+	if p.tok.kind != tokString {
+		return nil, tokenError(operator, fault.QueryParse, "must be followed by a quoted vector; convert an array of numbers with vector() of the client")
+	}
+	vector, err := entity.ParseVector(nil, unquote(p.take().text))
+	if err != nil {
+		return nil, tokenError(operator, fault.IllegalArgument, "has an invalid vector, which "+err.Error())
+	}
+	return &Near{Property: property, Vector: vector, At: at}, nil
 }
 
 // list parses the values of "in":
@@ -174,15 +195,42 @@ func Walk(n Node, visit func(Node)) {
 
 // Search returns the query's [Search] condition, or nil if it has none. It returns an
 // IllegalArgument error if there are several, or if one is an operand of "or" or "not".
-func (q *Query) Search() (search *Search, err error) {
-	count := 0
-	Walk(q.Where, func(n Node) {
-		if s, ok := n.(*Search); ok {
-			search, count = s, count+1
+func (q *Query) Search() (*Search, error) { return soleFactor[*Search](q.Where, "search") }
+
+// Near is like [Query.Search] for the [Near] condition. It also returns an error if the query has
+// such a condition and another sort order.
+func (q *Query) Near() (*Near, error) {
+	near, err := soleFactor[*Near](q.Where, "near")
+	if near == nil {
+		return nil, err
+	}
+	if _, circles := findNodes[*Within](q.Where); circles > 0 || q.Order != nil {
+		return nil, fault.New(fault.IllegalArgument, "query with near must not have order by or within, because near sorts the results")
+	}
+	return near, nil
+}
+
+// HasNear reports whether the query has a [Near] condition, even in an invalid position.
+func (q *Query) HasNear() bool {
+	_, count := findNodes[*Near](q.Where)
+	return count > 0
+}
+
+// soleFactor returns the condition's only node of a type, which must be a conjunct, or nil.
+func soleFactor[T Node](condition Node, operator string) (none T, err error) {
+	found, count := findNodes[T](condition)
+	if count > 1 || count == 1 && !slices.Contains(appendFactors(nil, condition), Node(found)) {
+		return none, fault.New(fault.IllegalArgument, "query must have at most one %s, and not under or or not", operator)
+	}
+	return found, nil
+}
+
+// findNodes returns the condition's last node of a type, and the number of such nodes.
+func findNodes[T Node](condition Node) (found T, count int) {
+	Walk(condition, func(n Node) {
+		if n, ok := n.(T); ok {
+			found, count = n, count+1
 		}
 	})
-	if count > 1 || count == 1 && !slices.Contains(appendFactors(nil, q.Where), Node(search)) {
-		return nil, fault.New(fault.IllegalArgument, "query must have at most one search, and not under or or not")
-	}
-	return search, nil
+	return found, count
 }

@@ -41,6 +41,8 @@ func shapeOf(n Node) Node {
 		return redacted(n.Property + " contains ?")
 	case *Within:
 		return redacted(n.Property + " within ? of ?")
+	case *Near:
+		return redacted(n.Property + " near ?")
 	case *Search:
 		return &Search{Text: "?", Properties: n.Properties}
 	case *Subquery:

@@ -21,20 +21,20 @@ func (q *Query) Restrict(n Node) error {
 	return nil
 }
 
-// Near returns the query's [Within] conditions that are not negated, in source order.
-func (q *Query) Near() []*Within { return appendNear(nil, q.Where) }
+// Circles returns the query's [Within] conditions that are not negated, in source order.
+func (q *Query) Circles() []*Within { return appendCircles(nil, q.Where) }
 
-func appendNear(dst []*Within, n Node) []*Within {
+func appendCircles(dst []*Within, n Node) []*Within {
 	switch n := n.(type) {
 	case *Within:
 		return append(dst, n)
 	case *And:
 		for _, n := range n.List {
-			dst = appendNear(dst, n)
+			dst = appendCircles(dst, n)
 		}
 	case *Or:
 		for _, n := range n.List {
-			dst = appendNear(dst, n)
+			dst = appendCircles(dst, n)
 		}
 	}
 	return dst
@@ -183,6 +183,8 @@ func AppendProperties(dst []string, n Node) []string {
 		case *Contains:
 			dst = append(dst, n.Property)
 		case *Within:
+			dst = append(dst, n.Property)
+		case *Near:
 			dst = append(dst, n.Property)
 		case *Exists:
 			dst = append(dst, n.Property)

@@ -544,7 +544,8 @@ func needsProtocol13(op Op) bool {
 		return hasGroupSchema || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isExtended)
 	case Configure:
 		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool {
-			return needsProtocol13(c.Settings) || c.Model.HasLists() || len(c.Model.ExactKeys) > 0 || c.Model.Renamed || c.Model.EntityBytes > 0
+			m := &c.Model
+			return needsProtocol13(c.Settings) || m.HasLists() || len(m.ExactKeys)+len(m.Vectors) > 0 || m.Renamed || m.EntityBytes > 0
 		})
 	}
 	return false

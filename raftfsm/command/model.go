@@ -71,8 +71,9 @@ const (
 	ModelThumbnails
 	ModelGuestBytes
 	ModelEntityBytes
+	ModelVectors
 
-	AllModelFields = ModelEntityBytes<<1 - 1
+	AllModelFields = ModelVectors<<1 - 1
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -95,6 +96,7 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelThumbnails, func() { m.Thumbnails = c.Model.Thumbnails }},
 		{ModelGuestBytes, func() { m.GuestBytes = c.Model.GuestBytes }},
 		{ModelEntityBytes, func() { m.EntityBytes = c.Model.EntityBytes }},
+		{ModelVectors, func() { m.Vectors = c.Model.Vectors }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()
@@ -138,12 +140,12 @@ func (o Configure) fields(c *codec) Op {
 	return o
 }
 
-// modelFields encodes or decodes a set of fields. Protocol 12 lacks [ModelEntityBytes], so it omits
-// a reset of that field.
+// modelFields encodes or decodes a set of fields. Protocol 12 lacks [ModelEntityBytes] and
+// [ModelVectors], so it omits a reset of those fields.
 func (c *codec) modelFields(fields *ModelFields) {
 	known := AllModelFields
 	if c.protocol == 12 {
-		known &^= ModelEntityBytes
+		known &^= ModelEntityBytes | ModelVectors
 	}
 	if !c.Reading() {
 		fields = new(*fields & known)

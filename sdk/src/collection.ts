@@ -25,7 +25,7 @@ export type Entity<T = Properties> = T & {
     readonly path: string
     /** The related entities, by step. It is present only if the request used `expand`. */
     readonly expand: Properties
-    /** The distance from the center of a `within` query, in meters. */
+    /** The distance in meters for a `within` query, or the cosine distance (0 to 2) for `near`. */
     readonly distance?: number
     /**
      * True if a write succeeded, but its response lacks the entity's properties and `path`, for

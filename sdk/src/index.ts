@@ -8,7 +8,7 @@ export {
   type NewOrganization,
   type Quota,
 } from './management.js'
-export { ql, pattern, property, type Ql, type Pattern, type Value } from './ql.js'
+export { ql, pattern, property, vector, type Ql, type Pattern, type Value } from './ql.js'
 export type { Client, Options, Redirect } from './client.js'
 export type { ClientCredentials, Store, TokenSource } from './session.js'
 export type {

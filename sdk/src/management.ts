@@ -71,6 +71,7 @@ export interface CollectionSettings {
   sequences?: Record<string, { per?: string }> | null
   /** The properties that have an index for `search`. */
   search?: string[] | null
+  vectors?: string[] | null
   /** The allowed thumbnail sizes: `'100x100'` crops, and `'800x600f'` fits. */
   thumbnails?: string[] | null
   /** The maximum size of a user or device that a guest writes, including its file. */
@@ -121,6 +122,7 @@ export interface InefficientQuery {
     message: string
     indexes?: string[][]
     search?: string[]
+    vectors?: string[]
     fields?: string[]
     building?: boolean
   }

@@ -42,7 +42,8 @@ const property = String.raw`("(?:\\.|[^"\\])*"|[^\s,()]+)`
 const pathOf = (name: string) => fold(unquote(name))
 
 /**
- * Returns the sort keys of a query, or `undefined` if it is sorted by relevance or with a collation.
+ * Returns the sort keys of a query, or `undefined` if it is sorted by relevance, by `near` or
+ * with a collation.
  * @internal
  */
 export function sortKeys(query: string) {
@@ -57,7 +58,7 @@ export function sortKeys(query: string) {
     sign: 1,
   }))
   const byRelevance = !order && !circles.length && /(?<![\w.-])search\s*\(/i.test(syntax)
-  if (byRelevance || /\scollate\s*_/i.test(syntax)) return undefined
+  if (byRelevance || /\s(collate|near)\s*_/i.test(syntax)) return undefined
   return order
     ? [...order.matchAll(new RegExp(property + String.raw`(?:\s+(asc|desc)\b)?`, 'gi'))].map(
         ([, name, direction]) => ({

@@ -51,6 +51,25 @@ export function property(name: string): Ql {
   return new Ql(`"${name.replace(/[\\"]/g, '\\$&')}"`)
 }
 
+/**
+ * Encodes an embedding of 2 to 4,096 numbers, to store it in a property or to search with it:
+ * ``chunks.find`embedding near ${vector(numbers)}` ``. It keeps the direction with 8 bits for each
+ * number, and discards the length. It throws a `TypeError` unless all numbers are finite and one is
+ * not zero.
+ */
+export function vector(numbers: ArrayLike<number>): string {
+  const list = Array.from(numbers ?? [])
+  if (list.length < 2 || list.length > 4096)
+    throw new TypeError(`A vector must be an array of 2 to 4096 numbers (got ${list.length})`)
+  const largest = list.every(Number.isFinite) && Math.max(...list.map(Math.abs))
+  if (!largest) throw new TypeError('A vector must have only finite numbers, and not only zeros')
+  const bytes = list.map((n) => Math.round((n / largest) * 127) & 0xff)
+  return btoa(String.fromCharCode(...bytes))
+    .replace(/\+/g, '-')
+    .replace(/\//g, '_')
+    .replace(/=/g, '')
+}
+
 const quote = (text: string) => `'${text.replace(/[\\']/g, '\\$&')}'`
 
 /**

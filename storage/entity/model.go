@@ -28,6 +28,7 @@ type Model struct {
 	References   []Reference // sorted by property name
 	Sequences    []Sequence  // sorted by property name
 	Search       []string    // property paths that have a search index
+	Vectors      []string    // property paths that have a vector index; they need protocol 13
 	Thumbnails   []string    // allowed thumbnail sizes; see [ParseThumbnailSize]
 
 	// GuestBytes limits the size of a user or device that a guest writes, including its file. If it
@@ -63,6 +64,7 @@ const (
 	MaxMatch         = 2  // maximum number of matched properties per reference
 	MaxReferrers     = 64 // maximum number of references to one collection
 	MaxSequences     = 2
+	MaxVectors       = 4
 	MaxLookups       = 16 // maximum number of lookups that rules need in one collection
 )
 
@@ -136,6 +138,7 @@ const (
 	SequenceConstraint
 	SearchConstraint // the search index of one property
 	LookupConstraint // a non-unique index for the subqueries of rules; see [Constraint.NeededBy]
+	VectorConstraint // the vector index of one property
 )
 
 // Same reports whether two constraints are equal apart from Number, AllScripts and NeededBy.
@@ -158,6 +161,16 @@ func (p *IndexPlan) NameKey() *Constraint {
 	for i := range p.Constraints {
 		if p.Constraints[i].NameKey {
 			return &p.Constraints[i]
+		}
+	}
+	return nil
+}
+
+// VectorIndex returns the plan's vector index for a case-folded path, or nil if there is none.
+func (p *IndexPlan) VectorIndex(path string) *Constraint {
+	for i := range p.Constraints {
+		if k := &p.Constraints[i]; k.Kind == VectorConstraint && k.Properties[0] == path {
+			return k
 		}
 	}
 	return nil
@@ -203,7 +216,7 @@ func (s *Settings) UseNameKey() {
 
 // IsZero reports whether the model declares nothing.
 func (m *Model) IsZero() bool {
-	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.AllKeys())+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Thumbnails) == 0 &&
+	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.AllKeys())+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Vectors)+len(m.Thumbnails) == 0 &&
 		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && m.EntityBytes == 0 && !m.Renamed
 }
 
@@ -225,8 +238,8 @@ func (m *Model) HasAction(action DeleteAction) bool {
 // Defaults; the lists of keys, references and sequences; and the optional parts.
 func (m *Model) Fields(c *record.Codec) {
 	hasThumbnails, hasGuestBytes := len(m.Thumbnails) > 0, m.GuestBytes > 0
-	hasLists, hasExactKeys, hasEntityBytes := m.HasLists(), len(m.ExactKeys) > 0, m.EntityBytes > 0
-	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys, &m.Renamed, &hasEntityBytes)
+	hasLists, hasExactKeys, hasTail := m.HasLists(), len(m.ExactKeys) > 0, m.EntityBytes > 0 || len(m.Vectors) > 0
+	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys, &m.Renamed, &hasTail)
 	c.TextList(&m.ReadOnly, &m.Immutable, &m.Hidden, &m.Public, &m.Search)
 	c.Text(&m.Defaults)
 	for i := range record.List(c, &m.Keys, 1) {
@@ -260,9 +273,10 @@ func (m *Model) Fields(c *record.Codec) {
 		}
 		c.Check(len(m.ExactKeys) > 0)
 	}
-	if hasEntityBytes {
+	if hasTail {
 		c.Uvarint(&m.EntityBytes)
-		c.Check(m.EntityBytes > 0)
+		c.TextList(&m.Vectors)
+		c.Check(m.EntityBytes > 0 || len(m.Vectors) > 0)
 	}
 }
 
@@ -292,7 +306,7 @@ func (k *Constraint) fields(c *record.Codec) {
 	if k.Kind == LookupConstraint {
 		c.TextList(&k.NeededBy)
 	}
-	c.Check(k.Kind >= KeyConstraint && k.Kind <= LookupConstraint && len(k.Properties) > 0)
+	c.Check(k.Kind >= KeyConstraint && k.Kind <= VectorConstraint && len(k.Properties) > 0)
 }
 
 // IsBuiltIn reports whether a canonical name refers to a built-in collection in an application

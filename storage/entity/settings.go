@@ -206,6 +206,11 @@ func (p *IndexPlan) Covers(path string) bool {
 	return containsPath(p.Fields, path) || containsPath(p.Declared, path)
 }
 
+// HasEntries reports whether the plan writes ordered, word and geo entries for a case-folded path.
+// A property with a vector index has none, but unlike one that the plan does not cover, it never
+// counts as missing.
+func (p *IndexPlan) HasEntries(path string) bool { return p.Covers(path) && p.VectorIndex(path) == nil }
+
 // Lacks reports whether the plan has indexing enabled but does not index the property with the
 // given case-folded path.
 func (p *IndexPlan) Lacks(path string) bool { return p.Indexes() && !p.Covers(path) }
@@ -247,11 +252,11 @@ func (s *Settings) PlanOf(generation uint32) (*IndexPlan, bool) {
 // all entities in the collection.
 func (s *Settings) Usable(path string) bool {
 	for i := range s.Older {
-		if !s.Older[i].Covers(path) {
+		if !s.Older[i].HasEntries(path) {
 			return false
 		}
 	}
-	return s.Plan.Covers(path)
+	return s.Plan.HasEntries(path)
 }
 
 // Requires reports whether every index plan in use lists the given case-folded property path in
@@ -270,7 +275,7 @@ func (s *Settings) Requires(path string) bool {
 // plans must also agree on which of its properties they index.
 func (s *Settings) Ready(c *Composite) bool {
 	for i := range s.Older {
-		differs := func(k CompositeKey) bool { return s.Older[i].Covers(k.Property) != s.Plan.Covers(k.Property) }
+		differs := func(k CompositeKey) bool { return s.Older[i].HasEntries(k.Property) != s.Plan.HasEntries(k.Property) }
 		if s.Older[i].composite(c.Number) == nil || slices.ContainsFunc(c.Keys, differs) {
 			return false
 		}

@@ -28,7 +28,8 @@ const (
 	// The value identifies the entity's unindexed properties.
 	KindLeftOut = 'O'
 	// KindSearch is the key kind for search index entries. A key consists of the collection, the
-	// constraint number, a normalized word and the inverted sequence number. The value is empty.
+	// constraint number, a normalized word and the inverted sequence number. The value is empty. The
+	// key of a vector index entry has no word, and its value is an [entity.Vector].
 	KindSearch = 'Z'
 
 	KindProperty = 'p' // key: collection and property; value: property statistics (entity counts)
@@ -121,8 +122,8 @@ func AppendWords(dst []byte, p entity.Partition, app entity.AppID, c entity.Stor
 	return appendProperty(dst, p, app, KindWord, c, prop)
 }
 
-// AppendSearch appends the key prefix of the search index with the given constraint number.
-// Complete the key with [AppendWord] and [AppendTail].
+// AppendSearch appends the key prefix of the search or vector index with the given constraint
+// number. Complete the key with [AppendTail], preceded by [AppendWord] for a search index.
 func AppendSearch(dst []byte, p entity.Partition, app entity.AppID, c entity.StorageID, number uint32) []byte {
 	return appendProperty(dst, p, app, KindSearch, c, entity.PropertyID(number))
 }

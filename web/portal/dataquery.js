@@ -11,7 +11,7 @@ const quote = (text) => `'${text.replace(/['\\]/g, '\\$&')}'`
 
 const querySyntax = [
   /^\*?$|[=<>]|^select\s+([*{]|[\w.]+\s*($|[,(]|where\s))|^direct\s+[^\s,]+\s*,/i,
-  /\b(order\s+by\s|contains\s*'|within\s+[\d.]+\s+of\s|is\s+(not\s+)?null|limit\s+\d+$)/i,
+  /\b(order\s+by\s|(contains|near)\s*'|within\s+[\d.]+\s+of\s|is\s+(not\s+)?null|limit\s+\d+$)/i,
   /\b(search|in)\s*\(|\s(eq|[lg]te?)\s+(['\d-]|true|false)/i,
 ]
 
@@ -30,7 +30,7 @@ export function analyze(ql) {
     limit: ql.slice(limitAt),
     isAggregate: /^select\b.*\b(count|sum|avg|min|max)\s*\(/i.test(masked),
     isProjection: /^select\s+[^*\s]/i.test(masked),
-    isNewestFirst: !order && !/\bsearch\s*\(|\bwithin\s|^direct\s/i.test(masked),
+    isNewestFirst: !order && !/\bsearch\s*\(|\bwithin\s|\snear\s*_|^direct\s/i.test(masked),
   }
 }
 

@@ -167,6 +167,11 @@ const isUnixTime = (name, value) =>
   value < 1e13 &&
   /(ed|At|_at|[dD]ate|[dD]ue|[tT]ime|[tT]imestamp)$/.test(name)
 
+const isVector = (model, name, value) =>
+  model.settings.vectors?.some((path) => path.toLowerCase() === name.toLowerCase()) &&
+  typeof value === 'string' &&
+  /^[\w-]{3,}$/.test(value)
+
 /** Displays one property of an entity. */
 function Cell({ view: { path, model }, entity, name }) {
   const value = own(entity, name)
@@ -178,6 +183,8 @@ function Cell({ view: { path, model }, entity, name }) {
     if (target === null) return html`<span class="quiet">${id} not found</span>`
     return html`<a href=${dataLink(path, field.target, value)}>${target ? titleOf(target) : id}</a>`
   }
+  if (isVector(model, name, value))
+    return html`<span class="quiet">vector (${Math.floor((value.length * 3) / 4)} dimensions)</span>`
   const choice = field?.schema.enum?.indexOf(value)
   if (choice >= 0) return html`<span class="badge choice-${choice % 5}">${String(value)}</span>`
   if (isDate(value) || isUnixTime(name, value)) {

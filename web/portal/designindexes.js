@@ -56,6 +56,10 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
       <${PropertyList} label="search index" names=${names} max=${8} ...${bind('search')} />
       <${Problem} of=${problem} at="search" />
     <//>
+    <${Card} title="Vectors" description="Speed up similarity search with “near” in up to 4 properties that hold embeddings.">
+      <${PropertyList} label="vector index" names=${names} max=${4} ...${bind('vectors')} />
+      <${Problem} of=${problem} at="vectors" />
+    <//>
     <${Card} title="Automatic indexes"
       description="Fewer indexes make writes cheaper, but queries treat a property without an index as missing.">
       <${Select} label="Indexed properties" name="fields"

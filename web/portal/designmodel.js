@@ -223,6 +223,7 @@ export function usesOf(settings, name) {
     hasName(settings.unique?.flatMap(keyProperties), name) && 'a unique key',
     hasName(indexed, name) && 'an index',
     hasName(settings.search, name) && 'the search index',
+    hasName(settings.vectors, name) && 'the vector index',
   ].filter(Boolean)
 }
 
@@ -237,7 +238,7 @@ export function checkShape(settings) {
     const key = keys.find((key) => object?.[key] !== undefined && !test(object[key]))
     if (key) throw new SyntaxError(`${key} must be ${shape}`)
   }
-  check(settings, [...lists, 'search', 'thumbnails'], isNames, 'an array of strings')
+  check(settings, [...lists, 'search', 'vectors', 'thumbnails'], isNames, 'an array of strings')
   check(settings, ['fields'], (v) => isString(v) || isNames(v), 'a string or an array of strings')
   const isKey = (key) => isNames(keyProperties(key))
   check(
@@ -271,7 +272,7 @@ export function locateProblem(error, collection, settings) {
   if (named !== collection) return undefined
   const patterns = {
     rules: /^(?:\w+ )?(read|create|update|delete) rule\b/,
-    indexes: /^(?:duplicate )?(?:composite )?(unique key|index|search)\b/,
+    indexes: /^(?:duplicate )?(?:composite )?(unique key|index|search|vectors)\b/,
     files: /^(thumbnails)\b/,
     properties: /(?:'\/properties\/|(?:property|reference|sequence) ")([^/'"]+)/,
   }

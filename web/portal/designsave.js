@@ -237,6 +237,7 @@ const titles = {
   uniqueName: 'Names are unique',
   indexes: 'Composite indexes',
   search: 'Search index',
+  vectors: 'Vector index',
   fields: 'Automatic indexes',
   thumbnails: 'Thumbnail sizes',
   entityBytes: 'Size limit for users',

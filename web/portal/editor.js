@@ -19,7 +19,7 @@ const languages = {
   rule: defineLanguage({
     string: /^'(\\.|[^'\\])*'?/,
     variableName: /^\$\{[^}]*\}?/,
-    keyword: /^(and|or|not|in|select|from|where|is|contains|within|of|eq|[lg]te?)(?![\w.-])/i,
+    keyword: /^(and|or|not|in|select|from|where|is|contains|within|near|of|eq|[lg]te?)(?![\w.-])/i,
     atom: /^(true|false|null)(?![\w.-])/i,
     number,
     propertyName: /^([\p{L}_][\p{L}\d_.-]*|"(\\.|[^"\\])*"?)/u,

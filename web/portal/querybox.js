@@ -2,7 +2,7 @@
 
 import { html, useLayoutEffect, useRef, useState, Icon } from './ui.js'
 
-const operators = ['=', '!=', '<', '<=', '>', '>=', 'contains', 'within', 'in', 'is null']
+const operators = ['=', '!=', '<', '<=', '>', '>=', 'contains', 'within', 'near', 'in', 'is null']
 const keywords = [
   'and',
   'or',

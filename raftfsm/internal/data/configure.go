@@ -149,7 +149,7 @@ func configureCollection(tx *Tx, change *command.CollectionChange, saved *[]save
 func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	declared := &next.Model
 	names := len(declared.ReadOnly) + len(declared.Immutable) + len(declared.Hidden) + len(declared.Public) + len(declared.Thumbnails)
-	constraints := len(declared.AllKeys()) + len(declared.References) + len(declared.Sequences) + len(declared.Search)
+	constraints := len(declared.AllKeys()) + len(declared.References) + len(declared.Sequences) + len(declared.Search) + len(declared.Vectors)
 	tx.Meter.Add(3 * model.NamesCost(declared)) // Validating and compiling fold each name repeatedly.
 	if err := tx.Charge(work.Of(names+constraints*(4+constraints/4), priceDeclaration) + work.Of(len(declared.Defaults), txn.PriceRuleByte)); err != nil {
 		return err

@@ -140,6 +140,7 @@ class Parser {
         return isNegated ? not(isNull) : isNull
       }
       case 'contains':
+      case 'near':
         this.value()
         return unknown
       case 'within':

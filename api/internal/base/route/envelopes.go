@@ -65,7 +65,7 @@ type Metadata struct {
 	Collections Object            `json:"collections,omitempty" doc:"paths of related collections; for an application, its collections"`
 	Connections map[string]string `json:"connections,omitempty" doc:"paths of outgoing connections, by verb"`
 	Connecting  map[string]string `json:"connecting,omitempty" doc:"paths of incoming connections, by verb"`
-	Distance    float64           `json:"distance,omitempty" doc:"distance from the query's location, in meters"`
+	Distance    float64           `json:"distance,omitempty" doc:"distance from the location of within, in meters, or cosine distance from the vector of near"`
 	Expand      Object            `json:"expand,omitempty" doc:"related entities that the parameter expand selects"`
 	Role        string            `json:"role,omitempty" doc:"role in the team"`
 	Cursor      string            `json:"cursor,omitempty" doc:"cursor for the entities after this one"`

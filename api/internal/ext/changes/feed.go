@@ -332,6 +332,9 @@ func (f *feed) add(collection string, q *ql.Query, limits []string) error {
 			return err
 		}
 	}
+	if added.limit == 0 && q.HasNear() {
+		return fault.New(fault.IllegalArgument, "live query with near must have a limit, because near only sorts results")
+	}
 	if added.limit > 0 {
 		f.results.queries.add(len(f.queries))
 		f.parsed += windowRowBytes * min(added.limit, maxWindow)

@@ -24,7 +24,7 @@ type source struct {
 	shape        wire.Shape
 	scopes       []*query.Scope
 	scopeIndexes []int32      // index of each scope in the slice passed to groupScopes
-	circles      []*ql.Within // result of [query.Scope.Near] for each scope
+	circles      []*ql.Within // result of [query.Scope.Circle] for each scope
 	network      *query.ScopeMatcher
 	// restricted is the compiled query used to check whether the collection's read rule hides an
 	// entity from the subscriber. It is nil if the source serves several subscribers, or if the
@@ -47,7 +47,7 @@ func groupScopes(scopes []*query.Scope, w *worker) (list []*source) {
 			known[s.From.ID], list = from, append(list, from)
 		}
 		from.scopes, from.scopeIndexes = append(from.scopes, s), append(from.scopeIndexes, int32(i))
-		from.circles = append(from.circles, s.Near())
+		from.circles = append(from.circles, s.Circle())
 	}
 	for _, from := range list {
 		from.network = query.NewScopeMatcher(from.scopes, w)

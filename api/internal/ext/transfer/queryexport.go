@@ -85,9 +85,12 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 	if q.Direct != nil {
 		return nil, fault.New(fault.IllegalArgument, "export queries must not list entities by name")
 	}
+	if q.HasNear() {
+		return nil, fault.New(fault.IllegalArgument, "export queries must not use near, because every page would repeat the search")
+	}
 	// Sort a location query by creation time. Sorting by distance, which is the default, would
 	// require searching outward from the center again for every page.
-	if len(q.Order) == 0 && len(q.Near()) > 0 {
+	if len(q.Order) == 0 && len(q.Circles()) > 0 {
 		q.Order = []ql.SortKey{{Property: "created"}}
 	}
 	id, _, err := storage.ReadCollectionID(view, app, typ.Collection)

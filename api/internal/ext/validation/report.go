@@ -4,12 +4,15 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"time"
 
 	compiledsettings "github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -97,6 +100,12 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 			_, err := paths.CheckUser(&work.Meter{Limit: command.DefaultBudget}, e.JSON, nil, nil)
 			reason = pathReason(err)
 		}
+		if reason == "" {
+			reason, err = vectorReason(settings, e.JSON)
+		}
+		if err != nil {
+			return found, 0, err
+		}
 		if reason != "" {
 			if found.Count++; len(found.First) < maxReportedViolations {
 				found.First = append(found.First, collections.SchemaViolation{UUID: e.ID.String(), Reason: reason})
@@ -104,4 +113,19 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 		}
 	}
 	return found, 0, it.Err()
+}
+
+// vectorReason returns the reason why "near" cannot find an entity that has a value in a property
+// with a vector index, or "" if there is no such property.
+func vectorReason(settings *entity.Settings, object []byte) (string, error) {
+	var r index.VectorReader
+	for _, path := range settings.Model.Vectors {
+		if err := r.Read(nil, object, casefold.String(path)); err != nil {
+			return "", err
+		}
+		if r.Invalid != nil {
+			return fmt.Sprintf("vector in property %q %v", path, r.Invalid), nil
+		}
+	}
+	return "", nil
 }

@@ -45,7 +45,7 @@ type settingsResult struct {
 
 type showSettingsParams struct {
 	route.CursorParams
-	Unfit bool `json:"unfit,omitempty" doc:"also report the entities that violate the schema, misspell a declared path, or have an undeclared array where a rule compares one value"`
+	Unfit bool `json:"unfit,omitempty" doc:"also report the entities that violate the schema, misspell a declared path, have an invalid vector, or have an undeclared array where a rule compares one value"`
 }
 
 type changeSettingsParams struct {

@@ -117,7 +117,7 @@ type PageWriter struct {
 func (c *Call) NewPageWriter(v *storage.View, queryReq *query.Request, resp *wire.Response, path func(*schema.Type) string) *PageWriter {
 	s := &PageWriter{c: c, v: v, resp: resp, path: path, shapes: map[entity.CollectionID]collectionFormat{}, project: projection.Of(queryReq.Query), limit: queryReq.Limit}
 	s.out, s.in = connectionDirections(c)
-	s.near = len(queryReq.Query.Near()) > 0
+	s.near = len(queryReq.Query.Circles()) > 0 || queryReq.Query.HasNear()
 	if resp != nil && queryReq.Query.Direct == nil {
 		queryReq.HasCapacity = resp.HasCapacity
 	}
@@ -320,8 +320,7 @@ func (s *PageWriter) describe(d *wire.Details, typ *schema.Type, row *query.Row,
 		return false, err
 	}
 	if s.near && row.Distance != query.NoDistance {
-		meters := float64(row.Distance) / 1000
-		d.Distance, detailed = &meters, true
+		d.Distance, detailed = new(row.Distance), true
 	}
 	if row.Cursor != "" {
 		d.Cursor, detailed = row.Cursor, true

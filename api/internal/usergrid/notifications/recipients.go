@@ -140,8 +140,11 @@ func targetQuery(text string) (*ql.Query, error) {
 	if err != nil {
 		return nil, err
 	}
+	if q.HasNear() {
+		return nil, fault.New(fault.IllegalArgument, "recipients must not be selected with near, which only sorts results; run the query, and send to its results")
+	}
 	q = &ql.Query{Where: q.Where, Direct: q.Direct}
-	if len(q.Near()) > 0 {
+	if len(q.Circles()) > 0 {
 		q.Order = []ql.SortKey{{Property: "created", Desc: true}}
 	}
 	return q, nil

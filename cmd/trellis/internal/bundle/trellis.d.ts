@@ -37,6 +37,8 @@ declare module 'trellis' {
 
   export const ql: typeof import('./trellis-client.js').ql
   export const pattern: typeof import('./trellis-client.js').pattern
+  /** Encodes an embedding for a property or for `near`. */
+  export const vector: typeof import('./trellis-client.js').vector
   export const property: typeof import('./trellis-client.js').property
 
   /** A lazily executed query. It throws if the run has written to a collection that it reads. */

@@ -26,6 +26,15 @@ function pattern(text) {
 function property(name) {
   return new Ql(`"${name.replace(/[\\"]/g, "\\$&")}"`);
 }
+function vector(numbers) {
+  const list = Array.from(numbers ?? []);
+  if (list.length < 2 || list.length > 4096)
+    throw new TypeError(`A vector must be an array of 2 to 4096 numbers (got ${list.length})`);
+  const largest = list.every(Number.isFinite) && Math.max(...list.map(Math.abs));
+  if (!largest) throw new TypeError("A vector must have only finite numbers, and not only zeros");
+  const bytes = list.map((n) => Math.round(n / largest * 127) & 255);
+  return btoa(String.fromCharCode(...bytes)).replace(/\+/g, "-").replace(/\//g, "_").replace(/=/g, "");
+}
 var quote = (text) => `'${text.replace(/[\\']/g, "\\$&")}'`;
 function ql(strings, ...values) {
   if (!Array.isArray(strings?.raw))
@@ -364,5 +373,6 @@ export {
   entityBody,
   pattern,
   property,
-  ql
+  ql,
+  vector
 };

@@ -7,7 +7,7 @@ const callable = (kind) => (options, handler) =>
     : define(kind, options, handler)
 
 export { Rejection }
-export { pattern, property, ql } from 'trellis:client'
+export { pattern, property, ql, vector } from 'trellis:client'
 export const query = callable('query')
 export const mutation = callable('mutation')
 export const action = callable('action')

@@ -59,8 +59,8 @@ func (p *planner) sortedCircle() (within *ql.Within) {
 		return nil
 	}
 	for _, f := range p.factors {
-		if f.kind == inRanges && f.leaf.near != nil && f.leaf.near.Property == key.property && f.leaf.near.Lat == key.lat && f.leaf.near.Lng == key.lng {
-			within = f.leaf.near
+		if f.kind == inRanges && f.leaf.circle != nil && f.leaf.circle.Property == key.property && f.leaf.circle.Lat == key.lat && f.leaf.circle.Lng == key.lng {
+			within = f.leaf.circle
 		}
 	}
 	return within
