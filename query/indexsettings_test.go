@@ -96,7 +96,7 @@ func (w *fixture) describeResult(req Request, pageSize int) string {
 		}
 		fmt.Fprintf(&b, "total %d:", *page.Total)
 		for i := range page.Rows {
-			fmt.Fprintf(&b, " %d@%d", page.Rows[i].Entity.Seq, page.Rows[i].Distance)
+			fmt.Fprintf(&b, " %d@%v", page.Rows[i].Entity.Seq, page.Rows[i].Distance)
 		}
 		if req.Cursor = page.Cursor; req.Cursor == "" {
 			return b.String()

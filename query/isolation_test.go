@@ -22,7 +22,7 @@ func (w *fixture) transcript(req Request) string {
 			return b.String() + err.Error()
 		}
 		for i := range page.Rows {
-			fmt.Fprintf(&b, "%s at %d, ", page.Rows[i].Entity.ID, page.Rows[i].Distance)
+			fmt.Fprintf(&b, "%s at %v, ", page.Rows[i].Entity.ID, page.Rows[i].Distance)
 		}
 		fmt.Fprintf(&b, "cursor %q\n", page.Cursor)
 		if req.Cursor = page.Cursor; req.Cursor == "" {

@@ -615,7 +615,7 @@ func FuzzParse(f *testing.F) {
 		"a = 'x\ny' /* limit", "\xff", "'\\", "((((not not", "a = 1e999", "{:,*}", "order\fby",
 		`a != 'x*' and b not in (1, 'Y ', true) or "First Name" is not null and in in () limit 5`,
 		`"direct" in (select b from C where d != ' x' and e not in (select uuid from "1s")) or not f.g not in (1) or f.g is null`,
-		`search('Café bu', title, "a b") and c is null order by name collate 'sv' desc`,
+		`search('Café bu', title, "a b") and c is null order by name collate 'sv' desc`, `near near 'AQ-_' and "a b" NEAR 'AQI'`,
 		`select a, week(b, 'Europe/Oslo') as "W k", count(*), sum(c) where d = 1 group by a, "w K" order by count desc limit 3`,
 		`not (o.0.a = 1 or "o.1" is null) and o.2 != 3`, terms(3), strings.Repeat("(", maxDepth+1), strings.Repeat("not ", maxDepth) + "a = 1",
 	} {
