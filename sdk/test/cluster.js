@@ -1,4 +1,4 @@
-// Runs a three-node cluster of real server processes and kills its nodes in rotation.
+// Runs a cluster of real server processes and kills its nodes in rotation.
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -7,11 +7,10 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { freePort } from './server.js'
 
-const nodes = 3
 const sleep = (ms) => new Promise((done) => setTimeout(done, ms))
 
 /** Starts a cluster that is stopped when the test process exits. */
-export async function startCluster() {
+export async function startCluster(nodes = 3, settings = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'trellis-cluster-'))
   const children = []
   process.on('exit', () => {
@@ -28,6 +27,7 @@ export async function startCluster() {
     TRELLIS_FUNCTIONS_ORGS: '*',
     TRELLIS_CLUSTER_SECRET: 'a secret that only the tests know',
     TRELLIS_SUPERUSER_PASSWORD: 'correct-horse',
+    ...settings,
   }
   const startNode = (node) => {
     const others = all.filter((other) => other !== node).map((other) => address(2, other))
@@ -70,21 +70,28 @@ export async function startCluster() {
   all.forEach(startNode)
   await Promise.all(all.map(waitUntilReady))
 
+  const status = async (node) => {
+    const options = { env: { ...env, TRELLIS_URL: urls[node] } }
+    const args = ['cluster', 'status', '--json']
+    // The command also fails if the cluster is degraded.
+    const { stdout } = await promisify(execFile)(env.TRELLIS, args, options).catch((error) => error)
+    return JSON.parse(stdout || '{}')
+  }
+
   return {
     urls,
     kill,
+    /** Returns the URL of a node that has no replica of partition 1. */
+    async urlWithoutReplica() {
+      const { partitions } = await status(0)
+      return urls.find((_, node) => !JSON.stringify(partitions[1].replicas).includes(`"n${node}`))
+    },
     /**
      * Returns the index of the node that leads the applications' partition, according to `node`.
      * Returns -1 if there is no leader, or if a partition tolerates fewer than `failures` failures.
      */
     async leader(node, failures) {
-      const options = { env: { ...env, TRELLIS_URL: urls[node] } }
-      const args = ['cluster', 'status', '--json']
-      // The command also fails if the cluster is degraded.
-      const { stdout } = await promisify(execFile)(env.TRELLIS, args, options).catch(
-        (error) => error,
-      )
-      const { partitions } = JSON.parse(stdout || '{}')
+      const { partitions } = await status(node)
       if (!partitions?.every(({ survives }) => survives >= failures)) return -1
       return all.findIndex((index) => partitions[1]?.leader.startsWith(`n${index}`))
     },
