@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -31,7 +30,7 @@ var actionRuntime = runtime{
 }
 
 var actionOps = map[string]hostOp{
-	"context": opContext, "wake": opWake, "fetch": opFetch, "cancel": opCancel,
+	"context": opContext, "wake": opWake, "fetch": opFetch, "read": opRead, "cancel": opCancel,
 	"respond": opRespond, "write": opWrite, "authenticate": opAuthenticate,
 }
 
@@ -47,9 +46,8 @@ type eventLoop struct {
 	timer    *time.Timer       // fires when the guest's earliest timer is due
 	sleeping bool              // whether the timer is set
 
-	fetchSlots, appSlots chan struct{}              // semaphores for requests in flight
-	pending              map[int]context.CancelFunc // unfinished requests, by number; nil if aborted
-	responded            []int                      // numbers of the fetches whose headers have arrived
+	fetchSlots, appSlots chan struct{}     // semaphores for requests in flight
+	pending              map[int]*transfer // unfinished requests, by number
 	fetches, appRequests int
 	requestBytes         int            // memory of the unfinished requests
 	response             *wire.Response // result of an endpoint
@@ -92,7 +90,7 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 	l := &eventLoop{
 		id: id, ctx: ctx, parent: parent, abort: abort, tasks: make(chan func() error), timer: time.NewTimer(r.runtime.elapsed),
 		fetchSlots: make(chan struct{}, maxConcurrentRequests), appSlots: make(chan struct{}, maxConcurrentRequests),
-		pending: map[int]context.CancelFunc{},
+		pending: map[int]*transfer{},
 	}
 	l.timer.Stop()
 	r.loop = l
@@ -176,8 +174,8 @@ func (r *run) explainInterruption(err error) error {
 // warnOfUnfinishedRequests logs the number of requests that the end of the run cancels.
 func (r *run) warnOfUnfinishedRequests() {
 	n := 0
-	for id, cancel := range r.loop.pending {
-		if cancel != nil && !slices.Contains(r.loop.responded, id) {
+	for _, t := range r.loop.pending {
+		if !t.aborted && !t.responded {
 			n++
 		}
 	}

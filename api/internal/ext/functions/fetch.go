@@ -157,12 +157,11 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		return "", err
 	}
 	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
-	t := &transfer{r: r, toApp: out.App, size: len(payload) + 8<<10}
-	l.requestBytes += t.size
 	id := l.fetches + l.appRequests
-	t.id = id
 	ctx, cancel := context.WithCancel(l.ctx)
-	l.pending[id] = cancel
+	t := &transfer{r: r, id: id, toApp: out.App, size: len(payload) + 8<<10, cancel: cancel, demand: make(chan struct{}, 1)}
+	l.requestBytes += t.size
+	l.pending[id] = t
 	l.workers.Go(func() {
 		defer cancel()
 		var in incoming
@@ -187,20 +186,38 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 // opCancel aborts a request. The guest still gets its event.
 func opCancel(_ context.Context, r *run, payload string) (string, error) {
 	id, err := strconv.Atoi(payload)
-	if cancel := r.loop.pending[id]; err == nil && cancel != nil {
-		cancel()
-		r.loop.pending[id] = nil
+	if t := r.loop.pending[id]; err == nil && t != nil {
+		t.cancel()
+		t.aborted = true
+	}
+	return "", nil
+}
+
+// opRead reports that the guest has read all chunks of a response, and waits for another.
+func opRead(_ context.Context, r *run, payload string) (string, error) {
+	id, err := strconv.Atoi(payload)
+	if t := r.loop.pending[id]; err == nil && t != nil {
+		select {
+		case t.demand <- struct{}{}:
+		default:
+		}
 	}
 	return "", nil
 }
 
 // transfer is one request in flight.
 type transfer struct {
-	r       *run
-	id      int
-	toApp   bool
-	size    int   // part of eventLoop.requestBytes
-	charged int64 // bytes charged to the run; only the run's goroutine uses it
+	r      *run
+	id     int
+	toApp  bool
+	size   int // part of eventLoop.requestBytes
+	cancel context.CancelFunc
+	demand chan struct{} // has a value if the guest has requested another chunk; see opRead
+
+	// Only the run's goroutine uses the following fields.
+	charged   int64 // bytes charged to the run
+	aborted   bool  // whether the guest has aborted the request
+	responded bool  // whether the guest has received the headers of a fetch
 }
 
 // charge charges n bytes until the response has been delivered. An error ends the run.
@@ -309,32 +326,63 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	}
 	var body io.Reader = resp.Body
 	if strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
-		// Also limit the compressed size, because a gzip stream can be long and yield nothing.
-		if body, err = gzip.NewReader(http.MaxBytesReader(nil, resp.Body, 2*maxFetchBytes)); errors.Is(err, io.EOF) {
+		body, err = newGzipBody(resp.Body)
+		if errors.Is(err, io.EOF) {
 			return in, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return in, err
 		}
 	}
 	if !out.App {
-		return incoming{Status: in.Status}, t.stream(in, body)
+		return incoming{Status: in.Status}, t.stream(req.Context(), in, body)
 	}
 	in.Body, err = t.read(body)
 	return in, err
 }
 
-// stream delivers the headers, and then each chunk of the body as it arrives. It does not wait for
-// the guest to read, so that an unread response does not keep its slot.
-func (t *transfer) stream(head incoming, body io.Reader) error {
+// gzipBody decompresses a response body. Because gzip data can be long and yield nothing, it limits
+// the input to twice the sum of maxFetchBytes and the output so far.
+type gzipBody struct {
+	input  io.LimitedReader
+	output *gzip.Reader
+}
+
+func newGzipBody(compressed io.Reader) (_ *gzipBody, err error) {
+	b := &gzipBody{input: io.LimitedReader{R: compressed, N: 2 * maxFetchBytes}}
+	b.output, err = gzip.NewReader(&b.input)
+	return b, err
+}
+
+// Read implements io.Reader.
+func (b *gzipBody) Read(p []byte) (int, error) {
+	n, err := b.output.Read(p)
+	if err != nil && b.input.N == 0 { // The limit looks like the end of the data.
+		return n, exceeded("a gzip response must not be much longer than its decompressed content")
+	}
+	b.input.N += 2 * int64(n)
+	return n, err
+}
+
+// stream delivers the headers, and then each chunk of the body as it arrives. Up to maxFetchBytes,
+// it does not wait for the guest to read, so that an unread response does not keep its slot. Only a
+// run that streams its response can receive more, and only as fast as the guest reads.
+func (t *transfer) stream(ctx context.Context, head incoming, body io.Reader) error {
 	const chunkBytes = 16 << 10
 	err := t.emit(&head)
 	for chunk, size := make([]byte, chunkBytes), 0; err == nil; {
 		var n int
 		n, err = body.Read(chunk)
 		size += n
-		// A streaming endpoint gets events only when its client wants more, so it can relay any size.
-		if size > maxFetchBytes && t.r.loop.stream.Load() == nil {
-			return errResponseTooLarge()
+		if n > 0 && size > maxFetchBytes {
+			if t.r.loop.stream.Load() == nil {
+				return errResponseTooLarge()
+			}
+			select {
+			case <-t.demand:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
 		}
 		if n > 0 {
 			err = cmp.Or(t.emit(&incoming{Body: chunk[:n]}), err)
@@ -355,9 +403,7 @@ func (t *transfer) emit(in *incoming) error {
 	}
 	l := t.r.loop
 	if !l.post(func() error {
-		if in.Status != 0 {
-			l.responded = append(l.responded, t.id)
-		}
+		t.responded = true
 		return t.r.guest.Call(l.ctx, "event", string(event)+"\n")
 	}) {
 		return context.Canceled

@@ -25,6 +25,11 @@ export const relay = endpoint(open('/relay'), async (ctx, request) => {
   return new Response(upstream.body, {status: 201, headers: {'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'yes'}})
 })
 export const proxy = endpoint(open('/proxy'), (ctx, request) => fetch(model + new URL(request.url).search, {headers: {'Accept-Encoding': 'gzip'}}))
+export const unread = endpoint(open('/unread'), async () => {
+  globalThis.ballast = new Uint8Array(46 << 20) // leaves little more memory than a fetch may buffer
+  const upstream = await fetch(model + '?endless')
+  return new Response(new ReadableStream({cancel: () => upstream.body.cancel()}))
+})
 export const copy = endpoint(open('/copy'), () => new Response(new Response('complete').body).clone())
 export const busy = endpoint(open('/busy'), () => {
   let done = false
@@ -37,9 +42,9 @@ export const throws = endpoint(open('/throws'), after(() => { throw new Error('o
 export const text = endpoint(open('/text'), after(() => 'a string'))
 export const stalls = endpoint(open('/stalls'), after(() => new Promise(() => Promise.reject(new Error('forgotten')))))
 export const hangs = action(() => new Promise(() => Promise.reject(new Error('forgotten'))))
-export const endless = endpoint(open('/endless'), () => {
+export const endless = endpoint(open('/endless'), (ctx, request) => {
   let chunks = 0
-  return new Response(new ReadableStream({pull: c => { chunks++; c.enqueue(new Uint8Array(64 << 10)) }, cancel: () => console.log('chunks', chunks)}))
+  return new Response(new ReadableStream({pull: c => { chunks++; c.enqueue(new Uint8Array(64 << 10)) }, cancel: () => console.log(request.method, 'chunks', chunks)}))
 })`
 
 // streamShop is a shop whose endpoints call a model that sends only the lines that a test provides.
@@ -64,11 +69,17 @@ func newStreamShop(t *testing.T, forward bool) *streamShop {
 }
 
 func (s *streamShop) serveModel(w http.ResponseWriter, r *http.Request) {
-	if r.URL.RawQuery == "large" {
-		w.Header().Set("Content-Encoding", "gzip")
-		compressed := gzip.NewWriter(w)
-		_, _ = compressed.Write(make([]byte, proxiedBytes))
-		_ = compressed.Close()
+	switch r.URL.RawQuery {
+	case "large":
+		writePaddedGzip(w, proxiedBytes)
+		return
+	case "empty":
+		writePaddedGzip(w, 1)
+		return
+	case "endless":
+		for chunk := make([]byte, 1<<20); r.Context().Err() == nil; {
+			_, _ = w.Write(chunk)
+		}
 		return
 	}
 	for {
@@ -83,6 +94,19 @@ func (s *streamShop) serveModel(w http.ResponseWriter, r *http.Request) {
 			s.closed <- struct{}{}
 			return
 		}
+	}
+}
+
+// writePaddedGzip sends size bytes in about 17 MiB of gzip data.
+func writePaddedGzip(w http.ResponseWriter, size int) {
+	w.Header().Set("Content-Encoding", "gzip")
+	compressed := gzip.NewWriter(w)
+	_, _ = compressed.Write(make([]byte, size))
+	_ = compressed.Close()
+	for range 17 * 32 {
+		compressed.Reset(w)
+		compressed.Extra = make([]byte, 32<<10)
+		_ = compressed.Close()
 	}
 }
 
@@ -125,6 +149,7 @@ func TestStreamedResponses(t *testing.T) {
 			t.Parallel()
 			s := newStreamShop(t, forward)
 			_ = s.open("GET /lingers").Body.Close()
+			checkBackpressure := s.openStalled()
 			for i, request := range []string{"POST relay", "GET /relay", "POST /relay"} {
 				s.checkRelay(request, false)
 				s.checkRelay(request, true)
@@ -135,6 +160,7 @@ func TestStreamedResponses(t *testing.T) {
 			s.checkFailures()
 			s.checkSizes()
 			s.awaitLog("lingers", "must finish within 5s")
+			checkBackpressure()
 			waittest.Until(t, "all runs are released", func() bool {
 				return shopMetric(s.Shop, "trellis_http_streams") == 0 && shopMetric(s.Shop, memoryGauge) == 0
 			})
@@ -147,6 +173,24 @@ func TestStreamedResponses(t *testing.T) {
 				t.Error("a stream appears complete after a shutdown")
 			}
 		})
+	}
+}
+
+// openStalled opens a stream that the client does not read, and one whose run does not read its
+// fetch. The returned function closes them, and checks that their sources have paused.
+func (s *streamShop) openStalled() (check func()) {
+	endless, unread := s.open("GET /endless"), s.open("GET /unread")
+	return func() {
+		_, _ = endless.Body.Close(), unread.Body.Close()
+		const maxChunks = 512 // 32 MiB, which is more than the sockets buffer
+		_, count, _ := strings.Cut(s.awaitLog("endless", "GET chunks").Text, "GET chunks")
+		var chunks int
+		if _, err := fmt.Sscanf(count, "%d", &chunks); err != nil || chunks > maxChunks {
+			s.T.Errorf("the run has produced %d chunks for a client that does not read; error: %v", chunks, err)
+		}
+		if log := s.awaitLog("unread", "outcome"); log.Str("data", 0, "outcome") != "ok" {
+			s.T.Errorf("a run with an unread fetch has failed: %s", log.Text)
+		}
 	}
 }
 
@@ -190,6 +234,11 @@ func (s *streamShop) checkFailures() {
 			s.T.Error(log.Text)
 		}
 	}
+	resp := s.open("GET /proxy?empty")
+	defer resp.Body.Close()
+	if _, err := io.ReadAll(resp.Body); err == nil {
+		s.T.Error("gzip data that yields almost nothing has no limit")
+	}
 	s.Fails(resttest.FunctionFailed, "never settles, after a promise was rejected without a handler: Error: forgotten", resttest.FunctionCall(s.AdminToken, "hangs", "{}"))
 }
 
@@ -202,7 +251,7 @@ func (s *streamShop) checkSizes() {
 			s.T.Errorf("%s: got the length and size %v, want %v; error: %v", request, got, want, err)
 		}
 	}
-	s.awaitLog("endless", "chunks")
+	s.awaitLog("endless", "HEAD chunks")
 	resp := s.open("GET /busy")
 	defer resp.Body.Close()
 	if _, err := io.Copy(io.Discard, resp.Body); err != nil {

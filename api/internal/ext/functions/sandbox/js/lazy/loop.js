@@ -57,12 +57,15 @@ function dispatch(payload) {
   if (isDue) first.run()
 }
 
-// Buffers the chunks of a response as they arrive. The host limits their total size.
+// Buffers the chunks of a response as they arrive. The host limits their total size, or waits for
+// a "read" before it sends more.
 class Download {
+  #id
   #chunks = []
   #finish // returns or throws the outcome, once it is known
   #wake
   constructor(id) {
+    this.#id = id
     this.cancel = () => void host('cancel', id)
   }
   push(chunk) {
@@ -74,7 +77,10 @@ class Download {
     this.#wake?.()
   }
   async next() {
-    while (!this.#chunks.length && !this.#finish) await new Promise((wake) => (this.#wake = wake))
+    while (!this.#chunks.length && !this.#finish) {
+      host('read', this.#id)
+      await new Promise((wake) => (this.#wake = wake))
+    }
     return this.#chunks.shift() ?? this.#finish()
   }
 }
