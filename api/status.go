@@ -25,7 +25,7 @@ func (s *Server) builtinRoutes(parts *Parts) []route.Route {
 	}, {
 		Pattern: "GET /status", Handle: s.health, Allow: route.Unauthenticated, Audit: route.NotAudited,
 		Doc:    "Reports the health of the node. Details are included only for operators.",
-		Params: healthParams{}, Response: statusResponse[healthStatus]{},
+		Params: healthParams{}, Response: statusResponse[healthStatus]{}, Unavailable: unhealthyResponse{},
 	}, {
 		Pattern: "GET /status/queue", Handle: queueStatus, Allow: route.Unauthenticated, Audit: route.NotAudited,
 		Doc:      "Returns a queue depth of 0, because Trellis uses no external queue.",
@@ -157,6 +157,15 @@ func (s *Server) health(c *route.Call) (*wire.Response, error) {
 		resp.Unavailable() // Load balancers must stop routing requests to this node.
 	}
 	return resp, nil
+}
+
+// unhealthyResponse is the body of a 503 response from /status. It is an error if the request has
+// ignore_error=false, and otherwise the status.
+type unhealthyResponse struct{}
+
+// Alternatives implements [route.Union].
+func (unhealthyResponse) Alternatives() []any {
+	return []any{statusResponse[healthStatus]{}, route.Error{}}
 }
 
 // healthStatus is the response of /status. All fields except Node match Usergrid.

@@ -179,18 +179,18 @@ func (d *Description) check(method, pattern string, a Response) error {
 	}
 	item, _ := d.Doc["paths"].(map[string]any)[pattern].(map[string]any)
 	operation, _ := item[method].(map[string]any)
+	responses, _ := operation["responses"].(map[string]any)
+	status := strconv.Itoa(a.Status)
+	response, isDocumented := responses[status].(map[string]any)
 	var location []string
 	switch {
-	case a.Status >= 400:
+	case a.Status >= 400 && !isDocumented:
 		location = []string{"components", "schemas", "Error"}
 	case operation == nil:
 		return errors.New("route is not documented")
+	case !isDocumented:
+		return errors.New("status code is not documented")
 	default:
-		status := strconv.Itoa(a.Status)
-		response, ok := operation["responses"].(map[string]any)[status].(map[string]any)
-		if !ok {
-			return errors.New("status code is not documented")
-		}
 		content, _ := response["content"].(map[string]any)
 		described, _ := content[media].(map[string]any)
 		if schema, _ := described["schema"].(map[string]any); content["*/*"] != nil || schema["format"] == "binary" {

@@ -130,6 +130,9 @@ func (r *reflector) responses(e *route.Entry) object {
 		add(http.StatusFound, nil, "Location")
 		add(http.StatusTemporaryRedirect, nil, "Location")
 	}
+	if e.Unavailable != nil {
+		add(http.StatusServiceUnavailable, e.Unavailable)
+	}
 	add(max(e.Status, http.StatusOK), e.Response, headers...)
 	return all
 }

@@ -70,6 +70,8 @@ type Route struct {
 	Response any    // JSON body of a successful response, such as a [Result], or a [Content]
 	Status   int    // status code on success; 0 means 200
 	Example  string // valid request body
+	// Unavailable is the JSON body of a response with status 503, if it is not always an [Error].
+	Unavailable any
 
 	operation bool // see [DataOperations]
 }

@@ -34,8 +34,8 @@ func TestNodeWithWrongClockOnlyForwardsRequests(t *testing.T) {
 	}
 	first := &apitest.Rest{T: t, Server: c.Servers[0]}
 	responds := func(status int, text, method, path, token, body string) bool {
-		a, _ := first.Do(method, path, token, body) // The 503 of /status is not an error envelope.
-		return a.Status == status && strings.Contains(a.Body, text)
+		a, err := first.Do(method, path, token, body)
+		return err == nil && a.Status == status && strings.Contains(a.Body, text)
 	}
 	super := resttest.SuperToken(first)
 	offset.Store(int64(fortyDays))
