@@ -270,7 +270,8 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 		if r.stream == nil {
 			release()
 		} else {
-			r.stream.freeSlot = release
+			s.streams.Inc()
+			r.stream.freeSlot = func() { s.streams.Dec(); release() }
 		}
 	}()
 	r.onStart = func() { req.Budget().Release(size) }

@@ -455,8 +455,12 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 	elapsed := time.Since(r.started)
 	rec.DurationMs = float64(elapsed.Microseconds()) / 1000
 	rec.Error, rec.Stack = fault.Ellipsize(rec.Error, maxErrorText), fault.Ellipsize(rec.Stack, maxErrorText)
-	r.s.runs.WithLabelValues(rec.Kind, rec.Outcome).Inc()
-	r.s.durations.WithLabelValues(rec.Kind).Observe(elapsed.Seconds())
+	kind := rec.Kind
+	if r.stream != nil { // Streams last much longer than other endpoints, and fail after their status.
+		kind = "stream"
+	}
+	r.s.runs.WithLabelValues(kind, rec.Outcome).Inc()
+	r.s.durations.WithLabelValues(kind).Observe(elapsed.Seconds())
 	if r.omitRecord == nil || !r.omitRecord(rec) {
 		r.s.logs.add(r.app, rec)
 	}

@@ -99,6 +99,7 @@ type Service struct {
 	runs      *prometheus.CounterVec
 	durations *prometheus.HistogramVec
 	conflicts prometheus.Counter
+	streams   prometheus.Gauge
 
 	migrated   prometheus.Counter
 	migrations *prometheus.CounterVec
@@ -158,6 +159,7 @@ func New(config Config, parts Parts) (*Service, error) {
 		runs:       metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
 		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
 		conflicts:  metrics.Counter(parts.Metrics, "trellis_functions_conflicts_total", "Attempts of mutations that failed validation."),
+		streams:    metrics.Gauge(parts.Metrics, "trellis_functions_streams", "Endpoints that are streaming their responses."),
 		migrated:   metrics.Counter(parts.Metrics, "trellis_functions_migrated_entities_total", "Entities that have passed through migrations, including those of dry runs."),
 		migrations: migrations,
 	}, nil

@@ -166,6 +166,11 @@ func TestStreamedResponses(t *testing.T) {
 			})
 			resp := s.open("GET /lingers")
 			defer resp.Body.Close()
+			// The failures are those of checkFailures, and the run that has outlived its client.
+			waittest.Until(t, "the metrics have one open stream and eight aborted ones", func() bool {
+				return shopMetric(s.Shop, "trellis_functions_streams") == 1 &&
+					shopMetric(s.Shop, `trellis_functions_runs_total{kind="stream",outcome="failed"}`) == 8
+			})
 			if err := s.Close(); err != nil {
 				t.Errorf("shut down with an open stream: %v", err)
 			}
