@@ -185,7 +185,7 @@ func (r *Run) resolveModule(args []uint64) uint64 {
 		return r.in.cString(name)
 	}
 	if strings.HasPrefix(name, "node:") {
-		r.throw(fmt.Sprintf("cannot import %q: functions have no Node.js modules; use a web API, or a package that supports edge runtimes", name))
+		r.throw(fmt.Sprintf("cannot import %q: the bundle does not contain this Node.js module; use a web API, or a module that trellis deploy provides", name))
 		return 0
 	}
 	r.throw(fmt.Sprintf("cannot import %q: a bundle can import only %q", name, libraryModule))

@@ -59,6 +59,14 @@ function defineGlobal(name, value) {
   Reflect.defineProperty(globalThis, name, { value, writable: true, configurable: true })
 }
 
+// native lets the Node.js modules that "trellis deploy" bundles call Go synchronously, which the web
+// APIs cannot do. Deployed bundles depend on these operations, so their formats must not change.
+function native(op, payload) {
+  if (typeof op !== 'string' || !/^(crypto|compress|decompress):/.test(op))
+    throw new TypeError('unknown native operation')
+  return host(`$${op}`, `${payload}`)
+}
+
 function defineGlobals() {
   for (const [module, words] of Object.entries(lazyGlobals))
     for (const name of words.split(' '))
@@ -73,6 +81,7 @@ function defineGlobals() {
     defineGlobal(name, null)
   defineGlobal('console', console)
   defineGlobal('crypto', crypto)
+  defineGlobal(Symbol.for('trellis.native'), native)
   Math.random = random
   for (const [{ prototype }, module, names = 'toLocaleString'] of [
     [Date, 'intldate', 'toLocaleString toLocaleDateString toLocaleTimeString'],

@@ -9,9 +9,10 @@ import (
 	"crypto"
 	"crypto/hkdf"
 	"crypto/hmac"
+	_ "crypto/md5" // The blank imports register the hash functions.
 	"crypto/pbkdf2"
 	"crypto/rand"
-	_ "crypto/sha1" // These packages register the hash functions.
+	_ "crypto/sha1"
 	_ "crypto/sha256"
 	_ "crypto/sha512"
 	"encoding"
@@ -29,7 +30,10 @@ const (
 	chunkBytes      = 256 << 10 // input that is processed between two checks
 )
 
-var hashes = map[string]crypto.Hash{"SHA-1": crypto.SHA1, "SHA-256": crypto.SHA256, "SHA-384": crypto.SHA384, "SHA-512": crypto.SHA512}
+var hashes = map[string]crypto.Hash{
+	"SHA-1": crypto.SHA1, "SHA-256": crypto.SHA256, "SHA-384": crypto.SHA384, "SHA-512": crypto.SHA512,
+	"MD5": crypto.MD5, "SHA-224": crypto.SHA224, // only for the Node.js module crypto
+}
 
 // request is an operation's key and parameters. Most fields have the names of the standard.
 type request struct {
