@@ -42,7 +42,8 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 NODE_BIN = sdk/node_modules/.bin
 JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 	cmd/trellis/testdata/paste.mjs sdk/build.js 'api/internal/ext/functions/sandbox/**/*.{js,mjs}' 'api/internal/ext/functions/js/**/*.js' \
-	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/internal/app/starter/*/*.{js,ts}' 'bench/**/*.js' \
+	cmd/trellis/internal/bundle/trellis.d.ts 'cmd/trellis/internal/bundle/node/*.js' \
+	'cmd/trellis/internal/app/starter/*/*.{js,ts}' 'bench/**/*.js' \
 	'api/internal/ext/functions/sandbox/{intl,testdata/node}/*.{js,mjs}' \
 	'examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}' \
 	'examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
@@ -145,7 +146,7 @@ client: sdk/node_modules
 portal: sdk/node_modules
 	node web/build.js
 
-# Rebuilds the committed polyfills of functions. Requires Node.js and npm.
+# Rebuilds the committed polyfills of web APIs and Node.js modules. Requires Node.js and npm.
 polyfills: sdk/node_modules
 	node api/internal/ext/functions/sandbox/build.mjs
 

@@ -68,4 +68,4 @@ export const answer = endpoint(open, async (ctx, request) => {
   return result.toUIMessageStreamResponse()
 })
 
-export const guarded = query(open, () => import('node:fs').catch(String))
+export const guarded = query(open, () => import('node:sqlite').catch(String))

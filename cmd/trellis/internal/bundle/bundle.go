@@ -30,6 +30,9 @@ type Bundle struct {
 	Inputs    []string `json:"-"` // paths of the source files, except those of npm packages
 }
 
+// foreignInput matches the inputs of a build that are not the project's own files.
+var foreignInput = regexp.MustCompile(`node_modules/|^(` + builtinNamespace + `|` + polyfillNamespace + `|\(disabled\)):`)
+
 // Build bundles index.ts or index.js in dir with everything that it imports, except "trellis".
 // Errors in the source start with the file, line and column.
 func Build(dir string) (*Bundle, error) {
@@ -37,7 +40,7 @@ func Build(dir string) (*Bundle, error) {
 	if err != nil {
 		return nil, err
 	}
-	result := api.Build(options)
+	result := buildWithNodeGlobals(options)
 	b, err := fromResult(&result)
 	if err != nil {
 		return nil, err
@@ -45,8 +48,9 @@ func Build(dir string) (*Bundle, error) {
 	var metafile struct{ Inputs map[string]struct{} }
 	err = json.Unmarshal([]byte(result.Metafile), &metafile)
 	for name := range metafile.Inputs {
-		if !strings.Contains(name, "node_modules/") {
+		if !foreignInput.MatchString(name) {
 			b.Inputs = append(b.Inputs, filepath.Join(options.AbsWorkingDir, name))
+			b.Warnings = append(b.Warnings, environmentWarnings(options.AbsWorkingDir, name)...)
 		}
 	}
 	return b, err
@@ -87,7 +91,7 @@ func buildOptions(dir string) (api.BuildOptions, error) {
 		Bundle:        true,
 		Format:        api.FormatESModule,
 		Target:        api.ES2023,
-		// The runtime resembles a web worker: it has some web APIs, but no DOM and no Node.js.
+		// The runtime resembles a web worker: it has web APIs, but no DOM and no operating system.
 		Platform:   api.PlatformBrowser,
 		Conditions: []string{"worker", "module"},
 		Define:     map[string]string{"process.env.NODE_ENV": `"production"`},
@@ -100,10 +104,7 @@ func buildOptions(dir string) (api.BuildOptions, error) {
 		LogLevel:         api.LogLevelSilent,
 		Plugins: []api.Plugin{{Name: "trellis", Setup: func(build api.PluginBuild) {
 			build.OnResolve(api.OnResolveOptions{Filter: `^(trellis$|https?://|//)`}, resolveExternal)
-			// Packages import Node.js modules dynamically in code that only Node.js reaches.
-			build.OnResolve(api.OnResolveOptions{Filter: `^node:`}, func(args api.OnResolveArgs) (api.OnResolveResult, error) {
-				return api.OnResolveResult{External: args.Kind == api.ResolveJSDynamicImport}, nil
-			})
+			setUpNodeModules(build)
 		}}},
 	}, err
 }
@@ -155,12 +156,7 @@ func formatMessages(messages []api.Message) []string {
 	var lines []string
 	for _, m := range messages {
 		text := m.Text
-		for _, note := range m.Notes {
-			if strings.Contains(note.Text, "built into node") {
-				text += ": functions cannot import Node.js built-in modules; use a web API, or a package that supports browsers or workers"
-			}
-		}
-		if text == m.Text && unresolvedPackage.MatchString(text) {
+		if unresolvedPackage.MatchString(text) {
 			text += ": if it is a package, run npm install to add it to the project"
 		}
 		if at := m.Location; at != nil {

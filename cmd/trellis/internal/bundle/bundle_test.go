@@ -44,13 +44,54 @@ func TestBuild(t *testing.T) {
 	}
 }
 
+func TestBundlesOnlyUsedNodeModules(t *testing.T) {
+	for source, want := range map[string]string{
+		"let Buffer = 'process'; export default [Buffer, process.env.NODE_ENV]": "",
+		"export default global.Buffer.from('')":                                 "buffer",
+		"globalThis.Buffer = Buffer; setImmediate ??= null":                     "buffer timers timers/promises",
+		"import 'path'; import 'node:path'; import('net')":                      "events net path process",
+		"import 'p'": "", // It has replaced the module.
+	} {
+		b, err := Build(writeFiles(t, t.TempDir(), map[string]string{
+			"index.js":                    source,
+			"node_modules/path/index.js":  "syntax error",
+			"node_modules/p/package.json": `{"browser":{"crypto":false}}`,
+			"node_modules/p/index.js":     "require('crypto')",
+		}))
+		if err != nil {
+			t.Fatalf("%s: %v", source, err)
+		}
+		var m struct{ Sources []string }
+		json.Unmarshal([]byte(b.SourceMap), &m)
+		var modules []string
+		for _, file := range m.Sources {
+			if name, ok := strings.CutPrefix(file, "node:"); ok {
+				modules = append(modules, name)
+			}
+		}
+		slices.Sort(modules)
+		if got := strings.Join(modules, " "); got != want || len(b.Inputs) != 1 || len(b.Warnings) != 0 {
+			t.Errorf("%s: got modules %q, inputs %q and warnings %q; want modules %q", source, got, b.Inputs, b.Warnings, want)
+		}
+	}
+}
+
+func TestWarnsOfEnvironmentVariables(t *testing.T) {
+	b, err := Build(writeFiles(t, t.TempDir(), map[string]string{"index.js": "export default process.env.KEY"}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(b.Warnings) != 1 || !strings.Contains(b.Warnings[0], "ctx.secrets.KEY") {
+		t.Errorf("warnings: %q", b.Warnings)
+	}
+}
+
 func TestBuildErrors(t *testing.T) {
 	for want, files := range map[string]map[string]string{
 		"either index.ts or index.js": {},
 		"but not both":                {"index.ts": "", "index.js": ""},
 		"lib/a.ts:2:9: Unexpected":    {"index.ts": "import './lib/a'", "lib/a.ts": "\nlet é = ;"},
-		`"fs": functions cannot`:      {"index.js": "import 'fs'"},
-		`"node:fs": functions cannot`: {"index.js": "import 'node:fs'"},
+		`resolve "node:sqlite"`:       {"index.js": "import 'node:sqlite'"},
 		"index.js:1:8: cannot import": {"index.js": "import 'https://example.com/a.js'"},
 		"with an import statement":    {"index.js": "require('trellis')"},
 		"cannot import CSS":           {"index.js": "import './a.css'", "a.css": "a{color:red}"},

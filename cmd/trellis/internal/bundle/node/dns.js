@@ -1,0 +1,1 @@
+exports.promises = require('node:dns/promises')

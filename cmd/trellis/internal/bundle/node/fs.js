@@ -1,0 +1,1 @@
+exports.promises = require('node:fs/promises')

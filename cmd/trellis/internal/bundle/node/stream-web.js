@@ -1,0 +1,2 @@
+for (const name of Object.getOwnPropertyNames(globalThis))
+  if (/Stream|QueuingStrategy/.test(name)) exports[name] = globalThis[name]
