@@ -9,10 +9,10 @@ import (
 	"crypto"
 	"crypto/hkdf"
 	"crypto/hmac"
-	_ "crypto/md5" // The blank imports register the hash functions.
+	_ "crypto/md5" // This package registers MD5.
 	"crypto/pbkdf2"
 	"crypto/rand"
-	_ "crypto/sha1"
+	_ "crypto/sha1" // These packages register the SHA functions.
 	_ "crypto/sha256"
 	_ "crypto/sha512"
 	"encoding"
