@@ -37,7 +37,10 @@ const model = createServer(async (request, response) => {
 await once(model, 'listening')
 after(() => model.close().closeAllConnections())
 
-const cluster = await startCluster(4, { TRELLIS_PARTITIONS: '1', TRELLIS_FUNCTIONS_ALLOW_PRIVATE: 'true' })
+const cluster = await startCluster(4, {
+  TRELLIS_PARTITIONS: '1',
+  TRELLIS_FUNCTIONS_ALLOW_PRIVATE: 'true',
+})
 const dana = { username: 'dana', name: 'Dana', email: 'dana@example.org', password }
 const management = new Management(cluster.urls[0], { retryTimeout: timeout })
 await management.createOrganization({ organization: 'acme', ...dana })
@@ -64,6 +67,7 @@ for (const [, name, value] of guide.matchAll(/^([A-Z_]+)=(.*)/gm))
   )
 await trellis(['deploy', '--yes'])
 
+const { port } = new URL(await cluster.urlWithoutReplica())
 const browser = await chromium.launch({ executablePath: chromiumPath() })
 after(() => browser.close())
 
@@ -71,7 +75,7 @@ after(() => browser.close())
 async function openWorkspace(username, text) {
   const page = await (await browser.newContext()).newPage()
   page.setDefaultTimeout(timeout)
-  const { port } = new URL(await cluster.urlWithoutReplica())
+  page.on('pageerror', console.error)
   await page.goto(`http://demo.acme.localhost:${port}`)
   await page.getByLabel('Username').fill(username)
   await page.getByLabel('Password').fill('sunny-day-1')
@@ -114,10 +118,11 @@ test('the assistant answers from the documents of a workspace', { timeout: 600_0
   const second = await ask(ana, 'And the window?')
   await closed
   second.response.writeHead(400).end('{"error":{"message":"no credit"}}')
-  await ana.locator('#error:not(:empty)').waitFor()
+  await ana.getByText('The model could not answer').waitFor()
 
   // The rule also applies if a user names another team.
-  const [{ team }] = await management.app('acme', 'demo').collection('chunks').find`text = '*4711*'`.all()
+  const [{ team }] = await management.app('acme', 'demo').collection('chunks')
+    .find`text = '*4711*'`.all()
   await bo.route('**/api/answer', (route) =>
     route.continue({ postData: JSON.stringify({ team, question: 'What is the door code?' }) }),
   )

@@ -81,8 +81,9 @@ export async function startCluster(nodes = 3, settings = {}) {
   return {
     urls,
     kill,
-    /** Returns the URL of a node that has no replica of partition 1. */
+    /** Waits until all partitions are replicated, and returns a node that lacks partition 1. */
     async urlWithoutReplica() {
+      while ((await this.leader(0, 1)) < 0) await sleep(100)
       const { partitions } = await status(0)
       return urls.find((_, node) => !JSON.stringify(partitions[1].replicas).includes(`"n${node}`))
     },

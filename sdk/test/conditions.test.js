@@ -28,6 +28,7 @@ test('a test that needs the server is unknown, unless the rest decides the condi
   for (const text of [
     "a contains 'x'",
     "search(')', a, b)",
+    "a near 'AQI'",
     'a within 5 of -1.5, 2',
     'to not in (select b from c where d in (1) and (e = 2))',
     'to.name is null',

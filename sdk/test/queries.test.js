@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { InvalidError, property } from '../client.js'
+import { InvalidError, property, vector } from '../client.js'
 import { setUpOrganization } from './server.js'
 
 const { org, management, connect } = await setUpOrganization()
@@ -156,4 +156,23 @@ test('sorts and groups through a reference, except in a live query', async (t) =
     3,
   )
   await assert.rejects(watch(t, (...args) => sorted.live(...args))(''), InvalidError)
+})
+
+test('vector encodes the direction of an embedding', async (t) => {
+  assert.equal(vector([0.5, -0.25, 0, 0.002]), Buffer.from([127, -63, 0, 1]).toString('base64url'))
+  assert.equal(vector(new Float32Array([-1e-9, 1e-9])), vector([-3, 3]))
+  const longest = Array.from({ length: 4096 }, (_, i) => Math.sin(i))
+  for (const numbers of [[1], [0, 0], [1, NaN], [1, '2'], [[1, 2]], 'AQI', null, [...longest, 1]])
+    assert.throws(() => vector(numbers), TypeError)
+
+  const chunks = app.collection('chunks')
+  const nearest = chunks.find`select title where v near ${vector(longest)}`
+  assert.throws(() => nearest.live(() => {}), TypeError)
+  const shows = watch(t, (...listeners) => nearest.limit(2).live(...listeners), titles)
+  await chunks.create({ title: 'same', v: vector(longest) })
+  await chunks.create({ title: 'opposite', v: vector(longest.map((n) => -n)) })
+  await shows('same opposite')
+  await chunks.create({ title: 'similar', v: vector(longest.map((n) => n + 0.1)) })
+  await shows('same similar')
+  assert.equal((await nearest.first()).metadata.distance, 0)
 })

@@ -12,8 +12,8 @@ import (
 
 // blogFunctions complements the evaluators with an action and the query builders.
 const blogFunctions = `
-import { ql, pattern, property } from 'trellis'
-export const act = action(run), builders = [ql, pattern, property];`
+import { ql, pattern, property, vector } from 'trellis'
+export const act = action(run), builders = [ql, pattern, property, vector];`
 
 // newBlog returns a shop in which the writer ann has the posts p1 and p3, and bob has p2. Only ann
 // has a fan.
@@ -247,4 +247,15 @@ func TestMistakenNamesInQueriesAreRejected(t *testing.T) {
 	s.AsAdmin("POST", "/trails", `{"a":1}`)
 	s.OK(get("a in (select uuid from writers) or a in (select uuid from groups)"))
 	s.Rejected(resttest.IllegalArgument, get("a not in (select uuid from writters)"))
+}
+
+func TestNearInFunctions(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators+blogFunctions)
+	_ = s.AsAdmin("PUT", "/chunks/_settings", `{"vectors":["v"]}`)
+	_ = s.AsAdmin("POST", "/chunks", `[{"name":"a","v":"fwA"},{"name":"b","v":"AH8"},{"name":"c","v":"gQA"}]`)
+	const nearest = "return (await c('chunks').find`v near ${vector([1, 0])}`.take(2)).map(e => e.name + ' ' + e.metadata.distance)"
+	for _, function := range []string{"read", "write", "act"} {
+		s.Returns(`["a 0","b 1"]`, s.Eval(function, nearest))
+	}
+	s.Returns(`["c 0","b 1"]`, s.Eval("write", "await c('chunks').delete('a'); await c('chunks').update('c', {v: vector([0.1, 0])});"+nearest))
 }
