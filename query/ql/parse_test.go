@@ -98,6 +98,8 @@ func appendOutline(dst []byte, n Node) []byte {
 		return fmt.Appendf(dst, "%q %d %#v%s", n.Property, n.Op, n.Value, n.Exact)
 	case *Contains:
 		return fmt.Appendf(dst, "%q contains %q", n.Property, n.Text)
+	case *Near:
+		return fmt.Appendf(dst, "%q near %v", n.Property, n.Vector)
 	case *Within:
 		return fmt.Appendf(dst, "%q within %v of %v, %v", n.Property, n.Meters, n.Lat, n.Lng)
 	case *In:
