@@ -658,7 +658,7 @@ declare class Query<T extends object = Properties> implements AsyncIterable<Enti
      * and after every change by any client. The subscription resumes after a disconnect.
      *
      * With a limit, only the first results are loaded and kept up to date. A query that is sorted by
-     * relevance or with `collate` requires a limit, and so does `expand`. The order cannot follow a
+     * relevance, `near` or `collate` requires a limit, and so does `expand`. The order cannot follow a
      * reference.
      *
      * `onError` is called if the server rejects the query, which cancels the subscription, and if

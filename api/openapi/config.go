@@ -146,6 +146,11 @@ func ModeledProperties(s *entity.Settings) map[string]Property {
 	for _, r := range s.Model.References {
 		all[r.Property] = Property{Type: "string"}
 	}
+	for _, path := range s.Model.Vectors {
+		if !strings.Contains(path, ".") {
+			all[path] = Property{Type: "string"}
+		}
+	}
 	for m := range jsontext.Members([]byte(s.Model.Defaults)) {
 		all[m.Name()] = Property{Type: all[m.Name()].Type, Default: m.Value}
 	}

@@ -36,7 +36,7 @@ var syntaxHints = map[string]string{
 	">":       ". To exclude a value, write a != 1",
 	"&":       ". Use 'and' instead",
 	"|":       ". Use 'or' instead",
-	"$":       ". Only rules have placeholders: ${user}, ${user.PROPERTY}, ${groups}, ${groups:role} and ${now}",
+	"$":       ". The only placeholders are ${user}, ${user.PROPERTY}, ${groups}, ${groups:TEAM_ROLE} and ${now}, and only rules can use them",
 	"in":      ". To match one of several values, write a in (1, 2)",
 	"[":       ". To match one of several values, write a in (1, 2)",
 	"between": ". Write a >= 1 and a <= 2",

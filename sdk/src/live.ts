@@ -123,7 +123,7 @@ export class Feed implements QuerySource {
     const order = isList ? undefined : comparator(query)
     if (!isList && (!order || expand))
       throw new TypeError(
-        'A live query that has expand, or is sorted by relevance, by near or with collate, requires a limit',
+        'A live query that has expand, or is sorted by relevance, by near or with collate, requires limit(n)',
       )
     const paths = sortKeys(query)?.map(({ path }) => path) ?? []
     // Listeners with different orders share a subscription, unless the server must check that the

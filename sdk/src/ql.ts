@@ -58,9 +58,9 @@ export function property(name: string): Ql {
  * not zero.
  */
 export function vector(numbers: ArrayLike<number>): string {
-  const list = Array.from(numbers ?? [])
+  const list = typeof numbers === 'object' ? Array.from(numbers ?? []) : []
   if (list.length < 2 || list.length > 4096)
-    throw new TypeError(`A vector must be an array of 2 to 4096 numbers (got ${list.length})`)
+    throw new TypeError('vector requires an array of 2 to 4096 numbers')
   const largest = list.every(Number.isFinite) && Math.max(...list.map(Math.abs))
   if (!largest) throw new TypeError('A vector must have only finite numbers, and not only zeros')
   const bytes = list.map((n) => Math.round((n / largest) * 127) & 0xff)
@@ -106,6 +106,7 @@ function appendValue(text: string, value: any): string {
     return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text)
       ? value.appendTo(text + '(') + ')'
       : value.appendTo(text)
+  if (typeof value === 'object' && /\snear\s*$/i.test(text)) value = vector(value)
   value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value)
   if (value instanceof Pattern && /==\s*$/.test(text))
     throw new TypeError('The operator == has no wildcards; use = with a pattern')

@@ -116,6 +116,12 @@ test('ai closes the request to the model when the client disconnects', async () 
   await Promise.all([once(model, 'close'), reader.cancel()])
 })
 
+test('a failed stream does not look complete to fetch', async () => {
+  const response = await fetch(`${url}/acme/sandbox/_functions/failing`)
+  assert.equal(response.status, 200)
+  await assert.rejects(response.text())
+})
+
 for (const alg of ['HS256', 'RS256', 'ES256', 'EdDSA'])
   test(`jose exchanges ${alg} tokens with Node.js`, async () => {
     const secret = new Uint8Array(32).fill(1)

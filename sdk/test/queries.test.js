@@ -174,5 +174,5 @@ test('vector encodes the direction of an embedding', async (t) => {
   await shows('same opposite')
   await chunks.create({ title: 'similar', v: vector(longest.map((n) => n + 0.1)) })
   await shows('same similar')
-  assert.equal((await nearest.first()).metadata.distance, 0)
+  assert.equal((await chunks.find`v near ${longest}`.first()).metadata.distance, 0)
 })

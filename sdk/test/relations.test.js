@@ -16,7 +16,7 @@ test('live queries that differ only in their expansions stay separate', async (t
     location: { latitude: 59.91, longitude: 10.75 },
   })
   const near = shops.find`text = ${'a&b'} and location within ${5000} of ${59.9},${10.75}`
-  assert.throws(() => near.expand('city@cities').live(() => {}), /requires a limit/)
+  assert.throws(() => near.expand('city@cities').live(() => {}), /requires limit/)
   const seen = []
   for (const [i, query] of [near, near.limit(5), near.limit(5).expand('city@cities')].entries()) {
     t.after(query.live(([shop]) => (seen[i] = shop.metadata)))

@@ -68,4 +68,10 @@ export const answer = endpoint(open, async (ctx, request) => {
   return result.toUIMessageStreamResponse()
 })
 
+export const failing = endpoint(open, () => {
+  const start = (controller) => controller.enqueue(new Uint8Array(1))
+  const pull = () => new Promise((_, reject) => setTimeout(reject, 10, new Error('broken')))
+  return new Response(new ReadableStream({ start, pull }))
+})
+
 export const guarded = query(open, () => import('node:sqlite').catch(String))

@@ -208,6 +208,13 @@ func (p *streamBody) Read(b []byte) (int, error) {
 			return 0, deadlineErr
 		}
 	}
+	_, isLive := p.body.(LiveBody)
+	_, isMultiplexed := p.conn.(MultiplexedConn)
+	if isLive && !isMultiplexed && n == 0 && err != nil && !errors.Is(err, io.EOF) {
+		// With "Connection: close", the fetch of Node.js accepts a chunked body that ends without its
+		// last chunk, so also send an invalid chunk size. The server has flushed the earlier chunks.
+		_, _ = io.WriteString(p.conn, "response aborted\r\n") // The client may have disconnected.
+	}
 	return n, err
 }
 

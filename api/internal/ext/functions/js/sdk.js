@@ -27,9 +27,9 @@ function property(name) {
   return new Ql(`"${name.replace(/[\\"]/g, "\\$&")}"`);
 }
 function vector(numbers) {
-  const list = Array.from(numbers ?? []);
+  const list = typeof numbers === "object" ? Array.from(numbers ?? []) : [];
   if (list.length < 2 || list.length > 4096)
-    throw new TypeError(`A vector must be an array of 2 to 4096 numbers (got ${list.length})`);
+    throw new TypeError("vector requires an array of 2 to 4096 numbers");
   const largest = list.every(Number.isFinite) && Math.max(...list.map(Math.abs));
   if (!largest) throw new TypeError("A vector must have only finite numbers, and not only zeros");
   const bytes = list.map((n) => Math.round(n / largest * 127) & 255);
@@ -56,6 +56,7 @@ var uuidOrValue = (value) => typeof value?.uuid === "string" ? value.uuid : valu
 function appendValue(text, value) {
   if (value instanceof Ql)
     return /^select\s/i.test(value.text) && /\sin\s*$/i.test(text) ? value.appendTo(text + "(") + ")" : value.appendTo(text);
+  if (typeof value === "object" && /\snear\s*$/i.test(text)) value = vector(value);
   value = Array.isArray(value) ? value.map(uuidOrValue) : uuidOrValue(value);
   if (value instanceof Pattern && /==\s*$/.test(text))
     throw new TypeError("The operator == has no wildcards; use = with a pattern");
@@ -354,7 +355,7 @@ var Query = class _Query {
    * and after every change by any client. The subscription resumes after a disconnect.
    *
    * With a limit, only the first results are loaded and kept up to date. A query that is sorted by
-   * relevance or with `collate` requires a limit, and so does `expand`. The order cannot follow a
+   * relevance, `near` or `collate` requires a limit, and so does `expand`. The order cannot follow a
    * reference.
    *
    * `onError` is called if the server rejects the query, which cancels the subscription, and if

@@ -7,7 +7,9 @@ function toBuffer(data, encoding) {
   if (typeof data === 'string') return Buffer.from(data, encoding)
   if (ArrayBuffer.isView(data)) return Buffer.from(data.buffer, data.byteOffset, data.byteLength)
   if (data instanceof ArrayBuffer) return Buffer.from(data)
-  throw new TypeError(`data must be a string, a Buffer or a typed array (got ${typeof data})`)
+  throw new TypeError(
+    `key or data must be a string, a Buffer or a typed array (got ${typeof data})`,
+  )
 }
 
 // Returns value, or throws if it is undefined because the option is not implemented.

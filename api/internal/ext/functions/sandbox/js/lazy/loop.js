@@ -25,7 +25,7 @@ function addTimer(repeats, callback, delay, args) {
   } catch {
     timers.delete(id)
     throw new Error(
-      'Timers are not available here: use them in the handler of an action or an endpoint',
+      'Timers are not available here, nor is the network: use them in the handler of an action or an endpoint',
     )
   }
   return id
