@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,6 +19,7 @@ var peerWorkloads = map[string]string{
 	"blog":      "feed-few feed-many action",
 	"chat":      "room-few room-many post-few post-many live-post live-join",
 	"records":   "list range sorted intersection union pattern function mutation stream window",
+	"vectors":   "near-team near-all",
 }
 
 // TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed.
@@ -59,6 +61,17 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		t.Fatalf("got error %v, want none and a load:\n%s", err, out)
 	}
 	wantRows(out, allSets)
+
+	// The baseline of this data set needs pgvector, which is a separate package.
+	vectorArgs := append(slices.Clone(args), "--workloads", "vectors")
+	if found, _ := filepath.Glob("/usr/share/postgresql/*/extension/vector.control"); len(found) == 0 {
+		vectorArgs = append(vectorArgs, "--postgres", "")
+	}
+	out, err = execute(t, vectorArgs...)
+	if err != nil || !strings.Contains(out, "recall of near-team") {
+		t.Fatalf("got error %v, want none and the recall:\n%s", err, out)
+	}
+	wantRows(out, []string{"vectors"})
 
 	// Each run starts new servers, for which the sign-ins and functions of the other data sets are
 	// expensive.

@@ -40,6 +40,7 @@ var peerSets = []struct {
 	{"blog", []string{"feed-few", "feed-many", "action"}, (*peerBench).openBlog},
 	{"chat", []string{"room-few", "room-many", "post-few", "post-many", "live-post", "live-join"}, (*peerBench).openChat},
 	{"records", []string{"list", "range", "sorted", "intersection", "union", "pattern", "function", "mutation", "stream", "window"}, (*peerBench).openRecords},
+	{"vectors", []string{"near-team", "near-all"}, (*peerBench).openVectors},
 }
 
 // peerBench implements the peers command, which measures large collections on Trellis and,
@@ -82,7 +83,7 @@ func (b *peerBench) Flags(f *pflag.FlagSet) {
 	f.StringVar(&b.against, "against", "", "server binary that replaces the baseline of every workload")
 	f.IntVar(&b.entities, "entities", 100_000, "number of entities in each large collection")
 	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
-	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues, documents, blog, chat and records select all of their workloads")
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues, documents, blog, chat, records and vectors select all of their workloads")
 	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
