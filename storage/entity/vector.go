@@ -65,7 +65,7 @@ func (v Vector) Distance(o Vector) float64 {
 func (v Vector) dot(o Vector) (sum int32) {
 	a, b := v[vectorHeader:], o[vectorHeader:]
 	product := func(i int) int32 { return int32(int8(a[i])) * int32(int8(b[i])) }
-	for ; len(a) >= 8 && len(b) >= 8; a, b = a[8:], b[8:] { // Unrolling doubles the speed.
+	for ; len(a) >= 8 && len(b) >= 8; a, b = a[8:], b[8:] { // Unrolling saves a quarter of the time.
 		sum += product(0) + product(1) + product(2) + product(3) + product(4) + product(5) + product(6) + product(7)
 	}
 	for i := range a {
