@@ -145,6 +145,9 @@ func (b *peerBench) openVectors(ctx context.Context) (map[string]peerWorkload, e
 			team, text, e := chunk(n)
 			return fmt.Appendf(dst, `%s,%d,%s,"%s"`, team, n, text, e.sqlText())
 		}})
+	if err == nil && b.postgres != nil {
+		err = b.postgres.Prewarm(ctx, "chunks")
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -134,6 +134,17 @@ func (s *Server) Load(ctx context.Context, script string, rows io.Reader) error 
 	return errors.Join(err, conn.Close(ctx))
 }
 
+// Prewarm reads a table into the shared buffers. A sequential scan does not keep a table there if it
+// is larger than a quarter of them.
+func (s *Server) Prewarm(ctx context.Context, table string) error {
+	conn, err := connect(ctx, s.Dir)
+	if err != nil {
+		return err
+	}
+	err = conn.Exec(ctx, "create extension if not exists pg_prewarm; select pg_prewarm('"+table+"')").Close()
+	return errors.Join(err, conn.Close(ctx))
+}
+
 // Serve runs the HTTP handler for the server in dir until ctx is canceled, and writes its address
 // to out. Each request runs the statement sql, which must return one JSON value. The parameters are
 // the path segments and the body, if any.
