@@ -59,6 +59,8 @@ func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
 	switch builtIn := m.IsBuiltIn(collection); {
 	case m.GuestBytes > 0 && !entity.HasGuestLimit(collection):
 		return invalid("setting guestBytes is allowed only for collections users and devices")
+	case builtIn && collection != users && collection != groups && len(m.Vectors) > 0:
+		return invalid("built-in collection %s does not support the setting vectors", collection)
 	case builtIn && collection != users && collection != groups && !restricted.IsZero():
 		return invalid("built-in collection %s does not support property protection, keys, references or sequences", collection)
 	case builtIn && protocol < 13 && (m.OrdinaryName || len(m.AllKeys())+len(m.References)+len(m.Sequences) > 0):

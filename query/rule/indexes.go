@@ -72,7 +72,7 @@ func unindexedBranch(n ql.Node, plan *entity.IndexPlan) (branch ql.Node, propert
 		}
 	}
 	property = propertyOf(n)
-	if property != "" && plan.Covers(property) {
+	if property != "" && plan.HasEntries(property) {
 		return nil, ""
 	}
 	return n, property

@@ -80,6 +80,12 @@ for (const [name, run] of Object.entries(cases))
     assert.deepEqual(await app.call('builtin', { name, input }), expected)
   })
 
+test('jsonwebtoken does not use a certificate as a secret', async () => {
+  const verifying = cert.replaceAll('CERTIFICATE', 'X509 CERTIFICATE')
+  const token = jwt.sign({ sub: 'admin' }, crypto.createSecretKey(Buffer.from(verifying)))
+  await assert.rejects(app.call('token', { algorithm: 'HS256', signing: 'a', verifying, token }))
+})
+
 for (const [algorithm, signing, verifying] of [
   ['HS256', 'secret', 'secret'],
   ['RS256', key, cert],

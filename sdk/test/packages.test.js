@@ -159,6 +159,6 @@ test('hono routes a multipart request and responds with a stream', async () => {
 
 test('call rejects an endpoint', () => assert.rejects(app.call('api'), /is an endpoint/))
 
-test('a dynamic import of an unknown Node.js module fails only when it runs', async () => {
+test('a dynamic import of an unavailable Node.js module fails only when it runs', async () => {
   assert.match(await app.call('guarded'), /use a web API/)
 })

@@ -60,6 +60,24 @@ export const cases = {
     [crypto.randomBytes(70_000).subarray(-16).some(Boolean), crypto.randomInt(5, 6)],
   ],
 
+  options() {
+    const pem = (key, type) => key.export({ format: 'pem', type })
+    const [a, b] = [0, 1].map(() => crypto.generateKeyPairSync('ed25519'))
+    const both = pem(a.privateKey, 'pkcs8') + pem(b.publicKey, 'spki')
+    const signature = crypto.sign(null, secret, a.privateKey)
+    const cipher = crypto.createCipheriv('aes-256-gcm', secret, secret.subarray(0, 12)).end('text')
+    return [
+      crypto.createHmac('sha256', 'abcd', { encoding: 'hex' }).digest('hex'),
+      crypto.createPublicKey(both).equals(b.publicKey),
+      crypto.createPrivateKey(pem(b.publicKey, 'spki') + both).equals(a.privateKey),
+      throws(() => a.privateKey.export({ format: 'pem', type: 'pkcs8', passphrase: 'secret' })),
+      throws(() => crypto.verify('sha256', secret, a.publicKey, signature)),
+      throws(() => crypto.randomFillSync('text')),
+      cipher.read(),
+      Buffer.from('a').equals(new Uint8Array([97])),
+    ]
+  },
+
   ciphers: () =>
     ['cbc', 'ctr', 'gcm'].map((mode) => {
       const parameters = [`aes-256-${mode}`, secret, Buffer.alloc(16, 255)]

@@ -252,7 +252,7 @@ func withoutNulls(object []byte) []byte {
 func orderByPublished(c *entities.Call, v *storage.View, request *query.Request) error {
 	request.Cursors = c.Req.Method() == "GET"
 	q := request.Query
-	if len(q.Order) > 0 || q.Direct != nil || len(q.Circles()) > 0 || request.Start != 0 || request.From.ID == 0 {
+	if len(q.Order) > 0 || q.Direct != nil || len(q.Circles()) > 0 || q.HasNear() || request.Start != 0 || request.From.ID == 0 {
 		return nil
 	}
 	settings, err := storage.ReadSettings(v, request.App, request.From.ID)

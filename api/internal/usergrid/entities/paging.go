@@ -165,12 +165,20 @@ func checkStrictParams(p *Params, known []string) error {
 
 // BuildUpdateQuery is like [Call.BuildQuery] for a PUT on a collection or a list. As in Usergrid,
 // the query selects up to [MaxLimit] entities regardless of the limit, unless the request is
-// strict.
+// strict. A query with "near" must have a limit, because nothing else selects its entities.
 func (c *Call) BuildUpdateQuery(p *Params) (query.Request, error) {
 	queryReq, err := c.BuildQuery(p, MaxLimit)
-	if !c.strict {
-		queryReq.Limit = MaxLimit
+	if err != nil || !queryReq.Query.HasNear() {
+		if !c.strict {
+			queryReq.Limit = MaxLimit
+		}
+		return queryReq, err
 	}
+	limits := LimitsOf(p, queryReq.Query)
+	if len(limits) == 0 {
+		return queryReq, fault.New(fault.IllegalArgument, "update by a query with near must have a limit, because near only sorts results")
+	}
+	queryReq.Limit, err = StrictLimit(limits, MaxLimit)
 	return queryReq, err
 }
 

@@ -29,6 +29,7 @@ const (
 	polyfillNamespace = "polyfill" // a file in polyfills
 	globalsFile       = "polyfill:globals.js"
 	globalMarker      = "__uses_" // prefix of the conditions in globalsFile
+	noExports         = "{}"      // implementation of a module whose functions all throw
 )
 
 var nodeGlobals = []string{"Buffer", "process", "global", "setImmediate", "clearImmediate"}
@@ -77,9 +78,12 @@ func setUpNodeModules(build api.PluginBuild) {
 	}
 	build.OnResolve(api.OnResolveOptions{Filter: `^(node:)?[a-z][a-z0-9_/]*$`}, func(args api.OnResolveArgs) (api.OnResolveResult, error) {
 		name, hasPrefix := strings.CutPrefix(args.Path, "node:")
+		// Packages use a dynamic import to test whether a module works, so it must fail when it runs.
+		if hasPrefix && args.Kind == api.ResolveJSDynamicImport && implementation(name) == noExports {
+			return api.OnResolveResult{External: true}, nil
+		}
 		if builtins[name] == nil {
-			// Packages import newer modules dynamically in code that only Node.js reaches.
-			return api.OnResolveResult{External: hasPrefix && args.Kind == api.ResolveJSDynamicImport}, nil
+			return api.OnResolveResult{}, nil
 		}
 		if !hasPrefix && (args.PluginData != nil || isRemapped(build, args)) {
 			return api.OnResolveResult{}, nil
@@ -113,7 +117,7 @@ func implementation(name string) string {
 			return fmt.Sprintf("require('./%s')", file)
 		}
 	}
-	return "{}"
+	return noExports
 }
 
 var environmentVariable = regexp.MustCompile(`\bprocess\.env\.(\w+)`)

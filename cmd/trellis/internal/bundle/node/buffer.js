@@ -3,7 +3,7 @@ const buffer = require('./generated/buffer.js')
 
 const { Buffer } = buffer
 const { from, byteLength, isEncoding } = Buffer
-const { toString, write } = Buffer.prototype
+const { equals, toString, write } = Buffer.prototype
 
 // Below this length, a loop in JavaScript is faster than a call to the server.
 const minNativeLength = 64
@@ -35,6 +35,10 @@ Buffer.from = (value, encoding, length) => {
     // Node.js also accepts malformed input and mixed alphabets, and so does the package.
   }
   return from(value, normalize(encoding))
+}
+
+Buffer.prototype.equals = function (other) {
+  return equals.call(this, other instanceof Uint8Array ? from(other) : other)
 }
 
 Buffer.prototype.write = function (text, ...rest) {

@@ -10,6 +10,17 @@ const ciphers = ['cbc', 'ctr', 'gcm'].flatMap((mode) =>
   [128, 192, 256].map((bits) => `aes-${bits}-${mode}`),
 )
 
+// Passes the result or the error of compute to callback, synchronously as in Node.js.
+function report(compute, callback) {
+  let output
+  try {
+    output = compute()
+  } catch (error) {
+    return callback(error)
+  }
+  callback(null, output)
+}
+
 class Cipher extends Transform {
   #encrypts
   #mode
@@ -27,7 +38,7 @@ class Cipher extends Transform {
     const name = algorithm.toLowerCase().replace(/^aes(\d+)$/, 'aes-$1-cbc')
     const cipher = ciphers.find((known) => known === name)
     const [, bits, mode] = supported(cipher, `the cipher ${algorithm}`).split('-')
-    key = secretOf(key)
+    key = secretOf(key, options?.encoding)
     iv = toBuffer(iv)
     if (key.length !== bits / 8) throw new RangeError(`the key must be ${bits / 8} bytes`)
     if (mode !== 'gcm' && iv.length !== blockBytes) throw new TypeError('the iv must be 16 bytes')
@@ -72,10 +83,10 @@ class Cipher extends Transform {
     return this.#emit(this.#finalOutput(), encoding)
   }
   _transform(chunk, encoding, callback) {
-    Promise.try(() => this.update(chunk)).then((output) => callback(null, output), callback)
+    report(() => this.update(chunk), callback)
   }
   _flush(callback) {
-    Promise.try(() => this.final()).then((output) => callback(null, output), callback)
+    report(() => this.final(), callback)
   }
   #checkOpen() {
     if (this.#finished) throw new Error('final has already been called')

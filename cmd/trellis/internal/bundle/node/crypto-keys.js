@@ -111,14 +111,14 @@ class KeyObject {
     const options = this.type === 'secret' ? {} : { format: 'der', type: containerOf(this) }
     return this.type === other.type && this.export(options).equals(other.export(options))
   }
-  export({ format, type, cipher } = {}) {
+  export({ format, type, cipher, passphrase } = {}) {
     const { secret, family, [this.type]: encoded } = states.get(this)
     if (secret)
       return format === 'jwk'
         ? { kty: 'oct', k: secret.toString('base64url') }
         : Buffer.from(secret)
+    if (cipher || passphrase) throw new Error('encrypted keys are not available in functions')
     if (format === 'jwk') return JSON.parse(call('export', { ...requestFor(this), format }))
-    if (cipher) throw new Error('encrypted keys are not available in functions')
     let bytes = toBuffer(encoded, 'base64')
     let label = `${this.type.toUpperCase()} KEY`
     if (type === 'pkcs1' && family === rsa) {
@@ -153,7 +153,12 @@ function importJWK(jwk) {
   for (const name of ['n', 'e', 'd', 'p', 'q', 'dp', 'dq', 'qi', 'x', 'y'])
     if (jwk[name] !== undefined) numbers[name] = toBuffer(jwk[name], 'base64url').toBase64()
   const data = toBuffer(JSON.stringify(numbers))
-  return loadKey('import', familyNamed(jwk.crv ?? jwk.kty), { format: 'jwk' }, data)
+  return loadKey(
+    'import',
+    familyNamed(jwk.kty === 'RSA' ? 'RSA' : jwk.crv),
+    { format: 'jwk' },
+    data,
+  )
 }
 
 // Imports PKCS #8, SPKI, PKCS #1, SEC 1 or a certificate, which differ in their first elements.
@@ -178,8 +183,9 @@ function importDER(bytes) {
   return loadKey('import', family, { format: third ? 'pkcs8' : 'spki' }, bytes)
 }
 
-// Accepts a KeyObject, a key in PEM, or an object with the properties key and format.
-function importKey(input) {
+// Accepts a KeyObject, a key in PEM, or an object with the properties key and format. If a PEM text
+// has several blocks, it takes the first one with the most preferred ending of its label.
+function importKey(input, labels) {
   const { key = input, format = 'pem', encoding } = input
   if (key instanceof KeyObject) return key
   if (format === 'jwk') return importJWK(key)
@@ -187,19 +193,20 @@ function importKey(input) {
   const text = toBuffer(key, encoding).toString()
   if (/BEGIN ENCRYPTED|4,ENCRYPTED/.test(text))
     throw new Error('encrypted keys are not available in functions')
-  const body = /-----BEGIN [A-Z ]*(?:KEY|CERTIFICATE)-----([^-]+)-----END/.exec(text)?.[1]
-  if (!body) throw new Error('the key must be in the PEM format')
-  return importDER(toBuffer(body, 'base64'))
+  const blocks = [...text.matchAll(/-----BEGIN ([A-Z0-9 ]+)-----([^-]+)-----END/g)]
+  const [block] = labels.flatMap((label) => blocks.filter((block) => block[1].endsWith(label)))
+  if (!block) throw new Error(`the key must be a ${labels[0].toLowerCase()} in the PEM format`)
+  return importDER(toBuffer(block[2], 'base64'))
 }
 
 function createPrivateKey(input) {
-  const key = importKey(input)
+  const key = importKey(input, ['PRIVATE KEY'])
   if (key.type !== 'private') throw new TypeError(`the key must be private (got a ${key.type} key)`)
   return key
 }
 
 function createPublicKey(input) {
-  const key = importKey(input)
+  const key = importKey(input, ['PUBLIC KEY', 'CERTIFICATE', 'PRIVATE KEY'])
   if (key.type === 'secret') throw new TypeError('the key must not be a secret key')
   return new KeyObject('public', { ...states.get(key), private: undefined })
 }
@@ -208,13 +215,13 @@ function createSecretKey(key, encoding) {
   const secret = Buffer.from(toBuffer(key, encoding))
   // jsonwebtoken takes a key for a secret if createPublicKey rejects it. With a key type that only
   // Node.js supports, any client that knows the public key could then forge a token.
-  if (/-----BEGIN [A-Z ]*(KEY|CERTIFICATE)-----/.test(secret.toString()))
+  if (secret.includes('-----BEGIN '))
     throw new TypeError('a secret key must not be a key in the PEM format')
   return new KeyObject('secret', { secret })
 }
 
-function secretOf(key) {
-  if (!(key instanceof KeyObject)) return toBuffer(key)
+function secretOf(key, encoding) {
+  if (!(key instanceof KeyObject)) return toBuffer(key, encoding)
   if (key.type !== 'secret') throw new TypeError(`the key must be secret (got a ${key.type} key)`)
   return states.get(key).secret
 }

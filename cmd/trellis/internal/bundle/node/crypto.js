@@ -78,9 +78,9 @@ class Hash extends Collector {
 class Hmac extends Hash {
   #key
   copy = undefined
-  constructor(algorithm, key) {
+  constructor(algorithm, key, options) {
     super(algorithm)
-    this.#key = secretOf(key).toBase64()
+    this.#key = secretOf(key, options?.encoding).toBase64()
   }
   _compute(hash) {
     return call('sign', { name: 'HMAC', hash, key: this.#key }, this._input())
@@ -89,6 +89,8 @@ class Hmac extends Hash {
 
 // Returns the parameters of a signature. There are several if the length of the salt is unknown.
 function signatureRequests(algorithm, key, { padding = constants.RSA_PKCS1_PADDING, saltLength }) {
+  if (algorithm && key.asymmetricKeyType === 'ed25519')
+    throw new Error('the algorithm must be null for an Ed25519 key')
   const request = { ...requestFor(key), hash: hashNamed(algorithm ?? 'sha256') }
   if (key.asymmetricKeyType !== 'rsa' || padding === constants.RSA_PKCS1_PADDING) return [request]
   if (padding !== constants.RSA_PKCS1_PSS_PADDING) supported(undefined, `the padding ${padding}`)
@@ -174,6 +176,7 @@ function checkSize(size) {
 
 // All random values come from getRandomValues, which keeps them out of the snapshot of a bundle.
 function randomFillSync(target, offset = 0, size = undefined) {
+  if (typeof target === 'string') throw new TypeError('the target must not be a string')
   const unit = target.BYTES_PER_ELEMENT ?? 1
   const all = toBuffer(target)
   const end = size === undefined ? all.length : (offset + checkSize(size)) * unit
@@ -237,7 +240,7 @@ module.exports = {
   Sign,
   Verify,
   createHash: (algorithm) => new Hash(algorithm),
-  createHmac: (algorithm, key) => new Hmac(algorithm, key),
+  createHmac: (algorithm, key, options) => new Hmac(algorithm, key, options),
   createSign: (algorithm) => new Sign(algorithm),
   createVerify: (algorithm) => new Verify(algorithm),
   getHashes: () => Object.keys(hashes),
