@@ -28,8 +28,8 @@ type VectorReader struct {
 	Invalid error
 }
 
-// Read looks for a vector at a case-folded path of an entity's JSON. It returns an error if the JSON
-// is malformed, or [work.ErrExceeded] if meter, which may be nil, reaches its limit.
+// Read looks for a vector at a case-folded path of an entity's JSON. It returns an error if the
+// JSON is malformed, or [work.ErrExceeded] if meter, which may be nil, reaches its limit.
 func (r *VectorReader) Read(meter *work.Meter, json []byte, path string) error {
 	found := vectorValues{path: path}
 	f := flattener{visitor: &found, only: []string{path}, below: true, meter: meter, intercept: found.add}

@@ -31,8 +31,8 @@ type matcher struct {
 	idText  [36]byte
 }
 
-// circleTag is the tag under which a matcher observes the locations for its distance. The other tags
-// are the positions of sort keys.
+// circleTag is the tag under which a matcher observes the locations for its distance. The other
+// tags are the positions of sort keys.
 const circleTag = -1
 
 // init prepares the matcher for a condition and a sort order, either of which may be nil.

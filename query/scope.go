@@ -208,7 +208,7 @@ func (s *Scope) Candidates() ql.Node {
 	return conjunction(s.rule, s.condition)
 }
 
-// Circle returns the condition from whose center [Row.Distance] is measured, or nil if there is none.
+// Circle returns the condition from whose center [Row.Distance] is measured, or nil.
 func (s *Scope) Circle() *ql.Within {
 	if list := (&ql.Query{Where: s.condition}).Circles(); len(list) > 0 && s.plan.Covers(list[0].Property) {
 		return list[0]

@@ -16,8 +16,8 @@ func randomVectorText(seed uint64) string {
 	return base64.RawURLEncoding.EncodeToString(data)
 }
 
-// examineNear returns the number of keys that a search for vector 0 examines. searchOwner owns every
-// second entity, and the others have the vector with the given seed.
+// examineNear returns the number of keys that a search for vector 0 examines. searchOwner owns
+// every second entity, and the others have the vector with the given seed.
 func examineNear(t *testing.T, rule string, isIndexed bool, hiddenSeed uint64) int {
 	const count = 400
 	k := newFixture(t).notesWithRule(rule)

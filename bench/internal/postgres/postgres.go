@@ -134,8 +134,8 @@ func (s *Server) Load(ctx context.Context, script string, rows io.Reader) error 
 	return errors.Join(err, conn.Close(ctx))
 }
 
-// Prewarm reads a table into the shared buffers. A sequential scan does not keep a table there if it
-// is larger than a quarter of them.
+// Prewarm reads a table into the shared buffers. A sequential scan does not keep a table there if
+// it is larger than a quarter of them.
 func (s *Server) Prewarm(ctx context.Context, table string) error {
 	conn, err := connect(ctx, s.Dir)
 	if err != nil {
