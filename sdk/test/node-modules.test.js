@@ -81,7 +81,8 @@ for (const [name, run] of Object.entries(cases))
   })
 
 test('jsonwebtoken does not use a certificate as a secret', async () => {
-  const verifying = cert.replaceAll('CERTIFICATE', 'X509 CERTIFICATE')
+  // createPublicKey rejects this block, as it does a certificate with an unsupported key type.
+  const verifying = '-----BEGIN X509 CERTIFICATE-----\nAAAA\n-----END X509 CERTIFICATE-----\n'
   const token = jwt.sign({ sub: 'admin' }, crypto.createSecretKey(Buffer.from(verifying)))
   await assert.rejects(app.call('token', { algorithm: 'HS256', signing: 'a', verifying, token }))
 })

@@ -74,4 +74,4 @@ export const failing = endpoint(open, () => {
   return new Response(new ReadableStream({ start, pull }))
 })
 
-export const guarded = query(open, () => import('node:async_hooks').catch(String))
+export const guarded = query(open, () => import('node:fs').catch(String))

@@ -66,6 +66,8 @@ func (r *Request) sendLive(ctx context.Context, body *streamBody) {
 	interrupt := sync.OnceFunc(body.body.(LiveBody).Interrupt)
 	unwatchClient, unwatchContext := r.watchClient(interrupt), watchContext(ctx, interrupt)
 	body.unwatch = func() { unwatchClient(); unwatchContext() }
+	_, isMultiplexed := body.conn.(MultiplexedConn)
+	body.marksAbort = !isMultiplexed
 	r.fh.Response.Header.Set(BufferingHeader, "no")
 	r.fh.Response.ImmediateHeaderFlush = true
 	r.fh.Response.SetBodyStream(body, -1)
@@ -193,6 +195,8 @@ type streamBody struct {
 	size    int64 // chunk size, in bytes
 	release func()
 	unwatch func() // see [Request.watchClient]
+	// marksAbort is set for a [LiveBody] that is sent in the chunked encoding of HTTP/1.1.
+	marksAbort bool
 }
 
 var downloadBuffers = sync.Pool{New: func() any { return new([downloadChunkBytes]byte) }}
@@ -208,20 +212,19 @@ func (p *streamBody) Read(b []byte) (int, error) {
 			return 0, deadlineErr
 		}
 	}
-	_, isLive := p.body.(LiveBody)
-	_, isMultiplexed := p.conn.(MultiplexedConn)
-	if isLive && !isMultiplexed && n == 0 && err != nil && !errors.Is(err, io.EOF) {
-		// With "Connection: close", the fetch of Node.js accepts a chunked body that ends without its
-		// last chunk, so also send an invalid chunk size. The server has flushed the earlier chunks.
-		_, _ = io.WriteString(p.conn, "response aborted\r\n") // The client may have disconnected.
-	}
 	return n, err
 }
 
 // WriteTo implements io.WriterTo. It uses a larger buffer than fasthttp would.
 func (p *streamBody) WriteTo(w io.Writer) (int64, error) {
 	if p.size != downloadChunkBytes {
-		return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{p}, make([]byte, p.size))
+		n, err := io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{p}, make([]byte, p.size))
+		if err != nil && p.marksAbort {
+			// With "Connection: close", the fetch of Node.js accepts a chunked body that lacks its last
+			// chunk, so also send an invalid chunk size. The server has flushed the earlier chunks.
+			_, _ = io.WriteString(p.conn, "response aborted\r\n") // The client may have disconnected.
+		}
+		return n, err
 	}
 	buf := downloadBuffers.Get().(*[downloadChunkBytes]byte)
 	defer downloadBuffers.Put(buf)

@@ -317,7 +317,7 @@ func (w *conditionWorld) rule(collection, text string, _ []string) (apitest.Resp
 var conditionFeatures = []struct{ name, marker, sample, reason string }{
 	{"Patterns, `contains`, `search` and `within`", "*", "a = 'x*' or a contains 'x'", "All replicas must agree on a bounded cost"},
 	{"Subqueries and paths through references", "room", "room in (select uuid from rooms where a = 1)", "A batch has no prepared lookup, and an inner change would resend a webhook's collection"},
-	{"`near`", "", "a near 'AQI'", "It only sorts a page. A live query and an update by query can use it with a limit"},
+	{"`near`", "", "a near 'AQI'", "It only sorts a page. A live query can use it with a limit"},
 	{"`search`, `near` and `within` in a subquery", "", "room in (select uuid from rooms where search('x', a))", "They define an order"},
 	{"Variables", "", "a = ${user}", "A client can send the values"},
 	{"`= ''`", "", "a = ''", "It is never true, so its negation would always grant access; use `is null`"},

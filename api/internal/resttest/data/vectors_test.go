@@ -254,17 +254,14 @@ func TestNearInLiveWindow(t *testing.T) {
 	expect("back 0.4, side 1")
 }
 
-func TestNearLimitsWritesAndActivities(t *testing.T) {
+func TestNearOnlyReads(t *testing.T) {
 	r := apitest.NewRest(t)
-	r.OK("POST", "/chunks", `[{"name":"same","v":"fwA"},{"name":"side","v":"AH8"},{"name":"back","v":"gQA"}]`)
-	const path = "/chunks?ql=v+near+'fwA'"
-	for _, limit := range []string{"", "&limit=0"} {
-		r.Fails("PUT", path+limit, `{"hit":1}`, 400, "illegal_argument")
+	r.OK("POST", "/chunks", `[{"name":"a","v":"fwA"},{"name":"b","v":"AH8"}]`)
+	r.OK("POST", "/chunks/a/cites/chunks/b", "")
+	for _, path := range []string{"/chunks", "/chunks/a/cites", "/activities"} {
+		path += "?limit=1&ql=v+near+'fwA'"
+		r.OK("GET", path, "")
+		r.Fails("PUT", path, `{"hit":1}`, 400, "illegal_argument")
+		r.Fails("DELETE", path, "", 400, "illegal_argument")
 	}
-	for _, method := range []string{"PUT", "DELETE"} {
-		if got := apitest.Names(r.OK(method, path+"&limit=1", `{"hit":1}`)); got != "same" {
-			t.Errorf("%s changed %q", method, got)
-		}
-	}
-	r.OK("GET", "/activities?ql=v+near+'fwA'", "")
 }

@@ -94,6 +94,9 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	if strict && !isGet && p.hasBlankQuery() {
 		return query.Request{}, fault.New(fault.IllegalArgument, "query of a strict write must not be empty; use ql=select * to select all entities (nothing was changed)")
 	}
+	if !isGet && q.HasNear() {
+		return query.Request{}, fault.New(fault.IllegalArgument, "query of a write must not use near, which only sorts results; run the query, and change its results (nothing was changed)")
+	}
 	// Functions have no Usergrid clients, even if they send a request that is not strict.
 	q.Exact, q.IndexedOnly = q.Exact || !isGet, q.IndexedOnly && c.Req.ActionOf.IsZero()
 	if !isGet && q.Limit != "" {
@@ -165,20 +168,12 @@ func checkStrictParams(p *Params, known []string) error {
 
 // BuildUpdateQuery is like [Call.BuildQuery] for a PUT on a collection or a list. As in Usergrid,
 // the query selects up to [MaxLimit] entities regardless of the limit, unless the request is
-// strict. A query with "near" must have a limit, because nothing else selects its entities.
+// strict.
 func (c *Call) BuildUpdateQuery(p *Params) (query.Request, error) {
 	queryReq, err := c.BuildQuery(p, MaxLimit)
-	if err != nil || !queryReq.Query.HasNear() {
-		if !c.strict {
-			queryReq.Limit = MaxLimit
-		}
-		return queryReq, err
+	if !c.strict {
+		queryReq.Limit = MaxLimit
 	}
-	limits := LimitsOf(p, queryReq.Query)
-	if len(limits) == 0 {
-		return queryReq, fault.New(fault.IllegalArgument, "update by a query with near must have a limit, because near only sorts results")
-	}
-	queryReq.Limit, err = StrictLimit(limits, MaxLimit)
 	return queryReq, err
 }
 

@@ -79,7 +79,8 @@ func setUpNodeModules(build api.PluginBuild) {
 	build.OnResolve(api.OnResolveOptions{Filter: `^(node:)?[a-z][a-z0-9_/]*$`}, func(args api.OnResolveArgs) (api.OnResolveResult, error) {
 		name, hasPrefix := strings.CutPrefix(args.Path, "node:")
 		// Packages use a dynamic import to test whether a module works, so it must fail when it runs.
-		if hasPrefix && args.Kind == api.ResolveJSDynamicImport && implementation(name) == noExports {
+		isStub := implementation(name) == noExports || name == "fs" || name == "dns" // These two have only aliases.
+		if hasPrefix && args.Kind == api.ResolveJSDynamicImport && isStub {
 			return api.OnResolveResult{External: true}, nil
 		}
 		if builtins[name] == nil {

@@ -193,9 +193,10 @@ function importKey(input, labels) {
   const text = toBuffer(key, encoding).toString()
   if (/BEGIN ENCRYPTED|4,ENCRYPTED/.test(text))
     throw new Error('encrypted keys are not available in functions')
-  const blocks = [...text.matchAll(/-----BEGIN ([A-Z0-9 ]+)-----([^-]+)-----END/g)]
+  const blocks = [...text.matchAll(/-----(BEGIN [A-Z0-9 ]+)-----([^-]+)-----END/g)]
   const [block] = labels.flatMap((label) => blocks.filter((block) => block[1].endsWith(label)))
-  if (!block) throw new Error(`the key must be a ${labels[0].toLowerCase()} in the PEM format`)
+  if (!block)
+    throw new Error('the key must be in the PEM format, and private if it signs or decrypts')
   return importDER(toBuffer(block[2], 'base64'))
 }
 
@@ -206,7 +207,7 @@ function createPrivateKey(input) {
 }
 
 function createPublicKey(input) {
-  const key = importKey(input, ['PUBLIC KEY', 'CERTIFICATE', 'PRIVATE KEY'])
+  const key = importKey(input, ['BEGIN PUBLIC KEY', 'PUBLIC KEY', 'CERTIFICATE', 'PRIVATE KEY'])
   if (key.type === 'secret') throw new TypeError('the key must not be a secret key')
   return new KeyObject('public', { ...states.get(key), private: undefined })
 }
