@@ -195,7 +195,10 @@ func (b *builder) Scalar(path []byte, v *entity.Value) {
 	start := len(s.arena)
 	s.arena = keys.AppendOrdered(s.arena, b.c.Partition, b.c.App, b.c.Storage, number)
 	s.arena = keys.AppendTail(keys.AppendValue(s.arena, v), b.e.Seq)
-	if b.add(start, len(s.arena)) && v.Class == entity.StringClass {
+	if !b.add(start, len(s.arena)) || v.Class != entity.StringClass {
+		return
+	}
+	if b.flat.charge(pathsCost(len(b.plan.Words.Paths), path)) && b.plan.Words.Includes(unsafeString(path)) {
 		b.addWords(number, v.String)
 	}
 }

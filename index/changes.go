@@ -166,7 +166,7 @@ func (c *Changes) affects(path []byte) bool {
 
 // lookupCost returns the cost of calling contains.
 func (c *Changes) lookupCost(path []byte) work.Units {
-	return work.Of(len(c.paths), priceField+work.Units(len(path)/16))
+	return pathsCost(len(c.paths), path)
 }
 
 // skippedValues describes the values that a [Set] has no entries for because they are unchanged.
@@ -227,7 +227,7 @@ func (b *builder) skipUnchanged(path, value []byte) bool {
 		skipped.hashes = append(skipped.hashes, hashOf(path))
 		if skipped.cost += maxValueCost; value[0] == '"' {
 			// A Unicode escape is at least two bytes longer than its character.
-			skipped.cost += work.Of(len(value)-2*bytes.Count(value, []byte(`\u`)), maxTextByteCost)
+			skipped.cost += pathsCost(len(b.plan.Words.Paths), path) + work.Of(len(value)-2*bytes.Count(value, []byte(`\u`)), maxTextByteCost)
 		}
 	}
 	return true

@@ -83,8 +83,11 @@ func coversCost(plan *entity.IndexPlan, path []byte) work.Units {
 	if plan.All {
 		return 0
 	}
-	return work.Of(len(plan.Fields)+len(plan.Declared), priceField+work.Units(len(path)/16))
+	return pathsCost(len(plan.Fields)+len(plan.Declared), path)
 }
+
+// pathsCost returns the cost of comparing a path with n others.
+func pathsCost(n int, path []byte) work.Units { return work.Of(n, priceField+work.Units(len(path)/16)) }
 
 // hashCost returns the cost of looking up a path by its hash.
 func hashCost(path []byte) work.Units { return pricePath + work.Of(len(path), pricePathByte) }

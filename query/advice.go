@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
@@ -21,6 +22,7 @@ type Advice struct {
 	Indexes  [][]string `json:"indexes,omitempty" doc:"composite indexes to add to the setting indexes"`
 	Search   []string   `json:"search,omitempty" doc:"properties to add to the setting search"`
 	Vectors  []string   `json:"vectors,omitempty" doc:"properties to add to the setting vectors"`
+	Words    []string   `json:"words,omitempty" doc:"properties to add to the setting words"`
 	Fields   []string   `json:"fields,omitempty" doc:"properties to add to the setting fields"`
 	Building bool       `json:"building,omitempty" doc:"whether an index for the query is still being built"`
 
@@ -33,6 +35,7 @@ type indexNeeds struct {
 	Properties  []string     `json:"properties,omitempty"` // all tested properties
 	Search      []string     `json:"search,omitempty"`
 	Vector      string       `json:"vector,omitempty"`  // property of "near"
+	Words       []string     `json:"words,omitempty"`   // properties of "contains"
 	Fixed       []string     `json:"fixed,omitempty"`   // properties that have one value or are null
 	Scanned     []neededKey  `json:"scanned,omitempty"` // keys that must follow Fixed in an index
 	Sorted      bool         `json:"sorted,omitempty"`  // whether the directions in Scanned matter
@@ -115,6 +118,11 @@ func (s *search) indexNeeds() *indexNeeds {
 	}
 	n.Properties = slices.Compact(slices.Sorted(slices.Values(q.Properties())))
 	n.IndexedOnly, n.Aggregate = q.IndexedOnly, q.Aggregate != nil
+	ql.Walk(q.Where, func(c ql.Node) {
+		if c, ok := c.(*ql.Contains); ok && len(n.Words) < maxAdvisedFields && !cond.IsSystem(c.Property) {
+			n.Words = appendMissing(n.Words, c.Property)
+		}
+	})
 	if s.order.search != nil {
 		n.Search = s.order.search.Properties
 	}
@@ -287,6 +295,13 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 			a.Building = true
 		}
 	}
+	for _, name := range n.Words {
+		if !plan.Words.Includes(name) {
+			a.Words = append(a.Words, name)
+		} else if !settings.HasWords(name) {
+			a.Building = true
+		}
+	}
 	if k := plan.VectorIndex(n.Vector); k != nil {
 		a.Building = a.Building || settings.Building(k.Number)
 	} else if n.Vector != "" {
@@ -300,14 +315,13 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 	for _, inner := range n.Inner {
 		steps = appendMissing(steps, fmt.Sprintf("add %s to the setting fields of collection %s", quoteAll(inner.Fields), inner.Collection))
 	}
-	if a.Fields != nil {
-		steps = append(steps, fmt.Sprintf("add %s to the collection setting fields", quoteAll(a.Fields)))
-	}
-	if a.Search != nil {
-		steps = append(steps, fmt.Sprintf("add %s to the collection setting search", quoteAll(a.Search)))
-	}
-	if a.Vectors != nil {
-		steps = append(steps, fmt.Sprintf("add %s to the collection setting vectors", quoteAll(a.Vectors)))
+	for _, setting := range []struct {
+		name    string
+		missing []string
+	}{{"fields", a.Fields}, {"search", a.Search}, {"vectors", a.Vectors}, {"words", a.Words}} {
+		if setting.missing != nil {
+			steps = append(steps, fmt.Sprintf("add %s to the collection setting %s", quoteAll(setting.missing), setting.name))
+		}
 	}
 	for _, index := range a.Indexes {
 		steps = append(steps, fmt.Sprintf("add the composite index [%s] to the collection setting indexes", quoteAll(index)))

@@ -288,7 +288,7 @@ func (s *search) settings(p *collectionState) (*entity.Settings, error) {
 func listOverhead(s *entity.Settings) int {
 	n := len(s.Model.ReadOnly) + len(s.Model.Immutable) + len(s.Model.Hidden) + len(s.Model.Public) + len(s.Unvalidated)
 	for _, p := range append([]entity.IndexPlan{s.Plan}, s.Older...) {
-		n += len(p.Fields) + len(p.Declared) + len(p.Stamped) + len(p.Required)
+		n += len(p.Fields) + len(p.Declared) + len(p.Stamped) + len(p.Required) + 2*len(p.Words.Paths)
 	}
 	return 16 * n
 }

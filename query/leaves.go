@@ -229,6 +229,9 @@ func (c *catalog) contains(n *ql.Contains) *term {
 	if fallback != nil {
 		return fallback
 	}
+	if !c.settings.HasWords(p.name) {
+		return &term{kind: opaque}
+	}
 	w := wordIndex{
 		property: p.name,
 		name:     p.name + " words",

@@ -325,6 +325,7 @@ func (m generator) changeSettings(k *testCollection) {
 		plan.Required = []string{"a", "owner", pick(m, "n", "s"), pick(m, "status", "team")}
 	}
 	plan.MarksRepeats = len(plan.Composites) != 1
+	plan.Words = []entity.WordIndex{{}, {}, {Limited: true}, {Limited: true, Paths: []string{"o", "s"}}}[(len(plan.Composites)+len(k.settings.Older))%4]
 	if plan.None {
 		plan.Composites = nil
 	}

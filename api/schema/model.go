@@ -31,6 +31,7 @@ type Model struct {
 	Sequences  map[string]Sequence  `json:"sequences,omitempty" nullable:"true"`
 	Search     []string             `json:"search,omitempty" nullable:"true" doc:"properties for full-text search"`
 	Vectors    []string             `json:"vectors,omitempty" nullable:"true" doc:"properties that have an index for near"`
+	Words      *Words               `json:"words,omitempty" nullable:"true" doc:"properties that have an index for contains: all (the default), none or a list"`
 	Thumbnails []string             `json:"thumbnails,omitempty" nullable:"true" doc:"allowed thumbnail sizes"`
 	GuestBytes *uint64              `json:"guestBytes,omitempty" nullable:"true" doc:"maximum size of a user or device that a guest writes, including its file"`
 
@@ -65,6 +66,34 @@ func (k *UniqueKey) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, &k.Properties)
 }
 
+// Words is the JSON form of an [entity.WordIndex]: "all", "none" or a list of paths.
+type Words entity.WordIndex
+
+// Alternatives returns a value of each JSON form, for the OpenAPI description.
+func (Words) Alternatives() []any { return []any{"", []string{}} }
+
+// MarshalJSON implements [json.Marshaler].
+func (w Words) MarshalJSON() ([]byte, error) {
+	switch {
+	case !w.Limited:
+		return json.Marshal("all")
+	case len(w.Paths) == 0:
+		return json.Marshal("none")
+	}
+	return json.Marshal(w.Paths)
+}
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (w *Words) UnmarshalJSON(text []byte) error {
+	var mode string
+	if json.Unmarshal(text, &mode) == nil && (mode == "all" || mode == "none") {
+		*w = Words{Limited: mode == "none"}
+		return nil
+	}
+	w.Limited = true
+	return json.Unmarshal(text, &w.Paths)
+}
+
 // Reference is the JSON form of an [entity.Reference].
 type Reference struct {
 	Collection string   `json:"collection"`
@@ -92,6 +121,9 @@ func FormatModel(collection string, m *entity.Model) Model {
 	if m.HasPublic {
 		public := append([]string{}, m.Public...)
 		f.Public = &public
+	}
+	if m.Words.Limited {
+		f.Words = new(Words(m.Words))
 	}
 	if m.GuestBytes > 0 {
 		f.GuestBytes = new(m.GuestBytes)
@@ -135,6 +167,7 @@ var modelSettings = []modelSetting{
 	{"sequences", command.ModelSequences, "an object that maps properties to objects with an optional per", func(m *Model) any { return &m.Sequences }},
 	{"search", command.ModelSearch, nameList, func(m *Model) any { return &m.Search }},
 	{"vectors", command.ModelVectors, nameList, func(m *Model) any { return &m.Vectors }},
+	{"words", command.ModelWords, `"all", "none" or ` + nameList, func(m *Model) any { return &m.Words }},
 	{"thumbnails", command.ModelThumbnails, `an array of sizes such as "100x100"`, func(m *Model) any { return &m.Thumbnails }},
 	{"guestBytes", command.ModelGuestBytes, "a positive integer", func(m *Model) any { return &m.GuestBytes }},
 	{"entityBytes", command.ModelEntityBytes, "a positive integer", func(m *Model) any { return &m.EntityBytes }},
@@ -178,6 +211,9 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 		} else {
 			m.Keys = append(m.Keys, key.Properties)
 		}
+	}
+	if f.Words != nil {
+		m.Words = entity.WordIndex(*f.Words)
 	}
 	if f.GuestBytes != nil {
 		if m.GuestBytes = *f.GuestBytes; m.GuestBytes == 0 || m.GuestBytes > entity.MaxQuota {

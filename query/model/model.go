@@ -139,7 +139,7 @@ func FoldCost(lists ...[]string) (cost work.Units) {
 
 // NamesCost returns the cost of case-folding each property name that a model lists once.
 func NamesCost(m *entity.Model) work.Units {
-	cost := FoldCost(m.ReadOnly, m.Immutable, m.Hidden, m.Public, m.Search, m.Vectors) + FoldCost(m.AllKeys()...)
+	cost := FoldCost(m.ReadOnly, m.Immutable, m.Hidden, m.Public, m.Search, m.Vectors, m.Words.Paths) + FoldCost(m.AllKeys()...)
 	for _, r := range m.References {
 		cost += FoldCost([]string{r.Property, r.MemberOf}, r.Match)
 	}
@@ -170,6 +170,13 @@ func Constraints(m *entity.Model) (list []entity.Constraint) {
 		list = append(list, entity.Constraint{Kind: entity.VectorConstraint, Properties: []string{casefold.String(path)}})
 	}
 	return list
+}
+
+// PlannedWords returns the [entity.IndexPlan.Words] for a model.
+func PlannedWords(m *entity.Model) entity.WordIndex {
+	paths := foldAll(m.Words.Paths)
+	slices.Sort(paths)
+	return entity.WordIndex{Limited: m.Words.Limited, Paths: slices.Compact(paths)}
 }
 
 // AddsConstraint reports whether entities that satisfy the keys, references and sequences of before

@@ -54,7 +54,7 @@ func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.S
 // long.
 func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
 	restricted := *m
-	restricted.Thumbnails = nil // Every collection supports thumbnails.
+	restricted.Thumbnails, restricted.Words = nil, entity.WordIndex{} // Every collection supports these.
 	restricted.GuestBytes, restricted.EntityBytes, restricted.Renamed = 0, 0, false
 	switch builtIn := m.IsBuiltIn(collection); {
 	case m.GuestBytes > 0 && !entity.HasGuestLimit(collection):
@@ -71,6 +71,10 @@ func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
 		return invalid("setting public is allowed only for collection users")
 	case max(len(m.ReadOnly), len(m.Immutable), len(m.Hidden), len(m.Public)) > entity.MaxProtected:
 		return invalid("readOnly, immutable, hidden and public must each list at most %d properties", entity.MaxProtected)
+	case len(m.Words.Paths) > entity.MaxWordPaths:
+		return invalid("words must list at most %d properties (got %d)", entity.MaxWordPaths, len(m.Words.Paths))
+	case slices.ContainsFunc(m.Words.Paths, func(path string) bool { return path == "" || len(path) > index.MaxPath }):
+		return invalid("words must list property paths of 1 to %d bytes", index.MaxPath)
 	case len(m.Defaults) > entity.MaxDefaults:
 		return invalid("defaults must be at most %d bytes long (got %d)", entity.MaxDefaults, len(m.Defaults))
 	case m.Defaults != "" && (m.Defaults[0] != '{' || m.Defaults[len(m.Defaults)-1] != '}'):

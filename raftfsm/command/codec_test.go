@@ -294,7 +294,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: EndDeployment{Deployment: 1, Activated: true, Error: "a"}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: DeploySite{Blob: idOf(1), Files: 1, Size: 2, ManifestSize: 3, Staged: true}},
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
-			Model: entity.Model{Renamed: true, EntityBytes: 300, Vectors: []string{"v"}, ExactKeys: [][]string{{"code"}}, References: []entity.Reference{{Property: "tags", Collection: "tags", List: true}}},
+			Model: entity.Model{Renamed: true, EntityBytes: 300, Vectors: []string{"v"}, Words: entity.WordIndex{Limited: true, Paths: []string{"w"}}, ExactKeys: [][]string{{"code"}}, References: []entity.Reference{{Property: "tags", Collection: "tags", List: true}}},
 		}}}},
 	)
 }
@@ -328,7 +328,7 @@ func sampleConfigure() Configure {
 		NameKeys: true, AutoCreate: new(true), Teams: &entity.TeamSettings{Roles: []string{"admin", "member"}, InvitationURL: "https://example.org/join"},
 		Drop: []string{"drafts"},
 		Collections: []CollectionChange{{
-			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ (ModelThumbnails | ModelGuestBytes | ModelEntityBytes | ModelVectors),
+			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ (ModelThumbnails | ModelGuestBytes | ModelEntityBytes | ModelVectors | ModelWords),
 			Model: entity.Model{
 				ReadOnly: []string{"plan"}, Immutable: []string{"team"}, Hidden: []string{"score"}, Public: []string{"name"}, HasPublic: true,
 				Search: []string{"title"}, Defaults: `{"plan":"free"}`, OrdinaryName: true, Keys: [][]string{{"team", "name"}},
@@ -686,17 +686,17 @@ func TestEncodedCommandsMakeTheSameEntry(t *testing.T) {
 	}
 }
 
-func TestEntityBytesAndVectorsNeedProtocol13(t *testing.T) {
+func TestNewSettingsNeedProtocol13(t *testing.T) {
 	encode := func(protocol uint32, changed ModelFields) string {
 		op := Configure{Collections: []CollectionChange{{Changed: changed}}}
 		return string(AppendCommand(nil, &Command{Protocol: protocol, Budget: DefaultBudget, Op: op}))
 	}
 	for protocol, want := range map[uint32]bool{12: false, 13: true} {
-		if got := encode(protocol, ModelEntityBytes|ModelVectors) != encode(protocol, 0); got != want {
+		if got := encode(protocol, ModelEntityBytes|ModelVectors|ModelWords) != encode(protocol, 0); got != want {
 			t.Errorf("protocol %d encodes a reset: got %t, want %t", protocol, got, want)
 		}
 	}
-	for _, model := range []entity.Model{{EntityBytes: 1}, {Vectors: []string{"v"}}} {
+	for _, model := range []entity.Model{{EntityBytes: 1}, {Vectors: []string{"v"}}, {Words: entity.WordIndex{Limited: true}}} {
 		set := Command{Op: Configure{Collections: []CollectionChange{{Model: model}}}}
 		if got := set.MinProtocol(); got != 13 {
 			t.Errorf("got protocol %d for %+v, want 13", got, model)

@@ -544,8 +544,7 @@ func needsProtocol13(op Op) bool {
 		return hasGroupSchema || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isExtended)
 	case Configure:
 		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool {
-			m := &c.Model
-			return needsProtocol13(c.Settings) || m.HasLists() || len(m.ExactKeys)+len(m.Vectors) > 0 || m.Renamed || m.EntityBytes > 0
+			return needsProtocol13(c.Settings) || c.Model.NeedsProtocol13()
 		})
 	}
 	return false

@@ -72,8 +72,9 @@ const (
 	ModelGuestBytes
 	ModelEntityBytes
 	ModelVectors
+	ModelWords
 
-	AllModelFields = ModelVectors<<1 - 1
+	AllModelFields = ModelWords<<1 - 1
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -97,6 +98,7 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelGuestBytes, func() { m.GuestBytes = c.Model.GuestBytes }},
 		{ModelEntityBytes, func() { m.EntityBytes = c.Model.EntityBytes }},
 		{ModelVectors, func() { m.Vectors = c.Model.Vectors }},
+		{ModelWords, func() { m.Words = c.Model.Words }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()
@@ -140,12 +142,12 @@ func (o Configure) fields(c *codec) Op {
 	return o
 }
 
-// modelFields encodes or decodes a set of fields. Protocol 12 lacks [ModelEntityBytes] and
-// [ModelVectors], so it omits a reset of those fields.
+// modelFields encodes or decodes a set of fields. Protocol 12 lacks [ModelEntityBytes] and the
+// fields after it, so it omits a reset of those fields.
 func (c *codec) modelFields(fields *ModelFields) {
 	known := AllModelFields
 	if c.protocol == 12 {
-		known &^= ModelEntityBytes | ModelVectors
+		known = ModelEntityBytes - 1
 	}
 	if !c.Reading() {
 		fields = new(*fields & known)

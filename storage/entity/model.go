@@ -31,6 +31,8 @@ type Model struct {
 	Vectors      []string    // property paths that have a vector index; they need protocol 13
 	Thumbnails   []string    // allowed thumbnail sizes; see [ParseThumbnailSize]
 
+	Words WordIndex // needs protocol 13 unless it is zero
+
 	// GuestBytes limits the size of a user or device that a guest writes, including its file. If it
 	// is 0, the limit is [DefaultGuestBytes] in the access mode "owner", and otherwise there is none.
 	GuestBytes uint64
@@ -42,6 +44,16 @@ type Model struct {
 	// settings, it declares that rename, and needs protocol 13.
 	Renamed bool
 }
+
+// WordIndex selects the indexed strings whose words also have index entries, which only "contains"
+// reads. The zero value selects all of them.
+type WordIndex struct {
+	Limited bool
+	Paths   []string // if Limited is set, the selected paths, including their nested properties
+}
+
+// Includes reports whether a path is selected. The path and w.Paths must be case-folded.
+func (w *WordIndex) Includes(path string) bool { return !w.Limited || containsPath(w.Paths, path) }
 
 // Defaults of [Model.GuestBytes] and [Model.EntityBytes]. They are part of the replication
 // protocol.
@@ -65,6 +77,7 @@ const (
 	MaxReferrers     = 64 // maximum number of references to one collection
 	MaxSequences     = 2
 	MaxVectors       = 4
+	MaxWordPaths     = 64
 	MaxLookups       = 16 // maximum number of lookups that rules need in one collection
 )
 
@@ -217,7 +230,7 @@ func (s *Settings) UseNameKey() {
 // IsZero reports whether the model declares nothing.
 func (m *Model) IsZero() bool {
 	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.AllKeys())+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Vectors)+len(m.Thumbnails) == 0 &&
-		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && m.EntityBytes == 0 && !m.Renamed
+		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && m.EntityBytes == 0 && !m.Renamed && !m.Words.Limited
 }
 
 // AllKeys returns Keys followed by ExactKeys. The caller must not modify the result.
@@ -238,7 +251,7 @@ func (m *Model) HasAction(action DeleteAction) bool {
 // Defaults; the lists of keys, references and sequences; and the optional parts.
 func (m *Model) Fields(c *record.Codec) {
 	hasThumbnails, hasGuestBytes := len(m.Thumbnails) > 0, m.GuestBytes > 0
-	hasLists, hasExactKeys, hasTail := m.HasLists(), len(m.ExactKeys) > 0, m.EntityBytes > 0 || len(m.Vectors) > 0
+	hasLists, hasExactKeys, hasTail := m.HasLists(), len(m.ExactKeys) > 0, m.hasTail()
 	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys, &m.Renamed, &hasTail)
 	c.TextList(&m.ReadOnly, &m.Immutable, &m.Hidden, &m.Public, &m.Search)
 	c.Text(&m.Defaults)
@@ -275,9 +288,18 @@ func (m *Model) Fields(c *record.Codec) {
 	}
 	if hasTail {
 		c.Uvarint(&m.EntityBytes)
-		c.TextList(&m.Vectors)
-		c.Check(m.EntityBytes > 0 || len(m.Vectors) > 0)
+		c.TextList(&m.Vectors, &m.Words.Paths)
+		c.Bool(&m.Words.Limited)
+		c.Check(m.hasTail())
 	}
+}
+
+// hasTail reports whether the encoding has the last optional part.
+func (m *Model) hasTail() bool { return m.EntityBytes > 0 || len(m.Vectors) > 0 || m.Words.Limited }
+
+// NeedsProtocol13 reports whether the model has a setting that release 0.3 cannot decode.
+func (m *Model) NeedsProtocol13() bool {
+	return m.HasLists() || len(m.ExactKeys) > 0 || m.Renamed || m.hasTail()
 }
 
 // modelFields encodes or decodes the optional model section of the settings: a flags byte (Modeled,

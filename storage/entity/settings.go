@@ -158,6 +158,7 @@ type IndexPlan struct {
 	// GeoJSON reports whether GeoJSON points have geo entries. A collection gets such a plan when a
 	// command of protocol 13 writes its first nested property named "coordinates".
 	GeoJSON bool
+	Words   WordIndex // [Model.Words], with sorted and case-folded paths
 }
 
 // FieldsSetting returns the value of the collection setting "fields" for encoding as JSON: "all",
@@ -257,6 +258,11 @@ func (s *Settings) Usable(path string) bool {
 		}
 	}
 	return s.Plan.HasEntries(path)
+}
+
+// HasWords reports whether every index plan in use selects a case-folded path for the word index.
+func (s *Settings) HasWords(path string) bool {
+	return s.Plan.Words.Includes(path) && !slices.ContainsFunc(s.Older, func(p IndexPlan) bool { return !p.Words.Includes(path) })
 }
 
 // Requires reports whether every index plan in use lists the given case-folded property path in

@@ -87,15 +87,15 @@ func (r *RowRules) Fields(c *record.Codec) {
 const minPlan = 6
 
 // fields encodes or decodes an index plan: Generation; a flags byte (None, All, has Required, has
-// Constraints, OrdinaryName, MarksRepeats, GeoJSON); the string lists Fields, Declared, Stamped
-// and, if flagged, Required; the list of composite indexes; and, if flagged, the list of
-// constraints. Each composite index is its number followed by a list of keys, each with a property
-// name and a direction byte.
+// Constraints, OrdinaryName, MarksRepeats, GeoJSON, Words.Limited); the string lists Fields,
+// Declared, Stamped and, if flagged, Required; the list of composite indexes; and, if flagged, the
+// list of constraints and Words.Paths. Each composite index is its number followed by a list of
+// keys, each with a property name and a direction byte.
 func (p *IndexPlan) fields(c *record.Codec) {
 	c.Uvarint32(&p.Generation)
 	hasRequired := len(p.Required) > 0
 	hasConstraints := len(p.Constraints) > 0
-	c.Flags(&p.None, &p.All, &hasRequired, &hasConstraints, &p.OrdinaryName, &p.MarksRepeats, &p.GeoJSON)
+	c.Flags(&p.None, &p.All, &hasRequired, &hasConstraints, &p.OrdinaryName, &p.MarksRepeats, &p.GeoJSON, &p.Words.Limited)
 	c.TextList(&p.Fields, &p.Declared, &p.Stamped)
 	if hasRequired {
 		c.TextList(&p.Required)
@@ -115,6 +115,9 @@ func (p *IndexPlan) fields(c *record.Codec) {
 			p.Constraints[i].fields(c)
 		}
 		c.Check(len(p.Constraints) > 0)
+	}
+	if p.Words.Limited {
+		c.TextList(&p.Words.Paths)
 	}
 }
 

@@ -39,6 +39,8 @@ export function IndexAdvice({ path }) {
     <//>`
 }
 
+const indexSettings = ['indexes', 'search', 'vectors', 'words', 'fields']
+
 /** Displays advice, with a button that applies it if it names an index. */
 export function Advice({ of: advice, label, path, collection, added }) {
   const add = async () => {
@@ -46,7 +48,7 @@ export function Advice({ of: advice, label, path, collection, added }) {
     await added()
   }
   return html`<p>${label}${advice.message}.</p>
-    ${(advice.indexes || advice.search || advice.vectors || advice.fields) && html`<${Button} action=${add}>Add index<//>`}`
+    ${indexSettings.some((name) => advice[name]) && html`<${Button} action=${add}>Add index<//>`}`
 }
 
 /** Extends the current settings. A concurrent change causes an error instead of being overwritten. */
@@ -55,7 +57,7 @@ async function addIndexes(path, collection, advice) {
   const design = designOf(snapshot, collection)
   if (!design.settings) throw new ApiError(0, '', `The collection ${collection} does not exist.`)
   const settings = { ...design.settings }
-  for (const name of ['indexes', 'search', 'vectors', 'fields']) {
+  for (const name of indexSettings) {
     if (!advice[name] || (name === 'fields' && (settings.fields ?? 'all') === 'all')) continue
     const current = Array.isArray(settings[name]) ? settings[name] : []
     settings[name] = [...current, ...advice[name].filter((a) => !current.some((b) => equal(a, b)))]

@@ -71,6 +71,15 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
         html`<${PropertyList} label="indexed properties" names=${names}
         value=${settings.fields} change=${(fields) => set({ fields })} />`
       }
+      <${Select} label="Word index, which only “contains” uses" name="words"
+        options=${{ all: 'All indexed properties', some: 'Only selected properties', none: 'None' }}
+        value=${Array.isArray(settings.words) ? 'some' : (settings.words ?? 'all')}
+        change=${(mode) => set({ words: { some: names, none: 'none' }[mode] })} />
+      ${
+        Array.isArray(settings.words) &&
+        html`<${PropertyList} label="word index" names=${names} max=${64}
+        value=${settings.words} change=${(words) => set({ words })} />`
+      }
     <//>`
 }
 

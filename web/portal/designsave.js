@@ -238,6 +238,7 @@ const titles = {
   indexes: 'Composite indexes',
   search: 'Search index',
   vectors: 'Vector index',
+  words: 'Word index',
   fields: 'Automatic indexes',
   thumbnails: 'Thumbnail sizes',
   entityBytes: 'Size limit for users',

@@ -56,9 +56,9 @@ func (c *Collection) ForgetUses(n int) {
 
 // cost returns the cost of reading the collection and its settings.
 func (c *Collection) cost() work.Units {
-	fields := len(c.Settings.Plan.Fields)
+	fields := len(c.Settings.Plan.Fields) + 2*len(c.Settings.Plan.Words.Paths)
 	for i := range c.Settings.Older {
-		fields += len(c.Settings.Older[i].Fields)
+		fields += len(c.Settings.Older[i].Fields) + len(c.Settings.Older[i].Words.Paths)
 	}
 	m := &c.Settings.Model
 	fields += len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + 4*len(c.Settings.Plan.Constraints) + len(c.Settings.Referrers)

@@ -148,13 +148,14 @@ func configureCollection(tx *Tx, change *command.CollectionChange, saved *[]save
 // derives the remaining settings from it. An existing constraint keeps its number.
 func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	declared := &next.Model
-	names := len(declared.ReadOnly) + len(declared.Immutable) + len(declared.Hidden) + len(declared.Public) + len(declared.Thumbnails)
+	names := len(declared.ReadOnly) + len(declared.Immutable) + len(declared.Hidden) + len(declared.Public) + len(declared.Thumbnails) + len(declared.Words.Paths)
 	constraints := len(declared.AllKeys()) + len(declared.References) + len(declared.Sequences) + len(declared.Search) + len(declared.Vectors)
 	tx.Meter.Add(3 * model.NamesCost(declared)) // Validating and compiling fold each name repeatedly.
 	if err := tx.Charge(work.Of(names+constraints*(4+constraints/4), priceDeclaration) + work.Of(len(declared.Defaults), txn.PriceRuleByte)); err != nil {
 		return err
 	}
 	next.Plan.OrdinaryName, next.Plan.Constraints = declared.OrdinaryName, model.Constraints(declared)
+	next.Plan.Words = model.PlannedWords(declared)
 	for i := range next.Plan.Constraints {
 		k := &next.Plan.Constraints[i]
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {

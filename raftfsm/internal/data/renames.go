@@ -75,8 +75,8 @@ func checkRenameable(tx *Tx, name string) error {
 		return command.Reject(fault.Conflict, "deleted activities are still being removed from feeds; retry later")
 	case c.Settings.HasRules():
 		return command.Reject(fault.Conflict, "the rules and the stamp of the built-in collection %s would not move to %s; set both to null first", name, target.Name)
-	case !c.Settings.Plan.All || len(c.Settings.Plan.Composites)+len(c.Settings.Model.Thumbnails) > 0 || c.Settings.Model.EntityBytes > 0:
-		return command.Reject(fault.Conflict, "the settings fields, indexes, thumbnails and entityBytes of the built-in collection %s would not move to %s; reset them first", name, target.Name)
+	case !c.Settings.Plan.All || len(c.Settings.Plan.Composites)+len(c.Settings.Model.Thumbnails) > 0 || c.Settings.Model.EntityBytes > 0 || c.Settings.Model.Words.Limited:
+		return command.Reject(fault.Conflict, "the settings fields, indexes, words, thumbnails and entityBytes of the built-in collection %s would not move to %s; reset them first", name, target.Name)
 	case target.Live():
 		return command.Reject(fault.Conflict, "the built-in collection %s needs the name %s; drop that collection first", name, target.Name)
 	}

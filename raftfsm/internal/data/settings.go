@@ -163,7 +163,7 @@ func setRules(tx *Tx, next *entity.Settings, rules *entity.RowRules, stamp *stri
 // withDefaultIndexes returns s with its index settings reset to the defaults. The index generation
 // number, row-level rules and schema are preserved.
 func withDefaultIndexes(s entity.Settings) entity.Settings {
-	s.Plan = entity.IndexPlan{Generation: s.Plan.Generation, All: true, Stamped: s.Plan.Stamped, Constraints: s.Plan.Constraints, OrdinaryName: s.Plan.OrdinaryName}
+	s.Plan = entity.IndexPlan{Generation: s.Plan.Generation, All: true, Stamped: s.Plan.Stamped, Constraints: s.Plan.Constraints, OrdinaryName: s.Plan.OrdinaryName, Words: s.Plan.Words}
 	s.QueueIndex, s.IndexConsistency, s.Region = "", "", ""
 	return s
 }
@@ -275,6 +275,9 @@ func samePlan(a, b *entity.IndexPlan) bool {
 		return !slices.ContainsFunc(a.Fields, missing) && !slices.ContainsFunc(a.Declared, missing)
 	}
 	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, func(x, y entity.Constraint) bool { return x.Number == y.Number }) {
+		return false
+	}
+	if a.Words.Limited != b.Words.Limited || !slices.Equal(a.Words.Paths, b.Words.Paths) {
 		return false
 	}
 	return a.None == b.None && a.All == b.All && a.GeoJSON == b.GeoJSON && slices.Equal(a.Stamped, b.Stamped) && slices.Equal(a.Required, b.Required) &&

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // runQuery runs a query without the limit parameter, which would override a limit in its text.
@@ -286,4 +287,36 @@ func TestExpandEndsThePageAtItsLimits(t *testing.T) {
 			t.Errorf("array has %d expanded entities, want 100", strings.Count(got, `"uuid"`))
 		}
 	})
+}
+
+func TestWordIndexChangesOnlyTheCostOfContains(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewRest(t), "words", `{"version":1,"access":"owner","collections":{"notes":{"words":"none"}}}`)
+	app.OK("POST", "/notes", "["+strings.Repeat(`{"title":"other words","body":{"text":"more words"}},`, 300)+`{"name":"a","title":"red fox","body":{"text":"blue whale"}}]`)
+	for _, tc := range []struct{ words, shown, unindexed string }{
+		{`"none"`, `"none"`, "title body.text"}, {`["Body"]`, `["Body"]`, "title"}, {`"all"`, "", ""}, {`[]`, `"none"`, "title body.text"}, {`null`, "", ""},
+	} {
+		settings := app.OK("PUT", "/notes/_settings", `{"words":`+tc.words+`}`).Body
+		if strings.Contains(settings, `"words"`) != (tc.shown != "") || tc.shown != "" && !strings.Contains(settings, `"words":`+tc.shown) {
+			t.Errorf("words %s: settings are %s", tc.words, settings)
+		}
+		for property, word := range map[string]string{"title": "fox", "body.text": "wha*"} {
+			var resp apitest.Response
+			waittest.Until(t, "the index is built", func() bool {
+				resp = app.OK("GET", "/notes?explain=true&ql="+url.QueryEscape(property+" contains '"+word+"'"), "")
+				if apitest.Names(resp) != "a" {
+					t.Fatalf("words %s: got %s", tc.words, resp.Body)
+				}
+				return !strings.Contains(resp.Body, `"building":true`)
+			})
+			isAdvised, usesIndex := strings.Contains(resp.Body, `"words":["`+property+`"]`), strings.Contains(resp.Body, property+" words")
+			if want := strings.Contains(tc.unindexed, property); isAdvised != want || usesIndex == want {
+				t.Errorf("words %s: got %s", tc.words, resp.Body)
+			}
+		}
+		app.CheckConsistency()
+	}
+	for _, words := range []string{`"title"`, `[""]`, `[1]`, `true`} {
+		app.Fails("PUT", "/notes/_settings", `{"words":`+words+`}`, 400, "illegal_argument")
+	}
+	app.OK("PUT", "/devices/_settings", `{"words":"none"}`)
 }
