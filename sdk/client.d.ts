@@ -1466,7 +1466,10 @@ declare interface CollectionSettings {
     }> | null;
     /** The properties that have an index for `search`. */
     search?: string[] | null;
+    /** The properties that have an index for `near`. */
     vectors?: string[] | null;
+    /** The properties that have an index for `contains`. Fewer make writes cheaper. */
+    words?: 'all' | 'none' | string[] | null;
     /** The allowed thumbnail sizes: `'100x100'` crops, and `'800x600f'` fits. */
     thumbnails?: string[] | null;
     /** The maximum size of a user or device that a guest writes, including its file. */
@@ -1519,6 +1522,7 @@ declare interface InefficientQuery {
         indexes?: string[][];
         search?: string[];
         vectors?: string[];
+        words?: string[];
         fields?: string[];
         building?: boolean;
     };

@@ -239,7 +239,12 @@ export function checkShape(settings) {
     if (key) throw new SyntaxError(`${key} must be ${shape}`)
   }
   check(settings, [...lists, 'search', 'vectors', 'thumbnails'], isNames, 'an array of strings')
-  check(settings, ['fields', 'words'], (v) => isString(v) || isNames(v), 'a string or an array of strings')
+  check(
+    settings,
+    ['fields', 'words'],
+    (v) => isString(v) || isNames(v),
+    'a string or an array of strings',
+  )
   const isKey = (key) => isNames(keyProperties(key))
   check(
     settings,

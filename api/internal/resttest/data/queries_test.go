@@ -296,7 +296,7 @@ func TestWordIndexChangesOnlyTheCostOfContains(t *testing.T) {
 		{`"none"`, `"none"`, "title body.text"}, {`["Body"]`, `["Body"]`, "title"}, {`"all"`, "", ""}, {`[]`, `"none"`, "title body.text"}, {`null`, "", ""},
 	} {
 		settings := app.OK("PUT", "/notes/_settings", `{"words":`+tc.words+`}`).Body
-		if strings.Contains(settings, `"words"`) != (tc.shown != "") || tc.shown != "" && !strings.Contains(settings, `"words":`+tc.shown) {
+		if strings.Contains(settings, `"words":`) != (tc.shown != "") || tc.shown != "" && !strings.Contains(settings, `"words":`+tc.shown) {
 			t.Errorf("words %s: settings are %s", tc.words, settings)
 		}
 		for property, word := range map[string]string{"title": "fox", "body.text": "wha*"} {
