@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -122,7 +124,7 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	for i, e := range result.Entities {
 		result.Entities[i].JSON = withNumbers(e.JSON, c.unnumbered[e.ID])
 	}
-	return encodePage(&result), nil
+	return encodePage(&result, tx.bytesRead <= maxLazyBytes), nil
 }
 
 // addPending makes a query on a collection see the transaction's writes to it. The entities are
@@ -334,8 +336,10 @@ func (tx *transaction) runConnected(call *entities.Call, c *collection, in *requ
 	return page, cmp.Or(failed, err)
 }
 
-// encodePage returns the fields of a REST response that the SDK reads from a page.
-func encodePage(r *entities.Result) []byte {
+// encodePage returns the fields of a REST response that the SDK reads from a page. If allowLazy is
+// set, the list has only the length of each entity that [appendLazy] accepts. The total length and
+// the text of these entities then precede the object. Lengths are in UTF-16 code units.
+func encodePage(r *entities.Result, allowLazy bool) []byte {
 	if r.Rows != nil {
 		return fmt.Appendf(nil, `{"rows":%s,"more":%t}`, r.Rows, r.More)
 	}
@@ -343,12 +347,29 @@ func encodePage(r *entities.Result) []byte {
 	for _, e := range r.Entities {
 		size += len(e.JSON) + 1
 	}
-	text := append(make([]byte, 0, size), `{"entities":[`...)
+	var text, lazy []byte
+	if allowLazy {
+		lazy = make([]byte, 0, size)
+	} else {
+		text = make([]byte, 0, size)
+	}
+	text = append(text, `{"entities":[`...)
+	lazyLength := 0
 	for i, e := range r.Entities {
 		if i > 0 {
 			text = append(text, ',')
 		}
-		text = append(text, e.JSON...)
+		start := len(lazy)
+		if allowLazy {
+			lazy = appendLazy(lazy, e.JSON)
+		}
+		if len(lazy) == start {
+			text = append(text, e.JSON...)
+			continue
+		}
+		length := utf16Length(lazy[start:])
+		text = strconv.AppendInt(text, int64(length), 10)
+		lazyLength += length
 	}
 	if text = append(text, ']'); r.Cursor != "" {
 		text = jsontext.AppendString(append(text, `,"cursor":`...), r.Cursor)
@@ -356,5 +377,9 @@ func encodePage(r *entities.Result) []byte {
 	if r.Total != nil {
 		text = fmt.Appendf(text, `,"total":%d`, *r.Total)
 	}
-	return append(text, '}')
+	text = append(text, '}')
+	if lazyLength == 0 {
+		return text
+	}
+	return slices.Concat([]byte(strconv.Itoa(lazyLength)), lazy, text)
 }

@@ -1,6 +1,6 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
 import { encode, send } from 'trellis:core'
-import { loadOnUse, numbered, toEntity } from 'trellis:entity'
+import { loadOnUse, numbered, toEntity, toLazyEntity } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
@@ -49,13 +49,24 @@ export function received(entity) {
   return toEntity(entity, loadOnUse(truncated))
 }
 
+// Parses the result of encodePage in reads.go.
+function parsePage(response) {
+  let end = response.indexOf('{')
+  const lazyLength = Number(response.slice(0, end))
+  const page = JSON.parse(response.slice(end + lazyLength))
+  page.entities = page.entities?.map((item) => {
+    if (typeof item !== 'number') return received(item)
+    end += item
+    return toLazyEntity(response.slice(end - item, end))
+  })
+  return page
+}
+
 // Replaces the SDK's HTTP client. The path of a query is an object that identifies its source.
 const transport = {
   send(method, source, { query }) {
     delete query.strict // The host is always strict.
-    const response = send('read', { ...source, ...query })
-    response.entities = response.entities?.map(received)
-    return response
+    return send('read', { ...source, ...query }, parsePage)
   },
   get feed() {
     throw new TypeError('A function cannot subscribe: call app.live() in the client')

@@ -46,8 +46,9 @@ export const transactionContext = unavailable({
     'exists only in actions and endpoints: a mutation can start an action with ctx.schedule()',
 })
 
-// Maps the proxy of each entity to its properties, which can be encoded much faster.
-export const proxyTargets = new WeakMap()
+// Maps the proxy of each entity to { properties, text }, which can be encoded much faster. See
+// LazyEntity in entity.js for text.
+export const entityStates = new WeakMap()
 
 // Replaces a large value in a copy of a truncated entity. Every operation on it throws.
 export const omitted = new Proxy({}, new Proxy({}, { get: () => rejectOmitted }))
@@ -61,14 +62,23 @@ function rejectOmitted(_, name) {
 
 // Like JSON.stringify, but throws for a value that it would silently drop or replace.
 export function encode(body) {
-  return JSON.stringify(body, function (key, value) {
+  const texts = []
+  let placeholder // It is random, so that no data can contain it.
+  const json = JSON.stringify(body, function (key, value) {
     const type = typeof value
     if (type === 'string' || type === 'boolean') return value
-    if (proxyTargets.has(value)) return proxyTargets.get(value)
+    if (type === 'number' && Number.isFinite(value)) return value
+    const state = entityStates.get(value)
+    if (state) {
+      // A toJSON method that objects or arrays inherit also applies to nested values.
+      if (!state.text || 'toJSON' in texts) return state.properties ?? JSON.parse(state.text)
+      texts.push(state.text)
+      return (placeholder ??= host('$random', '12'))
+    }
     if (value === omitted && this.metadata?.truncated) return undefined
     let problem
     if (value === null) problem = this[key] instanceof Date && 'an invalid Date'
-    else if (type === 'number') problem = !Number.isFinite(value) && String(value)
+    else if (type === 'number') problem = String(value)
     else if (value === undefined) problem = Array.isArray(this) && 'undefined'
     else if (Object.getPrototypeOf(value) !== Object.prototype) {
       const kind = Object.prototype.toString.call(value).slice(8, -1)
@@ -78,13 +88,15 @@ export function encode(body) {
       throw new TypeError(`Invalid value${key && ` of "${key}"`}: JSON cannot hold ${problem}`)
     return value
   })
+  let next = 0
+  return placeholder ? json.replaceAll(`"${placeholder}"`, () => texts[next++]) : json
 }
 
 // Calls a host operation whose request and response are JSON. A response that starts with "!" is a
 // hook's Rejection of a write, or an error that names a property.
-export function send(op, request) {
+export function send(op, request, parse = JSON.parse) {
   const response = host(op, JSON.stringify(request))
-  if (response[0] !== '!') return JSON.parse(response)
+  if (response[0] !== '!') return parse(response)
   const [reason, message, property] = JSON.parse(response.slice(1))
   if (reason) throw new Rejection(reason, message, { property })
   throw Object.assign(new Error(message), { property })

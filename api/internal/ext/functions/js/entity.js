@@ -1,4 +1,4 @@
-import { omitted, proxyTargets, send } from 'trellis:core'
+import { entityStates, omitted, send } from 'trellis:core'
 
 // Like keys.Fold in the server, which maps each letter to one letter regardless of its context.
 const fold = (name) =>
@@ -78,7 +78,97 @@ export function loadOnUse(truncated) {
 export function toEntity(properties, traps = ignoreCase) {
   if (!properties) return properties
   const entity = new Proxy(properties, traps)
-  proxyTargets.set(entity, properties)
+  entityStates.set(entity, { properties, text: null })
+  return entity
+}
+
+// The engine copies the descriptor that a trap returns, so one object can serve all properties.
+const sharedDescriptor = { value: null, writable: true, enumerable: true, configurable: true }
+
+// The proxy handler and the state of an entity that is parsed on first use. It behaves like
+// ignoreCase, but the proxy's target is empty. It keeps the entity's text, which encode copies,
+// until the code may have changed the entity.
+class LazyEntity {
+  constructor(text) {
+    this.properties = null
+    this.text = text
+  }
+
+  // Returns the properties for an operation that can change or rename them.
+  dropText() {
+    this.properties ??= JSON.parse(this.text)
+    this.text = null
+    return this.properties
+  }
+
+  // Turns the entity into one like those of toEntity, and returns the target. The language allows
+  // some operations, such as freezing, only if the target has the properties.
+  fill(target) {
+    const descriptors = Object.getOwnPropertyDescriptors(this.dropText())
+    this.properties = Object.defineProperties(target, descriptors)
+    Object.setPrototypeOf(this, ignoreCase)
+    return target
+  }
+
+  get(target, name) {
+    if (!this.properties) {
+      if (name === 'then' || name === 'toJSON') return target[name]
+      this.properties = JSON.parse(this.text)
+    }
+    let value = this.properties[name]
+    if (value === undefined) {
+      value = ignoreCase.get(this.properties, name)
+      if (value !== undefined) this.text = null // The property has been renamed.
+    } else if (typeof value === 'object') this.text = null // The code can modify a nested value.
+    return value
+  }
+
+  set(target, name, value, receiver) {
+    const involvesPrototype = name in target || entityStates.get(receiver) !== this
+    if (involvesPrototype) return Reflect.set(this.fill(target), name, value, receiver)
+    this.has(target, name) // Renames another spelling.
+    this.properties[name] = value
+    return true
+  }
+
+  has(_, name) {
+    return ignoreCase.has(this.dropText(), name)
+  }
+
+  deleteProperty(_, name) {
+    return ignoreCase.deleteProperty(this.dropText(), name)
+  }
+
+  ownKeys() {
+    return Reflect.ownKeys(this.dropText())
+  }
+
+  getOwnPropertyDescriptor(_, name) {
+    const properties = this.text ? this.dropText() : this.properties
+    if (!Object.hasOwn(properties, name))
+      return ignoreCase.getOwnPropertyDescriptor(properties, name)
+    sharedDescriptor.value = properties[name]
+    return sharedDescriptor
+  }
+
+  defineProperty(target, name, descriptor) {
+    return Reflect.defineProperty(this.fill(target), name, descriptor)
+  }
+
+  preventExtensions(target) {
+    return Reflect.preventExtensions(this.fill(target))
+  }
+
+  setPrototypeOf(target, prototype) {
+    return Reflect.setPrototypeOf(this.fill(target), prototype)
+  }
+}
+
+// Like toEntity, but takes JSON text from appendLazy in lazy.go.
+export function toLazyEntity(text) {
+  const state = new LazyEntity(text)
+  const entity = new Proxy({}, state)
+  entityStates.set(entity, state)
   return entity
 }
 
