@@ -144,6 +144,11 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *
 	if err != nil {
 		return nil, err
 	}
+	// Clients often read or update a listed entity by its UUID.
+	for i := range page.Rows {
+		row := &page.Rows[i]
+		v.AddHint(req.App, row.Entity.ID, entity.End{Collection: row.Collection, Seq: row.Entity.Seq})
+	}
 	return page, nil
 }
 

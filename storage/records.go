@@ -235,6 +235,14 @@ func readReferenced(r Reader, app entity.AppID, c entity.CollectionID, seq entit
 
 // ReadEntityByID returns the entity with the given UUID in collection c.
 func ReadEntityByID(r Reader, app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Entity, bool, error) {
+	if v, ok := r.(*View); ok {
+		return v.readByID(app, c, id)
+	}
+	return readByUUIDIndex(r, app, c, id)
+}
+
+// readByUUIDIndex implements [ReadEntityByID] with two lookups.
+func readByUUIDIndex(r Reader, app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Entity, bool, error) {
 	end, found, err := LocateID(r, app, id)
 	if err != nil || !found || end.Collection != c {
 		return entity.Entity{}, false, err

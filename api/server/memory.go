@@ -96,6 +96,7 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 	sc := &c.Node.Storage
 	sc.CacheBytes = cmp.Or(sc.CacheBytes, wholeMiB(budget.blockCacheBytes()))
 	sc.RowCacheBytes = budget.scale(sc.RowCacheBytes, 4)
+	sc.HintBytes = budget.scale(sc.HintBytes, 4)
 	// Memtables only shrink, because larger ones would lengthen the log replay after a crash.
 	sc.StateMemtableBytes = min(sc.StateMemtableBytes, uint64(budget.scale(int64(sc.StateMemtableBytes), 4))) // #nosec G115 -- small and positive
 }

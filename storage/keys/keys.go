@@ -214,6 +214,9 @@ func DecodeUUID(k []byte) (id entity.ID, ok bool) {
 	return id, true
 }
 
+// EndBytes is the size of the result of [AppendEnd].
+const EndBytes = 12
+
 // AppendEnd appends an entity reference: the collection (4 bytes) and sequence number (8 bytes).
 // Values stored under [AppendUUID] keys also have this format.
 func AppendEnd(dst []byte, end entity.End) []byte {
@@ -223,7 +226,7 @@ func AppendEnd(dst []byte, end entity.End) []byte {
 
 // DecodeEnd is the inverse of AppendEnd.
 func DecodeEnd(v []byte) (entity.End, bool) {
-	if len(v) != 12 {
+	if len(v) != EndBytes {
 		return entity.End{}, false
 	}
 	return decodeEnd(v), true

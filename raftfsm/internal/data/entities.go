@@ -378,12 +378,38 @@ func findAlias(tx *Tx, c *catalog.Collection, aliases []command.Alias) (entity.E
 	return entity.Entity{}, false, nil
 }
 
+// findID implements [Find] for a UUID. c must not be a deployment's copy.
 func findID(tx *Tx, c *catalog.Collection, id entity.ID) (entity.Entity, bool, error) {
+	if e, found, err := findByHint(tx, c, id); found || err != nil {
+		return e, found, err
+	}
 	end, found, err := locate(tx, id)
 	if err != nil || !found || end.Collection != c.ID {
 		return entity.Entity{}, false, err
 	}
+	tx.Unmetered.AddHint(tx.App, id, end)
 	return readIndexed(tx, c, end.Seq)
+}
+
+// findByHint is like [findID], but finds an entity only if this node has a correct hint for it.
+// Replicas have different hints, so a success has exactly the effects of [locate] and [readIndexed]
+// on the meter and on tx.stored, and a failure has none.
+func findByHint(tx *Tx, c *catalog.Collection, id entity.ID) (entity.Entity, bool, error) {
+	seq, ok := tx.Unmetered.Hint(tx.App, c.ID, id)
+	if !ok {
+		return entity.Entity{}, false, nil
+	}
+	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, seq)
+	raw, ok, err := tx.Unmetered.Get(nil, tx.Key)
+	if err != nil || !ok {
+		return entity.Entity{}, false, err
+	}
+	e, err := entity.DecodeRecord(raw)
+	if err != nil || e.ID != id {
+		return entity.Entity{}, false, err
+	}
+	tx.Meter.Add(txn.ReadCost(keys.EndBytes) + txn.ReadCost(len(raw)))
+	return keepRecord(tx, append(storedBuffer(tx), raw...), seq)
 }
 
 // locate returns the collection and sequence number of the entity with the given ID.
@@ -402,23 +428,32 @@ func locate(tx *Tx, id entity.ID) (end entity.End, found bool, err error) {
 // readIndexed reads an entity that an index refers to. It returns a Corrupt error if the entity is
 // missing.
 func readIndexed(tx *Tx, c *catalog.Collection, seq entity.Seq) (entity.Entity, bool, error) {
-	if cap(tx.stored) > txn.MaxBuffer {
-		tx.stored = nil
-	}
 	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, seq)
-	raw, ok, err := tx.Batch.Get(tx.stored[:0], tx.Key)
+	raw, _, err := tx.Batch.Get(storedBuffer(tx), tx.Key)
 	if err != nil {
 		return entity.Entity{}, false, err
 	}
-	if ok {
-		tx.stored = raw
-		e, err := entity.DecodeRecord(raw)
-		if err == nil && e.Seq == seq {
-			tx.batchUsage.read += len(e.JSON)
-			return e, true, nil
-		}
+	return keepRecord(tx, raw, seq)
+}
+
+// storedBuffer returns an empty buffer for the record that replaces tx.stored.
+func storedBuffer(tx *Tx) []byte {
+	if cap(tx.stored) > txn.MaxBuffer {
+		return nil
 	}
-	return entity.Entity{}, false, fault.New(fault.Corrupt, "index refers to entity %d, which is missing or malformed at key %x", seq, tx.Key)
+	return tx.stored[:0]
+}
+
+// keepRecord stores the record that was read from tx.Key in tx.stored, and decodes it. raw is empty
+// if the record is missing.
+func keepRecord(tx *Tx, raw []byte, seq entity.Seq) (entity.Entity, bool, error) {
+	tx.stored = raw
+	e, err := entity.DecodeRecord(raw)
+	if err != nil || e.Seq != seq {
+		return entity.Entity{}, false, fault.New(fault.Corrupt, "index refers to entity %d, which is missing or malformed at key %x", seq, tx.Key)
+	}
+	tx.batchUsage.read += len(e.JSON)
+	return e, true, nil
 }
 
 // checkIDUnused rejects the command if any entity in the application has the given ID. c is the

@@ -208,12 +208,16 @@ type Batch struct {
 // Get is like [storage.Batch.Get], and records its cost.
 func (b *Batch) Get(dst, key []byte) ([]byte, bool, error) {
 	value, ok, err := b.Batch.Get(dst, key)
-	b.meter.Add(PriceGet)
+	size := 0
 	if ok {
-		b.meter.Add(work.Of(len(value)-len(dst), PriceReadByte))
+		size = len(value) - len(dst)
 	}
+	b.meter.Add(ReadCost(size))
 	return value, ok, err
 }
+
+// ReadCost returns the cost of reading a key whose value has the given size, in bytes.
+func ReadCost(size int) work.Units { return PriceGet + work.Of(size, PriceReadByte) }
 
 // Set is like [storage.Batch.Set], and records its cost.
 func (b *Batch) Set(key, value []byte) {
