@@ -100,7 +100,7 @@ func (m *combinedModel) stored(name string) (c storage.Collection, s entity.Sett
 	v := m.state.View(testPartition)
 	defer v.Close()
 	c, _, _ = storage.ReadCollection(v, 16, name)
-	lower, upper := keys.EntityRange(testPartition, 16, c.ID.FirstStorage())
+	lower, upper := keys.EntityRange(testPartition, 16, valueOrPanic(v.StorageOf(16, c.ID)))
 	if err := v.Each(lower, upper, func(_, value []byte) error {
 		list = append(list, valueOrPanic(entity.DecodeRecord(bytes.Clone(value))))
 		return nil
