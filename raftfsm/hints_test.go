@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
+	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -214,6 +215,24 @@ func TestHintsAffectNeitherOutcomesNorState(t *testing.T) {
 		}
 		if overBudget == 0 || slices.ContainsFunc(required, func(op string) bool { return accepted[op] == 0 }) {
 			t.Errorf("protocol %d: %d commands exceeded their budget and %v succeeded; want some over budget and each of %v", protocol, overBudget, accepted, required)
+		}
+	}
+}
+
+func TestQueriesAndUpdatesCorrectHints(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.mustApply(entity.FirstApp, newItem(1, `{"a":1}`))
+	c := f.peek("items").ID
+	for name, use := range map[string]func(){
+		"query": func() {
+			(&combinedModel{functionsFixture{fixture: f}, nil, query.New(query.DefaultConfig())}).result(f, entity.FirstApp, "a = 1")
+		},
+		"update": func() { f.mustApply(entity.FirstApp, patchOf(idOf(1), []byte(`{"b":1}`))) },
+	} {
+		f.view().AddHint(entity.FirstApp, idOf(1), entity.End{Collection: c, Seq: 99})
+		use()
+		if seq, ok := f.state.NewBatch(testPartition).Hint(entity.FirstApp, c, idOf(1)); seq != 1 || !ok {
+			t.Errorf("after the %s, the hint is %d, %v; want 1", name, seq, ok)
 		}
 	}
 }
