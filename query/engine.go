@@ -144,12 +144,23 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *
 	if err != nil {
 		return nil, err
 	}
-	// Clients often read or update a listed entity by its UUID.
-	for i := range page.Rows {
-		row := &page.Rows[i]
-		v.AddHint(req.App, row.Entity.ID, entity.End{Collection: row.Collection, Seq: row.Entity.Seq})
-	}
+	page.addHints(v, req.App)
 	return page, nil
+}
+
+// addHints records the locations of the page's entities, because clients often read or update a
+// listed entity by its UUID. Each hint costs a CPU cache miss, so addHints stops early if most
+// entities already have hints or the table is full.
+func (p *Page) addHints(v *storage.View, app entity.AppID) {
+	attempts := 2
+	for i := 0; i < len(p.Rows) && attempts > 0; i++ {
+		row := &p.Rows[i]
+		if v.AddHint(app, row.Entity.ID, entity.End{Collection: row.Collection, Seq: row.Entity.Seq}) {
+			attempts++
+		} else {
+			attempts--
+		}
+	}
 }
 
 // keep charges the page to the view's reader, before the search releases its memory.

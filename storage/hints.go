@@ -74,9 +74,10 @@ func (t *hintTable) get(app entity.AppID, c entity.CollectionID, id entity.ID) (
 }
 
 // put adds or replaces the hint for an entity, unless its sequence number is too large for a hint.
-func (t *hintTable) put(app entity.AppID, id entity.ID, at entity.End) {
+// It reports whether the hint has taken a free slot.
+func (t *hintTable) put(app entity.AppID, id entity.ID, at entity.End) bool {
 	if t.buckets == 0 || at.Seq > math.MaxUint32 {
-		return
+		return false
 	}
 	s, bucket, tag := t.locate(app, id)
 	s.mu.Lock()
@@ -88,7 +89,9 @@ func (t *hintTable) put(app entity.AppID, id entity.ID, at entity.End) {
 	if h == nil {
 		h = s.buckets[bucket].slotFor(app)
 	}
+	free := *h == hint{}
 	*h = hint{app: app, tag: tag, collection: at.Collection, seq: uint32(at.Seq)}
+	return free
 }
 
 // drop removes the hint for an entity, if there is one.
@@ -158,9 +161,10 @@ func (b *hintBucket) count(app entity.AppID) (n int) {
 }
 
 // AddHint records the location of an entity that the caller has read through the view, which makes
-// later reads by its UUID cheaper. It affects no result.
-func (v *View) AddHint(app entity.AppID, id entity.ID, at entity.End) {
-	v.state.hints.put(app, id, at)
+// later reads by its UUID cheaper. It affects no result. It reports whether the number of hints has
+// grown, which is false if the entity had a hint or has replaced another.
+func (v *View) AddHint(app entity.AppID, id entity.ID, at entity.End) bool {
+	return v.state.hints.put(app, id, at)
 }
 
 // AddHint is like [View.AddHint]. It ignores an entity that the batch has created, because the
