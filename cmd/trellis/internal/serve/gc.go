@@ -24,6 +24,8 @@ const (
 	baseHeapBytes = 1 << 30
 	// gcInterval is the time between updates of the memory limit.
 	gcInterval = 250 * time.Millisecond
+	// minHugePageBudget is the smallest memory budget, in bytes, for which huge pages are requested.
+	minHugePageBudget = 2 << 30
 )
 
 // gcPolicy configures the garbage collector. The runtime's memory limit starts at floor, and rises
@@ -63,6 +65,16 @@ func (p gcPolicy) limit(live, external int64) int64 {
 	}
 	cached := min(live, p.caches)
 	return min(max(live+(live-cached)/3+cached/8, p.floor), ceiling)
+}
+
+// hugePageBytes returns the size of the part of the heap that should use huge pages. The kernel can
+// keep a whole huge page resident while the runtime counts most of it as released, so the size is at
+// most a quarter of the budget, which is less than the memory that the budget leaves unused.
+func (p gcPolicy) hugePageBytes() int64 {
+	if p.ceiling < minHugePageBudget {
+		return 0
+	}
+	return min(p.caches, p.ceiling/4)
 }
 
 // measureMemory returns the size of the live heap and stacks, and the resident memory that the

@@ -30,3 +30,21 @@ func TestGoMemoryLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestHugePageBytes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		budget, caches, want int64 // MiB
+		inHeap               bool
+	}{
+		"512 MiB container": {budget: 384, caches: 80, inHeap: true},
+		"2 GiB container":   {budget: 1536, caches: 272, inHeap: true},
+		"large machine":     {budget: 6144, caches: 1193, inHeap: true, want: 1193},
+		"oversized cache":   {budget: 6144, caches: 8000, inHeap: true, want: 1536},
+		"cgo":               {budget: 6144, caches: 1193},
+	} {
+		policy := newGCPolicy(server.MemoryBudget{Bytes: tc.budget << 20}, tc.caches<<20, tc.inHeap)
+		if got := policy.hugePageBytes() >> 20; got != tc.want {
+			t.Errorf("%s: got %d MiB, want %d", name, got, tc.want)
+		}
+	}
+}

@@ -93,7 +93,11 @@ func explainCorruption(err error) error {
 // serve runs a node until ctx is canceled. It writes the startup banner to out.
 func serve(ctx context.Context, cfg Config, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
-	defer tuneGC(newGCPolicy(server.ProcessMemory(), cfg.Node.Storage.PebbleBytes(), cachesInHeap))()
+	policy := newGCPolicy(server.ProcessMemory(), cfg.Node.Storage.PebbleBytes(), cachesInHeap)
+	if err := adviseHugePages(policy.hugePageBytes()); err != nil {
+		log.Warn("failed to request huge pages; continuing without them", "part", "serve", "error", err)
+	}
+	defer tuneGC(policy)()
 	if os.Getenv("GOMAXPROCS") == "" {
 		oversubscribeCPUs()
 	}
