@@ -24,9 +24,9 @@ const (
 // state machine writes and deletes a record in a collection's active storage together with its
 // index entry.
 //
-// A wrong hint would make a reader load another entity, whose size the delay could reveal. The table
-// therefore accepts only committed entities, matches the application and the collection exactly, and
-// hashes with a secret seed. It is safe for concurrent use.
+// A wrong hint would make a reader load another entity, whose size the delay could reveal. The
+// table therefore accepts only committed entities, matches the application and the collection
+// exactly, and hashes with a secret seed. It is safe for concurrent use.
 type hintTable struct {
 	seed    maphash.Seed
 	buckets uint64 // number of buckets in each shard; 0 disables the table
@@ -132,9 +132,9 @@ func (s *hintShard) find(bucket uint64, app entity.AppID, tag uint32) *hint {
 	return nil
 }
 
-// slotFor returns the slot for a new hint of an application. In a full bucket, that is a random slot
-// of the application that has the most. An application thus evicts the hints of another only while it
-// has fewer.
+// slotFor returns the slot for a new hint of an application. In a full bucket, that is a random
+// slot of the application that has the most. An application thus evicts the hints of another only
+// while it has fewer.
 func (b *hintBucket) slotFor(app entity.AppID) *hint {
 	var victim *hint
 	most, start := 0, rand.IntN(hintWays)
@@ -177,8 +177,8 @@ func (b *Batch) AddHint(app entity.AppID, id entity.ID, at entity.End) {
 }
 
 // Hint returns the probable sequence number of the entity with the given UUID in collection c. The
-// caller must compare the UUID in the entity's record. Replicas have different hints, so a hint must
-// affect neither the result nor the cost of a command.
+// caller must compare the UUID in the entity's record. Replicas have different hints, so a hint
+// must affect neither the result nor the cost of a command.
 func (b *Batch) Hint(app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Seq, bool) {
 	return b.state.hints.get(app, c, id)
 }

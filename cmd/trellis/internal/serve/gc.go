@@ -68,8 +68,8 @@ func (p gcPolicy) limit(live, external int64) int64 {
 }
 
 // hugePageBytes returns the size of the part of the heap that should use huge pages. The kernel can
-// keep a whole huge page resident while the runtime counts most of it as released, so the size is at
-// most a quarter of the budget, which is less than the memory that the budget leaves unused.
+// keep a whole huge page resident while the runtime counts most of it as released, so the size is
+// at most a quarter of the budget, which is less than the memory that the budget leaves unused.
 func (p gcPolicy) hugePageBytes() int64 {
 	if p.ceiling < minHugePageBudget {
 		return 0
