@@ -13,7 +13,7 @@ import (
 
 // peerWorkloads lists the workloads of each data set.
 var peerWorkloads = map[string]string{
-	"items":     "get query page update create",
+	"items":     "get query page update create mixed",
 	"issues":    "null max week offset search-letter search-word order count team-list team-sorted",
 	"documents": "update-text",
 	"blog":      "feed-few feed-many action",
@@ -84,7 +84,7 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	wantRows(out, repeatedSets)
 
 	out, err = execute(t, append(args, "--postgres", "", "--against", binary)...)
-	lastWorkload := testscale.Pick("create", "window")
+	lastWorkload := testscale.Pick("mixed", "window")
 	if _, row, _ := strings.Cut(out, "| "+lastWorkload+" | 1 |"); err != nil || !strings.Contains(row, "×") {
 		t.Errorf("got error %v, want a ratio to the other build:\n%s", err, out)
 	}

@@ -33,6 +33,7 @@ type driver struct {
 	jsonFile    string
 	mdFile      string
 	htmlFile    string
+	svgFile     string
 
 	table report.Report // rows and notes of a scenario that has no report format of its own
 }
@@ -54,6 +55,7 @@ func (d *driver) measure(ctx context.Context, m measurement) (report.Row, harnes
 	}
 	row, spent, err := harness.Measure(ctx, m.name, m.plan, m.usage, func(i int) (load.Worker, error) { return m.worker(i), nil })
 	if err == nil {
+		row.Label = m.label
 		row.CompareWithLimit(m.baseline)
 		harness.PrintProgress(row, m.label)
 	}
@@ -112,6 +114,7 @@ func (d *driver) measureFlags(f *pflag.FlagSet, duration, warmUp time.Duration, 
 	f.StringVar(&d.jsonFile, "json", "", "write the report to this file as JSON")
 	f.StringVar(&d.mdFile, "markdown", "", "also write the printed Markdown report to this file")
 	f.StringVar(&d.htmlFile, "html", "", "write the report to this file as an HTML page with plots")
+	f.StringVar(&d.svgFile, "svg", "", "write the plots to this file as an SVG image")
 }
 
 // plan returns a load plan in which the given number of connections send requests back to back.
@@ -154,14 +157,15 @@ func (d *driver) head(settings ...any) report.Head {
 	return report.Head{Started: time.Now(), Machine: report.ThisMachine(), Settings: all}
 }
 
-// writeReport prints a report and writes it to the files requested by --json, --markdown and
-// --html.
+// writeReport prints a report and writes it to the files requested by --json, --markdown, --html
+// and --svg.
 func (d *driver) writeReport(r interface{ WriteMarkdown(io.Writer) error }) error {
 	if err := r.WriteMarkdown(d.Out); err != nil {
 		return err
 	}
 	return errors.Join(writeToFile(d.jsonFile, func(w io.Writer) error { return report.WriteJSON(w, r) }), writeToFile(d.mdFile, r.WriteMarkdown),
-		writeToFile(d.htmlFile, func(w io.Writer) error { return report.WriteHTML(w, r) }))
+		writeToFile(d.htmlFile, func(w io.Writer) error { return report.WriteHTML(w, r) }),
+		writeToFile(d.svgFile, func(w io.Writer) error { return report.WriteSVG(w, r) }))
 }
 
 func writeToFile(name string, write func(io.Writer) error) error {

@@ -112,7 +112,7 @@ func (b *peerBench) openItems(ctx context.Context) (map[string]peerWorkload, err
 		}
 	}
 	withParam := func(param string) []byte { return sqlRequest(nil, param) }
-	return map[string]peerWorkload{
+	w := map[string]peerWorkload{
 		"get": {
 			trellis:  get(func(id string) []byte { return app.Request(http.MethodGet, itemPath+id, nil) }),
 			baseline: get(withParam),
@@ -142,7 +142,9 @@ func (b *peerBench) openItems(ctx context.Context) (map[string]peerWorkload, err
 			baseline: create(func(body []byte) []byte { return sqlRequest(body) }),
 			sql:      "insert into arrivals as t (" + itemColumns + ") select " + itemColumns + " from json_populate_record(null::arrivals, $1) returning row_to_json(t)",
 		},
-	}, harness.Send(ctx, app, http.MethodPut, "arrivals/_settings", itemSettings, nil)
+	}
+	w["mixed"] = mixWorkloads(w["get"], w["get"], w["query"], w["update"], w["create"])
+	return w, harness.Send(ctx, app, http.MethodPut, "arrivals/_settings", itemSettings, nil)
 }
 
 // priceUpdates returns requests that set the price of a random entity.

@@ -34,7 +34,7 @@ var peerSets = []struct {
 	workloads []string
 	open      func(*peerBench, context.Context) (map[string]peerWorkload, error)
 }{
-	{"items", []string{"get", "query", "page", "update", "create"}, (*peerBench).openItems},
+	{"items", []string{"get", "query", "page", "update", "create", "mixed"}, (*peerBench).openItems},
 	{"issues", []string{"null", "max", "week", "offset", "search-letter", "search-word", "order", "count", "team-list", "team-sorted"}, (*peerBench).openIssues},
 	{"documents", []string{"update-text"}, (*peerBench).openDocuments},
 	{"blog", []string{"feed-few", "feed-many", "action"}, (*peerBench).openBlog},
@@ -42,6 +42,9 @@ var peerSets = []struct {
 	{"records", []string{"list", "range", "sorted", "intersection", "union", "pattern", "function", "mutation", "stream", "window"}, (*peerBench).openRecords},
 	{"vectors", []string{"near-team", "near-all"}, (*peerBench).openVectors},
 }
+
+// maxWarmingRound is the maximum duration of the unmeasured round that warms the caches.
+const maxWarmingRound = 10 * time.Second
 
 // peerBench implements the peers command, which measures large collections on Trellis and,
 // optionally, on PostgreSQL.
@@ -71,6 +74,26 @@ type peerWorkload struct {
 	rate              float64 // requests per second; 0 for a closed loop
 	// around, if not nil, prepares each measurement, calls measure and cleans up.
 	around func(ctx context.Context, isBaseline bool, measure func() error) error
+}
+
+// mixWorkloads returns a workload that chooses one of the parts at random for each request. Their
+// baselines must be PostgreSQL, and their requests must not depend on the previous response.
+func mixWorkloads(parts ...peerWorkload) peerWorkload {
+	var statements []string
+	for _, part := range parts {
+		statements = append(statements, part.sql)
+	}
+	return peerWorkload{
+		sql: strings.Join(statements, ";"),
+		trellis: func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
+			return parts[rng.IntN(len(parts))].trellis(rng, nil)
+		},
+		baseline: func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
+			i := rng.IntN(len(parts))
+			request, want := parts[i].baseline(rng, nil)
+			return bytes.Replace(request, []byte(" HTTP/1.1"), fmt.Appendf(nil, "?%d HTTP/1.1", i), 1), want
+		},
+	}
 }
 
 // peerRequests returns a request and the expected response. Its argument previous is the last
@@ -205,6 +228,9 @@ func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w
 			rows, err := rotate(round, sides, func(s side) (row report.Row, err error) {
 				m := measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.Seed)}
 				m.plan.Rate = w.rate
+				if round == 0 {
+					m.plan.Duration = min(m.plan.Duration, maxWarmingRound)
+				}
 				measure := func() (err error) {
 					if err = b.waitUntilIdle(ctx); err == nil {
 						row, err = b.measureStrictly(ctx, m)

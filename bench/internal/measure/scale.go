@@ -33,7 +33,6 @@ type scaleBench struct {
 	settle      time.Duration
 	replace     bool
 	replaceRate float64
-	svgFile     string
 
 	items  *scaleItems
 	report report.Scale
@@ -49,7 +48,6 @@ func (s *scaleBench) Flags(f *pflag.FlagSet) {
 	f.DurationVar(&s.settle, "settle", 0, "at the final size, also measure reads after compaction has finished and random gets have warmed the caches for this long")
 	f.BoolVar(&s.replace, "replace", false, "after the last stage, grow to three nodes and replace one of them under load")
 	f.Float64Var(&s.replaceRate, "replace-rate", 200, "requests per second during the replacement")
-	f.StringVar(&s.svgFile, "svg", "", "write plots of throughput and latency by data size to this file")
 }
 
 func (s *scaleBench) Prepare(context.Context) error {
@@ -99,7 +97,7 @@ func (s *scaleBench) runStages(ctx context.Context) error {
 
 // save prints the results so far and writes the report files.
 func (s *scaleBench) save() error {
-	return errors.Join(s.writeReport(&s.report), writeToFile(s.svgFile, s.report.WriteSVG))
+	return s.writeReport(&s.report)
 }
 
 // recordFailure adds err to the report unless it is nil. The run continues and fails at the end,

@@ -4,6 +4,7 @@ package postgres
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -146,7 +147,8 @@ func (s *Server) Prewarm(ctx context.Context, table string) error {
 }
 
 // Serve runs the HTTP handler for the server in dir until ctx is canceled, and writes its address
-// to out. Each request runs the statement sql, which must return one JSON value. The parameters are
+// to out. The argument sql has statements that return one JSON value, separated by semicolons. A
+// request runs the one whose index is its query string, by default the first. The parameters are
 // the path segments and the body, if any.
 func Serve(ctx context.Context, dir, sql string, out io.Writer) error {
 	pool := make(chan *pgconn.PgConn, poolSize)
@@ -156,8 +158,10 @@ func Serve(ctx context.Context, dir, sql string, out io.Writer) error {
 			return err
 		}
 		defer conn.Close(ctx) //nolint:errcheck // no transaction is open
-		if _, err := conn.Prepare(ctx, "request", sql, nil); err != nil {
-			return fmt.Errorf("prepare statement: %w", err)
+		for i, statement := range strings.Split(sql, ";") {
+			if _, err := conn.Prepare(ctx, strconv.Itoa(i), statement, nil); err != nil {
+				return fmt.Errorf("prepare statement %d: %w", i, err)
+			}
 		}
 		pool <- conn
 	}
@@ -169,7 +173,7 @@ func Serve(ctx context.Context, dir, sql string, out io.Writer) error {
 		conn := <-pool
 		defer func() { pool <- conn }()
 		c.SetContentType("application/json")
-		result := conn.ExecPrepared(context.Background(), "request", params, nil, nil)
+		result := conn.ExecPrepared(context.Background(), cmp.Or(string(c.URI().QueryString()), "0"), params, nil, nil)
 		if result.NextRow() {
 			c.SetBody(result.Values()[0])
 		}

@@ -20,6 +20,11 @@ type Pair struct {
 	Against Row `json:"against"`
 }
 
+// sameLoad reports whether both pairs have the same workload and number of connections.
+func (p Pair) sameLoad(o Pair) bool {
+	return o.This.Workload == p.This.Workload && o.This.Connections == p.This.Connections
+}
+
 // Add appends a pair of measurements to the comparison. It discards their per-interval statistics,
 // because the measurements are too short for those to be useful.
 func (c *Comparison) Add(this, against Row) {
@@ -93,14 +98,12 @@ func (c *Comparison) WriteMarkdown(w io.Writer) error {
 	c.markdown(&b, "Comparison")
 	b.WriteString("\n| workload | connections | throughput | p50 | p99 | server CPU | pairs | errors |\n|---|--:|---|---|---|---|--:|--:|\n")
 	for i, p := range c.Pairs {
-		if slices.ContainsFunc(c.Pairs[:i], func(o Pair) bool {
-			return o.This.Workload == p.This.Workload && o.This.Connections == p.This.Connections
-		}) {
+		if slices.ContainsFunc(c.Pairs[:i], p.sameLoad) {
 			continue
 		}
 		pairs, failed := 0, uint64(0)
 		for _, o := range c.Pairs {
-			if o.This.Workload == p.This.Workload && o.This.Connections == p.This.Connections {
+			if p.sameLoad(o) {
 				pairs++
 				failed += o.This.Attempts - o.This.Succeeded + o.Against.Attempts - o.Against.Succeeded
 			}

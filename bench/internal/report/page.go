@@ -8,8 +8,40 @@ import (
 	"strings"
 )
 
-// plotter is implemented by reports that have plots.
-type plotter interface{ plots() []plot }
+// plotsOf returns the plots of a report that have any data.
+func plotsOf(r any) []plot {
+	if p, ok := r.(interface{ plots() []plot }); ok {
+		return slices.DeleteFunc(p.plots(), func(p plot) bool { return len(p.Lines) == 0 })
+	}
+	return nil
+}
+
+// WriteSVG writes a report's plots as a standalone image. The background is opaque, so that the
+// image is readable on both light and dark pages.
+func WriteSVG(w io.Writer, r any) error {
+	const titleHeight, legendHeight = 32.0, 32.0
+	const panelHeight = titleHeight + plotHeight + legendHeight
+	plots := plotsOf(r)
+	var b strings.Builder
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]g" height="%[2]g" viewBox="0 0 %[1]g %[2]g" font-family="sans-serif" font-size="11" fill="#1f2328">
+<style>.grid, .mark { stroke: #d1d9e0 } .line { fill: none; stroke-width: 2 }</style>
+<rect width="100%%" height="100%%" rx="6" fill="#fff"/>
+`, plotWidth, panelHeight*float64(len(plots)))
+	for i, p := range plots {
+		top := panelHeight*float64(i) + titleHeight
+		fmt.Fprintf(&b, `<text x="%g" y="%g" font-size="14" font-weight="bold">%s</text>`, marginLeft, top-8, template.HTMLEscapeString(p.Title))
+		fmt.Fprintf(&b, `<svg y="%g" width="%g" height="%g">%s</svg>`, top, plotWidth, plotHeight, p.SVG())
+		for j, l := range p.Lines {
+			x, y := marginLeft+float64(j)*(plotWidth-marginLeft-marginRight)/float64(len(p.Lines)), top+plotHeight+12
+			fmt.Fprintf(&b, `<circle cx="%.1f" cy="%g" r="4" fill="%s"/><text x="%.1f" y="%g">%s</text>`, x, y, p.Color(j), x+8, y+4, template.HTMLEscapeString(l.Name))
+		}
+		b.WriteString("\n")
+	}
+	if _, err := io.WriteString(w, b.String()+"</svg>\n"); err != nil {
+		return fmt.Errorf("write plots: %w", err)
+	}
+	return nil
+}
 
 // WriteHTML writes a report as a self-contained HTML page with its plots and the content of its
 // Markdown form.
@@ -21,10 +53,7 @@ func WriteHTML(w io.Writer, r interface{ WriteMarkdown(w io.Writer) error }) err
 	page := struct {
 		Blocks []block
 		Plots  []plot
-	}{Blocks: parseBlocks(text.String())}
-	if c, ok := r.(plotter); ok {
-		page.Plots = c.plots()
-	}
+	}{parseBlocks(text.String()), plotsOf(r)}
 	if err := pageTemplate.Execute(w, page); err != nil {
 		return fmt.Errorf("write report: %w", err)
 	}
@@ -153,9 +182,9 @@ td, th { border-bottom: 1px solid #8885; padding: .2rem .6rem; text-align: left 
 </style>
 {{range .Blocks}}{{if eq .Kind "h1"}}<h1>{{.Text}}</h1>{{end}}{{end}}
 <div class="plots">
-{{range $plot := .Plots}}{{if .Lines}}<figure><figcaption>{{.Title}}</figcaption>{{.SVG}}<ul>
+{{range $plot := .Plots}}<figure><figcaption>{{.Title}}</figcaption>{{.SVG}}<ul>
 {{range $i, $line := .Lines}}<li><span style="color:{{$plot.Color $i}}">■</span> {{$line.Name}}</li>{{end}}</ul></figure>
-{{end}}{{end}}</div>
+{{end}}</div>
 {{range .Blocks}}{{if eq .Kind "h2"}}<h2>{{.Text}}</h2>
 {{else if eq .Kind "p"}}<p>{{.Text}}</p>
 {{else if eq .Kind "li"}}<li>{{.Text}}</li>

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 )
@@ -17,26 +18,45 @@ type Peers struct {
 func (r *Peers) AddRound(rows []Row) {
 	var pair [2]Row
 	copy(pair[:], rows)
-	r.Add(pair[0], pair[1])
+	r.Pairs = append(r.Pairs, Pair{pair[0], pair[1]})
+}
+
+// plots returns the throughput and the p99 latency over time, for the last round of each workload.
+func (r *Peers) plots() []plot {
+	var plots []plot
+	for i, p := range r.Pairs {
+		if slices.ContainsFunc(r.Pairs[i+1:], p.sameLoad) || len(p.This.Timeline) < 2 {
+			continue
+		}
+		title, seconds := fmt.Sprintf("%s, %d connections: ", p.This.Workload, p.This.Connections), linearTicks(math.Round(p.This.Seconds))
+		rate := plot{Title: title + "requests per second over time (s)", X: seconds}
+		p99 := plot{Title: title + "p99 latency (ms) over time (s)", X: seconds}
+		for _, row := range []Row{p.This, p.Against} {
+			for _, m := range row.Timeline {
+				rate.add(row.Label, point{m.Seconds, m.Throughput})
+				p99.add(row.Label, point{m.Seconds, m.P99 / 1000})
+			}
+		}
+		plots = append(plots, rate, p99)
+	}
+	return plots
 }
 
 // WriteMarkdown writes the medians of all rounds as a table.
 func (r *Peers) WriteMarkdown(w io.Writer) error {
 	var b strings.Builder
 	r.markdown(&b, "Large collections")
-	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | CPU µs | baseline requests/s | p50 µs | CPU µs | throughput ratio | CPU ratio |\n")
-	b.WriteString("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n")
+	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | p99 µs | max µs | CPU µs |" +
+		" baseline requests/s | p50 µs | p99 µs | max µs | CPU µs | throughput ratio | CPU ratio |\n")
+	b.WriteString("|---" + strings.Repeat("|--:", numPeerColumns+1) + "|\n")
 	for i, p := range r.Pairs {
-		same := func(o Pair) bool {
-			return o.This.Workload == p.This.Workload && o.This.Connections == p.This.Connections
-		}
-		if slices.ContainsFunc(r.Pairs[:i], same) {
+		if slices.ContainsFunc(r.Pairs[:i], p.sameLoad) {
 			continue
 		}
-		var columns [8][]float64
+		var columns [numPeerColumns][]float64
 		for _, o := range r.Pairs {
 			for k, v := range o.peerColumns() {
-				if same(o) && v > 0 {
+				if p.sameLoad(o) && v > 0 {
 					columns[k] = append(columns[k], v)
 				}
 			}
@@ -61,9 +81,11 @@ func (r *Peers) WriteMarkdown(w io.Writer) error {
 	return nil
 }
 
+const numPeerColumns = 12
+
 // peerColumns returns the values of one round in a [Peers] table. A value is unknown unless
 // it is positive.
-func (p Pair) peerColumns() [8]float64 {
+func (p Pair) peerColumns() [numPeerColumns]float64 {
 	ratio := func(a, b float64) float64 {
 		if b <= 0 {
 			return 0
@@ -71,8 +93,8 @@ func (p Pair) peerColumns() [8]float64 {
 		return a / b
 	}
 	return [...]float64{
-		p.This.Throughput, p.This.Latency.P50, 1000 * p.This.Usage.ServerCPU,
-		p.Against.Throughput, p.Against.Latency.P50, 1000 * p.Against.Usage.ServerCPU,
+		p.This.Throughput, p.This.Latency.P50, p.This.Latency.P99, p.This.Latency.Max, 1000 * p.This.Usage.ServerCPU,
+		p.Against.Throughput, p.Against.Latency.P50, p.Against.Latency.P99, p.Against.Latency.Max, 1000 * p.Against.Usage.ServerCPU,
 		ratio(p.This.Throughput, p.Against.Throughput), ratio(p.Against.Usage.ServerCPU, p.This.Usage.ServerCPU),
 	}
 }

@@ -40,6 +40,7 @@ type Machine struct {
 // Row is the measurement of one workload at one connection count.
 type Row struct {
 	Workload    string `json:"workload"`
+	Label       string `json:"label,omitempty"` // names the system or build, if several are compared
 	Connections int    `json:"connections"`
 	// Rate is the target rate of an open loop, in operations per second. It is 0 for a closed loop.
 	Rate       float64           `json:"rate,omitempty"`

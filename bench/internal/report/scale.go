@@ -2,7 +2,6 @@ package report
 
 import (
 	"fmt"
-	"html"
 	"io"
 	"math"
 	"strings"
@@ -117,33 +116,6 @@ func (s *Scale) plots() []plot {
 		}
 	}
 	return []plot{rates, latencies}
-}
-
-// WriteSVG writes the plots as a standalone image. The background is opaque, so that the image is
-// readable on both light and dark pages.
-func (s *Scale) WriteSVG(w io.Writer) error {
-	const titleHeight, legendHeight = 32.0, 32.0
-	const panelHeight = titleHeight + plotHeight + legendHeight
-	plots := s.plots()
-	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]g" height="%[2]g" viewBox="0 0 %[1]g %[2]g" font-family="sans-serif" font-size="11" fill="#1f2328">
-<style>.grid { stroke: #d1d9e0 } .line { fill: none; stroke-width: 2 }</style>
-<rect width="100%%" height="100%%" rx="6" fill="#fff"/>
-`, plotWidth, panelHeight*float64(len(plots)))
-	for i, p := range plots {
-		top := panelHeight*float64(i) + titleHeight
-		fmt.Fprintf(&b, `<text x="%g" y="%g" font-size="14" font-weight="bold">%s</text>`, marginLeft, top-8, html.EscapeString(p.Title))
-		fmt.Fprintf(&b, `<svg y="%g" width="%g" height="%g">%s</svg>`, top, plotWidth, plotHeight, p.SVG())
-		for j, l := range p.Lines {
-			x, y := marginLeft+float64(j)*(plotWidth-marginLeft-marginRight)/float64(len(p.Lines)), top+plotHeight+12
-			fmt.Fprintf(&b, `<circle cx="%.1f" cy="%g" r="4" fill="%s"/><text x="%.1f" y="%g">%s</text>`, x, y, p.Color(j), x+8, y+4, html.EscapeString(l.Name))
-		}
-		b.WriteString("\n")
-	}
-	if _, err := io.WriteString(w, b.String()+"</svg>\n"); err != nil {
-		return fmt.Errorf("write plots: %w", err)
-	}
-	return nil
 }
 
 // FormatCount formats an entity count, abbreviating round numbers as in 10k or 1.5M.
