@@ -3,6 +3,7 @@ package serve
 import (
 	"bytes"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strings"
 
@@ -22,5 +23,16 @@ func adviseHugePages(size int64) error {
 		return nil
 	}
 	defer debug.FreeOSMemory()
-	return unix.Madvise(make([]byte, size), unix.MADV_HUGEPAGE)
+	// The runtime clears all of an allocation that includes a previously used page, so a single
+	// allocation could make the whole range resident.
+	const chunkBytes = 16 << 20
+	chunks := make([][]byte, size/chunkBytes)
+	for i := range chunks {
+		chunks[i] = make([]byte, chunkBytes)
+		if err := unix.Madvise(chunks[i], unix.MADV_HUGEPAGE); err != nil {
+			return err
+		}
+	}
+	runtime.KeepAlive(chunks)
+	return nil
 }
