@@ -41,7 +41,9 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 	w.Paths = paths
 	// Usergrid accepts any integer, but it has no batches and no settings that compare values.
 	s, inBatch := &c.Settings, tx.dropQuota != nil
-	isPlain := !tx.strict && !inBatch && s.Schema == "" && !s.HasRules() && len(s.Referrers) == 0 && s.Model.IsZero()
+	declared := s.Model
+	declared.Words = entity.WordIndex{} // This setting must change only the cost of a write.
+	isPlain := !tx.strict && !inBatch && s.Schema == "" && !s.HasRules() && len(s.Referrers) == 0 && declared.IsZero()
 	w.AnyIntegers = isPlain || tx.restoring || tx.Protocol < 13
 	if !tx.validation.hooks.skip {
 		return w, nil

@@ -24,11 +24,13 @@ func TestIntegersAreExactOrRejected(t *testing.T) {
 	const illegal = "illegal_argument"
 	r.OK("POST", "/items", `[{"name":"a","n":9223372036854775807},{"name":"b","n":2,"x":[-9223372036854775808,100000000000000000000,"9223372036854775809"]}]`)
 	r.OK("PUT", "/cards/_settings", `{"unique":[["n"]]}`)
+	r.OK("PUT", "/texts/_settings", `{"words":"none"}`)
 	wantInOrder(r, "/items", "x = 100000000000000000000", "b")
 	for _, n := range []string{"9223372036854775808", "9223372036854775809", "-9223372036854775809", "-9223372036854776000", "100000000000000000001"} {
 		if got := r.OK("POST", "/plains", `{"n":`+n+`}`); !strings.Contains(got.Body, n) { // as in Usergrid
 			t.Errorf("got %s, want the digits %s", got.Body, n)
 		}
+		r.OK("POST", "/texts", `{"n":`+n+`}`)
 		r.Fails("POST", "/cards", `{"n":`+n+`}`, 400, illegal)
 		r.Fails("PUT", "/items/a?strict=true", `{"o":[{"n":`+n+`}]}`, 400, illegal)
 		r.Fails("GET", "/items?ql=n="+n, "", 400, illegal)
