@@ -144,7 +144,9 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *
 	if err != nil {
 		return nil, err
 	}
-	page.addHints(v, req.App)
+	if len(req.Pending.Entities) == 0 { // Their sequence numbers may go to other entities.
+		page.addHints(v, req.App)
+	}
 	return page, nil
 }
 

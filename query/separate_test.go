@@ -117,3 +117,17 @@ func TestRandomPendingWrites(t *testing.T) {
 		})
 	}
 }
+
+// Another entity can get the sequence number that a pending entity expects.
+func TestPendingEntitiesGetNoHints(t *testing.T) {
+	k := rangeCollection(newFixture(t), "team = ${groups}")
+	pending := entity.Entity{ID: entity.ID{9}, Seq: k.next, JSON: []byte(`{}`)}
+	k.w.pending.Entities = []entity.Entity{pending}
+	page, err := k.w.page(&Request{From: k.source(), Query: mustParse(t, "select *"), For: Unrestricted, Limit: 10})
+	if err != nil || len(page.Rows) != 1 {
+		t.Fatalf("got %v, %v; want the pending entity", page, err)
+	}
+	if seq, ok := k.w.state.NewBatch(testPartition).Hint(testApp, k.id, pending.ID); ok {
+		t.Errorf("got the hint %d, want none", seq)
+	}
+}
