@@ -135,6 +135,13 @@ func TestTransactions(t *testing.T) {
 			{`const t = c('things'); await t.create({name: 'a', n: 1}); await t.add('a', {n: 0.1, s: {x: 2}}); await t.update('a', {name: 'b'})
 			const b = await t.get('B'); return [await t.get('a') ?? 0, b.n, b.s]`, `[0,1.1,{"x":2}]`},
 			{`const b = await c('things').get('b'); await c('things').delete('b'); return [b.n, b.s, await c('things').get(b) ?? 0]`, `[1.1,{"x":2},0]`},
+			{`await c('locks').create({name: 'a', Approved: true})
+			const fix = e => Object.defineProperty(e, 'Approved', {configurable: false}), results = []
+			for (const lock of [Object.freeze, Object.seal, Object.preventExtensions, fix]) {
+				const e = lock(await c('locks').get('a'))
+				results.push(e.approved && 'approved' in e && !Object.hasOwn(e, 'approved') && Object.hasOwn(e, 'Approved'))
+			}
+			return results`, `[true,true,true,true]`},
 			{`for (const name of ['me', 'a;ql=x', 'x*']) await c('things').upsert(name, {n: 1}); await c('things').connect('me', 'likes', c('things').ref('a;ql=x'))`, `null`},
 			{`return (await c('things').connected('me', 'likes').all()).map(e => e.name)`, `["a;ql=x"]`},
 			{js(`return [(await c('things').find~name = ${'a*'}~.all()).length, (await c('things').find~name = ${"' or n = 1"}~.all()).length]`), `[0,0]`},

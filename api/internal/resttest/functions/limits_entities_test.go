@@ -97,6 +97,7 @@ func TestLargeEntitiesDoNotBreakReaders(t *testing.T) {
 	for _, c := range [][3]string{
 		{"read", `return (await c('posts').take(20)).some(p => p.metadata)`, `false`},
 		{"read", posts + `return [all.length, last.n, last.metadata.truncated, last.LARGE.length, 'none' in last]`, `[70,0,true,260000,false]`},
+		{"read", posts + `return [Object.freeze(last).LARGE.length, last.N, Object.isFrozen(last)]`, `[260000,0,true]`},
 		{"read", posts + `return all.every(p => Object.keys(p).includes('large'))`, `true`},
 		{"read", posts + `delete last.n; const seen = {}; for (const k in last) seen[k] = 1; return [seen.large, 'n' in seen]`, `[1,false]`},
 		{"read", posts + `return [Object.values(last).join(), JSON.stringify(all.at(-2))].map(s => s.length > 260000)`, `[true,true]`},

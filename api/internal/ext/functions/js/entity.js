@@ -8,13 +8,16 @@ const fold = (name) =>
     .toLowerCase()
 
 // Accessing a property renames it to the code's spelling. The language itself looks up then and
-// toJSON.
+// toJSON. If a property cannot be renamed, as in a frozen entity, the operation uses its spelling,
+// except that a proxy must not return a descriptor for a name that such a target lacks.
 const trap = (operation) => (target, name) => {
   if (!(name in target) && typeof name === 'string' && name !== 'then' && name !== 'toJSON') {
     const matches = (key) => key.length === name.length && fold(key) === fold(name)
     const spelling = Object.getOwnPropertyNames(target).find(matches)
     if (spelling !== undefined) {
-      Object.defineProperty(target, name, Object.getOwnPropertyDescriptor(target, spelling))
+      const descriptor = Object.getOwnPropertyDescriptor(target, spelling)
+      if (!descriptor.configurable || !Reflect.defineProperty(target, name, descriptor))
+        return operation(target, operation === Reflect.getOwnPropertyDescriptor ? name : spelling)
       delete target[spelling]
     }
   }
@@ -62,7 +65,13 @@ export function loadOnUse(truncated) {
   }
   return {
     ...Object.fromEntries(Object.keys(ignoreCase).map((kind) => [kind, loading(kind)])),
+    preventExtensions(target) {
+      this.ownKeys(target) // Nothing can be loaded later.
+      for (const name of Object.keys(target)) if (target[name] === omitted) load(target, name)
+      return Reflect.preventExtensions(target)
+    },
     ownKeys(target) {
+      if (!Object.isExtensible(target)) return Reflect.ownKeys(target)
       if (!listed)
         for (const [name, value = omitted] of send('property', { truncated, all: true }))
           if (!Object.hasOwn(target, name) && !used.has(fold(name))) define(target, name, value)
