@@ -306,7 +306,7 @@ func settingsResponse(c *entities.Call, v *storage.View, owned bool) (*settingsO
 	}
 	status, err := statusOf(v, app, c.Type.Collection, col.ID, &s)
 	allRules := schema.FailsClosed(c.Type.Default, owned, &s.Rules)
-	hasSettings := exists && !col.Dropped && (allRules || s.Model.Renamed || s.Declared || s.HasRules() || s.Schema != "")
+	hasSettings := exists && !col.Dropped && (allRules || !s.Model.IsZero() || s.Declared || s.HasRules() || s.Schema != "")
 	if err != nil || !hasSettings && (status == nil || status.Deployment == 0) {
 		return nil, err
 	}

@@ -67,6 +67,11 @@ func TestCollectionSettings(t *testing.T) {
 	if got := apitest.Names(r.Query("/battles", "who = 'x'")); got != "a" {
 		t.Errorf("query after restoring full indexing returned %s, want a", got)
 	}
+	r.OK("PUT", "/wars/_settings", `{"words":"none","search":["title"]}`)
+	r.OK("DELETE", "/wars/_settings", "")
+	if a := r.OK("GET", "/wars/_settings", ""); !strings.Contains(a.Body, `"search":["title"],"words":"none"`) {
+		t.Errorf("got %s, want the settings that DELETE keeps", a.Body)
+	}
 	for body, code := range map[string]string{
 		"": "null_argument", `{"authoritativeRegion":"mars"}`: "null_argument", `{"fields":"some"}`: "illegal_argument", `{"fields":7}`: "illegal_argument",
 		`{"indexes":[["a"]]}`: "illegal_argument", `{"indexes":[["a","b up"]]}`: "illegal_argument", `{"indexes":[["a","b","c","d","e"]]}`: "illegal_argument",
