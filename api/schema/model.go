@@ -86,9 +86,15 @@ func (w Words) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON implements [json.Unmarshaler].
 func (w *Words) UnmarshalJSON(text []byte) error {
 	var mode string
-	if json.Unmarshal(text, &mode) == nil && (mode == "all" || mode == "none") {
+	if json.Unmarshal(text, &mode) == nil {
+		if mode != "all" && mode != "none" {
+			return fault.New(fault.IllegalArgument, "unknown value %.100q", mode)
+		}
 		*w = Words{Limited: mode == "none"}
 		return nil
+	}
+	if jsontext.First(text) != '[' {
+		return fault.New(fault.IllegalArgument, "value has the wrong type")
 	}
 	w.Limited = true
 	return json.Unmarshal(text, &w.Paths)

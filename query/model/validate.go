@@ -34,7 +34,7 @@ func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.S
 	if err := validateNames(collection, &s.Model); err != nil {
 		return err
 	}
-	if err := cmp.Or(validateSearch(s), validateVectors(s)); err != nil {
+	if err := cmp.Or(validateSearch(s), validateWords(s), validateVectors(s)); err != nil {
 		return err
 	}
 	if err := validateThumbnails(s.Model.Thumbnails); err != nil {
@@ -73,8 +73,6 @@ func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
 		return invalid("readOnly, immutable, hidden and public must each list at most %d properties", entity.MaxProtected)
 	case len(m.Words.Paths) > entity.MaxWordPaths:
 		return invalid("words must list at most %d properties (got %d)", entity.MaxWordPaths, len(m.Words.Paths))
-	case slices.ContainsFunc(m.Words.Paths, func(path string) bool { return path == "" || len(path) > index.MaxPath }):
-		return invalid("words must list property paths of 1 to %d bytes", index.MaxPath)
 	case len(m.Defaults) > entity.MaxDefaults:
 		return invalid("defaults must be at most %d bytes long (got %d)", entity.MaxDefaults, len(m.Defaults))
 	case m.Defaults != "" && (m.Defaults[0] != '{' || m.Defaults[len(m.Defaults)-1] != '}'):
@@ -99,9 +97,30 @@ func validateSearch(s *entity.Settings) error {
 	if len(paths) > ql.MaxSearchProperties {
 		return invalid("search must list at most %d properties (got %d)", ql.MaxSearchProperties, len(paths))
 	}
+	return validateIndexed("search", paths, s.Plan.Covers)
+}
+
+// validateWords checks the paths that have a word index. A path can be the parent of an indexed
+// field, because it includes its nested properties.
+func validateWords(s *entity.Settings) error {
+	paths := foldAll(s.Model.Words.Paths)
+	for _, path := range paths {
+		if dotted := "." + path + "."; strings.Contains(dotted, "..") || strings.Contains(dotted, ".*.") {
+			return invalid("words must list property paths without empty names or wildcards (got %.100q)", path)
+		}
+	}
+	fields := slices.Concat(s.Plan.Fields, s.Plan.Declared)
+	return validateIndexed("words", paths, func(path string) bool {
+		parent := entity.WordIndex{Limited: true, Paths: []string{path}}
+		return s.Plan.Covers(path) || slices.ContainsFunc(fields, parent.Includes)
+	})
+}
+
+// validateIndexed checks that the case-folded paths of a setting are distinct and indexed.
+func validateIndexed(setting string, paths []string, isIndexed func(string) bool) error {
 	for i, path := range paths {
-		if path == "" || len(path) > index.MaxPath || slices.Contains(paths[:i], path) || !s.Plan.Covers(path) {
-			return invalid("search must list distinct properties that the setting fields includes (got %.100q)", path)
+		if path == "" || len(path) > index.MaxPath || slices.Contains(paths[:i], path) || !isIndexed(path) {
+			return invalid("%s must list distinct properties that the setting fields includes (got %.100q)", setting, path)
 		}
 	}
 	return nil

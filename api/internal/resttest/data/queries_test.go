@@ -315,8 +315,12 @@ func TestWordIndexChangesOnlyTheCostOfContains(t *testing.T) {
 		}
 		app.CheckConsistency()
 	}
-	for _, words := range []string{`"title"`, `[""]`, `[1]`, `true`} {
+	for _, words := range []string{`"title"`, `[""]`, `[1]`, `true`, `["*"]`, `["a.*"]`, `["a..b"]`, `["a","A"]`, `["a"],"fields":["ab"]`} {
 		app.Fails("PUT", "/notes/_settings", `{"words":`+words+`}`, 400, "illegal_argument")
 	}
+	if resp := app.Request("PUT", "/notes/_settings", `{"words":"ALL"}`); !strings.Contains(resp.Body, `unknown value \"ALL\"`) {
+		t.Errorf("words ALL: got %s", resp.Body)
+	}
+	app.OK("PUT", "/notes/_settings", `{"words":["A","c.d"],"fields":["a.b","c"]}`)
 	app.OK("PUT", "/devices/_settings", `{"words":"none"}`)
 }
