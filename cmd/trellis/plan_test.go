@@ -217,6 +217,11 @@ func TestDeployWaitsForIndexes(t *testing.T) {
 	f.writeSchema("{}", "    indexes: [[price, name]]")
 	f.expect(`up to date\nok$`, "deploy")
 	f.expectBody(f.App+"/listings/_settings", `"state":"ready"`)
+	for _, setting := range []string{"    words: none", ""} {
+		f.writeSchema("{}", setting)
+		f.expect(`up to date\nok$`, "deploy")
+		f.expectBody(f.App+"/listings/_reindex", `"status":"COMPLETE"`)
+	}
 }
 
 func TestEnvironmentVariablesTakePrecedence(t *testing.T) {

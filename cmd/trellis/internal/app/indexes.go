@@ -17,28 +17,30 @@ import (
 // indexPollInterval is the interval at which a deployment checks whether an index is ready.
 const indexPollInterval = 200 * time.Millisecond
 
-// awaitIndexes waits until the declared indexes of a collection are ready. The server fills them in
-// the background after the activation, unless a rule needs them.
+// awaitIndexes waits until the reindex of a collection ends. The server fills indexes in the
+// background after the activation, unless a rule needs them.
 func (d *deployment) awaitIndexes(ctx context.Context, collection string) error {
 	path := fmt.Sprintf("/%s/%s/%s", url.PathEscape(d.Org), url.PathEscape(d.App), url.PathEscape(collection))
 	for waited := false; ; waited = true {
-		type index struct{ State string }
-		var settings struct{ Indexes []index }
-		if err := d.Do(ctx, http.MethodGet, path+"/_settings", &settings); err != nil {
-			return err
-		}
-		if !slices.Contains(settings.Indexes, index{stateBuilding}) {
-			return nil
-		}
-		if !waited {
-			fmt.Fprintf(d.cmd.ErrOrStderr(), "Waiting for collection %s to be indexed\n", client.EscapeLine(collection))
-		}
 		var job struct{ Status string }
 		if err := d.Do(ctx, http.MethodGet, path+"/_reindex", client.WholeBody{Value: &job}); err != nil {
 			return err
 		}
 		if job.Status == "FAILED" {
+			// An earlier failure must not fail every deployment, unless a composite index is incomplete.
+			type index struct{ State string }
+			var settings struct{ Indexes []index }
+			err := d.Do(ctx, http.MethodGet, path+"/_settings", &settings)
+			if err != nil || !waited && !slices.Contains(settings.Indexes, index{stateBuilding}) {
+				return err
+			}
 			return errors.New("the reindex has failed; see the tasks of the application")
+		}
+		if job.Status != "STARTED" && job.Status != "INPROGRESS" {
+			return nil
+		}
+		if !waited {
+			fmt.Fprintf(d.cmd.ErrOrStderr(), "Waiting for collection %s to be indexed\n", client.EscapeLine(collection))
 		}
 		if !waitFor(ctx, indexPollInterval) {
 			return context.Cause(ctx)
@@ -46,22 +48,16 @@ func (d *deployment) awaitIndexes(ctx context.Context, collection string) error 
 	}
 }
 
-// awaitAllIndexes calls [deployment.awaitIndexes] for each collection that declares indexes in the
-// deployed settings.
+// awaitAllIndexes calls [deployment.awaitIndexes] for each collection in the deployed settings.
 func (d *deployment) awaitAllIndexes(ctx context.Context) error {
 	if d.settings == nil {
 		return nil
 	}
-	var config struct {
-		Collections map[string]struct{ Indexes []json.RawMessage }
-	}
+	var config struct{ Collections map[string]json.RawMessage }
 	if err := json.Unmarshal(d.settings.json, &config); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Collections)) {
-		if len(config.Collections[name].Indexes) == 0 {
-			continue
-		}
 		if err := d.awaitIndexes(ctx, name); err != nil {
 			return fmt.Errorf("the deployment is active, but the indexes of collection %s are not ready: %w", name, err)
 		}
