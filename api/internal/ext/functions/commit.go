@@ -31,7 +31,7 @@ const (
 )
 
 var (
-	queryRuntime    = runtime{cpu: time.Second, elapsed: 15 * time.Second, maxArgs: 1 << 20, maxResult: maxReadBytes, ops: []map[string]hostOp{callOps, readOps}}
+	queryRuntime    = runtime{cpu: time.Second, elapsed: 15 * time.Second, maxArgs: 1 << 20, maxResult: maxReadBytes, ops: []map[string]hostOp{callOps, readOps}, writes: writeOps}
 	mutationRuntime = runtime{cpu: time.Second, elapsed: 15 * time.Second, maxArgs: 1 << 20, maxResult: command.MaxResult, ops: []map[string]hostOp{callOps, readOps, writeOps, scheduleOps}}
 )
 

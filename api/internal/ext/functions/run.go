@@ -44,6 +44,7 @@ type runtime struct {
 	maxResult  int
 	background bool
 	ops        []map[string]hostOp
+	writes     map[string]hostOp // unavailable operations that a mutation has
 }
 
 // inputCPU returns the CPU time that is added to a limit for moving size bytes of JSON into and out
@@ -256,7 +257,11 @@ func (r *run) host(ctx context.Context, _ *sandbox.Run, op, payload string) (str
 	if isMigration(r.function) {
 		return "", sandbox.ThrowError("a migration can only read and return its entity, because it can run several times; use a mutation")
 	}
-	return "", sandbox.ThrowError(fmt.Sprintf("%.40s is not available in a %s; use an action", op, kindNames[r.function.Kind]))
+	kind := "an action"
+	if r.runtime.writes[op] != nil {
+		kind = "a mutation"
+	}
+	return "", sandbox.ThrowError(fmt.Sprintf("%.40s is not available in a %s; use %s", op, kindNames[r.function.Kind], kind))
 }
 
 // serveExactly serves an operation so that large integers keep their digits on their way through

@@ -171,7 +171,7 @@ func TestTransactions(t *testing.T) {
 			s.Fails(c[1], c[2], s.Eval("write", lost+c[0]))
 		}
 		s.Fails(resttest.FunctionFailed, "500 writes", s.Eval("write", lost+`try { for (;;) await c('things').create({}) } catch {}`))
-		s.Fails(resttest.FunctionFailed, "not available in a query", s.Eval("read", lost))
+		s.Fails(resttest.FunctionFailed, "not available in a query; use a mutation", s.Eval("read", lost))
 		s.Fails(resttest.FunctionFailed, "100 queries", s.Eval("read", `for (;;) await c('things').first()`))
 		s.Returns(`null`, s.Eval("read", `return c('things').get('lost')`))
 	})
