@@ -38,6 +38,10 @@ type Config struct {
 	// OnConfiguration, if non-nil, is called with every committed configuration of the Raft group,
 	// in log order. It must return quickly.
 	OnConfiguration func(raft.Configuration)
+	// AwaitDurable, if non-nil, blocks until the entries passed to [Machine.ApplyBatch] are durable.
+	// The machine may execute commands before that, but reveals neither outcomes nor effects. An
+	// error halts the machine.
+	AwaitDurable func() error
 	// OnOutcomes, if non-nil, is called with the outcomes of a log entry's commands as soon as they
 	// are final. The callback must return quickly. Readers see the effects slightly later, when
 	// [Machine.Applied] reaches the entry's index. Unless the callback returns true,
@@ -129,6 +133,9 @@ func Open(cfg Config) (*Machine, error) {
 	}
 	if cfg.DedupEntries == 0 {
 		cfg.DedupEntries = DefaultDedupEntries
+	}
+	if cfg.AwaitDurable == nil {
+		cfg.AwaitDurable = func() error { return nil }
 	}
 	m := &Machine{cfg: cfg, log: cfg.Log, maxApply: 8 << 20}
 	if m.log == nil {
@@ -222,6 +229,9 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		}
 		var outcomes []command.Outcome
 		if err := m.contain(func() (err error) { outcomes, err = m.run(entry); return err }); err != nil {
+			return m.halt(len(entries), err)
+		}
+		if err := m.cfg.AwaitDurable(); err != nil {
 			return m.halt(len(entries), err)
 		}
 		if m.cfg.OnOutcomes == nil || m.cfg.OnOutcomes(entry, outcomes) {

@@ -53,6 +53,9 @@ func (m *Machine) notifyObservers() {
 // applyToCopy applies a command that manages an inactive copy of an application. Such a command is
 // idempotent, and must not fill the caches with the copy's incomplete data.
 func (m *Machine) applyToCopy(cmd *command.Command) (command.Outcome, error) {
+	if err := m.cfg.AwaitDurable(); err != nil { // [Machine.Residences] includes uncommitted records.
+		return command.Outcome{}, err
+	}
 	res, err := m.tx.Finish(m.dispatch(cmd.Op))
 	return res.Outcome, err
 }

@@ -114,14 +114,14 @@ func (s *Store) GetLog(index uint64, entry *raft.Log) error {
 // StoreLog implements [raft.LogStore].
 func (s *Store) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
 
-// Overlap allows a leader to sync commands to its own disk in parallel with replicating them to
-// followers. Whenever the isLeader function returns true, StoreLogs may return before the commands
-// are durable. That function must return true only while this replica leads a group that has other
-// members.
+// Overlap allows a leader to sync commands to its own disk while it replicates and executes them.
+// Whenever the isLeader function returns true, StoreLogs may return before the commands are
+// durable. That function must return true only while this replica leads its group.
 //
 // The Raft library then counts the leader toward the quorum for entries that are not yet on the
-// leader's disk. To stay safe, the caller must call [Store.WaitDurable] before applying an entry,
-// and must not send other replicas a commit index beyond [Store.DurableIndex].
+// leader's disk. To stay safe, the caller must call [Store.WaitDurable] before it reveals an
+// entry's outcomes or effects, and must not send other replicas a commit index beyond
+// [Store.DurableIndex].
 func (s *Store) Overlap(isLeader func() bool) { s.isLeader.Store(&isLeader) }
 
 // WaitDurable blocks until all entries up to index are durable.

@@ -107,7 +107,7 @@ func TestReplayLoadsALimitedPartOfTheLog(t *testing.T) {
 		g.open(0, nil)
 		r = g.replicas[0]
 		resume := make(chan struct{})
-		r.fsm.waitDurable = func(uint64) error { <-resume; return nil }
+		r.fsm.watchSync = func(uint64) func() error { return func() error { <-resume; return nil } }
 		g.open(1, nil)
 		waittest.Until(t, "the log is committed", func() bool { return r.raft.CommitIndex() >= last })
 		if synctest.Wait(); r.raft.AppliedIndex() >= last {

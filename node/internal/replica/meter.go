@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -100,14 +101,20 @@ func (l *meteredLog) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// waitDurable waits until all log entries up to index are durable.
-func (l *meteredLog) waitDurable(index uint64) error {
+// watchSync returns a function that waits until all log entries up to index are durable. The caller
+// must call it at least once. A goroutine times the sync, so that the time does not include the
+// work that the caller does first.
+func (l *meteredLog) watchSync(index uint64) (wait func() error) {
 	if l.DurableIndex(index) == index {
-		return nil
+		return func() error { return nil }
 	}
-	err := l.WaitDurable(index)
-	l.recordSync(*l.start.Load())
-	return err
+	start, done := *l.start.Load(), make(chan error, 1)
+	go func() {
+		err := l.WaitDurable(index)
+		l.recordSync(start)
+		done <- err
+	}()
+	return sync.OnceValue(func() error { return <-done })
 }
 
 // recordSync records the latency of an append that has become durable.
@@ -117,28 +124,26 @@ func (l *meteredLog) recordSync(start time.Time) {
 	l.lastSync.Store(int64(took))
 }
 
-// meteredMachine wraps the state machine and measures how long it takes to apply entries. It
-// applies an entry only after the entry is durable on this node.
+// meteredMachine wraps the state machine and measures how long it takes to apply entries. On a
+// leader, it executes an entry while the entry is being synced.
 type meteredMachine struct {
 	*raftfsm.Machine
-	waitDurable func(index uint64) error
-	onRestore   func() error // called after a snapshot has been installed
-	applies     metrics.Timer
-	opened      time.Time
-	busy        atomic.Bool  // whether ApplyBatch is running or waiting
-	total       atomic.Int64 // time spent in completed ApplyBatch calls, in nanoseconds
-	started     atomic.Int64 // start time of the current ApplyBatch call, in nanoseconds since m.opened; 0 if idle
+	watchSync func(index uint64) (wait func() error)
+	waitSync  func() error // result of watchSync for the current batch
+	onRestore func() error // called after a snapshot has been installed
+	applies   metrics.Timer
+	opened    time.Time
+	busy      atomic.Bool  // whether ApplyBatch is running or waiting
+	total     atomic.Int64 // time spent in completed ApplyBatch calls, in nanoseconds
+	started   atomic.Int64 // start time of the current ApplyBatch call, in nanoseconds since m.opened; 0 if idle
 }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
 	m.busy.Store(true)
 	defer m.busy.Store(false)
-	if err := m.waitDurable(entries[len(entries)-1].Index); err != nil {
-		// The entries could not be made durable, so do not apply them. The log store has already
-		// halted the node.
-		return make([]any, len(entries))
-	}
+	m.waitSync = m.watchSync(entries[len(entries)-1].Index)
+	defer m.waitSync() //nolint:errcheck // A failed sync halts the node.
 	m.started.Store(max(1, int64(time.Since(m.opened))))
 	defer func() {
 		elapsed := m.elapsed()
@@ -149,14 +154,25 @@ func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
 	return m.Machine.ApplyBatch(entries)
 }
 
-// admitLarge implements [raftfsm.Config.AdmitLarge]. The state machine counts as idle while it
-// waits, so that only the partition that causes a delay can be reported as slow.
+// awaitDurable implements [raftfsm.Config.AwaitDurable].
+func (r *Replica) awaitDurable() error {
+	defer r.fsm.stopClock()()
+	return r.fsm.waitSync()
+}
+
+// admitLarge implements [raftfsm.Config.AdmitLarge].
 func (r *Replica) admitLarge() (release func()) {
-	elapsed := r.fsm.elapsed()
-	r.fsm.started.Store(0)
+	defer r.fsm.stopClock()()
 	r.cfg.LargeApplies <- struct{}{}
-	r.fsm.started.Store(max(1, int64(time.Since(r.fsm.opened)-elapsed)))
 	return func() { <-r.cfg.LargeApplies }
+}
+
+// stopClock makes the state machine count as idle until resume is called, so that a partition that
+// waits for the disk or for another partition is not reported as slow.
+func (m *meteredMachine) stopClock() (resume func()) {
+	elapsed := m.elapsed()
+	m.started.Store(0)
+	return func() { m.started.Store(max(1, int64(time.Since(m.opened)-elapsed))) }
 }
 
 // elapsed returns how long the current batch of entries has been applying, or 0 if the state

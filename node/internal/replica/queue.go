@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -73,7 +74,7 @@ type queue struct {
 	newest       atomic.Pointer[inFlightEntry]
 	// respondEarly reports whether callers may receive the outcomes of the log entry at the given
 	// index before its effects are visible to readers.
-	respondEarly func(index uint64) bool
+	respondEarly func(index uint64, outcomes []command.Outcome) bool
 	batchDelay   batchDelay
 	delayLimit   func() time.Duration // returns the maximum time that an entry may wait for more commands
 	stop         chan struct{}
@@ -85,7 +86,7 @@ type queue struct {
 	metrics      *Metrics
 }
 
-func newQueue(cfg *Config, respondEarly func(index uint64) bool, delayLimit func() time.Duration) *queue {
+func newQueue(cfg *Config, respondEarly func(index uint64, outcomes []command.Outcome) bool, delayLimit func() time.Duration) *queue {
 	return &queue{
 		delayLimit:   delayLimit,
 		respondEarly: respondEarly,
@@ -303,11 +304,14 @@ func (q *queue) onDecided(entry *raft.Log, outcomes []command.Outcome) bool {
 	if f == nil || len(entry.Data) != len(f.entry) || &entry.Data[0] != &f.entry[0] {
 		return false
 	}
-	if !q.respondEarly(entry.Index) {
+	if !q.respondEarly(entry.Index, outcomes) {
 		return true
 	}
 	q.complete(f, outcomes, nil)
 	q.releaseSlot(f)
+	if len(outcomes) == 1 {
+		runtime.Gosched() // Let the caller respond on this thread instead of waiting for another to wake.
+	}
 	return false
 }
 

@@ -350,8 +350,6 @@ func (r *Replica) awaitStandalone() error {
 	if !r.IsLeader() {
 		return fault.New(fault.NoQuorum, "partition %d has no leader yet; try again", r.cfg.Partition)
 	}
-	// Wait for any write that was acknowledged just before the other replicas left the group,
-	// because it may not be visible to readers yet.
 	r.awaitResponded()
 	return nil
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/transport"
@@ -227,7 +228,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	}
 	r.queue = newQueue(&r.cfg, r.mayRespondEarly, r.batchDelayLimit)
 	r.machine, err = raftfsm.Open(raftfsm.Config{
-		Partition: p, State: cfg.Store.State(), Halt: r.onHalt, BeforeCommand: cfg.BeforeCommand, Log: r.log, AdmitLarge: r.admitLarge,
+		Partition: p, State: cfg.Store.State(), Halt: r.onHalt, BeforeCommand: cfg.BeforeCommand, Log: r.log, AdmitLarge: r.admitLarge, AwaitDurable: r.awaitDurable,
 		OnConfiguration: r.onConfiguration, OnOutcomes: r.queue.onDecided, OnTasksChanged: cfg.Wake, OnChange: cfg.Changed, OnChecksum: r.onChecksum,
 	})
 	if cause := cfg.Store.Corrupt()[p]; err != nil && cause != "" && p != entity.System {
@@ -256,7 +257,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 		}
 	}
 	r.entries = &meteredLog{Store: r.store, large: cfg.LargeAppends, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake, beforeWrite: cfg.BeforeLogWrite}
-	r.fsm = &meteredMachine{Machine: r.machine, waitDurable: r.entries.waitDurable, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
+	r.fsm = &meteredMachine{Machine: r.machine, watchSync: r.entries.watchSync, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
 	r.snaps = r.store.Snapshots()
 
 	logger := newRaftLogger(r.log)
@@ -360,7 +361,7 @@ func (r *Replica) startRaft(bootstrap []raft.Server, logger hclog.Logger) error 
 	servers := r.Servers()
 	r.standalone.Store(len(servers) == 1 && servers[0].ID == r.id)
 	r.trans.Attach(r.raft)
-	r.store.Overlap(func() bool { return r.raft.State() == raft.Leader && !r.standalone.Load() })
+	r.store.Overlap(func() bool { return r.raft.State() == raft.Leader })
 	return nil
 }
 
@@ -377,12 +378,13 @@ func (r *Replica) Machine() *raftfsm.Machine { return r.machine }
 func (r *Replica) Raft() *raft.Raft { return r.raft }
 
 // mayRespondEarly reports whether the outcomes of a committed entry may be returned before its
-// effects are visible to readers. This is safe in a group with multiple replicas, because every
-// later read waits for a read index that includes the entry. A standalone replica serves reads
-// without a read index, so it does not respond early; doing so would only shift the wait from
-// writers to readers.
-func (r *Replica) mayRespondEarly(index uint64) bool {
-	if r.standalone.Load() {
+// effects are visible to readers. Later reads then wait for those effects: in a group, because
+// their read index includes the entry, and on a standalone replica in [Replica.awaitResponded].
+//
+// A standalone replica otherwise never delays a read, so it responds early only to a single cheap
+// command. It never does so for the registry, whose caches do not wait.
+func (r *Replica) mayRespondEarly(index uint64, outcomes []command.Outcome) bool {
+	if r.standalone.Load() && (len(outcomes) != 1 || outcomes[0].Work > work.Millisecond || r.cfg.Partition == entity.System) {
 		return false
 	}
 	r.respondedIndex.Store(index)
@@ -390,7 +392,7 @@ func (r *Replica) mayRespondEarly(index uint64) bool {
 }
 
 // awaitResponded blocks until every write that this replica has acknowledged is visible to readers.
-// It rarely blocks, and at most for the time that one write to the state database takes.
+// It blocks at most for the time that one write to the state database takes.
 func (r *Replica) awaitResponded() {
 	if respondedIndex := r.respondedIndex.Load(); r.machine.Applied() < respondedIndex {
 		_ = r.machine.WaitApplied(r.ctx, respondedIndex) // An error only means that the replica is closing.

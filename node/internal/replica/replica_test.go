@@ -482,6 +482,29 @@ func TestLeaderSyncsInParallelWithFollowers(t *testing.T) {
 	})
 }
 
+// TestStandaloneExecutesDuringSync verifies that a write is neither acknowledged nor visible before
+// it is durable, and that the wait for the disk neither blocks reads nor counts as a slow apply.
+func TestStandaloneExecutesDuringSync(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		r := g.replicas[g.leader()]
+		before := r.machine.Usage().Work
+		g.logSyncs[0].Close()
+		defer g.logSyncs[0].Open()
+		result := make(chan error, 1)
+		go func() { result <- g.create(0) }()
+		waittest.Until(t, "the executed command waits for the disk", func() bool { return r.machine.Usage().Work > before && r.ApplyElapsed() == 0 })
+		if n := g.count(0); n != 0 || len(result) > 0 {
+			t.Errorf("the entry is not durable, but %d entities are visible and %d writes are acknowledged", n, len(result))
+		}
+		g.logSyncs[0].Open()
+		if err := <-result; err != nil || g.count(0) != 1 {
+			t.Errorf("got error %v and %d entities, want none and 1", err, g.count(0))
+		}
+	})
+}
+
 // TestHeartbeatPacing verifies that an idle leader sends its next heartbeat without waiting for the
 // Raft library's timer. While a write is blocked on the disk, the leader must use the timer, so
 // that requests do not queue up for Raft's main loop.
@@ -517,14 +540,17 @@ func TestHeartbeatPacing(t *testing.T) {
 	})
 }
 
-// TestViewIncludesEarlyResponses verifies that View waits for entries that were acknowledged before
-// their effects became visible.
+// TestViewIncludesEarlyResponses verifies that a standalone replica acknowledges a write before its
+// effects are visible, and that a view then waits for them.
 func TestViewIncludesEarlyResponses(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		g := newGroup(t, 1)
-		g.leader()
-		r := g.replicas[0]
-		r.respondedIndex.Store(r.Machine().Applied() + 1)
+		r := g.replicas[g.leader()]
+		publish := make(chan struct{})
+		defer r.Machine().Observe(func(*storage.Batch) { <-publish })()
+		if err := g.create(0); err != nil {
+			t.Error(err)
+		}
 		visible := make(chan uint64, 1)
 		go func() {
 			v, err := r.View()
@@ -541,12 +567,11 @@ func TestViewIncludesEarlyResponses(t *testing.T) {
 		}()
 		select {
 		case <-visible:
-			t.Error("view is missing an acknowledged write")
+			t.Error("view did not wait for an acknowledged write")
+			visible <- 1
 		case <-time.After(20 * time.Millisecond):
 		}
-		if err := g.create(0); err != nil {
-			t.Fatal(err)
-		}
+		close(publish)
 		if n := <-visible; n != 1 {
 			t.Errorf("the view shows %d entities", n)
 		}
