@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -152,5 +153,24 @@ func TestObserversAreIndependent(t *testing.T) {
 	f.mustApply(entity.FirstApp, newItem(1, `{}`))
 	if running == 0 || stopped != 0 {
 		t.Errorf("the running observer got %d batches and the stopped one %d, want some and none", running, stopped)
+	}
+}
+
+func TestFailedSyncRevealsNothing(t *testing.T) {
+	const app = entity.FirstApp
+	for _, op := range []command.Op{newItem(1, `{}`), residenceOp(entity.ResidenceFenced, 1)} {
+		f := newFixture(t, testPartition, 0)
+		m, before, failure := f.machine, f.digest(), errors.New("sync failed")
+		m.cfg.AwaitDurable = func() error { return failure }
+		m.cfg.OnOutcomes = func(*raft.Log, []command.Outcome) bool {
+			t.Errorf("%T: OnOutcomes was called", op)
+			return true
+		}
+		if response := m.Apply(entryOf(1, command.Command{App: app, Op: op})); response != nil || !errors.Is(f.halted, failure) {
+			t.Errorf("%T: got response %v and halt error %v, want none and %v", op, response, f.halted, failure)
+		}
+		if m.Applied() != 0 || f.digest() != before || len(m.Residences()) != 0 {
+			t.Errorf("%T: applied index %d, residences %v, digest %v; want 0, none and %v", op, m.Applied(), m.Residences(), f.digest(), before)
+		}
 	}
 }
