@@ -350,8 +350,7 @@ func (r *Replica) awaitStandalone() error {
 	if !r.IsLeader() {
 		return fault.New(fault.NoQuorum, "partition %d has no leader yet; try again", r.cfg.Partition)
 	}
-	r.awaitResponded()
-	return nil
+	return r.awaitResponded()
 }
 
 // Confirm schedules a read index request and returns a [Confirmation] for its result. Concurrent

@@ -75,7 +75,7 @@ type Config struct {
 	EntryCommands   int           // maximum number of commands per log entry
 	EntryBytes      int           // maximum size of a log entry, in bytes; a larger command gets its own entry
 	ProposeTimeout  time.Duration // timeout for the command that a new leader proposes at the start of its term
-	ReadTimeout     time.Duration // maximum time that Spool waits for the replica to catch up
+	ReadTimeout     time.Duration // maximum time that a read waits for the replica to catch up
 	SlowApply       time.Duration // duration after which an unfinished state machine apply call is reported as slow
 	MarkerLogBytes  uint64        // log growth, in bytes, that triggers a new checkpoint for log truncation
 	MarkerMaxAge    time.Duration // maximum time between checkpoints for log truncation, if the log has grown
@@ -392,25 +392,39 @@ func (r *Replica) mayRespondEarly(index uint64, outcomes []command.Outcome) bool
 }
 
 // awaitResponded blocks until every write that this replica has acknowledged is visible to readers.
-// It blocks at most for the time that one write to the state database takes.
-func (r *Replica) awaitResponded() {
-	if respondedIndex := r.respondedIndex.Load(); r.machine.Applied() < respondedIndex {
-		_ = r.machine.WaitApplied(r.ctx, respondedIndex) // An error only means that the replica is closing.
+// That takes one write to the state database, which can wait for a flush, so the wait is limited.
+func (r *Replica) awaitResponded() error {
+	index := r.respondedIndex.Load()
+	if r.machine.Applied() >= index {
+		return nil
 	}
+	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.ReadTimeout)
+	defer cancel()
+	if r.machine.WaitApplied(ctx, index) == nil {
+		return nil
+	}
+	if r.closed.Load() {
+		return NotHere(r.cfg.Partition)
+	}
+	return r.timeoutError(ctx)
 }
 
 // View returns a snapshot of the replica's applied state, including every write that this replica
 // has acknowledged. The caller must close the view promptly. View returns a NotHere error if the
-// replica is closed.
+// replica is closed, and a NoQuorum error if such a write does not become visible in time.
 func (r *Replica) View() (*storage.View, error) {
-	r.awaitResponded()
+	if err := r.awaitResponded(); err != nil {
+		return nil, err
+	}
 	return r.checkOpen(r.cfg.Store.State().View(r.cfg.Partition))
 }
 
 // LongView is like [Replica.View], but is intended for scans that may take minutes. See
 // [storage.State.LongView].
 func (r *Replica) LongView() (*storage.View, error) {
-	r.awaitResponded()
+	if err := r.awaitResponded(); err != nil {
+		return nil, err
+	}
 	return r.checkOpen(r.cfg.Store.State().LongView(r.cfg.Partition))
 }
 
@@ -449,10 +463,14 @@ func LeaderUnreachable(p entity.Partition) error {
 // Stopping returns an error reporting that the node is shutting down.
 func Stopping() error { return fault.New(fault.Stopping, "node is shutting down") }
 
-// Drain waits until all queued and in-flight commands have completed. It does not reject new
-// commands; the node must already have stopped submitting them.
+// Drain waits until all queued and in-flight commands have completed and their effects are visible.
+// It does not reject new commands; the node must already have stopped submitting them.
 func (r *Replica) Drain(ctx context.Context) error {
-	if err := r.queue.drain(ctx); err != nil {
+	err := r.queue.drain(ctx)
+	if err == nil {
+		err = r.waitApplied(ctx, r.respondedIndex.Load()) // Only applied entries are archived.
+	}
+	if err != nil {
 		return fmt.Errorf("partition %d: wait for in-flight writes: %w", r.cfg.Partition, err)
 	}
 	return nil

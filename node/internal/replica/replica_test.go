@@ -541,7 +541,7 @@ func TestHeartbeatPacing(t *testing.T) {
 }
 
 // TestViewIncludesEarlyResponses verifies that a standalone replica acknowledges a write before its
-// effects are visible, and that a view then waits for them.
+// effects are visible, and that View and Drain then wait for them.
 func TestViewIncludesEarlyResponses(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		g := newGroup(t, 1)
@@ -550,6 +550,14 @@ func TestViewIncludesEarlyResponses(t *testing.T) {
 		defer r.Machine().Observe(func(*storage.Batch) { <-publish })()
 		if err := g.create(0); err != nil {
 			t.Error(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		if r.Drain(ctx) == nil {
+			t.Error("Drain did not wait for an acknowledged write")
+		}
+		if err := r.Await(t.Context(), time.Now()); !fault.Is(err, fault.NoQuorum) {
+			t.Errorf("a read during a stalled commit returned %v, want NoQuorum", err)
 		}
 		visible := make(chan uint64, 1)
 		go func() {
