@@ -21,25 +21,33 @@ const indexPollInterval = 200 * time.Millisecond
 // background after the activation, unless a rule needs them.
 func (d *deployment) awaitIndexes(ctx context.Context, collection string) error {
 	path := fmt.Sprintf("/%s/%s/%s", url.PathEscape(d.Org), url.PathEscape(d.App), url.PathEscape(collection))
-	for waited := false; ; waited = true {
+	for waited, responded := false, time.Now(); ; {
 		var job struct{ Status string }
-		if err := d.Do(ctx, http.MethodGet, path+"/_reindex", client.WholeBody{Value: &job}); err != nil {
+		err := d.Do(ctx, http.MethodGet, path+"/_reindex", client.WholeBody{Value: &job})
+		if isTransient(err) && time.Since(responded) < maxBuildOutage && waitFor(ctx, indexPollInterval) {
+			continue
+		}
+		if err != nil {
 			return err
 		}
+		responded = time.Now()
 		if job.Status == "FAILED" {
 			// An earlier failure must not fail every deployment, unless a composite index is incomplete.
 			type index struct{ State string }
 			var settings struct{ Indexes []index }
-			err := d.Do(ctx, http.MethodGet, path+"/_settings", &settings)
-			if err != nil || !waited && !slices.Contains(settings.Indexes, index{stateBuilding}) {
+			if err := d.Do(ctx, http.MethodGet, path+"/_settings", &settings); err != nil {
 				return err
 			}
-			return errors.New("the reindex has failed; see the tasks of the application")
+			if waited || slices.Contains(settings.Indexes, index{stateBuilding}) {
+				return errors.New("the reindex has failed; see the tasks of the application")
+			}
+			fmt.Fprintf(d.cmd.ErrOrStderr(), "Warning: the last reindex of collection %s failed; see the tasks of the application\n", client.EscapeLine(collection))
 		}
 		if job.Status != "STARTED" && job.Status != "INPROGRESS" {
 			return nil
 		}
 		if !waited {
+			waited = true
 			fmt.Fprintf(d.cmd.ErrOrStderr(), "Waiting for collection %s to be indexed\n", client.EscapeLine(collection))
 		}
 		if !waitFor(ctx, indexPollInterval) {
