@@ -72,9 +72,9 @@ type queue struct {
 	scheduler    *scheduler
 	inFlight     chan struct{}
 	newest       atomic.Pointer[inFlightEntry]
-	// respondEarly reports whether callers may receive the outcomes of the log entry at the given
-	// index before its effects are visible to readers.
-	respondEarly func(index uint64, outcomes []command.Outcome) bool
+	// respondEarly reports whether callers may receive the outcomes of a log entry before its
+	// effects are visible to readers.
+	respondEarly func(*raft.Log, []command.Outcome) bool
 	batchDelay   batchDelay
 	delayLimit   func() time.Duration // returns the maximum time that an entry may wait for more commands
 	stop         chan struct{}
@@ -86,7 +86,7 @@ type queue struct {
 	metrics      *Metrics
 }
 
-func newQueue(cfg *Config, respondEarly func(index uint64, outcomes []command.Outcome) bool, delayLimit func() time.Duration) *queue {
+func newQueue(cfg *Config, respondEarly func(*raft.Log, []command.Outcome) bool, delayLimit func() time.Duration) *queue {
 	return &queue{
 		delayLimit:   delayLimit,
 		respondEarly: respondEarly,
@@ -304,7 +304,7 @@ func (q *queue) onDecided(entry *raft.Log, outcomes []command.Outcome) bool {
 	if f == nil || len(entry.Data) != len(f.entry) || &entry.Data[0] != &f.entry[0] {
 		return false
 	}
-	if !q.respondEarly(entry.Index, outcomes) {
+	if !q.respondEarly(entry, outcomes) {
 		return true
 	}
 	q.complete(f, outcomes, nil)

@@ -87,7 +87,7 @@ func testQueue(r applier, change func(*Config)) *queue {
 	if change != nil {
 		change(&cfg)
 	}
-	q := newQueue(&cfg, func(uint64, []command.Outcome) bool { return true }, func() time.Duration { return maxBatchDelay })
+	q := newQueue(&cfg, func(*raft.Log, []command.Outcome) bool { return true }, func() time.Duration { return maxBatchDelay })
 	q.start(r)
 	return q
 }
@@ -245,7 +245,7 @@ func TestEarlyResponses(t *testing.T) {
 			r := &fakeRaft{gate: make(chan struct{})}
 			q := testQueue(r, nil)
 			defer q.close()
-			q.respondEarly = func(index uint64, _ []command.Outcome) bool { return early && index == 7 }
+			q.respondEarly = func(e *raft.Log, _ []command.Outcome) bool { return early && e.Index == 7 }
 			var wg sync.WaitGroup
 			var responded atomic.Int32
 			propose := func() {

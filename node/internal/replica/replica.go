@@ -382,12 +382,14 @@ func (r *Replica) Raft() *raft.Raft { return r.raft }
 // their read index includes the entry, and on a standalone replica in [Replica.awaitResponded].
 //
 // A standalone replica otherwise never delays a read, so it responds early only to a single cheap
-// command. It never does so for the registry, whose caches do not wait.
-func (r *Replica) mayRespondEarly(index uint64, outcomes []command.Outcome) bool {
-	if r.standalone.Load() && (len(outcomes) != 1 || outcomes[0].Work > work.Millisecond || r.cfg.Partition == entity.System) {
+// command, and not to a large one, whose commit can wait for a flush. It never does so for the
+// registry, whose caches do not wait.
+func (r *Replica) mayRespondEarly(entry *raft.Log, outcomes []command.Outcome) bool {
+	isCheap := len(outcomes) == 1 && outcomes[0].Work <= work.Millisecond && len(entry.Data) <= 16<<10
+	if r.standalone.Load() && (!isCheap || r.cfg.Partition == entity.System) {
 		return false
 	}
-	r.respondedIndex.Store(index)
+	r.respondedIndex.Store(entry.Index)
 	return true
 }
 
