@@ -41,7 +41,7 @@ func (d *deployment) awaitIndexes(ctx context.Context, collection string) error 
 			if waited || slices.Contains(settings.Indexes, index{stateBuilding}) {
 				return errors.New("the reindex has failed; see the tasks of the application")
 			}
-			fmt.Fprintf(d.cmd.ErrOrStderr(), "Warning: the last reindex of collection %s failed; see the tasks of the application\n", client.EscapeLine(collection))
+			fmt.Fprintf(d.cmd.ErrOrStderr(), "warning: the last reindex of collection %s failed; see the tasks of the application\n", client.EscapeLine(collection))
 		}
 		if job.Status != "STARTED" && job.Status != "INPROGRESS" {
 			return nil
