@@ -101,22 +101,6 @@ func (l *meteredLog) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// watchSync returns a function that waits until all log entries up to index are durable. The caller
-// must call it at least once. A goroutine times the sync, so that the time does not include the
-// work that the caller does first.
-func (l *meteredLog) watchSync(index uint64) (wait func() error) {
-	if l.DurableIndex(index) == index {
-		return func() error { return nil }
-	}
-	start, done := *l.start.Load(), make(chan error, 1)
-	go func() {
-		err := l.WaitDurable(index)
-		l.recordSync(start)
-		done <- err
-	}()
-	return sync.OnceValue(func() error { return <-done })
-}
-
 // recordSync records the latency of an append that has become durable.
 func (l *meteredLog) recordSync(start time.Time) {
 	took := time.Since(start)
@@ -124,8 +108,8 @@ func (l *meteredLog) recordSync(start time.Time) {
 	l.lastSync.Store(int64(took))
 }
 
-// meteredMachine wraps the state machine and measures how long it takes to apply entries. On a
-// leader, it executes an entry while the entry is being synced.
+// meteredMachine wraps the state machine and measures how long it takes to apply entries. It
+// reveals an entry's effects only after the entry is durable on this node.
 type meteredMachine struct {
 	*raftfsm.Machine
 	watchSync func(index uint64) (wait func() error)
@@ -152,6 +136,30 @@ func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
 		m.started.Store(0)
 	}()
 	return m.Machine.ApplyBatch(entries)
+}
+
+// watchSync returns a function that waits until all log entries up to index are durable. The caller
+// must call it at least once.
+//
+// A standalone replica executes the entries during the sync, so a goroutine times the sync. In a
+// group, watchSync itself waits, because the sync has usually ended when a follower responds.
+func (r *Replica) watchSync(index uint64) (wait func() error) {
+	l := r.entries
+	if l.DurableIndex(index) == index {
+		return func() error { return nil }
+	}
+	start, done := *l.start.Load(), make(chan error, 1)
+	watch := func() {
+		err := l.WaitDurable(index)
+		l.recordSync(start)
+		done <- err
+	}
+	if r.standalone.Load() {
+		go watch()
+	} else {
+		watch()
+	}
+	return sync.OnceValue(func() error { return <-done })
 }
 
 // awaitDurable implements [raftfsm.Config.AwaitDurable].

@@ -257,7 +257,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 		}
 	}
 	r.entries = &meteredLog{Store: r.store, large: cfg.LargeAppends, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake, beforeWrite: cfg.BeforeLogWrite}
-	r.fsm = &meteredMachine{Machine: r.machine, watchSync: r.entries.watchSync, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
+	r.fsm = &meteredMachine{Machine: r.machine, watchSync: r.watchSync, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
 	r.snaps = r.store.Snapshots()
 
 	logger := newRaftLogger(r.log)
