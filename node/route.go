@@ -166,6 +166,11 @@ func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt i
 		if fault.Is(err, fault.Stopping) && !n.stopping.Load() { // The replica is being removed from this node.
 			err = retryableError{err}
 		}
+		// Only a client gains from an early response. Background work, such as the copy of a move,
+		// must not run ahead of the state. The write has succeeded even if the wait fails.
+		if err == nil && r.Standalone() && n.requestOf(ctx) == (noRequest{}) {
+			_ = r.Await(ctx, time.Now())
+		}
 		return out, r.Leader().Changed(), err
 	}
 	to, changed, err := n.leaderOf(p, r, attempt)

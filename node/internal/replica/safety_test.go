@@ -39,14 +39,14 @@ func demote(t *testing.T, r *Replica, term uint64) {
 	})
 }
 
-// TestOnlyLeaderWithFollowersDefersLogSync verifies that only a leader with followers may continue
-// before its log write is synced (decision 0052). A follower must always sync first, because the
-// leader counts its response as a durable copy of the entry. TestLeaderSyncsInParallelWithFollowers
-// covers the case in which the sync is deferred.
+// TestOnlyLeaderDefersLogSync verifies that only a leader may continue before its log write is
+// synced (decision 0052). A follower must always sync first, because the leader counts its response
+// as a durable copy of the entry. TestLeaderSyncsInParallelWithFollowers and
+// TestStandaloneExecutesDuringSync cover the cases in which the sync is deferred.
 //
 // The result does not depend on the speed of the disk, because OnDisk reports a deferred write as
 // durable only after a caller has waited for it.
-func TestOnlyLeaderWithFollowersDefersLogSync(t *testing.T) {
+func TestOnlyLeaderDefersLogSync(t *testing.T) {
 	t.Parallel()
 	checkDurable := func(t *testing.T, g *group, index uint64) {
 		t.Helper()
@@ -108,10 +108,14 @@ func TestOnlyLeaderWithFollowersDefersLogSync(t *testing.T) {
 		})
 	})
 
-	t.Run("leader without followers", func(t *testing.T) {
+	t.Run("acknowledged write without followers", func(t *testing.T) {
 		simtest.Run(t, func(t *testing.T) {
 			g := newGroup(t, 1)
-			checkDurable(t, g, storeCommand(t, g.replicas[g.leader()]))
+			r := g.replicas[g.leader()]
+			if err := g.create(0); err != nil {
+				t.Fatal(err)
+			}
+			checkDurable(t, g, r.raft.LastIndex())
 		})
 	})
 }
