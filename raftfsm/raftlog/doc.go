@@ -3,9 +3,11 @@
 //
 // # Guarantees
 //
-// Data is durable when a call returns, except for the commands that a leader appends, which it syncs
-// in the background; see [Store.Overlap]. Writes that the Raft library needs to be atomic are committed
-// together: the term and candidate of a vote, and the first term and first entry of a bootstrap.
+// Data is durable when a call returns, except for the commands that a leader appends, which it
+// syncs in the background; see [Store.Overlap]. Writes that the Raft library needs to be atomic are
+// committed together: the term and candidate of a vote, and the first term and first entry of a
+// bootstrap.
+//
 // The log may have gaps and does not implement raft.MonotonicLogStore, because a monotonic store
 // would discard entries after a received snapshot that the library still needs.
 //

@@ -32,7 +32,7 @@ func (d *deployment) awaitIndexes(ctx context.Context, collection string) error 
 		}
 		responded = time.Now()
 		if job.Status == "FAILED" {
-			// An earlier failure must not fail every deployment, unless a composite index is incomplete.
+			// An earlier failure is an error only while a composite index is incomplete.
 			type index struct{ State string }
 			var settings struct{ Indexes []index }
 			if err := d.Do(ctx, http.MethodGet, path+"/_settings", &settings); err != nil {
