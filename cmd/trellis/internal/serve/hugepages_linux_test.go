@@ -8,12 +8,12 @@ import (
 )
 
 func TestAdviseHugePagesDoesNotTouchTheHeap(t *testing.T) {
-	peakBytes := func() int64 {
+	peakBytes := func() int {
 		var usage unix.Rusage
 		if err := unix.Getrusage(unix.RUSAGE_SELF, &usage); err != nil {
 			t.Fatal(err)
 		}
-		return int64(usage.Maxrss) << 10
+		return int(usage.Maxrss) << 10
 	}
 	runtime.KeepAlive(make([]byte, 32<<20))
 	runtime.GC() // The heap now ends with used pages that are free.
