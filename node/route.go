@@ -168,7 +168,7 @@ func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt i
 		}
 		// Only a client gains from an early response. Background work, such as the copy of a move,
 		// must not run ahead of the state. The write has succeeded even if the wait fails.
-		if err == nil && r.Standalone() && n.requestOf(ctx) == (noRequest{}) {
+		if err == nil && r.Standalone() && command.OriginOf(data).Source == 0 {
 			_ = r.Await(ctx, time.Now())
 		}
 		return out, r.Leader().Changed(), err
