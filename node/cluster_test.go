@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
@@ -331,6 +332,36 @@ func TestWriteToABusyLeaderTimesOut(t *testing.T) {
 			t.Error("no write timed out")
 		}
 	})
+}
+
+// TestSingleNodeRespondsEarlyOnlyToClients verifies that a client's write returns before it is
+// visible, and that a write of the server itself does not.
+func TestSingleNodeRespondsEarlyOnlyToClients(t *testing.T) {
+	t.Parallel()
+	for name, source := range map[string]uint32{"client": 1, "server": 0} {
+		t.Run(name, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
+				c, app := startWithApp(t, 1, func(_ int, cfg *node.Config) {
+					cfg.SourceOf = func(context.Context) uint32 { return source }
+				})
+				publish := make(chan struct{})
+				defer c.nodes[0].Machine(1).Observe(func(*storage.Batch) { <-publish })()
+				result := make(chan error, 1)
+				go func() {
+					_, err := c.nodes[0].Propose(t.Context(), app, create("item"))
+					result <- err
+				}()
+				waittest.Pass(100 * time.Millisecond)
+				if early, want := len(result) > 0, source != 0; early != want {
+					t.Errorf("responded before the write was visible: got %t, want %t", early, want)
+				}
+				close(publish)
+				if err := <-result; err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
 }
 
 // TestQuorumLossAndRecovery verifies that a node without a quorum serves only stale reads, and that

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/internal/metrics/metricstest"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -17,6 +18,9 @@ import (
 
 // Raft returns the Raft instance of this node's replica of partition p.
 func (n *Node) Raft(p entity.Partition) *raft.Raft { return n.hosted(p).Raft() }
+
+// Machine returns the state machine of this node's replica of partition p.
+func (n *Node) Machine(p entity.Partition) *raftfsm.Machine { return n.hosted(p).Machine() }
 
 // Reconcile applies one change to bring the Raft configuration of partition p closer to the
 // placement table. This node must be the partition's leader.
