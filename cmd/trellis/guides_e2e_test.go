@@ -119,6 +119,15 @@ func TestGuideExamples(t *testing.T) {
 	}
 }
 
+// TestReadmeProgram runs the README's SDK example in a new project, until it prints its first list.
+func TestReadmeProgram(t *testing.T) {
+	t.Parallel()
+	p := newGuideProject(t, setupGuide)
+	steps := slices.DeleteFunc(p.steps(t, "README.md"), func(s step) bool { return !strings.Contains(s.command, "notes.mjs") })
+	run := step{command: "exec 3< <(exec node notes.mjs); head -n 1 <&3; kill $!", want: "[ 'Buy milk' ]"}
+	runStepsAt(t, append(steps, run), p.url, p.dir, p.env...)
+}
+
 // TestGuidesAreIndependent verifies that no guide depends on the results of another guide.
 func TestGuidesAreIndependent(t *testing.T) {
 	t.Parallel()
@@ -190,7 +199,7 @@ func newGuideProject(t *testing.T, page string) *guideProject {
 	p := &guideProject{url: url, dir: dir, env: append(readerEnvironment(t),
 		"TRELLIS_URL="+url, "SUPERUSER_PASSWORD="+strings.TrimSpace(string(password)))}
 	steps := []step{{command: "CODE=" + link.FindStringSubmatch(server.out.String())[1] + "\n" + setupLinkScript}}
-	runStepsAt(t, append(steps, parseSteps(t, "README.md", "Quickstart")...), url, dir, p.env...)
+	runStepsAt(t, append(steps, parseSteps(t, "README.md", "Usergrid clients")...), url, dir, p.env...)
 	if err := server.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}

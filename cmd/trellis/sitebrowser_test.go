@@ -387,7 +387,7 @@ func (tab *todoTab) addTask(text string, pictureWidth int) {
 // TestNewProjectInBrowser uses the page that "trellis init" creates, as two users.
 func TestNewProjectInBrowser(t *testing.T) {
 	url := startServer(t, t.TempDir(), "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*")
-	runSteps(t, parseSteps(t, "README.md", "Quickstart"), url, ".")
+	runSteps(t, parseSteps(t, "README.md", "Usergrid clients"), url, ".")
 	tab := &todoTab{t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP * 127.0.0.1"), chromedp.Flag("no-proxy-server", true))}
 	enterProject(t, "")
 	t.Setenv("TRELLIS_URL", url)
