@@ -184,7 +184,7 @@ func TestDocumentationSite(t *testing.T) {
 			{"/docs/", 200, "text/html", strict, "<summary>Tutorials</summary>"},
 			{"/docs/guides/crud", 200, "text/html", strict, `href="/docs/guides/crud" aria-current="page"`},
 			{"/docs/guides/crud.md", 200, "text/markdown", "sandbox", "[guide project](setup.md)"},
-			{"/docs/decisions.md", 200, "text/markdown", "sandbox", "](0001-"},
+			{"/docs/design.md", 200, "text/markdown", "sandbox", "](storage.md)"},
 			{"/docs/repository/CONTRIBUTING.md", 200, "text/markdown", "sandbox", "contributing_test.go` in the source repository"},
 			{"/llms.txt", 200, "text/plain", "", "# Trellis\n\n> Trellis is a backend"},
 			{"/llms.txt", 200, "text/plain", "", "\n## Data\n\n- [Create, read, update and delete data](" + c.server + "/docs/guides/crud.md): This guide shows the basic CRUD operations on JSON documents.\n"},

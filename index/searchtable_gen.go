@@ -2,7 +2,8 @@
 
 // This program writes searchtable.txt. Its argument is the directory /usr/share/unicode of the
 // Debian packages unicode-data 15.0.0 and unicode-cldr-core 41. The table is part of the on-disk
-// format, so any change requires a new format and a rebuild of all indexes (decision 0153).
+// format, so any change requires a new format and a rebuild of all indexes
+// (docs/design/indexes.md#search-terms).
 package main
 
 import (

@@ -18,8 +18,8 @@ import (
 
 // A node that starts from an old copy of its disk has forgotten votes and acknowledged entries, so
 // a majority that includes it can lose writes. Nodes therefore remember each other's
-// [storage.Generation], and compare them before a connection carries any message. See decision
-// 0132.
+// [storage.Generation], and compare them before a connection carries any message. See
+// docs/design/repair.md#rolled-back-disks.
 
 // generationInterval is the interval at which a node that has peers advances its generation.
 const generationInterval = time.Second

@@ -16,7 +16,8 @@ import (
 )
 
 // shareAssembly forms a cluster from the shares of a restore. The node with share 1 collects the
-// join requests of the others, and opens no replica until it has all. See docs/decisions/0137.
+// join requests of the others, and opens no replica until it has all. See
+// docs/design/backups.md#shares.
 type shareAssembly struct {
 	local *recovery.ShareRecord // nil unless the node was started from a share that has no cluster yet
 	mu    struct {

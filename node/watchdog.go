@@ -22,7 +22,8 @@ const (
 
 // watchDisk halts the node if its disk hangs for [Config.StallLimit], so that other nodes take
 // over. Raft cannot detect this, because heartbeats do not use the disk. If none of the node's
-// partitions has another replica, watchDisk only reports the problem. See decision 0074.
+// partitions has another replica, watchDisk only reports the problem. See
+// docs/design/storage.md#hung-disks.
 func (n *Node) watchDisk(ctx context.Context) {
 	tick := time.NewTicker(watchdogInterval)
 	defer tick.Stop()

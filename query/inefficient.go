@@ -16,7 +16,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// This file keeps the shapes of the queries that examine many keys per result; see decision 0141.
+// This file keeps the shapes of the queries that examine many keys per result; see
+// docs/design/queries.md#index-advice.
 
 const (
 	// A query is inefficient if it examines more than freeKeys, plus keysPerResult for each result.

@@ -11,7 +11,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file avoids evaluating the matches of a search that cannot be on the page (decision 0140).
+// This file avoids evaluating the matches of a search that cannot be on the page
+// (docs/design/queries.md#ranked-search).
 //
 // Relevance ranks form tiers: tier 2k holds the entities that have all words in properties 0 to k,
 // and tier 2k+1 holds those in which a word matches only loosely. Every decision in this file

@@ -13,8 +13,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file finds the candidates of a query with subqueries (decision 0146). Probes confirm each
-// candidate.
+// This file finds the candidates of a query with subqueries (docs/design/queries.md#subqueries).
+// Probes confirm each candidate.
 
 // maxInnerReads is the number of readable inner entities after which a search stops listing the
 // values of a subquery. A large entity counts several times.

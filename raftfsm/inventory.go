@@ -48,7 +48,8 @@ func (c Copy) recency() uint64 {
 }
 
 // Inventory lists the applications in partitions that were captured at different times, so that a
-// route may name an incomplete copy. The zero value is empty. See docs/decisions/0137.
+// route may name an incomplete copy. The zero value is empty. See
+// docs/design/backups.md#restoring-a-cluster.
 type Inventory struct {
 	partitions  []entity.Partition
 	copies      map[entity.AppID][]Copy

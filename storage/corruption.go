@@ -101,7 +101,7 @@ func (s *Store) stateError(p entity.Partition, err error) error {
 }
 
 // containment is a file system wrapper and event listener that attributes corruption in the state
-// DB to partitions, instead of halting the store. See decision 0133.
+// DB to partitions, instead of halting the store. See docs/design/repair.md#verification.
 type containment struct {
 	vfs.FS
 	store     *Store

@@ -11,8 +11,8 @@ import (
 )
 
 // A gap is a key range that contains only deleted keys. Pebble steps over each of them until they
-// are compacted, so the views of a partition share a cache of gaps and seek past them. See decision
-// 0143.
+// are compacted, so the views of a partition share a cache of gaps and seek past them. See
+// docs/design/storage.md#deleted-keys.
 
 const (
 	minCachedGap = 128     // number of steps in one move from which a gap is cached

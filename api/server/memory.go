@@ -22,7 +22,7 @@ const maxBudget = 256 << 30
 const minBlockCache = 8 << 20
 
 // MemoryBudget is the amount of memory from which a node derives the sizes of its caches and pools.
-// See decision 0109.
+// See docs/design/storage.md#tuning.
 type MemoryBudget struct {
 	Bytes int64
 	// Explicit is true if Bytes is the Go runtime's memory limit, which GOMEMLIMIT sets.

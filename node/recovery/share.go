@@ -17,7 +17,7 @@ import (
 const shareFile = "share.json"
 
 // Share selects the partitions that one of several machines restores. Share 1 also has the system
-// partition. See docs/decisions/0137.
+// partition. See docs/design/backups.md#shares.
 type Share struct {
 	Number uint32 `json:"number"` // between 1 and Count
 	Count  uint32 `json:"count"`

@@ -62,9 +62,9 @@ func Open(s *storage.Store, p entity.Partition) (*Store, error) {
 //
 // Trellis 0.1.0 could leave such a gap, because it kept the old log when it installed a snapshot
 // whose index was beyond the end of that log. The old entries may never have been committed, so a
-// leader must not send them (see decision 0073 in docs/decisions). The state already includes every
-// committed entry up to the marker, so no data is lost. The deletion is not synced to disk, because
-// the next start repeats it if necessary.
+// leader must not send them (see docs/design/replication.md#snapshots). The state already includes
+// every committed entry up to the marker, so no data is lost. The deletion is not synced to disk,
+// because the next start repeats it if necessary.
 func (s *Store) DiscardEntriesBeforeGap() error {
 	marker, _, err := s.log.Marker(s.partition)
 	first := s.log.First(s.partition)

@@ -1,4 +1,4 @@
-// Offline support, published as @trellisdb/client/offline. See decision 0154.
+// Offline support, published as @trellisdb/client/offline. See docs/design/clients.md.
 import type { Read } from './collection.js'
 import { SignedOutError } from './index.js'
 import type {

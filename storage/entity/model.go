@@ -135,8 +135,9 @@ type Constraint struct {
 	// NameKey marks the key on "owner" and "name" that resolves names in paths. Unlike other keys,
 	// it also covers entities without an owner.
 	NameKey bool
-	// AllScripts marks a search index that has the current words (decision 0153). Release 0.2 created
-	// indexes without the mark, which only release 0.3 can rebuild.
+	// AllScripts marks a search index that has the current words
+	// (docs/design/indexes.md#search-terms). Release 0.2 created indexes without the mark, which
+	// only release 0.3 can rebuild.
 	AllScripts bool
 	NeededBy   []string // collections whose rules probe a lookup
 }

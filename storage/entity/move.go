@@ -14,7 +14,8 @@ const (
 )
 
 // Residence describes a partition's copy of an application that has been part of a move. The zero
-// value describes an application that has never moved. See docs/decisions/0135.
+// value describes an application that has never moved. See
+// docs/design/cluster.md#moving-an-application.
 type Residence struct {
 	State     ResidenceState
 	Attempt   uint32 // latest attempt that has changed the record

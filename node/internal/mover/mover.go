@@ -1,6 +1,6 @@
 // Package mover moves applications between partitions while they serve requests. The leader of a
 // move's source partition carries it out, and the leader of every partition removes the fences and
-// copies that no running attempt needs. See docs/decisions/0135.
+// copies that no running attempt needs. See docs/design/cluster.md#moving-an-application.
 package mover
 
 import (

@@ -2,7 +2,7 @@
 // receives the request surveys all replicas, stops them and chooses the one to keep (plan.go). For
 // an application partition, it then writes a placement that requests the repair, and the chosen
 // node carries it out (survivor.go). The system partition cannot record its own repair, so
-// system.go uses direct calls instead. See docs/decisions/0134.
+// system.go uses direct calls instead. See docs/design/repair.md#repairing-a-partition.
 package repairer
 
 import (

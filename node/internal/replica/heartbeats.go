@@ -40,11 +40,12 @@ func (r *Replica) sendHeartbeat(to raft.ServerID, term uint64) (uint64, bool, er
 // paceHeartbeats makes Raft issue the next heartbeats as soon as a heartbeat response arrives. The
 // heartbeats are then queued and sent with the node's next heartbeat batch. Otherwise, Raft would
 // use a timer for each heartbeat, and those timers would wake the process at random times and
-// account for most of an idle node's CPU usage. See decision 0068.
+// account for most of an idle node's CPU usage. See docs/design/replication.md#heartbeats.
 //
 // VerifyLeader is the Raft library's only way to trigger a heartbeat. Its result is ignored because
-// it does not prove leadership (decision 0010). VerifyLeader is not called while writes are in
-// flight, because the calls would accumulate while Raft's main loop waits for the disk.
+// it does not prove leadership (docs/design/replication.md#linearizable-reads). VerifyLeader is not
+// called while writes are in flight, because the calls would accumulate while Raft's main loop
+// waits for the disk.
 func (r *Replica) paceHeartbeats() {
 	for {
 		select {

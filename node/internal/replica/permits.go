@@ -13,9 +13,9 @@ import (
 const permitLease = 5 * time.Second
 
 // Permits limits the number of partitions in which a node has proposed commands of one organization
-// with their whole budget (decision 0130). A state machine that waits for [Config.LargeApplies]
-// applies nothing else, so an organization must not make all of them wait. Permits is safe for
-// concurrent use.
+// with their whole budget (docs/design/resources.md#scheduling). A state machine that waits for
+// [Config.LargeApplies] applies nothing else, so an organization must not make all of them wait.
+// Permits is safe for concurrent use.
 type Permits struct {
 	limit int
 

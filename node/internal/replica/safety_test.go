@@ -40,9 +40,9 @@ func demote(t *testing.T, r *Replica, term uint64) {
 }
 
 // TestOnlyLeaderDefersLogSync verifies that only a leader may continue before its log write is
-// synced (decision 0052). A follower must always sync first, because the leader counts its response
-// as a durable copy of the entry. TestLeaderSyncsInParallelWithFollowers and
-// TestStandaloneExecutesDuringSync cover the cases in which the sync is deferred.
+// synced (docs/design/replication.md#parallel-sync). A follower must always sync first, because the
+// leader counts its response as a durable copy of the entry. TestLeaderSyncsInParallelWithFollowers
+// and TestStandaloneExecutesDuringSync cover the cases in which the sync is deferred.
 //
 // The result does not depend on the speed of the disk, because OnDisk reports a deferred write as
 // durable only after a caller has waited for it.
@@ -138,8 +138,8 @@ func (f fixedTerms) Progress(_ entity.Partition, of entity.Replica, respond func
 }
 
 // TestReadIsConfirmedOnlyByVotersInLeaderTerm verifies that confirmTerm counts only voters that are
-// in the leader's term (decision 0010). A voter in a later term may have elected a new leader,
-// which may have acknowledged writes.
+// in the leader's term (docs/design/replication.md#linearizable-reads). A voter in a later term may
+// have elected a new leader, which may have acknowledged writes.
 func TestReadIsConfirmedOnlyByVotersInLeaderTerm(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		const term = 7
@@ -184,9 +184,10 @@ func TestReadIsConfirmedOnlyByVotersInLeaderTerm(t *testing.T) {
 	})
 }
 
-// TestLeaderChecksOwnTermAfterConfirmation checks confirmedIndex (decision 0037). The leader counts
-// itself in the quorum that confirms a read, so it must still be the leader of the same term after
-// the other voters have responded.
+// TestLeaderChecksOwnTermAfterConfirmation checks confirmedIndex
+// (docs/design/replication.md#linearizable-reads). The leader counts itself in the quorum that
+// confirms a read, so it must still be the leader of the same term after the other voters have
+// responded.
 func TestLeaderChecksOwnTermAfterConfirmation(t *testing.T) {
 	tests := []struct {
 		name   string

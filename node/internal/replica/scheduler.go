@@ -44,8 +44,9 @@ const (
 )
 
 // scheduler chooses the commands for a partition's next log entry by hierarchical start-time fair
-// queuing (Goyal, Vin and Cheng, 1996; decision 0069). A flow is charged after its command has been
-// applied, because only then is the work known. Two rules hold commands back:
+// queuing (Goyal, Vin and Cheng, 1996; docs/design/resources.md#scheduling). A flow is charged
+// after its command has been applied, because only then is the work known. Two rules hold commands
+// back:
 //
 //   - A flow that competes with others pauses after an expensive command; see [scheduler.pause].
 //   - A large command needs one of its organization's [Permits].

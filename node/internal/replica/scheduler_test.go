@@ -125,7 +125,7 @@ func (f flood) run(ctx context.Context, queues []*queue) int64 {
 }
 
 // TestFloodsOnlySlowOtherClients checks that writes and follower reads stay within their timeouts.
-// All times are simulated. With -v, it prints the measurements of decision 0069.
+// All times are simulated. With -v, it prints the measurements.
 func TestFloodsOnlySlowOtherClients(t *testing.T) {
 	const limit = 4 * time.Second
 	large, mixed := []work.Units{fullWork}, []work.Units{smallWork, 8 * work.Millisecond, fullWork}

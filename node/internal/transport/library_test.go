@@ -16,19 +16,19 @@ import (
 const reviewedVersion = "v1.8.0"
 
 const reviewChecklist = `Trellis depends on undocumented behavior of hashicorp/raft. Read the library's changes and
-review these records in docs/decisions before you update this test:
+check these assumptions of docs/design/replication.md before you update this test:
 
-  0003  snapshots are markers; a received snapshot is not restored again after a crash
-  0008  the heartbeat fast path, and the backoff after a failed append
-  0010  an injected empty append advances a follower's commit index (also 0037)
-  0024  votes do not depend on the voter's configuration
-  0052  a new term is stored before any response; a leader stores only its own entries
-  0059  the state machine receives the same byte slice that was passed to Apply
-  0060  the transport encodes each message field by hand (messages.go)
-  0065  the transport adds entries to a pipelined append
-  0068  VerifyLeader triggers heartbeats
-  0073  which log entries are kept, compared and sent after a snapshot
-  0138  the library does not wait for the response to a pipelined empty append
+  - snapshots are markers; a received snapshot is not restored again after a crash
+  - the heartbeat fast path, and the backoff after a failed append
+  - an injected empty append advances a follower's commit index
+  - votes do not depend on the voter's configuration
+  - a new term is stored before any response; a leader stores only its own entries
+  - the state machine receives the same byte slice that was passed to Apply
+  - the transport encodes each message field by hand (messages.go)
+  - the transport adds entries to a pipelined append
+  - VerifyLeader triggers heartbeats
+  - which log entries are kept, compared and sent after a snapshot
+  - the library does not wait for the response to a pipelined empty append
 
 Also review the package comments of node/internal/transport and raftfsm/raftlog, and the functions
 failWhenClosed and markNow in node/internal/replica.`

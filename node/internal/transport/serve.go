@@ -135,7 +135,8 @@ type position struct{ index, term uint64 }
 // Raft skips the log consistency check.
 //
 // If the follower's old log ended exactly at the snapshot's index, that check would wrongly reject
-// m, because hashicorp/raft still caches the term of the old log's last entry. See decision 0073.
+// m, because hashicorp/raft still caches the term of the old log's last entry. See
+// docs/design/replication.md#snapshots.
 func (t *Transport) afterSnapshot(m *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	last, s := t.installed.Load(), t.raftState.Load()
 	if last == nil || *last != (position{m.PrevLogEntry, m.PrevLogTerm}) || s == nil || (*s).LastIndex() != last.index {

@@ -2,8 +2,8 @@
 //
 // For each combination of dimensions (user, group and category), a counter has a series of sums by
 // minute, hour, day and so on, plus an all-time total. The storage keys of these sums identify the
-// counter by a numeric ID. Incrementing the counter "a.b" also increments "a". The decision records
-// in docs/decisions describe how sums and resets are combined.
+// counter by a numeric ID. Incrementing the counter "a.b" also increments "a". The design of sums
+// and resets is described in docs/design/data.md#counters.
 //
 // The outcome of a command depends only on the state and the command; in-memory data is only a
 // cache. Invalid commands are rejected with a [command.Rejection], and any other error indicates a

@@ -446,7 +446,7 @@ func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error 
 }
 
 // buildBothVersions builds the index entries of d, and those of old in tx.before. If possible, both
-// sets lack the entries of unchanged properties (decision 0140).
+// sets lack the entries of unchanged properties (docs/design/indexes.md#updates).
 func buildBothVersions(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
 	if old.Generation == d.entity.Generation {
 		used, uses, changes := tx.Meter.Used, c.Uses(), new(index.Changes)

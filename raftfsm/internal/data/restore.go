@@ -20,7 +20,8 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// This file contains the parts of an import that apply only to a restore (decision 0125).
+// This file contains the parts of an import that apply only to a restore
+// (docs/design/backups.md#restoring-an-export).
 
 // maxRestoredReferrers is the maximum number of references to one collection during a restore. It
 // allows for the exported references in addition to those of later collections.

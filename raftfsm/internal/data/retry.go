@@ -13,7 +13,7 @@ import (
 var errOtherRequest = fault.Replicated(fault.Conflict, "request ID was already used for a different request")
 
 // RecordOutcome returns the record from which [ReplayOutcome] responds to retries of a command.
-// It stores the large parts of the outcome separately; see design decision 0123.
+// It stores the large parts of the outcome separately; see docs/design/state-machine.md#retries.
 func RecordOutcome(tx *Tx, cmd *command.Command, res *txn.Result) (rec command.Record, err error) {
 	rec = command.Record{App: cmd.App, Kind: command.KindOf(withoutFollowUps(cmd.Op)), Outcome: res.Outcome, Collections: res.Where}
 	details := rec.Reduce()

@@ -15,8 +15,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// This file ensures that the properties used by a collection's read rule are indexed (decision
-// 0075).
+// This file ensures that the properties used by a collection's read rule are indexed
+// (docs/design/indexes.md#large-entities).
 //
 // An entity that is too large is only partially indexed. IndexPlan.Required lists the properties
 // that must be indexed even in such an entity. As long as a collection has no partially indexed

@@ -16,7 +16,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// This file resolves and evaluates the subqueries of rules (decision 0145).
+// This file resolves and evaluates the subqueries of rules
+// (docs/design/access-control.md#subqueries-in-rules).
 
 // These limits bound the work of a change to an inner collection. They are part of the replication
 // protocol.

@@ -1,5 +1,5 @@
 // Package moves applies the commands that add partitions and move applications between them. The
-// protocol of a move is described in docs/decisions/0135.
+// protocol of a move is described in docs/design/cluster.md#moving-an-application.
 package moves
 
 import (

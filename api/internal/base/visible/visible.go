@@ -2,7 +2,8 @@
 //
 // Responses accept only an [Entity], which no other package can construct. A [Filter] constructs
 // one by applying the read rule, the get permission, the redaction of write responses, and the mask
-// of hidden and private properties. [InScope] does so for live queries. See design decision 0120.
+// of hidden and private properties. [InScope] does so for live queries. See
+// docs/design/access-control.md#encoding-entities.
 package visible
 
 import (

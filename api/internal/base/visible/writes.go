@@ -11,7 +11,8 @@ import (
 )
 
 // Writes records the data that a request has written. The response may include this data even if
-// the caller lacks the get permission (see design decision 0083). The zero value is ready to use.
+// the caller lacks the get permission (see
+// docs/design/access-control.md#writes-do-not-grant-reads). The zero value is ready to use.
 type Writes struct {
 	// Patch returns the properties that the caller sent to update existing entities. It may be nil.
 	Patch func() ([]byte, error)

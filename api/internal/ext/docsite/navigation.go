@@ -68,7 +68,7 @@ func (s *site) addNavigation(p *page) error {
 }
 
 // searchIndex returns the sections of the pages in the menu as JSON, which the browser indexes.
-// Other pages, such as decision records, are omitted because they can describe former behavior.
+// Other pages, such as the design pages, are omitted.
 func (s *site) searchIndex() ([]byte, error) {
 	listed := map[string]bool{}
 	for _, g := range s.menu {

@@ -20,7 +20,7 @@ import (
 )
 
 // Limits on jobs that import or export a single collection. Such a job stores its file in the
-// cluster, as a blob with the same ID as the job (see decision 0064 in docs/decisions).
+// cluster, as a blob with the same ID as the job (see docs/design/backups.md#exports-and-imports).
 const (
 	maxFiles          = 8 // maximum number of job files that an application may have at a time
 	maxFileBytes      = 16 << 30

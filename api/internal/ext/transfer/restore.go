@@ -31,7 +31,8 @@ import (
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
-// This file contains the parts of an import that apply only to a restore (decision 0125).
+// This file contains the parts of an import that apply only to a restore
+// (docs/design/backups.md#restoring-an-export).
 //
 // Rules, permissions and memberships cannot change in one command, and a mixture of their old and
 // restored values could expose data. A restore therefore first gives each collection its exported

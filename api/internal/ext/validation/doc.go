@@ -8,7 +8,7 @@
 // The third-party jsonschema library compiles schemas and checks some formats. This package
 // evaluates the schemas itself, because evaluation must stop at the first error, account for work
 // before performing it, and yield the CPU. [Validator] shares CPU and memory fairly between
-// clients. See docs/decisions/0071-bound-tenant-input.md.
+// clients. See docs/design/resources.md#schema-validation.
 //
 // Built-in types other than users and groups cannot have a schema, because the server also modifies
 // their entities. The server's writes to accounts bypass the schema; see package revision.

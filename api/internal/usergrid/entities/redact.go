@@ -13,8 +13,9 @@ import (
 )
 
 // The code in this file ensures that permission to write an entity cannot be used to read it (see
-// design decision 0083). If the caller lacks the get permission, a write request may not contain a
-// query, and [visible.Filter.Written] omits all stored properties from its response.
+// docs/design/access-control.md#writes-do-not-grant-reads). If the caller lacks the get permission,
+// a write request may not contain a query, and [visible.Filter.Written] omits all stored properties
+// from its response.
 
 // ReadsEverything reports whether the response can be returned without redaction. This is true for
 // GET requests and for callers with full access.

@@ -6,7 +6,7 @@
 //
 // An expression without backreferences runs as a nondeterministic finite automaton (NFA), in
 // linear time unless it has many lookarounds. Only expressions with backreferences backtrack. See
-// docs/decisions/0152-meter-patterns-and-recursive-schemas.md.
+// docs/design/resources.md#schema-validation.
 package regex
 
 import (
