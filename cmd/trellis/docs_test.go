@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -14,7 +15,7 @@ import (
 
 // TestDocumentTablesReferToExistingCode checks the documentation tables that point to the code.
 // Each entry in the last column must be an existing file, directory or package-qualified exported
-// name.
+// name. The page on limits is for users, so it has these entries in HTML comments.
 func TestDocumentTablesReferToExistingCode(t *testing.T) {
 	t.Parallel()
 	root := filepath.Join("..", "..")
@@ -24,7 +25,11 @@ func TestDocumentTablesReferToExistingCode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rows := regexp.MustCompile("(?m)^\\|.*\\| `([^`]+)` \\|$").FindAllStringSubmatch(string(text), -1)
+		entry := "(?m)^\\|.*\\| `([^`]+)` \\|$"
+		if document == "limits.md" {
+			entry = `<!--(\S+?)-->`
+		}
+		rows := regexp.MustCompile(entry).FindAllStringSubmatch(string(text), -1)
 		if len(rows) < least {
 			t.Errorf("%s has %d rows", document, len(rows))
 		}
@@ -82,32 +87,30 @@ func exportedNames(t *testing.T, root string) map[string]bool {
 // TestTestsInDocumentsExist verifies that every test that a document cites as evidence exists, and
 // that "go test -short" runs the tests of the guarantees.
 func TestTestsInDocumentsExist(t *testing.T) {
-	for _, name := range []string{"security.md", "explanation/security-model.md", "contributing/guarantees.md"} {
-		t.Run(name, func(t *testing.T) { checkNamedTests(t, name) })
-	}
+	guarantees, attacks, _ := strings.Cut(readRepositoryFile(t, "docs/contributing/guarantees.md"), "\n## Attacks\n")
+	t.Run("guarantees", func(t *testing.T) { checkNamedTests(t, guarantees, true) })
+	t.Run("attacks", func(t *testing.T) { checkNamedTests(t, attacks, false) })
 }
 
 var skipsIfShort = regexp.MustCompile(`testing\.Short\(\) \{\s*t\.Skip`)
 
-func checkNamedTests(t *testing.T, document string) {
+// checkNamedTests checks that the tests in text exist and, if short is true, run with -short. A
+// test without a package must be one of the sign-in tests.
+func checkNamedTests(t *testing.T, text string, short bool) {
 	t.Helper()
-	root := filepath.Join("..", "..")
-	text, err := os.ReadFile(filepath.Join(root, "docs", filepath.FromSlash(document)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	named := regexp.MustCompile("`([a-z0-9/]+)` `(Test\\w+)`").FindAllStringSubmatch(string(text), -1)
-	if len(named) < 20 || len(named) != strings.Count(string(text), "`Test") {
-		t.Errorf("%d tests are named with their package, %d in all", len(named), strings.Count(string(text), "`Test"))
+	named := regexp.MustCompile("(?:`([a-z0-9/]+)` )?`(Test\\w+)`").FindAllStringSubmatch(text, -1)
+	if len(named) < 20 || len(named) != strings.Count(text, "`Test") {
+		t.Errorf("%d test names are well formed, %d in all", len(named), strings.Count(text, "`Test"))
 	}
 	for _, m := range named {
-		files, err := filepath.Glob(filepath.Join(root, filepath.FromSlash(m[1]), "*_test.go"))
+		dir := cmp.Or(m[1], "api/internal/resttest/signin")
+		files, err := filepath.Glob(filepath.Join(repositoryRoot, filepath.FromSlash(dir), "*_test.go"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		var source, body string
 		for _, file := range files {
-			source = readRepositoryFile(t, filepath.Join(m[1], filepath.Base(file)))
+			source = readRepositoryFile(t, filepath.Join(dir, filepath.Base(file)))
 			if _, rest, found := strings.Cut(source, "\nfunc "+m[2]+"(t *testing.T)"); found {
 				body, _, _ = strings.Cut(rest, "\n}\n")
 				break
@@ -115,9 +118,9 @@ func checkNamedTests(t *testing.T, document string) {
 		}
 		switch {
 		case body == "":
-			t.Errorf("there is no %s in %s", m[2], m[1])
-		case document == "contributing/guarantees.md" && (strings.HasPrefix(source, "//go:build") || skipsIfShort.MatchString(body)):
-			t.Errorf("%s in %s checks a guarantee, so it must run with -short", m[2], m[1])
+			t.Errorf("there is no %s in %s", m[2], dir)
+		case short && (strings.HasPrefix(source, "//go:build") || skipsIfShort.MatchString(body)):
+			t.Errorf("%s in %s checks a guarantee, so it must run with -short", m[2], dir)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // This file tests for vulnerability classes that have affected other systems (see
-// docs/explanation/security-model.md) and that no other test covers.
+// docs/contributing/guarantees.md#attacks) and that no other test covers.
 
 // TestQueryOperatorsInBodiesAreInert attempts to sign in with values that a document database would
 // interpret as query operators.
