@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -405,4 +406,18 @@ func TestNewProjectInBrowser(t *testing.T) {
 		tab.await("notes.textContent + message.textContent", "<b>"+user)
 		tab.evaluate("signout.click()")
 	}
+
+	// The guide's snippet finds the application while the browser is offline.
+	snippet := regexp.MustCompile(`const load = .*\n.*`).FindString(readRepositoryFile(t, "docs/guides/projects.md"))
+	offline := network.EmulateNetworkConditionsByRuleParams{
+		MatchedNetworkConditions: []*network.Conditions{{Offline: true, DownloadThroughput: -1, UploadThroughput: -1}},
+	}
+	if _, err := chromedp.Call(tab.ctx, network.EmulateNetworkConditionsByRule, offline); err != nil {
+		t.Fatal(err)
+	}
+	tab.evaluate(`fetch('/.well-known/trellis.json').then(() => 'the browser is online', async () => {
+		` + snippet + `
+		return new URL(url).pathname
+	}).catch(String).then(result => window.found = result)`)
+	tab.await("window.found ?? ''", "/acme/demo")
 }

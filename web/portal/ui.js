@@ -340,7 +340,7 @@ export function Credentials({ path, of }) {
   return html`<${Loaded} of=${loaded}>${({ credentials }) => html`
     <pre>client_id=${credentials.client_id}${generated && `\nclient_secret=${generated.client_secret}`}</pre>
     ${generated && html`<p role="status"><b>Copy the secret now: it will not be shown again.</b></p>`}
-    <p class="quiet">These credentials grant full access to this ${of}. Use them only on servers, never in mobile apps or web pages.</p>
+    <p class="quiet">The client ID is public. The secret grants full access to this ${of}, so use it only on servers, never in mobile apps or web pages.</p>
     <p><${Button} confirm="Generate a new secret? The current secret and all tokens issued with it will be revoked immediately." action=${regenerate}>Generate new secret<//></p>`}<//>`
 }
 
