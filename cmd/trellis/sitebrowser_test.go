@@ -390,6 +390,7 @@ func TestNewProjectInBrowser(t *testing.T) {
 	url := startServer(t, t.TempDir(), "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*")
 	runSteps(t, parseSteps(t, "README.md", "Usergrid clients"), url, ".")
 	tab := &todoTab{t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP * 127.0.0.1"), chromedp.Flag("no-proxy-server", true))}
+	snippet := regexp.MustCompile(`(?s)const url = .*?\n\)`).FindString(readRepositoryFile(t, "docs/guides/projects.md"))
 	enterProject(t, "")
 	t.Setenv("TRELLIS_URL", url)
 	expectCommand(t, "", "init", "Created")
@@ -407,17 +408,20 @@ func TestNewProjectInBrowser(t *testing.T) {
 		tab.evaluate("signout.click()")
 	}
 
-	// The guide's snippet finds the application while the browser is offline.
-	snippet := regexp.MustCompile(`const load = .*\n.*`).FindString(readRepositoryFile(t, "docs/guides/projects.md"))
+	// After one visit, the guide's snippet also finds the application while the browser is offline.
+	expectSnippet := func(want string) {
+		tab.evaluate(`window.found = ''; (async () => {
+			` + snippet + `
+			found = new URL(url).pathname + await fetch('/').then(() => ' online', () => ' offline')
+		})()`)
+		tab.await("found", want)
+	}
+	expectSnippet("/acme/demo online")
 	offline := network.EmulateNetworkConditionsByRuleParams{
 		MatchedNetworkConditions: []*network.Conditions{{Offline: true, DownloadThroughput: -1, UploadThroughput: -1}},
 	}
 	if _, err := chromedp.Call(tab.ctx, network.EmulateNetworkConditionsByRule, offline); err != nil {
 		t.Fatal(err)
 	}
-	tab.evaluate(`fetch('/.well-known/trellis.json').then(() => 'the browser is online', async () => {
-		` + snippet + `
-		return new URL(url).pathname
-	}).catch(String).then(result => window.found = result)`)
-	tab.await("window.found ?? ''", "/acme/demo")
+	expectSnippet("/acme/demo offline")
 }
