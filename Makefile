@@ -13,7 +13,7 @@ pattern = '^($(subst $(space),|,$(strip $(1))))'
 # $(call short_run,PREFIXES) restricts the short form to the given tests.
 short_run = $(if $(SHORT),-run $(call pattern,$(1)))
 
-SHORT_E2E = TestGuideExamples
+SHORT_E2E = TestGuideExamples TestReadmeProgram
 SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
 	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
 	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \
