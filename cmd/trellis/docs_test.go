@@ -20,7 +20,7 @@ func TestDocumentTablesReferToExistingCode(t *testing.T) {
 	t.Parallel()
 	root := filepath.Join("..", "..")
 	declared := exportedNames(t, root)
-	for document, least := range map[string]int{"glossary.md": 40, "architecture.md": 15, "limits.md": 10} {
+	for document, least := range map[string]int{"contributing/glossary.md": 40, "architecture.md": 15, "limits.md": 10} {
 		text, err := os.ReadFile(filepath.Join(root, "docs", document))
 		if err != nil {
 			t.Fatal(err)
