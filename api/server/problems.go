@@ -302,7 +302,7 @@ func (d *diagnosis) checkAvailability(p *PartitionView) {
 	case p.Leader != "" && full > 0 && 2*(voters-missing-removed-failed-full) <= voters:
 		d.addFor(p, critical, "writes rejected", "cannot accept most writes, because no majority has disk space", "see docs/operations/runbooks/disk-is-full.md")
 	case p.Pending && failed == 0:
-		d.addFor(p, note, "pending", "cannot receive applications without a first leader and, if logs are archived, a timeline", "if this lasts, see docs/operations/scale-out.md#add-partitions")
+		d.addFor(p, note, "pending", "cannot receive applications without a first leader and, if logs are archived, a timeline", "if this lasts, see docs/operations/nodes.md#add-partitions")
 	case p.Leader != "":
 	case missing > 0:
 		d.addFor(p, critical, "no leader", "cannot serve requests, because nodes are missing", "start the missing nodes; if they are lost, "+repair)
@@ -419,7 +419,7 @@ func (d *diagnosis) checkLoad() {
 		}
 	}
 	if len(saturated) > 0 {
-		d.add(advice, "saturated", strings.Join(saturated, "; "), `move an application with "trellis cluster move", or limit its rate; see docs/operations/scale-out.md`)
+		d.add(advice, "saturated", strings.Join(saturated, "; "), `move an application with "trellis cluster move", or limit its rate; see docs/operations/nodes.md#scale-out`)
 	}
 }
 

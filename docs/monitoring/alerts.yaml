@@ -240,7 +240,7 @@ groups:
         annotations:
           summary: Partition {{ $labels.partition }} is saturated.
           meaning: The writes of its applications wait for each other.
-          action: Run `trellis cluster status`, which names the heaviest applications, and move or limit one of them. See docs/operations/scale-out.md.
+          action: Run `trellis cluster status`, which names the heaviest applications, and move or limit one of them. See docs/operations/nodes.md#scale-out.
 
       - alert: TrellisMoveStuck
         expr: >-
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: The move of an application makes no progress.
           meaning: Nothing has been copied for 15 minutes, or the source has had to keep its copy for an hour after the switch.
-          action: Run `trellis cluster moves` and `trellis cluster status`. See docs/operations/scale-out.md.
+          action: Run `trellis cluster moves` and `trellis cluster status`. See docs/operations/nodes.md#scale-out.
 
       - alert: TrellisMoveAborted
         expr: time() - max by (job) (trellis_move_last_abort_timestamp_seconds > 0) < 3600
@@ -258,7 +258,7 @@ groups:
         annotations:
           summary: The move of an application was aborted in the last hour.
           meaning: The application stays in its old partition, and the move is not retried.
-          action: Run `trellis cluster moves`, which shows the reason. See docs/operations/scale-out.md.
+          action: Run `trellis cluster moves`, which shows the reason. See docs/operations/nodes.md#scale-out.
 
       - alert: TrellisKeyRotationIncomplete
         expr: max by (job) (trellis_cluster_resealed) == 0 unless min by (job) (trellis_cluster_member_up) == 0
@@ -306,7 +306,7 @@ groups:
         annotations:
           summary: Application {{ $labels.application }} has used {{ $value | humanizePercentage }} of its storage quota.
           meaning: At 100%, writes that add data fail with 403 quota_exceeded. Reads, deletes and sign-ins continue.
-          action: Raise the quota with "trellis quota set", or ask the application's owner to delete data. See docs/operations/quotas.md#monitor-quotas.
+          action: Raise the quota with "trellis quota set", or ask the application's owner to delete data. See docs/operations/quotas.md#when-a-quota-is-reached.
 
       # The excluded allowances evict old data in normal operation. Waiting calls can use only half of theirs.
       - alert: TrellisAllowanceAlmostFull
@@ -335,7 +335,7 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} ({{ $labels.use }}).
           meaning: After the certificate expires, API clients (api) or other nodes (cluster) reject TLS connections with this node.
-          action: Replace the files of --tls-cert (api) or --cluster-cert (cluster) with a renewed certificate. The node reloads them without a restart. See docs/operations/tls-proxies.md#renew-a-certificate.
+          action: Replace the files of --tls-cert (api) or --cluster-cert (cluster) with a renewed certificate. The node reloads them without a restart. See docs/operations/https.md#serve-https-directly.
 
       - alert: TrellisCertificateMissing
         expr: min by (job, name) (trellis_certificate_expires_timestamp_seconds{use="acme"}) < time()

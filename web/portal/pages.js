@@ -190,7 +190,7 @@ export const systemPages = {
     title: 'Applications',
     icon: 'hard-drive',
     group: 'Server',
-    guide: 'operations/scale-out',
+    guide: 'operations/nodes#scale-out',
     View: ApplicationLoad,
   },
   requests: {
