@@ -72,15 +72,10 @@ test('the React and offline guides compile against the installed package', () =>
     symlinkSync(join(here, 'node_modules', name), join(dir, 'node_modules', name))
   mkdirSync(join(dir, 'src'))
   write('src/env.d.ts', 'interface ImportMeta { env: Record<string, string | undefined> }')
-  for (const page of [
-    'tutorials/react.md',
-    'guides/react-hooks.md',
-    'guides/offline.md',
-    'guides/optimistic-ui.md',
-  ]) {
+  for (const page of ['tutorials/react.md', 'guides/frameworks.md', 'guides/offline.md']) {
     const text = readFileSync(join(here, '../docs', page), 'utf8')
     const files = [...text.matchAll(/^```tsx?\n\/\/ (src\/\S+)\n(.*?)^```/gms)]
-    assert.ok(files.length >= (page.includes('optimistic') ? 1 : 2), page)
+    assert.ok(files.length >= 2, page)
     for (const [, name, code] of files) write(name, code)
   }
   const compilerOptions = {
