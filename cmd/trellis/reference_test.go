@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 	"github.com/trellisdb/trellis/internal/testutil/goldentest"
@@ -18,31 +19,63 @@ import (
 
 const generatedNotice = `<!-- Generated from the code by "make reference". Do not edit. -->`
 
+// TestCommandReferenceIsCurrent verifies that the documentation of the commands matches their help
+// texts. The page describes the credentials and the connection flags only once.
 func TestCommandReferenceIsCurrent(t *testing.T) {
+	root := newRoot()
+	// This command has the shared help text, and no flags other than the connection flags.
+	model, _, err := root.Find([]string{"advice"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	credentials := model.Long[strings.Index(model.Long, "The command uses the credential"):]
+
 	var page strings.Builder
-	fmt.Fprintf(&page, "# Command line\n\n%s\n\n`trellis COMMAND --help` prints the same text.\n", generatedNotice)
+	fmt.Fprintf(&page, "# Command line\n\n%s\n\n`trellis COMMAND --help` prints the same information.\n", generatedNotice)
 	page.WriteString("\nThe separate program `trellis-import` is described in the [migration guide](../guides/migration.md#convert-without-importing).\n")
+	fmt.Fprintf(&page, "\n## Connection flags and credentials\n\nMany commands share these flags:\n\n```text\n%s```\n",
+		model.LocalFlags().FlagUsagesWrapped(120))
+	fmt.Fprintf(&page, "\nFor a command that has `--app`, unless its section lists other credentials:\n\n```text\n%s\n```\n", credentials)
 	var describe func(*cobra.Command)
 	describe = func(c *cobra.Command) {
 		text := c.Long
 		if text == "" {
 			text = c.Short + "."
 		}
-		if c.HasParent() {
-			fmt.Fprintf(&page, "\n## %s\n\n```text\n%s\n\nUsage: %s\n", c.CommandPath(), text, c.UseLine())
-			if flags := c.LocalFlags().FlagUsagesWrapped(120); c.Name() == "serve" {
-				page.WriteString("```\n\nSee [all settings](settings.md) for the flags.\n")
+		var shared []string
+		own := pflag.NewFlagSet("", pflag.ContinueOnError)
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if same := model.LocalFlags().Lookup(f.Name); same != nil && same.Usage == f.Usage {
+				shared = append(shared, "--"+f.Name)
 			} else {
-				fmt.Fprintf(&page, "%s```\n", flags)
+				own.AddFlag(f)
 			}
+		})
+		if own.Lookup("app") != nil || slices.Contains(shared, "--app") {
+			text = strings.Replace(text, "\n\n"+credentials, "", 1)
 		}
+		fmt.Fprintf(&page, "\n## %s\n\n```text\n%s\n\nUsage: %s\n", c.CommandPath(), text, c.UseLine())
+		if c.Name() == "serve" {
+			page.WriteString("```\n\nSee [all settings](settings.md) for the flags.\n")
+			return
+		}
+		page.WriteString(own.FlagUsagesWrapped(120))
+		if len(shared) > 0 {
+			fmt.Fprintf(&page, "Connection flags: %s\n", strings.Join(shared, ", "))
+		}
+		page.WriteString("```\n")
 		for _, sub := range c.Commands() {
-			if !sub.Hidden {
+			// Cobra adds a subcommand of "completion" for each shell, which explains itself.
+			if !sub.Hidden && c.Name() != "completion" {
 				describe(sub)
 			}
 		}
 	}
-	describe(newRoot())
+	for _, c := range root.Commands() {
+		if !c.Hidden {
+			describe(c)
+		}
+	}
 	goldentest.CompareFile(t, repositoryRoot+"/docs/reference/cli.md", page.String())
 }
 
