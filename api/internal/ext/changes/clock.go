@@ -104,6 +104,9 @@ func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Enti
 	if err != nil || was == is || entry.owner.passed == nil {
 		return was != is, err
 	}
+	if was && s.late[former.Seq] { // The version may have been written with a time that had passed.
+		return false, nil
+	}
 	remains, err := contains(now, current)
 	if !remains {
 		current = nil

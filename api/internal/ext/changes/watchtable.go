@@ -193,7 +193,7 @@ const notWritten = math.MaxUint64
 // of the message, because it also reads hidden entities.
 func (t watchTable) scan(w *worker, v *storage.View, app entity.AppID, since scanStart) ([]*watcher, error) {
 	defer func(pauses int) { w.pauses = pauses }(w.pauses)
-	s := &watchScan{w: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}, spent: map[*watcher]int{}}
+	s := &watchScan{w: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}, spent: map[*watcher]int{}, late: map[entity.Seq]bool{}}
 	s.since, s.formerScopes, s.referenced = since, map[*query.Scope]*query.Scope{}, map[query.Referrers]bool{}
 	for target, buckets := range t {
 		s.buckets = buckets
@@ -229,6 +229,9 @@ type watchScan struct {
 
 	formerScopes map[*query.Scope]*query.Scope // results of formerScope
 	referenced   map[query.Referrers]bool      // results of affectsReferrers for the current change
+	// late holds the entities of the current target that the journal has so far shown to be written
+	// after since.clock. The client cannot have their next version.
+	late map[entity.Seq]bool
 }
 
 func (s *watchScan) mark(owner *watcher) {
@@ -256,12 +259,16 @@ func (s *watchScan) scanTarget(target watchTarget) (complete bool, err error) {
 	if len(s.buckets) == 1 && s.buckets[noEntity] != nil {
 		return true, nil
 	}
+	clear(s.late)
 	complete, err = s.eachChange(target.id, s.since.index, func(at uint64, r *entity.JournalEntry) error {
 		former, current, err := readVersions(v, s.app, target.id, r)
-		if err != nil {
-			return err
+		if err == nil {
+			err = s.checkVersions(at, former, current)
 		}
-		return s.checkVersions(at, former, current)
+		if !s.w.shared && s.hasTimePassed() && r.Time > s.since.clock {
+			s.late[r.Seq] = true
+		}
+		return err
 	})
 	if complete {
 		err = s.checkPassed(target.id)

@@ -194,6 +194,24 @@ func TestVariablesKeepStreamsEqualToLists(t *testing.T) {
 	})
 }
 
+func TestVariablesHideEntitiesWrittenWithAPastTime(t *testing.T) {
+	simulateSchool(t, func(a *resttest.ModeledApp, ana resttest.Member) {
+		a.OK("PUT", "/drafts/_settings", `{"rules":{"read":"starts > ${now}"}}`)
+		visible := apitest.UUIDOf(a.T, a.OK("POST", "/drafts", examIn("north", 2*time.Second)))
+		poll := resttest.Follow(ana.Rest, "drafts", "")
+		poll.CatchUp()
+		waittest.Pass(4 * time.Second)
+		a.OK("POST", "/drafts", examIn("north", -time.Second))
+		a.OK("PUT", "/drafts/twice", examIn("north", -time.Second))
+		for _, name := range []string{"twice", visible} {
+			a.OK("PUT", "/drafts/"+name, `{"n":1}`)
+		}
+		if m := poll.Poll(0); len(m.Changes) != 1 || m.Changes[0].Out != visible {
+			a.Errorf("got %+v, want only the removal of %s", m, visible)
+		}
+	})
+}
+
 func TestVariablesLetIdleStreamsShareClockScans(t *testing.T) {
 	simulateSchool(t, func(a *resttest.ModeledApp, ana resttest.Member) {
 		a.OK("POST", "/exams", "["+examIn("south", 5*time.Second)+","+examIn("north", 30*time.Second)+"]")
