@@ -239,7 +239,7 @@ func TestInvalidatingSchemaNeedsConfirmation(t *testing.T) {
 	f := newDeployFixture(t)
 	f.request(200, "POST", f.App+"/listings", `[{"name":"a","price":1},{"price":2,"amount":2},{}]`)
 	f.writeSchema("{required: [price]}", "")
-	f.expect(`ok$`, "deploy", "--yes")
+	f.expect(`! 1 of 3 entities are invalid\n +listings/[\da-f-]{36}: [^\n]*missing property 'price'.*ok$`, "deploy", "--yes")
 	// An entity that is already invalid does not count.
 	f.writeSchema("{required: [price], properties: {title: {maxLength: 9}, a: {}, b: {}}}", "")
 	f.expect(`^[^!]*ok$`, "deploy")

@@ -17,10 +17,14 @@ import (
 // indexPollInterval is the interval at which a deployment checks whether an index is ready.
 const indexPollInterval = 200 * time.Millisecond
 
+func (d *deployment) collectionPath(name string) string {
+	return fmt.Sprintf("/%s/%s/%s", url.PathEscape(d.Org), url.PathEscape(d.App), url.PathEscape(name))
+}
+
 // awaitIndexes waits until the reindex of a collection ends. The server fills indexes in the
 // background after the activation, unless a rule needs them.
 func (d *deployment) awaitIndexes(ctx context.Context, collection string) error {
-	path := fmt.Sprintf("/%s/%s/%s", url.PathEscape(d.Org), url.PathEscape(d.App), url.PathEscape(collection))
+	path := d.collectionPath(collection)
 	for waited, responded := false, time.Now(); ; {
 		var job struct{ Status string }
 		err := d.Do(ctx, http.MethodGet, path+"/_reindex", client.WholeBody{Value: &job})
@@ -56,8 +60,9 @@ func (d *deployment) awaitIndexes(ctx context.Context, collection string) error 
 	}
 }
 
-// awaitAllIndexes calls [deployment.awaitIndexes] for each collection in the deployed settings.
-func (d *deployment) awaitAllIndexes(ctx context.Context) error {
+// finishCollections calls [deployment.awaitIndexes] for each collection in the deployed settings,
+// and reports the entities that --yes has allowed to be invalid.
+func (d *deployment) finishCollections(ctx context.Context, changes []configChange) error {
 	if d.settings == nil {
 		return nil
 	}
@@ -66,6 +71,9 @@ func (d *deployment) awaitAllIndexes(ctx context.Context) error {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Collections)) {
+		if d.yes && mayInvalidate(changes, name) {
+			d.printInvalid(ctx, name)
+		}
 		if err := d.awaitIndexes(ctx, name); err != nil {
 			return fmt.Errorf("the deployment is active, but the indexes of collection %s are not ready: %w", name, err)
 		}

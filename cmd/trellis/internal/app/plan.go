@@ -180,7 +180,7 @@ func (d *deployment) run(ctx context.Context) error {
 // finish prints the result of an active deployment, and waits for its indexes.
 func (d *deployment) finish(ctx context.Context, result *deploymentResult) error {
 	d.printActivated(ctx, result)
-	err := d.awaitAllIndexes(ctx)
+	err := d.finishCollections(ctx, result.Changes)
 	if err == nil && !d.isSiteOnly() {
 		d.printf("%s/%s is up to date", d.Org, d.App)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -119,6 +120,46 @@ func (d *deployment) printViolations(status *deploymentStatus) {
 	d.printf("! %d of %d entities %s", v.Count, max(v.Count, status.Progress.Total), problem)
 	for _, e := range v.First {
 		fmt.Fprintln(d.cmd.OutOrStdout(), "   ", client.EscapeLines(fmt.Sprintf("%s/%s: %s", e.Collection, e.UUID, e.Reason)))
+	}
+}
+
+// mayInvalidate reports whether changes can make stored entities of a collection invalid.
+func mayInvalidate(changes []configChange, collection string) bool {
+	return slices.ContainsFunc(changes, func(c configChange) bool {
+		setting, ok := strings.CutPrefix(c.Path, "collections."+collection+".")
+		return ok && (c.Destructive || strings.HasPrefix(setting, "schema"))
+	})
+}
+
+// printInvalid prints the invalid entities of a collection. A deployment that is confirmed in
+// advance does not look for them.
+func (d *deployment) printInvalid(ctx context.Context, collection string) {
+	const maxListed = 10
+	var lines []string
+	compared, count := 0, 0
+	for cursor, more := "", true; more; more = cursor != "" {
+		var page struct {
+			Cursor string
+			Unfit  struct {
+				Compared, Count int
+				First           []struct{ UUID, Reason string }
+			}
+		}
+		path := d.collectionPath(collection) + "/_settings?unfit=true&cursor=" + url.QueryEscape(cursor)
+		if err := d.Do(ctx, http.MethodGet, path, client.WholeBody{Value: &page}); err != nil {
+			d.warn(fmt.Sprintf("failed to list the invalid entities of collection %s: %v", collection, err))
+			return
+		}
+		cursor, compared, count = page.Cursor, compared+page.Unfit.Compared, count+page.Unfit.Count
+		for _, e := range page.Unfit.First[:min(len(page.Unfit.First), maxListed-len(lines))] {
+			lines = append(lines, fmt.Sprintf("%s/%s: %s", collection, e.UUID, e.Reason))
+		}
+	}
+	if count > 0 {
+		d.printf("! %d of %d entities are invalid", count, compared)
+	}
+	for _, line := range lines {
+		fmt.Fprintln(d.cmd.OutOrStdout(), "   ", client.EscapeLines(line))
 	}
 }
 
