@@ -95,7 +95,7 @@ func (s *search) loadReadRule(p *collectionState) error {
 		return nil
 	}
 	settings, err := s.settings(p)
-	if err == nil && s.req.HideOrphans {
+	if err == nil && s.req.HideOrphans && settings.Model.HasAction(entity.Cascade) {
 		err = s.hideOrphans(p)
 	}
 	if err != nil || !s.req.For.RestrictedBy(settings) {
@@ -127,7 +127,7 @@ func (s *search) loadReadRule(p *collectionState) error {
 
 // hideOrphans makes [search.admit] reject the orphans of p if a cascade is pending.
 func (s *search) hideOrphans(p *collectionState) (err error) {
-	p.hidesOrphans, err = isCascading(s.view, s.req.App)
+	p.hidesOrphans, err = IsCascading(s.view, s.req.App)
 	if p.hidesOrphans { // No index proves this test, so every plan passes its entities to admit.
 		p.rule = conjunction(p.rule, &ql.Exists{Property: "uuid", Stored: true})
 		s.enableProbes(nil)

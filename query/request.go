@@ -28,7 +28,8 @@ type Request struct {
 	// Pending holds uncommitted writes to From, which the result includes. Subqueries do not see
 	// them. It must be empty for connections, lists of activities and direct queries.
 	Pending Pending
-	// HideOrphans omits the entities for which [IsOrphan] is true. For must be [Unrestricted].
+	// HideOrphans omits the entities for which [IsOrphan] is true, also in subqueries. For must be
+	// [Unrestricted].
 	HideOrphans bool
 
 	Query       *ql.Query // parsed query; nil selects all entities

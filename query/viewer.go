@@ -87,15 +87,15 @@ func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entit
 	return isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, false)
 }
 
-// isCascading reports whether an application has a pending cascade.
-func isCascading(r storage.Reader, app entity.AppID) (bool, error) {
+// IsCascading reports whether an application has a pending cascade.
+func IsCascading(r storage.Reader, app entity.AppID) (bool, error) {
 	a, _, err := tables.AppModel.In(app).Get(r)
 	return a.Queued > 0, err
 }
 
 // isOrphan implements [IsOrphan]. It returns ifUnknown for an entity with too many ancestors.
 func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity, ifUnknown bool) (bool, error) {
-	if cascading, err := isCascading(src.Reader, src.App); !cascading {
+	if cascading, err := IsCascading(src.Reader, src.App); !cascading {
 		return false, err
 	}
 	found, err := src.HasAncestor(settings, e, src.IsQueued)

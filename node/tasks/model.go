@@ -109,6 +109,8 @@ type cascadeReference struct {
 	entity.Referrer
 	source   entity.CollectionID
 	building bool
+	// restricts is true if dependents can remain, so that they must be visited only once.
+	restricts bool
 }
 
 // cascadePlanner finds the dependents of deleted entities.
@@ -133,6 +135,12 @@ func (p *cascadePlanner) part(entry *queuedEntity, limit int) (part command.Casc
 		var from entity.Seq
 		if i == 0 && r.Referrer == entry.position.Referrer {
 			from = entry.position.Seq
+		}
+		if r.restricts && (from == 1 || i >= len(references)-resume) {
+			continue
+		}
+		if r.restricts && from > 0 {
+			from--
 		}
 		if part.Seqs, err = storage.Constrained(p.view, p.app, r.source, r.Number, entry.id[:], from, limit); err != nil || len(part.Seqs) > 0 {
 			part.Referrer = r.Referrer
@@ -160,7 +168,7 @@ func (p *cascadePlanner) referencesTo(target entity.CollectionID) (list []cascad
 			return nil, err
 		}
 		if r := model.Compile(&s).Reference(referrer.Number); r != nil && (r.OnDelete != entity.Restrict || p.protocol >= 13) {
-			list = append(list, cascadeReference{Referrer: referrer, source: source, building: s.Building(r.Number)})
+			list = append(list, cascadeReference{Referrer: referrer, source: source, building: s.Building(r.Number), restricts: r.OnDelete == entity.Restrict})
 		}
 	}
 	p.references[target] = list

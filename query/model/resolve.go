@@ -52,17 +52,25 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 // ResolveRule is like [ResolveQuery] for a rule, which may already be resolved. Its subqueries can
 // need keys that are being built, and lookups that do not exist yet; see [RuleUses].
 func ResolveRule(r *rule.Rule, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
-	return ResolveRuleUnder(entity.Protocol, r, outer, lookup)
+	return ResolveRuleUnder(entity.Protocol, r, "", outer, lookup)
 }
 
-// ResolveRuleUnder is like [ResolveRule] for a command of the given protocol.
-func ResolveRuleUnder(protocol uint32, r *rule.Rule, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
+// ResolveRuleUnder is like [ResolveRule] for a command of the given protocol. If the rule follows a
+// list, it resolves the rule's stored text instead, unless that is empty. The tree may date from
+// before the reference became a list, and then has paths that [mergePaths] must no longer merge.
+func ResolveRuleUnder(protocol uint32, r *rule.Rule, text string, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
 	if findRelation(r.Root(), outer) == "" {
 		return r, nil
 	}
-	root, err := (&resolver{lookup: lookup, isRule: true, protocol12: protocol < 13}).resolve(r.Root(), outer)
+	resolver := &resolver{lookup: lookup, isRule: true, protocol12: protocol < 13}
+	root, err := resolver.resolve(r.Root(), outer)
 	if err != nil {
 		return nil, err
+	}
+	if resolver.followsList && !resolver.protocol12 && text != "" {
+		if written, err := rule.ParseStored(text); err == nil {
+			return ResolveRule(written, outer, lookup)
+		}
 	}
 	return rule.New(root)
 }
@@ -220,6 +228,8 @@ type resolver struct {
 	protocol12 bool // whether a command of protocol 12 is saving the rule
 	count      int  // number of subqueries so far
 	level      int  // number of subqueries that enclose the current node
+	// followsList reports whether the property of a subquery so far is a list of references.
+	followsList bool
 }
 
 // resolve returns the resolved form of a condition on a collection with the settings s.
@@ -430,6 +440,7 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 	if target := requiredTarget(&n, inner); r.isRule && target != "" && TargetOf(outer, n.Property) != target {
 		return nil, illegal("property %.100q must be a reference to %.100s, because a subquery or path follows it", n.Property, target)
 	}
+	r.followsList = r.followsList || IsList(outer, n.Property)
 	r.level++
 	if n.Where, err = r.resolve(n.Where, inner); err != nil {
 		return nil, err

@@ -123,6 +123,15 @@ func Parse(text string, group func(name string) (entity.ID, error)) (r *Rule, st
 	return r, stored, nil
 }
 
+// ParseStored parses and compiles a text that [Parse] has returned.
+func ParseStored(text string) (*Rule, error) {
+	r, _, err := Parse(text, func(name string) (entity.ID, error) {
+		id, _ := entity.ParseID(name)
+		return id, nil
+	})
+	return r, err
+}
+
 // ParseCondition parses and compiles the condition of a command. It does not resolve groups.
 func ParseCondition(text string) (*Rule, error) {
 	root, syntax, err := ql.ParseRuleSyntax(text)

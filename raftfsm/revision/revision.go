@@ -12,6 +12,7 @@
 package revision
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -76,6 +77,8 @@ type Writer struct {
 	Upgrade bool
 	// AnyIntegers disables [Writer.checkIntegers], for a plain write, a restore or protocol 12.
 	AnyIntegers bool
+	// AnyVectors disables [model.CheckVectors], for a restore or protocol 12.
+	AnyVectors bool
 	// Protocol12 selects the rules of protocol 12.
 	Protocol12 bool
 }
@@ -200,6 +203,9 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 	}
 	if err == nil {
 		err = w.checkIntegers(former, next)
+	}
+	if err == nil && !w.AnyVectors {
+		err = rejection(model.CheckVectors(w.Meter, w.Settings, cmp.Or(former, &entity.Entity{}).JSON, next.JSON))
 	}
 	if err != nil {
 		return err

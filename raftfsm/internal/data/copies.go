@@ -427,7 +427,7 @@ func (b *builder) copyEntity(cp *entity.Copy, active *catalog.Collection, origin
 	e.Generation = c.Settings.Plan.Generation
 	if len(migrated) > 0 {
 		e.JSON, e.Rev, e.Modified = migrated, active.Next, max(tx.Time, e.Modified+1)
-		if err := checkMigrated(tx, cp, original, &e); err != nil {
+		if err := cmp.Or(checkMigrated(tx, cp, original, &e), modelError(model.CheckVectors(&tx.Meter, &c.Settings, original.JSON, e.JSON))); err != nil {
 			return err
 		}
 	}

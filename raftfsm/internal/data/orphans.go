@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // A cascade must not fail, so a deletion checks the restricting references to all entities that its
@@ -105,7 +106,7 @@ func errReferenced(source *catalog.Collection) error {
 }
 
 // restrictWalk visits those descendants of a deleted entity that can lead to a restricting
-// reference.
+// reference, or to the admin of a team.
 type restrictWalk struct {
 	tx       *Tx
 	root     entity.ID
@@ -114,6 +115,8 @@ type restrictWalk struct {
 	queued   map[entity.End]bool
 	relevant map[entity.Referrer]bool       // results of leadsToRestrict
 	children map[string]map[entity.Seq]bool // entities that cascade directly from root, by collection
+	// lostAdmins counts the visited admins of each team. It is nil if teams may lose all admins.
+	lostAdmins map[entity.ID]entity.Counter
 }
 
 type descendant struct {
@@ -125,22 +128,61 @@ type descendant struct {
 const maxListedDependents = 100_000
 
 // checkRestricted rejects the deletion of e if an entity that would remain has a restricting
-// reference to e, or to an entity that its cascade would delete.
+// reference to e, or to an entity that its cascade would delete. If the caller is a user or guest,
+// each team that would remain must also keep an admin.
 func checkRestricted(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	w := restrictWalk{
 		tx: tx, root: e.ID, limit: tx.Meter.Used + tx.Budget*3/4,
 		queued:   map[entity.End]bool{{Collection: c.ID, Seq: e.Seq}: true},
 		relevant: map[entity.Referrer]bool{}, children: map[string]map[entity.Seq]bool{},
 	}
-	err := w.visit(c, e.ID)
+	a, err := appModel(tx)
+	if err != nil {
+		return err
+	}
+	if tx.caller.subjectToRules && a.Teams.Enabled() {
+		w.lostAdmins = map[entity.ID]entity.Counter{}
+	}
+	err = w.visit(c, e)
 	for i := 0; i < len(w.queue) && err == nil; i++ {
 		var next entity.Entity
 		next, err = w.read(w.queue[i])
 		if err == nil {
-			err = w.visit(w.queue[i].collection, next.ID)
+			err = w.visit(w.queue[i].collection, &next)
 		}
 	}
 	return err
+}
+
+// checkTeams rejects the command if deleting e leaves a team without an admin.
+func (w *restrictWalk) checkTeams(c *catalog.Collection, e *entity.Entity) error {
+	if w.lostAdmins == nil {
+		return nil
+	}
+	roles, err := rolesOfDeleted(w.tx, c, e)
+	for i := 0; i < len(roles) && err == nil; i++ {
+		if roles[i].Role == entity.TeamAdmin && roles[i].Team != w.root {
+			err = cmp.Or(w.checkLimit(c), w.loseAdmin(roles[i].Team))
+		}
+	}
+	return err
+}
+
+// loseAdmin counts a deleted admin, unless the cascade also deletes the team.
+func (w *restrictWalk) loseAdmin(id entity.ID) error {
+	team, err := readReferenced(w.tx, groups, id)
+	if err != nil || team == nil {
+		return err
+	}
+	if deleted, err := isOrphanWithout(w.tx, team.collection, &team.Entity, w.root); deleted || err != nil {
+		return err
+	}
+	admins, isTeam, err := tables.Teams.In(w.tx.App).Get(w.tx.Batch, id)
+	if err != nil || !isTeam {
+		return err
+	}
+	w.lostAdmins[id]++
+	return checkRemainingAdmins(w.tx, admins-min(admins, w.lostAdmins[id]))
 }
 
 func errTooManyDependents(c *catalog.Collection) error {
@@ -176,17 +218,21 @@ func (w *restrictWalk) dependents(source *catalog.Collection, r *model.Reference
 	return seqs, err
 }
 
-// visit checks the restricting references to one entity, and queues its children.
-func (w *restrictWalk) visit(c *catalog.Collection, id entity.ID) error {
+// visit checks the teams of one entity and the restricting references to it, and queues its
+// children.
+func (w *restrictWalk) visit(c *catalog.Collection, e *entity.Entity) error {
+	if err := w.checkTeams(c, e); err != nil {
+		return err
+	}
 	return eachReferrer(w.tx, c, func(source *catalog.Collection, r *model.Reference) error {
 		if r.OnDelete == entity.Restrict {
-			return w.checkDeleted(source, r, id)
+			return w.checkDeleted(source, r, e.ID)
 		}
 		relevant, err := w.leadsToRestrict(source, r)
 		if !relevant {
 			return err
 		}
-		seqs, err := w.dependents(source, r, id)
+		seqs, err := w.dependents(source, r, e.ID)
 		for _, seq := range seqs {
 			if end := (entity.End{Collection: source.ID, Seq: seq}); !w.queued[end] {
 				w.queued[end] = true
@@ -197,14 +243,15 @@ func (w *restrictWalk) visit(c *catalog.Collection, id entity.ID) error {
 	})
 }
 
-// leadsToRestrict reports whether a restricting reference can block a cascade that follows the
-// reference via of collection c.
+// leadsToRestrict reports whether a restricting reference or a team can block a cascade that
+// follows the reference via of collection c.
 func (w *restrictWalk) leadsToRestrict(c *catalog.Collection, via *model.Reference) (bool, error) {
 	key := entity.Referrer{Collection: c.Name, Number: via.Number}
 	if relevant, known := w.relevant[key]; known || via.OnDelete != entity.Cascade {
 		return relevant, nil
 	}
 	relevant, err := cascadeReaches(w.tx, c, func(target *catalog.Collection) (found bool, err error) {
+		found = target.Name == users && w.lostAdmins != nil
 		err = eachReferrer(w.tx, target, func(_ *catalog.Collection, r *model.Reference) error {
 			found = found || r.OnDelete == entity.Restrict
 			return nil

@@ -516,7 +516,7 @@ func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 //
 // An orphan is always deleted, because clearing its reference could grant access to it. A
 // restricting dependent that is not an orphan has bypassed [checkRestricted], for example in a
-// restore, and is cleared.
+// restore. It keeps its reference, which the status of its collection reports as invalid.
 func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity.ID, seq entity.Seq, connected *[]entity.End) error {
 	e, found, err := entityAt(tx, nil, c.ID, seq)
 	if err != nil || !found {
@@ -536,6 +536,9 @@ func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity
 	}
 	if err != nil && command.RejectionCause(err) != errTooManyAncestors.Fault {
 		return err
+	}
+	if !deletes && r.OnDelete == entity.Restrict {
+		return nil
 	}
 	touch(tx, c.Name)
 	if deletes {

@@ -240,7 +240,7 @@ func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*ru
 // resolveRule resolves one rule, and validates it against the settings of its inner collections.
 func resolveRule(tx *Tx, outer *entity.Settings, which int, r *rule.Rule) (*rule.Rule, error) {
 	lookup := (&rule.Source{Collection: tx.innerCollection}).Settings
-	resolved, err := model.ResolveRuleUnder(tx.Protocol, r, outer, lookup)
+	resolved, err := model.ResolveRuleUnder(tx.Protocol, r, outer.Rules[which].Text, outer, lookup)
 	if err != nil {
 		return nil, err
 	}

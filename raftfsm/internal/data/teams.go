@@ -141,7 +141,7 @@ func checkLeaving(tx *Tx, user entity.ID, targets []command.Ref) error {
 // the command while teams are disabled, because the user then cannot appoint another admin.
 func checkOtherAdmin(tx *Tx, user, team entity.ID) error {
 	admins, _, err := tables.Teams.In(tx.App).Get(tx.Batch, team)
-	if err != nil || admins != 1 || !tx.caller.subjectToRules {
+	if err != nil || admins == 0 || admins > 1 && tx.Protocol < 13 || !tx.caller.subjectToRules {
 		return err
 	}
 	if a, err := appModel(tx); err != nil || !a.Teams.Enabled() {
@@ -149,7 +149,27 @@ func checkOtherAdmin(tx *Tx, user, team entity.ID) error {
 	}
 	role, err := storage.RoleIn(tx.Batch, tx.App, user, team)
 	if err == nil && role == entity.TeamAdmin {
-		err = errLastAdmin()
+		err = checkRemainingAdmins(tx, admins-1)
+	}
+	return err
+}
+
+// checkRemainingAdmins rejects a command that leaves a team with n admins, unless one of them is
+// certain to remain.
+func checkRemainingAdmins(tx *Tx, n entity.Counter) error {
+	if n == 0 {
+		return errLastAdmin()
+	}
+	c, err := tx.Peek(users)
+	if err != nil {
+		return err
+	}
+	if possible, err := mayHaveOrphans(tx, c); !possible {
+		return err
+	}
+	pending, err := pendingDeletion(tx, cascadeParents(c))
+	if err == nil && pending != "" {
+		err = command.Reject(fault.LastAdmin, "team must keep at least one admin, and a deletion in collection %s may delete the others; retry later", pending)
 	}
 	return err
 }

@@ -44,7 +44,8 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 	declared := s.Model
 	declared.Words = entity.WordIndex{} // This setting must change only the cost of a write.
 	isPlain := !tx.strict && !inBatch && s.Schema == "" && !s.HasRules() && len(s.Referrers) == 0 && declared.IsZero()
-	w.AnyIntegers = isPlain || tx.restoring || tx.Protocol < 13
+	w.AnyVectors = tx.restoring || tx.Protocol < 13
+	w.AnyIntegers = isPlain || w.AnyVectors
 	if !tx.validation.hooks.skip {
 		return w, nil
 	}

@@ -140,3 +140,45 @@ func checkProtections(bundle *functions.Plan, collection string, stored, next *e
 	}
 	return nil
 }
+
+// checkHandler is like [plan.checkRules] and [checkProtections] for the patch that a handler has
+// produced for one entity. A patch that removes one path and sets another counts as a rename.
+func (c *schemaCheck) checkHandler(stored, patch []byte) error {
+	changes, sets := map[string][]byte{}, false
+	for m := range jsontext.Members(patch) {
+		changes[m.Folded()], sets = m.Value, sets || !jsontext.IsEmpty(m.Value)
+	}
+	isSet := func(path string) bool {
+		property, rest, _ := strings.Cut(path, ".")
+		return hasPath(changes[casefold.String(property)], rest)
+	}
+	isRenamed := func(path string) bool {
+		property, _, _ := strings.Cut(path, ".")
+		return sets && changes[casefold.String(property)] != nil && !isSet(path) && hasPath(stored, path)
+	}
+	const remedy = "in the same deployment, or remove the property in a separate migration if it is not renamed"
+	for _, read := range c.rulePaths {
+		if isRenamed(read.Path) {
+			return invalid("the handler replaces property %.100s, but the %s rule of collection %s reads it; change the rule %s",
+				read.Path, entity.RuleNames[read.Rule], read.RuleCollection, remedy)
+		}
+	}
+	for _, setting := range slices.Sorted(maps.Keys(c.protected)) {
+		paths := c.protected[setting]
+		if at := slices.IndexFunc(paths, isRenamed); at >= 0 && !slices.ContainsFunc(paths, isSet) {
+			return invalid("the handler replaces property %.100s, but the setting %s has only the old name; change the setting %s", paths[at], setting, remedy)
+		}
+	}
+	return nil
+}
+
+// hasPath reports whether a JSON value, which may be nil, has a value at a path, which may be
+// empty. An array counts as having every path.
+func hasPath(value []byte, path string) bool {
+	for path != "" && jsontext.First(value) == '{' {
+		name, rest, _ := strings.Cut(path, ".")
+		m, _ := jsontext.Find(value, name)
+		value, path = m.Value, rest
+	}
+	return value != nil && !jsontext.IsEmpty(value) && (path == "" || jsontext.First(value) == '[')
+}

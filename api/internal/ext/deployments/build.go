@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -369,7 +370,7 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, stored []entity.
 	}
 	results := slices.Clone(stored[:n])
 	if cp.Migrates {
-		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes)
+		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes, b.check.checkHandler)
 		if err != nil {
 			return nil, err
 		}
@@ -407,6 +408,8 @@ type schemaCheck struct {
 	collection             entity.CollectionID
 	active, next           entity.Settings
 	activePaths, nextPaths *model.Paths
+	protected              map[string][]string // result of [protectedPaths] for next
+	rulePaths              []model.RulePath    // paths of the collection that the next rules read
 }
 
 func newSchemaCheck(v *storage.View, app entity.AppID, cp *entity.Copy) (*schemaCheck, error) {
@@ -419,5 +422,7 @@ func newSchemaCheck(v *storage.View, app entity.AppID, cp *entity.Copy) (*schema
 	budget := compiled.InSlot(func(int64) error { return nil })
 	activePaths, activeErr := compiled.Paths(budget, v, app, cp.Collection, &active)
 	nextPaths, err := compiled.Paths(budget, v, app, cp.Collection, &next)
-	return &schemaCheck{cp.ID, active, next, activePaths, nextPaths}, cmp.Or(activeErr, err)
+	inner, innerErr := model.InnerPaths(cp.Collection, &next, rule.ViewSource(v, app).Settings)
+	own := slices.DeleteFunc(model.RulePaths(cp.Collection, &next, nil), func(p model.RulePath) bool { return p.Inner })
+	return &schemaCheck{cp.ID, active, next, activePaths, nextPaths, protectedPaths(&next), append(own, inner...)}, cmp.Or(activeErr, err, innerErr)
 }

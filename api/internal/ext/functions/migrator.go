@@ -93,8 +93,8 @@ func (m *Migrator) CountFinished() {
 // Migrate passes entities through the pending migrations of their collection, and replaces their
 // JSON with the results. It returns the number of leading entities that it has migrated, which is
 // less than all if their results exceed maxBytes or a handler is slow, but never 0. It returns a
-// [*MigrationError] if a retry would not help.
-func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int) (int, error) {
+// [*MigrationError] if a retry would not help, or if check rejects the patch of a handler.
+func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int, check func(stored, patch []byte) error) (int, error) {
 	typ, err := schema.Of(collection)
 	if err != nil {
 		return 0, err
@@ -105,7 +105,7 @@ func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity
 		if f.Collection != collection {
 			continue
 		}
-		step := &migrationStep{typ: typ, entities: list, maxBytes: maxBytes}
+		step := &migrationStep{typ: typ, entities: list, maxBytes: maxBytes, check: check}
 		if f.Args != "" {
 			err = step.edit(f.Args)
 		} else {
@@ -127,6 +127,7 @@ type migrationStep struct {
 	entities    []entity.Entity
 	done, bytes int // number and size of the results
 	maxBytes    int
+	check       func(stored, patch []byte) error
 
 	offered      *entity.Entity // argument of the running handler, or nil
 	numbers      *validation.NumberMap
@@ -236,6 +237,7 @@ func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) 
 	patch, err := validation.MigrationPatch(s.typ, s.offered, s.numbers, replacement)
 	if patch != nil {
 		patch, _ = r.integers.Restore(patch) // s.numbers has resolved the entity's own ambiguities.
+		err = s.check(s.entities[s.done].JSON, patch)
 	}
 	if err == nil {
 		err = s.accept(patch)

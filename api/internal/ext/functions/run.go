@@ -30,6 +30,7 @@ type caller struct {
 	entity.Cause
 	username string // name of Cause.User
 	label    string // name in the log, such as "guest", "user:NAME" or "cron"
+	action   bool   // whether the call is from ctx.app, so that it may serve a user
 }
 
 // hostOp serves one operation of guest code. A client error is thrown in the guest, which can catch

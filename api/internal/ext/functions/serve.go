@@ -184,7 +184,9 @@ func (s *Service) authorize(ctx context.Context, req *wire.Request, name string,
 func callerOf(req *wire.Request) caller {
 	switch user, isUser := req.User(); {
 	case req.Access.Everything():
-		return adminCaller()
+		admin := adminCaller()
+		admin.action = !req.ActionOf.IsZero()
+		return admin
 	case isUser:
 		return userCaller(user, req.Principal.Username)
 	}

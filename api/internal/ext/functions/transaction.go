@@ -124,7 +124,7 @@ func (in *request) parsingCost() int64 {
 func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction, error) {
 	index, err := storage.AppIndex(v, r.app.Number)
 	// A cascade may already have deleted the entity, such as a ban, that the function checks.
-	if err == nil && !r.caller.Admin && r.function.Kind != entity.FunctionAfter {
+	if err == nil && (!r.caller.Admin || r.caller.action) && r.function.Kind != entity.FunctionAfter {
 		err = data.HideOrphans()
 	}
 	return &transaction{
@@ -318,7 +318,7 @@ func (tx *transaction) resolve(c *collection, name string) (found *version, read
 	if slices.ContainsFunc(c.versions, func(v *version) bool { return v.ID == e.ID }) {
 		return nil, reads, nil // The transaction has renamed or deleted the entity.
 	}
-	if orphan, err := call.IsHiddenOrphan(&e); err != nil || orphan {
+	if orphan, err := call.IsHiddenOrphan(tx.view, &e); err != nil || orphan {
 		c.orphan = name
 		return nil, reads, err
 	}

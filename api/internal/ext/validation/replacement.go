@@ -90,11 +90,11 @@ func MigrationPatch(t *schema.Type, offered *entity.Entity, numbers *NumberMap, 
 
 // changedProperties returns an object with the properties that differ between v.Entity and the
 // replacement, or nil if there are none. A removed property is null. If strict is false, the result
-// keeps all spellings of a repeated name.
+// keeps all spellings of a repeated name, and a new spelling counts as a change.
 func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byte, strict bool) ([]byte, error) {
-	current := map[string][]byte{}
+	current, spelled := map[string][]byte{}, map[string]bool{}
 	for member := range jsontext.Members(v.Entity) {
-		current[member.Folded()] = member.Value
+		current[member.Folded()], spelled[member.Name()] = member.Value, true
 	}
 	current["uuid"], current["type"] = model.Quote(v.ID.String()), model.Quote(t.Name)
 	current["created"], current["modified"] = strconv.AppendInt(nil, v.Created, 10), strconv.AppendInt(nil, v.Modified, 10)
@@ -116,8 +116,10 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 		}
 	}
 	for member := range jsontext.Members(replacement) {
-		switch name := member.Folded(); {
-		case returned[name] == 1 && isSameValue(current[name], member.Value):
+		name := member.Folded()
+		respelled := !strict && current[name] != nil && !spelled[member.Name()] && !isFixed(name)
+		switch {
+		case returned[name] == 1 && !respelled && isSameValue(current[name], member.Value):
 		case isFixed(name):
 			return nil, fault.New(fault.IllegalArgument, "property %.100q is set by the server and must not be changed", member.Name()).WithProperty(member.Name())
 		default:

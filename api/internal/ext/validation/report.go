@@ -4,17 +4,15 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"time"
 
 	compiledsettings "github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
-	"github.com/trellisdb/trellis/index"
-	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -101,10 +99,7 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 			reason = pathReason(err)
 		}
 		if reason == "" {
-			reason, err = vectorReason(settings, e.JSON)
-		}
-		if err != nil {
-			return found, 0, err
+			reason = pathReason(model.CheckVectors(nil, settings, nil, e.JSON))
 		}
 		if reason != "" {
 			if found.Count++; len(found.First) < maxReportedViolations {
@@ -113,19 +108,4 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 		}
 	}
 	return found, 0, it.Err()
-}
-
-// vectorReason returns the reason why "near" cannot find an entity that has a value in a property
-// with a vector index, or "" if there is no such property.
-func vectorReason(settings *entity.Settings, object []byte) (string, error) {
-	var r index.VectorReader
-	for _, path := range settings.Model.Vectors {
-		if err := r.Read(nil, object, casefold.String(path)); err != nil {
-			return "", err
-		}
-		if r.Invalid != nil {
-			return fmt.Sprintf("vector in property %q %v", path, r.Invalid), nil
-		}
-	}
-	return "", nil
 }

@@ -225,7 +225,7 @@ func TestCascadeGrantsNoAccessThroughFunctions(t *testing.T) {
 	r, withoutTasks := startPausable(t)
 	app := resttest.NewModeledApp(r, "chat", `{"version":1,"access":"owner","collections":{"rooms":{},
 		"posts":{"references":{"room":`+cascadeFrom("rooms")+`,"quote":{"collection":"posts","onDelete":"clear"}}}}}`)
-	bundle := resttest.Prelude + strings.ReplaceAll(resttest.Evaluators, "(run)", "({allow: 'users'}, run)")
+	bundle := resttest.Prelude + strings.ReplaceAll(resttest.Evaluators+"export const act = action(run)", "(run)", "({allow: 'users'}, run)")
 	app.Manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, bundle), 200)
 	eve, room := app.SignUp("eve"), resttest.UUIDOf(app.Rest, "POST", "/rooms", `{"n":1}`)
 	kept := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"text":"visible"}`)
@@ -243,18 +243,108 @@ func TestCascadeGrantsNoAccessThroughFunctions(t *testing.T) {
 			}
 		}
 		for _, read := range []string{
-			"posts.get(orphan) ?? await posts.get(kept)", "posts.all()", "posts.find`order by text`.first()",
+			"posts.get(orphan).catch(() => null) ?? await posts.get(kept)", "posts.all()", "posts.find`order by text`.first()",
 			"posts.find`text = 'visible'`.expand('quote', 'posts:quote').all()", "posts.connected(kept, 'likes').all()",
 		} {
 			code := fmt.Sprintf("const posts = c('posts'), kept = %q, orphan = %q, found = await %s;", kept, orphan, read)
-			for function, write := range map[string]string{"read": "", "write": "await c('rooms').create({n: 2});"} {
+			for function, write := range map[string]string{"read": "", "write": "await c('rooms').create({n: 2});", "act": ""} {
 				body := eve.Request("POST", "/_functions/"+function, strconv.Quote(code+write+"return found")).Body
 				if !strings.Contains(body, "visible") || strings.Contains(body, "secret") {
 					t.Errorf("%s: %s returns %s", function, read, body)
 				}
 			}
 		}
+		wantData := func(function, code, want string) {
+			t.Helper()
+			if got := eve.Request("POST", "/_functions/"+function, strconv.Quote(code)); fmt.Sprint(got.Fields["data"]) != want {
+				t.Errorf("%s: %s returns %s, want %s", function, code, got.Body, want)
+			}
+		}
+		for _, function := range []string{"read", "write", "act"} {
+			wantData(function, "return c('posts').count()", "1")
+			wantData(function, "return (await c('posts').find`quote.text = 'secret'`.all()).length", "0")
+			wantData(function, "return c('posts').find`uuid in (select quote from posts)`.count()", "0")
+		}
+		wantData("act", `return ctx.app.call('read', "return c('posts').count()")`, "1")
+		wantData("write", "await c('posts').create({text: 'new'}); return c('posts').count()", "2")
 	})
+}
+
+func TestCascadeKeepsAnAdminOfEachTeam(t *testing.T) {
+	r, withoutTasks := startPausable(t)
+	app := resttest.NewModeledApp(r, "staff", fmt.Sprintf(`{"version":1,"access":"owner","teams":{},"collections":{
+		"firms":{"rules":{"read":"true","delete":"true"}},"users":{"references":{"firm":%[1]s}},"groups":{"references":{"firm":%[1]s}}}}`, cascadeFrom("firms")))
+	ana, bo, cy, eve := app.SignUp("ana"), app.SignUp("bo"), app.SignUp("cy"), app.SignUp("eve")
+	firm := resttest.UUIDOf(app.Rest, "POST", "/firms", `{"n":1}`)
+	inFirm := `{"firm":"` + firm + `"}`
+	ana.OK("PUT", "/users/me", inFirm)
+	bo.OK("PUT", "/users/me", inFirm)
+	ana.OK("PUT", "/_teams/"+resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Deleted with the firm"}`), inFirm)
+	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Kept"}`)
+	eve.Fails("DELETE", "/firms/"+firm, "", 409, "last_admin")
+	joinTeam(app, team, bo, "admin")
+	eve.Fails("DELETE", "/firms/"+firm, "", 409, "last_admin")
+	joinTeam(app, team, cy, "admin")
+	withoutTasks(func() {
+		eve.OK("DELETE", "/firms/"+firm, "")
+		cy.Fails("DELETE", "/_teams/"+team+"/members/"+cy.ID, "", 409, "last_admin")
+	})
+	awaitCount(app, "users", 2)
+	app.CheckConsistency()
+}
+
+func TestRestoredCascadeKeepsRestrictingReferences(t *testing.T) {
+	r, withoutTasks := startPausable(t)
+	config := `{"version":1,"access":"owner","collections":{"projects":{},
+		"issues":{"references":{"project":` + cascadeFrom("projects") + `}},"notes":{"references":{"issue":{"collection":"issues"}}}}}`
+	app := resttest.NewModeledApp(r, "tracker", config)
+	project := resttest.UUIDOf(app.Rest, "POST", "/projects", `{"n":1}`)
+	issue := resttest.UUIDOf(app.Rest, "POST", "/issues", `{"project":%q}`, project)
+	var file string
+	withoutTasks(func() {
+		app.OK("DELETE", "/projects/"+project, "")
+		file = app.Request("GET", "/export?format=ndjson", "").Body
+	})
+	awaitCount(app, "issues", 0)
+	restored := resttest.NewModeledApp(r, "copy", config)
+	restored.OK("PUT", "/issues/"+issue, `{"n":1}`)
+	restored.OK("POST", "/notes", fmt.Sprintf(`[{"issue":%[1]q},{"issue":%[1]q}]`, issue))
+	loadModeled(restored, file, "&replace=true")
+	awaitCount(restored, "issues", 0)
+	waittest.Until(t, "the cascade has finished", func() bool { return !strings.Contains(restored.Manage("GET", "/tasks", "", 200).Body, "cascade") })
+	if body := restored.OK("GET", "/notes", "").Body; strings.Count(body, issue) != 2 {
+		t.Errorf("got %s, want two references to %s", body, issue)
+	}
+	restored.AwaitStatus("notes", "invalid")
+	restored.CheckConsistency()
+}
+
+func TestStoredRuleFollowsAReferenceThatBecomesAList(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewRest(t), "blog", `{"version":1,"access":"owner","collections":{"tags":{},
+		"posts":{"references":{"tags":{"collection":"tags"}},"rules":{"read":"not (tags.a = 1 and tags.b = 2)"}},
+		"notes":{"references":{"post":{"collection":"posts"}},"rules":{"read":"post.tags.a = 1 and post.tags.b = 2"}}}}`)
+	app.OK("PUT", "/posts/_settings", `{"references":{"tags":{"collection":"tags","list":true}}}`)
+	a, b := resttest.UUIDOf(app.Rest, "POST", "/tags", `{"a":1}`), resttest.UUIDOf(app.Rest, "POST", "/tags", `{"b":2}`)
+	post := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"tags":[%q,%q]}`, a, b)
+	eve := app.SignUp("eve")
+	eve.Fails("GET", "/posts/"+post, "", 404, "entity_not_found")
+	eve.OK("GET", "/notes/"+resttest.UUIDOf(app.Rest, "POST", "/notes", `{"post":%q}`, post), "")
+}
+
+func TestFollowingDoesNotRevealUsernames(t *testing.T) {
+	r := apitest.NewRest(t)
+	app := resttest.NewModeledApp(r, "social", "")
+	ana := app.SignUp("ana")
+	app.SignUp("bo")
+	app.OK("POST", "/roles/default/permissions", `{"permission":"get,put,post,delete:/users/${user}/following/**"}`)
+	for method, body := range map[string]string{"GET": "", "PUT": `{"n":1}`, "DELETE": "", "POST": `{"n":1}`} {
+		existing, missing := ana.Request(method, "/users/me/following/bo", body), ana.Request(method, "/users/me/following/cy", body)
+		if existing.Status != missing.Status {
+			t.Errorf("%s returns %s for a user, and %s for an unused name", method, existing.Body, missing.Body)
+		}
+	}
+	app.OK("POST", "/users/ana/following/bo", "")
+	ana.OK("DELETE", "/users/me/following/bo", "")
 }
 
 func TestUserCannotDeleteAProtectedAccountByCascade(t *testing.T) {

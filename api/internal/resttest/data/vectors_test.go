@@ -91,11 +91,15 @@ func TestNearMatchesFullScan(t *testing.T) {
 		return vector
 	}
 	var chunks []*chunk // oldest first
+	declared := false   // whether writes must have valid vectors
 	write := func(c *chunk) {
 		c.n, c.vector = random.IntN(10), randomVector()
 		value := fmt.Sprintf("%q", encodeVector(c.vector...))
 		if random.IntN(8) == 0 {
 			c.vector, value = nil, []string{`null`, `[1,2,3]`, `"AAAA"`, `"a b!"`, "[" + value + "," + value + "]"}[random.IntN(5)]
+			if declared {
+				value = "null"
+			}
 		}
 		for _, collection := range []string{"indexed", "plain"} {
 			app.OK("PUT", "/"+collection+"/"+c.name, fmt.Sprintf(`{"team":%q,"n":%d,"text":"word%d","Embedding":%s}`, teams[c.team], c.n, c.n%3, value))
@@ -131,6 +135,7 @@ func TestNearMatchesFullScan(t *testing.T) {
 		}
 		if i == 5 { // The next queries run while the index is built.
 			app.OK("PUT", "/indexed/_settings", `{"vectors":["embedding"]}`)
+			declared = true
 		}
 		at := random.IntN(len(chunks))
 		write(chunks[at])
@@ -213,9 +218,9 @@ func TestNearRejectsInvalidQueries(t *testing.T) {
 func TestUnfitReportsInvalidVectors(t *testing.T) {
 	r := apitest.NewRest(t)
 	admin := r.As(r.Admin)
-	admin.OK("PUT", "/chunks/_settings", `{"vectors":["Meta.V"]}`)
 	admin.OK("POST", "/chunks", `[{"meta":{"v":"AQI"}},{"meta":{"v":"\u0041QI","value":1}},{"meta":1},{},
 		{"meta":{"v":[0.1,0.2]}},{"meta":{"v":[[0.1,0.2]]}},{"meta":{"v":{"0":0.1}}},{"meta":{"v":"AAA"}},{"meta":{"v":"a text"}}]`)
+	admin.OK("PUT", "/chunks/_settings", `{"vectors":["Meta.V"]}`)
 	body := admin.OK("GET", "/chunks/_settings?unfit=true", "").Body
 	if !strings.Contains(body, `"count":5`) || strings.Count(body, `vector in property \"Meta.V\" must`) != 5 {
 		t.Errorf("report is %s", body)
@@ -223,6 +228,18 @@ func TestUnfitReportsInvalidVectors(t *testing.T) {
 	if resp := admin.OK("GET", "/chunks?total=true&limit=1&ql=meta.v+near+'AQI'", ""); apitest.Number(resp.Fields["total"]) != 2 {
 		t.Errorf("query returned %s", resp.Body)
 	}
+}
+
+func TestInvalidVectorsAreRejected(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/chunks", `[{"name":"old","v":[1,2]},{"name":"new","v":"AQI"}]`)
+	r.As(r.Admin).OK("PUT", "/chunks/_settings", `{"vectors":["v"]}`)
+	for _, value := range []string{`[0.1,0.2]`, `"AAA"`, `"a text"`, `{"0":1}`, `1`} {
+		r.Fails("POST", "/chunks", `{"v":`+value+`}`, 400, "illegal_argument")
+		r.Fails("PUT", "/chunks/new", `{"v":`+value+`}`, 400, "illegal_argument")
+	}
+	r.OK("PUT", "/chunks/old", `{"n":1}`)
+	r.OK("PUT", "/chunks/new", `{"v":null}`)
 }
 
 func TestNearInLiveWindow(t *testing.T) {

@@ -120,6 +120,32 @@ func TestRenameKeepsProtectionsOfReusedName(t *testing.T) {
 	s.OK(s.Deploys("allowDestructive=true", `{"cubes": {"hidden": ["b"]}}`, start+swap))
 }
 
+func TestHandlerKeepsProtections(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("POST", "/cubes", `{"name": "c", "a": 1, "n": {"x": 2}}`)
+	const start = `export const m = migration({collection: 'cubes'}, `
+	const rename = start + `(ctx, {a, ...e}) => ({...e, b: a}))`
+	for collections, problem := range map[string]string{
+		`{"cubes": {"hidden": ["A"]}}`:                "the setting hidden",
+		`{"cubes": {"unique": [["a"]]}}`:              "the setting unique",
+		`{"cubes": {"rules": {"read": "not a = 1"}}}`: "the read rule of collection cubes",
+		`{"cubes": {}, "notes": {"references": {"cube": {"collection": "cubes"}}, "rules": {"read": "not cube.a = 1"}}}`: "the read rule of collection notes",
+	} {
+		s.Fails("409 conflict", problem, s.Deploys("", collections, rename))
+	}
+	s.Fails("409 conflict", "property n.x", s.Deploys("", `{"cubes": {"rules": {"read": "not n.x = 2"}}}`, start+`(ctx, e) => ({...e, n: {y: e.n.x}}))`))
+	s.Fails("409 conflict", "vector in property", s.Deploys("", `{"cubes": {"vectors": ["b"]}}`, rename))
+	s.OK(s.Deploys("", `{"cubes": {"hidden": ["a", "b", "n"]}}`, rename+`, drop = migration({collection: 'cubes'}, (ctx, {n, ...e}) => e)`))
+	mentions(s, s.AsAdmin("GET", "/cubes/c", nil), `"name":"c","b":1,`)
+}
+
+func TestHandlerChangesTheCaseOfAName(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("POST", "/cubes", `{"name": "c", "Price": 9007199254740993, "Unit": "m"}`)
+	s.Deploy(`export const m = migration({collection: 'cubes'}, (ctx, {Price, ...e}) => ({...e, price: Price}))`)
+	mentions(s, s.AsAdmin("GET", "/cubes/c", nil), `"price":9007199254740993,"Unit":"m"`)
+}
+
 func TestRestoreKeepsMigrationsOfConcurrentWrite(t *testing.T) {
 	var importing atomic.Bool
 	s := newSteppedShop(t, command.KindRestoreSettings, func(s *resttest.Shop, _ int64) error {

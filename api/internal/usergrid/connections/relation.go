@@ -31,6 +31,10 @@ type relation struct {
 	indexes     bool // whether the request is for the names of the indexed properties
 	readOnly    bool // whether writes through this step are forbidden, as they are for "followers"
 
+	// otherType is the type that the name of target also denotes. It is nil unless the response must
+	// not reveal whether target exists.
+	otherType *schema.Type
+
 	membership    *entities.Membership // non-nil if the step names a sub-collection
 	list          *entities.List       // non-nil if the step names a list
 	group         *Owner               // the group in /groups/{group}/users/{user}/activities; nil for other paths
@@ -226,6 +230,9 @@ func parseTargets(c *entities.Call, v *storage.View, r relation, segments []stri
 		if r.verb == "following" && typ.Grantee != schema.User && len(segments) == 1 {
 			if followed, ok, err := userExists(c, v, name); err != nil || ok {
 				r.typ, r.width, r.target = followed, 1, &command.Target{Aliases: []command.Alias{{Property: "username", Value: name}}}
+				if !c.Reader().MayList(followed) && !c.Req.Access.May(auth.Get, []string{followed.Collection, name}) {
+					r.otherType = typ
+				}
 				return r, nil, err
 			}
 		}

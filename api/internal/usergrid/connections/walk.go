@@ -44,6 +44,9 @@ func walk(c *entities.Call, v *storage.View, owners []Owner, segments []string) 
 				return nil, nil, err
 			}
 		}
+		if err := hideUnreachable(c, v, owners, r); err != nil {
+			return nil, nil, err
+		}
 		if r.target == nil && r.dictionary == "" {
 			if err := c.RejectUnknownParams(r.params, r.last()); err != nil {
 				return nil, nil, err
@@ -66,6 +69,38 @@ func walk(c *entities.Call, v *storage.View, owners []Owner, segments []string) 
 		}
 	}
 	return nil, nil, parseErr
+}
+
+// canReachTarget reports whether the caller can read, or else connect or disconnect, the target of
+// a step from o.
+func canReachTarget(c *entities.Call, v *storage.View, o *Owner, r *relation) (bool, error) {
+	if c.Req.Method() == "GET" {
+		_, found, err := findConnected(c, v, o, r)
+		return found, err
+	}
+	row, found, err := c.FindRow(v, r.typ, r.target)
+	if !found {
+		return false, err
+	}
+	if linked, err := isLinked(c, v, o, r, &row); linked || err != nil {
+		return linked, err
+	}
+	return mayAccess(c, v, o, r, auth.Post, r.typ, &row)
+}
+
+// hideUnreachable treats the name in following/NAME as [relation.otherType], as if the user did not
+// exist, unless the caller can reach the user.
+func hideUnreachable(c *entities.Call, v *storage.View, owners []Owner, r *relation) error {
+	if r.otherType == nil {
+		return nil
+	}
+	for i := range owners {
+		if reachable, err := canReachTarget(c, v, &owners[i], r); reachable || err != nil {
+			return err
+		}
+	}
+	r.typ, r.typed, r.target, r.width = r.otherType, true, nil, 0
+	return nil
 }
 
 // explainNotFound adds a remedy to the not-found error of a step whose type the caller may not

@@ -17,7 +17,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Direct resolves names and builds batch operations without an HTTP request. It has the rights of
@@ -37,24 +36,31 @@ func (h *Handlers) Direct(ctx context.Context, app *wire.Application, v *storage
 }
 
 // HideOrphans makes queries and expansions omit the entities that a pending cascade will delete.
-// Aggregates still include them, because they would otherwise have to read every entity.
-func (d Direct) HideOrphans() error {
-	a, _, err := tables.AppModel.In(d.call.Req.App.Number).Get(d.call.direct)
-	d.call.hidesOrphans = a.Queued > 0
+func (d Direct) HideOrphans() (err error) {
+	d.call.hidesOrphans, err = query.IsCascading(d.call.direct, d.call.Req.App.Number)
 	return err
 }
 
-// IsHiddenOrphan reports whether [Direct.HideOrphans] applies to an entity. It is false for an
-// entity that is not stored yet.
-func (c *Call) IsHiddenOrphan(e *entity.Entity) (bool, error) {
-	if !c.hidesOrphans {
-		return false, nil
+// mustHideOrphans reports whether v may have orphans that the call must not find. They are hidden
+// after [Direct.HideOrphans], and from the reads of an action.
+func (c *Call) mustHideOrphans(v *storage.View) (bool, error) {
+	if c.Req.ActionOf.IsZero() || c.Req.Method() != "GET" {
+		return c.hidesOrphans, nil
 	}
-	end, stored, err := storage.LocateID(c.direct, c.Req.App.Number, e.ID)
-	if err := cmp.Or(err, c.directCtx.Err()); err != nil || !stored {
+	return query.IsCascading(v, c.Req.App.Number)
+}
+
+// IsHiddenOrphan reports whether the call must not find an entity because a cascade will delete it.
+// It is false for an entity that is not stored yet.
+func (c *Call) IsHiddenOrphan(v *storage.View, e *entity.Entity) (bool, error) {
+	if hide, err := c.mustHideOrphans(v); !hide {
 		return false, err
 	}
-	return query.IsOrphan(c.direct, c.Req.App.Number, end.Collection, e)
+	end, stored, err := storage.LocateID(v, c.Req.App.Number, e.ID)
+	if err := cmp.Or(err, c.queryContext().Err()); err != nil || !stored {
+		return false, err
+	}
+	return query.IsOrphan(v, c.Req.App.Number, end.Collection, e)
 }
 
 func (h *Handlers) directCall(ctx context.Context, app *wire.Application, p *auth.Principal, access auth.Access, v *storage.View) (c *Call, done func()) {

@@ -378,7 +378,7 @@ func (x *expander) load(step *expandStep, typ *schema.Type, id entity.ID) (*expa
 	}
 	orphan := false
 	if err == nil && exists {
-		orphan, err = x.c.IsHiddenOrphan(&e)
+		orphan, err = x.c.IsHiddenOrphan(x.v, &e)
 	}
 	if err == nil && exists && !orphan {
 		target, err = step.filter(query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)

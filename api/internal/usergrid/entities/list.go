@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"context"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -94,19 +95,19 @@ func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.R
 // has prepared the query. Pages add up, unless [query.Request.Transient] is set.
 func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
 	queryReq.For, queryReq.Owner, queryReq.Inner = c.Viewer(), c.Req.App, c.Reader().InnerSource
-	ctx := c.directCtx
-	if ctx == nil {
-		ctx = c.Req.Context()
+	hide, err := c.mustHideOrphans(v)
+	if err != nil {
+		return nil, err
 	}
-	page, err := c.h.parts.Engine.Run(ctx, v, queryReq)
-	// A query that hides orphans is slower, so run it only if the page contains one.
-	for i := 0; err == nil && c.hidesOrphans && i < len(page.Rows); i++ {
-		queryReq.HideOrphans, err = c.IsHiddenOrphan(&page.Rows[i].Entity)
-		if err == nil && queryReq.HideOrphans {
-			return c.h.parts.Engine.Run(ctx, v, queryReq)
-		}
+	queryReq.HideOrphans = hide
+	return c.h.parts.Engine.Run(c.queryContext(), v, queryReq)
+}
+
+func (c *Call) queryContext() context.Context {
+	if c.directCtx != nil {
+		return c.directCtx
 	}
-	return page, err
+	return c.Req.Context()
 }
 
 // AnyInnerSource implements [query.InnerSource] for a query whose permissions have been checked.

@@ -172,6 +172,11 @@ func (c *Call) LocateRow(v *storage.View, typ *schema.Type, t *command.Target) (
 	if row.Entity, row.Collection, found, err = c.locate(v, typ, t, c.Viewer()); err != nil || !found {
 		return row, false, false, err
 	}
+	if c.direct == nil { // A transaction checks this itself, because it must record the read.
+		if orphan, err := c.IsHiddenOrphan(v, &row.Entity); orphan || err != nil {
+			return row, false, err == nil, err
+		}
+	}
 	visible, err = c.Reader().CanSee(v, typ, &row)
 	return row, visible, err == nil, err
 }
