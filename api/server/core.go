@@ -91,7 +91,9 @@ func (s *Server) startAccounts(signing auth.SigningKeys) error {
 	}
 	s.Accounts.AddGrantTypes(passwords.GrantTypes()...)
 	h.Directory, h.Accounts, h.SigningKeys = s.Directory, s.Accounts, signing
-	h.Management = management.New(cfg.Management, management.Parts{
+	managementConfig := cfg.Management
+	managementConfig.ReservedOrganizations = slices.Concat(cfg.Functions.Organizations, cfg.Accounts.TemplateOrganizations)
+	h.Management = management.New(managementConfig, management.Parts{
 		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Passwords: checker, Engine: h.Queries, Log: cfg.Log,
 	})
 	h.AddRoutes(slices.Concat(

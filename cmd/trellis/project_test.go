@@ -158,7 +158,11 @@ func TestLoopbackServerTrustsOnlyApprovedOrganizations(t *testing.T) {
 	w.Request(apitest.Call{Method: "PUT", Path: "/management/orgs/tenant", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk", "organization": "kiosk"}})
 	w.Request(apitest.Call{Method: "PUT", Path: "/tenant/sandbox", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk/sandbox"}})
 	want("tenant", 403)
-	w.OK(registration("kiosk", ""))
+	for _, name := range []string{"kiosk", "KIOSK"} {
+		w.Fails("400 illegal_argument", "reserved", registration(name, ""))
+	}
+	w.Fails("400 illegal_argument", "reserved", apitest.Call{Method: "POST", Path: "/management/users/me/orgs", Token: owner("tenant"), Body: `{"organization":"kiosk"}`})
+	w.OK(registration("kiosk", setup))
 	want("kiosk", 200)
 	for _, name := range []string{"KIOSK", "\u212Aiosk", "k\u0130osk"} {
 		if w.Request(registration(name, "")).Status == 200 {

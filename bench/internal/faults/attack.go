@@ -124,7 +124,7 @@ func (a *attack) Prepare(context.Context) error {
 		memoryLimit = "GOMEMLIMIT=" // The nodes must derive their budget from the cgroup.
 	}
 	a.Args = append(a.Args, "--partitions", "1", "--base-url", "http://127.0.0.1")
-	a.Env = []string{memoryLimit, "TRELLIS_FUNCTIONS_ORGS=attackers", "TRELLIS_MAIL_SPOOL=" + a.mailDir(), "TRELLIS_MAIL_FROM=bench@example.com"}
+	a.Env = []string{memoryLimit, "TRELLIS_MAIL_SPOOL=" + a.mailDir(), "TRELLIS_MAIL_FROM=bench@example.com"}
 	return os.MkdirAll(a.mailDir(), 0o700)
 }
 

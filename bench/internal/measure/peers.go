@@ -124,7 +124,6 @@ func (b *peerBench) Prepare(context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.Env = append(b.Env, "TRELLIS_FUNCTIONS_ORGS="+b.Org+","+b.Org+communitySuffix)
 	b.Password, err = loadOnce(b, "password", func() (string, error) { return cryptorand.Text(), nil })
 	return err
 }

@@ -12,11 +12,15 @@ import (
 func TestBranding(t *testing.T) {
 	t.Parallel()
 	const base = "https://api.example.test"
-	w := apitest.NewEmptyWorldWith(t, t.TempDir(), apitest.Options{Config: func(c *server.Config) {
+	dir := t.TempDir()
+	w := apitest.NewEmptyWorldWith(t, dir, apitest.Options{})
+	acme := w.NewOrg("acme") // A listed name is reserved.
+	w.Close()
+	w = apitest.NewEmptyWorldWith(t, dir, apitest.Options{Config: func(c *server.Config) {
 		c.API.BaseURL, c.Accounts.TemplateOrganizations = base, []string{"ACME"}
 	}})
 	w.Super = w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
-	w.Acme = w.NewOrg("acme")
+	w.Acme = acme
 	other := w.NewOrg("other")
 	const path, config = "/management/orgs/acme/apps/sandbox/branding", "/management/orgs/acme/apps/sandbox/config"
 	// open sends a browser's request with a forged Host header.

@@ -32,6 +32,10 @@ type Config struct {
 	MaxOrganizations int `key:"max-organizations,noflag" default:"10000" range:"1," help:"number of organizations, including deleted ones, beyond which only the superuser can create more"`
 	MaxActivities    int // number of activities that are kept for each organization
 
+	// ReservedOrganizations lists the names that the operator's settings approve for a feature. Only
+	// the superuser may create an organization with one of them.
+	ReservedOrganizations []string
+
 	SandboxName string // name of the application that is created with each new organization
 	// MaxMeasured is the maximum number of entities that one request to a _size endpoint may scan.
 	MaxMeasured uint64

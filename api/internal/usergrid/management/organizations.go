@@ -238,6 +238,10 @@ func (h *Handlers) newOrganization(c *route.Call, name string) (*pendingOrganiza
 	if err := adminusers.MayCreateOrganization(h.Accounts.NewCall(c), name); err != nil {
 		return nil, err
 	}
+	if casefold.Contains(h.cfg.ReservedOrganizations, name) && c.Req.Principal.Kind != auth.Superuser {
+		return nil, fault.New(fault.IllegalArgument,
+			"organization name %.100q is reserved by functions-orgs or mail-template-orgs; create the organization as the superuser, or before you list it", name)
+	}
 	if err := h.Accounts.NewCall(c).MayAddRecord(command.Organizations().Collection, h.cfg.MaxOrganizations); err != nil {
 		return nil, err
 	}
