@@ -149,8 +149,8 @@ func TestDevTrustsOnlyItsProject(t *testing.T) {
 		token, _, _ = strings.Cut(token, `"`)
 		return token
 	}
-	register := func(org, user string) {
-		send("POST", "/orgs", "", fmt.Sprintf(`{"organization":%q,"username":%q,"email":"%[2]s@example.org","password":%q}`, org, user, published), 200)
+	register := func(org, user string, want int) {
+		send("POST", "/orgs", "", fmt.Sprintf(`{"organization":%q,"username":%q,"email":"%[2]s@example.org","password":%q}`, org, user, published), want)
 	}
 	signIn := func(user, password string, want int) string {
 		t.Helper()
@@ -179,14 +179,15 @@ func TestDevTrustsOnlyItsProject(t *testing.T) {
 
 	old := launch(t, filepath.Join(client.DevDir, "node-1"), "TRELLIS_NODE_ID=node-1", "TRELLIS_PARTITIONS=1")
 	url = old.url
-	register("acme", "dana")
+	register("acme", "dana", 200)
+	register("evil", "eve", 200)
 	oldToken := signIn("dana", published, 200)
 	if err := old.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	first := runDev(func() {
 		send("GET", "/orgs/acme", oldToken, "", 401)
-		register("evil", "eve")
+		register("later", "lee", 400)
 		send("PUT", "/orgs/evil/apps/sandbox/functions", signIn("eve", published, 200), `{"code":"export {}"}`, 403)
 	})
 	if runDev(func() {}) != first {

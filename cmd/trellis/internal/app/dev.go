@@ -64,8 +64,9 @@ whenever you save a file. The command prints function logs and emails, reads
 secrets from .env.local, and stores data in .trellis. It never applies a
 destructive change, or migrates stored entities. While it runs, other commands
 in the project need no login.
-Only the project's organization may run functions. The command generates the
-password of the administrator for each data directory, and prints it.
+Only the project's organization may run functions, and clients cannot register
+another one. The command generates the password of the administrator for each
+data directory, and prints it.
 
 Elsewhere, run a cluster on this machine, with one process per node. By default,
 data is stored in ./trellis-dev and the APIs listen on ports 8080, 8081 and so on.

@@ -81,7 +81,11 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *client.Project) error {
 	}
 	s.Client = client.Client{URL: "http://" + d.addr(0, 0), ContentType: "application/json", Project: p, Env: client.LocalEnvironment}
 	d.standalone, d.localWebhooks, d.onReady = d.nodes == 1, true, s.run
-	d.env = []string{serve.VariableOf("mail-spool") + "=" + s.mailDir, serve.VariableOf("mail-from") + "=noreply@example.org"}
+	d.env = []string{
+		serve.VariableOf("mail-spool") + "=" + s.mailDir,
+		serve.VariableOf("mail-from") + "=noreply@example.org",
+		serve.VariableOf("public-registration") + "=false", // Every organization's webhooks can reach this machine.
+	}
 	return d.run(cmd.Context())
 }
 
