@@ -12,8 +12,10 @@
 package revision
 
 import (
+	"bytes"
 	"errors"
 
+	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
@@ -112,6 +114,9 @@ func (w *Writer) Create(e *entity.Entity) (err error) {
 		if e.JSON, err = w.Model.CheckCreate(w.Meter, e.JSON); err != nil {
 			return Denial{rejection(err), "protection"}
 		}
+		if err := w.checkAccountCascades([]byte("{}"), e.JSON); err != nil {
+			return Denial{rejection(err), "protection"}
+		}
 	}
 	if e.JSON, err = w.checkPaths(e.JSON, nil, nil); err != nil {
 		return err
@@ -148,6 +153,9 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 			patch, err = w.Model.CheckUpgrade(w.Meter, old.JSON, patch)
 		} else {
 			patch, err = w.Model.CheckPatch(w.Meter, old.JSON, patch, mask)
+		}
+		if err == nil {
+			err = w.checkAccountCascades(old.JSON, patch)
 		}
 		if err != nil {
 			return Denial{rejection(err), "protection"}
@@ -187,6 +195,33 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 		return w.Host.CheckRule(entity.RuleUpdate, next)
 	}
 	return w.approve(entity.RuleUpdate, old, next)
+}
+
+// checkAccountCascades rejects a user's or guest's properties if they give a cascading reference of
+// an account a new target. The owner of the account's address can claim the account later, and the
+// caller could then delete it by deleting the target.
+func (w *Writer) checkAccountCascades(stored, properties []byte) error {
+	if w.Collection != "users" || w.Protocol12 {
+		return nil
+	}
+	for i := range w.Model.References {
+		r := &w.Model.References[i]
+		if r.OnDelete != entity.Cascade {
+			continue
+		}
+		next, err := index.Values(w.Meter, properties, r.Property)
+		if err != nil {
+			return err
+		}
+		old, err := index.Values(w.Meter, stored, r.Property)
+		if err != nil {
+			return err
+		}
+		if next[0] != nil && !bytes.Equal(old[0], next[0]) {
+			return fault.Replicated(fault.Unauthorized, "users cannot set the cascading reference %s of an account; set it in a hook or a mutation", r.Name).WithProperty(r.Name)
+		}
+	}
+	return nil
 }
 
 // approve runs the steps that creations and updates share: the rule, the hook and the schema.

@@ -160,13 +160,13 @@ func TestUsersAndGroupsHaveConstraints(t *testing.T) {
 	inFirm, dangling := `{"firm":"`+firm+`"}`, `"firm":"`+bo.ID+`"}`
 	team := resttest.UUIDOf(bo.Rest, "POST", "/_teams", `{"name":"T","slug":"t"}`)
 	bo.OK("PUT", "/_teams/"+team, inFirm)
-	ana.OK("PUT", "/users/me", inFirm)
+	app.OK("PUT", "/users/ana", inFirm)
 	for _, c := range []struct {
 		caller                   *apitest.Rest
 		method, path, body, code string
 	}{
 		{app.As(""), "POST", "/users", `{"username":"cy","password":"s3same-pw","phone":"1"}`, duplicate},
-		{app.As(""), "POST", "/users", `{"username":"cy","password":"s3same-pw",` + dangling, "invalid_reference"},
+		{app.Rest, "POST", "/users", `{"username":"cy","password":"s3same-pw",` + dangling, "invalid_reference"},
 		{bo.Rest, "PUT", "/users/me", `{"phone":"1"}`, duplicate},
 		{bo.Rest, "POST", "/_teams", `{"name":"U","slug":"T"}`, duplicate},
 		{bo.Rest, "POST", "/_teams", `{"name":"U"}`, "illegal_argument"},
@@ -268,4 +268,21 @@ func TestUserCannotDeleteAProtectedAccountByCascade(t *testing.T) {
 	_, enrolled := resttest.Enroll(w, resttest.MyFactor, s.LeeToken, "pw4lee")
 	s.Fails(resttest.Unauthorized, "cascading reference", resttest.ShopRequest(enrolled.Str("access_token"), "PUT", "/users/me", move))
 	s.AsAdmin("PUT", "/users/lee", move)
+}
+
+// The owner of an unproven address can claim the account, so its earlier holder must not be able to
+// delete it through a reference.
+func TestUserCannotSetACascadingReferenceOfAnAccount(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	id := s.AsAdmin("POST", "/firms", `{"n":1}`).Str("entities", 0, "uuid")
+	firm := `"firm":"` + id + `"}`
+	s.AsAdmin("PUT", "/users/_settings", `{"references":{"firm":`+cascadeFrom("firms")+`}}`)
+	signUp := `{"username":"cy","email":"cy@example.org","password":"s3same-pw",` + firm
+	s.Fails(resttest.Unauthorized, "cascading reference", resttest.ShopRequest("", "POST", "/users", signUp))
+	update := resttest.ShopRequest(s.LeeToken, "PUT", "/users/me", `{"city":"Lugo",`+firm)
+	s.Fails(resttest.Unauthorized, "cascading reference", update)
+
+	s.OK(resttest.FunctionCall(s.LeeToken, "write", strconv.Quote("await c('users').update('lee', {"+firm+")")))
+	s.OK(update)
+	s.OK(resttest.ShopRequest(s.LeeToken, "PUT", "/users/me", `{"firm":null}`))
 }
