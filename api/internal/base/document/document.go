@@ -101,7 +101,7 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 		case dropped:
 			continue
 		case t.Secret(name):
-			if strict && p == ForUpdate && string(m.Value) == "null" {
+			if strict && p == ForUpdate && jsontext.IsEmpty(m.Value) {
 				return nil, fault.New(fault.IllegalArgument, "property %q cannot be removed; omit it", name).WithProperty(name)
 			}
 			if isStringOrNumber(m.Value) {

@@ -148,7 +148,7 @@ func TestStrictWriteHonorsOrRejectsEachProperty(t *testing.T) {
 	const system = `"type":"t" "type":false "uuid":"10000000-0000-4000-8000-000000000001" "created":-5 "modified":5 "metadata":{"a":1} "file-metadata":{"a":1} `
 	for _, tt := range []struct{ collection, valid, never, onlyNew string }{
 		{"/items", `"name":"a","connection":1`, "", `"connection":2 "membership":1 "membership":false`},
-		{"/users", `"username":"u"`, `"oldpassword":"a" "newpassword":"b" "credentials":{} "password":[1] "proven":"yes"`, `"password":"another" "pin":null`},
+		{"/users", `"username":"u"`, `"oldpassword":"a" "newpassword":"b" "credentials":{} "password":[1] "proven":"yes"`, `"password":"another" "password":"" "pin":null "pin":""`},
 		{"/groups", `"path":"g"`, "", ""},
 		{"/_teams", `"name":"t"`, "", ""},
 		{"/roles", `"name":"R"`, `"group":"g" "rolename":"other"`, `"name":"other" "title":null`},
