@@ -2,6 +2,7 @@ package activities
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -68,6 +69,9 @@ func fillActor(doc *document.Document, poster *entity.Entity) error {
 // set, it also adds the username, display name, picture and type fields.
 func fillFromUser(actor []byte, user *entity.Entity, allFields bool) []byte {
 	actor = setDefaultString(actor, "uuid", user.ID.String())
+	if id, _ := jsontext.FindText(actor, "uuid"); !strings.EqualFold(id, user.ID.String()) {
+		return actor // The user's deletion would not remove the address from another user's actor.
+	}
 	actor = copyString(actor, "email", user, "email")
 	if !allFields {
 		return actor

@@ -70,6 +70,9 @@ func testActorIsFilled(t *testing.T, r *activityClient) {
 	if got := fmt.Sprint(actor); got != "map[email:bo@example.test uuid:"+other+"]" {
 		t.Errorf("actor that refers to another user was modified: %s", got)
 	}
+	if actor := full(`{"verb":"go","actor":{"uuid":"` + other + `"}}`); actor["email"] != nil {
+		t.Errorf("another user's actor has the address of the poster: %v", actor)
+	}
 	actor = full(`{"verb":"go","actor":{"uuid":null}}`)
 	if got := fmt.Sprint(actor); got != "map[email:ana@example.test uuid:"+id+"]" {
 		t.Errorf("actor without members: %s", got)
