@@ -270,7 +270,7 @@ func (r *run) serveExactly(ctx context.Context, serve hostOp, op, payload string
 	if r.function.Kind == entity.FunctionBefore || op == "nextEntity" { // These use a NumberMap.
 		return serve(ctx, r, payload)
 	}
-	// An update restores its own digits, because the stored entity can resolve an ambiguity.
+	// An update restores its own digits, because it also restores those of stored decimals.
 	if len(r.integers) > 0 && slices.Contains([]string{"create", "createTeam", "add", "schedule", "return"}, op) {
 		restored, err := r.integers.Restore([]byte(payload))
 		if err != nil && op != "return" { // One user's entity must not make a list fail for all.

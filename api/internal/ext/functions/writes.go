@@ -192,7 +192,7 @@ func withoutRespelled(paths *model.Paths, stored, patch []byte) []byte {
 	var kept jsontext.Builder
 	for m := range jsontext.Members(patch) {
 		_, declared := paths.Spelling(m.Name())
-		if old := current[m.Folded()]; declared || old.Key == nil || bytes.Equal(old.Key, m.Key) || !validation.EqualInJavaScript(old.Value, m.Value) {
+		if old := current[m.Folded()]; declared || old.Key == nil || bytes.Equal(old.Key, m.Key) || !validation.EqualInJavaScript(old.Value, m.Value) || !validation.HaveSameIntegers(old.Value, m.Value) {
 			kept.Key(m.Key).Raw(m.Value)
 		}
 	}

@@ -1,6 +1,7 @@
 package validation
 
 import (
+	"maps"
 	"regexp"
 	"strconv"
 
@@ -43,22 +44,39 @@ func (n Integers) Add(value []byte) (growth int64) {
 
 // Restore restores the digits in a JSON value that the function has produced. It leaves ambiguous
 // integers unchanged, and then returns an IllegalArgument error in addition to the result.
-func (n Integers) Restore(value []byte) ([]byte, error) { return n.restore(value, nil) }
-
-// restore is like [Integers.Restore], but accepts the ambiguous integers that are in resolved.
-func (n Integers) restore(value []byte, resolved map[float64]string) (_ []byte, err error) {
+func (n Integers) Restore(value []byte) (_ []byte, err error) {
 	if len(n) == 0 {
 		return value, nil
 	}
 	value = replaceNumbers(value, func(text []byte) string {
 		f := roundInteger(text)
 		digits, found := n[f]
-		if found && digits == "" && resolved[f] == "" && err == nil {
+		if found && digits == "" && err == nil {
 			err = fault.New(fault.IllegalArgument, "JavaScript cannot distinguish the integers that it has rounded to %s; store them as strings", text)
 		}
 		return digits
 	})
 	return value, err
+}
+
+// HaveSameIntegers reports whether two JSON values contain the same large integers.
+func HaveSameIntegers(a, b []byte) bool {
+	inA, inB := Integers{}, Integers{}
+	inA.Add(a)
+	inB.Add(b)
+	return maps.Equal(inA, inB)
+}
+
+// roundOthers rounds the large integers in a JSON value that the function has not received, as
+// JavaScript does.
+func (n Integers) roundOthers(value []byte) []byte {
+	return replaceNumbers(value, func(text []byte) string {
+		f := roundInteger(text)
+		if _, found := n[f]; found || f == 0 {
+			return ""
+		}
+		return strconv.FormatFloat(f, 'f', -1, 64)
+	})
 }
 
 // queryToken matches a string, a quoted name, a word or an unsigned number in a query.

@@ -186,7 +186,6 @@ func RestoreDigits(stored, patch []byte, received Integers) ([]byte, error) {
 		value := current[m.Folded()].Value
 		switch {
 		case value != nil && isSameValue(value, m.Value):
-			value, _ = received.Restore(value) // An ambiguous integer keeps its stored digits.
 		case !hasLongNumbers(m.Value, 0):
 			value = m.Value
 		case hasLongNumbers(value, maxLongNumbers):
@@ -200,11 +199,11 @@ func RestoreDigits(stored, patch []byte, received Integers) ([]byte, error) {
 			if grown += len(value) - len(m.Value); value == nil || grown > command.MaxEntity {
 				return nil, errDigitsTooLong
 			}
-			var err error
-			value, err = received.restore(value, numbers.stored)
-			if err != nil {
-				return nil, err
-			}
+		}
+		// The function may have replaced a stored integer with another one that rounds alike.
+		value, err := received.Restore(received.roundOthers(value))
+		if err != nil {
+			return nil, fault.New(fault.IllegalArgument, "cannot write property %.100q, because JavaScript cannot distinguish the integers that it has received; omit the property, or store them as strings", m.Name())
 		}
 		restored.Key(m.Key).Raw(value)
 	}

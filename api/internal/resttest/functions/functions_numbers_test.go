@@ -41,13 +41,24 @@ func TestFunctionsKeepTheDigitsOfStoredNumbers(t *testing.T) {
 	update := func(change string) apitest.Call {
 		return s.Eval("write", fmt.Sprintf(`await c('items').update(%q, e => ({...e, %s}))`, id, change))
 	}
-	s.OK(update(`seen: true`))
-	if a := s.Request(update(`ids: e.ids.slice(1)`)); !strings.Contains(a.Text, "cannot distinguish") {
-		t.Error(a.Text)
+	for _, change := range []string{`seen: true`, `ids: e.ids.slice(1)`, `id: e.ids[1]`} {
+		s.Fails("500 function_failed", "cannot distinguish", update(change))
 	}
 	check("mutation", "/items/"+id, stored)
+	s.AsAdmin("PUT", "/items/"+id, `{"ids":null,"rows":null}`)
 	s.OK(update(`o: {...e.o, n: 1}`))
-	check("mutation", "/items/"+id, `"o":{"id":-A,"d":D,"n":1}`)
+	check("mutation", "/items/"+id, `"id":A,"o":{"id":-A,"d":D,"n":1},"one":[1.00000000000000000001]`)
+}
+
+func TestUpdateToAnIntegerThatRoundsAlikeIsNotIgnored(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("POST", "/items", `[{"name":"a","n":9007199254740993},{"name":"b","n":9007199254740992}]`)
+	s.Fails("500 function_failed", "cannot distinguish", s.Eval("write", `await c('items').update('a', await c('items').get('b').then(b => a => ({n: b.n})))`))
+	if a := s.Request(s.Eval("write", `await c('items').update('a', {N: 2 ** 53})`)); a.Status == 200 {
+		t.Errorf("an update with another spelling succeeded: %s", a.Text)
+	}
+	s.OK(s.Eval("write", `await c('items').update('a', {n: 2 ** 53})`))
+	mentions(s, s.AsAdmin("GET", "/items/a", nil), `"n":9007199254740992`)
 }
 
 func TestLargeIntegersPassThroughFunctions(t *testing.T) {
