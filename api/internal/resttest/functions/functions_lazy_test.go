@@ -56,9 +56,14 @@ const snippets = [
   e => [e, { toJSON() { e.name = 'late'; return 0 } }, e],
   e => ['\u0001', '$&', e, { '\u0001': '"' }],
   e => { console.log(e); return e },
+  e => [e.touch, e],
+  e => Object.assign(e, { first: { toJSON: () => Object.defineProperty(e, 'last', { value: 2 }).last }, last: 1 }),
 ]
-export const apply = query(async (ctx, { text, expand, eager, inherit }) => {
+export const apply = query(async (ctx, { text, expand, eager, inherit, replaceParse }) => {
   if (eager) await ctx.collection('ballast').all()
+  const { parse } = JSON
+  if (replaceParse) JSON.parse = text => parse(text, (key, value) => key === 'name' ? 'revived' : value)
+  Object.defineProperty(Object.prototype, 'touch', { get() { return this.touched = 1 } })
   const read = () => ctx.collection('items').find({ raw: [text] }).expand(expand).all()
   const results = []
   for (const snippet of snippets)
@@ -69,11 +74,11 @@ export const apply = query(async (ctx, { text, expand, eager, inherit }) => {
 })
 export const countParsed = query(async (ctx, { eager }) => {
   if (eager) await ctx.collection('ballast').all()
-  const list = await ctx.collection('ballast').find` + "`select name`" + `.all(), { parse } = JSON
-  let count = 0
-  JSON.parse = text => { count++; return parse(text) }
+  const states = [], { set } = WeakMap.prototype
+  WeakMap.prototype.set = function (entity, state) { states.push(state); return set.call(this, entity, state) }
+  const list = await ctx.collection('ballast').find` + "`select name`" + `.all()
   list.slice(0, 2).forEach(e => e.name + e.type)
-  return { list, get count() { return count } }
+  return { list, get count() { return states.filter(state => state.text && state.properties).length } }
 })`
 
 // awkwardMembers has members that JavaScript reproduces exactly, and members that it does not.
@@ -115,6 +120,7 @@ func TestLazyEntitiesBehaveLikeParsedOnes(t *testing.T) {
 	for _, args := range []apitest.Object{
 		{"text": "select *", "expand": ""},
 		{"text": "select * limit 2", "expand": "", "inherit": true},
+		{"text": "select * limit 2", "expand": "", "replaceParse": true},
 		{"text": "select uuid, name, nested.list, a limit 4", "expand": ""},
 		{"text": "select * where name = 'child' or name = 'item0'", "expand": "parent"},
 	} {

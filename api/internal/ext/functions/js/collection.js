@@ -1,5 +1,5 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
-import { encode, send } from 'trellis:core'
+import { encode, parseJSON, send } from 'trellis:core'
 import { loadOnUse, numbered, toEntity, toLazyEntity } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
 
@@ -53,7 +53,7 @@ export function received(entity) {
 function parsePage(response) {
   let end = response.indexOf('{')
   const lazyLength = Number(response.slice(0, end))
-  const page = JSON.parse(response.slice(end + lazyLength))
+  const page = parseJSON(response.slice(end + lazyLength))
   page.entities = page.entities?.map((item) => {
     if (typeof item !== 'number') return received(item)
     end += item

@@ -1,6 +1,9 @@
 // Definitions and encoding that all kinds of functions share.
 import { host } from 'trellis:host'
 
+// The bundle runs after this module and can replace JSON.parse, which must not affect entities.
+export const parseJSON = JSON.parse
+
 export class Rejection extends Error {
   constructor(reason, message = reason, options) {
     if (typeof reason !== 'string' || !reason)
@@ -46,8 +49,8 @@ export const transactionContext = unavailable({
     'exists only in actions and endpoints: a mutation can start an action with ctx.schedule()',
 })
 
-// Maps the proxy of each entity to { properties, text }, which can be encoded much faster. See
-// LazyEntity in entity.js for text.
+// Maps the proxy of each entity to { properties, text, encoded }, which can be encoded much faster.
+// See LazyEntity in entity.js for text and encoded.
 export const entityStates = new WeakMap()
 
 // Replaces a large value in a copy of a truncated entity. Every operation on it throws.
@@ -71,7 +74,10 @@ export function encode(body) {
     const state = entityStates.get(value)
     if (state) {
       // A toJSON method that objects or arrays inherit also applies to nested values.
-      if (!state.text || 'toJSON' in texts) return state.properties ?? JSON.parse(state.text)
+      if (!state.text || 'toJSON' in texts) {
+        state.encoded = true
+        return state.text ? state.dropText() : state.properties
+      }
       texts.push(state.text)
       return (placeholder ??= host('$random', '12'))
     }
@@ -94,7 +100,7 @@ export function encode(body) {
 
 // Calls a host operation whose request and response are JSON. A response that starts with "!" is a
 // hook's Rejection of a write, or an error that names a property.
-export function send(op, request, parse = JSON.parse) {
+export function send(op, request, parse = parseJSON) {
   const response = host(op, JSON.stringify(request))
   if (response[0] !== '!') return parse(response)
   const [reason, message, property] = JSON.parse(response.slice(1))

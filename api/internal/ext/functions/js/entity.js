@@ -1,4 +1,4 @@
-import { entityStates, omitted, send } from 'trellis:core'
+import { entityStates, omitted, parseJSON, send } from 'trellis:core'
 
 // Like keys.Fold in the server, which maps each letter to one letter regardless of its context.
 const fold = (name) =>
@@ -24,8 +24,12 @@ const trap = (operation) => (target, name) => {
   return operation(target, name)
 }
 
+const spellingIn = trap((_, name) => name)
+
 const ignoreCase = {
   get: trap(Reflect.get),
+  set: (target, name, value, receiver) =>
+    Reflect.set(target, spellingIn(target, name), value, receiver),
   has: trap(Reflect.has),
   deleteProperty: trap(Reflect.deleteProperty),
   getOwnPropertyDescriptor: trap(Reflect.getOwnPropertyDescriptor),
@@ -65,6 +69,7 @@ export function loadOnUse(truncated) {
   }
   return {
     ...Object.fromEntries(Object.keys(ignoreCase).map((kind) => [kind, loading(kind)])),
+    set: ignoreCase.set, // It loads the property through getOwnPropertyDescriptor.
     preventExtensions(target) {
       this.ownKeys(target) // Nothing can be loaded later.
       for (const name of Object.keys(target)) if (target[name] === omitted) load(target, name)
@@ -87,7 +92,7 @@ export function loadOnUse(truncated) {
 export function toEntity(properties, traps = ignoreCase) {
   if (!properties) return properties
   const entity = new Proxy(properties, traps)
-  entityStates.set(entity, { properties, text: null })
+  entityStates.set(entity, { properties, text: null, encoded: false })
   return entity
 }
 
@@ -101,11 +106,12 @@ class LazyEntity {
   constructor(text) {
     this.properties = null
     this.text = text
+    this.encoded = false // whether encode has passed the properties to JSON.stringify
   }
 
   // Returns the properties for an operation that can change or rename them.
   dropText() {
-    this.properties ??= JSON.parse(this.text)
+    this.properties ??= parseJSON(this.text)
     this.text = null
     return this.properties
   }
@@ -113,16 +119,22 @@ class LazyEntity {
   // Turns the entity into one like those of toEntity, and returns the target. The language allows
   // some operations, such as freezing, only if the target has the properties.
   fill(target) {
-    const descriptors = Object.getOwnPropertyDescriptors(this.dropText())
-    this.properties = Object.defineProperties(target, descriptors)
+    const former = this.dropText()
+    this.properties = Object.defineProperties(target, Object.getOwnPropertyDescriptors(former))
+    // If the caller is a toJSON method, JSON.stringify continues to read the former object.
+    if (this.encoded)
+      for (const name of Object.keys(former))
+        Object.defineProperty(former, name, { get: () => target[name] })
     Object.setPrototypeOf(this, ignoreCase)
     return target
   }
 
   get(target, name) {
-    if (!this.properties) {
-      if (name === 'then' || name === 'toJSON') return target[name]
-      this.properties = JSON.parse(this.text)
+    if (name in target)
+      this.dropText() // An inherited getter can modify the properties.
+    else if (!this.properties) {
+      if (name === 'then' || name === 'toJSON') return undefined
+      this.properties = parseJSON(this.text)
     }
     let value = this.properties[name]
     if (value === undefined) {

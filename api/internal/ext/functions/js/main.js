@@ -1,7 +1,7 @@
 // The entry point. op is "manifest" or the kind of the function that the payload names.
 import { host } from 'trellis:host'
-import * as bundle from 'trellis:bundle'
 import { declarative, definitions, encode } from 'trellis:core'
+import * as bundle from 'trellis:bundle'
 import { action, disconnect, endpoint, event, pull } from 'trellis:action'
 import before from 'trellis:before'
 import { toArguments, toChange } from 'trellis:entity'
