@@ -72,7 +72,10 @@ const input = {
   ec: pem(ec),
   sec1: pem(ec, 'sec1'),
   ed25519: pem(crypto.generateKeyPairSync('ed25519').privateKey),
-  signatures: { ec: sign(ec), pss: sign({ key, padding: crypto.constants.RSA_PKCS1_PSS_PADDING }) },
+  signatures: {
+    ec: sign(ec),
+    pss: sign({ key, padding: crypto.constants.RSA_PKCS1_PSS_PADDING, saltLength: 7 }),
+  },
 }
 for (const [name, run] of Object.entries(cases))
   test(`a query gets the results of Node.js for ${name}`, async () => {

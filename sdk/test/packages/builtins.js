@@ -123,6 +123,17 @@ export const cases = {
           'hex',
         ),
     ]),
+    [undefined, -1, 222].flatMap((signed) => {
+      const pss = (saltLength) => ({
+        key: rsa,
+        padding: crypto.constants.RSA_PKCS1_PSS_PADDING,
+        saltLength,
+      })
+      const signature = crypto.sign('sha256', secret, pss(signed))
+      return [undefined, -1, 7, 222].map((length) =>
+        crypto.verify('sha256', secret, pss(length), signature),
+      )
+    }),
     crypto.privateDecrypt(rsa, crypto.publicEncrypt(rsa, secret)),
     [crypto.createECDH('secp521r1')].map((ecdh) => {
       ecdh.setPrivateKey(secret)

@@ -87,19 +87,16 @@ class Hmac extends Hash {
   }
 }
 
-// Returns the parameters of a signature. There are several if the length of the salt is unknown.
-function signatureRequests(algorithm, key, { padding = constants.RSA_PKCS1_PADDING, saltLength }) {
+// Returns the parameters of a signature.
+function signatureRequest(algorithm, key, { padding = constants.RSA_PKCS1_PADDING, saltLength }) {
   if (algorithm && key.asymmetricKeyType === 'ed25519')
     throw new Error('the algorithm must be null for an Ed25519 key')
   const request = { ...requestFor(key), hash: hashNamed(algorithm ?? 'sha256') }
-  if (key.asymmetricKeyType !== 'rsa' || padding === constants.RSA_PKCS1_PADDING) return [request]
+  if (key.asymmetricKeyType !== 'rsa' || padding === constants.RSA_PKCS1_PADDING) return request
   if (padding !== constants.RSA_PKCS1_PSS_PADDING) supported(undefined, `the padding ${padding}`)
-  const digest = call('digest', { hash: request.hash }).length
-  const longest = Math.ceil((key.asymmetricKeyDetails.modulusLength - 1) / 8) - digest - 2
-  let lengths = [longest, digest]
-  if (saltLength >= 0) lengths = [saltLength]
-  if (saltLength === constants.RSA_PSS_SALTLEN_DIGEST) lengths = [digest]
-  return lengths.map((saltLength) => ({ ...request, name: 'RSA-PSS', saltLength }))
+  if (saltLength === constants.RSA_PSS_SALTLEN_DIGEST)
+    saltLength = call('digest', { hash: request.hash }).length
+  return { ...request, name: 'RSA-PSS', ...(saltLength >= 0 ? { saltLength } : { anySalt: true }) }
 }
 
 const usesDER = (key, options) =>
@@ -107,7 +104,7 @@ const usesDER = (key, options) =>
 
 function sign(algorithm, data, options) {
   const key = createPrivateKey(options)
-  const signature = call('sign', signatureRequests(algorithm, key, options)[0], toBuffer(data))
+  const signature = call('sign', signatureRequest(algorithm, key, options), toBuffer(data))
   return usesDER(key, options) ? keys.signatureToDER(signature) : signature
 }
 
@@ -115,10 +112,8 @@ function verify(algorithm, data, options, signature) {
   const key = createPublicKey(options)
   signature = toBuffer(signature)
   if (usesDER(key, options)) signature = keys.signatureFromDER(signature, key)
-  return signatureRequests(algorithm, key, options).some(
-    (request) =>
-      call('verify', { ...request, signature: signature.toBase64() }, toBuffer(data))[0] === 1,
-  )
+  const request = { ...signatureRequest(algorithm, key, options), signature: signature.toBase64() }
+  return call('verify', request, toBuffer(data))[0] === 1
 }
 
 class Sign extends Collector {

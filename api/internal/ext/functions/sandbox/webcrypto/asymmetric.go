@@ -19,7 +19,7 @@ var errWrongKey = exception("InvalidAccessError", "the key does not support this
 // useKey signs or decrypts with a private key, and verifies or encrypts with a public key.
 func (r *request) useKey(key any) ([]byte, error) {
 	switch {
-	case r.Name == "RSA-PSS" && r.SaltLength == 0: // Package rsa would accept any length.
+	case r.Name == "RSA-PSS" && r.SaltLength == 0 && !r.AnySalt: // Package rsa would accept any length.
 		return nil, exception("NotSupportedError", "saltLength must be positive; use the size of the hash, which is %d", r.hash.Size())
 	case r.Name == "Ed25519" && len(r.data) > maxEd25519Bytes:
 		return nil, fmt.Errorf("data must be at most %d bytes; sign its digest instead", maxEd25519Bytes)

@@ -46,6 +46,7 @@ type request struct {
 	Length, TagLength, SaltLength, Iterations, ModulusLength uint32
 
 	Private bool // whether Key is in the PKCS #8 format
+	AnySalt bool // whether RSA-PSS signs with the longest salt, and verifies a salt of any length
 
 	data  []byte
 	hash  crypto.Hash
