@@ -91,6 +91,8 @@ func streamingData(req *wire.Request) (*wire.Response, error) {
 		return wire.Download(200, "image/png", io.NopCloser(bytes.NewReader(make([]byte, 300_000))), 300_000), nil
 	case "short":
 		return wire.Download(200, "image/png", io.NopCloser(strings.NewReader("abc")), 10), nil
+	case "stream":
+		return wire.Stream("text/plain", io.NopCloser(strings.NewReader("abc"))), nil
 	case "failing":
 		return wire.Stream("text/plain", io.NopCloser(io.MultiReader(strings.NewReader("abc"), iotest.ErrReader(io.ErrClosedPipe)))), nil
 	case "headers":
@@ -108,6 +110,23 @@ func streamingData(req *wire.Request) (*wire.Response, error) {
 		}), nil
 	}
 	return data(req)
+}
+
+func TestStreamToHTTP10IsNotChunked(t *testing.T) {
+	ts := startTLS(t, nil)
+	get := func(collection string) (string, error) {
+		conn := ts.dialTLS(1, "http/1.1")
+		fmt.Fprintf(conn, "GET /acme/shop/%s HTTP/1.0\r\nHost: localhost\r\nConnection: keep-alive\r\n\r\n", collection)
+		text, err := io.ReadAll(conn)
+		return string(text), err
+	}
+	text, err := get("stream")
+	if err != nil || !strings.HasSuffix(text, "\r\n\r\nabc") || strings.Contains(text, "Transfer-Encoding") || strings.Contains(text, "Content-Length") {
+		t.Errorf("got %q, error %v", text, err)
+	}
+	if text, err := get("failing"); err == nil {
+		t.Errorf("a truncated response appears to be complete: %q", text)
+	}
 }
 
 // dialTCP connects from the address 127.0.0.host.

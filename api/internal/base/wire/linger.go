@@ -102,6 +102,20 @@ func drain(conn net.Conn) {
 	}
 }
 
+// reset aborts conn, so that the client does not mistake a truncated response for a complete one.
+func reset(conn net.Conn) {
+	switch c := conn.(type) {
+	case *net.TCPConn:
+		_, _ = c.SetLinger(0), c.Close() // The client may have disconnected.
+	case *lingerConn:
+		reset(c.Conn)
+	case lingerTLSConn:
+		reset(c.Conn)
+	case wrapperConn:
+		reset(c.NetConn())
+	}
+}
+
 // findLingerConn returns the [lingerConn] that conn is or wraps, or nil if there is none.
 func findLingerConn(conn net.Conn) *lingerConn {
 	switch c := conn.(type) {

@@ -70,7 +70,23 @@ func (r *Request) sendLive(ctx context.Context, body *streamBody) {
 	body.marksAbort = !isMultiplexed
 	r.fh.Response.Header.Set(BufferingHeader, "no")
 	r.fh.Response.ImmediateHeaderFlush = true
-	r.fh.Response.SetBodyStream(body, -1)
+	r.setBodyStream(body, -1)
+}
+
+// setBodyStream sets the body of the response. size is its length, or -1 if unknown.
+func (r *Request) setBodyStream(body *streamBody, size int) {
+	resp := &r.fh.Response
+	if size >= 0 || r.fh.Request.Header.IsHTTP11() {
+		resp.SetBodyStream(body, size)
+		return
+	}
+	// HTTP/1.0 has no chunked encoding, so the body ends with the connection. fasthttp cannot send
+	// such a body, so it sends only the headers.
+	body.unframed = true
+	resp.SetBodyStream(body, 0)
+	resp.Header.Del("Content-Length")
+	resp.SetConnectionClose()
+	resp.ImmediateHeaderFlush = true
 }
 
 // watchContext is like [context.AfterFunc], but f is neither running nor called after unwatch has
@@ -114,7 +130,7 @@ func (r *Request) watchClient(interrupt func()) (unwatch func()) {
 // Relay streams body to the client as the response body. size is its length, or -1 if unknown. The
 // buffer is not charged, so the caller must limit the number of such responses.
 func (r *Request) Relay(body io.ReadCloser, size int) {
-	r.fh.Response.SetBodyStream(&streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: downloadChunkBytes}, size)
+	r.setBodyStream(&streamBody{body: body, conn: r.fh.Conn(), timeout: r.limits.ChunkWriteTimeout, size: downloadChunkBytes}, size)
 }
 
 // RelayBytes sets the response body to the given bytes. The caller must have charged a large body
@@ -183,7 +199,7 @@ func (r *Request) sendStream(p *Response, body *streamBody) {
 	}
 	h.Set("Cache-Control", "no-store")
 	r.fh.Response.ImmediateHeaderFlush = true
-	r.fh.Response.SetBodyStream(body, -1)
+	r.setBodyStream(body, -1)
 }
 
 // streamBody is the body of a streamed response. The write timeout applies to each chunk instead of
@@ -197,6 +213,7 @@ type streamBody struct {
 	unwatch func() // see [Request.watchClient]
 	// marksAbort is set for a [LiveBody] that is sent in the chunked encoding of HTTP/1.1.
 	marksAbort bool
+	unframed   bool // whether the body is written directly to conn; see [Request.setBodyStream]
 }
 
 var downloadBuffers = sync.Pool{New: func() any { return new([downloadChunkBytes]byte) }}
@@ -217,6 +234,13 @@ func (p *streamBody) Read(b []byte) (int, error) {
 
 // WriteTo implements io.WriterTo. It uses a larger buffer than fasthttp would.
 func (p *streamBody) WriteTo(w io.Writer) (int64, error) {
+	if p.unframed {
+		_, err := io.CopyBuffer(struct{ io.Writer }{p.conn}, struct{ io.Reader }{p}, make([]byte, p.size))
+		if err != nil {
+			reset(p.conn)
+		}
+		return 0, err
+	}
 	if p.size != downloadChunkBytes {
 		n, err := io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{p}, make([]byte, p.size))
 		if err != nil && p.marksAbort {
