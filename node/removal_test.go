@@ -168,21 +168,28 @@ func TestReplacementIsHealthyOnlyAsAVoter(t *testing.T) {
 
 func TestReplacementWithANewNameWaitsForTheFormerMember(t *testing.T) {
 	t.Parallel()
-	simtest.Run(t, func(t *testing.T) {
-		c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.Name = "" })
-		c.waitRedundant(0, 0, 1)
-		removeFormer := c.destroy(2)
-		c.machines[2].disk = storagetest.NewDisk()
-		c.mustSucceed(c.launch(2, c.config(2, 3)))
-		for range 200 {
-			if c.nodes[2].Healthy(t.Context()) == nil {
-				t.Fatal("the node is healthy while its former member still votes")
+	for _, name := range []string{"", "another-name"} {
+		simtest.Run(t, func(t *testing.T) {
+			c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.Name = "" })
+			c.waitRedundant(0, 0, 1)
+			removeFormer := c.destroy(2)
+			c.machines[2].disk = storagetest.NewDisk()
+			cfg := c.config(2, 3)
+			cfg.Name = name
+			if name != "" { // Only the outage identifies the former member.
+				waittest.Pass(30 * time.Second)
 			}
-			waittest.Pass(100 * time.Millisecond)
-		}
-		removeFormer(0)
-		c.healthy(2)
-		c.stop(1)
-		c.app(0, "after")
-	})
+			c.mustSucceed(c.launch(2, cfg))
+			for range 200 {
+				if c.nodes[2].Healthy(t.Context()) == nil {
+					t.Fatalf("node %q is healthy while its former member still votes", name)
+				}
+				waittest.Pass(100 * time.Millisecond)
+			}
+			removeFormer(0)
+			c.healthy(2)
+			c.stop(1)
+			c.app(0, "after")
+		})
+	}
 }

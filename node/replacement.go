@@ -50,8 +50,9 @@ func (n *Node) knownVoters(pl *entity.Placement) (voters []entity.NodeID) {
 	return plannedVoters(pl)
 }
 
-// checkReplacement returns a NoQuorum error if this node has taken over the name or the address of
-// another member, and a partition still lacks a voter that the cluster can add.
+// checkReplacement returns a NoQuorum error if this node replaces another member, and a partition
+// still lacks a voter that the cluster can add. The node replaces a member whose name or address it
+// has taken over, or that has been down since before the node joined.
 //
 // The node's own placements do not suffice, because the planner assigns only a few replicas at a
 // time, may drop the former member's replica first, and may choose another node. The check uses
@@ -61,6 +62,10 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 	if err != nil {
 		return err
 	}
+	var joined int64
+	if i := slices.IndexFunc(members, func(m entity.Member) bool { return m.ID == n.ID() }); i >= 0 {
+		joined = members[i].Joined
+	}
 	var former []entity.NodeID
 	for _, m := range members {
 		if m.ID == n.ID() {
@@ -69,7 +74,9 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 		// The address identifies only a node with a random name, because named nodes can exchange their
 		// addresses, as pods do. A standalone node has no address.
 		address, err := n.addressOf(m.ID)
-		if m.ID.Name() == n.ID().Name() || n.cfg.Name == "" && err == nil && address == n.advertised.cluster {
+		hasAddress := n.cfg.Name == "" && err == nil && address == n.advertised.cluster
+		wasDown := m.DownSince != 0 && m.DownSince <= joined
+		if m.ID.Name() == n.ID().Name() || hasAddress || wasDown {
 			former = append(former, m.ID)
 		}
 	}
@@ -88,7 +95,7 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 		}
 		for _, id := range former {
 			if slices.Contains(voters, id) && !isRemoved(members, id) {
-				return fault.New(fault.NoQuorum, `this node has the address of node %s, which still votes in partition %d; run "trellis cluster remove --force %[1]s"`, id, pl.Partition)
+				return fault.New(fault.NoQuorum, `node %s is down, but still votes in partition %d; if this node replaces it, run "trellis cluster remove --force %[1]s"`, id, pl.Partition)
 			}
 		}
 		hasRemovedVoter := slices.ContainsFunc(voters, func(id entity.NodeID) bool { return isRemoved(members, id) })
