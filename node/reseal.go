@@ -15,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/seal"
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -49,7 +50,7 @@ type keyState struct {
 const (
 	// keyScanWait is the time for which a starting node waits for the scan of its stored secrets.
 	keyScanWait = 10 * time.Second
-	// keyScanInterval is the delay before the scan is repeated, if it failed or found a missing key.
+	// keyScanInterval is the delay between scans of the replicas that have not passed the check.
 	keyScanInterval = 30 * time.Second
 )
 
@@ -57,18 +58,19 @@ const (
 // the node logs its ID, and [Node.Serving] fails until no stored value needs that key. The node
 // still handles requests, so that an operator can replace the values of a lost key.
 //
-// The check ends with the first scan that finds no missing key. Otherwise, one node that encrypts
-// with a wrong key would make all other nodes unready. A slow scan continues in the background.
+// A replica passes the check with the first scan that finds it up to date and no key missing. It is
+// not scanned again, because one node that encrypts with a wrong key would make all other nodes
+// unready. A slow scan, and those of replicas that arrive later, continue in the background.
 // VerifyKeys must be called at most once, after [Node.ResealTask] and before [Node.Close].
 func (n *Node) VerifyKeys(ctx context.Context) {
 	scanned := make(chan struct{})
 	n.work.Go(func() {
-		complete := n.scanKeys(n.workCtx)
+		passed := n.scanKeys(n.workCtx, nil)
 		close(scanned)
-		for !complete {
+		for {
 			select {
 			case <-time.After(n.cfg.interval(keyScanInterval)):
-				complete = n.scanKeys(n.workCtx)
+				passed = n.scanKeys(n.workCtx, passed)
 			case <-n.workCtx.Done():
 				return
 			}
@@ -81,16 +83,26 @@ func (n *Node) VerifyKeys(ctx context.Context) {
 	}
 }
 
-// scanKeys updates n.keys.missing. It reports whether it read every running replica and found no
-// missing key. The system partition is first, because it has a secret of every application.
-func (n *Node) scanKeys(ctx context.Context) bool {
+// scanKeys updates n.keys.missing from the running replicas that are not in skipped, and returns
+// all that have passed. The system partition is first, because it has a secret of every
+// application.
+func (n *Node) scanKeys(ctx context.Context, skipped []*replica.Replica) (passed []*replica.Replica) {
 	missing := map[string]error{}
 	var failure error
 	for _, r := range n.running() {
+		if slices.Contains(skipped, r) {
+			passed = append(passed, r)
+			continue
+		}
+		isCurrent, found := r.Ready(), map[string]error{}
 		view, err := n.LocalView(r.Partition())
 		if err == nil {
-			err = errors.Join(n.keys.resealer.FindMissingKeys(ctx, view, missing), view.Close())
+			err = errors.Join(n.keys.resealer.FindMissingKeys(ctx, view, found), view.Close())
 		}
+		if isCurrent && err == nil && len(found) == 0 {
+			passed = append(passed, r)
+		}
+		maps.Copy(missing, found)
 		failure = cmp.Or(failure, err)
 		known := n.missingKeys()
 		for id, cause := range missing {
@@ -107,10 +119,10 @@ func (n *Node) scanKeys(ctx context.Context) bool {
 		if ctx.Err() == nil {
 			n.log.Warn("failed to check the keys of stored secrets; retrying", "error", failure)
 		}
-		return false
+		return passed
 	}
 	n.keys.missing.Store(new(slices.Sorted(maps.Keys(missing))))
-	return len(missing) == 0
+	return passed
 }
 
 func (n *Node) missingKeys() []string {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/resttest"
@@ -292,5 +294,44 @@ func TestNodeWithoutItsKeyIsNotReady(t *testing.T) {
 		// If the key is lost, the operator deletes the value.
 		w.OK(apitest.Call{Method: "DELETE", Path: shop + "/webhooks/" + hook.Str("data", "uuid"), Token: owner})
 		waittest.Until(t, "the node is ready", func() bool { return w.Node.Serving(t.Context()) == nil })
+	})
+}
+
+func TestJoiningNodeChecksTheKeysOfLaterReplicas(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		withKeys := func(c *server.Config, keys ...string) {
+			c.Node.Secret, c.Node.Partitions, c.Webhooks.AllowPrivate = []byte(oldClusterSecret), 1, true
+			for _, key := range keys {
+				c.Directory.Keys = append(c.Directory.Keys, []byte(key))
+			}
+		}
+		c := apitest.StartSimulatedCluster(t, 3, func(c *server.Config) {
+			if c.Node.Name == "n2" {
+				withKeys(c, newClusterSecret, oldClusterSecret)
+			} else {
+				withKeys(c, oldClusterSecret, newClusterSecret)
+			}
+		})
+		// Only a value in the application partition needs the new key.
+		owner := c.Nodes[0].NewOrg("acme").Owner
+		c.Nodes[1].OK(apitest.Call{
+			Method: "POST", Path: "/management/orgs/acme/apps/shop/webhooks", Token: owner, Body: `{"url":"https://10.9.9.9/","collection":"items","paused":true}`,
+		})
+
+		joining := c.Nodes[2]
+		joining.Close()
+		time.Sleep(30 * time.Second)
+		err := c.Start(2, func(c *server.Config) {
+			withKeys(c, oldClusterSecret)
+			c.Node.Storage.FS = vfs.NewMem()
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		waittest.Until(t, "the node reports the missing key", func() bool {
+			err := joining.Node.Serving(t.Context())
+			return err != nil && strings.Contains(err.Error(), "missing encryption key")
+		})
 	})
 }
