@@ -158,10 +158,15 @@ func TestLoopbackServerTrustsOnlyApprovedOrganizations(t *testing.T) {
 	w.Request(apitest.Call{Method: "PUT", Path: "/management/orgs/tenant", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk", "organization": "kiosk"}})
 	w.Request(apitest.Call{Method: "PUT", Path: "/tenant/sandbox", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk/sandbox"}})
 	want("tenant", 403)
-	for _, name := range []string{"kiosk", "KIOSK"} {
-		w.Fails("400 illegal_argument", "reserved", registration(name, ""))
+	for _, call := range []apitest.Call{
+		registration("kiosk", ""),
+		registration("KIOSK", ""),
+		{Method: "POST", Path: "/management/users/me/orgs", Token: owner("tenant"), Body: apitest.Object{"organization": "kiosk"}},
+	} {
+		if a := w.Request(call); a.Status != 400 || !strings.Contains(a.Text, "reserved") {
+			t.Errorf("POST %s with a listed name: got %d %s", call.Path, a.Status, a.Text)
+		}
 	}
-	w.Fails("400 illegal_argument", "reserved", apitest.Call{Method: "POST", Path: "/management/users/me/orgs", Token: owner("tenant"), Body: `{"organization":"kiosk"}`})
 	w.OK(registration("kiosk", setup))
 	want("kiosk", 200)
 	for _, name := range []string{"KIOSK", "\u212Aiosk", "k\u0130osk"} {

@@ -282,6 +282,7 @@ func TestUserCannotSetACascadingReferenceOfAnAccount(t *testing.T) {
 	update := resttest.ShopRequest(s.LeeToken, "PUT", "/users/me", `{"city":"Lugo",`+firm)
 	s.Fails(resttest.Unauthorized, "cascading reference", update)
 
+	s.AsAdmin("POST", "/users/lee/permissions", `{"permission":"post:/_functions/write"}`)
 	s.OK(resttest.FunctionCall(s.LeeToken, "write", strconv.Quote("await c('users').update('lee', {"+firm+")")))
 	s.OK(update)
 	s.OK(resttest.ShopRequest(s.LeeToken, "PUT", "/users/me", `{"firm":null}`))
