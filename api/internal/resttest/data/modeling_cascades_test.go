@@ -273,7 +273,7 @@ func TestUserCannotDeleteAProtectedAccountByCascade(t *testing.T) {
 // The owner of an unproven address can claim the account, so its earlier holder must not be able to
 // delete it through a reference.
 func TestUserCannotSetACascadingReferenceOfAnAccount(t *testing.T) {
-	s := resttest.NewShop(t, resttest.Evaluators)
+	s := resttest.NewShop(t, resttest.Evaluators+`export const join = mutation({allow: 'users'}, run);`)
 	id := s.AsAdmin("POST", "/firms", `{"n":1}`).Str("entities", 0, "uuid")
 	firm := `"firm":"` + id + `"}`
 	s.AsAdmin("PUT", "/users/_settings", `{"references":{"firm":`+cascadeFrom("firms")+`}}`)
@@ -282,8 +282,7 @@ func TestUserCannotSetACascadingReferenceOfAnAccount(t *testing.T) {
 	update := resttest.ShopRequest(s.LeeToken, "PUT", "/users/me", `{"city":"Lugo",`+firm)
 	s.Fails(resttest.Unauthorized, "cascading reference", update)
 
-	s.AsAdmin("POST", "/users/lee/permissions", `{"permission":"post:/_functions/write"}`)
-	s.OK(resttest.FunctionCall(s.LeeToken, "write", strconv.Quote("await c('users').update('lee', {"+firm+")")))
+	s.OK(resttest.FunctionCall(s.LeeToken, "join", strconv.Quote("await c('users').update('lee', {"+firm+")")))
 	s.OK(update)
 	s.OK(resttest.ShopRequest(s.LeeToken, "PUT", "/users/me", `{"firm":null}`))
 }
