@@ -158,7 +158,16 @@ func TestLoopbackServerTrustsOnlyApprovedOrganizations(t *testing.T) {
 	w.Request(apitest.Call{Method: "PUT", Path: "/management/orgs/tenant", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk", "organization": "kiosk"}})
 	w.Request(apitest.Call{Method: "PUT", Path: "/tenant/sandbox", Token: owner("tenant"), Body: apitest.Object{"name": "kiosk/sandbox"}})
 	want("tenant", 403)
-	w.OK(registration("kiosk", ""))
+	for _, call := range []apitest.Call{
+		registration("kiosk", ""),
+		registration("KIOSK", ""),
+		{Method: "POST", Path: "/management/users/me/orgs", Token: owner("tenant"), Body: apitest.Object{"organization": "kiosk"}},
+	} {
+		if a := w.Request(call); a.Status != 400 || !strings.Contains(a.Text, "reserved") {
+			t.Errorf("POST %s with a listed name: got %d %s", call.Path, a.Status, a.Text)
+		}
+	}
+	w.OK(registration("kiosk", setup))
 	want("kiosk", 200)
 	for _, name := range []string{"KIOSK", "\u212Aiosk", "k\u0130osk"} {
 		if w.Request(registration(name, "")).Status == 200 {

@@ -2,6 +2,7 @@ package entities
 
 import (
 	"context"
+
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
