@@ -222,6 +222,9 @@ func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 		return nil
 	}
 	req.SetLocalApplication(app.Number)
+	if isApplicationPath(req.Segments()) {
+		req.AppNumber = app.Number
+	}
 	req.Organization = app.Organization // It also pays for forwarding the request.
 	req.Identify()
 	if m := &req.Mutation; m.IsCall && m.Partition == 0 {

@@ -30,7 +30,7 @@ const (
 // admit checks the rate limits of an application request, and counts the request in the
 // application's statistics.
 func (p *Parts) admit(req *wire.Request, app *wire.Application) error {
-	req.RateMeter = p.meter
+	req.AppNumber, req.RateMeter = app.Number, p.meter
 	err := p.checkRateLimits(req, app)
 	p.CountRequest(app.Number, req.Method() != "GET", err != nil)
 	return err

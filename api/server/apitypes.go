@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/trellisdb/trellis/api/internal/base/requestlog"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -39,6 +40,15 @@ type requestsParams struct {
 	Application string `json:"application,omitempty" doc:"list only the requests for this application, as ORG/APP"`
 	MinMs       int    `json:"min_ms,omitempty" doc:"minimum duration, in milliseconds"`
 	Limit       int    `json:"limit,omitempty" doc:"maximum number of requests, up to 1000"`
+}
+
+type healthParams struct {
+	Period string `json:"period,omitempty" enum:"hour,day" doc:"the last hour by minute, which is the default, or the last day by half hour"`
+}
+
+type healthResult struct {
+	route.Result[requestlog.Health]
+	Missing []missingNode `json:"missing,omitempty" doc:"nodes whose requests are not included"`
 }
 
 type slowQueriesParams struct {

@@ -17,11 +17,13 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const (
 	// These are the paths of the calls between nodes.
 	peerRequestsPath    = "/status/peer/requests"
+	peerHealthPath      = "/status/peer/health"
 	peerSlowQueriesPath = "/status/peer/slow-queries"
 	peerShapesPath      = "/status/peer/query-shapes"
 	peerDebugPath       = "/status/peer/debug"
@@ -69,6 +71,11 @@ func (d diagnostics) routes() []route.Route {
 		Doc:      "Lists the queries that examined many keys per result, with the indexes to add. The list covers all nodes, and contains no values.",
 		Response: gathered[query.InefficientQuery]{},
 	}, {
+		Pattern: "GET " + route.App + "/health", Handle: d.showHealth,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc:    "Returns the requests, errors and latency of an application over time, and its last failed requests. The result covers all nodes.",
+		Params: healthParams{}, Response: healthResult{},
+	}, {
 		Pattern: "GET /system/cluster/debug", Handle: d.server.sendDebugBundle,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
 		Doc:      "Downloads a support bundle with the status, tasks, metrics, profiles, logs and settings of all reachable nodes. Used by `trellis cluster debug`.",
@@ -80,6 +87,7 @@ func (d diagnostics) routes() []route.Route {
 func (d diagnostics) peerCalls() map[string]func([]byte) ([]byte, error) {
 	return map[string]func([]byte) ([]byte, error){
 		peerRequestsPath:    peerHandler(d.localRequests),
+		peerHealthPath:      peerHandler(d.localHealth),
 		peerSlowQueriesPath: peerHandler(d.localSlowQueries),
 		peerShapesPath:      peerHandler(d.queries.ShapeRecords),
 		peerDebugPath:       peerHandler(d.server.localDebugFiles),
@@ -98,6 +106,16 @@ func peerHandler[F, T any](local func(F) []T) func([]byte) ([]byte, error) {
 
 func (d diagnostics) localRequests(q requestlog.Filter) []requestlog.Entry {
 	return d.requests.Search(d.server.Node.ID().Name(), q)
+}
+
+// healthQuery selects a node's report on an application.
+type healthQuery struct {
+	App    entity.AppID      `json:"app"`
+	Period requestlog.Period `json:"period"`
+}
+
+func (d diagnostics) localHealth(q healthQuery) []requestlog.Report {
+	return []requestlog.Report{d.requests.Report(d.server.Node.ID().Name(), q.App, q.Period)}
 }
 
 // localSlowQueries ignores the filter, because a node keeps few slow queries.
@@ -212,6 +230,19 @@ func (d diagnostics) listSlowQueries(c *route.Call) (*wire.Response, error) {
 	default:
 		return nil, fault.New(fault.IllegalArgument, "scope must be node or cluster (got %.100q)", scope)
 	}
+}
+
+// showHealth handles GET /management/orgs/{org}/apps/{app}/health.
+func (d diagnostics) showHealth(c *route.Call) (*wire.Response, error) {
+	period, ok := requestlog.Periods[cmp.Or(c.Req.Query("period"), "hour")]
+	if !ok {
+		return nil, fault.New(fault.IllegalArgument, "period must be hour or day (got %.100q)", c.Req.Query("period"))
+	}
+	reports, missing, err := gather(c.Req.Context(), d.server, peerHealthPath, healthQuery{c.App.Number, period}, d.localHealth)
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get health").Field("data", requestlog.Summarize(reports, period)).Field("missing", missing), nil
 }
 
 // listAdvice handles GET /management/orgs/{org}/apps/{app}/advice.

@@ -1,14 +1,17 @@
-// The application overview page: usage examples, deployments, client credentials and deletion.
+// The application overview page: health, deployments, an example, client credentials and deletion.
 
 import { collectionsOf, isBuiltIn, request, segment, serverURL } from './api.js'
 import {
   html,
+  useEffect,
+  usePolling,
   useRequest,
   useState,
   useWrites,
   Button,
   Credentials,
   Dialog,
+  ErrorMessage,
   Field,
   Form,
   count,
@@ -16,27 +19,60 @@ import {
   Icon,
   Loaded,
   PageHeader,
-  Snippet,
   Stat,
-  Tabs,
 } from './ui.js'
-import { RecentDeployments } from './deployments.js'
+import { Connect } from './connect.js'
+import { DeploymentStat, RecentDeployments, useDeployments } from './deployments.js'
+import { FailedRequests, FunctionErrors, Traffic, periods } from './health.js'
+import { Choice, useResource } from './manage.js'
+
+const refreshInterval = 10_000
+
+/** Reports whether a result of useRequest has data or an error. */
+const isSettled = ({ data, error }) => !!(data || error)
 
 export function Application({ path, org, app }) {
   const management = `/management/orgs/${segment(org)}/apps/${segment(app)}`
-  const [deleting, setDeleting] = useState(false)
+  const [period, setPeriod] = useState('hour')
+  const health = useRequest(management + '/health', { period })
+  const runs = useRequest(management + '/functions/logs', { outcome: 'failed', limit: 20 })
+  const deployments = useDeployments(path)
   const loaded = useRequest(path)
+  const config = useResource(management + '/config')
+  const functions = useRequest(management + '/functions', undefined, { quiet: true })
+  usePolling(refreshInterval, health.reload)
+  usePolling(refreshInterval, () => Promise.all([runs, deployments, loaded].map((r) => r.reload())))
+  const traffic = health.data?.data
+  const details = () => html`
+    <div class="stats">
+      <${DeploymentStat} deployments=${deployments.data?.data} />
+      ${loaded.data && html`<${Totals} collections=${collectionsOf(loaded.data)} />`}
+    </div>
+    <${ErrorMessage} error=${loaded.error} retry=${loaded.reload} />
+    ${traffic?.total.requests > 0 && html`<${FailedRequests} failures=${traffic.failures} />`}
+    ${(functions.data || runs.data?.data.length > 0) && html`<${FunctionErrors} path=${path} runs=${runs} />`}
+    ${deployments.data?.data.length !== 0 && html`<${RecentDeployments} path=${path} loaded=${deployments} />`}
+    <${Loaded} of=${config}>
+      ${({ data }) => html`<${Connect} path=${path} config=${data} functions=${functions.data?.data.functions ?? []} />`}
+    <//>
+    <${Administration} path=${path} org=${org} app=${app} management=${management} />`
+  // The charts do not wait for the other requests, which fail slowly if the data is unavailable.
+  const isReady = [health, runs, deployments, loaded, config, functions].every(isSettled)
   return html`<${PageHeader} title=${app} description=${html`<code>${serverURL + path}</code>`}>
+      <${Choice} label="Period" options=${Object.entries(periods)} value=${period} select=${setPeriod} />
       <a class="button" href="${serverURL}/docs/api?app=${path.slice(1)}"><${Icon} name="code" />API reference</a>
     <//>
-    <${Loaded} of=${loaded}>${(data) => html`<${Totals} collections=${collectionsOf(data)} />`}<//>
-    <${Connect} url=${serverURL + path} />
-    <div class="cards steps">${nextSteps.map(
-      ([page, icon, title, text]) => html`<a class="card" href="#${path}/${page}">
+    <${Traffic} health=${health} period=${period} />
+    ${isReady ? details() : isSettled(health) && html`<p class="quiet">Loading …</p>`}`
+}
+
+function Administration({ path, org, app, management }) {
+  const [deleting, setDeleting] = useState(false)
+  return html`<div class="cards steps">${nextSteps.map(
+    ([page, icon, title, text]) => html`<a class="card" href="#${path}/${page}">
         <b><${Icon} name=${icon} /> ${title}</b><small>${text}</small>
       </a>`,
-    )}</div>
-    <${RecentDeployments} path=${path} />
+  )}</div>
     <${Card} title="Client credentials"><${Credentials} path=${management + '/credentials'} of="application" /><//>
     <${Card} title="Delete this application" actions=${html`<button class="danger" onClick=${() => setDeleting(true)}>Delete ${app} …</button>`} />
     ${
@@ -75,44 +111,10 @@ const nextSteps = [
 
 function Totals({ collections }) {
   const own = collections.filter((c) => !isBuiltIn(c.name))
-  return html`<div class="stats">
+  return html`
     <${Stat} label="Your collections">${count(own.length)}<//>
     <${Stat} label="Entities in them">${count(own.reduce((sum, c) => sum + (c.count ?? 0), 0))}<//>
-    <${Stat} label="Users">${count(collections.find((c) => c.name === 'users')?.count ?? 0)}<//>
-  </div>`
-}
-
-/** Returns programs that sign up a new user and store an entity. They can be run repeatedly. */
-function snippetsFor(url) {
-  const script = (module) => `import { App } from '${module}'
-
-const app = new App('${url}')
-await app.signUp({ username: 'demo' + Date.now(), password: crypto.randomUUID() })
-
-const notes = app.collection('notes')
-await notes.create({ text: 'Hello, Trellis' })`
-  return {
-    browser: `<!-- Save this as index.html, and open it. -->
-<script type="module">
-${script(serverURL + '/client.js')}
-notes.live((list) => (document.body.innerText = list.map((note) => note.text).join('\\n')))
-</script>`,
-    node: `// Save this as hello.mjs, and run: npm install ${serverURL}/client.tgz && node hello.mjs
-${script('@trellisdb/client')}
-console.log(await notes.all())`,
-    curl: `APP='${url}' NAME=demo$RANDOM$RANDOM PASSWORD=$(openssl rand -hex 16)
-curl "$APP/users" -d '{"username":"'$NAME'","password":"'$PASSWORD'"}'
-TOKEN=$(curl -s "$APP/token" -d "grant_type=password&username=$NAME&password=$PASSWORD" | jq -r .access_token)
-curl "$APP/notes" -H "Authorization: Bearer $TOKEN" -d '{"text":"Hello, Trellis"}'`,
-  }
-}
-
-function Connect({ url }) {
-  const [tab, setTab] = useState('browser')
-  return html`<${Card} title="Connect your app" description="With the default settings, this code signs up a user and saves a note.">
-    <${Tabs} label="Platform" tabs=${{ browser: 'Browser', node: 'Node.js', curl: 'curl' }} selected=${tab} select=${setTab} />
-    <${Snippet} code=${snippetsFor(url)[tab]} />
-  <//>`
+    <${Stat} label="Users">${count(collections.find((c) => c.name === 'users')?.count ?? 0)}<//>`
 }
 
 const openAccessWarnings = {
@@ -120,23 +122,47 @@ const openAccessWarnings = {
   users: 'Anyone who signs up can read, modify and delete all data in this application.',
 }
 
-/** Displays a warning above every application page while guests or all users have full access. */
-export function OpenAccessWarning({ org, app, children }) {
-  const path = `/management/orgs/${segment(org)}/apps/${segment(app)}/access`
-  const loaded = useRequest(path, undefined, { quiet: true })
+/**
+ * Displays warnings above an application page: while guests or all users have full access, and if
+ * the page edits something that the project's next deployment would overwrite. deployed is the
+ * page's result of deployedBy.
+ */
+export function Warnings({ org, app, deployed, children }) {
+  const management = `/management/orgs/${segment(org)}/apps/${segment(app)}`
+  const loaded = useRequest(management + '/access', undefined, { quiet: true })
+  const deployments = useRequest(management + '/deployments', undefined, { quiet: true })
   // A write may change permissions or rules.
   useWrites(loaded.reload)
+  // The project may have been deployed for the first time since the last page was opened.
+  useEffect(() => void (deployed && isSettled(deployments) && deployments.reload()), [deployed])
   const { access, open } = loaded.data?.data ?? {}
-  // Wait for the response, because inserting the warning later would shift the layout.
-  if (!loaded.data && !loaded.error) return html`<p class="quiet">Loading …</p>`
+  const managed = deployments.data?.managed ?? {}
+  // Wait for the responses, because inserting a warning later would shift the layout.
+  if (![loaded, deployments].every(isSettled)) return html`<p class="quiet">Loading …</p>`
+  const question =
+    'Restrict users to their own entities? Clients that rely on broader access will stop working.' +
+    (managed.config
+      ? ' Also set “access: owner” in trellis.yaml, or the next deployment undoes this.'
+      : '')
   return html`${
     open?.length > 0 &&
     html`<div class="problem openness" role="alert"><span>${open.includes('guests') ? openAccessWarnings.guests : openAccessWarnings.users}</span>
     ${
       access === 'open' &&
-      html`<${Button} confirm="Restrict users to their own entities? Clients that rely on broader access will stop working."
-      action=${() => request('PUT', path, { body: { access: 'owner' } })}>Restrict access …<//>`
+      html`<${Button} confirm=${question}
+      action=${() => request('PUT', management + '/access', { body: { access: 'owner' } })}>Restrict access …<//>`
     }</div>`
   }
+    ${deployed && managed[deployed.part] && html`<${OverwriteWarning} ...${deployed} />`}
     ${children}`
+}
+
+function OverwriteWarning({ part, subject }) {
+  const advice =
+    part === 'config'
+      ? html`Edit <code>trellis.yaml</code> instead, or copy your changes there from <code>trellis pull</code>.`
+      : 'To keep a change, also make it in the project.'
+  return html`<p class="notice managed" role="note">
+    <b>The next <code>trellis deploy</code> overwrites changes to ${subject}.</b> ${advice}
+  </p>`
 }

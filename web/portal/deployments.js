@@ -10,6 +10,8 @@ import {
   Button,
   Card,
   Loaded,
+  Shortened,
+  Stat,
   Table,
   Time,
 } from './ui.js'
@@ -90,18 +92,34 @@ export function DeploymentStatus({ path, deployment, reload }) {
   </div>`
 }
 
-const stateTones = { active: 'good', building: 'warn', failed: 'bad' }
+const stateTones = { active: 'good', building: 'warn', incomplete: 'warn', failed: 'bad' }
 
 function describeParts({ collections = [], bundle, release }) {
   const parts = [...collections, bundle && `bundle ${bundle}`, release && `site release ${release}`]
   return parts.filter(Boolean).join(', ') || '–'
 }
 
-/** Lists the last deployments of an application. */
-export function RecentDeployments({ path }) {
+/** Returns the result of useRequest for the last deployments, and polls during a build. */
+export function useDeployments(path) {
   const loaded = useRequest(managementPath(path) + '/deployments')
   const building = loaded.data?.data.find(isBuilding)
   usePolling(pollInterval, () => (building || isTransient(loaded.error)) && loaded.reload())
+  return loaded
+}
+
+/** Displays the state of the newest deployment that is not a dry run. */
+export function DeploymentStat({ deployments }) {
+  if (!deployments) return null
+  const last = deployments.find((d) => !d.dryRun)
+  const state = last?.state === 'active' && last.error ? 'incomplete' : last?.state
+  return html`<${Stat} label="Last deployment">
+    ${last ? html`#${last.id} <${Badge} tone=${stateTones[state]}>${state}<//>` : 'None'}
+  <//>`
+}
+
+/** Lists the result of useDeployments. */
+export function RecentDeployments({ path, loaded }) {
+  const building = loaded.data?.data.find(isBuilding)
   const describeError = (d) =>
     d.violations
       ? html`<details><summary>${d.error}</summary><${Violations} path=${path} deployment=${d} /></details>`
@@ -121,7 +139,7 @@ export function RecentDeployments({ path }) {
     description="A change of settings, functions or the site takes effect completely or not at all.">
     <${DeploymentStatus} path=${path} deployment=${building} reload=${loaded.reload} />
     <${Loaded} of=${loaded}>
-      ${({ data }) => html`<${Table} rows=${data} columns=${columns} empty="No deployments yet." />`}
+      ${({ data }) => html`<${Shortened} rows=${data}>${(rows) => html`<${Table} rows=${rows} columns=${columns} />`}<//>`}
     <//>
   <//>`
 }

@@ -14,10 +14,10 @@ import {
   watch,
 } from './api.js'
 import { html, render, useEffect, useLayoutEffect, useState } from './ui.js'
-import { OpenAccessWarning } from './application.js'
+import { Warnings } from './application.js'
 import { Home, Organization } from './home.js'
 import { ApplicationMenu, SystemMenu } from './menu.js'
-import { applicationPages, guideOf, systemPages } from './pages.js'
+import { applicationPages, deployedBy, guideOf, systemPages } from './pages.js'
 import { WithheldNotice, useWithheld } from './security.js'
 import { SignIn } from './signin.js'
 
@@ -123,7 +123,7 @@ function Portal() {
       ${route.app ? html`<${ApplicationMenu} ...${route} key=${route.org + '/' + route.app} />` : html`<${SystemMenu} ...${route} />`}
       <main tabindex="-1">
         ${!route.system && !route.org && html`<${WithheldNotice} names=${withheld}><a href="#security">Set it up</a><//>`}
-        ${route.app ? html`<${OpenAccessWarning} ...${route} key=${route.org + '/' + route.app}><${Page} route=${route} /><//>` : html`<${Page} route=${route} withheld=${withheld} />`}
+        ${route.app ? html`<${Warnings} ...${route} deployed=${deployedBy(route)} key=${route.org + '/' + route.app}><${Page} route=${route} /><//>` : html`<${Page} route=${route} withheld=${withheld} />`}
       </main>
     </div>
     <${RequestLog} />`

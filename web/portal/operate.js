@@ -1,4 +1,4 @@
-// Components and formatting functions shared by the superuser's pages.
+// Components and formatting functions for the pages that show the state of nodes.
 
 import { segment } from './api.js'
 import { html } from './ui.js'
@@ -12,8 +12,8 @@ export const ApplicationLink = ({ name }) =>
   name ? html`<a href="#/${name.split('/').map(segment).join('/')}">${name}</a>` : null
 
 /** Warns that some nodes did not contribute to a list. Each node is {node, reason}. */
-export function MissingNodes({ nodes }) {
+export function MissingNodes({ nodes, subject = 'This list' }) {
   if (!nodes?.length) return null
   const reasons = nodes.map(({ node, reason }) => `${node} is ${reason}`).join(', ')
-  return html`<p class="notice" role="status">This list is incomplete: ${reasons}.</p>`
+  return html`<p class="notice" role="status">${subject} is incomplete: ${reasons}.</p>`
 }

@@ -238,6 +238,24 @@ export const systemPages = {
   },
 }
 
+/** The pages that edit a part of a deployment, and what they edit. */
+const deployedPages = {
+  design: { part: 'config', subject: 'the collections that the project lists' },
+  'data/roles': { part: 'config', subject: 'the default roles and those that the project lists' },
+  teams: { part: 'config', subject: 'the team settings' },
+  'sign-in': { part: 'config', subject: 'the sign-in settings' },
+  email: { part: 'config', subject: 'the branding and the email templates' },
+  access: { part: 'config', subject: 'roles, rate limits and the setting for new collections' },
+  webhooks: { part: 'config', subject: 'the webhooks that the project lists' },
+  transfer: { part: 'config', subject: 'settings that an import makes' },
+  functions: { part: 'functions', subject: 'the deployed functions' },
+  site: { part: 'site', subject: 'the active release' },
+}
+
+/** Returns {part, subject} if "trellis deploy" can overwrite what the route's page edits. */
+export const deployedBy = ({ page = '', rest = [] }) =>
+  deployedPages[page === 'data' ? `data/${rest[0]}` : page]
+
 /** Returns the guide for a route. The pages outside the two tables display organizations. */
 export function guideOf({ system = '', app = '', page = '' }) {
   const entry = app ? applicationPages[page] : systemPages[system]

@@ -103,7 +103,7 @@ function Filters({ q = '', status = '', min_ms = '', application, change }) {
 const Status = ({ status }) =>
   html`<${Badge} tone=${status >= 500 ? 'bad' : status >= 400 ? 'warn' : 'good'}>${status}<//>`
 
-function RequestTable({ requests, select }) {
+export function RequestTable({ requests, select }) {
   if (!requests.length)
     return html`<${Empty} icon="search" title="No matching requests">
       Successful health checks and reads of the server's own state are not listed.
@@ -121,7 +121,8 @@ function RequestTable({ requests, select }) {
   ]} />`
 }
 
-function RequestDetails({ request: r, change, close }) {
+/** Displays a request. If change is set, the dialog offers to filter by the caller. */
+export function RequestDetails({ request: r, change, close }) {
   const search = (q) => () => {
     change({ q, status: '', application: '', min_ms: '' })
     close()
@@ -141,12 +142,12 @@ function RequestDetails({ request: r, change, close }) {
     }} />
     ${
       r.errorId &&
-      html`<p>To find the cause, search the log of ${r.node} for this error ID:</p>
+      html`<p>To find the cause, an operator can search the log of ${r.node} for this error ID:</p>
       <${Snippet} code=${r.errorId} />`
     }
     <div class="actions">
-      ${r.caller && html`<button onClick=${search(r.caller)}>Requests of this caller</button>`}
-      ${r.address && html`<button onClick=${search(r.address)}>Requests from this address</button>`}
+      ${change && r.caller && html`<button onClick=${search(r.caller)}>Requests of this caller</button>`}
+      ${change && r.address && html`<button onClick=${search(r.address)}>Requests from this address</button>`}
     </div>
     <p class="quiet">Query strings, bodies and error messages are not recorded, because they may contain credentials.</p>
   <//>`

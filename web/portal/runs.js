@@ -66,7 +66,7 @@ export function FunctionLog({ path, functions, name, select }) {
     ${selected && html`<${Run} run=${selected} close=${() => setSelected()} />`}`
 }
 
-function Run({ run, close }) {
+export function Run({ run, close }) {
   const details = {
     Outcome: badge(run.outcome),
     Time: html`<${Time} at=${run.time} />`,

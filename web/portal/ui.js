@@ -329,6 +329,17 @@ export function Table({ columns, rows, empty = 'No items yet.', open }) {
   </table></div>`
 }
 
+/** Shows only the first rows until the user expands the list. Its child renders the rows. */
+export function Shortened({ rows, children }) {
+  const limit = 5
+  const [expanded, expand] = useState(false)
+  return html`${children(expanded ? rows : rows.slice(0, limit))}
+    ${
+      rows.length > limit &&
+      html`<p><button aria-expanded=${expanded} onClick=${() => expand(!expanded)}>${expanded ? 'Show fewer' : `Show all ${rows.length}`}</button></p>`
+    }`
+}
+
 /** Displays client credentials. A client secret is displayed only once, when it is generated. */
 export function Credentials({ path, of }) {
   const loaded = useRequest(path)

@@ -29,6 +29,6 @@
 // Operations:
 //
 //   - email renders and delivers emails.
-//   - requestlog keeps a node's recent requests.
+//   - requestlog keeps a node's recent requests, and statistics for each application.
 //   - redact removes secrets from support bundles.
 package base

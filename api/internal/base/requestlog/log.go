@@ -1,5 +1,6 @@
 // Package requestlog keeps a node's most recent requests in ring buffers of a fixed size, so that
-// an operator can search them. It never stores query strings, bodies or credentials.
+// an operator can search them, and statistics for each application, which its tenant can read. It
+// never stores query strings, bodies or credentials.
 package requestlog
 
 import (
@@ -21,6 +22,8 @@ const Capacity = 1000
 type Log struct {
 	// The buffers are separate, so that frequent outcomes cannot evict rare ones.
 	successes, clientErrors, serverErrors ring
+
+	histories histories
 }
 
 // ring is a ring buffer. Each slot has its own mutex, so that requests rarely wait for each other
@@ -34,12 +37,14 @@ type ring struct {
 }
 
 // Record collects the description of a request while it is handled. Call [Record.Start],
-// [Record.Identify] and [Log.Add] in that order. None of them allocates memory.
+// [Record.Identify] and [Log.Add] in that order. Only the growth of an application's history
+// allocates memory.
 type Record struct {
 	started           time.Time
 	took              time.Duration
 	id, method, route string
 	path, application text
+	app               entity.AppID // application whose history includes the request, or 0
 	address           netip.Addr
 	callerKind        auth.Kind
 	caller            entity.ID
@@ -68,6 +73,9 @@ func (r *Record) Start(req *wire.Request) {
 // Identify records the route, the application and the caller that the dispatch has determined.
 func (r *Record) Identify(req *wire.Request) {
 	r.id, r.route = req.ID(), req.Route
+	if !req.InSession() { // The portal's own requests are not the application's traffic.
+		r.app = req.AppNumber
+	}
 	if p := req.Principal; p != nil {
 		r.callerKind, r.caller = p.Kind, p.ID
 	}
@@ -103,4 +111,7 @@ func (l *Log) Add(r *Record, status int, failure wire.Failure, fromFunction bool
 	slot.Lock()
 	slot.record = *r
 	slot.Unlock()
+	if r.app != 0 {
+		l.histories.add(r)
+	}
 }

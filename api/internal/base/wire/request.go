@@ -79,6 +79,8 @@ type Request struct {
 	App *Application
 	// Organization is the organization of App. It may be set before App is.
 	Organization entity.ID
+	// AppNumber is the number of App. It may be set even if the request is rejected before App is.
+	AppNumber entity.AppID
 	// Access holds the caller's permissions in App.
 	Access  auth.Access
 	Renamed bool // whether the path starts with a name that the application has redefined

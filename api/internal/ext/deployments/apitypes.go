@@ -39,6 +39,18 @@ type deployment struct {
 	Violations  *violations `json:"violations,omitempty"`
 }
 
+type deploymentList struct {
+	route.List[deployment]
+	Managed managedParts `json:"managed" doc:"parts that POST deployments has deployed, and that the project's next deployment would overwrite"`
+}
+
+// managedParts is also a storage format; see [managed].
+type managedParts struct {
+	Config    bool `json:"config"`
+	Functions bool `json:"functions"`
+	Site      bool `json:"site"`
+}
+
 type progress struct {
 	Scanned uint64 `json:"scanned"`
 	Total   uint64 `json:"total" doc:"number of entities when the build started"`

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/appconfig"
@@ -35,7 +36,7 @@ func (s *service) routes() []route.Route {
 	}, {
 		Pattern: "GET " + route.App + "/deployments", Handle: list, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Lists the last 20 deployments, newest first.", Response: route.List[deployment]{},
+		Doc: "Lists the last 20 deployments, newest first.", Response: deploymentList{},
 	}, {
 		Pattern: "GET " + route.App + "/deployments/{deployment}", Handle: s.show, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -124,7 +125,37 @@ func parseParts(body []byte) (in parts, err error) {
 }
 
 func (s *service) create(c *route.Call) (*wire.Response, error) {
-	return s.deployParts(c, "create deployment", parseParts)
+	var in parts
+	resp, err := s.deployParts(c, "create deployment", func(body []byte) (_ parts, err error) {
+		in, err = parseParts(body)
+		return in, err
+	})
+	if err == nil && !strings.EqualFold(c.Req.Query("dryRun"), "true") {
+		if err := s.markManaged(c, in); err != nil { // The deployment has succeeded nevertheless.
+			s.log.Warn("failed to record the parts that a project manages", "app", c.App.Number, "error", err)
+		}
+	}
+	return resp, err
+}
+
+// managed has one record, with an empty key. It lets the portal warn before an edit that the
+// project's next deployment would overwrite. The portal itself never uses POST deployments.
+var managed = records.Declare[managedParts]("managed-parts", records.Unlimited)
+
+// markManaged adds the parts of a deployment to the application's [managed] record.
+func (s *service) markManaged(c *route.Call, in parts) error {
+	with := func(m managedParts) managedParts {
+		return managedParts{m.Config || in.config != nil, m.Functions || in.functions != nil, m.Site || in.site != nil}
+	}
+	store := records.Latest(c.Req.Context(), s.cluster)
+	stored, err := managed.Get(store, c.App.Number, "")
+	if err != nil || with(stored.Value) == stored.Value {
+		return err
+	}
+	return managed.Update(store, c.App.Number, "", func(r *records.Record[managedParts]) error {
+		r.Value = with(r.Value)
+		return nil
+	})
 }
 
 func (s *service) putConfig(c *route.Call) (*wire.Response, error) {
@@ -239,7 +270,11 @@ func list(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("get deployments").Field("data", described), nil
+	stored, err := managed.Get(c, c.App.Number, "")
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get deployments").Field("data", described).Field("managed", stored.Value), nil
 }
 
 // named returns the deployment that the path names.

@@ -29,6 +29,7 @@ type secretRequest struct {
 
 type logsParams struct {
 	Function string `json:"function,omitempty" doc:"return only the runs of this function"`
+	Outcome  string `json:"outcome,omitempty" enum:"ok,rejected,failed,overloaded" doc:"return only the runs with this outcome"`
 	Since    int64  `json:"since,omitempty" doc:"return the oldest runs that ended at or after this time, instead of the newest"`
 	Limit    int    `json:"limit,omitempty" doc:"maximum number of runs, up to 1000"`
 }

@@ -46,6 +46,7 @@ type consoleLine struct {
 type logEntry struct {
 	Time     int64           `json:"time"`
 	Function string          `json:"function"`
+	Outcome  string          `json:"outcome"`
 	Record   json.RawMessage `json:"record"`
 }
 
@@ -79,7 +80,7 @@ func (l *logs) add(app *wire.Application, r *logRecord) {
 	if err != nil { // A record contains only strings and finite numbers.
 		return
 	}
-	e := logEntry{Time: r.Time, Function: r.Function, Record: text}
+	e := logEntry{Time: r.Time, Function: r.Function, Outcome: r.Outcome, Record: text}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	org := l.orgs[app.Organization]
@@ -125,13 +126,16 @@ type logFilter struct {
 	Org      entity.ID `json:"org"`
 	App      entity.ID `json:"app"`
 	Function string    `json:"function"`
+	Outcome  string    `json:"outcome"`
 	Since    int64     `json:"since"` // negative to select the newest runs
 	Limit    int       `json:"limit"`
 }
 
 // apply filters, sorts and truncates entries in place.
 func (f *logFilter) apply(list []logEntry) []logEntry {
-	list = slices.DeleteFunc(list, func(e logEntry) bool { return e.Time < f.Since || f.Function != "" && e.Function != f.Function })
+	list = slices.DeleteFunc(list, func(e logEntry) bool {
+		return e.Time < f.Since || f.Function != "" && e.Function != f.Function || f.Outcome != "" && e.Outcome != f.Outcome
+	})
 	slices.SortStableFunc(list, func(a, b logEntry) int { return cmp.Compare(a.Time, b.Time) })
 	n := min(len(list), max(f.Limit, 0))
 	if f.Since < 0 {
@@ -166,7 +170,7 @@ func (s *Service) PeerCalls() map[string]func([]byte) ([]byte, error) {
 func (s *Service) functionLogs(c *route.Call) (*wire.Response, error) {
 	req, app := c.Req, c.App
 	var err error
-	f := logFilter{Org: app.Organization, App: app.ID, Function: req.Query("function"), Since: -1, Limit: 100}
+	f := logFilter{Org: app.Organization, App: app.ID, Function: req.Query("function"), Outcome: req.Query("outcome"), Since: -1, Limit: 100}
 	if text := req.Query("since"); text != "" {
 		if f.Since, err = strconv.ParseInt(text, 10, 64); err != nil || f.Since < 0 {
 			return nil, invalid("since must be a time in milliseconds since the epoch (got %.40q)", text)
@@ -179,6 +183,9 @@ func (s *Service) functionLogs(c *route.Call) (*wire.Response, error) {
 	}
 	if len(f.Function) > entity.MaxFunctionName {
 		return nil, invalid("function must be at most %d bytes long", entity.MaxFunctionName)
+	}
+	if !slices.Contains([]string{"", "ok", "rejected", "failed", "overloaded"}, f.Outcome) {
+		return nil, invalid("outcome must be ok, rejected, failed or overloaded (got %.40q)", f.Outcome)
 	}
 	body, err := json.Marshal(&f)
 	if err != nil {

@@ -247,6 +247,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"DELETE", "/management/orgs/acme/apps/shop/functions/secrets/missing", nil, members(notFound)},
 		{"GET", "/management/orgs/acme/apps/shop/functions/logs", nil, members(yes)},
 		{"GET", "/management/orgs/acme/apps/shop/advice", nil, members(yes)},
+		{"GET", "/management/orgs/acme/apps/shop/health", nil, members(yes)},
 		{"GET", "/management/orgs/acme/apps/shop/site", nil, members(yes)},
 		{"PUT", "/management/orgs/acme/apps/shop/site", json, members(arg)},
 		{"POST", "/management/orgs/acme/apps/shop/site/check", json, members(arg)},

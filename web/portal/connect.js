@@ -1,0 +1,109 @@
+// The overview's example program, which follows the application's settings.
+
+import { serverURL } from './api.js'
+import { html, useState, Card, Snippet, Tabs } from './ui.js'
+
+/** Reports whether one of the permissions allows the method on one of the path patterns. */
+const allows = (permissions, method, patterns) =>
+  permissions.some((permission) => {
+    const [, methods, pattern] = /^(?:([a-z,]+):)?(.*)$/s.exec(permission)
+    return (!methods || methods.split(',').includes(method)) && patterns.includes(pattern)
+  })
+
+/** Reports whether a collection accepts any entity from any user, who can then read it. */
+function isUnconstrained({ stamp = {}, rules = {}, uniqueName, ...others }, access) {
+  const isOwned = Object.keys(stamp).length === 1 && stamp.owner === '${user}'
+  const passes = (rule = String(access === 'open')) =>
+    rule === 'true' || (isOwned && rule === 'owner = ${user}')
+  return !Object.keys(others).length && passes(rules.read) && passes(rules.create ?? rules.update)
+}
+
+const hasHook = (functions, collection) =>
+  functions.some((fn) => fn.collection === collection && fn.kind !== 'migration')
+
+/** Returns a collection whose settings and hooks cannot reject the example's entity. */
+function chooseCollection({ collections = {}, access }, functions) {
+  for (let n = 0; ; n++) {
+    const name = n === 0 ? 'notes' : n === 1 ? 'examples' : `trial${n}_examples`
+    const settings = collections[name]
+    if (!hasHook(functions, name) && (!settings || isUnconstrained(settings, access))) return name
+  }
+}
+
+/** Returns why a new user may be unable to sign up and write to the collection, if at all. */
+function findObstacle(config, functions, collection) {
+  const { auth = {}, roles = {}, collections = {}, autoCreateCollections = true } = config
+  const { schema, rules, properties } = collections.users ?? {}
+  const data = ['/**', '/${data}/**', `/${collection}/**`]
+  // The configuration omits a role that has its default permissions.
+  if (roles.guest && !allows(roles.guest, 'post', ['/**', '/users', '/users/**']))
+    return 'Guests cannot sign up'
+  if (auth.requireEmailConfirmation) return 'New users must verify their email address'
+  if (auth.requireApproval) return 'New users need approval'
+  if (auth.signIn?.requireMfa) return 'Users need a second factor'
+  if (schema || rules || properties || hasHook(functions, 'users'))
+    return 'Sign-ups must pass your own checks'
+  if (roles.default && !['get', 'post'].every((method) => allows(roles.default, method, data)))
+    return `Users have no permission for ${collection}`
+  if (!autoCreateCollections && !collections[collection]) return 'Users cannot create collections'
+}
+
+const install = `npm install ${serverURL}/client.tgz`
+const save = (collection) => `const ${collection} = app.collection('${collection}')
+await ${collection}.create({ text: 'Hello, Trellis' })`
+const post = (collection, token) =>
+  `curl "$APP/${collection}" -H "Authorization: Bearer $${token}" -d '{"text":"Hello, Trellis"}'`
+
+/** Returns programs that sign up a new user and store an entity. They can be run repeatedly. */
+function userSnippets(url, collection) {
+  const script = (module) => `import { App } from '${module}'
+
+const app = new App('${url}')
+await app.signUp({ username: 'demo' + Date.now(), password: crypto.randomUUID() })
+
+${save(collection)}`
+  return {
+    Browser: `<!-- Save this as index.html, and open it. -->
+<script type="module">
+${script(serverURL + '/client.js')}
+${collection}.live((list) => (document.body.innerText = list.map((item) => item.text).join('\\n')))
+</script>`,
+    'Node.js': `// Save this as hello.mjs, and run: ${install} && node hello.mjs
+${script('@trellisdb/client')}
+console.log(await ${collection}.all())`,
+    curl: `APP='${url}' NAME=demo$RANDOM$RANDOM PASSWORD=$(openssl rand -hex 16)
+curl "$APP/users" -d '{"username":"'$NAME'","password":"'$PASSWORD'"}'
+TOKEN=$(curl -s "$APP/token" -d "grant_type=password&username=$NAME&password=$PASSWORD" | jq -r .access_token)
+${post(collection, 'TOKEN')}`,
+  }
+}
+
+/** Returns programs that store an entity with an API key, which a browser must never receive. */
+const serverSnippets = (url, collection) => ({
+  'Node.js': `// Save this as hello.mjs, and run: ${install} && node hello.mjs
+import { App } from '@trellisdb/client'
+
+const app = new App('${url}', { apiKey: process.env.TRELLIS_TOKEN })
+
+console.log(await app.collection('${collection}').create({ text: 'Hello, Trellis' }))`,
+  curl: `APP='${url}'
+${post(collection, 'TRELLIS_TOKEN')}`,
+})
+
+/** Displays an example. config is the application's configuration, and functions are deployed. */
+export function Connect({ path, config, functions }) {
+  const collection = chooseCollection(config, functions)
+  const obstacle = findObstacle(config, functions, collection)
+  const snippets = (obstacle ? serverSnippets : userSnippets)(serverURL + path, collection)
+  const platforms = Object.keys(snippets)
+  const [chosen, choose] = useState()
+  const selected = platforms.includes(chosen) ? chosen : platforms[0]
+  const description = obstacle
+    ? html`${obstacle}, so this code runs on your server. First set <code>TRELLIS_TOKEN</code> to a full-access <a href="#${path}/keys">API key</a>.`
+    : html`This code signs up a user and saves an entity in <code>${collection}</code>. It needs no key or secret.`
+  return html`<${Card} title="Connect your app" description=${description}>
+    <${Tabs} label="Platform" tabs=${Object.fromEntries(platforms.map((name) => [name, name]))}
+      selected=${selected} select=${choose} />
+    <${Snippet} code=${snippets[selected]} />
+  <//>`
+}
