@@ -71,7 +71,7 @@ func (d diagnostics) routes() []route.Route {
 		Doc:      "Lists the queries that examined many keys per result, with the indexes to add. The list covers all nodes, and contains no values.",
 		Response: gathered[query.InefficientQuery]{},
 	}, {
-		Pattern: "GET " + route.App + "/health", Handle: d.showHealth,
+		Pattern: "GET " + route.App + "/health", Handle: d.showHealth, Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc:    "Returns the requests, errors and latency of an application over time, and its last failed requests. The result covers all nodes.",
 		Params: healthParams{}, Response: healthResult{},

@@ -43,6 +43,7 @@ func TestBrowserOverviewShowsHealth(t *testing.T) {
 	m.see(`//details//th[.="Server (5xx)"]`)
 	m.fill("[aria-label=Period]", "day")
 	m.see(`//*[@role="img"][starts-with(@aria-label, "Requests in the last 24 hours: 3.")]`)
+	m.checkScreen("health")
 	m.click("POST /acme/store/_functions/crash")
 	m.see(`//dialog//dd[contains(., "function_failed")]`)
 }

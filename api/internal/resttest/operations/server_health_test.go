@@ -14,9 +14,9 @@ import (
 
 // describeHealth returns the counts of a health response, and its sorted failures.
 func describeHealth(a apitest.Result) string {
-	failures, statuses := a.Each("data", "failures", "path"), a.Get("data", "failures").([]any)
-	for i := range failures {
-		failures[i] += fmt.Sprint(":", statuses[i].(map[string]any)["status"])
+	var failures []string
+	for i := 0; a.Get("data", "failures", i) != nil; i++ {
+		failures = append(failures, fmt.Sprint(a.Str("data", "failures", i, "path"), ":", a.Get("data", "failures", i, "status")))
 	}
 	slices.Sort(failures)
 	total := func(name string) any { return a.Get("data", "total", name) }
@@ -53,9 +53,10 @@ func TestHealthCoversOneTenantOnAllNodes(t *testing.T) {
 				t.Errorf("health is %s, want %s: %s", got, want, a.Text)
 			}
 			var sum float64
-			list := a.Get("data", "intervals").([]any)
-			for _, interval := range list {
-				sum += interval.(map[string]any)["requests"].(float64)
+			list, _ := a.Get("data", "intervals").([]any)
+			for i := range list {
+				requests, _ := a.Get("data", "intervals", i, "requests").(float64)
+				sum += requests
 			}
 			p50, _ := a.Get("data", "total", "p50").(float64)
 			p95, _ := a.Get("data", "total", "p95").(float64)
