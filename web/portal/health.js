@@ -52,8 +52,8 @@ export function Traffic({ health, period }) {
   }) => html`<${MissingNodes} nodes=${missing} subject="This page" />
     ${
       data.total.requests === 0
-        ? html`<${Card}><${Empty} icon="activity" title="No requests in the ${periods[period].toLowerCase()}">
-            Requests, errors and latency appear here when clients use the application.
+        ? html`<${Card} title="Health"><${Empty} icon="activity" title="No requests in the ${periods[period].toLowerCase()}">
+            Requests, errors and latency appear once clients connect.
           <//><//>`
         : html`<div class="charts">
             ${charts.map((chart) => html`<${Chart} ...${chart} ...${data} period=${period} pointed=${pointed} point=${point} />`)}
@@ -83,10 +83,10 @@ function Chart({ total, intervals, period, pointed, point, ...chart }) {
       const from = y(sum(s, series.slice(0, n + 1)))
       return s[field] > 0 ? `M${i + 0.12} ${from}h.76v${(100 * s[field]) / top}h-.76z` : ''
     })
-  // An interval without requests interrupts a line. "h0" draws an isolated value as a dot.
+  // An interval without requests interrupts a line. "h.4" makes an isolated value visible.
   const line = ([field]) =>
     intervals.map((s, i) =>
-      s[field] ? `${intervals[i - 1]?.[field] ? 'L' : 'M'}${i + 0.5} ${y(s[field])}h0` : '',
+      s[field] ? `${intervals[i - 1]?.[field] ? 'L' : 'M'}${i + 0.3} ${y(s[field])}h.4` : '',
     )
   const onPointerMove = (e) => {
     const { left, width } = e.currentTarget.getBoundingClientRect()
@@ -155,8 +155,7 @@ export function FunctionErrors({ path, runs }) {
   const [selected, select] = useState()
   const columns = [
     ['Function', (run) => html`<button class="plain row-title">${run.function}</button>`],
-    ['Error', (run) => html`<code>${run.error}</code>`],
-    ['Node', (run) => run.node],
+    ['Error', (run) => html`<code>${run.error}</code>`, 'wrap'],
     ['Time', (run) => html`<${Time} at=${run.time} />`],
   ]
   const table = (rows) =>
