@@ -46,7 +46,7 @@ export const applicationPages = {
   '': {
     title: 'Overview',
     icon: 'house',
-    guide: 'guides/portal#manage-an-application',
+    guide: 'guides/portal#check-an-applications-health',
     View: Application,
   },
   data: { title: 'Data', guide: 'guides/portal#browse-data', View: Data, perCollection: true },
