@@ -11,10 +11,12 @@ const allows = (permissions, method, patterns) =>
   })
 
 /** Reports whether a collection accepts any entity from any user, who can then read it. */
-function isUnconstrained({ stamp = {}, rules = {}, uniqueName, ...others }, access) {
+function isUnconstrained({ stamp = {}, rules = {}, unique = [], uniqueName, ...others }, access) {
   const isOwned = Object.keys(stamp).length === 1 && stamp.owner === '${user}'
   const passes = (rule = String(access === 'open')) =>
     rule === 'true' || (isOwned && rule === 'owner = ${user}')
+  // The example's entity has no name, so a key that includes the name does not apply to it.
+  if (unique.some((key) => !(key.properties ?? key).includes('name'))) return false
   return !Object.keys(others).length && passes(rules.read) && passes(rules.create ?? rules.update)
 }
 

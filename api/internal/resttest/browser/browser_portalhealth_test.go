@@ -54,7 +54,7 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const hook = `"functions":{"code":"import { before } from 'trellis'; export const no = before({ collection: 'users' }, () => { throw Error() })"},`
+	const hook = `"functions":{"code":"import { before } from 'trellis'; export const no = before('users', () => { throw Error() })"},`
 	for i, test := range []struct{ functions, settings, description string }{
 		{"", `"autoCreateCollections":true`, "signs up a user"},
 		{"", `"collections":{"notes":{"schema":{"required":["title"]}}}`, "signs up a user"},
