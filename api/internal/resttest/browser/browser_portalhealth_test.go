@@ -70,10 +70,9 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 		m.call("POST", "/management/orgs/acme/apps", fmt.Sprintf(`{"name":%q,"access":"owner"}`, name))
 		m.call("POST", management+"/deployments", `{`+test.functions+`"config":{"version":1,"access":"owner",`+test.settings+`}}`)
 		created, _ := m.call("POST", management+"/keys", `{"name":"example","fullAccess":true}`).Fields["data"].(map[string]any)
-		// The second snippet must also work with the collection that the first has created.
+		m.open("#/acme/" + name)
+		m.see(fmt.Sprintf(`//section[.//h2="Connect your app"]//p[contains(., %q)]`, test.description))
 		for platform, command := range map[string][]string{"Node.js": {"node", "--input-type=module"}, "curl": {"bash", "-e"}} {
-			m.open("#/acme/" + name)
-			m.see(fmt.Sprintf(`//section[.//h2="Connect your app"]//p[contains(., %q)]`, test.description))
 			m.click(platform)
 			m.see(fmt.Sprintf(`//button[@aria-selected="true"][.=%q]`, platform))
 			snippet := m.run(`document.querySelector(".snippet pre").textContent`)
@@ -81,11 +80,13 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 			cmd.Stdin = strings.NewReader(strings.ReplaceAll(snippet, "@trellisdb/client", client))
 			cmd.Env = append(os.Environ(), fmt.Sprint("TRELLIS_TOKEN=", created["key"]))
 			out, err := cmd.CombinedOutput()
-			if err != nil || !strings.Contains(string(out), "Hello, Trellis") || i == 0 && !strings.Contains(snippet, "notes") {
+			if err != nil || !strings.Contains(string(out), "Hello, Trellis") {
 				t.Errorf("with %s, the snippet failed: %v\n%s\n%s", test.settings, err, snippet, out)
 			}
 		}
 	}
+	m.open("#/acme/app0") // The snippet keeps the collection that it has created.
+	m.see(`//pre[contains(., "app.collection('notes')")]`)
 }
 
 func TestBrowserPortalWarnsOfTheNextDeployment(t *testing.T) {
