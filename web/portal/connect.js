@@ -11,7 +11,8 @@ const allows = (permissions, method, patterns) =>
   })
 
 /** Reports whether a collection accepts any entity from any user, who can then read it. */
-function isUnconstrained({ stamp = {}, rules = {}, unique = [], uniqueName, ...others }, access) {
+function isUnconstrained(settings, access) {
+  const { stamp = {}, rules = {}, unique = [], uniqueName, ...others } = settings
   const isOwned = Object.keys(stamp).length === 1 && stamp.owner === '${user}'
   const passes = (rule = String(access === 'open')) =>
     rule === 'true' || (isOwned && rule === 'owner = ${user}')
