@@ -90,6 +90,7 @@ func (s *Server) startAccounts(signing auth.SigningKeys) error {
 		return err
 	}
 	s.Accounts.AddGrantTypes(passwords.GrantTypes()...)
+	s.Accounts.AddPageMethod(passwords.ForgotPassword())
 	h.Directory, h.Accounts, h.SigningKeys = s.Directory, s.Accounts, signing
 	h.Management = management.New(cfg.Management, management.Parts{
 		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Passwords: checker, Engine: h.Queries, Log: cfg.Log,
@@ -152,6 +153,7 @@ func (s *Server) startData(signing auth.SigningKeys) (err error) {
 		Subresources: append(h.Collections.Subresources(), h.Files.Subresource()),
 	}, kinds...)
 	h.Entities, h.Assets = s.Data, s.Assets
+	s.Accounts.AddPageMethod(authorize.SignUp(s.Data.Handle))
 	h.AddRoutes(slices.Concat(
 		assets.Routes(),
 		collections.Routes(),

@@ -119,6 +119,10 @@ export function Email({ path }) {
       <${Field} label="Return URL" name="returnUrl" type="url" defaultValue=${data.returnUrl}
         placeholder="https://app.example/"
         hint="Hosted pages link here after a verification or a password reset." />
+      <${Field} label="Logo URL" name="logoUrl" type="url" defaultValue=${data.logoUrl}
+        placeholder="https://app.example/logo.svg" hint="Appears on hosted pages." />
+      <${Field} label="Color" name="color" defaultValue=${data.color} placeholder="#0f766e"
+        hint="The color of the buttons on hosted pages." />
     <//><//>
     <${Card} title="Templates" description="Select an email to replace it with your own text.">
       <${Table} rows=${Object.keys(emails)} columns=${columns} open=${setEdited} />

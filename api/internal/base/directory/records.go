@@ -97,6 +97,7 @@ var indexedNames = map[string]bool{
 	"organization": true, "open": true, "owned": true, "number": true, "accesstokenttl": true, "inactivity": true,
 	"registration_requires_email_confirmation": true, "registration_requires_admin_approval": true, "notify_admin_of_new_users": true,
 	RateOfAddress: true, RateOfUser: true, RateOfAll: true, command.DeletedAt: true, DisplayName: true, ReturnURL: true,
+	LogoURL: true, Color: true, RedirectURIs: true,
 }
 
 func parseRecord(e *entity.Entity) (*record, error) {
@@ -228,7 +229,7 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 		return nil, err
 	}
 	a.BaseURL = strings.TrimRight(o.Settings[SettingBaseURL], "/")
-	a.DisplayName, a.ReturnURL = text(v, DisplayName), text(v, ReturnURL)
+	a.Branding = brandingOf(v)
 	a.Connections = o.Settings[SettingConnections]
 	a.OrganizationRates = o.Rates
 	a.Detached = new(a.Application)

@@ -1,6 +1,7 @@
 package redirect
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -37,6 +38,19 @@ func ParseAllow(entries []string) (Allow, error) {
 		a.rules = append(a.rules, r)
 	}
 	return a, nil
+}
+
+// Site returns the root URL of the first website in the list, or "" if there is none. It prefers an
+// HTTPS entry, because the others are usually for development.
+func (a Allow) Site() string {
+	for _, scheme := range []string{"https", "", "http"} {
+		for _, r := range a.rules {
+			if r.scheme == scheme {
+				return cmp.Or(scheme, "http") + "://" + r.host + "/"
+			}
+		}
+	}
+	return ""
 }
 
 // ParseList replaces a with the result of [ParseAllow], so that an Allow can be a setting. It must

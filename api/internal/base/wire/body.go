@@ -286,6 +286,11 @@ func (r *Request) JSON() ([]byte, error) {
 	return nil, fault.New(fault.NotSupported, "unsupported content type: body must be JSON")
 }
 
+// SetJSON sets the body of a request that [Request.As] has returned.
+func (r *Request) SetJSON(text []byte) {
+	r.body = body{read: true, raw: text, content: text, kind: JSONBody, limit: r.body.limit}
+}
+
 // Value returns a small JSON body, such as a settings object, or nil if there is no body. It
 // returns a RequestTooLarge error if the body may contain more than maxValues values.
 func (r *Request) Value() (jsontext.Value, error) {

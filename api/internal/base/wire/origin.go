@@ -19,7 +19,8 @@ func (r *Request) CheckBasicAuth() error {
 	if r.callback != "" {
 		return fault.New(fault.ForbiddenOperation, "JSONP is not allowed with Basic authentication; use an access token")
 	}
-	if r.isCrossOrigin() {
+	// A tenant chooses the URL of the logo on this server's hosted pages.
+	if r.isCrossOrigin() || r.Header("Sec-Fetch-Dest") == "image" && !r.isAllowedOrigin() {
 		return fault.New(fault.ForbiddenOperation, "Basic authentication is not allowed from this origin; use an access token or add the origin to allowed-origins")
 	}
 	return nil

@@ -33,13 +33,21 @@ type Application struct {
 	// The following fields are organization settings. If a field is empty, the server's default
 	// applies.
 	BaseURL     string // public base URL, without a trailing slash
-	DisplayName string // name in emails and on hosted pages; may be empty
-	ReturnURL   string // URL that hosted pages lead back to; may be empty
 	Connections string // connections included in entity metadata: "none", "in", "out" or "all"
+
+	Branding Branding
 
 	// Rates holds the rate limits for this application. OrganizationRates holds the combined limits
 	// for all applications in the organization.
 	Rates, OrganizationRates Rates
+}
+
+// Branding adapts the hosted pages to an application. Any field may be empty.
+type Branding struct {
+	Name    string // display name
+	HomeURL string // URL that the pages lead back to
+	LogoURL string
+	Color   string // color of buttons, as #rrggbb
 }
 
 // String returns the application's name in the form "organization/application".
@@ -252,8 +260,7 @@ func methodOf(m []byte) string {
 func (r *Request) Context() context.Context { return r.ctx }
 
 // As returns a synthetic request in the same application with the given caller, method and path,
-// and no body. It is intended only for evaluating that caller's permissions. [Request.Finish] must
-// not be called on it.
+// and no body; see [Request.SetJSON]. [Request.Finish] must not be called on it.
 func (r *Request) As(p *auth.Principal, access auth.Access, method string, segments []string) *Request {
 	return &Request{
 		Principal: p, App: r.App, Access: access, ActionOf: r.ActionOf,

@@ -208,8 +208,8 @@ func TestBrowserPortalManagesSignInAndEmail(t *testing.T) {
 	m.await(managedSettings+"/sia-provider", `"data":{}`)
 
 	m.openPage("email")
-	m.choose("Save", "displayName", "Shop")
-	m.await(managedSettings+"/branding", `"displayName":"Shop"`)
+	m.choose("Save", "displayName", "Shop", "logoUrl", "https://shop.example/logo.svg", "color", "#0f766e")
+	m.await(managedSettings+"/branding", `"displayName":"Shop","logoUrl":"https://shop.example/logo.svg","color":"#0f766e"`)
 	// The server must accept the initial text of every template.
 	for row := 1; row <= 10; row++ {
 		m.activate(fmt.Sprintf(`//tbody/tr[%d]//button`, row))

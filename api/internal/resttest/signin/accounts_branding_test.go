@@ -1,6 +1,7 @@
 package signin_test
 
 import (
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -49,7 +50,7 @@ func TestBranding(t *testing.T) {
 	templates := apitest.Object{"user-password-reset": apitest.Object{
 		"subject": "Reset your ${app_name} password", "text": "Open ${reset_url} and go to ${return_url}", "html": `<a href="${reset_url}">${app_name}</a>`,
 	}}
-	branding := apitest.Object{"displayName": "Q&A", "returnUrl": "https://qa.example/home"}
+	branding := apitest.Object{"displayName": "Q&A", "returnUrl": "https://qa.example/home", "logoUrl": "https://cdn.example/a;b.png", "color": "#0F766E"}
 
 	w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: branding})
 	mail := reset("acme", "ann")
@@ -58,6 +59,8 @@ func TestBranding(t *testing.T) {
 	}
 	if form := open("GET", mail.Link, ""); !strings.Contains(form.Body, "<strong>Q&amp;A</strong>") {
 		t.Errorf("form does not name the application: %s", form.Body)
+	} else if policy := form.Header.Get("Content-Security-Policy"); !strings.Contains(policy, "; img-src https://cdn.example; form-action") {
+		t.Errorf("policy of a form with a logo: %s", policy)
 	}
 	address, token, _ := strings.Cut(mail.Link, "?")
 	done := open("POST", address, token+"&password1=another-pw-1&password2=another-pw-1")
@@ -67,7 +70,7 @@ func TestBranding(t *testing.T) {
 
 	// The configuration covers the branding, and applying it twice changes nothing.
 	document, _ := w.OK(apitest.Call{Path: config, Token: w.Acme.Owner}).Get("data").(map[string]any)
-	if stored, _ := document["branding"].(map[string]any); stored["displayName"] != "Q&A" {
+	if stored, _ := document["branding"].(map[string]any); !maps.Equal(stored, branding) {
 		t.Errorf("configuration: %v", document)
 	}
 	branding["templates"], document["branding"] = templates, branding
@@ -93,6 +96,8 @@ func TestBranding(t *testing.T) {
 	for _, body := range []apitest.Object{
 		{"displayName": "a\r\nBcc: b"}, {"displayName": "https://evil.example"}, {"displayName": "a\u202eb"}, {"name": "x"},
 		{"returnUrl": "javascript:alert(1)"}, {"returnUrl": "http://qa.example"}, {"returnUrl": "https://qa.example@evil.example"},
+		{"logoUrl": "http://qa.example/a.png"}, {"logoUrl": "https://a;script-src/a.png"}, {"logoUrl": "https://*/a.png"}, {"logoUrl": "data:image/png,a"},
+		{"color": "red"}, {"color": "#fff"}, {"color": "#ffffff;}"},
 		{"templates": apitest.Object{"admin-password-reset": apitest.Object{"subject": "s", "text": "${reset_url}"}}},
 		{"templates": apitest.Object{"user-pin": apitest.Object{"subject": "s", "text": "no PIN"}}}, {"templates": apitest.Object{"user-pin": nil}},
 	} {

@@ -15,13 +15,15 @@ import (
 type Branding struct {
 	DisplayName string                          `json:"displayName,omitempty"`
 	ReturnURL   string                          `json:"returnUrl,omitempty"`
+	LogoURL     string                          `json:"logoUrl,omitempty"`
+	Color       string                          `json:"color,omitempty" doc:"color of buttons, as #rrggbb"`
 	Templates   map[email.Key]email.AppTemplate `json:"templates,omitempty"`
 }
 
 // BrandingOf returns the stored branding of an application.
 func BrandingOf(app *directory.Application) (Branding, error) {
-	b := Branding{DisplayName: app.DisplayName, ReturnURL: app.ReturnURL}
-	if text := app.EmailTemplates(); text != "" {
+	b := Branding{DisplayName: app.Branding.Name, ReturnURL: app.BrandingProperty(directory.ReturnURL), LogoURL: app.Branding.LogoURL, Color: app.Branding.Color}
+	if text := app.BrandingProperty(directory.EmailTemplates); text != "" {
 		if err := json.Unmarshal([]byte(text), &b.Templates); err != nil {
 			return b, fault.Wrap(err, fault.Corrupt, "decode email templates of application %s", app.ID)
 		}

@@ -36,7 +36,7 @@ type Call struct {
 func (s *Accounts) NewCall(rc *route.Call) *Call {
 	c := &Call{Call: rc, Accounts: s, Pages: s.pages}
 	if app := rc.Req.App; app != nil {
-		c.Pages = s.pages.WithBranding(app.DisplayName, app.ReturnURL)
+		c.Pages = s.pages.WithBranding(app.Branding)
 	}
 	return c
 }

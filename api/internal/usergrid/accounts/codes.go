@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -104,6 +105,9 @@ type Authorization struct {
 	pages.SignIn
 	Password string
 }
+
+// HasTarget reports whether the request has an allowed redirect URI.
+func (w *Authorization) HasTarget() bool { return w.Target != redirect.Target{} }
 
 // redirectWithCode issues an authorization code for an authenticated user and redirects to the
 // client.

@@ -33,7 +33,7 @@ func (s *Accounts) AddGrantTypes(types ...GrantType) {
 // validated, but the user has not been authenticated.
 type PageHandler func(c *Call, w *Authorization) (*wire.Response, error)
 
-// PageMethod declares an alternative to the password on the hosted sign-in page.
+// PageMethod declares an alternative to entering a password on the hosted sign-in page.
 type PageMethod struct {
 	// Offer adds the method to the sign-in form w, if the request may use the method.
 	Offer func(c *Call, w *Authorization) error

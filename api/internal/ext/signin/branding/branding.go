@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,6 +19,12 @@ import (
 // MaxBrandingBytes is the maximum combined size of the email templates of an application.
 const MaxBrandingBytes = 96 << 10
 
+var (
+	// logoOrigin matches a URL whose origin is safe to insert into a content security policy.
+	logoOrigin = regexp.MustCompile(`^https?://[a-zA-Z0-9.-]+(:\d+)?/`)
+	hexColor   = regexp.MustCompile(`^#[0-9a-fA-F]{6}$`)
+)
+
 // check validates b. The message of an error starts with the path of the invalid setting.
 func check(b *accounts.Branding) error {
 	at := func(path string, err error) error {
@@ -28,6 +35,12 @@ func check(b *accounts.Branding) error {
 	}
 	if err := email.CheckReturnURL(b.ReturnURL); err != nil {
 		return at("returnUrl", err)
+	}
+	if b.LogoURL != "" && (email.CheckReturnURL(b.LogoURL) != nil || !logoOrigin.MatchString(b.LogoURL)) {
+		return at("logoUrl", accounts.BadRequest("must be the https URL of an image, or an http URL on localhost, of at most %d ASCII characters", email.MaxReturnURLBytes))
+	}
+	if b.Color != "" && !hexColor.MatchString(b.Color) {
+		return at("color", accounts.BadRequest("must have the form #rrggbb (got %.20q)", b.Color))
 	}
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(b.Templates)) {
@@ -70,7 +83,10 @@ func Patch(ctx context.Context, s *accounts.Accounts, app *wire.Application, b *
 		}
 	}
 	patch := directory.Fields{}
-	for name, value := range map[string]string{directory.DisplayName: b.DisplayName, directory.ReturnURL: b.ReturnURL, directory.EmailTemplates: templates.String()} {
+	for name, value := range map[string]string{
+		directory.DisplayName: b.DisplayName, directory.ReturnURL: b.ReturnURL, directory.LogoURL: b.LogoURL, directory.Color: b.Color,
+		directory.EmailTemplates: templates.String(),
+	} {
 		if patch[name] = json.RawMessage("null"); value != "" {
 			patch[name] = jsontext.AppendString(nil, value)
 		}

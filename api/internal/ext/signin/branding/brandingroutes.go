@@ -10,7 +10,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
-// showBranding returns the display name, return URL and email templates of an application.
+// showBranding returns the branding of an application.
 func showBranding(c *route.Call) (*wire.Response, error) {
 	b, err := accounts.BrandingOf(c.App)
 	if err != nil {

@@ -1,3 +1,3 @@
-// Package branding validates and serves the display name, return URL and email templates of an
-// application.
+// Package branding validates and serves the display name, return URL, logo, color and email
+// templates of an application.
 package branding

@@ -130,7 +130,7 @@ func failSetup(c *accounts.Call, a *directory.Account, setup records.Record[setu
 func authenticatorSetup(c *accounts.Call, a *directory.Account, secret string) (*pages.Authenticator, error) {
 	issuer := "Trellis"
 	if c.Req.App != nil {
-		issuer = accounts.FirstNonBlank(c.Req.App.DisplayName, c.Req.App.Name)
+		issuer = accounts.FirstNonBlank(c.Req.App.Branding.Name, c.Req.App.Name)
 	}
 	// A colon separates the issuer from the account. The length limit keeps the QR code small.
 	label := func(s string) string {

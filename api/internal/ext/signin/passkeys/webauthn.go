@@ -84,7 +84,7 @@ func relyingPartyOf(c *accounts.Call, to accounts.Destination) (*relyingParty, e
 	}
 	rp, base := &relyingParty{name: "Trellis", host: "localhost"}, c.Accounts.BaseURL
 	if app := c.Req.App; app != nil {
-		rp.name, base = cmp.Or(app.DisplayName, app.Name), cmp.Or(app.BaseURL, base)
+		rp.name, base = cmp.Or(app.Branding.Name, app.Name), cmp.Or(app.BaseURL, base)
 	}
 	if to.Page == nil && own.RPID != "" {
 		rp.id, rp.origins = own.RPID, own.Origins

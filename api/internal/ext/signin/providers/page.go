@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
-	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
@@ -72,7 +71,7 @@ func (h *handlers) redirectToProvider(c *accounts.Call, w *accounts.Authorizatio
 	switch {
 	case !h.offers(c, p, name):
 		return authorize.SignInForm(c, w, "This application does not support that sign-in method.")
-	case w.Target == redirect.Target{}:
+	case !w.HasTarget():
 		return accounts.Page(c.Pages.RedirectRejected(w.RedirectURI)), nil
 	}
 	link := c.Req.Query("link") == "true"
@@ -140,7 +139,7 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 	switch {
 	case !h.offers(c, p, name):
 		return authorize.SignInForm(c, &w, "This application does not support that sign-in method.")
-	case w.Target == redirect.Target{}:
+	case !w.HasTarget():
 		return accounts.Page(c.Pages.RedirectRejected(w.RedirectURI)), nil
 	case providerError == "access_denied" || providerError == "user_cancelled_authorize": // The latter is Apple's.
 		if pending.Link {

@@ -85,6 +85,7 @@ func checkCachedCredentials(t *testing.T, s *apitest.Server, listed bool) {
 		{"Origin: null", 403, ""},
 		{"Origin: " + strings.NewReplacer("http:", "https:", "https:", "http:").Replace(s.URL), 403, ""},
 		{"Sec-Fetch-Site: cross-site", 403, ""},
+		{"Sec-Fetch-Site: same-origin\nSec-Fetch-Dest: image", 403, ""}, // the logo of a hosted page
 		{"Sec-Fetch-Site: same-site", 403, ""},
 		{"Sec-Fetch-Site: cross-site\nX-Trellis-Consistency: stale", 403, ""},
 		{"Referer: https://evil.example/page\nSec-Fetch-Site: cross-site", 403, ""},

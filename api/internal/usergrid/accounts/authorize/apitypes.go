@@ -20,6 +20,9 @@ type authorizeParams struct {
 	oauthParams
 	Provider string `json:"provider,omitempty" doc:"identity provider to redirect to"`
 	Link     bool   `json:"link,omitempty" doc:"return a link_code instead of signing in with the provider"`
+
+	SignUp         bool `json:"sign_up,omitempty" doc:"show the sign-up form, if guests may create users in the application"`
+	ForgotPassword bool `json:"forgot_password,omitempty" doc:"show the form that requests a password reset"`
 }
 
 // authorizeRequest is open because the hosted pages add fields of their own.

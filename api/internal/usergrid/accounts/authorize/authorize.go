@@ -2,6 +2,7 @@ package authorize
 
 import (
 	"errors"
+	"net/http"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -130,27 +131,35 @@ func serveAuthorize(c *accounts.Call) (*wire.Response, error) {
 	} else if message != "" {
 		return SignInForm(c, &w, message)
 	}
-	noTarget := w.Target == redirect.Target{}
-	if cancel != "" && !noTarget {
+	if cancel != "" && w.HasTarget() {
 		return wire.Found(w.Target.Denied(w.State)), nil
 	}
-	if !noTarget {
+	if w.HasTarget() {
 		if resp, err := c.SubmitPageMethod(&w); resp != nil || err != nil {
 			return resp, err
 		}
 	}
+	return signInWithPassword(c, &w)
+}
+
+// signInWithPassword continues an authorization request with the username and password in w.
+func signInWithPassword(c *accounts.Call, w *accounts.Authorization) (*wire.Response, error) {
 	c.StartAttempt("password")
 	who, err := c.Accounts.SignIn(c.Req.Context(), c.AppNumber(), w.Username, entity.CredentialPassword, w.Password)
 	if message := SignInMessage(err); message != "" {
-		return SignInForm(c, &w, message)
+		return SignInForm(c, w, message)
+	}
+	if fault.Is(err, fault.TooManyRequests) && c.Req.App != nil && c.WantsPage() {
+		c.Result, w.Status = accounts.ResultThrottled, http.StatusTooManyRequests
+		return SignInForm(c, w, "Too many sign-in attempts. Please try again later.")
 	}
 	if err != nil {
 		return nil, err
 	}
-	if noTarget {
+	if !w.HasTarget() {
 		return accounts.Page(c.Pages.RedirectRejected(w.RedirectURI)), nil
 	}
-	return c.CompleteSignIn(who, accounts.Destination{Page: &w})
+	return c.CompleteSignIn(who, accounts.Destination{Page: w})
 }
 
 // SignInMessage returns the message that the form displays for a rejected sign-in. It returns "" if

@@ -282,7 +282,7 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 			return nil, err
 		}
 	}
-	profile, _, err := profileForm(c)
+	profile, err := c.ProfileForm()
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/casefold"
-	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -64,16 +63,7 @@ func CanRelease(c *accounts.Call, holder *directory.Account, address string) (bo
 	if err != nil || first != "" || slices.ContainsFunc(links, func(l entity.IdentityLink) bool { return l.Created <= holder.Created }) {
 		return err == nil, err
 	}
-	return guestsCanSignUp(c)
-}
-
-// guestsCanSignUp reports whether guests can create users with a password.
-func guestsCanSignUp(c *accounts.Call) (bool, error) {
-	err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post)
-	if fault.Is(err, fault.ForbiddenOperation) {
-		return false, nil
-	}
-	return err == nil, err
+	return c.GuestsCanSignUp()
 }
 
 // Release removes the address of an emailed link from the account that holds it without proof. If
@@ -178,7 +168,7 @@ func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.Ide
 		return nil, nil
 	}
 	if !link.Trusted {
-		if open, err := guestsCanSignUp(c); err != nil || open {
+		if open, err := c.GuestsCanSignUp(); err != nil || open {
 			return nil, err
 		}
 	}

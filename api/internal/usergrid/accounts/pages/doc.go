@@ -1,15 +1,15 @@
-// Package pages renders the HTML pages for sign-in, password reset, activation and confirmation,
-// and protects their forms against cross-site request forgery (CSRF).
+// Package pages renders the HTML pages for sign-in, sign-up, password reset, activation and
+// confirmation, and protects their forms against cross-site request forgery (CSRF).
 //
-// Every page is self-contained. Unless its CAPTCHA uses an external widget, it loads no resources
-// and works without JavaScript. A strict content security policy blocks all other content, and
-// html/template escapes all client input.
+// Unless its CAPTCHA uses an external widget, a page loads only the application's logo and works
+// without JavaScript. A strict content security policy blocks all other content, and html/template
+// escapes all client input.
 //
 // # Forms
 //
 // A form posts to its own URL without the query, so the token of an email link does not appear in
 // the URL of the next page. Each form contains a CSRF token, which is an HMAC of the form's
-// purpose, path and expiry and of a random cookie value. The cookie is HttpOnly, SameSite=Strict
+// purpose, path and expiry and of a random cookie value. The cookie is HttpOnly, SameSite=Lax
 // and limited to the API's host. Any node can verify the token without stored state. Reloading
 // a page or opening it in a second tab reuses the cookie value, so forms that are already open stay
 // valid.

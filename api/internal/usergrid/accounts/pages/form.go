@@ -111,7 +111,9 @@ func (s *Site) form(v Visit, purpose Purpose) (token, cookie string) {
 		MaxAge:   int(s.cfg.FormLifetime / time.Second),
 		HttpOnly: true,
 		Secure:   v.secure(),
-		SameSite: http.SameSiteStrictMode,
+		// With Strict, a link from webmail would arrive without the cookie. Its page would then
+		// replace the cookie, and so invalidate the sign-in form that is open in another tab.
+		SameSite: http.SameSiteLaxMode,
 	}
 	if v.secure() {
 		c.Path = "/"

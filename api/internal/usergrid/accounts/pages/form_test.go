@@ -154,9 +154,9 @@ func TestFormsInTwoTabs(t *testing.T) {
 func TestCookie(t *testing.T) {
 	s := newSite(t, new(clock), nil)
 	for base, want := range map[string]string{
-		"https://api.example.org": "__Host-trellis-form=V; Path=/; Max-Age=3600; HttpOnly; Secure; SameSite=Strict",
-		"http://localhost:8080":   "trellis-form=V; Max-Age=3600; HttpOnly; SameSite=Strict",
-		"":                        "trellis-form=V; Max-Age=3600; HttpOnly; SameSite=Strict",
+		"https://api.example.org": "__Host-trellis-form=V; Path=/; Max-Age=3600; HttpOnly; Secure; SameSite=Lax",
+		"http://localhost:8080":   "trellis-form=V; Max-Age=3600; HttpOnly; SameSite=Lax",
+		"":                        "trellis-form=V; Max-Age=3600; HttpOnly; SameSite=Lax",
 	} {
 		p := s.SetPassword(Visit{BaseURL: base}, SetPassword{})
 		_, value, _ := strings.Cut(p.cookie(), "=")

@@ -33,8 +33,8 @@ func (s *Site) notice(n notice) Page {
 // withReturnLink replaces the link of a notice with the application's return URL, if it has one.
 // The URL of the page may contain a token, so the link is never followed with a Referer header.
 func (s *Site) withReturnLink(n notice) notice {
-	if s.returnURL != "" {
-		n.Link, n.LinkText = s.returnURL, "Return to "+cmp.Or(s.appName, "the application")
+	if s.branding.HomeURL != "" {
+		n.Link, n.LinkText = s.branding.HomeURL, "Return to "+cmp.Or(s.branding.Name, "the application")
 	}
 	return n
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 )
 
@@ -42,19 +43,7 @@ type Site struct {
 	cfg       Config
 	templates map[string]*template.Template
 	style     template.CSS
-
-	appName, returnURL string // see WithBranding
-}
-
-// WithBranding returns a Site whose pages show the name of an application, and whose final pages
-// link to returnURL. Either argument may be empty.
-func (s *Site) WithBranding(name, returnURL string) *Site {
-	if name == s.appName && returnURL == s.returnURL {
-		return s
-	}
-	branded := *s
-	branded.appName, branded.returnURL = name, returnURL
-	return &branded
+	branding  wire.Branding
 }
 
 // New returns a Site, or an error if cfg is invalid.
@@ -107,7 +96,7 @@ const (
 
 var purposes = []Purpose{ForSignIn, ForReset, ForPassword, ForLink}
 
-// CheckSolution verifies the CAPTCHA solution of a [ResetRequest] or [ResetAccount] form. It
+// CheckSolution verifies the CAPTCHA solution of a form that requests a password reset. It
 // returns an IllegalArgument error if the solution is wrong.
 func (s *Site) CheckSolution(ctx context.Context, solution challenge.Solution) error {
 	return s.cfg.Challenge.Check(ctx, string(ForReset), solution)

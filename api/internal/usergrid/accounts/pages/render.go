@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"html/template"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 )
 
@@ -27,7 +29,7 @@ func (s *Site) load() error {
 		return fmt.Errorf("pages: parse layout template: %w", err)
 	}
 	s.templates = make(map[string]*template.Template)
-	for _, name := range []string{"signin", "mfa", "passwordless", "reset", "password", "address", "link", "notice"} {
+	for _, name := range []string{"signin", "signup", "forgot", "mfa", "passwordless", "reset", "password", "address", "link", "notice"} {
 		t, err := layout.Clone()
 		if err == nil {
 			t, err = t.ParseFS(files, "templates/"+name+".html")
@@ -52,7 +54,7 @@ type pageSpec struct {
 	title          string
 	message        string  // optional alert text
 	purpose        Purpose // purpose of the form; empty if the page has no form
-	hasChallenge   bool    // whether the form includes a CAPTCHA
+	hasChallenge   bool    // whether the form includes the CAPTCHA for password resets
 	hasScript      bool    // whether the page has the inline passkey script
 	redirectScheme string  // URL scheme that the form submission may redirect to, if any
 	data           any
@@ -61,7 +63,7 @@ type pageSpec struct {
 // templateData is the value passed to the page templates.
 type templateData struct {
 	Title    string
-	AppName  string
+	Branding wire.Branding
 	Message  string
 	Nonce    string
 	Token    string
@@ -76,13 +78,13 @@ func (templateData) PasskeyScript() template.JS {
 }
 
 func (s *Site) render(v Visit, d pageSpec) Page {
-	view := templateData{Title: d.title, AppName: s.appName, Message: d.message, Nonce: randomString(16), Style: s.style, Data: d.data}
+	view := templateData{Title: d.title, Branding: s.branding, Message: d.message, Nonce: randomString(16), Style: s.style, Data: d.data}
 	p := Page{Status: d.status}
 	if p.Status == 0 {
 		p.Status = http.StatusOK
 	}
 	if d.hasChallenge {
-		view.Question = s.cfg.Challenge.Issue(string(d.purpose))
+		view.Question = s.cfg.Challenge.Issue(string(ForReset))
 	}
 	p.Header = []Header{
 		{"Content-Type", "text/html; charset=utf-8"},
@@ -105,10 +107,13 @@ func (s *Site) render(v Visit, d pageSpec) Page {
 }
 
 // policy returns the page's content security policy. It allows only the inline style and, if the
-// page has one, the challenge widget or the passkey script.
+// page has them, the logo, the challenge widget and the passkey script.
 func policy(d pageSpec, view *templateData) string {
 	nonce := "'nonce-" + view.Nonce + "'"
-	var scripts, frames, forms []string
+	var images, scripts, frames, forms []string
+	if logo, err := url.Parse(view.Branding.LogoURL); err == nil && logo.Host != "" {
+		images = []string{logo.Scheme + "://" + logo.Host}
+	}
 	if d.hasScript {
 		scripts = []string{nonce}
 	}
@@ -130,7 +135,7 @@ func policy(d pageSpec, view *templateData) string {
 	for _, part := range []struct {
 		name    string
 		sources []string
-	}{{"script-src", scripts}, {"frame-src", frames}, {"connect-src", frames}, {"form-action", forms}} {
+	}{{"img-src", images}, {"script-src", scripts}, {"frame-src", frames}, {"connect-src", frames}, {"form-action", forms}} {
 		if len(part.sources) > 0 {
 			parts = append(parts, part.name+" "+strings.Join(part.sources, " "))
 		} else if part.name == "form-action" {

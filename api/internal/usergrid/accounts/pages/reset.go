@@ -57,12 +57,12 @@ type SetPassword struct {
 	// Proves is true if the form was opened from an address verification link. Such a form also
 	// accepts the account's current password instead of a new one.
 	Proves    bool
-	NeedsCode bool     // whether to ask for a code of the second factor
-	OfferKeep bool     // whether the owner can keep passkeys and providers
-	Stranger  bool     // whether to offer removing the address from the account
-	Profile   []string // properties that a new account requires
-	Message   string   // optional alert text, such as a password policy violation
-	Status    int      // HTTP status; 0 means 200
+	NeedsCode bool           // whether to ask for a code of the second factor
+	OfferKeep bool           // whether the owner can keep passkeys and providers
+	Stranger  bool           // whether to offer removing the address from the account
+	Profile   []ProfileField // properties that a new account requires
+	Message   string         // optional alert text, such as a password policy violation
+	Status    int            // HTTP status; 0 means 200
 }
 
 // SetPassword renders the new password form, which has the fields token, password1 and password2.
@@ -77,12 +77,12 @@ func (s *Site) SetPassword(v Visit, d SetPassword) Page {
 // ProveAddress holds the data for the page on which the recipient of a verification link confirms
 // or denies owning the account.
 type ProveAddress struct {
-	Token       string   // token from the email link, sent back in a hidden field
-	Stranger    bool     // whether to offer removing the address from the account
-	ReleaseOnly bool     // whether that is the only choice
-	Profile     []string // properties that a new account requires
-	NeedsCode   bool     // whether to ask for a code of the second factor
-	Message     string   // optional alert text
+	Token       string         // token from the email link, sent back in a hidden field
+	Stranger    bool           // whether to offer removing the address from the account
+	ReleaseOnly bool           // whether that is the only choice
+	Profile     []ProfileField // properties that a new account requires
+	NeedsCode   bool           // whether to ask for a code of the second factor
+	Message     string         // optional alert text
 }
 
 // ProveAddress renders the address verification page. The page has a form that verifies the

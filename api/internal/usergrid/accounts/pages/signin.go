@@ -16,8 +16,12 @@ const (
 	InvalidClientID = "Unable to authenticate (OAuth). Invalid client_id"
 )
 
-// CancelField is the form field that is submitted when the user clicks Cancel.
-const CancelField = "cancel"
+// These fields select an action other than signing in.
+const (
+	CancelField         = "cancel"
+	SignUpField         = "sign_up"         // also selects its form in a query string
+	ForgotPasswordField = "forgot_password" // also selects its form in a query string
+)
 
 // SignIn holds the data for the OAuth sign-in form. The fields from ResponseType through
 // CodeChallengeMethod are untrusted request parameters, which the form sends back in hidden inputs.
@@ -27,6 +31,7 @@ type SignIn struct {
 
 	Username  string          // previously entered username
 	Message   string          // optional alert text
+	Notice    string          // optional text that reports a success
 	Target    redirect.Target // RedirectURI after validation; zero if the URI is not allowed
 	Providers []Provider      // identity providers offered as alternatives to a password
 	// AtCallback is true if the page is served at the callback URL for an identity provider. That
@@ -34,6 +39,8 @@ type SignIn struct {
 	AtCallback bool
 	Status     int // HTTP status; 0 means 200
 
+	SignUp         bool   // whether to offer creating an account
+	ForgotPassword bool   // whether to offer a password reset
 	EmailCode      bool   // whether to offer sign-in by emailed code
 	PasskeyOptions string // WebAuthn options as JSON; empty if passkeys are not offered
 	AddPasskey     bool   // whether the user chose to create a passkey after signing in
@@ -56,13 +63,13 @@ func (d SignIn) Action() string {
 	return ""
 }
 
-// ProviderURL returns the URL that starts a sign-in with the given provider for the same
-// authorization request.
-func (d SignIn) ProviderURL(provider string) string {
-	query := url.Values{ProviderField: {provider}}
+// URL returns the relative URL of the same authorization request. Unless choice is empty, the URL
+// also has the parameter field, which selects a provider or another form.
+func (d SignIn) URL(field, choice string) string {
+	query := url.Values{}
 	for name, value := range map[string]string{
 		"response_type": d.ResponseType, "client_id": d.ClientID, "redirect_uri": d.RedirectURI, "scope": d.Scope, "state": d.State,
-		"code_challenge": d.CodeChallenge, "code_challenge_method": d.CodeChallengeMethod,
+		"code_challenge": d.CodeChallenge, "code_challenge_method": d.CodeChallengeMethod, field: choice,
 	} {
 		if value != "" {
 			query.Set(name, value)
@@ -82,6 +89,37 @@ func (s *Site) SignIn(v Visit, d SignIn) Page {
 		template: "signin", status: d.Status, title: "Sign In", message: d.Message,
 		purpose: ForSignIn, redirectScheme: d.Target.Scheme(), hasScript: d.PasskeyOptions != "", data: d,
 	})
+}
+
+// SignUp holds the data for the form that creates an account during an authorization request.
+type SignUp struct {
+	SignIn
+
+	Email   string // previously entered email address
+	Profile []ProfileField
+}
+
+// ProfileField describes the input for a property that the schema of users requires.
+type ProfileField struct {
+	Name, Label string
+	Type        string   // JSON Schema type, such as "boolean"; may be empty
+	Choices     []string // allowed values, if the schema lists them
+	Value       string   // previously entered value
+}
+
+// SignUp renders the sign-up form, which has the fields "username", "email" and "password", and a
+// field "profile.NAME" for each further property.
+func (s *Site) SignUp(v Visit, d SignUp) Page {
+	return s.render(v, pageSpec{
+		template: "signup", status: d.Status, title: "Create Account", message: d.Message,
+		purpose: ForSignIn, redirectScheme: d.Target.Scheme(), data: d,
+	})
+}
+
+// ForgotPassword renders the form that requests a password reset during an authorization request.
+// It has the field "username" and a CAPTCHA.
+func (s *Site) ForgotPassword(v Visit, d SignIn) Page {
+	return s.render(v, pageSpec{template: "forgot", title: "Reset Password", message: d.Message, purpose: ForSignIn, hasChallenge: true, data: d})
 }
 
 // AuthorizeFailed renders the error page for an invalid authorization request, with status 400 and

@@ -59,14 +59,20 @@ func serveRequestReset(c *accounts.Call) (*wire.Response, error) {
 	if user == nil && c.Accounts.Config.RevealAccounts {
 		return retry(pages.UnknownEmail)
 	}
-	c.Who = who
-	if err := cmp.Or(sendReset(c, user), sendToMailbox(c, user, who)); err != nil {
+	if err := sendRequestedReset(c, user, who); err != nil {
 		return nil, err
 	}
 	if json {
 		return wire.Management(actionReset), nil
 	}
 	return accounts.Page(c.Pages.InstructionsSent()), nil
+}
+
+// sendRequestedReset sends the emails for a reset request that names who. user is the account with
+// that name, or nil.
+func sendRequestedReset(c *accounts.Call, user *directory.Account, who string) error {
+	c.Who = who
+	return cmp.Or(sendReset(c, user), sendToMailbox(c, user, who))
 }
 
 // checkResetForm verifies the CSRF token and the CAPTCHA of a password reset request. It returns a
@@ -85,6 +91,11 @@ func checkResetForm(c *accounts.Call, json bool) (message string, err error) {
 	if json && !c.Accounts.Config.ChallengeJSONRequests {
 		return "", nil
 	}
+	return checkChallenge(c)
+}
+
+// checkChallenge is like [checkResetForm], but verifies only the CAPTCHA.
+func checkChallenge(c *accounts.Call) (message string, err error) {
 	solution, err := challenge.SolutionOf(c.Req.Param)
 	if err != nil {
 		return "", err
