@@ -71,6 +71,9 @@ func parseTranscript(text string) (steps []step) {
 // documentURL is the server URL that the documentation uses in its examples.
 const documentURL = "http://localhost:8080"
 
+// deployCommand matches the commands that check the settings of a project.
+var deployCommand = regexp.MustCompile(`trellis (deploy|diff)`)
+
 // TestReadmeTour runs the commands of the README and of the quickstart, each against a new server.
 func TestReadmeTour(t *testing.T) {
 	t.Parallel()
@@ -96,7 +99,7 @@ func runStepsAt(t *testing.T, steps []step, url, dir string, env ...string) {
 	const mark = "-- end of step --"
 	var script strings.Builder
 	for _, s := range steps {
-		fmt.Fprintf(&script, "%s\necho; echo '%s'\n", strings.ReplaceAll(s.command, documentURL, url), mark)
+		fmt.Fprintf(&script, "%s\necho; echo '%s'; echo '%[2]s' >&2\n", strings.ReplaceAll(s.command, documentURL, url), mark)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -106,22 +109,26 @@ func runStepsAt(t *testing.T, steps []step, url, dir string, env ...string) {
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut
 	out, err := cmd.Output()
-	got := strings.Split(string(out), mark+"\n")
+	got, diagnostics := strings.Split(string(out), mark+"\n"), strings.Split(errOut.String(), mark+"\n")
+	stderr := strings.Join(diagnostics, "")
 	for i, s := range steps {
 		if i == len(got)-1 {
-			t.Fatalf("%s\ndid not complete: %v\n%s\n%s", s.command, err, got[i], errOut.String())
+			t.Fatalf("%s\ndid not complete: %v\n%s\n%s", s.command, err, got[i], stderr)
 		}
 		have := strings.ReplaceAll(strings.TrimSpace(got[i]), url, documentURL)
 		want := strings.ReplaceAll(strings.TrimSpace(s.want), "http://127.0.0.1:8080", documentURL)
 		if err := compare(have, want); err != nil {
 			t.Errorf("%s\nprints   %s\ndocument: %s\n%v", s.command, have, s.want, err)
 		}
+		if deployCommand.MatchString(s.command) && i < len(diagnostics) && strings.Contains(diagnostics[i], "warning:") {
+			t.Errorf("%s\nprints a warning; correct the settings, or show it with 2>&1:\n%s", s.command, diagnostics[i])
+		}
 	}
 	if err != nil {
 		t.Error(err)
 	}
 	if t.Failed() {
-		t.Log("standard error:", errOut.String())
+		t.Log("standard error:", stderr)
 	}
 }
 

@@ -65,7 +65,7 @@ for (const [, name, value] of guide.matchAll(/^([A-Z_]+)=(.*)/gm))
     ['secrets', 'set', name],
     name === 'MODEL_URL' ? `http://127.0.0.1:${model.address().port}` : value,
   )
-await trellis(['deploy', '--yes'])
+assert.doesNotMatch((await trellis(['deploy', '--yes'])).stderr, /^warning:/m)
 
 const { port } = new URL(await cluster.urlWithoutReplica())
 const browser = await chromium.launch({ executablePath: chromiumPath() })

@@ -33,7 +33,7 @@ await eventually(async () => (await cluster.leader(0, 1)) >= 0, true)
 const management = new Management(cluster.urls[0], { retryTimeout: timeout })
 const dana = { username: 'dana', name: 'Dana', email: 'dana@example.org', password }
 await management.createOrganization({ organization: 'acme', ...dana })
-await run(env.TRELLIS, 'deploy')
+assert.doesNotMatch((await run(env.TRELLIS, 'deploy')).stderr, /^warning:/m)
 
 test('the rules reject hostile requests', async () => {
   async function signUp(username) {

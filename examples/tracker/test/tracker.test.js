@@ -80,7 +80,8 @@ async function deploy({ nodes }) {
   const survivors = urls.filter((url) => url !== leader.url)
   env.TRELLIS_URL = leader.url
   env.VITE_TRELLIS_NODES = survivors.join()
-  await trellis('deploy')
+  const deployment = await promisify(execFile)(env.TRELLIS, ['deploy'], { env })
+  assert.doesNotMatch(deployment.stderr, /^warning:/m)
   await trellis('hosts', 'approve', host)
   await run('node_modules/.bin/tsc', '-p', 'functions')
   env.TRELLIS_URL = survivors[0]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -111,12 +112,12 @@ func keyWarnings(s *entity.Settings) []string {
 	return model.KeyWarnings(&expanded)
 }
 
-// trustWarnings returns a warning for each property of the caller that the rules in s use, and that
-// the stored settings let users write.
+// trustWarnings returns a warning for each property of the caller that the rules in s use, that the
+// stored settings let users write, and that some user may have.
 func trustWarnings(st *state, collection string, s *entity.Settings) (warnings []string) {
 	stored := st.settings["users"].Model
 	for _, p := range model.CallerPaths(collection, s) {
-		if !model.IsTrusted(&stored, p.Path) {
+		if !model.IsTrusted(&stored, p.Path) && (st.hasMoreUsers || st.userProperties[casefold.String(p.Path)]) {
 			warnings = append(warnings, fmt.Sprintf("users could write their property %s until now, and a rule will trust any values that they have stored; review those values", p.Path))
 		}
 	}

@@ -28,8 +28,9 @@ func TestKeyWarningsFollowReferences(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := entity.Settings{Stamp: `{"owner":"${user}"}`, Rules: entity.RowRules{{Text: text, Tree: r.Tree()}}}
-	for property, want := range map[string]int{"owner": 0, "title": 1} {
+	s := entity.Settings{Stamp: `{"author":"${user}"}`, Rules: entity.RowRules{{Text: text, Tree: r.Tree()}}}
+	s.Model.References = []entity.Reference{{Property: "owner", Collection: "users"}}
+	for property, want := range map[string]int{"owner": 0, "author": 0, "title": 1} {
 		s.Model.Keys = [][]string{{property, "position"}}
 		if got := keyWarnings(&s); len(got) != want {
 			t.Errorf("key with %s: got warnings %q, want %d", property, got, want)

@@ -101,11 +101,21 @@ func TestVariablesInDeployments(t *testing.T) {
 	deploy := func(readOnly, code string) apitest.Call {
 		return s.Deploys("allowDestructive=true", `{"exams":{`+examRule+`},"users":{"readOnly":[`+readOnly+`]}}`, code)
 	}
-	for _, want := range []bool{true, false} {
-		if got := s.OK(deploy(`"school"`, "")).Text; strings.Contains(got, "review those values") != want {
+	wantWarning := func(c apitest.Call, want bool) {
+		t.Helper()
+		if got := s.OK(c).Text; strings.Contains(got, "review those values") != want {
 			t.Errorf("got %s, want a warning: %t", got, want)
 		}
 	}
+	preview := deploy(`"school"`, "")
+	preview.Path += "&dryRun=true"
+	wantWarning(preview, false) // No user has the property.
+	s.AsAdmin("PUT", "/users/lee", `{"School":"north"}`)
+	s.AsAdmin("POST", "/users", `{"username":"large","text":"`+strings.Repeat("-", 300<<10)+`"}`)
+	wantWarning(preview, true) // There are too many users to check.
+	s.AsAdmin("DELETE", "/users/large", nil)
+	wantWarning(deploy(`"school"`, ""), true)
+	wantWarning(deploy(`"school"`, ""), false)
 	s.Rejected("400 illegal_argument", deploy("", ""))
 	const rename = `export const m = migration({collection: 'users', rename: {school: 'campus'}})`
 	if got := s.Rejected("400 illegal_argument", deploy(`"school","campus"`, rename)).Text; !strings.Contains(got, "read rule of collection exams") {
