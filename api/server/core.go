@@ -90,6 +90,7 @@ func (s *Server) startAccounts(signing auth.SigningKeys) error {
 		return err
 	}
 	s.Accounts.AddGrantTypes(passwords.GrantTypes()...)
+	s.Accounts.AddPageMethod(passwords.ForgotPassword())
 	h.Directory, h.Accounts, h.SigningKeys = s.Directory, s.Accounts, signing
 	managementConfig := cfg.Management
 	managementConfig.ReservedOrganizations = slices.Concat(cfg.Functions.Organizations, cfg.Accounts.TemplateOrganizations)
@@ -154,6 +155,7 @@ func (s *Server) startData(signing auth.SigningKeys) (err error) {
 		Subresources: append(h.Collections.Subresources(), h.Files.Subresource()),
 	}, kinds...)
 	h.Entities, h.Assets = s.Data, s.Assets
+	s.Accounts.AddPageMethod(authorize.SignUp(s.Data.Handle))
 	h.AddRoutes(slices.Concat(
 		assets.Routes(),
 		collections.Routes(),
