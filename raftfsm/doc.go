@@ -34,8 +34,7 @@
 //
 //  1. Declare the operation in package command. Its fields method both encodes and decodes it.
 //     Include every value that replicas must not choose themselves, such as IDs and settings.
-//  2. Add a kind and a row to command/kinds.go, with the unreleased protocol as since. Describe the
-//     encoding in docs/format/log.md.
+//  2. Add a kind and a row to command/kinds.go, with the unreleased protocol as since.
 //  3. Write the handler in an internal package, and add it to the table in handlers.go. Use tx.Time
 //     instead of the clock. Reject invalid input with command.Reject; any other error is treated as
 //     a storage failure. Call tx.Charge before work that grows with the input.

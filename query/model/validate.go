@@ -385,16 +385,6 @@ func (m *Model) validateRuleRoles(collection string, which int, r *rule.Rule, te
 	return nil
 }
 
-// WithSchema returns the settings with which to validate entities against a proposed schema. If the
-// schema does not suit the model, which may be about to change too, it keeps s.Unvalidated.
-func WithSchema(meter *work.Meter, collection string, s entity.Settings, schema string) *entity.Settings {
-	stored := s.Unvalidated
-	if s.Schema = schema; Compile(&s).completeSchema(meter, collection, &s) != nil {
-		s.Unvalidated = stored
-	}
-	return &s
-}
-
 // completeSchema checks the schema against the model and determines the properties that are removed
 // before validation.
 func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.Settings) error {

@@ -3,7 +3,7 @@
 //
 // A command carries every value that the state machine must not choose itself, such as IDs,
 // timestamps, password hashes and the rules of the entity's type. All formats are versioned, and
-// decoders reject unknown versions. The wire format is specified in docs/format/log.md.
+// decoders reject unknown versions. The entry framing is specified in docs/format/log.md.
 //
 // The package performs no I/O.
 package command
@@ -65,8 +65,8 @@ type Command struct {
 // Op is the operation that a command performs. Only types in this package implement it.
 type Op interface {
 	kind() Kind
-	// fields encodes or decodes the operation's fields in wire order, as specified in
-	// docs/format/log.md. When decoding, it returns the decoded operation.
+	// fields encodes or decodes the operation's fields in wire order. When decoding, it returns
+	// the decoded operation.
 	fields(c *codec) Op
 }
 

@@ -37,11 +37,6 @@ func DueRange(p entity.Partition, app entity.AppID) (lower, upper []byte) {
 	return rangeOf(appendApp(nil, p, app, KindDue))
 }
 
-// DueOfNotifierRange returns the key range of one notifier's pending deliveries.
-func DueOfNotifierRange(p entity.Partition, app entity.AppID, notifier entity.Seq) (lower, upper []byte) {
-	return rangeOf(binary.BigEndian.AppendUint64(appendApp(nil, p, app, KindDue), uint64(notifier)))
-}
-
 // DueOfNotificationRange returns the key range of the pending deliveries for one notifier and
 // notification that are due at or before the given time.
 func DueOfNotificationRange(p entity.Partition, app entity.AppID, notifier, notification entity.Seq, until int64) (lower, upper []byte) {

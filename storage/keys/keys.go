@@ -240,11 +240,6 @@ func AppendUnique(dst []byte, p entity.Partition, app entity.AppID, c entity.Sto
 	return AppendUniqueString(dst, value)
 }
 
-// UniqueRange returns the key range of a collection's unique index entries, grouped by property.
-func UniqueRange(p entity.Partition, app entity.AppID, c entity.StorageID) (lower, upper []byte) {
-	return rangeOf(appendStorage(nil, p, app, KindUnique, c))
-}
-
 // DecodeUnique returns the collection, property and encoded value of a unique index key. The value
 // aliases k.
 func DecodeUnique(k []byte) (c entity.StorageID, prop entity.PropertyID, value []byte, ok bool) {

@@ -263,19 +263,6 @@ func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int
 	return names, err
 }
 
-// AllOrganizations returns a page of at most limit organizations, newest first, including deleted
-// ones. To request the first page, pass 0 as the after argument. To request each later page, pass
-// the second result of the previous call, which is 0 if there are no more pages.
-func (d *Directory) AllOrganizations(ctx context.Context, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
-	return d.scanOrganizations(ctx, after, limit, func(*entity.Entity) bool { return true })
-}
-
-// Organizations is like [Directory.AllOrganizations] but lists either only live or only deleted
-// organizations. A page can be shorter than limit even if more pages follow.
-func (d *Directory) Organizations(ctx context.Context, deleted bool, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
-	return d.scanOrganizations(ctx, after, limit, func(e *entity.Entity) bool { return isDeleted(e) == deleted })
-}
-
 // BaseURLHosts returns the hosts in the base URLs that organizations have in their settings.
 func (d *Directory) BaseURLHosts(ctx context.Context) (hosts []string, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
@@ -299,11 +286,15 @@ const maxScannedOrganizations = 10_000
 // errPageFull is returned by a scan callback to stop the scan once a page of results is complete.
 var errPageFull = errors.New("result page is full")
 
-func (d *Directory) scanOrganizations(ctx context.Context, after entity.Seq, limit int, include func(*entity.Entity) bool) (orgs []*Organization, next entity.Seq, err error) {
+// Organizations returns a page of at most limit organizations, newest first: either only the live
+// or only the deleted ones. Pass 0 as after for the first page, and then the previous call's second
+// result, which is 0 if there are no more pages. A page can be shorter than limit even if more
+// pages follow.
+func (d *Directory) Organizations(ctx context.Context, deleted bool, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
 	scanned := 0
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		return scanFrom(v, organizationsName, after, maxScannedOrganizations, func(e entity.Entity) error {
-			if include(&e) {
+			if isDeleted(&e) == deleted {
 				o, err := listedOrganization(ctx, e)
 				if err != nil {
 					return err

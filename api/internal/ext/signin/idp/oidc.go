@@ -24,10 +24,6 @@ type OIDCConfig struct {
 	Issuer string // issuer URL, exactly as in the iss claim; also the base URL for discovery
 	// ClientIDs lists the accepted audiences. An ID token must have been issued to one of them.
 	ClientIDs []string
-	// AccessTokens allows sign-in with opaque access tokens, which are verified at the issuer's
-	// userinfo endpoint. That endpoint does not report the audience, so a token issued to any
-	// client of the issuer is accepted.
-	AccessTokens bool
 	// KeysMaxAge is the cache lifetime of the issuer's keys and metadata. After the issuer
 	// withdraws a key, tokens signed with it may still be accepted for up to this long.
 	KeysMaxAge time.Duration
@@ -112,8 +108,6 @@ func (p *OIDC) checkFor(ctx context.Context, token string, clients []string) (Pr
 		return Profile{}, rejected("malformed token")
 	case isJWT(token):
 		return p.checkIDToken(ctx, token, clients)
-	case p.cfg.AccessTokens:
-		return p.checkAccessToken(ctx, token)
 	}
 	return Profile{}, rejected("token is not an ID token")
 }
@@ -170,21 +164,6 @@ func checkAudience(clients []string, payload []byte) error {
 		return rejected("token has multiple audiences, and azp is not a configured client ID")
 	}
 	return nil
-}
-
-func (p *OIDC) checkAccessToken(ctx context.Context, token string) (Profile, error) {
-	doc, err := p.metadata.get(ctx)
-	if err != nil {
-		return Profile{}, err
-	}
-	if doc.value.userInfo == nil {
-		return Profile{}, rejected("token is not an ID token, and the issuer has no userinfo endpoint")
-	}
-	body, err := p.client.get(ctx, doc.value.userInfo, token, MaxProfileBytes, token)
-	if err != nil {
-		return Profile{}, err
-	}
-	return standardProfile(body)
 }
 
 // discover fetches and validates the issuer's discovery document.

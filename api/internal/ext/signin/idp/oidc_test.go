@@ -526,34 +526,13 @@ func TestConcurrentSignInsShareOneFetch(t *testing.T) {
 	}
 }
 
-// TestAccessToken verifies that opaque tokens are checked at the userinfo endpoint only if that is
-// enabled, and that JWTs are never sent there.
-func TestAccessToken(t *testing.T) {
+// TestAccessTokenIsRejected verifies that an opaque token cannot sign in, because the userinfo
+// endpoint does not report the client to which it was issued.
+func TestAccessTokenIsRejected(t *testing.T) {
 	i := startIssuer(t)
-	key, unknownKey := newEC(t, "one"), newEC(t, "one")
-	forged := unknownKey.sign(t, "JWT", i.ann(nil))
-	i.change(func() {
-		i.mu.keys = []jose.JSONWebKey{key.public()}
-		i.mu.users = map[string]string{
-			"EAAB": `{"sub":"1","name":"Ann","email":"ann@example.org","email_verified":"true"}`,
-			"none": `{"name":"Ann"}`, "list": `[]`, "huge": `{"sub":"1","a":"` + strings.Repeat("a", MaxProfileBytes) + `"}`,
-			forged: `{"sub":"1"}`,
-		}
-	})
-	p := i.provider(t, &clock{}, func(c *OIDCConfig) { c.AccessTokens = true })
-	got, err := p.Check(t.Context(), "EAAB")
-	if err != nil || got.ID != "1" || got.Name != "Ann" || !got.EmailVerified || !got.Expires.IsZero() {
-		t.Errorf("%+v, %v", got, err)
-	}
-	for token, want := range map[string]error{"unknown": ErrRejected, "none": ErrUnavailable, "list": ErrUnavailable, "huge": ErrUnavailable, forged: ErrRejected} {
-		got, err := p.Check(t.Context(), token)
-		wantError(t, token, got, err, want)
-	}
-	got, err = i.provider(t, &clock{}, nil).Check(t.Context(), "EAAB")
-	wantError(t, "not wanted", got, err, ErrRejected)
-	i.change(func() { delete(i.mu.metadata, "userinfo_endpoint") })
-	got, err = i.provider(t, &clock{}, func(c *OIDCConfig) { c.AccessTokens = true }).Check(t.Context(), "EAAB")
-	wantError(t, "no endpoint", got, err, ErrRejected)
+	i.change(func() { i.mu.users = map[string]string{"EAAB": `{"sub":"1"}`} })
+	got, err := i.provider(t, &clock{}, nil).Check(t.Context(), "EAAB")
+	wantError(t, "opaque token", got, err, ErrRejected)
 }
 
 // TestUntrustedIssuer verifies that an issuer with an untrusted TLS certificate is rejected.
