@@ -1,19 +1,28 @@
 // The page around the OpenAPI viewer. It fetches a document with the reader's credentials, and
 // passes only the document to the sandboxed frame.
 
+import { annotate } from './annotate.js'
+import { openRequest } from './request.js'
 import { basePath, element, find, theme } from './ui.js'
 
 const form = find('main form')
 const status = find('main [role=status]')
 const download = find('main [download]')
+const tryButton = find('main [name=try]')
+const server = location.origin + basePath
 const portal = await import('portal').catch(() => {}) // The portal can be disabled.
 const session = portal && portal.currentSession()
 
-/** Fetches the document of an application, or of the server if app is empty. */
-async function fetchDocument(app, token, signal) {
-  if (app && (!/^[^/]+\/[^/]+$/.test(app) || /(^|\/)\.\.?(\/|$)/.test(app)))
+/** Returns the URL path of an application, or an empty string if the name is empty. */
+function pathOf(name) {
+  if (name && (!/^[^/]+\/[^/]+$/.test(name) || /(^|\/)\.\.?(\/|$)/.test(name)))
     throw new Error('the application must have the form ORGANIZATION/APPLICATION')
-  const path = (app && '/' + app.split('/').map(encodeURIComponent).join('/')) + '/openapi.json'
+  return name && '/' + name.split('/').map(encodeURIComponent).join('/')
+}
+
+/** Fetches the document of the application at a path, or of the server if app is empty. */
+async function fetchDocument(app, token, signal) {
+  const path = app + '/openapi.json'
   if (app && !token && portal && session) return portal.request('GET', path, { as: 'blob', signal })
   const headers = token ? { Authorization: 'Bearer ' + token } : {}
   const response = await fetch(basePath + path, { headers, signal })
@@ -23,6 +32,7 @@ async function fetchDocument(app, token, signal) {
 }
 
 let frame, loading
+let operations = [] // of the displayed document
 const send = (message) => frame?.contentWindow?.postMessage(message, '*') // Its origin is opaque.
 
 async function load() {
@@ -30,13 +40,19 @@ async function load() {
   const { signal } = (loading = new AbortController())
   // Each document gets a new frame, so that one tenant's content never sees that of another.
   frame?.remove()
-  download.hidden = true
+  download.hidden = tryButton.disabled = true
   status.textContent = 'Loading…'
   try {
-    const app = form.app.value.trim()
+    const app = pathOf(form.app.value.trim())
     const text = await (await fetchDocument(app, form.token.value.trim(), signal)).text()
     signal.throwIfAborted()
     const spec = JSON.parse(text)
+    annotate(spec, server, app)
+    operations = Object.entries(spec.paths).flatMap(([path, item]) =>
+      Object.keys(item)
+        .filter((method) => item[method].tags)
+        .map((method) => ({ spec, base: server + app, path, method })),
+    )
     frame = element('iframe', {
       title: 'API reference',
       sandbox: 'allow-scripts',
@@ -54,11 +70,15 @@ async function load() {
   }
 }
 
-// Messages from the frame are untrusted. They can only end the wait and set the URL's fragment.
+// Messages from the frame are untrusted. They can only end the wait, set the URL's fragment, and
+// select the operation whose form the reader can open.
 addEventListener('message', ({ source, data }) => {
   if (source !== frame?.contentWindow) return
   status.textContent = ''
   if (data.section) history.replaceState(null, '', '#' + data.section)
+  const operation = operations.find((o) => o.method === data.method && o.path === data.path)
+  tryButton.disabled = !operation
+  tryButton.onclick = () => openRequest(operation, form.token)
 })
 addEventListener('themechange', () => send({ theme: theme() }))
 addEventListener('hashchange', () => send({ section: location.hash.slice(1) }))

@@ -101,7 +101,7 @@ function open() {
 
 find('.open-search').onclick = open
 addEventListener('keydown', (event) => {
-  const isSlash = event.key === '/' && !(event.target instanceof HTMLInputElement)
+  const isSlash = event.key === '/' && !document.activeElement.matches('input, textarea')
   if (!isSlash && !(event.key === 'k' && (event.ctrlKey || event.metaKey))) return
   event.preventDefault()
   open()

@@ -3,78 +3,34 @@
 /** @type {any} */
 const viewer = document.querySelector('rapi-doc')
 
-// The menu's topics for each tag. An operation belongs to the last topic that matches its path. The
-// documents keep their few large tags, because generated clients name their classes after them.
-const topics = {
-  data: {
-    Application: /^/,
-    Entities: /\{collection\}|_batch/,
-    Connections: /\{verb\}/,
-    'Collection settings': /\/(_settings|_clear|_reindex|_rules|indexes)/,
-    Files: /\/(_file|data$)/,
-    Realtime: /_changes/,
-    Functions: /_functions/,
-    'Users and groups': /\/(users|groups)\//,
-    'Sign-in and sessions': /token|\/(auth|_emailcode|_passkeys|_sessions|_mfa|_recoverycodes)/,
-    Teams: /_teams|_invitations/,
-    'Roles and permissions': /role|permissions/,
-    'Push notifications': /\/(devices|notifi|receipts)/,
-    'Activities and counters': /\/(activities|feed|events|counters)/,
-  },
-  orgs: {
-    Organizations: /^/,
-    'Organization members': /\/users/,
-    'Application settings': /\/apps/,
-    Deployments: /\/(functions|site)/,
-    Webhooks: /\/webhooks/,
-    'API keys and credentials': /\/(keys|credentials)/,
-    'Import and export': /\/(import|export)/,
-  },
-  users: { Administrators: /^/ },
-  'sign-in': { 'Administrator sign-in': /^/ },
-  system: { System: /^/, Cluster: /\/(cluster|backup)/ },
-  node: { 'Status and static files': /^/ },
-}
+// Long lines wrap, because the viewer's code blocks cannot be scrolled with the keyboard. Without
+// transitions, text stays readable while the theme changes.
+const overrides = new CSSStyleSheet()
+overrides.replaceSync(`
+  pre, pre code { white-space: pre-wrap !important; overflow-wrap: anywhere !important; }
+  * { transition: none !important; }`)
 
-// Tenants control parts of a command, which readers paste into a shell.
-const quote = (text) => `'${text.replaceAll("'", "'\\''")}'`
+const observer = new MutationObserver(() => repair(viewer.shadowRoot))
 
-function curl(method, url, operation) {
-  const lines = [
-    `curl -X ${method.toUpperCase()} ${quote(url)}`,
-    '-H "Authorization: Bearer $TOKEN"',
-  ]
-  const body = operation.requestBody?.content['application/json']
-  if (body)
-    lines.push(
-      "-H 'Content-Type: application/json'",
-      '-d ' + quote(JSON.stringify(body.example ?? {})),
-    )
-  return lines.join(' \\\n  ')
-}
-
-/** Gives each operation a curl command and a topic. An application's collections come first. */
-function annotate(spec) {
-  const base = new URL(spec.servers[0].url, location.href).href.replace(/\/$/, '')
-  const schemas = Object.values(spec.components.schemas)
-  const collections = schemas.flatMap((schema) => schema['x-collection'] ?? []).map((c) => '/' + c)
-  for (const [path, item] of Object.entries(spec.paths)) {
-    const collection = collections.find((c) => path === c || path === c + '/{entity}')
-    for (const [method, operation] of Object.entries(item)) {
-      if (!operation.tags) continue
-      operation['x-codeSamples'] = [
-        { lang: 'bash', label: 'curl', source: curl(method, base + path, operation) },
-      ]
-      const [tag] = operation.tags
-      const topic = Object.entries(topics[tag] ?? {}).findLast(([, paths]) => paths.test(path))
-      operation.tags = [collection ?? topic?.[0] ?? tag]
-    }
+/** Applies the overrides to a shadow root and its descendants, and labels the fields of examples. */
+function repair(root) {
+  if (!root.adoptedStyleSheets.includes(overrides)) {
+    root.adoptedStyleSheets.push(overrides)
+    observer.observe(root, { childList: true, subtree: true })
   }
-  const names = [...collections, ...Object.values(topics).flatMap(Object.keys)]
-  spec.tags = names.map((name) => ({ name, 'x-tag-expanded': false }))
+  for (const child of root.querySelectorAll('*')) {
+    if (child.shadowRoot) repair(child.shadowRoot)
+    if (child.matches('textarea, [type=file]')) child.ariaLabel ??= 'Example of the request body'
+  }
 }
+repair(viewer.shadowRoot)
 
-const notify = (section) => parent.postMessage({ section }, new URL(location.href).origin)
+/** Tells the page which section is displayed, and which operation if the section is one. */
+function notify(section) {
+  const operations = viewer.resolvedSpec?.tags?.flatMap((tag) => tag.paths)
+  const { method, path } = operations?.find(({ elementId }) => elementId === section) ?? {}
+  parent.postMessage({ section, method, path }, new URL(location.href).origin)
+}
 viewer.addEventListener('nav-active-change', (event) => notify(event.detail.id))
 
 addEventListener('message', async ({ source, data: { spec, theme, section } }) => {
@@ -84,11 +40,9 @@ addEventListener('message', async ({ source, data: { spec, theme, section } }) =
     viewer.setAttribute('theme', theme === 'dark' ? '#4fcb93' : '#14774e')
   }
   if (spec) {
-    annotate(spec)
-    delete spec.info.description // The frame has its own introduction.
     if (section) viewer.setAttribute('goto-path', section)
     await viewer.loadSpec(spec)
-    notify()
+    notify(viewer.resolveOperationAlias(section))
   } else if (section) {
     viewer.scrollToPath(section)
   }

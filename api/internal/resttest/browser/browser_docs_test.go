@@ -4,6 +4,7 @@ package browser_test
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -44,9 +45,20 @@ more output
 `
 
 // viewerProbe runs in every frame. In the API viewer, it reports the displayed text, or attempts
-// what a script would do that a tenant had managed to inject.
+// what a script would do that a tenant had managed to inject. It also records all messages, and
+// runs axe-core on request.
 const viewerProbe = `if (parent !== window) addEventListener('message', async ({data, ports: [port]}) => {
-	const text = n => n.nodeType === 3 ? n.data : [...(n.shadowRoot ?? n).childNodes].map(text).join('')
+	const text = n => n.nodeType === 3 ? n.data : [...(n.shadowRoot ?? n).childNodes].map(text).join('');
+	(window.received ??= []).push(data)
+	if (data === 'received') port.postMessage(JSON.stringify(received))
+	if (data === 'theme') port.postMessage(document.querySelector('rapi-doc').getAttribute('color-scheme'))
+	if (data === 'axe') port.postMessage(await ` + seriousViolations + `)
+	if (data.click) {
+		const all = n => [...(n.shadowRoot ?? n).children].flatMap(c => [c, ...all(c)])
+		const buttons = all(document.body).filter(e => e.matches('button') && RegExp(data.click, 'i').test(e.textContent.trim()))
+		buttons.forEach(b => b.click())
+		port.postMessage(buttons.length)
+	}
 	if (data === 'text') port.postMessage(text(document.body))
 	if (data === 'escape') {
 		const attempts = [() => localStorage.length, () => parent.document, () => fetch('/status', {mode: 'no-cors'})]
@@ -59,6 +71,40 @@ window.probe = message => new Promise(resolve => {
 	frames[0].postMessage(message, '*', [port2])
 })`
 
+// visitWithScript starts a browser that runs a script in every page and frame.
+func visitWithScript(t *testing.T, url, script string) *visitor {
+	t.Helper()
+	// The visitor receives the events of a frame only if it shares the page's process.
+	v := visit(t, url, chromedp.Flag("disable-site-isolation-trials", true))
+	v.do(chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		_, err := cdp.Call(ctx, tab, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script})
+		return err
+	}))
+	return v
+}
+
+// openReference loads the API reference, and waits until the viewer displays the given text.
+func (v *visitor) openReference(suffix, text string) {
+	v.t.Helper()
+	v.do(chromedp.Navigate(v.url + "/docs/api" + suffix))
+	v.see(`//main[p[not(node())]]/iframe`)
+	v.seeInViewer(text)
+}
+
+func (v *visitor) seeInViewer(text string) {
+	v.t.Helper()
+	waittest.Until(v.t, "the viewer displays "+text, func() bool { return strings.Contains(v.run("probe('text')"), text) })
+}
+
+// tryOperation selects an operation in the viewer, and opens the form that sends it.
+func (v *visitor) tryOperation(anchor, title string) {
+	v.t.Helper()
+	v.run("location.hash = '" + anchor + "'")
+	waittest.Until(v.t, "the form is titled "+title, func() bool {
+		return v.run(`(document.querySelector(".request").close(), document.querySelector("[name=try]").click(), requestTitle.textContent)`) == title
+	})
+}
+
 // TestBrowserDocs uses the documentation site and the API viewer. It fails on a violation of a
 // content security policy, and on a request to another server.
 func TestBrowserDocs(t *testing.T) {
@@ -68,23 +114,12 @@ func TestBrowserDocs(t *testing.T) {
 			"docs/guides/fruit.md": {Data: []byte(sampleGuide)},
 		}
 	}})
-	// The visitor receives the events of a frame only if it shares the page's process.
-	v := visit(t, s.URL, chromedp.Flag("disable-site-isolation-trials", true))
-	v.do(chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
-		_, err := cdp.Call(ctx, tab, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: viewerProbe})
-		return err
-	}))
+	v := visitWithScript(t, s.URL, viewerProbe)
 	want := func(script, result string) {
 		t.Helper()
 		if got := v.run(script); got != result {
 			t.Errorf("%s = %q, want %q", script, got, result)
 		}
-	}
-	openReference := func(suffix, text string) {
-		t.Helper()
-		v.do(chromedp.Navigate(s.URL + "/docs/api" + suffix))
-		v.see(`//main[p[not(node())]]/iframe`)
-		waittest.Until(t, "the viewer displays "+text, func() bool { return strings.Contains(v.run("probe('text')"), text) })
 	}
 
 	v.do(chromedp.EmulateViewport(360, 700), chromedp.Navigate(s.URL+"/docs"))
@@ -102,7 +137,7 @@ func TestBrowserDocs(t *testing.T) {
 		"curl -d '{\n  \"a\": 1}' \\\n  localhost\ncat <<'END'\nit's input\nEND")
 	v.do(chromedp.Click(chromedp.CSS(".open-menu")))
 	v.see(`//a[@aria-current="page"][.="Fruit"]`)
-	openReference("", "Renames a passkey")
+	v.openReference("", "Rename a passkey")
 
 	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	if a, err := s.Do("POST", "/management/orgs/acme/apps", s.Admin, `{"name":"shop"}`); err != nil || a.Status != 200 {
@@ -114,15 +149,144 @@ func TestBrowserDocs(t *testing.T) {
 	v.signIn("dana", "dana-secret")
 	v.open("#/acme/shop/webhooks")
 	v.see(`//a[.="Guide"][@href="` + s.URL + `/docs/guides/webhooks"]`)
-	openReference("?app=acme/shop", "/items") // Only the portal's session can reveal this collection.
+	v.openReference("?app=acme/shop", "/items") // Only the portal's session can reveal this collection.
 	if complaints := v.takeComplaints(); len(complaints) > 0 || len(v.externalURLs) > 0 {
 		t.Errorf("console errors %q, external requests %q", complaints, v.externalURLs)
 	}
 
 	v.run("location.hash = 'post-items'")
-	waittest.Until(t, "the viewer displays the description", func() bool { return strings.Contains(v.run("probe('text')"), "Hostile text") })
+	v.seeInViewer("Hostile text")
 	want("probe('escape')", "rejected,rejected,rejected")
 	waittest.Until(t, "the visitor receives the frame's violation", func() bool {
 		return slices.ContainsFunc(v.takeComplaints(), func(c string) bool { return strings.Contains(c, "Content Security Policy") })
 	})
+}
+
+// TestBrowserDocsSendRequests signs in and writes an entity from the API reference. The viewer's
+// frame must see neither the token nor a response.
+func TestBrowserDocsSendRequests(t *testing.T) {
+	s := apitest.Start(t)
+	m := &appManager{visitWithScript(t, s.URL, viewerProbe), &apitest.Rest{T: t, Server: s, Token: s.Admin}}
+	m.call("PUT", managedSettings+"/access", `{"access":"owner"}`)
+	m.call("POST", managedApp+"/users", `{"username":"ann","password":"ann-secret"}`)
+	fill := func(label, value string) {
+		t.Helper()
+		m.run(`[...document.querySelectorAll(".request label")].find(l => l.firstChild.data.trim() === "` + label + `").control.id = "` + label + `"`)
+		m.fill("#"+label, value)
+	}
+	send := func(status, text string) {
+		t.Helper()
+		m.run(`document.querySelector(".request form").requestSubmit()`)
+		m.see(`//dialog[p[contains(., "` + status + `")]][contains(section, '` + text + `')]`)
+	}
+
+	m.signIn("dana", "dana-secret") // The form must not use the portal's session.
+	m.openReference("?app=acme/sandbox#put-entity", "await items.update('milk'")
+	m.tryOperation("put-entity", "Update an entity")
+	fill("collection", "items")
+	fill("entity", "oat milk")
+	send("Status 401", "error_description")
+
+	m.tryOperation("post-token", "Sign in")
+	fill("Body", `{"grant_type":"password","username":"ann","password":"ann-secret"}`)
+	send("Status 200", "access_token")
+	m.click("Use this token")
+	token := m.run(`document.querySelector("main [name=token]").value`)
+	m.wantStatus(token, "/users/me", 200)
+
+	m.tryOperation("put-entity", "Update an entity")
+	fill("Body", `{"note":"<img src=x>","count":9007199254740993}`)
+	send("Status 200", `"count": 9007199254740993`)
+	m.await(managedApp+"/items", `"oat milk"`, "9007199254740993")
+	fill("If-None-Match", "*")
+	send("Status 412", "precondition_failed")
+	fill("entity", "..")
+	send("cannot send", "")
+
+	m.tryOperation("get-collection", "Query entities")
+	fill("ql", "select note")
+	send("Status 200", "<img src=x>")
+	m.tryOperation("get-collection-changes", "Subscribe to a query")
+	send("Status 200", "oat milk")
+
+	exposed := m.run(`probe('received').then(messages => messages + location + JSON.stringify([localStorage, sessionStorage]))`)
+	if strings.Contains(exposed, token) || strings.Contains(exposed, "oat milk") {
+		t.Error("the frame, the URL or the browser's storage contains the token or a response")
+	}
+	if complaints := m.takeComplaints(); len(complaints) > 0 || len(m.externalURLs) > 0 {
+		t.Errorf("console errors %q, external requests %q", complaints, m.externalURLs)
+	}
+}
+
+// TestBrowserReferenceIsAccessible runs axe-core in the API reference and in its frame.
+func TestBrowserReferenceIsAccessible(t *testing.T) {
+	s, script := apitest.Start(t), axe(t)
+	r := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	r.OK("PUT", "/items/_settings", `{"schema":{"required":["size"],"properties":{"size":{"enum":["S","M"]},
+		"price":{"type":"number","minimum":0},"maker":{"anyOf":[{"type":"string"},{"type":"object"}]}}}}`)
+	v := visitWithScript(t, s.URL, script+";"+viewerProbe)
+	check := func(name string) {
+		t.Helper()
+		for _, screen := range allScreens {
+			v.checkAccessibility(script, name, screen)
+			waittest.Until(t, "the viewer has the page's theme", func() bool { return v.run("probe('theme')") == screen.scheme })
+			if found := v.run("probe('axe')"); found != "" {
+				t.Errorf("viewer, %s, %v: %s", name, screen, found)
+			}
+		}
+	}
+	press := func(pattern string) {
+		t.Helper()
+		waittest.Until(t, "the viewer has a button "+pattern, func() bool { return v.run("probe({click: '"+pattern+"'})") != "0" })
+	}
+
+	v.openReference("", "Rename a passkey")
+	check("overview")
+	v.signIn("dana", "dana-secret")
+	v.openReference("?app=acme/sandbox", "/items")
+	for _, operation := range []struct{ anchor, title string }{
+		{"post-items", "Create an entity"}, {"delete-entity", "Delete an entity"}, {"post-assets-data", "Upload the entity's file"},
+		{"put-entity", "Update an entity"}, {"get-collection", "Query entities"},
+	} {
+		v.tryOperation(operation.anchor, operation.title)
+		v.click("Close")
+		check(operation.title)
+		press("^(curl|example)$")
+		check(operation.title + ", examples")
+	}
+	press("^search$")
+	check("search")
+	v.tryOperation("get-application", "Get the application and its collections")
+	v.run(`document.querySelector(".request form").requestSubmit()`)
+	v.see(`//dialog//code[@class="language-json"]`)
+	v.run(`document.querySelectorAll(".request details").forEach(d => d.open = true)`)
+	v.checkAccessibility(script, "request form", allScreens...)
+}
+
+// TestBrowserDocumentationIsAccessible runs axe-core on every page in the menu of the real
+// documentation, and on the other kinds of pages.
+func TestBrowserDocumentationIsAccessible(t *testing.T) {
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Docs = os.DirFS("../../../..") }})
+	v, script := visit(t, s.URL), axe(t)
+	open := func(path string) {
+		t.Helper()
+		v.do(chromedp.Navigate(s.URL + path))
+		v.see(`//button[@class="theme"][@aria-pressed]`) // The page's script has run.
+	}
+	for _, path := range []string{"/docs/none", "/docs/examples/todo.html", "/docs/install", "/docs/guides/crud", "/docs"} {
+		open(path)
+		v.checkAccessibility(script, path, allScreens...)
+	}
+	paths := strings.Fields(v.run(`[...document.querySelectorAll("#siteMenu a")].map(a => a.pathname).join(" ")`))
+	if len(paths) < 50 {
+		t.Fatalf("the menu has only %d pages", len(paths))
+	}
+	v.do(chromedp.KeyEvent("/"))
+	v.fill("dialog input", "delete")
+	v.see(`//a[@aria-selected="true"]`)
+	v.checkAccessibility(script, "search", allScreens...)
+	for _, path := range paths {
+		open(path)
+		v.checkAccessibility(script, path, allScreens[:2]...) // The pages share one style sheet.
+	}
 }

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/emulation"
 	cdpinput "github.com/chromedp/cdproto/input"
-	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -39,13 +39,54 @@ func axe(t *testing.T) string {
 	return string(script)
 }
 
+// screen is a viewport width and a color scheme.
+type screen struct {
+	width  int64
+	scheme string
+}
+
+var allScreens = []screen{{1280, "light"}, {360, "dark"}, {360, "light"}, {1280, "dark"}}
+
+// seriousViolations is a script that runs axe-core with its default rules on the whole document,
+// and describes the serious and critical violations. Frames must be checked separately.
+const seriousViolations = `axe.run(document, {resultTypes: ["violations"], iframes: false}).then(({violations}) => violations
+	.filter(v => ["serious", "critical"].includes(v.impact))
+	.map(v => v.id + ": " + v.nodes.slice(0, 5).map(n => n.html.slice(0, 200) + " " + n.failureSummary).join(" ")).join("\n"))`
+
+func (v *visitor) emulate(s screen) {
+	v.t.Helper()
+	v.do(chromedp.EmulateViewport(s.width, 740), chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: s.scheme}}}
+		_, err := cdp.Call(ctx, tab, emulation.SetEmulatedMedia, media)
+		return err
+	}))
+}
+
+// checkAccessibility verifies that the current page fits each screen and has no serious violation
+// there. The argument script is the result of [axe].
+func (v *visitor) checkAccessibility(script, name string, screens ...screen) {
+	v.t.Helper()
+	if v.run("typeof axe") == "undefined" {
+		v.run("(() => {" + script + "})()")
+	}
+	for _, s := range screens {
+		v.emulate(s)
+		if over := v.run(`document.documentElement.scrollWidth <= innerWidth ? "" : [...document.querySelectorAll("body *")].filter(e => e.getBoundingClientRect().right > innerWidth).map(e => e.outerHTML.slice(0, 150)).slice(0, 5).join("\n")`); over != "" {
+			v.t.Errorf("%s is wider than %d: %s", name, s.width, over)
+		}
+		if found := v.run(seriousViolations); found != "" {
+			v.t.Errorf("%s, %v: %s", name, s, found)
+		}
+	}
+}
+
 // markup is a script injection payload that the portal must never execute. It starts with quotation
 // marks so that it breaks out of any HTML attribute in which it appears unescaped.
 const markup = `"'><img src=x onerror="window.ran=1"><script>window.ran=1</script>${7*7}`
 
 // TestBrowserPortalViews opens every page with data that contains markup, and submits markup
 // through every form. It verifies that no injected script runs, that axe-core reports no serious
-// violations and that every page fits a small phone screen.
+// violations in either color scheme, and that every page fits a small phone screen.
 func TestBrowserPortalViews(t *testing.T) {
 	s := apitest.Start(t)
 	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
@@ -70,12 +111,14 @@ func TestBrowserPortalViews(t *testing.T) {
 	v := visit(t, s.URL)
 	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
 	app := "#" + s.App
-	views := []string{"#/", "#/acme", "#cluster", "#performance", "#tasks", "#account", "#security", "#none", app, app + "/access", app + "/push", app + "/webhooks", app + "/tasks", app + "/counters", app + "/transfer"}
-	views = append(views, app+"/design", app+"/design/users", app+"/design/users?tab=rules", app+"/design/users?tab=indexes")
+	// Take the pages from the portal's own tables, so that a new page is always included.
+	views := strings.Fields(v.run(`import("/portal/pages.js").then(({systemPages, applicationPages}) => [
+		...Object.keys(systemPages).map(name => "#" + name), ...Object.keys(applicationPages).map(name => "` + app + `/" + name)].join(" "))`))
+	views = append(views, "#/", "#/acme", "#none", app+"/design/users", app+"/design/items", app+"/users/lee")
+	views = append(views, app+"/design/users?tab=rules", app+"/design/users?tab=indexes")
 	for _, collection := range []string{"items", "users", "groups", "roles", "notifiers", "devices", "notifications"} {
 		views = append(views, app+"/data/"+collection)
 	}
-	views = append(views, "#applications", "#requests", "#backups")
 	// Each entry describes how to open a dialog: the page to visit, followed by the labels of the
 	// controls to click.
 	opened := [][]string{
@@ -84,9 +127,6 @@ func TestBrowserPortalViews(t *testing.T) {
 		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Referenced by"},
 		{app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
 		{app + "/data/users", "lee", "Account"}, {app + "/data/groups/staff", "Members"},
-	}
-	for name := range strings.FieldsSeq("users users/lee teams sign-in email keys functions secrets site usage advice audit") {
-		views = append(views, app+"/"+name)
 	}
 	for _, view := range views {
 		opened = append(opened, []string{view})
@@ -134,25 +174,40 @@ func TestBrowserPortalViews(t *testing.T) {
 		t.Errorf("browser console error: %s", complaint)
 	}
 
+	// The remaining views need data that the forms above would have changed.
+	m := &appManager{v, admin}
+	const shop = "/management/orgs/acme/apps/shop"
+	m.call("POST", "/management/orgs/acme/apps", `{"name":"shop","access":"owner"}`)
+	m.call("PUT", shop+"/config", `{"version":1,"access":"owner","teams":{"invitationUrl":"https://app.example/join"}}`)
+	m.call("PUT", shop+"/functions", `{"code":"import { mutation } from 'trellis'; export const yearly = mutation({ cron: '0 3 1 1 *' }, () => 1)"}`)
+	m.call("POST", "/acme/shop/_functions/yearly", "{}")
+	m.call("POST", "/acme/shop/_teams", `{"name":"Design"}`)
+	opened = append(opened, []string{"#/acme/shop"}, []string{"#/acme/shop/functions"}, []string{"#/acme/shop/functions", "Run …"},
+		[]string{"#/acme/shop/teams"}, []string{"#/acme/shop/teams", "Design"})
+
 	script := axe(t)
-	// Bypass the content security policy, which would block the axe-core accessibility checker.
-	v.do(chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
-		_, err := cdp.Call(ctx, tab, page.SetBypassCSP, page.SetBypassCSPParams{Enabled: true})
-		return err
-	}))
 	visitAll(func(name string) {
-		v.run("(() => {" + script + "})()")
-		for _, width := range []int64{1280, 360} {
-			v.do(chromedp.EmulateViewport(width, 740))
-			if over := v.run(`document.documentElement.scrollWidth <= innerWidth ? "" : [...document.querySelectorAll("body *")].filter(e => e.getBoundingClientRect().right > innerWidth).map(e => e.outerHTML.slice(0, 150)).slice(0, 5).join("\n")`); over != "" {
-				t.Errorf("%s is wider than %d: %s", name, width, over)
-			}
-			found := v.run(`axe.run(document, {resultTypes: ["violations"]}).then(({violations}) => violations.filter(v => ["serious", "critical"].includes(v.impact)).map(v => v.id + ": " + v.nodes.map(n => n.html.slice(0, 200)).join(" ")).join("\n"))`)
-			if found != "" {
-				t.Errorf("%s, %d wide: %s", name, width, found)
-			}
+		v.checkAccessibility(script, name, allScreens...)
+		if strings.Contains(name, "?tab=") || strings.Count(name, " > ") > 1 {
+			return // Another view has the same tabs.
+		}
+		const tabs = `(document.querySelector("dialog[open]") ?? document).querySelectorAll("[role=tab]")`
+		for i := 1; v.run(fmt.Sprintf(`%s[%d]?.click() ?? %[1]s.length > %[2]d`, tabs, i)) == "true"; i++ {
+			loaded()
+			v.checkAccessibility(script, fmt.Sprintf("%s > tab %d", name, i+1), allScreens...)
 		}
 	})
+	v.open("")
+	v.click("Sign out")
+	v.see(`//button[.="Email me a code"]`)
+	v.checkAccessibility(script, "sign-in", allScreens...)
+	v.click("Email me a code")
+	v.see(`//button[.="Back to sign-in"]`)
+	v.checkAccessibility(script, "sign-in by email", allScreens...)
+	empty := startEmptyServer(t)
+	v = visit(t, empty.URL)
+	v.startSetup(empty)
+	v.checkAccessibility(script, "welcome", allScreens...)
 }
 
 // TestBrowserPortalByKeyboard finds an application, creates an entity and edits it using only the
