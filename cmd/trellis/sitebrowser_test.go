@@ -390,7 +390,17 @@ func TestNewProjectInBrowser(t *testing.T) {
 	url := startServer(t, t.TempDir(), "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*")
 	runSteps(t, parseSteps(t, "README.md", "Usergrid clients"), url, ".")
 	tab := &todoTab{t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP * 127.0.0.1"), chromedp.Flag("no-proxy-server", true))}
-	snippet := regexp.MustCompile(`(?s)const url = .*?\n\)`).FindString(readRepositoryFile(t, "docs/guides/projects.md"))
+	var snippets []string
+	for _, file := range []string{
+		"docs/guides/projects.md", "docs/guides/hosting.md", "docs/guides/ai-assistant.md",
+		"cmd/trellis/internal/app/starter/public/app.js", "examples/chat/public/app.js",
+	} {
+		snippet := regexp.MustCompile(`(?s)const url = await .*?\n\)`).FindString(readRepositoryFile(t, file))
+		if snippet == "" {
+			t.Fatalf("%s has no snippet that finds the application's URL", file)
+		}
+		snippets = append(snippets, snippet)
+	}
 	enterProject(t, "")
 	t.Setenv("TRELLIS_URL", url)
 	expectCommand(t, "", "init", "Created")
@@ -408,13 +418,15 @@ func TestNewProjectInBrowser(t *testing.T) {
 		tab.evaluate("signout.click()")
 	}
 
-	// After one visit, the guide's snippet also finds the application while the browser is offline.
+	// After one visit, each snippet also finds the application while the browser is offline.
 	expectSnippet := func(want string) {
-		tab.evaluate(`window.found = ''; (async () => {
-			` + snippet + `
-			found = new URL(url).pathname + await fetch('/').then(() => ' online', () => ' offline')
-		})()`)
-		tab.await("found", want)
+		for _, snippet := range snippets {
+			tab.evaluate(`window.found = ''; (async () => {
+				` + snippet + `
+				found = new URL(url).pathname + await fetch('/').then(() => ' online', () => ' offline')
+			})()`)
+			tab.await("found", want)
+		}
 	}
 	expectSnippet("/acme/demo online")
 	offline := network.EmulateNetworkConditionsByRuleParams{

@@ -12,9 +12,13 @@ import {
 } from './view.js'
 
 // The server provides the application's URL and the SDK, so this page needs no build step.
-const response = await fetch('/.well-known/trellis.json')
-if (!response.ok) showError(new Error(await response.text()))
-const { url } = await response.json()
+const url = await fetch('/.well-known/trellis.json').then(
+  async (response) => {
+    if (!response.ok) showError(new Error(await response.text()))
+    return (localStorage.trellisUrl = (await response.json()).url)
+  },
+  () => localStorage.trellisUrl, // Without a network, use the URL from the last visit.
+)
 const load = (name) => import(new URL(`../${name}`, url).href)
 const { App, DuplicateError, NotAllowedError, UnavailableError } = await load('client.js')
 const { offline } = await load('offline.js')

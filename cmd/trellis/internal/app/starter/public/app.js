@@ -2,9 +2,13 @@ const element = (id) => document.getElementById(id)
 const showError = (error) => (element('message').textContent = error?.message ?? '')
 
 // The server provides the application's URL and the SDK, so this page needs no build step.
-const response = await fetch('/.well-known/trellis.json')
-if (!response.ok) showError(new Error(await response.text()))
-const { url } = await response.json()
+const url = await fetch('/.well-known/trellis.json').then(
+  async (response) => {
+    if (!response.ok) showError(new Error(await response.text()))
+    return (localStorage.trellisUrl = (await response.json()).url)
+  },
+  () => localStorage.trellisUrl, // Without a network, use the URL from the last visit.
+)
 const { App } = await import(new URL('../client.js', url).href)
 const app = new App(url)
 const notes = app.collection('notes')
