@@ -12,7 +12,7 @@ overrides.replaceSync(`
 
 const observer = new MutationObserver(() => repair(viewer.shadowRoot))
 
-/** Applies the overrides to a shadow root and its descendants, and labels the fields of examples. */
+/** Makes the content of a shadow root accessible, including nested roots and later changes. */
 function repair(root) {
   if (!root.adoptedStyleSheets.includes(overrides)) {
     root.adoptedStyleSheets.push(overrides)
@@ -20,6 +20,7 @@ function repair(root) {
   }
   for (const child of root.querySelectorAll('*')) {
     if (child.shadowRoot) repair(child.shadowRoot)
+    if (child.matches('main')) child.tabIndex = 0 // Arrow keys then scroll it.
     if (child.matches('textarea, [type=file]')) child.ariaLabel ??= 'Example of the request body'
   }
 }
