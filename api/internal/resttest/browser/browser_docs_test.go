@@ -256,7 +256,7 @@ func TestBrowserReferenceIsAccessible(t *testing.T) {
 	}
 	press("^search$")
 	check("search")
-	v.tryOperation("get-application", "Get the application and its collections")
+	v.tryOperation("get-root", "Get the application and its collections")
 	v.run(`document.querySelector(".request form").requestSubmit()`)
 	v.see(`//dialog//code[@class="language-json"]`)
 	v.run(`document.querySelectorAll(".request details").forEach(d => d.open = true)`)
