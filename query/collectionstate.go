@@ -95,7 +95,11 @@ func (s *search) loadReadRule(p *collectionState) error {
 		return nil
 	}
 	settings, err := s.settings(p)
-	if err == nil && s.req.HideOrphans && settings.Model.HasAction(entity.Cascade) {
+	reached := false
+	if err == nil && s.req.HideOrphans {
+		reached, err = cascadeReaches(s.view, s.req.App, settings)
+	}
+	if err == nil && reached {
 		err = s.hideOrphans(p)
 	}
 	if err != nil || !s.req.For.RestrictedBy(settings) {

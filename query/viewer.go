@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
@@ -91,6 +92,26 @@ func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entit
 func IsCascading(r storage.Reader, app entity.AppID) (bool, error) {
 	a, _, err := tables.AppModel.In(app).Get(r)
 	return a.Queued > 0, err
+}
+
+// cascadeReaches reports whether a pending cascade can delete entities of a collection.
+func cascadeReaches(v *storage.View, app entity.AppID, settings *entity.Settings) (found bool, err error) {
+	src, seen := rule.ViewSource(v, app), map[string]bool{}
+	references := slices.Clone(settings.Model.References)
+	for i := 0; i < len(references) && !found && err == nil; i++ {
+		r := references[i]
+		if r.OnDelete != entity.Cascade || seen[r.Collection] {
+			continue
+		}
+		seen[r.Collection] = true
+		var id entity.CollectionID
+		if id, settings, err = src.Collection(r.Collection); err == nil && settings != nil {
+			references = append(references, settings.Model.References...)
+			lower, upper := tables.Cascades.In(app).Of(id).Range(v.Partition())
+			err = v.While(lower, upper, func(_, _ []byte) (bool, error) { found = true; return false, nil })
+		}
+	}
+	return found, err
 }
 
 // isOrphan implements [IsOrphan]. It returns ifUnknown for an entity with too many ancestors.

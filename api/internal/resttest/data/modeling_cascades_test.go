@@ -270,6 +270,30 @@ func TestCascadeGrantsNoAccessThroughFunctions(t *testing.T) {
 	})
 }
 
+func TestFunctionsCountDuringAnIndirectOrUnrelatedCascade(t *testing.T) {
+	if err := resttest.CompileEngine(); err != nil {
+		t.Fatal(err)
+	}
+	r, withoutTasks := startPausable(t)
+	app := resttest.NewModeledApp(r, "chat", fmt.Sprintf(`{"version":1,"access":"owner","collections":{"sites":{},"shelves":{},
+		"rooms":{"references":{"site":%s}},"posts":{"references":{"room":%s}},"books":{"references":{"shelf":%s}}}}`,
+		cascadeFrom("sites"), cascadeFrom("rooms"), cascadeFrom("shelves")))
+	bundle := resttest.Prelude + strings.ReplaceAll(resttest.Evaluators+"export const act = action(run)", "(run)", "({allow: 'users'}, run)")
+	app.Manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, bundle), 200)
+	eve, site := app.SignUp("eve"), resttest.UUIDOf(app.Rest, "POST", "/sites", `{"n":1}`)
+	app.OK("POST", "/posts", `{"room":"`+resttest.UUIDOf(app.Rest, "POST", "/rooms", `{"site":%q}`, site)+`"}`)
+	app.OK("POST", "/books", `{"n":1}`)
+	withoutTasks(func() {
+		app.OK("DELETE", "/sites/"+site, "")
+		for _, function := range []string{"read", "write", "act"} {
+			got := eve.Request("POST", "/_functions/"+function, strconv.Quote("return [await c('posts').count(), await c('books').count()]"))
+			if fmt.Sprint(got.Fields["data"]) != "[0 1]" {
+				t.Errorf("%s returns %s, want [0, 1]", function, got.Body)
+			}
+		}
+	})
+}
+
 func TestCascadeKeepsAnAdminOfEachTeam(t *testing.T) {
 	r, withoutTasks := startPausable(t)
 	app := resttest.NewModeledApp(r, "staff", fmt.Sprintf(`{"version":1,"access":"owner","teams":{},"collections":{
@@ -277,8 +301,8 @@ func TestCascadeKeepsAnAdminOfEachTeam(t *testing.T) {
 	ana, bo, cy, eve := app.SignUp("ana"), app.SignUp("bo"), app.SignUp("cy"), app.SignUp("eve")
 	firm := resttest.UUIDOf(app.Rest, "POST", "/firms", `{"n":1}`)
 	inFirm := `{"firm":"` + firm + `"}`
-	ana.OK("PUT", "/users/me", inFirm)
-	bo.OK("PUT", "/users/me", inFirm)
+	app.OK("PUT", "/users/ana", inFirm)
+	app.OK("PUT", "/users/bo", inFirm)
 	ana.OK("PUT", "/_teams/"+resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Deleted with the firm"}`), inFirm)
 	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Kept"}`)
 	eve.Fails("DELETE", "/firms/"+firm, "", 409, "last_admin")
