@@ -125,7 +125,7 @@ type PageParams struct {
 // ConditionParams declares the headers that [wire.Request.Condition] reads.
 type ConditionParams struct {
 	IfMatch     string `json:"If-Match,omitempty" in:"header" doc:"write only if the ETag is listed; * matches any"`
-	IfNoneMatch string `json:"If-None-Match,omitempty" in:"header" doc:"* writes only if the target does not exist"`
+	IfNoneMatch string `json:"If-None-Match,omitempty" in:"header" doc:"the value * writes only if the target does not exist"`
 }
 
 // DownloadParams declares the headers of a file download.

@@ -16,7 +16,7 @@ type operationRequest struct {
 	Add         route.Object `json:"add,omitempty" doc:"numbers to add, by property"`
 	If          string       `json:"if,omitempty" doc:"condition that the entity must match"`
 	IfMatch     string       `json:"ifMatch,omitempty" doc:"ETag that the entity must have, or *"`
-	IfNoneMatch string       `json:"ifNoneMatch,omitempty" doc:"* requires that the entity does not exist"`
+	IfNoneMatch string       `json:"ifNoneMatch,omitempty" doc:"the value * requires that the entity does not exist"`
 }
 
 type operationResult struct {
