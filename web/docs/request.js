@@ -154,10 +154,13 @@ export function openRequest({ spec, base, path, method }, tokenInput) {
     else if (text.value) headers['Content-Type'] = 'application/json'
     send(urlOf(base, path, parameters), { method, headers, body: upload ?? (text.value || null) })
   }
+  sending?.abort()
   status.textContent = ''
   result.replaceChildren()
   dialog.showModal()
 }
 
 form.close.onclick = () => dialog.close()
-dialog.onclose = () => sending?.abort()
+dialog.onclose = () => {
+  if (!dialog.open) sending?.abort() // The event can arrive after the dialog has been reopened.
+}
