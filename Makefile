@@ -151,7 +151,7 @@ polyfills: sdk/node_modules
 	node api/internal/ext/functions/sandbox/build.mjs
 
 sdk/node_modules: sdk/package-lock.json
-	cd sdk && npm ci --ignore-scripts && touch node_modules
+	cd sdk && npm ci --ignore-scripts --prefer-offline && touch node_modules
 
 # Formats the JavaScript and TypeScript sources with Prettier.
 format-js: sdk/node_modules
@@ -171,7 +171,7 @@ test-client: sdk/node_modules lint-js test-server
 	cd sdk && node build.js --check && TRELLIS=$(TEST_SERVER) node --test test/*.test.js
 
 examples/tracker/node_modules: examples/tracker/package-lock.json
-	cd examples/tracker && npm ci --ignore-scripts && touch node_modules
+	cd examples/tracker && npm ci --ignore-scripts --prefer-offline && touch node_modules
 
 # Deploys the example applications to three nodes, and tests them in Chromium: the chat while it
 # moves to another partition, and the tracker while a node is killed.
@@ -180,7 +180,7 @@ test-example: sdk/node_modules examples/tracker/node_modules test-server
 	cd examples/tracker && TRELLIS=$(TEST_SERVER) npm test
 
 examples/clients/node_modules: examples/clients/package-lock.json
-	cd examples/clients && npm ci --ignore-scripts && touch node_modules
+	cd examples/clients && npm ci --ignore-scripts --prefer-offline && touch node_modules
 
 # Generates Go and TypeScript clients from an application's OpenAPI document, and runs both.
 test-generated: examples/clients/node_modules test-server

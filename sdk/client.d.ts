@@ -1062,6 +1062,7 @@ declare class Functions {
      */
     logs(query?: {
         function?: string;
+        outcome?: FunctionRun['outcome'];
         since?: number;
         limit?: number;
     }, options?: RequestOptions): Promise<{

@@ -69,7 +69,7 @@ func ResolveRuleUnder(protocol uint32, r *rule.Rule, text string, outer *entity.
 	}
 	if resolver.followsList && !resolver.protocol12 && text != "" {
 		if written, err := rule.ParseStored(text); err == nil {
-			return ResolveRule(written, outer, lookup)
+			return ResolveRuleUnder(protocol, written, "", outer, lookup)
 		}
 	}
 	return rule.New(root)

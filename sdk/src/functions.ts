@@ -136,7 +136,12 @@ export class Functions {
    * it, the result has the newest runs. `limit` defaults to 100 and is at most 1,000.
    */
   async logs(
-    query: { function?: string; outcome?: FunctionRun['outcome']; since?: number; limit?: number } = {},
+    query: {
+      function?: string
+      outcome?: FunctionRun['outcome']
+      since?: number
+      limit?: number
+    } = {},
     options?: RequestOptions,
   ): Promise<{ runs: FunctionRun[]; unreachable: string[] }> {
     const { data, unreachable = [] } = await this.send('GET', '/logs', { ...options, query })
