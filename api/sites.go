@@ -207,7 +207,7 @@ func (p *Parts) findEndpoint(req *wire.Request, site route.Site) ([]string, erro
 	if app == nil || err != nil {
 		return nil, err
 	}
-	req.App, req.AppNumber = app, app.Number
+	req.App = app
 	req.Identify()
 	if p.Starting() {
 		return nil, errStarting()

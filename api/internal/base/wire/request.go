@@ -267,7 +267,7 @@ func (r *Request) As(p *auth.Principal, access auth.Access, method string, segme
 	return &Request{
 		Principal: p, App: r.App, Access: access, ActionOf: r.ActionOf,
 		fh: r.fh, limits: r.limits, ctx: r.ctx, start: r.start, method: method, path: r.path, queryParsed: true, segments: segments,
-		budget: r.budget, body: body{limit: r.body.limit},
+		secure: r.secure, budget: r.budget, body: body{limit: r.body.limit},
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"regexp"
 	"slices"
@@ -156,6 +157,41 @@ func TestHostedSignUpAwaitsActivation(t *testing.T) {
 	if _, to, page := p.signUp(p.click("Sign up"), "bob"); to != "" || !strings.Contains(page, "administrator has approved") {
 		t.Errorf("%s %s", to, page)
 	}
+}
+
+func TestHostedSignUpLinksKeepTheScheme(t *testing.T) {
+	p := openHostedPage(t, func(c *server.Config) {
+		c.API.TrustedProxies, c.API.BaseURL = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, ""
+	})
+	p.admin.OK("PUT", "", `{"registration_requires_email_confirmation":true}`)
+	signUp := formOf(p.world, p.form()+"&sign_up=true", "username", "ann", "email", "ann@example.test", "password", apitest.Password)
+	signUp.Header = map[string]string{"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Proto": "https"}
+	p.world.OK(signUp)
+	if link := p.Emails.Take(t, "user-confirmation", "ann@example.test").Link; !strings.HasPrefix(link, "https://") {
+		t.Errorf("link: %s", link)
+	}
+}
+
+func TestHostedSignUpKeepsDigitsInANullableString(t *testing.T) {
+	p := openHostedPage(t, nil)
+	p.admin.OK("PUT", "/users/_settings", `{"schema":{"required":["zip"],"properties":{"zip":{"type":["string","null"]}}}}`)
+	if _, to, next := p.signUp(p.click("Sign up"), "ann", "profile.zip", "12345"); to == "" {
+		t.Error(next)
+	}
+}
+
+func TestHostedSignUpLimitsItsFields(t *testing.T) {
+	p := openHostedPage(t, nil)
+	var names []string
+	for i := range 101 {
+		names = append(names, fmt.Sprintf(`"p%d"`, i))
+	}
+	p.admin.OK("PUT", "/users/_settings", `{"schema":{"required":[`+strings.Join(names, ",")+`]}}`)
+	page := p.click("Sign up")
+	if n := strings.Count(page, `name="profile.`); n != 100 {
+		t.Errorf("form has %d profile fields, want 100", n)
+	}
+	p.wantNoSignUp("p100", page)
 }
 
 func TestHostedPasswordResetLeadsBackToTheApplication(t *testing.T) {

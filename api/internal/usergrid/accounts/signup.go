@@ -82,6 +82,9 @@ func (c *Call) GuestsCanSignUp() (bool, error) {
 	return err == nil, err
 }
 
+// maxProfileFields bounds the work for a form, because each field searches the schema and the body.
+const maxProfileFields = 100
+
 // ProfileForm returns the inputs for the properties, other than the email address, that the schema
 // of users requires from a guest who signs up. It returns nothing unless guests may sign up.
 func (c *Call) ProfileForm() (form []pages.ProfileField, err error) {
@@ -98,7 +101,7 @@ func (c *Call) ProfileForm() (form []pages.ProfileField, err error) {
 		if required := users.Get("required"); err == nil && required != nil {
 			err = json.Unmarshal(required, &names)
 		}
-		for _, name := range names {
+		for _, name := range names[:min(len(names), maxProfileFields)] {
 			if name != "email" && !Declares(&settings.Model, name) {
 				form = append(form, profileField(name, users.Get("properties").Get(name)))
 			}
@@ -125,7 +128,7 @@ func (c *Call) ReadProfileForm(form []pages.ProfileField) (directory.Fields, err
 	for i := range form {
 		f := &form[i]
 		f.Value = args.Get("profile." + f.Name)
-		if f.Type != "" && f.Type != "string" && json.Valid([]byte(f.Value)) {
+		if f.Type != "" && !strings.Contains(f.Type, "string") && json.Valid([]byte(f.Value)) {
 			fields[f.Name] = []byte(f.Value)
 		} else {
 			fields.Set(f.Name, f.Value)
