@@ -84,7 +84,7 @@ addEventListener('themechange', () => send({ theme: theme() }))
 addEventListener('hashchange', () => send({ section: location.hash.slice(1) }))
 
 if (session) {
-  form.token.placeholder = `Signed in as ${session.user.username}`
+  form.token.placeholder = 'Needed only for “Try it”'
   for (const { applications } of Object.values(session.user.organizations ?? {}))
     for (const value of Object.keys(applications ?? {}))
       find('datalist').append(element('option', { value }))

@@ -163,6 +163,6 @@ function OverwriteWarning({ part, subject }) {
       ? html`Edit <code>trellis.yaml</code> instead, or copy your changes there from <code>trellis pull</code>.`
       : 'To keep a change, also make it in the project.'
   return html`<p class="notice managed" role="note">
-    <b>The next <code>trellis deploy</code> overwrites changes to ${subject}.</b> ${advice}
+    <b>The next <code>trellis deploy</code> overwrites changes to ${subject}.</b> So does a running <code>trellis dev</code>. ${advice}
   </p>`
 }

@@ -45,7 +45,7 @@ function findObstacle(config, functions, collection) {
   if (auth.requireApproval) return 'New users need approval'
   if (auth.signIn?.requireMfa) return 'Users need a second factor'
   if (schema || rules || properties || hasHook(functions, 'users'))
-    return 'Sign-ups must pass your own checks'
+    return 'This application restricts sign-ups'
   if (roles.default && !['get', 'post'].every((method) => allows(roles.default, method, data)))
     return `Users have no permission for ${collection}`
   if (!autoCreateCollections && !collections[collection]) return 'Users cannot create collections'
@@ -103,7 +103,7 @@ export function Connect({ path, config, functions }) {
   const selected = platforms.includes(chosen) ? chosen : platforms[0]
   const description = obstacle
     ? html`${obstacle}, so this code runs on your server. First set <code>TRELLIS_TOKEN</code> to a full-access <a href="#${path}/keys">API key</a>.`
-    : html`This code signs up a user and saves an entity in <code>${collection}</code>. It needs no key or secret.`
+    : html`This code signs up a user and saves an entity in <code>${collection}</code>, which it creates if necessary. It needs no key or secret.`
   return html`<${Card} title="Connect your app" description=${description}>
     <${Tabs} label="Platform" tabs=${Object.fromEntries(platforms.map((name) => [name, name]))}
       selected=${selected} select=${choose} />

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
@@ -83,8 +84,8 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 	return s.servePath(req, name, active, previous)
 }
 
-// describeApplication responds with the URL of the site's application, so that the same files work
-// in every environment.
+// describeApplication responds with the URL and the public client ID of the site's application, so
+// that the same files work in every environment.
 func (s *Service) describeApplication(req *wire.Request) (*wire.Response, error) {
 	base := strings.TrimSuffix(cmp.Or(req.App.BaseURL, s.baseURL), "/")
 	if base == "" {
@@ -94,7 +95,10 @@ func (s *Service) describeApplication(req *wire.Request) (*wire.Response, error)
 		}
 		base = origin.Scheme + "://" + strings.TrimSuffix(net.JoinHostPort("localhost", origin.Port()), ":")
 	}
-	body, err := json.Marshal(map[string]string{"url": base + "/" + url.PathEscape(req.App.OrganizationName) + "/" + url.PathEscape(req.App.Name)})
+	body, err := json.Marshal(map[string]string{
+		"url":      base + "/" + url.PathEscape(req.App.OrganizationName) + "/" + url.PathEscape(req.App.Name),
+		"clientId": auth.ClientID(auth.OwnerApplication, req.App.ID),
+	})
 	return wire.Raw(http.StatusOK, "application/json", body).Header("Cache-Control", "no-cache"), err
 }
 

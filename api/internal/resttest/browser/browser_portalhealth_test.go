@@ -63,7 +63,7 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 		{"", `"auth":{"requireEmailConfirmation":true}`, "must verify"},
 		{"", `"auth":{"signIn":{"requireMfa":true}}`, "second factor"},
 		{"", `"autoCreateCollections":false`, "cannot create collections"},
-		{hook, `"autoCreateCollections":true`, "your own checks"},
+		{hook, `"autoCreateCollections":true`, "restricts sign-ups"},
 	} {
 		name := fmt.Sprint("app", i)
 		management := "/management/orgs/acme/apps/" + name

@@ -260,5 +260,8 @@ func TestProductionServerHasNoDevelopmentHosts(t *testing.T) {
 func TestSiteReportsApplicationURL(t *testing.T) {
 	c := openSiteClient(t, apitest.Options{Config: func(c *server.Config) { c.API.BaseURL = "https://api.example.org/v1" }})
 	deploySite(c, 200, "index.html", "home")
-	wantFromSite(c, "GET /.well-known/trellis.json", 200, `{"url":"https://api.example.org/v1/acme/`)
+	a := wantFromSite(c, "GET /.well-known/trellis.json", 200, `{"clientId":"YXA6`)
+	if !strings.Contains(a.Body, `"url":"https://api.example.org/v1/acme/`) {
+		t.Errorf("got %s, want the URL of the application", a.Body)
+	}
 }
