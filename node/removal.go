@@ -68,7 +68,7 @@ func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force boo
 	}
 	for _, pl := range table {
 		if _, hasReplica := pl.Replica(id); hasReplica && pl.Partition != entity.System {
-			return fault.New(fault.Conflict, "node %s still has a replica of partition %d; drain the node first or force the removal", id, pl.Partition)
+			return fault.New(fault.Conflict, "node %s still has a replica of partition %d; drain the node first, or use --force if it has failed", id, pl.Partition)
 		}
 	}
 	return nil

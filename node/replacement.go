@@ -105,7 +105,7 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 			return isEligible && m.State == entity.Active && n.alive(m.ID) && !slices.Contains(voters, m.ID)
 		})
 		if hasRemovedVoter || len(voters) < wanted && hasCandidate {
-			return fault.New(fault.NoQuorum, "this node replaces a former member, and partition %d has not regained all of its voters yet", pl.Partition)
+			return fault.New(fault.NoQuorum, "partition %d has lost a member, and has not regained all of its voters yet", pl.Partition)
 		}
 	}
 	return nil

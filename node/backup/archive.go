@@ -406,7 +406,12 @@ func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (_
 	case at.IsZero():
 		return nil, brokenLog(fmt.Errorf("the snapshot of the last timeline in %s is missing", c.log.dir()), preceding.until)
 	}
-	return nil, a.invalidTime(ctx, at, fmt.Sprintf("is in a gap in the archive of partition %d", p))
+	err = a.invalidTime(ctx, at, fmt.Sprintf("is in a gap in the archive of partition %d", p))
+	if h := preceding.history; h != nil { // The partition may only have been idle.
+		err = fmt.Errorf("%w; to keep the time and use this partition's state of %s, add --last-entry %d:%d",
+			err, FormatTime(preceding.until), p, max(preceding.base.Applied, h.end.Index))
+	}
+	return nil, err
 }
 
 type beforeFirstBase struct{ error }

@@ -141,7 +141,7 @@ func TestTimeInGapIsRejected(t *testing.T) {
 	f.segment(f.start(20, 2, 12), 3, 21) // The node was rolled back and reuses index 3.
 	f.start(30, 3, 0)
 	f.want(12, "base 1 [2 3] ")
-	f.want(15, "gap", "earlier valid time is 2027-01-05T00:00:12Z", "later valid time is 2027-01-05T00:00:20Z")
+	f.want(15, "gap", "earlier valid time is 2027-01-05T00:00:12Z", "later valid time is 2027-01-05T00:00:20Z", "--last-entry 0:3")
 	f.want(25, "base 2 [3] ")
 	f.want(0, "base 3 [] ")
 	if _, _, err := f.open().PlanBefore(t.Context(), 0, 3); err == nil || !strings.Contains(err.Error(), "several timelines") {
