@@ -28,7 +28,7 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	credentials := model.Long[strings.Index(model.Long, "The command uses the credential"):]
+	_, credentials, _ := strings.Cut(model.Long, "\n\n") // Its own text is one paragraph.
 
 	var page strings.Builder
 	fmt.Fprintf(&page, "# Command line\n\n%s\n\n`trellis COMMAND --help` prints the same information.\n", generatedNotice)
