@@ -225,7 +225,8 @@ func hasCode(err error, code fault.Code) bool {
 }
 
 // mayBeContention reports whether another deployment can have caused a rejection: by still
-// building, by changing the settings during the request, or by replacing the uploaded release.
+// building, by changing the settings or creating a listed group during the request, or by replacing
+// the uploaded release.
 func mayBeContention(err error) bool {
-	return hasCode(err, fault.Conflict) || hasCode(err, fault.PreconditionFailed) || hasCode(err, fault.EntityNotFound)
+	return hasCode(err, fault.Conflict) || hasCode(err, fault.PreconditionFailed) || hasCode(err, fault.Duplicate) || hasCode(err, fault.EntityNotFound)
 }
