@@ -300,7 +300,7 @@ func samples() []Command {
 }
 
 func TestNewKindsDeclareTheirProtocol(t *testing.T) {
-	const lastReleased, releasedProtocol = KindOpenPartitions, 12
+	const lastReleased, releasedProtocol = KindStageSite, 13
 	for _, s := range specs[lastReleased+1:] {
 		if s.op != nil && s.since <= releasedProtocol {
 			t.Errorf("%T must set since to a protocol above %d, because released nodes cannot decode it", s.op, releasedProtocol)
