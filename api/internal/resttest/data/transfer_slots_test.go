@@ -41,7 +41,8 @@ func TestStalledExportsDoNotBlockOtherOrganizations(t *testing.T) {
 		defer resp.Body.Close()
 		streams = append(streams, resp.Body)
 	}
-	if used := w.Resources.Memory.Used(); used < 5*16<<20 {
+	// A forwarded export passes through two connections, whose buffers can hold all of it.
+	if used := w.Resources.Memory.Used(); used < 5*16<<20 && !apitest.Forwarding() {
 		t.Errorf("the exports are charged only %d bytes", used)
 	}
 	w.Must("GET", "/second/sandbox/export?format=ndjson", w.Admin, "")
