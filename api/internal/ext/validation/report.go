@@ -70,7 +70,7 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 	if err != nil {
 		return found, 0, err
 	}
-	it, err := storage.ScanEntities(view, app, col, 0, after)
+	it, err := storage.ScanEntities(view.Streaming(), app, col, 0, after)
 	if err != nil {
 		return found, 0, err
 	}

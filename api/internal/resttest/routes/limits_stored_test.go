@@ -35,7 +35,10 @@ func TestLargeStoredData(t *testing.T) {
 		requests = 48 // One copy for each request takes 228 MiB.
 		maxHeap  = 160 << 20
 	)
-	sample := []string{"GET " + route.InApp + "/users/{who}", "POST " + route.User + "/setpin", "GET " + route.InApp + "/_teams/{team}/members"}
+	sample := []string{
+		"GET " + route.InApp + "/users/{who}", "POST " + route.User + "/setpin", "GET " + route.InApp + "/_teams/{team}/members",
+		"PUT " + route.InApp + "/{collection}/_settings",
+	}
 	routes := slices.DeleteFunc(append(allRoutes(t), builtinOperations()...), func(e *route.Entry) bool {
 		return !strings.Contains(e.Path, "{app") || !testscale.Pick(slices.Contains(sample, routeName(e)), true)
 	})
@@ -44,6 +47,8 @@ func TestLargeStoredData(t *testing.T) {
 	}
 	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.MemoryBytes, c.API.RequestTimeout = 128<<20, time.Minute
+		// An idle push connection and a call that waits for its next attempt hold memory.
+		c.Push.IdleTimeout, c.Node.Tasks.Backoff = time.Second, min(c.Node.Tasks.Backoff, 5*time.Second)
 	}}
 	access := readAccessMatrix(t)
 	forEachRoute(t, routes, opts, func(rt *routeTest) {
@@ -115,6 +120,7 @@ func (rt *routeTest) enlargeEntities() {
 	} {
 		if id := rt.app[name]; id != "" && rt.app["large "+name] == "" {
 			rt.app["large "+name] = id
+			rt.do("PUT", route.InApp+"/"+collection+"/_settings", `{"entityBytes":5000000}`)
 			a := rt.send("super", exampleRequest{method: "PUT", path: rt.expand(route.InApp) + "/" + collection + "/" + id, body: resttest.LargeBody(command.MaxEntity - 4096)})
 			if a.Status != http.StatusOK {
 				rt.t.Fatalf("failed to enlarge %s: %d %.200s", name, a.Status, a.Body)

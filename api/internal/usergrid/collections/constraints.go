@@ -152,7 +152,11 @@ func scanWindow(v *storage.View, app entity.AppID, name string, col entity.Colle
 	if err != nil || w.record.Value.All {
 		return w, err
 	}
-	it, err := storage.ScanEntities(v, app, col, w.record.Value.Through, 0)
+	// A backward scan copies each entity before it can be charged, so pay for the largest first.
+	if err := v.Streaming().Keep(command.MaxEntity); err != nil {
+		return w, err
+	}
+	it, err := storage.ScanEntities(v.Streaming(), app, col, w.record.Value.Through, 0)
 	if err != nil {
 		return w, err
 	}

@@ -116,7 +116,7 @@ func countUnstamped(c *entities.Call, v *storage.View, stamp string) (missing ma
 	for m := range jsontext.Members([]byte(stamp)) {
 		names = append(names, m.Name())
 	}
-	it, err := storage.ScanEntities(v, c.Req.App.Number, col, 0, 0)
+	it, err := storage.ScanEntities(v.Streaming(), c.Req.App.Number, col, 0, 0)
 	if err != nil {
 		return nil, err
 	}
