@@ -14,6 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -63,6 +64,7 @@ type property struct {
 	exactName  string // property that holds the exact value if the server normalizes it
 	mustRename bool
 	normalized bool // whether the server normalizes at least one value
+	quoted     bool // whether quoteIntegers changes at least one value
 	isPoint    bool
 }
 
@@ -93,6 +95,7 @@ func (p *Properties) Observe(field string, value any) {
 	}
 	_, isPoint := value.(Point)
 	f.isPoint = f.isPoint || isPoint
+	f.quoted = f.quoted || quoteIntegers(value) != nil
 	f.mustRename = f.mustRename || p.converts(field, value)
 	f.normalized = f.normalized || p.normalizes(field, value)
 }
@@ -130,6 +133,26 @@ func (p *Properties) normalizes(name string, value any) bool {
 	_, hasLatitude := members["latitude"].(float64)
 	_, hasLongitude := members["longitude"].(float64)
 	return !hasLatitude || !hasLongitude
+}
+
+// quoteIntegers returns value as JSON, with a string in place of each integer that the server would
+// reject as ambiguous. It returns nil if there is no such integer.
+func quoteIntegers(value any) (quoted json.RawMessage) {
+	raw, _ := json.Marshal(value) // An invalid value is reported when its entity is encoded.
+	copied := 0
+	for start, digits := range jsontext.Numbers(raw) {
+		end := start + len(digits)
+		if start > 0 && raw[start-1] == '-' {
+			start--
+		}
+		if text := string(raw[start:end]); entity.IsAmbiguousInteger(text) {
+			quoted, copied = strconv.AppendQuote(append(quoted, raw[copied:start]...), text), end
+		}
+	}
+	if quoted == nil {
+		return nil
+	}
+	return append(quoted, raw[copied:]...)
 }
 
 // Resolve assigns the property names, and notes each renamed field in the spool's report.
@@ -172,6 +195,9 @@ func (p *Properties) Resolve(s *Spool) {
 		if f.name != field {
 			s.Note("%s: %s is imported as %s", p.typ.Collection, field, f.name)
 		}
+		if f.quoted {
+			s.Note("%s: integers beyond 64 bits in %s are imported as strings", p.typ.Collection, field)
+		}
 		if f.normalized {
 			f.exactName = original(field)
 			s.Note("%s: Trellis normalizes some values of %s; %s holds the exact values", p.typ.Collection, field, f.exactName)
@@ -206,6 +232,11 @@ func (p *Properties) Names(fields ...string) (names []string) {
 // Set stores the value of an observed field in the properties of an entity.
 func (p *Properties) Set(properties map[string]any, field string, value any) {
 	f := p.fields[field]
+	if f.quoted {
+		if text := quoteIntegers(value); text != nil {
+			value = text
+		}
+	}
 	if properties[f.name] = value; f.normalized && p.normalizes(field, value) {
 		properties[f.exactName] = value
 	}

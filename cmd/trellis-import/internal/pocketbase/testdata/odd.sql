@@ -9,4 +9,4 @@ INSERT INTO _collections VALUES
 	('c2', 0, 'base', 'places', '[{"name":"id","type":"text"},{"name":"type","type":"text"},{"name":"originalType","type":"text"},{"name":"created","type":"autodate"},{"name":"updated","type":"text"},{"name":"from","type":"geoPoint"},{"name":"to","type":"geoPoint"},{"name":"many","type":"relation","collectionId":"c2","maxSelect":9},{"name":"due","type":"date"},{"name":"extra","type":"json"}]'),
 	('c3', 0, 'base', 'nothing', '[{"name":"id","type":"text"}]');
 INSERT INTO members VALUES ('u1', 'lee', '', '', 0, 'no', '{"first":"Lee"}', 'u1'), ('u2', '', '', '', 0, '', NULL, '');
-INSERT INTO places VALUES ('p1', 't', 'o', '2024-02-03 10:00:00.123Z', 'never', '{"lon":2,"lat":1}', '{"lon":4,"lat":3}', '["p1"]', 'soon', '{"a.b":1,"n":12345678901234567890}');
+INSERT INTO places VALUES ('p1', 't', 'o', '2024-02-03 10:00:00.123Z', 'never', '{"lon":2,"lat":1}', '{"lon":4,"lat":3}', '["p1"]', 'soon', '{"a.b":1,"n":12345678901234567890,"list":[-12345678901234567890,-9223372036854775808]}');
