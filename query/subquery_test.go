@@ -181,11 +181,19 @@ func (c *chat) request(viewer Viewer, text string) Request {
 
 func (m generator) chatUser() Viewer { return memberOfFirst(1 + m.IntN(3)) }
 
-func (m generator) chatObject() string {
+func (m generator) chatObject() string { return m.chatObjectAt(columnSamples + 1) }
+
+// chatObjectAt returns the entity with the given sequence number. The entities that checkColumn
+// samples have no room other than a UUID, because a subquery could otherwise be rejected.
+func (m generator) chatObjectAt(seq entity.Seq) string {
 	id := roomID(m.IntN(9)).String()
 	room := strconv.Quote(id)
 	if m.oneIn(3) {
-		room = pick(m, strings.ToUpper(room), "["+room+"]", fmt.Sprintf("[%s,%q]", room, roomID(1)), `" `+id+`"`, "null", "3")
+		forms := []string{strings.ToUpper(room), "[" + room + "]", fmt.Sprintf("[%s,%q]", room, roomID(1))}
+		if seq > columnSamples {
+			forms = append(forms, `" `+id+`"`, "null", "3")
+		}
+		room = pick(m, forms...)
 	}
 	member := strconv.Quote(m.chatUser().User.String())
 	if m.oneIn(6) { // A long list has too many combinations for a lookup.
@@ -237,8 +245,8 @@ func TestRandomSubqueries(t *testing.T) {
 				for i := range 8 {
 					c.rooms.add(b, roomID(i), 1, 1, m.chatObject())
 				}
-				for range 24 {
-					c.memberships.insert(b, "%s", m.chatObject())
+				for seq := range entity.Seq(2 * columnSamples) {
+					c.memberships.insert(b, "%s", m.chatObjectAt(seq+1))
 				}
 				for range 50 {
 					d := c.posts.insert(b, "%s", m.chatObject())
@@ -325,7 +333,7 @@ func (m generator) checkScope(c *chat, req Request, what string) {
 	}
 	d := pick(m, c.memberships.sorted()...)
 	former := d.Entity
-	c.commit(func(b *storage.Batch) { c.memberships.change(b, d, 1, m.chatObject()) })
+	c.commit(func(b *storage.Batch) { c.memberships.change(b, d, 1, m.chatObjectAt(d.Seq)) })
 	same := slices.EqualFunc(want, c.naive(&req, planOf), func(a, b candidate) bool { return a.doc == b.doc })
 	if !c.isRelevant(scope, &former, &d.Entity) && !same {
 		c.t.Fatalf("%s: missed the change from %s to %s", what, former.JSON, d.JSON)
