@@ -183,8 +183,8 @@ func (m generator) chatUser() Viewer { return memberOfFirst(1 + m.IntN(3)) }
 
 func (m generator) chatObject() string { return m.chatObjectAt(columnSamples + 1) }
 
-// chatObjectAt returns the entity with the given sequence number. The entities that checkColumn
-// samples have no room other than a UUID, because a subquery could otherwise be rejected.
+// chatObjectAt returns a random entity for the given sequence number. The entities that checkColumn
+// samples contain only valid UUIDs, because it could otherwise reject a subquery.
 func (m generator) chatObjectAt(seq entity.Seq) string {
 	id := roomID(m.IntN(9)).String()
 	room := strconv.Quote(id)
