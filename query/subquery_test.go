@@ -183,7 +183,7 @@ func (m generator) chatUser() Viewer { return memberOfFirst(1 + m.IntN(3)) }
 
 func (m generator) chatObject() string { return m.chatObjectAt(columnSamples + 1) }
 
-// chatObjectAt returns a random entity for the given sequence number. The entities that checkColumn
+// chatObjectAt returns a random entity for a sequence number. The entities that checkColumn
 // samples contain only valid UUIDs, because it could otherwise reject a subquery.
 func (m generator) chatObjectAt(seq entity.Seq) string {
 	id := roomID(m.IntN(9)).String()

@@ -41,7 +41,7 @@ func TestStalledExportsDoNotBlockOtherOrganizations(t *testing.T) {
 		defer resp.Body.Close()
 		streams = append(streams, resp.Body)
 	}
-	// A forwarded export passes through two connections, whose buffers can hold all of it.
+	// A forwarded export passes through two connections, whose buffers can hold the whole file.
 	if used := w.Resources.Memory.Used(); used < 5*16<<20 && !apitest.Forwarding() {
 		t.Errorf("the exports are charged only %d bytes", used)
 	}

@@ -152,7 +152,7 @@ func scanWindow(v *storage.View, app entity.AppID, name string, col entity.Colle
 	if err != nil || w.record.Value.All {
 		return w, err
 	}
-	// A reverse scan copies each entity before it can be charged, so reserve the maximum size first.
+	// A reverse scan copies an entity before it is charged, so reserve the maximum size first.
 	if err := v.Streaming().Keep(command.MaxEntity); err != nil {
 		return w, err
 	}
