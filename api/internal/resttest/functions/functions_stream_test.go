@@ -187,7 +187,9 @@ func (s *streamShop) openStalled() (check func()) {
 	endless, unread := s.open("GET /endless"), s.open("GET /unread")
 	return func() {
 		_, _ = endless.Body.Close(), unread.Body.Close()
-		const maxChunks = 512 // 32 MiB, which is more than the sockets buffer
+		// The socket buffers of a forwarded response hold up to 40 MiB on Linux: 4 MiB for each of
+		// the two senders, and 32 MiB for the receiving side of the node that forwards it.
+		const maxChunks = 768 // 48 MiB
 		_, count, _ := strings.Cut(s.awaitLog("endless", "GET chunks").Text, "GET chunks")
 		var chunks int
 		if _, err := fmt.Sscanf(count, "%d", &chunks); err != nil || chunks > maxChunks {
