@@ -206,7 +206,7 @@ func (s *upgradeFixture) expand(text string) string {
 	return strings.NewReplacer("{app}", s.app.Path(), "{org}", s.app.Org, "{name}", s.app.App, "{team}", s.team).Replace(text)
 }
 
-// do sends a request to the first node.
+// do sends a request to the first node. It fails if any element of a bulk write fails.
 func (s *upgradeFixture) do(ctx context.Context, r fixtureRequest, out any, headers ...string) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -226,6 +226,8 @@ func (s *upgradeFixture) do(ctx context.Context, r fixtureRequest, out any, head
 		return fmt.Errorf("%s %s: %w", r.method, r.path, err)
 	case status/100 != 2:
 		return fmt.Errorf("%s %s: unexpected status %d: %.300s", r.method, r.path, status, resp)
+	case bytes.Contains(resp, []byte(`"errors":[{`)):
+		return fmt.Errorf("%s %s: some elements have failed: %.1500s", r.method, r.path, resp)
 	case out == nil:
 		return nil
 	}

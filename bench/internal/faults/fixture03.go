@@ -19,7 +19,8 @@ export const yearly = mutation({ cron: 'CRON_TZ=Europe/Paris @yearly' }, () => n
 
 // fixtureWrites03 extends fixtureWrites02 with the kinds of data that release 0.3 introduced.
 var fixtureWrites03 = []fixtureRequest{
-	{"app", "POST", "{app}/rooms", `[{"uuid":"00000000-0000-4000-8000-000000000001","open":true},{"uuid":"00000000-0000-4000-8000-000000000002"}]`},
+	{"app", "PUT", "{app}/rooms/00000000-0000-4000-8000-000000000001", `{"open":true}`},
+	{"app", "PUT", "{app}/rooms/00000000-0000-4000-8000-000000000002", `{"open":false}`},
 	{"root", "PUT", "{app}/posts/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"read":"room.open = true"},
 		"schema":{"properties":{"replies":{"items":{"$ref":"#"}}}}}`},
 	{"app", "POST", "{app}/posts", `[{"room":"00000000-0000-4000-8000-000000000001","replies":[{}]},{"room":"00000000-0000-4000-8000-000000000002"}]`},
