@@ -663,7 +663,11 @@ func (n *Node) disconnect(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// closeStore waits for the remaining users of the store, and closes it.
 func (n *Node) closeStore() error {
+	if n.rpc != nil {
+		n.rpc.Wait()
+	}
 	n.rollback.advancing.Wait()
 	return n.store.Close()
 }

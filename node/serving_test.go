@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -89,5 +90,37 @@ func TestLossOfQuorumIsLogged(t *testing.T) {
 		c.stop(2)
 		c.waitForLog(0, "node is unreachable")
 		c.waitForLog(0, "partitions have no reachable leader")
+	})
+}
+
+// TestCloseWaitsForCallsOfOtherNodes verifies that no call runs after the store has closed, even if
+// it outlasts the time for which a stopping node drains its connections.
+func TestCloseWaitsForCallsOfOtherNodes(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c, _ := startWithApp(t, 3, nil)
+		var calls, running atomic.Int32
+		c.nodes[1].HandleAPICalls(func(string, []byte) ([]byte, error) {
+			calls.Add(1)
+			running.Add(1)
+			defer running.Add(-1)
+			time.Sleep(10 * time.Second)
+			return nil, nil
+		})
+		caller, target := c.nodes[0], string(c.nodes[1].ID())
+		result := make(chan error, 1)
+		go func() {
+			_, err := caller.CallAPI(t.Context(), target, "/slow", nil)
+			result <- err
+		}()
+		waittest.Until(t, "the call is running", func() bool { return running.Load() == 1 })
+		c.stop(1)
+		if running.Load() != 0 {
+			t.Error("a call is still running after Close has returned")
+		}
+		<-result
+		if _, err := caller.CallAPI(t.Context(), target, "/slow", nil); err == nil || calls.Load() != 1 {
+			t.Errorf("a closed node has served %d calls, want 1; the last one returned %v", calls.Load(), err)
+		}
 	})
 }

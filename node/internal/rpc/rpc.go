@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"sync"
 	"syscall"
 	"time"
 
@@ -174,6 +175,8 @@ type Server struct {
 	http     *fasthttp.Server
 	ctx      context.Context
 	stop     context.CancelFunc
+	conns    sync.Map       // the open connections, as keys
+	serving  sync.WaitGroup // counts the goroutines that serve them
 }
 
 // NewServer returns a server that dispatches calls to services. Call [Server.Serve] to start it.
@@ -211,6 +214,7 @@ func NewServer(services Services, log *slog.Logger) *Server {
 		NoDefaultDate:         true,
 		SecureErrorLogMessage: true,
 		CloseOnShutdown:       true,
+		ConnState:             s.trackConn,
 		Logger:                debugLogger{log},
 	}
 	return s
@@ -219,15 +223,40 @@ func NewServer(services Services, log *slog.Logger) *Server {
 // Serve accepts connections on ln and serves calls until the server is closed.
 func (s *Server) Serve(ln net.Listener) error { return s.http.Serve(ln) }
 
-// Close stops the server and cancels in-flight calls.
+// trackConn records the open connections, and closes those that arrive after [Server.Close].
+func (s *Server) trackConn(c net.Conn, state fasthttp.ConnState) {
+	switch state {
+	case fasthttp.StateNew:
+		s.serving.Add(1)
+		s.conns.Store(c, nil)
+		if s.ctx.Err() != nil {
+			_ = c.Close()
+		}
+	case fasthttp.StateClosed:
+		s.conns.Delete(c)
+		s.serving.Done()
+	default:
+	}
+}
+
+// Close stops the server, cancels in-flight calls, and closes the connections. Calls can send their
+// responses until ctx is done. Their handlers can outlast Close; see [Server.Wait].
 func (s *Server) Close(ctx context.Context) error {
 	s.stop()
 	err := s.http.ShutdownWithContext(ctx)
+	// After a shutdown has timed out, fasthttp serves further calls on the remaining connections.
+	for c := range s.conns.Range {
+		_ = c.(net.Conn).Close()
+	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return nil // A timeout is harmless, because the remaining connections are closed when the peer network shuts down.
+		return nil
 	}
 	return err
 }
+
+// Wait blocks until all handlers have returned. Call it after [Server.Close] and [Server.Serve]
+// have returned.
+func (s *Server) Wait() { s.serving.Wait() }
 
 // debugLogger logs fasthttp's connection errors at the Debug level, because peers are expected to
 // disconnect.
