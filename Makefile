@@ -26,7 +26,8 @@ SHORT_BROWSER = TestBrowser$$ TestBrowserPortalSuggestsRelations TestBrowserSign
 	TestBrowserPortalAddsAdvisedIndex TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser \
 	TestBrowserDocs TestBrowserPortalFileAndLocation TestBrowserPortalListsReferrers
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
-HEAVY = TestAmplification$$ TestLargeStoredData$$ TestLargestBundle TestRestoreKeepsRenamedEntitiesWithin
+HEAVY = TestAmplification$$ TestLargeStoredData$$ TestLargestBundle TestRestoreKeepsRenamedEntitiesWithin \
+	TestRejectedUpdateByQueryIsBounded TestActorCopiesAreLimited
 
 REST = ./api/internal/resttest/...
 # Packages with their own goroutines or locks.
