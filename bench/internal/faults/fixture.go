@@ -33,7 +33,7 @@ type upgradeFixture struct {
 type fixtureRequest struct{ caller, method, path, body string }
 
 // fixtureWrites lists the requests that create the fixture. They are sent before the upgrade, so
-// the latest release must support all of them. fixture02.go and fixture03.go add more data.
+// the latest release must support all of them. fixture02.go to fixture04.go add more data.
 var fixtureWrites = []fixtureRequest{
 	{"root", "PUT", "{app}/items/_settings", `{"indexes":[["kind","price desc"]],"schema":{"type":"object","properties":{"price":{"type":"number"}}}}`},
 	{"root", "PUT", "{app}/notes/_settings", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}"},"stamp":{"owner":"${user}"}}`},
@@ -145,6 +145,9 @@ func createFixture(ctx context.Context, app client.Application, root string) (*u
 		return nil, err
 	}
 	if err := s.addRelease03(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.addRelease04(ctx); err != nil {
 		return nil, err
 	}
 	var page client.Page
@@ -265,9 +268,6 @@ func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]s
 			return nil, fmt.Errorf("%s %s as %s: unexpected response (status %d): %.300s", q.method, q.path, q.caller, status, body)
 		}
 		removeFields(resp, volatileFields...)
-		if q.path == fixtureMigrations {
-			removeFields(resp, "total") // Only release 0.3 reports it.
-		}
 		text, err := json.Marshal(resp)
 		if err != nil {
 			return nil, err
