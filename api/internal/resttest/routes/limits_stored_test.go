@@ -1,9 +1,12 @@
 package routes_test
 
 import (
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"os/exec"
 	"runtime"
 	"runtime/metrics"
 	"slices"
@@ -25,11 +28,13 @@ import (
 // TestLargeStoredData is the opposite of [TestAmplification]. It sends the small example of each
 // route of an application concurrently, while the user, the team and the entity have almost the
 // maximum size, and checks the live heap. Without the build tag e2e, it tests only a few routes.
-//
-// It measures the whole process, so it must not run in parallel with other tests.
 func TestLargeStoredData(t *testing.T) {
 	if testing.Short() {
 		t.Skip("sends 48 concurrent requests for entities of the maximum size")
+	}
+	if os.Getenv("GODEBUG") != stopTheWorld {
+		rerunWithStopTheWorld(t)
+		return
 	}
 	const (
 		requests = 48 // One copy for each request takes 228 MiB.
@@ -151,8 +156,24 @@ func (rt *routeTest) sendConcurrently(all []*http.Request) []int {
 	return slices.Compact(statuses)
 }
 
-// heapGrowth returns the peak growth of the live heap while f runs. A peak must last for two
-// collections, because a collection counts the garbage that is allocated while it runs as live.
+// stopTheWorld is the GODEBUG setting that pauses all goroutines during a garbage collection. A
+// concurrent collection counts everything that is allocated while it runs as live, which can be
+// hundreds of megabytes on a busy machine. The runtime reads the setting only when it starts.
+const stopTheWorld = "gcstoptheworld=1"
+
+// rerunWithStopTheWorld runs a test, or its selected subtests, in a process with [stopTheWorld].
+func rerunWithStopTheWorld(t *testing.T) {
+	_, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$/"+subtests,
+		"-test.timeout="+flag.Lookup("test.timeout").Value.String(), fmt.Sprint("-test.v=", testing.Verbose()))
+	cmd.Env = append(os.Environ(), "GODEBUG="+stopTheWorld)
+	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+	if err := cmd.Run(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// heapGrowth returns the peak growth of the live heap while f runs. It requires [stopTheWorld].
 func heapGrowth(f func()) (peak int) {
 	live := func() int {
 		runtime.GC()
@@ -165,14 +186,13 @@ func heapGrowth(f func()) (peak int) {
 		defer close(done)
 		f()
 	}()
-	for previous := before; ; {
+	for {
 		select {
 		case <-done:
 			return peak
 		case <-time.After(20 * time.Millisecond):
 		}
-		current := live()
-		peak, previous = max(peak, min(previous, current)-before), current
+		peak = max(peak, live()-before)
 	}
 }
 
