@@ -134,3 +134,13 @@ func (n *Node) FreezeSystem(ctx context.Context) error {
 	number := n.hosted(entity.System).Number()
 	return repairHost{baseHost{n}}.ReopenSystem(ctx, number, func() error { return n.store.Renumber(entity.System, number+10) })
 }
+
+// RewritePlacement writes the placement of partition p again, with a new version.
+func (n *Node) RewritePlacement(ctx context.Context, p entity.Partition) error {
+	pl, err := n.currentPlacement(ctx, p)
+	if err != nil {
+		return err
+	}
+	pl.Version++
+	return n.setPlacements(ctx, []entity.Placement{pl})
+}

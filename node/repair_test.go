@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -239,6 +240,52 @@ func TestRepairKeepsTheWritesOfTheSurvivor(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestPlacementChangesDuringRepair delays a repair just before it writes its placement.
+func TestPlacementChangesDuringRepair(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repairs a partition of five nodes")
+	}
+	t.Parallel()
+	for _, secondRepair := range []bool{false, true} {
+		simtest.Run(t, func(t *testing.T) {
+			var delay func()
+			var delayed atomic.Bool
+			c := newCluster(t, 5, func(_ int, cfg *node.Config) {
+				cfg.Partitions = 1
+				cfg.Log = slog.New(slog.NewMultiHandler(cfg.Log.Handler(), slog.NewTextHandler(io.Discard, &slog.HandlerOptions{
+					ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+						if a.Key == slog.MessageKey && a.Value.String() == "repairing partition" && !delayed.Swap(true) {
+							delay()
+						}
+						return a
+					},
+				})))
+			})
+			c.start(5, 0, 1, 2, 3, 4)
+			app := c.app(0, "acme")
+			c.write(0, app, "before")
+			c.wantRedundant(0, app, 1)
+			hosts, others := c.hostsOf(1)
+			opts, through := accept, others[0]
+			opts.Lost = []string{string(c.nodes[hosts[0]].ID()), string(c.nodes[hosts[1]].ID())}
+			c.destroy(hosts[:2]...)
+			waittest.Pass(20 * time.Second)
+
+			if secondRepair {
+				delay = func() { mustRepair(t, c.nodes[others[1]], accept) }
+				wantObstacle(t, c.nodes[through], opts, "another repair")
+			} else {
+				delay = func() {
+					waittest.Until(t, "the placement is rewritten", func() bool { return c.nodes[through].RewritePlacement(t.Context(), 1) == nil })
+				}
+				mustRepair(t, c.nodes[through], opts)
+			}
+			c.write(through, app, "after")
+			c.wantRedundant(through, app, 2)
+		})
+	}
 }
 
 func TestRemovedNodeKeepsItsReplicas(t *testing.T) {

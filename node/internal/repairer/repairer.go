@@ -31,6 +31,9 @@ const (
 	indexGap = 1 << 32
 	// surveyTimeout is the time that a node has to stop its replica and to read its log.
 	surveyTimeout = 10 * time.Second
+	// placementAttempts limits the attempts to write a repair's placement. The leader of the system
+	// partition can change the placement concurrently, for example to replace the lost nodes.
+	placementAttempts = 5
 )
 
 // Host is the interface through which a [Repairer] accesses its node.
@@ -160,30 +163,14 @@ func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options
 		}
 		defer rp.discard(p, snapshot)
 	}
-	s, err = rp.stopReplicas(ctx, s, &plan)
-	if err != nil {
-		return plan, err
+	if p != entity.System { // The rebuild of the system partition removes the lost nodes itself.
+		for _, id := range plan.Removes {
+			if err := rp.host.Remove(ctx, id); err != nil {
+				return plan, err
+			}
+		}
 	}
-	// Plan again, because the logs could grow until the replicas stopped.
-	announced := plan
-	plan = s.plan(0)
-	plan.Removes = announced.Removes
-	if slices.ContainsFunc(plan.ahead, func(id string) bool { return !slices.Contains(announced.ahead, id) }) {
-		plan.Obstacles = append(plan.Obstacles, "it could now lose more than its plan has stated; review the new plan")
-	}
-	if err := plan.err(); err != nil {
-		return plan, fault.New(fault.Conflict, "%v; some replicas stay stopped until you repeat the repair", err)
-	}
-	if snapshot != nil {
-		plan.Node = rp.host.ID()
-	}
-	next := s.repairedPlacement(&plan, snapshot)
-	rp.cfg.Log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", opts.Empty, "index", next.Repair.Index)
-	if p == entity.System {
-		err = rp.requestSystemRebuild(ctx, &plan, &next)
-	} else {
-		err = rp.host.SetPlacements(ctx, []entity.Placement{next})
-	}
+	next, err := rp.requestRebuild(ctx, s, &plan, snapshot)
 	if err == nil {
 		plan.Discarded, err = rp.awaitRepair(ctx, &next)
 	}
@@ -191,17 +178,46 @@ func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options
 	return plan, err
 }
 
+// requestRebuild stops the replicas, updates plan, and tells the chosen node to rebuild the
+// partition. It returns the placement that requests the repair. snapshot may be nil.
+func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairPlan, snapshot *upload) (next entity.Placement, err error) {
+	p, announced, lastRepair := plan.Partition, *plan, s.placement.Repair.Number
+	for range placementAttempts {
+		s, err = rp.stopReplicas(ctx, s, plan)
+		if err != nil {
+			return next, err
+		}
+		if p != entity.System && s.placement.Repair.Number != lastRepair {
+			return next, fault.New(fault.Conflict, `another repair of partition %d has started; see "trellis cluster status"`, p)
+		}
+		// Plan again, because the logs could grow until the replicas stopped.
+		*plan = s.plan(0)
+		plan.Removes = announced.Removes
+		if slices.ContainsFunc(plan.ahead, func(id string) bool { return !slices.Contains(announced.ahead, id) }) {
+			plan.Obstacles = append(plan.Obstacles, "it could now lose more than its plan has stated; review the new plan")
+		}
+		if err = plan.err(); err != nil {
+			break
+		}
+		if snapshot != nil {
+			plan.Node = rp.host.ID()
+		}
+		next = s.repairedPlacement(plan, snapshot)
+		rp.cfg.Log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", s.opts.Empty, "index", next.Repair.Index)
+		if p == entity.System {
+			return next, rp.requestSystemRebuild(ctx, plan, &next)
+		}
+		if err = rp.host.SetPlacements(ctx, []entity.Placement{next}); !fault.Is(err, fault.Conflict) {
+			return next, err
+		}
+	}
+	return next, fault.New(fault.Conflict, "%v; some replicas stay stopped until you repeat the repair", err)
+}
+
 // stopReplicas durably stops the replicas that s has found, so that their group cannot commit
 // again, and returns a new survey.
 func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPlan) (*survey, error) {
 	p, keeps := plan.Partition, s.opts.Keep != ""
-	if p != entity.System { // The rebuild of the system partition removes the lost nodes itself.
-		for _, id := range plan.Removes {
-			if err := rp.host.Remove(ctx, id); err != nil {
-				return nil, err
-			}
-		}
-	}
 	stop := func(entity.NodeID) rpc.Survey {
 		return rpc.Survey{StopBelow: s.placement.Next, Force: keeps || s.opts.Empty}
 	}
