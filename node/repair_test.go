@@ -274,6 +274,7 @@ func TestPlacementChangesDuringRepair(t *testing.T) {
 			waittest.Pass(20 * time.Second)
 
 			if secondRepair {
+				opts.Keep = string(c.nodes[hosts[2]].ID()) // Such a repair stops even a leader.
 				delay = func() { mustRepair(t, c.nodes[others[1]], accept) }
 				wantObstacle(t, c.nodes[through], opts, "another repair")
 			} else {

@@ -34,6 +34,8 @@ const (
 	// placementAttempts limits the attempts to write a repair's placement. The leader of the system
 	// partition can change the placement concurrently, for example to replace the lost nodes.
 	placementAttempts = 5
+	// placementDelay is the time between the attempts, in which the nodes open their new replicas.
+	placementDelay = time.Second
 )
 
 // Host is the interface through which a [Repairer] accesses its node.
@@ -207,7 +209,8 @@ func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairP
 		if p == entity.System {
 			return next, rp.requestSystemRebuild(ctx, plan, &next)
 		}
-		if err = rp.host.SetPlacements(ctx, []entity.Placement{next}); !fault.Is(err, fault.Conflict) {
+		err = rp.host.SetPlacements(ctx, []entity.Placement{next})
+		if !fault.Is(err, fault.Conflict) || !backoff.Sleep(ctx, placementDelay) {
 			return next, err
 		}
 	}
@@ -218,9 +221,9 @@ func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairP
 // again, and returns a new survey.
 func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPlan) (*survey, error) {
 	p, keeps := plan.Partition, s.opts.Keep != ""
-	stop := func(entity.NodeID) rpc.Survey {
-		return rpc.Survey{StopBelow: s.placement.Next, Force: keeps || s.opts.Empty}
-	}
+	// A later survey can read the placement of another repair, whose replica must keep running.
+	request := rpc.Survey{StopBelow: s.placement.Next, Force: keeps || s.opts.Empty}
+	stop := func(entity.NodeID) rpc.Survey { return request }
 	if p == entity.System {
 		stop = s.renumbering()
 	}

@@ -163,8 +163,11 @@ const stopTheWorld = "gcstoptheworld=1"
 
 // rerunWithStopTheWorld runs a test, or its selected subtests, in a process with [stopTheWorld].
 func rerunWithStopTheWorld(t *testing.T) {
-	_, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$/"+subtests,
+	pattern := flag.Lookup("test.run").Value.String()
+	if !strings.HasPrefix(pattern, t.Name()+"/") {
+		pattern = "^" + t.Name() + "$"
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+pattern,
 		"-test.timeout="+flag.Lookup("test.timeout").Value.String(), fmt.Sprint("-test.v=", testing.Verbose()))
 	cmd.Env = append(os.Environ(), "GODEBUG="+stopTheWorld)
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
