@@ -36,7 +36,7 @@ func dropEdges(_ context.Context, job *Job) (Step, error) {
 		return Step{Finish: true}, nil
 	}
 	step := job.Keep()
-	step.Effect = command.DropEdges{Ends: remaining, Limit: edgesPerStep}
+	step.Effect = command.DropEdges{Ends: remaining, Limit: uint32(job.BatchSize(edgesPerStep))} // #nosec G115 -- at most edgesPerStep
 	step.Body = command.AppendEnds(nil, remaining)
 	return step, nil
 }

@@ -23,6 +23,10 @@ const maxHalvings = 12
 // diskFullDelay is the delay before a step is repeated that was rejected for lack of disk space.
 const diskFullDelay = 5 * time.Second
 
+// buildLimitDelay is the delay before a step is repeated that cannot be made small enough to pass
+// [command.ErrBuildLimit].
+const buildLimitDelay = 5 * time.Second
+
 // step runs one step of a task. It returns false if the task could not be read or a proposal
 // failed, in which case the runner backs off before running more steps of the application. If the
 // handler reports that the task has no work, step sets *idle to the time at which the task should
@@ -112,6 +116,13 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	case fault.Is(err, fault.DiskFull):
 		// Delay only this task, because other tasks of the partition may be deleting data.
 		*idle = time.Now().Add(diskFullDelay)
+		return true
+	case errors.Is(err, command.ErrBuildLimit):
+		// Retry with fewer items, because the build may be waiting for this task.
+		l.halvings.Store(t.ID, min(halvings+1, maxHalvings))
+		if halvings == maxHalvings {
+			*idle = time.Now().Add(buildLimitDelay)
+		}
 		return true
 	case err != nil && out.Fault == nil:
 		return r.postpone(ctx, p, "propose step", err)

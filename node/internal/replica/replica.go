@@ -143,6 +143,7 @@ type Replica struct {
 	log *slog.Logger
 
 	machine      *raftfsm.Machine
+	buildGuard   *raftfsm.BuildGuard
 	store        *raftlog.Store
 	entries      *meteredLog
 	fsm          *meteredMachine
@@ -268,7 +269,8 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 		return nil, fmt.Errorf("open replica of partition %d: %w", p, errors.Join(err, r.trans.Close()))
 	}
 	r.markedAt.Store(time.Now().UnixNano())
-	r.queue.start(r.raft)
+	r.buildGuard = raftfsm.NewBuildGuard(r.machine, r.acquireLargeApply)
+	r.queue.start(r.raft, r.admitCommands)
 	r.startWatchers()
 	r.running.Go(r.commitPollLoop)
 	r.running.Go(r.paceHeartbeats)

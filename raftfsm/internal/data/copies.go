@@ -2,11 +2,13 @@ package data
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -19,7 +21,8 @@ import (
 )
 
 // This file builds the copies of a deployment; see [entity.Copy]. Clients' writes obey only the
-// active settings, and are not charged for keeping the copies current.
+// active settings, and are not charged for keeping the copies current. The leader bounds that work
+// before it proposes a command; see raftfsm.BuildGuard.
 
 // builder holds one command's changes to the pending deployment. [UpdateBuild] stores them.
 type builder struct {
@@ -123,25 +126,48 @@ func (b *builder) violate(collection string, id entity.ID, reason string) {
 	}
 }
 
-// free suspends the work budget until the returned function is called.
+// free suspends the work budget until the returned function is called. The work in between is added
+// to tx.CopyWork instead.
 func free(tx *Tx) (resume func()) {
 	meter := tx.Meter
 	tx.Meter.Limit, tx.Meter.Ceiling = 0, 0
 	return func() {
+		tx.CopyWork += tx.Meter.Used - meter.Used
 		meter.OnLarge = tx.Meter.OnLarge
 		tx.Meter = meter
+		if tx.CopyWork > work.Large {
+			tx.Meter.MarkLarge()
+		}
 	}
+}
+
+// checkCopyWork stops a speculative command before it changes another entity, if the command has
+// reached its limit of work on copies. The first entity therefore always passes.
+func checkCopyWork(tx *Tx) error {
+	if tx.MaxCopyWork == 0 || tx.CopyWork < tx.MaxCopyWork {
+		return nil
+	}
+	tx.CopyWorkExceeded = true
+	return errors.New("limit of work on copies exceeded")
 }
 
 // trackWrite must be called before an entity's record is created or changed. It overwrites tx.Key
 // and tx.Value.
-func trackWrite(tx *Tx, at entity.End) error { return invalidate(tx, at, true) }
+func trackWrite(tx *Tx, at entity.End) error {
+	if err := checkCopyWork(tx); err != nil {
+		return err
+	}
+	return invalidate(tx, at, true)
+}
 
 // trackChange is like [trackWrite] for an update, or for a deletion if next is nil. It also checks
 // the references of the copies to the entity.
 func trackChange(tx *Tx, c *catalog.Collection, old, next *entity.Entity) error {
 	pending, err := tx.Build(tx.App)
 	if err != nil || pending.ID == 0 {
+		return err
+	}
+	if err := checkCopyWork(tx); err != nil {
 		return err
 	}
 	err = invalidate(tx, entity.End{Collection: c.ID, Seq: old.Seq}, next != nil)

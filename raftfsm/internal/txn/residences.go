@@ -24,6 +24,9 @@ func (r *Residences) Load(view tables.Scanner) error {
 	return err
 }
 
+// CopyFrom replaces the records with those of other. Later changes affect only one of the two.
+func (r *Residences) CopyFrom(other *Residences) { r.records.Store(other.records.Load()) }
+
 // All returns the records. The result is immutable.
 func (r *Residences) All() map[entity.AppID]entity.Residence {
 	if records := r.records.Load(); records != nil {

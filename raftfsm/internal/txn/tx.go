@@ -43,6 +43,11 @@ type Tx struct {
 	Slice   work.Units
 	MayStop bool // whether the current operation may stop before its last item
 
+	// CopyWork is the work that the command has done on the copies of a build, which Meter omits.
+	CopyWork work.Units
+	// CopyWorkExceeded reports whether [State.MaxCopyWork] has stopped the command.
+	CopyWorkExceeded bool
+
 	Calls CallContext
 
 	IsTaskStep bool
