@@ -38,11 +38,13 @@ import (
 // startCore creates the services of the Usergrid API, and stores them in s.host with their routes.
 func (s *Server) startCore() (err error) {
 	cfg, h := &s.cfg, &s.host
+	commands := &cluster.Chain{Proposer: s.Node}
 	*h = ext.Host{
-		Node: dataNode{s.Node, s.Node}, Email: cfg.EmailSender, API: s, Resources: s.Resources, LowMemory: cfg.API.LowMemory, Urgent: s.Resources.Urgent,
+		Commands: commands,
+		Node:     dataNode{s.Node, commands}, Email: cfg.EmailSender, API: s, Resources: s.Resources, LowMemory: cfg.API.LowMemory, Urgent: s.Resources.Urgent,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Log: cfg.Log, Metrics: s.registry,
 	}
-	h.Writes = &cluster.Chain{Proposer: s.Node}
+	h.Writes = &cluster.Chain{Proposer: commands}
 	h.DataWrites = &cluster.Chain{Proposer: h.Writes}
 	if cfg.Proposer != nil {
 		h.DataWrites.Wrap(cfg.Proposer)
@@ -95,7 +97,7 @@ func (s *Server) startAccounts(signing auth.SigningKeys) error {
 	managementConfig := cfg.Management
 	managementConfig.ReservedOrganizations = slices.Concat(cfg.Functions.Organizations, cfg.Accounts.TemplateOrganizations)
 	h.Management = management.New(managementConfig, management.Parts{
-		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Passwords: checker, Engine: h.Queries, Log: cfg.Log,
+		Cluster: dataNode{s.Node, h.Commands}, Directory: s.Directory, Accounts: s.Accounts, Passwords: checker, Engine: h.Queries, Log: cfg.Log,
 	})
 	h.AddRoutes(slices.Concat(
 		s.Accounts.Routes(),
@@ -180,7 +182,7 @@ func (s *Server) openDirectory(passwords *password.Checker) (*directory.Director
 		isPending := s.cfg.Accounts.ResetSuperuserMFA && s.cfg.SuperuserPassword != "" && !s.started.Load()
 		return isPending && subtle.ConstantTimeCompare([]byte(given), []byte(s.cfg.SuperuserPassword)) == 1
 	}
-	return directory.New(dc, s.Node.Cluster().Key, s.Node, passwords)
+	return directory.New(dc, s.Node.Cluster().Key, dataNode{s.Node, s.host.Commands}, passwords)
 }
 
 // openAccounts creates the account service and its HTML pages.

@@ -50,6 +50,11 @@ func (n apiNode) Starting() bool            { return !n.server.started.Load() }
 func (n apiNode) Status(details bool) any   { return n.server.status(details) }
 func (n apiNode) Metrics() (string, []byte) { return n.server.renderMetrics() }
 
+// Propose implements [api.Node].
+func (n apiNode) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	return n.server.host.Commands.Propose(ctx, app, cmd)
+}
+
 func (n apiNode) CountRequest(app entity.AppID, write, rateLimited bool) {
 	n.Load().CountRequest(app, write, rateLimited)
 }

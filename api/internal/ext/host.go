@@ -34,9 +34,12 @@ import (
 type Host struct {
 	// Cluster reads and writes application data. Its commands pass through DataWrites.
 	Cluster Cluster
-	// Node is like Cluster, but proposes commands directly. It must not be used to write entities.
+	// Node is like Cluster, but its commands pass only through Commands. It must not be used to write
+	// entities.
 	Node Cluster
-	// Writes is the path of all commands that write entities or accounts.
+	// Commands is the path of the commands of all handlers.
+	Commands *cluster.Chain
+	// Writes is the path of all commands that write entities or accounts. It ends in Commands.
 	Writes *cluster.Chain
 	// DataWrites is the path of the commands of Cluster and Entities. It ends in Writes.
 	DataWrites *cluster.Chain

@@ -196,6 +196,45 @@ func Renames(ctx context.Context, v Viewer, app entity.AppID) (renames entity.Re
 	return renames, err
 }
 
+// PendingConfigure returns the ID of the deployment that awaits its activation, and the change of
+// settings that the activation will apply. It returns zero values if there is no such deployment or
+// change. It ignores a dry run.
+func PendingConfigure(v *storage.View, app entity.AppID) (uint64, command.Configure, error) {
+	build, pending, err := tables.Build.In(app).Get(v)
+	if err != nil {
+		return 0, command.Configure{}, err
+	}
+	if !pending || build.Activated || build.DryRun {
+		return 0, command.Configure{}, nil
+	}
+	stored, _, err := tables.BuildCommand.In(app).Get(v.Transient())
+	if err != nil {
+		return 0, command.Configure{}, err
+	}
+	submission, err := command.DecodeSubmission(stored)
+	if err != nil {
+		return 0, command.Configure{}, err
+	}
+	for _, op := range submission.Ops {
+		if configure, ok := op.(command.Configure); ok {
+			return build.ID, configure, nil
+		}
+	}
+	return 0, command.Configure{}, nil
+}
+
+type keepRevisionKey struct{}
+
+// KeepRevision returns a context in which a change of a role does not increment the application's
+// [entity.AppModel.Revision]. It is for a caller that has read the revision, and that will propose a
+// [command.Configure] with it after the change.
+func KeepRevision(ctx context.Context) context.Context {
+	return context.WithValue(ctx, keepRevisionKey{}, true)
+}
+
+// KeepsRevision reports whether ctx is derived from a result of [KeepRevision].
+func KeepsRevision(ctx context.Context) bool { return ctx.Value(keepRevisionKey{}) != nil }
+
 // WithView calls f with view and then closes the view, even if f panics. A leaked view would block
 // compaction indefinitely.
 func WithView(view *storage.View, f func(*storage.View) error) (err error) {

@@ -294,6 +294,18 @@ type remaining struct {
 	Record    directory.Fields             `json:"record,omitempty"` // patch for the application's record
 	Providers *map[string]directory.Fields `json:"providers,omitempty"`
 	Webhooks  map[string]*Webhook          `json:"webhooks,omitempty"` // null removes a webhook
+
+	// Release 0.4.0 neither sets nor reads the following fields.
+	ID          string                `json:"id,omitempty"` // unique for each plan
+	Transitions map[string]transition `json:"transitions,omitempty"`
+}
+
+func decodeRemaining(text []byte) (*remaining, error) {
+	r := new(remaining)
+	if err := json.Unmarshal(text, r); err != nil {
+		return nil, fault.Wrap(err, fault.Corrupt, "decode the remaining settings of a deployment")
+	}
+	return r, nil
 }
 
 // remaining returns the argument for [Service.ApplyRemaining], or nil if it has nothing to do.
@@ -315,38 +327,68 @@ func (t *target) remaining(st *state) []byte {
 	if len(r.Record)+len(r.Webhooks) == 0 && r.Providers == nil {
 		return nil
 	}
+	r.ID = entity.NewID().String()
+	r.Transitions = transitions(&st.Document, &t.Document)
 	return mustMarshal(r)
 }
 
-// ApplyRemaining applies [Plan.Remaining], in several commands. It is idempotent.
+// ApplyRemaining applies [Plan.Remaining], in several commands. It is idempotent. It stops with a
+// PreconditionFailed error instead of overwriting a change that was made after the plan.
 func (s *Service) ApplyRemaining(ctx context.Context, app *directory.Application, text []byte) error {
-	var r remaining
-	if err := json.Unmarshal(text, &r); err != nil {
-		return fault.Wrap(err, fault.Corrupt, "decode the remaining settings of a deployment")
+	r, err := decodeRemaining(text)
+	if err != nil {
+		return err
 	}
-	propose := func(op command.Op) error { return s.propose(ctx, entity.Management, op) }
 	if len(r.Record) > 0 {
-		if err := propose(command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: app.ID}, Patch: r.Record.JSON()}); err != nil {
+		if err := s.applyRecord(ctx, app.Number, r); err != nil {
 			return err
 		}
 	}
 	if r.Providers != nil {
-		err := providers.ChangeProviders(ctx, s.Accounts, app.ID, propose, func(all directory.Fields) error {
-			maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { _, kept := (*r.Providers)[name]; return !kept })
-			for name, settings := range *r.Providers {
-				complete, err := withSecrets(settings, all[name]) // The secret may have been stored since the check.
-				if err != nil {
-					return err
-				}
-				all[name] = complete
-			}
-			return nil
-		})
-		if err != nil {
+		propose := s.stepProposer(ctx, app.Number, r, entity.Management, "providers")
+		if err := providers.ChangeProviders(ctx, s.Accounts, app.ID, propose, r.editProviders); err != nil {
 			return err
 		}
 	}
-	return s.applyWebhooks(ctx, app, r.Webhooks)
+	return s.applyWebhooks(ctx, app, r)
+}
+
+// applyRecord patches the application's record with compare-and-swap.
+func (s *Service) applyRecord(ctx context.Context, number entity.AppID, r *remaining) error {
+	const maxAttempts = 10
+	propose := s.stepProposer(ctx, number, r, entity.Management, "record")
+	for attempt := 1; ; attempt++ {
+		app, err := s.Directory.ApplicationByNumber(ctx, number)
+		if err != nil {
+			return err
+		}
+		// Unlike a ReviseEntity with the patch, this form is also accepted while the disk is full.
+		compare := command.ReviseEntity{Rules: command.Applications(), ID: app.ID, Rev: app.Record.Rev, Patch: []byte("{}")}
+		update := command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: app.ID}, Patch: r.Record.JSON()}
+		err = propose(command.Together{First: compare, Then: []command.Op{update}})
+		if !fault.Is(err, fault.Conflict) || attempt == maxAttempts {
+			return err
+		}
+	}
+}
+
+// editProviders applies the planned changes to the stored settings of all providers.
+func (r *remaining) editProviders(all directory.Fields) error {
+	maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool {
+		_, kept := (*r.Providers)[name]
+		return !kept && r.changesProvider(name)
+	})
+	for name, settings := range *r.Providers {
+		if !r.changesProvider(name) {
+			continue
+		}
+		complete, err := withSecrets(settings, all[name]) // The secret may have been stored since the check.
+		if err != nil {
+			return err
+		}
+		all[name] = complete
+	}
+	return nil
 }
 
 // recordPatch returns the changes to the application's record in the registry.
@@ -382,14 +424,17 @@ func rate(perSecond int) any {
 }
 
 // applyWebhooks gives webhooks new settings, or removes those whose settings are nil.
-func (s *Service) applyWebhooks(ctx context.Context, app *directory.Application, changes map[string]*Webhook) error {
-	st, propose := &state{app: app}, func(op command.Op) error { return s.propose(ctx, app.Number, op) }
+func (s *Service) applyWebhooks(ctx context.Context, app *directory.Application, r *remaining) error {
+	st, changes := &state{app: app}, r.Webhooks
+	proposer := func(name string) func(command.Op) error {
+		return s.stepProposer(ctx, app.Number, r, app.Number, "webhooks."+name)
+	}
 	if err := s.readWebhooks(ctx, st); err != nil {
 		return err
 	}
 	for name, w := range changes { // Remove first, because the number of webhooks is limited.
 		if w == nil && st.hooks[name] != nil {
-			if _, err := s.Webhooks.Remove(ctx, &app.Application, st.hooks[name].UUID, propose); err != nil {
+			if _, err := s.Webhooks.Remove(ctx, &app.Application, st.hooks[name].UUID, proposer(name)); err != nil {
 				return at(err, "webhooks", name)
 			}
 		}
@@ -401,9 +446,9 @@ func (s *Service) applyWebhooks(ctx context.Context, app *directory.Application,
 		case stored == nil:
 			change := w.change()
 			change.Name = &name
-			_, err = s.Webhooks.Create(ctx, &app.Application, entity.NewID(), change, propose)
+			_, err = s.Webhooks.Create(ctx, &app.Application, entity.NewID(), change, proposer(name))
 		case !equal(st.Webhooks[name], w):
-			_, err = s.Webhooks.Edit(ctx, &app.Application, stored.UUID, w.change(), propose)
+			_, err = s.Webhooks.Edit(ctx, &app.Application, stored.UUID, w.change(), proposer(name))
 		}
 		if err != nil {
 			return at(err, "webhooks", name)

@@ -82,21 +82,28 @@ func (s *Service) read(req *wire.Request, app *directory.Application, submitted 
 		return nil, err
 	}
 	st := &state{
-		Document: Document{Version: version, Access: accessOpen, RateLimits: Rates(app.Rates), Roles: map[string][]string{}, Collections: map[string]*Collection{}},
+		Document: Document{Version: version, Access: accessOpen, Roles: map[string][]string{}, Collections: map[string]*Collection{}},
 		req:      req, app: app, settings: map[string]entity.Settings{}, counts: map[string]uint64{}, roleIDs: map[string]entity.ID{}, groupPaths: map[entity.ID]string{},
 		maxBytes: maxMemory/memoryFactor - submittedWeight*submitted,
 	}
 	err := cluster.Read(ctx, s.Cluster, app.Number, st.readPartition)
 	if err == nil {
-		err = s.readAuth(ctx, st)
-	}
-	if err == nil {
-		st.Branding, err = accounts.BrandingOf(app)
-	}
-	if err == nil {
-		err = s.readWebhooks(ctx, st)
+		err = s.readRemaining(ctx, st)
 	}
 	return st, err
+}
+
+// readRemaining reads the settings of st.app that are [remaining] in a deployment.
+func (s *Service) readRemaining(ctx context.Context, st *state) (err error) {
+	st.RateLimits = Rates(st.app.Rates)
+	st.Branding, err = accounts.BrandingOf(st.app)
+	if err != nil {
+		return err
+	}
+	if err := s.readAuth(ctx, st); err != nil {
+		return err
+	}
+	return s.readWebhooks(ctx, st)
 }
 
 // count reserves memory for settings of the given size.

@@ -216,6 +216,11 @@ func (b *builder) catchUp(ctx context.Context) error {
 
 // activate proposes a [command.ActivateDeployment], and refreshes b.Build.
 func (b *builder) activate(ctx context.Context, pause bool) error {
+	if !b.DryRun {
+		if err := b.s.Config.CheckRemaining(ctx, b.task.App, b.remaining); err != nil {
+			return err
+		}
+	}
 	op, pausedAt := command.ActivateDeployment{Deployment: b.ID, Pause: pause}, b.PausedAt
 	err := b.read(ctx, func(v *storage.View) error { return b.migrator.PrepareActivation(v, &b.Build, &op) })
 	if err == nil {

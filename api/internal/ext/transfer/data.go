@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -109,7 +110,7 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 		})
 		return modeled, err
 	}
-	o.closeRoles = func() error { return h.dir.RestrictRoles(ctx, of, app.Number) }
+	o.closeRoles = func() error { return h.dir.RestrictRoles(cluster.KeepRevision(ctx), of, app.Number) }
 	o.checkGrant = func(role string, permissions []string) error {
 		return h.dir.CheckRole(ctx, of, app.Number, role, permissions)
 	}

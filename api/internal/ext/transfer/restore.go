@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -340,7 +341,7 @@ func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)
 		return err
 	})
 	for i := 0; i < len(ops) && err == nil; i++ {
-		_, err = t.h.do(t.ctx, t.app.Number, ops[i])
+		_, err = t.h.do(cluster.KeepRevision(t.ctx), t.app.Number, ops[i])
 	}
 	return err
 }

@@ -1,0 +1,130 @@
+package appconfig
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// The state machine cannot lock the [remaining] settings during a build. This file prevents a
+// deployment from overwriting those that have changed since it was planned.
+
+// transition is the planned change of one of the remaining settings.
+type transition struct {
+	From json.RawMessage `json:"from"`
+	To   json.RawMessage `json:"to"`
+}
+
+const providerPrefix = "auth.providers."
+
+// remainingSettings returns the values that [Service.ApplyRemaining] replaces as a whole, by their
+// paths in the document.
+func (d *Document) remainingSettings() map[string]any {
+	settings := map[string]any{
+		"auth.requireEmailConfirmation": d.Auth.RequireEmailConfirmation,
+		"auth.requireApproval":          d.Auth.RequireApproval,
+		"auth.signIn":                   d.Auth.SignIn,
+		"auth.tokenTtl":                 d.Auth.TokenTTL,
+		"auth.redirectUris":             append([]string(nil), d.Auth.RedirectURIs...),
+		"branding":                      d.Branding,
+		"rateLimits.address":            d.RateLimits.Address,
+		"rateLimits.user":               d.RateLimits.User,
+		"rateLimits.all":                d.RateLimits.All,
+	}
+	for name, provider := range d.Auth.Providers {
+		settings[providerPrefix+name] = provider
+	}
+	for name, webhook := range d.Webhooks {
+		settings["webhooks."+name] = webhook
+	}
+	return settings
+}
+
+// transitions returns the remaining settings that differ between two documents, by path.
+func transitions(stored, target *Document) map[string]transition {
+	from, to := stored.remainingSettings(), target.remainingSettings()
+	changed := map[string]transition{}
+	for _, path := range slices.Concat(slices.Collect(maps.Keys(from)), slices.Collect(maps.Keys(to))) {
+		if !equal(from[path], to[path]) {
+			changed[path] = transition{From: mustMarshal(from[path]), To: mustMarshal(to[path])}
+		}
+	}
+	return changed
+}
+
+// changesProvider reports whether the deployment adds, changes or removes a provider.
+func (r *remaining) changesProvider(name string) bool {
+	_, planned := r.Transitions[providerPrefix+name]
+	return planned || r.ID == ""
+}
+
+// CheckRemaining returns a PreconditionFailed error if [Service.ApplyRemaining] would overwrite a
+// change that was made after the plan. text may be empty.
+func (s *Service) CheckRemaining(ctx context.Context, app entity.AppID, text []byte) error {
+	if len(text) == 0 {
+		return nil
+	}
+	r, err := decodeRemaining(text)
+	if err != nil {
+		return err
+	}
+	return s.checkTransitions(ctx, app, r)
+}
+
+func (s *Service) checkTransitions(ctx context.Context, number entity.AppID, r *remaining) error {
+	app, err := s.Directory.ApplicationByNumber(ctx, number)
+	if err != nil {
+		return err
+	}
+	st := &state{app: app}
+	if err := s.readRemaining(ctx, st); err != nil {
+		return err
+	}
+	current := st.remainingSettings()
+	for _, path := range slices.Sorted(maps.Keys(r.Transitions)) {
+		planned := r.Transitions[path]
+		if !equal(current[path], planned.From) && !equal(current[path], planned.To) {
+			return fault.New(fault.PreconditionFailed, "%.300s was changed during the deployment; review the change and deploy again", path)
+		}
+	}
+	return nil
+}
+
+// stepProposer returns the function that proposes the command for one step of
+// [Service.ApplyRemaining] in the application in. The function calls [Service.checkTransitions]
+// first, so a command with compare-and-swap cannot overwrite a concurrent change. It skips a step
+// that has succeeded before, because an administrator may since have restored the former value.
+func (s *Service) stepProposer(ctx context.Context, app entity.AppID, r *remaining, in entity.AppID, step string) func(command.Op) error {
+	if r.ID == "" {
+		return func(op command.Op) error { return s.propose(ctx, in, op) }
+	}
+	key := command.RequestID(entity.HashID([]byte(r.ID), []byte(step)))
+	return func(op command.Op) error {
+		cmd := command.Command{App: in, Op: op, Idempotent: &command.Idempotent{Key: key, Fingerprint: key}}
+		for attempt := 0; ; attempt++ { // Find the first attempt that has no recorded outcome.
+			cmd.Request = command.RequestID(entity.HashID(key[:], []byte(strconv.Itoa(attempt))))
+			recorded, found, err := cluster.Recorded(ctx, s.Cluster, in, key, key, cmd.Request)
+			if err != nil {
+				return err
+			}
+			if !found {
+				break
+			}
+			if recorded.Outcome.Fault == nil {
+				return nil
+			}
+		}
+		if err := s.checkTransitions(ctx, app, r); err != nil {
+			return err
+		}
+		_, err := cluster.Run(ctx, s.Cluster, command.Unrestricted(), cmd)
+		return err
+	}
+}
