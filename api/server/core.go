@@ -44,7 +44,7 @@ func (s *Server) startCore() (err error) {
 		Node:     dataNode{s.Node, commands}, Email: cfg.EmailSender, API: s, Resources: s.Resources, LowMemory: cfg.API.LowMemory, Urgent: s.Resources.Urgent,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Log: cfg.Log, Metrics: s.registry,
 	}
-	h.Writes = &cluster.Chain{Proposer: commands}
+	h.Writes = &cluster.Chain{Proposer: roles.ProtectBans(commands, s.Node)}
 	h.DataWrites = &cluster.Chain{Proposer: h.Writes}
 	if cfg.Proposer != nil {
 		h.DataWrites.Wrap(cfg.Proposer)

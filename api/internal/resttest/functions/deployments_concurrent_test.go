@@ -231,3 +231,14 @@ func TestRepeatedStepKeepsRestoredSetting(t *testing.T) {
 		t.Errorf("got the configuration %s, want version 2 without anonymous sign-in", got)
 	}
 }
+
+func TestUserCannotLeaveGroupThatPendingRuleNegates(t *testing.T) {
+	t.Parallel()
+	s := newRacingShop(t)
+	s.AsAdmin("POST", "/groups", `{"path": "banned"}`)
+	s.AsAdmin("POST", "/groups/banned/users/lee", nil)
+	s.AsAdmin("POST", "/users/lee/permissions", `{"permission": "delete:/users/me/groups/*"}`)
+	s.deployDuring(command.KindBuildStep, `{"cubes": {"unique": [["n"]], "rules": {"read": "${groups} != 'banned'"}}}`, func() {
+		s.Fails("401 unauthorized", "only an administrator", resttest.ShopRequest(s.LeeToken, "DELETE", "/users/me/groups/banned", nil))
+	})
+}
