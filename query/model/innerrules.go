@@ -138,8 +138,9 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 }
 
 // SubqueryWarnings returns a warning for each missing create or update rule of a collection that
-// the rules in s read, for each path that may lack its reference, and for a read rule that no index
-// serves. The rules need not be resolved; invalid rules are skipped.
+// the rules in s read, for each path that may lack its reference, for a read rule that no index
+// serves, and for each finding of a [ruleReview]. The rules need not be resolved; invalid rules are
+// skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	for _, d := range s.Dependents {
@@ -149,9 +150,10 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		}
 		if outer != nil && hasSubqueryOn(&outer.Rules, collection) { // ${user.PROPERTY} is safe without rules.
 			names = append(names, collection)
-			break
+			warnings = append(warnings, dependentWarnings(d.Collection, outer, collection, lookup)...)
 		}
 	}
+	schemas := map[string]*Paths{}
 	for which, row := range s.Rules {
 		r, err := rule.Decode(row.Tree)
 		if err == nil { // An empty tree does not decode.
@@ -161,6 +163,10 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 			if which == entity.RuleRead {
 				warnings = append(warnings, scanWarnings(collection, r, lookup)...)
 			}
+			review := ruleReview{collection: collection, which: which, lookup: lookup, schemas: schemas}
+			review.checkInnerRules(r.Root(), false)
+			review.checkArrays(collection, r.Root())
+			warnings = append(warnings, review.warnings...)
 			for _, sub := range ql.Subqueries(r.Root()) {
 				names = append(names, sub.Collection)
 			}

@@ -78,6 +78,9 @@ type pathNode struct {
 	declared    bool // whether a setting names this path itself, and not only paths below it
 	builtIn     bool // whether other spellings are corrected instead of rejected
 	allowsArray bool // whether this is a list of references, or a branch of the schema has the type "array"
+	// Only warnings use the following fields.
+	allowsObject bool // whether a branch of the schema has the type "object"
+	hasItems     bool // whether a branch of the schema describes the elements of an array
 }
 
 // Names of the sources that get special treatment.

@@ -1,6 +1,7 @@
 package data_test
 
 import (
+	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -176,4 +177,25 @@ func TestUserCannotDropNegatedTeamRole(t *testing.T) {
 
 	s.setRule("team != ${groups:muted}")
 	s.asLee("DELETE", team+"/members/me", nil)
+}
+
+func TestMisleadingRulesCauseWarnings(t *testing.T) {
+	s := newBanShop(t)
+	const posts = `{"rules": {"read": "owner = ${user}", "update": "members.user = ${user} and members.role = 'admin'"}}`
+	const media = `{"references": {"post": {"collection": "posts"}}, "rules": {"read": "post in (select uuid from posts)"}}`
+	const inner, array = "the read rule of media also matches entities of posts", "the update rule of posts tests several paths below members"
+	for _, c := range []struct {
+		warnings any
+		want     []string
+	}{
+		{s.configure(`{"posts": `+posts+`, "media": `+media+`}`).Get("data", "warnings"), []string{inner, array}},
+		{s.AsAdmin("PUT", "/media/_settings", media).Get("warnings"), []string{inner}},
+		{s.AsAdmin("PUT", "/posts/_settings", posts).Get("warnings"), []string{inner, array}},
+	} {
+		for _, want := range c.want {
+			if strings.Count(fmt.Sprint(c.warnings), want) != 1 {
+				t.Errorf("got the warnings %v, want %q once", c.warnings, want)
+			}
+		}
+	}
 }
