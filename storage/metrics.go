@@ -29,14 +29,21 @@ func (s *Store) Metrics() Metrics {
 		CacheHits:      state.BlockCache.Hits,
 		CacheMisses:    state.BlockCache.Misses,
 		MemtableBytes:  state.MemTable.Size + log.MemTable.Size,
-		DiskBytes:      state.DiskSpaceUsage() + log.DiskSpaceUsage(),
-		StateDiskBytes: state.DiskSpaceUsage(),
+		DiskBytes:      diskUsage(state) + diskUsage(log),
+		StateDiskBytes: diskUsage(state),
 		ReadAmp:        state.ReadAmp(),
 		Compactions:    state.Compact.Count + log.Compact.Count,
 		Flushes:        state.Flush.Count + log.Flush.Count,
 		L0Files:        state.Levels[0].TablesCount,
 		WrittenBytes:   written(state),
 	}
+}
+
+// diskUsage returns the disk space that a database occupies, in bytes. Pebble 2.1.7 omits the blob
+// files that exist at startup from BlobFiles.Local.LiveSize, but subtracts them when they are
+// deleted, so that term of m.DiskSpaceUsage is too low or has wrapped around. All files are local.
+func diskUsage(m *pebble.Metrics) uint64 {
+	return m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
 }
 
 // written returns the bytes written by flushes and compactions. It does not use m.Total, which adds

@@ -118,6 +118,39 @@ func TestReclaimFreesDeletedData(t *testing.T) {
 	}
 }
 
+func TestReclaimFreesBlobFilesFromBeforeARestart(t *testing.T) {
+	t.Parallel()
+	const files, chunks, chunkSize = 2, 17, 1 << 20 // A file exceeds the threshold for a compaction.
+	disk := storagetest.NewDisk()
+	store := storagetest.Open(t, disk)
+	for file := range files {
+		commit(t, store, func(b *storage.Batch) {
+			for n := file * chunks; n < (file+1)*chunks; n++ {
+				b.Set(appKey(n), randomBytes(n, chunkSize))
+			}
+		})
+	}
+	if err := store.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	store = storagetest.Open(t, disk)
+	if got := store.Metrics().StateDiskBytes; got < files*chunks*chunkSize {
+		t.Errorf("got a disk usage of %d bytes after the restart, want at least %d", got, files*chunks*chunkSize)
+	}
+	for file := range files {
+		commit(t, store, func(b *storage.Batch) { b.DeleteRange(appKey(file*chunks), appKey((file+1)*chunks)) })
+		if err := store.Reclaim(t.Context(), false); err != nil {
+			t.Fatal(err)
+		}
+		limit := int64((files-file-1)*chunks+1) * chunkSize
+		waittest.Until(t, "the file's space is freed", func() bool { return sizeOf(disk, "state", ".sst", ".blob") < limit })
+	}
+	if m := store.Metrics(); max(m.DiskBytes, m.StateDiskBytes) > 1<<30 {
+		t.Errorf("the disk usage has wrapped around: %+v", m)
+	}
+}
+
 // TestReclaimFreesDataThatASnapshotKept lets Pebble compact a deletion while a view can see the
 // value.
 func TestReclaimFreesDataThatASnapshotKept(t *testing.T) {
