@@ -1,10 +1,16 @@
 package node
 
 import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -34,6 +40,44 @@ func (n *Node) addFailures(in *placement.Cluster, reports []Report) {
 		index, hasLeader := applied[s.Partition]
 		if hasLeader && index >= s.Failure.Index && time.Since(n.replacedFailed[s.Partition]) >= replaceFailedInterval {
 			in.Failed[s.Partition] = append(in.Failed[s.Partition], s.Server)
+		}
+	}
+}
+
+// resumeApplies calls [recovery.Survivor.Resume] for one replica at a time. It must run before the
+// node opens a replica or connects to other nodes.
+func (n *Node) resumeApplies(ctx context.Context) error {
+	numbers, err := n.store.Replicas()
+	if err != nil {
+		return err
+	}
+	for _, p := range slices.Sorted(maps.Keys(numbers)) {
+		failure, err := replica.LoadFailure(n.store, p, numbers[p])
+		if err != nil {
+			return err
+		}
+		if failure.HasBadData() {
+			continue
+		}
+		s := recovery.Survivor{Store: n.store, Partition: p, Log: n.log, BeforeCommand: n.cfg.BeforeCommand}
+		err = s.Resume(ctx, numbers[p], n.cfg.EntryRetries)
+		if n.store.Corrupt()[p] != "" {
+			continue // The integrity guard handles a corrupt file.
+		}
+		if err != nil {
+			return fmt.Errorf("partition %d: apply interrupted log entries: %w", p, err)
+		}
+	}
+	return nil
+}
+
+// recordSlowApplies calls [replica.Replica.RecordSlowApply] periodically until ctx is canceled.
+func (n *Node) recordSlowApplies(ctx context.Context) {
+	for backoff.Sleep(ctx, watchdogInterval) {
+		for _, r := range n.running() {
+			if err := r.RecordSlowApply(); err != nil {
+				n.log.Warn("failed to remove the record of applied log entries", "partition", r.Partition(), "error", err)
+			}
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -68,6 +69,10 @@ func (n *Node) setHosted(p entity.Partition, r *replica.Replica) {
 
 // openReplica starts a replica of partition p. See [replica.Open].
 func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []raft.Server) (*replica.Replica, error) {
+	fatal, err := recovery.FatalEntry(n.store, p, self.Number)
+	if err != nil {
+		return nil, err
+	}
 	return replica.Open(replica.Config{
 		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n.links, n}, Space: n.disk, Metrics: n.counters.replicas,
 		EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
@@ -76,7 +81,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.Rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
 		BeforeCommand: n.cfg.BeforeCommand, BeforeLogWrite: n.cfg.BeforeLogWrite, Transfers: n.transfers,
-		ApplicationName: n.ApplicationName, CorrectTime: n.correctTime,
+		ApplicationName: n.ApplicationName, CorrectTime: n.correctTime, FatalEntry: fatal,
 	}, bootstrap)
 }
 
@@ -278,7 +283,7 @@ func (n *Node) dropReplica(ctx context.Context, p entity.Partition, number uint3
 	}
 	n.dropping = slices.DeleteFunc(n.dropping, func(other entity.Partition) bool { return other == p })
 	n.log.Info("replica removed", "partition", p, "replica", number)
-	return nil
+	return n.store.RemoveApplyRecord(p)
 }
 
 // removalFailed reports whether an earlier attempt to delete the replica of partition p failed.

@@ -188,11 +188,15 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	// because replaying the log can be slow.
 	n.work.Go(func() { n.watchDisk(n.workCtx) })
 	n.work.Go(func() { n.logSlowApplies(n.workCtx) })
+	n.work.Go(func() { n.recordSlowApplies(n.workCtx) })
 	n.work.Go(func() { n.disk.Run(n.workCtx) })
 	tc := cfg.Tasks
 	tc.Log, tc.Paused, tc.Protocol, tc.ClockJump = cfg.Log, n.Paused, n.Protocol, n.clock.Jump
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
 		err = errors.Join(n.loadRejection(), n.loadShare())
+	}
+	if err == nil {
+		err = n.resumeApplies(ctx)
 	}
 	if err == nil {
 		err = n.connect(ctx)

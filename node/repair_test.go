@@ -163,6 +163,41 @@ func TestFailingCommandStopsOnlyItsPartition(t *testing.T) {
 	}
 }
 
+// TestRepairAttemptsAnEntryOnEveryReplicaThatHasIt lets a replica apply an entry that fails on the
+// others, and lose its effects in a crash.
+func TestRepairAttemptsAnEntryOnEveryReplicaThatHasIt(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var buggy [3]atomic.Bool
+		c, app := startWithApp(t, 3, func(i int, cfg *node.Config) { panicOnPoison(cfg, &buggy[i]) })
+		leader := c.leaderOf(1)
+		failing := []int{(leader + 1) % 3, (leader + 2) % 3}
+		for _, i := range failing {
+			buggy[i].Store(true)
+		}
+		c.write(leader, app, "poison")
+		for _, i := range failing {
+			c.waitForLog(i, "replica stopped")
+		}
+		c.machines[leader].host.Kill()
+		disk := storagetest.CutPower(c.machines[leader].disk, 0, rand.New(rand.NewPCG(0, 0)))
+		c.destroy(leader)
+		c.machines[leader].disk = disk
+		if err := c.launch(leader, c.config(leader, 3)); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Pass(20 * time.Second)
+
+		opts := node.RepairOptions{AcceptDataLoss: true, Keep: string(c.nodes[failing[0]].ID())}
+		wantObstacle(t, c.nodes[leader], opts, "may have applied it")
+		mustRepair(t, c.nodes[leader], accept)
+		for _, i := range failing {
+			buggy[i].Store(false)
+		}
+		c.wantRedundant(leader, app, 4)
+	})
+}
+
 // destroy stops nodes, and returns a function that removes them through another node.
 func (c *cluster) destroy(which ...int) (remove func(through int)) {
 	var ids []entity.NodeID

@@ -8,13 +8,15 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// ApplyError reports that a log entry caused a panic or an unexpected error. The stored state is
-// intact and precedes the entry, so a new [Machine] can attempt the entry again.
+// ApplyError reports that a log entry caused a panic or an unexpected error, or has ended earlier
+// processes. The stored state is intact and precedes the entry, so a new [Machine] can attempt the
+// entry again.
 type ApplyError struct {
 	Partition entity.Partition
 	Index     uint64
 	App       entity.AppID // application of the failed command
 	Command   string       // kind of the failed command; empty if no command was running
+	Crashes   int          // number of processes that the entry has ended; 0 if the failure was contained
 	Err       error
 }
 

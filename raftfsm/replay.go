@@ -15,14 +15,17 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// replayEntries is the number of log entries that Replay applies per batch.
+// replayEntries is the number of log entries that a [Replayer] applies per batch.
 const replayEntries = 64
 
 // Replay applies the log of cfg.Partition to cfg.State, up to and including the entry at
 // index last. Raft must be stopped. The state DB must belong to the store that holds the log, or be
 // a copy of that store's state DB. The caller must ensure that the entries were committed or may be
 // treated as committed. If an entry fails, the error wraps an [ApplyError]. cfg.Halt is ignored.
-func Replay(ctx context.Context, from *storage.Store, cfg Config, last uint64) error {
+//
+// Replay calls step with the index of the next entry. step must call apply, which applies and commits
+// the entries from that index through a given one, as one batch.
+func Replay(ctx context.Context, from *storage.Store, cfg Config, last uint64, step func(first uint64, apply func(through uint64) error) error) error {
 	p := cfg.Partition
 	r, err := openReplayer(cfg)
 	if err != nil {
@@ -33,19 +36,22 @@ func Replay(ctx context.Context, from *storage.Store, cfg Config, last uint64) e
 	if err != nil {
 		return err
 	}
-	for r.Applied() < last {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
+	apply := func(through uint64) error {
 		var entries []*raft.Log
-		for index := r.Applied() + 1; index <= last && len(entries) < replayEntries; index++ {
+		for index := r.Applied() + 1; index <= min(through, last); index++ {
 			e := new(raft.Log)
 			if err := log.GetLog(index, e); err != nil {
 				return fmt.Errorf("partition %d: replay log entry %d: %w", p, index, err)
 			}
 			entries = append(entries, e)
 		}
-		if err := r.applyBatch(entries); err != nil {
+		return r.applyBatch(entries)
+	}
+	for r.Applied() < last {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := step(r.Applied()+1, apply); err != nil {
 			return err
 		}
 	}

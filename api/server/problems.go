@@ -335,6 +335,8 @@ func (d *diagnosis) checkReplicas(p *PartitionView) {
 	nextStep := seeRepair
 	if p.Leader != "" {
 		nextStep = "wait until the cluster has replaced the replica; if it fails again, " + seeRepair
+	} else if slices.ContainsFunc(p.Replicas, func(r ReplicaView) bool { return r.Failure != nil && r.Failure.Crashes > 0 }) {
+		nextStep = "to retry the entry, restart the nodes with more memory and a higher --entry-retries; to discard it, " + seeRepair
 	}
 	for _, cause := range slices.Sorted(maps.Keys(failed)) {
 		d.addFor(p, warning, "failed replica", fmt.Sprintf("on %s: %s", formatList(failed[cause]), cause), nextStep)

@@ -64,7 +64,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: The replica of partition {{ $labels.partition }} on {{ $labels.instance }} has failed.
-          meaning: The replica has stopped because of a failed command, bad data or a repair, and has not been replaced. If a majority has stopped, the partition's applications get 503.
+          meaning: The replica has stopped because of a failed command, a command that has repeatedly ended the process, bad data or a repair, and has not been replaced. If a majority has stopped, the partition's applications get 503.
           action: Run `trellis cluster status`, which shows the cause, and follow docs/operations/runbooks/repair-a-partition.md.
 
       - alert: TrellisReplicaStopped

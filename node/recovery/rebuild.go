@@ -21,7 +21,8 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// Survivor is a stopped replica that becomes the only member of its Raft group.
+// Survivor is a stopped replica. [Survivor.Rebuild] makes it the only member of its Raft group, and
+// [Survivor.Resume] prepares it for a start after a crash.
 type Survivor struct {
 	Store         *storage.Store
 	Partition     entity.Partition
@@ -48,7 +49,10 @@ func (s *Survivor) Rebuild(ctx context.Context, repair entity.Repair) error {
 	if err := s.Store.Adopt(p, repair.From); err != nil {
 		return err
 	}
-	if err := s.replay(ctx, DiscardedFile(p, repair.Number)); err != nil {
+	if err := s.replay(ctx, repair.From, DiscardedFile(p, repair.Number)); err != nil {
+		return err
+	}
+	if err := s.Store.RemoveApplyRecord(p); err != nil {
 		return err
 	}
 	// A store whose state is ahead of its log opens only if it has a marker.
@@ -67,19 +71,43 @@ func (s *Survivor) Rebuild(ctx context.Context, repair entity.Repair) error {
 	return s.Store.Renumber(p, repair.Number)
 }
 
-// replay applies the whole log. If an entry fails twice, replay moves that entry and all later ones
-// to the named file.
-func (s *Survivor) replay(ctx context.Context, file string) error {
+func (s *Survivor) machineConfig() raftfsm.Config {
+	return raftfsm.Config{Partition: s.Partition, State: s.Store.State(), Log: s.Log, BeforeCommand: s.BeforeCommand}
+}
+
+// replayTo applies the log of the replica with the given number up to the index last. If it reaches
+// fatal, which may be nil, it returns that error instead of attempting the entry.
+func (s *Survivor) replayTo(ctx context.Context, number uint32, last uint64, fatal *raftfsm.ApplyError) error {
+	if fatal == nil {
+		r := recordedReplay{Survivor: s, number: number}
+		return r.run(ctx, last)
+	}
+	// Keep the fatal entry's record. The earlier entries have succeeded before.
+	return raftfsm.Replay(ctx, s.Store, s.machineConfig(), last, func(index uint64, apply func(uint64) error) error {
+		if index == fatal.Index {
+			return fatal
+		}
+		return apply(index)
+	})
+}
+
+// replay applies the whole log of the replica with the given number. If an entry fails twice or is
+// fatal, replay moves that entry and all later ones to the named file.
+func (s *Survivor) replay(ctx context.Context, number uint32, file string) error {
 	end, err := raftlog.End(s.Store, s.Partition)
 	if err != nil {
 		return err
 	}
-	cfg := raftfsm.Config{Partition: s.Partition, State: s.Store.State(), Log: s.Log, BeforeCommand: s.BeforeCommand}
+	fatal, err := FatalEntry(s.Store, s.Partition, number)
+	if err != nil {
+		return err
+	}
 	keep := end.Index
 	failures := map[uint64]int{}
 	for {
 		var failed *raftfsm.ApplyError
-		if err = raftfsm.Replay(ctx, s.Store, cfg, keep); !errors.As(err, &failed) || errors.As(err, new(syscall.Errno)) {
+		err = s.replayTo(ctx, number, keep, fatal)
+		if !errors.As(err, &failed) || errors.As(err, new(syscall.Errno)) {
 			break // An I/O error is not caused by the entry.
 		}
 		if failures[failed.Index]++; failures[failed.Index] < 2 {
@@ -93,7 +121,8 @@ func (s *Survivor) replay(ctx context.Context, file string) error {
 	if err != nil || keep == end.Index {
 		return err
 	}
-	if err := s.Store.WriteFile(file, func(w io.Writer) error { return s.writeEntries(w, keep+1, end.Index) }); err != nil {
+	mayDecode := fatal == nil || fatal.Command != "" // Otherwise, decoding has ended the process.
+	if err := s.Store.WriteFile(file, func(w io.Writer) error { return s.writeEntries(w, keep+1, end.Index, mayDecode) }); err != nil {
 		return fmt.Errorf("save discarded log entries: %w", err)
 	}
 	s.Log.Error("discarding log entries", "partition", s.Partition, "first", keep+1, "last", end.Index, "file", file)
@@ -148,7 +177,7 @@ type discardedOperation struct {
 	Collection string       `json:"collection,omitempty"`
 }
 
-func (s *Survivor) writeEntries(w io.Writer, first, last uint64) error {
+func (s *Survivor) writeEntries(w io.Writer, first, last uint64, mayDecode bool) error {
 	log, err := raftlog.Open(s.Store, s.Partition)
 	if err != nil {
 		return err
@@ -159,7 +188,7 @@ func (s *Survivor) writeEntries(w io.Writer, first, last uint64) error {
 			return err
 		}
 		line := discardedEntry{Index: index, Time: e.AppendedAt.UTC(), Data: e.Data}
-		if e.Type == raft.LogCommand {
+		if e.Type == raft.LogCommand && mayDecode {
 			// Decoding may be the step that failed. The line then has only the data.
 			panics.Run(s.Log, "decode", func() { line.Operations = operationsOf(e.Data) })
 		}

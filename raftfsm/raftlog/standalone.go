@@ -17,6 +17,27 @@ type Tail struct {
 	Index, Term uint64
 	Time        time.Time // time at which the last entry was appended; zero if it is unknown
 	Servers     []string  // server IDs in the latest configuration; nil if there is none
+	Terms       Terms     // terms of the entries after the snapshot marker
+}
+
+// Terms lists the terms of consecutive log entries, in ascending order.
+type Terms []TermRange
+
+// TermRange describes the consecutive log entries that have one term.
+type TermRange struct {
+	Term  uint64 `json:"term"`
+	First uint64 `json:"first" doc:"index of the first log entry"`
+	Last  uint64 `json:"last" doc:"index of the last log entry"`
+}
+
+// At returns the term of the entry with the given index, or 0 if t does not include that entry.
+func (t Terms) At(index uint64) uint64 {
+	for _, r := range t {
+		if r.First <= index && index <= r.Last {
+			return r.Term
+		}
+	}
+	return 0
 }
 
 // End describes the last entry in a partition's log that may have been committed, or the snapshot
@@ -43,6 +64,10 @@ func End(s *storage.Store, p entity.Partition) (Tail, error) {
 		if e.Type == raft.LogConfiguration {
 			end.Servers = names(raft.DecodeConfiguration(e.Data))
 		}
+		if len(end.Terms) == 0 || e.Term != end.Term {
+			end.Terms = append(end.Terms, TermRange{Term: e.Term, First: index})
+		}
+		end.Terms[len(end.Terms)-1].Last = index
 		end.Index, end.Term, end.Time = index, e.Term, e.AppendedAt
 		return nil
 	})

@@ -193,12 +193,18 @@ func (s *survey) rank() []Survivor {
 			if r.failedIndex() != 0 && other.IsUsable() && other.lastSuccess() >= r.failedIndex() {
 				return true
 			}
+			if other.hasFailedEntryOf(r) && other.mayHaveApplied(r.failedIndex()) {
+				return true
+			}
 		}
 		return r.FailedRepair != 0
 	}
 	// A failed attempt is no reason to choose a log that may lack applied entries.
 	isComplete := func(r Survivor) bool {
 		for _, other := range s.responses {
+			if r.hasFailedEntryOf(other) {
+				continue // The logs match up to that entry.
+			}
 			if at := other.lastSuccess(); other.IsUsable() && at > r.lastSuccess() && (at > r.LastIndex || other.LastTerm > r.LastTerm) {
 				return false
 			}
@@ -288,11 +294,50 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) (list, lost []s
 		if slices.ContainsFunc(source.Group, func(id entity.NodeID) bool { return s.responses[id].failedIndex() != failed }) {
 			verdict = "Not every replica reports that failure, so they may have been acknowledged."
 		}
-		list = append(list, fmt.Sprintf("Log entry %d and any later ones (the log ends at %d), if it fails again. %s", failed, source.LastIndex, verdict))
+		list = append(list, s.describeDiscard(source, failed, verdict))
 	} else if source.Applied < source.LastIndex && s.placement.Partition != entity.System && s.opts.Keep == "" {
 		list = append(list, fmt.Sprintf("If a log entry from %d to %d cannot be applied, that entry and all later ones. No replica reports such a failure.", source.Applied+1, source.LastIndex))
 	}
 	return list, lost
+}
+
+// describeDiscard describes the loss of the log entries from the index failed. verdict states
+// whether they may have been acknowledged if the failure was contained.
+func (s *survey) describeDiscard(source *Survivor, failed uint64, verdict string) string {
+	entries := fmt.Sprintf("Log entry %d and any later ones (the log ends at %d)", failed, source.LastIndex)
+	hasCrashed := func(r Survivor) bool { return r.failedIndex() == failed && r.Failure.Crashes > 0 }
+	switch {
+	case hasCrashed(*source):
+		return entries + ". That entry has repeatedly ended the process, and is not attempted again. They may have been acknowledged. " +
+			"To keep them, first restart the nodes with more memory and a higher --entry-retries."
+	case slices.ContainsFunc(s.rank(), hasCrashed):
+		return fmt.Sprintf("%s, if it also fails on %s. That node attempts it first and may crash, in which case the repair continues when it restarts. "+
+			"They may have been acknowledged.", entries, source.Node)
+	}
+	return entries + ", if it fails again. " + verdict
+}
+
+// reasonToKeep explains why the replica on the given node must not discard its log entry at index.
+// It returns "" if every other replica lacks the entry, has also failed or has been removed.
+func (s *survey) reasonToKeep(id entity.NodeID, index uint64) string {
+	own, responded := s.responses[id]
+	if !responded {
+		return "the local replica could not be read; repeat the repair"
+	}
+	for _, member := range own.Group {
+		if _, responded := s.responses[member]; !responded && !s.isRemoved(member) {
+			return fmt.Sprintf("node %s does not respond, and may have applied it; start that node, and repeat the repair", member)
+		}
+	}
+	for _, other := range s.rank() {
+		// The term is unknown if the log is truncated there, or the node runs release 0.4.0.
+		term := other.Terms.At(index)
+		mayHave := other.LastIndex >= index && (term == 0 || term == own.Terms.At(index))
+		if other.Node != id && mayHave && other.mayHaveApplied(index) {
+			return fmt.Sprintf("node %s may have applied it; repeat the repair with --keep %s", other.Node, other.Node.Name())
+		}
+	}
+	return ""
 }
 
 // emptyTarget returns a node for an empty replica. It avoids nodes that would first have to delete
@@ -310,9 +355,26 @@ func (s *survey) emptyTarget() (id entity.NodeID) {
 // the applied index, because a failure discards the whole storage batch.
 func (s Survivor) lastSuccess() uint64 { return max(s.Applied+1, s.failedIndex()) - 1 }
 
-// failedIndex returns the index of the entry that the replica failed to apply, or 0.
+// hasFailedEntryOf reports whether the replica's log has the entry that other failed to apply.
+func (s Survivor) hasFailedEntryOf(other Survivor) bool {
+	term := other.Terms.At(other.failedIndex())
+	return term != 0 && term == s.Terms.At(other.failedIndex())
+}
+
+// mayHaveApplied reports whether the replica, whose log has an entry at index, may have applied it.
+// A lower applied index proves nothing, because a crash loses the state that was not flushed. Only
+// a failure at or before the entry does.
+func (s Survivor) mayHaveApplied(index uint64) bool {
+	if !s.IsUsable() {
+		return false
+	}
+	return s.failedIndex() == 0 || s.lastSuccess() >= index
+}
+
+// failedIndex returns the index of the entry that the replica failed to apply, or 0. It also returns
+// 0 if a retry has applied that entry.
 func (s Survivor) failedIndex() uint64 {
-	if s.Failure == nil || s.Failure.Cause != replica.CauseApply {
+	if s.Failure == nil || s.Failure.Cause != replica.CauseApply || s.Failure.Index <= s.Applied {
 		return 0
 	}
 	return s.Failure.Index

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -59,6 +60,42 @@ func TestRepeatedRepairKeepsAppliedEntries(t *testing.T) {
 		keep, losses := s.repairedPlacement(&plan, nil).Repair.Keep, strings.Join(plan.Losses, " ")
 		if plan.Node != tc.want || keep != 100 || !strings.Contains(losses, tc.loss) {
 			t.Errorf("%s: node %s keeps index %d with losses %q, want %s, 100 and %q", name, plan.Node, keep, losses, tc.want, tc.loss)
+		}
+	}
+}
+
+// TestRepairKeepsAnEntryThatAnotherReplicaMayHaveApplied compares replica a, which has crashed at
+// entry 8 and has since taken part in elections, with replica b.
+func TestRepairKeepsAnEntryThatAnotherReplicaMayHaveApplied(t *testing.T) {
+	crash := &replica.Failure{Cause: replica.CauseApply, Index: 8, Crashes: 2}
+	a := Survivor{
+		Node: "a", Number: 1, LastTerm: 5, LastIndex: 12, Applied: 7, Failure: crash, Group: []entity.NodeID{"a", "b"},
+		Terms: raftlog.Terms{{Term: 2, First: 1, Last: 4}, {Term: 3, First: 5, Last: 9}, {Term: 5, First: 10, Last: 12}},
+	}
+	for name, tc := range map[string]struct {
+		b      *Survivor
+		chosen entity.NodeID
+		reason string
+	}{
+		"restarted":       {&Survivor{LastTerm: 3, LastIndex: 9, Applied: 2, Terms: a.Terms[:2]}, "b", "may have applied"},
+		"retried":         {&Survivor{LastTerm: 5, LastIndex: 12, Applied: 8, Terms: a.Terms, Failure: crash}, "b", "may have applied"},
+		"older release":   {&Survivor{LastTerm: 3, LastIndex: 9, Applied: 2}, "a", "may have applied"},
+		"down":            {nil, "a", "does not respond"},
+		"also crashed":    {&Survivor{LastTerm: 3, LastIndex: 9, Applied: 7, Terms: a.Terms[:2], Failure: crash}, "a", ""},
+		"lacks the entry": {&Survivor{LastTerm: 2, LastIndex: 4, Terms: a.Terms[:1]}, "a", ""},
+		"different entry": {&Survivor{LastTerm: 2, LastIndex: 9, Terms: raftlog.Terms{{Term: 2, First: 1, Last: 9}}}, "a", ""},
+	} {
+		s := survey{placement: &entity.Placement{Partition: 1, Formed: true}, responses: map[entity.NodeID]Survivor{"a": a}}
+		if tc.b != nil {
+			tc.b.Node, tc.b.Number = "b", 2
+			s.responses["b"] = *tc.b
+		}
+		if got := s.plan(0).Node; got != tc.chosen {
+			t.Errorf("%s: chose node %s, want %s", name, got, tc.chosen)
+		}
+		got := s.reasonToKeep("a", 8)
+		if (got == "") != (tc.reason == "") || !strings.Contains(got, tc.reason) {
+			t.Errorf("%s: got the reason %q to keep the entry, want %q", name, got, tc.reason)
 		}
 	}
 }

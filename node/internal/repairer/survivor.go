@@ -1,8 +1,12 @@
 package repairer
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -36,6 +40,7 @@ type Survivor struct {
 	Rebuilding      bool `json:"rebuilding,omitempty" doc:"whether the node is rebuilding the partition"`
 
 	Activations []entity.Activation `json:"activations,omitempty" doc:"used only between nodes"`
+	Terms       raftlog.Terms       `json:"terms,omitempty" doc:"terms of the latest log entries"`
 }
 
 // IsUsable reports whether a partition can be rebuilt from the replica.
@@ -96,10 +101,14 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 		return s, err
 	}
 	s.Failure, s.Corrupt = r.Failure(), rp.cfg.Store.Corrupt()[p] != ""
+	if s.FailedRepair != 0 && !s.Failure.HasBadData() {
+		s.Failure = cmp.Or(last.applyFailure(), s.Failure)
+	}
 	if !s.Corrupt {
 		s.Applied, err = rp.cfg.Store.State().Applied(p)
 	}
 	s.LastTerm, s.LastIndex, s.LastTime = end.Term, max(end.Index, s.Applied), max(0, end.Time.UnixMilli())
+	s.Terms = end.Terms
 	for _, id := range end.Servers {
 		member, _ := entity.ParseServerID(id)
 		s.Group = append(s.Group, member.Node)
@@ -157,6 +166,15 @@ type rebuild struct {
 	done   atomic.Bool
 }
 
+// applyFailure describes the log entry at which a finished rebuild has failed, or returns nil.
+func (r *rebuild) applyFailure() *replica.Failure {
+	e, ok := errors.AsType[*raftfsm.ApplyError](r.err)
+	if !ok || errors.As(r.err, new(syscall.Errno)) {
+		return nil
+	}
+	return &replica.Failure{Cause: replica.CauseApply, Index: e.Index, Command: e.Command, Crashes: e.Crashes, Error: e.Err.Error()}
+}
+
 // lastRebuild returns the latest attempt to repair partition p, or nil.
 func (rp *Repairer) lastRebuild(p entity.Partition) *rebuild {
 	stored, _ := rp.rebuilds.Load(p)
@@ -196,8 +214,21 @@ func (rp *Repairer) runRebuild(ctx context.Context, old *replica.Replica, repair
 			if failed.Index <= repair.Keep || hasBadData() {
 				return failed // The cause is local.
 			}
-			return nil
+			return rp.confirmDiscard(ctx, failed)
 		},
 	}
 	return s.Rebuild(ctx, repair)
+}
+
+// confirmDiscard returns an error if another replica may have applied the entry that has failed on
+// this node. It surveys the replicas again, because the plan may not have known of the failure.
+func (rp *Repairer) confirmDiscard(ctx context.Context, failed *raftfsm.ApplyError) error {
+	s, err := rp.survey(ctx, failed.Partition, Options{}, func(entity.NodeID) rpc.Survey { return rpc.Survey{} })
+	if err != nil {
+		return err
+	}
+	if reason := s.reasonToKeep(rp.host.ID(), failed.Index); reason != "" {
+		return fmt.Errorf("%w; the entry was not discarded, because %s", failed, reason)
+	}
+	return nil
 }

@@ -16,7 +16,7 @@ import (
 
 // Values of [Failure.Cause].
 const (
-	CauseApply    = "apply"    // a log entry caused a panic or an unexpected error
+	CauseApply    = "apply"    // a log entry caused a panic, an unexpected error or repeated crashes
 	CauseMismatch = "mismatch" // the state differs from that of a majority
 	CauseCorrupt  = "corrupt"  // a file with the replica's data has a bad checksum
 	CauseRepair   = "repair"   // a repair of the partition has stopped the replica
@@ -38,6 +38,7 @@ type Failure struct {
 	Index       uint64 `json:"index,omitempty" doc:"index of the log entry that failed or was verified"`
 	Application string `json:"application,omitempty" doc:"name of the failed command's application"`
 	Command     string `json:"command,omitempty" doc:"kind of the failed command"`
+	Crashes     int    `json:"crashes,omitempty" doc:"number of times that the process ended while applying the entry"`
 	Error       string `json:"error,omitempty"`
 }
 
@@ -152,7 +153,11 @@ func (r *Replica) onHalt(err error) {
 		return
 	}
 	// An error only means that the replica is closing.
-	_ = r.Fail(Failure{Cause: CauseApply, Index: e.Index, Application: r.cfg.ApplicationName(e.App), Command: e.Command, Error: e.Err.Error()})
+	_ = r.Fail(r.applyFailure(e))
+}
+
+func (r *Replica) applyFailure(e *raftfsm.ApplyError) Failure {
+	return Failure{Cause: CauseApply, Index: e.Index, Application: r.cfg.ApplicationName(e.App), Command: e.Command, Crashes: e.Crashes, Error: e.Err.Error()}
 }
 
 func (r *Replica) shutDownFailed() {

@@ -114,14 +114,15 @@ func (l *meteredLog) recordSync(start time.Time) {
 // reveals an entry's effects only after the entry is durable on this node.
 type meteredMachine struct {
 	*raftfsm.Machine
-	watchSync func(index uint64) (wait func() error)
-	waitSync  func() error // result of watchSync for the current batch
-	onRestore func() error // called after a snapshot has been installed
-	applies   metrics.Timer
-	opened    time.Time
-	busy      atomic.Bool  // whether ApplyBatch is running or waiting
-	total     atomic.Int64 // time spent in completed ApplyBatch calls, in nanoseconds
-	started   atomic.Int64 // start time of the current ApplyBatch call, in nanoseconds since m.opened; 0 if idle
+	beforeApply func(first, last uint64)
+	watchSync   func(index uint64) (wait func() error)
+	waitSync    func() error // result of watchSync for the current batch
+	onRestore   func() error // called after a snapshot has been installed
+	applies     metrics.Timer
+	opened      time.Time
+	busy        atomic.Bool  // whether ApplyBatch is running or waiting
+	total       atomic.Int64 // time spent in completed ApplyBatch calls, in nanoseconds
+	started     atomic.Int64 // start time of the current ApplyBatch call, in nanoseconds since m.opened; 0 if idle
 }
 
 // ApplyBatch implements raft.BatchingFSM.
@@ -130,6 +131,7 @@ func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
 	defer m.busy.Store(false)
 	m.waitSync = m.watchSync(entries[len(entries)-1].Index)
 	defer m.waitSync() //nolint:errcheck // A failed sync halts the node.
+	m.beforeApply(entries[0].Index, entries[len(entries)-1].Index)
 	m.started.Store(max(1, int64(time.Since(m.opened))))
 	defer func() {
 		elapsed := m.elapsed()

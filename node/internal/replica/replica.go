@@ -9,8 +9,9 @@
 // A replica calls other nodes through the [Peers] interface. Package node discovers those nodes and
 // decides which replicas run locally.
 //
-// No lock is held during Raft or network calls, and only [Replica.Fail] holds one while it writes
-// to disk. Only a scheduler acquires another lock, that of [Permits], while it holds its own.
+// No lock is held during Raft or network calls, and only [Replica.Fail] and applywatch.go hold one
+// while they write to disk. Only a scheduler acquires another lock, that of [Permits], while it holds
+// its own.
 package replica
 
 import (
@@ -97,6 +98,10 @@ type Config struct {
 	// ApplicationName returns the name of an application for a [Failure].
 	ApplicationName func(entity.AppID) string
 
+	// FatalEntry, if not nil, describes a log entry that has ended earlier processes. The replica
+	// then does not start.
+	FatalEntry *raftfsm.ApplyError
+
 	// KeepLogFrom, if not nil, returns the index of the first entry that truncation must keep for
 	// the log archive. It is called concurrently.
 	KeepLogFrom func() uint64
@@ -154,6 +159,7 @@ type Replica struct {
 	reads        reads
 	commitPoller commitPoller
 	allowance    allowance
+	watch        applyWatch
 	backlog      atomic.Int64 // bytes received since the state machine was last seen idle
 
 	// respondedIndex is the index of the latest log entry whose outcomes were returned to callers
@@ -221,6 +227,12 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.FatalEntry != nil && !failure.HasBadData() {
+		crashed := r.applyFailure(cfg.FatalEntry)
+		crashed.Time = time.Now().UnixMilli()
+		failure = &crashed
+		cfg.Metrics.failures.WithLabelValues(CauseApply).Inc()
+	}
 	if failure != nil {
 		r.failedSince = time.Now()
 		r.failure.Store(failure)
@@ -258,8 +270,9 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 		}
 	}
 	r.entries = &meteredLog{Store: r.store, large: cfg.LargeAppends, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake, beforeWrite: cfg.BeforeLogWrite}
-	r.fsm = &meteredMachine{Machine: r.machine, watchSync: r.watchSync, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
+	r.fsm = &meteredMachine{Machine: r.machine, beforeApply: r.beforeApply, watchSync: r.watchSync, onRestore: r.recordCopy, applies: cfg.Metrics.apply, opened: time.Now()}
 	r.snaps = r.store.Snapshots()
+	r.watch.replayEnd = cfg.Store.Log().Last(p)
 
 	logger := newRaftLogger(r.log)
 	if err := r.startTransport(); err != nil {
