@@ -55,8 +55,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The upgrade step builds earlier releases from the history; 0 fetches all of it.
-          fetch-depth: ${{ matrix.step == 'upgrade' && '0' || '1' }}
+          # These steps build earlier releases from the history; 0 fetches all of it.
+          fetch-depth: ${{ (matrix.step == 'upgrade' || matrix.step == 'e2e') && '0' || '1' }}
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
