@@ -89,7 +89,7 @@ func TestUserCannotLeaveNegatedGroup(t *testing.T) {
 
 func TestNoRouteLiftsBan(t *testing.T) {
 	s := newBanShop(t)
-	s.configure(`{"posts": {"rules": {"read": "${groups} != 'banned'"}}, "rooms": {"rules": {"read": "true", "delete": "true"}},
+	s.configure(`{"posts": {"rules": {"read": "${groups} != 'banned'"}}, "rooms": {"rules": {"read": "true", "update": "true", "delete": "true"}},
 		"floors": {"rules": {"read": "true", "delete": "true"}}}`)
 	s.AsAdmin("PUT", "/rooms/_settings", `{"uniqueName": true, "references": {"floors": {"collection": "floors", "onDelete": "cascade", "list": true}}}`)
 	s.AsAdmin("PUT", "/groups/_settings", `{"references": {"room": {"collection": "rooms", "onDelete": "cascade"}}}`)
@@ -115,6 +115,11 @@ func TestNoRouteLiftsBan(t *testing.T) {
 		s.deniesLee("PUT", path, `{"room": "`+other+`"}`)
 	}
 	s.deniesLee("POST", "/_batch", `{"operations": [{"method": "DELETE", "path": "/rooms/hall"}]}`)
+	otherFloor := s.AsAdmin("POST", "/floors", `{"a": 2}`).Str("entities", 0, "uuid")
+	s.deniesLee("POST", "/_batch", `{"operations": [{"method": "PUT", "path": "/rooms/`+room+`", "body": {"name": "x"}},
+		{"method": "DELETE", "path": "/rooms/x"}]}`)
+	s.deniesLee("POST", "/_batch", `{"operations": [{"method": "PUT", "path": "/rooms/`+room+`", "body": {"floors": ["`+otherFloor+`"]}},
+		{"method": "DELETE", "path": "/floors/`+otherFloor+`"}]}`)
 	// These requests fail for another reason, or skip the group.
 	for _, c := range [][3]string{
 		{"DELETE", "/groups" + query("path = 'banned'")},
@@ -141,7 +146,7 @@ func TestNoRouteLiftsBan(t *testing.T) {
 	s.asLee("PUT", "/groups/banned", `{"path": "banned", "title": "Banned"}`)
 	s.asLee("PUT", "/groups/chess", `{"path": "go"}`)
 	s.asLee("DELETE", "/groups/go", nil)
-	s.asLee("DELETE", "/rooms/other", nil)
+	s.asLee("DELETE", "/rooms/"+other, nil)
 	for want, lift := range []string{"/groups/banned/users/lee", "/groups/banned"} {
 		if got := s.asLee("GET", "/posts", nil).Each("entities", "name"); len(got) != want {
 			t.Errorf("got the posts %v, want %d", got, want)

@@ -3,11 +3,9 @@ package roles
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
@@ -236,53 +234,68 @@ func (c *banCheck) checkDeletion(collection string, targets []command.Target) er
 	return c.checkCascade(collection, targets)
 }
 
-// checkCascade checks that no cascade leads from the targets to a group that a negated test names.
+// checkCascade checks that no cascade can lead from the targets to a negated group.
+//
+// It relies only on the group's own references, which users cannot change. A batch or a concurrent
+// request can change the name of the group's parent, or attach the parent to another entity.
 func (c *banCheck) checkCascade(collection string, targets []command.Target) error {
 	references, err := c.cascadingReferences(groups)
 	if err != nil {
 		return err
 	}
-	if len(references) == 0 {
-		return nil
-	}
-	negated, err := c.negations()
-	if err != nil {
-		return err
-	}
-	type ancestor struct {
-		collection string
-		id         entity.ID
-	}
-	var queue []ancestor
-	for _, id := range negated.Groups {
-		queue = append(queue, ancestor{groups, id})
-	}
-	visited := map[ancestor]bool{}
-	for i := 0; i < len(queue); i++ {
-		a := queue[i]
-		if visited[a] {
+	for _, r := range references {
+		isAncestor, err := c.cascadesTo(collection, r.Collection)
+		if err != nil {
+			return err
+		}
+		if !isAncestor && collection != r.Collection {
 			continue
 		}
-		visited[a] = true
-		e, err := c.read(a.collection, command.Target{ID: a.id})
+		negated, err := c.negations()
 		if err != nil {
 			return err
 		}
-		isTarget := slices.ContainsFunc(targets, func(t command.Target) bool { return mayIdentify(t, &e) })
-		if isTarget && a.collection == collection {
-			return errBan("delete this entity and, through a cascade, a group")
-		}
-		references, err := c.cascadingReferences(a.collection)
-		if err != nil {
-			return err
-		}
-		for _, r := range references {
-			for _, id := range referencedIDs(&e, r.Property) {
-				queue = append(queue, ancestor{r.Collection, id})
+		var parents []entity.ID
+		for _, id := range negated.Groups {
+			group, err := c.read(groups, command.Target{ID: id})
+			if err != nil {
+				return err
 			}
+			parents = append(parents, referencedIDs(&group, r.Property)...)
+		}
+		if !negated.AnyGroup && len(parents) == 0 {
+			continue
+		}
+		isParent := func(t command.Target) bool { return slices.Contains(parents, t.ID) }
+		if negated.AnyGroup || isAncestor || slices.ContainsFunc(targets, isParent) {
+			return errBan("delete an entity whose cascade can reach a group")
+		}
+		if slices.ContainsFunc(targets, func(t command.Target) bool { return t.ID.IsZero() }) {
+			return errBan("delete such an entity by its name instead of its UUID")
 		}
 	}
 	return nil
+}
+
+// cascadesTo reports whether one or more cascading references lead from the collection dependent to
+// the collection target.
+func (c *banCheck) cascadesTo(target, dependent string) (bool, error) {
+	reached := []string{dependent}
+	for i := 0; i < len(reached); i++ {
+		references, err := c.cascadingReferences(reached[i])
+		if err != nil {
+			return false, err
+		}
+		for _, r := range references {
+			if r.Collection == target {
+				return true, nil
+			}
+			if !slices.Contains(reached, r.Collection) {
+				reached = append(reached, r.Collection)
+			}
+		}
+	}
+	return false, nil
 }
 
 // referencedIDs returns the UUIDs in a reference or a list of references.
@@ -299,18 +312,6 @@ func referencedIDs(e *entity.Entity, property string) (ids []entity.ID) {
 		}
 	}
 	return ids
-}
-
-// mayIdentify reports whether t has the UUID or an alias of e. Aliases can be unique per owner, so
-// t may identify another entity nevertheless.
-func mayIdentify(t command.Target, e *entity.Entity) bool {
-	if !t.ID.IsZero() {
-		return t.ID == e.ID
-	}
-	return slices.ContainsFunc(t.Aliases, func(alias command.Alias) bool {
-		value, _ := jsontext.FindText(e.JSON, alias.Property)
-		return casefold.Equal(strings.TrimSpace(value), strings.TrimSpace(alias.Value))
-	})
 }
 
 // checkUpdate checks that a patch neither attaches a negated group to a cascade, nor changes a path
