@@ -26,7 +26,8 @@ var roles = schema.Role.Type().Collection
 //  1. It cancels the pending deployment if that writes the same role, so that a revocation wins.
 //  2. It proposes the change.
 //  3. It increments the revision of the configuration. The state machine then rejects the
-//     submission of every deployment that was planned before the change.
+//     submission of every deployment that was planned before the change. A user's change skips this
+//     step, because users must not be able to prevent deployments.
 //  4. It repeats step 1 for a deployment that was submitted in the meantime.
 //  5. If such a deployment has already replaced the change, it returns a Conflict error.
 //
@@ -54,7 +55,7 @@ func (g *roleGuard) Propose(ctx context.Context, app entity.AppID, cmd command.C
 	if err != nil {
 		return command.Outcome{}, err
 	}
-	if len(changes.roles) == 0 && changes.owned == nil {
+	if len(changes.roles) == 0 && changes.owned == nil && !changes.cleared {
 		return g.next.Propose(ctx, app, cmd)
 	}
 	if before.conflicting != 0 && cmd.By.SubjectToRules { // Users must not be able to prevent deployments.
@@ -72,6 +73,9 @@ func (g *roleGuard) Propose(ctx context.Context, app entity.AppID, cmd command.C
 	}
 	if out.Fault != nil {
 		return out, nil
+	}
+	if cmd.By.SubjectToRules {
+		ctx = cluster.KeepRevision(ctx)
 	}
 	return out, g.confirm(ctx, app, &changes, before.lastDeployment)
 }
@@ -141,6 +145,8 @@ func mayChangeRoles(op command.Op) bool {
 			collection = part.Collection
 		case command.ImportEntities:
 			collection = part.Rules.Collection
+		case command.PutTask:
+			collection = clearedCollection(&part.Task)
 		}
 		if collection == roles {
 			return true
@@ -149,10 +155,24 @@ func mayChangeRoles(op command.Op) bool {
 	return false
 }
 
+// clearedCollection returns the collection that a task clears, or "" for any other task.
+func clearedCollection(t *command.NewTask) string {
+	if t.Kind != entity.TaskClear {
+		return ""
+	}
+	walk, err := entity.DecodeWalk(t.Body)
+	if err != nil || walk.Orphans() {
+		return ""
+	}
+	return walk.Collection
+}
+
 // roleChanges describes the effects of an operation on the roles that a configuration can declare.
 type roleChanges struct {
 	roles []roleChange
 	owned *bool // whether the access mode becomes owner; nil if the operation does not set it
+	// cleared reports whether the operation starts a task that deletes all roles.
+	cleared bool
 }
 
 type roleChange struct {
@@ -192,6 +212,8 @@ func readRoleChanges(v *storage.View, app entity.AppID, op command.Op) (changes 
 			for i := 0; i < len(part.Items) && part.Rules.Collection == roles; i++ {
 				add(part.Items[i].JSON, roleChange{granted: part.Items[i].Permissions, exact: true})
 			}
+		case command.PutTask:
+			changes.cleared = changes.cleared || clearedCollection(&part.Task) == roles
 		case command.SetPermissions:
 			err = addStored(part.Collection, command.Target{ID: part.Owner}, roleChange{granted: part.Add, revoked: part.Remove})
 		case command.DeleteEntity:
@@ -256,6 +278,9 @@ func (c *roleChanges) overlap(other *roleChanges) string {
 	if c.owned != nil && other.owned != nil && *c.owned != *other.owned {
 		return "access"
 	}
+	if c.cleared && len(other.roles) > 0 {
+		return "roles"
+	}
 	for _, change := range c.roles {
 		if slices.ContainsFunc(other.roles, func(o roleChange) bool { return o.name == change.name }) {
 			return "roles." + change.name
@@ -265,6 +290,9 @@ func (c *roleChanges) overlap(other *roleChanges) string {
 }
 
 func (c *roleChanges) areInEffect(v *storage.View, app entity.AppID) (bool, error) {
+	if c.cleared {
+		return false, nil
+	}
 	defaults, _, err := tables.CollectionDefaults.In(app).Get(v)
 	if err != nil {
 		return false, err

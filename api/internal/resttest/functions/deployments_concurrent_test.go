@@ -168,6 +168,26 @@ func TestChangeThatRacesWithDeploymentIsKept(t *testing.T) {
 	}
 }
 
+func TestClearingRolesDuringBuildFailsDeployment(t *testing.T) {
+	t.Parallel()
+	s := newRacingShop(t)
+	s.deployDuring(command.KindBuildStep, uniqueCubes, func() { s.AsAdmin("POST", "/roles/_clear", nil) })
+	s.AwaitDeployment("failed")
+}
+
+func TestUserCannotPreventDeploymentByChangingRoles(t *testing.T) {
+	t.Parallel()
+	s := newRacingShop(t)
+	s.AsAdmin("POST", "/users/lee/permissions", `{"permission": "post,delete:/roles/**"}`)
+	s.AsAdmin("POST", "/roles", `{"name": "unrelated"}`)
+	a := s.deployDuring(command.KindSubmitDeployment, uniqueCubes, func() {
+		s.OK(resttest.ShopRequest(s.LeeToken, "DELETE", "/roles/unrelated", nil))
+	})
+	if a.Status != 200 {
+		t.Errorf("got %s, want the deployment to succeed", a.Text)
+	}
+}
+
 // With If-Match, the deployment cannot count as a later request that replaces the revocation.
 func TestAcknowledgedRevocationSurvivesAnyInterleaving(t *testing.T) {
 	t.Parallel()
