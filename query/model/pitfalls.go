@@ -60,17 +60,17 @@ func (r *ruleReview) checkInnerRules(n ql.Node, restricted bool) {
 	case *ql.And:
 		for i, part := range n.List {
 			others := slices.Delete(slices.Clone(n.List), i, i+1)
-			r.checkInnerRules(part, restricted || slices.ContainsFunc(others, testsCaller))
+			r.checkInnerRules(joinNegatedPath(part, others), restricted || slices.ContainsFunc(others, testsCaller))
 		}
 	case *ql.Or:
 		for _, part := range n.List {
 			r.checkInnerRules(part, restricted)
 		}
 	case *ql.Subquery: // Resolving has moved each negation into its subquery.
-		if n.Negated {
+		_, isConstant := n.Where.(*ql.Truth)
+		if n.Negated && (isConstant || n.Column != "uuid") { // It does not follow a reference.
 			return
 		}
-		_, isConstant := n.Where.(*ql.Truth)
 		// Content is not expected to be as private as the account of its author.
 		mayExpose := r.which == entity.RuleRead && !restricted && n.Collection != users
 		isReviewed := r.only == "" || r.only == n.Collection
@@ -78,8 +78,38 @@ func (r *ruleReview) checkInnerRules(n ql.Node, restricted bool) {
 		if isReviewed && isSuspect && r.selectsHidden(n) {
 			r.warn("also matches entities of %s that the caller cannot read, because a subquery or path does not apply the read rule of %[1]s; repeat that rule's condition", n.Collection)
 		}
-		r.checkInnerRules(n.Where, restricted)
+		if !n.Negated {
+			r.checkInnerRules(n.Where, restricted)
+		}
 	}
+}
+
+// joinNegatedPath returns n, unless n negates a test through a reference. It then adds the other
+// operands of a conjunction that follow the same reference, because they restrict the same entity.
+func joinNegatedPath(n ql.Node, others []ql.Node) ql.Node {
+	path, ok := n.(*ql.Subquery)
+	if !ok || !path.Negated || path.Column != "uuid" {
+		return n
+	}
+	all := &ql.And{List: []ql.Node{requiredOfTarget(path)}}
+	for _, other := range others {
+		s, ok := other.(*ql.Subquery)
+		if ok && s.Property == path.Property && s.Column == path.Column {
+			all.List = append(all.List, requiredOfTarget(s))
+		}
+	}
+	joined := *path
+	joined.Negated = false
+	joined.Where = all
+	return &joined
+}
+
+// requiredOfTarget returns the condition that a subquery requires of the entity that it refers to.
+func requiredOfTarget(n *ql.Subquery) ql.Node {
+	if n.Negated {
+		return &ql.Not{Of: n.Where}
+	}
+	return n.Where
 }
 
 // selectsHidden reports whether a branch of a subquery's condition neither tests the caller nor
@@ -94,7 +124,7 @@ func (r *ruleReview) selectsHidden(n *ql.Subquery) bool {
 	if err != nil {
 		return false
 	}
-	return !isCovered(n.Where, read.Root())
+	return !isCovered(requiredOfTarget(n), read.Root())
 }
 
 // isCovered reports whether each branch of a condition tests the caller or implies the rule read.
