@@ -24,7 +24,8 @@ type costlyBuild struct {
 }
 
 // startCostlyBuild stores the boxes x0, x1, … in addition to 1,001 cheap cubes, and deploys 16
-// composite indexes on their arrays with the given query parameters.
+// composite indexes on their arrays with the given query parameters. The room "attic" has one
+// dependent, which is connected to all boxes.
 func startCostlyBuild(t *testing.T, parameters string) *costlyBuild {
 	s, awaitBuilt, release := newHeldShop(t)
 	const references = `"references": {"room": {"collection": "rooms", "onDelete": "cascade"}}`
@@ -37,6 +38,10 @@ func startCostlyBuild(t *testing.T, parameters string) *costlyBuild {
 	s.AsAdmin("POST", "/_batch", batchOf(costlyBoxes, `{"method": "POST", "path": "/boxes/x%d/holds/cubes/c1"}`))
 	export := (&resttest.TransferEnv{Server: s.Server, T: t}).Export("shop", s.AdminToken, "")
 	s.AsAdmin("POST", "/_batch", batchOf(costlyBoxes, `{"method": "DELETE", "path": "/boxes/x%d/holds/cubes/c1"}`))
+	attic := s.AsAdmin("POST", "/rooms", `{"name": "attic"}`).Str("entities", 0, "uuid")
+	s.AsAdmin("PUT", "/lists/_settings", "{"+references+"}")
+	s.AsAdmin("POST", "/lists", `{"name": "stock", "room": "`+attic+`"}`)
+	s.AsAdmin("POST", "/_batch", batchOf(costlyBoxes, `{"method": "POST", "path": "/lists/stock/names/boxes/x%d"}`))
 
 	var indexes []string
 	for _, order := range []string{"abc", "acb", "bac", "bca"} {
@@ -44,7 +49,7 @@ func startCostlyBuild(t *testing.T, parameters string) *costlyBuild {
 			indexes = append(indexes, fmt.Sprintf(`["%c", "%c%s", "%c%s"]`, order[0], order[1], directions[0], order[2], directions[1]))
 		}
 	}
-	collections := fmt.Sprintf(`{"cubes": {"unique": [["slug"]]}, "boxes": {"unique": [["slug"]], %s, "indexes": [%s]}}`, references, strings.Join(indexes, ","))
+	collections := fmt.Sprintf(`{"cubes": {"unique": [["slug"]]}, "lists": {%[1]s}, "boxes": {"unique": [["slug"]], %[1]s, "indexes": [%s]}}`, references, strings.Join(indexes, ","))
 	s.OK(s.Deploys(parameters, collections, ""))
 	awaitBuilt()
 	return &costlyBuild{Shop: s, room: room, export: export, release: release}
@@ -64,6 +69,13 @@ func (b *costlyBuild) countBoxes() string {
 	return fmt.Sprint(b.OK(b.Eval("read", "return c('boxes').count()")).Get("data"))
 }
 
+func (b *costlyBuild) awaitCascade() {
+	b.T.Helper()
+	waittest.Until(b.T, "the cascade has finished", func() bool {
+		return !strings.Contains(b.OK(apitest.Call{Path: resttest.ShopManagement + "/tasks", Token: b.AdminToken}).Text, `"cascade"`)
+	})
+}
+
 func TestBuildLimitsTheWorkOfOneWrite(t *testing.T) {
 	b := startCostlyBuild(t, "")
 	const (
@@ -74,7 +86,7 @@ func TestBuildLimitsTheWorkOfOneWrite(t *testing.T) {
 		"batch of deletions": resttest.ShopRequest(b.AdminToken, "POST", "/_batch", batchOf(costlyBoxes, deletion)),
 		"user's batch":       resttest.ShopRequest(b.LeeToken, "POST", "/_batch", batchOf(costlyBoxes, update)),
 		"failing batch":      resttest.ShopRequest(b.AdminToken, "POST", "/_batch", batchOf(costlyBoxes, update, `{"method": "DELETE", "path": "/boxes/absent"}`)),
-		"connections":        resttest.ShopRequest(b.AdminToken, "POST", "/_batch", batchOf(costlyBoxes, `{"method": "POST", "path": "/cubes/c0/likes/boxes/x%d"}`)),
+		"connections":        resttest.ShopRequest(b.AdminToken, "POST", "/_batch", batchOf(costlyBoxes, `{"method": "POST", "path": "/boxes/x%d/likes/cubes/c0"}`)),
 		"delete by query":    resttest.ShopRequest(b.AdminToken, "DELETE", "/boxes?limit=100&ql=a%3D'1'", nil),
 		"update by query":    resttest.ShopRequest(b.AdminToken, "PUT", "/boxes?limit=100&ql=select+*", `{"n": 2}`),
 		"mutation":           b.Eval("write", "for (const box of await c('boxes').all()) await c('boxes').update(box.uuid, {n: 2})"),
@@ -114,9 +126,7 @@ func TestBuildLimitsTheWorkOfOneWrite(t *testing.T) {
 func TestCascadeFinishesWithinTheLimitOfADryRun(t *testing.T) {
 	b := startCostlyBuild(t, "dryRun=true")
 	b.AsAdmin("DELETE", "/rooms/"+b.room, nil)
-	waittest.Until(t, "the cascade has deleted the boxes", func() bool {
-		return !strings.Contains(b.OK(apitest.Call{Path: resttest.ShopManagement + "/tasks", Token: b.AdminToken}).Text, `"cascade"`)
-	})
+	b.awaitCascade()
 	if b.Server.Metric(t, "trellis_build_limited_writes_total") == 0 {
 		t.Error("one step of the cascade has deleted all boxes")
 	}
@@ -126,4 +136,16 @@ func TestCascadeFinishesWithinTheLimitOfADryRun(t *testing.T) {
 		t.Errorf("%s boxes remain, want 0", got)
 	}
 	checkConsistency(b.Shop)
+}
+
+func TestCascadeThatCannotProceedFailsTheBuild(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the leader rejects 13 expensive steps")
+	}
+	b := startCostlyBuild(t, "")
+	b.AsAdmin("DELETE", "/rooms/attic", nil)
+	if d := b.AwaitDeployment("failed"); !strings.Contains(fmt.Sprint(d["error"]), "a cascade had to delete") {
+		t.Errorf("got %v, want an error about the cascade", d)
+	}
+	b.awaitCascade()
 }
