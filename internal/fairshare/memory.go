@@ -80,7 +80,7 @@ func (p *Pool) mayFinish(c *claim) bool {
 	if c.isNew {
 		// New work gets this share only if it might otherwise never start, and if it can then grow.
 		needed = min(c.bytes*3/2, int64(b.Limit()))
-		isStarved := (c.bytes > large || c.isOverdue()) && p.usage.byClient[b.client] <= large
+		isStarved := (c.bytes > large || c.isOverdue()) && p.usage.heldBy(b.client) <= large
 		if !isStarved && p.usage.byTenant[t] > large/4 || p.usage.group(b.client)+needed > p.size*3/4 {
 			return false
 		}
@@ -133,7 +133,7 @@ func (b *Budget) Idle() {
 	}
 	p, _ := b.lock()
 	defer p.mu.Unlock()
-	t, held := b.client.tenant(), p.usage.byClient[b.client]
+	t, held := b.client.tenant(), p.usage.heldBy(b.client)
 	fitsAlone := held*(growShare.client+growShare.origin+growShare.group) <= 8*(p.size-held)
 	if p.finishers[t].budget == b && fitsAlone && p.fits(b.client, p.size/16, finishShare, false) {
 		delete(p.finishers, t)

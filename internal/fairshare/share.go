@@ -38,6 +38,7 @@ type Client struct {
 	org     UUID   // organization that the client is using; see Client.For
 	id      [16]byte
 	kind    byte
+	long    bool // see Client.LongRunning
 }
 
 // In returns a Client that represents h when it uses the given application. Pools and queues divide
@@ -60,6 +61,18 @@ func (h Client) For(organization UUID) Client {
 	h.org = organization
 	return h
 }
+
+// LongRunning returns a client that represents h in work that can hold its memory for minutes, such
+// as an action. A tenant's long-running work has a share of its own, which its callers divide like
+// a pool, and which leaves memory for the tenant's other work. A client that [ID] has returned is
+// not a caller: its work counts toward that share, but callers cannot keep it from starting.
+func (h Client) LongRunning() Client {
+	h.long = true
+	return h
+}
+
+// isLongRunningCaller reports whether the share for long-running work limits h.
+func (h Client) isLongRunningCaller() bool { return h.long && h.kind != byID }
 
 // tenant identifies an organization, or an application whose organization is unknown. Clients with
 // neither share the zero tenant.
@@ -179,8 +192,19 @@ func (p *Pool) fits(h Client, n int64, share weights, lowMemory bool) bool {
 	case share == slotShare && h.tenant() == tenant{}:
 		// Connections have no tenant, so they are not limited as one group.
 		return max(p.usage.byClient[h], (p.usage.bySite[h.site()]+n)/4) <= free
+	case h.isLongRunningCaller() && !p.fitsLongRunning(h, n, share):
+		return false
 	}
 	return p.usage.load(h, n, share)/8 <= free
+}
+
+// fitsLongRunning is like [Pool.fits] for the share of long-running work. New work gets 29% of an
+// otherwise empty pool for one client, 35% for one site and 44% for one tenant. The tenant's other
+// work counts as free, because a caller could otherwise use it to take the rest of this share.
+func (p *Pool) fitsLongRunning(h Client, n int64, share weights) bool {
+	t := h.tenant()
+	otherWork := p.usage.byTenant[t] - p.usage.longRunning[t]
+	return p.usage.longRunningLoad(h, n, share)/8 <= p.free()+otherWork-n
 }
 
 // Overdraw acquires n units even if they are not available, for an operation that must not fail.

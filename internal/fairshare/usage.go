@@ -7,10 +7,15 @@ type usage struct {
 	byOrigin map[Client]int64 // by site and tenant, summed over all accounts and applications
 	bySite   map[Client]int64
 	byTenant map[tenant]int64
+
+	longRunning map[tenant]int64 // part of byTenant; see Client.LongRunning
 }
 
 func newUsage() usage {
-	return usage{byClient: map[Client]int64{}, byOrigin: map[Client]int64{}, bySite: map[Client]int64{}, byTenant: map[tenant]int64{}}
+	return usage{
+		byClient: map[Client]int64{}, byOrigin: map[Client]int64{}, bySite: map[Client]int64{}, byTenant: map[tenant]int64{},
+		longRunning: map[tenant]int64{},
+	}
 }
 
 // add adds n units, which may be negative, to all totals that include h.
@@ -22,6 +27,9 @@ func (u *usage) add(h Client, n int64) {
 	if h.kind != 0 {
 		addTo(u.bySite, h.address().site(), n)
 	}
+	if h.long {
+		addTo(u.longRunning, h.tenant(), n)
+	}
 }
 
 // weights determines a client's load. Each field is the weight, in eighths, of the units that the
@@ -32,6 +40,21 @@ type weights struct{ client, origin, group int64 }
 // load returns eight times the weighted usage of h after it has taken n more units.
 func (u *usage) load(h Client, n int64, w weights) int64 {
 	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + w.group*(u.group(h)+n)
+}
+
+// longRunningLoad is like [usage.load], but its group is the long-running work of h's tenant, with
+// twice the weight.
+func (u *usage) longRunningLoad(h Client, n int64, w weights) int64 {
+	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + 2*w.group*(u.longRunning[h.tenant()]+n)
+}
+
+// heldBy returns the units that decide whether h may exceed its share. A long-running caller counts
+// with all long-running work of its tenant, because each new account would otherwise exceed it too.
+func (u *usage) heldBy(h Client) int64 {
+	if h.isLongRunningCaller() {
+		return u.longRunning[h.tenant()]
+	}
+	return u.byClient[h]
 }
 
 func (u *usage) group(h Client) int64 {

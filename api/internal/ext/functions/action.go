@@ -58,10 +58,10 @@ type eventLoop struct {
 	stream atomic.Pointer[responseStream]
 }
 
-// act runs an action or an endpoint once. The function receives id as ctx.id. It needs no HTTP
-// request. It stops all timers and requests of the run before it returns, unless it sets r.stream.
-// A new deployment does not affect a run that has started.
-func (r *run) act(parent context.Context, id string) (*command.FunctionResult, error) {
+// act runs an action or an endpoint once, and charges it to client. The function receives id as
+// ctx.id. It needs no HTTP request. It stops all timers and requests of the run before it returns,
+// unless it sets r.stream. A new deployment does not affect a run that has started.
+func (r *run) act(parent context.Context, client fairshare.Client, id string) (*command.FunctionResult, error) {
 	ctx, abort := context.WithCancelCause(parent)
 	ctx, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
 	unwatch := context.AfterFunc(r.s.stopping, cancel)
@@ -72,15 +72,9 @@ func (r *run) act(parent context.Context, id string) (*command.FunctionResult, e
 			stop()
 		}
 	}()
-	// An organization's queued actions and its called actions are two accounts of one client. However
-	// long they wait, they therefore leave memory for each other and for the organization's other
-	// work, which includes their own requests to ctx.app.
-	org := r.app.Organization
-	client := fairshare.ID(org).For(org)
-	if r.queued {
-		client = client.As(org)
-	}
-	ctx = fairshare.WithBudget(ctx, r.s.parts.Resources.NewBudget(client))
+	// However long actions wait, they must leave memory for other callers and for the organization's
+	// other work, which includes their own requests to ctx.app.
+	ctx = fairshare.WithBudget(ctx, r.s.parts.Resources.NewBudget(client.LongRunning()))
 	if err := r.startAction(ctx); err != nil {
 		return nil, err
 	}
@@ -276,7 +270,7 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 	}()
 	r.onStart = func() { req.Budget().Release(size) }
 	// Other goroutines use the context, so it must not refer to the request.
-	result, err := r.act(req.StreamContext(), id.String())
+	result, err := r.act(req.StreamContext(), req.Budget().Client(), id.String())
 	if l := wire.LocalityOf(req.Context()); l != nil && r.loop == nil && fault.Is(err, fault.NoReplica) {
 		l.Retract(req.App.Number) // The function has not been called, so another node can run it.
 	}

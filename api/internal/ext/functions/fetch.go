@@ -35,6 +35,10 @@ const (
 	connectionBytes       = 256 << 10 // memory of a request in flight, with its buffer and two events
 )
 
+// maxHostConnections is the limit on the connections of all runs to one host. It is not divided
+// among callers, so it must be high enough for their shares of memory to limit them first.
+const maxHostConnections = 1 << 15
+
 // appHeaders lists the request headers that ctx.app may send.
 var appHeaders = []string{"accept", "content-type", "idempotency-key", "if-match", "if-none-match", "range"}
 

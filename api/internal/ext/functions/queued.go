@@ -168,7 +168,8 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 	}
 	var result *command.FunctionResult
 	if f.Kind == entity.FunctionAction {
-		result, err = r.act(ctx, call.ID.String())
+		queue := fairshare.ID(app.Organization).For(app.Organization)
+		result, err = r.act(ctx, queue, call.ID.String())
 	} else {
 		limits := *r.runtime
 		limits.maxResult, r.runtime = maxCommand, &limits // The result is discarded, so it may be any entity.

@@ -149,7 +149,7 @@ func New(config Config, parts Parts) (*Service, error) {
 	migrations := metrics.CounterVec(parts.Metrics, "trellis_functions_migrations_total", "Migrations that a build has finished, or whose handler has failed, by outcome: finished or failed.", "outcome")
 	migrations.WithLabelValues(stateFailed) // The alert needs a zero to detect the first failure.
 	return &Service{
-		egress: egress.NewClient(egress.DefaultConfig(), egress.ClientOptions{Guarded: true, Except: config.AllowPrivate, Connections: 256}), stopping: stopping, stopActions: stopActions,
+		egress: egress.NewClient(egress.DefaultConfig(), egress.ClientOptions{Guarded: true, Except: config.AllowPrivate, Connections: maxHostConnections}), stopping: stopping, stopActions: stopActions,
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
 
 		parts: parts, config: config, libraries: libraries, engine: engine,
