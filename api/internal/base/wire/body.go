@@ -447,7 +447,7 @@ func (r *Request) readBody() ([]byte, error) {
 		}
 		return nil, nil
 	}
-	switch encoding := string(r.fh.Request.Header.Peek("Content-Encoding")); strings.ToLower(encoding) {
+	switch r.contentEncoding() {
 	case "", "identity":
 		return r.readAll(stream, firstSize(length), length)
 	case "gzip", "x-gzip":

@@ -107,7 +107,7 @@ type Request struct {
 	// Function reports whether the request calls a function.
 	Function bool
 	// Deferred is an error that rejects the request unless it is for an endpoint function, which
-	// accepts any method, parameters and credentials.
+	// accepts any method, parameters, headers and credentials.
 	Deferred error
 	// ActionOf is the application whose action made the request through ctx.app, or zero.
 	ActionOf entity.ID
@@ -175,7 +175,11 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	if n := strings.Count(r.rawQuery, "&") + 1; n > maxParams { // parseParams would silently ignore the excess parameters.
 		return r, fault.New(fault.IllegalArgument, "query string must have at most %d parameters (got %d)", maxParams, n)
 	}
-	if r.Deferred = cmp.Or(err, r.findCondition()); r.Deferred != nil && !mayCall {
+	r.Deferred = cmp.Or(err, r.findCondition())
+	if r.Deferred == nil {
+		r.Deferred = r.checkBodyHeaders()
+	}
+	if r.Deferred != nil && !mayCall {
 		return r, r.Deferred
 	}
 	return r, r.findConsistency()

@@ -69,7 +69,7 @@ func (r *Request) Upload(e UploadMode) (*Upload, error) {
 	case e == UploadForms, strings.HasPrefix(declared, "multipart/"), IsAlwaysBuffered([]byte(full)):
 		return nil, nil
 	}
-	encoding := strings.ToLower(string(h.Peek("Content-Encoding")))
+	encoding := r.contentEncoding()
 	zipped := encoding != "" && encoding != "identity"
 	if !u.Multipart && !binary {
 		// A compressed body with a generic content type could be JSON, but detecting JSON requires

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
@@ -78,6 +79,9 @@ func ReadForm(src io.Reader, boundary string, consume func(content io.Reader) er
 // read processes one part of a multipart form. If the part is stored as a property, read subtracts
 // its size from *remaining.
 func (f *Form) read(part *multipart.Part, remaining *int, consume func(io.Reader) error) error {
+	if err := wire.CheckPartHeaders(part); err != nil {
+		return err
+	}
 	name, declared := part.FormName(), bareType(part.Header.Get("Content-Type"))
 	text := declared == "text/plain" || part.Header.Get("Content-Type") == "" && part.FileName() == ""
 	switch {

@@ -99,6 +99,9 @@ func formInput(secrets []string, contentType string, body []byte) (NotifierInput
 		case parts == maxNotifierParts:
 			return in, fault.New(fault.IllegalArgument, "notifier must have at most %d properties", maxNotifierParts)
 		}
+		if err := wire.CheckPartHeaders(part); err != nil {
+			return in, err
+		}
 		content, err := io.ReadAll(part)
 		if err != nil {
 			return in, fault.Wrap(err, fault.BadRequest, "malformed multipart form")
