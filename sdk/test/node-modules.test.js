@@ -15,6 +15,7 @@ import ece from 'http_ece'
 import jwt from 'jsonwebtoken'
 import { setUpOrganizationAt } from './organization.js'
 import { cases } from './packages/builtins.js'
+import { destinations, send } from './packages/destinations.js'
 import { start } from './server.js'
 
 const dir = mkdtempSync(join(tmpdir(), 'trellis-node-modules-'))
@@ -151,6 +152,23 @@ test('http reports timeouts, and rejects options that it cannot honor', async ()
   assert.match(await get('/hang', { timeout: 1 }), /timed out/)
   assert.match(await get('/', { ca: cert }), /cannot use ca/)
   assert.match(await get('/', { path: '@example.com' }), /path must start/)
+})
+
+test('http sends a request to the same destination as Node.js, or fails', async () => {
+  // fetch may percent-encode these characters, which does not change their meaning.
+  const normalize = (target) => target.replace(/%(22|27|3C|3E|5E|60|7B|7C|7D)/g, decodeURIComponent)
+  const describe = ({ socket, url, headers }, response) =>
+    response.end(`${socket.localPort} ${normalize(url)} ${headers.authorization}`)
+  const newPort = async () =>
+    Number(new URL(await listen('http', http.createServer(describe))).port)
+  const ports = { port: await newPort(), otherPort: await newPort() }
+  for (const [group, requests] of Object.entries(destinations(ports))) {
+    const results = await app.call('sendAll', { ports, group })
+    for (const [i, result] of results.entries()) {
+      if (group === 'valid') assert.notEqual(result, null, `valid request ${i} failed`)
+      if (result !== null) assert.equal(result, await send(requests[i]), `${group} request ${i}`)
+    }
+  }
 })
 
 test('runs do not share random values', async () => {

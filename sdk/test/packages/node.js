@@ -9,6 +9,7 @@ import { text } from 'node:stream/consumers'
 import { action, query } from 'trellis'
 import * as webpush from 'web-push'
 import { cases } from './builtins.js'
+import { destinations, send } from './destinations.js'
 
 const open = { allow: 'anyone' }
 
@@ -42,6 +43,10 @@ export const get = action(open, (ctx, { url, options }) =>
     const request = http.get(url, options, (response) => resolve(text(response)))
     request.on('error', reject).on('timeout', () => request.destroy(new Error('timed out')))
   }).catch(String),
+)
+
+export const sendAll = action(open, (ctx, { ports, group }) =>
+  Promise.all(destinations(ports)[group].map(send)),
 )
 
 export const random = query(open, () => randomBytes(16).toString('hex'))

@@ -49,6 +49,10 @@ var clientHeaders = []string{"Content-Type", "Retry-After"}
 // connectionHeaders lists the request headers that only the HTTP client may set.
 var connectionHeaders = []string{"connection", "expect", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
 
+// pathEscaper escapes the characters that the URL Standard allows in a path and net/url does not.
+// For a path with one of them, net/url would send all escapes decoded, so that "..%2F" became "../".
+var pathEscaper = strings.NewReplacer("|", "%7C", "^", "%5E")
+
 // outgoing is a request from guest code. For ctx.app, its URL is relative to the application.
 type outgoing struct {
 	App                   bool
@@ -107,6 +111,7 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 		req.URL, req.Close = &url.URL{Opaque: appPath + o.URL}, true
 		return req, nil
 	}
+	req.URL.RawPath = pathEscaper.Replace(req.URL.RawPath)
 	if header["Accept"] == nil {
 		header.Set("Accept", "*/*")
 	}

@@ -78,3 +78,18 @@ func TestStalledFetchesDoNotBlockTheApplication(t *testing.T) {
 	s.Returns("[]", s.Eval("act", `for (let i = 0; i < 16; i++) await fetch('`+service.URL+`')
 		return ctx.collection('items').take(1)`))
 }
+
+func TestFetchKeepsTheEscapesOfAPath(t *testing.T) {
+	t.Parallel()
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.RequestURI)) }))
+	t.Cleanup(service.Close)
+	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = []string{"true"} }}))
+	s.Deploy(resttest.Actor)
+	s.Returns("[]", s.Eval("act", `const changed = []
+		for (let code = 32; code < 128; code++) {
+			const response = await fetch('`+service.URL+`/a/..%2Fb' + String.fromCharCode(code) + 'c').catch(() => null)
+			const target = await response?.text()
+			if (target && !target.startsWith('/a/..%2Fb')) changed.push(target)
+		}
+		return changed`))
+}

@@ -19,6 +19,51 @@ function checkOptions(options) {
     if (name)
       throw new Error(`a request or an agent cannot use ${name}, because functions have no sockets`)
   }
+  // In Node.js, these options of an agent replace those of its requests.
+  for (const name of ['host', 'port'])
+    if (options.agent?.options?.[name])
+      throw new Error(`an agent cannot use ${name}; set it in the options of the request`)
+}
+
+// Returns the origin that the options name. The URL parser would silently cut off or rewrite an
+// invalid host or port, and so send the request elsewhere.
+function originOf(options) {
+  const { protocol, agent } = options
+  if (protocol !== 'http:' && protocol !== 'https:')
+    throw new TypeError(`protocol must be http: or https: (got ${protocol})`)
+  if (agent?.protocol && agent.protocol !== protocol)
+    throw new TypeError(`the protocol of the agent must be ${protocol} (got ${agent.protocol})`)
+
+  const port = options.port || options.defaultPort || agent?.defaultPort
+  if (port && !(/^\d+$/.test(port) && port >= 1 && port <= 65535))
+    throw new RangeError(`port must be an integer from 1 to 65535 (got ${port})`)
+
+  const host = hostOf(options)
+  const isIPv6 = /^[\da-f.]*:[\da-f.]*:[\da-f:.]*$/i.test(host)
+  const origin = `${protocol}//${isIPv6 ? `[${host}]` : host}:${port || ''}`
+  const isValid =
+    typeof host === 'string' &&
+    URL.canParse(origin) &&
+    (isIPv6 || (/^[\w.-]+$/.test(host) && new URL(origin).hostname === host.toLowerCase()))
+  if (!isValid)
+    throw new TypeError(
+      `hostname must be an ASCII host name or an IP address, without a port (got ${JSON.stringify(host)})`,
+    )
+  return new URL(origin).origin
+}
+
+const hostOf = (options) => options.hostname || options.host || 'localhost'
+
+// Node.js sends a path unchanged, so this rejects one that fetch would turn into another.
+function checkPath(path) {
+  const reject = (rule) => {
+    throw new TypeError(`path must ${rule} (got ${JSON.stringify(path)})`)
+  }
+  if (typeof path !== 'string' || path[0] !== '/') reject('start with "/"')
+  const [pathname] = path.split('?')
+  if (/[^!-~]|#/.test(path) || pathname.includes('\\'))
+    reject('percent-encode spaces, "#", "\\", and control and non-ASCII characters')
+  if (/\/(\.|%2e){1,2}(\/|$)/i.test(pathname)) reject('not have "." or ".." segments')
 }
 
 class IncomingMessage extends Readable {
@@ -65,7 +110,7 @@ class IncomingMessage extends Readable {
 }
 
 class ClientRequest extends Writable {
-  #url
+  #origin
   #headers = new Map()
   #chunks = []
   #controller = new AbortController()
@@ -73,15 +118,12 @@ class ClientRequest extends Writable {
   constructor(options, callback) {
     super({ autoDestroy: false, signal: options.signal })
     checkOptions(options)
-    const host = options.hostname || options.host?.replace(/^([^:]*):\d+$/, '$1') || 'localhost'
-    this.host = host.includes(':') && host[0] !== '[' ? `[${host}]` : host
+    this.#origin = originOf(options)
+    this.host = hostOf(options)
     this.protocol = options.protocol
     this.method = (options.method || 'GET').toUpperCase()
     this.path = options.path || '/'
-    // Any other path would become a part of the host.
-    if (this.path[0] !== '/') throw new TypeError(`path must start with "/" (got ${this.path})`)
-    this.#url = new URL(`${this.protocol}//${this.host}`)
-    this.#url.port = options.port || ''
+    checkPath(this.path)
     if (options.auth)
       this.setHeader('authorization', `Basic ${Buffer.from(options.auth).toBase64()}`)
     for (const [name, value] of Object.entries(options.headers ?? {})) this.setHeader(name, value)
@@ -131,12 +173,14 @@ class ClientRequest extends Writable {
     callback(error)
   }
   async #send() {
+    const { path } = this // The caller may have changed it.
+    checkPath(path)
     const headers = new Headers()
     for (const [name, values] of this.#headers)
       if (!connectionHeaders.includes(name))
         for (const value of [values].flat()) headers.append(name, value)
     const body = Buffer.concat(this.#chunks)
-    const response = await fetch(this.#url.origin + this.path, {
+    const response = await fetch(this.#origin + path, {
       method: this.method,
       headers,
       body: body.length ? body : undefined,
@@ -148,10 +192,22 @@ class ClientRequest extends Writable {
   }
 }
 
+// Node.js treats every object with these properties as a URL, unless it comes from url.parse.
+const isUrl = (value) =>
+  value?.href && value.protocol && value.auth === undefined && value.path === undefined
+
 function urlOptions(url) {
-  const { protocol, hostname, port, pathname, search, username, password } = new URL(url)
-  const auth = (username || password) && decodeURIComponent(`${username}:${password}`)
-  return { protocol, hostname, port, path: pathname + search, auth }
+  const { protocol, port, pathname, search, username, password } = url
+  const options = {
+    ...url,
+    protocol,
+    hostname: url.hostname?.replace(/^\[(.*)\]$/, '$1'),
+    port,
+    path: `${pathname || ''}${search || ''}`,
+  }
+  if (username || password)
+    options.auth = `${decodeURIComponent(username)}:${decodeURIComponent(password)}`
+  return options
 }
 
 module.exports = (protocol, defaultPort) => {
@@ -167,8 +223,10 @@ module.exports = (protocol, defaultPort) => {
 
   function request(...args) {
     const callback = typeof args.at(-1) === 'function' ? args.pop() : undefined
-    if (typeof args[0] === 'string' || args[0] instanceof URL) args[0] = urlOptions(args[0])
-    const options = Object.assign({}, ...args)
+    const input = typeof args[0] === 'string' ? new URL(args[0]) : args[0]
+    if (args.slice(isUrl(input) ? 2 : 1).some(Boolean))
+      throw new TypeError('a request must have at most a URL, one object of options and a callback')
+    const options = isUrl(input) ? { ...urlOptions(input), ...args[1] } : { ...input }
     options.protocol ||= protocol
     if (options.protocol !== protocol)
       throw new TypeError(`protocol must be ${protocol} (got ${options.protocol})`)
