@@ -72,7 +72,11 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 	teams.Install(h)
 	thumbnail.Install(h, cfg.Thumbnails)
 	schemas, writes := validation.Install(h, cfg.Validation)
-	runner, err := functions.Install(h, cfg.Functions, schemas, writes)
+	functionsConfig := cfg.Functions
+	if cfg.API.BaseURL != "" {
+		functionsConfig.BaseURL = cfg.API.BaseURL
+	}
+	runner, err := functions.Install(h, functionsConfig, schemas, writes)
 	if err != nil {
 		return err
 	}

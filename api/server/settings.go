@@ -106,6 +106,11 @@ func (c *Config) checkAPI() error {
 			return fmt.Errorf("invalid --base-url: %w", err)
 		}
 	}
+	if c.Functions.BaseURL != "" {
+		if err := CheckHTTPURL(c.Functions.BaseURL); err != nil {
+			return fmt.Errorf("invalid --functions-base-url: %w", err)
+		}
+	}
 	if c.MetricsAddr != "" {
 		if _, _, err := net.SplitHostPort(c.MetricsAddr); err != nil {
 			return fmt.Errorf("invalid --metrics-addr: %w", err)

@@ -1,11 +1,14 @@
 package functions
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,7 +34,7 @@ var actionRuntime = runtime{
 
 var actionOps = map[string]hostOp{
 	"context": opContext, "wake": opWake, "fetch": opFetch, "read": opRead, "cancel": opCancel,
-	"respond": opRespond, "write": opWrite, "authenticate": opAuthenticate,
+	"respond": opRespond, "write": opWrite, "authenticate": opAuthenticate, "publicUrl": opPublicURL,
 }
 
 // eventLoop is the state of a running action. Only the run's goroutine may change it.
@@ -226,6 +229,16 @@ func (s *Service) StopActions() { s.stopActions() }
 func opContext(_ context.Context, r *run, _ string) (string, error) {
 	text, err := json.Marshal(map[string]any{"id": r.loop.id, "secrets": r.secrets})
 	return string(text), err
+}
+
+// opPublicURL returns the URL of the application for links. It never uses the Host header, because
+// a caller could then choose where the links in another user's email lead.
+func opPublicURL(_ context.Context, r *run, _ string) (string, error) {
+	base := cmp.Or(r.app.BaseURL, r.s.config.BaseURL)
+	if base == "" {
+		return "", invalid("the public URL of the server is unknown; the operator must set --base-url")
+	}
+	return strings.TrimRight(base, "/") + "/" + url.PathEscape(r.app.OrganizationName) + "/" + url.PathEscape(r.app.Name), nil
 }
 
 // opWake sets the delay until the next timer event, in milliseconds. An empty payload clears it.

@@ -34,6 +34,7 @@ type Config struct {
 	Organizations []string          `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default on an exposed server: the first organization); a loopback server also allows the organization that was created with the setup link"`
 	Memory        int64             `key:"functions-mb" unit:"MiB" range:"32,1048576" help:"memory for cached function code and function logs, in MiB; 0 derives the size from the available memory"`
 	AllowPrivate  egress.Exceptions `key:"functions-allow-private" bare:"true" help:"loopback and private addresses from which functions may fetch, as host:port; true allows all, which is unsafe unless all deployed code is trusted"`
+	BaseURL       string            `key:"functions-base-url" help:"URL of the API in the links that functions create, if there is no --base-url; unlike that setting, it does not make the server exposed; trellis dev sets it"`
 }
 
 // DefaultConfig returns the default settings.

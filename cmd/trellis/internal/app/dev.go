@@ -36,6 +36,7 @@ const (
 // devOverrides lists the settings that [devCluster.startNode] sets regardless of the environment.
 var devOverrides = []string{
 	"node-id", "data-dir", "http-addr", "cluster-addr", "gossip-addr", "bootstrap-expect", "log-level", "join", "cluster-secret", "superuser-name",
+	"functions-base-url",
 }
 
 // devCluster is a development cluster whose nodes are child processes.
@@ -241,7 +242,8 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 	}
 	cmd := exec.CommandContext(ctx, binary, "serve", "--node-id", fmt.Sprintf("node-%d", i+1),
 		"--data-dir", filepath.Join(d.dataDir, fmt.Sprintf("node-%d", i+1)), "--http-addr", d.addr(0, i),
-		"--log-level", "warn", "--shutdown-delay", "0s", "--functions-allow-private")
+		"--log-level", "warn", "--shutdown-delay", "0s", "--functions-allow-private",
+		"--functions-base-url", fmt.Sprint("http://localhost:", d.port+i))
 	if d.standalone {
 		secret = ""
 	} else {

@@ -1,7 +1,8 @@
 // The client for ctx.app. The host supplies the application and the credentials.
 import * as client from 'trellis:client'
-import { preload, require } from 'trellis:host'
+import { host, preload, require } from 'trellis:host'
 
+// A placeholder, which the function fetch below removes from each request.
 const base = 'http://localhost/this/application'
 
 // Only files use the Fetch API, whose conversions cost more than a typical request.
@@ -30,11 +31,20 @@ async function fetch(target, init) {
   }
 }
 
+// Makes all clients build their links from the application's public URL instead of the placeholder.
+function usePublicUrl(transport) {
+  const get = () => host('publicUrl', '')
+  Object.defineProperty(Object.getPrototypeOf(transport), 'baseUrl', { get })
+  Object.defineProperty(client.App.prototype, 'url', { get })
+  client.App.prototype.toJSON = () => null // Serializing ctx must not throw if the URL is unknown.
+}
+
 function connect() {
   for (const name of ['blob', 'encoding', 'loop', 'url']) require(name) // The client uses them.
   preload()
   const app = new client.App(base, { fetch })
   app.session.transport.hasOwnTimeout = true // The server ends each request at its deadline.
+  usePublicUrl(app.session.transport)
   Object.getPrototypeOf(app.users.find``).toJSON = () => {
     throw new TypeError('The query was not run: call all(), first() or take(), and await it')
   }
