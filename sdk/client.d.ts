@@ -1043,19 +1043,21 @@ declare class Functions {
     private send;
     /**
      * Replaces all functions. `code` is one ES module that imports only `trellis`. If it has new
-     * migrations, the method waits for their build like `Deployments.wait`.
+     * migrations, the method waits for their build like `Deployments.wait`. `allowDestructive` is
+     * required to migrate stored entities, to omit a migration that has run, or if queued calls would
+     * fail.
      */
     deploy(bundle: {
         code: string;
         sourceMap?: string;
-    }, options?: WaitOptions): Promise<Bundle>;
+    }, options?: WaitOptions & Pick<DeployOptions, 'allowDestructive'>): Promise<Bundle>;
     /** Returns the deployed functions and their code. Throws a `NotFoundError` if there are none. */
     deployment(options?: RequestOptions): Promise<Bundle & {
         code: string;
         sourceMap: string;
     }>;
-    /** Removes all functions. */
-    undeploy(options?: RequestOptions): Promise<void>;
+    /** Removes all functions. `allowDestructive` is required if they have queued calls. */
+    undeploy(options?: RequestOptions & Pick<DeployOptions, 'allowDestructive'>): Promise<void>;
     /**
      * Returns runs, oldest first, and the nodes that did not respond. `since` is inclusive; without
      * it, the result has the newest runs. `limit` defaults to 100 and is at most 1,000.
@@ -1318,8 +1320,9 @@ declare interface DeployOptions extends RequestOptions {
     /** Drops the collections, roles, providers and webhooks that the configuration omits. */
     prune?: boolean;
     /**
-     * Permits destructive changes, and schemas that stored entities violate. They otherwise fail with
-     * a `ConflictError` whose code is `confirmation_required`.
+     * Permits destructive changes, including migrations of stored entities, and schemas that stored
+     * entities violate. They otherwise fail with a `ConflictError` whose code is
+     * `confirmation_required`.
      */
     allowDestructive?: boolean;
     /**
@@ -1374,6 +1377,8 @@ declare interface ConfigChange {
     from?: unknown;
     to?: unknown;
     destructive: boolean;
+    /** Why the change of a function is destructive, and how to avoid or reverse it. */
+    reason?: string;
 }
 /** A new deployment and its changes. */
 declare interface DeploymentResult extends Deployment {

@@ -3492,10 +3492,15 @@ var Functions = class {
   }
   /**
    * Replaces all functions. `code` is one ES module that imports only `trellis`. If it has new
-   * migrations, the method waits for their build like `Deployments.wait`.
+   * migrations, the method waits for their build like `Deployments.wait`. `allowDestructive` is
+   * required to migrate stored entities, to omit a migration that has run, or if queued calls would
+   * fail.
    */
   async deploy(bundle, options) {
-    const { data } = await this.send("PUT", "", options, { sourceMap: "", ...bundle });
+    const { data } = await this.send("PUT", confirmation(options), options, {
+      sourceMap: "",
+      ...bundle
+    });
     if (data.state !== "building") return data;
     const { bundle: number, finished: deployed, state } = await this.deployments.wait(data, options);
     return { ...data, number, deployed, state };
@@ -3504,9 +3509,9 @@ var Functions = class {
   async deployment(options) {
     return (await this.send("GET", "", options)).data;
   }
-  /** Removes all functions. */
+  /** Removes all functions. `allowDestructive` is required if they have queued calls. */
   async undeploy(options) {
-    await this.send("DELETE", "", options);
+    await this.send("DELETE", confirmation(options), options);
   }
   /**
    * Returns runs, oldest first, and the nodes that did not respond. `since` is inclusive; without
@@ -3546,6 +3551,9 @@ var Functions = class {
     await this.send("DELETE", secretPath(name), options);
   }
 };
+function confirmation(options) {
+  return options?.allowDestructive ? "?allowDestructive=true" : "";
+}
 function secretPath(name) {
   if (typeof name !== "string" || !/^[A-Za-z_]\w{0,63}$/.test(name))
     throw new TypeError(

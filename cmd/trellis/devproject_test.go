@@ -76,6 +76,7 @@ func TestDevProject(t *testing.T) {
 	saveFile(t, client.LocalSecretsFile, "WORD=sesame")
 	saveFile(t, "functions/more.ts", `import { action, mutation } from 'trellis'
 export const word = action(ctx => ctx.secrets.WORD)
+export const link = action(ctx => ctx.collection('notes').fileUrl('a'))
 export const add = mutation(async ctx => {
   await ctx.collection('notes').create({ text: 'milk' })
   await ctx.sendEmail({ to: 'ana@example.org', subject: 'Café', text: 'a=b', html: '<p>a' })
@@ -85,6 +86,7 @@ export const add = mutation(async ctx => {
 	awaitSite("/new.txt", "new file")
 	await("word  action")
 	expectCommand(t, "", "call word", "sesame")
+	expectCommand(t, "", "call link", "http://localhost:"+port+"/acme/demo/notes/a/_file")
 	expectCommand(t, "", "call add", "")
 	await("added a note")
 	await("Email to <ana@example.org>: Café\n    a=b")
@@ -95,9 +97,19 @@ export const add = mutation(async ctx => {
 	saveFile(t, client.ProjectFileName, strings.Replace(settings, "properties:", "properties:\n        pinned: { type: boolean }", 1))
 	waittest.Until(t, "the types are updated", func() bool { return strings.Contains(read("trellis-app.d.ts"), "pinned?: boolean") }, dev.out)
 
+	// Removing a finished migration, or a function with queued calls, needs no confirmation here.
+	saveFile(t, "functions/index.ts", `import { migration, mutation } from 'trellis'
+export const first = migration({ collection: 'drafts', remove: ['a'] })
+export const later = mutation(ctx => ctx.schedule(later, {}, { at: Date.now() + 3600e3 }))`)
+	await("later  mutation")
+	expectCommand(t, "", "call later", "")
+	saveFile(t, "functions/index.ts", "import { query } from 'trellis'\nexport const replacement = query(() => 1)")
+	await("function later is removed, so 1 of")
+	await("replacement  query")
+
 	saveFile(t, "functions/index.ts", `import { migration } from 'trellis'
 export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...note, text: 'erased' }))`)
-	await(`run "trellis deploy" to migrate`)
+	await(`run "trellis deploy --yes" to migrate`)
 
 	if err := dev.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

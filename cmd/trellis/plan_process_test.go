@@ -116,15 +116,15 @@ func TestInterruptedDeploymentCanBeResumedOrCanceled(t *testing.T) {
 	f.expect(`failed: no deployment`, "deploy", "--cancel")
 
 	const advice = ` continues on the server; run the same command again to wait for it, or cancel it with "trellis deploy --cancel --app sandbox"`
-	interrupt("deployment 2"+advice, "deploy")
-	interrupt("deployment 2"+advice, "deploy")
-	interrupt("Waiting for deployment 2 ", "deploy", "--yes")
+	interrupt("deployment 2"+advice, "deploy", "--yes")
+	interrupt("deployment 2"+advice, "deploy", "--yes")
+	interrupt("Waiting for deployment 2 ", "deploy", "functions", "--yes")
 	f.expect(`change +listings +running`, "migrations", "list")
 	f.expect(`failed: --cancel can be combined`, "deploy", "--cancel", "--yes")
 	f.expect(`^Canceled deployment 2 `, "deploy", "--cancel")
 	f.expectBody(f.App+"/listings/n7", `"price":7`)
 
-	interrupt("deployment 3"+advice, "deploy")
+	interrupt("deployment 3"+advice, "deploy", "--yes")
 	var polls atomic.Int32
 	f.interceptWith(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/deployments/3") && polls.Add(1) == 1 {
@@ -134,7 +134,7 @@ func TestInterruptedDeploymentCanBeResumedOrCanceled(t *testing.T) {
 		}
 		f.proxy.ServeHTTP(w, r)
 	})
-	f.expect(`changed 1001 of 1001 .*Deployment 3 .*Release 1 .*ok$`, "deploy")
+	f.expect(`changed 1001 of 1001 .*Deployment 3 .*Release 1 .*ok$`, "deploy", "--yes")
 	f.expectBody(f.App+"/listings/n7", `"amount":7`)
 }
 
@@ -174,13 +174,13 @@ func TestProjectRenameSurvivesInterruptions(t *testing.T) {
 			cancel()
 			panic(http.ErrAbortHandler)
 		})
-		f.run(ctx, "deploy")
+		f.run(ctx, "deploy", "--yes")
 		interrupted = ctx.Err() != nil
 		cancel()
 		f.intercept.Store(nil)
 		f.request(200, "PUT", f.App+"/listings/a", fmt.Sprintf(`{"title":%d}`, n))
 		f.request(400, "PUT", f.App+"/listings/a", `{"other":1}`)
-		f.expect(`^[^!]*ok$`, "deploy")
+		f.expect(`^[^!]*ok$`, "deploy", "--yes")
 		for path, want := range map[string]string{
 			f.App + "/listings/a":      fmt.Sprintf(`"p%d":7`, n),
 			deployedApp + "/functions": fmt.Sprintf(`"number":%d,`, n+1),
@@ -205,7 +205,7 @@ func TestMigrationDryRunUsesNewSettings(t *testing.T) {
 	f.writeSchema(closed, strings.Replace(assignedProperties, "owner", "editor", 1))
 	f.expect(`1 of 1 entities .*properties 'owner' not allowed`, "diff")
 	f.writeSchema(closed, strings.Replace(assignedProperties, "owner", "editor: '${user}', owner", 1))
-	f.expect(`^[^!]*ok$`, "deploy")
+	f.expect(`^[^!]*ok$`, "deploy", "--yes")
 }
 
 func TestProjectRenameWithTwoMigrations(t *testing.T) {
@@ -217,7 +217,7 @@ func TestProjectRenameWithTwoMigrations(t *testing.T) {
 	f.writeSchema("{required: [p0]}", "") // The stored entity is valid, but not after its migration.
 	f.expect(`1 of 1 entities .*missing property 'p0'.*nothing was changed`, "deploy", "--yes")
 	f.writeRename(2)
-	f.expect(`^[^!]*Migrations changed 1 of 1 entities in listings\nDeployment.*ok$`, "deploy")
+	f.expect(`^[^!]*Migrations changed 1 of 1 entities in listings\nDeployment.*ok$`, "deploy", "--yes")
 	f.expect(`ok$`, "diff")
 }
 
@@ -265,7 +265,7 @@ func TestTypesAreGeneratedBeforeTheSiteIsBuilt(t *testing.T) {
 	f.addListings(2)
 	writeProject("amount")
 	f.writeMigration(renamePrice)
-	f.expect(`changed 2 of 2.*Release 2 .*ok$`, "deploy")
+	f.expect(`changed 2 of 2.*Release 2 .*ok$`, "deploy", "--yes")
 	f.expect(`ok$`, "deploy", "functions")
 	if text, err := os.ReadFile("functions/trellis.d.ts"); !strings.Contains(string(text), `import("../trellis-app.js").Collections`) {
 		t.Errorf("the functions do not use the project's types: %v", err)

@@ -168,7 +168,7 @@ func TestFailedMigrationChangesNothing(t *testing.T) {
 			f.expect(failure+`.*slug.*failed: deployment \d+ failed, and nothing was changed`, "deploy", "--yes")
 
 			f.writeMigration(fmt.Sprintf("{ collection: 'listings' }, (ctx, e) => { if (e.price === %d) throw new Error('too dear'); e.slug = e.name }", size-1))
-			f.expect(failure+`.*too dear.*failed: deployment \d+ failed`, "deploy", "functions")
+			f.expect(failure+`.*too dear.*failed: deployment \d+ failed`, "deploy", "functions", "--yes")
 
 			for _, path := range []string{f.App + "/listings?limit=1000", deployedApp + "/config", deployedApp + "/functions/migrations"} {
 				if got := f.request(200, "GET", path, ""); strings.Contains(got, "slug") || strings.Contains(got, `"change"`) {
@@ -178,6 +178,52 @@ func TestFailedMigrationChangesNothing(t *testing.T) {
 			f.expectBody(deployedApp+"/site", `"releases":[]`)
 		})
 	}
+}
+
+func TestMigrationAndRollbackNeedConfirmation(t *testing.T) {
+	f := newDeployFixture(t)
+	f.addListings(2)
+	f.writeSchema("{}", "")
+	f.writeMigration(renamePrice)
+	const migrates = `migration change changes the stored entities of collection listings \(2\).*to reverse it`
+	f.expect(`destructive: `+migrates, "diff")
+	f.expect(`failed: .*use --yes.*`+migrates, "deploy")
+	f.expect(`failed: .*use --yes.*`+migrates, "deploy", "functions")
+	f.expectBody(f.App+"/listings/n1", `"price":1`)
+	f.expect(`changed 2 of 2.*ok$`, "deploy", "--yes")
+
+	const lacks = `migration change has run on collection listings.*to reverse it`
+	if err := os.RemoveAll("functions"); err != nil {
+		t.Fatal(err)
+	}
+	f.expect(lacks+`.*failed: .*use --yes`, "deploy")
+	f.expect(`ok$`, "deploy", "--yes")
+	f.write("functions/index.ts", "export const version = 1")
+	f.expect(`destructive: `+lacks, "diff")
+	f.expect(`failed: .*use --yes.*`+lacks, "deploy")
+	f.expect(lacks+`.*ok$`, "deploy", "--yes")
+	f.expect(`^acme/sandbox is up to date\nok$`, "deploy")
+}
+
+func TestRemovingAScheduledFunctionNeedsConfirmation(t *testing.T) {
+	f := newDeployFixture(t)
+	f.writeSchema("{}", "")
+	const code = `import { mutation } from 'trellis'
+export const endTrial = mutation(() => {})
+export const subscribe = mutation(ctx => ctx.schedule(endTrial, {}, { at: Date.now() + 3600e3 }))`
+	f.write("functions/index.ts", code)
+	f.expect(`ok$`, "deploy")
+	f.request(200, "POST", f.App+"/_functions/subscribe", `{}`)
+
+	const strands = `function endTrial is removed, so 1 of its queued calls would fail; keep the former name as a second export`
+	renamed := strings.ReplaceAll(code, "endTrial", "expireTrial")
+	f.write("functions/index.ts", renamed)
+	f.expect(`- functions.endTrial: mutation\n.*destructive: `+strands, "diff")
+	f.expect(`failed: .*use --yes.*`+strands, "deploy")
+	f.expect(`failed: .*use --yes.*`+strands, "undeploy")
+	f.write("functions/index.ts", renamed+"\nexport const endTrial = mutation(() => {})")
+	f.expect(`ok$`, "deploy")
+	f.expect(`^Removed the functions`, "undeploy", "--yes")
 }
 
 // TestCommandsMakeNoNeedlessRequests checks the requests that cost a build or store a release.

@@ -19,8 +19,9 @@ export interface DeployOptions extends RequestOptions {
   /** Drops the collections, roles, providers and webhooks that the configuration omits. */
   prune?: boolean
   /**
-   * Permits destructive changes, and schemas that stored entities violate. They otherwise fail with
-   * a `ConflictError` whose code is `confirmation_required`.
+   * Permits destructive changes, including migrations of stored entities, and schemas that stored
+   * entities violate. They otherwise fail with a `ConflictError` whose code is
+   * `confirmation_required`.
    */
   allowDestructive?: boolean
   /**
@@ -71,6 +72,8 @@ export interface ConfigChange {
   from?: unknown
   to?: unknown
   destructive: boolean
+  /** Why the change of a function is destructive, and how to avoid or reverse it. */
+  reason?: string
 }
 
 /** A new deployment and its changes. */

@@ -1,6 +1,6 @@
 import type { Management } from './management.js'
 import { encodeSegment } from './collection.js'
-import type { Deployments, WaitOptions } from './deployments.js'
+import type { Deployments, DeployOptions, WaitOptions } from './deployments.js'
 import type { RequestOptions } from './transport.js'
 
 /** The names of the functions of the given kinds that the module `F` exports. */
@@ -107,13 +107,18 @@ export class Functions {
 
   /**
    * Replaces all functions. `code` is one ES module that imports only `trellis`. If it has new
-   * migrations, the method waits for their build like `Deployments.wait`.
+   * migrations, the method waits for their build like `Deployments.wait`. `allowDestructive` is
+   * required to migrate stored entities, to omit a migration that has run, or if queued calls would
+   * fail.
    */
   async deploy(
     bundle: { code: string; sourceMap?: string },
-    options?: WaitOptions,
+    options?: WaitOptions & Pick<DeployOptions, 'allowDestructive'>,
   ): Promise<Bundle> {
-    const { data } = await this.send('PUT', '', options, { sourceMap: '', ...bundle })
+    const { data } = await this.send('PUT', confirmation(options), options, {
+      sourceMap: '',
+      ...bundle,
+    })
     if (data.state !== 'building') return data
     const { bundle: number, finished: deployed, state } = await this.deployments.wait(data, options)
     return { ...data, number, deployed, state }
@@ -126,9 +131,11 @@ export class Functions {
     return (await this.send('GET', '', options)).data
   }
 
-  /** Removes all functions. */
-  async undeploy(options?: RequestOptions): Promise<void> {
-    await this.send('DELETE', '', options)
+  /** Removes all functions. `allowDestructive` is required if they have queued calls. */
+  async undeploy(
+    options?: RequestOptions & Pick<DeployOptions, 'allowDestructive'>,
+  ): Promise<void> {
+    await this.send('DELETE', confirmation(options), options)
   }
 
   /**
@@ -186,6 +193,11 @@ export class Functions {
   async deleteSecret(name: string, options?: RequestOptions): Promise<void> {
     await this.send('DELETE', secretPath(name), options)
   }
+}
+
+/** Returns the query string that confirms destructive changes, if the options allow them. */
+function confirmation(options?: DeployOptions): string {
+  return options?.allowDestructive ? '?allowDestructive=true' : ''
 }
 
 /** Returns the path of a secret. A name such as `..` would otherwise address the functions. */

@@ -28,6 +28,8 @@ export const mark = mutation((ctx) => ctx.collection('marks').add('total', { n: 
 export const loop = after('marks', (ctx) => ctx.collection('marks').add('total', { n: 1 }))
 export const later = mutation((ctx) => ctx.schedule(mark, {}, { at: Date.now() + 86_400_000 }))`
 
+const confirmed = { allowDestructive: true }
+
 test('the client deploys, calls and manages functions', async () => {
   const functions = management.functions(org, 'sandbox')
   const guest = connect()
@@ -77,7 +79,8 @@ test('the client deploys, calls and manages functions', async () => {
     code: `import { migration } from 'trellis'
       export const double = migration({ collection: 'gauges' }, (ctx, e) => ({ ...e, n: 2 * e.n }))`,
   }
-  await functions.deploy(migrations)
+  await assert.rejects(functions.deploy(migrations), { code: 'confirmation_required' })
+  await functions.deploy(migrations, confirmed)
   assert.equal((await functions.migrations())[0].state, 'finished')
   assert.equal((await admin.collection('gauges').first()).n, 2)
 
@@ -112,7 +115,7 @@ test('a deployment changes settings, functions and the site together', async (t)
   }
 
   const duplicate = await seats.create({ row: 7 })
-  const error = await deployments.wait(await deployments.create(parts)).catch((e) => e)
+  const error = await deployments.wait(await deployments.create(parts, confirmed)).catch((e) => e)
   assert.ok(error instanceof ConflictError)
   assert.deepEqual([error.code, error.data.state], ['conflict', 'failed'])
   assert.equal(error.data.violations.first[0].collection, 'seats')
@@ -120,7 +123,7 @@ test('a deployment changes settings, functions and the site together', async (t)
   assert.equal((await site.status()).active, 0)
 
   await seats.delete(duplicate)
-  const submitted = await deployments.create(parts)
+  const submitted = await deployments.create(parts, confirmed)
   const totals = []
   const onBuild = ({ progress }) => totals.push(progress.total)
   const result = await deployments.wait(submitted, { onBuild })
@@ -150,9 +153,9 @@ test('methods that deploy one part wait for the build, which can be canceled', a
   const slow = migrate('}, () => { for (let i = 0; i < 1e6; i++); }')
   let canceled
   const onBuild = ({ id }) => (canceled ??= deployments.cancel(id))
-  await assert.rejects(functions.deploy(slow, { onBuild }), /canceled by/)
+  await assert.rejects(functions.deploy(slow, { ...confirmed, onBuild }), /canceled by/)
   assert.equal((await canceled).state, 'failed')
-  assert.equal((await functions.deploy(migrate('set: { price: 5 } }'))).number, 1)
+  assert.equal((await functions.deploy(migrate('set: { price: 5 } }'), confirmed)).number, 1)
   assert.equal((await seats.first()).price, 5)
 })
 

@@ -57,7 +57,7 @@ export function Functions({ path, org, app, query }) {
         <${DeployCommand} args="functions" path=${path} org=${org} app=${app} />
       <//>`
     const View = tab === 'cron' ? Schedules : Bundle
-    const undeploy = () => request('DELETE', url).then(loaded.reload)
+    const undeploy = () => removeFunctions(url).then(loaded.reload)
     return html`<${Loaded} of=${loaded}>
       ${({ data }) => html`<${View} ...${data} url=${url} actions=${actions} undeploy=${undeploy} />`}
     <//>`
@@ -68,6 +68,18 @@ export function Functions({ path, org, app, query }) {
       select=${(key) => (location.hash = `#${path}/functions?tab=${key}`)} />
     ${content()}
     ${running && html`<${RunDialog} path=${path} fn=${running} close=${() => setRunning()} />`}`
+}
+
+/** Removes all functions. If they have queued calls, it asks the user for a second confirmation. */
+async function removeFunctions(url) {
+  try {
+    await request('DELETE', url)
+  } catch (error) {
+    if (error.code !== 'confirmation_required') throw error
+    const reasons = error.message.split('\n').slice(1).join('\n')
+    if (confirm(`${reasons}\n\nRemove the functions anyway?`))
+      await request('DELETE', url, { query: { allowDestructive: true } })
+  }
 }
 
 /** Describes the callers or the events that run a function. */

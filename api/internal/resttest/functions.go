@@ -63,6 +63,19 @@ func (s *Shop) Deployment(code string) apitest.Call {
 // Deploy deploys code, preceded by [Prelude].
 func (s *Shop) Deploy(code string) { s.T.Helper(); _ = s.OK(s.Deployment(code)) }
 
+// Confirmed returns a deployment request that allows destructive changes.
+func Confirmed(c apitest.Call) apitest.Call {
+	separator := "?"
+	if strings.Contains(c.Path, "?") {
+		separator = "&"
+	}
+	c.Path += separator + "allowDestructive=true"
+	return c
+}
+
+// DeployConfirmed is like [Shop.Deploy], but allows destructive changes.
+func (s *Shop) DeployConfirmed(code string) { s.T.Helper(); _ = s.OK(Confirmed(s.Deployment(code))) }
+
 // AsAdmin sends a request under the application as an administrator.
 func (s *Shop) AsAdmin(method, path string, body any) apitest.Result {
 	s.T.Helper()

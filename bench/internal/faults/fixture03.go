@@ -40,7 +40,7 @@ var fixtureReads03 = []fixtureRequest{
 func (s *upgradeFixture) addRelease03(ctx context.Context) error {
 	module, err := json.Marshal(map[string]string{"code": fixtureModule03})
 	if err := errors.Join(err, s.doAll(ctx, fixtureWrites03),
-		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/functions", string(module)}, nil),
+		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/functions?allowDestructive=true", string(module)}, nil),
 	); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ export const renameRuns = migration({ collection: 'plans', rename: { runs: 'migr
 // fixture, so later comparisons must record the responses again.
 func (s *upgradeFixture) verifyMigration(ctx context.Context) error {
 	module, err := json.Marshal(map[string]string{"code": fixtureRename})
-	if err := errors.Join(err, s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/functions", string(module)}, nil)); err != nil {
+	if err := errors.Join(err, s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/functions?allowDestructive=true", string(module)}, nil)); err != nil {
 		return err
 	}
 	return client.Retry(ctx, time.Minute, func() error {

@@ -129,6 +129,7 @@ type Change struct {
 	From        any    `json:"from" doc:"previous value"`
 	To          any    `json:"to" doc:"new value"`
 	Destructive bool   `json:"destructive"`
+	Reason      string `json:"reason,omitempty" doc:"why the change of a function is destructive, and how to avoid or reverse it"`
 }
 
 // Plan describes how to apply a configuration.

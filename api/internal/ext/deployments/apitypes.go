@@ -15,7 +15,7 @@ type deployParams struct {
 	route.ConditionParams
 	DryRun           bool `json:"dryRun,omitempty" doc:"validate, build and report the changes, but apply nothing"`
 	Prune            bool `json:"prune,omitempty" doc:"drop the collections, roles, providers and webhooks that the configuration omits"`
-	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that delete or expose data, and schemas that stored entities violate"`
+	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that delete, expose or migrate data or make queued calls fail, and schemas that stored entities violate"`
 }
 
 type deploymentRequest struct {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strconv"
@@ -44,6 +45,8 @@ type plan struct {
 	result        deploymentResult
 	config        *appconfig.Plan // nil if the deployment keeps the configuration
 	manifestBytes int             // size of the manifests that result.Changes may repeat
+
+	destructiveFunctions functions.DestructiveChanges
 
 	parked  bool
 	release []func()
@@ -177,6 +180,7 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		p.manifestBytes = len(record.Append(record.Append(nil, manifest), &bundle.Previous))
 		p.result.Changes = append(p.result.Changes, compareFunctions(functions.Describe(&bundle.Previous), functions.Describe(manifest))...)
 	}
+	p.markDestructiveFunctions(bundle)
 	if bundle.Changed || always || len(bundle.Migrations) > 0 {
 		code := entity.HashID(bundle.Deploy.Code)
 		p.add(bundle.Deploy, code[:], bundle.Deploy.SourceMap)
@@ -189,6 +193,24 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		p.op.Migrated, p.result.Migrations = append(p.op.Migrated, m.Collection), append(p.result.Migrations, migration{m.Name, m.Collection})
 	}
 	return manifest, cmp.Or(p.checkRules(bundle), p.checkMigrated(c, bundle))
+}
+
+// markDestructiveFunctions marks the changes of a bundle that need confirmation.
+func (p *plan) markDestructiveFunctions(bundle *functions.Plan) {
+	p.destructiveFunctions = bundle.Destructive
+	if !p.op.AllowDestructive {
+		p.op.Empty = slices.Concat(p.op.Empty, bundle.Empty)
+	}
+	for _, name := range slices.Sorted(maps.Keys(bundle.Destructive)) {
+		path := "functions." + name
+		at := slices.IndexFunc(p.result.Changes, func(c appconfig.Change) bool { return c.Path == path })
+		if at < 0 { // The active bundle has the same migration, or also lacks it.
+			at = len(p.result.Changes)
+			p.result.Changes = append(p.result.Changes, appconfig.Change{Path: path})
+		}
+		p.result.Changes[at].Destructive = true
+		p.result.Changes[at].Reason = bundle.Destructive[name]
+	}
 }
 
 // compareFunctions returns a change for the code, and one for each changed declaration.
@@ -281,10 +303,8 @@ func (p *plan) checkConfirmed() error {
 	if err := p.validateSettings(); err != nil { // Invalid settings take precedence.
 		return err
 	}
-	return fault.New(fault.ConfirmationRequired, "change of %.300s is destructive; %s", p.result.Changes[at].Path, confirmAdvice)
+	return p.destructiveFunctions.ErrUnconfirmed(p.result.Changes[at].Path)
 }
-
-const confirmAdvice = "set allowDestructive=true to apply it (nothing was changed)"
 
 // validateSettings lets the state machine validate the settings without applying them.
 func (p *plan) validateSettings() error {

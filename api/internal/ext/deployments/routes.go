@@ -54,8 +54,8 @@ func (s *service) routes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/functions", Handle: s.putFunctions, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "functions.deploy", Flags: route.OpaqueBody,
-		Doc:     "Deploys only functions. The code is one ES module that imports only `trellis`." + waits,
-		Request: functions.Source{}, Response: route.Result[functionsResult]{},
+		Doc:    "Deploys only functions. The code is one ES module that imports only `trellis`." + waits,
+		Params: functions.ConfirmationParams{}, Request: functions.Source{}, Response: route.Result[functionsResult]{},
 		Example: `{"code": "import { query } from 'trellis'; export const hello = query(() => 'Hello')", "sourceMap": ""}`,
 	}, {
 		Pattern: "PUT " + route.App + "/site", Handle: s.putSite, Needs: route.AppData, BodyBytes: route.LargeBody,
@@ -205,8 +205,13 @@ func (s *service) putFunctions(c *route.Call) (*wire.Response, error) {
 	if err := rejectOptions(c.Req); err != nil {
 		return nil, err
 	}
+	confirmed, err := c.Req.BoolQuery("allowDestructive")
+	if err != nil {
+		return nil, err
+	}
 	p := s.newPlan(c)
 	defer p.close()
+	p.op.AllowDestructive = confirmed
 	body, err := c.Req.JSON()
 	if err != nil {
 		return nil, err

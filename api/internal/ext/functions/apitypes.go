@@ -10,6 +10,11 @@ type Source struct {
 	SourceMap string `json:"sourceMap,omitempty" doc:"source map of the module"`
 }
 
+// ConfirmationParams holds the parameters of a route that replaces or removes all functions.
+type ConfirmationParams struct {
+	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that make queued calls fail, migrate stored entities or omit a migration that has run"`
+}
+
 type deploymentReference struct {
 	Number int `json:"number" doc:"number of the deployment"`
 }

@@ -76,6 +76,9 @@ type Plan struct {
 	Migrations []entity.Function // pending migrations, in order
 	Previous   entity.Manifest   // manifest of the active bundle
 	Changed    bool              // whether the code or the source map differs from the active bundle
+
+	Destructive DestructiveChanges
+	Empty       []string // collections whose migrations would be destructive if they had entities
 }
 
 // PlanBytes returns an upper bound on the memory for planning and proposing a bundle.
@@ -124,18 +127,31 @@ func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte
 		if err == nil {
 			p.Deploy.FirstDue, err = firstDue(v, app.Number, &manifest)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return s.findDestructiveChanges(ctx, v, app.Number, p)
 	})
 }
 
 // undeploy deletes an application's deployment, and returns the number that the deletion took.
 func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
-	err := c.Read(c.App.Number, func(v *storage.View) error {
+	confirmed, err := c.Req.BoolQuery("allowDestructive")
+	if err != nil {
+		return nil, err
+	}
+	err = c.Read(c.App.Number, func(v *storage.View) error {
 		header, _, err := tables.Bundle.In(c.App.Number).Get(v)
-		if err == nil && !header.Live {
-			err = errNoDeployment()
+		if err != nil {
+			return err
 		}
-		return err
+		if !header.Live {
+			return errNoDeployment()
+		}
+		if confirmed {
+			return nil
+		}
+		return s.checkNoQueuedCalls(c.Req.Context(), v, &c.App.Application)
 	})
 	if err != nil {
 		return nil, err
@@ -145,6 +161,23 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	return wire.Management("delete functions").Field("data", deploymentReference{Number: out.Handled}), nil
+}
+
+// checkNoQueuedCalls returns a ConfirmationRequired error if the active functions have calls that
+// would fail without them.
+func (s *Service) checkNoQueuedCalls(ctx context.Context, v *storage.View, app *wire.Application) error {
+	manifest, err := s.programs.manifest(v, app)
+	if err != nil {
+		return err
+	}
+	stranded, err := s.findStrandedCalls(ctx, v, app.Number, manifest, &entity.Manifest{})
+	if err != nil {
+		return err
+	}
+	if len(stranded) > 0 {
+		return stranded.ErrUnconfirmed("functions")
+	}
+	return nil
 }
 
 // newProgram returns the program of a bundle that is not active. The caller must close it.

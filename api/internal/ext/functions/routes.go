@@ -34,7 +34,8 @@ func (s *Service) Routes() []route.Route {
 	}, {
 		Pattern: "DELETE " + route.App + "/functions", Handle: s.undeploy, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "functions.undeploy", Flags: route.OpaqueBody,
-		Doc: "Deletes the deployed functions of an application.", Response: route.Result[deploymentReference]{},
+		Doc:    "Deletes the deployed functions of an application. If they have queued calls, it requires `allowDestructive`.",
+		Params: ConfirmationParams{}, Response: route.Result[deploymentReference]{},
 	}, {
 		Pattern: "GET " + route.App + "/functions/calls", Handle: s.listCalls, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,

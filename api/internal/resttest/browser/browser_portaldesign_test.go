@@ -279,7 +279,7 @@ func TestBrowserPortalFailingBuild(t *testing.T) {
 
 	// This migration would take many minutes.
 	const slow = `{"code": "import { migration } from 'trellis'; export const slow = migration({ collection: 'seats' }, () => { for (let i = 0; i < 1e7; i++); })"}`
-	resp, err := s.Do("PUT", "/management/orgs/acme/apps/sandbox/functions", s.Admin, slow)
+	resp, err := s.Do("PUT", "/management/orgs/acme/apps/sandbox/functions?allowDestructive=true", s.Admin, slow)
 	if err != nil || resp.Status != http.StatusOK {
 		t.Fatalf("deploy functions: %v, %s", err, resp.Body)
 	}

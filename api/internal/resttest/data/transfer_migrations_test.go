@@ -13,7 +13,7 @@ import (
 )
 
 // deployToCents deploys a migration that must run exactly once for each entity.
-const deployToCents = `PUT ~/functions {"code":"` + resttest.Prelude +
+const deployToCents = `PUT ~/functions?allowDestructive=true {"code":"` + resttest.Prelude +
 	`export const toCents = migration({collection: 'items'}, (ctx, e) => ({...e, price: e.price * 100}))"}`
 
 func newMigrationEnv(t *testing.T) restoreEnv {

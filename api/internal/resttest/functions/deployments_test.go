@@ -71,11 +71,11 @@ func TestClientsSeeNothingUntilActivation(t *testing.T) {
 	const collections = `{"cubes": {"schema": {"required": ["m"]}, "defaults": {"m": 1}, "unique": [["slug"]], "sequences": {"no": {}},
 		"references": {"room": {"collection": "rooms"}}}, "tags": {"unique": [["slug"]]}}`
 	const code = `export const version = query(() => 2), rename = migration({collection: 'cubes', rename: {n: 'm'}})`
-	first := s.OK(s.Deploys("", collections, code))
+	first := s.OK(s.Deploys("allowDestructive=true", collections, code))
 	awaitBuilt()
 	mentions(s, first, `"state":"building"`, `"total":1001`, `"migrations":[{"name":"rename"`, `"path":"functions.version"`)
 	s.AsAdmin("POST", "/unrelated", `{"a": 1}`)
-	if again := s.OK(s.Deploys("", collections, code)); again.Get("data", "id") != first.Get("data", "id") {
+	if again := s.OK(s.Deploys("allowDestructive=true", collections, code)); again.Get("data", "id") != first.Get("data", "id") {
 		t.Errorf("the same content returned %s, want the pending deployment", again.Text)
 	}
 	mentions(s, s.AsAdmin("GET", "/cubes/_settings", nil), `"required":["n"]`, `"state":"building"`)
@@ -142,7 +142,7 @@ func TestViolatingWriteSucceedsAndDeploymentFails(t *testing.T) {
 func TestChangeThatBecomesDestructiveFails(t *testing.T) {
 	s, awaitBuilt, release := newHeldShop(t)
 	s.AsAdmin("PUT", "/cards/_settings", `{"hidden": ["pin"]}`)
-	s.OK(s.Deploys("", `{"cards": {}}`, resttest.DoubleCode))
+	s.OK(s.Deploys("", `{"cards": {}, "cubes": {"unique": [["slug"]]}}`, ""))
 	awaitBuilt()
 	s.AsAdmin("POST", "/cards", `{"pin": 1234}`)
 	release()
@@ -196,7 +196,7 @@ func TestRuleAndRenamedPropertyChangeTogether(t *testing.T) {
 	s.Fails("400 illegal_argument", "create rule of collection posts", s.Deploys("", collections("closed"), rename))
 	deployed := make(chan apitest.Result)
 	go func() {
-		a, _ := s.Try(s.Deploys("", collections("locked"), rename))
+		a, _ := s.Try(s.Deploys("allowDestructive=true", collections("locked"), rename))
 		deployed <- a
 	}()
 	for done := false; !done; {
@@ -235,7 +235,7 @@ func TestCallOfAMovedTriggerFails(t *testing.T) {
 	s := resttest.NewShop(t, `export const audit = after('orders', () => { throw new Error('not yet') })`)
 	s.AsAdmin("POST", "/orders", `{"a": 1}`)
 	s.AsAdmin("POST", "/refunds", `{"a": 1}`)
-	s.Deploy(`export const audit = after('refunds', () => {})`)
+	s.DeployConfirmed(`export const audit = after('refunds', () => {})`)
 	for _, call := range s.Queued("state=failed") {
 		s.OK(s.Manage("POST", "/calls/"+call.ID+"/retry"))
 	}

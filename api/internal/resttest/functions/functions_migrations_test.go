@@ -51,7 +51,7 @@ export const add = migration({collection: 'cubes'}, (ctx, {m, ...e}) => ({...e, 
 export const idle = migration({collection: 'absent', set: {a: 1}})
 export const hook = before('cubes', () => { throw new Rejection('no') }), trigger = after('cubes', ctx => ctx.collection('notes').create({name: 'x'}))`
 	for range 2 {
-		s.Deploy(code)
+		s.DeployConfirmed(code)
 		mentions(s, s.Migrated("double finished, away finished, add finished, idle finished"), `"processed":3,"changed":3`)
 		s.WantCubesTotal(9)
 		wantNotes(s, "[]")
@@ -82,9 +82,9 @@ func TestDeclarativeMigration(t *testing.T) {
 	s.AsAdmin("POST", "/cubes", `[{"name":"a","Price":9007199254740993,"AMOUNT":7,"x":1,"y":2,"old":true}, {"name":"b","amount":7}, {"name":"c","unit":"m"}]`)
 	etag := s.AsAdmin("GET", "/cubes/c", nil).Header.Get("ETag")
 	const code = `export const m = migration({collection: 'cubes', rename: {price: 'amount', x: 'y', y: 'x'}, remove: ['old'], set: {unit: 'm'}})`
-	s.Fails("409 conflict", "has property amount but not price", s.Deployment(code))
+	s.Fails("409 conflict", "has property amount but not price", resttest.Confirmed(s.Deployment(code)))
 	s.AsAdmin("PUT", "/cubes/b", `{"amount":null,"x":3}`)
-	s.Deploy(code)
+	s.DeployConfirmed(code)
 	mentions(s, s.AsAdmin("GET", "/cubes/a", nil), `"name":"a","amount":9007199254740993,"x":2,"y":1,"unit":"m",`)
 	mentions(s, s.AsAdmin("GET", "/cubes/b", nil), `"name":"b","y":3,"unit":"m",`)
 	mentions(s, s.AsAdmin("GET", "/cubes?ql=x=2", nil), `"name":"a"`)
@@ -131,18 +131,18 @@ func TestHandlerKeepsProtections(t *testing.T) {
 		`{"cubes": {"rules": {"read": "not a = 1"}}}`: "the read rule of collection cubes",
 		`{"cubes": {}, "notes": {"references": {"cube": {"collection": "cubes"}}, "rules": {"read": "not cube.a = 1"}}}`: "the read rule of collection notes",
 	} {
-		s.Fails("409 conflict", problem, s.Deploys("", collections, rename))
+		s.Fails("409 conflict", problem, s.Deploys("allowDestructive=true", collections, rename))
 	}
-	s.Fails("409 conflict", "property n.x", s.Deploys("", `{"cubes": {"rules": {"read": "not n.x = 2"}}}`, start+`(ctx, e) => ({...e, n: {y: e.n.x}}))`))
-	s.Fails("409 conflict", "vector in property", s.Deploys("", `{"cubes": {"vectors": ["b"]}}`, rename))
-	s.OK(s.Deploys("", `{"cubes": {"hidden": ["a", "b", "n"]}}`, rename+`, drop = migration({collection: 'cubes'}, (ctx, {n, ...e}) => e)`))
+	s.Fails("409 conflict", "property n.x", s.Deploys("allowDestructive=true", `{"cubes": {"rules": {"read": "not n.x = 2"}}}`, start+`(ctx, e) => ({...e, n: {y: e.n.x}}))`))
+	s.Fails("409 conflict", "vector in property", s.Deploys("allowDestructive=true", `{"cubes": {"vectors": ["b"]}}`, rename))
+	s.OK(s.Deploys("allowDestructive=true", `{"cubes": {"hidden": ["a", "b", "n"]}}`, rename+`, drop = migration({collection: 'cubes'}, (ctx, {n, ...e}) => e)`))
 	mentions(s, s.AsAdmin("GET", "/cubes/c", nil), `"name":"c","b":1,`)
 }
 
 func TestHandlerChangesTheCaseOfAName(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.AsAdmin("POST", "/cubes", `{"name": "c", "Price": 9007199254740993, "Unit": "m"}`)
-	s.Deploy(`export const m = migration({collection: 'cubes'}, (ctx, {Price, ...e}) => ({...e, price: Price}))`)
+	s.DeployConfirmed(`export const m = migration({collection: 'cubes'}, (ctx, {Price, ...e}) => ({...e, price: Price}))`)
 	mentions(s, s.AsAdmin("GET", "/cubes/c", nil), `"price":9007199254740993,"Unit":"m"`)
 }
 
@@ -156,7 +156,7 @@ func TestRestoreKeepsMigrationsOfConcurrentWrite(t *testing.T) {
 	})
 	s.CreateCubes(1)
 	file := (&resttest.TransferEnv{Server: s.Server, T: t}).Export("shop", s.AdminToken, "&collection=cubes")
-	s.Deploy(resttest.Evaluators + resttest.DoubleCode)
+	s.DeployConfirmed(resttest.Evaluators + resttest.DoubleCode)
 	s.AsAdmin("DELETE", "/cubes/c0", nil)
 	importing.Store(true)
 	s.Fails("412 precondition_failed", "migration double",
@@ -184,7 +184,7 @@ func TestMigrationKeepsConcurrentWrites(t *testing.T) {
 		return nil
 	})
 	s.CreateCubes(300)
-	s.Deploy(resttest.Evaluators + resttest.DoubleCode)
+	s.DeployConfirmed(resttest.Evaluators + resttest.DoubleCode)
 	s.AwaitDeployment("active")
 	s.WantCubesTotal(2 * 1406)
 	mentions(s, s.AsAdmin("GET", "/cubes/c9", nil), `"connections"`)
@@ -198,7 +198,7 @@ func TestBusyEntityDoesNotStarveMigration(t *testing.T) {
 	s.CreateCubes(3)
 	increment := resttest.ShopRequest(s.AdminToken, "POST", "/_batch", `{"operations": [{"method": "PUT", "path": "/cubes/c1", "add": {"n": 1}}]}`)
 	writes := repeatDuring(s, increment, func() {
-		s.Deploy(resttest.Evaluators + `export const add = migration({collection: 'cubes'}, (ctx, e) => { e.n += 1000 })`)
+		s.DeployConfirmed(resttest.Evaluators + `export const add = migration({collection: 'cubes'}, (ctx, e) => { e.n += 1000 })`)
 		s.AwaitDeployment("active")
 	})
 	s.WantCubesTotal(3003 + int(writes))
@@ -220,12 +220,12 @@ func TestFailedMigrationChangesNothing(t *testing.T) {
 		"e.slug = ['a']": "must not be arrays",
 	} {
 		code := strings.Replace(resttest.DoubleCode, "e.n *=", "e.slug = e.name; if (e.name == 'c499') "+statement+"; e.n *=", 1)
-		mentions(s, s.Fails("409 conflict", problem, s.Deployment(code)), last)
+		mentions(s, s.Fails("409 conflict", problem, resttest.Confirmed(s.Deployment(code))), last)
 		s.WantCubesTotal(500)
 	}
 	s.Migrated("")
 	mentions(s, s.AsAdmin("GET", "/cubes/_settings", nil), `"state":"failed"`, last)
-	s.Fails("409 conflict", "must not change property disabled", s.Deployment(`export const m = migration({collection: 'users', set: {disabled: true}})`))
+	s.Fails("409 conflict", "must not change property disabled", resttest.Confirmed(s.Deployment(`export const m = migration({collection: 'users', set: {disabled: true}})`)))
 	checkConsistency(s)
 }
 
@@ -235,7 +235,7 @@ func TestMigrationKeepsDigitsFilesAndAccounts(t *testing.T) {
 	s.AsAdmin("PUT", "/cubes/_settings", `{"fields": "none", "stamp": {"owner": "${user}"}, "readOnly": ["ids"]}`)
 	s.AsAdmin("POST", "/cubes", `[{"name": "a", "old": `+ids+`, "text": "`+strings.Repeat("x", 600<<10)+`"}, {"name": "b", "Old": 1}, {"name": "c"}]`)
 	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/cubes/b", Token: s.AdminToken, Type: "image/png", Body: "pixels"})
-	s.Deploy(`
+	s.DeployConfirmed(`
 export const move = migration({collection: 'cubes'}, async (ctx, {old, ...e}) => ({...e, ids: old, owner: (await ctx.collection('users').get('lee')).uuid, peers: await ctx.collection('cubes').count()}))
 export const greet = migration({collection: 'users'}, (ctx, user) => ({...user, greeting: 'Hi ' + user.username}))`)
 	s.Migrated("move finished, greet finished")
@@ -261,7 +261,7 @@ func TestRenamePassesEveryEntityThatAWriteAccepts(t *testing.T) {
 	for name, value := range values {
 		s.AsAdmin("POST", "/cubes", `{"name":"`+name+`","Amount":7,"price":`+value+`}`)
 	}
-	s.Deploy(`export const first = migration({collection: 'cubes'}, (ctx, {price, ...rest}) => ({...rest, amount: price}))
+	s.DeployConfirmed(`export const first = migration({collection: 'cubes'}, (ctx, {price, ...rest}) => ({...rest, amount: price}))
 export const second = migration({collection: 'cubes', rename: {amount: 'total'}})`)
 	s.AwaitDeployment("active")
 	for _, name := range []string{"text", "numbers"} {
@@ -280,7 +280,7 @@ func TestMigrationResetsLiveQueriesAndKeepsCursors(t *testing.T) {
 	live.CatchUp()
 	const sorted = "/cubes?ql=select+*+order+by+name&limit=2"
 	cursor := s.AsAdmin("GET", sorted, nil).Str("cursor")
-	s.Deploy(`export const m = migration({collection: 'cubes'}, (ctx, e) => ({first: 1, ...e, n: 2}))`)
+	s.DeployConfirmed(`export const m = migration({collection: 'cubes'}, (ctx, e) => ({first: 1, ...e, n: 2}))`)
 	if live.CatchUp(); len(live.Rows) != 4 {
 		t.Errorf("live query has the rows %v, want all 4", live.Rows)
 	}
@@ -298,7 +298,7 @@ func TestMigrationIsChargedToQuotas(t *testing.T) {
 		s.OK(resttest.ShopRequest(s.LeeToken, "POST", "/cubes", `{"n": 1}`))
 	}
 	grow := func(bytes int) apitest.Call {
-		return s.Deployment(fmt.Sprintf(`export const grow = migration({collection: 'cubes'}, (ctx, e) => { e.text = 'x'.repeat(%d) })`, bytes))
+		return resttest.Confirmed(s.Deployment(fmt.Sprintf(`export const grow = migration({collection: 'cubes'}, (ctx, e) => { e.text = 'x'.repeat(%d) })`, bytes)))
 	}
 	s.Fails("409 conflict", "quota", grow(100_000))
 	s.OK(grow(1000))

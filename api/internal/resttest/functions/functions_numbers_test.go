@@ -80,7 +80,7 @@ func TestLargeIntegersPassThroughFunctions(t *testing.T) {
 		s.Fails("500 function_failed", "cannot distinguish", copyOf("alike"))
 	}
 	s.CreateCubes(1)
-	s.Deploy(code + `export const fill = migration({collection: 'cubes'}, async (ctx, e) => { e.n = (await ctx.collection('items').get('a')).n });`)
+	s.DeployConfirmed(code + `export const fill = migration({collection: 'cubes'}, async (ctx, e) => { e.n = (await ctx.collection('items').get('a')).n });`)
 	s.AwaitDeployment("active")
 	mentions(s, s.AsAdmin("GET", "/cubes/c0", nil), `"n":`+id)
 }

@@ -41,7 +41,7 @@ func TestFunctionsReturnPublicFileURLs(t *testing.T) {
 			s.OK(s.Eval("act", "await ctx.collection('tickets').createWithFile({name: 'first'}, new Blob(['Row 1']))"))
 			s.OK(s.Eval("write", "await ctx.schedule(store)"))
 			s.WaitForQueue(0)
-			asClient := apitest.Call{Method: "POST", Path: resttest.ShopPath + "/_functions/asClient", Type: "text/plain", Body: s.LeeToken}
+			asClient := apitest.Call{Method: "PUT", Path: resttest.ShopPath + "/_functions/asClient", Type: "text/plain", Body: s.LeeToken}
 			for caller, links := range map[string]any{
 				"action":   s.OK(resttest.FunctionCall(s.AdminToken, "links", "{}")).Get("data"),
 				"schedule": s.AsAdmin("GET", "/links", nil).Get("entities", 0),

@@ -10,7 +10,7 @@ import (
 
 func TestImportFailsWhileMigrationIsBuilt(t *testing.T) {
 	s, built, release := newHeldShop(t)
-	s.Deploy(resttest.Evaluators + resttest.DoubleCode)
+	s.DeployConfirmed(resttest.Evaluators + resttest.DoubleCode)
 	built()
 	s.Fails("412 precondition_failed", "is migrating", apitest.Call{
 		Method: "POST", Path: resttest.ShopManagement + "/import?part=entities", Token: s.AdminToken,

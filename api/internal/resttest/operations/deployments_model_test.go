@@ -275,6 +275,7 @@ func (m *deploymentModel) nextDesign() (next design, confirm bool) {
 	if next.schema && !m.active.schema {
 		a := m.active
 		next.key, next.sequence, next.rule, next.onDelete = next.key || a.key, next.sequence || a.sequence, next.rule || a.rule, cmp.Or(a.onDelete, "restrict")
+		next.handlers = slices.Clone(a.handlers) // A migration needs confirmation.
 		return next, false
 	}
 	return next, true
@@ -431,7 +432,7 @@ func TestFullDiskFailsTheDeployment(t *testing.T) {
 	}}))
 	s.CreateCubes(1000)
 	s.AsAdmin("POST", "/cubes", `{"n": 1}`)
-	s.Deploy(resttest.Evaluators + resttest.DoubleCode)
+	s.DeployConfirmed(resttest.Evaluators + resttest.DoubleCode)
 	<-copying
 	setFree(s.Node.DiskSpace().Reserve>>20 - 1)
 	close(full)

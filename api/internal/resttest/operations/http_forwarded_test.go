@@ -51,7 +51,7 @@ func TestEveryNodeWaitsForASlowBuild(t *testing.T) {
 			{Method: "PUT", Path: resttest.ShopPath + "/cubes/_settings", Body: settings},
 			{Method: "PUT", Path: resttest.ShopManagement + "/config?allowDestructive=true", Body: config},
 			{Method: "POST", Path: resttest.ShopManagement + "/deployments?allowDestructive=true", Body: `{"config": ` + config + `}`},
-			m.Deployment(resttest.DoubleCode),
+			resttest.Confirmed(m.Deployment(resttest.DoubleCode)),
 		} {
 			call.Token = m.AdminToken
 			for i, w := range m.nodes {

@@ -170,7 +170,7 @@ func TestMigrationContinuesAfterAMove(t *testing.T) {
 		m.CreateCubes(900)
 		m.AsAdmin("POST", "/cubes", "["+strings.Repeat(`{"n": 1},`, 899)+`{"n": 1}]`)
 		release := m.hold("migrate")
-		m.Deploy(resttest.Evaluators + resttest.DoubleCode)
+		m.DeployConfirmed(resttest.Evaluators + resttest.DoubleCode)
 		m.until("the first step", func() bool { return !strings.Contains(fmt.Sprint(m.LastDeployment()["progress"]), "scanned:0") })
 		m.moveTo("clean up")
 		m.Migrated("double running")

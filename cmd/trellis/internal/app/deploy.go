@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 func newDeploy() *cobra.Command {
@@ -20,6 +21,9 @@ func newDeploy() *cobra.Command {
 together or not at all. If stored entities must be migrated or checked, the
 command shows the progress. If you interrupt it, the server continues: run the
 command again to wait for the result, or use --cancel.
+
+A destructive change must be confirmed. That includes migrating stored entities,
+omitting a migration that has run, and removing a function that has queued calls.
 
 Before it builds the site, the command generates trellis-app.d.ts from trellis.yaml.
 
@@ -49,8 +53,10 @@ keys and symbolic links that leave DIR are rejected.`,
 			return errors.New("--cancel can be combined only with the flags that select an application")
 		case *cancel:
 			return d.cancelPending(cmd.Context())
-		case *options != deployOptions{} && (*watch || len(args) > 0):
-			return errors.New("--yes, --prune and --create cannot be combined with DIR or --watch")
+		case (options.prune || options.create) && (*watch || len(args) > 0):
+			return errors.New("--prune and --create cannot be combined with DIR or --watch")
+		case options.yes && (*watch || *site):
+			return errors.New("--yes cannot be combined with --site or --watch")
 		case *site && *watch:
 			return errors.New("--watch cannot be combined with --site")
 		case *site && (len(args) == 0 || args[0] == ""):
@@ -89,15 +95,20 @@ func isFrontEnd(dir string) bool {
 func newUndeploy() *cobra.Command {
 	cmd := &cobra.Command{Use: "undeploy", Short: "Remove all functions of an application, including its hooks and triggers", Args: cobra.NoArgs}
 	site := cmd.Flags().Bool("site", false, "remove all releases of the static site instead of the functions")
+	yes := cmd.Flags().Bool("yes", false, "remove the functions even if their queued calls then fail")
 	return newFunctionsCommand(cmd, func(c *functionsClient, _ []string) error {
-		what, path := "functions", c.functionsPath("")
+		what, path := "functions", c.functionsPath(fmt.Sprint("?allowDestructive=", *yes))
 		if *site {
 			what, path = "site", c.sitePath()
 		}
-		if err := c.Exchange(cmd.Context(), client.RequestTimeout, http.MethodDelete, path, nil, nil); err != nil {
+		err := c.Exchange(cmd.Context(), client.RequestTimeout, http.MethodDelete, path, nil, nil)
+		if hasCode(err, fault.ConfirmationRequired) {
+			return withReasons(errors.New("the functions have queued calls, so nothing was changed; use --yes to remove them anyway"), err)
+		}
+		if err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "Removed the %s of %s/%s\n", what, c.Org, c.App)
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Removed the %s of %s/%s\n", what, c.Org, c.App)
 		return err
 	})
 }

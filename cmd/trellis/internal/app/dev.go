@@ -63,8 +63,8 @@ func newDev() *cobra.Command {
 		Long: `In a project, start a server, create the application, and deploy the project
 whenever you save a file. The command prints function logs and emails, reads
 secrets from .env.local, and stores data in .trellis. It never applies a
-destructive change, or migrates stored entities. While it runs, other commands
-in the project need no login.
+destructive change of settings, or migrates stored entities. While it runs, other
+commands in the project need no login.
 Only the project's organization may run functions, and clients cannot register
 another one. The command generates the password of the administrator for each
 data directory, and prints it.

@@ -124,7 +124,11 @@ func (s *devSession) run(ctx context.Context, superuserPassword string) (err err
 	// The watcher reads the application's logs first. It repeats this call, and prints its error.
 	_ = s.prepare(s.Project)
 	ready := false
-	return s.watchProject(s.cmd, s.prepare, func(p *client.Project) {
+	before := func(d *deployment, p *client.Project) error {
+		d.isDevServer = true
+		return s.prepare(p)
+	}
+	return s.watchProject(s.cmd, before, func(p *client.Project) {
 		if !ready && ctx.Err() == nil {
 			s.printReady(p)
 			ready = true

@@ -29,7 +29,7 @@ func addDeployFlags(cmd *cobra.Command) *deployOptions {
 	var o deployOptions
 	cmd.Flags().BoolVar(&o.prune, "prune", false, "drop the collections, roles, providers and webhooks that the file omits")
 	cmd.Flags().BoolVar(&o.create, "create", false, "create the application if it does not exist")
-	cmd.Flags().BoolVar(&o.yes, "yes", false, "confirm changes that are destructive or make entities invalid")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "confirm changes that are destructive, migrate entities or make them invalid")
 	return &o
 }
 
@@ -46,6 +46,7 @@ type deployment struct {
 	confirm     func() bool // asks the user about destructive changes; nil if no user can be asked
 	isProject   bool
 	unattended  bool // whether a changed file, rather than the user, has started the deployment
+	isDevServer bool // whether "trellis dev" has started the deployment on its own server
 	buildFailed bool // whether the functions could not be bundled
 
 	// Each part is optional.
@@ -138,6 +139,9 @@ func (d *deployment) diff(ctx context.Context) error {
 		err = d.checkSecrets(ctx)
 	}
 	if err == nil {
+		_, err = d.warnOfMissingMigrations(ctx)
+	}
+	if err == nil {
 		err = d.uploadSite(ctx, "/check")
 	}
 	if err != nil {
@@ -159,6 +163,9 @@ func (d *deployment) run(ctx context.Context) error {
 	}
 	if err == nil {
 		err = d.checkSecrets(ctx)
+	}
+	if err == nil {
+		err = d.confirmMissingMigrations(ctx)
 	}
 	if err != nil {
 		return err
@@ -201,22 +208,87 @@ func (d *deployment) deploy(ctx context.Context) (*deploymentResult, error) {
 			return nil, err
 		}
 	}
-	if d.confirm != nil && d.settings != nil && !d.yes {
+	if d.confirm != nil && !d.isSiteOnly() && !d.yes {
 		return d.deployInteractively(ctx)
 	}
 	if err := d.checkUnattendedMigrations(ctx); err != nil {
 		return nil, err
 	}
 	result, err := d.submit(ctx, submission{allowDestructive: d.yes})
+	if d.isDevServer && destructiveReasons(err) != "" {
+		result, err = d.submitOnDevServer(ctx, err)
+	}
 	switch {
 	case hasCode(err, fault.ConfirmationRequired):
-		return nil, d.unconfirmed(d.reviewAdvice())
+		return nil, d.explainRejection(err)
 	case err != nil:
 		return nil, err
 	case result.needsConfirmation():
 		return nil, d.unconfirmed(d.migrationAdvice())
 	}
 	return result, result.err()
+}
+
+// submitOnDevServer confirms the removal of migrations, and of functions with queued calls, so that
+// "trellis dev" follows every edit and branch. If anything else needs confirmation, it returns
+// rejection, which is the error of the unconfirmed submission.
+func (d *deployment) submitOnDevServer(ctx context.Context, rejection error) (*deploymentResult, error) {
+	plan, err := d.dryRun(ctx)
+	if err != nil {
+		return nil, err
+	}
+	isDestructiveSetting := func(c configChange) bool { return c.Destructive && !c.isFunction() }
+	if plan.migratesEntities() || plan.needsConfirmation() || slices.ContainsFunc(plan.Changes, isDestructiveSetting) {
+		return nil, rejection
+	}
+	return d.submit(ctx, submission{allowDestructive: true})
+}
+
+// explainRejection returns the error for a submission that the server has rejected because it lacks
+// confirmation.
+func (d *deployment) explainRejection(rejection error) error {
+	advice := ""
+	if d.settings != nil { // "trellis diff" cannot compare a directory of functions.
+		advice = d.reviewAdvice()
+	}
+	return withReasons(d.unconfirmed(advice), rejection)
+}
+
+// warnOfMissingMigrations warns if a project has no functions although migrations have run, and
+// reports whether it has warned. The server makes this check only if it receives functions.
+func (d *deployment) warnOfMissingMigrations(ctx context.Context) (missing bool, err error) {
+	if !d.isProject || d.functions != nil {
+		return false, nil
+	}
+	list, err := d.listMigrations(ctx)
+	for _, m := range list {
+		if m.State == "finished" {
+			missing = true
+			d.warn(fmt.Sprintf("migration %s has run on collection %s, and the entities keep their new form although the project has no functions; "+
+				"to reverse it, keep it in the code and add a migration that makes the opposite change", m.Name, m.Collection))
+		}
+	}
+	return missing, err
+}
+
+// confirmMissingMigrations returns an error if [deployment.warnOfMissingMigrations] warns and the
+// deployment is not confirmed.
+func (d *deployment) confirmMissingMigrations(ctx context.Context) error {
+	missing, err := d.warnOfMissingMigrations(ctx)
+	if err != nil {
+		return err
+	}
+	if !missing || d.yes || d.isDevServer {
+		return nil
+	}
+	if d.confirm == nil {
+		return d.unconfirmed("")
+	}
+	confirmed := d.confirm()
+	if !confirmed {
+		return d.unconfirmed("")
+	}
+	return nil
 }
 
 // deployInteractively submits the deployment, and submits it again if it needs confirmation and the
@@ -256,14 +328,22 @@ func (d *deployment) checkUnattendedMigrations(ctx context.Context) error {
 		return nil
 	}
 	result, err := d.dryRun(ctx)
-	if err != nil || len(result.Migrations) == 0 || result.Progress.Total == 0 {
+	if err != nil {
 		return err
 	}
+	if !result.migratesEntities() {
+		return nil
+	}
+	return fmt.Errorf("migrations do not run when a file is saved, so nothing was changed; run %s to migrate the entities", d.confirmCommand())
+}
+
+// confirmCommand returns the quoted command that confirms an unattended deployment.
+func (d *deployment) confirmCommand() string {
 	command := "trellis deploy"
 	if !d.isProject {
 		command += " DIR"
 	}
-	return fmt.Errorf(`migrations do not run when a file is saved, so nothing was changed; run "%s%s" to migrate the entities`, command, d.AppFlags)
+	return `"` + command + " --yes" + d.AppFlags + `"`
 }
 
 // unconfirmed returns the error for a deployment that lacks confirmation. advice is empty or the
@@ -271,7 +351,7 @@ func (d *deployment) checkUnattendedMigrations(ctx context.Context) error {
 func (d *deployment) unconfirmed(advice string) error {
 	remedy := "use --yes"
 	if d.unattended {
-		remedy = `run "trellis deploy --yes` + d.AppFlags + `"`
+		remedy = "run " + d.confirmCommand()
 	}
 	return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s%s to apply the changes", advice, remedy)
 }

@@ -20,7 +20,11 @@ type configChange struct {
 	Path        string
 	From, To    json.RawMessage
 	Destructive bool
+	Reason      string // why the change of a function is destructive
 }
+
+// isFunction reports whether the change concerns one function.
+func (c configChange) isFunction() bool { return strings.HasPrefix(c.Path, "functions.") }
 
 func (c configChange) String() string {
 	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, c.From, c.To)
@@ -54,13 +58,14 @@ func (d *deployment) warn(warnings ...string) {
 }
 
 // printPlan prints the changes and warnings of the first submission. A deployment of only functions
-// or a site prints no changes.
+// or a site prints only the reasons why changes are destructive.
 func (d *deployment) printPlan(result *deploymentResult) {
 	if d.planPrinted {
 		return
 	}
 	d.planPrinted = true
 	defer d.warn(slices.Concat(result.Warnings, d.upload.Warnings)...)
+	defer d.printReasons(result.Changes)
 	if d.settings == nil {
 		return
 	}
@@ -69,7 +74,7 @@ func (d *deployment) printPlan(result *deploymentResult) {
 		case change.Path == "site": // The upload has the details.
 		case change.Path == "functions":
 			d.printf("~ functions: code changed")
-		case strings.HasPrefix(change.Path, "functions."):
+		case change.isFunction():
 			d.printFunctionChange(change)
 		default:
 			d.printf("%s", change)
@@ -86,12 +91,22 @@ func (d *deployment) printPlan(result *deploymentResult) {
 	}
 }
 
+// printReasons prints why the changes of functions are destructive.
+func (d *deployment) printReasons(changes []configChange) {
+	for _, change := range changes {
+		if change.Reason != "" {
+			d.printf("destructive: %s", change.Reason)
+		}
+	}
+}
+
 // printFunctionChange prints a function that is added or removed, or its changed options.
 func (d *deployment) printFunctionChange(change configChange) {
 	var from, to functionInfo
 	switch {
 	case json.Unmarshal(change.From, &from) != nil || json.Unmarshal(change.To, &to) != nil:
 		d.printf("%s", change)
+	case from.Kind == "" && to.Kind == "": // The change has only a reason.
 	case from.Kind == "":
 		d.printf("+ %s: %s", change.Path, to.Kind)
 	case to.Kind == "":

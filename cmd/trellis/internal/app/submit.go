@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/bundle"
@@ -52,6 +53,11 @@ type deploymentResult struct {
 	Changes             []configChange
 	Migrations          []migrationStatus
 	Unmanaged, Warnings []string
+}
+
+// migratesEntities reports whether the deployment passes stored entities through migrations.
+func (r *deploymentResult) migratesEntities() bool {
+	return len(r.Migrations) > 0 && r.Progress.Total > 0
 }
 
 // needsConfirmation reports whether the deployment has failed only because of violations that a
@@ -222,6 +228,25 @@ func (d *deployment) cancelPending(ctx context.Context) error {
 func hasCode(err error, code fault.Code) bool {
 	rejected, ok := errors.AsType[*client.RequestError](err)
 	return ok && rejected.Code == string(code)
+}
+
+// destructiveReasons returns the lines with which the server explains why changes of functions need
+// confirmation, or "" if err is another error.
+func destructiveReasons(err error) string {
+	rejected, ok := errors.AsType[*client.RequestError](err)
+	if !ok || rejected.Code != string(fault.ConfirmationRequired) {
+		return ""
+	}
+	_, reasons, _ := strings.Cut(rejected.Description, "\n")
+	return reasons
+}
+
+// withReasons appends the [destructiveReasons] of a rejection to err.
+func withReasons(err, rejection error) error {
+	for reason := range strings.Lines(destructiveReasons(rejection)) {
+		err = fmt.Errorf("%w\n  %s", err, client.EscapeLine(strings.TrimSuffix(reason, "\n")))
+	}
+	return err
 }
 
 // mayBeContention reports whether another deployment can have caused a rejection: by still

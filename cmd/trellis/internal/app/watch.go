@@ -61,8 +61,8 @@ func fingerprintFiles(root string) string {
 }
 
 // watchProject deploys the project after every change, until the command is interrupted. It calls
-// before and after, which may be nil, around each attempt.
-func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*client.Project) error, after func(*client.Project)) error {
+// before and after, which may be nil, around each attempt. before can adjust the deployment.
+func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*deployment, *client.Project) error, after func(*client.Project)) error {
 	p := c.Project
 	if p == nil {
 		return cmp.Or(c.ProjectErr, client.ErrNoProject)
@@ -75,7 +75,7 @@ func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*client.P
 		}
 		p = loaded
 		if files.add(p.FunctionsDir(), p.SiteDir()); before != nil {
-			if err := before(p); err != nil {
+			if err := before(d, p); err != nil {
 				return err
 			}
 		}
