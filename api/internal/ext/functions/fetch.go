@@ -165,9 +165,6 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if out.App {
-		req.Host = r.s.appHost()
-	}
 	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
 	id := l.fetches + l.appRequests
 	ctx, cancel := context.WithCancel(l.ctx)
@@ -193,16 +190,6 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		l.post(func() error { in.ID = id; return t.deliver(&in, out.Text, err) })
 	})
 	return strconv.Itoa(id), nil
-}
-
-// appHost returns the Host header for the requests of ctx.app and ctx.client. Without --base-url,
-// the server derives the links in their responses and emails from it.
-func (s *Service) appHost() string {
-	base, err := url.Parse(s.config.BaseURL)
-	if err != nil || base.Host == "" {
-		return "localhost"
-	}
-	return base.Host
 }
 
 // opCancel aborts a request. The guest still gets its event.

@@ -59,9 +59,6 @@ func TestFunctionsReturnPublicFileURLs(t *testing.T) {
 					}
 				}
 			}
-			if c.want != "" {
-				s.Returns(`"`+c.want+`/acme/shop/tickets"`, s.Eval("act", "return (await ctx.app.request('GET', '/tickets')).uri"))
-			}
 		})
 	}
 }
