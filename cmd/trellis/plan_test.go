@@ -198,7 +198,7 @@ func TestMigrationAndRollbackNeedConfirmation(t *testing.T) {
 	}
 	f.expect(lacks+`.*failed: .*use --yes`, "deploy")
 	f.expect(`ok$`, "deploy", "--yes")
-	f.write("functions/index.ts", "export const version = 1")
+	f.write("functions/index.ts", "import { query } from 'trellis'\nexport const version = query(() => 1)")
 	f.expect(`destructive: `+lacks, "diff")
 	f.expect(`failed: .*use --yes.*`+lacks, "deploy")
 	f.expect(lacks+`.*ok$`, "deploy", "--yes")
