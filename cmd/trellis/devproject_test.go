@@ -96,6 +96,7 @@ export const add = mutation(async ctx => {
 	await("trellis.yaml: invalid configuration")
 	saveFile(t, client.ProjectFileName, strings.Replace(settings, "properties:", "properties:\n        pinned: { type: boolean }", 1))
 	waittest.Until(t, "the types are updated", func() bool { return strings.Contains(read("trellis-app.d.ts"), "pinned?: boolean") }, dev.out)
+	await("+ collections.notes.schema.properties.pinned")
 
 	// Removing a finished migration, or a function with queued calls, needs no confirmation here.
 	saveFile(t, "functions/index.ts", `import { migration, mutation } from 'trellis'
