@@ -180,8 +180,11 @@ func (s *Service) countFailingCalls(ctx context.Context, v *storage.View, app en
 
 // countIfFailing counts a call if c, which may be nil, makes it fail.
 func (s *Service) countIfFailing(ctx context.Context, call *entity.Call, c *callConflict) error {
+	if c == nil || call.Kind != c.kind {
+		return nil
+	}
 	// A deployment removes the call of a cron schedule together with the schedule.
-	if c == nil || call.Kind != c.kind || call.State == entity.CallFailed || call.Cron != "" {
+	if call.State == entity.CallFailed || call.Cron != "" {
 		return nil
 	}
 	if c.schema == "" {
