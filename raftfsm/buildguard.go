@@ -21,10 +21,11 @@ const maxCopyWork = command.DefaultBudget
 
 // BuildGuard bounds the work that a log entry does on the copies of a deployment's build.
 //
-// Under protocol 13, a write removes its entity's index entries from the copy, and the state machine
-// neither charges nor limits that work. The leader must therefore not propose a command that does
-// too much of it. Which entities a command changes depends on the stored data, so the guard executes
-// the commands speculatively and discards their writes. It does so only during a build.
+// Under protocol 13, a write removes its entity's index entries from the copy, and the state
+// machine neither charges nor limits that work. The leader must therefore not propose a command
+// that does too much of it. Which entities a command changes depends on the stored data, so the
+// guard executes the commands speculatively and discards their writes. It does so only during a
+// build.
 //
 // A BuildGuard is not safe for concurrent use, but may be used concurrently with its [Machine].
 type BuildGuard struct {
@@ -146,8 +147,8 @@ func (g *BuildGuard) speculate(cmds []command.Command) Admission {
 	return admission
 }
 
-// fork returns a machine that has started the next log entry. It shares no cache with g.machine, and
-// must never commit. The caller must hold g.machine.applying for as long as it uses the fork.
+// fork returns a machine that has started the next log entry. It shares no cache with g.machine,
+// and must never commit. The caller must hold g.machine.applying for as long as it uses the fork.
 func (g *BuildGuard) fork() *Machine {
 	m := g.machine
 	fork := &Machine{

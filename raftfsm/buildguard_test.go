@@ -13,8 +13,8 @@ import (
 // the limit of one command.
 const costlyItems = 20
 
-// newBuildingFixture returns a fixture with a pending build, whose copy has 10,000 index entries for
-// each of the items 1 to costlyItems.
+// newBuildingFixture returns a fixture with a pending build, whose copy has 10,000 index entries
+// for each of the items 1 to costlyItems.
 func newBuildingFixture(t *testing.T) *fixture {
 	f := newFixture(t, testPartition, 0)
 	for id := 1; id <= costlyItems; id++ {
@@ -53,7 +53,8 @@ func (f *fixture) admit(cmds ...command.Command) Admission {
 	return admission
 }
 
-// deleteItems returns a request that applies the given operations, and then deletes a range of items.
+// deleteItems returns a request that applies the given operations, and then deletes a range of
+// items.
 func deleteItems(request, first, last int, before ...command.Op) command.Command {
 	batch := command.Batch{Ops: before}
 	for id := first; id <= last; id++ {

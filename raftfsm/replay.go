@@ -23,8 +23,8 @@ const replayEntries = 64
 // a copy of that store's state DB. The caller must ensure that the entries were committed or may be
 // treated as committed. If an entry fails, the error wraps an [ApplyError]. cfg.Halt is ignored.
 //
-// Replay calls step with the index of the next entry. step must call apply, which applies and commits
-// the entries from that index through a given one, as one batch.
+// Replay calls step with the index of the next entry. step must call apply, which applies and
+// commits the entries from that index through a given one, as one batch.
 func Replay(ctx context.Context, from *storage.Store, cfg Config, last uint64, step func(first uint64, apply func(through uint64) error) error) error {
 	p := cfg.Partition
 	r, err := openReplayer(cfg)

@@ -11,7 +11,13 @@ import (
 	"github.com/trellisdb/trellis/storage"
 )
 
-func overflowStack(depth int) int { return overflowStack(depth+1) + 1 }
+// sumTo adds the integers from 1 to n recursively.
+func sumTo(n int) int {
+	if n == 0 {
+		return 0
+	}
+	return n + sumTo(n-1)
+}
 
 func TestFatalErrorBlamesTheRecordedEntry(t *testing.T) {
 	const dirVariable = "TEST_CRASH_IN_STORE"
@@ -31,7 +37,7 @@ func TestFatalErrorBlamesTheRecordedEntry(t *testing.T) {
 		}
 		store.CaptureCrash(1)
 		debug.SetMaxStack(1 << 20)
-		overflowStack(0)
+		t.Fatal("the stack did not overflow; the sum is", sumTo(1<<20))
 	}
 
 	dir := t.TempDir()

@@ -23,7 +23,8 @@ import (
 // commitOf040 is release 0.4.0, which accepts a batch that needs more memory than a small node has.
 const commitOf040 = "6fa8a5355"
 
-// buildRelease040 builds release 0.4.0 from the Git history, unless TEST_TRELLIS_040 names its binary.
+// buildRelease040 builds release 0.4.0 from the Git history, unless TEST_TRELLIS_040 names its
+// binary.
 func buildRelease040(t *testing.T) string {
 	if path := os.Getenv("TEST_TRELLIS_040"); path != "" {
 		return path
@@ -39,8 +40,8 @@ func buildRelease040(t *testing.T) string {
 	return filepath.Join(dir, "trellis")
 }
 
-// startLimited starts a single node with 1 GiB of memory. The Go runtime ends a process that exceeds
-// the limit.
+// startLimited starts a single node with 1 GiB of memory. The Go runtime ends a process that
+// exceeds the limit.
 func startLimited(t *testing.T, program, dir string) *process {
 	addr := nodetest.FreeAddr(t)
 	cmd := exec.Command("sh", "-c", `ulimit -d 1048576 && exec "$@"`, "sh", program, "serve", "--data-dir", dir, "--http-addr", addr)

@@ -37,10 +37,11 @@ const (
 )
 
 // Resume applies the entries at which the previous process has ended, if a [storage.ApplyRecord]
-// names any. Nothing else may run on the node, so that another crash can be attributed to one entry.
+// names any. Nothing else may run on the node, so that another crash can be attributed to one
+// entry.
 //
-// If an entry has ended too many processes, Resume marks its record as fatal instead. retries is the
-// number of further crashes that the operator allows. An entry of the system partition is never
+// If an entry has ended too many processes, Resume marks its record as fatal instead. retries is
+// the number of further crashes that the operator allows. An entry of the system partition is never
 // fatal, because the node cannot run without it.
 func (s *Survivor) Resume(ctx context.Context, number uint32, retries int) error {
 	p := s.Partition

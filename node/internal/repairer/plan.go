@@ -371,8 +371,8 @@ func (s Survivor) mayHaveApplied(index uint64) bool {
 	return s.failedIndex() == 0 || s.lastSuccess() >= index
 }
 
-// failedIndex returns the index of the entry that the replica failed to apply, or 0. It also returns
-// 0 if a retry has applied that entry.
+// failedIndex returns the index of the entry that the replica failed to apply, or 0. It also
+// returns 0 if a retry has applied that entry.
 func (s Survivor) failedIndex() uint64 {
 	if s.Failure == nil || s.Failure.Cause != replica.CauseApply || s.Failure.Index <= s.Applied {
 		return 0

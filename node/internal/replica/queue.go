@@ -374,8 +374,8 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 }
 
 // allOutcomes extends the outcomes of the entry's commands to one for each proposal. The proposals
-// that were neither admitted nor rejected are deferred. The outcomes include the work that the state
-// machine has not charged, so that the scheduler and the proposers account for it.
+// that were neither admitted nor rejected are deferred. The outcomes include the work that the
+// state machine has not charged, so that the scheduler and the proposers account for it.
 func (f *inFlightEntry) allOutcomes(applied []command.Outcome) []command.Outcome {
 	outcomes := applied
 	for i := len(applied); i < len(f.batch); i++ {

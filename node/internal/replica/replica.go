@@ -10,8 +10,8 @@
 // decides which replicas run locally.
 //
 // No lock is held during Raft or network calls, and only [Replica.Fail] and applywatch.go hold one
-// while they write to disk. Only a scheduler acquires another lock, that of [Permits], while it holds
-// its own.
+// while they write to disk. Only a scheduler acquires another lock, that of [Permits], while it
+// holds its own.
 package replica
 
 import (

@@ -226,8 +226,8 @@ func PendingConfigure(v *storage.View, app entity.AppID) (uint64, command.Config
 type keepRevisionKey struct{}
 
 // KeepRevision returns a context in which a change of a role does not increment the application's
-// [entity.AppModel.Revision]. It is for a caller that has read the revision, and that will propose a
-// [command.Configure] with it after the change.
+// [entity.AppModel.Revision]. It is for a caller that has read the revision, and that will propose
+// a [command.Configure] with it after the change.
 func KeepRevision(ctx context.Context) context.Context {
 	return context.WithValue(ctx, keepRevisionKey{}, true)
 }

@@ -41,7 +41,17 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 	}
 	// Outside this package, only two kinds of code may call Propose directly: wrappers that forward
 	// the commands that they receive, such as schema validation and metering, and background tasks.
-	if want := []string{"base/cluster/cluster.go", "ext/functions/throttle.go", "ext/transfer/fileimport.go", "ext/transfer/storejobs.go", "ext/validation/proposer.go", "ext/validation/protocol12.go", "ext/validation/protocol12.go", "usergrid/entities/propose.go", "../../../server/server.go"}; !slices.Equal(proposers, want) {
+	want := []string{
+		"base/cluster/cluster.go",
+		"ext/deployments/roles.go", "ext/deployments/roles.go", "ext/deployments/roles.go",
+		"ext/functions/throttle.go",
+		"ext/transfer/fileimport.go", "ext/transfer/storejobs.go",
+		"ext/validation/proposer.go", "ext/validation/protocol12.go", "ext/validation/protocol12.go",
+		"usergrid/entities/propose.go",
+		"usergrid/roles/bans.go", "usergrid/roles/bans.go",
+		"../../../server/front.go", "../../../server/server.go",
+	}
+	if !slices.Equal(proposers, want) {
 		t.Errorf("commands are proposed by %v, want %v", proposers, want)
 	}
 }

@@ -50,7 +50,8 @@ var clientHeaders = []string{"Content-Type", "Retry-After"}
 var connectionHeaders = []string{"connection", "expect", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
 
 // pathEscaper escapes the characters that the URL Standard allows in a path and net/url does not.
-// For a path with one of them, net/url would send all escapes decoded, so that "..%2F" became "../".
+// For a path with one of them, net/url would send all escapes decoded, so that "..%2F" became
+// "../".
 var pathEscaper = strings.NewReplacer("|", "%7C", "^", "%5E")
 
 // outgoing is a request from guest code. For ctx.app, its URL is relative to the application.

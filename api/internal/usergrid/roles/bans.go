@@ -138,7 +138,8 @@ func (c *banCheck) checkCommand(op command.Op) (command.Outcome, error) {
 	return command.Outcome{}, nil
 }
 
-// check returns an Unauthorized error if op itself, without its nested operations, could lift a ban.
+// check returns an Unauthorized error if op itself, without its nested operations, could lift a
+// ban.
 func (c *banCheck) check(op command.Op) error {
 	switch op := op.(type) {
 	case command.Disconnect:
