@@ -241,6 +241,7 @@ func (d *deployment) submitOnDevServer(ctx context.Context, rejection error) (*d
 	if plan.migratesEntities() || plan.needsConfirmation() || slices.ContainsFunc(plan.Changes, isDestructiveSetting) {
 		return nil, rejection
 	}
+	d.printf("Applying these changes, because this is a development server")
 	return d.submit(ctx, submission{allowDestructive: true})
 }
 
