@@ -50,7 +50,7 @@ func TestLongRunningCallersLeaveMemoryForOthers(t *testing.T) {
 			if got := fillWithActions(t, r, c.caller); got != c.started {
 				t.Errorf("%s: %d actions started, want %d", c.name, got, c.started)
 			}
-			others := append([]Client{background, request}, c.others...)
+			others := append([]fairshare.Client{background, request}, c.others...)
 			if c.name != "queue" {
 				others = append(others, queue)
 			}
