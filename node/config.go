@@ -27,7 +27,7 @@ type Config struct {
 	ReplaceAfter time.Duration `key:"replace-after" default:"5m" range:"10s," help:"time for which a node may be down before its replicas are rebuilt on other nodes"`
 	VerifyEvery  time.Duration `key:"verify-every" default:"24h" range:"0s," help:"interval at which the replicas of each partition are compared and their files are checked; 0 disables it"`
 	RemoveAfter  time.Duration `key:"remove-after" default:"72h" range:"0s," help:"time for which a node may be down before it is removed permanently, provided that other nodes have taken over its replicas and its vote; 0 disables the removal"`
-	EntryRetries int           `key:"entry-retries" range:"0,1000" help:"number of further attempts to apply a log entry that has repeatedly ended the process; raise it by one to retry the entry at the next start"`
+	EntryRetries int           `key:"entry-retries" range:"0,1000" help:"counter for retries of a log entry that has repeatedly ended the process; each start with a higher value than the previous one attempts the entry once more"`
 	// MinFreeBytes is the reserve; see command.Tier. Its default is roughly the space needed to flush
 	// and compact the log and state databases.
 	MinFreeBytes uint64 `key:"min-free-mb" unit:"MiB" default:"512" range:"64,1073741824" help:"disk space to keep in reserve, in MiB; with less free space, the node rejects writes other than sign-ins, revocations and deletes"`

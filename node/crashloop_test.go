@@ -168,6 +168,45 @@ func TestOperatorRetriesAnEntryThatEndsTheProcess(t *testing.T) {
 	})
 }
 
+func TestRetryDoesNotDependOnTheCrashCount(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		c := newCrashingNode(t, "kept", "poison")
+		for range 3 {
+			c.crashAt("poison", nil, nil)
+		}
+		c.crashAt("poison", useMemory, nil)
+		stop(t, c.wantStopped(4))
+		c.cfg.EntryRetries = 1
+		c.wantRunning(2)
+	})
+}
+
+func TestSlowInterruptedEntryDelaysOnlyItsPartition(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		c := newCrashingNode(t, "kept", "slow")
+		c.crashAt("slow", nil, nil)
+		finish := make(chan struct{})
+		c.cfg.BeforeCommand = func(cmd *command.Command) {
+			if creates(cmd, "slow") {
+				<-finish
+			}
+		}
+		n := c.start()
+		if got := count(t, n, c.other); got != 1 {
+			t.Errorf("the other partition has %d entities, want 1", got)
+		}
+		close(finish)
+		waittest.Until(t, "the slow partition accepts a write", func() bool {
+			_, err := n.Propose(t.Context(), c.app, create("later"))
+			return err == nil
+		})
+		if got := count(t, n, c.app); got != 3 {
+			t.Errorf("got %d entities, want 3", got)
+		}
+		stop(t, n)
+	})
+}
+
 func TestOrderlyStopKeepsTheCrashCount(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		c := newCrashingNode(t, "kept", "poison")

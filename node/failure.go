@@ -44,30 +44,64 @@ func (n *Node) addFailures(in *placement.Cluster, reports []Report) {
 	}
 }
 
-// resumeApplies calls [recovery.Survivor.Resume] for one replica at a time. It must run before the
-// node opens a replica or connects to other nodes.
+// maxResumeWait is the time for which the replay of one partition can delay the start of a node.
+const maxResumeWait = 5 * time.Second
+
+// resumeApplies calls [Node.resume] for one replica at a time. It must run before the node opens a
+// replica or connects to other nodes. A slow replay of an application partition continues in the
+// background, so that it does not keep the other partitions from serving.
 func (n *Node) resumeApplies(ctx context.Context) error {
 	numbers, err := n.store.Replicas()
 	if err != nil {
 		return err
 	}
 	for _, p := range slices.Sorted(maps.Keys(numbers)) {
-		failure, err := replica.LoadFailure(n.store, p, numbers[p])
-		if err != nil {
+		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if failure.HasBadData() {
-			continue
+		done := make(chan error, 1)
+		n.resuming.Store(p, true)
+		n.work.Go(func() { done <- n.resume(n.workCtx, p, numbers[p]) })
+		var timeout <-chan time.Time
+		if p != entity.System {
+			timeout = time.After(maxResumeWait)
 		}
-		s := recovery.Survivor{Store: n.store, Partition: p, Log: n.log, BeforeCommand: n.cfg.BeforeCommand}
-		err = s.Resume(ctx, numbers[p], n.cfg.EntryRetries)
-		if n.store.Corrupt()[p] != "" {
-			continue // The integrity guard handles a corrupt file.
-		}
-		if err != nil {
-			return fmt.Errorf("partition %d: apply interrupted log entries: %w", p, err)
+		select {
+		case err := <-done:
+			if err != nil {
+				return err
+			}
+		case <-timeout:
+			n.log.Warn("interrupted log entries are slow to apply; starting without their replica", "partition", p)
+			n.work.Go(func() {
+				err := <-done
+				if err != nil && n.workCtx.Err() == nil {
+					n.halt(err)
+				}
+			})
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
+	return nil
+}
+
+// resume calls [recovery.Survivor.Resume] for a replica whose data is intact. It removes p from
+// n.resuming if the replica may then be opened.
+func (n *Node) resume(ctx context.Context, p entity.Partition, number uint32) error {
+	failure, err := replica.LoadFailure(n.store, p, number)
+	if err != nil {
+		return err
+	}
+	if !failure.HasBadData() {
+		s := recovery.Survivor{Store: n.store, Partition: p, Log: n.log, BeforeCommand: n.cfg.BeforeCommand}
+		err = s.Resume(ctx, number, n.cfg.EntryRetries)
+	}
+	isCorrupt := n.store.Corrupt()[p] != "" // The integrity guard handles a corrupt file.
+	if err != nil && !isCorrupt {
+		return fmt.Errorf("partition %d: apply interrupted log entries: %w", p, err)
+	}
+	n.resuming.Delete(p)
 	return nil
 }
 

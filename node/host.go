@@ -153,6 +153,9 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 		if pl.Partition == entity.System {
 			continue // The system replica is opened at startup and kept until the node is removed.
 		}
+		if _, isResuming := n.resuming.Load(pl.Partition); isResuming {
+			continue
+		}
 		if idle, err := n.finishRebuild(pl.Partition); !idle || err != nil {
 			errs = append(errs, err)
 			continue

@@ -67,6 +67,8 @@ type Node struct {
 	// leaderHints stores the last known leader of each partition that has no local replica. It maps
 	// an entity.Partition to an entity.NodeID.
 	leaderHints sync.Map
+	// resuming contains the partitions whose replicas [Node.resume] is still preparing.
+	resuming sync.Map
 
 	placementCache    tableCache[[]entity.Placement]
 	memberCache       tableCache[[]entity.Member]

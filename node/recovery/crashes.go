@@ -37,12 +37,12 @@ const (
 )
 
 // Resume applies the entries at which the previous process has ended, if a [storage.ApplyRecord]
-// names any. Nothing else may run on the node, so that another crash can be attributed to one
+// names any. Nothing else should run on the node, so that another crash can be attributed to one
 // entry.
 //
-// If an entry has ended too many processes, Resume marks its record as fatal instead. retries is
-// the number of further crashes that the operator allows. An entry of the system partition is never
-// fatal, because the node cannot run without it.
+// If an entry has ended too many processes, Resume marks its record as fatal instead. It attempts a
+// fatal entry again if retries is higher than in the previous call. An entry of the system
+// partition is never fatal, because the node cannot run without it.
 func (s *Survivor) Resume(ctx context.Context, number uint32, retries int) error {
 	p := s.Partition
 	suspect, found, err := s.Store.ApplyRecord(p, number)
@@ -75,8 +75,11 @@ func (s *Survivor) Resume(ctx context.Context, number uint32, retries int) error
 	case p == entity.System && suspect.Crashes >= limit:
 		log.Error("a log entry of the system partition ends the process repeatedly; retrying", "command", suspect.Command,
 			"see", "docs/operations/runbooks/repair-a-partition.md#a-command-ends-the-process")
-	case suspect.Crashes >= limit+retries:
+	case suspect.Fatal && retries > suspect.Retries:
+		log.Warn("retrying a log entry that has ended the process repeatedly")
+	case suspect.Crashes >= limit:
 		suspect.Fatal = true
+		suspect.Retries = retries
 		return s.Store.SetApplyRecord(p, suspect, true)
 	default:
 		log.Warn("the previous process ended while applying log entries; applying them before the node starts")
