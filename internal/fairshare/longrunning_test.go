@@ -1,9 +1,11 @@
 package fairshare_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/trellisdb/trellis/internal/fairshare"
 )
@@ -76,6 +78,29 @@ func TestStalledBodiesDoNotExtendTheLongRunningShare(t *testing.T) {
 		other := r.NewBudget(callerAt("10.9.9.9", 0).LongRunning())
 		if !other.TryCharge(poolSize / 20) {
 			t.Errorf("another caller got no memory while %d of %d bytes were in use", r.Memory.Used(), poolSize)
+		}
+	})
+}
+
+func TestGrowingActionLeavesMemoryForOtherCallers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := fairshare.NewResources(poolSize, nil)
+		guest := callerAt("10.0.0.1", 0)
+		growing := r.NewBudget(guest.LongRunning())
+		if err := admit(t, growing, 1); err != nil {
+			t.Fatal(err)
+		}
+		fillWithActions(t, r, func(int) fairshare.Client { return guest })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for growing.Charge(ctx, poolSize/100) == nil {
+			growing.Idle()
+		}
+		if r.Memory.Used() <= poolSize/2 {
+			t.Fatalf("the guest holds only %d of %d bytes", r.Memory.Used(), poolSize)
+		}
+		if err := admit(t, r.NewBudget(callerAt("10.9.9.9", 0).LongRunning()), 2); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -203,8 +203,19 @@ func (p *Pool) fits(h Client, n int64, share weights, lowMemory bool) bool {
 // work counts as free, because a caller could otherwise use it to take the rest of this share.
 func (p *Pool) fitsLongRunning(h Client, n int64, share weights) bool {
 	t := h.tenant()
-	otherWork := p.usage.byTenant[t] - p.usage.longRunning[t]
-	return p.usage.longRunningLoad(h, n, share)/8 <= p.free()+otherWork-n
+	group := p.usage.longRunning[t] - p.finisherExcess(h)
+	otherWork := p.usage.byTenant[t] - group
+	return p.usage.longRunningLoad(h, n, group, share)/8 <= p.free()+otherWork-n
+}
+
+// finisherExcess returns the units by which the finisher of h's tenant has grown, if it is
+// long-running work from another site. One caller could otherwise exceed the whole share.
+func (p *Pool) finisherExcess(h Client) int64 {
+	f, ok := p.finishers[h.tenant()]
+	if !ok || !f.budget.client.long || f.budget.client.origin() == h.origin() {
+		return 0
+	}
+	return f.budget.used.Load() - f.base
 }
 
 // Overdraw acquires n units even if they are not available, for an operation that must not fail.

@@ -42,10 +42,10 @@ func (u *usage) load(h Client, n int64, w weights) int64 {
 	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + w.group*(u.group(h)+n)
 }
 
-// longRunningLoad is like [usage.load], but its group is the long-running work of h's tenant, with
-// twice the weight.
-func (u *usage) longRunningLoad(h Client, n int64, w weights) int64 {
-	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + 2*w.group*(u.longRunning[h.tenant()]+n)
+// longRunningLoad is like [usage.load], but takes the units of the group, which has twice the
+// weight.
+func (u *usage) longRunningLoad(h Client, n, group int64, w weights) int64 {
+	return w.client*(u.byClient[h]+n) + w.origin*(u.byOrigin[h.origin()]+n) + 2*w.group*(group+n)
 }
 
 // heldBy returns the units that decide whether h may exceed its share. A long-running caller counts
