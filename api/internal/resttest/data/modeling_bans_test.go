@@ -168,6 +168,11 @@ func TestUserCannotDropNegatedTeamRole(t *testing.T) {
 	s.asLee("PUT", lee, `{"role": "muted"}`)
 	s.deniesLee("DELETE", lee, nil)
 	s.deniesLee("DELETE", "/users/me"+group, nil)
+	s.AsAdmin("PUT", "/rooms/_settings", `{"rules": {"read": "true", "delete": "true"}}`)
+	s.AsAdmin("PUT", "/groups/_settings", `{"references": {"room": {"collection": "rooms", "onDelete": "cascade"}}}`)
+	room := s.AsAdmin("POST", "/rooms", `{"a": 1}`).Str("entities", 0, "uuid")
+	s.AsAdmin("PUT", group, `{"room": "`+room+`"}`)
+	s.deniesLee("DELETE", "/rooms/"+room, nil)
 	s.AsAdmin("PUT", lee, `{"role": "admin"}`)
 
 	s.setRule("team != ${groups:admin,muted}")

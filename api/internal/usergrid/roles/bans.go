@@ -264,11 +264,12 @@ func (c *banCheck) checkCascade(collection string, targets []command.Target) err
 			}
 			parents = append(parents, referencedIDs(&group, r.Property)...)
 		}
-		if !negated.AnyGroup && len(parents) == 0 {
+		anyGroup := negated.AnyGroup || len(negated.Roles) > 0
+		if !anyGroup && len(parents) == 0 {
 			continue
 		}
 		isParent := func(t command.Target) bool { return slices.Contains(parents, t.ID) }
-		if negated.AnyGroup || isAncestor || slices.ContainsFunc(targets, isParent) {
+		if anyGroup || isAncestor || slices.ContainsFunc(targets, isParent) {
 			return errBan("delete an entity whose cascade can reach a group")
 		}
 		if slices.ContainsFunc(targets, func(t command.Target) bool { return t.ID.IsZero() }) {
