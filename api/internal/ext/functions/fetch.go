@@ -289,11 +289,25 @@ func (t *transfer) RoundTrip(req *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case !t.toApp:
-		return t.r.s.egress.RoundTrip(req)
+		resp, err := t.r.s.egress.RoundTrip(req)
+		if err == nil {
+			escapeLocation(resp)
+		}
+		return resp, err
 	case isClientRequest(req):
 		return t.r.s.parts.ServeAction(entity.ID{}, req)
 	}
 	return t.r.s.parts.ServeAction(t.r.app.ID, req)
+}
+
+// escapeLocation applies [pathEscaper] to the path of a redirect's target.
+func escapeLocation(resp *http.Response) {
+	location := resp.Header.Get("Location")
+	if location == "" || resp.StatusCode/100 != 3 {
+		return
+	}
+	path, _, _ := strings.Cut(location, "?")
+	resp.Header.Set("Location", pathEscaper.Replace(path)+location[len(path):])
 }
 
 // exchange sends a request and returns its last event.

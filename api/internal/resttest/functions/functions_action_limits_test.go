@@ -81,7 +81,13 @@ func TestStalledFetchesDoNotBlockTheApplication(t *testing.T) {
 
 func TestFetchKeepsTheEscapesOfAPath(t *testing.T) {
 	t.Parallel()
-	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.RequestURI)) }))
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/redirect" {
+			w.Header().Set("Location", "/a|b/..%2Fc?d=|")
+			w.WriteHeader(http.StatusFound)
+		}
+		_, _ = w.Write([]byte(r.RequestURI))
+	}))
 	t.Cleanup(service.Close)
 	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = []string{"true"} }}))
 	s.Deploy(resttest.Actor)
@@ -92,4 +98,5 @@ func TestFetchKeepsTheEscapesOfAPath(t *testing.T) {
 			if (target && !target.startsWith('/a/..%2Fb')) changed.push(target)
 		}
 		return changed`))
+	s.Returns(`"/a%7Cb/..%2Fc?d=|"`, s.Eval("act", `return (await fetch('`+service.URL+`/redirect')).text()`))
 }
