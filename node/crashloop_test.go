@@ -177,6 +177,8 @@ func TestRetryDoesNotDependOnTheCrashCount(t *testing.T) {
 		c.crashAt("poison", useMemory, nil)
 		stop(t, c.wantStopped(4))
 		c.cfg.EntryRetries = 1
+		c.crashAt("poison", nil, nil)
+		c.cfg.EntryRetries = 2
 		c.wantRunning(2)
 	})
 }
@@ -204,6 +206,18 @@ func TestSlowInterruptedEntryDelaysOnlyItsPartition(t *testing.T) {
 			t.Errorf("got %d entities, want 3", got)
 		}
 		stop(t, n)
+	})
+}
+
+func TestBackgroundReplayIsNotBlamedForMemory(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		c := newCrashingNode(t, "kept", "slow")
+		c.crashAt("slow", nil, nil)
+		c.crashAt("slow", func() {
+			time.Sleep(6 * time.Second) // The node has started in the meantime.
+			useMemory()
+		}, nil)
+		c.wantRunning(2)
 	})
 }
 

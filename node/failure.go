@@ -60,8 +60,12 @@ func (n *Node) resumeApplies(ctx context.Context) error {
 			return err
 		}
 		done := make(chan error, 1)
+		alone, endAlone := context.WithCancel(context.Background())
 		n.resuming.Store(p, true)
-		n.work.Go(func() { done <- n.resume(n.workCtx, p, numbers[p]) })
+		n.replaying.Go(func() {
+			defer endAlone()
+			done <- n.resume(n.workCtx, alone, p, numbers[p])
+		})
 		var timeout <-chan time.Time
 		if p != entity.System {
 			timeout = time.After(maxResumeWait)
@@ -72,8 +76,9 @@ func (n *Node) resumeApplies(ctx context.Context) error {
 				return err
 			}
 		case <-timeout:
+			endAlone()
 			n.log.Warn("interrupted log entries are slow to apply; starting without their replica", "partition", p)
-			n.work.Go(func() {
+			n.replaying.Go(func() {
 				err := <-done
 				if err != nil && n.workCtx.Err() == nil {
 					n.halt(err)
@@ -88,14 +93,14 @@ func (n *Node) resumeApplies(ctx context.Context) error {
 
 // resume calls [recovery.Survivor.Resume] for a replica whose data is intact. It removes p from
 // n.resuming if the replica may then be opened.
-func (n *Node) resume(ctx context.Context, p entity.Partition, number uint32) error {
+func (n *Node) resume(ctx, alone context.Context, p entity.Partition, number uint32) error {
 	failure, err := replica.LoadFailure(n.store, p, number)
 	if err != nil {
 		return err
 	}
 	if !failure.HasBadData() {
 		s := recovery.Survivor{Store: n.store, Partition: p, Log: n.log, BeforeCommand: n.cfg.BeforeCommand}
-		err = s.Resume(ctx, number, n.cfg.EntryRetries)
+		err = s.Resume(ctx, alone, number, n.cfg.EntryRetries)
 	}
 	isCorrupt := n.store.Corrupt()[p] != "" // The integrity guard handles a corrupt file.
 	if err != nil && !isCorrupt {

@@ -69,6 +69,9 @@ type Node struct {
 	leaderHints sync.Map
 	// resuming contains the partitions whose replicas [Node.resume] is still preparing.
 	resuming sync.Map
+	// replaying tracks the goroutines of [Node.resumeApplies]. Close waits for them last, because an
+	// entry cannot be interrupted.
+	replaying sync.WaitGroup
 
 	placementCache    tableCache[[]entity.Placement]
 	memberCache       tableCache[[]entity.Member]
@@ -675,6 +678,7 @@ func (n *Node) closeStore() error {
 		n.rpc.Wait()
 	}
 	n.rollback.advancing.Wait()
+	n.replaying.Wait()
 	return n.store.Close()
 }
 

@@ -31,7 +31,7 @@ type ApplyRecord struct {
 	Blamed bool `json:"blamed,omitempty"`
 	// Fatal reports that the node has decided not to attempt the entry again.
 	Fatal bool `json:"fatal,omitempty"`
-	// Retries is the operator's retry setting at the time of that decision.
+	// Retries is the operator's retry setting in the process that has written the record.
 	Retries int `json:"retries,omitempty"`
 
 	App     entity.AppID `json:"app,omitempty"`     // application of the last command that has started

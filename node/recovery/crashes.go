@@ -37,13 +37,13 @@ const (
 )
 
 // Resume applies the entries at which the previous process has ended, if a [storage.ApplyRecord]
-// names any. Nothing else should run on the node, so that another crash can be attributed to one
-// entry.
+// names any. Until the context alone is canceled, nothing else may run on the node, so that another
+// crash can be attributed to one entry. After that, Resume collects no evidence against an entry.
 //
 // If an entry has ended too many processes, Resume marks its record as fatal instead. It attempts a
 // fatal entry again if retries is higher than in the previous call. An entry of the system
 // partition is never fatal, because the node cannot run without it.
-func (s *Survivor) Resume(ctx context.Context, number uint32, retries int) error {
+func (s *Survivor) Resume(ctx, alone context.Context, number uint32, retries int) error {
 	p := s.Partition
 	suspect, found, err := s.Store.ApplyRecord(p, number)
 	if err != nil {
@@ -75,7 +75,7 @@ func (s *Survivor) Resume(ctx context.Context, number uint32, retries int) error
 	case p == entity.System && suspect.Crashes >= limit:
 		log.Error("a log entry of the system partition ends the process repeatedly; retrying", "command", suspect.Command,
 			"see", "docs/operations/runbooks/repair-a-partition.md#a-command-ends-the-process")
-	case suspect.Fatal && retries > suspect.Retries:
+	case suspect.Crashes >= limit && retries > suspect.Retries:
 		log.Warn("retrying a log entry that has ended the process repeatedly")
 	case suspect.Crashes >= limit:
 		suspect.Fatal = true
@@ -88,7 +88,7 @@ func (s *Survivor) Resume(ctx context.Context, number uint32, retries int) error
 	if err := s.Store.RemoveApplyRecord(p); err != nil { // The file may end with a crash report.
 		return err
 	}
-	r := recordedReplay{Survivor: s, number: number, suspect: suspect}
+	r := recordedReplay{Survivor: s, number: number, suspect: suspect, alone: alone, retries: retries}
 	r.update(false, func(current *storage.ApplyRecord) { *current = suspect })
 	err = r.run(ctx, suspect.Last)
 	if ctx.Err() != nil {
@@ -105,9 +105,11 @@ func (s *Survivor) Resume(ctx context.Context, number uint32, retries int) error
 type recordedReplay struct {
 	*Survivor
 	number uint32 // replica number
-	// suspect is the record of the previous process if nothing else runs on the node, and otherwise
-	// zero.
-	suspect storage.ApplyRecord
+
+	// Only [Survivor.Resume] sets the following fields.
+	suspect storage.ApplyRecord // record of the previous process
+	alone   context.Context
+	retries int
 
 	mu struct {
 		sync.Mutex
@@ -151,11 +153,11 @@ func (r *recordedReplay) step(index uint64, apply func(through uint64) error) er
 		next.Last = index
 		next.Crashes += r.suspect.Crashes
 		next.Blamed = r.suspect.Blamed
+		next.Retries = r.retries
 	}
 	r.update(false, func(current *storage.ApplyRecord) { *current = next })
-	if r.isSuspect(index) {
-		defer r.Store.CaptureCrash(r.Partition)()
-		defer r.watchMemory()()
+	if r.isSuspect(index) && r.alone.Err() == nil {
+		defer r.collectEvidence()()
 	}
 	start := time.Now()
 	if err := apply(next.Last); err != nil {
@@ -194,6 +196,22 @@ func (r *recordedReplay) update(sync bool, change func(*storage.ApplyRecord)) {
 	if err != nil && !r.mu.hasWarned {
 		r.mu.hasWarned = true
 		r.Log.Warn("failed to record the log entries that are being applied", "partition", r.Partition, "error", err)
+	}
+}
+
+// collectEvidence blames the current entry for a fatal error or a growth of memory, until stop is
+// called or r.alone is canceled. Both concern the whole process.
+func (r *recordedReplay) collectEvidence() (stop func()) {
+	stopCapturing := r.Store.CaptureCrash(r.Partition)
+	stopWatching := r.watchMemory()
+	stopBoth := sync.OnceFunc(func() {
+		stopCapturing()
+		stopWatching()
+	})
+	unregister := context.AfterFunc(r.alone, stopBoth)
+	return func() {
+		unregister()
+		stopBoth()
 	}
 }
 
