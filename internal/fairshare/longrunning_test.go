@@ -102,5 +102,11 @@ func TestGrowingActionLeavesMemoryForOtherCallers(t *testing.T) {
 		if err := admit(t, r.NewBudget(callerAt("10.9.9.9", 0).LongRunning()), 2); err != nil {
 			t.Error(err)
 		}
+		for i := range 100 {
+			r.NewBudget(callerAt(fmt.Sprint("10.1.0.", i), 0).LongRunning()).TryCharge(poolSize / 100)
+		}
+		if err := admit(t, r.NewBudget(callerAt("10.8.8.8", 0)), 2); err != nil {
+			t.Errorf("ordinary request: %v", err)
+		}
 	})
 }

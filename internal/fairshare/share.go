@@ -203,7 +203,10 @@ func (p *Pool) fits(h Client, n int64, share weights, lowMemory bool) bool {
 // work counts as free, because a caller could otherwise use it to take the rest of this share.
 func (p *Pool) fitsLongRunning(h Client, n int64, share weights) bool {
 	t := h.tenant()
-	group := p.usage.longRunning[t] - p.finisherExcess(h)
+	group := p.usage.longRunning[t]
+	if group+n <= p.size*9/16 { // The rest of the tenant's share is for its other work.
+		group -= p.finisherExcess(h)
+	}
 	otherWork := p.usage.byTenant[t] - group
 	return p.usage.longRunningLoad(h, n, group, share)/8 <= p.free()+otherWork-n
 }
