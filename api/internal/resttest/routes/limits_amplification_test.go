@@ -265,6 +265,9 @@ func (w *victim) check(caller string, a attack) apitest.Response {
 		if a.encode != nil {
 			a.encode(&r)
 		}
+		if routeName(w.entry) == "PUT "+route.InApp+"/_functions/{name}" { // An endpoint receives the whole body.
+			size = max(size, r.uncompressedBytes)
+		}
 		w.addData(r)
 		got, response, used := w.measure(caller, r)
 		w.record(outcomeOf(got))

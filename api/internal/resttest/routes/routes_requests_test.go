@@ -28,6 +28,7 @@ type exampleRequest struct {
 	contentType               string // empty means JSON
 	contentEncoding, cookie   string
 	chunked, tokenInForm      bool
+	uncompressedBytes         int // size of the body before encodeGzip, or 0
 }
 
 // routeTest runs the example of one route.
@@ -250,7 +251,10 @@ var bodyEncodings = []bodyEncoding{
 	{"multipart", false, encodeMultipart},
 }
 
-func encodeGzip(r *exampleRequest) { r.body, r.contentEncoding = string(gzipped(r.body)), "gzip" }
+func encodeGzip(r *exampleRequest) {
+	r.uncompressedBytes = len(r.body)
+	r.body, r.contentEncoding = string(gzipped(r.body)), "gzip"
+}
 
 func encodeURLForm(r *exampleRequest) { r.body, r.contentType = r.form().Encode(), resttest.FormType }
 
