@@ -4,11 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const (
@@ -39,6 +42,16 @@ func requestEmailCode(w *apitest.World) (token, code string) {
 	token = w.OK(apitest.Call{Method: "POST", Path: "/management/_emailcode", Body: `{"email":"acme@example.org"}`}).Str("data", "email_token")
 	text := w.Emails.Take(w.T, "admin-sign-in-code", "acme@example.org").Text
 	return token, regexp.MustCompile(`code is (\w+)`).FindStringSubmatch(text)[1]
+}
+
+// waitForEmailTasks waits until the server has recorded the delivery of every email. A restart before
+// that sends the email again, and [requestEmailCode] would return its outdated code.
+func waitForEmailTasks(w *apitest.World) {
+	w.T.Helper()
+	list := apitest.Call{Path: "/system/tasks", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword}
+	waittest.Until(w.T, "all emails are delivered", func() bool {
+		return !strings.Contains(w.OK(list).Text, strconv.Quote(entity.TaskEmail))
+	})
 }
 
 func emailCodeGrant(token, code string) apitest.Call {
@@ -125,6 +138,7 @@ func TestSignedValuesAreValidWhileTheirKeyIsConfigured(t *testing.T) {
 		{[]string{oldKey}, false},
 	} {
 		signed := issueSigned(w)
+		waitForEmailTasks(w)
 		if err := w.Close(); err != nil {
 			t.Fatal(err)
 		}
