@@ -91,6 +91,8 @@ type Machine struct {
 	// be much larger than the command itself.
 	maxApply int
 
+	recorder recorder
+
 	onLarge func() // m.admitLarge, bound once to avoid an allocation for each command
 	release func() // result of Config.AdmitLarge for the current entry, or nil
 
@@ -166,6 +168,7 @@ func (m *Machine) load() error {
 		return err
 	}
 	m.tx.Reset(applied)
+	m.recorder = recorder{}
 	m.restoring.Store(false)
 	// Invalidate all caches before waking the goroutines that are blocked in WaitApplied.
 	version := lastVersion.Add(1)
@@ -232,6 +235,7 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if entry.Type != raft.LogCommand {
 			continue
 		}
+		m.recorder.record(m, entry)
 		var outcomes []command.Outcome
 		if err := m.contain(func() (err error) { outcomes, err = m.run(entry); return err }); err != nil {
 			return m.halt(len(entries), err)
