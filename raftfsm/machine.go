@@ -517,7 +517,7 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		if err == nil {
 			err = cmp.Or(data.CheckCollectionList(tx), functions.CheckShare(tx.Tx))
 		}
-		if err == nil && reversible && tx.Protocol >= 13 {
+		if err == nil && reversible {
 			err = tx.Catalog.FreeNames()
 		}
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data

@@ -49,8 +49,6 @@ type Source byte
 const (
 	// Client input passes through every step.
 	Client Source = iota
-	// Imported rows of protocol 12 get no default values.
-	Imported
 	// Final properties get no default values and keep their spelling, because they are the result of
 	// an earlier run of the sequence.
 	Final
@@ -77,12 +75,10 @@ type Writer struct {
 	// Upgrade reports whether an update turns an anonymous user into a full user. It is a sign-up, so
 	// it must satisfy the create rule, and can set the immutable properties that have no value.
 	Upgrade bool
-	// AnyIntegers disables [Writer.checkIntegers], for a plain write, a restore or protocol 12.
+	// AnyIntegers disables [Writer.checkIntegers], for a plain write or a restore.
 	AnyIntegers bool
-	// AnyVectors disables [model.CheckVectors], for a restore or protocol 12.
+	// AnyVectors disables [model.CheckVectors], for a restore.
 	AnyVectors bool
-	// Protocol12 selects the rules of protocol 12.
-	Protocol12 bool
 }
 
 // New returns a Writer that works within the budget of one command. It is for callers outside the
@@ -170,7 +166,7 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 		}
 	}
 	// A property that the server derives from another keeps its own protection.
-	if !w.By.SubjectToRules || !w.Model.IsProtected("name") || w.Protocol12 {
+	if !w.By.SubjectToRules || !w.Model.IsProtected("name") {
 		patch = WithGroupName(w.Collection, old.JSON, patch)
 	}
 	if next.JSON, err = w.Merger.MergeSpellings(old.JSON, patch, required, w.respell(w.Strict)); err != nil {
@@ -204,7 +200,7 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 // an account a new target. The owner of the account's address can claim the account later, and the
 // caller could then delete it by deleting the target.
 func (w *Writer) checkAccountCascades(stored, properties []byte) error {
-	if w.Collection != "users" || w.Protocol12 {
+	if w.Collection != "users" {
 		return nil
 	}
 	for i := range w.Model.References {

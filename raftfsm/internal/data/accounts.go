@@ -109,7 +109,6 @@ func applyEvent(tx *Tx, op *command.ChangeAccount) error {
 	if op.Event.Kind == account.Edit {
 		op.Event.Profile, op.Event.Revision = a.Profile, a.Revision
 	}
-	op.Policy.Protocol12 = tx.Protocol < 13
 	next, revoked, err := stepAccount(&a, op)
 	if err != nil {
 		return err
@@ -299,7 +298,7 @@ func finishWrite(tx *Tx, id entity.ID) error {
 // isReserved reports whether a name is the proven address of an account other than id, although the
 // index of unique values does not contain it. Restores are exempt, because their order varies.
 func isReserved(tx *Tx, c *catalog.Collection, name string, id entity.ID) (bool, error) {
-	if !holdsAccounts(tx, c) || tx.indexing.importing || tx.restoring {
+	if !holdsAccounts(tx, c) || tx.restoring {
 		return false, nil
 	}
 	holder, proven, err := stored.Addressee(tx.Batch, c.App, name)

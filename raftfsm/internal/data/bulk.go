@@ -29,11 +29,11 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 			return err
 		}
 		if !found {
-			return skipEntity(tx, &res, i, errNoSuchEntity(c.Name))
+			return skipItem(tx, &res, i, errNoSuchEntity(c.Name))
 		}
 		if err := checkDelete(tx, c, &e); err != nil {
 			if isDeniedByRules(err) {
-				return skipEntity(tx, &res, i, err)
+				return skipItem(tx, &res, i, err)
 			}
 			return deferRejection(tx, err, len(res.Entities)+len(res.Errors) > 0 || unhooked != nil)
 		}
@@ -43,7 +43,7 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 		e.JSON = bytes.Clone(e.JSON)
 		switch err := Remove(tx, c, &e); {
 		case isRestricted(err):
-			return skipEntity(tx, &res, i, err)
+			return skipItem(tx, &res, i, err)
 		case isUnhooked(err):
 			return deferUnhooked(tx, len(res.Entities), &unhooked)
 		case err != nil:
@@ -91,7 +91,7 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
 		old, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
 		if err == nil && !found {
-			return skipEntity(tx, &res, i, errNoSuchEntity(c.Name))
+			return skipItem(tx, &res, i, errNoSuchEntity(c.Name))
 		}
 		if err != nil || seen[old.ID] {
 			return err
@@ -100,7 +100,7 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 		d := draftAt(tx, 0)
 		switch err := revise(tx, d, c, &op.Rules, &old, op.Patch); {
 		case isDeniedByRules(err):
-			return skipEntity(tx, &res, i, err)
+			return skipItem(tx, &res, i, err)
 		case isUnhooked(err):
 			return deferUnhooked(tx, len(res.Entities), &unvalidated)
 		case isUnvalidated(err): // Continue, so that all entities that need schema validation are reported together.
@@ -122,15 +122,6 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 		touch(tx, c.Name)
 	}
 	return res, cmp.Or(err, unvalidated)
-}
-
-// skipEntity is [skipItem] for an update or a deletion, whose outcome lacks the skipped items in
-// protocol 12.
-func skipEntity(tx *Tx, res *txn.Result, i int, rejection error) error {
-	if tx.Protocol < 13 {
-		return nil
-	}
-	return skipItem(tx, res, i, rejection)
 }
 
 // skipItem records the rejection of item i in res and returns nil, so that the operation continues

@@ -66,16 +66,12 @@ func buildError(err error) error {
 
 // CreateCollections applies a [command.CreateCollections].
 func CreateCollections(tx *Tx, op *command.CreateCollections) (txn.Result, error) {
-	created := uint64(0)
 	for i, name := range op.Names {
 		c, err := Open(tx, name, nil)
-		if err == nil && !c.Live() {
-			err = checkCollectionLimit(tx, c, created)
-			created++
-		}
 		if err != nil {
 			return txn.Result{}, err
 		}
+		noteNewCollection(tx, c)
 		// Check in advance that the work budget also covers the loop below, which writes the
 		// collections.
 		if err := tx.Afford(work.Of(i+1, txn.PriceNewCollection)); err != nil {
@@ -105,28 +101,14 @@ func checkKnown(tx *Tx, c *catalog.Collection) error {
 	return err
 }
 
-// checkCollectionLimit rejects a user's command that would create too many collections. pending is
-// the number of other collections that the command is about to create. From protocol 13, it leaves
-// the decision to [checkCollectionShare].
-func checkCollectionLimit(tx *Tx, c *catalog.Collection, pending uint64) error {
+// noteNewCollection makes [CheckCollectionList] charge the caller if the command creates c.
+func noteNewCollection(tx *Tx, c *catalog.Collection) {
 	// No rules apply to a mutation, but it uses the share of its caller.
 	limited := tx.caller.subjectToRules || tx.FromUser && tx.ShareUser() != nil
-	if !limited || c.Live() || !c.Settings.Modeled { // Only entity.AppModel.NameKeys makes a new collection modeled.
-		return nil
-	}
-	if tx.Protocol >= 13 {
+	// Only entity.AppModel.NameKeys makes a new collection modeled.
+	if limited && !c.Live() && c.Settings.Modeled {
 		tx.addsCollection = true
-		return nil
 	}
-	a, err := appModel(tx)
-	if err != nil {
-		return err
-	}
-	created, err := tx.Catalog.Created(c.App)
-	if err == nil && created-a.Dropped+pending >= entity.MaxUserCollections {
-		err = command.Reject(fault.IllegalArgument, "application has %d collections, so only an administrator can create more", entity.MaxUserCollections)
-	}
-	return err
 }
 
 // checkCollectionShare charges the caller for the collections that the command has created.

@@ -238,7 +238,7 @@ func (n *numbering) check(s *model.Sequence) error {
 // assignNumbers adds the next number of each sequence to a new entity that does not have one. The
 // counters are advanced when the entity is written, so a rejected write consumes no number.
 func assignNumbers(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
-	if len(c.Settings.Model.Sequences) == 0 || tx.indexing.importing {
+	if len(c.Settings.Model.Sequences) == 0 || tx.restoring {
 		return nil
 	}
 	for i := range c.Model().Sequences {

@@ -27,7 +27,7 @@ func PutCredential(tx *Tx, owner entity.ID, kind byte, c *entity.Credential) {
 
 // RemoveAccessData removes the credentials and permissions of a deleted entity.
 func RemoveAccessData(tx *Tx, c *catalog.Collection, owner entity.ID) error {
-	if c.Name == users && tx.Protocol >= 13 {
+	if c.Name == users {
 		tx.Ledger.RemoveShares(c.App, owner)
 	}
 	credentials := tables.Credentials.In(c.App).Of(owner)

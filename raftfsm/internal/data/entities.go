@@ -52,7 +52,8 @@ func createEntities(tx *Tx, op *command.CreateEntities, extraCost func(i int) wo
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if err := cmp.Or(checkNotDropping(c), checkCollectionLimit(tx, c, 0)); err != nil {
+	noteNewCollection(tx, c)
+	if err := checkNotDropping(c); err != nil {
 		return txn.Result{}, err
 	}
 	validated, err := precheckSchema(tx, c, op.Items, op.Partial)
@@ -645,9 +646,7 @@ func createAll(tx *Tx, c *catalog.Collection, op *command.CreateEntities, extraC
 		}
 		res.Add(c, d.entity)
 	}
-	if tx.Protocol >= 13 {
-		touch(tx, c.Name)
-	}
+	touch(tx, c.Name)
 	return res, nil
 }
 

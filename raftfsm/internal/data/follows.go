@@ -81,7 +81,7 @@ func dropListEntries(tx *Tx, end entity.End, quota *dropQuota) (done bool, err e
 	if err != nil || lower == nil {
 		return true, err
 	}
-	// The read bypasses the meter, because protocol 12 fixes the price of a deletion.
+	// The read bypasses the meter, because protocol 13 fixes the price of a deletion.
 	records, name := tables.Records.In(tx.App), deletedActorRecord(end)
 	actor, marked, err := records.Get(tx.Unmetered, name)
 	if err != nil {
@@ -146,7 +146,7 @@ func deletedActorRecord(user entity.End) string {
 
 // markDeletedActor stores the [deletedActorRecord] of e if it is a user who has list entries.
 func markDeletedActor(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
-	if c.Name != users || c.App == entity.Management || tx.Protocol < 13 || tx.restoring {
+	if c.Name != users || c.App == entity.Management || tx.restoring {
 		return nil
 	}
 	end, hasEntries := entity.End{Collection: c.ID, Seq: e.Seq}, false

@@ -178,7 +178,7 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 func checkDefaults(tx *Tx, f *entity.CollectionDefaults, setsDefaults bool) error {
 	if setsDefaults {
 		initial := entity.DefaultSettings()
-		return setRules(tx, &initial, &f.Rules, &f.Stamp, false, false)
+		return setRules(&initial, &f.Rules, &f.Stamp, false, false)
 	}
 	present, _, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch)
 	if err == nil && present.IsZero() != f.IsZero() {

@@ -43,9 +43,6 @@ func (h *hookNumbers) reserve(c *catalog.Collection, numbers []command.SequenceN
 
 // expectedNumbers returns [command.HookVersion.Numbers] after a hook's patch, which may be nil.
 func expectedNumbers(tx *Tx, c *catalog.Collection, v *command.HookVersion, patch []byte) (numbers []command.SequenceNumber, err error) {
-	if tx.Protocol < 13 {
-		return nil, nil
-	}
 	if len(v.Former) > 0 {
 		return tx.validation.hooks.writers[v.ID].assigned, nil
 	}

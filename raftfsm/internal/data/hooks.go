@@ -38,7 +38,6 @@ type hookState struct {
 	skip     bool // whether the command is a Commit, whose function has already run the hooks
 
 	operation int // number of operations dispatched so far
-	checks    int // number of writes to hooked collections attempted so far
 	writers   map[entity.ID]*hookedEntity
 	replaced  map[entity.ID]replacement
 	account   entity.ID // user of the latest write that changed only account state
@@ -131,11 +130,7 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 		return nil, err
 	}
 	h := &tx.validation.hooks
-	h.checks++
 	v := command.NewHookVersion(former, next)
-	if w := h.writers[v.ID]; w != nil && w.operation != h.operation && tx.Protocol < 13 {
-		return nil, command.Reject(fault.IllegalArgument, "request must not write the same entity twice, because collection %s has a hook", c.Name)
-	}
 	if err := tx.Charge(priceVerdict + work.Of(len(v.Former)+len(v.Entity), txn.PriceHashByte)); err != nil {
 		return nil, err
 	}
@@ -191,7 +186,7 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patc
 func reportUnhooked(tx *Tx, c *catalog.Collection, function string, deployment uint64, v *command.HookVersion) error {
 	h := &tx.validation.hooks
 	h.writers[v.ID].waiting = true
-	if inBatch := tx.dropQuota != nil; inBatch && tx.Protocol >= 13 {
+	if inBatch := tx.dropQuota != nil; inBatch {
 		tx.Meter.Add(work.Of(len(v.Entity), txn.PriceFindByte))
 		name, _ := jsontext.FindText(v.Entity, "name")
 		h.names[[2]string{c.Name, casefold.String(name)}] = true

@@ -32,9 +32,9 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	tx.Ledger.AccountCeiling = usage.BackgroundCeiling
-	tx.indexing.importing, tx.restoring = op.Restore || tx.Protocol < 13, op.Restore
+	tx.restoring = op.Restore
 	tx.imported = op
-	defer func() { tx.indexing.importing, tx.restoring, tx.imported = false, false, nil }()
+	defer func() { tx.restoring, tx.imported = false, nil }()
 	validated := len(op.Items)
 	if c.Settings.Schema != "" && !op.Restore || op.Hooked {
 		items := make([]command.NewEntity, len(op.Items))
@@ -179,7 +179,7 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	tx.validation.hooks.numbers.replaced = old
 	err := completeNew(tx, c, &replacement)
 	tx.validation.hooks.numbers.replaced = nil
-	if err == nil && !tx.indexing.importing {
+	if err == nil && !tx.restoring {
 		err = checkReplacement(tx, c, old, &replacement)
 	}
 	if err != nil {
@@ -228,7 +228,7 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 			return false, err
 		}
 	}
-	if !tx.indexing.importing {
+	if !tx.restoring {
 		if err := cmp.Or(checkRuleIndexed(tx, d, c), stepWrite(tx, c, old, &d.entity)); err != nil {
 			return false, err
 		}

@@ -23,9 +23,9 @@ import (
 var errTooManyAncestors = command.Rejection{Fault: fault.Replicated(fault.Conflict,
 	"entity depends on too many others through cascading references to be checked during a deletion; retry later, or delete it first")}
 
-// mayHaveOrphans reports whether a pending cascade can reach c. It is false under protocol 12.
+// mayHaveOrphans reports whether a pending cascade can reach c.
 func mayHaveOrphans(tx *Tx, c *catalog.Collection) (bool, error) {
-	if tx.Protocol < 13 || !c.Settings.Model.HasAction(entity.Cascade) {
+	if !c.Settings.Model.HasAction(entity.Cascade) {
 		return false, nil
 	}
 	a, err := appModel(tx)

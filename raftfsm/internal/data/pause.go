@@ -97,7 +97,7 @@ func pauseAfterConflict(tx *Tx, op *command.Commit, cause command.ConflictCause)
 // checkPause records that the command writes the subjects; see [Tx.PauseError]. It ends a pause
 // that has expired or that belongs to the command.
 func checkPause(tx *Tx, subjects ...pauseSubject) {
-	if tx.Protocol < 13 || tx.App < entity.FirstApp || tx.pauseErr != nil {
+	if tx.App < entity.FirstApp || tx.pauseErr != nil {
 		return
 	}
 	p, err := tx.WritePause()

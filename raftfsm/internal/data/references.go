@@ -86,7 +86,7 @@ func differ(tx *Tx, old, e *entity.Entity, names []string) (bool, error) {
 // checkReferences checks each reference that a write sets or changes, or whose matched properties
 // it changes. old is nil for a new entity.
 func checkReferences(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
-	if len(c.Settings.Model.References) == 0 || tx.indexing.importing {
+	if len(c.Settings.Model.References) == 0 || tx.restoring {
 		return nil
 	}
 	for i := range c.Model().References {
@@ -320,7 +320,7 @@ func checkDependents(tx *Tx, c *catalog.Collection, e *entity.Entity) (dependent
 			return nil
 		}
 		found, err := hasDependent(tx, c, e, source, r, e.Seq)
-		remains := tx.Protocol < 13 || !source.Settings.Model.HasAction(entity.Cascade)
+		remains := !source.Settings.Model.HasAction(entity.Cascade)
 		if found && r.OnDelete == entity.Restrict && remains && !tx.cascading && restricted == nil {
 			restricted = errReferenced(source)
 		}
@@ -330,7 +330,7 @@ func checkDependents(tx *Tx, c *catalog.Collection, e *entity.Entity) (dependent
 	if err == nil {
 		err = restricted
 	}
-	if err == nil && dependents && !tx.cascading && tx.Protocol >= 13 {
+	if err == nil && dependents && !tx.cascading {
 		err = checkRestricted(tx, c, e)
 	}
 	return dependents, err
@@ -397,11 +397,7 @@ func queueCascade(tx *Tx, c *catalog.Collection, id entity.ID) error {
 		return err
 	}
 	wasEmpty := a.Queued == 0
-	var start entity.CascadePosition
-	if tx.Protocol >= 13 {
-		start.Depth = tx.Calls.Cause.Depth
-	}
-	queue.Put(tx.Batch, id, start)
+	queue.Put(tx.Batch, id, entity.CascadePosition{Depth: tx.Calls.Cause.Depth})
 	if !queued {
 		a.Queued++
 		putAppModel(tx, &a)
@@ -472,10 +468,10 @@ func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 		return err
 	}
 	r := c.Model().Reference(part.Referrer.Number)
-	if r == nil || r.OnDelete == entity.Restrict && tx.Protocol < 13 {
+	if r == nil {
 		return nil
 	}
-	// The read bypasses the meter, because protocol 12 fixes the price of a cascade.
+	// The read bypasses the meter, because protocol 13 fixes the price of a cascade.
 	queued, _, err := tables.Cascades.In(tx.App).Of(part.Collection).Get(tx.Unmetered, part.Deleted)
 	if err != nil {
 		return err

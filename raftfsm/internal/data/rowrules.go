@@ -163,7 +163,7 @@ func matchesRule(tx *Tx, r *rule.Rule, e *entity.Entity, v rule.Version) (bool, 
 	}
 	tx.caller.identity.Now = tx.Time
 	if len(r.Subqueries()) > 0 && tx.caller.identity.Probe == nil {
-		tx.caller.identity.Probe, tx.caller.identity.Protocol12 = tx.probe, tx.Protocol < 13
+		tx.caller.identity.Probe = tx.probe
 	}
 	tx.batchUsage.read += len(e.JSON)
 	ok, err := r.MatchesMetered(&tx.Meter, &tx.caller.identity, e, v)

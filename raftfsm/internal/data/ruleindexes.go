@@ -27,9 +27,6 @@ import (
 type ruleIndexing struct {
 	plan     entity.IndexPlan // scratch space for buildEntries
 	outdated []string         // names of the collections that need a new plan after the command
-	// importing is set while entities are restored, or imported under protocol 12. It disables
-	// checkRuleIndexed, defaults, reference checks and the assignment of sequence numbers.
-	importing bool
 }
 
 // draftIndexing records whether the index entries of a pending write cover the properties of the
@@ -79,7 +76,7 @@ func buildEntries(tx *Tx, d *draft, c *catalog.Collection) error {
 // If such a write were allowed, the queries of all other users would have to load the entity to
 // find out whether they may read it.
 func checkRuleIndexed(tx *Tx, d *draft, c *catalog.Collection) error {
-	if d.oversized == "" || tx.indexing.importing {
+	if d.oversized == "" || tx.restoring {
 		return nil
 	}
 	return command.Reject(fault.EntityTooLarge,
@@ -94,8 +91,8 @@ func trackRuleIndexes(tx *Tx, d *draft, c *catalog.Collection) {
 	if d.amendsPlan {
 		c.AmendPlans(d.required)
 	}
-	lacksPoints := tx.Protocol >= 13 && !c.Settings.Plan.GeoJSON && d.entries.HasCoordinates()
-	if lacksPoints || planOutdated(tx, c, d.required) {
+	lacksPoints := !c.Settings.Plan.GeoJSON && d.entries.HasCoordinates()
+	if lacksPoints || planOutdated(c, d.required) {
 		markOutdated(tx, c)
 	}
 }
@@ -109,27 +106,27 @@ func markOutdated(tx *Tx, c *catalog.Collection) {
 
 // planOutdated reports whether a collection must be reindexed to cover the properties that its read
 // rule requires, and no others.
-func planOutdated(tx *Tx, c *catalog.Collection, required []string) bool {
+func planOutdated(c *catalog.Collection, required []string) bool {
 	plan := &c.Settings.Plan
 	return c.PartiallyIndexed > 0 && !slices.Equal(required, plan.Required) || slices.ContainsFunc(required, plan.Lacks) ||
-		slices.ContainsFunc(plan.Declared, func(path string) bool { return isObsolete(tx, c, required, path) })
+		slices.ContainsFunc(plan.Declared, func(path string) bool { return isObsolete(c, required, path) })
 }
 
 // isObsolete reports whether a path is in [entity.IndexPlan.Declared] only because of a former
 // rule. It must be removed, because the result of a lenient query depends on what is indexed.
-func isObsolete(tx *Tx, c *catalog.Collection, required []string, path string) bool {
-	return tx.Protocol >= 13 && !slices.Contains(required, path) && !model.IsAlwaysIndexed(c.Settings.Model.BuiltInName(c.Name), path)
+func isObsolete(c *catalog.Collection, required []string, path string) bool {
+	return !slices.Contains(required, path) && !model.IsAlwaysIndexed(c.Settings.Model.BuiltInName(c.Name), path)
 }
 
 // reindexNeedsPlan reports whether a requested reindex must create a new index plan. It returns
 // false if the collection already has the maximum number of plans, so that the reindex can still
 // run and retire the old ones.
-func reindexNeedsPlan(tx *Tx, c *catalog.Collection) (bool, error) {
+func reindexNeedsPlan(c *catalog.Collection) (bool, error) {
 	if c.Count == 0 || len(c.Settings.Older) >= entity.MaxPlans {
 		return false, nil
 	}
 	required, err := c.ReadRuleProperties()
-	return planOutdated(tx, c, required), err
+	return planOutdated(c, required), err
 }
 
 // ReplanOutdated replaces the index plans that a successful command found to be outdated. It runs
@@ -145,7 +142,7 @@ func ReplanOutdated(tx *Tx) error {
 		// expensive comparison of the plans.
 		if err == nil && len(c.Settings.Older) < entity.MaxPlans {
 			next := c.Settings
-			next.Plan.GeoJSON = tx.Protocol >= 13
+			next.Plan.GeoJSON = true
 			err = applySettings(tx, c, next, replanTaskID(c))
 		}
 		// Ignore a rejection, which means that too many index plans or tasks are pending. The
@@ -170,7 +167,7 @@ func replanTaskID(c *catalog.Collection) entity.ID {
 // the new read rule. Changing IndexPlan.Required triggers a reindex, but the list matters only for
 // partially indexed entities. The change is therefore postponed until the collection has such an
 // entity.
-func planRuleIndexes(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
+func planRuleIndexes(c *catalog.Collection, next *entity.Settings) error {
 	plan := &next.Plan
 	plan.Required = c.Settings.Plan.Required
 	var read *rule.Rule
@@ -184,7 +181,7 @@ func planRuleIndexes(tx *Tx, c *catalog.Collection, next *entity.Settings) error
 	if c.PartiallyIndexed > 0 {
 		plan.Required = properties
 	}
-	plan.Declared = slices.DeleteFunc(slices.Clone(plan.Declared), func(path string) bool { return isObsolete(tx, c, properties, path) })
+	plan.Declared = slices.DeleteFunc(slices.Clone(plan.Declared), func(path string) bool { return isObsolete(c, properties, path) })
 	for _, property := range properties {
 		if plan.Lacks(property) {
 			plan.Declared = append(slices.Clip(plan.Declared), property)

@@ -78,7 +78,7 @@ func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowR
 		}
 		*text.to = *text.from
 	}
-	if err := setRules(tx, &next, op.Rules, op.Stamp, allowRoles, true); err != nil {
+	if err := setRules(&next, op.Rules, op.Stamp, allowRoles, true); err != nil {
 		return next, err
 	}
 	if s := op.Schema; s != nil {
@@ -126,11 +126,9 @@ func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
 }
 
 // setRules replaces the row-level rules and the server-assigned properties in next. A nil argument
-// keeps the current value. Under protocol 12, it verifies that the indexes support the read rule,
-// because the index settings may have changed.
-// New rules may use team roles only if allowRoles is set, and subqueries only if allowSubqueries is
-// set.
-func setRules(tx *Tx, next *entity.Settings, rules *entity.RowRules, stamp *string, allowRoles, allowSubqueries bool) error {
+// keeps the current value. New rules may use team roles only if allowRoles is set, and subqueries
+// only if allowSubqueries is set.
+func setRules(next *entity.Settings, rules *entity.RowRules, stamp *string, allowRoles, allowSubqueries bool) error {
 	if rules != nil {
 		next.Rules = *rules
 	}
@@ -147,14 +145,8 @@ func setRules(tx *Tx, next *entity.Settings, rules *entity.RowRules, stamp *stri
 			continue
 		}
 		r, err := rule.Decode(next.Rules[i].Tree)
-		if err != nil || rules != nil && (!allowRoles && r.UsesRoles() || !allowSubqueries && len(r.Subqueries()) > 0 || tx.Protocol < 13 && r.IsExtended()) {
+		if err != nil || rules != nil && (!allowRoles && r.UsesRoles() || !allowSubqueries && len(r.Subqueries()) > 0) {
 			return command.Reject(fault.IllegalArgument, "malformed %s rule", entity.RuleNames[i])
-		}
-		if i != entity.RuleRead || tx.Protocol >= 13 {
-			continue
-		}
-		if err := r.ValidateIndexes(&next.Plan); err != nil {
-			return command.RejectWith(err)
 		}
 	}
 	return nil
@@ -223,7 +215,7 @@ const maxReplannedBytes = 512 << 10
 // that reindexes the existing entities. Until then, those entities keep the index entries of the
 // old plan.
 func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task entity.ID) error {
-	if err := planRuleIndexes(tx, c, &next); err != nil {
+	if err := planRuleIndexes(c, &next); err != nil {
 		return err
 	}
 	next.Plan.GeoJSON = next.Plan.GeoJSON || c.Settings.Plan.GeoJSON
@@ -335,12 +327,9 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 		if c.Settings.Plan.HasOldSearch() && !c.Settings.Dropping {
 			return txn.Result{}, index.ErrOldSearch
 		}
-		if tx.Protocol >= 13 {
-			return txn.Result{}, resolveAgain(tx, c.Name)
-		}
-		return txn.Result{}, nil
+		return txn.Result{}, resolveAgain(tx, c.Name)
 	}
-	if replan, err := reindexNeedsPlan(tx, c); err != nil {
+	if replan, err := reindexNeedsPlan(c); err != nil {
 		return txn.Result{}, err
 	} else if replan {
 		next := c.Settings

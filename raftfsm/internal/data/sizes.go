@@ -15,7 +15,7 @@ import (
 // [entity.Model.EntityBytes] and its former properties, which are nil for a new entity.
 func checkUserSize(tx *Tx, c *catalog.Collection, former []byte, e *entity.Entity) error {
 	limit := cmp.Or(c.Settings.Model.EntityBytes, entity.DefaultEntityBytes)
-	if tx.Protocol < 13 || !tx.FromUser || uint64(len(e.JSON)) <= limit || len(e.JSON) <= len(former) {
+	if !tx.FromUser || uint64(len(e.JSON)) <= limit || len(e.JSON) <= len(former) {
 		return nil
 	}
 	if c.Settings.Model.EntityBytes == 0 {

@@ -214,7 +214,7 @@ func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*ru
 		tx.Notify(c.ID)
 	}
 	var paths []model.RulePath
-	listed := tx.Protocol >= 13 && len(current.Required) > 0
+	listed := len(current.Required) > 0
 	if listed {
 		tx.Meter.Add(model.RulePathsCost(&s))
 		paths = model.RulePaths(name, &s, nil)
@@ -274,7 +274,7 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	if used {
 		list = slices.Insert(list, at, d)
 	}
-	if len(list) > maxDependents && c.Name == users && tx.Protocol >= 13 {
+	if len(list) > maxDependents && c.Name == users {
 		return command.Reject(fault.IllegalArgument, "${user.PROPERTY} and subqueries on collection users must be in the rules of at most %d collections", maxDependents)
 	}
 	if len(list) > maxDependents || len(model.RequiredProperties(nil, list)) > maxInnerProperties {
@@ -295,7 +295,7 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	s.Dependents = list
 	c.SetSettings(s, c.Older)
 	required, err := c.ReadRuleProperties()
-	if err == nil && !s.Dropping && planOutdated(tx, c, required) {
+	if err == nil && !s.Dropping && planOutdated(c, required) {
 		markOutdated(tx, c)
 	}
 	return err

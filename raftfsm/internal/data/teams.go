@@ -141,7 +141,7 @@ func checkLeaving(tx *Tx, user entity.ID, targets []command.Ref) error {
 // the command while teams are disabled, because the user then cannot appoint another admin.
 func checkOtherAdmin(tx *Tx, user, team entity.ID) error {
 	admins, _, err := tables.Teams.In(tx.App).Get(tx.Batch, team)
-	if err != nil || admins == 0 || admins > 1 && tx.Protocol < 13 || !tx.caller.subjectToRules {
+	if err != nil || admins == 0 || !tx.caller.subjectToRules {
 		return err
 	}
 	if a, err := appModel(tx); err != nil || !a.Teams.Enabled() {

@@ -20,7 +20,7 @@ func checkTrusted(tx *Tx, c *catalog.Collection, saved *savedRules) error {
 	if len(c.Settings.Dependents) > 0 {
 		touch(tx, c.Name) // Live queries must load the caller's properties again.
 	}
-	if tx.Protocol < 13 || tx.restoring {
+	if tx.restoring {
 		return nil
 	}
 	err := checkCallerProperties(tx, c.Name, &c.Settings.Rules, func(string) bool { return saved.imported })

@@ -1,8 +1,6 @@
 package data
 
 import (
-	"cmp"
-
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -25,14 +23,13 @@ type writerHost struct {
 func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 	tx.host = writerHost{tx, c}
 	tx.writer = revision.Writer{
-		Host: &tx.host, Meter: &tx.Meter, Merger: &tx.merger, Protocol12: tx.Protocol < 13,
+		Host: &tx.host, Meter: &tx.Meter, Merger: &tx.merger,
 		App: c.App, Collection: c.Name, Settings: &c.Settings, Model: c.Model(), By: tx.By, Strict: tx.strict,
 	}
 	w := &tx.writer
-	if w.By.SubjectToRules = tx.caller.subjectToRules; tx.restoring {
+	w.By.SubjectToRules = tx.caller.subjectToRules
+	if tx.restoring {
 		w.Source = revision.Final
-	} else if tx.indexing.importing {
-		w.Source = revision.Imported
 	}
 	paths, err := c.Paths(tx.Protocol, tx.dependentSettings)
 	if err != nil {
@@ -44,7 +41,7 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 	declared := s.Model
 	declared.Words = entity.WordIndex{} // This setting must change only the cost of a write.
 	isPlain := !tx.strict && !inBatch && s.Schema == "" && !s.HasRules() && len(s.Referrers) == 0 && declared.IsZero()
-	w.AnyVectors = tx.restoring || tx.Protocol < 13
+	w.AnyVectors = tx.restoring
 	w.AnyIntegers = isPlain || w.AnyVectors
 	if !tx.validation.hooks.skip {
 		return w, nil
@@ -93,7 +90,8 @@ func (h *writerHost) CheckSchema(properties []byte) error { return checkSchema(h
 
 // completeNew runs the write sequence on a new entity, up to the constraints.
 func completeNew(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
-	if err := cmp.Or(checkNotDropping(c), checkCollectionLimit(tx, c, 0)); err != nil {
+	noteNewCollection(tx, c)
+	if err := checkNotDropping(c); err != nil {
 		return err
 	}
 	w, err := writerOf(tx, c)

@@ -117,7 +117,7 @@ func (tx *Tx) ceiling() usage.Ceiling {
 // represents guests, and the queued calls that neither a user nor an administrator has caused.
 func (tx *Tx) ShareUser() *entity.ID {
 	switch {
-	case tx.Protocol < 13, tx.ceiling() == usage.AdminCeiling:
+	case tx.ceiling() == usage.AdminCeiling:
 		return nil
 	case tx.IsTaskStep:
 		return tx.TaskUser
