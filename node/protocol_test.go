@@ -11,13 +11,14 @@ import (
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// proposeOld appends a command without a protocol version to the log of partition 1.
+// proposeOld appends a command of protocol 12 to the log of partition 1.
 func proposeOld(t *testing.T, leader *node.Node) {
 	t.Helper()
-	entry := command.AppendEntry(nil, []command.Command{{Op: command.PutMember{Member: entity.Member{State: entity.Active}}}})
+	entry := commandtest.EntryAt(12, command.Command{Op: command.PutMember{Member: entity.Member{State: entity.Active}}})
 	if err := leader.Raft(1).Apply(entry, 0).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +83,7 @@ func TestNodeDoesNotJoinAnUnsupportedVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer old.Close(t.Context())
-		if err := c.launch(1, c.config(1, 1)); !strings.Contains(fmt.Sprint(err), "to Trellis 0.3 first") {
+		if err := c.launch(1, c.config(1, 1)); !strings.Contains(fmt.Sprint(err), "to Trellis 0.4 first") {
 			t.Errorf("got %v, want an error that names the intermediate version", err)
 		}
 	})

@@ -193,7 +193,7 @@ func (k *testCollection) count(d *doc, uses []index.PropertyUse, has bool) {
 		st := k.stats[use.Property]
 		st.With += step
 		if use.MultiValued && has {
-			st.AddSeveral(d.Seq, entity.Protocol)
+			st.AddSeveral(d.Seq)
 		} else if use.MultiValued {
 			st.RemoveSeveral(d.Seq)
 		}

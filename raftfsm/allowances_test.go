@@ -206,14 +206,14 @@ func TestFeedsAreAdmittedWhenPosted(t *testing.T) {
 
 func TestFirstNamesAreFree(t *testing.T) {
 	f := newAllowanceFixture(t)
-	f.protocol = 12 // It neither frees names nor has shares.
-	for i := 0; i < 100 && f.charged(tables.NameBytes) <= 1<<20; i++ {
+	// Exhaust the allowance and the reserve from which users take their shares.
+	for i := 0; i < 100 && f.charged(tables.NameBytes) <= 3<<19; i++ {
 		json := `{"a":1`
 		for k := range 100 {
 			json += fmt.Sprintf(`,"p%0200d":1`, 100*i+k)
 		}
 		f.ok(creationIn("users", 2, json+"}"))
-		f.ok(command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(2)}})
+		f.deleteKeepingNames("users", 2)
 	}
 	f.want("", idOf(1), creationIn("users", 2, `{"username":"ann","email":"ann@example.org","activated":true}`))
 	f.want("", idOf(1), creationIn("notes", 3, `{"text":"milk"}`))

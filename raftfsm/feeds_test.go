@@ -74,19 +74,16 @@ func (f *fixture) entries() (n int) {
 	return int(f.mustVerify().Listed)
 }
 
-func TestActivitiesAreRetractedSinceProtocol13(t *testing.T) {
-	for protocol, want := range map[uint32]int{12: 1, 13: 0} {
-		f := newFixture(t, 3, 0)
-		f.protocol = protocol
-		f.createUsersAndGroups(2, 0)
-		f.must(follow(1, 0))
-		post := postActivities(fromUser(0), 1000, 1)
-		post.Create.Items[0].JSON = fmt.Appendf(nil, `{"actor":{"uuid":%q,"email":"a@example.org"}}`, post.By.User)
-		f.must(post)
-		f.must(command.DeleteEntity{Collection: "users", Target: feedUser(0).Target})
-		if got := f.entries(); got != want {
-			t.Errorf("protocol %d: %d list entries remain, want %d", protocol, got, want)
-		}
+func TestActivitiesOfDeletedUserAreRetracted(t *testing.T) {
+	f := newFixture(t, 3, 0)
+	f.createUsersAndGroups(2, 0)
+	f.must(follow(1, 0))
+	post := postActivities(fromUser(0), 1000, 1)
+	post.Create.Items[0].JSON = fmt.Appendf(nil, `{"actor":{"uuid":%q,"email":"a@example.org"}}`, post.By.User)
+	f.must(post)
+	f.must(command.DeleteEntity{Collection: "users", Target: feedUser(0).Target})
+	if got := f.entries(); got != 0 {
+		t.Errorf("%d list entries remain, want 0", got)
 	}
 }
 

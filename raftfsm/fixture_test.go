@@ -55,7 +55,6 @@ type fixture struct {
 	state         *storage.State
 	machine       *Machine
 	index         uint64
-	protocol      uint32 // protocol of the commands, or 0 for the newest
 	halted        error
 	countsUsage   bool // whether the initial state counts the usage of the first application
 	dumpIndexKeys bool // whether dump includes every index key
@@ -92,9 +91,20 @@ func (f *fixture) editSettings(collection string, edit func(*entity.Settings)) {
 	s := f.settings(collection)
 	edit(&s)
 	c, _, err := storage.ReadCollectionID(f.view(), entity.FirstApp, collection)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	f.editState(func(b *storage.Batch) {
+		b.Set(keys.AppendSettings(nil, testPartition, entity.FirstApp, c), entity.AppendSettings(nil, &s))
+	})
+}
+
+// editState is like editSettings for any stored data.
+func (f *fixture) editState(edit func(*storage.Batch)) {
+	f.t.Helper()
 	b := f.state.NewBatch(testPartition)
-	b.Set(keys.AppendSettings(nil, testPartition, entity.FirstApp, c), entity.AppendSettings(nil, &s))
-	if err := errors.Join(err, b.Commit(), b.Close()); err != nil {
+	edit(b)
+	if err := errors.Join(b.Commit(), b.Close()); err != nil {
 		f.t.Fatal(err)
 	}
 	f.machine = f.open(testPartition, 0)
@@ -130,9 +140,6 @@ func (f *fixture) applyEntry(cmds ...command.Command) []command.Outcome {
 	f.t.Helper()
 	f.index++
 	entry := entryOf(f.index, cmds...)
-	if f.protocol != 0 {
-		entry.Data = commandtest.EntryAt(f.protocol, cmds...)
-	}
 	outcomes, ok := f.machine.Apply(entry).([]command.Outcome)
 	if !ok {
 		f.t.Fatalf("entry %d has no outcomes; halted: %v", f.index, f.halted)

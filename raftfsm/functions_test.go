@@ -467,30 +467,27 @@ func TestCascadeQueuesTriggersAndInvalidatesReads(t *testing.T) {
 	}
 }
 
-func TestCascadeKeepsTriggerDepthSinceProtocol13(t *testing.T) {
-	for protocol, want := range map[uint32]int{12: 1, 13: 4} {
-		f := &functionsFixture{fixture: newFixture(t, 3, 0)}
-		f.protocol = protocol
-		f.do(command.Configure{Collections: []command.CollectionChange{{
-			Settings: command.PutSettings{Collection: "items", Task: idOf(99)}, Changed: command.AllModelFields,
-			Model: entity.Model{References: []entity.Reference{{Property: "parent", Collection: "items", OnDelete: entity.Cascade}}},
-		}}})
-		f.do(newItem(1, `{}`))
-		var parts []command.CascadePart
-		for i, parent := range []entity.ID{idOf(1), idOf(1), idOf(2)} {
-			child, c := f.do(newItem(i+2, fmt.Sprintf(`{"parent":"%s"}`, parent))).Entities[0], f.peek("items")
-			parts = append(parts, command.CascadePart{Collection: c.ID, Deleted: parent, Referrer: c.Settings.Referrers[0], Seqs: []entity.Seq{child.Seq}})
-		}
-		f.do(deployOf(itemsTrigger))
-		deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
-		f.do(command.Commit{Deployment: 1, Cause: entity.Cause{Depth: entity.MaxTriggerDepth}, Ops: []command.Op{deletion}})
-		f.do(command.Cascade{Parts: parts})
-		failed := slices.DeleteFunc(f.calls(), func(c entity.Call) bool { return c.State != entity.CallFailed })
-		if len(failed) != want {
-			t.Errorf("protocol %d: %d triggers exceed the depth, want %d", protocol, len(failed), want)
-		}
-		f.mustVerify()
+func TestCascadeKeepsTriggerDepth(t *testing.T) {
+	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
+	f.do(command.Configure{Collections: []command.CollectionChange{{
+		Settings: command.PutSettings{Collection: "items", Task: idOf(99)}, Changed: command.AllModelFields,
+		Model: entity.Model{References: []entity.Reference{{Property: "parent", Collection: "items", OnDelete: entity.Cascade}}},
+	}}})
+	f.do(newItem(1, `{}`))
+	var parts []command.CascadePart
+	for i, parent := range []entity.ID{idOf(1), idOf(1), idOf(2)} {
+		child, c := f.do(newItem(i+2, fmt.Sprintf(`{"parent":"%s"}`, parent))).Entities[0], f.peek("items")
+		parts = append(parts, command.CascadePart{Collection: c.ID, Deleted: parent, Referrer: c.Settings.Referrers[0], Seqs: []entity.Seq{child.Seq}})
 	}
+	f.do(deployOf(itemsTrigger))
+	deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
+	f.do(command.Commit{Deployment: 1, Cause: entity.Cause{Depth: entity.MaxTriggerDepth}, Ops: []command.Op{deletion}})
+	f.do(command.Cascade{Parts: parts})
+	failed := slices.DeleteFunc(f.calls(), func(c entity.Call) bool { return c.State != entity.CallFailed })
+	if len(failed) != 4 {
+		t.Errorf("%d triggers exceed the depth, want 4", len(failed))
+	}
+	f.mustVerify()
 }
 
 func TestCommitCreatesTeam(t *testing.T) {

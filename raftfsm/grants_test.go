@@ -141,9 +141,6 @@ func TestTogetherIsAtomic(t *testing.T) {
 	bad := command.PutTask{Task: command.NewTask{ID: idOf(51), Kind: "not a kind"}}
 	invalid := command.Together{First: create(3, "bo"), Then: []command.Op{bad}}
 	f.wantRejected(grantsApp, fault.IllegalArgument, invalid)
-	f.protocol = 12 // This protocol skips the follow-up.
-	f.mustApply(grantsApp, invalid)
-	f.protocol = entity.Protocol
 	absent := command.Ref{Collection: "users", Target: command.Target{ID: idOf(99)}}
 	then := []command.Op{command.CancelTask{ID: idOf(52)}, command.Disconnect{Source: absent, Verb: entity.VerbDevices, Targets: []command.Ref{absent}}, token, task}
 	both := command.Command{App: grantsApp, Time: 9, Request: requestOf(1), Op: command.Together{First: create(1, "ann"), Then: then}}

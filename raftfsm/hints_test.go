@@ -29,7 +29,7 @@ type hintModel struct {
 	overBudget   int
 }
 
-func newHintModel(t *testing.T, seed uint64, protocol uint32) *hintModel {
+func newHintModel(t *testing.T, seed uint64) *hintModel {
 	cfg, _ := storagetest.Config(storagetest.NewDisk())
 	cfg.HintBytes = 0
 	store := valueOrPanic(storage.Open(cfg))
@@ -38,7 +38,6 @@ func newHintModel(t *testing.T, seed uint64, protocol uint32) *hintModel {
 	m.empty.enableUsage(testPartition)
 	m.empty.machine = m.empty.open(testPartition, 0)
 	m.fixture, m.rng = newFixture(t, testPartition, 0), rand.New(rand.NewPCG(seed, 88))
-	m.protocol, m.empty.protocol, m.wrong.protocol = protocol, protocol, protocol
 	return m
 }
 
@@ -169,7 +168,7 @@ func (m *hintModel) run(n int) {
 			m.applyToAll(command.Configure{Drop: []string{"things"}}, 0)
 		case k < 8:
 			m.applyToAll(m.reuseID(), budget)
-		case k < 16 && m.protocol >= 13:
+		case k < 16:
 			m.applyToAll(m.deploymentStep(), 0)
 		default:
 			m.applyToAll(m.randomOp(), budget)
@@ -182,40 +181,38 @@ func (m *hintModel) run(n int) {
 }
 
 func TestHintsAffectNeitherOutcomesNorState(t *testing.T) {
-	for _, protocol := range []uint32{12, 13} {
-		accepted, overBudget := map[string]int{}, 0
-		for seed := range uint64(*manyLogs+7) / 8 {
-			t.Run(fmt.Sprint("protocol ", protocol, " seed ", seed), func(t *testing.T) {
-				m := newHintModel(t, seed, protocol)
-				m.accepted = accepted
-				m.applyToAll(deployOf(), 0)
-				m.run(300)
+	accepted, overBudget := map[string]int{}, 0
+	for seed := range uint64(*manyLogs+7) / 8 {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			m := newHintModel(t, seed)
+			m.accepted = accepted
+			m.applyToAll(deployOf(), 0)
+			m.run(300)
 
-				// The application leaves, and returns in an earlier state than its hints describe.
-				earlier := m.copyOfApplication()
-				m.run(50)
-				for _, op := range []command.Op{
-					residenceOp(entity.ResidenceFenced, 1), residenceOp(entity.ResidenceGone, 1),
-					residenceOp(entity.ResidenceIncoming, 2), loadOp(2, earlier...), residenceOp(entity.ResidenceActive, 2),
-				} {
-					if out := m.applyToAll(op, 0); out.Fault != nil {
-						t.Fatalf("%T: %v", op, out.Fault)
-					}
+			// The application leaves, and returns in an earlier state than its hints describe.
+			earlier := m.copyOfApplication()
+			m.run(50)
+			for _, op := range []command.Op{
+				residenceOp(entity.ResidenceFenced, 1), residenceOp(entity.ResidenceGone, 1),
+				residenceOp(entity.ResidenceIncoming, 2), loadOp(2, earlier...), residenceOp(entity.ResidenceActive, 2),
+			} {
+				if out := m.applyToAll(op, 0); out.Fault != nil {
+					t.Fatalf("%T: %v", op, out.Fault)
 				}
-				m.run(150)
+			}
+			m.run(150)
 
-				m.applyToAll(command.PurgeApplication{}, 0)
-				m.run(10)
-				overBudget += m.overBudget
-			})
-		}
-		required := []string{"command.Batch", "command.ImportEntities", "command.FinishDrop", "command.PurgeApplication"}
-		if protocol >= 13 {
-			required = append(required, "command.BuildStep", "command.ActivateDeployment")
-		}
-		if overBudget == 0 || slices.ContainsFunc(required, func(op string) bool { return accepted[op] == 0 }) {
-			t.Errorf("protocol %d: %d commands exceeded their budget and %v succeeded; want some over budget and each of %v", protocol, overBudget, accepted, required)
-		}
+			m.applyToAll(command.PurgeApplication{}, 0)
+			m.run(10)
+			overBudget += m.overBudget
+		})
+	}
+	required := []string{
+		"command.Batch", "command.ImportEntities", "command.FinishDrop", "command.PurgeApplication",
+		"command.BuildStep", "command.ActivateDeployment",
+	}
+	if overBudget == 0 || slices.ContainsFunc(required, func(op string) bool { return accepted[op] == 0 }) {
+		t.Errorf("%d commands exceeded their budget and %v succeeded; want some over budget and each of %v", overBudget, accepted, required)
 	}
 }
 

@@ -169,11 +169,6 @@ func TestHookedBatchesAndRetries(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	f.do(deployOf(itemsHook))
 	twice := command.Batch{Ops: []command.Op{newItem(1, `{"name":"a"}`), changeItem("a", `{"n":1}`)}}
-	f.protocol = 12
-	if out := f.hooked(twice, accepting); !fault.Is(out.Fault, fault.IllegalArgument) || out.Handled != 2 {
-		t.Errorf("two writes to one entity under protocol 12: %+v", out)
-	}
-	f.protocol = 0
 	for _, op := range []command.Op{command.Commit{Deployment: 1, Ops: twice.Ops}, command.ImportEntities{Rules: items, Items: []command.ImportItem{{NewEntity: newItem(2, `{}`).Items[0]}}}, command.ClearStep{Collection: "items", Seqs: []entity.Seq{3}}} {
 		if out := f.do(op); out.Fault != nil || len(out.Errors) > 0 {
 			t.Errorf("%T needs a verdict: %+v", op, out)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -92,7 +91,7 @@ func checkIndexesMatchRebuild(t *testing.T, s *storage.State) {
 			}
 			stats[key].With++
 			if u.MultiValued {
-				stats[key].AddSeveral(seq, entity.Protocol)
+				stats[key].AddSeveral(seq)
 			}
 		}
 		return nil
@@ -341,13 +340,9 @@ func TestStatisticsListFewArrays(t *testing.T) {
 	f := newFixture(t, testPartition, 0)
 	const paid = 2 // The first property is the name.
 	items := entity.CollectionID(1).FirstStorage()
-	step := func(protocol uint32, op command.Op, want ...entity.Seq) {
+	step := func(op command.Op, want ...entity.Seq) {
 		t.Helper()
-		f.index++
-		entry := &raft.Log{Index: f.index, Data: commandtest.EntryAt(protocol, command.Command{App: 16, Op: op})}
-		if out := f.machine.Apply(entry).([]command.Outcome)[0]; out.Fault != nil {
-			t.Fatal(out.Fault)
-		}
+		f.must(op)
 		v := f.state.View(testPartition)
 		stats, err := storage.ReadPropertyStats(v, 16, items, paid)
 		if err := errors.Join(err, v.Close()); err != nil {
@@ -358,15 +353,19 @@ func TestStatisticsListFewArrays(t *testing.T) {
 		}
 		f.mustVerify()
 	}
-	step(12, newItem(1, `{"name":"a","paid":[1,2]}`))
-	step(13, newItem(2, `{"name":"b","paid":[1,2]}`))
-	step(13, changeItem("a", `{"paid":1}`))
-	step(13, changeItem("b", `{"paid":null}`))
-	step(13, changeItem("b", `{"paid":[1,2]}`), 2)
-	step(13, changeItem("a", `{"paid":[1,2]}`), 1, 2)
-	step(13, changeItem("a", `{"other":1}`), 1, 2)
-	step(12, changeItem("b", `{"paid":[1]}`), 1)
-	step(12, changeItem("b", `{"paid":[1,2]}`))
+	step(newItem(1, `{"name":"a","paid":[1,2]}`), 1)
+	f.editState(func(b *storage.Batch) { // Release 0.3 listed no entities.
+		unlisted := storage.PropertyStats{With: 1, Several: 1}
+		b.Set(keys.AppendPropertyStats(nil, testPartition, 16, items, paid), storage.AppendPropertyStats(nil, unlisted))
+	})
+	step(newItem(2, `{"name":"b","paid":[1,2]}`))
+	step(changeItem("a", `{"paid":1}`))
+	step(changeItem("b", `{"paid":null}`))
+	step(changeItem("b", `{"paid":[1,2]}`), 2)
+	step(changeItem("a", `{"paid":[1,2]}`), 1, 2)
+	step(changeItem("a", `{"other":1}`), 1, 2)
+	step(changeItem("b", `{"paid":[1]}`), 1)
+	step(changeItem("b", `{"paid":[1,2]}`), 1, 2)
 	f.wantProblem("does not list it", func(b *storage.Batch) {
 		wrong := storage.PropertyStats{With: 2, Several: 2, Listed: []entity.Seq{1, 3}}
 		b.Set(keys.AppendPropertyStats(nil, testPartition, 16, items, paid), storage.AppendPropertyStats(nil, wrong))

@@ -18,7 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-var errOldCommand = fmt.Errorf("%w: the log has a command from before protocol %d; run Trellis 0.3 on this node "+
+var errOldCommand = fmt.Errorf("%w: the log has a command from before protocol %d; run Trellis 0.4 on this node "+
 	"until GET /status?caught_up=true returns 200, stop it with SIGTERM, and upgrade it again",
 	entity.ErrOldData, entity.OldestProtocol)
 

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"strings"
 	"testing"
@@ -9,55 +10,63 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/index"
-	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/goldentest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/raftlog"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
 
-// unversionedEntry returns a log entry with a command whose header has no protocol.
-func unversionedEntry(index uint64, app entity.AppID, op command.Op) *raft.Log {
-	cmd := command.Command{App: app, Budget: command.DefaultBudget, Op: op}
+// entryAt returns a log entry with a command whose header has the given protocol, or none for 0.
+func entryAt(protocol uint32, index uint64, app entity.AppID, op command.Op) *raft.Log {
+	cmd := command.Command{Request: requestOf(int(index)), App: app, Protocol: protocol, Budget: command.DefaultBudget, Op: op}
 	return &raft.Log{Index: index, Term: 1, Data: command.AppendEntry(nil, []command.Command{cmd})}
 }
 
 func TestOldCommandHalts(t *testing.T) {
-	for _, op := range []command.Op{newItem(1, `{}`), command.SetProtocol{Version: 11}} {
-		f := newFixture(t, testPartition, 0)
-		before := f.dump()
-		f.machine.Apply(unversionedEntry(1, 16, op))
-		if !errors.Is(f.halted, entity.ErrOldData) || !maps.Equal(before, f.dump()) {
-			t.Errorf("%T: halted with %v, want a halt without an effect", op, f.halted)
+	for protocol, ops := range map[uint32][]command.Op{
+		0:  {newItem(1, `{}`), command.SetProtocol{Version: 13}, command.PutMember{Member: entity.Member{State: entity.Active}}},
+		12: {newItem(1, `{}`), command.SetProtocol{Version: 12}},
+	} {
+		for _, op := range ops {
+			f := newFixture(t, testPartition, 0)
+			before := f.dump()
+			f.machine.Apply(entryAt(protocol, 1, 16, op))
+			if !errors.Is(f.halted, entity.ErrOldData) || !maps.Equal(before, f.dump()) {
+				t.Errorf("%T of protocol %d: halted with %v, want a halt without an effect", op, protocol, f.halted)
+			}
 		}
 	}
 }
 
-// TestUnversionedBootstrapIsApplied covers the first commands of a cluster that release 0.3
-// created.
-func TestUnversionedBootstrapIsApplied(t *testing.T) {
+// TestStartupCommandsOfProtocol12AreApplied covers the commands that a node of release 0.4 proposes
+// before it has read the cluster's protocol. That release computed the expected results.
+func TestStartupCommandsOfProtocol12AreApplied(t *testing.T) {
 	f := newFixture(t, entity.System, 0)
 	member := entity.Member{ID: "n1~0a1b2c3d", State: entity.Active}
 	place := command.SetPlacements{Placements: []entity.Placement{
 		{Partition: 1, Version: 1, Next: 2, Replicas: []entity.Replica{{Node: member.ID, Number: 1, Voter: true}}},
 	}}
-	apply := func(op command.Op) command.Outcome {
-		f.index++
-		outcomes, _ := f.machine.Apply(unversionedEntry(f.index, entity.Management, op)).([]command.Outcome)
-		if f.halted != nil {
-			t.Fatal(f.halted)
-		}
-		return outcomes[0]
-	}
+	var results strings.Builder
 	for _, op := range []command.Op{
 		command.TermStart{}, command.InitCluster{Cluster: entity.Cluster{ID: idOf(1)}}, command.PutMember{Member: member},
-		command.SetProtocol{Version: 12}, place, command.SetMemberState{ID: member.ID, State: entity.Draining},
+		command.SetProtocol{Version: 13}, place, place, command.OpenPartitions{Partitions: []entity.Partition{1}},
+		command.SetMemberDown{ID: member.ID, Since: 1000}, command.SetMemberState{ID: member.ID, State: entity.Removed},
+		command.PutMember{Member: member},
 	} {
-		if out := apply(op); out.Fault != nil {
-			t.Errorf("%T: %v", op, out.Fault)
+		entry := entryAt(12, f.index+1, entity.Management, op)
+		for range 2 { // The second entry is a retry.
+			f.index++
+			entry.Index = f.index
+			outcomes, _ := f.machine.Apply(entry).([]command.Outcome)
+			if f.halted != nil {
+				t.Fatalf("%T: %v", op, f.halted)
+			}
+			fmt.Fprintf(&results, "%T: work %d, error %v\n", op, outcomes[0].Work, outcomes[0].Fault)
 		}
 	}
-	wantFault(t, apply(place), fault.Conflict, "partition 1: the placement has changed meanwhile")
+	fmt.Fprintf(&results, "digest %x\n", f.digest())
+	goldentest.Compare(t, "startup12.golden", results.String())
 }
 
 func TestStoreWithUnappliedOldCommandIsRejected(t *testing.T) {
@@ -66,18 +75,22 @@ func TestStoreWithUnappliedOldCommandIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	log := valueOrPanic(raftlog.Open(store, testPartition))
-	for i, op := range []command.Op{command.TermStart{}, newItem(1, `{}`)} {
-		err := errors.Join(CheckStore(store), log.StoreLog(unversionedEntry(uint64(i+1), 16, op)))
+	for _, entry := range []*raft.Log{
+		entryAt(0, 1, entity.NoApp, command.TermStart{}),
+		entryAt(12, 2, entity.Management, command.SetProtocol{Version: 13}),
+		entryAt(12, 3, 16, newItem(1, `{}`)),
+	} {
+		err := errors.Join(CheckStore(store), log.StoreLog(entry))
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := CheckStore(store); !errors.Is(err, entity.ErrOldData) || !strings.Contains(err.Error(), "log entry 2") {
+	if err := CheckStore(store); !errors.Is(err, entity.ErrOldData) || !strings.Contains(err.Error(), "log entry 3") || !strings.Contains(err.Error(), "Trellis 0.4") {
 		t.Errorf("got %v, want an error for the old command", err)
 	}
 
 	b := store.State().NewBatch(testPartition)
-	b.SetApplied(2)
+	b.SetApplied(3)
 	if err := errors.Join(b.Commit(), b.Close(), CheckStore(store)); err != nil {
 		t.Errorf("after the command was applied: %v", err)
 	}

@@ -93,27 +93,17 @@ func TestCanceledCascadeDoesNotBlockReferences(t *testing.T) {
 }
 
 func TestCascadeDeletesAnOrphanInsteadOfClearingIt(t *testing.T) {
-	for protocol, remaining := range map[uint32]uint64{12: 1, 13: 0} {
-		f := chainFixture{newFixture(t, 3, 0)}
-		f.protocol = protocol
-		f.refer("", "issues", entity.Reference{Property: "lock", Collection: "projects", OnDelete: entity.Clear}, referenceTo("projects", entity.Cascade))
-		for i, collection := range []string{"projects", "issues"} {
-			properties := fmt.Sprintf(`{"lock":"%[1]s","parent":"%[1]s"}`, idOf(i))
-			f.do(command.CreateEntities{Rules: command.Rules{Collection: collection}, Items: []command.NewEntity{{ID: idOf(i + 1), JSON: []byte(properties)}}}, "")
-		}
-		f.deleteProject()
-		f.cascade("projects", idOf(1))
-		if got := f.peek("issues").Count; got != remaining {
-			t.Errorf("protocol %d: got %d issues, want %d", protocol, got, remaining)
-		}
+	f := chainFixture{newFixture(t, 3, 0)}
+	f.refer("", "issues", entity.Reference{Property: "lock", Collection: "projects", OnDelete: entity.Clear}, referenceTo("projects", entity.Cascade))
+	for i, collection := range []string{"projects", "issues"} {
+		properties := fmt.Sprintf(`{"lock":"%[1]s","parent":"%[1]s"}`, idOf(i))
+		f.do(command.CreateEntities{Rules: command.Rules{Collection: collection}, Items: []command.NewEntity{{ID: idOf(i + 1), JSON: []byte(properties)}}}, "")
 	}
-}
-
-func TestProtocol12RejectsNewCombinations(t *testing.T) {
-	f := newChainFixture(t, entity.Cascade)
-	f.protocol = 12
-	f.refer(fault.IllegalArgument, "notes", referenceTo("issues", entity.Restrict))
-	f.refer(fault.IllegalArgument, "users", referenceTo("issues", entity.Clear))
+	f.deleteProject()
+	f.cascade("projects", idOf(1))
+	if got := f.peek("issues").Count; got != 0 {
+		t.Errorf("got %d issues, want 0", got)
+	}
 }
 
 func TestCheckOfRestrictingReferencesIsBounded(t *testing.T) {

@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -38,13 +41,26 @@ func TestNamesAreFreed(t *testing.T) {
 		t.Errorf("names take %d bytes and are charged %d, want %d and %d", got, f.charged(tables.NameBytes), size, charged)
 	}
 	f.checkReplica()
+}
 
-	f.protocol = 12
-	f.ok(creationIn("notes", 2, fmt.Sprintf(`{"p%0100d":1}`, 1)))
-	f.ok(command.DeleteEntity{Collection: "notes", Target: command.Target{ID: idOf(2)}})
-	if f.charged(tables.NameBytes) == charged {
-		t.Error("protocol 12 has freed a name")
+// deleteKeepingNames deletes an entity as release 0.3 did, which left its property names in the
+// dictionary and charged.
+func (f *usageFixture) deleteKeepingNames(collection string, id int) {
+	names, charged := map[string][]byte{}, f.charged(tables.NameBytes)
+	it := valueOrPanic(f.view().Scan(keys.KindRange(3, 16, keys.KindName)))
+	for ok := it.First(); ok; ok = it.Next() {
+		names[string(it.Key())] = bytes.Clone(it.Value())
 	}
+	if err := errors.Join(it.Err(), it.Close()); err != nil {
+		f.t.Fatal(err)
+	}
+	f.ok(command.DeleteEntity{Collection: collection, Target: command.Target{ID: idOf(id)}})
+	f.editState(func(b *storage.Batch) {
+		for key, number := range names {
+			b.Set([]byte(key), number)
+		}
+		tables.AllowanceUsage.In(16).Put(b, byte(tables.NameBytes), charged)
+	})
 }
 
 func TestBulkOperationsFreeNames(t *testing.T) {
@@ -67,13 +83,14 @@ func TestBulkOperationsFreeNames(t *testing.T) {
 		"canceled build":        {[]command.Op{submit, migrate(withName(3)), command.EndDeployment{Deployment: 1}}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newAllowanceFixture(t)
-			f.protocol = 12
-			f.ok(creationIn("notes", 2, withName(1)))
-			want := tc.names * int(f.charged(tables.NameBytes))
-			f.ok(creationIn("notes", 3, withName(2)))
-			f.ok(command.DeleteEntity{Collection: "notes", Target: command.Target{ID: idOf(3)}})
-			f.protocol = 13
+			f, replica := newAllowanceFixture(t), newAllowanceFixture(t)
+			var want int
+			for _, r := range []*usageFixture{f, replica} {
+				r.ok(creationIn("notes", 2, withName(1)))
+				want = tc.names * int(r.charged(tables.NameBytes))
+				r.ok(creationIn("notes", 3, withName(2)))
+				r.deleteKeepingNames("notes", 3)
+			}
 			for _, op := range tc.ops {
 				f.ok(op)
 			}
@@ -81,7 +98,10 @@ func TestBulkOperationsFreeNames(t *testing.T) {
 				t.Errorf("names are charged %d bytes, want %d", got, want)
 			}
 			f.mustVerify()
-			f.checkReplica()
+			replica.machine.ApplyBatch(f.log[len(replica.log):])
+			if replica.digest() != f.digest() {
+				t.Error("a replica that batches the log has a different digest")
+			}
 		})
 	}
 }

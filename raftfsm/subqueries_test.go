@@ -50,7 +50,6 @@ func (f *roomFixture) as(user int, want fault.Code, ops ...command.Op) {
 			cmd.By = command.Caller{SubjectToRules: true, User: idOf(user)}
 		}
 		f.cold.machine = f.cold.open(testPartition, 0)
-		f.cold.protocol = f.protocol
 		out, other := f.apply(cmd)[0], f.cold.apply(cmd)[0]
 		if (out.Fault == nil) != (want == "") || out.Fault != nil && out.Fault.Code != want || out.Work != other.Work {
 			f.t.Fatalf("%T: got %v, want %q; costs are %d and %d", op, out.Fault, want, out.Work, other.Work)
@@ -87,8 +86,6 @@ func TestRuleSubqueriesFailClosed(t *testing.T) {
 		// throughout.
 		f.as(1, fault.Unauthorized, f.create("posts", `{"room":["$room","$1"]}`), f.create("posts", `{"room":"$1","room":"$room"}`))
 		f.as(allowed, "", f.create("posts", `{"room":["$room"]}`))
-		f.protocol = 12
-		f.as(allowed, fault.Unauthorized, f.create("posts", `{"room":["$room"]}`))
 	}
 }
 
@@ -139,14 +136,6 @@ func TestSettingsKeepWhatRulesNeed(t *testing.T) {
 		f.configure("posts", roomReference, "room.team = ${groups:admin}", ""),
 		command.Configure{Drop: []string{"seats"}},
 	)
-	current := f.protocol
-	f.protocol = 12 // This protocol also requires an index for each read rule.
-	f.as(adminCaller, fault.IllegalArgument,
-		f.configure("posts", roomReference, "room not in (select uuid from rooms where a = 1)", ""),
-		f.configure("posts", roomReference, "room in (select uuid from rooms where a > 1)", ""),
-		command.PutSettings{Collection: "seats", Task: entity.NewID(), Fields: &command.Fields{None: true}},
-	)
-	f.protocol = current
 	f.as(adminCaller, "", command.Configure{Drop: []string{"seats", "posts"}})
 	if got := f.peek("rooms").Settings.Dependents; len(got) > 0 {
 		t.Errorf("dropped collection is still a dependent: %v", got)
@@ -179,27 +168,30 @@ func TestRuleOfOlderReleaseKeepsItsMeaningUntilSaved(t *testing.T) {
 	f.as(1, "", f.post())
 }
 
-func TestRulesOfProtocol12RestrictWritesOfProtocol13(t *testing.T) {
+func TestUnlistedRulesRestrictWrites(t *testing.T) {
 	f := newRoomFixture(t)
-	// The second name replaces a list that protocol 13 has stored.
+	// saveUnlisted stores a rule as release 0.3 did, without the paths that it reads from rooms.
+	saveUnlisted := func(create string) {
+		f.as(adminCaller, "", f.configure("posts", roomReference, "", create))
+		for _, replica := range []*fixture{f.fixture, f.cold} {
+			replica.editSettings("rooms", func(s *entity.Settings) {
+				s.Dependents[0].Paths = nil
+				s.Dependents[0].Listed = false
+			})
+		}
+	}
 	for _, name := range []string{"isOpen", "isFree"} {
 		bypasses := func() []command.Op {
 			return []command.Op{f.create("rooms", `{"`+name+`":[true]}`), f.create("rooms", `{"`+strings.ToLower(name)+`":true}`), f.create("posts", `{"n":[1,2]}`)}
 		}
-		f.protocol = 12
-		f.as(adminCaller, "", f.configure("posts", roomReference, "", "room.other = true"))
-		f.protocol = 13
-		f.as(1, "", bypasses()[0]) // This write must not leave its paths in the cache.
-		f.protocol = 12
-		f.as(adminCaller, "", f.configure("posts", roomReference, "", "n = 1 or room."+name+" = true"))
+		saveUnlisted("room.other = true")
+		f.as(1, "", bypasses()[0])
+		saveUnlisted("n = 1 or room." + name + " = true")
 		for _, listed := range []bool{false, true} {
 			d := f.peek("rooms").Settings.Dependents[0]
 			if d.Listed != listed {
 				t.Errorf("got %+v, want Listed to be %t", d, listed)
 			}
-			f.protocol = 12
-			f.as(1, "", bypasses()...)
-			f.protocol = 13
 			f.as(1, fault.IllegalArgument, bypasses()...)
 			f.as(adminCaller, "", command.Reindex{Collection: "posts"})
 		}
@@ -234,9 +226,6 @@ func TestLookupExistsWhileRulesNeedIt(t *testing.T) {
 		}
 	}
 	set("seats", "", 0)
-	f.protocol = 12
-	f.as(adminCaller, fault.IllegalArgument, f.configure("posts", entity.Model{}, "", isRoomMember))
-	f.protocol = 13
 	set("posts", isRoomMember, 1)
 	set("seats", isRoomMember, 1)
 	f.as(adminCaller, "", f.create("seats", `{"room":["$2","$ROOM"],"member":[3,"$1"]}`), f.create("seats", `{"room":"$2","member":"$1"}`))
@@ -244,15 +233,6 @@ func TestLookupExistsWhileRulesNeedIt(t *testing.T) {
 	f.as(1, "", f.post())
 	f.as(2, fault.Unauthorized, f.post())
 	set("posts", "", 0)
-}
-
-func TestListsAndExactKeysNeedProtocol13(t *testing.T) {
-	for _, m := range []entity.Model{{ExactKeys: seatKey.Keys}, {References: []entity.Reference{{List: true}}}} {
-		cmd := command.Command{Op: command.Configure{Collections: []command.CollectionChange{{Model: m}}}}
-		if got := cmd.MinProtocol(); got != 13 {
-			t.Errorf("%+v needs protocol %d", m, got)
-		}
-	}
 }
 
 func deleteTestRoom() command.Op {

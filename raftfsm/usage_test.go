@@ -16,7 +16,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -46,11 +45,7 @@ func (f *usageFixture) as(user entity.ID, op command.Op) command.Outcome {
 	if cmd.Kind() == command.KindCountUsage {
 		cmd.App = entity.NoApp
 	}
-	entry := entryOf(f.index+1, cmd)
-	if f.protocol != 0 {
-		entry.Data = commandtest.EntryAt(f.protocol, cmd)
-	}
-	f.log = append(f.log, entry)
+	f.log = append(f.log, entryOf(f.index+1, cmd))
 	return f.apply(cmd)[0]
 }
 

@@ -8,11 +8,9 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-func TestIntegersOfProtocol12RemainWritable(t *testing.T) {
+func TestStoredLargeIntegersRemainWritable(t *testing.T) {
 	f := newFixture(t, testPartition, 0)
-	f.protocol = 12
 	f.must(newItem(1, `{"name":"a","n":9223372036854775809}`))
-	f.protocol = 13
 	f.must(command.Configure{Collections: []command.CollectionChange{{
 		Settings: command.PutSettings{Collection: "items", Task: entity.NewID()}, Model: entity.Model{Keys: [][]string{{"n"}}}, Changed: command.ModelKeys,
 	}}})

@@ -253,11 +253,17 @@ func (s *stage) create(json []byte) command.CreateEntities {
 // numbers. To save time, it issues at most three commands. If creating even one such entity exceeds
 // the work budget, it creates small entities instead.
 func (s *stage) store(json []byte) (ids []entity.ID, seqs []entity.Seq) {
-	defer func(protocol uint32) { s.protocol = protocol }(s.protocol)
-	s.protocol = 12 // It accepts arrays at the paths of rules, which are the most expensive values.
+	// Arrays at the paths of rules are the most expensive values. Only an administrator can store
+	// them, and must then add the stamp.
+	admin := *s
+	admin.admin = true
+	if text := s.settings("items").Stamp; text != "" && !s.admin {
+		stamp := valueOrPanic(rule.ParseStamp(text))
+		json = valueOrPanic(stamp.Apply(json, &rule.Caller{User: stageUser}))
+	}
 	op := s.create(json)
 	for n := 0; n < 3 && len(op.Items) > 0; n++ {
-		out := s.apply(s.command(op))[0]
+		out := s.apply(admin.command(op))[0]
 		for _, e := range out.Entities {
 			ids, seqs = append(ids, e.ID), append(seqs, e.Seq)
 		}

@@ -110,7 +110,12 @@ func TestOpenRejectsOtherFormatVersion(t *testing.T) {
 // TestOpenRejectsUnsupportedProtocol verifies that a binary does not open the data of a cluster
 // whose protocol is too new or too old.
 func TestOpenRejectsUnsupportedProtocol(t *testing.T) {
-	for unsupported, want := range map[uint64]string{entity.Protocol + 1: "upgrade this node", 11: "to Trellis 0.3 first", 10: "to Trellis 0.2 and then to 0.3"} {
+	for unsupported, want := range map[uint64]string{
+		entity.Protocol + 1: "upgrade this node",
+		12:                  "to Trellis 0.4 first",
+		11:                  "to Trellis 0.3 and then to 0.4 first",
+		10:                  "to Trellis 0.2, then to 0.3 and then to 0.4 first",
+	} {
 		disk := storagetest.NewDisk()
 		for _, used := range []uint64{entity.OldestProtocol, entity.Protocol, unsupported} {
 			store := storagetest.Open(t, disk)

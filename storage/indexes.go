@@ -62,11 +62,11 @@ type PropertyStats struct {
 // ListsAll reports whether Listed holds every entity that has several values.
 func (p *PropertyStats) ListsAll() bool { return uint64(len(p.Listed)) == p.Several }
 
-// AddSeveral records that a command of the given protocol has given an entity several values. If
-// the entity cannot be listed, the list stays empty until no entity has several values. Writes to
-// a property that usually holds arrays therefore do no additional work.
-func (p *PropertyStats) AddSeveral(seq entity.Seq, protocol uint32) {
-	if protocol >= 13 && p.ListsAll() && p.Several < MaxListed {
+// AddSeveral records that an entity now has several values. If the entity cannot be listed, the
+// list stays empty until no entity has several values. Writes to a property that usually holds
+// arrays therefore do no additional work.
+func (p *PropertyStats) AddSeveral(seq entity.Seq) {
+	if p.ListsAll() && p.Several < MaxListed {
 		at, _ := slices.BinarySearch(p.Listed, seq)
 		p.Listed = slices.Concat(p.Listed[:at], []entity.Seq{seq}, p.Listed[at:])
 	} else {

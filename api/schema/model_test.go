@@ -28,7 +28,7 @@ func FuzzModelSettings(f *testing.F) {
 			return
 		}
 		s, err := entity.DefaultSettings(), error(nil)
-		if s.Model, _, err = typ.ParseModel(text); err != nil || model.Complete(nil, entity.Protocol, typ.Collection, &s, &entity.AppModel{}) != nil {
+		if s.Model, _, err = typ.ParseModel(text); err != nil || model.Complete(nil, typ.Collection, &s, &entity.AppModel{}) != nil {
 			return
 		}
 		s.Modeled = true

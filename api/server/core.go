@@ -133,7 +133,6 @@ func (s *Server) startData(signing auth.SigningKeys) (err error) {
 		return err
 	}
 	cfg.Notifications.Push, cfg.Notifications.Secrets, cfg.Notifications.Engine = pushes, s.Directory, h.Queries
-	cfg.Notifications.Protocol = h.Node.Protocol
 
 	kinds := slices.Concat(
 		roles.Kinds(),
@@ -199,7 +198,7 @@ func (s *Server) openAccounts(proposer cluster.Proposer, checker *password.Check
 		proposer = s.cfg.AccountProposer(proposer)
 	}
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
-		Cluster: dataNode{s.Node, proposer}, Key: s.Node.Cluster().Key, SigningKeys: signing, Protocol: s.Node.Protocol,
+		Cluster: dataNode{s.Node, proposer}, Key: s.Node.Cluster().Key, SigningKeys: signing,
 		Directory: s.Directory, Passwords: checker, Mailer: mailer{s.Directory}, Pages: site,
 		Log: s.cfg.Log, Metrics: s.registry, BaseURL: s.cfg.API.BaseURL,
 		// s.Data is created later, because it depends on the accounts.

@@ -1,8 +1,8 @@
 package nodetest
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"testing"
@@ -134,6 +134,18 @@ func (m *Machines) State() *storage.State { return m.store.State() }
 // View returns a view of partition p. The caller must close it.
 func (m *Machines) View(p entity.Partition) *storage.View { return m.store.State().View(p) }
 
+// Edit changes the state of partition p without a command, to store data that only an earlier
+// release could write. It then reopens the store, so no other goroutine may be using it.
+func (m *Machines) Edit(p entity.Partition, edit func(*storage.Batch)) {
+	m.t.Helper()
+	b := m.store.State().NewBatch(p)
+	edit(b)
+	if err := errors.Join(b.Commit(), b.Close(), m.store.State().Flush(), m.store.Close()); err != nil {
+		m.t.Fatal(err)
+	}
+	m.open()
+}
+
 // Entries returns the number of entries in the log of partition p.
 func (m *Machines) Entries(p entity.Partition) int { return len(m.logs[p]) }
 
@@ -150,7 +162,7 @@ func (m *Machines) Apply(p entity.Partition, cmd command.Command) command.Outcom
 		cmds = []command.Command{commandtest.NewApplication(cmd.App), cmd}
 		m.apps[cmd.App] = true
 	}
-	entry := &raft.Log{Index: uint64(len(m.logs[p]) + 1), Term: 1, Type: raft.LogCommand, Data: commandtest.EntryAt(cmp.Or(cmd.Protocol, entity.Protocol), cmds...)}
+	entry := &raft.Log{Index: uint64(len(m.logs[p]) + 1), Term: 1, Type: raft.LogCommand, Data: commandtest.Entry(cmds...)}
 	m.logs[p] = append(m.logs[p], entry)
 	return m.machines[p].Apply(entry).([]command.Outcome)[len(cmds)-1]
 }

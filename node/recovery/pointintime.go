@@ -147,10 +147,10 @@ func load(ctx context.Context, state *storage.State, plan *backup.Plan, observe 
 		return r.Apply(entries)
 	})
 	done.Applied = r.Applied()
-	if err == nil {
-		err = raftfsm.CheckSearchIndexes(state, done.Partition)
+	if err != nil {
+		return done, explainOldData(err, "0.4")
 	}
-	return done, explainOldData(err)
+	return done, checkSearchIndexes(state, done.Partition)
 }
 
 // Scratch is a temporary state into which single partitions are restored in order to read them. No

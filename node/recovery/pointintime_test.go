@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,7 +40,8 @@ func archiveCommands(t *testing.T, l backup.Log, start time.Time, cmds ...comman
 	t.Helper()
 	store := storagetest.Open(t, storagetest.NewDisk())
 	entry := func(i int) []*raft.Log {
-		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * 10 * time.Second), Data: commandtest.Entry(cmds[i-1])}}
+		data := commandtest.EntryAt(cmp.Or(cmds[i-1].Protocol, entity.Protocol), cmds[i-1])
+		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * 10 * time.Second), Data: data}}
 	}
 	r, err := raftfsm.OpenReplayer(store.State(), l.Partition)
 	must(t, err)
@@ -181,6 +183,35 @@ func TestRestorePointIgnoresEntriesThatAreArchivedLate(t *testing.T) {
 	if base, step, write := point(), point(command.Command{Op: command.StepTask{}}), point(createItem(entity.Management)); step != base || write == base {
 		t.Errorf("restore point %s became %s after a task step and %s after a write; only the write must change it", base, step, write)
 	}
+}
+
+func TestArchiveWithCommandsOfProtocol12(t *testing.T) {
+	t.Parallel()
+	restore := func(t *testing.T, target string, protocol uint32) error {
+		dir, cluster, start := t.TempDir(), entity.NewID(), time.Now()
+		create := command.Command{App: entity.Management, Protocol: 12, Op: command.InitCluster{Cluster: entity.Cluster{ID: cluster, Partitions: 1}}}
+		raise := command.Command{App: entity.Management, Protocol: 12, Op: command.SetProtocol{Version: 13}}
+		write := createItem(entity.Management)
+		write.Protocol = protocol
+		archiveCommands(t, backup.Log{Store: backup.Dir(dir), Cluster: cluster}, start, create, raise, write)
+		a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), cluster, func(err error) { t.Error(err) })
+		must(t, err)
+		_, err = recovery.RestoreArchive(t.Context(), config(target), a, time.Time{}, func(recovery.Loaded) {})
+		return err
+	}
+	t.Run("commands of a starting node of 0.4 are applied", func(t *testing.T) {
+		must(t, restore(t, filepath.Join(t.TempDir(), "data"), 13))
+	})
+	t.Run("writes of 0.3 are rejected", func(t *testing.T) {
+		target := filepath.Join(t.TempDir(), "data")
+		err := restore(t, target, 12)
+		if !errors.Is(err, entity.ErrOldData) || !strings.Contains(err.Error(), "backup requires Trellis 0.4") {
+			t.Errorf("got %v, want an error that names the intermediate version", err)
+		}
+		if _, err := os.Stat(target); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("the directory was not deleted: %v", err)
+		}
+	})
 }
 
 func TestAmbiguousTimeNamesEveryPartition(t *testing.T) {

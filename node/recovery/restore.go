@@ -32,11 +32,22 @@ import (
 const workRestore = "restore"
 
 // explainOldData adds the remedy for a backup to an error that wraps [entity.ErrOldData].
-func explainOldData(err error) error {
+// release is the newest release that can restore the backup.
+func explainOldData(err error, release string) error {
 	if !errors.Is(err, entity.ErrOldData) {
 		return err
 	}
-	return fmt.Errorf("backup requires Trellis 0.3; restore or export it with that release, and upgrade the restored cluster afterward: %w", err)
+	return fmt.Errorf("backup requires Trellis %s; restore or export it with that release, and upgrade the restored cluster afterward: %w", release, err)
+}
+
+// oldProtocolError returns the error for a backup whose protocol is no longer supported.
+func oldProtocolError(protocol uint32) error {
+	release := "0.4"
+	if protocol < 12 {
+		release = "0.3"
+	}
+	err := fmt.Errorf("%w: backup has protocol %d, but the minimum is %d", entity.ErrOldData, protocol, entity.OldestProtocol)
+	return explainOldData(err, release)
 }
 
 // Config specifies the data directory and version of the restored node.
@@ -91,7 +102,12 @@ func restoreSection(ctx context.Context, state *storage.State, p entity.Partitio
 	if err := state.Restore(ctx, p, section); err != nil {
 		return err
 	}
-	return explainOldData(raftfsm.CheckSearchIndexes(state, p))
+	return checkSearchIndexes(state, p)
+}
+
+// checkSearchIndexes is like [raftfsm.CheckSearchIndexes], but returns the remedy for a backup.
+func checkSearchIndexes(state *storage.State, p entity.Partition) error {
+	return explainOldData(raftfsm.CheckSearchIndexes(state, p), "0.3")
 }
 
 // restorer is a restore in progress.
@@ -212,7 +228,7 @@ func validateSystem(store *storage.Store, id string) (entity.Partition, error) {
 	case !found || cluster.ID.String() != id:
 		err = fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
 	case protocol != 0 && protocol < entity.OldestProtocol:
-		err = explainOldData(fmt.Errorf("%w: backup has protocol %d, but the minimum is %d", entity.ErrOldData, protocol, entity.OldestProtocol))
+		err = oldProtocolError(protocol)
 	default:
 		err = entity.CheckProtocol(protocol)
 	}

@@ -116,7 +116,7 @@ func endClearPass(ctx context.Context, job *Job, view *storage.View, w *entity.W
 	switch {
 	case err != nil:
 		return false, err
-	case !w.IsRepeated() && len(settings.Referrers) > 0 && job.protocol >= 13:
+	case !w.IsRepeated() && len(settings.Referrers) > 0:
 		w.Next, w.Previous = w.Until, math.MaxUint64
 	case w.Found == 0 && w.Collection == groupsName:
 		return startOrphanWalk(view, job.Task.App, w)

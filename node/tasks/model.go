@@ -54,7 +54,7 @@ func cascade(ctx context.Context, job *Job) (s Step, err error) {
 	if err != nil || len(entries) == 0 {
 		return Step{Finish: true}, err
 	}
-	planner := cascadePlanner{view: view, app: job.Task.App, protocol: job.protocol, references: map[entity.CollectionID][]cascadeReference{}}
+	planner := cascadePlanner{view: view, app: job.Task.App, references: map[entity.CollectionID][]cascadeReference{}}
 	var op command.Cascade
 	s = job.Keep()
 	for i := range entries {
@@ -117,7 +117,6 @@ type cascadeReference struct {
 type cascadePlanner struct {
 	view       *storage.View
 	app        entity.AppID
-	protocol   uint32
 	references map[entity.CollectionID][]cascadeReference // cache, by target collection
 }
 
@@ -167,7 +166,7 @@ func (p *cascadePlanner) referencesTo(target entity.CollectionID) (list []cascad
 		if err != nil {
 			return nil, err
 		}
-		if r := model.Compile(&s).Reference(referrer.Number); r != nil && (r.OnDelete != entity.Restrict || p.protocol >= 13) {
+		if r := model.Compile(&s).Reference(referrer.Number); r != nil {
 			list = append(list, cascadeReference{Referrer: referrer, source: source, building: s.Building(r.Number), restricts: r.OnDelete == entity.Restrict})
 		}
 	}

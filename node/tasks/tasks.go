@@ -68,8 +68,7 @@ type Job struct {
 	Task      entity.Task
 	Partition entity.Partition
 	Now       time.Time
-	Paused    bool   // whether the cluster is paused; see [Config.Paused]
-	protocol  uint32 // see [Config.Protocol]
+	Paused    bool // whether the cluster is paused; see [Config.Paused]
 	host      Host
 	release   func()
 	halvings  int // number of times that the batch size has been halved; see BatchSize

@@ -18,11 +18,11 @@ const (
 )
 
 // UpgradeRules returns the task kind that resolves the rules of each dependent that is not
-// [entity.Dependent.Listed]. It repeats its sweep, because a move, a repair or a late command of
-// protocol 12 can bring such rules into the partition. The task body is the key at which the sweep
-// continues.
+// [entity.Dependent.Listed]. Release 0.3 stored such rules, and 0.4 may not have converted all of
+// them. The task repeats its sweep, because a move or a repair can bring them into the partition.
+// The task body is the key at which the sweep continues.
 func UpgradeRules() Kind {
-	return Kind{Name: entity.TaskUpgradeRules, Run: upgradeRules, EveryPartition: true, Protocol: 13}
+	return Kind{Name: entity.TaskUpgradeRules, Run: upgradeRules, EveryPartition: true}
 }
 
 func upgradeRules(ctx context.Context, job *Job) (Step, error) {

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
-func TestRulesOfProtocol12AreUpgraded(t *testing.T) {
+func TestUnlistedRulesAreUpgraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFakeHost(t, appPartition)
 		defer w.Close()
@@ -30,10 +32,11 @@ func TestRulesOfProtocol12AreUpgraded(t *testing.T) {
 		}
 		waittest.Pass(time.Minute)
 		for _, app := range []entity.AppID{someApp + 1, someApp} { // Both arrive after a sweep.
-			out, err := w.ProposeIn(t.Context(), appPartition, command.Command{App: app, Protocol: 12, Time: time.Now().UnixMilli(), Op: save})
+			out, err := w.ProposeIn(t.Context(), appPartition, command.Command{App: app, Time: time.Now().UnixMilli(), Op: save})
 			if err != nil || out.Fault != nil {
 				t.Fatal(err, out.Fault)
 			}
+			unlistDependent(t, w.Machines, app)
 			for _, want := range [][]entity.RulePath{nil, {{Path: "isPaid", Rule: entity.RuleCreate, Single: true}}} {
 				view := w.Machines.View(appPartition)
 				s, _, err := storage.SettingsByName(view, app, "users")
@@ -44,5 +47,22 @@ func TestRulesOfProtocol12AreUpgraded(t *testing.T) {
 				waittest.Pass(time.Hour)
 			}
 		}
+	})
+}
+
+// unlistDependent gives the dependent of the collection users the form that release 0.3 stored.
+func unlistDependent(t *testing.T, m *nodetest.Machines, app entity.AppID) {
+	t.Helper()
+	synctest.Wait() // The task runner must be idle.
+	view := m.View(appPartition)
+	c, _, idErr := storage.ReadCollectionID(view, app, "users")
+	s, err := storage.ReadSettings(view, app, c)
+	if err := errors.Join(idErr, err, view.Close()); err != nil {
+		t.Fatal(err)
+	}
+	s.Dependents[0].Paths = nil
+	s.Dependents[0].Listed = false
+	m.Edit(appPartition, func(b *storage.Batch) {
+		b.Set(keys.AppendSettings(nil, appPartition, app, c), entity.AppendSettings(nil, &s))
 	})
 }

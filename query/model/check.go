@@ -158,21 +158,3 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 	}
 	return cmp.Or(check(collection, root), CheckTrusted(rule.Compile(root).CallerProperties(), lookup))
 }
-
-// CheckStorable returns an Overloaded error if a node with the cluster's protocol could misread a
-// stored condition, which may be nil.
-func CheckStorable(protocol uint32, condition ql.Node, s *entity.Settings) error {
-	isNew := HasRelations(condition, s)
-	ql.Walk(condition, func(n ql.Node) {
-		switch n := n.(type) {
-		case *ql.Truth:
-			isNew = true
-		case *ql.Compare:
-			isNew = isNew || n.Exact != ""
-		}
-	})
-	if isNew && protocol < 13 {
-		return fault.New(fault.Overloaded, "condition needs protocol 13; retry when all nodes are upgraded")
-	}
-	return nil
-}

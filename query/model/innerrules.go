@@ -13,13 +13,10 @@ import (
 )
 
 // ExpandRule converts each path through a reference of the outer collection to an unresolved
-// subquery, as a command of the protocol does. It returns r itself if there is no such path.
-func ExpandRule(protocol uint32, r *rule.Rule, outer *entity.Settings) *rule.Rule {
+// subquery. It returns r itself if there is no such path.
+func ExpandRule(r *rule.Rule, outer *entity.Settings) *rule.Rule {
 	if !slices.ContainsFunc(r.Properties(), func(path string) bool { return FollowedReference(outer, path) != "" }) {
 		return r
-	}
-	if protocol < 13 {
-		return rule.Compile(ql.MapTests(r.Root(), true, func(n ql.Node, _ bool) ql.Node { return expand(n, outer) }))
 	}
 	return rule.Compile(expandAll(r.Root(), outer))
 }
@@ -38,9 +35,8 @@ func indexedSubqueries(which int, r *rule.Rule) (list []*rule.Subquery) {
 }
 
 // ValidateInner returns an IllegalArgument error if an inner condition of a resolved rule compares
-// team roles unsafely, or under protocol 12 lacks an index. which is the position of the rule.
-func ValidateInner(meter *work.Meter, protocol uint32, which int, r *rule.Rule, lookup SettingsLookup, teamRoles []string) error {
-	indexed := indexedSubqueries(which, r)
+// team roles unsafely. which is the position of the rule.
+func ValidateInner(meter *work.Meter, which int, r *rule.Rule, lookup SettingsLookup, teamRoles []string) error {
 	for _, s := range r.Subqueries() {
 		inner, err := lookup(s.Collection)
 		if err != nil {
@@ -51,12 +47,10 @@ func ValidateInner(meter *work.Meter, protocol uint32, which int, r *rule.Rule, 
 		}
 		// Each comparison is checked against the fields, and each path against the references.
 		meter.Add(work.Of(len(inner.Plan.Fields)+len(inner.Plan.Declared), ql.MaxComparisons*priceMaskName) + NamesCost(&inner.Model))
-		if protocol < 13 && slices.Contains(indexed, s) {
-			err = s.Inner.ValidateIndexes(&inner.Plan)
+		if !s.Inner.UsesRoles() {
+			continue
 		}
-		if err == nil && s.Inner.UsesRoles() {
-			err = Compile(inner).validateRuleRoles(s.Collection, which, s.Inner, teamRoles)
-		}
+		err = Compile(inner).validateRuleRoles(s.Collection, which, s.Inner, teamRoles)
 		if err != nil {
 			return illegal("subquery on collection %s: %s", s.Collection, fault.ClientError(err))
 		}

@@ -22,7 +22,7 @@ func TestSchemaSeesDefaultsThatItRefersTo(t *testing.T) {
 		`{"dependentRequired":{"a":["b"]}}`:                         false,
 	} {
 		s := &entity.Settings{Schema: schema, Model: entity.Model{Defaults: `{"n":0}`}}
-		if err := Complete(nil, entity.Protocol, "items", s, &entity.AppModel{}); err != nil || slices.Contains(s.Unvalidated, "n") == validated {
+		if err := Complete(nil, "items", s, &entity.AppModel{}); err != nil || slices.Contains(s.Unvalidated, "n") == validated {
 			t.Errorf("%s: got unvalidated properties %q and error %v", schema, s.Unvalidated, err)
 		}
 	}

@@ -108,8 +108,7 @@ const (
 const maxConflicts = 64
 
 // CompilePaths returns the declared paths of a collection. It ignores the index settings, because
-// they must not change the result of a request. From protocol 13, a write also needs
-// [Paths.AddRules].
+// they must not change the result of a request. A write also needs [Paths.AddRules].
 func CompilePaths(collection string, s *entity.Settings) *Paths {
 	p := SchemaPaths(s.Schema)
 	defer func(size int) { p.Cost += work.Of(p.Size-size, priceStep) }(p.Size)

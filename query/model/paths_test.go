@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
-	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -209,19 +208,5 @@ func TestRecursiveSchemaDeclaresPathsAtEveryDepth(t *testing.T) {
 	s.Rules[entity.RuleCreate].Text = "left.right.left.right.isok = 1"
 	if got := CompilePaths("items", s).Conflicts; len(got) != 1 {
 		t.Errorf("got the conflicts %q for a rule with another spelling", got)
-	}
-}
-
-func TestNewConditionsAreNotStoredDuringAnUpgrade(t *testing.T) {
-	s := &entity.Settings{Stamp: `{"owner":"${user}"}`}
-	s.Plan.Stamped = []string{"owner"}
-	for text, isNew := range map[string]bool{"not owner.a = 1": true, "a == 'B'": true, "true": true, "a.b != 1": false} {
-		q, err := ql.Parse(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := CheckStorable(12, q.Where, s); (err != nil) != isNew || CheckStorable(13, q.Where, s) != nil {
-			t.Errorf("%s: got the error %v under protocol 12", text, err)
-		}
 	}
 }

@@ -52,24 +52,24 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 // ResolveRule is like [ResolveQuery] for a rule, which may already be resolved. Its subqueries can
 // need keys that are being built, and lookups that do not exist yet; see [RuleUses].
 func ResolveRule(r *rule.Rule, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
-	return ResolveRuleUnder(entity.Protocol, r, "", outer, lookup)
+	return ResolveStoredRule(r, "", outer, lookup)
 }
 
-// ResolveRuleUnder is like [ResolveRule] for a command of the given protocol. If the rule follows a
-// list, it resolves the rule's stored text instead, unless that is empty. The tree may date from
+// ResolveStoredRule is like [ResolveRule] for a rule with the given stored text. If the rule
+// follows a list, it resolves the text instead, unless that is empty. The tree may date from
 // before the reference became a list, and then has paths that [mergePaths] must no longer merge.
-func ResolveRuleUnder(protocol uint32, r *rule.Rule, text string, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
+func ResolveStoredRule(r *rule.Rule, text string, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
 	if findRelation(r.Root(), outer) == "" {
 		return r, nil
 	}
-	resolver := &resolver{lookup: lookup, isRule: true, protocol12: protocol < 13}
+	resolver := &resolver{lookup: lookup, isRule: true}
 	root, err := resolver.resolve(r.Root(), outer)
 	if err != nil {
 		return nil, err
 	}
-	if resolver.followsList && !resolver.protocol12 && text != "" {
+	if resolver.followsList && text != "" {
 		if written, err := rule.ParseStored(text); err == nil {
-			return ResolveRuleUnder(protocol, written, "", outer, lookup)
+			return ResolveRule(written, outer, lookup)
 		}
 	}
 	return rule.New(root)
@@ -222,12 +222,11 @@ func trimPaths(n ql.Node, prefix string) ql.Node {
 
 // resolver resolves the subqueries of one condition.
 type resolver struct {
-	lookup     SettingsLookup
-	check      SubqueryCheck // may be nil
-	isRule     bool
-	protocol12 bool // whether a command of protocol 12 is saving the rule
-	count      int  // number of subqueries so far
-	level      int  // number of subqueries that enclose the current node
+	lookup SettingsLookup
+	check  SubqueryCheck // may be nil
+	isRule bool
+	count  int // number of subqueries so far
+	level  int // number of subqueries that enclose the current node
 	// followsList reports whether the property of a subquery so far is a list of references.
 	followsList bool
 }
@@ -261,14 +260,10 @@ func (r *resolver) resolve(n ql.Node, s *entity.Settings) (ql.Node, error) {
 // negation resolves "not". In a rule, it moves the negation to the subqueries, because "not in"
 // stays false if its target is missing.
 func (r *resolver) negation(n *ql.Not, s *entity.Settings) (ql.Node, error) {
-	hasRelations := r.isRule && HasRelations(n.Of, s)
-	if hasRelations && !r.protocol12 {
+	if r.isRule && HasRelations(n.Of, s) {
 		return r.resolve(ql.Negate(expandAll(n.Of, s), ql.HasSubquery), s)
 	}
 	of, err := r.resolve(n.Of, s)
-	if err == nil && hasRelations {
-		err = illegal("subquery or path through a reference must not be under not; write 'PROPERTY not in (select …)' instead")
-	}
 	if not, ok := of.(*ql.Not); ok {
 		return not.Of, err
 	}
@@ -277,11 +272,9 @@ func (r *resolver) negation(n *ql.Not, s *entity.Settings) (ql.Node, error) {
 
 // resolveAll resolves the operands of "and" or "or", and combines them with join.
 func (r *resolver) resolveAll(list []ql.Node, s *entity.Settings, join func([]ql.Node) ql.Node) (_ ql.Node, err error) {
-	if !r.protocol12 {
-		list = mergePaths(list, s, join)
-		if len(list) == 1 {
-			return r.resolve(list[0], s)
-		}
+	list = mergePaths(list, s, join)
+	if len(list) == 1 {
+		return r.resolve(list[0], s)
 	}
 	resolved := make([]ql.Node, len(list))
 	for i := 0; i < len(list) && err == nil; i++ {
@@ -403,7 +396,7 @@ func expandAll(n ql.Node, s *entity.Settings) ql.Node {
 
 func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, error) {
 	builtIn := entity.IsBuiltIn(n.Collection)
-	if entity.RenameOf(n.Collection) != 0 && !r.protocol12 {
+	if entity.RenameOf(n.Collection) != 0 {
 		inner, err := r.lookup(n.Collection)
 		if err != nil {
 			return nil, err
@@ -446,17 +439,15 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	r.level--
-	if r.protocol12 && n.Negated && n.Column == "uuid" && len(ql.Subqueries(n.Where)) > 0 {
-		return nil, illegal("condition of 'not in (select uuid …)' must not have a subquery or a path through a reference; write 'REFERENCE.PROPERTY not in (select …)' instead")
-	}
 	n.Resolved, n.Key, n.Lookup = true, nil, false
 	if n.Column == "uuid" {
 		return &n, nil
 	}
-	if r.isRule && !r.protocol12 && (n.Negated || r.level > 0) { // An enclosing subquery can negate n.
+	if r.isRule && (n.Negated || r.level > 0) { // An enclosing subquery can negate n.
 		n.Guarded, n.Target = true, TargetOf(outer, n.Property)
 	}
-	return &n, r.chooseKey(&n, inner)
+	r.chooseKey(&n, inner)
+	return &n, nil
 }
 
 // requiredTarget returns the collection to which the property of a rule's subquery must refer, or
@@ -477,38 +468,23 @@ func canHoldID(property string) bool {
 
 // chooseKey sets n.Key to the first suitable key of the inner collection, and prefers keys that are
 // completely built. Without a key, a query searches the collection, and a rule needs a lookup.
-func (r *resolver) chooseKey(n *ql.Subquery, inner *entity.Settings) error {
+func (r *resolver) chooseKey(n *ql.Subquery, inner *entity.Settings) {
 	isFree := func(property string) bool { return property != n.Column && ql.Fixed(n.Where, property) == nil }
 	for _, k := range inner.Plan.Constraints {
 		if k.Kind == entity.KeyConstraint && !k.Exact && slices.Contains(k.Properties, n.Column) && !slices.ContainsFunc(k.Properties, isFree) {
 			n.Key = k.Properties
 			if _, err := rule.ReadyKey(n, inner); err == nil {
-				return nil
+				return
 			}
 		}
 	}
 	if !r.isRule {
 		n.Key = nil
-		return nil
+		return
 	}
-	if n.Key != nil {
-		return nil
-	}
-	if !r.protocol12 {
+	if n.Key == nil {
 		n.Key, n.Lookup = lookupProperties(n), true
-		return nil
 	}
-	wanted, tested := []string{n.Column}, 0
-	ql.Walk(n.Where, func(part ql.Node) {
-		path := pathOf(part)
-		if len(wanted) < entity.MaxKeyProperties && tested < ql.MaxComparisons && canHoldID(path) && path != "uuid" && !slices.Contains(wanted, path) {
-			if tested++; !isFree(path) {
-				wanted = append(wanted, path)
-			}
-		}
-	})
-	return illegal("subquery needs a unique key on its column and on properties that its condition fixes with =; fix all other properties of an existing key, or declare the unique key [%.200s] in collection %.100s",
-		strings.Join(wanted, ", "), n.Collection)
 }
 
 // lookupProperties returns the column of a rule's subquery, followed by the sorted top-level

@@ -121,10 +121,6 @@ func TestRuleUsesKeyOrLookup(t *testing.T) {
 		if got := fmt.Sprint(map[bool]string{false: "key ", true: "lookup "}[s.Lookup], s.Key); got != want {
 			t.Errorf("%s: got %s, want %s", where, got, want)
 		}
-		_, err = ResolveRuleUnder(12, r, "", outer, findRooms)
-		if strings.Contains(fmt.Sprint(err), "declare the unique key [a") != s.Lookup {
-			t.Errorf("%s: protocol 12 returned %v", where, err)
-		}
 	}
 }
 
@@ -160,11 +156,8 @@ func TestNegationsMoveToTheSubqueriesOfRules(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := ResolveRule(ExpandRule(13, r, outer), outer, findRooms); err != nil || got.String() != want {
+		if got, err := ResolveRule(ExpandRule(r, outer), outer, findRooms); err != nil || got.String() != want {
 			t.Errorf("%s: got %v and error %v, want %s", text, got, err, want)
-		}
-		if _, err := ResolveRuleUnder(12, r, "", outer, findRooms); err == nil {
-			t.Errorf("protocol 12 accepts %s", text)
 		}
 	}
 }

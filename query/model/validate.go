@@ -27,8 +27,8 @@ func invalid(format string, args ...any) error {
 // Complete validates the model of a collection against its other settings and the application's
 // settings, and sets s.Unvalidated. It returns an IllegalArgument error for invalid settings.
 // References must also be checked with [ValidateLink].
-func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.Settings, app *entity.AppModel) error {
-	if err := ValidateLimits(protocol, collection, &s.Model); err != nil {
+func Complete(meter *work.Meter, collection string, s *entity.Settings, app *entity.AppModel) error {
+	if err := ValidateLimits(collection, &s.Model); err != nil {
 		return err
 	}
 	if err := validateNames(collection, &s.Model); err != nil {
@@ -41,7 +41,7 @@ func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.S
 		return err
 	}
 	m := Compile(s)
-	if err := m.validateConstraints(protocol, s, app.Renames); err != nil {
+	if err := m.validateConstraints(s, app.Renames); err != nil {
 		return err
 	}
 	if err := m.validateRoles(collection, &s.Rules, app.Teams.Roles); err != nil {
@@ -52,7 +52,7 @@ func Complete(meter *work.Meter, protocol uint32, collection string, s *entity.S
 
 // ValidateLimits checks that the collection supports the model's settings and that no list is too
 // long.
-func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
+func ValidateLimits(collection string, m *entity.Model) error {
 	restricted := *m
 	restricted.Thumbnails, restricted.Words = nil, entity.WordIndex{} // Every collection supports these.
 	restricted.GuestBytes, restricted.EntityBytes, restricted.Renamed = 0, 0, false
@@ -63,8 +63,6 @@ func ValidateLimits(protocol uint32, collection string, m *entity.Model) error {
 		return invalid("built-in collection %s does not support the setting vectors", collection)
 	case builtIn && collection != users && collection != groups && !restricted.IsZero():
 		return invalid("built-in collection %s does not support property protection, keys, references or sequences", collection)
-	case builtIn && protocol < 13 && (m.OrdinaryName || len(m.AllKeys())+len(m.References)+len(m.Sequences) > 0):
-		return invalid("built-in collection %s does not support unique, uniqueName, references or sequences", collection)
 	case builtIn && m.OrdinaryName:
 		return invalid("built-in collection %s does not support uniqueName; use unique instead", collection)
 	case m.HasPublic && collection != users:
@@ -227,7 +225,7 @@ func isReserved(collection, setting, name string, m *entity.Model) bool {
 
 // validateConstraints checks that the keys, references and sequences are consistent with each other
 // and with the protection settings.
-func (m *Model) validateConstraints(protocol uint32, s *entity.Settings, renames entity.Renames) error {
+func (m *Model) validateConstraints(s *entity.Settings, renames entity.Renames) error {
 	constraints := Constraints(&s.Model)
 	for i, c := range constraints[:len(constraints)-len(s.Model.Search)-len(s.Model.Vectors)] {
 		if slices.ContainsFunc(constraints[:i], func(o entity.Constraint) bool { return o.Same(&c) }) {
@@ -238,7 +236,7 @@ func (m *Model) validateConstraints(protocol uint32, s *entity.Settings, renames
 			return invalid("onDelete of reference owner must not be clear, because names are unique per owner")
 		}
 		err := m.rejectHidden(c.Properties)
-		if err != nil && c.Kind == entity.KeyConstraint && !c.NameKey && protocol >= 13 {
+		if err != nil && c.Kind == entity.KeyConstraint && !c.NameKey {
 			err = m.validateHiddenKey(s, c.Properties)
 		}
 		if err != nil {
@@ -259,7 +257,7 @@ func (m *Model) validateConstraints(protocol uint32, s *entity.Settings, renames
 		}
 	}
 	for i := range m.References {
-		if err := m.validateReference(protocol, &m.References[i], renames); err != nil {
+		if err := m.validateReference(&m.References[i], renames); err != nil {
 			return err
 		}
 	}
@@ -310,12 +308,10 @@ func (m *Model) validateHiddenKey(s *entity.Settings, names []string) error {
 	return nil
 }
 
-func (m *Model) validateReference(protocol uint32, r *Reference, renames entity.Renames) error {
+func (m *Model) validateReference(r *Reference, renames entity.Renames) error {
 	switch group := m.referenceOn(r.MemberOf); {
 	case r.Collection == "" || renames.IsBuiltIn(r.Collection) && r.Collection != users && r.Collection != groups:
 		return invalid("reference %.100q must target a data collection, users or groups", r.Name)
-	case len(r.Match) > 0 && entity.IsBuiltIn(r.Collection) && protocol < 13:
-		return invalid("reference %.100q can use match only if it targets a data collection", r.Name)
 	case r.MemberOf != "" && (r.Collection != users || group == nil || group.Collection != groups):
 		return invalid("reference %.100q can use memberOf only if it targets users, and memberOf must name a reference to groups", r.Name)
 	case r.MemberOf != "" && len(r.Match) > 0:
@@ -337,10 +333,7 @@ func (m *Model) validateMatched(r *Reference) error {
 
 // ValidateLink checks a reference of the named collection against the model of the collection that
 // it targets. It returns an IllegalArgument error if they are incompatible.
-func ValidateLink(protocol uint32, collection string, r *Reference, target *Model) error {
-	if protocol < 13 && r.OnDelete == entity.Restrict && slices.ContainsFunc(target.References, func(o Reference) bool { return o.OnDelete == entity.Cascade }) {
-		return invalid("reference %.100q of collection %s must not use restrict, because a cascade can delete entities of %s", r.Name, collection, r.Collection)
-	}
+func ValidateLink(collection string, r *Reference, target *Model) error {
 	for _, name := range r.Match {
 		if r.Collection == users && (IsAccountState(name) || !casefold.Contains(target.public, name)) {
 			return invalid("reference %.100q of collection %s can match only public properties of users that are not part of the account's state (got %.100q)", r.Name, collection, name)

@@ -26,8 +26,6 @@ type Caller struct {
 	// and strings. A property is unknown if its entry is missing or zero.
 	Values map[string]entity.Value
 	Now    int64 // value of ${now}, in Unix milliseconds; 0 is unknown
-	// Protocol12 selects the meaning that subqueries have in commands of protocol 12.
-	Protocol12 bool
 	// Probe reports whether a value is in the set of a subquery; see [Source.Probe]. If it is nil,
 	// evaluating a subquery fails.
 	Probe func(c *Caller, s *Subquery, value entity.ID) (bool, error)

@@ -113,22 +113,6 @@ func (l *evaluation) Test(n *ql.Subquery, e entity.Entity) (bool, error) {
 		return false, errNoProbe
 	case s.isUnknown(l.Caller):
 		return false, nil
-	case l.Protocol12:
-		return l.test12(s, &e)
 	}
 	return cond.TestSubquery(l.matcher.Price, n, &e, l.matcher.Written, func(value entity.ID) (bool, error) { return l.Probe(l.Caller, s, value) })
-}
-
-// test12 evaluates a subquery as protocol 12 does. It is false for a list, and for a guest if its
-// condition has any variable.
-func (l *evaluation) test12(s *Subquery, e *entity.Entity) (bool, error) {
-	if l.User.IsZero() && s.Inner.UsesCaller() {
-		return false, nil
-	}
-	value, ok, err := SingleID(l.matcher.Price, e, s.Property)
-	if !ok {
-		return false, err
-	}
-	found, err := l.Probe(l.Caller, s, value)
-	return err == nil && found != s.probed.Negated, err
 }

@@ -33,7 +33,7 @@ func findBuiltInGroup(text string) (entity.ID, bool) {
 // Rule is a compiled row-level rule.
 type Rule struct {
 	root     ql.Node // syntax tree, in which Member nodes identify groups by UUID
-	extended bool    // see [Rule.IsExtended]
+	extended bool    // whether the encoding has [entity.ExtendedRuleVersion]
 	// evaluated is root with its subqueries in the form in which they are probed; see [Rule.lower].
 	evaluated ql.Node
 	condition func() *cond.Condition // compiles evaluated on first use
@@ -88,9 +88,6 @@ func walk(root ql.Node, visit func(ql.Node)) {
 		}
 	})
 }
-
-// IsExtended reports whether the rule, or the text from which it was parsed, needs protocol 13.
-func (r *Rule) IsExtended() bool { return r.extended }
 
 // Parse parses and compiles a rule. It calls the given function to resolve each group path or UUID
 // in the rule to an ID, and returns any error from that function unchanged. Parse also returns the

@@ -159,22 +159,25 @@ func TestCondition(t *testing.T) {
 	}
 }
 
-func TestValidateIndexes(t *testing.T) {
+func TestUnindexedBranch(t *testing.T) {
 	plan := &entity.IndexPlan{Generation: 1, Fields: []string{"owner"}}
 	for text, want := range map[string]string{
 		"owner = ${user} or ${groups} = 'mods'":     "",
 		"owner = ${user} and price > 3":             "",
 		"true":                                      "",
 		"false":                                     "",
-		"owner = 'x' or price > 3":                  "'price > 3'",
-		"owner = 'x' or team = ${groups}":           `"team"`,
-		"not owner = 'x'":                           "'not owner = 'x''",
-		"(owner = 'x' or team = 5) and price > 3":   `"team"`,
+		"owner = 'x' or price > 3":                  "price > 3",
+		"owner = 'x' or team = ${groups}":           "team = ${groups}",
+		"not owner = 'x'":                           "not owner = 'x'",
+		"(owner = 'x' or team = 5) and price > 3":   "(owner = 'x' or team = 5) and price > 3",
 		"(owner = 'x' or price > 5) and name = 'a'": "",
 	} {
-		err := parse(t, text).ValidateIndexes(plan)
-		if want == "" && err != nil || want != "" && (!fault.Is(err, fault.IllegalArgument) || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: %v, want %s", text, err, want)
+		got := ""
+		if branch := parse(t, text).UnindexedBranch(plan); branch != nil {
+			got = ql.Format(branch)
+		}
+		if got != want {
+			t.Errorf("%s: got the branch %q, want %q", text, got, want)
 		}
 	}
 }

@@ -82,11 +82,10 @@ func Decode(tree string) (*Rule, error) {
 	return r, nil
 }
 
-// DecodeCondition is like [Decode] for a condition in a command, which must not have subqueries and
-// must be valid under the command's protocol.
-func DecodeCondition(tree string, protocol uint32) (*Rule, error) {
+// DecodeCondition is like [Decode] for a condition in a command, which must not have subqueries.
+func DecodeCondition(tree string) (*Rule, error) {
 	r, err := Decode(tree)
-	if err == nil && (len(r.subqueries) > 0 || r.extended && protocol < 13) {
+	if err == nil && len(r.subqueries) > 0 {
 		return nil, fault.New(fault.Corrupt, "unexpected test in encoded condition")
 	}
 	return r, err

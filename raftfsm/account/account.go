@@ -72,7 +72,6 @@ type Policy struct {
 	Confirm, Approve bool // whether a new account needs confirmation and approval
 	LegacyApproval   bool // whether approval is waived unless confirmation is also required
 	KeepTokens       bool // whether sessions outlast a password change
-	Protocol12       bool // whether the rules of protocol 12 apply; not stored in the log
 }
 
 // Evidence is a set of facts that a handler has verified about the caller. The empty set describes

@@ -214,7 +214,7 @@ func onlyProofReserves(t *transition) error {
 		}
 		// The owner has shown the mailbox, which is all that the confirmation link requires.
 		pending := t.policy.Confirm && !n.Activated && !n.Confirmed
-		if pending && usable && Same(n.Email, t.Address) && !t.policy.Protocol12 {
+		if pending && usable && Same(n.Email, t.Address) {
 			t.activate()
 		}
 	case Release:

@@ -9,7 +9,7 @@ import (
 const (
 	MaxPermission  = 1024 // maximum length of a permission, in bytes
 	MaxPermissions = 1000 // maximum number of permissions per user, group or role
-	MaxThen        = 64   // maximum number of operations in [ChangeAccount.Ops], and in [Together.Then] before protocol 13
+	MaxThen        = 64   // maximum number of operations in [ChangeAccount.Ops] and [Configure.Before]
 
 	MaxInvitations  = 1000 // maximum number of open invitations per organization
 	maxInviteeLabel = 1024 // maximum length of [SetInvitation.Label], in bytes
@@ -17,7 +17,7 @@ const (
 
 // Together applies First and then, unless First is rejected, the follow-up operations in Then. All
 // effects become visible atomically, and the command returns the outcome of First. A rejected
-// follow-up rejects the whole command, but protocol 12 skips most of them.
+// follow-up rejects the whole command.
 //
 // First must satisfy [Kind.MayLead] and each follow-up must satisfy [Kind.MayFollow]; otherwise the
 // log entry cannot be decoded.

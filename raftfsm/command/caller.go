@@ -36,8 +36,8 @@ type Actor struct {
 	User entity.ID // zero unless Kind is ActorUser
 }
 
-// Actor returns the actor of the command. A command of protocol 12 has none, so it counts as an
-// administrator's unless rules apply to it.
+// Actor returns the actor of the command. A command without one counts as an administrator's,
+// unless rules apply to it.
 func (c *Command) Actor() Actor {
 	switch {
 	case !c.By.SubjectToRules:
@@ -57,7 +57,8 @@ const subjectToRulesBit = 1 << 7
 const extendedKind Kind = 0
 
 // firstEncodedProtocol is the first protocol version that commands record in their header.
-// Some commands of a supported cluster have no version; see [Command.IsSupported].
+// A supported cluster has some commands with that version or without any; see
+// [Command.IsSupported].
 const firstEncodedProtocol = 12
 
 // prefix encodes or decodes the first fields of a command: the optional protocol version and work
@@ -82,9 +83,9 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
 		strict, session := cmd.Strict && versioned, cmd.Session != [32]byte{} && versioned
 		source := cmd.Source != 0 && versioned
-		actor := cmd.OnBehalfOf.Kind != 0 && cmd.Protocol >= 13
+		actor := cmd.OnBehalfOf.Kind != 0 && versioned
 		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor)
-		if c.Check(versioned || !strict && !session && !source); c.Reading() {
+		if c.Check(versioned || !strict && !session && !source && !actor); c.Reading() {
 			cmd.Strict = strict
 		}
 		if versioned {
@@ -103,7 +104,7 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		}
 		if actor {
 			c.Byte((*byte)(&cmd.OnBehalfOf.Kind))
-			c.Check(cmd.Protocol >= 13 && cmd.OnBehalfOf.Kind >= ActorServer && cmd.OnBehalfOf.Kind <= ActorAdmin)
+			c.Check(cmd.OnBehalfOf.Kind >= ActorServer && cmd.OnBehalfOf.Kind <= ActorAdmin)
 			if cmd.OnBehalfOf.Kind == ActorUser {
 				c.Fixed(cmd.OnBehalfOf.User[:])
 			}

@@ -107,8 +107,7 @@ func KindOf(op Op) Kind { return op.kind() }
 // codec encodes and decodes commands.
 type codec struct {
 	record.Codec
-	known    map[string]Rules // cache of decoded rules, keyed by their encoding
-	protocol uint32           // version of the current command, if it has one
+	known map[string]Rules // cache of decoded rules, keyed by their encoding
 }
 
 // command encodes or decodes a command and returns its kind. The layout is:
@@ -147,7 +146,6 @@ func (c *codec) body(cmd *Command, kind Kind) {
 // header encodes or decodes the fields that precede the body of a command, and returns its kind.
 func (c *codec) header(cmd *Command) Kind {
 	kind := c.prefix(cmd)
-	c.protocol = cmd.Protocol
 	c.Fixed(cmd.Request[:])
 	c.Varint(&cmd.Time)
 	c.Uvarint32((*uint32)(&cmd.App))

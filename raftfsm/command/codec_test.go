@@ -431,15 +431,6 @@ func TestIdempotencyRecordRoundTrip(t *testing.T) {
 	}
 }
 
-func TestProtocol12OmitsTheActor(t *testing.T) {
-	cmd := Command{Protocol: 12, Budget: DefaultBudget, Op: RemoveSite{}}
-	want := AppendCommand(nil, &cmd)
-	cmd.OnBehalfOf.Kind = ActorGuest
-	if got := AppendCommand(nil, &cmd); !bytes.Equal(got, want) {
-		t.Errorf("got %x, want %x", got, want)
-	}
-}
-
 // TestSamplesSetEveryField ensures that the golden file covers the encoding of every field.
 func TestSamplesSetEveryField(t *testing.T) {
 	set := map[string]bool{}
@@ -466,7 +457,6 @@ func TestSamplesSetEveryField(t *testing.T) {
 	visit(reflect.ValueOf(sampleRecords()))
 	delete(set, "fault.Error.Cause") // The cause is local to a node and is never encoded.
 	delete(set, "command.Command.FirstPartition")
-	delete(set, "account.Policy.Protocol12")
 	delete(set, "command.Outcome.Work")
 	delete(set, "command.Outcome.Deferred")
 	for _, path := range slices.Sorted(maps.Keys(set)) {
@@ -683,23 +673,5 @@ func TestEncodedCommandsMakeTheSameEntry(t *testing.T) {
 	}
 	if got, want := AppendEncoded(nil, encoded), AppendEntry(nil, cmds); !bytes.Equal(got, want) {
 		t.Errorf("got  %x\nwant %x", got, want)
-	}
-}
-
-func TestNewSettingsNeedProtocol13(t *testing.T) {
-	encode := func(protocol uint32, changed ModelFields) string {
-		op := Configure{Collections: []CollectionChange{{Changed: changed}}}
-		return string(AppendCommand(nil, &Command{Protocol: protocol, Budget: DefaultBudget, Op: op}))
-	}
-	for protocol, want := range map[uint32]bool{12: false, 13: true} {
-		if got := encode(protocol, ModelEntityBytes|ModelVectors|ModelWords) != encode(protocol, 0); got != want {
-			t.Errorf("protocol %d encodes a reset: got %t, want %t", protocol, got, want)
-		}
-	}
-	for _, model := range []entity.Model{{EntityBytes: 1}, {Vectors: []string{"v"}}, {Words: entity.WordIndex{Limited: true}}} {
-		set := Command{Op: Configure{Collections: []CollectionChange{{Model: model}}}}
-		if got := set.MinProtocol(); got != 13 {
-			t.Errorf("got protocol %d for %+v, want 13", got, model)
-		}
 	}
 }

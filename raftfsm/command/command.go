@@ -9,8 +9,6 @@
 package command
 
 import (
-	"slices"
-
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -29,7 +27,7 @@ type Command struct {
 	App     entity.AppID
 	By      Caller
 	// OnBehalfOf is the actor if By is exempt from rules; see [Command.Actor]. The proposing node
-	// replaces the zero value with the server. It is not encoded before protocol 13.
+	// replaces the zero value with the server.
 	OnBehalfOf Actor
 	// Protocol is the protocol version whose rules apply to the command. The proposing node sets it
 	// to the version that the cluster uses. Nodes learn of a new version at different times, so a
@@ -496,21 +494,27 @@ func (o SetProtocol) fields(c *codec) Op {
 	return o
 }
 
+// startupProtocol is the protocol version that a starting node of release 0.4 assumes until it has
+// read the cluster's version.
+const startupProtocol = 12
+
 // IsSupported reports whether this release has the rules of the command's protocol.
 //
-// A command without a version is supported only if a cluster of protocol 12 can contain it, and if
-// the current rules give it the same effect and cost. A TermStart never has a version. Release 0.3
-// also omits the version until a starting node has read the cluster's protocol, and in that time
-// the node only creates the cluster, registers members and places replicas.
+// An older command is supported only if a cluster of protocol 13 can propose it, and if the current
+// rules give it the same effect and cost. The TermStart of a new leader has no version. A starting
+// node of release 0.4 uses protocol 12, but only to create the cluster and to manage its members
+// and placements.
 func (c *Command) IsSupported() bool {
-	if c.Protocol != 0 {
-		return c.Protocol >= entity.OldestProtocol
+	if c.Protocol >= entity.OldestProtocol {
+		return true
 	}
 	switch op := c.Op.(type) {
-	case TermStart, InitCluster, PutMember, SetMemberState, SetPlacements:
+	case TermStart:
 		return true
+	case InitCluster, PutMember, SetMemberState, SetMemberDown, SetPlacements, OpenPartitions:
+		return c.Protocol == startupProtocol
 	case SetProtocol:
-		return op.Version >= entity.OldestProtocol
+		return c.Protocol == startupProtocol && op.Version >= entity.OldestProtocol
 	}
 	return false
 }
@@ -520,34 +524,8 @@ func (c *Command) IsSupported() bool {
 func (c *Command) MinProtocol() (version uint32) {
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
-		if needsProtocol13(op) {
-			version = max(version, 13)
-		}
 	}
 	return version
-}
-
-// needsProtocol13 reports whether op itself has a field whose value needs protocol 13.
-func needsProtocol13(op Op) bool {
-	isExtended := func(r entity.RowRule) bool { return r.Tree != "" && r.Tree[0] == entity.ExtendedRuleVersion }
-	switch op := op.(type) {
-	case ImportEntities:
-		return op.Hooked
-	case Commit:
-		return op.PauseMillis != 0
-	case Together:
-		return len(op.Then) > MaxThen
-	case When:
-		return isExtended(entity.RowRule{Tree: op.If})
-	case PutSettings:
-		hasGroupSchema := op.Collection == "groups" && op.Schema != nil && *op.Schema != ""
-		return hasGroupSchema || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isExtended)
-	case Configure:
-		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool {
-			return needsProtocol13(c.Settings) || c.Model.NeedsProtocol13()
-		})
-	}
-	return false
 }
 
 // KeepsVersion reports whether the command is guaranteed not to change the application's

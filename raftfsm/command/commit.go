@@ -43,7 +43,7 @@ type Commit struct {
 	// [ConflictCall].
 	Progress *RecordChange
 	// PauseMillis, if not 0, requests that a conflict pause the writes to the data in Reads until the
-	// same request commits, for at most this time; see [ConflictPaused]. It needs protocol 13.
+	// same request commits, for at most this time; see [ConflictPaused].
 	PauseMillis int64
 }
 
@@ -107,7 +107,7 @@ const (
 	ReadQuery                        // No entity of the collection has started to match Condition.
 	ReadSettings                     // The collection's settings have the fingerprint State.
 	ReadMatches                      // No version of a changed entity matches Condition.
-	ReadCounter                      // The counter of Sequence for ID is at Count. It needs protocol 13.
+	ReadCounter                      // The counter of Sequence for ID is at Count.
 )
 
 // Read is an observation that must still be true when a [Commit] is applied. Package readset

@@ -29,7 +29,7 @@ const (
 // numberedAction marks the encoded action of a verdict that has Numbers.
 const numberedAction = 0x80
 
-// SequenceNumber is the number that a new entity is expected to get. It needs protocol 13.
+// SequenceNumber is the number that a new entity is expected to get.
 type SequenceNumber struct {
 	Property string    // in its declared spelling
 	Per      entity.ID // entity that the counter belongs to; zero for a collection-wide counter

@@ -31,8 +31,8 @@ type ImportEntities struct {
 	Items   []ImportItem
 	Replace bool
 	Adopt   bool
-	// Hooked specifies that the collection's hook must accept each item. It requires protocol 13, and
-	// must not be combined with Restore.
+	// Hooked specifies that the collection's hook must accept each item. It must not be combined
+	// with Restore.
 	Hooked bool
 	Note   JobNote
 

@@ -214,11 +214,11 @@ var specs = [...]spec{
 	KindAddPartitions:  {op: AddPartitions{}, scope: ScopeRegistry, tier: TierRecovery},
 	KindOpenPartitions: {op: OpenPartitions{}, scope: ScopeRegistry, tier: TierRecovery},
 
-	KindSubmitDeployment:   {op: SubmitDeployment{}, scope: ScopeConnections, tier: tierByContent, since: 13},
-	KindBuildStep:          {op: BuildStep{}, scope: ScopeConnections, tier: TierOrdinary, since: 13},
-	KindActivateDeployment: {op: ActivateDeployment{}, scope: ScopeConnections, tier: TierOrdinary, since: 13},
-	KindEndDeployment:      {op: EndDeployment{}, scope: ScopeConnections, tier: TierRecovery, since: 13},
-	KindStageSite:          {op: DeploySite{Staged: true}, scope: ScopeFiles, tier: TierOrdinary, since: 13},
+	KindSubmitDeployment:   {op: SubmitDeployment{}, scope: ScopeConnections, tier: tierByContent},
+	KindBuildStep:          {op: BuildStep{}, scope: ScopeConnections, tier: TierOrdinary},
+	KindActivateDeployment: {op: ActivateDeployment{}, scope: ScopeConnections, tier: TierOrdinary},
+	KindEndDeployment:      {op: EndDeployment{}, scope: ScopeConnections, tier: TierRecovery},
+	KindStageSite:          {op: DeploySite{Staged: true}, scope: ScopeFiles, tier: TierOrdinary},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},

@@ -142,18 +142,13 @@ func (o Configure) fields(c *codec) Op {
 	return o
 }
 
-// modelFields encodes or decodes a set of fields. Protocol 12 lacks [ModelEntityBytes] and the
-// fields after it, so it omits a reset of those fields.
+// modelFields encodes or decodes a set of fields.
 func (c *codec) modelFields(fields *ModelFields) {
-	known := AllModelFields
-	if c.protocol == 12 {
-		known = ModelEntityBytes - 1
-	}
 	if !c.Reading() {
-		fields = new(*fields & known)
+		fields = new(*fields & AllModelFields)
 	}
 	c.Uvarint32((*uint32)(fields))
-	c.Check(*fields <= known)
+	c.Check(*fields <= AllModelFields)
 }
 
 // FinishDrop removes the settings of a collection that is being dropped. It is the last step of an

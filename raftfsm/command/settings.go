@@ -101,9 +101,8 @@ func (o ClearSettings) fields(c *codec) Op {
 // older index plan and were modified at or after the time in the Updated field. The command is
 // rejected with ServiceResourceNotFound if the collection does not exist.
 //
-// A zero Task upgrades what the previous release has stored instead. From protocol 13, it resolves
-// the collection's rules again. Release 0.3 proposes it to upgrade old search indexes, so it halts
-// the state machine if there are any.
+// A zero Task resolves the collection's rules again instead, to upgrade those that release 0.3 has
+// stored. It halts the state machine if the collection has an old search index.
 type Reindex struct {
 	Collection string
 	Task       entity.ID

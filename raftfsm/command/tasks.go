@@ -48,7 +48,7 @@ type StepTask struct {
 	// Effect, if not nil, is applied to the task's application. It must satisfy [Kind.MayBeEffect];
 	// otherwise the log entry cannot be decoded.
 	Effect    Op
-	Validated *Validated // validation results for Effect, or nil; Verdicts require protocol 13
+	Validated *Validated // validation results for Effect, or nil
 	Finish    bool       // whether the task is complete and should be removed
 	// The following fields are the task's new state. They are ignored if Finish is set.
 	NotBefore   int64

@@ -36,7 +36,7 @@ func TriggerCallID(app AppID, c CollectionID, rev Seq, deleted bool) ID {
 	return HashID([]byte(label), binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(app)<<32|uint64(c)), uint64(rev)))
 }
 
-// MigrationsCall is the function name of the call with which protocol 12 runs an application's
+// MigrationsCall is the function name of the call with which release 0.3 ran an application's
 // migrations. An application has at most one such call, and no export can have this name.
 const MigrationsCall = "_migrations"
 

@@ -24,24 +24,24 @@ type Model struct {
 	Defaults     string      // compact JSON object with the default values of new entities, or empty
 	OrdinaryName bool        // whether the "name" property may repeat within the collection
 	Keys         [][]string  // unique keys, each a list of properties
-	ExactKeys    [][]string  // unique keys that compare strings unchanged; they need protocol 13
+	ExactKeys    [][]string  // unique keys that compare strings unchanged
 	References   []Reference // sorted by property name
 	Sequences    []Sequence  // sorted by property name
 	Search       []string    // property paths that have a search index
-	Vectors      []string    // property paths that have a vector index; they need protocol 13
+	Vectors      []string    // property paths that have a vector index
 	Thumbnails   []string    // allowed thumbnail sizes; see [ParseThumbnailSize]
 
-	Words WordIndex // needs protocol 13 unless it is zero
+	Words WordIndex
 
 	// GuestBytes limits the size of a user or device that a guest writes, including its file. If it
 	// is 0, the limit is [DefaultGuestBytes] in the access mode "owner", and otherwise there is none.
 	GuestBytes uint64
-	// EntityBytes limits the JSON of an entity that a user or guest writes, and needs protocol 13. If
-	// it is 0, the limit is [DefaultEntityBytes] in the access mode "owner".
+	// EntityBytes limits the JSON of an entity that a user or guest writes. If it is 0, the limit is
+	// [DefaultEntityBytes] in the access mode "owner".
 	EntityBytes uint64
 
 	// Renamed reports whether the application's [Renames] affect the collection. In a change of the
-	// settings, it declares that rename, and needs protocol 13.
+	// settings, it declares that rename.
 	Renamed bool
 }
 
@@ -237,7 +237,7 @@ func (m *Model) IsZero() bool {
 // AllKeys returns Keys followed by ExactKeys. The caller must not modify the result.
 func (m *Model) AllKeys() [][]string { return append(slices.Clip(m.Keys), m.ExactKeys...) }
 
-// HasLists reports whether the model has a list of references, which needs protocol 13.
+// HasLists reports whether the model has a list of references.
 func (m *Model) HasLists() bool {
 	return slices.ContainsFunc(m.References, func(r Reference) bool { return r.List })
 }
@@ -297,11 +297,6 @@ func (m *Model) Fields(c *record.Codec) {
 
 // hasTail reports whether the encoding has the last optional part.
 func (m *Model) hasTail() bool { return m.EntityBytes > 0 || len(m.Vectors) > 0 || m.Words.Limited }
-
-// NeedsProtocol13 reports whether the model has a setting that release 0.3 cannot decode.
-func (m *Model) NeedsProtocol13() bool {
-	return m.HasLists() || len(m.ExactKeys) > 0 || m.Renamed || m.hasTail()
-}
 
 // modelFields encodes or decodes the optional model section of the settings: a flags byte (Modeled,
 // Dropping), the model, Unvalidated and Referrers.

@@ -15,11 +15,11 @@ const (
 	Protocol = 13
 	// OldestProtocol is the oldest protocol version that this binary supports. A node can run only
 	// in a cluster whose other members all support at least this version.
-	OldestProtocol = 12
+	OldestProtocol = 13
 )
 
-// ExtendedRuleVersion is the first byte of an encoded rule or condition that needs protocol 13.
-// Release 0.3 reads only version 1.
+// ExtendedRuleVersion is the first byte of an encoded rule or condition that has the syntax of
+// protocol 13. All others have version 1.
 const ExtendedRuleVersion = 2
 
 // ErrOldData is wrapped by the errors for data that an earlier release must upgrade first.
@@ -34,13 +34,20 @@ func CheckProtocol(used uint32) error {
 		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis supports at most %d; upgrade this node",
 			used, Protocol)
 	case used != 0 && used < OldestProtocol:
-		releases := "0.3"
-		if used < 11 {
-			releases = "0.2 and then to 0.3"
-		}
 		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis requires at least %d; "+
 			`upgrade all nodes to Trellis %s first, and wait until "trellis cluster status" shows protocol %[2]d`,
-			used, OldestProtocol, releases)
+			used, OldestProtocol, upgradePath(used))
 	}
 	return nil
+}
+
+// upgradePath names the releases that upgrade a cluster from an unsupported protocol version.
+func upgradePath(used uint32) string {
+	switch {
+	case used < 11:
+		return "0.2, then to 0.3 and then to 0.4"
+	case used < 12:
+		return "0.3 and then to 0.4"
+	}
+	return "0.4"
 }

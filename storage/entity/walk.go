@@ -19,8 +19,7 @@ type Walk struct {
 	Generation uint32
 	// A [TaskClear] task repeats its walk, newest first, for the entities that references have
 	// restricted. Next is then an exclusive upper bound. Previous is the number of entities that the
-	// previous pass has found, or 0 in the first pass, and Found counts those of this pass. Repeated
-	// passes need protocol 13.
+	// previous pass has found, or 0 in the first pass, and Found counts those of this pass.
 	Previous, Found uint64
 }
 

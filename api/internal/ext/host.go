@@ -84,7 +84,6 @@ type Cluster interface {
 	ID() entity.NodeID
 	Cluster() entity.Cluster
 	LivePeers() []string
-	Protocol() uint32
 	CheckLeader(context.Context, entity.AppID) error
 
 	LongView(context.Context, entity.AppID) (*storage.View, error)

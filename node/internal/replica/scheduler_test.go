@@ -83,7 +83,7 @@ func simulatedNode(t *testing.T, partitions int) []*queue {
 
 func simulatedCommand(origin command.Origin, cost work.Units, size int) []byte {
 	return command.AppendCommand(nil, &command.Command{
-		Protocol: 12, Budget: fullWork, Time: int64(cost), App: origin.App, Source: origin.Source,
+		Protocol: entity.Protocol, Budget: fullWork, Time: int64(cost), App: origin.App, Source: origin.Source,
 		By: command.Caller{SubjectToRules: true, User: origin.User},
 		Op: command.CreateEntities{Items: []command.NewEntity{{JSON: make([]byte, size)}}},
 	})

@@ -109,7 +109,7 @@ func (cat *Catalog) Read(app entity.AppID, collection string) (*Collection, erro
 func (cat *Catalog) newCollection(layout index.Collection, name string) *Collection {
 	c := &Collection{
 		Collection: layout, Name: name, Next: 1, Settings: entity.DefaultSettings(),
-		catalog: cat, paths: new(compiledPaths), properties: make(map[string]*property), numbered: make(map[entity.PropertyID]*property),
+		catalog: cat, paths: new(cachedPaths), properties: make(map[string]*property), numbered: make(map[entity.PropertyID]*property),
 	}
 	c.Properties, c.Meter = c, cat.meter
 	return c

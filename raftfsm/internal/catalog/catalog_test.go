@@ -162,7 +162,7 @@ func TestCacheMatchesStoredState(t *testing.T) {
 				f.loadProperties(c)
 				f.register(c)
 				if seq, ok := first(uses[name]); ok {
-					c.UpdateUses(entity.Protocol, seq, uses[name][seq], nil)
+					c.UpdateUses(seq, uses[name][seq], nil)
 					c.Deleted()
 					delete(uses[name], seq)
 				}
@@ -170,14 +170,14 @@ func TestCacheMatchesStoredState(t *testing.T) {
 				f.loadProperties(c)
 				f.register(c)
 				if seq, ok := first(uses[name]); ok {
-					c.UpdateUses(entity.Protocol, seq, uses[name][seq], has)
+					c.UpdateUses(seq, uses[name][seq], has)
 					c.Revised()
 					uses[name][seq] = has
 				}
 			default:
 				f.register(c)
 				uses[name][c.Next] = has
-				c.UpdateUses(entity.Protocol, c.Next, nil, has)
+				c.UpdateUses(c.Next, nil, has)
 				c.Created()
 			}
 			if c.Exists && rng.IntN(8) == 0 {
@@ -363,7 +363,7 @@ func TestDecodedSettingsFillTheCache(t *testing.T) {
 			c := f.begin(fmt.Sprint("c", i))
 			f.register(c)
 			c.SetSettings(s, nil)
-			c.Paths(entity.Protocol, nil)
+			c.Paths(nil)
 		}
 		if f.commit(); f.Cached(app, "c0") != nil {
 			t.Errorf("%s: the cache was not cleared", name)

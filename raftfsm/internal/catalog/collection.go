@@ -46,7 +46,7 @@ type Collection struct {
 	rules           *Rules       // compiled rules from Settings, built on first use
 	// paths is compiled from Settings on first use. A savepoint shares the pointer, so that rejected
 	// commands do not compile the schema repeatedly.
-	paths *compiledPaths
+	paths *cachedPaths
 
 	last        entity.PropertyID    // highest property ID that has been stored
 	properties  map[string]*property // recently used and provisional properties, by path
@@ -83,7 +83,7 @@ func (c *Collection) Prepare(unique []string) error {
 	c.catalog.save.saveCollection(c)
 	if c.Dropped { // The defaults may have changed since the collection was dropped.
 		c.Settings, c.rules, c.model = c.droppedSettings(), nil, nil
-		c.paths = new(compiledPaths)
+		c.paths = new(cachedPaths)
 		if err := c.initDefaults(); err != nil {
 			return err
 		}
@@ -293,7 +293,7 @@ func (c *Collection) SetJournaled(has bool) { c.Journaled = has }
 func (c *Collection) SetSettings(s entity.Settings, older []storage.GenerationCount) {
 	s.Unique, s.HasPartialEntities = c.Settings.Unique, c.Settings.HasPartialEntities
 	c.Settings, c.Older, c.rules, c.model = s, older, nil, nil
-	c.paths = new(compiledPaths)
+	c.paths = new(cachedPaths)
 	c.markSettingsChanged()
 }
 
@@ -353,35 +353,28 @@ func (c *Collection) Model() *model.Model {
 	return c.model
 }
 
-// compiledPaths holds the paths of a collection with and without [model.Paths.AddRules].
-type compiledPaths struct{ current, protocol12 cachedPaths }
-
+// cachedPaths holds the result of [Collection.Paths].
 type cachedPaths struct {
 	*model.Paths
 	paid     uint64 // serial number of the last command that was charged for compiling the paths
 	validFor uint64 // serial number of the only command that may use the paths, or 0 for all
 }
 
-// Paths returns the declared paths of the collection under a protocol. Each command is charged once
-// for compiling them. See [model.InnerPaths] for lookup.
-func (c *Collection) Paths(protocol uint32, lookup model.SettingsLookup) (*model.Paths, error) {
-	p := &c.paths.current
-	if protocol < 13 {
-		p = &c.paths.protocol12
-	}
+// Paths returns the declared paths of the collection. Each command is charged once for compiling
+// them. See [model.InnerPaths] for lookup.
+func (c *Collection) Paths(lookup model.SettingsLookup) (*model.Paths, error) {
+	p := c.paths
 	if p.Paths == nil || p.validFor != 0 && p.validFor != c.catalog.command {
 		p.Paths = nil
 		paths := model.CompilePaths(c.Name, &c.Settings)
-		if protocol >= 13 {
-			inner, err := model.InnerPaths(c.Name, &c.Settings, func(name string) (*entity.Settings, error) {
-				p.validFor = c.catalog.command // A change of another collection does not clear this cache.
-				return lookup(name)
-			})
-			if err != nil {
-				return nil, err
-			}
-			paths.AddRules(c.Name, &c.Settings, inner)
+		inner, err := model.InnerPaths(c.Name, &c.Settings, func(name string) (*entity.Settings, error) {
+			p.validFor = c.catalog.command // A change of another collection does not clear this cache.
+			return lookup(name)
+		})
+		if err != nil {
+			return nil, err
 		}
+		paths.AddRules(c.Name, &c.Settings, inner)
 		p.Paths = paths
 		c.catalog.bytes += model.BytesPerStep * p.Size
 	}

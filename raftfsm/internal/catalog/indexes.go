@@ -87,20 +87,19 @@ func (p *property) flush(c *Collection) {
 }
 
 // UpdateUses updates the per-property presence bitmaps and statistics after an entity changes. The
-// two slices list the entity's properties before and after the change, which a command of the given
-// protocol makes.
-func (c *Collection) UpdateUses(protocol uint32, seq entity.Seq, before, after []index.PropertyUse) {
+// two slices list the entity's properties before and after the change.
+func (c *Collection) UpdateUses(seq entity.Seq, before, after []index.PropertyUse) {
 	for len(before) > 0 || len(after) > 0 {
 		switch {
 		case len(after) == 0 || len(before) > 0 && before[0].Property < after[0].Property:
-			c.mark(protocol, seq, before[0], false)
+			c.mark(seq, before[0], false)
 			before = before[1:]
 		case len(before) == 0 || before[0].Property > after[0].Property:
-			c.mark(protocol, seq, after[0], true)
+			c.mark(seq, after[0], true)
 			after = after[1:]
 		default:
 			if before[0].MultiValued != after[0].MultiValued {
-				c.markSeveral(protocol, seq, after[0].Property, after[0].MultiValued)
+				c.markSeveral(seq, after[0].Property, after[0].MultiValued)
 			}
 			before, after = before[1:], after[1:]
 		}
@@ -109,7 +108,7 @@ func (c *Collection) UpdateUses(protocol uint32, seq entity.Seq, before, after [
 
 // mark updates a property's bitmap and statistics for an entity that has gained or lost the
 // property.
-func (c *Collection) mark(protocol uint32, seq entity.Seq, u index.PropertyUse, has bool) {
+func (c *Collection) mark(seq entity.Seq, u index.PropertyUse, has bool) {
 	p := c.markCounted(u.Property)
 	p.note(c, seq, has)
 	if has {
@@ -118,16 +117,16 @@ func (c *Collection) mark(protocol uint32, seq entity.Seq, u index.PropertyUse, 
 		p.stats.With--
 	}
 	if u.MultiValued {
-		c.markSeveral(protocol, seq, u.Property, has)
+		c.markSeveral(seq, u.Property, has)
 	}
 }
 
 // markSeveral records that an entity now has, or no longer has, several values for a property.
-func (c *Collection) markSeveral(protocol uint32, seq entity.Seq, id entity.PropertyID, has bool) {
+func (c *Collection) markSeveral(seq entity.Seq, id entity.PropertyID, has bool) {
 	stats := &c.markCounted(id).stats
 	before := len(stats.Listed)
 	if has {
-		stats.AddSeveral(seq, protocol)
+		stats.AddSeveral(seq)
 	} else {
 		stats.RemoveSeveral(seq)
 	}

@@ -219,7 +219,7 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 	if err := v.tx.Charge(work.Of(len(r.Condition), txn.PriceRuleByte)); err != nil {
 		return 0, err
 	}
-	condition, err := rule.DecodeCondition(r.Condition, v.tx.Protocol)
+	condition, err := rule.DecodeCondition(r.Condition)
 	if err != nil {
 		return 0, command.Reject(fault.IllegalArgument, "condition of a read is malformed")
 	}

@@ -178,7 +178,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	if tx.restoring {
 		a.Teams.Roles = comparedRoles(&next.Rules)
 	}
-	if err = model.Complete(&tx.Meter, tx.Protocol, c.Name, next, &a); fault.Is(err, fault.IllegalArgument) {
+	if err = model.Complete(&tx.Meter, c.Name, next, &a); fault.Is(err, fault.IllegalArgument) {
 		// The prefix is the path of the collection in a configuration file.
 		return command.Reject(fault.IllegalArgument, "collections.%s: %s", c.Name, fault.ClientError(err))
 	}
@@ -243,7 +243,7 @@ func validateLinks(tx *Tx, name string) error {
 		case !tx.restoring && n > entity.MaxReferrers:
 			return command.Reject(fault.IllegalArgument, "collection %s must be the target of at most %d references", target.Name, entity.MaxReferrers)
 		}
-		if err := model.ValidateLink(tx.Protocol, c.Name, r, target.Model()); err != nil && !tx.restoring {
+		if err := model.ValidateLink(c.Name, r, target.Model()); err != nil && !tx.restoring {
 			return command.RejectWith(err)
 		}
 	}
@@ -251,7 +251,7 @@ func validateLinks(tx *Tx, name string) error {
 		return nil
 	}
 	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
-		return cmp.Or(modelError(model.ValidateLink(tx.Protocol, source.Name, r, c.Model())), checkBudget(tx))
+		return cmp.Or(modelError(model.ValidateLink(source.Name, r, c.Model())), checkBudget(tx))
 	})
 }
 

@@ -221,7 +221,7 @@ func invalidate(tx *Tx, at entity.End, mark bool) error {
 			tx.Batch.Delete(entry.Key)
 		}
 	}
-	c.UpdateUses(tx.Protocol, at.Seq, tx.copied.Uses(), nil)
+	c.UpdateUses(at.Seq, tx.copied.Uses(), nil)
 	c.UpdatePartiallyIndexed(tx.copied.HasOmissions(), false)
 	if e.Rev != original.Rev {
 		cp.Changed--
@@ -477,7 +477,7 @@ func (b *builder) copyEntity(cp *entity.Copy, active *catalog.Collection, origin
 			tx.Unmetered.Set(entry.Key, entry.Value)
 		}
 	}
-	c.UpdateUses(tx.Protocol, e.Seq, nil, tx.copied.Uses())
+	c.UpdateUses(e.Seq, nil, tx.copied.Uses())
 	c.UpdatePartiallyIndexed(false, tx.copied.HasOmissions())
 	if len(migrated) > 0 {
 		active.Revised()

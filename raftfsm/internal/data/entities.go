@@ -286,7 +286,7 @@ func write(tx *Tx, d *draft, c *catalog.Collection) error {
 		tx.Unmetered.Set(e.Key, e.Value)
 	}
 	applyModelWrites(tx, d.modelWrites)
-	c.UpdateUses(tx.Protocol, d.entity.Seq, nil, d.entries.Uses())
+	c.UpdateUses(d.entity.Seq, nil, d.entries.Uses())
 	c.UpdatePartiallyIndexed(false, d.entries.HasOmissions())
 	for i := range d.credentials {
 		PutCredential(tx, d.entity.ID, d.credentials[i].Kind, &entity.Credential{
@@ -502,7 +502,7 @@ func replace(tx *Tx, c *catalog.Collection, old *entity.Entity, d *draft) error 
 	index.Difference(&tx.before, &d.entries, tx.Unmetered.Delete, tx.Unmetered.Set)
 	applyModelWrites(tx, d.modelWrites)
 	tx.referenced.forget(old.ID)
-	c.UpdateUses(tx.Protocol, old.Seq, tx.before.Uses(), d.entries.Uses())
+	c.UpdateUses(old.Seq, tx.before.Uses(), d.entries.Uses())
 	c.UpdatePartiallyIndexed(tx.before.HasOmissions(), d.entries.HasOmissions())
 	c.LeaveGeneration(old.Generation)
 	return finishWrite(tx, old.ID)
@@ -614,7 +614,7 @@ func Remove(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 		tx.Unmetered.Delete(entry.Key)
 	}
 	tx.Ledger.ChargeComposites(c.App, tx.before.CompositeBytes(), 0)
-	c.UpdateUses(tx.Protocol, e.Seq, tx.before.Uses(), nil)
+	c.UpdateUses(e.Seq, tx.before.Uses(), nil)
 	c.UpdatePartiallyIndexed(tx.before.HasOmissions(), false)
 	c.LeaveGeneration(e.Generation)
 	c.Deleted()

@@ -41,7 +41,7 @@ func checkVisible(tx *Tx, c *catalog.Collection, op *command.When, e *entity.Ent
 	}
 	var paths []string
 	if tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte)); op.If != "" {
-		if condition, err := rule.DecodeCondition(op.If, tx.Protocol); err == nil { // checkConditions reports a malformed condition.
+		if condition, err := rule.DecodeCondition(op.If); err == nil { // checkConditions reports a malformed condition.
 			paths = condition.AllProperties()
 		}
 	}

@@ -101,7 +101,7 @@ type savedRules struct {
 // that the index plan covers the right properties. [resolveSaved] must follow.
 func expandRules(tx *Tx, next *entity.Settings) error {
 	return eachRule(&next.Rules, func(i int, r *rule.Rule) error {
-		if expanded := model.ExpandRule(tx.Protocol, r, next); expanded != r {
+		if expanded := model.ExpandRule(r, next); expanded != r {
 			next.Rules[i].Tree = expanded.Tree()
 		}
 		return nil
@@ -240,7 +240,7 @@ func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*ru
 // resolveRule resolves one rule, and validates it against the settings of its inner collections.
 func resolveRule(tx *Tx, outer *entity.Settings, which int, r *rule.Rule) (*rule.Rule, error) {
 	lookup := (&rule.Source{Collection: tx.innerCollection}).Settings
-	resolved, err := model.ResolveRuleUnder(tx.Protocol, r, outer.Rules[which].Text, outer, lookup)
+	resolved, err := model.ResolveStoredRule(r, outer.Rules[which].Text, outer, lookup)
 	if err != nil {
 		return nil, err
 	}
@@ -253,7 +253,7 @@ func resolveRule(tx *Tx, outer *entity.Settings, which int, r *rule.Rule) (*rule
 		}
 		roles = a.Teams.Roles
 	}
-	return resolved, model.ValidateInner(&tx.Meter, tx.Protocol, which, resolved, lookup, roles)
+	return resolved, model.ValidateInner(&tx.Meter, which, resolved, lookup, roles)
 }
 
 // linkDependent stores d in the settings of an inner collection, which it creates if necessary. If

@@ -81,7 +81,7 @@ func checkConditions(tx *Tx, op *command.When, change *command.UpdateEntity, e *
 		return nil
 	}
 	tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte))
-	condition, err := rule.DecodeCondition(op.If, tx.Protocol)
+	condition, err := rule.DecodeCondition(op.If)
 	if err != nil || condition.UsesRoles() {
 		return command.Reject(fault.IllegalArgument, "malformed condition")
 	}

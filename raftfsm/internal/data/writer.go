@@ -31,7 +31,7 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 	if tx.restoring {
 		w.Source = revision.Final
 	}
-	paths, err := c.Paths(tx.Protocol, tx.dependentSettings)
+	paths, err := c.Paths(tx.dependentSettings)
 	if err != nil {
 		return nil, err
 	}

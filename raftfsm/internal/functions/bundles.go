@@ -36,11 +36,6 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 	if err := deploySchedules(tx, op); err != nil {
 		return txn.Result{}, err
 	}
-	if tx.Protocol < 13 && op.Manifest.HasMigrations() {
-		if err := QueueMigrations(tx); err != nil {
-			return txn.Result{}, err
-		}
-	}
 	tx.ForgetDeployed()
 	tables.Bundle.In(tx.App).Put(tx.Batch, d)
 	if !d.Live {

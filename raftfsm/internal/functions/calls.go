@@ -36,9 +36,6 @@ func AdmitCalls(tx *txn.Tx) error {
 	}
 	calls, bytes := queueLevels(tx, &q)
 	rejectsRequests := calls.ExceedsReserve(usage.UserCeiling) || bytes.ExceedsReserve(usage.UserCeiling)
-	if tx.Protocol < 13 {
-		rejectsRequests = calls.Used >= calls.Limit || bytes.Used >= bytes.Limit
-	}
 	if IsQueueFull(tx, &q) || !tx.Calls.Background && rejectsRequests {
 		return ErrQueueFull
 	}
@@ -54,7 +51,7 @@ func queueLevels(tx *txn.Tx, q *entity.CallQueue) (calls, bytes usage.Level) {
 
 // chargeShare charges the user who has caused a call that has entered (sign 1) or left (sign -1) q.
 func chargeShare(tx *txn.Tx, q *entity.CallQueue, call *entity.Call, sign int64) {
-	if tx.Protocol < 13 || call.Cause.Admin {
+	if call.Cause.Admin {
 		return
 	}
 	calls, bytes := queueLevels(tx, q)
@@ -78,7 +75,7 @@ func CheckShare(tx *txn.Tx) error {
 // half full, it is no longer than the previous one, so that failures cannot fill the users' shares.
 func retryError(tx *txn.Tx, call *entity.Call, message string) (string, error) {
 	q, _, err := tables.CallQueue.In(tx.App).Get(tx.Unmetered)
-	if tx.Protocol >= 13 && q.Bytes > maxQueueBytes(tx)/2 {
+	if q.Bytes > maxQueueBytes(tx)/2 {
 		return fault.Truncate(message, len(call.LastError)), err
 	}
 	return fault.Truncate(message, entity.MaxCallError), err

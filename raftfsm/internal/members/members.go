@@ -25,7 +25,7 @@ func readMember(tx *txn.Tx, id entity.NodeID) (entity.Member, bool, error) {
 func Put(tx *txn.Tx, op *command.PutMember) (txn.Result, error) {
 	next := op.Member
 	if !entity.ValidNodeName(next.ID.Name()) || next.State == entity.Removed {
-		return txn.Result{}, reject(tx, fault.IllegalArgument, "invalid node ID or state in join request from %q", command.Excerpt(string(next.ID)))
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid node ID or state in join request from %q", command.Excerpt(string(next.ID)))
 	}
 	old, known, err := readMember(tx, next.ID)
 	if err != nil {
@@ -33,7 +33,7 @@ func Put(tx *txn.Tx, op *command.PutMember) (txn.Result, error) {
 	}
 	if known {
 		if old.State == entity.Removed {
-			return txn.Result{}, reject(tx, fault.Conflict, "node %s was removed from the cluster; it must rejoin with an empty data directory", next.ID)
+			return txn.Result{}, command.Reject(fault.Conflict, "node %s was removed from the cluster; it must rejoin with an empty data directory", next.ID)
 		}
 		next.State, next.Joined, next.DownSince = old.State, old.Joined, old.DownSince
 	}
@@ -63,7 +63,7 @@ func claimNodeName(tx *txn.Tx, id, replaces entity.NodeID) error {
 		}
 		if other.State != entity.Removed {
 			if other.ID != replaces {
-				return reject(tx, fault.Conflict, "node name %s is already in use by %s", id.Name(), other.ID)
+				return command.Reject(fault.Conflict, "node name %s is already in use by %s", id.Name(), other.ID)
 			}
 			other.State = entity.Removed
 			writeMember(tx, &other)
@@ -80,18 +80,18 @@ func writeMember(tx *txn.Tx, member *entity.Member) {
 // SetState applies a [command.SetMemberState].
 func SetState(tx *txn.Tx, op *command.SetMemberState) (txn.Result, error) {
 	if op.State < entity.Active || op.State > entity.Removed {
-		return txn.Result{}, reject(tx, fault.IllegalArgument, "unknown member state %d", op.State)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "unknown member state %d", op.State)
 	}
 	member, ok, err := readMember(tx, op.ID)
 	switch {
 	case err != nil:
 		return txn.Result{}, err
 	case !ok:
-		return txn.Result{}, reject(tx, fault.EntityNotFound, "node %s is not a member of the cluster", command.Excerpt(string(op.ID)))
+		return txn.Result{}, command.Reject(fault.EntityNotFound, "node %s is not a member of the cluster", command.Excerpt(string(op.ID)))
 	case member.State == op.State:
 		return txn.Result{}, nil
 	case member.State == entity.Removed:
-		return txn.Result{}, reject(tx, fault.Conflict, "node %s was permanently removed from the cluster", op.ID)
+		return txn.Result{}, command.Reject(fault.Conflict, "node %s was permanently removed from the cluster", op.ID)
 	}
 	member.State = op.State
 	writeMember(tx, &member)
@@ -121,14 +121,14 @@ func SetPlacements(tx *txn.Tx, op *command.SetPlacements) (txn.Result, error) {
 			return txn.Result{}, fmt.Errorf("read placement of partition %d: %w", p.Partition, err)
 		}
 		if p.Version != old.Version+1 {
-			return txn.Result{}, reject(tx, fault.Conflict, "placement of partition %d was modified concurrently", p.Partition)
+			return txn.Result{}, command.Reject(fault.Conflict, "placement of partition %d was modified concurrently", p.Partition)
 		}
 		if p.Next < old.Next || (old.Formed && !p.Formed && p.Repair.Number <= old.Repair.Number) {
-			return txn.Result{}, reject(tx, fault.IllegalArgument, "new placement of partition %d is older than the current one", p.Partition)
+			return txn.Result{}, command.Reject(fault.IllegalArgument, "new placement of partition %d is older than the current one", p.Partition)
 		}
 		for _, other := range op.Placements[:i] {
 			if other.Partition == p.Partition {
-				return txn.Result{}, reject(tx, fault.IllegalArgument, "duplicate placement for partition %d", p.Partition)
+				return txn.Result{}, command.Reject(fault.IllegalArgument, "duplicate placement for partition %d", p.Partition)
 			}
 		}
 	}
@@ -141,24 +141,24 @@ func SetPlacements(tx *txn.Tx, op *command.SetPlacements) (txn.Result, error) {
 
 func checkPlacement(tx *txn.Tx, p *entity.Placement) error {
 	if len(p.Replicas) == 0 {
-		return reject(tx, fault.IllegalArgument, "placement of partition %d has no replicas", p.Partition)
+		return command.Reject(fault.IllegalArgument, "placement of partition %d has no replicas", p.Partition)
 	}
 	voters := 0
 	for i, r := range p.Replicas {
 		if r.Number == 0 || r.Number >= p.Next || r.Node == "" {
-			return reject(tx, fault.IllegalArgument, "placement of partition %d contains invalid replica %s", p.Partition, r.ServerID())
+			return command.Reject(fault.IllegalArgument, "placement of partition %d contains invalid replica %s", p.Partition, r.ServerID())
 		}
 		if r.Voter {
 			voters++
 		}
 		for _, other := range p.Replicas[:i] {
 			if other.Node == r.Node || other.Number == r.Number {
-				return reject(tx, fault.IllegalArgument, "placement of partition %d contains duplicate replica %s", p.Partition, r.ServerID())
+				return command.Reject(fault.IllegalArgument, "placement of partition %d contains duplicate replica %s", p.Partition, r.ServerID())
 			}
 		}
 	}
 	if voters == 0 {
-		return reject(tx, fault.IllegalArgument, "placement of partition %d has no voters", p.Partition)
+		return command.Reject(fault.IllegalArgument, "placement of partition %d has no voters", p.Partition)
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func SetReplication(tx *txn.Tx, op *command.SetReplication) (txn.Result, error) 
 // InitCluster applies a [command.InitCluster].
 func InitCluster(tx *txn.Tx, op *command.InitCluster) (txn.Result, error) {
 	if op.Cluster.ID.IsZero() {
-		return txn.Result{}, reject(tx, fault.IllegalArgument, "missing cluster ID")
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "missing cluster ID")
 	}
 	_, ok, err := tables.Cluster.Get(tx.Batch)
 	if err != nil {

@@ -76,7 +76,7 @@ func addRelease(tx *txn.Tx, site *entity.Site, r entity.SiteRelease) (txn.Result
 }
 
 // stagedRelease returns the staged release, if there is one. The read is not metered, because
-// protocol 12 fixes the price of the commands that call it.
+// protocol 13 fixes the price of the commands that call it.
 func stagedRelease(tx *txn.Tx) (entity.SiteRelease, bool, error) {
 	return tables.StagedRelease.In(tx.App).Get(tx.Unmetered)
 }

@@ -104,7 +104,7 @@ func (tx *Tx) taskLevel(count TaskCount) usage.Level {
 func (tx *Tx) admitTask(t *entity.Task) error {
 	rejection := tx.CheckTaskLimit()
 	switch {
-	case command.RejectionCause(rejection) == nil, tx.Protocol < 13:
+	case command.RejectionCause(rejection) == nil:
 	case t.Kind == entity.TaskClear:
 		if walk, err := entity.DecodeWalk(t.Body); err == nil && walk.Orphans() {
 			return nil
@@ -165,7 +165,7 @@ func (tx *Tx) countTasks() (TaskCount, error) {
 }
 
 // CheckTaskLimit rejects a new task if the application already has too many pending tasks. A
-// handler calls it only if it must reject before its first write, as protocols before 12 require.
+// handler calls it only if it must reject before its first write.
 func (tx *Tx) CheckTaskLimit() error {
 	if tx.App < entity.FirstApp {
 		return nil

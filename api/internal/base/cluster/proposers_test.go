@@ -46,7 +46,7 @@ func TestCommandsAreProposedThroughThisPackage(t *testing.T) {
 		"ext/deployments/roles.go", "ext/deployments/roles.go", "ext/deployments/roles.go",
 		"ext/functions/throttle.go",
 		"ext/transfer/fileimport.go", "ext/transfer/storejobs.go",
-		"ext/validation/proposer.go", "ext/validation/protocol12.go", "ext/validation/protocol12.go",
+		"ext/validation/proposer.go",
 		"usergrid/entities/propose.go",
 		"usergrid/roles/bans.go", "usergrid/roles/bans.go",
 		"../../../server/front.go", "../../../server/server.go",

@@ -85,7 +85,7 @@ func (t *target) reviewRules(st *state) (changes []Change, err error) {
 			if err != nil {
 				return nil, err
 			}
-			expanded, problem := model.ExpandRule(entity.Protocol, r, &stored), "has a path that does not follow its reference"
+			expanded, problem := model.ExpandRule(r, &stored), "has a path that does not follow its reference"
 			if !r.IsResolved() {
 				problem = "was imported with a subquery that cannot be evaluated"
 			} else if expanded == r {
@@ -107,7 +107,7 @@ func (t *target) reviewRules(st *state) (changes []Change, err error) {
 func keyWarnings(s *entity.Settings) []string {
 	expanded := *s
 	if r, err := rule.Decode(s.Rules[entity.RuleRead].Tree); err == nil { // An empty tree does not decode.
-		expanded.Rules[entity.RuleRead].Tree = model.ExpandRule(entity.Protocol, r, s).Tree()
+		expanded.Rules[entity.RuleRead].Tree = model.ExpandRule(r, s).Tree()
 	}
 	return model.KeyWarnings(&expanded)
 }

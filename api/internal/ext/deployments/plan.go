@@ -2,7 +2,6 @@ package deployments
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -19,7 +18,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -245,9 +243,6 @@ func (p *plan) submit() error {
 	if len(p.op.Ops) > 0 {
 		out, err = p.propose(p.op)
 	}
-	if fault.Is(err, fault.NotImplemented) {
-		out, err = p.submitDuringUpgrade()
-	}
 	if err != nil {
 		return err
 	}
@@ -363,40 +358,4 @@ func (p *plan) failure() error {
 	}
 	data, err := json.Marshal(p.result)
 	return cmp.Or(err, wire.WithData(data, fault.New(code, "%s", message)))
-}
-
-// submitDuringUpgrade applies a deployment while some nodes support only protocol 12. That is
-// possible if the deployment has one operation and needs no build.
-func (p *plan) submitDuringUpgrade() (out command.Outcome, err error) {
-	switch builds, err := p.needsBuild(p.req.Context()); {
-	case err != nil:
-		return out, err
-	case builds || len(p.op.Ops) > 1:
-		return out, fault.New(fault.Overloaded, "a deployment that has several parts or must check entities needs protocol 13; retry when all nodes are upgraded")
-	case p.op.DryRun:
-		return out, p.validateSettings()
-	}
-	return p.propose(p.op.Ops[0])
-}
-
-// needsBuild estimates whether new constraints or schemas concern stored entities. From protocol
-// 13, the state machine decides instead.
-func (p *plan) needsBuild(ctx context.Context) (builds bool, err error) {
-	op, _ := p.op.Ops[0].(command.Configure)
-	err = cluster.Read(ctx, p.s.cluster, p.app, func(v *storage.View) error {
-		for i := range op.Collections {
-			change := &op.Collections[i]
-			col, _, err := storage.ReadCollection(v, p.app, change.Settings.Collection)
-			stored, _, settingsErr := storage.SettingsByName(v, p.app, change.Settings.Collection)
-			if err = cmp.Or(err, settingsErr); err != nil {
-				return err
-			}
-			next, schema := stored, *cmp.Or(change.Settings.Schema, new(string))
-			change.ApplyTo(&next.Model)
-			validates := !p.op.AllowDestructive && schema != "" && schema != stored.Schema
-			builds = builds || col.Count > 0 && (validates || model.AddsConstraint(&stored, &next))
-		}
-		return nil
-	})
-	return builds, err
 }

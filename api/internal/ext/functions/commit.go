@@ -152,8 +152,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 			return r.result, nil
 		}
 		// A call that conflicts at the head of its queues has lost to writes that do not queue.
-		canPause := r.s.parts.Protocol() >= 13
-		if !first && canPause && position.mayPause() {
+		if !first && position.mayPause() {
 			commit.PauseMillis = (3*(time.Since(started)+proposalTime) + time.Duration(conflicts+1)*pauseMargin).Milliseconds()
 		}
 		wanted := tx.rewritten()
@@ -188,7 +187,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 			}
 		}
 		names := queueNames(wanted...)
-		if canPause && conflicts >= starvedAfter {
+		if conflicts >= starvedAfter {
 			names = append([]string{pauseQueue}, names...)
 		}
 		r.result = nil // Retain nothing of the attempt while waiting.

@@ -81,13 +81,8 @@ func opNumber(_ context.Context, r *run, handle string) (string, error) {
 		return "", sandbox.ErrMisuse
 	}
 	n := &r.tx.numbers[i]
-	if !r.tx.canReadCounters() {
-		return "", invalid("sequence number %q is assigned when the new entity is committed; upgrade all nodes to read it earlier", n.Property)
-	}
 	return strconv.FormatUint(n.Value, 10), r.tx.recordCounter(&n.stored)
 }
-
-func (tx *transaction) canReadCounters() bool { return tx.run.s.parts.Protocol() >= 13 }
 
 // recordCounter records the reads on which the numbers from a counter depend.
 func (tx *transaction) recordCounter(read *command.Read) error {
@@ -154,7 +149,7 @@ func (tx *transaction) advanceCounters(c *collection, former, next *version) err
 			n.Value, _ = model.ParseNumber(member.Value)
 		case former == nil:
 			c.unnumbered[next.ID][s.Name] = len(tx.numbers)
-		case isPending && tx.numbers[at].Per != n.Per && tx.canReadCounters():
+		case isPending && tx.numbers[at].Per != n.Per:
 			// The entity takes its number to another counter.
 			n.Value = tx.numbers[at].Value
 			if err := tx.recordCounter(&tx.numbers[at].stored); err != nil {
@@ -171,7 +166,7 @@ func (tx *transaction) advanceCounters(c *collection, former, next *version) err
 // offerNumbers sets v.Numbers to the numbers that the entity gets after a hook's patch, which may
 // be nil. It returns their counters in the same order.
 func (tx *transaction) offerNumbers(c *collection, v *command.HookVersion, patch []byte) (counters []command.Read, err error) {
-	if c.writer == nil || !tx.canReadCounters() {
+	if c.writer == nil {
 		return nil, nil
 	}
 	v.Numbers = nil

@@ -91,7 +91,7 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	switch {
 	case call.Kind == entity.CallEmail:
 		change = s.sendEmail(ctx, app, &call.Call)
-	case call.Function == entity.MigrationsCall: // Only protocol 12 queues this call.
+	case call.Function == entity.MigrationsCall: // Release 0.3 may have left this call in the queue.
 		change.Change = command.FinishCall
 	default:
 		change, err = s.callFunction(ctx, app, d, &call)

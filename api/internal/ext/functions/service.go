@@ -72,8 +72,6 @@ type Parts struct {
 	// ClockJump returns the time to which the clock has recently jumped ahead, or the zero time. Calls
 	// that are due before that time must wait. The queues are woken when the result changes.
 	ClockJump func() time.Time
-	// Protocol returns the protocol of the cluster.
-	Protocol func() uint32
 	// ServeAction serves a request of ctx.app in process, as the client of the application. If app is
 	// zero, the request has only the rights of its own credentials.
 	ServeAction func(app entity.ID, req *http.Request) (*http.Response, error)

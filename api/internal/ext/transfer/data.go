@@ -86,7 +86,6 @@ func (h *Handlers) keepsSettings(ctx context.Context, app entity.AppID, replace 
 // application's state.
 func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	of := auth.Application{ID: app.ID}
-	o.protocol = h.cluster.Protocol()
 	o.hasData = h.hasData(ctx, app.Number, o.replace)
 	o.keepsSettings = func() (keeps, owned bool, err error) {
 		keeps, owned, err = h.keepsSettings(ctx, app.Number, o.replace)()

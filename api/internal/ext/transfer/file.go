@@ -60,7 +60,7 @@ func (h *Handlers) parseDialect(format rows.Format, body jsontext.Value) (d rows
 }
 
 // parseRecords returns the [rows.Outline.Records] that a request body specifies or implies.
-func (h *Handlers) parseRecords(format rows.Format, body jsontext.Value) (string, error) {
+func parseRecords(format rows.Format, body jsontext.Value) (string, error) {
 	field, extension := body.Get("records"), strings.ToLower(path.Ext(text(body, "fileName")))
 	records, _ := field.Text()
 	switch {
@@ -72,19 +72,8 @@ func (h *Handlers) parseRecords(format rows.Format, body jsontext.Value) (string
 		return "", fault.New(fault.IllegalArgument, `field "records" applies only to the format json`)
 	case records == "" || len(records) > rows.MaxPathBytes:
 		return "", fault.New(fault.IllegalArgument, `field "records" must be "." or a path of up to %d bytes, such as "data.items"`, rows.MaxPathBytes)
-	case records == rows.TopLevel:
-		return records, nil
 	}
-	return records, h.checkReadsDocuments()
-}
-
-// checkReadsDocuments returns an error while a node of release 0.3 could continue an import,
-// because it would read the rest of a JSON object as JSON Lines.
-func (h *Handlers) checkReadsDocuments() error {
-	if h.cluster.Protocol() < 13 {
-		return fault.New(fault.IllegalArgument, "file must be a JSON array or have one record per line until all nodes are upgraded")
-	}
-	return nil
+	return records, nil
 }
 
 func checkDialect(format rows.Format, d rows.Dialect) error {

@@ -108,7 +108,7 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
-	records, err := h.parseRecords(format, body)
+	records, err := parseRecords(format, body)
 	if err != nil {
 		return JobStatus{}, err
 	}
@@ -246,9 +246,6 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			Outline: body.Outline, Dialect: body.Dialect, Survey: body.Survey, Typed: body.Typed,
 			Declare: func(columns []rows.Column) error { return h.declareColumns(ctx, f, typ, columns) },
 		}, body.At)
-		if err == nil && r.IsDocument() {
-			err = h.checkReadsDocuments()
-		}
 		if err != nil {
 			return s, err
 		}

@@ -17,8 +17,6 @@ import (
 // Cluster is the subset of a node's methods that the handlers use.
 type Cluster interface {
 	cluster.Node
-	// Protocol returns the cluster's protocol version.
-	Protocol() uint32
 	// LongView returns a storage view of app that is intended for a long-running scan of the whole
 	// application.
 	LongView(ctx context.Context, app entity.AppID) (*storage.View, error)

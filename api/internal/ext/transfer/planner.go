@@ -55,7 +55,6 @@ type options struct {
 	replace     bool  // true if entities in the file replace existing entities
 	credentials bool  // true if password hashes are imported
 	now         int64 // current time, in Unix milliseconds
-	protocol    uint32
 	// export is the header of the export that is being imported. It is nil for foreign data.
 	export  *transfer.Header
 	target  *restoreTarget
@@ -93,7 +92,7 @@ type options struct {
 
 // runsHooks reports whether the entities are new input. Those of an export have already passed
 // through their hook, whose changes must not be applied twice.
-func (o *options) runsHooks() bool { return o.export == nil && o.protocol >= 13 }
+func (o *options) runsHooks() bool { return o.export == nil }
 
 // skippedFunctions returns a warning for each function that a POST to a collection would run, but
 // the import does not.

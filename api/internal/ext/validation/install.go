@@ -15,7 +15,7 @@ func Install(h *ext.Host, cfg Config) (*Validator, *Proposer) {
 	var p *Proposer
 	h.Writes.Wrap(func(next cluster.Proposer) cluster.Proposer {
 		p = NewProposer(next, v, h.Node.LivePeers)
-		return &protocol12Check{Proposer: p, views: h.Node, protocol: h.Node.Protocol, validator: v}
+		return p
 	})
 	return v, p
 }

@@ -1,7 +1,6 @@
 package webhooks
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -53,7 +52,6 @@ type Parts struct {
 	Directory  *directory.Directory
 	Feeds      *changes.Handlers
 	Sender     *Sender
-	Protocol   func() uint32 // returns the cluster's protocol
 	Key        [32]byte      // cluster master key
 	Keep       time.Duration // retention period of the change feed
 	Backoff    time.Duration // initial retry delay, which doubles after each failure
@@ -362,6 +360,6 @@ func (s *Service) CheckCondition(ctx context.Context, app *wire.Application, ren
 		if err != nil {
 			return err
 		}
-		return cmp.Or(model.Check(model.InWebhook, q, &settings, typ), model.CheckStorable(s.Protocol(), q.Where, &settings))
+		return model.Check(model.InWebhook, q, &settings, typ)
 	})
 }

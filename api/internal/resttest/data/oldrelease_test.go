@@ -100,14 +100,15 @@ func restoreOldBackup(t *testing.T, name, dir string) error {
 
 func TestOldBackupsAreRejected(t *testing.T) {
 	t.Parallel()
-	for name, reason := range map[string]string{
-		"release-0.1.0/backup.tar":  "backup has protocol 9",
-		"upgraded/backup-0.2.1.tar": `collection "books"`,
+	for name, want := range map[string]struct{ release, reason string }{
+		"release-0.1.0/backup.tar":  {"0.3", "backup has protocol 9"},
+		"upgraded/backup-0.2.1.tar": {"0.3", `collection "books"`},
+		"upgraded/backup-0.3.0.tar": {"0.4", "backup has protocol 12"},
 	} {
 		dir := filepath.Join(t.TempDir(), "restored")
 		message := fmt.Sprint(restoreOldBackup(t, name, dir))
-		if !strings.Contains(message, "backup requires Trellis 0.3") || !strings.Contains(message, reason) {
-			t.Errorf("%s: got %s, want the remedy and %q", name, message, reason)
+		if !strings.Contains(message, "backup requires Trellis "+want.release) || !strings.Contains(message, want.reason) {
+			t.Errorf("%s: got %s, want release %s and %q", name, message, want.release, want.reason)
 		}
 		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: the directory was not deleted: %v", name, err)
@@ -117,7 +118,7 @@ func TestOldBackupsAreRejected(t *testing.T) {
 
 func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
 	t.Parallel()
-	dir := oldDataDirectory(t, "upgraded/data-0.2.1.tar")
+	dir := oldDataDirectory(t, "upgraded/data-0.3.0.tar")
 	// Opening Pebble replaces its bookkeeping files, and may compact the tables of the Raft log.
 	contents := func() map[string]string {
 		files := map[string]string{}
@@ -133,7 +134,7 @@ func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
 	before := contents()
 	for range 2 {
 		_, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true})
-		if message := fmt.Sprint(err); !strings.Contains(message, "cluster uses protocol 11") || !strings.Contains(message, "to Trellis 0.3 first") {
+		if message := fmt.Sprint(err); !strings.Contains(message, "cluster uses protocol 12") || !strings.Contains(message, "to Trellis 0.4 first") {
 			t.Fatalf("got %s, want the remedy", message)
 		}
 	}
@@ -147,20 +148,20 @@ func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
 
 func TestUpgradedDataDirectoryOpens(t *testing.T) {
 	t.Parallel()
-	wantUpgradedData(t, oldDataDirectory(t, "upgraded/data-0.3.0.tar"))
+	wantUpgradedData(t, oldDataDirectory(t, "upgraded/data-0.4.0.tar"))
 }
 
 func TestUpgradedBackupIsRestored(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "restored")
-	if err := restoreOldBackup(t, "upgraded/backup-0.3.0.tar", dir); err != nil {
+	if err := restoreOldBackup(t, "upgraded/backup-0.4.0.tar", dir); err != nil {
 		t.Fatal(err)
 	}
 	wantUpgradedData(t, dir)
 }
 
-// wantUpgradedData starts a server on data that release 0.1.0 wrote and that 0.2.1 and 0.3.0
-// upgraded, and reads, changes and verifies the data.
+// wantUpgradedData starts a server on data that release 0.1.0 wrote and that 0.2.1, 0.3.0
+// and 0.4.0 upgraded, and reads, changes and verifies the data.
 func wantUpgradedData(t *testing.T, dir string) {
 	s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true, Config: func(c *server.Config) { c.Directory.NewApplicationQuota = 1 }})
 	if err != nil {

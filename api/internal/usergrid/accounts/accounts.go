@@ -177,7 +177,6 @@ type Parts struct {
 	Log         *slog.Logger
 	BaseURL     string // configured public URL of the server; may be empty
 
-	Protocol func() uint32 // returns the cluster's protocol version
 	// CheckUsername returns an error if the data API reserves a username of application users.
 	CheckUsername func(username string) error
 
@@ -203,7 +202,6 @@ type Accounts struct {
 	Log           *slog.Logger
 	BaseURL       string
 
-	protocol      func() uint32
 	tokenKey      auth.Key
 	challengeKeys auth.SigningKeys
 	mailLimiter   *mailLimiter
@@ -240,7 +238,7 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		NameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
 		mailer:       p.Mailer, pages: p.Pages, Log: p.Log.With("part", "accounts"),
-		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), CheckUsername: p.CheckUsername, protocol: p.Protocol,
+		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), CheckUsername: p.CheckUsername,
 		BaseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil
 }

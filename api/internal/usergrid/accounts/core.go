@@ -105,7 +105,7 @@ func (c *Call) StateOf(a *directory.Account) (current stored.Account, err error)
 func (s *Accounts) AccountPolicy(app entity.AppID, t SignUpRules) account.Policy {
 	return account.Policy{
 		Admins: app == entity.Management, Confirm: t.Confirm, Approve: t.Approve,
-		LegacyApproval: s.Config.LegacyApproval, KeepTokens: s.Config.KeepTokens, Protocol12: s.protocol() < 13,
+		LegacyApproval: s.Config.LegacyApproval, KeepTokens: s.Config.KeepTokens,
 	}
 }
 

@@ -132,7 +132,7 @@ func (t *dryRun) parseDraft(c *entities.Call, text []byte) error {
 		t.draft.Model, _, err = c.Type.ParseModel(text)
 	}
 	if err == nil {
-		err = model.ValidateLimits(entity.Protocol, c.Type.Collection, &t.draft.Model)
+		err = model.ValidateLimits(c.Type.Collection, &t.draft.Model)
 	}
 	if err != nil {
 		return err
@@ -190,7 +190,7 @@ func (t *dryRun) resolveDraft(c *entities.Call, former *model.RuleUses) error {
 			r, err = model.ResolveRule(r, &t.settings, lookup)
 		}
 		if err == nil {
-			err = cmp.Or(model.ValidateInner(&t.meter, entity.Protocol, i, r, lookup, app.Teams.Roles), former.CheckStillFollowed(c.Type.Collection, r))
+			err = cmp.Or(model.ValidateInner(&t.meter, i, r, lookup, app.Teams.Roles), former.CheckStillFollowed(c.Type.Collection, r))
 		}
 		if err != nil {
 			return err

@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -120,23 +119,18 @@ func (c *call) validateQuery(token *pathToken, strict bool) error {
 	if err != nil {
 		return err
 	}
-	protocol := c.Protocol()
-	if protocol >= 13 && !reflect.DeepEqual(lenient.Where, q.Where) {
+	if !reflect.DeepEqual(lenient.Where, q.Where) {
 		// Syntax that Usergrid does not have keeps the stored query from trimming its strings.
 		token.Query = ql.Format(&ql.And{List: []ql.Node{q.Where, &ql.Truth{Value: true}}})
 	}
 	q.Exact, q.Order, q.Columns = true, nil, nil
 	of := c.forCollection(token.Collection)
 	return cmp.Or(checkQuerySize(token.Query), of.ReadLatest(func(v *storage.View) error {
-		settings, _, err := storage.SettingsByName(v, c.Req.App.Number, of.Type.Collection)
-		if err != nil {
-			return err
-		}
 		from, err := of.Source(v, of.Type)
 		if err == nil {
 			_, _, err = query.Dependencies(v, &query.Request{App: c.Req.App.Number, From: from, For: c.Viewer(), Query: q, Inner: c.Reader().InnerSource})
 		}
-		return cmp.Or(err, model.CheckStorable(protocol, q.Where, &settings))
+		return err
 	}))
 }
 

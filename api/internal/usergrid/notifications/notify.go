@@ -405,7 +405,7 @@ func (c *call) store(items []newNotification, path string) (*wire.Response, erro
 	for i := range items {
 		size += len(items[i].item.JSON)
 	}
-	if size <= command.MaxManyBytes && c.Protocol() >= 13 {
+	if size <= command.MaxManyBytes {
 		batchSize = len(items)
 	}
 	var created []entity.Entity
@@ -425,7 +425,7 @@ func (c *call) store(items []newNotification, path string) (*wire.Response, erro
 		if err != nil {
 			return nil, err
 		}
-		// A replayed outcome can have another size, if the protocol has changed since the first attempt.
+		// A replayed outcome can have another size, if release 0.3 served the first attempt.
 		created, items = append(created, out.Entities...), items[min(len(out.Entities), len(items)):]
 	}
 	list, err := c.Written(created)

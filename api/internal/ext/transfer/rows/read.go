@@ -61,7 +61,7 @@ type Reader struct {
 	text     []byte
 	warnings map[string][]string // affected columns by warning
 
-	isDocument bool // see [Reader.IsDocument]
+	isDocument bool // whether the file is one JSON object that is not read as JSON Lines
 
 	// The remaining fields are used only for CSV.
 	dialect         Dialect
@@ -226,9 +226,6 @@ func errMisquoted() *fault.Error {
 func (r *Reader) Position() Position {
 	return Position{Offset: r.offset, Line: r.lines, Closed: r.closed}
 }
-
-// IsDocument reports whether the file is one JSON object that is not read as JSON Lines.
-func (r *Reader) IsDocument() bool { return r.isDocument }
 
 // Next returns the next row, or io.EOF after the last row. It returns an IllegalArgument error if
 // the end of a row cannot be determined. The Reader must not be used after an error.

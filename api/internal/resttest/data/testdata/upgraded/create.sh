@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Records how the files in this directory were created. The arguments are the binaries of releases
-# 0.1.0, 0.2.1 and 0.3.0, which run on one data directory in that order. Never recreate the files
-# with later releases.
+# 0.1.0, 0.2.1, 0.3.0 and 0.4.0, which run on one data directory in that order. Never recreate the
+# files with later releases.
 set -euo pipefail
 cd "$(dirname "$0")"
 dir="$(mktemp -d)"
@@ -54,7 +54,6 @@ send POST $app/books '[{"name":"tea","title":"東京のイヤホン tea"},{"name
 "$2" backup --out "$dir/old.tar"
 gzip -9n <"$dir/old.tar" >backup-0.2.1.tar.gz
 stop
-save data-0.2.1
 
 start "$3"
 until curl -fsS -u root:root-secret "$url$app/books/_reindex" | tr -d ' \n' | grep -q '"COMPLETE","jobId'; do sleep 1; done
@@ -63,3 +62,9 @@ sleep 1
 gzip -9n <"$dir/backup.tar" >backup-0.3.0.tar.gz
 stop
 save data-0.3.0
+
+start "$4"
+"$4" backup --out "$dir/upgraded.tar"
+gzip -9n <"$dir/upgraded.tar" >backup-0.4.0.tar.gz
+stop
+save data-0.4.0
