@@ -81,19 +81,19 @@ func compareWithFullBuild(t *testing.T, r *rand.Rand, before, after string) bool
 	var a, b Set
 	build := func() error {
 		_ = a.Build(&c, &plan, &entity.Entity{Seq: 1, Rev: 1, JSON: []byte(before)}) // Stored JSON may be malformed.
-		c.Meter.Used = 0
+		*c.Meter = work.Meter{}
 		return b.Build(&c, &amended, &entity.Entity{Seq: 1, Rev: 2, JSON: []byte(after)})
 	}
 	var changes Changes
 	if ok, _ := changes.Compare(nil, []byte(before), []byte(after)); !ok || build() != nil {
 		return false
 	}
-	want, fullCost := describeUpdate(&a, &b), c.Meter.Used
+	want, fullCost := describeUpdate(&a, &b), c.Meter.Used()
 	c.Changes = &changes
 	if err := build(); err != nil {
 		t.Fatal(err)
 	}
-	if bound := c.Meter.Used + b.SkippedCost(); bound < fullCost {
+	if bound := c.Meter.Used() + b.SkippedCost(); bound < fullCost {
 		t.Fatalf("%s costs %d, which exceeds the bound %d", after, fullCost, bound)
 	}
 	if !Comparable(&a, &b) {

@@ -74,8 +74,8 @@ func TestSearchEntriesAreCompleteOrExceedTheLimit(t *testing.T) {
 	if entries, err := buildSearch(&full, text); entries != 3 || err != nil {
 		t.Fatalf("got %d entries and error %v, want 3 entries", entries, err)
 	}
-	for limit := full.Used - 1; limit > 0; limit -= full.Used / 100 {
-		if entries, err := buildSearch(&work.Meter{Limit: limit}, text); !errors.Is(err, work.ErrExceeded) {
+	for limit := full.Used() - 1; limit > 0; limit -= full.Used / 100 {
+		if entries, err := buildSearch(work.NewMeter(limit), text); !errors.Is(err, work.ErrExceeded) {
 			t.Fatalf("with %d of %d units: got %d entries and error %v", limit, full.Used, entries, err)
 		}
 	}
@@ -87,7 +87,7 @@ func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
 	if _, err := buildSearch(&plain, "cafe "+text); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := buildSearch(&work.Meter{Limit: 3 * plain.Used}, "café "+text); err != nil {
+	if _, err := buildSearch(work.NewMeter(3 * plain.Used()), "café "+text); err != nil {
 		t.Error(err)
 	}
 }
@@ -143,7 +143,7 @@ func BenchmarkSearchTerms(b *testing.B) {
 				c := searchCollector{meter: &meter, words: map[string]struct{}{}}
 				c.Scalar(nil, &value)
 			}
-			b.ReportMetric(float64(meter.Used)/float64(b.N), "units/op")
+			b.ReportMetric(float64(meter.Used())/float64(b.N), "units/op")
 		})
 	}
 }

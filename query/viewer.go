@@ -165,7 +165,7 @@ const maxProbeWork = 500 * work.Millisecond
 
 // matches evaluates the rule that was passed to probeOn.
 func (c *caller) matches(r *rule.Rule, e *entity.Entity) (bool, error) {
-	c.probes = work.Meter{Limit: maxProbeWork}
+	c.probes = *work.NewMeter(maxProbeWork)
 	ok, err := r.Matches(&c.Caller, e, rule.Stored)
 	if errors.Is(err, work.ErrExceeded) {
 		return false, fault.New(fault.QueryTooCostly, "subquery of a rule needs too much work for this entity; shorten the lists that it compares")

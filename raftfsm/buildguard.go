@@ -8,8 +8,6 @@ import (
 	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/data"
-	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -130,7 +128,7 @@ func (g *BuildGuard) speculate(cmds []command.Command) Admission {
 			_, err := fork.applyOnce(&cmds[i])
 			return err
 		})
-		cost := tx.Meter.Used + tx.CopyWork
+		cost := tx.Meter.Used() + tx.CopyWork
 		if tx.CopyWorkExceeded {
 			admission.Rejection = command.ErrBuildLimit
 		} else if err != nil {
@@ -155,8 +153,7 @@ func (g *BuildGuard) fork() *Machine {
 		cfg:    Config{Partition: m.cfg.Partition, AdmitLarge: g.admitLarge, AwaitDurable: func() error { return nil }},
 		window: m.window.Fork(),
 	}
-	fork.onLarge = fork.admitLarge
-	fork.tx = data.NewTx(txn.New(m.cfg.State, m.cfg.Partition, fork.dispatch))
+	fork.tx = fork.newTx(m.cfg.State)
 	fork.tx.MaxCopyWork = maxCopyWork
 	fork.tx.Residences.CopyFrom(m.residences)
 	fork.tx.Reset(m.tx.Index)

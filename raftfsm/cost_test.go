@@ -75,9 +75,9 @@ func (w workload) measure(t testing.TB) cost {
 	defer scope.close()
 	f, cmd := w.prepare(scope)
 	var kinds []command.Kind
-	f.machine.tx.Apply = func(op command.Op) (txn.Result, error) {
+	f.machine.tx.State.Apply = func(op command.Op) (txn.Result, error) {
 		kinds = append(kinds, command.KindOf(op))
-		return f.machine.dispatch(op)
+		return dispatch(f.machine.tx, op)
 	}
 	entry := entryOf(f.index+1, cmd)
 	runtime.LockOSThread()

@@ -197,8 +197,8 @@ func handlerTable(rows ...handler) map[reflect.Type]handler {
 }
 
 // dispatch calls the handler for a command's operation, or for an operation that is nested in it.
-func (m *Machine) dispatch(op command.Op) (txn.Result, error) {
-	tx, kind := m.tx, command.KindOf(op)
+func dispatch(tx *data.Tx, op command.Op) (txn.Result, error) {
+	kind := command.KindOf(op)
 	if err := checkScope(tx.Tx, kind); err != nil {
 		return txn.Result{}, err
 	}

@@ -92,10 +92,15 @@ func (r *rejectionTest) checkCommand(cmd command.Command) {
 	// reject the command afterward. The last attempt has enough budget for all of its writes.
 	m := r.subject.machine
 	for limit, exhausted := work.Units(1), !txn.IsIrreversible(cmd.Op); exhausted; limit += testscale.Pick(work.Microsecond, 50) {
-		m.tx.Apply = func(op command.Op) (txn.Result, error) {
-			m.tx.Apply, m.tx.Meter.Limit = m.dispatch, limit
-			res, err := m.dispatch(op)
-			if exhausted = m.tx.Meter.Exceeded; err == nil {
+		original := m.tx.State.Apply
+		m.tx.State.Apply = func(op command.Op) (res txn.Result, err error) {
+			m.tx.State.Apply = original
+			err = m.tx.Budget.AtMost(limit, func() error {
+				res, err = original(op)
+				return err
+			})
+			exhausted = m.tx.Meter.Exceeded()
+			if err == nil {
 				err = txn.ErrOverBudget
 			}
 			return res, err

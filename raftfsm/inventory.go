@@ -210,7 +210,7 @@ func (c Copy) reconcile(state *storage.State, app entity.AppID, kept Copy, orpha
 // purge deletes all data of an application without the log.
 func (r *Replayer) purge(app entity.AppID) error {
 	r.m.tx.Begin(&command.Command{App: app, Op: command.PurgeApplication{}})
-	if _, err := r.m.dispatch(command.PurgeApplication{}); err != nil {
+	if _, err := dispatch(r.m.tx, command.PurgeApplication{}); err != nil {
 		return err
 	}
 	return r.m.commit()

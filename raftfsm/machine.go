@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -93,7 +92,6 @@ type Machine struct {
 
 	recorder recorder
 
-	onLarge func() // m.admitLarge, bound once to avoid an allocation for each command
 	release func() // result of Config.AdmitLarge for the current entry, or nil
 
 	// Scratch space that is reused across commands.
@@ -146,12 +144,17 @@ func Open(cfg Config) (*Machine, error) {
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
 	}
-	m.tx = data.NewTx(txn.New(cfg.State, cfg.Partition, m.dispatch))
-	m.onLarge, m.residences = m.admitLarge, &m.tx.Residences
+	m.tx = m.newTx(cfg.State)
+	m.residences = &m.tx.Residences
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.tx.Batch.Close())
 	}
 	return m, nil
+}
+
+func (m *Machine) newTx(state *storage.State) *data.Tx {
+	apply := func(op command.Op) (txn.Result, error) { return dispatch(m.tx, op) }
+	return data.NewTx(txn.New(state, m.cfg.Partition, apply, m.admitLarge), dispatch)
 }
 
 // load initializes the machine's in-memory state from the state DB.
@@ -371,8 +374,8 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 		if m.isFull() {
 			m.admitLarge()
 		}
-		used += m.tx.Meter.Used
-		outcomes[i].Work = m.tx.Meter.Used
+		used += m.tx.Meter.Used()
+		outcomes[i].Work = m.tx.Meter.Used()
 		if outcomes[i].Fault == txn.ErrOverBudget.Fault {
 			m.usage.rejected.Add(1)
 		}
@@ -397,7 +400,6 @@ func sliceOf(cmd *command.Command) work.Units {
 // returns the recorded outcome instead.
 func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 	m.tx.Begin(cmd)
-	m.tx.Meter.OnLarge = m.onLarge
 	if kind := cmd.Kind(); kind == command.KindSetResidence || kind == command.KindLoadKeys {
 		return m.applyToCopy(cmd)
 	}
@@ -478,16 +480,16 @@ func (m *Machine) applyCommand(cmd *command.Command) (txn.Result, error) {
 	switch {
 	case !cmd.Throttled:
 	case cmd.Kind().Throttleable():
-		tx.Meter.Ceiling, tx.Slice = command.ThrottledWork(cmd.Budget), sliceOf(cmd)
+		tx.Budget.Throttle(command.ThrottledWork(cmd.Budget), sliceOf(cmd))
 	case !txn.IsIrreversible(cmd.Op):
 		// The slice stays unchanged, because a task step that stopped early would be rejected.
-		tx.Meter.Ceiling = command.ThrottledWork(cmd.Budget)
+		tx.Budget.Throttle(command.ThrottledWork(cmd.Budget), tx.Budget.Slice())
 	}
-	res, err := m.execute(cmd.Op)
+	res, err := m.execute(cmd)
 	if err := tx.Ledger.Err(); err != nil {
 		return txn.Result{}, err
 	}
-	if tx.Meter.Aborted && command.RejectionCause(txn.OverBudget(err)) != nil {
+	if tx.Budget.ReachedThrottle() && command.RejectionCause(txn.OverBudget(err)) != nil {
 		m.usage.throttled.Add(1)
 		return txn.Result{Outcome: command.Outcome{Throttled: true}}, nil
 	}
@@ -495,48 +497,36 @@ func (m *Machine) applyCommand(cmd *command.Command) (txn.Result, error) {
 }
 
 // execute runs a command's operation in a savepoint, which it reverts if the command is rejected.
-func (m *Machine) execute(op command.Op) (txn.Result, error) {
+func (m *Machine) execute(cmd *command.Command) (txn.Result, error) {
 	tx := m.tx
 	hasQuota := tx.Ledger.StartCommand(tx.App)
-	reversible := !txn.IsIrreversible(op)
-	run := func() (txn.Result, error) {
-		if err := data.CheckSession(tx); err != nil {
+	if txn.IsIrreversible(cmd.Op) {
+		res, err := tx.Run(cmd)
+		if err != nil {
 			return txn.Result{}, err
 		}
-		res, err := tx.Apply(op)
-		err = tx.CheckHookNumbers(err)
-		if err == nil {
-			err = data.ReplanOutdated(tx)
+		return res, data.LimitJournals(tx)
+	}
+	return tx.Atomically(func() (txn.Result, error) {
+		res, err := tx.Run(cmd)
+		if err != nil {
+			return txn.Result{}, err
 		}
-		if err == nil {
-			err = tx.PauseError()
-		}
-		if err == nil {
-			err = data.UpdateBuild(tx, op)
-		}
-		if err == nil {
-			err = cmp.Or(data.CheckCollectionList(tx), functions.CheckShare(tx.Tx))
-		}
-		if err == nil && reversible {
-			err = tx.Catalog.FreeNames()
+		if err := tx.Catalog.FreeNames(); err != nil {
+			return txn.Result{}, err
 		}
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.
-		if err == nil && hasQuota && reversible {
-			err = m.checkQuotas()
+		if hasQuota {
+			if err := m.checkQuotas(); err != nil {
+				return txn.Result{}, err
+			}
 		}
-		if err == nil && tx.Meter.Aborted { // A throttled operation has skipped part of its work.
-			err = txn.ErrOverBudget
+		if tx.Budget.ReachedThrottle() { // The operation has skipped part of its work.
+			return txn.Result{}, txn.ErrOverBudget
 		}
-		if err == nil {
-			err = data.LimitJournals(tx)
-		}
-		return res, err
-	}
-	if reversible {
-		return tx.Atomically(run)
-	}
-	return run()
+		return res, data.LimitJournals(tx)
+	})
 }
 
 // checkQuotas calls [txn.Tx.CheckQuotas] and counts its rejections.

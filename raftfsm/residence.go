@@ -56,7 +56,7 @@ func (m *Machine) applyToCopy(cmd *command.Command) (command.Outcome, error) {
 	if err := m.cfg.AwaitDurable(); err != nil { // [Machine.Residences] includes uncommitted records.
 		return command.Outcome{}, err
 	}
-	res, err := m.tx.Finish(m.dispatch(cmd.Op))
+	res, err := m.tx.Finish(dispatch(m.tx, cmd.Op))
 	return res.Outcome, err
 }
 

@@ -92,7 +92,7 @@ func TestPathsAreBounded(t *testing.T) {
 		t.Errorf("got the size %d and the conflicts %q", p.Size, p.Conflicts)
 	}
 	document := `{"a":[` + strings.Repeat(`{},`, 10_000) + `{}]}`
-	if _, err := p.Check(&work.Meter{Limit: work.Millisecond}, []byte(document)); !errors.Is(err, work.ErrExceeded) {
+	if _, err := p.Check(work.NewMeter(work.Millisecond), []byte(document)); !errors.Is(err, work.ErrExceeded) {
 		t.Errorf("got %v, want %v", err, work.ErrExceeded)
 	}
 }

@@ -29,7 +29,7 @@ const (
 // Slice returns a soft work limit, which is one fifth of the given budget. Once that much work has
 // been done, a bulk command stops early, and the remaining commands in the log entry are deferred
 // to a later entry.
-func Slice(budget work.Units) work.Units { return budget / 5 }
+func Slice(budget work.Units) work.Units { return work.SliceOf(budget) }
 
 // ThrottledWork returns the part of a budget that a throttled command may use.
 func ThrottledWork(budget work.Units) work.Units { return budget / 10 }

@@ -38,9 +38,7 @@ type Commit struct {
 	Cause     entity.Cause // caller of the function; replaced by the call's cause if Completes is set
 	Calls     []NewCall
 	Completes *CallRef
-	// Progress, if not nil, makes the commit a step of a migration. The commit then also changes this
-	// record, queues no triggers, and queues [entity.MigrationsCall]. A modified record is a
-	// [ConflictCall].
+	// Progress must be nil. Only release 0.3 set it, for the steps of a migration.
 	Progress *RecordChange
 	// PauseMillis, if not 0, requests that a conflict pause the writes to the data in Reads until the
 	// same request commits, for at most this time; see [ConflictPaused].

@@ -85,7 +85,7 @@ type Writer struct {
 // state machine.
 func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Writer {
 	return &Writer{
-		Host: host, Meter: &work.Meter{Limit: command.DefaultBudget}, Merger: &jsontext.Merger{Bounded: true},
+		Host: host, Meter: work.NewMeter(command.DefaultBudget), Merger: &jsontext.Merger{Bounded: true},
 		App: app, Collection: collection, Settings: s, Model: model.Compile(s), Paths: model.CompilePaths(collection, s),
 	}
 }

@@ -4,31 +4,9 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/verdicts"
 	"github.com/trellisdb/trellis/storage/entity"
 )
-
-// batchUsage counts the data that the operations of a [command.Batch] have read and written. The
-// counts must be the same on every replica. They therefore cannot be taken from the storage write
-// batch, whose contents depend on how each replica groups log entries.
-type batchUsage struct {
-	entries int // number of index entries built for the old and new versions of the changed entities
-	bytes   int // size of the entity records written, in bytes
-	// size of the entities read, in bytes; an entity counts again each time a rule or condition is
-	// evaluated on it
-	read     int
-	returned int // size of the entities in the result, in bytes
-}
-
-// check rejects a batch whose operations together exceed the batch limits.
-func (e *batchUsage) check() error {
-	switch {
-	case e.entries > command.MaxBatchEntries || e.bytes > command.MaxBatchBytes:
-		return command.Reject(fault.RequestTooLarge, "batch is too large: its entities must total at most %d index entries and %d bytes", command.MaxBatchEntries, command.MaxBatchBytes)
-	case e.read > command.MaxBatchRead:
-		return command.Reject(fault.RequestTooLarge, "batch reads more than %d bytes of entities, including reads by conditions and rules", command.MaxBatchRead)
-	}
-	return nil
-}
 
 // Batch applies the operations of a batch in order. If an operation is rejected, the whole batch is
 // rejected.
@@ -36,78 +14,103 @@ func Batch(tx *Tx, op *command.Batch) (txn.Result, error) {
 	if n := len(op.Ops); n == 0 || n > command.MaxBatch {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "batch must contain 1 to %d operations (got %d)", command.MaxBatch, n)
 	}
-	var res txn.Result
-	if op.Returning {
-		tx.returned = &res
-		defer func() { tx.returned = nil }()
-	}
-	steps, err := runAll(tx, op.Ops)
-	res.Steps, res.Handled = steps, len(steps)
-	return res, err
+	return runBatch(tx, op.Ops, op.Returning)
 }
 
-// returnEntity adds the entity of one operation to the result of a batch that returns entities.
-func returnEntity(tx *Tx, step *command.Step, one *txn.Result) {
-	all := tx.returned
-	if all == nil || step.Action == command.Connected || step.Action == command.Disconnected {
+// batchRun is a batch or a commit whose operations are being applied.
+type batchRun struct {
+	tx        *Tx
+	result    txn.Result
+	returning bool // whether result includes the entities
+	returned  int  // size of those entities, in bytes
+}
+
+// runBatch applies operations in order, and returns their steps.
+func runBatch(tx *Tx, ops []command.Op, returning bool) (txn.Result, error) {
+	b := batchRun{tx: tx, returning: returning}
+	b.result.Steps = make([]command.Step, 0, len(ops))
+	tx.Volume = txn.Volume{}
+	err := tx.Writer.InBatch(len(ops), func() error { return b.applyAll(ops) })
+	b.result.Handled = len(b.result.Steps)
+	return b.result, err
+}
+
+func (b *batchRun) applyAll(ops []command.Op) error {
+	// missing is set when an entity lacks a schema result or a hook's verdict. The batch will then be
+	// reverted, but the remaining operations still run in order to find all such entities.
+	var missing error
+	for i, op := range ops {
+		res, err := b.apply(op)
+		if missing == nil && b.tx.verdicts.HasSpeculated() {
+			missing = verdicts.ErrUnvalidated
+		}
+		rejection := command.RejectionCause(err)
+		switch {
+		case verdicts.IsMissing(err):
+			missing = err
+			continue
+		case rejection != nil && b.mayAwaitVerdict(err):
+			continue
+		case rejection != nil && missing != nil:
+			return missing
+		case rejection != nil:
+			return command.Rejection{Fault: rejection, Operation: i + 1}
+		case err != nil:
+			return err
+		}
+		b.record(op, &res)
+		if len(ops) > 1 {
+			if err := checkVolume(&b.tx.Volume); err != nil {
+				return err
+			}
+		}
+	}
+	return missing
+}
+
+func (b *batchRun) apply(op command.Op) (txn.Result, error) {
+	b.tx.rules.Reset() // An earlier operation may have changed the caller's groups.
+	if err := checkSingleEntity(op); err != nil {
+		return txn.Result{}, err
+	}
+	return b.tx.Apply(op)
+}
+
+// mayAwaitVerdict reports whether an operation may have been rejected only because an earlier one
+// lacks the verdict of a hook. The batch then continues, so that a chain of dependent operations does
+// not need one attempt for each.
+func (b *batchRun) mayAwaitVerdict(rejection error) bool {
+	v := b.tx.verdicts
+	return v.LacksHookVerdicts() && !v.IsFull() && !txn.IsOverBudget(rejection)
+}
+
+// record adds the result of one operation to that of the batch.
+func (b *batchRun) record(op command.Op, one *txn.Result) {
+	all := &b.result
+	step := stepOf(op, one)
+	all.Steps = append(all.Steps, step)
+	if !b.returning || step.Action == command.Connected || step.Action == command.Disconnected {
 		return
 	}
 	e := one.Entities[0]
-	if tx.batchUsage.returned += len(e.JSON); tx.batchUsage.returned > command.MaxBatchBytes {
+	b.returned += len(e.JSON)
+	if b.returned > command.MaxBatchBytes {
 		e.Truncate()
 	}
-	all.Entities, all.Where, all.Copied = append(all.Entities, e), append(all.Where, one.Where[0]), all.Copied || one.Copied
+	all.Entities = append(all.Entities, e)
+	all.Where = append(all.Where, one.Where[0])
+	all.Copied = all.Copied || one.Copied
 }
 
-func runAll(tx *Tx, ops []command.Op) ([]command.Step, error) {
-	tx.batchUsage = batchUsage{}
-	tx.dropQuota = &dropQuota{edges: maxDropped, bytes: maxDroppedBytes}
-	// Without speculation, a chain of dependent writes would need one attempt for each write. Most
-	// batches have no such chain, so an attempt without validation results avoids the extra work.
-	tx.validation.speculate = len(ops) > 1 && len(tx.validation.known) > 0
-	defer func() { tx.dropQuota, tx.validation.speculate, tx.validation.speculated = nil, false, nil }()
-	steps := make([]command.Step, 0, len(ops))
-	// unvalidated is set when an operation writes an entity that has not yet been validated against
-	// its schema. The batch will then be reverted, but the remaining operations still run so that
-	// all entities that need validation are found.
-	var unvalidated error
-	for i := range ops {
-		tx.caller = callerOf(tx.By) // An earlier operation may have changed the caller's groups.
-		err := checkSingleEntity(ops[i])
-		var res txn.Result
-		if err == nil {
-			res, err = tx.Apply(ops[i])
-		}
-		if unvalidated == nil && len(tx.validation.speculated) > 0 {
-			unvalidated = errUnvalidated
-		}
-		if isUnvalidated(err) {
-			unvalidated = err
-			continue
-		}
-		if f := command.RejectionCause(err); f != nil {
-			// The operation may have failed only because an earlier one lacks the verdict of a hook.
-			// Continue, so that a chain of dependent operations does not need one attempt for each.
-			if h := &tx.validation.hooks; len(h.missing) > 0 && !h.full && !txn.IsOverBudget(err) {
-				continue
-			}
-			if unvalidated != nil {
-				break
-			}
-			return nil, command.Rejection{Fault: f, Operation: i + 1}
-		}
-		if err != nil {
-			return nil, err
-		}
-		steps = append(steps, stepOf(ops[i], &res))
-		returnEntity(tx, &steps[len(steps)-1], &res)
-		if len(ops) > 1 {
-			if err := tx.batchUsage.check(); err != nil {
-				return nil, err
-			}
-		}
+// checkVolume rejects a batch whose operations together exceed the batch limits.
+func checkVolume(v *txn.Volume) error {
+	switch {
+	case v.Entries > command.MaxBatchEntries || v.Written > command.MaxBatchBytes:
+		return command.Reject(fault.RequestTooLarge, "batch is too large: its entities must total at most %d index entries and %d bytes", command.MaxBatchEntries, command.MaxBatchBytes)
+	case v.Read > command.MaxBatchRead:
+		return command.Reject(fault.RequestTooLarge, "batch reads more than %d bytes of entities, including reads by conditions and rules", command.MaxBatchRead)
 	}
-	return steps, unvalidated
+	return nil
 }
 
 // checkSingleEntity rejects a batch operation unless it affects exactly one entity. An operation on

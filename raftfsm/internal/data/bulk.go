@@ -2,126 +2,154 @@ package data
 
 import (
 	"bytes"
-	"cmp"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
+	"github.com/trellisdb/trellis/raftfsm/internal/rowrules"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/verdicts"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// DeleteEntities applies a [command.DeleteEntities].
-func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
-	if err := txn.CheckIDCount(op.IDs); err != nil {
-		return txn.Result{}, err
+// bulkWrite is a [command.UpdateEntities] or a [command.DeleteEntities] that is being applied.
+type bulkWrite struct {
+	tx         *Tx
+	collection *catalog.Collection
+	result     txn.Result
+	bytesLeft  int // remaining size of the entities in result
+	// missing is set when an entity lacks a schema result or a hook's verdict. The command is then
+	// rejected, but continues in order to report all such entities together.
+	missing error
+}
+
+func startBulkWrite(tx *Tx, collection string, unique []string, ids []entity.ID) (*bulkWrite, error) {
+	if err := txn.CheckIDCount(ids); err != nil {
+		return nil, err
 	}
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(collection, unique)
 	if err != nil {
-		return txn.Result{}, err
+		return nil, err
 	}
-	var connected []entity.End
-	var unhooked error
-	bytesLeft := command.MaxManyBytes
-	res := txn.NewResult(len(op.IDs))
-	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
-		e, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
+	return &bulkWrite{tx: tx, collection: c, result: txn.NewResult(len(ids)), bytesLeft: command.MaxManyBytes}, nil
+}
+
+// each calls apply for each of the entities that exists, and skips the others.
+func (b *bulkWrite) each(ids []entity.ID, apply func(i int, e *entity.Entity) error) (err error) {
+	b.result.Handled, err = b.tx.EachItem(len(ids), func(i int) error {
+		e, found, err := b.tx.Finder.Find(b.collection, &command.Target{ID: ids[i]})
 		if err != nil {
 			return err
 		}
 		if !found {
-			return skipItem(tx, &res, i, errNoSuchEntity(c.Name))
+			return skipItem(b.tx, &b.result, i, lookup.ErrNoSuchEntity(b.collection.Name))
 		}
-		if err := checkDelete(tx, c, &e); err != nil {
-			if isDeniedByRules(err) {
-				return skipItem(tx, &res, i, err)
-			}
-			return deferRejection(tx, err, len(res.Entities)+len(res.Errors) > 0 || unhooked != nil)
-		}
-		if bytesLeft -= len(e.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
-			return txn.ErrFull
-		}
-		e.JSON = bytes.Clone(e.JSON)
-		switch err := Remove(tx, c, &e); {
-		case isRestricted(err):
-			return skipItem(tx, &res, i, err)
-		case isUnhooked(err):
-			return deferUnhooked(tx, len(res.Entities), &unhooked)
-		case err != nil:
-			return deferRejection(tx, err, len(res.Entities)+len(res.Errors) > 0 || unhooked != nil)
-		}
-		if mayHaveEdges(c, &e) {
-			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
-		}
-		addCopy(tx, &res, c, e)
-		return RemoveAccessData(tx, c, e.ID)
+		return apply(i, &e)
 	})
-	if err := cmp.Or(err, unhooked); err != nil {
-		return txn.Result{}, err
+	if err != nil {
+		return err
 	}
-	if len(res.Entities) > 0 {
-		touch(tx, c.Name)
-	}
-	return res, unlinkDeleted(tx, connected)
+	return b.missing
 }
 
-// deferRejection returns the result for [txn.Tx.EachItem] after an item of a bulk write has failed.
-// The command keeps its earlier writes, and leaves the item for the next command. The effect of a
-// failed request then does not depend on how it is divided into commands.
-func deferRejection(tx *Tx, err error, hasEarlierResults bool) error {
-	if tx.MayStop && hasEarlierResults && command.RejectionCause(err) != nil {
+// fits reports whether the result can hold another entity of the given size.
+func (b *bulkWrite) fits(size int) bool { return size <= b.bytesLeft || len(b.result.Entities) == 0 }
+
+// handleError returns the result for [txn.Tx.EachItem] after the write of item i has failed.
+func (b *bulkWrite) handleError(i int, err error) error {
+	switch {
+	case rowrules.IsDenial(err):
+		return skipItem(b.tx, &b.result, i, err)
+	case verdicts.IsUnhooked(err):
+		return b.deferUnhooked()
+	case verdicts.IsMissing(err):
+		b.missing = err
+		return nil
+	}
+	// The command keeps its earlier writes, and leaves the item for the next command. The effect of a
+	// failed request then does not depend on how it is divided into commands.
+	hasEarlierResults := len(b.result.Entities) > 0 || len(b.result.Errors) > 0 || b.missing != nil
+	if b.tx.MayStop && hasEarlierResults && command.RejectionCause(err) != nil {
 		return txn.ErrFull
 	}
 	return err
 }
 
-// UpdateEntities patches entities one at a time. It skips entities that do not exist or that
-// row-level rules do not allow the caller to update. For other failures, see [deferRejection].
-func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
-	if err := txn.CheckIDCount(op.IDs); err != nil {
+// deferUnhooked handles an item that lacks a verdict. If all earlier items had verdicts and some were
+// written, the command keeps them and leaves this item for the next command.
+func (b *bulkWrite) deferUnhooked() error {
+	if b.missing == nil && len(b.result.Entities) > 0 && b.tx.MayStop {
+		return txn.ErrFull
+	}
+	b.missing = verdicts.ErrUnhooked
+	if b.tx.verdicts.IsFull() {
+		return txn.ErrFull
+	}
+	return nil
+}
+
+// DeleteEntities applies a [command.DeleteEntities]. It skips entities that do not exist, that the
+// caller may not delete, or that a reference restricts.
+func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
+	b, err := startBulkWrite(tx, op.Collection, nil, op.IDs)
+	if err != nil {
 		return txn.Result{}, err
 	}
-	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
+	err = tx.Writer.DeleteMany(tx.policy, func(deleter *write.Deleter) error {
+		return b.each(op.IDs, func(i int, e *entity.Entity) error { return b.delete(deleter, i, e) })
+	})
+	return b.result, err
+}
+
+func (b *bulkWrite) delete(deleter *write.Deleter, i int, e *entity.Entity) error {
+	if !b.fits(len(e.JSON)) { // An entity that the caller may not delete does not stop the command.
+		if err := deleter.Authorize(b.collection, e); err != nil {
+			return b.handleError(i, err)
+		}
+		return txn.ErrFull
+	}
+	e.JSON = bytes.Clone(e.JSON)
+	err := deleter.Delete(b.collection, e)
+	if !rowrules.IsDenial(err) {
+		b.bytesLeft -= len(e.JSON)
+	}
+	if constraints.IsRestricted(err) {
+		return skipItem(b.tx, &b.result, i, err)
+	}
+	if err != nil {
+		return b.handleError(i, err)
+	}
+	addCopy(b.tx, &b.result, b.collection, *e)
+	return nil
+}
+
+// UpdateEntities applies a [command.UpdateEntities]. It skips entities that do not exist, or that the
+// caller may not update.
+func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
+	b, err := startBulkWrite(tx, op.Rules.Collection, op.Rules.Unique, op.IDs)
 	if err != nil {
 		return txn.Result{}, err
 	}
 	seen := make(map[entity.ID]bool)
-	var unvalidated error
-	bytesLeft := command.MaxManyBytes
-	res := txn.NewResult(len(op.IDs))
-	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
-		old, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
-		if err == nil && !found {
-			return skipItem(tx, &res, i, errNoSuchEntity(c.Name))
-		}
-		if err != nil || seen[old.ID] {
-			return err
+	err = b.each(op.IDs, func(i int, old *entity.Entity) error {
+		if seen[old.ID] {
+			return nil
 		}
 		seen[old.ID] = true
-		d := draftAt(tx, 0)
-		switch err := revise(tx, d, c, &op.Rules, &old, op.Patch); {
-		case isDeniedByRules(err):
-			return skipItem(tx, &res, i, err)
-		case isUnhooked(err):
-			return deferUnhooked(tx, len(res.Entities), &unvalidated)
-		case isUnvalidated(err): // Continue, so that all entities that need schema validation are reported together.
-			unvalidated = err
-			return nil
-		case err != nil:
-			return deferRejection(tx, err, len(res.Entities)+len(res.Errors) > 0 || unvalidated != nil)
+		d, err := tx.Writer.PrepareUpdate(tx.policy, b.collection, &op.Rules, old, op.Patch)
+		if err != nil {
+			return b.handleError(i, err)
 		}
-		if bytesLeft -= len(d.entity.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
+		if !b.fits(d.Size()) {
 			return txn.ErrFull
 		}
-		if err := replace(tx, c, &old, d); err != nil {
-			return err
-		}
-		res.Add(c, d.entity)
-		return nil
+		b.bytesLeft -= d.Size()
+		return commitTo(tx, &b.result, b.collection, d)
 	})
-	if len(res.Entities) > 0 {
-		touch(tx, c.Name)
-	}
-	return res, cmp.Or(err, unvalidated)
+	return b.result, err
 }
 
 // skipItem records the rejection of item i in res and returns nil, so that the operation continues
@@ -130,7 +158,7 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 func skipItem(tx *Tx, res *txn.Result, i int, err error) error {
 	f := command.RejectionCause(err)
 	// A full queue rejects the first item that would be written, and the whole request can be retried.
-	if f == nil || tx.StopsAt(i, err) || f == errUnhooked.Fault || f == functions.ErrQueueFull.Fault {
+	if f == nil || tx.StopsAt(i, err) || verdicts.IsUnhooked(err) || f == functions.ErrQueueFull.Fault {
 		return err
 	}
 	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason, Property: f.Property})

@@ -9,8 +9,10 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -32,21 +34,18 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 	if err := checkCommit(tx, op); err != nil {
 		return txn.Result{}, err
 	}
-	tx.Calls.Privileged = false
-	tx.Calls.Cause, tx.validation.hooks.skip = op.Cause, op.Progress == nil // A migration runs no hooks at all.
-	tx.FromUser = !op.Cause.Admin && op.Completes == nil
-	var call entity.Call
+	var queued *entity.Call
 	if op.Completes != nil {
-		var found bool
-		var err error
-		if call, found, err = tables.Calls.In(tx.App).Get(tx.Batch, op.Completes.ID); err != nil {
+		call, found, err := tables.Calls.In(tx.App).Get(tx.Batch, op.Completes.ID)
+		if err != nil {
 			return txn.Result{}, err
 		}
 		if !found || call.Revision != op.Completes.Revision || call.State == entity.CallFailed {
 			return conflict(command.ConflictCall, 0), nil
 		}
-		tx.Calls.Cause, tx.Calls.Background = call.Cause, true
+		queued = &call
 	}
+	tx.RunForMutation(op.Cause, queued)
 	d, err := tx.Bundle(tx.App)
 	if err != nil {
 		return txn.Result{}, err
@@ -61,36 +60,28 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		if cause != 0 {
-			cause, err = pauseAfterConflict(tx, op, cause)
+			paused, err := tx.pause.Request(op)
+			if paused {
+				cause = command.ConflictPaused
+			}
 			return conflict(cause, i), err
 		}
 	}
-	checkPause(tx) // End the commit's own pause, even if it writes nothing.
-	if op.Progress != nil {
-		err := changeRecord(tx, op.Progress)
-		if f := command.RejectionCause(err); f != nil && f.Code == fault.Conflict {
-			return conflict(command.ConflictCall, 0), nil
-		}
-		if err == nil {
-			err = functions.QueueMigrations(tx.Tx)
-		}
-		if err != nil {
-			return txn.Result{}, err
-		}
-	}
+	tx.pause.NoteWrite()     // End the commit's own pause, even if it writes nothing.
 	if op.Completes != nil { // Remove the call first, so that its successor fits into a full queue.
-		if err := functions.EndCall(tx.Tx, &call, op.Completes.NextCron); err != nil {
+		if err := functions.EndCall(tx.Tx, queued, op.Completes.NextCron); err != nil {
 			return txn.Result{}, err
 		}
 	}
 	if err := functions.Enqueue(tx.Tx, op.Calls); err != nil {
 		return txn.Result{}, err
 	}
-	steps, err := runAll(tx, op.Ops)
-	if len(steps) == 0 {
-		steps = nil // A recorded outcome decodes an empty list as nil.
+	res, err := runBatch(tx.withPolicy(write.Mutation), op.Ops, false)
+	if len(res.Steps) == 0 {
+		res.Steps = nil // A recorded outcome decodes an empty list as nil.
 	}
-	return txn.Result{Outcome: command.Outcome{Steps: steps, Handled: len(steps), Function: &op.Result}}, err
+	res.Function = &op.Result
+	return res, err
 }
 
 // checkCommit rejects a Commit that exceeds a limit, and charges for recording its result.
@@ -103,6 +94,8 @@ func checkCommit(tx *Tx, op *command.Commit) error {
 	}
 	size, writes := len(op.Result.JSON)+len(op.Result.Reason)+len(op.Result.Message)+len(op.Result.Property), len(op.Ops)+len(op.Calls)
 	switch {
+	case op.Progress != nil:
+		return command.Reject(fault.IllegalArgument, "migrations must run in a deployment")
 	case op.Index >= tx.AppIndex():
 		return command.Reject(fault.IllegalArgument, "log index of the reads must be below %d (got %d)", tx.AppIndex(), op.Index)
 	case len(op.Reads) > command.MaxReads || queries > command.MaxQueries:
@@ -131,7 +124,7 @@ func (v *readValidator) validate(r *command.Read) (command.ConflictCause, error)
 	if r.Kind == command.ReadEdges {
 		return conflictUnless(v.sameEdges(r))
 	}
-	c, err := Open(v.tx, r.Collection, nil)
+	c, err := v.tx.Finder.Open(r.Collection, nil)
 	switch {
 	case err != nil:
 		return 0, err
@@ -140,7 +133,7 @@ func (v *readValidator) validate(r *command.Read) (command.ConflictCause, error)
 	case r.Kind == command.ReadSettings:
 		return conflictUnless(v.sameSettings(c, r))
 	case r.Kind == command.ReadCounter:
-		last, _, err := countersOf(c, r.Sequence).Get(v.tx.Batch, r.ID)
+		last, _, err := constraints.Counters(c, r.Sequence).Get(v.tx.Batch, r.ID)
 		return conflictUnless(uint64(last) == r.Count, err)
 	}
 	return v.validateQuery(c, r)
@@ -159,7 +152,7 @@ func (v *readValidator) sameEntity(c *catalog.Collection, r *command.Read) (bool
 			return false, err
 		}
 	}
-	e, _, err := Find(v.tx, c, &r.Target)
+	e, _, err := v.tx.Finder.Find(c, &r.Target)
 	if f := command.RejectionCause(err); f != nil && f.Code == fault.ServiceResourceNotFound {
 		return r.ID.IsZero(), nil // Names do not resolve in this collection.
 	}
@@ -232,7 +225,7 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 		return cause, err
 	}
 	for _, seq := range seqs {
-		e, found, err := entityAt(v.tx, nil, c.ID, seq)
+		e, found, err := v.tx.Finder.EntityAt(c.ID, seq)
 		if err != nil {
 			return 0, err
 		}
@@ -250,9 +243,9 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 }
 
 func (v *readValidator) conflictIfMatches(condition *rule.Rule, e *entity.Entity) (command.ConflictCause, error) {
-	matches, err := condition.MatchesMetered(&v.tx.Meter, &rule.Caller{}, e, rule.Stored)
+	matches, err := condition.MatchesMetered(v.tx.Meter, &rule.Caller{}, e, rule.Stored)
 	switch {
-	case err != nil && v.tx.Meter.Aborted:
+	case err != nil && v.tx.Budget.ReachedThrottle():
 		return 0, txn.ErrOverBudget // The command is throttled and will be retried.
 	case txn.IsOverBudget(txn.OverBudget(err)):
 		return command.ConflictBudget, nil

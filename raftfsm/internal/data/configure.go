@@ -12,6 +12,8 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -20,23 +22,29 @@ import (
 // priceDeclaration is the cost of validating and compiling one name or constraint of a model.
 const priceDeclaration = work.Microsecond
 
-// appModel returns an application's data modeling settings. The read is not metered, because
-// released protocols fix the price of the commands that call it.
-func appModel(tx *Tx) (entity.AppModel, error) {
-	a, _, err := tables.AppModel.In(tx.App).Get(tx.Unmetered)
-	return a, err
-}
-
 func putAppModel(tx *Tx, a *entity.AppModel) {
 	tables.AppModel.In(tx.App).Put(tx.Batch, *a)
 }
+
+// settingsOrigin specifies where new settings come from.
+type settingsOrigin bool
+
+const (
+	declared settingsOrigin = false
+	// restored settings were valid when they were exported. They arrive in several commands, so the
+	// checks that involve other collections or stored entities do not apply.
+	restored settingsOrigin = true
+)
 
 // Configure applies a [command.Configure].
 func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 	if err := configureApplication(tx, op); err != nil {
 		return txn.Result{}, err
 	}
-	tx.restoring = op.Restore
+	origin := declared
+	if op.Restore {
+		origin = restored
+	}
 	for i := range op.Collections { // Renames come first, because references depend on them.
 		if err := renameBuiltIn(tx, &op.Collections[i]); err != nil {
 			return txn.Result{}, err
@@ -44,7 +52,7 @@ func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 	}
 	var saved []savedRules
 	for i := range op.Collections {
-		if err := configureCollection(tx, &op.Collections[i], &saved); err != nil {
+		if err := configureCollection(tx, &op.Collections[i], origin, &saved); err != nil {
 			return txn.Result{}, err
 		}
 	}
@@ -54,7 +62,7 @@ func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	if err := resolveSaved(tx, saved...); err != nil {
+	if err := resolveSaved(tx, origin, saved...); err != nil {
 		return txn.Result{}, err
 	}
 	for _, name := range op.Drop {
@@ -63,11 +71,11 @@ func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 		}
 	}
 	for i := range op.Collections {
-		if err := validateLinks(tx, op.Collections[i].Settings.Collection); err != nil {
+		if err := validateLinks(tx, op.Collections[i].Settings.Collection, origin); err != nil {
 			return txn.Result{}, err
 		}
 	}
-	if err := tx.Charge(0); err != nil || !op.DryRun {
+	if err := tx.CheckBudget(); err != nil || !op.DryRun {
 		return txn.Result{}, err
 	}
 	return txn.Result{}, command.Reject(fault.PreconditionFailed, "dry run succeeded; nothing was changed")
@@ -83,7 +91,7 @@ func configureApplication(tx *Tx, op *command.Configure) error {
 			return err
 		}
 	}
-	a, err := appModel(tx)
+	a, err := tx.Finder.AppModel()
 	if err != nil {
 		return err
 	}
@@ -102,13 +110,13 @@ func configureApplication(tx *Tx, op *command.Configure) error {
 		return err
 	}
 	putAppModel(tx, &a)
-	touchTeams(tx) // The command may disable teams, or hide properties of teams and users.
+	tx.edges.TouchTeams() // The command may disable teams, or hide properties of teams and users.
 	return nil
 }
 
 // configureCollection changes the settings of one collection, and adds it to saved.
-func configureCollection(tx *Tx, change *command.CollectionChange, saved *[]savedRules) error {
-	c, err := Open(tx, change.Settings.Collection, nil)
+func configureCollection(tx *Tx, change *command.CollectionChange, origin settingsOrigin, saved *[]savedRules) error {
+	c, err := tx.Finder.Open(change.Settings.Collection, nil)
 	if err != nil {
 		return err
 	}
@@ -116,18 +124,22 @@ func configureCollection(tx *Tx, change *command.CollectionChange, saved *[]save
 	if err != nil {
 		return err
 	}
-	before := c.Settings
-	if next.Modeled = true; tx.restoring && change.Settings.By == "" {
+	if origin == declared {
+		keepRestoreLock(c, &next)
+	} else if change.Settings.By == "" {
 		next.Declared, next.Updated = false, 0
 	}
-	if change.ApplyTo(&next.Model); before.Model.OrdinaryName && !next.Model.OrdinaryName && c.Count > 0 && !tx.restoring {
+	before := c.Settings
+	next.Modeled = true
+	change.ApplyTo(&next.Model)
+	if before.Model.OrdinaryName && !next.Model.OrdinaryName && c.Count > 0 && origin == declared {
 		return command.Reject(fault.IllegalArgument, "uniqueName can be enabled only while collection %s is empty", c.Name)
 	}
 	*saved = append(*saved, savedRules{c.Name, before.Rules, change.Settings.By == importAuthor, before.Model})
-	if err := expandRules(tx, &next); err != nil {
+	if err := expandRules(&next); err != nil {
 		return err
 	}
-	if err := completeModel(tx, c, &next); err != nil {
+	if err := completeModel(tx, c, &next, origin); err != nil {
 		return err
 	}
 	if err := checkDeleteActions(tx, c, &next); err != nil {
@@ -138,7 +150,7 @@ func configureCollection(tx *Tx, change *command.CollectionChange, saved *[]save
 	}
 	for i := range before.Plan.Constraints {
 		if old := &before.Plan.Constraints[i]; old.Kind == entity.SequenceConstraint && next.Plan.Constraint(old.Number) == nil {
-			tx.Batch.DeleteRange(countersOf(c, old.Number).Range(c.Partition))
+			tx.Batch.DeleteRange(constraints.Counters(c, old.Number).Range(c.Partition))
 		}
 	}
 	return linkReferrers(tx, c, before.Plan.Constraints, next.Plan.Constraints)
@@ -146,16 +158,16 @@ func configureCollection(tx *Tx, change *command.CollectionChange, saved *[]save
 
 // completeModel numbers the constraints of a collection's new settings, validates the model and
 // derives the remaining settings from it. An existing constraint keeps its number.
-func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
-	declared := &next.Model
-	names := len(declared.ReadOnly) + len(declared.Immutable) + len(declared.Hidden) + len(declared.Public) + len(declared.Thumbnails) + len(declared.Words.Paths)
-	constraints := len(declared.AllKeys()) + len(declared.References) + len(declared.Sequences) + len(declared.Search) + len(declared.Vectors)
-	tx.Meter.Add(3 * model.NamesCost(declared)) // Validating and compiling fold each name repeatedly.
-	if err := tx.Charge(work.Of(names+constraints*(4+constraints/4), priceDeclaration) + work.Of(len(declared.Defaults), txn.PriceRuleByte)); err != nil {
+func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin settingsOrigin) error {
+	m := &next.Model
+	names := len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + len(m.Thumbnails) + len(m.Words.Paths)
+	constraints := len(m.AllKeys()) + len(m.References) + len(m.Sequences) + len(m.Search) + len(m.Vectors)
+	tx.Meter.Add(3 * model.NamesCost(m)) // Validating and compiling fold each name repeatedly.
+	if err := tx.Charge(work.Of(names+constraints*(4+constraints/4), priceDeclaration) + work.Of(len(m.Defaults), txn.PriceRuleByte)); err != nil {
 		return err
 	}
-	next.Plan.OrdinaryName, next.Plan.Constraints = declared.OrdinaryName, model.Constraints(declared)
-	next.Plan.Words = model.PlannedWords(declared)
+	next.Plan.OrdinaryName, next.Plan.Constraints = m.OrdinaryName, model.Constraints(m)
+	next.Plan.Words = model.PlannedWords(m)
 	for i := range next.Plan.Constraints {
 		k := &next.Plan.Constraints[i]
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {
@@ -171,26 +183,18 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 		}
 	}
 	slices.SortStableFunc(next.Plan.Constraints, func(a, b entity.Constraint) int { return cmp.Compare(a.Number, b.Number) })
-	a, err := appModel(tx)
+	a, err := tx.Finder.AppModel()
 	if err != nil {
 		return err
 	}
-	if tx.restoring {
+	if origin == restored {
 		a.Teams.Roles = comparedRoles(&next.Rules)
 	}
-	if err = model.Complete(&tx.Meter, c.Name, next, &a); fault.Is(err, fault.IllegalArgument) {
+	if err = model.Complete(tx.Meter, c.Name, next, &a); fault.Is(err, fault.IllegalArgument) {
 		// The prefix is the path of the collection in a configuration file.
 		return command.Reject(fault.IllegalArgument, "collections.%s: %s", c.Name, fault.ClientError(err))
 	}
-	return modelError(err)
-}
-
-// modelError converts an error of package model to a rejection.
-func modelError(err error) error {
-	if err = txn.OverBudget(err); err == nil || txn.IsOverBudget(err) {
-		return err
-	}
-	return command.RejectWith(err)
+	return txn.RejectInvalid(err)
 }
 
 // linkReferrers updates the Referrers of the collections that source targets, after the constraints
@@ -204,9 +208,9 @@ func linkReferrers(tx *Tx, source *catalog.Collection, before, after []entity.Co
 		if k.Kind != entity.ReferenceConstraint || slices.ContainsFunc(other, func(o entity.Constraint) bool { return o.Number == k.Number }) {
 			continue
 		}
-		target, err := Open(tx, k.Target, nil)
+		target, err := tx.Finder.Open(k.Target, nil)
 		if err == nil && added {
-			err = cmp.Or(checkNotDropping(target), tx.Charge(txn.PriceNewCollection))
+			err = cmp.Or(lookup.CheckNotDropping(target), tx.Charge(txn.PriceNewCollection))
 		}
 		if err == nil {
 			err = target.Register()
@@ -225,7 +229,7 @@ func linkReferrers(tx *Tx, source *catalog.Collection, before, after []entity.Co
 
 // validateLinks checks the references from and to a collection against the settings at their other
 // ends.
-func validateLinks(tx *Tx, name string) error {
+func validateLinks(tx *Tx, name string, origin settingsOrigin) error {
 	c, err := tx.Peek(name)
 	if err != nil {
 		return err
@@ -233,34 +237,27 @@ func validateLinks(tx *Tx, name string) error {
 	for i := range c.Model().References {
 		r := &c.Model().References[i]
 		target, err := tx.Peek(r.Collection)
-		if err := cmp.Or(err, checkBudget(tx)); err != nil {
+		if err := tx.CheckBudgetAfter(err); err != nil {
 			return err
 		}
 		switch n := len(target.Settings.Referrers); {
-		case tx.restoring && n > maxRestoredReferrers:
+		case origin == restored && n > maxRestoredReferrers:
 			return command.Reject(fault.IllegalArgument, "restored collection %s must be the target of at most %d references; "+
 				"remove references to it from other collections and repeat the import", target.Name, maxRestoredReferrers)
-		case !tx.restoring && n > entity.MaxReferrers:
+		case origin == declared && n > entity.MaxReferrers:
 			return command.Reject(fault.IllegalArgument, "collection %s must be the target of at most %d references", target.Name, entity.MaxReferrers)
 		}
-		if err := model.ValidateLink(c.Name, r, target.Model()); err != nil && !tx.restoring {
+		if err := model.ValidateLink(c.Name, r, target.Model()); err != nil && origin == declared {
 			return command.RejectWith(err)
 		}
 	}
-	if tx.restoring {
+	if origin == restored {
 		return nil
 	}
-	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
-		return cmp.Or(modelError(model.ValidateLink(source.Name, r, c.Model())), checkBudget(tx))
+	return tx.Finder.EachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
+		err := model.ValidateLink(source.Name, r, c.Model())
+		return tx.CheckBudgetAfter(txn.RejectInvalid(err))
 	})
-}
-
-// checkNotDropping rejects a write to a collection that is being dropped.
-func checkNotDropping(c *catalog.Collection) error {
-	if c.Settings.Dropping {
-		return command.Reject(fault.Conflict, "collection %s is being dropped; retry later", c.Name)
-	}
-	return nil
 }
 
 // startDrop denies all access to a collection and records the task that deletes its entities. The
@@ -274,7 +271,7 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 	if renames.IsBuiltIn(name) {
 		return command.Reject(fault.IllegalArgument, "built-in collection %s cannot be dropped", name)
 	}
-	c, err := Open(tx, name, nil)
+	c, err := tx.Finder.Open(name, nil)
 	if err != nil || !c.Live() {
 		return err
 	}
@@ -313,7 +310,7 @@ func checkUnreferenced(tx *Tx, name string) error {
 
 // FinishDrop applies a [command.FinishDrop].
 func FinishDrop(tx *Tx, op *command.FinishDrop) (txn.Result, error) {
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err != nil || !c.Settings.Dropping {
 		return txn.Result{}, err
 	}
@@ -321,8 +318,8 @@ func FinishDrop(tx *Tx, op *command.FinishDrop) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.Conflict, "collection %s still has %d entities", c.Name, c.Count)
 	}
 	if slices.ContainsFunc(c.Settings.Plan.Constraints, func(k entity.Constraint) bool { return k.Kind == entity.SequenceConstraint }) {
-		lower, _ := countersOf(c, 0).Range(c.Partition)
-		_, upper := countersOf(c, math.MaxUint32).Range(c.Partition)
+		lower, _ := constraints.Counters(c, 0).Range(c.Partition)
+		_, upper := constraints.Counters(c, math.MaxUint32).Range(c.Partition)
 		tx.Batch.DeleteRange(lower, upper)
 	}
 	tx.Notify(c.ID)

@@ -82,13 +82,13 @@ func CountEvent(tx *Tx, op *command.CountEvent) (txn.Result, error) {
 	if err := tx.Charge(deltaCost(&op.CounterDelta)); err != nil {
 		return txn.Result{}, err
 	}
-	c, e, found, err := LookUp(tx, op.Rules.Collection, op.Rules.Unique, &command.Target{ID: op.ID})
+	c, e, found, err := tx.Finder.LookUp(op.Rules.Collection, op.Rules.Unique, &command.Target{ID: op.ID})
 	if err != nil {
 		return txn.Result{}, err
 	}
 	var res txn.Result
 	if found {
-		if err := checkRead(tx, c, &e); err != nil {
+		if err := tx.rules.CheckRead(c, &e); err != nil {
 			return txn.Result{}, err
 		}
 		// Copy the JSON because the next call to Find overwrites its buffer.

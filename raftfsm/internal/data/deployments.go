@@ -7,7 +7,9 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -19,12 +21,6 @@ import (
 // a collection needs a copy that the build lacks, they revert the operations and add the copy. The
 // code that validates settings is therefore the same for every deployment.
 
-// deploying is the state of a command that applies the operations of a deployment.
-type deploying struct {
-	active bool
-	waits  bool // whether the operations must wait for a pending deletion; see [checkDeleteActions]
-}
-
 // trial is the result of applying the operations of a deployment.
 type trial struct {
 	bundle, release uint64
@@ -32,7 +28,7 @@ type trial struct {
 	configured      []string // collections whose settings or entities change
 	locked          []string // collections that the result depends on
 	copies          []plannedCopy
-	waits           bool
+	waits           bool // whether the operations must wait for a pending deletion; see [checkDeleteActions]
 }
 
 // plannedCopy is a copy that a deployment needs.
@@ -88,10 +84,10 @@ func SubmitDeployment(tx *Tx, op *command.SubmitDeployment) (txn.Result, error) 
 		return txn.Result{Outcome: command.Outcome{Deployment: d.ID, Handled: t.handled}}, nil
 	}
 	d.State = entity.DeploymentBuilding
-	tx.builder = newBuilder(tx, &entity.Build{Deployment: d, Digest: op.Digest, Parts: parts, Locked: t.locked})
-	tx.builder.addCopies(t.copies)
+	b := tx.Writer.StartBuild(&entity.Build{Deployment: d, Digest: op.Digest, Parts: parts, Locked: t.locked})
+	addCopies(tx, b, t.copies)
 	if !builds { // The task only applies the remaining settings.
-		tx.builder.setActivated(&t)
+		setActivated(b, t)
 	}
 	tables.BuildCommand.In(tx.App).Put(tx.Unmetered, command.AppendSubmission(nil, op))
 	task := entity.Task{ID: entity.DeployTask(tx.App, d.ID), Kind: entity.TaskDeploy, App: tx.App, Priority: entity.Normal}
@@ -109,18 +105,20 @@ func errPending(b *entity.Build) error {
 // revert is like [txn.Tx.Revert], but also discards the state of this package.
 func revert(tx *Tx) {
 	tx.Revert()
-	tx.builder, tx.indexing.outdated, tx.referenced = nil, nil, referenceCache{}
+	tx.Writer.Revert()
 }
 
 // tryDeployment applies the operations of a deployment, and determines the copies that they need.
-func tryDeployment(tx *Tx, op *command.SubmitDeployment) (t trial, err error) {
-	tx.deploying.active = true
+func tryDeployment(tx *Tx, op *command.SubmitDeployment) (*trial, error) {
+	t := new(trial)
+	tx = tx.withPolicy(write.Deployment)
+	tx.trial = t
 	for _, name := range op.Empty {
 		c, err := tx.Peek(name)
 		if err == nil && c.Count > 0 {
 			err = command.Reject(fault.ConfirmationRequired, "collection %s is no longer empty, so the change of its settings is destructive; deploy again", name)
 		}
-		if err = cmp.Or(err, checkBudget(tx)); err != nil {
+		if err := tx.CheckBudgetAfter(err); err != nil {
 			return t, err
 		}
 	}
@@ -143,12 +141,11 @@ func tryDeployment(tx *Tx, op *command.SubmitDeployment) (t trial, err error) {
 			}
 		}
 	}
-	if err := ReplanOutdated(tx); err != nil {
+	if err := replanOutdated(tx); err != nil {
 		return t, err
 	}
-	tx.indexing.outdated = nil
 	for _, name := range op.Migrated {
-		if _, err := Open(tx, name, nil); err != nil {
+		if _, err := tx.Finder.Open(name, nil); err != nil {
 			return t, err
 		}
 	}
@@ -166,7 +163,8 @@ func tryDeployment(tx *Tx, op *command.SubmitDeployment) (t trial, err error) {
 			t.copies = append(t.copies, *cp)
 		}
 	}
-	t.configured, t.locked, t.waits = sortedSet(append(t.configured, op.Migrated...)), sortedSet(t.locked), tx.deploying.waits
+	t.configured = sortedSet(append(t.configured, op.Migrated...))
+	t.locked = sortedSet(t.locked)
 	return t, nil
 }
 
@@ -223,25 +221,29 @@ func overlaps(tx *Tx, b *entity.Build, parts entity.Parts) bool {
 }
 
 func cancelDryRun(tx *Tx) error {
-	b, err := builderOf(tx)
+	b, err := tx.Writer.Build()
 	if err != nil {
 		return err
 	}
-	return b.end(entity.DeploymentFailed, "the dry run was canceled by another deployment")
+	return endBuild(tx, b, entity.DeploymentFailed, "the dry run was canceled by another deployment")
 }
 
-// UpdateBuild stores the changes that a command has made to the pending deployment. It rejects the
+// updateBuild stores the changes that a command has made to the pending deployment. It rejects the
 // command if it changes what the deployment has locked, or if it must wait for the activation. It
 // must be called at the end of every command.
-func UpdateBuild(tx *Tx, op command.Op) error {
+func updateBuild(tx *Tx, op command.Op) error {
 	if tx.App < entity.FirstApp {
 		return nil
 	}
 	pending, err := tx.Build(tx.App)
-	if err != nil || pending.ID == 0 && tx.builder == nil {
+	if err != nil {
 		return err
 	}
-	if parts, configures := partsOf(op); configures && command.KindOf(op) != command.KindSubmitDeployment && overlaps(tx, pending, parts) {
+	if pending.ID == 0 && tx.Writer.ChangedBuild() == nil {
+		return nil
+	}
+	parts, configures := partsOf(op)
+	if configures && command.KindOf(op) != command.KindSubmitDeployment && overlaps(tx, pending, parts) {
 		if !pending.DryRun {
 			return errPending(pending)
 		}
@@ -249,41 +251,44 @@ func UpdateBuild(tx *Tx, op command.Op) error {
 			return err
 		}
 	}
-	b := tx.builder
-	switch {
-	case b == nil:
-		return nil
-	case b.marked && b.IsPaused(tx.Time) && !tx.IsTaskStep && !tx.deploying.active: // The build may be waiting for a cascade.
+	b := tx.Writer.ChangedBuild()
+	mayWait := !tx.IsTaskStep && !appliesDeployment(op) // The build may be waiting for a cascade.
+	if b != nil && b.HasMarked() && b.IsPaused(tx.Time) && mayWait {
 		return command.Rejection{Fault: command.ErrPaused}
 	}
-	tables.Build.In(tx.App).Put(tx.Unmetered, b.Build)
-	tx.ForgetDeployed()
-	defer free(tx)()
-	return cmp.Or(b.copies.FreeNames(), b.copies.Flush())
+	return tx.Writer.StoreBuild()
 }
 
-// builderFor is like [builderOf], but rejects the command unless the given deployment is pending.
-func builderFor(tx *Tx, id uint64) (*builder, error) {
-	b, err := builderOf(tx)
-	if err == nil && (b.ID != id || id == 0) {
-		err = command.Reject(fault.EntityNotFound, "deployment %d is not building", id)
+func appliesDeployment(op command.Op) bool {
+	kind := command.KindOf(command.Main(op))
+	return kind == command.KindSubmitDeployment || kind == command.KindActivateDeployment
+}
+
+// buildOf is like [write.Writer.Build], but rejects the command unless the given deployment is pending.
+func buildOf(tx *Tx, id uint64) (*write.Build, error) {
+	b, err := tx.Writer.Build()
+	if err != nil {
+		return nil, err
 	}
-	return b, err
+	if b.ID != id || id == 0 {
+		return nil, command.Reject(fault.EntityNotFound, "deployment %d is not building", id)
+	}
+	return b, nil
 }
 
 // ActivateDeployment applies a [command.ActivateDeployment].
 func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, error) {
-	b, err := builderFor(tx, op.Deployment)
+	b, err := buildOf(tx, op.Deployment)
 	if err != nil || b.Activated || slices.ContainsFunc(b.Copies, func(cp entity.Copy) bool { return !cp.IsScanned() }) {
 		return txn.Result{}, err
 	}
-	complete, err := b.isComplete()
+	complete, err := isComplete(tx, b)
 	switch {
 	case err != nil:
 	case b.Violations > 0:
-		err = b.end(entity.DeploymentFailed, "")
+		err = endBuild(tx, b, entity.DeploymentFailed, "")
 	case b.DryRun:
-		err = b.end(entity.DeploymentPassed, "")
+		err = endBuild(tx, b, entity.DeploymentPassed, "")
 	case complete:
 		err = activate(tx, op)
 	case op.Pause:
@@ -305,35 +310,40 @@ func activate(tx *Tx, op *command.ActivateDeployment) error {
 	if err != nil {
 		return err
 	}
-	b := tx.builder
+	b, err := tx.Writer.Build()
+	if err != nil {
+		return err
+	}
 	missing := slices.DeleteFunc(t.copies, func(needed plannedCopy) bool {
 		cp := b.Copy(needed.ID)
 		return cp != nil && (cp.Storage != 0 || needed.Storage == 0)
 	})
 	if len(missing) > 0 {
 		revert(tx)
-		if b, err = builderOf(tx); err == nil {
-			b.addCopies(missing)
+		b, err := tx.Writer.Build()
+		if err != nil {
+			return err
 		}
-		return err
+		addCopies(tx, b, missing)
+		return nil
 	}
 	if t.waits {
 		return command.Reject(fault.Conflict, "cannot change a reference while a deletion is being completed; retry later")
 	}
 	for i := range b.Copies {
-		if err := b.switchTo(&b.Copies[i]); err != nil {
+		if err := switchTo(tx, b, &b.Copies[i]); err != nil {
 			return err
 		}
 	}
 	tx.Ledger.ChargeMigration(tx.App, entity.ID{}, b.Growth)
 	tx.Ledger.Charge(tx.App, tables.CompositeBytes, b.CompositeGrowth)
-	b.setActivated(&t)
+	setActivated(b, t)
 	return nil
 }
 
 // setActivated records that the operations of the deployment have been applied, and releases the
 // locks that the remaining settings do not need.
-func (b *builder) setActivated(t *trial) {
+func setActivated(b *write.Build, t *trial) {
 	b.Activated, b.Bundle, b.Release, b.Scanned = true, t.bundle, t.release, b.Total
 	b.Locked, b.Parts = nil, b.Parts&entity.PartApplication
 	b.Copies = nil
@@ -366,14 +376,14 @@ const maxChargedUsers = 2000
 
 // EndDeployment applies a [command.EndDeployment].
 func EndDeployment(tx *Tx, op *command.EndDeployment) (txn.Result, error) {
-	b, err := builderFor(tx, op.Deployment)
+	b, err := buildOf(tx, op.Deployment)
 	switch {
 	case err != nil:
 		return txn.Result{}, err
 	case b.Activated != op.Activated:
 		return txn.Result{}, command.Reject(fault.Conflict, "deployment %d has already been activated", b.ID)
 	case !b.Activated:
-		return txn.Result{}, b.end(entity.DeploymentFailed, op.Error)
+		return txn.Result{}, endBuild(tx, b, entity.DeploymentFailed, op.Error)
 	}
 	var users []entity.ID
 	growth := tables.UserGrowth.In(tx.App)
@@ -390,14 +400,13 @@ func EndDeployment(tx *Tx, op *command.EndDeployment) (txn.Result, error) {
 	if err != nil || len(users) == maxChargedUsers {
 		return txn.Result{}, err
 	}
-	return txn.Result{}, b.end(entity.DeploymentActive, op.Error)
+	return txn.Result{}, endBuild(tx, b, entity.DeploymentActive, op.Error)
 }
 
-// end records the final state of the deployment, and deletes everything that its build has stored.
-func (b *builder) end(state entity.DeploymentState, cause string) error {
-	tx := b.tx
+// endBuild records the final state of the deployment, and deletes everything that its build has stored.
+func endBuild(tx *Tx, b *write.Build, state entity.DeploymentState, cause string) error {
 	for i := range b.Copies {
-		if err := b.discard(&b.Copies[i]); err != nil {
+		if err := discardCopy(tx, &b.Copies[i]); err != nil {
 			return err
 		}
 	}
@@ -416,14 +425,13 @@ func (b *builder) end(state entity.DeploymentState, cause string) error {
 		deployments := tables.Deployments.In(tx.App)
 		tx.Unmetered.DeleteRange(deployments.Key(tx.Partition, 0), deployments.Key(tx.Partition, min(b.ID, last-entity.MaxDeployments+1)))
 	}
-	tx.builder = nil
+	tx.Writer.ForgetBuild()
 	tx.ForgetDeployed()
 	return cmp.Or(err, tx.RemoveTask(entity.DeployTask(tx.App, b.ID)))
 }
 
-// discard deletes the storage of a copy, and the counters of its new sequences.
-func (b *builder) discard(cp *entity.Copy) error {
-	tx := b.tx
+// discardCopy deletes the storage of a copy, and the counters of its new sequences.
+func discardCopy(tx *Tx, cp *entity.Copy) error {
 	if cp.Storage == 0 {
 		return nil
 	}
@@ -435,7 +443,7 @@ func (b *builder) discard(cp *entity.Copy) error {
 	deleteStorage(tx, cp.Storage)
 	for _, k := range planned.Plan.Constraints {
 		if active := c.Settings.Plan.Constraint(k.Number); k.Kind == entity.SequenceConstraint && (active == nil || !active.Same(&k)) {
-			tx.Batch.DeleteRange(countersOf(c, k.Number).Range(tx.Partition))
+			tx.Batch.DeleteRange(constraints.Counters(c, k.Number).Range(tx.Partition))
 		}
 	}
 	return nil

@@ -3,75 +3,20 @@ package data
 import (
 	"bytes"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/edges"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// Limits on connections. They are not configurable because all replicas must reach the same
-// decision.
-const (
-	maxVerb = 256 // maximum length of a verb, in bytes
-	// maxDropped is the maximum number of edges that one command removes when it deletes entities.
-	// Removing an edge can rewrite the entity at its other end, so maxDroppedBytes also limits the
-	// approximate number of bytes rewritten. A background task removes any remaining edges.
-	maxDropped      = 2000
-	maxDroppedBytes = 8 << 20
-)
-
-// edge is a connection as it is represented in storage keys.
-type edge struct {
-	source entity.End
-	verb   entity.VerbID
-	target entity.End
-	eseq   entity.Seq
-}
-
-// locatedEntity is an entity together with its collection.
-type locatedEntity struct {
-	collection *catalog.Collection
-	entity.Entity
-}
-
-func (p *locatedEntity) end() entity.End { return entity.End{Collection: p.collection.ID, Seq: p.Seq} }
-
-// resolve returns the entity that ref refers to. The entity's JSON is valid until the next call to
-// find.
-func resolve(tx *Tx, ref *command.Ref) (p locatedEntity, found bool, err error) {
-	if ref.Collection != "" || !ref.Any {
-		if p.collection, err = Open(tx, ref.Collection, nil); err != nil {
-			return p, false, err
-		}
-		if p.Entity, found, err = Find(tx, p.collection, &ref.Target); err != nil || found {
-			return p, found, err
-		}
-	}
-	if !ref.Any || ref.Target.ID.IsZero() {
-		return p, false, nil
-	}
-	end, found, err := storage.LocateID(tx.Batch, tx.App, ref.Target.ID)
-	if err != nil || !found {
-		return p, false, err
-	}
-	if p.collection, err = collectionByID(tx, end.Collection); err != nil {
-		return p, false, err
-	}
-	p.Entity, found, err = readIndexed(tx, p.collection, end.Seq)
-	return p, found, err
-}
-
-// resolveExisting is like resolve, but rejects the command if the entity does not exist.
-func resolveExisting(tx *Tx, ref *command.Ref) (locatedEntity, error) {
-	p, found, err := resolve(tx, ref)
-	if err == nil && !found {
-		err = errNoSuchEntity(ref.Collection)
-	}
-	return p, err
-}
+// maxVerb is the maximum length of a verb, in bytes. It is part of the replication protocol.
+const maxVerb = 256
 
 // errTargetNotFound returns the rejection for a connection whose target does not exist.
 func errTargetNotFound() error {
@@ -80,10 +25,10 @@ func errTargetNotFound() error {
 
 // sourceOf returns the source entity of a connection. It rejects the command unless the caller may
 // update that entity.
-func sourceOf(tx *Tx, ref *command.Ref) (locatedEntity, error) {
-	source, err := resolveExisting(tx, ref)
+func sourceOf(tx *Tx, ref *command.Ref) (lookup.Located, error) {
+	source, err := tx.Finder.ResolveExisting(ref)
 	if err == nil {
-		err = checkUpdate(tx, source.collection, &source.Entity)
+		err = tx.rules.CheckUpdate(source.Collection, &source.Entity)
 	}
 	return source, err
 }
@@ -114,7 +59,7 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 		return txn.Result{}, err
 	}
 	if verb.name == entity.VerbGroups { // A team cannot have been created or changed above.
-		if err := checkNotTeam(tx, target.collection, target.ID); err != nil {
+		if err := tx.rules.CheckNotTeam(target.Collection, target.ID); err != nil {
 			return txn.Result{}, err
 		}
 	}
@@ -122,8 +67,8 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 	if !known {
 		tx.Catalog.RegisterVerb(tx.App, verb.name, verb.id)
 	}
-	e := edge{source: source.end(), verb: verb.id, target: target.end()}
-	fresh, err := putEdge(tx, &e, verb.name, op.Keep)
+	e := edges.Edge{Source: source.End(), Verb: verb.id, Target: target.End()}
+	fresh, err := tx.edges.Put(&e, verb.name, op.Keep)
 	if err == nil && fresh && feeds && isFollow(&source, &target, verb.name) {
 		err = backfillFeed(tx, &e)
 	}
@@ -132,45 +77,45 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 	}
 	returned := &res.Entities[0]
 	if !source.HasOut {
-		if err := markHasEdges(tx, e.source, keys.Outbound); err != nil {
+		if err := markHasEdges(tx, e.Source, keys.Outbound); err != nil {
 			return txn.Result{}, err
 		}
 	}
 	if !returned.HasIn {
-		if err := markHasEdges(tx, e.target, keys.Inbound); err != nil {
+		if err := markHasEdges(tx, e.Target, keys.Inbound); err != nil {
 			return txn.Result{}, err
 		}
 	}
 	returned.HasIn = true
-	returned.HasOut = returned.HasOut || e.source == e.target
-	res.Source, res.Collections = source.ID, []string{target.collection.Name}
+	returned.HasOut = returned.HasOut || e.Source == e.Target
+	res.Source, res.Collections = source.ID, []string{target.Collection.Name}
 	return res, nil
 }
 
 // connectTarget finds, updates or creates the entity that a Connect operation connects to. The
 // returned result contains only that entity.
-func connectTarget(tx *Tx, op *command.Connect) (txn.Result, locatedEntity, error) {
+func connectTarget(tx *Tx, op *command.Connect) (txn.Result, lookup.Located, error) {
 	if op.Create == nil && len(op.Patch) == 0 {
-		p, found, err := resolve(tx, &op.Target)
+		p, found, err := tx.Finder.Resolve(&op.Target)
 		if err == nil && found {
-			err = checkRead(tx, p.collection, &p.Entity)
+			err = tx.rules.CheckRead(p.Collection, &p.Entity)
 		}
-		if err == nil && !found || isNotFound(err) {
+		if err == nil && !found || lookup.IsNotFound(err) {
 			err = errTargetNotFound()
 		}
 		if err != nil {
 			return txn.Result{}, p, err
 		}
 		p.JSON = bytes.Clone(p.JSON)
-		return txn.ResultOf(p.collection, p.Entity), p, nil
+		return txn.ResultOf(p.Collection, p.Entity), p, nil
 	}
-	c, e, found, err := LookUp(tx, op.Rules.Collection, op.Rules.Unique, &op.Target.Target)
+	c, e, found, err := tx.Finder.LookUp(op.Rules.Collection, op.Rules.Unique, &op.Target.Target)
 	visible := found
 	if err == nil && found && len(op.Patch) == 0 {
 		visible, err = isUpsertTarget(tx, c, &e, op.Create)
 	}
 	if err != nil {
-		return txn.Result{}, locatedEntity{}, err
+		return txn.Result{}, lookup.Located{}, err
 	}
 	change := command.UpdateEntity{Rules: op.Rules, Target: op.Target.Target, Patch: op.Patch, Create: op.Create}
 	var res txn.Result
@@ -180,7 +125,7 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, locatedEntity, erro
 	case len(op.Patch) > 0 || !visible:
 		res, err = UpdateEntity(tx, &change)
 	default:
-		err = checkRead(tx, c, &e)
+		err = tx.rules.CheckRead(c, &e)
 		e.JSON = bytes.Clone(e.JSON)
 		res = txn.ResultOf(c, e)
 	}
@@ -188,9 +133,9 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, locatedEntity, erro
 		err = errTargetNotFound()
 	}
 	if err != nil {
-		return txn.Result{}, locatedEntity{}, err
+		return txn.Result{}, lookup.Located{}, err
 	}
-	return res, locatedEntity{collection: c, Entity: res.Entities[0]}, nil
+	return res, lookup.Located{Collection: c, Entity: res.Entities[0]}, nil
 }
 
 // Disconnect applies a [command.Disconnect].
@@ -211,23 +156,23 @@ func Disconnect(tx *Tx, op *command.Disconnect) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	from, bytesLeft := source.end(), command.MaxManyBytes
+	from, bytesLeft := source.End(), command.MaxManyBytes
 	res := txn.NewResult(len(op.Targets))
 	res.Source = source.ID
 	unseen := false
 	res.Handled, err = tx.EachItem(len(op.Targets), func(i int) error {
-		target, found, err := resolve(tx, &op.Targets[i])
+		target, found, err := tx.Finder.Resolve(&op.Targets[i])
 		if err != nil || !found {
 			return err
 		}
-		e := edge{source: from, verb: verb.id, target: target.end()}
+		e := edges.Edge{Source: from, Verb: verb.id, Target: target.End()}
 		connected := false
 		if known {
-			if e.eseq, connected, err = storage.Connected(tx.Batch, tx.App, e.source, e.verb, e.target); err != nil {
+			if e.Number, connected, err = storage.Connected(tx.Batch, tx.App, e.Source, e.Verb, e.Target); err != nil {
 				return err
 			}
 		}
-		seen, err := canRead(tx, &target)
+		seen, err := tx.rules.CanRead(target.Collection, &target.Entity)
 		if err != nil {
 			return err
 		}
@@ -236,8 +181,8 @@ func Disconnect(tx *Tx, op *command.Disconnect) (txn.Result, error) {
 				return txn.ErrFull
 			}
 			target.JSON = bytes.Clone(target.JSON)
-			res.Add(target.collection, target.Entity)
-			res.Collections = append(res.Collections, target.collection.Name)
+			res.Add(target.Collection, target.Entity)
+			res.Collections = append(res.Collections, target.Collection.Name)
 		}
 		if !connected {
 			return nil
@@ -256,9 +201,9 @@ func Disconnect(tx *Tx, op *command.Disconnect) (txn.Result, error) {
 }
 
 // removeConnection removes an edge without deleting either of its entities.
-func removeConnection(tx *Tx, e *edge) error {
-	written, err := dropEdge(tx, e)
-	tx.batchUsage.bytes += written
+func removeConnection(tx *Tx, e *edges.Edge) error {
+	written, err := tx.edges.Drop(e)
+	tx.Volume.Written += written
 	return err
 }
 
@@ -277,15 +222,59 @@ func refreshEdgeFlags(tx *Tx, res *txn.Result) (err error) {
 		e := &res.Entities[i]
 		end := entity.End{Collection: res.Where[i], Seq: e.Seq}
 		if e.HasOut {
-			if e.HasOut, err = hasEdges(tx, end, keys.Outbound); err != nil {
+			if e.HasOut, err = tx.edges.HasEdges(end, keys.Outbound); err != nil {
 				return err
 			}
 		}
 		if e.HasIn {
-			if e.HasIn, err = hasEdges(tx, end, keys.Inbound); err != nil {
+			if e.HasIn, err = tx.edges.HasEdges(end, keys.Inbound); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// checkGroupLimit rejects the command if it would put a user other than the caller into more than
+// [rule.MaxGroups] groups.
+func checkGroupLimit(tx *Tx, source *lookup.Located, verb verbName, to *command.Ref) error {
+	if !tx.By.SubjectToRules || verb.name != entity.VerbGroups || source.ID == tx.By.User {
+		return nil
+	}
+	n, err := storage.EdgeCount(tx.Batch, tx.App, source.End(), keys.Outbound, verb.id)
+	if err != nil || n < rule.MaxGroups {
+		return err
+	}
+	group, member, err := tx.Finder.Resolve(to)
+	if err == nil && member {
+		_, member, err = storage.Connected(tx.Batch, tx.App, source.End(), verb.id, group.End())
+	}
+	if err == nil && !member {
+		err = command.Reject(fault.IllegalArgument, "user already belongs to %d groups; only that user or an administrator can add more", n)
+	}
+	return err
+}
+
+// verbName is the name and ID of a connection verb within an application.
+type verbName struct {
+	name string // case-folded name
+	id   entity.VerbID
+}
+
+// lookUpVerb looks up a connection verb and reports whether the application has already registered
+// it. For an unregistered verb, v contains the ID that would be assigned.
+func lookUpVerb(tx *Tx, name string) (v verbName, known bool, err error) {
+	v.name = casefold.String(name)
+	if v.name == "" || len(v.name) > maxVerb {
+		return v, false, command.Reject(fault.IllegalArgument, "invalid connection name length: %d bytes", len(v.name))
+	}
+	v.id, known, err = tx.Catalog.Verb(tx.App, v.name)
+	return v, known, err
+}
+
+// markHasEdges records that an entity has at least one edge.
+func markHasEdges(tx *Tx, end entity.End, direction byte) error {
+	written, err := tx.Writer.SetEdgeFlag(end, direction, true)
+	tx.Volume.Written += written
+	return err
 }

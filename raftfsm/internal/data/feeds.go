@@ -16,9 +16,6 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// activities is the name of the collection whose entities appear in feeds and outboxes.
-const activities = "activities"
-
 // maxInlineFanOut is the maximum number of feed entries (followers times activities) that a command
 // writes itself. Larger fan-outs are handled by a background task.
 const maxInlineFanOut = 256
@@ -46,9 +43,9 @@ func Post(tx *Tx, op *command.Post) (txn.Result, error) {
 		e := &res.Entities[i]
 		p := entity.ActivityRef{Seq: e.Seq, Published: publishedOf(e)}
 		if op.By.Audience != entity.NoAudience {
-			listActivity(tx, own, keys.Outbox, p)
+			tx.edges.List(own, keys.Outbox, p)
 		}
-		listActivity(tx, own, keys.Feed, p)
+		tx.edges.List(own, keys.Feed, p)
 		to.Activities = append(to.Activities, p)
 	}
 	if op.By.Audience == entity.NoAudience {
@@ -62,7 +59,7 @@ func checkPost(tx *Tx, op *command.Post) error {
 	switch {
 	case err != nil:
 		return err
-	case op.Create.Rules.Collection != renames.NameOf(activities):
+	case op.Create.Rules.Collection != renames.NameOf(txn.Activities):
 		return command.Reject(fault.IllegalArgument, "only activities can be posted to a feed")
 	case len(op.Create.Items) > entity.MaxFanOutActivities:
 		return command.Reject(fault.IllegalArgument, "too many activities: %d (maximum %d)", len(op.Create.Items), entity.MaxFanOutActivities)
@@ -88,20 +85,20 @@ func publisher(tx *Tx, by *command.Publisher) (own entity.End, to entity.FanOut,
 		if party.id.IsZero() {
 			continue
 		}
-		p, err := resolveExisting(tx, &command.Ref{Collection: party.collection, Target: command.Target{ID: party.id}})
+		p, err := tx.Finder.ResolveExisting(&command.Ref{Collection: party.collection, Target: command.Target{ID: party.id}})
 		switch {
 		case err != nil:
 		// Posting on behalf of another user requires permission to update that user.
-		case party.collection == users && party.id != tx.caller.identity.User:
-			err = checkUpdate(tx, p.collection, &p.Entity)
+		case party.collection == txn.Users && party.id != tx.By.User:
+			err = tx.rules.CheckUpdate(p.Collection, &p.Entity)
 		default:
-			err = checkRead(tx, p.collection, &p.Entity)
+			err = tx.rules.CheckRead(p.Collection, &p.Entity)
 		}
 		if err != nil {
 			return own, to, err
 		}
-		*party.end = p.end()
-		own = p.end()
+		*party.end = p.End()
+		own = p.End()
 	}
 	user, group := !by.User.IsZero(), !by.Group.IsZero()
 	valid := false
@@ -145,9 +142,9 @@ func postedActivities(tx *Tx, op *command.Post) (txn.Result, error) {
 			return work.Of(len(op.Create.Items[i].JSON), txn.PriceFindByte)
 		})
 	}
-	c, e, err := findExisting(tx, op.Create.Rules.Collection, nil, op.Link)
+	c, e, err := tx.Finder.FindExisting(op.Create.Rules.Collection, nil, op.Link)
 	if err == nil {
-		err = checkRead(tx, c, &e)
+		err = tx.rules.CheckRead(c, &e)
 	}
 	if err == nil {
 		err = tx.ChargeFind(e.JSON, 1) // Charge in advance for finding the activity's "published" property.
@@ -169,28 +166,11 @@ func publishedOf(e *entity.Entity) int64 {
 	return e.Created
 }
 
-// listActivity adds an activity to a feed or outbox. It is idempotent.
-func listActivity(tx *Tx, owner entity.End, list byte, p entity.ActivityRef) {
-	tx.Key = keys.AppendListed(tx.Key[:0], tx.Partition, tx.App, owner, list, p.Published, p.Seq)
-	tx.Batch.Set(tx.Key, nil)
-	tx.Key = keys.AppendListedIn(tx.Key[:0], tx.Partition, tx.App, p.Seq, owner, list)
-	tx.Value = keys.AppendPublished(tx.Value[:0], p.Published)
-	tx.Batch.Set(tx.Key, tx.Value)
-}
-
-// unlistActivity removes an activity from a feed or outbox.
-func unlistActivity(tx *Tx, owner entity.End, list byte, p entity.ActivityRef) {
-	tx.Key = keys.AppendListed(tx.Key[:0], tx.Partition, tx.App, owner, list, p.Published, p.Seq)
-	tx.Batch.Delete(tx.Key)
-	tx.Key = keys.AppendListedIn(tx.Key[:0], tx.Partition, tx.App, p.Seq, owner, list)
-	tx.Batch.Delete(tx.Key)
-}
-
 // fanOut adds activities to the feeds of their audience. It writes the feeds immediately for a
 // small audience and schedules a task otherwise.
 func fanOut(tx *Tx, to *entity.FanOut, task entity.ID) error {
 	var err error
-	if to.Until, err = peekEdgeNumber(tx); err != nil {
+	if to.Until, err = tx.edges.NextNumber(); err != nil {
 		return err
 	}
 	reach, err := storage.AudienceOf(tx.Batch, tx.App, to)
@@ -201,7 +181,7 @@ func fanOut(tx *Tx, to *entity.FanOut, task entity.ID) error {
 	if entries <= maxInlineFanOut {
 		feeds, err := audienceFeeds(tx, &reach)
 		if err == nil {
-			err = tx.Opportunistically(func() error { return addToFeeds(tx, to.Activities, feeds) })
+			err = tx.Budget.With(work.Optional, func() error { return addToFeeds(tx, to.Activities, feeds) })
 		}
 		if !txn.IsOverBudget(err) {
 			return err
@@ -245,7 +225,7 @@ func addToFeeds(tx *Tx, list []entity.ActivityRef, feeds []entity.End) error {
 		if i > 0 && !tx.Meter.Charge(0) {
 			return txn.ErrOverBudget
 		}
-		exists, err := entityExists(tx, owner)
+		exists, err := tx.Finder.Exists(owner)
 		if err != nil {
 			return err
 		}
@@ -253,18 +233,10 @@ func addToFeeds(tx *Tx, list []entity.ActivityRef, feeds []entity.End) error {
 			continue
 		}
 		for _, p := range list {
-			listActivity(tx, owner, keys.Feed, p)
+			tx.edges.List(owner, keys.Feed, p)
 		}
 	}
 	return nil
-}
-
-func entityExists(tx *Tx, end entity.End) (bool, error) {
-	if err := setEntityKey(tx, end); err != nil {
-		return false, err
-	}
-	_, exists, err := tx.Get(tx.Key)
-	return exists, err
 }
 
 // Deliver applies a [command.Deliver].
@@ -286,7 +258,7 @@ func Deliver(tx *Tx, op *command.Deliver) (txn.Result, error) {
 // examined. It always examines the first activity, and stops early if the work meter reaches its
 // limit.
 func existingActivities(tx *Tx, all []entity.ActivityRef) (list []entity.ActivityRef, examined int, err error) {
-	c, err := openActivities(tx)
+	c, err := tx.Finder.OpenActivities()
 	if err != nil || !c.Exists {
 		return nil, len(all), err
 	}
@@ -294,7 +266,7 @@ func existingActivities(tx *Tx, all []entity.ActivityRef) (list []entity.Activit
 		if i > 0 && !tx.Meter.Charge(0) {
 			return list, i, nil
 		}
-		exists, err := entityExists(tx, entity.End{Collection: c.ID, Seq: p.Seq})
+		exists, err := tx.Finder.Exists(entity.End{Collection: c.ID, Seq: p.Seq})
 		if err != nil {
 			return nil, 0, err
 		}
@@ -310,28 +282,28 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 	if err := txn.CheckIDCount(op.IDs); err != nil {
 		return txn.Result{}, err
 	}
-	owner, err := resolveExisting(tx, &op.Owner)
+	owner, err := tx.Finder.ResolveExisting(&op.Owner)
 	if err == nil {
-		err = checkRead(tx, owner.collection, &owner.Entity)
+		err = tx.rules.CheckRead(owner.Collection, &owner.Entity)
 	}
 	// Like posting, removing an entry from another user's list counts as an update of that user.
-	if err == nil && owner.collection.Name == users && owner.ID != tx.caller.identity.User {
-		err = checkUpdate(tx, owner.collection, &owner.Entity)
+	if err == nil && owner.Collection.Name == txn.Users && owner.ID != tx.By.User {
+		err = tx.rules.CheckUpdate(owner.Collection, &owner.Entity)
 	}
 	if err != nil {
 		return txn.Result{}, err
 	}
-	end := owner.end()
-	c, err := openActivities(tx)
+	end := owner.End()
+	c, err := tx.Finder.OpenActivities()
 	if err != nil {
 		return txn.Result{}, err
 	}
 	bytesLeft := command.MaxManyBytes
 	res := txn.NewResult(len(op.IDs))
 	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
-		e, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
+		e, found, err := tx.Finder.Find(c, &command.Target{ID: op.IDs[i]})
 		if err == nil && found {
-			found, err = canRead(tx, &locatedEntity{collection: c, Entity: e})
+			found, err = tx.rules.CanRead(c, &e)
 		}
 		if err != nil || !found {
 			return err
@@ -344,7 +316,7 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 			return txn.ErrFull
 		}
 		e.JSON = bytes.Clone(e.JSON)
-		unlistActivity(tx, end, op.List, entity.ActivityRef{Seq: e.Seq, Published: published})
+		tx.edges.Unlist(end, op.List, entity.ActivityRef{Seq: e.Seq, Published: published})
 		res.Add(c, e)
 		return nil
 	})

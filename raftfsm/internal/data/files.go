@@ -1,8 +1,6 @@
 package data
 
 import (
-	"cmp"
-
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -27,7 +25,7 @@ func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
 	change := &op.Change
 	var res txn.Result
 	if change.Target.ID.IsZero() && len(change.Target.Aliases) == 0 {
-		c, err := Open(tx, change.Rules.Collection, change.Rules.Unique)
+		c, err := tx.Finder.Open(change.Rules.Collection, change.Rules.Unique)
 		if err != nil {
 			return txn.Result{}, err
 		}
@@ -46,48 +44,26 @@ func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
 // attachToEntity attaches a blob to the entity in res and removes the entity's previous blob.
 func attachToEntity(tx *Tx, op *command.AttachBlob, b *entity.Blob, res *txn.Result) error {
 	b.State, b.Owner = entity.BlobAttached, entity.End{Collection: res.Where[0], Seq: res.Entities[0].Seq}
-	if err := replaceBlob(tx, res, op.Blob); err != nil {
+	if err := tx.Writer.SetBlob(res.Where[0], &res.Entities[0], op.Blob); err != nil {
 		return err
 	}
-	if err := blobs.PutAttached(tx.Tx, op, b); err != nil || !mayLimitGuest(tx, op.Change.Rules.Collection) {
+	if err := blobs.PutAttached(tx.Tx, op, b); err != nil || !tx.constraints.MayLimitGuest(op.Change.Rules.Collection) {
 		return err
 	}
 	c, err := tx.Peek(op.Change.Rules.Collection)
 	if err != nil {
 		return err
 	}
-	return checkGuestSize(tx, c, &res.Entities[0])
-}
-
-// replaceBlob removes the current blob of the entity in res and stores the new blob ID in the
-// entity's record. A zero ID leaves the entity without a blob.
-func replaceBlob(tx *Tx, res *txn.Result, blob entity.ID) error {
-	e := &res.Entities[0]
-	if !e.Blob.IsZero() {
-		if err := blobs.Remove(tx.Tx, e.Blob); err != nil {
-			return err
-		}
-	}
-	e.Blob = blob
-	end := entity.End{Collection: res.Where[0], Seq: e.Seq}
-	if err := cmp.Or(trackWrite(tx, end), setEntityKey(tx, end)); err != nil {
-		return err
-	}
-	tx.Value = entity.AppendRecord(tx.Value[:0], e)
-	tx.Batch.Set(tx.Key, tx.Value)
-	if cap(tx.Value) > txn.MaxBuffer {
-		tx.Value = nil
-	}
-	return nil
+	return tx.constraints.CheckGuestSize(c, &res.Entities[0])
 }
 
 // DetachBlob applies a [command.DetachBlob].
 func DetachBlob(tx *Tx, op *command.DetachBlob) (txn.Result, error) {
 	change := op.Change
 	change.Create = nil
-	c, old, found, err := LookUp(tx, change.Rules.Collection, change.Rules.Unique, &change.Target)
+	c, old, found, err := tx.Finder.LookUp(change.Rules.Collection, change.Rules.Unique, &change.Target)
 	if err == nil && found {
-		err = checkUpdate(tx, c, &old) // Check access first so that the error does not reveal whether the entity has a file.
+		err = tx.rules.CheckUpdate(c, &old) // Check access first so that the error does not reveal whether the entity has a file.
 	}
 	if err == nil && found && old.Blob != op.Blob {
 		err = command.Reject(fault.Conflict, "file was replaced concurrently and was not deleted")
@@ -110,21 +86,21 @@ func DetachBlob(tx *Tx, op *command.DetachBlob) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
-	return res, replaceBlob(tx, &res, entity.ID{})
+	return res, tx.Writer.SetBlob(res.Where[0], &res.Entities[0], entity.ID{})
 }
 
 // recordRejectedUpload adds file metadata to the entity's patch to record that the upload was too
 // large. Other metadata properties are preserved.
 func recordRejectedUpload(tx *Tx, op *command.AttachBlob) error {
 	change := &op.Change
-	c, err := Open(tx, change.Rules.Collection, change.Rules.Unique)
+	c, err := tx.Finder.Open(change.Rules.Collection, change.Rules.Unique)
 	if err != nil {
 		return err
 	}
 	var old entity.Entity
 	found := false
 	if !change.Target.ID.IsZero() || len(change.Target.Aliases) > 0 {
-		if old, found, err = Find(tx, c, &change.Target); err == nil && found {
+		if old, found, err = tx.Finder.Find(c, &change.Target); err == nil && found {
 			found, err = isUpsertTarget(tx, c, &old, change.Create)
 		}
 		if err != nil {
@@ -140,16 +116,16 @@ func recordRejectedUpload(tx *Tx, op *command.AttachBlob) error {
 			metadata = p.Value
 		}
 	}
-	meta, err := merge(tx, metadata, op.Rejected)
+	meta, err := tx.Writer.Merge(metadata, op.Rejected)
 	if err != nil {
 		return err
 	}
 	patch := fileMetadataPatch(meta)
 	if found {
-		change.Patch, err = merge(tx, orEmpty(change.Patch), patch)
+		change.Patch, err = tx.Writer.Merge(orEmpty(change.Patch), patch)
 	} else if change.Create != nil {
 		create := *change.Create
-		create.JSON, err = merge(tx, orEmpty(create.JSON), patch)
+		create.JSON, err = tx.Writer.Merge(orEmpty(create.JSON), patch)
 		change.Create = &create
 	}
 	return err
@@ -160,4 +136,11 @@ func fileMetadataPatch(metadata []byte) []byte {
 	var b jsontext.Builder
 	b.Name(command.FileMetadata).Raw(metadata)
 	return b.Finish()
+}
+
+func orEmpty(object []byte) []byte {
+	if len(object) == 0 {
+		return []byte("{}")
+	}
+	return object
 }

@@ -5,20 +5,15 @@ import (
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/access"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// hasPermissions reports whether permissions can be granted to entities of a collection.
-func hasPermissions(collection string) bool {
-	return collection == "users" || collection == "groups" || collection == "roles"
-}
-
 // SetPermissions applies a [command.SetPermissions].
 func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
-	if !hasPermissions(op.Collection) {
+	if !txn.HasPermissions(op.Collection) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(op.Collection))
 	}
 	for _, permission := range op.Add {
@@ -29,14 +24,14 @@ func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 	if err := tx.Afford(work.Of(len(op.Add)+len(op.Remove), txn.PriceSet+work.Of(command.MaxPermission, txn.PriceWriteByte))); err != nil {
 		return txn.Result{}, err
 	}
-	c, owner, err := findExisting(tx, op.Collection, nil, op.Owner)
+	c, owner, err := tx.Finder.FindExisting(op.Collection, nil, op.Owner)
 	if err == nil {
-		err = checkUpdate(tx, c, &owner)
+		err = tx.rules.CheckUpdate(c, &owner)
 	}
 	if err != nil {
 		return txn.Result{}, err
 	}
-	held, err := grantsOf(tx, op.Owner)
+	held, err := access.Permissions(tx.Tx, op.Owner)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -60,42 +55,8 @@ func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 			tables.Grants.In(tx.App).Of(op.Owner).Delete(tx.Batch, permission)
 		}
 	}
-	grant(tx, op.Owner, op.Add)
+	access.Grant(tx.Tx, op.Owner, op.Add)
 	return txn.Result{}, nil
-}
-
-func grant(tx *Tx, owner entity.ID, permissions []string) {
-	for _, permission := range permissions {
-		tables.Grants.In(tx.App).Of(owner).Put(tx.Batch, permission, struct{}{})
-	}
-	tx.TouchGrants()
-}
-
-// grantsOf returns an owner's permissions, including uncommitted changes in the current batch.
-func grantsOf(tx *Tx, owner entity.ID) (map[string]struct{}, error) {
-	held := make(map[string]struct{})
-	err := tables.Each(tx.Batch, tables.Grants.In(tx.App).Of(owner), func(permission string, _ struct{}) {
-		held[permission] = struct{}{}
-	})
-	return held, err
-}
-
-// removeGrants removes all permissions of an entity that is being deleted.
-func removeGrants(tx *Tx, c *catalog.Collection, owner entity.ID) error {
-	if !hasPermissions(c.Name) {
-		return nil
-	}
-	return revokeAll(tx, owner)
-}
-
-func revokeAll(tx *Tx, owner entity.ID) error {
-	grants := tables.Grants.In(tx.App).Of(owner)
-	revoked, err := tables.Keys(tx.Batch, grants)
-	for _, permission := range revoked {
-		grants.Delete(tx.Batch, permission)
-	}
-	tx.TouchGrants()
-	return err
 }
 
 // SeedRoles applies a [command.SeedRoles].
@@ -103,18 +64,18 @@ func SeedRoles(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	res, err := seed(tx, op)
 	// seed skips any role that it cannot create, even if the cause is an exhausted work
 	// budget. Check the budget here so that the command fails in that case.
-	if err == nil && tx.Meter.Exceeded {
+	if err == nil && tx.Meter.Exceeded() {
 		err = txn.ErrOverBudget
 	}
 	return res, err
 }
 
 func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
-	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
+	c, err := tx.Finder.Open(op.Rules.Collection, op.Rules.Unique)
 	if err != nil || (c.Exists && !op.Reset && !op.Exact) {
 		return txn.Result{}, err
 	}
-	if !hasPermissions(op.Rules.Collection) {
+	if !txn.HasPermissions(op.Rules.Collection) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(op.Rules.Collection))
 	}
 	setsDefaults := !c.Exists || op.Exact
@@ -144,7 +105,7 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	if setsDefaults {
 		putDefaults(tx, &op.CollectionDefaults)
 	}
-	if c, err = Open(tx, op.Rules.Collection, op.Rules.Unique); err != nil {
+	if c, err = tx.Finder.Open(op.Rules.Collection, op.Rules.Unique); err != nil {
 		return txn.Result{}, err
 	}
 	for i := range op.Roles {
@@ -153,7 +114,7 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 		if !ok {
 			continue
 		}
-		e, found, err := Find(tx, c, &command.Target{Aliases: []command.Alias{{Property: "name", Value: name}}})
+		e, found, err := tx.Finder.Find(c, &command.Target{Aliases: []command.Alias{{Property: "name", Value: name}}})
 		if err != nil {
 			return txn.Result{}, err
 		}
@@ -161,11 +122,11 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 			continue
 		}
 		if op.Exact {
-			if err := revokeAll(tx, e.ID); err != nil {
+			if err := access.RevokeAll(tx.Tx, e.ID); err != nil {
 				return txn.Result{}, err
 			}
 		}
-		grant(tx, e.ID, role.Permissions)
+		access.Grant(tx.Tx, e.ID, role.Permissions)
 	}
 	return res, nil
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -35,7 +36,7 @@ func ImportData(tx *Tx, op *command.ImportData) (txn.Result, error) {
 // importFilePart stores one part of an imported file, and attaches the file to its entity once the
 // file is complete. It reports whether anything changed.
 func importFilePart(tx *Tx, op *command.ImportData) (bool, error) {
-	p, err := resolveExisting(tx, &op.Owner)
+	p, err := tx.Finder.ResolveExisting(&op.Owner)
 	if err != nil {
 		return false, err
 	}
@@ -69,7 +70,7 @@ func importFilePart(tx *Tx, op *command.ImportData) (bool, error) {
 }
 
 // importChunk stores one chunk of an imported blob.
-func importChunk(tx *Tx, op *command.ImportData, p *locatedEntity, b *entity.Blob, exists bool) (bool, error) {
+func importChunk(tx *Tx, op *command.ImportData, p *lookup.Located, b *entity.Blob, exists bool) (bool, error) {
 	var err error
 	switch {
 	case exists && (b.Object != "" || b.Size != op.Size || b.Chunk != op.Chunk):
@@ -117,33 +118,16 @@ func importChunk(tx *Tx, op *command.ImportData, p *locatedEntity, b *entity.Blo
 
 // attachImported attaches a completely imported blob to its entity and removes the entity's
 // previous blob.
-func attachImported(tx *Tx, p *locatedEntity, op *command.ImportData, b *entity.Blob) error {
-	d := draftAt(tx, 0)
-	metadata := fileMetadataPatch(orEmpty(op.Metadata))
-	json, err := merge(tx, p.JSON, metadata)
+func attachImported(tx *Tx, p *lookup.Located, op *command.ImportData, b *entity.Blob) error {
+	d, err := tx.Writer.PrepareUpdate(write.FileImport, p.Collection, nil, &p.Entity, fileMetadataPatch(orEmpty(op.Metadata)))
 	if err != nil {
 		return err
 	}
-	if err := revision.CheckSize(json); err != nil {
+	d.ReplaceBlob(op.Blob)
+	if _, err := tx.Writer.Commit(d); err != nil {
 		return err
 	}
-	c, old := p.collection, p.Entity
-	d.entity = old
-	d.entity.JSON, d.entity.Blob, d.entity.Rev = json, op.Blob, c.Next
-	if err := rebuildWithFreeName(tx, d, c, &old); err != nil {
-		return err
-	}
-	// The command can no longer be rejected beyond this point.
-	if err := replace(tx, c, &old, d); err != nil {
-		return err
-	}
-	touch(tx, c.Name)
-	if !old.Blob.IsZero() {
-		if err := blobs.Remove(tx.Tx, old.Blob); err != nil {
-			return err
-		}
-	}
-	b.State, b.Owner = entity.BlobAttached, p.end()
+	b.State, b.Owner = entity.BlobAttached, p.End()
 	blobs.Put(tx.Tx, op.Blob, b)
 	return tx.RemoveTask(entity.DropBlobTask(tx.App, op.Blob))
 }
@@ -162,7 +146,7 @@ func withFileMetadata(tx *Tx, object []byte, e *entity.Entity) ([]byte, error) {
 		return object, nil
 	}
 	metadata := fileMetadataPatch(p.Value)
-	return merge(tx, object, metadata)
+	return tx.Writer.Merge(object, metadata)
 }
 
 // ImportFeeds applies a [command.ImportFeeds].
@@ -199,18 +183,18 @@ func importFeed(tx *Tx, part *command.FeedPart) (listed int, err error) {
 	if part.List != keys.Outbox && part.List != keys.Feed || part.Owner.Collection != "users" && part.Owner.Collection != "groups" {
 		return 0, command.Reject(fault.IllegalArgument, "invalid activity list type %d for collection %s", part.List, command.Excerpt(part.Owner.Collection))
 	}
-	owner, err := resolveExisting(tx, &part.Owner)
+	owner, err := tx.Finder.ResolveExisting(&part.Owner)
 	if err != nil {
 		return 0, err
 	}
-	end := owner.end()
-	c, err := openActivities(tx)
+	end := owner.End()
+	c, err := tx.Finder.OpenActivities()
 	if err != nil {
 		return 0, err
 	}
 	var missing error
 	for _, id := range part.Activities {
-		e, found, err := Find(tx, c, &command.Target{ID: id})
+		e, found, err := tx.Finder.Find(c, &command.Target{ID: id})
 		if err != nil {
 			return listed, err
 		}
@@ -226,7 +210,7 @@ func importFeed(tx *Tx, part *command.FeedPart) (listed int, err error) {
 			return listed, err
 		}
 		if !present { // Avoid a duplicate entry: the activity may already be listed under a different timestamp.
-			listActivity(tx, end, part.List, entity.ActivityRef{Seq: e.Seq, Published: publishedOf(&e)})
+			tx.edges.List(end, part.List, entity.ActivityRef{Seq: e.Seq, Published: publishedOf(&e)})
 		}
 		listed++
 	}

@@ -7,7 +7,9 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/access"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -18,12 +20,12 @@ import (
 func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
 	isRecord := func(c command.Credential) bool { return c.Kind == entity.ImportedRecord }
 	exact := op.Restore && op.Replace && op.WithCredentials
-	if c.Name != users || !exact && !slices.ContainsFunc(item.Credentials, isRecord) {
+	if c.Name != txn.Users || !exact && !slices.ContainsFunc(item.Credentials, isRecord) {
 		return importEntity(tx, c, op, item)
 	}
 	exists := false
 	if c.Exists {
-		if _, exists, err = findID(tx, c, item.ID); err != nil {
+		if _, exists, err = tx.Finder.FindID(c, item.ID); err != nil {
 			return false, err
 		}
 	}
@@ -63,7 +65,7 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 		return false, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(obsolete)) {
-		deleteRecord(tx, obsolete[name], name)
+		access.DeleteRecord(tx.Tx, obsolete[name], name)
 	}
 	for _, text := range missing {
 		name, value, _ := strings.Cut(text, "\x00")

@@ -2,19 +2,19 @@ package data
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/access"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
-	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -24,48 +24,42 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 	if len(op.Items) > command.MaxMany {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.Items), command.MaxMany)
 	}
-	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
+	c, err := tx.Finder.Open(op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if err := checkNotDropping(c); err != nil {
+	if err := lookup.CheckNotDropping(c); err != nil {
 		return txn.Result{}, err
 	}
-	tx.Ledger.AccountCeiling = usage.BackgroundCeiling
-	tx.restoring = op.Restore
-	tx.imported = op
-	defer func() { tx.restoring, tx.imported = false, nil }()
-	validated := len(op.Items)
-	if c.Settings.Schema != "" && !op.Restore || op.Hooked {
-		items := make([]command.NewEntity, len(op.Items))
-		for i := range op.Items {
-			items[i] = op.Items[i].NewEntity
-		}
-		if validated, err = precheckSchema(tx, c, items, true); err != nil {
-			return txn.Result{}, err
-		}
+	tx = tx.withPolicy(importPolicy(op))
+	tx.Ledger.LimitAccounts(usage.BackgroundCeiling)
+	item := func(i int) *command.NewEntity { return &op.Items[i].NewEntity }
+	examined, err := tx.Writer.Precheck(tx.policy, c, len(op.Items), item, true)
+	if err != nil {
+		return txn.Result{}, err
 	}
 
 	var res txn.Result
 	existing := uint64(0)
-	done, err := tx.EachItem(validated, func(i int) error {
-		c.DiscardProvisional()
-		tx.ExtendForFirstItem(i)
+	importItem := func(i int) error {
 		previous, err := addressBeforeImport(tx, c, op, &op.Items[i])
 		if err != nil {
 			return err
 		}
 		written, err := importWithRecords(tx, c, op, &op.Items[i])
-		switch {
-		case err != nil:
+		if err != nil {
 			return skipItem(tx, &res, i, err)
-		case written:
-			res.Handled++
-			return indexImportedAddress(tx, c, &op.Items[i], previous)
-		default:
-			existing++
 		}
-		return nil
+		if !written {
+			existing++
+			return nil
+		}
+		res.Handled++
+		return indexImportedAddress(tx, c, &op.Items[i], previous)
+	}
+	done, err := tx.EachItem(examined, func(i int) error {
+		c.DiscardProvisional()
+		return tx.WithLargeFirstItem(i, func() error { return importItem(i) })
 	})
 	if err != nil {
 		return txn.Result{}, err
@@ -73,10 +67,20 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 	res.Remaining = len(op.Items) - done
 	c.DiscardProvisional()
 	if res.Handled > 0 {
-		touch(tx, c.Name)
+		tx.TouchCollection(c.Name) // An item may have changed only the sign-in records of its user.
 	}
 	lines := func(i int) uint64 { return op.Items[i].Line }
 	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, existing, lines, func(f *entity.JobFile) { f.Imported += uint64(res.Handled) })
+}
+
+func importPolicy(op *command.ImportEntities) write.Policy {
+	switch {
+	case op.Restore:
+		return write.Restore
+	case op.Hooked:
+		return write.DataImport
+	}
+	return write.Import
 }
 
 // importEntity creates an entity from item, or replaces the entity that has the item's ID. It
@@ -91,7 +95,7 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 		}
 	}
 	if c.Exists {
-		old, found, err := findID(tx, c, item.ID)
+		old, found, err := tx.Finder.FindID(c, item.ID)
 		if err != nil {
 			return false, err
 		}
@@ -99,37 +103,47 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 			return reimport(tx, c, op, item, &old)
 		}
 	}
-	d, created := draftAt(tx, 0), item.NewEntity
-	if op.Restore {
-		if created.JSON, _, err = restoredFile(tx, op, item.JSON, &entity.Entity{}); err != nil {
-			return false, err
-		}
-	}
-	err = checkNew(tx, d, c, &op.Rules, &created, c.Next)
-	if f := command.RejectionCause(err); f != nil && f.Code == fault.Duplicate && op.Adopt {
-		if evicted, failed := evictConflicting(tx, c, &op.Rules, item); failed != nil || evicted {
-			if failed != nil {
-				return false, failed
-			}
-			// Validate the item again, this time without a work limit. The conflicting entity has
-			// already been deleted, so the item must not be rejected now for exceeding the budget.
-			// The extra work is bounded, because the first validation stayed within the limit.
-			limit := tx.Meter.Limit
-			tx.Meter.Limit = 0
-			err = checkNew(tx, d, c, &op.Rules, &created, c.Next)
-			tx.Meter.Limit = limit
-		}
-	}
-	if err == nil {
-		err = write(tx, d, c)
-	}
+	d, err := prepareImported(tx, c, op, item)
 	if err != nil {
 		return false, err
 	}
+	if _, err := tx.Writer.Commit(d); err != nil {
+		return false, err
+	}
 	if len(item.Permissions) > 0 {
-		grant(tx, item.ID, item.Permissions)
+		access.Grant(tx.Tx, item.ID, item.Permissions)
 	}
 	return true, nil
+}
+
+// prepareImported prepares the creation of an item. If op.Adopt is set, it deletes the entity that has
+// the item's name.
+func prepareImported(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (d *write.Draft, err error) {
+	created := item.NewEntity
+	if op.Restore {
+		created.JSON, _, err = restoredFile(tx, op, item.JSON, &entity.Entity{})
+		if err != nil {
+			return nil, err
+		}
+	}
+	prepare := func() error {
+		d, err = tx.Writer.PrepareCreate(tx.policy, c, &op.Rules, &created)
+		return err
+	}
+	duplicate := prepare()
+	if f := command.RejectionCause(duplicate); f == nil || f.Code != fault.Duplicate || !op.Adopt {
+		return d, duplicate
+	}
+	evicted, err := evictConflicting(tx, c, &op.Rules, item)
+	if err != nil {
+		return nil, err
+	}
+	if !evicted {
+		return nil, duplicate
+	}
+	// The other entity is already deleted, and the first attempt stayed within the limit.
+	err = tx.Budget.With(work.Completion, prepare)
+	return d, err
 }
 
 // checkImportPermissions rejects an item whose permissions are invalid or whose collection does not
@@ -141,7 +155,7 @@ func checkImportPermissions(tx *Tx, c *catalog.Collection, item *command.ImportI
 	if len(item.Permissions) == 0 {
 		return nil
 	}
-	if !hasPermissions(c.Name) {
+	if !txn.HasPermissions(c.Name) {
 		return command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(c.Name))
 	}
 	if len(item.Permissions) > command.MaxPermissions {
@@ -168,113 +182,89 @@ func hasCredentials(tx *Tx, owner entity.ID, credentials []command.Credential) (
 
 // reimport replaces an existing entity with the imported item, provided that op.Replace is set and
 // the item differs from the entity.
-func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem, old *entity.Entity) (bool, error) {
+func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem, old *entity.Entity) (written bool, err error) {
 	if !op.Replace {
 		return false, nil
 	}
-	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
-	var imported []byte
-	modified := max(item.Created, item.Modified)
-	replacement := entity.Entity{ID: item.ID, Created: item.Created, Modified: modified, JSON: item.JSON}
-	tx.validation.hooks.numbers.replaced = old
-	err := completeNew(tx, c, &replacement)
-	tx.validation.hooks.numbers.replaced = nil
-	if err == nil && !tx.restoring {
-		err = checkReplacement(tx, c, old, &replacement)
-	}
-	if err != nil {
-		return false, err
-	}
-	blob, credentials := old.Blob, item.Credentials
+	old.JSON = bytes.Clone(old.JSON)
+	r := replacement{tx: tx, collection: c, op: op, item: item, old: old, credentials: item.Credentials}
 	if op.Restore {
-		imported, blob, err = restoredFile(tx, op, item.JSON, old)
-		credentials = restoredCredentials(c, op, item)
-	} else {
-		imported, err = withFileMetadata(tx, replacement.JSON, old)
+		r.credentials = restoredCredentials(c, op, item)
 	}
-	if err == nil {
-		err = revision.CheckSize(imported)
+	d, err := tx.Writer.PrepareReplace(tx.policy, c, &op.Rules, old, &write.Replacement{Item: &item.NewEntity, WithFile: r.withFile, IsStored: r.isStored})
+	if err != nil || d == nil {
+		return false, err
 	}
+	e, err := tx.Writer.Commit(d)
 	if err != nil {
 		return false, err
 	}
-	held, err := grantsOf(tx, item.ID)
-	if err != nil {
-		return false, err
-	}
-	regrants := len(held) != len(item.Permissions) || slices.ContainsFunc(item.Permissions, func(permission string) bool { _, has := held[permission]; return !has })
-	// A restored entity must claim its name before a reindex gives the name to another entity.
-	reindexes := op.Restore && old.Generation != c.Settings.Plan.Generation
-	if bytes.Equal(old.JSON, imported) && old.Created == item.Created && old.Modified == modified && blob == old.Blob && !regrants && !reindexes {
-		if same, err := hasCredentials(tx, old.ID, credentials); same || err != nil {
-			return false, err
-		}
-	}
-	d := draftAt(tx, 0)
-	d.entity = *old
-	d.entity.Blob = blob
-	d.entity.JSON, d.entity.Created, d.entity.Modified, d.entity.Rev = imported, item.Created, modified, c.Next
-	if err := rebuild(tx, d, c, old); err != nil {
-		return false, err
-	}
-	if err := checkKeys(tx, d, c, &op.Rules, &tx.before); err != nil {
-		return false, err
-	}
-	if err := checkUnique(tx, c, &op.Rules, &d.entries, &tx.before, old); err != nil {
-		return false, err
-	}
-	for _, cr := range item.Credentials {
-		if err := CheckCredentialKind(cr.Kind); err != nil {
-			return false, err
-		}
-	}
-	if !tx.restoring {
-		if err := cmp.Or(checkRuleIndexed(tx, d, c), stepWrite(tx, c, old, &d.entity)); err != nil {
-			return false, err
-		}
-	}
-	if err := replace(tx, c, old, d); err != nil {
-		return false, err
-	}
-	if blob != old.Blob {
-		if err := blobs.Remove(tx.Tx, old.Blob); err != nil {
-			return false, err
-		}
-	}
-	for _, cr := range credentials {
-		if !op.Restore {
-			PutCredential(tx, old.ID, cr.Kind, &entity.Credential{Changed: modified, Value: cr.Value})
-		} else if err := restoreCredential(tx, old.ID, cr, modified); err != nil {
-			return false, err
-		}
-	}
-	if regrants {
-		if err := removeGrants(tx, c, old.ID); err != nil {
-			return false, err
-		}
-		grant(tx, old.ID, item.Permissions)
-	}
-	return true, nil
+	return true, r.replaceAccessData(e.Modified)
 }
 
-// checkReplacement checks the references and sequences of an imported entity that replaces old. The
-// entity keeps the numbers that it omits, so that repeating an import changes nothing.
-func checkReplacement(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
-	for i := range c.Model().Sequences {
-		s := &c.Model().Sequences[i]
-		before, oldErr := numberingOf(tx, old, s)
-		after, err := numberingOf(tx, e, s)
-		if err := cmp.Or(oldErr, err); err != nil {
+// replacement is an imported item that replaces the entity old.
+type replacement struct {
+	tx          *Tx
+	collection  *catalog.Collection
+	op          *command.ImportEntities
+	item        *command.ImportItem
+	old         *entity.Entity
+	credentials []command.Credential
+	regrants    bool // whether the permissions differ; set by isStored
+}
+
+// withFile implements [write.Replacement.WithFile].
+func (r *replacement) withFile(properties []byte) ([]byte, entity.ID, error) {
+	if r.op.Restore {
+		return restoredFile(r.tx, r.op, r.item.JSON, r.old)
+	}
+	properties, err := withFileMetadata(r.tx, properties, r.old)
+	return properties, r.old.Blob, err
+}
+
+// isStored implements [write.Replacement.IsStored].
+func (r *replacement) isStored(next *entity.Entity) (bool, error) {
+	held, err := access.Permissions(r.tx.Tx, r.item.ID)
+	if err != nil {
+		return false, err
+	}
+	isNew := func(permission string) bool {
+		_, has := held[permission]
+		return !has
+	}
+	r.regrants = len(held) != len(r.item.Permissions) || slices.ContainsFunc(r.item.Permissions, isNew)
+
+	old := r.old
+	sameTimes := old.Created == next.Created && old.Modified == next.Modified
+	sameRecord := sameTimes && old.Blob == next.Blob && bytes.Equal(old.JSON, next.JSON)
+	// A restored entity must claim its name before a reindex gives the name to another entity.
+	reindexes := r.op.Restore && old.Generation != r.collection.Settings.Plan.Generation
+	if !sameRecord || r.regrants || reindexes {
+		return false, nil
+	}
+	return hasCredentials(r.tx, old.ID, r.credentials)
+}
+
+// replaceAccessData stores the credentials and the permissions of the item.
+func (r *replacement) replaceAccessData(modified int64) error {
+	tx, id := r.tx.Tx, r.old.ID
+	for _, credential := range r.credentials {
+		if !r.op.Restore {
+			access.PutCredential(tx, id, credential.Kind, &entity.Credential{Changed: modified, Value: credential.Value})
+		} else if err := access.RestoreCredential(tx, id, credential, modified); err != nil {
 			return err
 		}
-		if after.value == nil && before.value != nil && after.per == before.per {
-			e.JSON = model.With(e.JSON, s.Name, before.value)
+	}
+	if !r.regrants {
+		return nil
+	}
+	if txn.HasPermissions(r.collection.Name) {
+		if err := access.RevokeAll(tx, id); err != nil {
+			return err
 		}
 	}
-	if err := assignNumbers(tx, c, e); err != nil {
-		return err
-	}
-	return checkRevision(tx, c, old, e)
+	access.Grant(tx, id, r.item.Permissions)
+	return nil
 }
 
 // evictConflicting removes the entity that has the same unique value as item, provided that the
@@ -284,22 +274,18 @@ func evictConflicting(tx *Tx, c *catalog.Collection, rules *command.Rules, item 
 		return false, nil
 	}
 	// Make sure that enough budget remains to validate the item again after the eviction.
-	if err := tx.Afford(tx.Meter.Used); err != nil {
+	if err := tx.Afford(tx.Meter.Used()); err != nil {
 		return false, err
 	}
 	value, ok := jsontext.FindText(item.JSON, rules.Unique[0])
 	if !ok {
 		return false, nil
 	}
-	e, found, err := Find(tx, c, &command.Target{Aliases: []command.Alias{{Property: rules.Unique[0], Value: value}}})
+	e, found, err := tx.Finder.Find(c, &command.Target{Aliases: []command.Alias{{Property: rules.Unique[0], Value: value}}})
 	if err != nil || !found || e.HasIn || e.HasOut {
 		return false, err
 	}
-	e.JSON = bytes.Clone(e.JSON)
-	if err := Remove(tx, c, &e); err != nil {
-		return false, err
-	}
-	return true, RemoveAccessData(tx, c, e.ID)
+	return true, tx.Writer.Delete(tx.policy, c, &e)
 }
 
 // ImportEdges applies a [command.ImportEdges].

@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -19,13 +20,6 @@ const (
 
 func errInvitationNotFound() error {
 	return command.Reject(fault.ServiceResourceNotFound, "invitation not found")
-}
-
-func removeInvitation(tx *Tx, i *entity.Invitation) {
-	touchTeams(tx)
-	address := storage.HashAddress(i.Email)
-	tables.Invitations.In(tx.App).Of(i.Team).Delete(tx.Batch, address)
-	tables.ReceivedInvitations.In(tx.App).Of(address).Delete(tx.Batch, i.ID)
 }
 
 // InviteToTeam applies a [command.InviteToTeam].
@@ -53,10 +47,10 @@ func InviteToTeam(tx *Tx, op *command.InviteToTeam) (txn.Result, error) {
 	} else if exists {
 		return txn.Result{}, command.Reject(fault.Conflict, "invitation %s already exists", op.ID)
 	}
-	touchTeams(tx)
+	tx.edges.TouchTeams()
 	received.Put(tx.Batch, op.ID, op.Team)
 	tables.Invitations.In(tx.App).Of(op.Team).Put(tx.Batch, address, entity.Invitation{
-		ID: op.ID, Team: op.Team, Sender: tx.caller.identity.User, Email: op.Email, Role: op.Role, Created: tx.Time, Token: op.Token,
+		ID: op.ID, Team: op.Team, Sender: tx.By.User, Email: op.Email, Role: op.Role, Created: tx.Time, Token: op.Token,
 	})
 	return txn.Result{}, nil
 }
@@ -79,13 +73,13 @@ func makeRoomForInvitation(tx *Tx, teams *entity.TeamSettings, team entity.ID, a
 		if valid && storage.HashAddress(list[i].Email) != address {
 			open++
 		} else {
-			removeInvitation(tx, &list[i])
+			tx.edges.RemoveInvitation(&list[i])
 		}
 	}
 	if open >= entity.MaxOpenInvitations {
 		return command.Reject(fault.IllegalArgument, "team must have at most %d open invitations", entity.MaxOpenInvitations)
 	}
-	return tx.Charge(0)
+	return tx.CheckBudget()
 }
 
 // countInvitation applies the rate limits of the application and of the calling user. The clocks of
@@ -98,10 +92,10 @@ func countInvitation(tx *Tx, a *entity.AppModel, address entity.AddressHash) err
 	if a.Invitations++; a.Invitations > entity.MaxAppInvitations {
 		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d invitations per hour", entity.MaxAppInvitations)
 	}
-	if putAppModel(tx, a); !tx.caller.subjectToRules {
+	if putAppModel(tx, a); !tx.By.SubjectToRules {
 		return nil
 	}
-	sent, _, err := tables.SentInvitations.In(tx.App).Get(tx.Batch, tx.caller.identity.User)
+	sent, _, err := tables.SentInvitations.In(tx.App).Get(tx.Batch, tx.By.User)
 	if err != nil {
 		return err
 	}
@@ -118,7 +112,7 @@ func countInvitation(tx *Tx, a *entity.AppModel, address entity.AddressHash) err
 		return command.Reject(fault.TooManyRequests, "user may send %d invitations per day, and %d to the same address", entity.MaxSenderInvitations, entity.MaxAddressInvitations)
 	}
 	sent.Addresses = append(sent.Addresses, address)
-	tables.SentInvitations.In(tx.App).Put(tx.Batch, tx.caller.identity.User, sent)
+	tables.SentInvitations.In(tx.App).Put(tx.Batch, tx.By.User, sent)
 	return nil
 }
 
@@ -135,7 +129,7 @@ func RevokeTeamInvitation(tx *Tx, op *command.RevokeTeamInvitation) (txn.Result,
 	if at < 0 {
 		return txn.Result{}, errInvitationNotFound()
 	}
-	removeInvitation(tx, &list[at])
+	tx.edges.RemoveInvitation(&list[at])
 	return txn.Result{}, nil
 }
 
@@ -145,8 +139,8 @@ func RedeemTeamInvitation(tx *Tx, op *command.RedeemTeamInvitation) (txn.Result,
 	if err != nil {
 		return txn.Result{}, err
 	}
-	user, err := memberAccount(tx, tx.caller.identity.User)
-	if isNotFound(err) {
+	user, err := memberAccount(tx, tx.By.User)
+	if lookup.IsNotFound(err) {
 		err = errInvitationNotFound()
 	}
 	if err == nil {
@@ -169,7 +163,7 @@ func RedeemTeamInvitation(tx *Tx, op *command.RedeemTeamInvitation) (txn.Result,
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if removeInvitation(tx, &i); !op.Accept {
+	if tx.edges.RemoveInvitation(&i); !op.Accept {
 		return txn.Result{}, nil
 	}
 	current, err := storage.RoleIn(tx.Batch, tx.App, user.ID, i.Team)

@@ -9,41 +9,12 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// journal appends the previous version of an entity to the collection's change journal, if the
-// collection has one. For a new entity, the previous version is nil. This method must be called for
-// every deletion and for every change that increments the entity's revision, so it also calls
-// [checkPause].
-func journal(tx *Tx, c *catalog.Collection, seq entity.Seq, former *entity.Entity) {
-	checkPause(tx, pauseSubject{collection: c.Name})
-	if former != nil {
-		checkPause(tx, pauseSubject{collection: c.Name, id: former.ID})
-	}
-	if !c.Journaled {
-		return
-	}
-	r := entity.JournalEntry{Time: tx.Time, Seq: seq}
-	if former != nil {
-		tx.former = entity.AppendRecord(tx.former[:0], former)
-		r.Former = tx.former
-	}
-	tx.Key = keys.AppendChange(tx.Key[:0], c.Partition, c.App, c.ID, tx.NextChange())
-	tx.Value = record.Append(tx.Value[:0], &r)
-	// Bypass the work meter, because the caller has already charged the budget for this write.
-	tx.Unmetered.Set(tx.Key, tx.Value)
-	tx.Ledger.ChargeJournal(c.App, c.ID, len(tx.Key)+len(tx.Value))
-	if cap(tx.Value) > txn.MaxBuffer {
-		tx.Value, tx.former = nil, nil
-	}
-	tx.Notify(c.ID)
-}
-
 // KeepChanges applies a [command.KeepChanges].
 func KeepChanges(tx *Tx, op *command.KeepChanges) (txn.Result, error) {
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err != nil || !c.Exists {
 		return txn.Result{}, err
 	}
@@ -64,7 +35,7 @@ func KeepChanges(tx *Tx, op *command.KeepChanges) (txn.Result, error) {
 
 // CutChanges applies a [command.CutChanges].
 func CutChanges(tx *Tx, op *command.CutChanges) (txn.Result, error) {
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err != nil || !c.Exists {
 		return txn.Result{}, err
 	}

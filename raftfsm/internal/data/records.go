@@ -1,28 +1,15 @@
 package data
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/access"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
-
-// recordOwners returns the collections whose entities can own named records. A deleted application
-// keeps its records until it is purged, because it can be restored.
-func recordOwners(app entity.AppID) []string {
-	if app != entity.Management {
-		return []string{users}
-	}
-	return []string{
-		command.Admins().Collection, command.Organizations().Collection,
-		command.Applications().Collection, command.DeletedApplications().Collection,
-	}
-}
 
 // ChangeRecords applies a [command.ChangeRecords].
 func ChangeRecords(tx *Tx, op *command.ChangeRecords) (txn.Result, error) {
@@ -46,7 +33,7 @@ func ChangeRecords(tx *Tx, op *command.ChangeRecords) (txn.Result, error) {
 }
 
 func changeRecord(tx *Tx, change *command.RecordChange) error {
-	if err := tx.Charge(0); err != nil {
+	if err := tx.CheckBudget(); err != nil {
 		return err
 	}
 	if change.Name == "" || len(change.Name) > entity.MaxRecordName {
@@ -70,7 +57,7 @@ func changeRecord(tx *Tx, change *command.RecordChange) error {
 		defer tx.Ledger.Suspend(tables.AccountBytes)()
 	}
 	if found {
-		deleteRecord(tx, stored.Owner, change.Name)
+		access.DeleteRecord(tx.Tx, stored.Owner, change.Name)
 	}
 	r := change.Record
 	switch {
@@ -93,8 +80,8 @@ func changeRecord(tx *Tx, change *command.RecordChange) error {
 // checkRecordOwner returns a rejection unless owner exists and can have another named record.
 func checkRecordOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 	exists := false
-	for _, name := range recordOwners(tx.App) {
-		_, e, found, err := LookUp(tx, name, nil, &command.Target{ID: owner})
+	for _, name := range access.RecordOwners(tx.App) {
+		_, e, found, err := tx.Finder.LookUp(name, nil, &command.Target{ID: owner})
 		if err != nil {
 			return err
 		}
@@ -113,31 +100,6 @@ func checkRecordOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 	return nil
 }
 
-func deleteRecord(tx *Tx, owner entity.ID, name string) {
-	tables.Records.In(tx.App).Delete(tx.Batch, name)
-	if !owner.IsZero() {
-		tables.OwnedRecords.In(tx.App).Of(owner).Delete(tx.Batch, name)
-	}
-}
-
-// removeRecords removes the named records of a deleted entity. The scan bypasses the meter,
-// because the price of deleting an entity without such records is fixed by released protocols.
-func removeRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
-	if !slices.Contains(recordOwners(c.App), c.Name) {
-		return nil
-	}
-	var names []string
-	lower, upper := tables.OwnedRecords.In(c.App).Of(owner).Range(tx.Partition)
-	err := tx.Unmetered.Scan(lower, upper, func(key, _ []byte) bool {
-		names = append(names, string(key[len(lower):]))
-		return true
-	})
-	for _, name := range names {
-		deleteRecord(tx, owner, name)
-	}
-	return err
-}
-
 // ExpireRecords applies a [command.ExpireRecords].
 func ExpireRecords(tx *Tx, op *command.ExpireRecords) (txn.Result, error) {
 	for _, name := range op.Names {
@@ -146,7 +108,7 @@ func ExpireRecords(tx *Tx, op *command.ExpireRecords) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		if stored.Expired(op.Before) {
-			deleteRecord(tx, stored.Owner, name)
+			access.DeleteRecord(tx.Tx, stored.Owner, name)
 		}
 	}
 	return txn.Result{}, nil

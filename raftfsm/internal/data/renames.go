@@ -3,12 +3,11 @@ package data
 import (
 	"cmp"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -18,12 +17,12 @@ import (
 // [entity.Renames]. Both collections then exist and have their initial settings.
 func renameBuiltIn(tx *Tx, change *command.CollectionChange) error {
 	name, added := strings.TrimPrefix(change.Settings.Collection, "_"), change.Model.Renames(change.Settings.Collection)
-	a, err := appModel(tx)
+	a, err := tx.Finder.AppModel()
 	switch {
 	case err != nil:
 		return err
 	case a.Renames.Affects(change.Settings.Collection) && added == 0:
-		return errRenamed(name)
+		return lookup.ErrRenamed(name)
 	case added&^a.Renames == 0:
 		return nil
 	}
@@ -35,7 +34,7 @@ func renameBuiltIn(tx *Tx, change *command.CollectionChange) error {
 	tx.TouchGrants() // The permission ${data} now matches other paths.
 	var next entity.Seq
 	for _, name := range []string{name, a.Renames.NameOf(name)} {
-		c, err := Open(tx, name, nil)
+		c, err := tx.Finder.Open(name, nil)
 		if err == nil && c.Live() {
 			err = c.Drop()
 		}
@@ -61,7 +60,7 @@ func checkRenameable(tx *Tx, name string) error {
 		return err
 	}
 	listed := false
-	if name == activities {
+	if name == txn.Activities {
 		lower, _ := keys.ListedInRange(tx.Partition, tx.App, 0)
 		_, upper := keys.ListedInRange(tx.Partition, tx.App, math.MaxInt64)
 		err = tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { listed = true; return false })
@@ -81,26 +80,4 @@ func checkRenameable(tx *Tx, name string) error {
 		return command.Reject(fault.Conflict, "the built-in collection %s needs the name %s; drop that collection first", name, target.Name)
 	}
 	return nil
-}
-
-func errRenamed(name string) error {
-	return command.Reject(fault.Conflict, "the setting builtIn of collection %s changed during the request; retry", name)
-}
-
-// checkType rejects a write that was prepared before its collection was renamed. It recognizes the
-// rules of a data collection by their unique name.
-func checkType(c *catalog.Collection, rules *command.Rules) error {
-	if m := &c.Settings.Model; m.Renamed && m.IsBuiltIn(c.Name) == slices.Contains(rules.Unique, "name") {
-		return errRenamed(c.Name)
-	}
-	return nil
-}
-
-// openActivities opens the built-in collection of activities under its current name.
-func openActivities(tx *Tx) (*catalog.Collection, error) {
-	renames, err := tx.Batch.Renames(tx.App)
-	if err != nil {
-		return nil, err
-	}
-	return Open(tx, renames.NameOf(activities), nil)
 }

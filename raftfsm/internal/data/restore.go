@@ -9,15 +9,15 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/edges"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // This file contains the parts of an import that apply only to a restore
@@ -28,9 +28,10 @@ import (
 const maxRestoredReferrers = 2 * entity.MaxReferrers
 
 // keepRestoreLock copies the lock of an unfinished restore to a collection's next settings, so that
-// the restore still unlocks the collection. A change of the rules releases the lock.
-func keepRestoreLock(tx *Tx, c *catalog.Collection, next *entity.Settings) {
-	if tx.restoring || !strings.HasPrefix(c.Settings.UpdatedBy, entity.RestoreLockPrefix) {
+// the restore still unlocks the collection. A change of the rules releases the lock. The restore itself
+// does not call it.
+func keepRestoreLock(c *catalog.Collection, next *entity.Settings) {
+	if !strings.HasPrefix(c.Settings.UpdatedBy, entity.RestoreLockPrefix) {
 		return
 	}
 	for i := range next.Rules {
@@ -44,10 +45,10 @@ func keepRestoreLock(tx *Tx, c *catalog.Collection, next *entity.Settings) {
 // makeRoom takes the ID and the unique values of a restored item from other entities.
 // These changes remain if the item is then rejected or left for a later command.
 func makeRoom(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) error {
-	end, found, err := locate(tx, item.ID)
+	end, found, err := tx.Finder.Locate(item.ID)
 	if err == nil && found && end.Collection != c.ID {
 		var other *catalog.Collection
-		if other, err = collectionByID(tx, end.Collection); err == nil {
+		if other, err = tx.Finder.OpenByID(end.Collection); err == nil {
 			_, err = DeleteEntity(tx, &command.DeleteEntity{Collection: other.Name, Target: command.Target{ID: item.ID}})
 		}
 	}
@@ -78,7 +79,7 @@ func makeRoom(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 // releaseValue renames each entity other than keeper that has a value in a unique property.
 func releaseValue(tx *Tx, c *catalog.Collection, op *command.ImportEntities, keeper entity.ID, value string) error {
 	for _, property := range op.Rules.Unique {
-		old, found, err := findAlias(tx, c, []command.Alias{{Property: property, Value: value}})
+		old, found, err := tx.Finder.FindAlias(c, []command.Alias{{Property: property, Value: value}})
 		if err == nil && found && old.ID != keeper {
 			err = displace(tx, c, old, property)
 		}
@@ -96,14 +97,14 @@ func releaseOwnedName(tx *Tx, c *catalog.Collection, op *command.ImportEntities,
 	if key == nil {
 		return nil
 	}
-	hash, state, err := index.KeyOf(&tx.Meter, key, item.JSON)
+	hash, state, err := index.KeyOf(tx.Meter, key, item.JSON)
 	if err != nil || state != index.KeyPresent {
 		return txn.OverBudget(err)
 	}
-	seqs, err := otherEntities(tx, c, key.Number, hash[:], 0, 2)
+	seqs, err := tx.Finder.ListByValue(c, key.Number, hash[:], 0, 2)
 	for i := 0; i < len(seqs) && err == nil; i++ {
 		var old entity.Entity
-		if old, _, err = readIndexed(tx, c, seqs[i]); err == nil && old.ID != item.ID && old.Modified > op.Exported {
+		if old, _, err = tx.Finder.ReadIndexed(c, seqs[i]); err == nil && old.ID != item.ID && old.Modified > op.Exported {
 			err = displace(tx, c, old, "name")
 		}
 	}
@@ -112,78 +113,11 @@ func releaseOwnedName(tx *Tx, c *catalog.Collection, op *command.ImportEntities,
 
 // displace stores a renamed version of an entity.
 func displace(tx *Tx, c *catalog.Collection, old entity.Entity, property string) error {
-	old.JSON = bytes.Clone(old.JSON)
-	d := draftAt(tx, 0)
-	d.entity = old
-	if err := rename(tx, c, &d.entity, property); err != nil {
+	patch, err := tx.constraints.RenamePatch(c, &old, property)
+	if err != nil {
 		return err
 	}
-	if err := rebuild(tx, d, c, &old); err != nil {
-		return err
-	}
-	touch(tx, c.Name)
-	return replace(tx, c, &old, d)
-}
-
-// isTaken reports whether any entity has a value in any unique property.
-func isTaken(tx *Tx, c *catalog.Collection, value string) (bool, error) {
-	for _, u := range c.Unique {
-		if err := tx.Charge(work.Of(len(value), txn.PriceUniqueByte)); err != nil {
-			return false, err
-		}
-		tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.Storage, u.ID, value)
-		if _, taken, err := tx.Get(tx.Key); err != nil || taken {
-			return taken, err
-		}
-	}
-	return false, nil
-}
-
-// rename makes e a new version in which a unique property has the entity's ID as a suffix. If the
-// entity would exceed the maximum size, rename removes the property instead. In a built-in
-// collection, which may require the property, it then returns a rejection.
-func rename(tx *Tx, c *catalog.Collection, e *entity.Entity, property string) (err error) {
-	if err := tx.ChargeFind(e.JSON, 1); err != nil {
-		return err
-	}
-	old, _ := jsontext.Find(e.JSON, property)
-	value, _ := old.Text()
-	for taken := true; taken; {
-		value += "-" + e.ID.String()
-		if taken, err = isTaken(tx, c, value); err != nil {
-			return err
-		}
-	}
-	encoded := jsontext.AppendString(nil, value)
-	if len(e.JSON)-len(old.Value)+len(encoded) > command.MaxEntity {
-		if c.Settings.Model.IsBuiltIn(c.Name) {
-			return command.Reject(fault.EntityTooLarge, "entity %s has a conflicting %s and is too large to be renamed; shrink or delete it and repeat the import", e.ID, property)
-		}
-		encoded = []byte("null")
-	}
-	e.Modified, e.Rev = max(tx.Time, e.Modified+1), c.Next
-	e.JSON, err = merge(tx, e.JSON, model.With([]byte("{}"), property, encoded))
-	return err
-}
-
-// rebuildWithFreeName is like [rebuild], for a write that does not check unique values. If a
-// restore has made names unique since old was written, it renames an entity whose name is taken.
-func rebuildWithFreeName(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
-	if plan, ok := c.Settings.PlanOf(old.Generation); ok && plan.OrdinaryName && !c.Settings.Plan.OrdinaryName {
-		if err := tx.ChargeFind(d.entity.JSON, 1); err != nil {
-			return err
-		}
-		if name, named := jsontext.FindText(d.entity.JSON, "name"); named {
-			taken, err := isTaken(tx, c, name)
-			if taken {
-				err = rename(tx, c, &d.entity, "name")
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return rebuild(tx, d, c, old)
+	return updateAsServer(tx, write.Rename, c, nil, &old, patch)
 }
 
 // restoredFile returns the properties and the blob of a restored entity that replaces old, which is
@@ -220,7 +154,7 @@ func restoredFile(tx *Tx, op *command.ImportEntities, object []byte, old *entity
 // restoredCredentials returns the credentials of an item. For a user, it adds an empty value for
 // each kind that the export would have contained.
 func restoredCredentials(c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) []command.Credential {
-	if c.Name != users {
+	if c.Name != txn.Users {
 		return item.Credentials
 	}
 	kinds := []byte{entity.CredentialUnverifiedEmail, entity.CredentialVerifiedEmail, stored.OriginKind}
@@ -234,21 +168,6 @@ func restoredCredentials(c *catalog.Collection, op *command.ImportEntities, item
 		}
 	}
 	return list
-}
-
-// restoreCredential sets or clears the value of a credential. Revoked tokens remain revoked.
-func restoreCredential(tx *Tx, owner entity.ID, cr command.Credential, changed int64) error {
-	credentials := tables.Credentials.In(tx.App).Of(owner)
-	stored, _, err := credentials.Get(tx.Batch, cr.Kind)
-	switch {
-	case err != nil || bytes.Equal(stored.Value, cr.Value):
-	case len(cr.Value) == 0 && stored.RevokedBefore == 0:
-		credentials.Delete(tx.Batch, cr.Kind)
-	default:
-		stored.Changed, stored.Value = changed, cr.Value
-		credentials.Put(tx.Batch, cr.Kind, stored)
-	}
-	return err
 }
 
 // comparedRoles returns the team roles that valid rules refer to.
@@ -274,8 +193,8 @@ func DropMemberships(tx *Tx, op *command.DropMemberships) (res txn.Result, err e
 		return res, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.IDs), command.MaxMany)
 	}
 	touchMemberships(tx, entity.VerbGroups)
-	quota := &dropQuota{edges: maxDropped, bytes: maxDroppedBytes}
-	err = tx.Opportunistically(func() error {
+	quota := new(edges.CleanupQuota())
+	err = tx.Budget.With(work.Optional, func() error {
 		for ; res.Handled < len(op.IDs) && tx.Meter.Charge(0); res.Handled++ {
 			if done, err := dropMemberships(tx, op.IDs[res.Handled], quota); err != nil || !done {
 				return err
@@ -287,8 +206,8 @@ func DropMemberships(tx *Tx, op *command.DropMemberships) (res txn.Result, err e
 }
 
 // dropMemberships removes memberships of one entity, and reports whether it removed all of them.
-func dropMemberships(tx *Tx, id entity.ID, quota *dropQuota) (done bool, err error) {
-	end, found, err := locate(tx, id)
+func dropMemberships(tx *Tx, id entity.ID, quota *edges.Quota) (done bool, err error) {
+	end, found, err := tx.Finder.Locate(id)
 	if err != nil || !found {
 		return true, err
 	}
@@ -302,7 +221,7 @@ func dropMemberships(tx *Tx, id entity.ID, quota *dropQuota) (done bool, err err
 		}
 		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
 			lower, upper := keys.EdgeRange(tx.Partition, tx.App, direction, end, verb)
-			if done, err := dropRange(tx, lower, upper, direction, quota); err != nil || !done {
+			if done, err := tx.edges.DropRange(lower, upper, direction, quota); err != nil || !done {
 				return false, err
 			}
 		}

@@ -41,21 +41,21 @@ func withoutFollowUps(op command.Op) command.Op {
 // copyEntities returns the properties of the entities in res that fit into the limits of one
 // outcome. It omits those that are hidden from the caller, because a copy may outlive the settings.
 func copyEntities(tx *Tx, res *txn.Result) ([][]byte, error) {
-	tx.caller = callerOf(tx.By)
+	tx.rules.Reset()
 	// Even a list without copies is stored, so that it replaces those of an expired use of the key.
 	copies, left := make([][]byte, len(res.Entities)), dedup.MaxCopiedBytes
 	for i, e := range res.Entities {
 		if e.Truncated || len(e.JSON) > left || len(e.JSON) > dedup.MaxOptionalCopy && !res.Copied {
 			continue
 		}
-		if left -= len(e.JSON); tx.caller.subjectToRules {
-			c, err := collectionByID(tx, res.Where[i])
+		if left -= len(e.JSON); tx.By.SubjectToRules {
+			c, err := tx.Finder.OpenByID(res.Where[i])
 			if command.RejectionCause(err) != nil {
 				continue
 			} else if err != nil {
 				return nil, err
 			}
-			maskEntity(tx, c, &e)
+			tx.Finder.Mask(c, &e)
 		}
 		copies[i] = e.JSON
 	}
@@ -69,7 +69,7 @@ func ReplayOutcome(tx *Tx, cmd *command.Command, rec *command.Record) (command.O
 		return command.Outcome{Fault: errOtherRequest}, nil
 	}
 	tx.Meter.Add(txn.PriceOperation)
-	if tx.Unversioned { // Its outcome has no details, and release 0.3 does not charge for reading them.
+	if tx.Unversioned { // Released protocols do not charge a TermStart for reading its details.
 		return rec.Outcome, nil
 	}
 	details, err := storage.ReadDetails(tx.Batch, tx.App, cmd.Request)
@@ -77,8 +77,8 @@ func ReplayOutcome(tx *Tx, cmd *command.Command, rec *command.Record) (command.O
 		return command.Outcome{}, err
 	}
 	stored := func(at entity.End) (e entity.Entity, err error) {
-		if tx.Meter.Used < tx.Budget { // The entities may have grown since the original command.
-			e, _, err = entityAt(tx, nil, at.Collection, at.Seq)
+		if tx.Meter.Used() < tx.Budget.Amount() { // The entities may have grown since the original command.
+			e, _, err = tx.Finder.EntityAt(at.Collection, at.Seq)
 		}
 		return e, err
 	}
@@ -86,7 +86,7 @@ func ReplayOutcome(tx *Tx, cmd *command.Command, rec *command.Record) (command.O
 		return command.Outcome{}, err
 	}
 	// A retry without an idempotency key belongs to the request that is still waiting for a response.
-	if cmd.Idempotent == nil || !tx.caller.subjectToRules || !replaysStoredData(cmd.Op, &rec.Outcome) {
+	if cmd.Idempotent == nil || !tx.By.SubjectToRules || !replaysStoredData(cmd.Op, &rec.Outcome) {
 		return rec.Outcome, nil
 	}
 	for i, c := range rec.Collections {
@@ -117,10 +117,10 @@ func truncateUnreadable(tx *Tx, number entity.CollectionID, e *entity.Entity, st
 	if err != nil {
 		return err
 	}
-	c, err := collectionByID(tx, number)
+	c, err := tx.Finder.OpenByID(number)
 	if err == nil {
-		if err = checkRead(tx, c, e); command.RejectionCause(err) != nil && current.ID == e.ID {
-			err = checkRead(tx, c, &current)
+		if err = tx.rules.CheckRead(c, e); command.RejectionCause(err) != nil && current.ID == e.ID {
+			err = tx.rules.CheckRead(c, &current)
 		}
 	}
 	if command.RejectionCause(err) != nil {

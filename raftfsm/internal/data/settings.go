@@ -11,39 +11,45 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
+	"github.com/trellisdb/trellis/raftfsm/internal/lookup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
+	"github.com/trellisdb/trellis/raftfsm/internal/writepause"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // PutSettings applies a [command.PutSettings].
 func PutSettings(tx *Tx, op *command.PutSettings) (txn.Result, error) {
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err != nil {
 		return txn.Result{}, err
 	}
 	next, err := nextSettings(tx, c, op, false)
-	if err == nil {
-		err = expandRules(tx, &next)
-	}
-	if err == nil && next.Modeled {
-		err = completeModel(tx, c, &next)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	keepRestoreLock(c, &next)
+	if err := expandRules(&next); err != nil {
+		return txn.Result{}, err
+	}
+	if next.Modeled {
+		if err := completeModel(tx, c, &next, declared); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	saved := savedRules{c.Name, c.Settings.Rules, op.By == importAuthor, c.Settings.Model}
 	if err := applySettings(tx, c, next, op.Task); err != nil {
 		return txn.Result{}, err
 	}
-	return txn.Result{}, resolveSaved(tx, saved)
+	return txn.Result{}, resolveSaved(tx, declared, saved)
 }
 
 // nextSettings validates op and returns the settings that result from applying it to a collection.
 func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowRoles bool) (next entity.Settings, err error) {
-	if err := checkNotDropping(c); err != nil {
+	if err := lookup.CheckNotDropping(c); err != nil {
 		return next, err
 	}
 	if next = c.Settings; op.Replace {
@@ -88,7 +94,6 @@ func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowR
 		next.Schema = *s
 	}
 	next.Declared, next.Updated = true, tx.Time
-	keepRestoreLock(tx, c, &next)
 	return next, nil
 }
 
@@ -115,13 +120,13 @@ func settingsCost(op *command.PutSettings, current *entity.Settings) work.Units 
 
 // ClearSettings applies a [command.ClearSettings].
 func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err != nil || !c.Live() {
 		return txn.Result{}, err
 	}
 	next := withDefaultIndexes(c.Settings)
 	next.Declared, next.Updated, next.UpdatedBy = false, 0, ""
-	keepRestoreLock(tx, c, &next)
+	keepRestoreLock(c, &next)
 	return txn.Result{}, applySettings(tx, c, next, op.Task)
 }
 
@@ -316,7 +321,7 @@ func planReindex(tx *Tx, c *catalog.Collection, generation uint32, id entity.ID,
 
 // Reindex applies a [command.Reindex].
 func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err == nil && !c.Live() {
 		err = command.Reject(fault.ServiceResourceNotFound, "collection %s not found", command.Excerpt(op.Collection))
 	}
@@ -327,7 +332,7 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 		if c.Settings.Plan.HasOldSearch() && !c.Settings.Dropping {
 			return txn.Result{}, index.ErrOldSearch
 		}
-		return txn.Result{}, resolveAgain(tx, c.Name)
+		return txn.Result{}, resolveAgain(tx, declared, c.Name)
 	}
 	if replan, err := reindexNeedsPlan(c); err != nil {
 		return txn.Result{}, err
@@ -357,24 +362,15 @@ func checkSeqCount(seqs []entity.Seq) error {
 }
 
 // eachEntity calls visit for each existing entity in seqs, and stops under the same conditions as
-// [txn.Tx.EachItem]. The callback receives the entity's index in seqs and must not retain the
-// entity. The returned result records how many elements of seqs were not processed.
+// [txn.Tx.EachItem]. The callback receives the entity's index in seqs. The returned result records
+// how many elements of seqs were not processed.
 func eachEntity(tx *Tx, c *catalog.Collection, seqs []entity.Seq, visit func(i int, e *entity.Entity) error) (txn.Result, error) {
 	if !c.Exists {
 		return txn.Result{}, nil
 	}
 	done, err := tx.EachItem(len(seqs), func(i int) error {
-		if cap(tx.stored) > txn.MaxBuffer {
-			tx.stored = nil
-		}
-		tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, seqs[i])
-		raw, ok, err := tx.Batch.Get(tx.stored[:0], tx.Key)
-		if err != nil || !ok {
-			return err
-		}
-		tx.stored = raw
-		e, err := entity.DecodeRecord(raw)
-		if err != nil {
+		e, found, err := tx.Finder.EntityAt(c.ID, seqs[i])
+		if err != nil || !found {
 			return err
 		}
 		return visit(i, &e)
@@ -387,60 +383,59 @@ func ReindexStep(tx *Tx, op *command.ReindexStep) (txn.Result, error) {
 	if err := checkSeqCount(op.Seqs); err != nil {
 		return txn.Result{}, err
 	}
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	checkPause(tx, pauseSubject{collection: c.Name}) // Reindexing invalidates the reads of queries.
+	tx.pause.NoteWrite(writepause.Subject{Collection: c.Name}) // Reindexing invalidates the reads of queries.
 	return eachEntity(tx, c, op.Seqs, func(i int, e *entity.Entity) error {
 		if e.Generation == c.Settings.Plan.Generation {
 			return nil
 		}
-		d := draftAt(tx, 0)
-		d.entity = *e
-		c.DiscardProvisional()
-		tx.ExtendForFirstItem(i)
-		if err := rebuildWithFreeName(tx, d, c, e); command.RejectionCause(err) != nil && !tx.StopsAt(i, err) {
-			// Skip an entity that cannot be reindexed. It keeps its old index entries, and the
-			// reindex task reports it.
-			return nil
-		} else if err != nil {
-			return err
-		}
-		return replace(tx, c, e, d)
+		return tx.WithLargeFirstItem(i, func() error { return reindexEntity(tx, c, i, e) })
 	})
+}
+
+// reindexEntity reindexes item i of a step. An entity that cannot be reindexed keeps its old index
+// entries, and the task reports it.
+func reindexEntity(tx *Tx, c *catalog.Collection, i int, e *entity.Entity) error {
+	c.DiscardProvisional()
+	d, err := tx.Writer.PrepareUpdate(write.Reindex, c, nil, e, nil)
+	if command.RejectionCause(err) != nil && !tx.StopsAt(i, err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	_, err = tx.Writer.Commit(d)
+	return err
 }
 
 // ClearStep applies a [command.ClearStep].
 func ClearStep(tx *Tx, op *command.ClearStep) (txn.Result, error) {
 	if tx.App == entity.Management {
-		return txn.Result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
+		return txn.Result{}, errManagementDeletion()
 	}
 	if err := checkSeqCount(op.Seqs); err != nil {
 		return txn.Result{}, err
 	}
-	c, err := Open(tx, op.Collection, nil)
+	c, err := tx.Finder.Open(op.Collection, nil)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	var connected []entity.End
-	res, err := eachEntity(tx, c, op.Seqs, func(_ int, e *entity.Entity) error {
-		if op.Before != 0 && e.Modified >= op.Before {
-			return nil
-		}
-		if err := Remove(tx, c, e); isRestricted(err) {
-			return nil
-		} else if err != nil {
+	var res txn.Result
+	err = tx.Writer.DeleteMany(write.Clear, func(deleter *write.Deleter) (err error) {
+		res, err = eachEntity(tx, c, op.Seqs, func(_ int, e *entity.Entity) error {
+			if op.Before != 0 && e.Modified >= op.Before {
+				return nil
+			}
+			err := deleter.Delete(c, e)
+			if constraints.IsRestricted(err) {
+				return nil
+			}
 			return err
-		}
-		touch(tx, c.Name)
-		if mayHaveEdges(c, e) {
-			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
-		}
-		return RemoveAccessData(tx, c, e.ID)
+		})
+		return err
 	})
-	if err == nil {
-		err = unlinkDeleted(tx, connected)
-	}
 	return res, err
 }

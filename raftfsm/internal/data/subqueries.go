@@ -11,8 +11,8 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -30,65 +30,6 @@ const (
 // importAuthor is the [command.PutSettings.By] of imported settings.
 const importAuthor = "import"
 
-// innerCollection implements [rule.Source.Collection].
-func (tx *Tx) innerCollection(name string) (entity.CollectionID, *entity.Settings, error) {
-	c, err := tx.Peek(name)
-	if err = cmp.Or(err, tx.Charge(0)); err != nil || !c.Live() {
-		return 0, nil, err
-	}
-	return c.ID, &c.Settings, nil
-}
-
-// dependentSettings is the lookup for [model.InnerPaths]. It charges for listing the paths.
-func (tx *Tx) dependentSettings(name string) (*entity.Settings, error) {
-	_, s, err := tx.innerCollection(name)
-	if s == nil {
-		return nil, err
-	}
-	return s, tx.Charge(model.RulePathsCost(s))
-}
-
-// probeError carries a rejection or a storage error through the evaluation of a rule, so that
-// [evaluationError] does not mistake corrupt storage for a malformed entity.
-type probeError struct{ error }
-
-// probe implements [rule.Caller.Probe] for the command's caller. It reads the metered batch and
-// caches nothing, so it sees the earlier writes of the command.
-func (tx *Tx) probe(c *rule.Caller, s *rule.Subquery, value entity.ID) (bool, error) {
-	src := rule.Source{Reader: tx.Batch, App: tx.App, Meter: &tx.Meter, Collection: tx.innerCollection}
-	found, err := src.FindForRule(s, c.User, value, func(e *entity.Entity) (bool, error) {
-		return matchesRule(tx, s.Inner, e, rule.Stored)
-	})
-	switch {
-	case err == nil:
-		return found, nil
-	case fault.Is(err, fault.Conflict):
-		err = command.RejectWith(err)
-	}
-	return false, probeError{txn.OverBudget(err)}
-}
-
-// checkNoOrphans prevents a user or guest from creating the missing target of a reference that a
-// subquery may follow, which would grant access to the entities that still refer to it. These
-// callers cannot choose the UUID of a user or group.
-func checkNoOrphans(tx *Tx, c *catalog.Collection, id entity.ID) error {
-	if len(c.Settings.Referrers) == 0 || !tx.caller.subjectToRules || c.Settings.Model.IsBuiltIn(c.Name) {
-		return nil
-	}
-	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
-		rules, err := source.Rules()
-		hasSubqueries := rules != nil && slices.ContainsFunc(rules.Rows[:], func(r *rule.Rule) bool { return r != nil && len(r.Subqueries()) > 0 })
-		if err != nil || !hasSubqueries && len(source.Settings.Dependents) == 0 && !rule.IsLocked(&source.Settings) {
-			return cmp.Or(err, checkBudget(tx))
-		}
-		found, err := hasDependent(tx, c, &entity.Entity{ID: id}, source, r, 0)
-		if found {
-			err = command.Reject(fault.Conflict, "cannot reuse the UUID %s, because other entities still refer to it", id)
-		}
-		return cmp.Or(err, checkBudget(tx))
-	})
-}
-
 // savedRules identifies a collection whose settings the current operation has changed.
 type savedRules struct {
 	collection  string
@@ -99,7 +40,7 @@ type savedRules struct {
 
 // expandRules converts the paths through references in new settings to unresolved subqueries, so
 // that the index plan covers the right properties. [resolveSaved] must follow.
-func expandRules(tx *Tx, next *entity.Settings) error {
+func expandRules(next *entity.Settings) error {
 	return eachRule(&next.Rules, func(i int, r *rule.Rule) error {
 		if expanded := model.ExpandRule(r, next); expanded != r {
 			next.Rules[i].Tree = expanded.Tree()
@@ -127,19 +68,19 @@ func eachRule(rules *entity.RowRules, visit func(which int, r *rule.Rule) error)
 
 // resolveSaved resolves the rules of the changed collections, and then those of their dependents.
 // It must run after all settings of the operation have been stored.
-func resolveSaved(tx *Tx, list ...savedRules) error {
+func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 	done := make(map[string]bool, len(list))
 	for _, saved := range list {
 		// An import stores its collections in several commands, so an inner collection may follow.
-		if err := resolveRules(tx, saved.collection, saved.before, func(*rule.Rule) bool { return saved.imported }); err != nil {
+		if err := resolveRules(tx, origin, saved.collection, saved.before, func(*rule.Rule) bool { return saved.imported }); err != nil {
 			return err
 		}
 		done[saved.collection] = true
 	}
 	for _, saved := range list {
-		c, err := Open(tx, saved.collection, nil)
+		c, err := tx.Finder.Open(saved.collection, nil)
 		if err == nil {
-			err = checkTrusted(tx, c, &saved)
+			err = checkTrusted(tx, c, &saved, origin)
 		}
 		if err != nil {
 			return err
@@ -149,7 +90,7 @@ func resolveSaved(tx *Tx, list ...savedRules) error {
 				continue
 			}
 			done[d.Collection] = true
-			err := resolveAgain(tx, d.Collection)
+			err := resolveAgain(tx, origin, d.Collection)
 			if err != nil {
 				return err
 			}
@@ -160,20 +101,20 @@ func resolveSaved(tx *Tx, list ...savedRules) error {
 
 // resolveAgain resolves the stored rules of a collection. A rule that is resolved must remain
 // valid.
-func resolveAgain(tx *Tx, name string) error {
+func resolveAgain(tx *Tx, origin settingsOrigin, name string) error {
 	c, err := tx.Peek(name)
 	if err != nil || !c.Live() {
 		return err
 	}
-	return resolveRules(tx, name, c.Settings.Rules, func(r *rule.Rule) bool { return !r.IsResolved() })
+	return resolveRules(tx, origin, name, c.Settings.Rules, func(r *rule.Rule) bool { return !r.IsResolved() })
 }
 
 // resolveRules resolves the subqueries in a collection's rules, and updates the Dependents of their
 // former and current inner collections. An invalid rule rejects the command, unless the command is
 // a restore or mayDefer returns true. The rule is then stored unresolved, so its evaluation fails
 // until a later change resolves it.
-func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*rule.Rule) bool) error {
-	c, err := Open(tx, name, nil)
+func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowRules, mayDefer func(*rule.Rule) bool) error {
+	c, err := tx.Finder.Open(name, nil)
 	if err != nil || !c.Live() {
 		return err
 	}
@@ -187,13 +128,13 @@ func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*ru
 			if err := tx.Charge(work.Of(len(s.Rules[i].Tree), txn.PriceRuleByte)); err != nil {
 				return err
 			}
-			resolved, err = resolveRule(tx, &s, i, r)
+			resolved, err = resolveRule(tx, origin, &s, i, r)
 		}
-		if err == nil && !tx.restoring {
+		if err == nil && origin == declared {
 			err = former.CheckStillFollowed(name, resolved)
 		}
 		if fault.Is(err, fault.IllegalArgument) {
-			if len(r.Subqueries()) == 0 || !tx.restoring && !mayDefer(r) {
+			if len(r.Subqueries()) == 0 || origin == declared && !mayDefer(r) {
 				return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", name, entity.RuleNames[i], fault.ClientError(err))
 			}
 			resolved, err = r.Unresolved(), nil
@@ -238,29 +179,29 @@ func resolveRules(tx *Tx, name string, before entity.RowRules, mayDefer func(*ru
 }
 
 // resolveRule resolves one rule, and validates it against the settings of its inner collections.
-func resolveRule(tx *Tx, outer *entity.Settings, which int, r *rule.Rule) (*rule.Rule, error) {
-	lookup := (&rule.Source{Collection: tx.innerCollection}).Settings
-	resolved, err := model.ResolveStoredRule(r, outer.Rules[which].Text, outer, lookup)
+func resolveRule(tx *Tx, origin settingsOrigin, outer *entity.Settings, which int, r *rule.Rule) (*rule.Rule, error) {
+	settingsOf := tx.Finder.RuleSource().Settings
+	resolved, err := model.ResolveStoredRule(r, outer.Rules[which].Text, outer, settingsOf)
 	if err != nil {
 		return nil, err
 	}
 	// Team roles are checked only in new rules, so that removing a role blocks no other change.
 	roles := comparedRoles(&outer.Rules)
-	if !tx.restoring && !r.IsResolved() {
-		a, err := appModel(tx)
+	if origin == declared && !r.IsResolved() {
+		a, err := tx.Finder.AppModel()
 		if err != nil {
 			return nil, err
 		}
 		roles = a.Teams.Roles
 	}
-	return resolved, model.ValidateInner(&tx.Meter, which, resolved, lookup, roles)
+	return resolved, model.ValidateInner(tx.Meter, which, resolved, settingsOf, roles)
 }
 
 // linkDependent stores d in the settings of an inner collection, which it creates if necessary. If
 // used is false, it removes d instead.
 func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) error {
-	c, err := Open(tx, collection, nil)
-	if err = cmp.Or(err, tx.Charge(0)); err != nil {
+	c, err := tx.Finder.Open(collection, nil)
+	if err := tx.CheckBudgetAfter(err); err != nil {
 		return err
 	}
 	list := c.Settings.Dependents
@@ -274,7 +215,7 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	if used {
 		list = slices.Insert(list, at, d)
 	}
-	if len(list) > maxDependents && c.Name == users {
+	if len(list) > maxDependents && c.Name == txn.Users {
 		return command.Reject(fault.IllegalArgument, "${user.PROPERTY} and subqueries on collection users must be in the rules of at most %d collections", maxDependents)
 	}
 	if len(list) > maxDependents || len(model.RequiredProperties(nil, list)) > maxInnerProperties {
@@ -295,8 +236,8 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	s.Dependents = list
 	c.SetSettings(s, c.Older)
 	required, err := c.ReadRuleProperties()
-	if err == nil && !s.Dropping && planOutdated(c, required) {
-		markOutdated(tx, c)
+	if err == nil && !s.Dropping && write.IsPlanOutdated(c, required) {
+		tx.Writer.MarkOutdated(c)
 	}
 	return err
 }
@@ -304,7 +245,7 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 // linkLookups records the lookups that the rules of a dependent need in an inner collection. It
 // adds the missing lookups to the index plan, and removes those that no rule needs.
 func linkLookups(tx *Tx, collection, dependent string, needed [][]string) error {
-	c, err := Open(tx, collection, nil)
+	c, err := tx.Finder.Open(collection, nil)
 	if err != nil || c.Settings.Dropping {
 		return err
 	}

@@ -16,19 +16,19 @@ import (
 // checkTrusted rejects saved settings that let users write a property that a rule uses as
 // ${user.PROPERTY}. It accepts restored settings and imported rules, because the settings of users
 // may follow. The property is unknown until then.
-func checkTrusted(tx *Tx, c *catalog.Collection, saved *savedRules) error {
+func checkTrusted(tx *Tx, c *catalog.Collection, saved *savedRules, origin settingsOrigin) error {
 	if len(c.Settings.Dependents) > 0 {
-		touch(tx, c.Name) // Live queries must load the caller's properties again.
+		tx.TouchCollection(c.Name) // Live queries must load the caller's properties again.
 	}
-	if tx.restoring {
+	if origin == restored {
 		return nil
 	}
 	err := checkCallerProperties(tx, c.Name, &c.Settings.Rules, func(string) bool { return saved.imported })
-	if err != nil || c.Name != users {
+	if err != nil || c.Name != txn.Users {
 		return err
 	}
 	for _, d := range c.Settings.Dependents {
-		_, s, err := tx.innerCollection(d.Collection)
+		_, s, err := tx.Finder.InnerCollection(d.Collection)
 		if s != nil {
 			tx.Meter.Add(settingsCost(&command.PutSettings{}, s))
 			err = checkCallerProperties(tx, d.Collection, &s.Rules, func(name string) bool { return !model.IsTrusted(&saved.formerModel, name) })
@@ -45,7 +45,7 @@ func checkCallerProperties(tx *Tx, collection string, rules *entity.RowRules, is
 	return eachRule(rules, func(i int, r *rule.Rule) error {
 		names := r.CallerProperties()
 		tx.Meter.Add(work.Of(len(names), priceTrusted))
-		err := model.CheckTrusted(slices.DeleteFunc(names, isExempt), (&rule.Source{Collection: tx.innerCollection}).Settings)
+		err := model.CheckTrusted(slices.DeleteFunc(names, isExempt), tx.Finder.RuleSource().Settings)
 		if fault.Is(err, fault.IllegalArgument) {
 			return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", collection, entity.RuleNames[i], fault.ClientError(err))
 		}
@@ -55,9 +55,3 @@ func checkCallerProperties(tx *Tx, collection string, rules *entity.RowRules, is
 
 // priceTrusted is the cost of finding one name among the protected properties.
 const priceTrusted = 20 * work.Microsecond
-
-// readCallerValues loads the properties of the caller that a rule uses.
-func readCallerValues(tx *Tx, r *rule.Rule) error {
-	src := rule.Source{Reader: tx.Batch, App: tx.App, Meter: &tx.Meter, Collection: tx.innerCollection}
-	return txn.OverBudget(model.LoadCallerValues(&src, &tx.caller.identity, r))
-}

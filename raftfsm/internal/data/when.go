@@ -3,12 +3,16 @@ package data
 import (
 	"bytes"
 	"slices"
+	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/rowrules"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -21,7 +25,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 	if !changes {
 		change.Rules, change.Target = command.Rules{Collection: deletion.Collection, Type: "entity"}, deletion.Target
 	}
-	c, e, found, err := LookUp(tx, change.Rules.Collection, change.Rules.Unique, &change.Target)
+	c, e, found, err := tx.Finder.LookUp(change.Rules.Collection, change.Rules.Unique, &change.Target)
 	if err == nil && found {
 		found, err = isUpsertTarget(tx, c, &e, change.Create)
 	}
@@ -29,7 +33,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		err = checkVisible(tx, c, op, &e, found)
 	}
 	if err == nil && found {
-		if err = checkRead(tx, c, &e); err == nil {
+		if err = tx.rules.CheckRead(c, &e); err == nil {
 			err = checkConditions(tx, op, &change, &e)
 		}
 	}
@@ -85,12 +89,12 @@ func checkConditions(tx *Tx, op *command.When, change *command.UpdateEntity, e *
 	if err != nil || condition.UsesRoles() {
 		return command.Reject(fault.IllegalArgument, "malformed condition")
 	}
-	tx.batchUsage.read += len(e.JSON)
-	failed, err := condition.FailedPart(&tx.Meter, &rule.Caller{}, e, rule.Stored)
+	tx.Volume.Read += len(e.JSON)
+	failed, err := condition.FailedPart(tx.Meter, &rule.Caller{}, e, rule.Stored)
 	if err == nil && failed != "" {
 		err = reject(": " + failed + " does not hold")
 	}
-	return evaluationError(err)
+	return rowrules.EvaluationError(err)
 }
 
 // displayName returns the alias or ID by which a command refers to an entity, for use in error
@@ -109,32 +113,79 @@ func applyAddends(tx *Tx, c *catalog.Collection, change *command.UpdateEntity, o
 	if len(op.Add) == 0 || !found && change.Create == nil {
 		return nil, nil
 	}
-	now := e.JSON
 	if !found {
-		now = change.Create.JSON
+		e = nil
 	}
-	w, err := writerOf(tx, c)
-	if err != nil {
-		return nil, err
-	}
-	sums, patch, err := w.Sums(now, op.Add, found)
-	if err == nil {
-		*change, err = w.WithSums(*change, patch, found)
-	}
-	return sums, txn.OverBudget(err)
+	return tx.Writer.AddIncrements(tx.policy, c, change, op.Add, e)
 }
 
 // ReviseEntity applies a [command.ReviseEntity].
 func ReviseEntity(tx *Tx, op *command.ReviseEntity) (txn.Result, error) {
-	c, e, err := findExisting(tx, op.Rules.Collection, op.Rules.Unique, op.ID)
+	c, e, err := tx.Finder.FindExisting(op.Rules.Collection, op.Rules.Unique, op.ID)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if err := checkUpdate(tx, c, &e); err != nil {
+	if err := tx.rules.CheckUpdate(c, &e); err != nil {
 		return txn.Result{}, err
 	}
 	if e.Rev != op.Rev {
 		return txn.Result{}, command.Reject(fault.Conflict, "entity was modified concurrently")
 	}
 	return UpdateEntity(tx, &command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.ID}, Patch: op.Patch})
+}
+
+// correctSums replaces the sums of increments with the values that a hook has stored instead. The
+// result is null if the property is no longer a number.
+func correctSums(tx *Tx, id entity.ID, op *command.When, sums []string) error {
+	patch := tx.verdicts.PatchOf(id)
+	for i := 0; patch != nil && i < len(sums); i++ {
+		a := &op.Add[i]
+		if err := tx.ChargeFind(patch, 2+strings.Count(a.Path(), ".")); err != nil {
+			return err
+		}
+		path := a.Nested
+		member, changed := jsontext.Find(patch, a.Property)
+		if !changed && op.Exact {
+			names := strings.Split(a.Property, ".")
+			path = slices.Concat(names[1:], a.Nested)
+			member, changed = jsontext.Find(patch, names[0])
+		}
+		if !changed {
+			continue
+		}
+		for _, name := range path {
+			member, _ = jsontext.Find(member.Value, name)
+		}
+		if first := jsontext.First(member.Value); first == '-' || first >= '0' && first <= '9' {
+			sums[i] = string(member.Value)
+		} else {
+			sums[i] = "null"
+		}
+	}
+	return nil
+}
+
+// checkVisible rejects a conditional operation that tests or increments a property that the caller
+// cannot read. If found is false, e is ignored.
+func checkVisible(tx *Tx, c *catalog.Collection, op *command.When, e *entity.Entity, found bool) error {
+	var id entity.ID
+	if found {
+		id = e.ID
+	}
+	mask := tx.Finder.MaskOf(c, id)
+	if mask == nil {
+		return nil
+	}
+	var paths []string
+	if tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte)); op.If != "" {
+		if condition, err := rule.DecodeCondition(op.If); err == nil { // checkConditions reports a malformed condition.
+			paths = condition.AllProperties()
+		}
+	}
+	for i := range op.Add {
+		path := op.Add[i].Path()
+		tx.Meter.Add(work.Of(len(path), txn.PriceUniqueByte))
+		paths = append(paths, casefold.String(path))
+	}
+	return txn.RejectInvalid(mask.Check(paths...))
 }

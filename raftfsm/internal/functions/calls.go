@@ -140,7 +140,7 @@ func addCall(tx *txn.Tx, call *entity.Call) error {
 // PutCall stores a call that is not in the queue. The caller must already have charged for it. It
 // never rejects the command.
 func PutCall(tx *txn.Tx, call *entity.Call) error {
-	defer func(charged work.Meter) { tx.Meter = charged }(tx.Meter)
+	defer tx.Budget.RefundTo(tx.Meter.Used())
 	q, _, err := tables.CallQueue.In(tx.App).Get(tx.Batch)
 	if err != nil {
 		return err
@@ -261,24 +261,6 @@ func queueCron(tx *txn.Tx, function, cron string, previous, due int64) error {
 	}
 	tables.Schedules.In(tx.App).Put(tx.Batch, function, entity.Schedule{Call: call.ID, Time: due, Previous: previous})
 	return addCall(tx, &call)
-}
-
-// QueueMigrations queues [entity.MigrationsCall], or replaces the queued one. The call gets a new
-// revision, so that an attempt that found nothing to do in an older state cannot remove it. Like a
-// cron call, it ignores the queue's limits.
-func QueueMigrations(tx *txn.Tx) error {
-	id := entity.HashID([]byte(entity.MigrationsCall))
-	old, exists, err := tables.Calls.In(tx.App).Get(tx.Batch, id)
-	if exists {
-		err = removeCall(tx, &old)
-	}
-	if err != nil {
-		return err
-	}
-	return addCall(tx, &entity.Call{
-		ID: id, Kind: entity.CallFunction, State: entity.CallWaiting, Function: entity.MigrationsCall,
-		Created: tx.Time, Due: max(tx.Time, 0), Revision: max(tx.AppIndex(), old.Revision+1),
-	})
 }
 
 // ChangeCall applies a [command.ChangeCall].

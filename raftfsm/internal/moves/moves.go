@@ -134,7 +134,7 @@ func liveRoute(tx *data.Tx, app entity.AppID) (tables.Route, error) {
 }
 
 func hasRecord(tx *data.Tx, rules command.Rules, id entity.ID) (bool, error) {
-	_, _, found, err := data.LookUp(tx, rules.Collection, rules.Unique, &command.Target{ID: id})
+	_, _, found, err := tx.Finder.LookUp(rules.Collection, rules.Unique, &command.Target{ID: id})
 	return found, err
 }
 

@@ -7,10 +7,12 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/access"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/sessions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -44,7 +46,7 @@ func SetMembership(tx *data.Tx, op *command.SetMembership) (txn.Result, error) {
 	if op.Invited && !member && len(open) == 0 {
 		return txn.Result{}, command.Reject(fault.Unauthorized, "No organization access authorized")
 	}
-	admins, err := data.Open(tx, command.Admins().Collection, command.Admins().Unique)
+	admins, err := tx.Finder.Open(command.Admins().Collection, command.Admins().Unique)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -115,7 +117,7 @@ const purgeMargin = 60_000
 
 // RestoreApplication applies a [command.RestoreApplication].
 func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result, error) {
-	if err := data.CheckCredentialKind(op.Secret.Kind); err != nil {
+	if err := access.CheckCredentialKind(op.Secret.Kind); err != nil {
 		return txn.Result{}, err
 	}
 	linked, err := tables.OrgDeletedApps.Of(op.Organization).Has(tx.Batch, op.Application)
@@ -129,7 +131,7 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 	if !linked || (planned && tx.Time > purge.NotBefore-purgeMargin) {
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "Deleted application ID %s not found", op.Application)
 	}
-	deletedApps, e, found, err := data.LookUp(tx, command.DeletedApplications().Collection, command.DeletedApplications().Unique, &command.Target{ID: op.Application})
+	deletedApps, e, found, err := tx.Finder.LookUp(command.DeletedApplications().Collection, command.DeletedApplications().Unique, &command.Target{ID: op.Application})
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "deleted application %s is linked to its organization but has no record", op.Application)
 	}
@@ -137,7 +139,7 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 		return txn.Result{}, err
 	}
 	e.JSON = bytes.Clone(e.JSON)
-	p, err := data.PlanMove(tx, command.Applications(), &command.NewEntity{
+	p, err := prepare(tx, write.RegistryMove, command.Applications(), &command.NewEntity{
 		ID: e.ID, Created: e.Created, Modified: max(tx.Time, e.Modified+1), JSON: e.JSON, Credentials: []command.Credential{op.Secret},
 	})
 	if f := command.RejectionCause(err); f != nil {
@@ -146,11 +148,11 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if err := data.Remove(tx, deletedApps, &e); err != nil {
+	if err := tx.Writer.Delete(write.RegistryMove, deletedApps, &e); err != nil {
 		return txn.Result{}, err
 	}
 	var res txn.Result
-	if err := data.WritePending(tx, p, &res); err != nil {
+	if err := commit(tx, p, &res); err != nil {
 		return txn.Result{}, err
 	}
 	if err := sessions.RemoveAPIKeys(tx.Tx, op.Application); err != nil {
@@ -172,10 +174,10 @@ type organizationRecord struct {
 
 func findOrganization(tx *data.Tx, id entity.ID) (o organizationRecord, err error) {
 	rules := command.Organizations()
-	if o.collection, err = data.Open(tx, rules.Collection, rules.Unique); err != nil {
+	if o.collection, err = tx.Finder.Open(rules.Collection, rules.Unique); err != nil {
 		return o, err
 	}
-	if o.Entity, o.exists, err = data.Find(tx, o.collection, &command.Target{ID: id}); err != nil || !o.exists {
+	if o.Entity, o.exists, err = tx.Finder.Find(o.collection, &command.Target{ID: id}); err != nil || !o.exists {
 		return o, err
 	}
 	if err := tx.ChargeFind(o.JSON, 1); err != nil {
@@ -230,7 +232,7 @@ func RestoreOrganization(tx *data.Tx, op *command.RestoreOrganization) (txn.Resu
 	if err := setDeletedAt(tx, o.ID, "null"); err != nil {
 		return txn.Result{}, err
 	}
-	data.PutCredential(tx, o.ID, entity.CredentialSecret, &entity.Credential{Changed: tx.Time, RevokedBefore: tx.Time, Value: op.Secret})
+	access.PutCredential(tx.Tx, o.ID, entity.CredentialSecret, &entity.Credential{Changed: tx.Time, RevokedBefore: tx.Time, Value: op.Secret})
 	if err := sessions.RemoveAPIKeys(tx.Tx, o.ID); err != nil {
 		return txn.Result{}, err
 	}
@@ -269,11 +271,7 @@ func ForgetOrganization(tx *data.Tx, op *command.ForgetOrganization) (txn.Result
 			return txn.Result{}, nil
 		}
 	}
-	if err := data.Remove(tx, o.collection, &o.Entity); err != nil {
-		return txn.Result{}, err
-	}
-	tx.TouchPrincipals()
-	return txn.Result{}, data.RemoveAccessData(tx, o.collection, o.ID)
+	return txn.Result{}, tx.Writer.Delete(write.Registry, o.collection, &o.Entity)
 }
 
 // links returns the targets of at most limit registry links with the given relation and source.

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -48,14 +49,14 @@ func planPurge(tx *data.Tx, op *command.DeleteApplication, e *entity.Entity) (t 
 
 // ForgetApplication applies a [command.ForgetApplication].
 func ForgetApplication(tx *data.Tx, op *command.ForgetApplication) (txn.Result, error) {
-	c, err := data.Open(tx, command.DeletedApplications().Collection, command.DeletedApplications().Unique)
+	c, err := tx.Finder.Open(command.DeletedApplications().Collection, command.DeletedApplications().Unique)
 	if err != nil {
 		return txn.Result{}, err
 	}
 	if op.Application.IsZero() {
 		return txn.Result{}, nil
 	}
-	e, found, err := data.Find(tx, c, &command.Target{ID: op.Application})
+	e, found, err := tx.Finder.Find(c, &command.Target{ID: op.Application})
 	if err != nil || !found {
 		return txn.Result{}, err
 	}
@@ -63,10 +64,7 @@ func ForgetApplication(tx *data.Tx, op *command.ForgetApplication) (txn.Result, 
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if err := data.Remove(tx, c, &e); err != nil {
-		return txn.Result{}, err
-	}
-	if err := data.RemoveAccessData(tx, c, e.ID); err != nil {
+	if err := tx.Writer.Delete(write.Registry, c, &e); err != nil {
 		return txn.Result{}, err
 	}
 	unlink(tx, tables.OrgDeletedApps, application.Organization, e.ID)

@@ -11,8 +11,10 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -27,21 +29,21 @@ func unlink(tx *data.Tx, relation tables.Links, from, to entity.ID) {
 
 // CreateOrganization applies a [command.CreateOrganization].
 func CreateOrganization(tx *data.Tx, op *command.CreateOrganization) (txn.Result, error) {
-	organization, err := data.PlanEntity(tx, command.Organizations(), &op.Organization)
+	organization, err := prepare(tx, write.Registry, command.Organizations(), &op.Organization)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	var owner data.PendingEntity
+	var owner pendingEntity
 	var existing entity.Entity
 	if op.Owner != nil {
-		owner, err = data.PlanEntity(tx, command.Admins(), op.Owner)
+		owner, err = prepare(tx, write.Registry, command.Admins(), op.Owner)
 	} else {
 		existing, err = registryEntity(tx, command.Admins(), op.OwnerID)
 	}
 	if err != nil {
 		return txn.Result{}, err
 	}
-	var application data.PendingEntity
+	var application pendingEntity
 	var number entity.AppID
 	if op.Application != nil {
 		application, number, err = planApplication(tx, op.Organization.ID, op.Name, op.Application)
@@ -51,17 +53,17 @@ func CreateOrganization(tx *data.Tx, op *command.CreateOrganization) (txn.Result
 	}
 
 	var res txn.Result
-	if err := data.WritePending(tx, organization, &res); err != nil {
+	if err := commit(tx, organization, &res); err != nil {
 		return txn.Result{}, err
 	}
 	ownerID := op.OwnerID
 	if op.Owner != nil {
 		ownerID = op.Owner.ID
-		if err := data.WritePending(tx, owner, &res); err != nil {
+		if err := commit(tx, owner, &res); err != nil {
 			return txn.Result{}, err
 		}
 	} else {
-		admins, err := data.Open(tx, command.Admins().Collection, command.Admins().Unique)
+		admins, err := tx.Finder.Open(command.Admins().Collection, command.Admins().Unique)
 		if err != nil {
 			return txn.Result{}, err
 		}
@@ -81,14 +83,14 @@ func CreateOrganization(tx *data.Tx, op *command.CreateOrganization) (txn.Result
 // registryEntity returns an entity from the registry. It rejects the command if the entity does not
 // exist.
 func registryEntity(tx *data.Tx, rules command.Rules, id entity.ID) (entity.Entity, error) {
-	c, err := data.Open(tx, rules.Collection, rules.Unique)
+	c, err := tx.Finder.Open(rules.Collection, rules.Unique)
 	if err != nil {
 		return entity.Entity{}, err
 	}
 	if id.IsZero() {
 		return entity.Entity{}, command.Reject(fault.ServiceResourceNotFound, "no such %s", rules.Type)
 	}
-	e, ok, err := data.Find(tx, c, &command.Target{ID: id})
+	e, ok, err := tx.Finder.Find(c, &command.Target{ID: id})
 	if err == nil && !ok {
 		err = command.Reject(fault.ServiceResourceNotFound, "no such %s: %s", rules.Type, id)
 	}
@@ -120,13 +122,13 @@ func CreateApplication(tx *data.Tx, op *command.CreateApplication) (txn.Result, 
 
 // planApplication validates a new application's record and returns it along with the application
 // number.
-func planApplication(tx *data.Tx, organization entity.ID, organizationName string, a *command.NewApplication) (data.PendingEntity, entity.AppID, error) {
+func planApplication(tx *data.Tx, organization entity.ID, organizationName string, a *command.NewApplication) (pendingEntity, entity.AppID, error) {
 	number, err := NextApp(tx)
 	if err != nil {
-		return data.PendingEntity{}, 0, err
+		return pendingEntity{}, 0, err
 	}
 	if a.Partition == entity.System {
-		return data.PendingEntity{}, 0, command.Reject(fault.IllegalArgument, "cannot place an application in the system partition")
+		return pendingEntity{}, 0, command.Reject(fault.IllegalArgument, "cannot place an application in the system partition")
 	}
 	name := casefold.String(organizationName) + "/" + casefold.String(a.Name)
 	item := command.NewEntity{
@@ -136,15 +138,15 @@ func planApplication(tx *data.Tx, organization entity.ID, organizationName strin
 	if a.Secret != "" {
 		item.Credentials = []command.Credential{{Kind: entity.CredentialSecret, Value: []byte(a.Secret)}}
 	}
-	p, err := data.PlanEntity(tx, command.Applications(), &item)
+	p, err := prepare(tx, write.Registry, command.Applications(), &item)
 	if f := command.RejectionCause(err); f != nil && f.Code == fault.Duplicate {
 		err = command.Reject(fault.ApplicationExists, "Application %s already exists", command.Excerpt(name))
 	}
 	return p, number, err
 }
 
-func writeApplication(tx *data.Tx, p data.PendingEntity, number entity.AppID, organization entity.ID, a *command.NewApplication, res *txn.Result) error {
-	if err := data.WritePending(tx, p, res); err != nil {
+func writeApplication(tx *data.Tx, p pendingEntity, number entity.AppID, organization entity.ID, a *command.NewApplication, res *txn.Result) error {
+	if err := commit(tx, p, res); err != nil {
 		return err
 	}
 	id := a.ID
@@ -210,7 +212,7 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 	if !linked {
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "application %s not found in the organization", op.Application)
 	}
-	live, e, found, err := data.LookUp(tx, command.Applications().Collection, command.Applications().Unique, &command.Target{ID: op.Application})
+	live, e, found, err := tx.Finder.LookUp(command.Applications().Collection, command.Applications().Unique, &command.Target{ID: op.Application})
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "application %s is linked to its organization but has no record", op.Application)
 	}
@@ -218,7 +220,7 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 		return txn.Result{}, err
 	}
 	e.JSON = bytes.Clone(e.JSON)
-	p, err := data.PlanMove(tx, command.DeletedApplications(), &command.NewEntity{
+	p, err := prepare(tx, write.RegistryMove, command.DeletedApplications(), &command.NewEntity{
 		ID: e.ID, Created: e.Created, Modified: max(tx.Time, e.Modified+1), JSON: e.JSON,
 	})
 	if f := command.RejectionCause(err); f != nil {
@@ -233,11 +235,11 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 			return txn.Result{}, err
 		}
 	}
-	if err := data.Remove(tx, live, &e); err != nil {
+	if err := tx.Writer.Delete(write.RegistryMove, live, &e); err != nil {
 		return txn.Result{}, err
 	}
 	var res txn.Result
-	if err := data.WritePending(tx, p, &res); err != nil {
+	if err := commit(tx, p, &res); err != nil {
 		return txn.Result{}, err
 	}
 	unlink(tx, tables.OrgApps, op.Organization, op.Application)
@@ -247,4 +249,29 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 		err = tx.PutTask(&purge)
 	}
 	return res, err
+}
+
+// pendingEntity is a new entity of the registry that has passed its checks, but is not written yet.
+type pendingEntity struct {
+	collection *catalog.Collection
+	draft      *write.Draft
+}
+
+func prepare(tx *data.Tx, p write.Policy, rules command.Rules, item *command.NewEntity) (pendingEntity, error) {
+	c, err := tx.Finder.Open(rules.Collection, rules.Unique)
+	if err != nil {
+		return pendingEntity{}, err
+	}
+	d, err := tx.Writer.PrepareCreate(p, c, &rules, item)
+	return pendingEntity{collection: c, draft: d}, err
+}
+
+// commit writes an entity and adds it to res.
+func commit(tx *data.Tx, p pendingEntity, res *txn.Result) error {
+	e, err := tx.Writer.Commit(p.draft)
+	if err != nil {
+		return err
+	}
+	res.Add(p.collection, e)
+	return nil
 }

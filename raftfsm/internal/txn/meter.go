@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 
+	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
@@ -67,20 +68,32 @@ func (tx *Tx) Charge(cost work.Units) error {
 	return nil
 }
 
+// CheckBudget stops a loop whose reads have exhausted the budget.
+func (tx *Tx) CheckBudget() error { return tx.Charge(0) }
+
+// CheckBudgetAfter is like [Tx.CheckBudget] after a step whose error, if any, takes precedence. It
+// checks the budget in both cases, so that a throttled command is retried instead of rejected.
+func (tx *Tx) CheckBudgetAfter(stepErr error) error {
+	budgetErr := tx.CheckBudget()
+	if stepErr != nil {
+		return stepErr
+	}
+	return budgetErr
+}
+
 // Afford rejects the command if the remaining budget does not cover the given cost. It deducts
 // nothing, because the work is charged later as it is performed.
 func (tx *Tx) Afford(cost work.Units) error {
-	err := tx.Charge(cost)
-	if err == nil {
-		tx.Meter.Used -= cost
+	if !tx.Budget.CanAfford(cost) {
+		return ErrOverBudget
 	}
-	return err
+	return nil
 }
 
 // Measure returns the cost of scanning the top level of a JSON object, and charges the work budget
 // for one scan.
 func (tx *Tx) Measure(object []byte) (jsontext.Cost, error) {
-	cost, ok := jsontext.Measure(&tx.Meter, object)
+	cost, ok := jsontext.Measure(tx.Meter, object)
 	if !ok {
 		return cost, ErrOverBudget
 	}
@@ -104,96 +117,53 @@ var ErrFull = errors.New("outcome size limit reached")
 // applied.
 //
 // Some operations may stop early and leave their remaining items for a later command. For such an
-// operation, only the first item may use the whole work budget. After that, the work limit drops to
-// tx.Slice, and EachItem stops at the first item that is expected to exceed the limit or for which
+// operation, only the first item may use the whole work budget. The others have the allowance
+// [work.LaterItem], and EachItem stops at the first item that is expected to exceed it or for which
 // apply returns ErrOverBudget. For any operation, EachItem also stops if apply returns ErrFull.
 // When apply returns either error, it must not have written anything for the item.
 func (tx *Tx) EachItem(n int, apply func(i int) error) (done int, err error) {
-	limit := tx.Meter.Limit
-	for ; done < n; done++ {
-		if done > 0 && tx.MayStop {
-			tx.Meter.Limit = tx.Slice
-			if tx.Meter.Used+tx.Meter.Used/work.Units(done) > tx.Meter.Limit {
-				break
-			}
-		} else if done > 0 {
-			if err = tx.Charge(0); err != nil {
-				break
-			}
+	for i := range n {
+		err := tx.applyItem(i, apply)
+		if errors.Is(err, ErrFull) || tx.StopsAt(i, err) {
+			return i, nil
 		}
-		if err = apply(done); err != nil {
-			if errors.Is(err, ErrFull) || tx.StopsAt(done, err) {
-				err = nil
-			}
-			break
+		if err != nil {
+			return i, err
 		}
 	}
-	tx.Meter.Limit = limit
-	return done, err
+	return n, nil
+}
+
+// applyItem calls apply for item i under the limit of that item.
+func (tx *Tx) applyItem(i int, apply func(i int) error) error {
+	if i == 0 {
+		return apply(i)
+	}
+	if !tx.MayStop {
+		if err := tx.CheckBudget(); err != nil {
+			return err
+		}
+		return apply(i)
+	}
+	average := tx.Meter.Used() / work.Units(i)
+	if tx.Meter.Used()+average > tx.Budget.Slice() {
+		return ErrFull
+	}
+	return tx.Budget.With(work.LaterItem, func() error { return apply(i) })
+}
+
+// WithLargeFirstItem calls apply, which processes item i of an operation. The first item of an
+// operation that may stop early has the allowance [work.LargeEntity].
+func (tx *Tx) WithLargeFirstItem(i int, apply func() error) error {
+	if i > 0 || !tx.MayStop {
+		return apply()
+	}
+	return tx.Budget.With(work.LargeEntity, apply)
 }
 
 // StopsAt reports whether err means that item i and all following items must be left for a later
 // command.
 func (tx *Tx) StopsAt(i int, err error) bool { return tx.MayStop && i > 0 && IsOverBudget(err) }
-
-// ExtendForFirstItem raises the work limit to slightly more than twice the budget while the first
-// item (i == 0) of an operation is processed. It applies only to operations that can leave their
-// remaining items for a later command. Imports and reindexing need the higher limit to handle the
-// large entities that release 0.1.0 accepted. [Tx.EachItem] restores the limit.
-func (tx *Tx) ExtendForFirstItem(i int) {
-	if i == 0 && tx.MayStop {
-		tx.Meter.Limit = 2*tx.Budget + command.Slice(tx.Budget)
-	}
-}
-
-// Exempt calls the given function without a work limit, provided that the command has used only a
-// small part of its budget so far. The function's work is still counted.
-//
-// It is used for work that must succeed for every stored entity, such as finding the index entries
-// to delete. Such work costs no more than it cost to write the entity. It is therefore bounded by
-// the budget of the command that wrote the entity, if that command had one.
-func (tx *Tx) Exempt(run func() error) error {
-	limit := tx.Meter.Limit
-	if limit == tx.Budget && tx.Meter.Used < command.Slice(tx.Budget) {
-		tx.Meter.Limit = 0
-	}
-	err := run()
-	tx.Meter.Limit = limit
-	return err
-}
-
-// RewriteLimit returns the work limit for an update that must succeed for any entity that a user
-// can store. It is finite because an update also applies later settings, which can multiply the
-// cost. It is small because a rejected update can be repeated, and other partitions may be waiting.
-// It is part of the replication protocol.
-func (tx *Tx) RewriteLimit() work.Units { return 3 * tx.Budget }
-
-// Waive is like [Tx.Exempt], but for an update of an account, whose holder must not be able to make
-// the command fail. It limits run to [Tx.RewriteLimit], and leaves the later operations of the
-// command their budget. It extends the limit at most once per command.
-func (tx *Tx) Waive(run func() error) error {
-	before, small := tx.Meter.Used, command.Slice(tx.Budget)
-	if tx.Meter.Limit != tx.Budget || before >= small {
-		return run()
-	}
-	tx.Meter.Limit = tx.RewriteLimit()
-	err := run()
-	if tx.Meter.Limit = tx.Budget; tx.Meter.Used >= small {
-		tx.Meter.Limit += tx.Meter.Used - before
-	}
-	return err
-}
-
-// Opportunistically runs optional work that a background task can finish later, limiting it to half
-// of the remaining budget. The callback must stop when [work.Meter.Charge] returns false. Reaching
-// the limit does not fail the command.
-func (tx *Tx) Opportunistically(run func() error) error {
-	limit, exceeded := tx.Meter.Limit, tx.Meter.Exceeded
-	tx.Meter.Limit = tx.Meter.Used + (tx.Budget-tx.Meter.Used)/2
-	err := run()
-	tx.Meter.Limit, tx.Meter.Exceeded = limit, exceeded
-	return err
-}
 
 // Batch is a storage batch that records the cost of each call in a work meter. Calls do not
 // fail when the budget is exceeded, so loops must check the meter themselves. To bypass the meter,
@@ -269,4 +239,38 @@ func CheckIDCount(ids []entity.ID) error {
 		return command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(ids), command.MaxMany)
 	}
 	return nil
+}
+
+// HasKeys reports whether any key is in [lower, upper), and records the cost of that scan.
+func (b *Batch) HasKeys(lower, upper []byte) (found bool, err error) {
+	err = b.Scan(lower, upper, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	return found, err
+}
+
+// PeekKeys is like [Batch.HasKeys], but bypasses the meter. It is for a check that a released
+// protocol does not charge for.
+func (b *Batch) PeekKeys(lower, upper []byte) (found bool, err error) {
+	err = b.Batch.Scan(lower, upper, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	return found, err
+}
+
+// PropertyValues returns the JSON values of top-level properties; see [index.Values].
+func (tx *Tx) PropertyValues(object []byte, names ...string) ([][]byte, error) {
+	values, err := index.Values(tx.Meter, object, names...)
+	return values, OverBudget(err)
+}
+
+// RejectInvalid converts an error of a deterministic check, which may be nil, to a rejection.
+func RejectInvalid(err error) error {
+	err = OverBudget(err)
+	if err == nil || IsOverBudget(err) {
+		return err
+	}
+	return command.RejectWith(err)
 }

@@ -28,6 +28,9 @@ type State struct {
 	// operations.
 	Apply func(command.Op) (Result, error)
 
+	Meter  *work.Meter  // work of the current command
+	Budget *work.Budget // allowances of the current command
+
 	Batch       *Batch
 	Unmetered   *storage.Batch // the same batch without the meter
 	Catalog     *catalog.Catalog
@@ -46,6 +49,9 @@ type State struct {
 	MaxCopyWork work.Units
 
 	Key, Value []byte // scratch buffers, which any function that receives the Tx may overwrite
+
+	controller *work.Controller
+	onLarge    func()
 
 	journaled     uint32 // number of journal entries written by the current log entry
 	deployed      map[entity.AppID]*deployed
@@ -79,10 +85,18 @@ func (tx *Tx) Notify(c entity.CollectionID) { tx.Changed.AddScope(Scope{tx.App, 
 
 // TouchPrincipals invalidates the cached accounts and tokens of the command's application after the
 // commit. In the management application, it also invalidates the cached registry.
-func (tx *Tx) TouchPrincipals() { tx.Changed.Principals = append(tx.Changed.Principals, tx.App) }
+func (tx *Tx) TouchPrincipals() { tx.Changed.Principals = appendApp(tx.Changed.Principals, tx.App) }
 
 // TouchGrants invalidates the cached permissions of the command's application after the commit.
-func (tx *Tx) TouchGrants() { tx.Changed.Grants = append(tx.Changed.Grants, tx.App) }
+func (tx *Tx) TouchGrants() { tx.Changed.Grants = appendApp(tx.Changed.Grants, tx.App) }
+
+// appendApp appends app unless it is the last element, so that a bulk write adds it only once.
+func appendApp(apps []entity.AppID, app entity.AppID) []entity.AppID {
+	if len(apps) > 0 && apps[len(apps)-1] == app {
+		return apps
+	}
+	return append(apps, app)
+}
 
 // Reset clears all caches. Call it after the partition has been replaced by a state with the given
 // applied index.
@@ -115,10 +129,35 @@ func (tx *Tx) NextChange() keys.Change {
 	return keys.Change{Index: tx.AppIndex(), Number: tx.journaled - 1}
 }
 
+// TouchCollection invalidates the cached account data of the command's application after a change
+// to a collection, if that collection can hold such data.
+func (tx *Tx) TouchCollection(name string) {
+	if tx.App == entity.Management || HasPermissions(name) {
+		tx.TouchPrincipals()
+	}
+	// A role entity holds the inactivity timeout after which its permissions expire.
+	if name == Roles {
+		tx.TouchGrants()
+	}
+}
+
+// Names of the built-in collections that the state machine treats specially.
+const (
+	Users      = "users"
+	Groups     = "groups"
+	Roles      = "roles"
+	Activities = "activities"
+)
+
+// HasPermissions reports whether permissions can be granted to the entities of a collection.
+func HasPermissions(collection string) bool {
+	return collection == Users || collection == Groups || collection == Roles
+}
+
 // PricePeek is the cost of [Tx.Peek], excluding [catalog.Collection.ChargeLoad].
 const PricePeek = 2 * work.Microsecond
 
-// Peek returns a collection for reading. Unlike data.Open, it keeps any state that the current
+// Peek returns a collection for reading. Unlike lookup.Finder.Open, it keeps any state that the current
 // command has prepared for the collection.
 func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	tx.Meter.Add(PricePeek)
@@ -194,6 +233,13 @@ func (tx *Tx) Get(key []byte) ([]byte, bool, error) {
 		tx.Value = raw
 	}
 	return raw, ok, err
+}
+
+// ReleaseLargeValue drops the buffer [State.Value] if it is too large to be retained.
+func (s *State) ReleaseLargeValue() {
+	if cap(s.Value) > MaxBuffer {
+		s.Value = nil
+	}
 }
 
 // RequireEntity rejects the command unless the application has an entity with the given UUID.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -216,7 +217,7 @@ func (tx *Tx) admitEmail(priority entity.Priority) error {
 	if len(failed) == 0 {
 		return command.Reject(fault.TooManyRequests, "too many emails are waiting to be sent; retry later")
 	}
-	return tx.Exempt(func() error { return tx.removeTasks(failed) })
+	return tx.Budget.With(work.Deletion, func() error { return tx.removeTasks(failed) })
 }
 
 // maxRemovedTasks limits the memory of [Tx.RemoveTasks], because cleanup tasks have no maximum

@@ -26,9 +26,12 @@ type Tx struct {
 	// State outlives the command. All other fields are replaced by [Tx.Begin].
 	*State
 
-	App  entity.AppID
-	By   command.Caller
-	Time int64 // time at which the command was proposed, in milliseconds since the epoch
+	App entity.AppID
+	// By is the caller whose rights apply. It differs from the header while the server acts on its
+	// own authority; see rowrules.Checker.AsServer.
+	By      command.Caller
+	Request command.RequestID
+	Time    int64 // time at which the command was proposed, in milliseconds since the epoch
 	// Protocol is the protocol version whose rules apply to the command.
 	Protocol uint32
 	// Unversioned reports that the header has no version; see [command.Command.IsSupported].
@@ -36,12 +39,8 @@ type Tx struct {
 	// FromUser reports that a user or guest has requested the command, even if no rules apply to it.
 	FromUser bool
 
-	Budget work.Units // limit on the work; zero only for a TermStart
-	Meter  work.Meter // work performed so far
-	// Slice is the amount of work at which an operation on many items may stop and leave its
-	// remaining items for a later command.
-	Slice   work.Units
 	MayStop bool // whether the current operation may stop before its last item
+	Volume  Volume
 
 	// CopyWork is the work that the command has done on the copies of a build, which Meter omits.
 	CopyWork work.Units
@@ -52,6 +51,17 @@ type Tx struct {
 
 	IsTaskStep bool
 	TaskUser   *entity.ID // [entity.Task.User] of the task whose step this is
+}
+
+// Volume counts the entity data that the operations of a [command.Batch] have read and written. The
+// counts must be the same on every replica. They therefore cannot be taken from the storage write
+// batch, whose contents depend on how each replica groups log entries.
+type Volume struct {
+	Entries int // number of index entries built for the old and new versions of the changed entities
+	Written int // size of the entity records written, in bytes
+	// Read is the size of the entities read, in bytes. An entity counts again each time a rule or
+	// condition is evaluated on it.
+	Read int
 }
 
 // CallContext holds the state of a command that affects the function calls that it queues.
@@ -65,40 +75,68 @@ type CallContext struct {
 	Privileged bool
 }
 
-// New returns a Tx for the commands of partition p, whose [State.Apply] is the given function.
-func New(state *storage.State, p entity.Partition, apply func(command.Op) (Result, error)) *Tx {
-	tx, batch := new(Tx), state.NewBatch(p)
+// New returns a Tx for the commands of partition p, whose [State.Apply] is the given function. It
+// calls onLarge as described for [work.Terms.OnLarge].
+func New(state *storage.State, p entity.Partition, apply func(command.Op) (Result, error), onLarge func()) *Tx {
+	tx := new(Tx)
+	batch := state.NewBatch(p)
+	controller := new(work.Controller)
+	meter := controller.Budget().Meter()
+	ledger := usage.New(batch, meter)
 	tx.State = &State{
 		Partition:   p,
 		Apply:       apply,
-		Batch:       &Batch{Batch: batch, meter: &tx.Meter},
+		Meter:       meter,
+		Budget:      controller.Budget(),
+		Batch:       &Batch{Batch: batch, meter: meter, ledger: ledger},
 		Unmetered:   batch,
-		Catalog:     catalog.New(state, batch, &tx.Meter),
-		Counters:    counters.New(p, batch, tx.CheckNotPurged, &tx.Meter),
-		Ledger:      usage.New(batch, &tx.Meter),
+		Catalog:     catalog.New(state, batch, meter),
+		Counters:    counters.New(p, batch, tx.CheckNotPurged, meter),
+		Ledger:      ledger,
 		Idempotency: dedup.NewIdempotencyStore(batch, tx.CheckNotPurged),
+		controller:  controller,
+		onLarge:     onLarge,
 	}
-	tx.Batch.ledger, tx.Counters.Ledger = tx.Ledger, tx.Ledger
-	tx.Catalog.OnName = tx.Ledger.ChargeName
-	tx.Idempotency.Meter = &tx.Meter
+	tx.Counters.Ledger = ledger
+	tx.Catalog.OnName = ledger.ChargeName
+	tx.Idempotency.Meter = meter
 	return tx
 }
 
 // Begin starts the transaction of a decoded command.
 func (tx *Tx) Begin(cmd *command.Command) {
-	protocol := max(cmd.Protocol, entity.OldestProtocol)
 	isTaskStep := cmd.Kind() == command.KindStepTask
 	actor := cmd.Actor()
-	cause := entity.Cause{User: actor.User, Admin: actor.Kind == command.ActorAdmin && !isTaskStep}
 	*tx = Tx{
-		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, IsTaskStep: isTaskStep,
-		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
+		State:       tx.State,
+		App:         cmd.App,
+		By:          cmd.By,
+		Request:     cmd.Request,
+		Time:        cmd.Time,
+		Protocol:    max(cmd.Protocol, entity.OldestProtocol),
 		Unversioned: cmd.Protocol == 0,
 		FromUser:    actor.Kind == command.ActorUser || actor.Kind == command.ActorGuest,
 		MayStop:     command.MayStop(cmd.Op),
-		Calls:       CallContext{Cause: cause, Privileged: !cmd.By.SubjectToRules && !isTaskStep},
+		IsTaskStep:  isTaskStep,
+		Calls: CallContext{
+			Cause:      entity.Cause{User: actor.User, Admin: actor.Kind == command.ActorAdmin && !isTaskStep},
+			Privileged: !cmd.By.SubjectToRules && !isTaskStep,
+		},
 	}
+	tx.controller.Start(work.Terms{Amount: cmd.Budget, Ceiling: work.NoCeiling, OnLarge: tx.onLarge})
 	tx.Catalog.StartCommand()
+}
+
+// RunForMutation attributes the rest of the command to the caller of a mutation, or to the queued
+// call that the mutation completes. queued is nil if the mutation was called directly.
+func (tx *Tx) RunForMutation(cause entity.Cause, queued *entity.Call) {
+	tx.Calls.Privileged = false
+	tx.Calls.Cause = cause
+	tx.FromUser = !cause.Admin && queued == nil
+	if queued != nil {
+		tx.Calls.Cause = queued.Cause
+		tx.Calls.Background = true
+	}
 }
 
 // ceiling returns the share of each allowance that the command may fill. It depends on the cause
@@ -172,3 +210,7 @@ func (r *Result) Add(c *catalog.Collection, e entity.Entity) {
 func (r *Result) IsFinal() bool {
 	return len(r.Unvalidated) == 0 && len(r.Unhooked) == 0 && !r.Throttled && r.Conflict == nil && !r.IsPaused()
 }
+
+// ContinueTriggerChain gives the triggers of the command's later writes the depth of the deletion
+// whose cascade the command continues.
+func (tx *Tx) ContinueTriggerChain(depth uint32) { tx.Calls.Cause.Depth = depth }

@@ -42,7 +42,7 @@ const (
 	UserCeiling       Ceiling = 1 // users and guests, and the mutations that they call
 	BackgroundCeiling Ceiling = 2 // tasks and queued calls, which finish acknowledged work
 	AdminCeiling      Ceiling = 3 // administrators, their functions, and the server
-	RecoveryCeiling   Ceiling = 4 // recoveries of accounts; only for [Ledger.AccountCeiling]
+	RecoveryCeiling   Ceiling = 4 // recoveries of accounts; only for [Ledger.LimitAccounts]
 )
 
 // Quota returns the storage quota to which an application's allowances are scaled, or 0 if there is
@@ -271,7 +271,7 @@ func (l *Ledger) CheckAllowances(app entity.AppID, ceiling Ceiling, user *entity
 		c := ceiling
 		switch {
 		case a == tables.AccountBytes:
-			c = l.AccountCeiling
+			c = l.accountCeiling
 		case !grown, a == tables.JobBytes: // Only administrators start jobs.
 			c = AdminCeiling
 		}

@@ -36,9 +36,9 @@ const maxWaived = 64 << 10
 // The methods that report a change return no error. After a storage failure they have no effect,
 // and [Ledger.Err] returns the failure.
 type Ledger struct {
-	// AccountCeiling is the current command's ceiling for [tables.AccountBytes]. It depends on the
+	// accountCeiling is the current command's ceiling for [tables.AccountBytes]. It depends on the
 	// purpose of the command, because the server changes accounts on behalf of all callers.
-	AccountCeiling Ceiling
+	accountCeiling Ceiling
 
 	meter *work.Meter // charged only for measuring allowances
 	batch *storage.Batch
@@ -151,7 +151,7 @@ func (l *Ledger) StartCommand(app entity.AppID) (enforced bool) {
 	l.growth, l.userGrowth = 0, nil
 	clear(l.charged[:])
 	clear(l.required[:])
-	l.AccountCeiling, l.overdrawn = AdminCeiling, !l.Fits(app, -maxWaived)
+	l.accountCeiling, l.overdrawn = AdminCeiling, !l.Fits(app, -maxWaived)
 	u := l.record(app)
 	return u != nil && u.Enforced()
 }
@@ -205,6 +205,10 @@ func (l *Ledger) WaiveAccount(write func()) {
 	l.WaiveDerived(write)
 	l.growth, l.userGrowth = growth, userGrowth
 }
+
+// LimitAccounts sets the share of [tables.AccountBytes] that the current command may fill. The
+// default is [AdminCeiling].
+func (l *Ledger) LimitAccounts(c Ceiling) { l.accountCeiling = c }
 
 // EntityChange describes the creation, update or deletion of an entity.
 type EntityChange struct {

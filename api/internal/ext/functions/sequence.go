@@ -90,7 +90,7 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 // writerOf returns the writer for one write to a collection.
 func (tx *transaction) writerOf(c *collection) (*revision.Writer, error) {
 	if c.writer != nil {
-		c.writer.Meter = &work.Meter{Limit: command.DefaultBudget}
+		c.writer.Meter = work.NewMeter(command.DefaultBudget)
 		return c.writer, nil
 	}
 	s, err := tx.settingsOf(c)

@@ -95,7 +95,7 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 			return found, 0, err
 		}
 		if reason == "" {
-			_, err := paths.CheckUser(&work.Meter{Limit: command.DefaultBudget}, e.JSON, nil, nil)
+			_, err := paths.CheckUser(work.NewMeter(command.DefaultBudget), e.JSON, nil, nil)
 			reason = pathReason(err)
 		}
 		if reason == "" {

@@ -246,7 +246,7 @@ func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, 
 			return reason, err
 		}
 	}
-	_, err = paths.Check(&work.Meter{Limit: command.DefaultBudget}, properties)
+	_, err = paths.Check(work.NewMeter(command.DefaultBudget), properties)
 	return pathReason(err), nil
 }
 

@@ -89,7 +89,7 @@ func (h *Handlers) tryRules(c *entities.Call) (*wire.Response, error) {
 	if params.Entity == "" && (method == "PUT" || method == "DELETE") {
 		return nil, fault.New(fault.IllegalArgument, `field "entity" is required for method %s`, method)
 	}
-	t := &dryRun{body: params.Body, meter: work.Meter{Limit: command.DefaultBudget}}
+	t := &dryRun{body: params.Body, meter: *work.NewMeter(command.DefaultBudget)}
 	if jsontext.First(params.Body) != '{' {
 		t.body = []byte("{}")
 	}

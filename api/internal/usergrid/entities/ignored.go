@@ -122,7 +122,7 @@ func (c *Call) requireUnchanged(doc *document.Document, ignored []document.Prope
 	modified, _ := doc.Time("modified")
 	// A copy can have the type of another collection, or an earlier status of the same account.
 	isOtherVersion := isCopy(doc) && (id != e.ID || modified != e.Modified)
-	meter := &work.Meter{Limit: command.DefaultBudget}
+	meter := work.NewMeter(command.DefaultBudget)
 	for _, p := range ignored {
 		same := false
 		switch {

@@ -262,9 +262,9 @@ func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
 		return err
 	}
 	return compiled.WithModel(w.c.Req, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
-		meter := &work.Meter{Limit: command.DefaultBudget}
+		meter := work.NewMeter(command.DefaultBudget)
 		_, err := m.CheckPatch(meter, ch.Entity.JSON, ch.Patch, w.c.Viewer().Mask(&settings).For(ch.Entity.ID))
-		if meter.Exceeded { // The state machine has the same limit, so this check did not cause the denial.
+		if meter.Exceeded() { // The state machine has the same limit, so this check did not cause the denial.
 			return nil
 		}
 		return err

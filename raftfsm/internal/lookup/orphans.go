@@ -1,0 +1,149 @@
+package lookup
+
+import (
+	"errors"
+
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// An orphan is an entity that a pending cascade will delete.
+
+var errTooManyAncestors = command.Rejection{Fault: fault.Replicated(fault.Conflict,
+	"entity depends on too many others through cascading references to be checked during a deletion; retry later, or delete it first")}
+
+// HasTooManyAncestors reports whether err means that [Finder.IsOrphan] could not decide.
+func HasTooManyAncestors(err error) bool {
+	return command.RejectionCause(err) == errTooManyAncestors.Fault
+}
+
+// MayHaveOrphans reports whether a pending cascade can reach c.
+func (f *Finder) MayHaveOrphans(c *catalog.Collection) (bool, error) {
+	if !c.Settings.Model.HasAction(entity.Cascade) {
+		return false, nil
+	}
+	app, err := f.AppModel()
+	return app.Queued > 0, err
+}
+
+// IsOrphan reports whether a pending cascade will delete an entity.
+func (f *Finder) IsOrphan(c *catalog.Collection, e *entity.Entity) (bool, error) {
+	possible, err := f.MayHaveOrphans(c)
+	if err != nil || !possible {
+		return false, err
+	}
+	return f.IsOrphanWithout(c, e, entity.ID{})
+}
+
+// IsOrphanWithout reports whether e will be an orphan after the deletion of another entity.
+func (f *Finder) IsOrphanWithout(c *catalog.Collection, e *entity.Entity, deleted entity.ID) (bool, error) {
+	source := f.RuleSource()
+	found, err := source.HasAncestor(&c.Settings, e, func(collection entity.CollectionID, id entity.ID) (bool, error) {
+		if id == deleted && !id.IsZero() {
+			return true, nil
+		}
+		return source.IsQueued(collection, id)
+	})
+	if errors.Is(err, rule.ErrTooManyAncestors) {
+		return false, errTooManyAncestors
+	}
+	return found, txn.OverBudget(err)
+}
+
+// IsBeingCascaded reports whether the dependents of a deleted target of r are still being removed.
+func (f *Finder) IsBeingCascaded(r *model.Reference, target entity.ID) (bool, error) {
+	c, err := f.tx.Peek(r.Collection)
+	if err != nil || !c.Exists {
+		return false, err
+	}
+	return tables.Cascades.In(f.tx.App).Of(c.ID).Has(f.tx.Batch, target)
+}
+
+// CascadeParents returns the targets of a collection's cascading references.
+func CascadeParents(c *catalog.Collection) []string {
+	var names []string
+	for _, r := range c.Settings.Model.References {
+		if r.OnDelete == entity.Cascade {
+			names = append(names, r.Collection)
+		}
+	}
+	return names
+}
+
+// PendingDeletion returns the name of a collection with an unfinished deletion that can affect the
+// dependents of one of the named collections, or "" if there is none. It follows cascading
+// references, because a cascade can continue through several collections.
+func (f *Finder) PendingDeletion(names []string) (string, error) {
+	tx := f.tx
+	clearing, err := f.collectionsBeingCleared()
+	if err != nil {
+		return "", err
+	}
+	// The queue outlives a canceled task, and must then not block the settings forever.
+	cascading, err := tables.Tasks.Has(tx.Batch, entity.CascadeTask(tx.App))
+	if err != nil {
+		return "", err
+	}
+	seen := map[string]bool{}
+	for i := 0; i < len(names); i++ {
+		if seen[names[i]] {
+			continue
+		}
+		seen[names[i]] = true
+		c, err := tx.Peek(names[i])
+		if err != nil {
+			return "", err
+		}
+		queued := false
+		if cascading && c.Exists {
+			queued, err = tx.Batch.HasKeys(tables.Cascades.In(tx.App).Of(c.ID).Range(tx.Partition))
+			if err != nil {
+				return "", err
+			}
+		}
+		if queued || clearing[c.Name] {
+			return c.Name, nil
+		}
+		names = append(names, CascadeParents(c)...)
+		if err := tx.CheckBudget(); err != nil {
+			return "", err
+		}
+	}
+	return "", nil
+}
+
+// collectionsBeingCleared returns the names of the collections that a task is clearing.
+func (f *Finder) collectionsBeingCleared() (map[string]bool, error) {
+	tx := f.tx
+	var ids []entity.ID
+	lower, upper := keys.QueuedRange(tx.Partition, entity.TaskReady, entity.Normal, tx.App)
+	err := tx.Batch.Scan(lower, upper, func(key, kind []byte) bool {
+		queued, ok := keys.DecodeQueued(key)
+		if ok && string(kind) == entity.TaskClear {
+			ids = append(ids, queued.ID)
+		}
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	names := map[string]bool{}
+	for _, id := range ids {
+		task, _, err := tables.Tasks.Get(tx.Batch, id)
+		if err != nil {
+			return nil, err
+		}
+		walk, err := entity.DecodeWalk(task.Body)
+		if err == nil { // A task with a malformed body deletes nothing.
+			names[walk.Collection] = true
+		}
+	}
+	return names, tx.CheckBudget()
+}

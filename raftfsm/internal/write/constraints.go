@@ -1,0 +1,100 @@
+package write
+
+import (
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
+)
+
+// This file applies a policy to the checks of package constraints.
+
+// checkReferences checks the references that the write sets or changes.
+func (w *Writer) checkReferences(d *Draft) error {
+	if d.policy.References == ReferencesSkipped {
+		return nil
+	}
+	allowSelf := d.policy.References == ReferencesAllowSelf
+	return w.constraints.CheckReferences(d.collection, d.old, &d.next, allowSelf)
+}
+
+// checkDependents checks a new version against a pending cascade, against its sequences, and against
+// the references to the entity.
+func (w *Writer) checkDependents(d *Draft) error {
+	c := d.collection
+	if d.policy.References != ReferencesSkipped {
+		if err := w.constraints.CheckStaysInCascade(c, d.old, &d.next); err != nil {
+			return err
+		}
+	}
+	if !d.policy.SkipSequences {
+		if err := w.constraints.CheckNumbers(c, d.old, &d.next); err != nil {
+			return err
+		}
+	}
+	if d.policy.References == ReferencesSkipped {
+		return nil
+	}
+	return w.constraints.CheckReferrers(c, d.old, &d.next)
+}
+
+// assignNumbers adds the missing sequence numbers. A replacement keeps those of the stored version.
+func (w *Writer) assignNumbers(d *Draft) error {
+	if d.policy.SkipSequences {
+		return nil
+	}
+	if d.old != nil {
+		if err := w.constraints.KeepNumbers(d.collection, d.old, &d.next); err != nil {
+			return err
+		}
+	}
+	assigned, err := w.constraints.AssignNumbers(d.collection, &d.next)
+	w.verdicts.RecordAssigned(d.next.ID, assigned)
+	return err
+}
+
+// checkUserSize applies the size limit for users and guests.
+func (w *Writer) checkUserSize(d *Draft) error {
+	if d.policy.SkipSizes {
+		return nil
+	}
+	var former []byte
+	if d.old != nil {
+		former = d.old.JSON
+	}
+	return w.constraints.CheckUserSize(d.collection, former, &d.next)
+}
+
+// planConstraints determines the changes to duplicate markers and sequence counters. Every policy
+// maintains them, even if it does not enforce the constraints.
+func (w *Writer) planConstraints(d *Draft) (err error) {
+	old := constraints.Version{Entity: d.old, Entries: &d.before}
+	next := constraints.Version{Entity: &d.next, Entries: &d.after}
+	d.constraints, err = w.constraints.PlanWrite(d.collection, old, next)
+	return err
+}
+
+// checkKeys rejects a write that violates a unique key. owned holds the entries that the entity
+// already has, and may be nil.
+func (w *Writer) checkKeys(d *Draft, rules *command.Rules, owned *index.Set) error {
+	if d.policy.SkipKeys {
+		return nil
+	}
+	violated := d.constraints.Violated
+	if violated != nil && w.verdicts.MayBeStale(d.next.ID, violated.Properties) {
+		return nil // The command will be reverted and proposed again.
+	}
+	invalid := d.after.InvalidKey()
+	if owned != nil && owned.InvalidKey() != nil { // The entity remains editable.
+		invalid = nil
+	}
+	return constraints.CheckKeys(d.collection, rules, invalid, violated)
+}
+
+// checkUniqueValues is like [Writer.checkKeys] for the name and the other unique properties.
+func (w *Writer) checkUniqueValues(d *Draft, rules *command.Rules, owned *index.Set) error {
+	if d.policy.Duplicates != DuplicatesRejected {
+		return nil
+	}
+	reserved := !d.policy.SkipKeys
+	return w.constraints.CheckUnique(d.collection, rules, &d.next, &d.after, owned, reserved)
+}

@@ -1,0 +1,114 @@
+package write
+
+import (
+	"errors"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/access"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/verdicts"
+	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Replacement is an imported item that replaces a stored entity.
+type Replacement struct {
+	Item *command.NewEntity
+	// WithFile returns the final properties and the blob of the entity, given the properties that have
+	// passed the checks. An export does not contain the file itself.
+	WithFile func(properties []byte) ([]byte, entity.ID, error)
+	// IsStored reports whether the import would change nothing by writing the given version.
+	IsStored func(next *entity.Entity) (bool, error)
+}
+
+// PrepareReplace runs the checks of p for replacing the stored entity old. The properties are
+// checked like those of a new entity, and the constraints like those of an update. It writes nothing,
+// and returns no draft if the replacement is already stored.
+func (w *Writer) PrepareReplace(p Policy, c *catalog.Collection, rules *command.Rules, old *entity.Entity, r *Replacement) (*Draft, error) {
+	d := w.newDraft(p, c, old)
+	err := w.checkReplace(d, rules, r)
+	if errors.Is(err, errStored) {
+		w.release(d)
+		return nil, nil
+	}
+	return w.result(d, err)
+}
+
+var errStored = errors.New("replacement is already stored")
+
+// checkReplace lists the steps of a replacement.
+func (w *Writer) checkReplace(d *Draft, rules *command.Rules, r *Replacement) error {
+	d.next = versionOf(r.Item)
+	if err := w.completeProperties(d.policy, verdicts.Write{Collection: d.collection, Next: &d.next, Replaces: d.old}); err != nil {
+		return err
+	}
+	if err := w.assignNumbers(d); err != nil {
+		return err
+	}
+	if err := w.checkReferences(d); err != nil {
+		return err
+	}
+	if err := w.checkDependents(d); err != nil {
+		return err
+	}
+	if err := finishReplacement(d, r); err != nil {
+		return err
+	}
+	if err := w.requireHookCheck(d); err != nil {
+		return err
+	}
+	if err := w.planChange(d); err != nil {
+		return err
+	}
+	if err := w.checkKeys(d, rules, &d.before); err != nil {
+		return err
+	}
+	if err := w.checkUniqueValues(d, rules, &d.before); err != nil {
+		return err
+	}
+	if err := access.CheckCredentialKinds(r.Item.Credentials); err != nil {
+		return err
+	}
+	// Protocol 13 charges for the account even if the entity is too large.
+	accountErr := w.stepAccount(d)
+	if err := checkRuleIndex(d); err != nil {
+		return err
+	}
+	return accountErr
+}
+
+// finishReplacement gives d.next its file and the position of the stored entity. It returns
+// errStored if the result need not be written.
+func finishReplacement(d *Draft, r *Replacement) error {
+	properties, blob, err := r.WithFile(d.next.JSON)
+	if err != nil {
+		return err
+	}
+	if err := revision.CheckSize(properties); err != nil {
+		return err
+	}
+	imported := d.next
+	d.next = *d.old
+	d.next.JSON = properties
+	d.next.Blob = blob
+	d.next.Created = imported.Created
+	d.next.Modified = imported.Modified
+	d.next.Rev = d.collection.Next
+	stored, err := r.IsStored(&d.next)
+	if err != nil {
+		return err
+	}
+	if stored {
+		return errStored
+	}
+	return nil
+}
+
+// requireHookCheck rejects a replacement that has bypassed the hook because it looks like the
+// sign-in of an anonymous user.
+func (w *Writer) requireHookCheck(d *Draft) error {
+	if d.policy.Hook != HookRequired {
+		return nil
+	}
+	return w.verdicts.RequireChecked(d.collection, d.old.ID)
+}
