@@ -17,7 +17,8 @@ import (
 // admits about as many entities as a command could delete outside a build.
 const maxCopyWork = command.DefaultBudget
 
-// BuildGuard bounds the work that a log entry does on the copies of a deployment's build.
+// BuildGuard bounds the work that commands of protocol 13 do on the copies of a deployment's build.
+// Delete it together with that protocol.
 //
 // Under protocol 13, a write removes its entity's index entries from the copy, and the state
 // machine neither charges nor limits that work. The leader must therefore not propose a command
@@ -71,7 +72,7 @@ func (g *BuildGuard) Admit(commands [][]byte) Admission {
 	// Only the commands up to the last one that may change a copied entity need to be executed.
 	n := 0
 	for i := range cmds {
-		if slices.Contains(building, cmds[i].App) && cmds[i].Kind() != command.KindBuildStep {
+		if cmds[i].Protocol < 14 && slices.Contains(building, cmds[i].App) && cmds[i].Kind() != command.KindBuildStep {
 			n = i + 1
 		}
 	}
@@ -85,10 +86,14 @@ func (g *BuildGuard) Admit(commands [][]byte) Admission {
 	return admission
 }
 
-// buildingApplications returns those applications of the encoded commands whose build has copies.
+// buildingApplications returns the applications whose build has copies, among those of the encoded
+// commands of protocol 13.
 func (g *BuildGuard) buildingApplications(commands [][]byte) ([]entity.AppID, error) {
 	var seen, building []entity.AppID
 	for _, encoded := range commands {
+		if command.ProtocolOf(encoded) >= 14 {
+			continue
+		}
 		app := command.OriginOf(encoded).App
 		if app < entity.FirstApp || slices.Contains(seen, app) {
 			continue

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"testing"
 
@@ -37,7 +38,7 @@ func (f *fixture) admit(cmds ...command.Command) Admission {
 	f.t.Helper()
 	var encoded [][]byte
 	for _, cmd := range cmds {
-		cmd = commandtest.At(entity.Protocol, cmd)
+		cmd = commandtest.At(cmp.Or(f.protocol, entity.Protocol), cmd)
 		encoded = append(encoded, command.AppendCommand(nil, &cmd))
 	}
 	digest, requests := f.digest(), f.machine.window.Len()
@@ -66,6 +67,10 @@ func deleteItems(request, first, last int, before ...command.Op) command.Command
 func TestBuildGuard(t *testing.T) {
 	t.Parallel()
 	f := newBuildingFixture(t)
+	if got := f.admit(deleteItems(101, 1, costlyItems)); got.Admitted != 1 || got.Uncharged != nil {
+		t.Errorf("got %+v under the current protocol, want the batch admitted without a check", got)
+	}
+	f.protocol = 13
 
 	t.Run("ends an entry of single writes early", func(t *testing.T) {
 		var cmds []command.Command

@@ -55,6 +55,7 @@ type fixture struct {
 	state         *storage.State
 	machine       *Machine
 	index         uint64
+	protocol      uint32 // protocol of the commands, or 0 for the newest
 	halted        error
 	countsUsage   bool // whether the initial state counts the usage of the first application
 	dumpIndexKeys bool // whether dump includes every index key
@@ -140,6 +141,9 @@ func (f *fixture) applyEntry(cmds ...command.Command) []command.Outcome {
 	f.t.Helper()
 	f.index++
 	entry := entryOf(f.index, cmds...)
+	if f.protocol != 0 {
+		entry.Data = commandtest.EntryAt(f.protocol, cmds...)
+	}
 	outcomes, ok := f.machine.Apply(entry).([]command.Outcome)
 	if !ok {
 		f.t.Fatalf("entry %d has no outcomes; halted: %v", f.index, f.halted)

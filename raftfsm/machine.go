@@ -522,7 +522,7 @@ func (m *Machine) execute(cmd *command.Command) (txn.Result, error) {
 				return txn.Result{}, err
 			}
 		}
-		if tx.Budget.ReachedThrottle() { // The operation has skipped part of its work.
+		if tx.Budget.ReachedThrottle() || tx.Budget.ReachedCeiling() { // It has skipped part of its work.
 			return txn.Result{}, txn.ErrOverBudget
 		}
 		return res, data.LimitJournals(tx)

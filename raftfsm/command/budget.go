@@ -31,6 +31,11 @@ const (
 // to a later entry.
 func Slice(budget work.Units) work.Units { return work.SliceOf(budget) }
 
+// Ceiling returns the work that a command with the given budget cannot exceed under any allowance,
+// from protocol 14. An entity can have been written with up to three times [DefaultBudget], and
+// deleting it costs about as much, so the ceiling does not shrink with the budget.
+func Ceiling(budget work.Units) work.Units { return 4 * max(budget, DefaultBudget) }
+
 // ThrottledWork returns the part of a budget that a throttled command may use.
 func ThrottledWork(budget work.Units) work.Units { return budget / 10 }
 
@@ -69,6 +74,14 @@ func OriginOf(data []byte) Origin {
 	var cmd Command
 	c.header(&cmd)
 	return Origin{App: cmd.App, Source: cmd.Source, User: cmd.By.User}
+}
+
+// ProtocolOf returns the protocol version of an encoded command.
+func ProtocolOf(data []byte) uint32 {
+	c := codec{Codec: record.Reader(data)}
+	var cmd Command
+	c.header(&cmd)
+	return cmd.Protocol
 }
 
 // divisible is an operation that may stop before its last item and report the number of unprocessed

@@ -51,7 +51,8 @@ func (c *checker) newTableChecks() tableChecks {
 
 	onRow(m, tables.Build.In(app), c.buildTask)
 	for _, table := range []*tables.Schema{
-		tables.BuildCommand.Schema, tables.CopySettings.Schema, tables.CopyPartial.Schema, tables.Marks.Schema, tables.MissingTargets.Schema,
+		tables.BuildCommand.Schema, tables.CopySettings.Schema, tables.CopyPartial.Schema, tables.Marks.Schema,
+		tables.StaleCopies.Schema, tables.MissingTargets.Schema,
 	} {
 		m[table] = func(k []byte, _ tables.Entry) error { return c.inBuild(k) }
 	}

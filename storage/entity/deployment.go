@@ -178,3 +178,19 @@ func (b *Build) Fields(c *record.Codec) {
 		c.TextList(&cp.Fixed, &cp.Targets)
 	}
 }
+
+// StaleCopy describes the version from which an entity was stored in a deployment's [Copy], after the
+// entity has changed. Removing the stored version must reverse what the build has counted for it.
+type StaleCopy struct {
+	Rev     Seq
+	Usage   int64 // see [Entity.Usage]
+	Creator ID    // user who is charged for the entity, or zero
+}
+
+// Fields encodes or decodes the record: a version byte, the revision, the usage and the creator.
+func (s *StaleCopy) Fields(c *record.Codec) {
+	c.Version(1)
+	c.Uvarint((*uint64)(&s.Rev))
+	c.Varint(&s.Usage)
+	c.Fixed(s.Creator[:])
+}

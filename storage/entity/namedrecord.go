@@ -1,6 +1,8 @@
 package entity
 
-import "github.com/trellisdb/trellis/storage/record"
+import (
+	"github.com/trellisdb/trellis/storage/record"
+)
 
 // Limits on named records.
 const (

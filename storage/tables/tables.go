@@ -166,6 +166,8 @@ var (
 	CopyPartial = perApp(table[entity.CollectionID, uint64]("zp", "copy counter"))
 	// Marks lists the entities that must be copied again.
 	Marks = perApp(groups[entity.CollectionID, entity.Seq, struct{}]("zm", "mark"))
+	// StaleCopies lists the entities whose outdated version is still in a copy. It needs protocol 14.
+	StaleCopies = perApp(table[entity.End, entity.StaleCopy]("zo", "stale copy"))
 	// MissingTargets lists the deleted entities to which a reference of a copy may still point.
 	MissingTargets = perApp(groups[Constraint, entity.ID, struct{}]("zt", "missing target"))
 	// UserGrowth holds the bytes that the migrations add to each user's usage.

@@ -79,6 +79,7 @@ func sampleKeys() map[string][]byte {
 		"CopySettings":        CopySettings.In(app).Key(p, 300),
 		"CopyPartial":         CopyPartial.In(app).Key(p, 300),
 		"Marks":               Marks.In(app).Of(300).Key(p, 2),
+		"StaleCopies":         StaleCopies.In(app).Key(p, entity.End{Collection: 300, Seq: 2}),
 		"MissingTargets":      MissingTargets.In(app).Of(Constraint{300, 2}).Key(p, a),
 		"UserGrowth":          UserGrowth.In(app).Key(p, a),
 		"StagedRelease":       StagedRelease.In(app).Key(p),

@@ -162,19 +162,44 @@ func (s *cascadeStep) process(seq entity.Seq) error {
 	if r.OnDelete == entity.Restrict {
 		return nil
 	}
+	deleted, err := s.deletedTargets(targets)
+	if err != nil {
+		return err
+	}
 	c.DiscardProvisional()
-	patch := model.With([]byte("{}"), r.Name, withoutTarget(value, s.part.Deleted))
+	patch := model.With([]byte("{}"), r.Name, withoutTargets(value, deleted))
 	return updateAsServer(tx, write.Cascade, c, nil, &e, patch)
 }
 
-// withoutTarget returns the value that clears a target from the value of a reference.
-func withoutTarget(value []byte, target entity.ID) []byte {
+// deletedTargets returns the targets to clear from a reference. They include all deleted entities
+// whose cascades are pending, so that deleting many targets does not rewrite a list for each of them.
+func (s *cascadeStep) deletedTargets(targets []entity.ID) (map[entity.ID]bool, error) {
+	tx := s.tx
+	deleted := map[entity.ID]bool{s.part.Deleted: true}
+	if tx.Protocol < 14 || len(targets) == 1 {
+		return deleted, nil
+	}
+	queue := tables.Cascades.In(tx.App).Of(s.part.Collection)
+	for _, id := range targets {
+		queued, err := queue.Has(tx.Batch, id)
+		if err := tx.CheckBudgetAfter(err); err != nil {
+			return nil, err
+		}
+		if queued {
+			deleted[id] = true
+		}
+	}
+	return deleted, nil
+}
+
+// withoutTargets returns the value that clears targets from the value of a reference.
+func withoutTargets(value []byte, targets map[entity.ID]bool) []byte {
 	if jsontext.First(value) != '[' {
 		return []byte("null")
 	}
 	var kept [][]byte
 	for element := range jsontext.Elements(value) {
-		if id, ok := index.Target(element); !ok || id != target {
+		if id, ok := index.Target(element); !ok || !targets[id] {
 			kept = append(kept, element)
 		}
 	}

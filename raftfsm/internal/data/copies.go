@@ -84,6 +84,32 @@ func addCopies(tx *Tx, b *write.Build, list []plannedCopy) {
 	}
 }
 
+// maxRemovedStale is the number of stale entities that one command removes from the copies.
+const maxRemovedStale = 2000
+
+// removeStale removes stale entities from the copies until the command has done a slice of work. It
+// reports whether none remain and the command can continue.
+func removeStale(tx *Tx, b *write.Build) (current bool, err error) {
+	stale, err := b.ListStale(maxRemovedStale)
+	if err != nil || len(stale) == 0 {
+		return true, err
+	}
+	for i, at := range stale {
+		allowance := work.LaterItem
+		if i == 0 {
+			allowance = work.Deletion
+		}
+		err := tx.Budget.With(allowance, func() error { return b.RemoveStale(at) })
+		if i > 0 && txn.IsOverBudget(err) {
+			return false, nil
+		}
+		if err != nil || tx.Budget.IsSliceUsed() {
+			return false, err
+		}
+	}
+	return len(stale) < maxRemovedStale, nil
+}
+
 // isComplete reports whether no entity is marked and no reference lacks its target. It resolves
 // missing targets until the command has done a slice of work.
 func isComplete(tx *Tx, b *write.Build) (bool, error) {
@@ -164,6 +190,11 @@ func BuildStep(tx *Tx, op *command.BuildStep) (txn.Result, error) {
 	}
 	if op.Scans && op.After != cp.Cursor {
 		return txn.Result{}, nil
+	}
+	// A stale entity could cause a false violation. The proposer repeats the items that are left.
+	current, err := removeStale(tx, b)
+	if err != nil || !current {
+		return txn.Result{}, err
 	}
 	step := buildStep{tx: tx, build: b, copy: cp, active: active}
 	done, err := tx.EachItem(len(op.Items), func(i int) error {
@@ -310,6 +341,15 @@ func switchTo(tx *Tx, b *write.Build, cp *entity.Copy) error {
 // storeMarked copies the roles or groups that the deployment itself has written. They have no
 // migrations.
 func storeMarked(tx *Tx, b *write.Build, cp *entity.Copy, active *catalog.Collection) error {
+	stale, err := b.ListStale(math.MaxInt)
+	if err != nil {
+		return err
+	}
+	for _, at := range stale {
+		if err := b.RemoveStale(at); err != nil {
+			return err
+		}
+	}
 	seqs, err := tables.Keys(tx.Batch, b.Marks(cp))
 	if err != nil {
 		return err

@@ -282,6 +282,10 @@ func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, err
 	if err != nil || b.Activated || slices.ContainsFunc(b.Copies, func(cp entity.Copy) bool { return !cp.IsScanned() }) {
 		return txn.Result{}, err
 	}
+	current, err := removeStale(tx, b)
+	if err != nil || !current {
+		return txn.Result{}, err
+	}
 	complete, err := isComplete(tx, b)
 	switch {
 	case err != nil:
@@ -411,7 +415,8 @@ func endBuild(tx *Tx, b *write.Build, state entity.DeploymentState, cause string
 		}
 	}
 	for _, table := range []*tables.Schema{
-		tables.CopySettings.Schema, tables.CopyPartial.Schema, tables.Marks.Schema, tables.MissingTargets.Schema, tables.UserGrowth.Schema,
+		tables.CopySettings.Schema, tables.CopyPartial.Schema, tables.Marks.Schema,
+		tables.StaleCopies.Schema, tables.MissingTargets.Schema, tables.UserGrowth.Schema,
 	} {
 		tx.Unmetered.DeleteRange(table.In(tx.App).Range(tx.Partition))
 	}

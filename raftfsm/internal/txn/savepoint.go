@@ -70,7 +70,8 @@ func (tx *Tx) rollback() {
 }
 
 // IsIrreversible reports whether op purges or moves an application or removes idempotency records,
-// which a savepoint cannot revert. These operations are never rejected after their first write.
+// which a savepoint cannot revert. These operations are never rejected after their first write, so
+// their size bounds their work instead of the meter.
 func IsIrreversible(op command.Op) bool {
 	switch command.Main(op).(type) {
 	case command.PurgeApplication, command.ForgetAnswers, command.SetResidence, command.LoadKeys:

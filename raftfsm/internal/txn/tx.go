@@ -42,7 +42,8 @@ type Tx struct {
 	MayStop bool // whether the current operation may stop before its last item
 	Volume  Volume
 
-	// CopyWork is the work that the command has done on the copies of a build, which Meter omits.
+	// CopyWork is the work that a command of protocol 13 has done on the copies of a build, which
+	// Meter omits.
 	CopyWork work.Units
 	// CopyWorkExceeded reports whether [State.MaxCopyWork] has stopped the command.
 	CopyWorkExceeded bool
@@ -123,7 +124,11 @@ func (tx *Tx) Begin(cmd *command.Command) {
 			Privileged: !cmd.By.SubjectToRules && !isTaskStep,
 		},
 	}
-	tx.controller.Start(work.Terms{Amount: cmd.Budget, Ceiling: work.NoCeiling, OnLarge: tx.onLarge})
+	terms := work.Terms{Amount: cmd.Budget, Ceiling: command.Ceiling(cmd.Budget), OnLarge: tx.onLarge}
+	if tx.Protocol < 14 {
+		terms.Ceiling = work.NoCeiling
+	}
+	tx.controller.Start(terms)
 	tx.Catalog.StartCommand()
 }
 

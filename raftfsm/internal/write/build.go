@@ -1,20 +1,23 @@
 package write
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// This file keeps the copies of a deployment current while clients write; see [entity.Copy]. Those
-// writes obey only the active settings.
+// This file keeps the copies of a deployment current while clients write; see [entity.Copy].
+//
+// Those writes obey only the active settings, and must cost about the same as without a build. A write
+// therefore only marks its entity, and records that the version in the copy is stale. The steps of the
+// build remove all stale versions before they copy any entity.
 
 // Build holds one command's changes to the pending deployment. [Writer.StoreBuild] stores them.
 type Build struct {
@@ -57,14 +60,20 @@ func (w *Writer) StoreBuild() error {
 	if b == nil {
 		return nil
 	}
-	tables.Build.In(w.tx.App).Put(w.tx.Unmetered, b.Build)
-	w.tx.ForgetDeployed()
-	return w.uncounted(func() error {
-		if err := b.copies.FreeNames(); err != nil {
-			return err
-		}
-		return b.copies.Flush()
-	})
+	if w.tx.Protocol < 14 {
+		return w.uncounted(b.store)
+	}
+	return b.store()
+}
+
+func (b *Build) store() error {
+	tx := b.w.tx
+	tables.Build.In(tx.App).Put(tx.Batch, b.Build)
+	tx.ForgetDeployed()
+	if err := b.copies.FreeNames(); err != nil {
+		return err
+	}
+	return b.copies.Flush()
 }
 
 // HasMarked reports whether the command has made a copy incomplete.
@@ -77,7 +86,11 @@ func (b *Build) Marks(cp *entity.Copy) tables.Table[entity.Seq, struct{}] {
 
 // Collection returns a copy as a collection with the new settings.
 func (b *Build) Collection(cp *entity.Copy) (*catalog.Collection, error) {
-	return b.copies.Copy(b.w.tx.App, cp)
+	c, err := b.copies.Copy(b.w.tx.App, cp)
+	if err == nil && b.w.tx.Protocol >= 14 {
+		c.ChargeLoad()
+	}
+	return c, err
 }
 
 // Violate records that an entity does not satisfy the deployment, which therefore fails.
@@ -91,107 +104,70 @@ func (b *Build) Violate(collection string, id entity.ID, reason string) {
 
 // ViolateDependent records a violation if an entity in a copy refers to the given target.
 func (b *Build) ViolateDependent(cp *entity.Copy, r *model.Reference, target entity.ID) error {
-	c, err := b.Collection(cp)
-	if err != nil {
-		return err
+	dependent, found, err := b.findDependent(cp, r, target)
+	if found {
+		b.Violate(cp.Collection, dependent, constraints.DanglingReason(r))
 	}
-	seqs, err := b.w.finder.ListByValue(c, r.Number, target[:], 0, 1)
-	if err != nil || len(seqs) == 0 {
-		return err
-	}
-	dependent, _, err := b.entityAt(cp, seqs[0])
-	if err != nil {
-		return err
-	}
-	b.Violate(cp.Collection, dependent.ID, constraints.DanglingReason(r))
-	return nil
+	return err
 }
 
-// trackWrite must be called before an entity's record is created or changed. It overwrites tx.Key
-// and tx.Value.
-func (w *Writer) trackWrite(at entity.End) error {
-	if err := w.checkCopyWork(); err != nil {
-		return err
+// findDependent returns an entity in a copy that refers to the given target. It skips the stale ones,
+// because they are checked when they are copied again.
+func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity.ID) (id entity.ID, found bool, err error) {
+	tx := b.w.tx
+	var seq entity.Seq
+	lower, upper := keys.ConstraintRange(tx.Partition, tx.App, cp.Storage, r.Number, target[:])
+	err = tx.Batch.While(lower, upper, func(key, _ []byte) (more bool, err error) {
+		seq = keys.Tail(key)
+		stale, err := b.isStale(entity.End{Collection: cp.ID, Seq: seq})
+		if err != nil {
+			return false, err
+		}
+		if stale {
+			return true, tx.Charge(txn.PriceGet)
+		}
+		found = true
+		return false, nil
+	})
+	if err != nil || !found {
+		return id, false, err
 	}
-	return w.invalidate(at, true)
+	dependent, _, err := b.entityAt(cp, seq)
+	return dependent.ID, err == nil, err
 }
 
-// trackChange is like [Writer.trackWrite] for an update, or for a deletion if next is nil. It also
-// checks the references of the copies to the entity.
-func (w *Writer) trackChange(c *catalog.Collection, old, next *entity.Entity) error {
+// isStale reports whether a copy may have an outdated version of an entity. The read is not metered,
+// because protocol 13 fixes the price of the commands that call it.
+func (b *Build) isStale(at entity.End) (bool, error) {
+	return tables.StaleCopies.In(b.w.tx.App).Has(b.w.tx.Unmetered, at)
+}
+
+// targetEffects holds the effects of a write on the references of the copies to its entity.
+type targetEffects struct {
+	missing    [][]byte // keys that record the deleted entity in [constraints.MissingTargets]
+	violations []entity.Violation
+}
+
+// planTargets determines the effects of an update, or of a deletion if next is nil, on the references
+// of the copies, and charges for them.
+func (w *Writer) planTargets(c *catalog.Collection, old, next *entity.Entity) (effects targetEffects, err error) {
 	pending, err := w.tx.Build(w.tx.App)
-	if err != nil || pending.ID == 0 {
-		return err
-	}
-	if err := w.checkCopyWork(); err != nil {
-		return err
-	}
-	if err := w.invalidate(entity.End{Collection: c.ID, Seq: old.Seq}, next != nil); err != nil {
-		return err
+	if err != nil {
+		return effects, err
 	}
 	for i := range pending.Copies {
 		cp := &pending.Copies[i]
 		if !slices.Contains(cp.Targets, c.Name) {
 			continue
 		}
-		if err := w.uncounted(func() error { return w.checkTarget(cp, c.Name, old, next) }); err != nil {
-			return err
+		if err := w.planTargetsOf(&effects, cp, c.Name, old, next); err != nil {
+			return effects, err
 		}
 	}
-	return nil
+	return effects, nil
 }
 
-// uncounted calls run without the work budget, and adds its work to tx.CopyWork instead.
-func (w *Writer) uncounted(run func() error) error {
-	cost, err := w.tx.Budget.Uncounted(run)
-	w.tx.CopyWork += cost
-	if w.tx.CopyWork > work.Large {
-		w.tx.Meter.MarkLarge()
-	}
-	return err
-}
-
-// checkCopyWork stops a speculative command before it changes another entity, if the command has
-// reached its limit of work on copies. The first entity therefore always passes.
-func (w *Writer) checkCopyWork() error {
-	tx := w.tx
-	if tx.MaxCopyWork == 0 || tx.CopyWork < tx.MaxCopyWork {
-		return nil
-	}
-	tx.CopyWorkExceeded = true
-	return errors.New("limit of work on copies exceeded")
-}
-
-// invalidate removes an entity from its collection's copy, and sets or removes its mark.
-func (w *Writer) invalidate(at entity.End, mark bool) error {
-	pending, err := w.tx.Build(w.tx.App)
-	if err != nil {
-		return err
-	}
-	if cp := pending.Copy(at.Collection); cp == nil || cp.IsAhead(at.Seq) {
-		return nil
-	}
-	return w.uncounted(func() error {
-		b, err := w.Build()
-		if err != nil {
-			return err
-		}
-		cp := b.Copy(at.Collection)
-		if mark {
-			b.marked = true
-			b.Marks(cp).Put(w.tx.Batch, at.Seq, struct{}{})
-		} else {
-			b.Marks(cp).Delete(w.tx.Batch, at.Seq)
-		}
-		if cp.Storage == 0 {
-			return nil
-		}
-		return b.remove(cp, at.Seq)
-	})
-}
-
-// checkTarget handles the update or deletion of an entity that a copy may refer to.
-func (w *Writer) checkTarget(cp *entity.Copy, collection string, old, next *entity.Entity) error {
+func (w *Writer) planTargetsOf(effects *targetEffects, cp *entity.Copy, collection string, old, next *entity.Entity) error {
 	b, err := w.Build()
 	if err != nil {
 		return err
@@ -206,8 +182,9 @@ func (w *Writer) checkTarget(cp *entity.Copy, collection string, old, next *enti
 			continue
 		}
 		if next == nil { // A cascade or the client may still delete the dependents.
-			constraints.MissingTargets(c, r).Put(w.tx.Batch, old.ID, struct{}{})
-			b.marked = true
+			key := constraints.MissingTargets(c, r).Key(c.Partition, old.ID)
+			effects.missing = append(effects.missing, key)
+			w.tx.Meter.Add(txn.WriteCost(key, nil))
 			continue
 		}
 		changed, err := w.constraints.Differ(old, next, r.Match)
@@ -217,9 +194,112 @@ func (w *Writer) checkTarget(cp *entity.Copy, collection string, old, next *enti
 		if !changed {
 			continue
 		}
-		if err := b.ViolateDependent(cp, r, old.ID); err != nil {
+		dependent, found, err := b.findDependent(cp, r, old.ID)
+		if err != nil {
 			return err
 		}
+		if found {
+			effects.violations = append(effects.violations, entity.Violation{Collection: cp.Collection, Entity: dependent, Reason: constraints.DanglingReason(r)})
+		}
 	}
-	return nil
+	return w.tx.CheckBudget()
+}
+
+// checkCopies is the step of an update or a deletion that calls [Writer.planTargets].
+func (w *Writer) checkCopies(d *Draft, next *entity.Entity) (err error) {
+	isReindex := next != nil && next.Rev == d.old.Rev
+	if w.tx.Protocol < 14 || isReindex {
+		return nil
+	}
+	d.targets, err = w.planTargets(d.collection, d.old, next)
+	return err
+}
+
+// applyTargets stores the result of [Writer.planTargets].
+func (w *Writer) applyTargets(effects *targetEffects) {
+	for _, key := range effects.missing {
+		w.tx.Unmetered.Set(key, nil)
+		w.build.marked = true
+	}
+	for _, v := range effects.violations {
+		w.build.Violate(v.Collection, v.Entity, v.Reason)
+	}
+}
+
+// trackChange applies a write to the copies. old is nil for a creation, and next is nil for a
+// deletion. It must precede the change of the record.
+func (w *Writer) trackChange(d *Draft, old, next *entity.Entity) error {
+	c := d.collection
+	if old == nil {
+		return w.trackWrite(entity.End{Collection: c.ID, Seq: next.Seq})
+	}
+	if w.tx.Protocol < 14 {
+		return w.trackChange13(c, old, next)
+	}
+	w.applyTargets(&d.targets)
+	return w.invalidate(entity.End{Collection: c.ID, Seq: old.Seq}, next != nil)
+}
+
+// trackWrite is like [Writer.trackChange] for a write that no reference depends on.
+func (w *Writer) trackWrite(at entity.End) error {
+	if w.tx.Protocol < 14 {
+		return w.invalidate13(at, true)
+	}
+	return w.invalidate(at, true)
+}
+
+// isScanned reports whether the scan of a copy has passed an entity.
+func (w *Writer) isScanned(at entity.End) (bool, error) {
+	pending, err := w.tx.Build(w.tx.App)
+	if err != nil {
+		return false, err
+	}
+	cp := pending.Copy(at.Collection)
+	return cp != nil && !cp.IsAhead(at.Seq), nil
+}
+
+// invalidate records that the copy of an entity is stale. If the entity remains, it also marks it.
+func (w *Writer) invalidate(at entity.End, remains bool) error {
+	scanned, err := w.isScanned(at)
+	if err != nil || !scanned {
+		return err
+	}
+	b, err := w.Build()
+	if err != nil {
+		return err
+	}
+	cp := b.Copy(at.Collection)
+	// A marked entity is already stale, or is not in the copy.
+	marked, err := b.Marks(cp).Has(w.tx.Batch, at.Seq)
+	if err != nil {
+		return err
+	}
+	b.setMark(cp, at.Seq, remains)
+	if marked || cp.Storage == 0 {
+		return nil
+	}
+	original, found, err := b.describe(at)
+	if found {
+		tables.StaleCopies.In(w.tx.App).Put(w.tx.Batch, at, original)
+	}
+	return err
+}
+
+func (b *Build) setMark(cp *entity.Copy, seq entity.Seq, marked bool) {
+	if !marked {
+		b.Marks(cp).Delete(b.w.tx.Batch, seq)
+		return
+	}
+	b.Marks(cp).Put(b.w.tx.Batch, seq, struct{}{})
+	b.marked = true
+}
+
+// describe returns what the removal of an entity from a copy must know about its stored version.
+func (b *Build) describe(at entity.End) (original entity.StaleCopy, found bool, err error) {
+	e, found, err := b.w.finder.EntityAt(at.Collection, at.Seq)
+	if err != nil || !found {
+		return original, false, err
+	}
+	creator, err := b.creatorOf(at)
+	return entity.StaleCopy{Rev: e.Rev, Usage: e.Usage(), Creator: creator}, err == nil, err
 }

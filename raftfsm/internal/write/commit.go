@@ -57,7 +57,7 @@ func (w *Writer) commitNew(d *Draft) error {
 		tx.Notify(0) // Wake live queries that subscribed before the collection existed.
 	}
 	c.Created()
-	if err := w.announce(d.policy, c, nil, e); err != nil {
+	if err := w.announce(d, nil, e); err != nil {
 		return err
 	}
 	w.putRecord(c, e)
@@ -75,7 +75,7 @@ func (w *Writer) commitChange(d *Draft) error {
 	c, old, e := d.collection, d.old, &d.next
 	if isReindex := e.Rev == old.Rev; !isReindex {
 		c.Revised()
-		if err := w.announce(d.policy, c, old, e); err != nil {
+		if err := w.announce(d, old, e); err != nil {
 			return err
 		}
 	}
@@ -99,20 +99,18 @@ func (w *Writer) commitChange(d *Draft) error {
 // announce passes a change on to everything that follows the entity: caches of accounts, a mutation
 // that has paused writes, the journal, the trigger, and the copies of a deployment. old is nil for a
 // creation, and next is nil for a deletion. It must precede the change of the record.
-func (w *Writer) announce(p Policy, c *catalog.Collection, old, next *entity.Entity) error {
+func (w *Writer) announce(d *Draft, old, next *entity.Entity) error {
+	c := d.collection
 	w.tx.TouchCollection(c.Name)
 	w.pause.NoteWrite(writepause.Subject{Collection: c.Name})
 	if old != nil {
 		w.pause.NoteWrite(writepause.Subject{Collection: c.Name, ID: old.ID})
 	}
 	w.journal(c, cmp.Or(old, next).Seq, old)
-	if err := w.queueTrigger(p, c, old, next); err != nil {
+	if err := w.queueTrigger(d.policy, c, old, next); err != nil {
 		return err
 	}
-	if old == nil {
-		return w.trackWrite(entity.End{Collection: c.ID, Seq: next.Seq})
-	}
-	return w.trackChange(c, old, next)
+	return w.trackChange(d, old, next)
 }
 
 // journal appends the previous version of an entity, or nil, to its collection's change journal, if

@@ -111,44 +111,85 @@ func (b *Build) commit(d *Draft) error {
 	}
 	c.UpdateUses(e.Seq, nil, d.after.Uses())
 	c.UpdatePartiallyIndexed(false, d.after.HasOmissions())
-	return b.grow(entity.End{Collection: c.ID, Seq: e.Seq}, e.Usage()-d.old.Usage())
+	growth := e.Usage() - d.old.Usage()
+	if growth == 0 {
+		return nil
+	}
+	creator, err := b.creatorOf(entity.End{Collection: c.ID, Seq: e.Seq})
+	if err != nil {
+		return err
+	}
+	return b.grow(creator, growth)
 }
 
 // isCopied reports whether a copy has its own version of an index entry. A UUID maps to the
 // collection, not to one of its storages.
 func isCopied(key []byte) bool { return keys.KindOf(key) != keys.KindUUID }
 
-// remove removes an entity from a copy, if it is there. The entity must not have changed yet.
-func (b *Build) remove(cp *entity.Copy, seq entity.Seq) error {
-	w, tx := b.w, b.w.tx
-	e, copied, err := b.entityAt(cp, seq)
-	if err != nil || !copied {
+// ListStale returns at most limit entities whose versions in the copies are stale. It is free if there
+// are none, because protocol 13 fixes the price of the commands that call it.
+func (b *Build) ListStale(limit int) ([]entity.End, error) {
+	tx := b.w.tx
+	table := tables.StaleCopies.In(tx.App)
+	found, err := tx.Batch.PeekKeys(table.Range(tx.Partition))
+	if err != nil || !found {
+		return nil, err
+	}
+	var list []entity.End
+	err = tables.Scan(tx.Batch, table, entity.End{}, func(at entity.End, _ entity.StaleCopy) (bool, error) {
+		list = append(list, at)
+		return len(list) < limit, nil
+	})
+	return list, err
+}
+
+// RemoveStale removes the stale version of an entity from its copy. If it returns a rejection, it has
+// written nothing.
+func (b *Build) RemoveStale(at entity.End) error {
+	tx := b.w.tx
+	table := tables.StaleCopies.In(tx.App)
+	original, _, err := table.Get(tx.Batch, at)
+	if err != nil {
 		return err
 	}
-	original, _, err := w.finder.EntityAt(cp.ID, seq)
-	if err != nil {
+	if err := b.remove(at, &original); err != nil {
+		return err
+	}
+	table.Delete(tx.Batch, at)
+	return nil
+}
+
+// remove removes an entity from a copy, if it is there. original describes the version from which it
+// was copied.
+func (b *Build) remove(at entity.End, original *entity.StaleCopy) error {
+	tx, cp := b.w.tx, b.Copy(at.Collection)
+	e, copied, err := b.entityAt(cp, at.Seq)
+	if err != nil || !copied {
 		return err
 	}
 	c, err := b.Collection(cp)
 	if err != nil {
 		return err
 	}
-	entries := &w.copied
+	entries := &b.w.copied
 	if err := entries.Build(&c.Collection, &c.Settings.Plan, &e); err != nil {
+		return txn.OverBudget(err)
+	}
+	if err := tx.Charge(entriesCost(entries)); err != nil {
 		return err
 	}
-	tx.Batch.Delete(keys.AppendEntity(nil, tx.Partition, tx.App, cp.Storage, seq))
+	tx.Batch.Delete(keys.AppendEntity(nil, tx.Partition, tx.App, cp.Storage, at.Seq))
 	for _, entry := range entries.Entries() {
 		if isCopied(entry.Key) {
-			tx.Batch.Delete(entry.Key)
+			tx.Unmetered.Delete(entry.Key)
 		}
 	}
-	c.UpdateUses(seq, entries.Uses(), nil)
+	c.UpdateUses(at.Seq, entries.Uses(), nil)
 	c.UpdatePartiallyIndexed(entries.HasOmissions(), false)
 	if e.Rev != original.Rev {
 		cp.Changed--
 	}
-	return b.grow(entity.End{Collection: cp.ID, Seq: seq}, original.Usage()-e.Usage())
+	return b.grow(original.Creator, original.Usage-e.Usage())
 }
 
 // entityAt reads an entity from a copy.
@@ -162,17 +203,23 @@ func (b *Build) entityAt(cp *entity.Copy, seq entity.Seq) (entity.Entity, bool, 
 	return e, err == nil, err
 }
 
-// grow adds to the bytes with which the application and an entity's creator will be charged.
-func (b *Build) grow(at entity.End, delta int64) error {
+// creatorOf returns the user who is charged for an entity, or zero.
+func (b *Build) creatorOf(at entity.End) (entity.ID, error) {
+	tx := b.w.tx
+	counted, _ := tx.Ledger.Get(tx.App)
+	if counted.Creators == 0 {
+		return entity.ID{}, nil
+	}
+	creator, _, err := tables.Creators.In(tx.App).Get(tx.Batch, at)
+	return creator, err
+}
+
+// grow adds to the bytes with which the application and an entity's creator, if any, will be charged.
+func (b *Build) grow(creator entity.ID, delta int64) error {
 	tx := b.w.tx
 	b.Growth += delta
-	counted, _ := tx.Ledger.Get(tx.App)
-	if delta == 0 || counted.Creators == 0 {
+	if delta == 0 || creator.IsZero() {
 		return nil
-	}
-	creator, found, err := tables.Creators.In(tx.App).Get(tx.Batch, at)
-	if err != nil || !found {
-		return err
 	}
 	sum, _, err := tables.UserGrowth.In(tx.App).Get(tx.Batch, creator)
 	if err != nil {

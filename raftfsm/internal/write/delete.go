@@ -108,6 +108,9 @@ func (w *Writer) planDeletion(d *Draft) (err error) {
 	if err := w.admitTrigger(d.policy, d.collection, d.old, nil); err != nil {
 		return err
 	}
+	if err := w.checkCopies(d, nil); err != nil {
+		return err
+	}
 	if err := w.tx.Charge(recordCost(d.old) + entriesCost(&d.before)); err != nil {
 		return err
 	}
@@ -140,7 +143,7 @@ func (w *Writer) commitDeletion(d *Draft, cascades bool) error {
 	if err := w.edges.RemoveTeamData(c, e); err != nil {
 		return err
 	}
-	if err := w.announce(d.policy, c, e, nil); err != nil {
+	if err := w.announce(d, e, nil); err != nil {
 		return err
 	}
 	if d.policy.Dependents != DependentsKept {

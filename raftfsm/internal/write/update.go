@@ -66,6 +66,9 @@ func (w *Writer) planChange(d *Draft) error {
 	if err := w.admitTrigger(d.policy, d.collection, d.old, &d.next); err != nil {
 		return err
 	}
+	if err := w.checkCopies(d, &d.next); err != nil {
+		return err
+	}
 	// A collection has a journal only while live queries need one, and the cost of a write must not
 	// depend on whether such queries exist.
 	journalCost := recordCost(d.old)

@@ -143,6 +143,7 @@ type Draft struct {
 	before, after index.Set
 	indexing      indexing
 	constraints   constraints.Plan
+	targets       targetEffects
 
 	credentials []command.Credential // those of a new entity
 	account     *stored.Writes       // changes that accompany the update of an account, or nil

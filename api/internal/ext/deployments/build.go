@@ -200,15 +200,24 @@ func (b *builder) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
+	var stale int // The next attempt to activate removes a part of them.
+	err := b.read(ctx, func(v *storage.View) (err error) {
+		stale, err = tables.StaleCopies.In(b.task.App).Count(v)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	backlog += stale
 	if backlog < b.backlog {
 		b.backlog, b.progressed = backlog, time.Now()
 	}
 	pause := time.Since(start)-b.queued < maxCatchUp && time.Now().After(b.nextPause)
-	err := b.activate(ctx, pause)
+	err = b.activate(ctx, pause)
 	if err == nil && !b.Activated && time.Since(b.progressed) > maxStall {
 		return b.end(ctx, fmt.Sprintf("clients have changed entities faster than the build could copy them for %v", maxStall))
 	}
-	if err == nil && !b.Activated && !b.IsPaused(time.Now().UnixMilli()) {
+	if err == nil && !b.Activated && stale == 0 && !b.IsPaused(time.Now().UnixMilli()) {
 		backoff.Sleep(ctx, idleDelay)
 	}
 	return err
