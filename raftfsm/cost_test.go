@@ -17,7 +17,10 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 var (
@@ -35,11 +38,12 @@ const (
 type cost struct {
 	workload  workload
 	units     work.Units
-	cpu       time.Duration  // CPU time of the applying thread
-	allocated uint64         // bytes allocated
-	rejection string         // message of the first error; empty if the command succeeded
-	kinds     []command.Kind // kinds of the command and of its nested operations
-	ratio     float64        // nanosPerUnit relative to an ordinary create
+	cpu       time.Duration   // CPU time of the applying thread
+	allocated uint64          // bytes allocated
+	rejection string          // message of the first error; empty if the command succeeded
+	kinds     []command.Kind  // kinds of the command and of its nested operations
+	policies  map[string]bool // names of the policies of its writes
+	ratio     float64         // nanosPerUnit relative to an ordinary create
 }
 
 // nanosPerUnit returns the CPU time per work unit, in nanoseconds. It adds a constant to the number
@@ -69,17 +73,26 @@ func (s *cleanupScope) close() {
 	}
 }
 
-// measure applies the command of a workload, and checks its work and its allocations.
+// measure applies the command of a workload, and checks its work, its allocations and the number of
+// keys that it writes. The work is below the ceiling, so the others are below a multiple of it.
 func (w workload) measure(t testing.TB) cost {
 	scope := &cleanupScope{TB: t}
 	defer scope.close()
 	f, cmd := w.prepare(scope)
-	var kinds []command.Kind
-	f.machine.tx.State.Apply = func(op command.Op) (txn.Result, error) {
-		kinds = append(kinds, command.KindOf(op))
-		return dispatch(f.machine.tx, op)
+	return measureCommand(f, w, cmd)
+}
+
+// measureCommand applies the command that a workload has prepared.
+func measureCommand(f *fixture, w workload, cmd command.Command) cost {
+	t := f.t
+	c := cost{workload: w, policies: map[string]bool{}}
+	f.machine.tx.Writer.OnWrite = func(p write.Policy) { c.policies[p.Name] = true }
+	for op := range command.All(commandtest.At(entity.Protocol, cmd).Op) {
+		c.kinds = append(c.kinds, command.KindOf(op))
 	}
-	entry := entryOf(f.index+1, cmd)
+	keysBefore := f.machine.tx.Batch.Writes()
+	f.index++
+	entry := entryOf(f.index, cmd)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var before, after runtime.MemStats
@@ -91,7 +104,9 @@ func (w workload) measure(t testing.TB) cost {
 	if !ok {
 		t.Fatalf("%v: halted: %v", w, f.halted)
 	}
-	c := cost{workload: w, units: outcomes[0].Work, cpu: cpu, allocated: after.TotalAlloc - before.TotalAlloc, kinds: kinds}
+	c.units = outcomes[0].Work
+	c.cpu = cpu
+	c.allocated = after.TotalAlloc - before.TotalAlloc
 	if out := outcomes[0]; out.Fault != nil {
 		c.rejection = out.Fault.Message
 	} else if len(out.Errors) > 0 {
@@ -100,8 +115,12 @@ func (w workload) measure(t testing.TB) cost {
 	// Allow a margin, because reads and small writes are charged only after they happen and can
 	// overshoot the budget.
 	limit := cmd.Budget + command.Slice(cmd.Budget)
-	if kind := cmd.Kind(); kind == command.KindReindexStep || kind == command.KindImportEntities || kind == command.KindRestoreEntities {
+	switch cmd.Kind() {
+	case command.KindReindexStep, command.KindImportEntities, command.KindRestoreEntities:
 		limit *= 2
+	case command.KindBuildStep:
+		limit *= 3
+	default:
 	}
 	if c.units > limit {
 		t.Errorf("%v: used %d units of a budget of %d", w, c.units, cmd.Budget)
@@ -109,6 +128,12 @@ func (w workload) measure(t testing.TB) cost {
 	// Allow an extra 48 MiB for memtables and compactions, which allocate concurrently.
 	if most := 2*uint64(c.units) + 48<<20; c.allocated > most {
 		t.Errorf("%v: allocated %d bytes for %d units", w, c.allocated, c.units)
+	}
+	// A key costs PriceSet. An entity also has a few unmetered keys, such as its journal entry, and an
+	// entry has those of the counters and the deduplication window.
+	keys := f.machine.tx.Batch.Writes() - keysBefore
+	if work.Units(keys) > 2*c.units/txn.PriceSet+100 {
+		t.Errorf("%v: wrote %d keys for %d units", w, keys, c.units)
 	}
 	return c
 }
@@ -236,6 +261,9 @@ func BenchmarkCostPerUnit(b *testing.B) {
 	if *costWorkloads == "" {
 		names = hostileWorkloads
 		for _, w := range typicalWorkloads("members short-names words 1kB x500") {
+			try(w)
+		}
+		for _, w := range crossedWorkloads() {
 			try(w)
 		}
 	}

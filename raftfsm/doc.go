@@ -22,7 +22,8 @@
 // each operation to a function in an internal package, such as data, sessions or registry, which
 // receives the command's transaction from package txn. Package dedup maintains the deduplication
 // window, package catalog caches collections with their properties and settings, and package
-// counters maintains counters. Package verify checks the consistency of a partition.
+// counters maintains counters. Package write runs every write of an entity, with the checks of
+// packages rowrules, constraints and verdicts. Package verify checks the consistency of a partition.
 //
 // The state DB has no write-ahead log. A snapshot is therefore only a marker (see snapshot.go):
 // taking it flushes the state to disk but does not copy the state.
@@ -37,7 +38,8 @@
 //  2. Add a kind and a row to command/kinds.go, with the unreleased protocol as since.
 //  3. Write the handler in an internal package, and add it to the table in handlers.go. Use tx.Time
 //     instead of the clock. Reject invalid input with command.Reject; any other error is treated as
-//     a storage failure. Call tx.Charge before work that grows with the input.
+//     a storage failure. Call tx.Charge before work that grows with the input. To write an
+//     entity, pass a policy to tx.Writer.
 //  4. Declare any new table in storage/tables, and describe it in docs/format/state.md.
 //  5. Append a sample to command/codec_test.go, and add an example to handlers_test.go and a
 //     workload to workloadfeatures_test.go. Then run "make upgrade".

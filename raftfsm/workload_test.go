@@ -9,15 +9,16 @@ import (
 
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // This file generates hostile workloads for the tests of the work meter.
 
-// workload describes a test case: the stored entities, the settings of their collection, and one
-// command to apply to them. Each byte of a workload is called a gene. A gene is an index into one
-// of the option lists in this file, taken modulo the length of that list.
-type workload [7]byte
+// workload describes a test case: the stored entities, the settings of their collection, the work in
+// progress with the settings that it introduces, and one command. Each byte of a workload is called a
+// gene. A gene is an index into one of the option lists, taken modulo the length of that list.
+type workload [9]byte
 
 type option[T any] struct {
 	name  string
@@ -38,18 +39,23 @@ func geneOf[T any](options []option[T], name string) byte {
 
 // parseWorkload is the inverse of [workload.String].
 func parseWorkload(s string) workload {
-	f := strings.Fields(s)
+	f := append(strings.Fields(s), "idle", "default") // The last two genes are optional.
 	return workload{
 		geneOf(workloadOps, f[0]), geneOf(workloadSettings, f[1]), geneOf(workloadLayouts, f[2]), geneOf(workloadNames, f[3]),
 		geneOf(workloadValues, f[4]), geneOf(workloadSizes, f[5]), geneOf(workloadCounts, f[6]),
+		geneOf(workloadProgress, f[7]), geneOf(workloadSettings, f[8]),
 	}
 }
 
 func (w workload) String() string {
-	return strings.Join([]string{
+	names := []string{
 		choose(workloadOps, w[0]).name, choose(workloadSettings, w[1]).name, choose(workloadLayouts, w[2]).name, choose(workloadNames, w[3]).name,
 		choose(workloadValues, w[4]).name, choose(workloadSizes, w[5]).name, choose(workloadCounts, w[6]).name,
-	}, " ")
+	}
+	if progress := choose(workloadProgress, w[7]).name; progress != "idle" {
+		names = append(names, progress, choose(workloadSettings, w[8]).name)
+	}
+	return strings.Join(names, " ")
 }
 
 // generator returns the i-th key or value of a test object, encoded as JSON.
@@ -188,7 +194,7 @@ func withSettings(op command.PutSettings) func(*stage) {
 
 var (
 	workloadSettings = slices.Concat(basicSettings, featureSettings)
-	workloadOps      = slices.Concat(basicOps, featureOps)
+	workloadOps      = slices.Concat(basicOps, featureOps, writerOps)
 )
 
 var basicSettings = []option[func(*stage)]{
@@ -208,6 +214,8 @@ type stage struct {
 
 	admin     bool               // whether commands come from an administrator instead of stageUser
 	validated *command.Validated // hook verdicts that commands carry
+	// configure, if not nil, receives the changes of settings that [stage.setUp] would apply.
+	configure func(command.Configure)
 }
 
 var stageUser = idOf(1 << 40)
@@ -235,6 +243,11 @@ func (s *stage) setUp(ops ...command.Op) {
 	admin := *s
 	admin.admin = true
 	for _, op := range ops {
+		change, isChange := commandtest.At(entity.Protocol, admin.command(op)).Op.(command.Configure)
+		if isChange && s.configure != nil {
+			s.configure(change)
+			continue
+		}
 		if out := admin.complete(op); out.Fault != nil {
 			s.t.Fatalf("%T: %v", op, out.Fault)
 		}
@@ -392,5 +405,8 @@ func (w workload) prepare(t testing.TB) (*fixture, command.Command) {
 	user := command.CreateEntities{Rules: command.Rules{Collection: users}, Items: []command.NewEntity{{ID: stageUser, JSON: []byte("{}")}}}
 	s.setUp(user)
 	choose(workloadSettings, w[1]).value(s)
-	return s.fixture, s.command(choose(workloadOps, w[0]).value(s))
+	start := choose(workloadProgress, w[7]).value(s)
+	cmd := s.command(choose(workloadOps, w[0]).value(s))
+	start(choose(workloadSettings, w[8]).value)
+	return s.fixture, cmd
 }

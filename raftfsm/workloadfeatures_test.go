@@ -37,14 +37,14 @@ var unsearchedKinds = map[string][]command.Kind{
 	},
 	"it is background work in portions whose size the server chooses": {
 		command.KindExpireTokens, command.KindExpireRecords, command.KindForgetAnswers, command.KindCutChanges, command.KindCountUsage,
-		command.KindRecordUses, command.KindDropEdges, command.KindDropJobs, command.KindDeliver, command.KindQueueDeliveries,
-		command.KindRecordDeliveryResults, command.KindPutJob, command.KindImportData, command.KindImportFeeds, command.KindImportCounters,
-		command.KindDropMemberships, command.KindUnlinkDevices, command.KindBuildStep,
+		command.KindRecordUses, command.KindDropJobs, command.KindDeliver, command.KindQueueDeliveries,
+		command.KindRecordDeliveryResults, command.KindPutJob, command.KindImportFeeds, command.KindImportCounters,
+		command.KindDropMemberships, command.KindUnlinkDevices,
 	},
 	"it is a wrapper or a variant of operations that have a workload": {
-		command.KindStepTask, command.KindTogether, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,
-		command.KindReviseEntity, command.KindDetachBlob, command.KindCount, command.KindCountEvent, command.KindSeedRoles,
-		command.KindClearSettings, command.KindReindex, command.KindSubmitDeployment, command.KindActivateDeployment, command.KindStageSite,
+		command.KindStepTask, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,
+		command.KindCount, command.KindCountEvent,
+		command.KindClearSettings, command.KindReindex, command.KindStageSite,
 	},
 }
 

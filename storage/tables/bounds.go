@@ -130,7 +130,7 @@ var bounds = []Bound{
 	// Counts, per name of a collection or property.
 	{scope: appScope, Prefixes: "M p vj Yw", Class: Proportional},
 	// The state of a build, per collection, entity or user.
-	{scope: appScope, Prefixes: "zs zp zm zt zu", Class: Proportional},
+	{scope: appScope, Prefixes: "zs zp zm zo zt zu", Class: Proportional},
 
 	{scope: appScope, Prefixes: "a\x03 a\x04", Class: Limited, Allowance: OutcomeBytes},
 	{scope: appScope, Prefixes: "a\x00 a\x01 a\x02", Class: Limited, Allowance: IdempotencyBytes},

@@ -29,7 +29,11 @@ func (w *Writer) checkCreate(d *Draft, rules *command.Rules, item *command.NewEn
 	if err := checkType(d.collection, rules); err != nil {
 		return err
 	}
-	if d.policy.ID == IDCheckedFirst {
+	idCheck := d.policy.ID
+	if idCheck == IDCheckedLast && w.tx.Protocol >= 14 {
+		idCheck = IDCheckedFirst
+	}
+	if idCheck == IDCheckedFirst {
 		if err := w.checkID(d, rules, item); err != nil {
 			return err
 		}
@@ -43,7 +47,7 @@ func (w *Writer) checkCreate(d *Draft, rules *command.Rules, item *command.NewEn
 	if err := w.checkUniqueValues(d, rules, nil); err != nil {
 		return err
 	}
-	if d.policy.ID == IDCheckedLast {
+	if idCheck == IDCheckedLast {
 		return w.checkID(d, rules, item)
 	}
 	return nil

@@ -96,7 +96,8 @@ type IDMode byte
 const (
 	// IDCheckedFirst checks the ID before the properties.
 	IDCheckedFirst IDMode = iota
-	// IDCheckedLast checks the ID after the properties.
+	// IDCheckedLast checks the ID after the properties in protocol 13, and is otherwise like
+	// IDCheckedFirst. Delete it together with that protocol.
 	IDCheckedLast
 	// IDMoved is for an entity that the same command deletes from another collection.
 	IDMoved
@@ -240,7 +241,7 @@ var (
 
 // The policies of the registry, whose entities are organizations, applications and administrators.
 var (
-	// Registry creates such an entity. A taken name is reported before a taken ID.
+	// Registry creates and deletes such an entity.
 	Registry = Policy{Name: "Registry", ID: IDCheckedLast}
 
 	// RegistryMove moves an application to or from the deleted ones, which can be restored.

@@ -53,6 +53,10 @@ type Writer struct {
 	pause       *writepause.Guard
 	edges       *edges.Store
 
+	// OnWrite, if not nil, is called with the policy of each write before its checks. Tests use it to
+	// verify that they cover every policy.
+	OnWrite func(Policy)
+
 	commandState
 	buffers
 }
@@ -154,6 +158,9 @@ func (d *Draft) Size() int { return len(d.next.JSON) }
 
 // newDraft returns a draft that reuses the buffers of the last one that was released.
 func (w *Writer) newDraft(p Policy, c *catalog.Collection, old *entity.Entity) *Draft {
+	if w.OnWrite != nil {
+		w.OnWrite(p)
+	}
 	d := w.spare
 	w.spare = nil
 	if d == nil {

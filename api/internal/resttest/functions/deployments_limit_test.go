@@ -8,11 +8,13 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // costlyBoxes is the number of boxes, which have thousands of index entries in the copy of a build.
-// One write may change only about half of them.
+// Under protocol 13, one write may change only about half of them.
 const costlyBoxes = 14
 
 // costlyBuild is a shop whose deployment has copied everything, but cannot activate yet.
@@ -26,8 +28,8 @@ type costlyBuild struct {
 // startCostlyBuild stores the boxes x0, x1, … in addition to 1,001 cheap cubes, and deploys 16
 // composite indexes on their arrays with the given query parameters. The room "attic" has one
 // dependent, which is connected to all boxes.
-func startCostlyBuild(t *testing.T, parameters string) *costlyBuild {
-	s, awaitBuilt, release := newHeldShop(t)
+func startCostlyBuild(t *testing.T, protocol uint32, parameters string) *costlyBuild {
+	s, awaitBuilt, release := newHeldShop(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
 	const references = `"references": {"room": {"collection": "rooms", "onDelete": "cascade"}}`
 	room := s.AsAdmin("POST", "/rooms", `{"name": "hall"}`).Str("entities", 0, "uuid")
 	const values = `["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"]`
@@ -76,8 +78,23 @@ func (b *costlyBuild) awaitCascade() {
 	})
 }
 
+// TestBuildRejectsNoWrite repeats the writes that the leader must reject under protocol 13.
+func TestBuildRejectsNoWrite(t *testing.T) {
+	b := startCostlyBuild(t, entity.Protocol, "")
+	b.OK(resttest.ShopRequest(b.LeeToken, "POST", "/_batch", batchOf(costlyBoxes, `{"method": "PUT", "path": "/boxes/x%d", "body": {"n": 2}}`)))
+	b.AsAdmin("DELETE", "/rooms/attic", nil)
+	b.awaitCascade()
+	b.AsAdmin("POST", "/_batch", batchOf(costlyBoxes-1, `{"method": "DELETE", "path": "/boxes/x%d"}`))
+	b.release()
+	b.AwaitDeployment("active")
+	if got := b.countBoxes(); got != "1" {
+		t.Errorf("%s boxes remain, want 1", got)
+	}
+	checkConsistency(b.Shop)
+}
+
 func TestBuildLimitsTheWorkOfOneWrite(t *testing.T) {
-	b := startCostlyBuild(t, "")
+	b := startCostlyBuild(t, 13, "")
 	const (
 		deletion = `{"method": "DELETE", "path": "/boxes/x%d"}`
 		update   = `{"method": "PUT", "path": "/boxes/x%d", "body": {"n": 2}}`
@@ -124,7 +141,7 @@ func TestBuildLimitsTheWorkOfOneWrite(t *testing.T) {
 }
 
 func TestCascadeFinishesWithinTheLimitOfADryRun(t *testing.T) {
-	b := startCostlyBuild(t, "dryRun=true")
+	b := startCostlyBuild(t, 13, "dryRun=true")
 	b.AsAdmin("DELETE", "/rooms/"+b.room, nil)
 	b.awaitCascade()
 	if b.Server.Metric(t, "trellis_build_limited_writes_total") == 0 {
@@ -142,7 +159,7 @@ func TestCascadeThatCannotProceedFailsTheBuild(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the leader rejects 13 expensive steps")
 	}
-	b := startCostlyBuild(t, "")
+	b := startCostlyBuild(t, 13, "")
 	b.AsAdmin("DELETE", "/rooms/attic", nil)
 	if d := b.AwaitDeployment("failed"); !strings.Contains(fmt.Sprint(d["error"]), "a cascade had to delete") {
 		t.Errorf("got %v, want an error about the cascade", d)

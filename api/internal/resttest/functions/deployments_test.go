@@ -9,13 +9,14 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
 // newHeldShop returns a shop whose deployments cannot activate until release is called. The
 // function awaitBuilt waits until a build has copied everything.
-func newHeldShop(t *testing.T) (_ *resttest.Shop, awaitBuilt, release func()) {
+func newHeldShop(t *testing.T, configure ...func(*server.Config)) (_ *resttest.Shop, awaitBuilt, release func()) {
 	var reached atomic.Bool
 	open := make(chan struct{})
 	release = sync.OnceFunc(func() { close(open) })
@@ -23,7 +24,7 @@ func newHeldShop(t *testing.T) (_ *resttest.Shop, awaitBuilt, release func()) {
 		reached.Store(true)
 		<-open
 		return nil
-	})
+	}, configure...)
 	t.Cleanup(release)
 	// Requests do not wait for a build of this size.
 	s.CreateCubes(1000)

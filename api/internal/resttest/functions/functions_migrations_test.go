@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
@@ -30,7 +31,7 @@ func checkConsistency(s *resttest.Shop) {
 
 // newSteppedShop calls before with the number of each command of a kind that is about to be
 // proposed.
-func newSteppedShop(t *testing.T, kind command.Kind, before func(s *resttest.Shop, step int64) error) *resttest.Shop {
+func newSteppedShop(t *testing.T, kind command.Kind, before func(s *resttest.Shop, step int64) error, configure ...func(*server.Config)) *resttest.Shop {
 	var steps atomic.Int64
 	var s atomic.Pointer[resttest.Shop]
 	s.Store(newGatedShop(t, 512<<20, resttest.Evaluators, func(_ context.Context, cmd command.Command) error {
@@ -38,7 +39,7 @@ func newSteppedShop(t *testing.T, kind command.Kind, before func(s *resttest.Sho
 			return before(s.Load(), steps.Add(1))
 		}
 		return nil
-	}))
+	}, configure...))
 	return s.Load()
 }
 

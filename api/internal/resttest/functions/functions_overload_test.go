@@ -32,11 +32,14 @@ func (g gate) Propose(ctx context.Context, app entity.AppID, cmd command.Command
 	return g.Proposer.Propose(ctx, app, cmd)
 }
 
-func newGatedShop(t *testing.T, memory int64, code string, before func(context.Context, command.Command) error) *resttest.Shop {
+func newGatedShop(t *testing.T, memory int64, code string, before func(context.Context, command.Command) error, configure ...func(*server.Config)) *resttest.Shop {
 	t.Parallel()
 	s := resttest.ShopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.MemoryBytes = memory
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return gate{p, before} }
+		for _, edit := range configure {
+			edit(c)
+		}
 	}}))
 	s.Deploy(code)
 	return s

@@ -1,0 +1,186 @@
+package raftfsm
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// buildModel writes to a collection while a deployment migrates it, and adds a unique key and a
+// reference. Every state satisfies both, so any violation is a defect.
+type buildModel struct {
+	*fixture
+	rng   *rand.Rand
+	items map[int]buildItem // by entity number
+	// colors holds the color of each room, by entity number. An item must have its room's color.
+	colors map[int]int
+}
+
+type buildItem struct{ code, room int }
+
+const (
+	buildItems, buildCodes = 12, 16
+	firstRoom, buildRooms  = 100, 4
+)
+
+func (m *buildModel) applyAs(by command.Caller, op command.Op) {
+	m.t.Helper()
+	m.protocol = oneOf[uint32](m.rng, 13, 14, 14)
+	if out := m.apply(command.Command{App: entity.FirstApp, By: by, Time: 1<<40 + int64(m.index), Op: op})[0]; out.Fault != nil {
+		m.t.Fatalf("%T: %v", op, out.Fault)
+	}
+}
+
+func (m *buildModel) upsert(by command.Caller, rules command.Rules, n int, json string) {
+	m.t.Helper()
+	item := exampleEntity(n, json)
+	m.applyAs(by, command.UpdateEntity{Rules: rules, Target: command.Target{ID: item.ID}, Patch: item.JSON, Create: &item})
+}
+
+func (m *buildModel) hasItem(match func(buildItem) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(m.items)), match)
+}
+
+// write applies a random write, unless it would violate the new settings.
+func (m *buildModel) write() {
+	user := command.Caller{SubjectToRules: true, User: stageUser}
+	n, next := 1+m.rng.IntN(buildItems), buildItem{code: m.rng.IntN(buildCodes), room: firstRoom + m.rng.IntN(buildRooms)}
+	_, exists := m.items[n]
+	color, hasRoom := m.colors[next.room]
+	switch kind := m.rng.IntN(10); {
+	case kind < 2 && exists:
+		delete(m.items, n)
+		m.applyAs(user, command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(n)}})
+	case kind == 2 && exists:
+		m.applyAs(user, command.Connect{Source: itemRef(idOf(n)), Verb: "likes", Target: itemRef(idOf(n))})
+	case kind < 5 && !m.hasItem(func(i buildItem) bool { return i.room == next.room }):
+		m.colors[next.room] = m.rng.IntN(100)
+		m.upsert(command.Unrestricted(), typeOf("rooms"), next.room, fmt.Sprintf(`{"color":%d}`, m.colors[next.room]))
+	case hasRoom && !m.hasItem(func(i buildItem) bool { return i.code == next.code }):
+		m.items[n] = next
+		padding := strings.Repeat("x", m.rng.IntN(50))
+		m.upsert(user, items, n, fmt.Sprintf(`{"name":"n%d","code":%[1]d,"room":"%s","color":%d,"padding":"x%s"}`, next.code, idOf(next.room), color, padding))
+	}
+}
+
+// migrate applies a step of the build, whose migration adds a property to the items with an even code.
+func (m *buildModel) migrate(op command.BuildStep) {
+	for i, item := range op.Items {
+		e := m.entityAt(op.Collection, item.Seq)
+		if code, _ := jsontext.Find(e.JSON, "code"); len(code.Value) > 0 && code.Value[len(code.Value)-1]%2 == 0 {
+			op.Items[i].JSON = model.With(e.JSON, "migrated", []byte("true"))
+		}
+	}
+	if m.rng.IntN(3) == 0 { // The step may be outdated when it is applied.
+		m.write()
+	}
+	m.applyAs(command.Unrestricted(), op)
+}
+
+// TestBuildSpansTheUpgrade interleaves commands of protocols 13 and 14 during a build. A write of 13
+// removes its entity from the copy, and one of 14 leaves a stale version there.
+func TestBuildSpansTheUpgrade(t *testing.T) {
+	for seed := range uint64(*manyLogs) * 2 {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			m := &buildModel{fixture: newFixture(t, testPartition, 0), rng: rand.New(rand.NewPCG(seed, 7)), items: map[int]buildItem{}, colors: map[int]int{}}
+			m.must(command.SetQuota{Bytes: new(int64(1 << 30)), UserBytes: new(int64(1 << 20))})
+			m.must(command.CreateEntities{Rules: typeOf(users), Items: []command.NewEntity{{ID: stageUser, JSON: []byte("{}")}}})
+			for len(m.items) < buildItems/2 {
+				m.write()
+			}
+			settings := configureModel("items", entity.Model{
+				Keys:       [][]string{{"code"}},
+				References: []entity.Reference{{Property: "room", Collection: "rooms", OnDelete: entity.Restrict, Match: []string{"color"}}},
+			})
+			m.must(command.SubmitDeployment{Ops: []command.Op{settings}, Migrated: []string{"items"}})
+			c := m.peek("items").ID
+			for range 40 {
+				m.write()
+				m.write()
+				m.migrate(oneOf(m.rng, m.scanStep(c, 3), m.catchUpStep(c)))
+			}
+			for attempt := 0; m.build().ID != 0 && !m.build().Activated && attempt < 100; attempt++ {
+				m.migrate(m.scanStep(c, math.MaxInt))
+				m.migrate(m.catchUpStep(c))
+				m.applyAs(command.Unrestricted(), command.ActivateDeployment{Deployment: 1})
+			}
+			if !m.build().Activated {
+				t.Fatalf("the deployment was not activated: %+v", m.build())
+			}
+			m.must(command.EndDeployment{Deployment: 1, Activated: true})
+			m.mustVerify()
+			m.checkItems(c)
+		})
+	}
+}
+
+func (m *buildModel) checkItems(c entity.CollectionID) {
+	stored := 0
+	for seq := range m.peek("items").Next {
+		e := m.entityAt(c, seq)
+		if e.ID.IsZero() {
+			continue
+		}
+		stored++
+		want := m.items[int(e.ID[len(e.ID)-1])]
+		hasCode := bytes.Contains(e.JSON, fmt.Appendf(nil, `"code":%d,`, want.code))
+		if isMigrated := bytes.Contains(e.JSON, []byte("migrated")); !hasCode || isMigrated != (want.code%2 == 0) {
+			m.t.Errorf("entity %s is %s, want %+v", e.ID, e.JSON, want)
+		}
+	}
+	if stored != len(m.items) {
+		m.t.Errorf("the collection has %d entities, want %d", stored, len(m.items))
+	}
+}
+
+// TestWriteDuringBuildDoesNotDependOnTheCopy uses a copy that has 10,000 index entries for each item.
+func TestWriteDuringBuildDoesNotDependOnTheCopy(t *testing.T) {
+	f := newBuildingFixture(t)
+	keysBefore := f.machine.tx.Batch.Writes()
+	if out := f.apply(deleteItems(1, 1, costlyItems))[0]; out.Fault != nil {
+		t.Fatal(out.Fault)
+	}
+	if keys := f.machine.tx.Batch.Writes() - keysBefore; keys > 100*costlyItems {
+		t.Errorf("deleting %d entities wrote %d keys", costlyItems, keys)
+	}
+	for steps := 0; !f.build().Activated; steps++ {
+		out := f.must(command.ActivateDeployment{Deployment: 1})
+		if out.Work > command.DefaultBudget || steps > costlyItems {
+			t.Fatalf("step %d of the activation used %d units", steps, out.Work)
+		}
+	}
+	f.mustVerify()
+}
+
+// TestCascadeClearsAllDeletedTargetsInOneWrite covers a list whose targets are deleted together.
+func TestCascadeClearsAllDeletedTargetsInOneWrite(t *testing.T) {
+	const tags, deleted = 20, 15
+	f := newFixture(t, testPartition, 0)
+	f.must(configureModel("items", entity.Model{References: []entity.Reference{{Property: "tags", Collection: "tags", OnDelete: entity.Clear, List: true}}}))
+	ids := generate(tags, func(i int) entity.ID { return idOf(100 + i) })
+	f.must(command.CreateEntities{Rules: typeOf("tags"), Items: generate(tags, func(i int) command.NewEntity { return exampleEntity(100+i, "{}") })})
+	listOf := func(ids []entity.ID) string {
+		return `{"tags":[` + strings.Join(generate(len(ids), func(i int) string { return strconv.Quote(ids[i].String()) }), ",") + `]}`
+	}
+	f.createItem(1, listOf(ids))
+	f.must(command.DeleteEntities{Collection: "tags", IDs: ids[:deleted]})
+	target := f.peek("tags")
+	f.must(command.Cascade{Parts: generate(deleted, func(i int) command.CascadePart {
+		return command.CascadePart{Collection: target.ID, Deleted: ids[i], Referrer: target.Settings.Referrers[0], Seqs: []entity.Seq{1}}
+	})})
+	if e := f.entityAt(f.peek("items").ID, 1); e.Rev != 2 || string(e.JSON) != listOf(ids[deleted:]) {
+		t.Errorf("got revision %d with %s, want one write that leaves %d targets", e.Rev, e.JSON, tags-deleted)
+	}
+	f.mustVerify()
+}
