@@ -4,7 +4,7 @@ version: "2"
 run:
   timeout: 20m
   tests: true
-  build-tags: [alerts, browser, e2e, proxies]
+  build-tags: [alerts, browser, corpus, e2e, proxies]
 
 linters:
   default: none

@@ -52,7 +52,7 @@ JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 
 .PHONY: portal polyfills build release check format lint layers test test-short e2e core forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
-	campaign cost upgrade proxies test-example test-generated race-build test-server
+	campaign cost corpus upgrade proxies test-example test-generated race-build test-server
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -246,6 +246,13 @@ planned: test-server
 COSTTIME ?= 2m
 cost:
 	$(if $(SHORT),@echo "runs only in the full form",$(GO) test -vet=off -v -run '^$$' -bench CostPerUnit -benchtime 1x ./raftfsm -cost-search $(COSTTIME))
+
+# Records the logs of the tests with their results, for the next release; see docs/versions.md.
+corpus:
+	@set -e; dir="$$(mktemp -d)"; \
+	CORPUS="$$dir" $(GO) test -tags corpus -vet=off -count 1 -timeout 60m ./raftfsm $(REST); \
+	$(GO) test -vet=off -count 1 -timeout 60m -run TestCorpus ./raftfsm -corpus "$$dir" -complete-corpus; \
+	echo "To replay the logs, run: go test ./raftfsm -run TestCorpus -corpus $$dir"
 
 # Upgrades a cluster of the latest release to the work tree; see docs/versions.md.
 upgrade:

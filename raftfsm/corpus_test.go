@@ -19,6 +19,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/corpus"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -34,9 +35,11 @@ func TestCorpus(t *testing.T) {
 	if *completeCorpus {
 		eachFile(t, "*.recording", completeRecording)
 	}
+	reached := map[string]bool{}
 	eachFile(t, "*.gz", func(t *testing.T, path string) {
 		log := readLog(t, path)
 		r := newReplayer(t, &log.Start)
+		r.machine.tx.Writer.OnWrite = func(p write.Policy) { reached[p.Name] = true }
 		for _, want := range log.Entries {
 			got := r.apply(want.Index, want.Data, want.Digest != storage.Digest{})
 			if difference := differenceOf(&got, &want); difference != "" {
@@ -44,6 +47,11 @@ func TestCorpus(t *testing.T) {
 			}
 		}
 	})
+	for _, p := range write.Policies() {
+		if !reached[p.Name] {
+			t.Errorf("no log writes with the policy %q", p.Name)
+		}
+	}
 }
 
 func eachFile(t *testing.T, pattern string, test func(t *testing.T, path string)) {
