@@ -74,9 +74,9 @@ func TestSearchEntriesAreCompleteOrExceedTheLimit(t *testing.T) {
 	if entries, err := buildSearch(&full, text); entries != 3 || err != nil {
 		t.Fatalf("got %d entries and error %v, want 3 entries", entries, err)
 	}
-	for limit := full.Used() - 1; limit > 0; limit -= full.Used / 100 {
+	for limit := full.Used() - 1; limit > 0; limit -= full.Used() / 100 {
 		if entries, err := buildSearch(work.NewMeter(limit), text); !errors.Is(err, work.ErrExceeded) {
-			t.Fatalf("with %d of %d units: got %d entries and error %v", limit, full.Used, entries, err)
+			t.Fatalf("with %d of %d units: got %d entries and error %v", limit, full.Used(), entries, err)
 		}
 	}
 }
