@@ -180,6 +180,7 @@ const (
 	Checked // The conditions were satisfied, and nothing was modified.
 	Connected
 	Disconnected
+	Skipped // An increment of a [Commit] did not find its UUID. Protocol 13 rejects the commit instead.
 )
 
 // minStep is the minimum encoded size of a Step, in bytes.

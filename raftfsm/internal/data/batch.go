@@ -41,6 +41,10 @@ func (b *batchRun) applyAll(ops []command.Op) error {
 	var missing error
 	for i, op := range ops {
 		res, err := b.apply(op)
+		if id, ok := b.missingAddTarget(op, err); ok {
+			b.result.Steps = append(b.result.Steps, command.Step{Action: command.Skipped, ID: id})
+			continue
+		}
 		if missing == nil && b.tx.verdicts.HasSpeculated() {
 			missing = verdicts.ErrUnvalidated
 		}
@@ -74,6 +78,24 @@ func (b *batchRun) apply(op command.Op) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	return b.tx.Apply(op)
+}
+
+// missingAddTarget returns the UUID of an increment that err has rejected, if
+// [write.Policy.SkipMissingAdds] applies to it. The operation has then written nothing.
+func (b *batchRun) missingAddTarget(op command.Op, err error) (id entity.ID, ok bool) {
+	if !b.tx.policy.SkipMissingAdds || b.tx.Protocol < 14 {
+		return id, false
+	}
+	cause := command.RejectionCause(err)
+	if cause == nil {
+		return id, false
+	}
+	// The second code means that the entity has been moved to another collection.
+	isMissing := cause.Code == fault.ServiceResourceNotFound || cause.Code == fault.UnexpectedEntityType
+	when, _ := op.(command.When)
+	update, _ := when.Op.(command.UpdateEntity)
+	isAdd := len(when.Add) > 0 && update.Create == nil
+	return update.Target.ID, isMissing && isAdd && !update.Target.ID.IsZero()
 }
 
 // mayAwaitVerdict reports whether an operation may have been rejected only because an earlier one

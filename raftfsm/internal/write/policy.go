@@ -32,6 +32,9 @@ type Policy struct {
 	Trigger     TriggerMode
 	Quota       QuotaMode
 
+	// SkipMissingAdds omits an increment of a UUID that does not exist, instead of rejecting its batch.
+	SkipMissingAdds bool
+
 	Dependents DependentMode
 	AccessData AccessDataMode
 
@@ -172,7 +175,7 @@ var (
 	Client = Policy{Name: "Request"}
 
 	// Mutation is for the writes of a mutation, which has run the hooks while it ran.
-	Mutation = Policy{Name: "Mutation", Hook: HookAlreadyRun}
+	Mutation = Policy{Name: "Mutation", Hook: HookAlreadyRun, SkipMissingAdds: true}
 
 	// Deployment is for the roles and the empty groups that a deployment creates.
 	Deployment = Policy{Name: "Deployment", SkipSchema: true}

@@ -13,7 +13,7 @@ type operationRequest struct {
 	Path        string       `json:"path" doc:"path of a collection, entity or connection"`
 	ID          string       `json:"id,omitempty" doc:"name by which later operations refer to the created entity"`
 	Body        route.Object `json:"body,omitempty" doc:"properties to write"`
-	Add         route.Object `json:"add,omitempty" doc:"numbers to add, by property"`
+	Add         route.Object `json:"add,omitempty" doc:"numbers to add, by property; without a body, a UUID in the path must exist"`
 	If          string       `json:"if,omitempty" doc:"condition that the entity must match"`
 	IfMatch     string       `json:"ifMatch,omitempty" doc:"ETag that the entity must have, or *"`
 	IfNoneMatch string       `json:"ifNoneMatch,omitempty" doc:"the value * requires that the entity does not exist"`

@@ -161,6 +161,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 			out, err := r.propose(ctx, request, &commit, o)
 			proposalTime = time.Since(proposed)
 			if out.Conflict == nil {
+				tx.logSkippedSteps(out.Steps)
 				return resultOf(&out, err)
 			}
 			r.s.conflicts.Inc()

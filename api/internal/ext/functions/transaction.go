@@ -39,6 +39,8 @@ type transaction struct {
 
 	hooks *hookRunner // nil until a write needs a hook
 
+	skippedAdds int // number of increments of missing entities
+
 	numbers []counterChange // in the order of the writes
 
 	commit      command.Commit

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/ext/batches"
@@ -253,7 +254,8 @@ func (tx *transaction) delete(ctx context.Context, c *collection, in *request) (
 }
 
 // add buffers increments. It computes the sums on the view, so that get can return them, but the
-// commit depends on the entity only if the function or a hook reads it.
+// commit depends on the entity only if the function or a hook reads it. It skips a missing entity
+// that a UUID identifies, because that entity has probably been deleted.
 func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]byte, error) {
 	if jsontext.First(in.Body) != '{' {
 		return nil, invalid("add requires an object with numeric values")
@@ -268,11 +270,17 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 		return nil, err
 	}
 	former, reads, err := tx.resolve(c, in.ID)
-	if err == nil && former == nil {
-		err = c.checkCreatable(in.ID)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if former == nil {
+		if id := changeIn(op).Target.ID; !id.IsZero() {
+			tx.logSkippedAdd(c.Collection, id)
+			return nil, tx.record(reads...) // The add must apply if the entity exists at commit.
+		}
+		if err := c.checkCreatable(in.ID); err != nil {
+			return nil, err
+		}
 	}
 	if tx.hookOf(c) != nil {
 		if _, err := tx.lookup(c, in.ID); err != nil {
@@ -293,6 +301,36 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 		tx.decoded += 96 + 32*len(a.Nested)
 	}
 	return nil, tx.bufferChecked(c, w)
+}
+
+// maxLoggedSkips is the number of skipped increments that the log of one attempt lists.
+const maxLoggedSkips = 20
+
+// logSkippedAdd writes a warning to the log of the run.
+func (tx *transaction) logSkippedAdd(collection string, id entity.ID) {
+	tx.skippedAdds++
+	switch {
+	case tx.skippedAdds <= maxLoggedSkips:
+		tx.run.console("warn", fmt.Sprintf("skipped add: entity %s does not exist in collection %s", id, collection))
+	case tx.skippedAdds == maxLoggedSkips+1:
+		tx.run.console("warn", "skipped add: further entities do not exist")
+	}
+}
+
+// logSkippedSteps logs the increments whose entities were deleted between the run and its commit.
+func (tx *transaction) logSkippedSteps(steps []command.Step) {
+	for _, step := range steps {
+		if step.Action != command.Skipped {
+			continue
+		}
+		// The steps may be those of an earlier attempt, so their positions do not identify operations.
+		for _, op := range tx.commit.Ops {
+			if update, ok := command.Main(op).(command.UpdateEntity); ok && update.Target.ID == step.ID {
+				tx.logSkippedAdd(update.Rules.Collection, step.ID)
+				break
+			}
+		}
+	}
 }
 
 // link returns the operation that connects or disconnects two entities. It reads neither of them.

@@ -236,11 +236,14 @@ func TestCascadeGrantsNoAccessThroughFunctions(t *testing.T) {
 	withoutTasks(func() {
 		app.OK("DELETE", "/rooms/"+room, "")
 		app.Fails("PUT", "/posts/"+orphan, `{"room":null}`, 409, "conflict")
-		for _, method := range []string{"upsert", "add"} {
-			code := fmt.Sprintf("try { await c('posts').%s(%q, {n: 1}) } catch (e) { return e.message }", method, orphan)
-			if body := eve.Request("POST", "/_functions/write", strconv.Quote(code)).Body; !strings.Contains(body, "still deleting") {
+		for method, want := range map[string]string{"upsert": "still deleting", "add": "skipped"} {
+			code := fmt.Sprintf("try { await c('posts').%s(%q, {n: 1}); return 'skipped' } catch (e) { return e.message }", method, orphan)
+			if body := eve.Request("POST", "/_functions/write", strconv.Quote(code)).Body; !strings.Contains(body, want) {
 				t.Errorf("%s of an orphan returns %s", method, body)
 			}
+		}
+		if body := app.OK("GET", "/posts/"+orphan, "").Body; strings.Contains(body, `"n":`) {
+			t.Errorf("mutation has changed an orphan: %s", body)
 		}
 		for _, read := range []string{
 			"posts.get(orphan).catch(() => null) ?? await posts.get(kept)", "posts.all()", "posts.find`order by text`.first()",

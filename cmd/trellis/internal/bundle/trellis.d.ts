@@ -69,7 +69,10 @@ declare module 'trellis' {
     /** Updates an entity, or creates it if it does not exist. */
     upsert(id: Id, properties: Changes<T>): Promise<Entity<T>>
     delete(id: Id): Promise<void>
-    /** Adds to numbers. Unless the collection has a hook, it reads nothing and cannot conflict. */
+    /**
+     * Adds to numbers. It creates a missing name, but skips a missing UUID and logs a warning. Unless
+     * the collection has a hook, it does not conflict with other changes of the entity.
+     */
     add(id: Id, numbers: Increments<T>): Promise<void>
     connect(id: Id, verb: string, to: Ref): Promise<void>
     disconnect(id: Id, verb: string, to: Ref): Promise<void>

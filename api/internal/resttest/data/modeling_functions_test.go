@@ -1,0 +1,134 @@
+package data_test
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+const missingUUID = "11111111-2222-4333-8444-555555555555"
+
+// wantLogged checks that the log of a function contains text.
+func wantLogged(s *resttest.Shop, function, text string) {
+	s.T.Helper()
+	log := s.OK(s.Manage("GET", "/logs?function="+function)).Text
+	if !strings.Contains(log, text) {
+		s.T.Errorf("log of %s is %s, want %q", function, log, text)
+	}
+}
+
+func TestAddDoesNotRestoreADeletedEntity(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators+`
+export const check = before('checked', () => {})
+export const count = after('likes', (ctx, {entity, former}) =>
+	ctx.collection('posts').add((entity ?? former).post, {likes: entity ? 1 : -1}))`)
+	post := s.AsAdmin("POST", "/posts", `{"likes":0}`).Str("entities", 0, "uuid")
+	s.AsAdmin("PUT", "/likes/_settings", `{"references":{"post":`+cascadeFrom("posts")+`}}`)
+	like := s.AsAdmin("POST", "/likes", `{"post":"`+post+`"}`).Str("entities", 0, "uuid")
+	s.WaitForQueue(0)
+	s.Returns("1", s.Eval("read", "return (await c('posts').first()).likes"))
+
+	s.AsAdmin("DELETE", "/posts/"+post, nil)
+	waittest.Until(t, "the like is deleted", func() bool {
+		return s.Request(resttest.ShopRequest(s.AdminToken, "GET", "/likes/"+like, nil)).Status == 404
+	})
+	s.WaitForQueue(0)
+	s.Returns("0", s.Eval("read", "return c('posts').count()"))
+	wantLogged(s, "count", "skipped add: entity "+post)
+
+	for _, collection := range []string{"posts", "checked", "users"} {
+		code := fmt.Sprintf("await c(%[1]q).add(%[2]q, {n: 1}); return await c(%[1]q).get(%[2]q) ?? null", collection, missingUUID)
+		s.Returns("null", s.Eval("write", code))
+	}
+	s.Returns("null", s.Eval("write", `const e = await c('posts').create({n: 1})
+		await c('posts').delete(e); await c('posts').add(e, {n: 1}); return await c('posts').get(e) ?? null`))
+	s.Returns("2", s.Eval("write", "await c('posts').add('named', {n: 2}); return (await c('posts').get('named')).n"))
+}
+
+func TestBatchAddCreatesAUUIDOnlyInAnUpsert(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewRest(t), "blog", "")
+	batch := func(id, fields string) string {
+		return fmt.Sprintf(`{"operations":[{"method":"PUT","path":"/posts/%s","add":{"n":1}%s}]}`, id, fields)
+	}
+	app.Fails("POST", "/_batch", batch(missingUUID, ""), 404, "service_resource_not_found")
+	app.OK("POST", "/_batch", batch("named", ""))
+	for _, upsert := range []string{`,"body":{}`, `,"ifNoneMatch":"*"`} {
+		app.OK("POST", "/_batch", batch(missingUUID, upsert))
+		app.OK("POST", "/_batch", batch(missingUUID, ""))
+		if got := apitest.Field(app.OK("DELETE", "/posts/"+missingUUID, ""), "n"); got != "2" {
+			t.Errorf("%s: got n = %s, want 2", upsert, got)
+		}
+	}
+}
+
+// commitInterceptor calls a function once, before it proposes the commit of a mutation.
+type commitInterceptor struct {
+	cluster.Proposer
+	before *atomic.Pointer[func()]
+}
+
+func (p commitInterceptor) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	if cmd.Kind() == command.KindCommit {
+		if before := p.before.Swap(nil); before != nil {
+			(*before)()
+		}
+	}
+	return p.Proposer.Propose(ctx, app, cmd)
+}
+
+// startWithFunctions returns an application that has the functions of [resttest.Actor].
+func startWithFunctions(r *apitest.Rest, config string) *resttest.ModeledApp {
+	if err := resttest.CompileEngine(); err != nil {
+		r.T.Fatal(err)
+	}
+	app := resttest.NewModeledApp(r, "chat", config)
+	code := resttest.Prelude + strings.ReplaceAll(resttest.Actor, "(run)", "({allow: 'users'}, run)")
+	app.Manage("PUT", "/functions", fmt.Sprintf(`{"code":%q}`, code), 200)
+	return app
+}
+
+func TestAddSkipsAnEntityThatIsDeletedBeforeTheCommit(t *testing.T) {
+	before := new(atomic.Pointer[func()])
+	app := startWithFunctions(resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return commitInterceptor{p, before} }
+	}}), "")
+	post := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"likes":1}`)
+	before.Store(new(func() { app.Request("DELETE", "/posts/"+post, "") }))
+	app.OK("POST", "/_functions/write", strconv.Quote("await c('posts').add('"+post+"', {likes: 1}); await c('sums').add('total', {n: 1})"))
+	if got := app.Request("GET", "/posts/"+post, ""); got.Status != 404 {
+		t.Errorf("got %s, want no post", got.Body)
+	}
+	app.OK("GET", "/sums/total", "")
+	log := app.Manage("GET", "/functions/logs", "", 200).Body
+	if !strings.Contains(log, "skipped add: entity "+post) || !strings.Contains(log, `"attempts":1`) {
+		t.Errorf("got the log %s, want a skipped add and no conflict", log)
+	}
+}
+
+// Replicas of protocol 13 cannot skip an increment, so the commit fails.
+func TestAddRestoresNothingDuringAnUpgrade(t *testing.T) {
+	before := new(atomic.Pointer[func()])
+	app := startWithFunctions(resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
+		c.Node.MaxProtocol = 13
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return commitInterceptor{p, before} }
+	}}), "")
+	post := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"likes":1}`)
+	before.Store(new(func() { app.Request("DELETE", "/posts/"+post, "") }))
+	add := strconv.Quote("await c('posts').add('" + post + "', {likes: 1})")
+	app.Fails("POST", "/_functions/write", add, 404, "service_resource_not_found")
+	app.OK("POST", "/_functions/write", add)
+	if got := app.Request("GET", "/posts/"+post, ""); got.Status != 404 {
+		t.Errorf("got %s, want no post", got.Body)
+	}
+}
