@@ -112,6 +112,8 @@ type request struct {
 	Bodies                 []rawJSON
 	Verb, ToCollection, To string
 	User, Role             string
+	Created                *int64 // for an upsert: the property "created", which Body omits
+	IsCopy                 bool   // for an upsert: whether the properties are those of a stored entity
 }
 
 // parsingCost estimates the memory for parsing the request's bodies, one at a time.

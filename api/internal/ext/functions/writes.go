@@ -201,7 +201,8 @@ func withoutRespelled(paths *model.Paths, stored, patch []byte) []byte {
 }
 
 func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) ([]byte, error) {
-	if _, isID := entity.ParseID(in.ID); !isID && !c.Default {
+	_, isID := entity.ParseID(in.ID)
+	if !isID && !c.Default {
 		m, named := jsontext.Find(in.Body, "name")
 		name, isText := m.Text()
 		if !isText {
@@ -214,6 +215,10 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 	former, err := tx.lookup(c, in.ID)
 	if err != nil {
 		return nil, err
+	}
+	setsCreated := in.Created != nil && former == nil && isID
+	if !setsCreated && !in.mayIgnoreCreated(former) {
+		return nil, invalid(`property "created" can be set only by an upsert that creates an entity under a UUID`)
 	}
 	if former != nil {
 		return tx.change(ctx, c, former, in.Body)
@@ -229,10 +234,24 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
-	if changeIn(op).Create == nil {
+	item := changeIn(op).Create
+	if item == nil {
 		return nil, invalid("a mutation cannot create %s; use an action", c.Collection)
 	}
+	if setsCreated {
+		item.Created = *in.Created
+		item.Modified = max(item.Modified, item.Created)
+	}
 	return tx.write(ctx, c, op, nil, false)
+}
+
+// mayIgnoreCreated reports whether an upsert that cannot set the creation time is valid. As in a
+// strict PUT, the time must be absent, unchanged or part of a copy. former is nil for a new entity.
+func (in *request) mayIgnoreCreated(former *version) bool {
+	if in.Created == nil || in.IsCopy {
+		return true
+	}
+	return former != nil && former.Created == *in.Created
 }
 
 func (tx *transaction) delete(ctx context.Context, c *collection, in *request) ([]byte, error) {

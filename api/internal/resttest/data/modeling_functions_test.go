@@ -132,3 +132,25 @@ func TestAddRestoresNothingDuringAnUpgrade(t *testing.T) {
 		t.Errorf("got %s, want no post", got.Body)
 	}
 }
+
+func TestMutationKeepsTheCreationTimeOfAMovedEntity(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators+`export const check = before('checked', () => {})`)
+	s.AsAdmin("PUT", "/todos/"+missingUUID+"?strict=true", `{"created":1000,"title":"a"}`)
+	eval := func(code string) apitest.Call { return s.Eval("write", "const id = '"+missingUUID+"';"+code) }
+	for _, move := range []struct{ from, to, properties string }{
+		{"todos", "archives", "{...e}"},
+		{"archives", "checked", "e"},
+		{"checked", "todos", "{title: e.title, created: e.created}"},
+	} {
+		s.Returns("1000", eval(fmt.Sprintf(`const e = await c(%[1]q).get(id); await c(%[1]q).delete(e)
+			return (await c(%[2]q).upsert(id, %[3]s)).created`, move.from, move.to, move.properties)))
+		s.Returns(`[1000,"a"]`, eval(fmt.Sprintf("const e = await c(%q).get(id); return [e.created, e.title]", move.to)))
+	}
+	s.Returns("1000", eval("return (await c('todos').upsert(id, {created: 1000, n: 1})).created"))
+	for _, code := range []string{"upsert(id, {created: 5})", "upsert('named', {created: 5})", "create({created: 5})", "upsert(crypto.randomUUID(), {created: 'x'})"} {
+		s.Fails(resttest.FunctionFailed, "reated", eval("await c('todos')."+code))
+	}
+	// As in the REST API, a copy that gets its UUID from the server is a new entity.
+	s.Returns("[true,true]", eval(`const e = await c('todos').get(id)
+		return [await c('todos').create({...e}), await c('todos').upsert('named', {...e})].map(copy => copy.created > 1000)`))
+}

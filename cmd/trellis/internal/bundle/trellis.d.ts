@@ -66,8 +66,11 @@ declare module 'trellis' {
       id: Id,
       changes: Changes<T> | ((entity: Entity<T>) => Changes<T> | Promise<Changes<T>>),
     ): Promise<Entity<T>>
-    /** Updates an entity, or creates it if it does not exist. */
-    upsert(id: Id, properties: Changes<T>): Promise<Entity<T>>
+    /**
+     * Updates an entity, or creates it if it does not exist. If `id` is a UUID, a new entity keeps
+     * `created`, so `upsert(entity.uuid, entity)` after a `delete` moves an entity with its time.
+     */
+    upsert(id: Id, properties: Changes<T> & { created?: number }): Promise<Entity<T>>
     delete(id: Id): Promise<void>
     /**
      * Adds to numbers. It creates a missing name, but skips a missing UUID and logs a warning. Unless

@@ -158,7 +158,13 @@ export class Collection extends Query {
 
   async upsert(id, properties, options) {
     noOptions(options)
-    return this.#send('upsert', id, { body: entityBody(properties, id) })
+    // The host checks "created", because it depends on whether the entity exists.
+    const created = properties?.created
+    const target = typeof id === 'string' ? { uuid: id } : id
+    const known = Object.fromEntries(systemProperties.map((name) => [name, target?.[name]]))
+    const body = entityBody(properties, { ...known, created })
+    const isCopy = typeof properties.uuid === 'string' && typeof properties.modified === 'number'
+    return this.#send('upsert', id, { body, created, isCopy })
   }
 
   async delete(id, options) {
