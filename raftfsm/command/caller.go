@@ -84,14 +84,17 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		strict, session := cmd.Strict && versioned, cmd.Session != [32]byte{} && versioned
 		source := cmd.Source != 0 && versioned
 		actor := cmd.OnBehalfOf.Kind != 0 && versioned
-		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor)
+		hideOrphans := cmd.HideOrphans && cmd.Protocol >= 14
+		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor, &hideOrphans)
 		if c.Check(versioned || !strict && !session && !source && !actor); c.Reading() {
 			cmd.Strict = strict
+			cmd.HideOrphans = hideOrphans
 		}
 		if versioned {
 			c.Uvarint32(&cmd.Protocol)
 			c.Check(cmd.Protocol >= firstEncodedProtocol && cmd.Protocol <= entity.Protocol)
 		}
+		c.Check(!hideOrphans || cmd.Protocol >= 14)
 		c.Varint((*int64)(&cmd.Budget))
 		c.Check(cmd.Budget >= MinBudget && cmd.Budget <= maxBudget)
 		if session {

@@ -296,6 +296,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 13, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
 			Model: entity.Model{Renamed: true, EntityBytes: 300, Vectors: []string{"v"}, Words: entity.WordIndex{Limited: true, Paths: []string{"w"}}, ExactKeys: [][]string{{"code"}}, References: []entity.Reference{{Property: "tags", Collection: "tags", List: true}}},
 		}}}},
+		Command{App: 16, Protocol: 14, Budget: DefaultBudget, HideOrphans: true, Op: DeleteEntity{Collection: "a"}},
 	)
 }
 

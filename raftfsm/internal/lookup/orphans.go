@@ -42,15 +42,55 @@ func (f *Finder) IsOrphan(c *catalog.Collection, e *entity.Entity) (bool, error)
 	return f.IsOrphanWithout(c, e, entity.ID{})
 }
 
+// IsHiddenOrphan reports whether [txn.Tx.HidesOrphans] hides an entity. The command's own deletions
+// hide nothing, so a batch can delete an entity and then its dependents. As in the reads of a
+// function, an entity with too many ancestors is not hidden.
+func (f *Finder) IsHiddenOrphan(c *catalog.Collection, e *entity.Entity) (bool, error) {
+	if !f.tx.HidesOrphans {
+		return false, nil
+	}
+	possible, err := f.MayHaveOrphans(c)
+	if err != nil || !possible {
+		return false, err
+	}
+	source := f.RuleSource()
+	found, err := hasAncestor(source, c, e, func(collection entity.CollectionID, id entity.ID) (bool, error) {
+		if f.tx.OwnCascades[id] {
+			return false, nil
+		}
+		return source.IsQueued(collection, id)
+	})
+	if HasTooManyAncestors(err) {
+		return false, nil
+	}
+	return found, err
+}
+
+// NoteCascade records that the command queues the cascade of an entity; see [Finder.IsHiddenOrphan].
+func (f *Finder) NoteCascade(id entity.ID) {
+	if !f.tx.HidesOrphans {
+		return
+	}
+	if f.tx.OwnCascades == nil {
+		f.tx.OwnCascades = map[entity.ID]bool{}
+	}
+	f.tx.OwnCascades[id] = true
+}
+
 // IsOrphanWithout reports whether e will be an orphan after the deletion of another entity.
 func (f *Finder) IsOrphanWithout(c *catalog.Collection, e *entity.Entity, deleted entity.ID) (bool, error) {
 	source := f.RuleSource()
-	found, err := source.HasAncestor(&c.Settings, e, func(collection entity.CollectionID, id entity.ID) (bool, error) {
+	return hasAncestor(source, c, e, func(collection entity.CollectionID, id entity.ID) (bool, error) {
 		if id == deleted && !id.IsZero() {
 			return true, nil
 		}
 		return source.IsQueued(collection, id)
 	})
+}
+
+// hasAncestor is like [rule.Source.HasAncestor], but converts its limits to rejections.
+func hasAncestor(source *rule.Source, c *catalog.Collection, e *entity.Entity, match func(entity.CollectionID, entity.ID) (bool, error)) (bool, error) {
+	found, err := source.HasAncestor(&c.Settings, e, match)
 	if errors.Is(err, rule.ErrTooManyAncestors) {
 		return false, errTooManyAncestors
 	}

@@ -44,10 +44,13 @@ func (r *Checker) Reset() { r.caller = caller{identity: rule.Caller{User: r.tx.B
 // AsServer calls run with the rights of the server instead of those of the caller.
 func (r *Checker) AsServer(run func() error) error {
 	by, original := r.tx.By, r.caller
+	hidesOrphans := r.tx.HidesOrphans
 	r.tx.By = command.Unrestricted()
+	r.tx.HidesOrphans = false
 	r.Reset()
 	err := run()
 	r.tx.By, r.caller = by, original
+	r.tx.HidesOrphans = hidesOrphans
 	return err
 }
 

@@ -128,8 +128,16 @@ func (r *Checker) rulesFor(c *catalog.Collection, id entity.ID) (*catalog.Rules,
 	return rules, nil
 }
 
-// checkStored checks a stored entity against the read rule, and then against the given rule.
+// checkStored checks a stored entity against the read rule, and then against the given rule. It
+// treats a hidden orphan as unreadable.
 func (r *Checker) checkStored(c *catalog.Collection, e *entity.Entity, which int) error {
+	hidden, err := r.finder.IsHiddenOrphan(c, e)
+	if err != nil {
+		return err
+	}
+	if hidden {
+		return lookup.ErrNoSuchEntity(c.Name)
+	}
 	rules, err := r.rulesFor(c, e.ID)
 	if err != nil || rules == nil {
 		return err

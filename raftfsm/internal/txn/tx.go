@@ -38,6 +38,11 @@ type Tx struct {
 	Unversioned bool
 	// FromUser reports that a user or guest has requested the command, even if no rules apply to it.
 	FromUser bool
+	// HidesOrphans is [command.Command.HideOrphans], but is false while the server acts on its own
+	// authority.
+	HidesOrphans bool
+	// OwnCascades holds the entities whose cascades the command has queued, if HidesOrphans is set.
+	OwnCascades map[entity.ID]bool
 
 	MayStop bool // whether the current operation may stop before its last item
 	Volume  Volume
@@ -124,6 +129,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 			Privileged: !cmd.By.SubjectToRules && !isTaskStep,
 		},
 	}
+	tx.HidesOrphans = cmd.HideOrphans && tx.Protocol >= 14
 	terms := work.Terms{Amount: cmd.Budget, Ceiling: command.Ceiling(cmd.Budget), OnLarge: tx.onLarge}
 	if tx.Protocol < 14 {
 		terms.Ceiling = work.NoCeiling

@@ -133,6 +133,9 @@ func versionOf(item *command.NewEntity) entity.Entity {
 // cannot read. If the item could not be created anyway, the error is the same as for an unused name.
 // hidden is nil if only the ID is taken.
 func (w *Writer) RejectHidden(p Policy, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, hidden *entity.Entity) error {
+	if w.tx.HidesOrphans && !w.tx.By.SubjectToRules { // Only an orphan can be hidden from this caller.
+		return command.Reject(fault.Conflict, "a cascade is still deleting this entity of collection %s; retry later", c.Name)
+	}
 	d := w.newDraft(p, c, nil)
 	defer w.release(d)
 	if err := w.draftNew(d, item, c.Next); err != nil {

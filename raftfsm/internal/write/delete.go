@@ -134,6 +134,7 @@ func (w *Writer) commitDeletion(d *Draft, cascades bool) error {
 		return err
 	}
 	if cascades {
+		w.finder.NoteCascade(e.ID)
 		var err error
 		tx.Ledger.WaiveDerived(func() { err = w.QueueCascade(c, e.ID) })
 		if err != nil {

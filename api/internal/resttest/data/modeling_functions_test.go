@@ -154,3 +154,56 @@ func TestMutationKeepsTheCreationTimeOfAMovedEntity(t *testing.T) {
 	s.Returns("[true,true]", eval(`const e = await c('todos').get(id)
 		return [await c('todos').create({...e}), await c('todos').upsert('named', {...e})].map(copy => copy.created > 1000)`))
 }
+
+func TestActionCannotWriteAnOrphan(t *testing.T) {
+	r, withoutTasks := startPausable(t)
+	app := startWithFunctions(r, fmt.Sprintf(`{"version":1,"access":"owner","collections":{"rooms":{},
+		"posts":{"references":{"room":%[1]s}},"users":{"references":{"room":%[1]s}}}}`, cascadeFrom("rooms")))
+	create := func(path, format string, args ...any) string {
+		return resttest.UUIDOf(app.Rest, "POST", path, format, args...)
+	}
+	room, other := create("/rooms", `{"n":1}`), create("/rooms", `{"n":2}`)
+	orphan := create("/posts", `{"text":"secret","room":%q}`, room)
+	kept := create("/posts", `{"text":"visible","room":%q}`, other)
+	user := create("/users", `{"username":"cy","text":"secret","room":%q}`, room)
+	app.OK("POST", "/posts/"+kept+"/likes/"+orphan, "")
+	act := func(code string) apitest.Response {
+		code = fmt.Sprintf(`const posts = c('posts'), orphan = %q, kept = %q, other = %q, user = %q, batch = ctx.app.batch()
+			try { return await (async () => { %s })() } catch (e) { return e.status ?? e.message }`, orphan, kept, other, user, code)
+		return app.OK("POST", "/_functions/act", strconv.Quote(code))
+	}
+	withoutTasks(func() {
+		app.OK("DELETE", "/rooms/"+room, "")
+		for code, want := range map[string]string{
+			"return posts.update(orphan, {n: 1})":                                                             "404",
+			"return posts.upsert(orphan, {n: 1})":                                                             "409",
+			"return posts.delete(orphan)":                                                                     "404",
+			"return c('users').update(user, {n: 1})":                                                          "404",
+			"return posts.connect(orphan, 'cites', posts.ref(kept))":                                          "404",
+			"return posts.connect(kept, 'cites', posts.ref(orphan))":                                          "404",
+			"return ctx.app.request('PUT', `/posts/${kept}/likes/${orphan}`, {n: 1})":                         "404",
+			"batch.update(posts, orphan, {}, {add: {n: 1}}); return batch.send()":                             "404",
+			"batch.upsert(posts, orphan, {}, {add: {n: 1}}); return batch.send()":                             "409",
+			"batch.check(posts, orphan); return batch.send()":                                                 "404",
+			"batch.delete(posts, orphan); return batch.send()":                                                "404",
+			"batch.connect(posts.ref(kept), 'cites', posts.ref(orphan)); return batch.send()":                 "404",
+			"return (await ctx.app.request('PUT', '/posts?ql=select%20*', {m: 1})).entities.map(e => e.text)": "[visible]",
+		} {
+			if got := act(code); fmt.Sprint(got.Fields["data"]) != want {
+				t.Errorf("%s returns %s, want %s", code, got.Body, want)
+			}
+		}
+		// Other administrators still find the orphan.
+		stored := app.OK("PUT", "/posts/"+orphan, `{"k":1}`)
+		if strings.Contains(stored.Body, `"n":`) || strings.Contains(stored.Body, `"m":`) {
+			t.Errorf("action has changed the orphan: %s", stored.Body)
+		}
+		// A batch can delete the orphans that it has caused.
+		got := act("batch.delete(c('rooms'), other); batch.delete(posts, kept); return (await batch.send()).length")
+		if fmt.Sprint(got.Fields["data"]) != "2" {
+			t.Errorf("batch returns %s", got.Body)
+		}
+	})
+	awaitCount(app, "posts", 0)
+	app.CheckConsistency()
+}

@@ -42,9 +42,9 @@ func (d Direct) HideOrphans() (err error) {
 }
 
 // mustHideOrphans reports whether v may have orphans that the call must not find. They are hidden
-// after [Direct.HideOrphans], and from the reads of an action.
+// after [Direct.HideOrphans], and from the requests of an action.
 func (c *Call) mustHideOrphans(v *storage.View) (bool, error) {
-	if c.Req.ActionOf.IsZero() || c.Req.Method() != "GET" {
+	if c.Req.ActionOf.IsZero() {
 		return c.hidesOrphans, nil
 	}
 	return query.IsCascading(v, c.Req.App.Number)

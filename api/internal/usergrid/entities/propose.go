@@ -235,7 +235,7 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 	for part := range command.All(op) {
 		auditOp(c, part)
 	}
-	cmd := command.Command{App: app, Op: op, Strict: c.strict}
+	cmd := command.Command{App: app, Op: op, Strict: c.strict, HideOrphans: !c.Req.ActionOf.IsZero()}
 	// The command of an anonymous user would count as that of a full user after a concurrent upgrade.
 	if !by.User.IsZero() && app == c.Req.App.Number && (command.NeedsSession(op) || c.Req.Principal.AnonymousUser) {
 		cmd.Session = SessionOf(c.Req)
