@@ -96,7 +96,7 @@ func (s *search) loadReadRule(p *collectionState) error {
 	}
 	settings, err := s.settings(p)
 	reached := false
-	if err == nil && s.req.HideOrphans {
+	if err == nil && s.req.HideOrphans && s.req.orphans == nil {
 		reached, err = cascadeReaches(s.view, s.req.App, settings)
 	}
 	if err == nil && reached {

@@ -128,8 +128,25 @@ func (e *Engine) withMeter(ctx context.Context, req *Request, attempt func(meter
 	}
 }
 
-// run executes one search.
-func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
+// run executes one search, and restarts it if it ends with an [orphanList].
+func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
+	page, err := e.runOnce(ctx, v, req)
+	orphans, listed := errors.AsType[*orphanList](err)
+	if !listed {
+		return page, err
+	}
+	restarted := *req
+	restarted.orphans = orphans
+	restarted.Spent += orphans.examined
+	page, err = e.runOnce(ctx, v, &restarted)
+	if err != nil {
+		return nil, err
+	}
+	page.Examined += orphans.examined
+	return page, nil
+}
+
+func (e *Engine) runOnce(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
 	err = e.withMeter(ctx, req, func(m meter) (int, error) {
 		s := &search{cfg: &e.cfg, tune: &e.tune, req: new(*req), execution: &execution{meter: m}}
 		s.view = v.Prepaid(s.meter.process)

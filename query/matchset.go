@@ -273,8 +273,15 @@ func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 	if a.countsOnly() && len(a.grouping) == 0 {
 		unproven = p.unprovenCandidates()
 	}
+	listOrphans := func() {}
+	if s.req.HideOrphans && part.hidesOrphans {
+		advance, stop := s.listOrphans()
+		defer stop()
+		listOrphans = advance
+	}
 	var proven groupTotals
 	for at, ok := candidates.seek(0); ok && s.err == nil && proven.count <= a.maxWork; at, ok = candidates.seek(at + 1) {
+		listOrphans()
 		if s.isSeparate(s.order.seq(at)) {
 			continue
 		}

@@ -31,6 +31,8 @@ type Request struct {
 	// HideOrphans omits the entities for which [IsOrphan] is true, also in subqueries. For must be
 	// [Unrestricted].
 	HideOrphans bool
+	// orphans, if it is not nil, lists the orphans of From, so that plans can skip them.
+	orphans *orphanList
 
 	Query       *ql.Query // parsed query; nil selects all entities
 	OldestFirst bool      // reverses the default order; ignored if the query specifies another order

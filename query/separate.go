@@ -20,6 +20,7 @@ import (
 //   - Entities that have several values for a property that the condition limits to a range. For
 //     example, [0, 9] satisfies "n > 3 and n < 5", but has no index entry in that range.
 //   - Entities that [Request.Pending] replaces. Their pending versions are evaluated instead.
+//   - Orphans that an aggregate has listed (orphans.go). They are not evaluated.
 //
 // A copy of the set is not affected by later additions.
 type separateSet struct {
@@ -60,6 +61,10 @@ func (s *search) findSeparate() {
 		return
 	}
 	s.separate.add(s.req.Pending.Replaced, nil)
+	if orphans := s.req.orphans; orphans != nil {
+		s.fail(s.meter.retain(orphanSize * len(orphans.seqs)))
+		s.separate.add(orphans.seqs, nil)
+	}
 	names, seqs := s.findArrays(part)
 	if len(seqs) > 0 {
 		s.separate.add(seqs, s.candidatesAmong(part, seqs))

@@ -17,7 +17,7 @@ import (
 
 // startPausable starts a server, and returns a function that runs its argument while no step of a
 // task can start.
-func startPausable(t *testing.T) (r *apitest.Rest, withoutTasks func(func())) {
+func startPausable(t *testing.T, adjust ...func(*server.Config)) (r *apitest.Rest, withoutTasks func(func())) {
 	var paused sync.Mutex
 	r = resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
 		c.API.LowMemory = func() bool { // The task runner calls this before it starts steps.
@@ -26,6 +26,9 @@ func startPausable(t *testing.T) (r *apitest.Rest, withoutTasks func(func())) {
 				defer paused.Unlock()
 			}
 			return false
+		}
+		for _, f := range adjust {
+			f(c)
 		}
 	}})
 	return r, func(f func()) {

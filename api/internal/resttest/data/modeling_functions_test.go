@@ -207,3 +207,47 @@ func TestActionCannotWriteAnOrphan(t *testing.T) {
 	awaitCount(app, "posts", 0)
 	app.CheckConsistency()
 }
+
+func TestFunctionsCountALargeCollectionDuringACascade(t *testing.T) {
+	// An aggregate can then read 2,000 keys or entities.
+	r, withoutTasks := startPausable(t, func(c *server.Config) { c.Query.MaxKeys = 200 })
+	app := startWithFunctions(r, fmt.Sprintf(`{"version":1,"access":"owner","collections":{"sites":{},
+		"rooms":{"references":{"site":%s}},"posts":{"references":{"room":%s,"parent":%s}}}}`,
+		cascadeFrom("sites"), cascadeFrom("rooms"), cascadeFrom("posts")))
+	create := func(path, format string, args ...any) string {
+		return resttest.UUIDOf(app.Rest, "POST", path, format, args...)
+	}
+	eve, site := app.SignUp("eve"), create("/sites", `{"n":1}`)
+	small, large, kept := create("/rooms", `{"site":%q}`, site), create("/rooms", `{"n":1}`), create("/rooms", `{"n":1}`)
+	post := fmt.Sprintf(`{"room":%q}`, large)
+	for range 3 {
+		app.OK("POST", "/posts", "["+strings.Repeat(post+",", 799)+post+"]")
+	}
+	orphan := create("/posts", `{"room":%q,"tag":"a","n":100}`, small)
+	reply := create("/posts", `{"parent":%q,"tag":"a","n":200}`, orphan)
+	app.OK("PUT", "/posts/"+orphan, `{"parent":"`+reply+`"}`)
+	create("/posts", `{"room":%q,"tag":"a","n":1}`, kept)
+	create("/posts", `{"room":%q,"tag":"a","n":2}`, large)
+	want := func(code, want string) {
+		t.Helper()
+		for _, function := range []string{"read", "write", "act"} {
+			got := eve.Request("POST", "/_functions/"+function, strconv.Quote("const posts = c('posts'); return "+code))
+			if fmt.Sprint(got.Fields["data"]) != want {
+				t.Errorf("%s: %s returns %s, want %s", function, code, got.Body, want)
+			}
+		}
+	}
+	const totals = "posts.aggregate`select count(*) as c, sum(n) as s, max(n) as m where tag = 'a'`.rows()"
+	withoutTasks(func() {
+		app.OK("DELETE", "/sites/"+site, "")
+		want("posts.count()", "2402")
+		want("(await posts.page({limit: 1, total: true})).total", "2402")
+		want("posts.aggregate`select max(n) as m`.rows()", "[map[m:2]]")
+		want("posts.aggregate`select tag, count(*) as c where n > 0 group by tag`.rows()", "[map[c:2 tag:a]]")
+		want(totals, "[map[c:2 m:2 s:3]]")
+
+		// A narrow condition does not pay for all orphans of a large cascade.
+		app.OK("DELETE", "/rooms/"+large, "")
+		want(totals, "[map[c:1 m:1 s:1]]")
+	})
+}
