@@ -39,6 +39,8 @@ type transaction struct {
 
 	hooks *hookRunner // nil until a write needs a hook
 
+	skippedAdds int // number of increments of missing entities
+
 	numbers []counterChange // in the order of the writes
 
 	commit      command.Commit
@@ -110,6 +112,8 @@ type request struct {
 	Bodies                 []rawJSON
 	Verb, ToCollection, To string
 	User, Role             string
+	Created                *int64 // for an upsert: the property "created", which Body omits
+	IsCopy                 bool   // for an upsert: whether the properties are those of a stored entity
 }
 
 // parsingCost estimates the memory for parsing the request's bodies, one at a time.

@@ -17,7 +17,7 @@ import (
 
 // startPausable starts a server, and returns a function that runs its argument while no step of a
 // task can start.
-func startPausable(t *testing.T) (r *apitest.Rest, withoutTasks func(func())) {
+func startPausable(t *testing.T, adjust ...func(*server.Config)) (r *apitest.Rest, withoutTasks func(func())) {
 	var paused sync.Mutex
 	r = resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
 		c.API.LowMemory = func() bool { // The task runner calls this before it starts steps.
@@ -26,6 +26,9 @@ func startPausable(t *testing.T) (r *apitest.Rest, withoutTasks func(func())) {
 				defer paused.Unlock()
 			}
 			return false
+		}
+		for _, f := range adjust {
+			f(c)
 		}
 	}})
 	return r, func(f func()) {
@@ -236,11 +239,14 @@ func TestCascadeGrantsNoAccessThroughFunctions(t *testing.T) {
 	withoutTasks(func() {
 		app.OK("DELETE", "/rooms/"+room, "")
 		app.Fails("PUT", "/posts/"+orphan, `{"room":null}`, 409, "conflict")
-		for _, method := range []string{"upsert", "add"} {
-			code := fmt.Sprintf("try { await c('posts').%s(%q, {n: 1}) } catch (e) { return e.message }", method, orphan)
-			if body := eve.Request("POST", "/_functions/write", strconv.Quote(code)).Body; !strings.Contains(body, "still deleting") {
+		for method, want := range map[string]string{"upsert": "still deleting", "add": "skipped"} {
+			code := fmt.Sprintf("try { await c('posts').%s(%q, {n: 1}); return 'skipped' } catch (e) { return e.message }", method, orphan)
+			if body := eve.Request("POST", "/_functions/write", strconv.Quote(code)).Body; !strings.Contains(body, want) {
 				t.Errorf("%s of an orphan returns %s", method, body)
 			}
+		}
+		if body := app.OK("GET", "/posts/"+orphan, "").Body; strings.Contains(body, `"n":`) {
+			t.Errorf("mutation has changed an orphan: %s", body)
 		}
 		for _, read := range []string{
 			"posts.get(orphan).catch(() => null) ?? await posts.get(kept)", "posts.all()", "posts.find`order by text`.first()",
