@@ -163,6 +163,63 @@ func TestWriteDuringBuildDoesNotDependOnTheCopy(t *testing.T) {
 	f.mustVerify()
 }
 
+func TestActivationPausesWritesWhileItRemovesStaleEntities(t *testing.T) {
+	f := newBuildingFixture(t)
+	f.apply(deleteItems(1, 1, costlyItems))
+	f.apply(command.Command{App: entity.FirstApp, Time: 1 << 40, Op: command.ActivateDeployment{Deployment: 1, Pause: true}})
+	if b := f.build(); b.Activated || b.PausedAt == 0 {
+		t.Errorf("got Activated %t and PausedAt %d, want only a pause", b.Activated, b.PausedAt)
+	}
+}
+
+func TestStaleEntitiesDoNotUseTheBudgetOfAnActivation(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.createItem(1, `{"a":[1,2,3,4,5],"b":[1,2,3,4,5],"c":[1,2,3,4,5],"d":[1,2,3,4,5]}`)
+	settings := compositeSettings()
+	settings.Collection, settings.Task = "items", idOf(900)
+	change := command.Configure{Collections: []command.CollectionChange{{Settings: settings}}}
+	for i := range 100 { // These use most of the budget.
+		change.Collections = append(change.Collections, configureModel(fmt.Sprintf("c%ds", i), largeModel()).Collections...)
+	}
+	f.must(command.SubmitDeployment{Ops: []command.Op{change}, Migrated: []string{"items"}})
+	f.must(f.scanStep(f.peek("items").ID, math.MaxInt))
+	f.must(command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}})
+	f.must(command.ActivateDeployment{Deployment: 1})
+	f.must(command.ActivateDeployment{Deployment: 1})
+	if !f.build().Activated {
+		t.Error("the deployment was not activated")
+	}
+}
+
+func TestActivationReusesTheNameOfAStaleEntity(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	property := strings.Repeat("p", 70) // Short names are never freed.
+	f.must(creationIn("groups", 1, `{"path":"g"}`))
+	f.must(creationIn("roles", 2, `{"name":"r","`+property+`":1}`))
+	change := configureModel("groups", entity.Model{Keys: [][]string{{"a"}}})
+	change.Before = []command.Op{creationIn("groups", 4, `{"path":"h"}`), creationIn("roles", 3, `{"name":"s","`+property+`":1}`)}
+	f.must(command.SubmitDeployment{Ops: []command.Op{change}, Migrated: []string{"roles"}})
+	f.must(f.scanStep(f.peek("roles").ID, math.MaxInt))
+	f.must(f.scanStep(f.peek("groups").ID, math.MaxInt))
+	f.must(command.DeleteEntity{Collection: "roles", Target: command.Target{ID: idOf(2)}})
+	f.must(command.ActivateDeployment{Deployment: 1})
+	f.must(command.ActivateDeployment{Deployment: 1})
+	f.must(command.EndDeployment{Deployment: 1, Activated: true})
+	f.mustVerify()
+}
+
+func TestOutdatedSelfReferenceIsNoViolation(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.createItem(1, fmt.Sprintf(`{"parent":"%s","color":1}`, idOf(1)))
+	reference := entity.Reference{Property: "parent", Collection: "items", OnDelete: entity.Restrict, Match: []string{"color"}}
+	f.must(command.SubmitDeployment{Ops: []command.Op{configureModel("items", entity.Model{References: []entity.Reference{reference}})}})
+	f.must(f.scanStep(f.peek("items").ID, math.MaxInt))
+	f.must(patchOf(idOf(1), []byte(`{"color":2,"parent":null}`)))
+	if b := f.build(); b.Violations > 0 {
+		t.Errorf("got the violations %v, want none", b.Examples)
+	}
+}
+
 // TestCascadeClearsAllDeletedTargetsInOneWrite covers a list whose targets are deleted together.
 func TestCascadeClearsAllDeletedTargetsInOneWrite(t *testing.T) {
 	const tags, deleted = 20, 15

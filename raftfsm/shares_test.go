@@ -78,7 +78,7 @@ func TestBulkOperationsFreeNames(t *testing.T) {
 		"clear":                 {[]command.Op{command.ClearStep{Collection: "notes", Seqs: []entity.Seq{1}}}, 1},
 		"migration removes":     {[]command.Op{submit, migrate(`{}`), activate}, 0},
 		"migration renames":     {[]command.Op{submit, migrate(withName(3)), activate}, 1},
-		"delete during a build": {[]command.Op{submit, migrate(withName(3)), remove, activate}, 0},
+		"delete during a build": {[]command.Op{submit, migrate(withName(3)), remove, activate, activate}, 0},
 		"delete after a build":  {[]command.Op{submit, migrate(withName(3)), activate, remove}, 0},
 		"canceled build":        {[]command.Op{submit, migrate(withName(3)), command.EndDeployment{Deployment: 1}}, 2},
 	} {

@@ -220,6 +220,11 @@ var writerOps = []option[func(*stage) command.Op]{
 		s.tryAsAdmin(command.DeleteEntities{Collection: "items", IDs: ids[1:]})
 		return command.ActivateDeployment{Deployment: s.build().ID}
 	}},
+	{"switch", func(s *stage) command.Op {
+		s.store(s.json)
+		s.startBuild(keepSettings)
+		return command.ActivateDeployment{Deployment: s.build().ID}
+	}},
 }
 
 // costlyData lists settings together with the entities that are most expensive under them.

@@ -282,11 +282,7 @@ func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, err
 	if err != nil || b.Activated || slices.ContainsFunc(b.Copies, func(cp entity.Copy) bool { return !cp.IsScanned() }) {
 		return txn.Result{}, err
 	}
-	current, err := removeStale(tx, b)
-	if err != nil || !current {
-		return txn.Result{}, err
-	}
-	complete, err := isComplete(tx, b)
+	complete, err := prepareActivation(tx, b)
 	switch {
 	case err != nil:
 	case b.Violations > 0:
@@ -299,6 +295,22 @@ func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, err
 		b.PausedAt = tx.Time
 	}
 	return txn.Result{}, err
+}
+
+// prepareActivation does a slice of the work that must precede the activation, and reports whether the
+// command can activate the deployment. A command that removes stale entities cannot, because the
+// deployment's operations may need the whole budget.
+func prepareActivation(tx *Tx, b *write.Build) (bool, error) {
+	stale, err := b.ListStale(1)
+	if err != nil {
+		return false, err
+	}
+	current, err := removeStale(tx, b)
+	if err != nil || !current {
+		return false, err
+	}
+	complete, err := isComplete(tx, b)
+	return complete && len(stale) == 0, err
 }
 
 // activate applies the pending deployment, whose copies must be complete.

@@ -104,26 +104,27 @@ func (b *Build) Violate(collection string, id entity.ID, reason string) {
 
 // ViolateDependent records a violation if an entity in a copy refers to the given target.
 func (b *Build) ViolateDependent(cp *entity.Copy, r *model.Reference, target entity.ID) error {
-	dependent, found, err := b.findDependent(cp, r, target)
+	dependent, found, err := b.findDependent(cp, r, target, entity.End{})
 	if found {
 		b.Violate(cp.Collection, dependent, constraints.DanglingReason(r))
 	}
 	return err
 }
 
-// findDependent returns an entity in a copy that refers to the given target. It skips the stale ones,
-// because they are checked when they are copied again.
-func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity.ID) (id entity.ID, found bool, err error) {
+// findDependent returns an entity in a copy that refers to the given target. It skips the stale ones
+// and the one that is being written, because they are checked when they are copied again.
+func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity.ID, written entity.End) (id entity.ID, found bool, err error) {
 	tx := b.w.tx
 	var seq entity.Seq
 	lower, upper := keys.ConstraintRange(tx.Partition, tx.App, cp.Storage, r.Number, target[:])
 	err = tx.Batch.While(lower, upper, func(key, _ []byte) (more bool, err error) {
 		seq = keys.Tail(key)
-		stale, err := b.isStale(entity.End{Collection: cp.ID, Seq: seq})
+		at := entity.End{Collection: cp.ID, Seq: seq}
+		stale, err := b.isStale(at)
 		if err != nil {
 			return false, err
 		}
-		if stale {
+		if stale || at == written {
 			return true, tx.Charge(txn.PriceGet)
 		}
 		found = true
@@ -160,14 +161,14 @@ func (w *Writer) planTargets(c *catalog.Collection, old, next *entity.Entity) (e
 		if !slices.Contains(cp.Targets, c.Name) {
 			continue
 		}
-		if err := w.planTargetsOf(&effects, cp, c.Name, old, next); err != nil {
+		if err := w.planTargetsOf(&effects, cp, c, old, next); err != nil {
 			return effects, err
 		}
 	}
 	return effects, nil
 }
 
-func (w *Writer) planTargetsOf(effects *targetEffects, cp *entity.Copy, collection string, old, next *entity.Entity) error {
+func (w *Writer) planTargetsOf(effects *targetEffects, cp *entity.Copy, active *catalog.Collection, old, next *entity.Entity) error {
 	b, err := w.Build()
 	if err != nil {
 		return err
@@ -178,7 +179,7 @@ func (w *Writer) planTargetsOf(effects *targetEffects, cp *entity.Copy, collecti
 	}
 	for i := range c.Model().References {
 		r := &c.Model().References[i]
-		if r.Collection != collection {
+		if r.Collection != active.Name {
 			continue
 		}
 		if next == nil { // A cascade or the client may still delete the dependents.
@@ -194,7 +195,7 @@ func (w *Writer) planTargetsOf(effects *targetEffects, cp *entity.Copy, collecti
 		if !changed {
 			continue
 		}
-		dependent, found, err := b.findDependent(cp, r, old.ID)
+		dependent, found, err := b.findDependent(cp, r, old.ID, entity.End{Collection: active.ID, Seq: old.Seq})
 		if err != nil {
 			return err
 		}

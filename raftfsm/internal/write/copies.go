@@ -230,11 +230,4 @@ func (b *Build) grow(creator entity.ID, delta int64) error {
 }
 
 // Flush writes the names and statistics of all copies, which must precede a switch to one.
-func (b *Build) Flush() error {
-	if b.w.tx.Protocol >= 14 { // The same command may have removed stale entities.
-		if err := b.copies.FreeNames(); err != nil {
-			return err
-		}
-	}
-	return b.copies.Flush()
-}
+func (b *Build) Flush() error { return b.copies.Flush() }
