@@ -80,14 +80,34 @@ func (k *Checker) checkReference(c *catalog.Collection, old, next *entity.Entity
 	}
 	for _, id := range ids {
 		isSelf := id == next.ID && r.Collection == c.Name && r.MemberOf == ""
-		if allowSelf && isSelf {
-			continue
+		switch {
+		case isSelf && k.tx.Protocol >= 14:
+			err = k.checkSelf(r, id, values[1:], allowSelf && old == nil)
+		case isSelf && allowSelf: // Protocol 13 does not check the matched properties.
+		default:
+			err = k.checkTarget(r, id, values[1:])
 		}
-		if err := k.checkTarget(r, id, values[1:]); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// checkSelf is like [Checker.checkTarget] for an entity that refers to itself. The target is the new
+// version, so each matched property only has to be present. If isImported is set, the entity need not
+// be stored yet.
+func (k *Checker) checkSelf(r *model.Reference, id entity.ID, matched [][]byte, isImported bool) error {
+	isMissing := func(value []byte) bool { return value == nil }
+	if slices.ContainsFunc(matched, isMissing) {
+		return errInvalidReference(r)
+	}
+	if isImported {
+		return nil
+	}
+	unmatched := *r
+	unmatched.Match = nil
+	return k.checkTarget(&unmatched, id, nil)
 }
 
 // checkTarget rejects a target of a reference that is invalid, or that a cascade will delete.

@@ -72,7 +72,7 @@ type ReferenceMode byte
 const (
 	// ReferencesChecked requires each new target to be stored, accessible and matching.
 	ReferencesChecked ReferenceMode = iota
-	// ReferencesAllowSelf also accepts an entity that refers to itself.
+	// ReferencesAllowSelf also accepts a new entity that refers to itself.
 	ReferencesAllowSelf
 	// ReferencesSkipped checks no reference.
 	ReferencesSkipped

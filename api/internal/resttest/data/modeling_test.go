@@ -289,6 +289,16 @@ func addUncheckedConstraints(t *testing.T, s *apitest.Server, app, collection, s
 // itemsWithDuplicates has two pairs of entities whose property sku is equal in a unique key.
 const itemsWithDuplicates = `[{"sku":"a"},{"sku":"A "},{"sku":1},{"sku":1.0},{"sku":"1"},{"other":1},{"other":2}]`
 
+func TestStoredSelfReferenceWithoutMatchedPropertyIsReported(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", "")
+	const id = "10000000-0000-4000-8000-000000000001"
+	app.OK("PUT", "/items/"+id, `{"parent":"`+id+`"}`)
+	if err := addUncheckedConstraints(t, app.Server, app.App, "items", `{"references":{"parent":{"collection":"items","match":["g"]}}}`); err != nil {
+		t.Fatal(err)
+	}
+	app.AwaitStatus("items", "invalid")
+}
+
 func TestStoredDuplicatesAreReportedUntilTheyAreRepaired(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", "")
 	items := app.OK("POST", "/items", itemsWithDuplicates).Entities()

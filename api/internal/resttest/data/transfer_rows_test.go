@@ -47,6 +47,27 @@ export const send = after('invoices', () => {})`)
 	}
 }
 
+func TestImportAndPutAgreeOnSelfReferences(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `PUT /items/_settings {"references":{"parent":{"collection":"items","match":["g"]}}}`)
+	load := func(id, properties, want string) {
+		t.Helper()
+		const line = `POST ~/import?part=entities&replace=true {"kind":"entity","collection":"items","uuid":%q,"created":1,"data":{"parent":%[1]q%s}}`
+		w.wantText("shop", fmt.Sprintf(line, id, properties), 200, want)
+	}
+	const created, replaced, updated = importedAna, importedBo, importedCrew
+	w.run("shop", `PUT /items/`+replaced+` {"n":1}`, `PUT /items/`+updated+` {"n":1}`)
+
+	load(created, "", "invalid_reference")
+	load(replaced, "", "invalid_reference")
+	w.wantText("shop", fmt.Sprintf(`PUT /items/%s {"parent":%[1]q}`, updated), 400, "invalid_reference")
+
+	load(created, `,"g":1`, `"imported":1`)
+	load(replaced, `,"g":1`, `"imported":1`)
+	w.wantText("shop", fmt.Sprintf(`PUT /items/%s {"parent":%[1]q,"g":1}`, updated), 200, `"g":1`)
+	w.wantText("shop", "GET /items/_settings", 200, `"state":"ready"`)
+}
+
 func TestImportNamesTheAccessThatItReturns(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.run("shop", `PUT ~/config?allowDestructive=true {"version":1,"access":"owner","teams":{"roles":["editor"]}}`,

@@ -82,9 +82,9 @@ type referenceChecker struct {
 	bytes int // total size of the targets that were read
 }
 
-// firstInvalid returns the first reference of an entity in a collection whose target is missing or
-// does not match, or nil if there is none.
-func (c *referenceChecker) firstInvalid(collection string, references []entity.Reference, id entity.ID, object []byte) (*entity.Reference, error) {
+// firstInvalid returns the first reference of a stored entity whose target is missing or does not
+// match, or nil if there is none.
+func (c *referenceChecker) firstInvalid(references []entity.Reference, object []byte) (*entity.Reference, error) {
 	for i := range references {
 		r := &references[i]
 		names := []string{casefold.String(r.Property)}
@@ -96,7 +96,7 @@ func (c *referenceChecker) firstInvalid(collection string, references []entity.R
 		if !wellFormed {
 			return r, nil
 		}
-		checked := map[entity.ID]bool{id: r.Collection == collection}
+		checked := map[entity.ID]bool{}
 		for _, target := range targets {
 			if checked[target] {
 				continue
@@ -147,7 +147,7 @@ type window struct {
 }
 
 // scanWindow checks the next entities of a collection that are not known to be valid, oldest first.
-func scanWindow(v *storage.View, app entity.AppID, name string, col entity.CollectionID, s *entity.Settings) (w window, err error) {
+func scanWindow(v *storage.View, app entity.AppID, col entity.CollectionID, s *entity.Settings) (w window, err error) {
 	w.record, err = checkedRecords.Read(v, app, checkedKey(col))
 	if err != nil || w.record.Value.All {
 		return w, err
@@ -171,7 +171,7 @@ func scanWindow(v *storage.View, app entity.AppID, name string, col entity.Colle
 			return w, err
 		}
 		bytes += len(e.JSON) * len(s.Plan.Constraints) // Each constraint scans the entity.
-		r, err := references.firstInvalid(name, s.Model.References, e.ID, e.JSON)
+		r, err := references.firstInvalid(s.Model.References, e.JSON)
 		switch {
 		case err != nil:
 			return w, err
@@ -232,7 +232,7 @@ func checkStep(_ context.Context, task *entity.Task, host background.Host) (back
 		if err != nil || isBeingRestored(&s) {
 			return err
 		}
-		w, err := scanWindow(v, task.App, name, col, &s)
+		w, err := scanWindow(v, task.App, col, &s)
 		if err != nil {
 			return err
 		}

@@ -437,7 +437,7 @@ func statusOf(v *storage.View, app entity.AppID, name string, col entity.Collect
 		}
 	}
 	if col != 0 && len(s.Model.AllKeys())+len(s.Model.References) > 0 {
-		w, err := scanWindow(v, app, name, col, s)
+		w, err := scanWindow(v, app, col, s)
 		if err != nil || len(w.invalid) > 0 {
 			return invalidStatus(w.invalid), err
 		}
