@@ -16,7 +16,8 @@ const MaxConfigured = 1000
 // referenced. A rejection of an operation in Before also rejects the whole command.
 type Configure struct {
 	// IfRevision, if not nil, rejects the command with PreconditionFailed unless it equals the
-	// application's [entity.AppModel.Revision].
+	// application's [entity.AppModel.Revision]. In a [SubmitDeployment], it must equal the sum of that
+	// revision and tables.RoleRevision.
 	IfRevision *uint64
 	// DryRun rejects the command with PreconditionFailed if it would otherwise succeed.
 	DryRun bool

@@ -154,6 +154,9 @@ var (
 var (
 	// LastDeployment holds the ID of the most recent deployment.
 	LastDeployment = perApp(row[uint64]("zn", "deployment counter"))
+	// RoleRevision counts the commands with which administrators have changed roles or the access mode
+	// outside a deployment. It needs protocol 14.
+	RoleRevision = perApp(row[uint64]("zg", "role revision"))
 	// Deployments holds the most recent deployments, except for the pending one.
 	Deployments = perApp(keyedTable("zd", "deployment", func(d *entity.Deployment) uint64 { return d.ID }))
 	// Build holds the pending deployment, if there is one. The remaining tables belong to it.

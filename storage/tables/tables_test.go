@@ -72,6 +72,7 @@ func sampleKeys() map[string][]byte {
 		"ReceivedInvitations": ReceivedInvitations.In(app).Of(entity.AddressHash(a)).Key(p, b),
 		"SentInvitations":     SentInvitations.In(app).Key(p, a),
 		"LastDeployment":      LastDeployment.In(app).Key(p),
+		"RoleRevision":        RoleRevision.In(app).Key(p),
 		"Deployments":         Deployments.In(app).Key(p, 300),
 		"Build":               Build.In(app).Key(p),
 		"WritePause":          WritePause.In(app).Key(p),

@@ -83,6 +83,7 @@ type Cluster interface {
 
 	ID() entity.NodeID
 	Cluster() entity.Cluster
+	Protocol() uint32
 	LivePeers() []string
 	CheckLeader(context.Context, entity.AppID) error
 

@@ -95,8 +95,8 @@ func configureApplication(tx *Tx, op *command.Configure) error {
 	if err != nil {
 		return err
 	}
-	if op.IfRevision != nil && *op.IfRevision != a.Revision {
-		return command.Reject(fault.PreconditionFailed, "configuration of the application was modified concurrently")
+	if err := checkRevision(tx, op.IfRevision, a.Revision); err != nil {
+		return err
 	}
 	a.Revision++
 	a.NameKeys = op.NameKeys || a.NameKeys && (!op.Restore || op.Teams == nil)

@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/access"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -29,6 +30,9 @@ func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 		err = tx.rules.CheckUpdate(c, &owner)
 	}
 	if err != nil {
+		return txn.Result{}, err
+	}
+	if err := noteRegrant(tx, c, &owner); err != nil {
 		return txn.Result{}, err
 	}
 	held, err := access.Permissions(tx.Tx, op.Owner)
@@ -57,6 +61,18 @@ func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 	}
 	access.Grant(tx.Tx, op.Owner, op.Add)
 	return txn.Result{}, nil
+}
+
+// noteRegrant records a change of the permissions of a stored entity; see [resolveRoleConflicts].
+func noteRegrant(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
+	if !tx.Writer.TracksRoles(c) {
+		return nil
+	}
+	if err := tx.ChargeFind(e.JSON, 1); err != nil {
+		return err
+	}
+	tx.Writer.NoteRoleChange(c, e)
+	return nil
 }
 
 // SeedRoles applies a [command.SeedRoles].
@@ -120,6 +136,11 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 		}
 		if !found {
 			continue
+		}
+		if op.Exact || op.Reset {
+			if err := noteRegrant(tx, c, &e); err != nil {
+				return txn.Result{}, err
+			}
 		}
 		if op.Exact {
 			if err := access.RevokeAll(tx.Tx, e.ID); err != nil {

@@ -107,9 +107,11 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 	if err != nil {
 		return false, err
 	}
-	if _, err := tx.Writer.Commit(d); err != nil {
+	e, err := tx.Writer.Commit(d)
+	if err != nil {
 		return false, err
 	}
+	tx.Writer.NoteRoleChange(c, &e) // Unlike other creations, an import specifies the permissions.
 	if len(item.Permissions) > 0 {
 		access.Grant(tx.Tx, item.ID, item.Permissions)
 	}

@@ -101,6 +101,9 @@ func (tx *Tx) Run(cmd *command.Command) (txn.Result, error) {
 	if err := tx.pause.Err(); err != nil {
 		return txn.Result{}, err
 	}
+	if err := resolveRoleConflicts(tx, cmd); err != nil {
+		return txn.Result{}, err
+	}
 	if err := updateBuild(tx, cmd.Op); err != nil {
 		return txn.Result{}, err
 	}

@@ -97,8 +97,8 @@ func (w *Writer) commitChange(d *Draft) error {
 }
 
 // announce passes a change on to everything that follows the entity: caches of accounts, a mutation
-// that has paused writes, the journal, the trigger, and the copies of a deployment. old is nil for a
-// creation, and next is nil for a deletion. It must precede the change of the record.
+// that has paused writes, the journal, the trigger, and the roles and copies of a deployment. old is
+// nil for a creation, and next is nil for a deletion. It must precede the change of the record.
 func (w *Writer) announce(d *Draft, old, next *entity.Entity) error {
 	c := d.collection
 	w.tx.TouchCollection(c.Name)
@@ -110,6 +110,7 @@ func (w *Writer) announce(d *Draft, old, next *entity.Entity) error {
 	if err := w.queueTrigger(d.policy, c, old, next); err != nil {
 		return err
 	}
+	w.trackRole(c, old, next)
 	return w.trackChange(d, old, next)
 }
 

@@ -64,6 +64,7 @@ type commandState struct {
 	batch    *batch     // nil outside [Writer.InBatch]
 	build    *Build     // nil unless the command changes the pending deployment
 	outdated []string   // see [Writer.MarkOutdated]
+	roles    []Role     // see [Writer.NoteRoleChange]
 }
 
 // buffers is scratch space that is reused across commands.
@@ -102,6 +103,7 @@ func (w *Writer) Begin(cmd *command.Command) {
 func (w *Writer) Revert() {
 	w.build = nil
 	w.outdated = nil
+	w.roles = nil
 	w.constraints.ForgetTargets()
 }
 

@@ -68,7 +68,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	}
 	res.Empty, res.Remaining = sortedSet(t.empty), t.remaining(st)
 	if res.Remaining != nil || t.changesPartition(op, st) {
-		res.Configure, op.IfRevision = op, &st.model.Revision
+		res.Configure, op.IfRevision = op, &st.revision
 	}
 	return res, nil
 }
@@ -95,7 +95,7 @@ func (s *Service) Require(req *wire.Request, app *directory.Application, c wire.
 	if err != nil {
 		return nil, err
 	}
-	return &command.Configure{IfRevision: &st.model.Revision}, st.check(c)
+	return &command.Configure{IfRevision: &st.revision}, st.check(c)
 }
 
 func (st *state) check(c wire.Condition) error {

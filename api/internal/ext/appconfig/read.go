@@ -49,6 +49,7 @@ type state struct {
 	req        *wire.Request
 	app        *directory.Application
 	model      entity.AppModel
+	revision   uint64                     // value for the IfRevision of a deployment
 	settings   map[string]entity.Settings // by collection name
 	counts     map[string]uint64          // number of entities, by collection name
 	roleIDs    map[string]entity.ID
@@ -121,6 +122,11 @@ func (st *state) readPartition(v *storage.View) (err error) {
 	if st.model, _, err = tables.AppModel.In(st.app.Number).Get(v); err != nil {
 		return err
 	}
+	ofRoles, _, err := tables.RoleRevision.In(st.app.Number).Get(v)
+	if err != nil {
+		return err
+	}
+	st.revision = st.model.Revision + ofRoles
 	autoCreate := !st.model.NoAutoCreate
 	st.AutoCreate, st.Teams = &autoCreate, schema.FormatTeams(&st.model.Teams)
 	defaults, _, err := tables.CollectionDefaults.In(st.app.Number).Get(v)

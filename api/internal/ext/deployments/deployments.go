@@ -64,5 +64,7 @@ func Install(h *ext.Host, parts Parts) {
 	// A step lasts for the whole build, which ends itself if it makes no progress.
 	h.AddTasks(background.Kind{Name: entity.TaskDeploy, Run: s.runBuild, Timeout: math.MaxInt64 / 2, MaxAttempts: math.MaxInt})
 	h.Collections.UseDeployer(s)
-	h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer { return &roleGuard{next: next, views: h.Node} })
+	h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer {
+		return &roleGuard{next: next, views: h.Node, protocol: h.Node.Protocol}
+	})
 }

@@ -20,8 +20,8 @@ import (
 var roles = schema.Role.Type().Collection
 
 // roleGuard prevents a deployment from reverting a concurrent change of a role or of the access
-// mode, which the state machine does not lock during a build. It is a [cluster.Proposer] that
-// proposes such a change in five steps:
+// mode under protocol 13. Under later protocols, the state machine does that, so delete this file
+// together with protocol 13. It is a [cluster.Proposer] that proposes such a change in five steps:
 //
 //  1. It cancels the pending deployment if that writes the same role, so that a revocation wins.
 //  2. It proposes the change.
@@ -33,13 +33,14 @@ var roles = schema.Role.Type().Collection
 //
 // Each step is a replicated command or a linearizable read, so no step depends on the leader.
 type roleGuard struct {
-	next  cluster.Proposer
-	views cluster.Viewer
+	next     cluster.Proposer
+	views    cluster.Viewer
+	protocol func() uint32
 }
 
 // Propose implements [cluster.Proposer].
 func (g *roleGuard) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
-	if app == entity.Management || !mayChangeRoles(cmd.Op) {
+	if g.protocol() >= 14 || app == entity.Management || !mayChangeRoles(cmd.Op) {
 		return g.next.Propose(ctx, app, cmd)
 	}
 	var changes roleChanges

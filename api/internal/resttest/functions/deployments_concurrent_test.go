@@ -168,6 +168,13 @@ func TestChangeThatRacesWithDeploymentIsKept(t *testing.T) {
 	}
 }
 
+func TestEditingPrunedRoleDuringBuildFailsDeployment(t *testing.T) {
+	t.Parallel()
+	s := newRacingShop(t)
+	s.deployDuring(command.KindBuildStep, uniqueCubes, func() { s.AsAdmin("PUT", "/roles/v1", `{"title": "Still needed"}`) })
+	s.AwaitDeployment("failed")
+}
+
 func TestClearingRolesDuringBuildFailsDeployment(t *testing.T) {
 	t.Parallel()
 	s := newRacingShop(t)
