@@ -434,7 +434,7 @@ func (s *Service) applyWebhooks(ctx context.Context, app *directory.Application,
 	}
 	for name, w := range changes { // Remove first, because the number of webhooks is limited.
 		if w == nil && st.hooks[name] != nil {
-			if _, err := s.Webhooks.Remove(ctx, &app.Application, st.hooks[name].UUID, proposer(name)); err != nil {
+			if err := s.Webhooks.RemoveUnchanged(ctx, &app.Application, st.hooks[name].UUID, proposer(name)); err != nil {
 				return at(err, "webhooks", name)
 			}
 		}

@@ -312,6 +312,25 @@ func (s *Service) Remove(ctx context.Context, app *wire.Application, id string, 
 	return newWebhook(&t, &h), propose(command.CancelTask{ID: t.ID})
 }
 
+// RemoveUnchanged is like [Service.Remove], but uses compare-and-swap, so that propose can check the
+// webhook's settings. It calls propose again after a concurrent delivery or update.
+func (s *Service) RemoveUnchanged(ctx context.Context, app *wire.Application, id string, propose func(command.Op) error) error {
+	for range maxEditAttempts {
+		t, _, err := s.find(ctx, app, id)
+		if err != nil {
+			return err
+		}
+		if t.State != entity.TaskReady { // Such a task accepts neither a step nor an edit.
+			return propose(command.CancelTask{ID: t.ID})
+		}
+		err = propose(command.StepTask{ID: t.ID, Revision: t.Revision, Finish: true})
+		if !fault.Is(err, fault.Conflict) {
+			return err
+		}
+	}
+	return fault.New(fault.Conflict, "webhook is being modified concurrently; retry later")
+}
+
 // Validate returns a client error unless c is valid for the stored webhook, which is nil if c
 // describes a new webhook. The name, URL, collection and condition in c must be set. Validate
 // changes nothing.

@@ -168,6 +168,29 @@ func TestChangeThatRacesWithDeploymentIsKept(t *testing.T) {
 	}
 }
 
+func TestWebhookThatIsEditedDuringItsRemovalIsKept(t *testing.T) {
+	t.Parallel()
+	s := newRacingShop(t)
+	id := s.OK(s.manage("POST", "/webhooks", `{"name": "second", "url": "https://1.1.1.1/", "collection": "orders"}`)).Str("data", "uuid")
+	var edited atomic.Bool
+	s.before.Store(new(func(cmd command.Command) error {
+		step, _ := cmd.Op.(command.StepTask)
+		removes := step.Finish || cmd.Kind() == command.KindCancelTask
+		if !removes || edited.Swap(true) {
+			return nil
+		}
+		_, err := s.Try(s.manage("PUT", "/webhooks/"+id, `{"paused": true}`))
+		return err
+	}))
+	s.Request(s.racingConfig(1, `{"cubes": {}}`))
+	if d := s.AwaitDeployment("active"); d["error"] == nil {
+		t.Errorf("got %v, want an error", d)
+	}
+	if got := s.config(); !strings.Contains(got, "paused:true") {
+		t.Errorf("got the configuration %s, want the paused webhook", got)
+	}
+}
+
 func TestEditingPrunedRoleDuringBuildFailsDeployment(t *testing.T) {
 	t.Parallel()
 	s := newRacingShop(t)
