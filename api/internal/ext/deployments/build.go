@@ -30,6 +30,11 @@ const (
 	// A step takes no further entity once it has reached one of these limits.
 	stepEntities = 256
 	stepBytes    = 512 << 10
+	// readBytes is the memory for reading the entities of a step. The last one can have the maximum
+	// size, and a reverse scan holds another copy before its size is known.
+	readBytes = stepBytes + 2*command.MaxEntity
+	// maxMemoryWait is the time after which a step stops waiting for memory, and is retried.
+	maxMemoryWait = 5 * time.Second
 
 	// maxStall is the time after which a build fails if it has not come closer to its activation.
 	maxStall = 10 * time.Minute
@@ -56,7 +61,6 @@ type builder struct {
 	app       *directory.Application
 	migrator  *functions.Migrator
 	remaining []byte
-	check     *schemaCheck // belongs to the collection of the last step
 
 	progressed time.Time // last time at which the scan has advanced or the backlog has shrunk
 	backlog    int       // smallest number of marks since the scan
@@ -298,23 +302,14 @@ func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq
 	}
 	defer ticket.Release()
 	b.queued += time.Since(start)
-	var stored []entity.Entity
-	err := b.read(ctx, func(v *storage.View) (err error) {
-		if marked == nil {
-			stored, err = readUnscanned(v, b.task.App, &cp)
-		} else {
-			stored, err = readListed(v, b.task.App, cp.ID, *marked)
-		}
-		if err == nil && (b.check == nil || b.check.collection != cp.ID) {
-			b.check, err = newSchemaCheck(v, b.task.App, &cp)
-		}
-		return err
-	})
+	memory := fairshare.BudgetOf(ctx).Reservation(0)
+	defer memory.Release()
+	stored, check, err := b.readStep(ctx, &memory, &cp, marked)
 	if err != nil {
 		return err
 	}
 	op := command.BuildStep{Deployment: b.ID, Collection: cp.ID, Scans: marked == nil, After: cp.Cursor}
-	op.Items, err = b.process(ctx, &cp, stored)
+	op.Items, err = b.process(ctx, &cp, check, stored)
 	if failed, ok := errors.AsType[*functions.MigrationError](err); ok {
 		return b.reportFailure(ctx, op, stored[:failed.Index+1], failed)
 	}
@@ -325,6 +320,38 @@ func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq
 		*marked = (*marked)[len(op.Items):]
 	}
 	return b.propose(ctx, op)
+}
+
+// readStep returns the entities of a step and the settings that they must satisfy, and extends memory
+// to cover both. The settings are compiled for each step, because builds that kept them while they
+// wait could fill their organization's share.
+func (b *builder) readStep(ctx context.Context, memory *fairshare.Reservation, cp *entity.Copy, marked *[]entity.Seq) (stored []entity.Entity, check *schemaCheck, err error) {
+	waitCtx, cancel := context.WithTimeout(ctx, maxMemoryWait)
+	defer cancel()
+	// The sizes are estimates for the worst case, and must leave memory for migrating and validating.
+	limit := fairshare.BudgetOf(ctx).Limit() / 2
+	if err := memory.Admit(waitCtx, min(readBytes, limit)); err != nil {
+		return nil, nil, err
+	}
+	reserve := func(n int64) error { return memory.Grow(waitCtx, min(memory.Size()+int(n), limit)) }
+	err = b.read(ctx, func(v *storage.View) (err error) {
+		if marked == nil {
+			stored, err = readUnscanned(v, b.task.App, cp)
+		} else {
+			stored, err = readListed(v, b.task.App, cp.ID, *marked)
+		}
+		if err != nil {
+			return err
+		}
+		size := 0
+		for i := range stored {
+			size += len(stored[i].JSON)
+		}
+		memory.Shrink(size)
+		check, err = newSchemaCheck(compiled.InSlot(reserve), v, b.task.App, cp)
+		return err
+	})
+	return stored, check, err
 }
 
 // reportFailure records the last of the entities, for which a migration has failed, as a violation.
@@ -373,7 +400,7 @@ func readListed(v *storage.View, app entity.AppID, c entity.CollectionID, seqs [
 }
 
 // process returns the items for at least one of the leading entities.
-func (b *builder) process(ctx context.Context, cp *entity.Copy, stored []entity.Entity) ([]command.BuildItem, error) {
+func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaCheck, stored []entity.Entity) ([]command.BuildItem, error) {
 	// A step ends before a placeholder, unless it starts with one.
 	n := slices.IndexFunc(stored, func(e entity.Entity) bool { return e.Rev == 0 })
 	if n == 0 {
@@ -384,7 +411,7 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, stored []entity.
 	}
 	results := slices.Clone(stored[:n])
 	if cp.Migrates {
-		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes, b.check.checkHandler)
+		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes, check.checkHandler)
 		if err != nil {
 			return nil, err
 		}
@@ -392,7 +419,7 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, stored []entity.
 	}
 	session := b.s.Schemas.Start(ctx)
 	defer session.Close()
-	check, items := b.check, make([]command.BuildItem, len(results))
+	items := make([]command.BuildItem, len(results))
 	for i := range results {
 		item, text := &items[i], results[i].JSON
 		item.Seq, item.Rev = stored[i].Seq, stored[i].Rev
@@ -419,24 +446,21 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, stored []entity.
 
 // schemaCheck holds the settings against which a collection's entities are validated.
 type schemaCheck struct {
-	collection             entity.CollectionID
 	active, next           entity.Settings
 	activePaths, nextPaths *model.Paths
 	protected              map[string][]string // result of [protectedPaths] for next
 	rulePaths              []model.RulePath    // paths of the collection that the next rules read
 }
 
-func newSchemaCheck(v *storage.View, app entity.AppID, cp *entity.Copy) (*schemaCheck, error) {
+func newSchemaCheck(budget compiled.Budget, v *storage.View, app entity.AppID, cp *entity.Copy) (*schemaCheck, error) {
 	active, activeErr := storage.ReadSettings(v, app, cp.ID)
 	next, _, err := tables.CopySettings.In(app).Get(v, cp.ID)
 	if err = cmp.Or(activeErr, err); err != nil {
 		return nil, err
 	}
-	// The step holds a slot, and each application has at most one check.
-	budget := compiled.InSlot(func(int64) error { return nil })
 	activePaths, activeErr := compiled.Paths(budget, v, app, cp.Collection, &active)
 	nextPaths, err := compiled.Paths(budget, v, app, cp.Collection, &next)
 	inner, innerErr := model.InnerPaths(cp.Collection, &next, rule.ViewSource(v, app).Settings)
 	own := slices.DeleteFunc(model.RulePaths(cp.Collection, &next, nil), func(p model.RulePath) bool { return p.Inner })
-	return &schemaCheck{cp.ID, active, next, activePaths, nextPaths, protectedPaths(&next), append(own, inner...)}, cmp.Or(activeErr, err, innerErr)
+	return &schemaCheck{active, next, activePaths, nextPaths, protectedPaths(&next), append(own, inner...)}, cmp.Or(activeErr, err, innerErr)
 }

@@ -44,8 +44,8 @@ type service struct {
 	directory *directory.Directory
 	backoff   time.Duration // delay before a build repeats a failed step
 	log       *slog.Logger
-	// steps lets each organization run one step at a time. A charge could not limit the steps,
-	// because they could then fill the share in which their migrations must be admitted.
+	// steps lets each organization run one step at a time. Their memory alone must not limit the
+	// steps, because they could then fill the share in which their migrations must be admitted.
 	steps fairshare.Locks[entity.ID]
 
 	builds *prometheus.CounterVec

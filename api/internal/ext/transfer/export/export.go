@@ -24,6 +24,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -252,6 +253,10 @@ func (e *exporter) entities(c *storage.Collection) (err error) {
 			return err
 		}
 		defer func() { err = errors.Join(err, grants.Close()) }()
+	}
+	// A reverse scan copies an entity before it is charged, so reserve the maximum size first.
+	if err := e.view.Streaming().Keep(command.MaxEntity); err != nil {
+		return err
 	}
 	it, err := e.view.Scan(lower, upper)
 	if err != nil {

@@ -158,6 +158,29 @@ func TestWrite(t *testing.T) {
 	}
 }
 
+// denyingBudget denies each charge for a value of the maximum size. A streaming view calls no other
+// method for small values.
+type denyingBudget struct{ storage.Budget }
+
+var errDenied = errors.New("charge denied")
+
+func (denyingBudget) Charge(_ []byte, size int) error {
+	if size >= command.MaxEntity {
+		return errDenied
+	}
+	return nil
+}
+
+func (denyingBudget) Close() error { return nil }
+
+func TestWriteReservesMemoryForReverseScan(t *testing.T) {
+	view := populatedView(t)
+	view.SetBudget(denyingBudget{})
+	if err := export.Write(t.Context(), view.Streaming(), options(), transfer.NewWriter(io.Discard)); !errors.Is(err, errDenied) {
+		t.Errorf("got %v, want the error of the budget", err)
+	}
+}
+
 func TestWriteStopsOnCancel(t *testing.T) {
 	view := populatedView(t)
 	ctx, cancel := context.WithCancelCause(t.Context())
