@@ -135,7 +135,7 @@ func HashKey(meter *work.Meter, key *entity.Constraint, values [][]byte) (hash k
 }
 
 // InvalidKey returns the first unique key for which the entity has an array or an object, or nil if
-// there is none. The entity has no index entry for such a key.
+// there is none. The entity has no index entry for such a key, except under [ExemptValue].
 func (s *Set) InvalidKey() *entity.Constraint { return s.invalidKey }
 
 // addConstraints adds the entries for the plan's constraints. They are written regardless of the
@@ -163,10 +163,17 @@ func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.En
 	return err
 }
 
+// ExemptValue returns the value under which a key with [entity.Constraint.ListsExempt] lists the
+// entities whose state is [KeyInvalid]. Its length distinguishes it from a hash.
+func ExemptValue() []byte { return make([]byte, len(keys.KeyHash{})/2) }
+
 func (s *Set) addKey(c *Collection, k *entity.Constraint, e *entity.Entity) error {
 	hash, state, err := KeyOf(c.Meter, k, e.JSON)
 	if state == KeyInvalid && s.invalidKey == nil {
 		s.invalidKey = k
+	}
+	if state == KeyInvalid && k.ListsExempt {
+		return s.addConstraintEntry(c, k, e, ExemptValue())
 	}
 	if err != nil || state != KeyPresent {
 		return err

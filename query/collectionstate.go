@@ -149,7 +149,10 @@ func (s *search) cache(p *collectionState, bytes int) error {
 
 // checkReady calls [rule.Source.CheckReady] for each subquery of a rule. A probe would return the
 // error only for some entities, which may be hidden.
-func (s *search) checkReady(r *rule.Rule) error {
+func (s *search) checkReady(r *rule.Rule) (err error) {
+	if s.prober.it == nil { // A search that only builds a scope is never closed.
+		defer func() { err = cmp.Or(err, s.prober.closeIterator()) }()
+	}
 	for _, n := range r.Subqueries() {
 		if err := s.prober.source.CheckReady(n); err != nil {
 			return err

@@ -138,11 +138,19 @@ func (p *prober) While(lower, upper []byte, visit func(key, value []byte) (bool,
 	return cmp.Or(err, p.it.Err(), p.charge(1+skipped*bit(skipped >= minSkipCharge)))
 }
 
-// close closes all iterators. Probes remain possible.
-func (p *prober) close() (err error) {
-	if p.it != nil {
-		err, p.it = p.it.Close(), nil
+// closeIterator closes the iterator of [prober.While], if there is one.
+func (p *prober) closeIterator() error {
+	if p.it == nil {
+		return nil
 	}
+	err := p.it.Close()
+	p.it = nil
+	return err
+}
+
+// close closes all iterators. Probes remain possible.
+func (p *prober) close() error {
+	err := p.closeIterator()
 	for _, inner := range p.searches {
 		err = cmp.Or(err, inner.close())
 		inner.forgetFilters()

@@ -63,7 +63,7 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	release := func() { r.results <- stepResult{partitionState: l, id: q.ID, releaseOnly: true} }
 	s, err := r.runHandler(limited, kind.Run, &Job{
-		Task: *t, Partition: p, Now: started, Paused: r.cfg.Paused(),
+		Task: *t, Partition: p, Now: started, Paused: r.cfg.Paused(), Protocol: r.cfg.Protocol(),
 		host: r.host, halvings: halvings, release: release,
 	})
 	cancel()

@@ -68,7 +68,8 @@ type Job struct {
 	Task      entity.Task
 	Partition entity.Partition
 	Now       time.Time
-	Paused    bool // whether the cluster is paused; see [Config.Paused]
+	Paused    bool   // whether the cluster is paused; see [Config.Paused]
+	Protocol  uint32 // protocol version of the cluster
 	host      Host
 	release   func()
 	halvings  int // number of times that the batch size has been halved; see BatchSize

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -19,7 +20,9 @@ const (
 
 // UpgradeRules returns the task kind that resolves the rules of each dependent that is not
 // [entity.Dependent.Listed]. Release 0.3 stored such rules, and 0.4 may not have converted all of
-// them. The task repeats its sweep, because a move or a repair can bring them into the partition.
+// them. Under protocol 14, it also resolves the rules that have a [rule.Source.UnlistedKey].
+//
+// The task repeats its sweep, because a move or a repair can bring such rules into the partition.
 // The task body is the key at which the sweep continues.
 func UpgradeRules() Kind {
 	return Kind{Name: entity.TaskUpgradeRules, Run: upgradeRules, EveryPartition: true}
@@ -30,7 +33,7 @@ func upgradeRules(ctx context.Context, job *Job) (Step, error) {
 	if err != nil {
 		return Step{}, err
 	}
-	dependents, key, err := nextUnlisted(ctx, view, job.Task.Body)
+	dependents, key, err := nextUnlisted(ctx, view, job.Protocol, job.Task.Body)
 	err = errors.Join(err, view.Close())
 	if err != nil {
 		return Step{}, err
@@ -53,10 +56,10 @@ func upgradeRules(ctx context.Context, job *Job) (Step, error) {
 	return step, nil
 }
 
-// nextUnlisted returns the unlisted dependents and the settings key of the first collection at or
+// nextUnlisted returns the outdated dependents and the settings key of the first collection at or
 // after from that has any. The list is empty if the scan stopped early, and the key is nil at the
 // end.
-func nextUnlisted(ctx context.Context, view *storage.View, from []byte) (dependents []entity.Dependent, key []byte, err error) {
+func nextUnlisted(ctx context.Context, view *storage.View, protocol uint32, from []byte) (dependents []entity.Dependent, key []byte, err error) {
 	resident, err := readResidences(view)
 	if err != nil {
 		return nil, nil, err
@@ -84,7 +87,10 @@ func nextUnlisted(ctx context.Context, view *storage.View, from []byte) (depende
 		}
 		key = keys.AppendSettings(nil, p, app, c)
 		settings, err := entity.DecodeSettings(it.Value())
-		dependents = slices.DeleteFunc(settings.Dependents, func(d entity.Dependent) bool { return d.Listed })
+		if err != nil {
+			return nil, key, err
+		}
+		dependents, err = outdatedDependents(view, protocol, app, &settings)
 		size += len(it.Value())
 		if err != nil || len(dependents) > 0 || size > rulesSweepBytes {
 			return dependents, key, err
@@ -92,4 +98,47 @@ func nextUnlisted(ctx context.Context, view *storage.View, from []byte) (depende
 		from = keys.Successor(key)
 	}
 	return nil, nil, errors.Join(it.Err(), ctx.Err())
+}
+
+// outdatedDependents returns the dependents of a collection whose rules must be resolved again.
+func outdatedDependents(view *storage.View, protocol uint32, app entity.AppID, inner *entity.Settings) (outdated []entity.Dependent, err error) {
+	isUnmarked := func(k entity.Constraint) bool { return k.Kind == entity.KeyConstraint && !k.ListsExempt }
+	checksKeys := protocol >= 14 && slices.ContainsFunc(inner.Plan.Constraints, isUnmarked)
+	for _, d := range inner.Dependents {
+		isOutdated := !d.Listed
+		if d.Listed && checksKeys {
+			isOutdated, err = hasUnlistedKey(rule.ViewSource(view, app), d.Collection)
+			if err != nil {
+				return nil, err
+			}
+		}
+		if isOutdated {
+			outdated = append(outdated, d)
+		}
+	}
+	return outdated, nil
+}
+
+// hasUnlistedKey reports whether a subquery in a collection's rules has a [rule.Source.UnlistedKey].
+func hasUnlistedKey(src *rule.Source, collection string) (bool, error) {
+	settings, err := src.Settings(collection)
+	if err != nil || settings == nil {
+		return false, err
+	}
+	for _, stored := range settings.Rules {
+		if stored.Tree == "" {
+			continue
+		}
+		r, err := rule.Decode(stored.Tree)
+		if err != nil {
+			return false, err
+		}
+		for _, subquery := range r.Subqueries() {
+			key, err := src.UnlistedKey(subquery)
+			if err != nil || key != nil {
+				return key != nil, err
+			}
+		}
+	}
+	return false, nil
 }

@@ -194,6 +194,8 @@ type Source struct {
 	// rejected holds the large inner entities that do not satisfy a subquery, so that one with a long
 	// list is not read again for each element. It is nil unless Reader is a view.
 	rejected map[candidate]bool
+	// complete lists the subqueries whose keys have no exempt entity. It is empty unless Reader is a view.
+	complete []*Subquery
 }
 
 type candidate struct {
@@ -266,9 +268,63 @@ func (src *Source) CheckReady(s *Subquery) error {
 		err = fault.New(fault.Conflict, "rule needs collection %.100s, which is being restored or dropped; retry later", s.Collection)
 	case s.Lookup && src.Draft:
 	case s.Key != nil:
-		_, err = ReadyKey(s.Subquery, settings)
+		err = src.checkKey(s, settings)
 	}
 	return err
+}
+
+// checkKey is the part of [Source.CheckReady] for a subquery that has a key or a lookup.
+func (src *Source) checkKey(s *Subquery, settings *entity.Settings) error {
+	key, err := ReadyKey(s.Subquery, settings)
+	if err != nil {
+		return err
+	}
+	if !key.ListsExempt || !s.needsEveryEntity() || slices.Contains(src.complete, s) {
+		return nil
+	}
+	c, _, err := src.Collection(s.Collection)
+	if err != nil {
+		return err
+	}
+	id, err := src.Reader.StorageOf(src.App, c)
+	if err != nil {
+		return err
+	}
+	lower, upper := keys.ConstraintRange(src.Reader.Partition(), src.App, id, key.Number, index.ExemptValue())
+	err = src.Reader.While(lower, upper, func(_, _ []byte) (bool, error) {
+		return false, fault.New(fault.Conflict, "rule needs the unique key [%.200s] of collection %.100s, in which an entity has an array or an object; "+
+			"an administrator must repair the entities that the collection's settings list as invalid", strings.Join(s.Key, ", "), s.Collection)
+	})
+	isView := src.rejected != nil
+	if err == nil && isView {
+		src.complete = append(src.complete, s)
+	}
+	return err
+}
+
+// needsEveryEntity reports whether a probe that misses an inner entity can grant access.
+func (s *Subquery) needsEveryEntity() bool { return s.Negated || s.Guarded }
+
+// UnlistedKey returns the unique key of a subquery if the subquery needs the key to have
+// [entity.Constraint.ListsExempt], and the key lacks it. Otherwise it returns nil.
+func (src *Source) UnlistedKey(s *Subquery) (*entity.Constraint, error) {
+	if s.Key == nil || s.Lookup || !s.needsEveryEntity() {
+		return nil, nil
+	}
+	settings, err := src.Settings(s.Collection)
+	if err != nil {
+		return nil, err
+	}
+	if settings == nil || settings.Dropping {
+		return nil, nil
+	}
+	for i := range settings.Plan.Constraints {
+		k := &settings.Plan.Constraints[i]
+		if k.Kind == entity.KeyConstraint && !k.Exact && !k.ListsExempt && slices.Equal(k.Properties, s.Key) {
+			return k, nil
+		}
+	}
+	return nil, nil
 }
 
 // FindForRule calls [Source.CheckReady] and [Source.Find]. accept must evaluate s.Inner.

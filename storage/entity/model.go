@@ -139,7 +139,10 @@ type Constraint struct {
 	// (docs/design/indexes.md#search-terms). Release 0.2 created indexes without the mark, which
 	// only release 0.3 can rebuild.
 	AllScripts bool
-	NeededBy   []string // collections whose rules probe a lookup
+	// ListsExempt marks a key whose index also lists the entities that are exempt from it because they
+	// have an array or an object in one of its properties. It needs protocol 14.
+	ListsExempt bool
+	NeededBy    []string // collections whose rules probe a lookup
 }
 
 // ConstraintKind identifies the declaration that a [Constraint] supports.
@@ -155,7 +158,8 @@ const (
 	VectorConstraint // the vector index of one property
 )
 
-// Same reports whether two constraints are equal apart from Number, AllScripts and NeededBy.
+// Same reports whether two constraints are equal apart from Number, AllScripts, ListsExempt and
+// NeededBy.
 func (k *Constraint) Same(o *Constraint) bool {
 	return k.Kind == o.Kind && k.Target == o.Target && k.NameKey == o.NameKey && k.List == o.List && k.Exact == o.Exact && slices.Equal(k.Properties, o.Properties)
 }
@@ -314,11 +318,11 @@ func (s *Settings) modelFields(c *record.Codec) {
 func (s *Settings) hasModelFields() bool { return s.Modeled || s.Dropping || len(s.Referrers) > 0 }
 
 // fields encodes or decodes a constraint: Number, Kind (1 byte), a flags byte (NameKey,
-// AllScripts, List, Exact), Properties, Target and, for a lookup, NeededBy.
+// AllScripts, List, Exact, ListsExempt), Properties, Target and, for a lookup, NeededBy.
 func (k *Constraint) fields(c *record.Codec) {
 	c.Uvarint32(&k.Number)
 	c.Byte((*byte)(&k.Kind))
-	c.Flags(&k.NameKey, &k.AllScripts, &k.List, &k.Exact)
+	c.Flags(&k.NameKey, &k.AllScripts, &k.List, &k.Exact, &k.ListsExempt)
 	c.TextList(&k.Properties)
 	c.Text(&k.Target)
 	if k.Kind == LookupConstraint {

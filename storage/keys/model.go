@@ -9,6 +9,7 @@ import (
 // KindConstraint is the key kind for the index entries of unique keys, references and lookups. A
 // key consists of the collection, the constraint number, a value and the inverted sequence number.
 // That value is a [KeyHash], the target's UUID or a 16-byte hash, respectively. Entries are empty.
+// A unique key can also list its exempt entities under 16 zero bytes.
 const KindConstraint = 'K'
 
 // KeyHash is the SHA-256 hash of an entity's values for the properties of a unique key.

@@ -1,6 +1,9 @@
 package constraints
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
@@ -136,6 +139,36 @@ func (k *Checker) releaseKeys(plan *Plan, c *catalog.Collection, old Version, ke
 
 func markerKey(c *catalog.Collection, number uint32, hash keys.KeyHash) []byte {
 	return tables.Duplicates.In(c.App).Of(tables.Constraint{Collection: c.ID, Number: number}).Key(c.Partition, hash)
+}
+
+// ChangedInvalidKey returns a unique key in which next has an array or an object, and whose values
+// differ from those of old. It returns nil if there is none.
+func (k *Checker) ChangedInvalidKey(c *catalog.Collection, old, next *entity.Entity) (*entity.Constraint, error) {
+	for i := range c.Settings.Plan.Constraints {
+		key := &c.Settings.Plan.Constraints[i]
+		if key.Kind != entity.KeyConstraint {
+			continue
+		}
+		after, err := k.tx.PropertyValues(next.JSON, key.Properties...)
+		if err != nil {
+			return nil, err
+		}
+		_, state, err := index.HashKey(k.tx.Meter, key, after)
+		if err != nil {
+			return nil, txn.OverBudget(err)
+		}
+		if state != index.KeyInvalid {
+			continue
+		}
+		before, err := k.tx.PropertyValues(old.JSON, key.Properties...)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.EqualFunc(before, after, bytes.Equal) {
+			return key, nil
+		}
+	}
+	return nil, nil
 }
 
 // CheckKeys returns the rejection for a key that has an array or an object, or else for a key that

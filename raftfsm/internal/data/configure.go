@@ -170,8 +170,11 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 	next.Plan.Words = model.PlannedWords(m)
 	for i := range next.Plan.Constraints {
 		k := &next.Plan.Constraints[i]
+		k.ListsExempt = k.Kind == entity.KeyConstraint && tx.Protocol >= 14
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {
 			k.Number, k.AllScripts = c.Settings.Plan.Constraints[at].Number, c.Settings.Plan.Constraints[at].AllScripts
+			// The mark needs a reindex, which is justified only if a restore may store exempt entities.
+			k.ListsExempt = c.Settings.Plan.Constraints[at].ListsExempt || k.ListsExempt && origin == restored
 			continue
 		}
 		next.Composites++

@@ -271,7 +271,8 @@ func samePlan(a, b *entity.IndexPlan) bool {
 		}
 		return !slices.ContainsFunc(a.Fields, missing) && !slices.ContainsFunc(a.Declared, missing)
 	}
-	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, func(x, y entity.Constraint) bool { return x.Number == y.Number }) {
+	sameEntries := func(x, y entity.Constraint) bool { return x.Number == y.Number && x.ListsExempt == y.ListsExempt }
+	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, sameEntries) {
 		return false
 	}
 	if a.Words.Limited != b.Words.Limited || !slices.Equal(a.Words.Paths, b.Words.Paths) {

@@ -119,6 +119,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 		return err
 	}
 	s, former, current := c.Settings, model.RuleUses{}, model.RuleUses{}
+	var subqueries []*rule.Subquery
 	if err := eachRule(&before, func(i int, r *rule.Rule) error { former.Add(name, i, r); return nil }); err != nil {
 		return err
 	}
@@ -144,6 +145,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 		}
 		if err == nil {
 			current.Add(name, i, resolved)
+			subqueries = append(subqueries, resolved.Subqueries()...)
 		}
 		return err
 	})
@@ -175,7 +177,34 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			return err
 		}
 	}
+	for _, subquery := range subqueries {
+		if err := listExempt(tx, subquery); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// listExempt starts a reindex of the inner collection if a subquery has a [rule.Source.UnlistedKey].
+func listExempt(tx *Tx, subquery *rule.Subquery) error {
+	if tx.Protocol < 14 {
+		return nil
+	}
+	key, err := tx.Finder.RuleSource().UnlistedKey(subquery)
+	if err != nil || key == nil {
+		return err
+	}
+	c, err := tx.Finder.Open(subquery.Collection, nil)
+	if err != nil {
+		return err
+	}
+	s := c.Settings
+	s.Plan.Constraints = slices.Clone(s.Plan.Constraints)
+	s.Plan.Constraint(key.Number).ListsExempt = true
+	if err := tx.Charge(settingsCost(&command.PutSettings{}, &s)); err != nil {
+		return err
+	}
+	return applySettings(tx, c, s, replanTaskID(c))
 }
 
 // resolveRule resolves one rule, and validates it against the settings of its inner collections.

@@ -4,6 +4,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // This file applies a policy to the checks of package constraints.
@@ -83,11 +84,27 @@ func (w *Writer) checkKeys(d *Draft, rules *command.Rules, owned *index.Set) err
 	if violated != nil && w.verdicts.MayBeStale(d.next.ID, violated.Properties) {
 		return nil // The command will be reverted and proposed again.
 	}
-	invalid := d.after.InvalidKey()
-	if owned != nil && owned.InvalidKey() != nil { // The entity remains editable.
-		invalid = nil
+	invalid, err := w.invalidKey(d, owned)
+	if err != nil {
+		return err
 	}
 	return constraints.CheckKeys(d.collection, rules, invalid, violated)
+}
+
+// invalidKey returns a unique key in which the write must not store its array or object, or nil. An
+// entity that already has such a key remains editable, except for the properties of that key.
+func (w *Writer) invalidKey(d *Draft, owned *index.Set) (*entity.Constraint, error) {
+	invalid := d.after.InvalidKey()
+	if w.tx.Protocol < 14 { // One invalid key exempts the entity from this check for all keys.
+		if owned != nil && owned.InvalidKey() != nil {
+			return nil, nil
+		}
+		return invalid, nil
+	}
+	if invalid == nil || d.old == nil {
+		return invalid, nil
+	}
+	return w.constraints.ChangedInvalidKey(d.collection, d.old, &d.next)
 }
 
 // checkUniqueValues is like [Writer.checkKeys] for the name and the other unique properties.

@@ -529,6 +529,29 @@ func TestRestoreRechecksReferrers(t *testing.T) {
 	w.wantText("shop", "GET /items/_settings", 200, `"state":"invalid"`)
 }
 
+func TestReadRuleFailsWhileRestoredKeyHasArray(t *testing.T) {
+	const ban, room = importedBo, `"room":"` + importedCrew + `"`
+	w := newRestoreEnv(t)
+	w.run("shop", `PUT /bans/_settings {"unique":[["room"]]}`, `PUT /bans/`+ban+` {`+room+`}`,
+		`PUT /posts/_settings {"rules":{"read":"room not in (select room from bans)"}}`, `POST /posts {"name":"secret",`+room+`}`,
+		`POST /roles/guest/permissions {"permission":"get:/posts/**"}`)
+	wantGuest := func(path string, status int) {
+		t.Helper()
+		a, err := w.Do("GET", "/acme/shop"+path, "", "")
+		if err != nil || a.Status != status || strings.Contains(a.Body, importedCrew) {
+			t.Errorf("%s: got %d %s, %v; want %d without the post", path, a.Status, a.Body, err, status)
+		}
+	}
+	file := w.Export("shop", w.Admin, "&collection=bans")
+	w.restore("shop", strings.Replace(file, room, `"room":["`+importedCrew+`"]`, 1), "&replace=true")
+	wantGuest("/posts", 409)
+	wantGuest("/posts/secret", 409)
+	w.wantText("shop", "GET /bans/_settings", 200, ban)
+	w.wantText("shop", `PUT /bans/`+ban+` {"room":["other"]}`, 400, "must not be arrays")
+	w.run("shop", `PUT /bans/`+ban+` {"note":1}`, `PUT /bans/`+ban+` {`+room+`}`)
+	wantGuest("/posts", 200)
+}
+
 func TestRestoredViolationsAreReported(t *testing.T) {
 	w := newRestoreEnv(t)
 	// awaitStatus waits for the given state, and returns the examples.
