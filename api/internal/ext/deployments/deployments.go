@@ -44,8 +44,8 @@ type service struct {
 	directory *directory.Directory
 	backoff   time.Duration // delay before a build repeats a failed step
 	log       *slog.Logger
-	// steps lets each organization run one step at a time. A charge could not limit the steps,
-	// because they could then fill the share in which their migrations must be admitted.
+	// steps lets each organization run one step at a time. Their memory alone must not limit the
+	// steps, because they could then fill the share in which their migrations must be admitted.
 	steps fairshare.Locks[entity.ID]
 
 	builds *prometheus.CounterVec
@@ -64,5 +64,7 @@ func Install(h *ext.Host, parts Parts) {
 	// A step lasts for the whole build, which ends itself if it makes no progress.
 	h.AddTasks(background.Kind{Name: entity.TaskDeploy, Run: s.runBuild, Timeout: math.MaxInt64 / 2, MaxAttempts: math.MaxInt})
 	h.Collections.UseDeployer(s)
-	h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer { return &roleGuard{next: next, views: h.Node} })
+	h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer {
+		return &roleGuard{next: next, views: h.Node, protocol: h.Node.Protocol}
+	})
 }

@@ -65,7 +65,7 @@ func TestNestedIncrementsRespectTheModel(t *testing.T) {
 	mustRun(ana, increment(path, `{"stats.likes":3}`))
 
 	created := "/posts/01920000-0000-7000-8000-000000000001"
-	mustRun(app.Rest, increment(created, `{"stats.likes":1}`))
+	mustRun(app.Rest, increment(created, `{"stats.likes":1},"body":{}`))
 	if got := app.OK("GET", created, "").Body; !strings.Contains(got, `"stats":{"likes":3,"views":0}`) {
 		t.Errorf("the increment did not start from the default value: %s", got)
 	}
