@@ -12,9 +12,10 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// An aggregate with [Request.HideOrphans] can exclude orphans in two ways. It can test the ancestors
-// of each candidate, or it can list the orphans from the cascade queue and then use the ordinary plans
-// to aggregate all other entities. It advances both, so the smaller set determines its cost.
+// An aggregate with [Request.HideOrphans] can exclude orphans in two ways. It can test the
+// ancestors of each candidate, or it can list the orphans from the cascade queue and then use the
+// ordinary plans to aggregate all other entities. It advances both, so the smaller set determines
+// its cost.
 
 const (
 	orphanListDelay = 32 // number of candidates after which an aggregate starts to list orphans
@@ -22,8 +23,8 @@ const (
 	orphanSize      = 32 // memory for one listed orphan, including its copies, in bytes
 )
 
-// orphanList holds all orphans of a request's collection. As an error, it makes [Engine.run] restart
-// the search without them.
+// orphanList holds all orphans of a request's collection. As an error, it makes [Engine.run]
+// restart the search without them.
 type orphanList struct {
 	seqs     []entity.Seq
 	examined int // number of keys that the abandoned search has examined
@@ -50,9 +51,9 @@ type orphanLister struct {
 	complete bool
 }
 
-// listOrphans returns a function that the search must call for each of its candidates. That function
-// fails the search with an [orphanList] as soon as the list is complete. The search must also call
-// stop.
+// listOrphans returns a function that the search must call for each of its candidates. That
+// function fails the search with an [orphanList] as soon as the list is complete. The search must
+// also call stop.
 func (s *search) listOrphans() (advance, stop func()) {
 	l := &orphanLister{s: s, view: s.view.Streaming(), edges: map[entity.CollectionID][]cascadeEdge{}, found: map[entity.CollectionID]*seqSet{}}
 	next, stop := iter.Pull(func(yield func(int) bool) {
@@ -146,8 +147,8 @@ func (l *orphanLister) loadEdges() (indexed bool, err error) {
 	return true, nil
 }
 
-// addDescendants adds the direct and indirect dependents of an entity. It returns false if the lister
-// has been stopped.
+// addDescendants adds the direct and indirect dependents of an entity. It returns false if the
+// lister has been stopped.
 func (l *orphanLister) addDescendants(c entity.CollectionID, id entity.ID) (more bool, err error) {
 	for {
 		more, err = l.addDependents(c, id)

@@ -130,8 +130,8 @@ func (m *combinedModel) checkWritersAgree(effects map[string]int) {
 	}
 }
 
-// changeWork starts or advances a build, or starts a restore. [combinedModel.step] starts and advances
-// cascades and reindexing.
+// changeWork starts or advances a build, or starts a restore. [combinedModel.step] starts and
+// advances cascades and reindexing.
 func (m *combinedModel) changeWork() {
 	collection := oneOf(m.rng, combinedCollections...)
 	settings, isConfigure := m.settings(collection).(command.Configure)
@@ -149,8 +149,8 @@ func (m *combinedModel) changeWork() {
 	}
 }
 
-// TestWritersWithTheSamePolicyAgree checks that a change has the same effect through every operation
-// that can express it, under random settings and during random work.
+// TestWritersWithTheSamePolicyAgree checks that a change has the same effect through every
+// operation that can express it, under random settings and during random work.
 func TestWritersWithTheSamePolicyAgree(t *testing.T) {
 	effects := map[string]int{}
 	for seed := range uint64(*manyLogs) / 2 {

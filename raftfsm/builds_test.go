@@ -74,7 +74,8 @@ func (m *buildModel) write() {
 	}
 }
 
-// migrate applies a step of the build, whose migration adds a property to the items with an even code.
+// migrate applies a step of the build, whose migration adds a property to the items with an even
+// code.
 func (m *buildModel) migrate(op command.BuildStep) {
 	for i, item := range op.Items {
 		e := m.entityAt(op.Collection, item.Seq)
@@ -88,8 +89,8 @@ func (m *buildModel) migrate(op command.BuildStep) {
 	m.applyAs(command.Unrestricted(), op)
 }
 
-// TestBuildSpansTheUpgrade interleaves commands of protocols 13 and 14 during a build. A write of 13
-// removes its entity from the copy, and one of 14 leaves a stale version there.
+// TestBuildSpansTheUpgrade interleaves commands of protocols 13 and 14 during a build. A write of
+// 13 removes its entity from the copy, and one of 14 leaves a stale version there.
 func TestBuildSpansTheUpgrade(t *testing.T) {
 	for seed := range uint64(*manyLogs) * 2 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -144,7 +145,8 @@ func (m *buildModel) checkItems(c entity.CollectionID) {
 	}
 }
 
-// TestWriteDuringBuildDoesNotDependOnTheCopy uses a copy that has 10,000 index entries for each item.
+// TestWriteDuringBuildDoesNotDependOnTheCopy uses a copy that has 10,000 index entries for each
+// item.
 func TestWriteDuringBuildDoesNotDependOnTheCopy(t *testing.T) {
 	f := newBuildingFixture(t)
 	keysBefore := f.machine.tx.Batch.Writes()

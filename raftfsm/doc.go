@@ -23,7 +23,8 @@
 // receives the command's transaction from package txn. Package dedup maintains the deduplication
 // window, package catalog caches collections with their properties and settings, and package
 // counters maintains counters. Package write runs every write of an entity, with the checks of
-// packages rowrules, constraints and verdicts. Package verify checks the consistency of a partition.
+// packages rowrules, constraints and verdicts. Package verify checks the consistency of a
+// partition.
 //
 // The state DB has no write-ahead log. A snapshot is therefore only a marker (see snapshot.go):
 // taking it flushes the state to disk but does not copy the state.

@@ -15,9 +15,10 @@ import (
 
 // This file generates hostile workloads for the tests of the work meter.
 
-// workload describes a test case: the stored entities, the settings of their collection, the work in
-// progress with the settings that it introduces, and one command. Each byte of a workload is called a
-// gene. A gene is an index into one of the option lists, taken modulo the length of that list.
+// workload describes a test case: the stored entities, the settings of their collection, the work
+// in progress with the settings that it introduces, and one command. Each byte of a workload is
+// called a gene. A gene is an index into one of the option lists, taken modulo the length of that
+// list.
 type workload [9]byte
 
 type option[T any] struct {

@@ -16,11 +16,11 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// This file extends the workloads of workload_test.go with work in progress, and with the writers that
-// such work needs.
+// This file extends the workloads of workload_test.go with work in progress, and with the writers
+// that such work needs.
 
-// A pendingWork prepares the stage before a workload stores its entities. It returns the function that
-// starts the work afterward. That function gets the settings which the work introduces.
+// A pendingWork prepares the stage before a workload stores its entities. It returns the function
+// that starts the work afterward. That function gets the settings which the work introduces.
 type pendingWork func(s *stage) (start func(settings func(*stage)))
 
 var workloadProgress = []option[pendingWork]{
@@ -253,9 +253,9 @@ func crossedWorkloads() (list []workload) {
 	return list
 }
 
-// TestWritersAreBoundedDuringOtherWork checks the work, the allocations and the written keys of every
-// writer during every kind of work, and that the result is consistent. The default suite checks each
-// pair with one of the costly data, and the full suite with all of them.
+// TestWritersAreBoundedDuringOtherWork checks the work, the allocations and the written keys of
+// every writer during every kind of work, and that the result is consistent. The default suite
+// checks each pair with one of the costly data, and the full suite with all of them.
 func TestWritersAreBoundedDuringOtherWork(t *testing.T) {
 	covered := map[string]bool{}
 	for i, w := range crossedWorkloads() {
@@ -280,8 +280,8 @@ func TestWritersAreBoundedDuringOtherWork(t *testing.T) {
 	}
 }
 
-// measureRegistryWriters checks the writers of the registry, which has no other work in progress. It
-// returns the names of their policies.
+// measureRegistryWriters checks the writers of the registry, which has no other work in progress.
+// It returns the names of their policies.
 func measureRegistryWriters(t *testing.T) map[string]bool {
 	f := newFixture(t, entity.System, 0)
 	properties := "{" + objectOf(250_000, prefixed(""), prefixed("")) + `,"name":"acme"}`

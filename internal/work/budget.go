@@ -51,7 +51,8 @@ func (b *Budget) Slice() Units { return b.slice }
 // IsSliceUsed reports whether an operation on many items should stop.
 func (b *Budget) IsSliceUsed() bool { return b.meter.used >= b.slice }
 
-// Throttle adds a limit for the rest of the command, which no allowance lifts, and lowers the slice.
+// Throttle adds a limit for the rest of the command, which no allowance lifts, and lowers the
+// slice.
 func (b *Budget) Throttle(limit, slice Units) {
 	b.meter.throttle = limit
 	b.slice = min(b.slice, slice)

@@ -119,7 +119,8 @@ func outdatedDependents(view *storage.View, protocol uint32, app entity.AppID, i
 	return outdated, nil
 }
 
-// hasUnlistedKey reports whether a subquery in a collection's rules has a [rule.Source.UnlistedKey].
+// hasUnlistedKey reports whether a subquery in a collection's rules has a
+// [rule.Source.UnlistedKey].
 func hasUnlistedKey(src *rule.Source, collection string) (bool, error) {
 	settings, err := src.Settings(collection)
 	if err != nil || settings == nil {

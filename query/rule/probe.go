@@ -194,7 +194,8 @@ type Source struct {
 	// rejected holds the large inner entities that do not satisfy a subquery, so that one with a long
 	// list is not read again for each element. It is nil unless Reader is a view.
 	rejected map[candidate]bool
-	// complete lists the subqueries whose keys have no exempt entity. It is empty unless Reader is a view.
+	// complete lists the subqueries whose keys have no exempt entity. It is empty unless Reader is a
+	// view.
 	complete []*Subquery
 }
 

@@ -45,8 +45,8 @@ type Command struct {
 	// Strict rejects a patch that spells a stored property differently, instead of merging the two
 	// spellings.
 	Strict bool
-	// HideOrphans treats the entities that an earlier command's cascade will delete as unreadable, even
-	// if By is exempt from rules. It is not encoded before protocol 14.
+	// HideOrphans treats the entities that an earlier command's cascade will delete as unreadable,
+	// even if By is exempt from rules. It is not encoded before protocol 14.
 	HideOrphans bool
 	// Session, if not zero, is the hash of the caller's access token. The command is rejected if that
 	// token has been revoked since the request was authenticated.

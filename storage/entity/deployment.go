@@ -179,8 +179,9 @@ func (b *Build) Fields(c *record.Codec) {
 	}
 }
 
-// StaleCopy describes the version from which an entity was stored in a deployment's [Copy], after the
-// entity has changed. Removing the stored version must reverse what the build has counted for it.
+// StaleCopy describes the version from which an entity was stored in a deployment's [Copy], after
+// the entity has changed. Removing the stored version must reverse what the build has counted for
+// it.
 type StaleCopy struct {
 	Rev     Seq
 	Usage   int64 // see [Entity.Usage]

@@ -1,6 +1,6 @@
 // Package constraints checks the conditions of a write that involve other entities or the settings
-// of the application: unique values, unique keys, sequences, references, sizes and the last admin of
-// a team.
+// of the application: unique values, unique keys, sequences, references, sizes and the last admin
+// of a team.
 //
 // It writes nothing. Package write decides which checks a write needs, and in which order.
 package constraints

@@ -91,8 +91,8 @@ func checkBuilt(source *catalog.Collection, r *model.Reference) error {
 	return nil
 }
 
-// MayHaveDependents reports whether the deletion of an entity needs a cascade. It rejects nothing. A
-// reference that is being built counts as a dependent, so that the cascade waits for its index.
+// MayHaveDependents reports whether the deletion of an entity needs a cascade. It rejects nothing.
+// A reference that is being built counts as a dependent, so that the cascade waits for its index.
 func (k *Checker) MayHaveDependents(c *catalog.Collection, e *entity.Entity) (dependents bool, err error) {
 	err = k.finder.EachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
 		if source.Settings.Building(r.Number) {

@@ -94,9 +94,9 @@ func (k *Checker) checkReference(c *catalog.Collection, old, next *entity.Entity
 	return nil
 }
 
-// checkSelf is like [Checker.checkTarget] for an entity that refers to itself. The target is the new
-// version, so each matched property only has to be present. If isImported is set, the entity need not
-// be stored yet.
+// checkSelf is like [Checker.checkTarget] for an entity that refers to itself. The target is the
+// new version, so each matched property only has to be present. If isImported is set, the entity
+// need not be stored yet.
 func (k *Checker) checkSelf(r *model.Reference, id entity.ID, matched [][]byte, isImported bool) error {
 	isMissing := func(value []byte) bool { return value == nil }
 	if slices.ContainsFunc(matched, isMissing) {

@@ -58,8 +58,8 @@ func (n *Numbering) check(s *model.Sequence) error {
 }
 
 // AssignNumbers adds the next number of each sequence to an entity that does not have one. It
-// returns the numbers that it has added, even with an error. The counters advance when the entity is
-// written, so a rejected write consumes no number.
+// returns the numbers that it has added, even with an error. The counters advance when the entity
+// is written, so a rejected write consumes no number.
 func (k *Checker) AssignNumbers(c *catalog.Collection, e *entity.Entity) ([]command.SequenceNumber, error) {
 	if len(c.Settings.Model.Sequences) == 0 {
 		return nil, nil

@@ -83,8 +83,8 @@ func (k *Checker) IsReserved(c *catalog.Collection, name string, id entity.ID) (
 // of their entity in the command.
 type Claims map[string]int
 
-// Claim adds the entries of the entity at position i to claims. It rejects the command if an earlier
-// entity has the same ID or unique value.
+// Claim adds the entries of the entity at position i to claims. It rejects the command if an
+// earlier entity has the same ID or unique value.
 func (k *Checker) Claim(claims Claims, i int, c *catalog.Collection, rules *command.Rules, id entity.ID, set *index.Set) error {
 	for _, entry := range set.Entries() {
 		if !entry.IsExclusive() {
@@ -153,8 +153,8 @@ func (k *Checker) IsTaken(c *catalog.Collection, value string) (bool, error) {
 }
 
 // RenamePatch returns a patch that appends the entity's ID to a unique property, so that the value
-// is unused. If the entity would exceed the maximum size, the patch removes the property instead. In
-// a built-in collection, which may require the property, RenamePatch then returns a rejection.
+// is unused. If the entity would exceed the maximum size, the patch removes the property instead.
+// In a built-in collection, which may require the property, RenamePatch then returns a rejection.
 func (k *Checker) RenamePatch(c *catalog.Collection, e *entity.Entity, property string) ([]byte, error) {
 	if err := k.tx.ChargeFind(e.JSON, 1); err != nil {
 		return nil, err

@@ -194,8 +194,8 @@ func addressBeforeImport(tx *Tx, c *catalog.Collection, op *command.ImportEntiti
 	return address, err
 }
 
-// indexImportedAddress indexes the address of an imported user who has a pending address change. The
-// user is already written.
+// indexImportedAddress indexes the address of an imported user who has a pending address change.
+// The user is already written.
 func indexImportedAddress(tx *Tx, c *catalog.Collection, item *command.ImportItem, previous string) error {
 	if !constraints.HoldsAccounts(c) || len(item.Credentials) == 0 && previous == "" {
 		return nil

@@ -81,9 +81,9 @@ func (b *batchRun) apply(op command.Op) (txn.Result, error) {
 }
 
 // missingAddTarget returns the UUID of an increment that err has rejected, if
-// [write.Policy.SkipMissingAdds] applies to it. The operation has then written nothing.
+// [write.Policy.SkipMissingIncrements] applies to it. The operation has then written nothing.
 func (b *batchRun) missingAddTarget(op command.Op, err error) (id entity.ID, ok bool) {
-	if !b.tx.policy.SkipMissingAdds || b.tx.Protocol < 14 {
+	if !b.tx.policy.SkipMissingIncrements || b.tx.Protocol < 14 {
 		return id, false
 	}
 	cause := command.RejectionCause(err)
@@ -99,8 +99,8 @@ func (b *batchRun) missingAddTarget(op command.Op, err error) (id entity.ID, ok 
 }
 
 // mayAwaitVerdict reports whether an operation may have been rejected only because an earlier one
-// lacks the verdict of a hook. The batch then continues, so that a chain of dependent operations does
-// not need one attempt for each.
+// lacks the verdict of a hook. The batch then continues, so that a chain of dependent operations
+// does not need one attempt for each.
 func (b *batchRun) mayAwaitVerdict(rejection error) bool {
 	v := b.tx.verdicts
 	return v.LacksHookVerdicts() && !v.IsFull() && !txn.IsOverBudget(rejection)

@@ -78,8 +78,8 @@ func (b *bulkWrite) handleError(i int, err error) error {
 	return err
 }
 
-// deferUnhooked handles an item that lacks a verdict. If all earlier items had verdicts and some were
-// written, the command keeps them and leaves this item for the next command.
+// deferUnhooked handles an item that lacks a verdict. If all earlier items had verdicts and some
+// were written, the command keeps them and leaves this item for the next command.
 func (b *bulkWrite) deferUnhooked() error {
 	if b.missing == nil && len(b.result.Entities) > 0 && b.tx.MayStop {
 		return txn.ErrFull
@@ -126,8 +126,8 @@ func (b *bulkWrite) delete(deleter *write.Deleter, i int, e *entity.Entity) erro
 	return nil
 }
 
-// UpdateEntities applies a [command.UpdateEntities]. It skips entities that do not exist, or that the
-// caller may not update.
+// UpdateEntities applies a [command.UpdateEntities]. It skips entities that do not exist, or that
+// the caller may not update.
 func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 	b, err := startBulkWrite(tx, op.Rules.Collection, op.Rules.Unique, op.IDs)
 	if err != nil {

@@ -77,8 +77,8 @@ type cascadeStep struct {
 	reference  *model.Reference
 }
 
-// run processes dependents until the work limit is reached, and stores its position. isFirst reports
-// whether the command has processed nothing yet.
+// run processes dependents until the work limit is reached, and stores its position. isFirst
+// reports whether the command has processed nothing yet.
 func (s *cascadeStep) run(isFirst bool) error {
 	tx := s.tx
 	queue := tables.Cascades.In(tx.App).Of(s.part.Collection)
@@ -110,8 +110,8 @@ func (s *cascadeStep) run(isFirst bool) error {
 	return nil
 }
 
-// processFirst processes the first dependent of the command, so that the task always makes progress.
-// If an update is too expensive, the task fails.
+// processFirst processes the first dependent of the command, so that the task always makes
+// progress. If an update is too expensive, the task fails.
 func (s *cascadeStep) processFirst(seq entity.Seq) error {
 	process := func() error { return s.process(seq) }
 	if s.reference.OnDelete == entity.Cascade {
@@ -133,9 +133,9 @@ func (s *cascadeStep) processLater(seq entity.Seq) error {
 
 // process deletes or clears one dependent, if it still refers to the deleted entity.
 //
-// An orphan is always deleted, because clearing its reference could grant access to it. A restricting
-// dependent that is not an orphan has bypassed the checks of the deletion, for example in a restore.
-// It keeps its reference, which the status of its collection reports as invalid.
+// An orphan is always deleted, because clearing its reference could grant access to it. A
+// restricting dependent that is not an orphan has bypassed the checks of the deletion, for example
+// in a restore. It keeps its reference, which the status of its collection reports as invalid.
 func (s *cascadeStep) process(seq entity.Seq) error {
 	tx, c, r := s.tx, s.collection, s.reference
 	e, found, err := tx.Finder.EntityAt(c.ID, seq)
@@ -172,7 +172,8 @@ func (s *cascadeStep) process(seq entity.Seq) error {
 }
 
 // deletedTargets returns the targets to clear from a reference. They include all deleted entities
-// whose cascades are pending, so that deleting many targets does not rewrite a list for each of them.
+// whose cascades are pending, so that deleting many targets does not rewrite a list for each of
+// them.
 func (s *cascadeStep) deletedTargets(targets []entity.ID) (map[entity.ID]bool, error) {
 	tx := s.tx
 	deleted := map[entity.ID]bool{s.part.Deleted: true}

@@ -17,8 +17,8 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// This file builds the copies of a deployment; see [entity.Copy]. Package write stores their entities,
-// and keeps them current while clients write.
+// This file builds the copies of a deployment; see [entity.Copy]. Package write stores their
+// entities, and keeps them current while clients write.
 
 // planCopy returns the copy that a collection needs before its settings can change from those of
 // before to those of c, or nil if it needs none.

@@ -264,7 +264,8 @@ func appliesDeployment(op command.Op) bool {
 	return kind == command.KindSubmitDeployment || kind == command.KindActivateDeployment
 }
 
-// buildOf is like [write.Writer.Build], but rejects the command unless the given deployment is pending.
+// buildOf is like [write.Writer.Build], but rejects the command unless the given deployment is
+// pending.
 func buildOf(tx *Tx, id uint64) (*write.Build, error) {
 	b, err := tx.Writer.Build()
 	if err != nil {
@@ -297,9 +298,9 @@ func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, err
 	return txn.Result{}, err
 }
 
-// prepareActivation does a slice of the work that must precede the activation, and reports whether the
-// command can activate the deployment. A command that removes stale entities cannot, because the
-// deployment's operations may need the whole budget.
+// prepareActivation does a slice of the work that must precede the activation, and reports whether
+// the command can activate the deployment. A command that removes stale entities cannot, because
+// the deployment's operations may need the whole budget.
 func prepareActivation(tx *Tx, b *write.Build) (bool, error) {
 	stale, err := b.ListStale(1)
 	if err != nil {
@@ -419,7 +420,8 @@ func EndDeployment(tx *Tx, op *command.EndDeployment) (txn.Result, error) {
 	return txn.Result{}, endBuild(tx, b, entity.DeploymentActive, op.Error)
 }
 
-// endBuild records the final state of the deployment, and deletes everything that its build has stored.
+// endBuild records the final state of the deployment, and deletes everything that its build has
+// stored.
 func endBuild(tx *Tx, b *write.Build, state entity.DeploymentState, cause string) error {
 	for i := range b.Copies {
 		if err := discardCopy(tx, &b.Copies[i]); err != nil {

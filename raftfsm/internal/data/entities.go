@@ -28,8 +28,8 @@ type creation struct {
 	extraCost  func(i int) work.Units // may be nil
 }
 
-// createEntities implements [CreateEntities]. The optional callback extraCost returns the cost of any
-// additional work that the caller will perform after item i is created.
+// createEntities implements [CreateEntities]. The optional callback extraCost returns the cost of
+// any additional work that the caller will perform after item i is created.
 func createEntities(tx *Tx, op *command.CreateEntities, extraCost func(i int) work.Units) (txn.Result, error) {
 	c, err := tx.Finder.Open(op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
@@ -112,8 +112,8 @@ func (c *creation) asGroup() (txn.Result, error) {
 	return res, nil
 }
 
-// skippingRejected processes the first n items. It creates those that are valid, and records an error
-// for each of the others.
+// skippingRejected processes the first n items. It creates those that are valid, and records an
+// error for each of the others.
 func (c *creation) skippingRejected(n int) (txn.Result, error) {
 	res := txn.NewResult(n)
 	done, err := c.tx.EachItem(n, func(i int) error {

@@ -78,9 +78,9 @@ func importPolicy(op *command.ImportEntities) write.Policy {
 	case op.Restore:
 		return write.Restore
 	case op.Hooked:
-		return write.DataImport
+		return write.RowImport
 	}
-	return write.Import
+	return write.ExportImport
 }
 
 // importEntity creates an entity from item, or replaces the entity that has the item's ID. It
@@ -118,8 +118,8 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 	return true, nil
 }
 
-// prepareImported prepares the creation of an item. If op.Adopt is set, it deletes the entity that has
-// the item's name.
+// prepareImported prepares the creation of an item. If op.Adopt is set, it deletes the entity that
+// has the item's name.
 func prepareImported(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (d *write.Draft, err error) {
 	created := item.NewEntity
 	if op.Restore {

@@ -28,8 +28,8 @@ import (
 const maxRestoredReferrers = 2 * entity.MaxReferrers
 
 // keepRestoreLock copies the lock of an unfinished restore to a collection's next settings, so that
-// the restore still unlocks the collection. A change of the rules releases the lock. The restore itself
-// does not call it.
+// the restore still unlocks the collection. A change of the rules releases the lock. The restore
+// itself does not call it.
 func keepRestoreLock(c *catalog.Collection, next *entity.Settings) {
 	if !strings.HasPrefix(c.Settings.UpdatedBy, entity.RestoreLockPrefix) {
 		return

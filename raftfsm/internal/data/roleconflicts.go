@@ -13,11 +13,11 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// This file prevents a deployment from reverting a concurrent change of a role or of the access mode.
-// A build cannot lock those, because revoking access must always be possible. An administrator's
-// change therefore fails the pending deployment if that writes the same role, and increments
-// [tables.RoleRevision], which invalidates the deployments that are still being planned. Users must
-// not be able to prevent deployments, so their conflicting changes are rejected instead.
+// This file prevents a deployment from reverting a concurrent change of a role or of the access
+// mode. A build cannot lock those, because revoking access must always be possible. An
+// administrator's change therefore fails the pending deployment if that writes the same role, and
+// increments [tables.RoleRevision], which invalidates the deployments that are still being planned.
+// Users must not be able to prevent deployments, so their conflicting changes are rejected instead.
 
 // resolveRoleConflicts must be called at the end of every command, before [updateBuild].
 func resolveRoleConflicts(tx *Tx, cmd *command.Command) error {
@@ -66,8 +66,8 @@ func overrideDeployments(tx *Tx, conflict string) error {
 	return err
 }
 
-// findRoleConflict returns the ID of the pending deployment, and the path of a setting that both its
-// activation and changes write. The path is empty if there is no such setting.
+// findRoleConflict returns the ID of the pending deployment, and the path of a setting that both
+// its activation and changes write. The path is empty if there is no such setting.
 func findRoleConflict(tx *Tx, changes *roleChanges) (deployment uint64, path string, err error) {
 	pending, err := tx.Build(tx.App)
 	if err != nil {
@@ -94,7 +94,8 @@ type roleChanges struct {
 	cleared bool  // whether the command starts a task that deletes all roles
 }
 
-// declaredRoleChanges returns the changes that op makes to the access mode and to all roles together.
+// declaredRoleChanges returns the changes that op makes to the access mode and to all roles
+// together.
 func declaredRoleChanges(op command.Op) (changes roleChanges) {
 	for part := range command.All(op) {
 		switch part := part.(type) {

@@ -185,7 +185,8 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 	return nil
 }
 
-// listExempt starts a reindex of the inner collection if a subquery has a [rule.Source.UnlistedKey].
+// listExempt starts a reindex of the inner collection if a subquery has a
+// [rule.Source.UnlistedKey].
 func listExempt(tx *Tx, subquery *rule.Subquery) error {
 	if tx.Protocol < 14 {
 		return nil

@@ -106,8 +106,8 @@ func checkFollowUps(tx *Tx, then []command.Op) error {
 	return nil
 }
 
-// checkEndpoint checks the caller's access to one end of a connection. It accepts an entity that does
-// not exist, because the first operation creates it.
+// checkEndpoint checks the caller's access to one end of a connection. It accepts an entity that
+// does not exist, because the first operation creates it.
 func checkEndpoint(tx *Tx, ref *command.Ref, verb string, checkAccess func(*catalog.Collection, *entity.Entity) error) error {
 	end, found, err := tx.Finder.Resolve(ref)
 	if err != nil || !found {

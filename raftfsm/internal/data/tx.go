@@ -17,8 +17,8 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/writepause"
 )
 
-// Tx extends [txn.Tx] with the components that write entities, and with the context of one operation.
-// An operation that encloses others gives them a modified copy; see [Tx.withPolicy].
+// Tx extends [txn.Tx] with the components that write entities, and with the context of one
+// operation. An operation that encloses others gives them a modified copy; see [Tx.withPolicy].
 type Tx struct {
 	*txn.Tx
 

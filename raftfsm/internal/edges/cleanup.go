@@ -36,9 +36,9 @@ func MayHaveLinks(c *catalog.Collection, e *entity.Entity) bool {
 // to a later command.
 type ActorWriter func(c *catalog.Collection, activity *entity.Entity, actor string) (done bool, err error)
 
-// DropDeleted removes the edges and list entries of deleted entities, until the quota is used or the
-// meter reaches its limit. It returns the entities that still need cleanup. It calls setActor for
-// the activities of the users that were passed to [Store.MarkDeletedActor].
+// DropDeleted removes the edges and list entries of deleted entities, until the quota is used or
+// the meter reaches its limit. It returns the entities that still need cleanup. It calls setActor
+// for the activities of the users that were passed to [Store.MarkDeletedActor].
 func (s *Store) DropDeleted(ends []entity.End, quota *Quota, setActor ActorWriter) (left []entity.End, err error) {
 	for i, end := range ends {
 		if i > 0 && !s.tx.Meter.Charge(0) {
@@ -203,8 +203,8 @@ func (s *Store) dropEntry(entry listEntry, quota *Quota) {
 }
 
 // retract removes an activity from the lists of all other users, and reduces its actor to the UUID,
-// if the actor is the deleted user. As in Usergrid, the activity itself remains. It returns false if
-// the quota or the work limit requires another call.
+// if the actor is the deleted user. As in Usergrid, the activity itself remains. It returns false
+// if the quota or the work limit requires another call.
 func (s *Store) retract(seq entity.Seq, user entity.End, userID string, quota *Quota, setActor ActorWriter) (done bool, err error) {
 	tx := s.tx
 	if quota.Edges == 0 || quota.Bytes <= 0 || !tx.Meter.Charge(0) {

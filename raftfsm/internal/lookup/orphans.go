@@ -66,7 +66,8 @@ func (f *Finder) IsHiddenOrphan(c *catalog.Collection, e *entity.Entity) (bool, 
 	return found, err
 }
 
-// NoteCascade records that the command queues the cascade of an entity; see [Finder.IsHiddenOrphan].
+// NoteCascade records that the command queues the cascade of an entity; see
+// [Finder.IsHiddenOrphan].
 func (f *Finder) NoteCascade(id entity.ID) {
 	if !f.tx.HidesOrphans {
 		return

@@ -65,7 +65,8 @@ func (r *Checker) CheckDeleteRule(c *catalog.Collection, e *entity.Entity) error
 }
 
 // CheckNotTeam rejects a user's command that joins, changes or deletes a team as if it were an
-// ordinary group. The read is not metered, because released protocols fix the price of such commands.
+// ordinary group. The read is not metered, because released protocols fix the price of such
+// commands.
 func (r *Checker) CheckNotTeam(c *catalog.Collection, id entity.ID) error {
 	if !r.tx.By.SubjectToRules || c.Name != txn.Groups {
 		return nil
@@ -102,9 +103,9 @@ func (r *Checker) Stamp(c *catalog.Collection, id entity.ID) (*rule.Stamp, error
 	return rules.Stamp, nil
 }
 
-// IsDenial reports whether err is a rejection by row-level rules, in which case a bulk command skips
-// the entity. Property protection is the only other cause of these error codes, and it fails the
-// command instead.
+// IsDenial reports whether err is a rejection by row-level rules, in which case a bulk command
+// skips the entity. Property protection is the only other cause of these error codes, and it fails
+// the command instead.
 func IsDenial(err error) bool {
 	if lookup.IsNotFound(err) {
 		return true
@@ -227,8 +228,8 @@ func (r *Checker) probe(identity *rule.Caller, s *rule.Subquery, value entity.ID
 }
 
 // EvaluationError converts the error of a rule or condition, which may be nil, to a rejection. The
-// evaluation depends only on the entity's JSON, so halting would stop every replica, and again after
-// each restart.
+// evaluation depends only on the entity's JSON, so halting would stop every replica, and again
+// after each restart.
 func EvaluationError(err error) error {
 	if err == nil {
 		return nil

@@ -157,8 +157,8 @@ func HasPermissions(collection string) bool {
 // PricePeek is the cost of [Tx.Peek], excluding [catalog.Collection.ChargeLoad].
 const PricePeek = 2 * work.Microsecond
 
-// Peek returns a collection for reading. Unlike lookup.Finder.Open, it keeps any state that the current
-// command has prepared for the collection.
+// Peek returns a collection for reading. Unlike lookup.Finder.Open, it keeps any state that the
+// current command has prepared for the collection.
 func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	tx.Meter.Add(PricePeek)
 	if c = tx.Catalog.Cached(tx.App, name); c == nil {

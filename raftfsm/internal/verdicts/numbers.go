@@ -47,8 +47,8 @@ func (v *Checker) RecordAssigned(id entity.ID, numbers []command.SequenceNumber)
 	}
 }
 
-// checkNumbersRead checks the numbers that a hook has read. If the entity will get other numbers, it
-// requests another verdict, and lets the write continue.
+// checkNumbersRead checks the numbers that a hook has read. If the entity will get other numbers,
+// it requests another verdict, and lets the write continue.
 func (v *Checker) checkNumbersRead(w *Write, hook Hook, version *command.HookVersion, read []command.SequenceNumber, patch []byte) (err error) {
 	if err := v.checkCountersReadable(w.Collection, read); err != nil {
 		return err
@@ -161,8 +161,8 @@ func (v *Checker) MayBeStale(id entity.ID, properties []string) bool {
 	})
 }
 
-// CheckNumbers returns the error of the command's handler, which may be nil, or [ErrUnhooked] if the
-// command has relied on an incorrect sequence number. The caller must then revert the command.
+// CheckNumbers returns the error of the command's handler, which may be nil, or [ErrUnhooked] if
+// the command has relied on an incorrect sequence number. The caller must then revert the command.
 func (v *Checker) CheckNumbers(handlerErr error) error {
 	n := &v.numbers
 	if handlerErr == nil && (n.stale || len(n.reserved) > 0) {

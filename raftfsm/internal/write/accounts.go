@@ -88,8 +88,9 @@ func (w *Writer) addEvidence(change *command.ChangeAccount, a *stored.Account) {
 }
 
 // StepAccount calls [account.Step], and rejects the command unless op has the required emails. A
-// release is exempt from a security notice, because the account's holder could prevent it by changing
-// what it requires. So are renames and deletions, which Usergrid clients can request by query.
+// release is exempt from a security notice, because the account's holder could prevent it by
+// changing what it requires. So are renames and deletions, which Usergrid clients can request by
+// query.
 func StepAccount(a *stored.Account, op *command.ChangeAccount) (next account.State, revoked account.Access, err error) {
 	next, effects, err := account.Step(a.State, op.Policy, op.Event)
 	if err != nil {

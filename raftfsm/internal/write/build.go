@@ -15,9 +15,9 @@ import (
 
 // This file keeps the copies of a deployment current while clients write; see [entity.Copy].
 //
-// Those writes obey only the active settings, and must cost about the same as without a build. A write
-// therefore only marks its entity, and records that the version in the copy is stale. The steps of the
-// build remove all stale versions before they copy any entity.
+// Those writes obey only the active settings, and must cost about the same as without a build. A
+// write therefore only marks its entity, and records that the version in the copy is stale. The
+// steps of the build remove all stale versions before they copy any entity.
 
 // Build holds one command's changes to the pending deployment. [Writer.StoreBuild] stores them.
 type Build struct {
@@ -48,7 +48,8 @@ func (w *Writer) StartBuild(b *entity.Build) *Build {
 	return w.build
 }
 
-// ChangedBuild returns the pending deployment if the command may have changed it, and otherwise nil.
+// ChangedBuild returns the pending deployment if the command may have changed it, and otherwise
+// nil.
 func (w *Writer) ChangedBuild() *Build { return w.build }
 
 // ForgetBuild discards the changes to a deployment that has ended.
@@ -111,8 +112,8 @@ func (b *Build) ViolateDependent(cp *entity.Copy, r *model.Reference, target ent
 	return err
 }
 
-// findDependent returns an entity in a copy that refers to the given target. It skips the stale ones
-// and the one that is being written, because they are checked when they are copied again.
+// findDependent returns an entity in a copy that refers to the given target. It skips the stale
+// ones and the one that is being written, because they are checked when they are copied again.
 func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity.ID, written entity.End) (id entity.ID, found bool, err error) {
 	tx := b.w.tx
 	var seq entity.Seq
@@ -137,8 +138,8 @@ func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity
 	return dependent.ID, err == nil, err
 }
 
-// isStale reports whether a copy may have an outdated version of an entity. The read is not metered,
-// because protocol 13 fixes the price of the commands that call it.
+// isStale reports whether a copy may have an outdated version of an entity. The read is not
+// metered, because protocol 13 fixes the price of the commands that call it.
 func (b *Build) isStale(at entity.End) (bool, error) {
 	return tables.StaleCopies.In(b.w.tx.App).Has(b.w.tx.Unmetered, at)
 }
@@ -149,8 +150,8 @@ type targetEffects struct {
 	violations []entity.Violation
 }
 
-// planTargets determines the effects of an update, or of a deletion if next is nil, on the references
-// of the copies, and charges for them.
+// planTargets determines the effects of an update, or of a deletion if next is nil, on the
+// references of the copies, and charges for them.
 func (w *Writer) planTargets(c *catalog.Collection, old, next *entity.Entity) (effects targetEffects, err error) {
 	pending, err := w.tx.Build(w.tx.App)
 	if err != nil {
@@ -206,8 +207,8 @@ func (w *Writer) planTargetsOf(effects *targetEffects, cp *entity.Copy, active *
 	return w.tx.CheckBudget()
 }
 
-// checkCopies is the step of an update or a deletion that calls [Writer.planTargets].
-func (w *Writer) checkCopies(d *Draft, next *entity.Entity) (err error) {
+// planCopyEffects is the step of an update or a deletion that calls [Writer.planTargets].
+func (w *Writer) planCopyEffects(d *Draft, next *entity.Entity) (err error) {
 	isReindex := next != nil && next.Rev == d.old.Rev
 	if w.tx.Protocol < 14 || isReindex {
 		return nil

@@ -16,8 +16,9 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// Commit stores a draft with all of its effects, and returns the stored entity. The draft must not be
-// used afterward. Commit runs no checks. If it returns an error, the caller must fail the command.
+// Commit stores a draft with all of its effects, and returns the stored entity. The draft must not
+// be used afterward. Commit runs no checks. If it returns an error, the caller must fail the
+// command.
 func (w *Writer) Commit(d *Draft) (entity.Entity, error) {
 	defer w.release(d)
 	var err error
@@ -97,8 +98,8 @@ func (w *Writer) commitChange(d *Draft) error {
 }
 
 // announce passes a change on to everything that follows the entity: caches of accounts, a mutation
-// that has paused writes, the journal, the trigger, and the roles and copies of a deployment. old is
-// nil for a creation, and next is nil for a deletion. It must precede the change of the record.
+// that has paused writes, the journal, the trigger, and the roles and copies of a deployment. old
+// is nil for a creation, and next is nil for a deletion. It must precede the change of the record.
 func (w *Writer) announce(d *Draft, old, next *entity.Entity) error {
 	c := d.collection
 	w.tx.TouchCollection(c.Name)
@@ -137,8 +138,8 @@ func (w *Writer) journal(c *catalog.Collection, seq entity.Seq, former *entity.E
 	}
 }
 
-// fixCollectionID rebuilds the entries of a new entity if they have a provisional collection ID that
-// another collection has taken in the meantime.
+// fixCollectionID rebuilds the entries of a new entity if they have a provisional collection ID
+// that another collection has taken in the meantime.
 func fixCollectionID(d *Draft) error {
 	c := d.collection
 	if d.indexing.collection == c.ID {

@@ -18,24 +18,28 @@ func (w *Writer) checkReferences(d *Draft) error {
 	return w.constraints.CheckReferences(d.collection, d.old, &d.next, allowSelf)
 }
 
-// checkDependents checks a new version against a pending cascade, against its sequences, and against
-// the references to the entity.
-func (w *Writer) checkDependents(d *Draft) error {
-	c := d.collection
-	if d.policy.References != ReferencesSkipped {
-		if err := w.constraints.CheckStaysInCascade(c, d.old, &d.next); err != nil {
-			return err
-		}
-	}
-	if !d.policy.SkipSequences {
-		if err := w.constraints.CheckNumbers(c, d.old, &d.next); err != nil {
-			return err
-		}
-	}
+// checkStaysInCascade rejects a new version that would escape a pending cascade.
+func (w *Writer) checkStaysInCascade(d *Draft) error {
 	if d.policy.References == ReferencesSkipped {
 		return nil
 	}
-	return w.constraints.CheckReferrers(c, d.old, &d.next)
+	return w.constraints.CheckStaysInCascade(d.collection, d.old, &d.next)
+}
+
+// checkNumbers rejects a new version that changes a sequence number.
+func (w *Writer) checkNumbers(d *Draft) error {
+	if d.policy.SkipSequences {
+		return nil
+	}
+	return w.constraints.CheckNumbers(d.collection, d.old, &d.next)
+}
+
+// checkReferrers rejects a new version that changes a property which references to it must match.
+func (w *Writer) checkReferrers(d *Draft) error {
+	if d.policy.References == ReferencesSkipped {
+		return nil
+	}
+	return w.constraints.CheckReferrers(d.collection, d.old, &d.next)
 }
 
 // assignNumbers adds the missing sequence numbers. A replacement keeps those of the stored version.

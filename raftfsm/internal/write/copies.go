@@ -15,9 +15,9 @@ import (
 
 // This file stores and removes the entities of a deployment's copy.
 
-// Store checks an entity against the settings of a copy, and stores it there. It gets new properties
-// unless migrated is empty. active is the entity's collection. If Store returns a rejection, it has
-// written nothing.
+// Store checks an entity against the settings of a copy, and stores it there. It gets new
+// properties unless migrated is empty. active is the entity's collection. If Store returns a
+// rejection, it has written nothing.
 //
 // The proposer has already validated the entity against the new schema. No rule, hook or trigger
 // applies.
@@ -126,8 +126,8 @@ func (b *Build) commit(d *Draft) error {
 // collection, not to one of its storages.
 func isCopied(key []byte) bool { return keys.KindOf(key) != keys.KindUUID }
 
-// ListStale returns at most limit entities whose versions in the copies are stale. It is free if there
-// are none, because protocol 13 fixes the price of the commands that call it.
+// ListStale returns at most limit entities whose versions in the copies are stale. It is free if
+// there are none, because protocol 13 fixes the price of the commands that call it.
 func (b *Build) ListStale(limit int) ([]entity.End, error) {
 	tx := b.w.tx
 	table := tables.StaleCopies.In(tx.App)
@@ -143,8 +143,8 @@ func (b *Build) ListStale(limit int) ([]entity.End, error) {
 	return list, err
 }
 
-// RemoveStale removes the stale version of an entity from its copy. If it returns a rejection, it has
-// written nothing.
+// RemoveStale removes the stale version of an entity from its copy. If it returns a rejection, it
+// has written nothing.
 func (b *Build) RemoveStale(at entity.End) error {
 	tx := b.w.tx
 	table := tables.StaleCopies.In(tx.App)
@@ -159,8 +159,8 @@ func (b *Build) RemoveStale(at entity.End) error {
 	return nil
 }
 
-// remove removes an entity from a copy, if it is there. original describes the version from which it
-// was copied.
+// remove removes an entity from a copy, if it is there. original describes the version from which
+// it was copied.
 func (b *Build) remove(at entity.End, original *entity.StaleCopy) error {
 	tx, cp := b.w.tx, b.Copy(at.Collection)
 	e, copied, err := b.entityAt(cp, at.Seq)
@@ -214,7 +214,8 @@ func (b *Build) creatorOf(at entity.End) (entity.ID, error) {
 	return creator, err
 }
 
-// grow adds to the bytes with which the application and an entity's creator, if any, will be charged.
+// grow adds to the bytes with which the application and an entity's creator, if any, will be
+// charged.
 func (b *Build) grow(creator entity.ID, delta int64) error {
 	tx := b.w.tx
 	b.Growth += delta

@@ -58,7 +58,7 @@ func (w *Writer) draftNew(d *Draft, item *command.NewEntity, seq entity.Seq) err
 	if err := startNew(d, item, seq); err != nil {
 		return err
 	}
-	if err := w.completeProperties(d.policy, verdicts.Write{Collection: d.collection, Next: &d.next}); err != nil {
+	if err := w.checkNewProperties(d.policy, verdicts.Write{Collection: d.collection, Next: &d.next}); err != nil {
 		return err
 	}
 	if err := w.checkReferences(d); err != nil {
@@ -133,9 +133,9 @@ func versionOf(item *command.NewEntity) entity.Entity {
 	return entity.Entity{ID: item.ID, Created: item.Created, Modified: max(item.Created, item.Modified), JSON: item.JSON}
 }
 
-// RejectHidden rejects the creation of an item whose name or ID belongs to an entity that the caller
-// cannot read. If the item could not be created anyway, the error is the same as for an unused name.
-// hidden is nil if only the ID is taken.
+// RejectHidden rejects the creation of an item whose name or ID belongs to an entity that the
+// caller cannot read. If the item could not be created anyway, the error is the same as for an
+// unused name. hidden is nil if only the ID is taken.
 func (w *Writer) RejectHidden(p Policy, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, hidden *entity.Entity) error {
 	if w.tx.HidesOrphans && !w.tx.By.SubjectToRules { // Only an orphan can be hidden from this caller.
 		return command.Reject(fault.Conflict, "a cascade is still deleting this entity of collection %s; retry later", c.Name)
@@ -229,7 +229,7 @@ func (w *Writer) Precheck(p Policy, c *catalog.Collection, n int, item func(i in
 
 func (w *Writer) precheckOne(p Policy, c *catalog.Collection, e *entity.Entity, isLater bool) error {
 	check := func() error {
-		return w.completeProperties(p, verdicts.Write{Collection: c, Next: e, IsPrecheck: true})
+		return w.checkNewProperties(p, verdicts.Write{Collection: c, Next: e, IsPrecheck: true})
 	}
 	if !isLater {
 		return check()

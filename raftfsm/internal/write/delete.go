@@ -22,8 +22,9 @@ func (w *Writer) Delete(p Policy, c *catalog.Collection, e *entity.Entity) error
 	return w.DeleteMany(p, func(deleter *Deleter) error { return deleter.Delete(c, e) })
 }
 
-// DeleteMany calls run, which deletes any number of entities. Unless run returns an error, DeleteMany
-// then removes the edges and the feed entries of these entities, or starts a task that does.
+// DeleteMany calls run, which deletes any number of entities. Unless run returns an error,
+// DeleteMany then removes the edges and the feed entries of these entities, or starts a task that
+// does.
 func (w *Writer) DeleteMany(p Policy, run func(*Deleter) error) error {
 	deleter := Deleter{w: w, policy: p}
 	if err := run(&deleter); err != nil {
@@ -39,8 +40,8 @@ type Deleter struct {
 	linked []entity.End // deleted entities that may have edges or feed entries
 }
 
-// Delete runs the checks of the policy and deletes a stored entity. If it returns a rejection, it has
-// written nothing.
+// Delete runs the checks of the policy and deletes a stored entity. If it returns a rejection, it
+// has written nothing.
 func (x *Deleter) Delete(c *catalog.Collection, e *entity.Entity) error {
 	w := x.w
 	d := w.newDraft(x.policy, c, e)
@@ -54,7 +55,7 @@ func (x *Deleter) Delete(c *catalog.Collection, e *entity.Entity) error {
 	if err := w.constraints.CheckLastAdmin(c, e); err != nil {
 		return err
 	}
-	cascades, err := w.findDependents(d)
+	cascades, err := w.checkRestrictions(d)
 	if err != nil {
 		return err
 	}
@@ -67,8 +68,8 @@ func (x *Deleter) Delete(c *catalog.Collection, e *entity.Entity) error {
 	return w.commitDeletion(d, cascades)
 }
 
-// Authorize is the first step of [Deleter.Delete]. It rejects the deletion unless the caller may read
-// and delete the entity, and has the evidence that deleting an account needs.
+// Authorize is the first step of [Deleter.Delete]. It rejects the deletion unless the caller may
+// read and delete the entity, and has the evidence that deleting an account needs.
 func (x *Deleter) Authorize(c *catalog.Collection, e *entity.Entity) error {
 	if x.policy.SkipAuthorization {
 		return nil
@@ -88,8 +89,8 @@ func (w *Writer) checkDeletionHook(d *Draft) error {
 	return err
 }
 
-// findDependents implements [Policy.Dependents]. It reports whether the deletion needs a cascade.
-func (w *Writer) findDependents(d *Draft) (cascades bool, err error) {
+// checkRestrictions implements [Policy.Dependents]. It reports whether a cascade is needed.
+func (w *Writer) checkRestrictions(d *Draft) (cascades bool, err error) {
 	switch d.policy.Dependents {
 	case DependentsChecked:
 		return w.constraints.CheckDependents(d.collection, d.old)
@@ -108,7 +109,7 @@ func (w *Writer) planDeletion(d *Draft) (err error) {
 	if err := w.admitTrigger(d.policy, d.collection, d.old, nil); err != nil {
 		return err
 	}
-	if err := w.checkCopies(d, nil); err != nil {
+	if err := w.planCopyEffects(d, nil); err != nil {
 		return err
 	}
 	if err := w.tx.Charge(recordCost(d.old) + entriesCost(&d.before)); err != nil {
@@ -177,7 +178,8 @@ func (w *Writer) removeCounters(c *catalog.Collection, id entity.ID) error {
 	})
 }
 
-// QueueCascade adds a deleted entity to the cascade queue, and makes sure that the queue's task runs.
+// QueueCascade adds a deleted entity to the cascade queue, and makes sure that the queue's task
+// runs.
 func (w *Writer) QueueCascade(c *catalog.Collection, id entity.ID) error {
 	tx := w.tx
 	queue := tables.Cascades.In(tx.App).Of(c.ID)

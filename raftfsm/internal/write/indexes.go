@@ -152,8 +152,8 @@ func buildError(err error) error {
 	return txn.OverBudget(err)
 }
 
-// checkRuleIndex rejects a write if a property used by the read rule is too large to be indexed. The
-// queries of all other users would otherwise have to load the entity to evaluate the rule.
+// checkRuleIndex rejects a write if a property used by the read rule is too large to be indexed.
+// The queries of all other users would otherwise have to load the entity to evaluate the rule.
 func checkRuleIndex(d *Draft) error {
 	if d.policy.SkipRuleIndex || d.indexing.oversized == "" {
 		return nil

@@ -17,7 +17,7 @@ type Policy struct {
 	Properties        PropertyMode
 	Hook              HookMode
 	SkipSchema        bool
-	SkipSizes         bool // omits the limits on the size of an entity
+	SkipSizes         bool // omits the size limits of an update; a new entity must always fit
 	References        ReferenceMode
 	SkipSequences     bool // omits assigning and checking sequence numbers
 	// SkipRuleIndex accepts an entity whose properties in the read rule are too large to be indexed.
@@ -32,8 +32,9 @@ type Policy struct {
 	Trigger     TriggerMode
 	Quota       QuotaMode
 
-	// SkipMissingAdds omits an increment of a UUID that does not exist, instead of rejecting its batch.
-	SkipMissingAdds bool
+	// SkipMissingIncrements makes the handler of a batch omit an increment of a UUID that does not
+	// exist, instead of rejecting the batch.
+	SkipMissingIncrements bool
 
 	Dependents DependentMode
 	AccessData AccessDataMode
@@ -157,7 +158,8 @@ const (
 	DependentsKept
 )
 
-// AccessDataMode specifies what a deletion does with credentials, sessions, records and permissions.
+// AccessDataMode specifies what a deletion does with credentials, sessions, records and
+// permissions.
 type AccessDataMode byte
 
 const (
@@ -176,20 +178,20 @@ var (
 	Client = Policy{Name: "Request"}
 
 	// Mutation is for the writes of a mutation, which has run the hooks while it ran.
-	Mutation = Policy{Name: "Mutation", Hook: HookAlreadyRun, SkipMissingAdds: true}
+	Mutation = Policy{Name: "Mutation", Hook: HookAlreadyRun, SkipMissingIncrements: true}
 
 	// Deployment is for the roles and the empty groups that a deployment creates.
 	Deployment = Policy{Name: "Deployment", SkipSchema: true}
 
-	// DataImport is for the rows of a JSON or CSV file.
-	DataImport = Policy{Name: "Import of data", References: ReferencesAllowSelf, Trigger: TriggerSkipped}
+	// RowImport is for the rows of a JSON or CSV file.
+	RowImport = Policy{Name: "Import of data", References: ReferencesAllowSelf, Trigger: TriggerSkipped}
 
-	// Import is for the entities of an export, which have already passed through the hook.
-	Import = Policy{Name: "Import of an export", Hook: HookSkipped, References: ReferencesAllowSelf, Trigger: TriggerSkipped}
+	// ExportImport is for the entities of an export, which have already passed through the hook.
+	ExportImport = Policy{Name: "Import of an export", Hook: HookSkipped, References: ReferencesAllowSelf, Trigger: TriggerSkipped}
 
 	// Restore stores each entity as it was exported. Its settings may have been declared after it was
-	// written, and its targets may follow later. The entities that a restore deletes to free an ID must
-	// neither block it nor take their dependents with them.
+	// written, and its targets may follow later. The entities that a restore deletes to free an ID
+	// must neither block it nor take their dependents with them.
 	Restore = Policy{
 		Name:          "Restore of an export",
 		Properties:    Exported,
@@ -254,13 +256,14 @@ var (
 // Policies returns all policies.
 func Policies() []Policy {
 	return []Policy{
-		Client, Mutation, Deployment, DataImport, Import, Restore,
+		Client, Mutation, Deployment, RowImport, ExportImport, Restore,
 		AccountState, Cascade, Clear, Reindex, Rename, FileImport,
 		Registry, RegistryMove,
 	}
 }
 
-// managed returns the policy of a write by the server. It runs no check unless adjust adds it.
+// managed returns the policy of a write by the server. It has no optional check unless adjust adds
+// one, except that a reference can restrict a deletion. The work limit applies to every policy.
 func managed(name string, adjust func(*Policy)) Policy {
 	p := Policy{
 		Name:              name,

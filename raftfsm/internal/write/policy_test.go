@@ -63,8 +63,8 @@ func TestAllPoliciesAreListed(t *testing.T) {
 	}
 }
 
-// TestNoOtherPackageBypassesThePipeline searches the state machine for the code that encodes a record,
-// declares a policy or creates a meter.
+// TestNoOtherPackageBypassesThePipeline searches the state machine for the code that encodes a
+// record, declares a policy or creates a meter.
 func TestNoOtherPackageBypassesThePipeline(t *testing.T) {
 	forbidden := regexp.MustCompile(`entity\.AppendRecord\(|keys\.AppendEntity\(|entity\.SetEdgeFlag\(|write\.Policy\{|work\.(NewMeter\(|Meter\{|Controller\b|NoCeiling)|\.Uncounted\(`)
 	allowed := map[string]string{

@@ -13,13 +13,20 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// This file connects the state machine to package revision, which mutations share. That package runs
-// these steps on the properties of an [Input], in this order: protection, spelling, the merge or the
-// defaults, the stamp, the create or update rule, the hook, the size limit and the schema.
+// This file connects the state machine to package revision, which mutations share. That package
+// runs these steps on the properties of an [Input], in this order:
+//
+//  1. protection: users cannot change read-only, immutable or hidden properties;
+//  2. spelling: a declared property must be spelled as it was declared;
+//  3. the merge of a patch, or the default values of a new entity;
+//  4. the stamp: the properties that the server sets for a user's entity, such as its owner;
+//  5. the create or update rule;
+//  6. the hook;
+//  7. the size limit and the schema.
 
-// completeProperties runs the steps of package revision on the properties of a new entity, which is
-// write.Next, and checks the size limit for guests.
-func (w *Writer) completeProperties(p Policy, write verdicts.Write) error {
+// checkNewProperties rejects a collection that is being dropped, runs the steps of package revision
+// on the properties of write.Next, and checks the size limit for guests.
+func (w *Writer) checkNewProperties(p Policy, write verdicts.Write) error {
 	c, e := write.Collection, write.Next
 	w.constraints.NoteNewCollection(c)
 	if err := lookup.CheckNotDropping(c); err != nil {
@@ -36,7 +43,7 @@ func (w *Writer) completeProperties(p Policy, write verdicts.Write) error {
 	return w.constraints.CheckGuestSize(c, e)
 }
 
-// patchProperties is like [Writer.completeProperties] for an update. A patch cannot remove the
+// patchProperties is like [Writer.checkNewProperties] for an update. A patch cannot remove the
 // required properties.
 func (w *Writer) patchProperties(d *Draft, patch []byte, required []string) error {
 	c := d.collection
@@ -129,8 +136,8 @@ func (w *Writer) sourceOf(p Policy, c *catalog.Collection) (revision.Source, err
 	return revision.Client, err
 }
 
-// isPlain reports whether Usergrid has an equivalent of the write. Usergrid accepts any integer, but
-// it has no batches and no settings that compare values.
+// isPlain reports whether Usergrid has an equivalent of the write. Usergrid accepts any integer,
+// but it has no batches and no settings that compare values.
 func (w *Writer) isPlain(c *catalog.Collection) bool {
 	s := &c.Settings
 	if w.strict || w.batch != nil || s.Schema != "" || s.HasRules() || len(s.Referrers) > 0 {

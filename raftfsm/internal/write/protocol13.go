@@ -8,9 +8,9 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Under protocol 13, a write removes its entity from the copy itself. That work is neither charged nor
-// limited, so the leader bounds it before it proposes a command; see raftfsm.BuildGuard. Delete this
-// file together with that protocol.
+// Under protocol 13, a write removes its entity from the copy itself. That work is neither charged
+// nor limited, so the leader bounds it before it proposes a command; see raftfsm.BuildGuard. Delete
+// this file together with that protocol.
 
 // trackChange13 implements [Writer.trackChange] for an update or a deletion.
 func (w *Writer) trackChange13(c *catalog.Collection, old, next *entity.Entity) error {

@@ -22,8 +22,10 @@ type Replacement struct {
 }
 
 // PrepareReplace runs the checks of p for replacing the stored entity old. The properties are
-// checked like those of a new entity, and the constraints like those of an update. It writes nothing,
-// and returns no draft if the replacement is already stored.
+// checked like those of a new entity, and the constraints like those of an update. It writes
+// nothing, and returns no draft if the replacement is already stored.
+//
+// Only administrators import, so it checks neither the rules for old nor the size limit for users.
 func (w *Writer) PrepareReplace(p Policy, c *catalog.Collection, rules *command.Rules, old *entity.Entity, r *Replacement) (*Draft, error) {
 	d := w.newDraft(p, c, old)
 	err := w.checkReplace(d, rules, r)
@@ -39,7 +41,7 @@ var errStored = errors.New("replacement is already stored")
 // checkReplace lists the steps of a replacement.
 func (w *Writer) checkReplace(d *Draft, rules *command.Rules, r *Replacement) error {
 	d.next = versionOf(r.Item)
-	if err := w.completeProperties(d.policy, verdicts.Write{Collection: d.collection, Next: &d.next, Replaces: d.old}); err != nil {
+	if err := w.checkNewProperties(d.policy, verdicts.Write{Collection: d.collection, Next: &d.next, Replaces: d.old}); err != nil {
 		return err
 	}
 	if err := w.assignNumbers(d); err != nil {
@@ -48,7 +50,13 @@ func (w *Writer) checkReplace(d *Draft, rules *command.Rules, r *Replacement) er
 	if err := w.checkReferences(d); err != nil {
 		return err
 	}
-	if err := w.checkDependents(d); err != nil {
+	if err := w.checkStaysInCascade(d); err != nil {
+		return err
+	}
+	if err := w.checkNumbers(d); err != nil {
+		return err
+	}
+	if err := w.checkReferrers(d); err != nil {
 		return err
 	}
 	if err := finishReplacement(d, r); err != nil {
@@ -69,7 +77,7 @@ func (w *Writer) checkReplace(d *Draft, rules *command.Rules, r *Replacement) er
 	if err := access.CheckCredentialKinds(r.Item.Credentials); err != nil {
 		return err
 	}
-	// Protocol 13 charges for the account even if the entity is too large.
+	// The account is charged for even if the entity is too large, whose error takes precedence.
 	accountErr := w.stepAccount(d)
 	if err := checkRuleIndex(d); err != nil {
 		return err

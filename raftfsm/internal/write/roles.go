@@ -16,8 +16,8 @@ type Role struct {
 	Name string // case-folded
 }
 
-// RoleName returns the case-folded name in the properties of a role. It returns false for the role of
-// a group, which no configuration can declare.
+// RoleName returns the case-folded name in the properties of a role. It returns false for the role
+// of a group, which no configuration can declare.
 func RoleName(properties []byte) (string, bool) {
 	name, _ := jsontext.FindText(properties, "name")
 	return casefold.String(name), name != "" && !strings.Contains(name, ":")

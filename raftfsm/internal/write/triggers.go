@@ -87,7 +87,8 @@ func (w *Writer) triggerFailure(p Policy, call *entity.Call) (string, error) {
 	return "", nil
 }
 
-// triggerSize returns the size of the properties that a trigger gets for a version, which may be nil.
+// triggerSize returns the size of the properties that a trigger gets for a version, which may be
+// nil.
 func triggerSize(e *entity.Entity) int {
 	if e == nil || len(e.JSON) > entity.MaxTriggerVersion {
 		return 0

@@ -28,7 +28,13 @@ func (w *Writer) checkUpdate(d *Draft, rules *command.Rules, patch []byte) error
 	if err := w.checkReferences(d); err != nil {
 		return err
 	}
-	if err := w.checkDependents(d); err != nil {
+	if err := w.checkStaysInCascade(d); err != nil {
+		return err
+	}
+	if err := w.checkNumbers(d); err != nil {
+		return err
+	}
+	if err := w.checkReferrers(d); err != nil {
 		return err
 	}
 	if err := w.checkPatchedSize(d, patch); err != nil {
@@ -66,7 +72,7 @@ func (w *Writer) planChange(d *Draft) error {
 	if err := w.admitTrigger(d.policy, d.collection, d.old, &d.next); err != nil {
 		return err
 	}
-	if err := w.checkCopies(d, &d.next); err != nil {
+	if err := w.planCopyEffects(d, &d.next); err != nil {
 		return err
 	}
 	// A collection has a journal only while live queries need one, and the cost of a write must not

@@ -1,8 +1,8 @@
-// Package write creates, changes and deletes entities. No other package stores or deletes the record
-// of a single entity, so every writer passes through the same steps, in the same order.
+// Package write creates, changes and deletes entities. No other package stores or deletes the
+// record of a single entity, so all writers share one sequence of steps for each kind of write.
 //
-// A [Policy] selects the steps that a writer runs, and policy.go declares all policies. Each kind of
-// write has one function that lists its steps:
+// A [Policy] selects the steps that a writer runs, and policy.go declares all policies. Each kind
+// of write has one function that lists its steps:
 //
 //   - [Writer.PrepareCreate], in create.go;
 //   - [Writer.PrepareUpdate], in update.go;
@@ -10,9 +10,10 @@
 //   - [Deleter.Delete], in delete.go.
 //
 // The Prepare functions run the checks and write nothing. [Writer.Commit] then stores their [Draft]
-// with all of its effects. The phases are separate because savepoints do not nest, and a bulk command
-// must be able to skip an item.
+// with all of its effects. The phases are separate because savepoints do not nest, and a bulk
+// command must be able to skip an item.
 //
+// A deployment that changes stored data builds a copy of the collection, and then switches to it.
 // Three writes need no checks, because they change no property: [Writer.SetEdgeFlag],
 // [Writer.SetBlob], and the removal of an entity from a deployment's copy. [Build.Store] checks an
 // entity against the settings of such a copy.
@@ -20,6 +21,9 @@
 // Each record identifies the index plan that produced its index entries, so an update can determine
 // which entries to remove. Changing the index settings creates a new plan, and a background task
 // migrates the entities to that plan.
+//
+// Storage quotas are not checked here. Each commit records its growth in the ledger, and the state
+// machine reverts a command that has exceeded a quota.
 //
 // The order of checks and charges is part of the replication protocol.
 // docs/reference/write-sequence.md describes the steps for users.
@@ -136,8 +140,8 @@ func (w *Writer) InBatch(n int, run func() error) error {
 	return err
 }
 
-// Draft is a write that has passed its checks, and whose work has been charged. It must be committed
-// before the next write to its collection, or be dropped.
+// Draft is a write that has passed its checks, and whose work has been charged. It must be
+// committed before the next write to its collection, or be dropped.
 type Draft struct {
 	policy     Policy
 	collection *catalog.Collection

@@ -71,8 +71,8 @@ func (g *Guard) NoteWrite(subjects ...Subject) {
 	}
 }
 
-// Request starts the pause that a conflicting commit has requested, if one may start now. It reports
-// whether the commit then owns a pause.
+// Request starts the pause that a conflicting commit has requested, if one may start now. It
+// reports whether the commit then owns a pause.
 func (g *Guard) Request(op *command.Commit) (bool, error) {
 	tx := g.tx
 	last, err := tx.WritePause()

@@ -322,9 +322,9 @@ func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq
 	return b.propose(ctx, op)
 }
 
-// readStep returns the entities of a step and the settings that they must satisfy, and extends memory
-// to cover both. The settings are compiled for each step, because builds that kept them while they
-// wait could fill their organization's share.
+// readStep returns the entities of a step and the settings that they must satisfy, and extends
+// memory to cover both. The settings are compiled for each step, because builds that kept them
+// while they wait could fill their organization's share.
 func (b *builder) readStep(ctx context.Context, memory *fairshare.Reservation, cp *entity.Copy, marked *[]entity.Seq) (stored []entity.Entity, check *schemaCheck, err error) {
 	waitCtx, cancel := context.WithTimeout(ctx, maxMemoryWait)
 	defer cancel()

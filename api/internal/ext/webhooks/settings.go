@@ -312,8 +312,8 @@ func (s *Service) Remove(ctx context.Context, app *wire.Application, id string, 
 	return newWebhook(&t, &h), propose(command.CancelTask{ID: t.ID})
 }
 
-// RemoveUnchanged is like [Service.Remove], but uses compare-and-swap, so that propose can check the
-// webhook's settings. It calls propose again after a concurrent delivery or update.
+// RemoveUnchanged is like [Service.Remove], but uses compare-and-swap, so that propose can check
+// the webhook's settings. It calls propose again after a concurrent delivery or update.
 func (s *Service) RemoveUnchanged(ctx context.Context, app *wire.Application, id string, propose func(command.Op) error) error {
 	for range maxEditAttempts {
 		t, _, err := s.find(ctx, app, id)
