@@ -87,7 +87,7 @@ func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
 	if _, err := buildSearch(&plain, "cafe "+text); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := buildSearch(work.NewMeter(3 * plain.Used()), "café "+text); err != nil {
+	if _, err := buildSearch(work.NewMeter(3*plain.Used()), "café "+text); err != nil {
 		t.Error(err)
 	}
 }

@@ -40,9 +40,9 @@ type Meter struct {
 	throttle Units // see [Budget.Throttle]
 	ceiling  Units // see [Terms.Ceiling]
 
-	exceeded       bool // whether any bound has stopped a charge
+	exceeded        bool // whether any bound has stopped a charge
 	reachedThrottle bool
-	reachedCeiling bool
+	reachedCeiling  bool
 
 	onLarge func()
 }
