@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // buildModel writes to a collection while a deployment migrates it, and adds a unique key and a
@@ -171,6 +172,47 @@ func TestActivationPausesWritesWhileItRemovesStaleEntities(t *testing.T) {
 	f.apply(command.Command{App: entity.FirstApp, Time: 1 << 40, Op: command.ActivateDeployment{Deployment: 1, Pause: true}})
 	if b := f.build(); b.Activated || b.PausedAt == 0 {
 		t.Errorf("got Activated %t and PausedAt %d, want only a pause", b.Activated, b.PausedAt)
+	}
+}
+
+func TestDeletionsCannotPreventActivation(t *testing.T) {
+	const n = 10
+	f := newFixture(t, testPartition, 0)
+	for i := range n {
+		f.createItem(1+i, fmt.Sprintf(`{"code":%d}`, i))
+	}
+	f.must(command.SubmitDeployment{Ops: []command.Op{configureModel("items", entity.Model{Keys: [][]string{{"code"}}})}})
+	f.must(f.scanStep(f.peek("items").ID, math.MaxInt))
+	for i := range n {
+		deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1 + i)}}
+		f.apply(command.Command{App: entity.FirstApp, Time: 1 << 40, Op: deletion})
+		f.apply(command.Command{App: entity.FirstApp, Time: 1 << 40, Op: command.ActivateDeployment{Deployment: 1, Pause: true}})
+	}
+	if !f.build().Activated {
+		t.Error("the deployment was not activated")
+	}
+}
+
+func TestDryRunFindsMissingTargetAfterCostlyStaleEntity(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.must(creationIn("tags", 100, "{}"))
+	f.createItem(1, fmt.Sprintf(`{"tag":"%s"}`, idOf(100)))
+	list := strings.Join(generate(10, func(i int) string { return fmt.Sprintf(`"%060d"`, i) }), ",")
+	f.createItem(2, fmt.Sprintf(`{"a":[%s],"b":[%[1]s],"c":[%[1]s],"d":1}`, list))
+	change := configureModel("items", entity.Model{References: []entity.Reference{{Property: "tag", Collection: "tags", OnDelete: entity.Restrict}}})
+	change.Collections[0].Settings.Composites = compositeSettings().Composites
+	f.must(command.SubmitDeployment{Ops: []command.Op{change}, DryRun: true})
+	for !f.build().Copies[0].IsScanned() {
+		f.must(f.scanStep(f.peek("items").ID, math.MaxInt))
+	}
+	f.must(command.DeleteEntity{Collection: "tags", Target: command.Target{ID: idOf(100)}})
+	f.must(patchOf(idOf(2), smallPatch))
+	f.must(command.ActivateDeployment{Deployment: 1})
+	f.must(command.ActivateDeployment{Deployment: 1})
+	v := f.state.View(testPartition)
+	defer v.Close()
+	if d, _, err := tables.Deployments.In(entity.FirstApp).Get(v, 1); err != nil || d.State != entity.DeploymentFailed {
+		t.Errorf("got the state %v and the error %v, want a failed deployment", d.State, err)
 	}
 }
 

@@ -283,7 +283,14 @@ func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, err
 	if err != nil || b.Activated || slices.ContainsFunc(b.Copies, func(cp entity.Copy) bool { return !cp.IsScanned() }) {
 		return txn.Result{}, err
 	}
-	complete, err := prepareActivation(tx, b)
+	stale, err := b.ListStale(1)
+	if err != nil {
+		return txn.Result{}, err
+	}
+	if len(stale) > 0 {
+		return txn.Result{}, postponeActivation(tx, b, op.Pause)
+	}
+	complete, err := isComplete(tx, b)
 	switch {
 	case err != nil:
 	case b.Violations > 0:
@@ -298,20 +305,14 @@ func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, err
 	return txn.Result{}, err
 }
 
-// prepareActivation does a slice of the work that must precede the activation, and reports whether
-// the command can activate the deployment. A command that removes stale entities cannot, because
-// the deployment's operations may need the whole budget.
-func prepareActivation(tx *Tx, b *write.Build) (bool, error) {
-	stale, err := b.ListStale(1)
-	if err != nil {
-		return false, err
+// postponeActivation removes stale entities instead of activating the deployment, whose operations
+// may need the whole budget.
+func postponeActivation(tx *Tx, b *write.Build, pause bool) error {
+	if pause {
+		b.PausedAt = tx.Time
 	}
-	current, err := removeStale(tx, b)
-	if err != nil || !current {
-		return false, err
-	}
-	complete, err := isComplete(tx, b)
-	return complete && len(stale) == 0, err
+	_, err := removeStale(tx, b)
+	return err
 }
 
 // activate applies the pending deployment, whose copies must be complete.

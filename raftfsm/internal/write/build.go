@@ -283,6 +283,7 @@ func (w *Writer) invalidate(at entity.End, remains bool) error {
 	original, found, err := b.describe(at)
 	if found {
 		tables.StaleCopies.In(w.tx.App).Put(w.tx.Batch, at, original)
+		b.marked = true
 	}
 	return err
 }

@@ -328,7 +328,9 @@ func (s *Service) RemoveUnchanged(ctx context.Context, app *wire.Application, id
 			return err
 		}
 	}
-	return fault.New(fault.Conflict, "webhook is being modified concurrently; retry later")
+	// Each delivery also changes the revision, so a busy webhook could win every attempt.
+	_, err := s.Remove(ctx, app, id, propose)
+	return err
 }
 
 // Validate returns a client error unless c is valid for the stored webhook, which is nil if c
