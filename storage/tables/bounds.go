@@ -153,7 +153,7 @@ var bounds = []Bound{
 	{scope: partitionScope, Prefixes: "t q", Class: Limited, Allowance: TaskBytes},
 
 	// Single records, recent deployments, and the functions with their schedules and secrets.
-	{scope: appScope, Prefixes: "e r w Ya va vb vl zn zd zb zc zr ud um uc us uw uz ur S" + zeroID + "\x00", Class: Capped},
+	{scope: appScope, Prefixes: "e r w Ya va vb vl zn zg zd zb zc zr ud um uc us uw uz ur S" + zeroID + "\x00", Class: Capped},
 
 	// The deduplication window.
 	{scope: partitionScope, Prefixes: "D", Class: Capped},

@@ -33,7 +33,11 @@ func (k *Checker) checkStillMatches(c *catalog.Collection, old, next *entity.Ent
 	if err != nil || !changed {
 		return err
 	}
-	found, err := k.hasDependent(c, old.ID, source, r, 0)
+	self := old.Seq // [Checker.CheckReferences] checks the entity's reference to itself.
+	if k.tx.Protocol < 14 {
+		self = 0
+	}
+	found, err := k.hasDependent(c, old.ID, source, r, self)
 	if err != nil {
 		return err
 	}

@@ -181,10 +181,10 @@ var (
 	Mutation = Policy{Name: "Mutation", Hook: HookAlreadyRun, SkipMissingIncrements: true}
 
 	// Deployment is for the roles and the empty groups that a deployment creates.
-	Deployment = Policy{Name: "Deployment", SkipSchema: true}
+	Deployment = Policy{Name: "Roles and groups of a deployment", SkipSchema: true}
 
 	// RowImport is for the rows of a JSON or CSV file.
-	RowImport = Policy{Name: "Import of data", References: ReferencesAllowSelf, Trigger: TriggerSkipped}
+	RowImport = Policy{Name: "Import of JSON or CSV rows", References: ReferencesAllowSelf, Trigger: TriggerSkipped}
 
 	// ExportImport is for the entities of an export, which have already passed through the hook.
 	ExportImport = Policy{Name: "Import of an export", Hook: HookSkipped, References: ReferencesAllowSelf, Trigger: TriggerSkipped}
@@ -238,7 +238,7 @@ var (
 	Rename = managed("Rename by a restore", func(*Policy) {})
 
 	// FileImport attaches an imported file to its entity, whose times were imported before.
-	FileImport = managed("Import of a file", func(p *Policy) {
+	FileImport = managed("Import of an attached file", func(p *Policy) {
 		p.SkipSizes = false
 		p.Revision = RevisionKeepsTime
 	})

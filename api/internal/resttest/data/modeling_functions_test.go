@@ -147,7 +147,10 @@ func TestMutationKeepsTheCreationTimeOfAMovedEntity(t *testing.T) {
 		s.Returns(`[1000,"a"]`, eval(fmt.Sprintf("const e = await c(%q).get(id); return [e.created, e.title]", move.to)))
 	}
 	s.Returns("1000", eval("return (await c('todos').upsert(id, {created: 1000, n: 1})).created"))
-	for _, code := range []string{"upsert(id, {created: 5})", "upsert('named', {created: 5})", "create({created: 5})", "upsert(crypto.randomUUID(), {created: 'x'})"} {
+	for _, created := range []string{"'x'", "-5", "1.5"} {
+		s.Fails(resttest.FunctionFailed, "must be a Unix time", eval("await c('todos').upsert(crypto.randomUUID(), {created: "+created+"})"))
+	}
+	for _, code := range []string{"upsert(id, {created: 5})", "upsert('named', {created: 5})", "create({created: 5})"} {
 		s.Fails(resttest.FunctionFailed, "reated", eval("await c('todos')."+code))
 	}
 	// As in the REST API, a copy that gets its UUID from the server is a new entity.

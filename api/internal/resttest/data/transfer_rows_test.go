@@ -65,6 +65,10 @@ func TestImportAndPutAgreeOnSelfReferences(t *testing.T) {
 	load(created, `,"g":1`, `"imported":1`)
 	load(replaced, `,"g":1`, `"imported":1`)
 	w.wantText("shop", fmt.Sprintf(`PUT /items/%s {"parent":%[1]q,"g":1}`, updated), 200, `"g":1`)
+	w.wantText("shop", `PUT /items/`+updated+` {"g":2}`, 200, `"g":2`)
+	w.wantText("shop", `PUT /items/`+updated+` {"g":null}`, 400, "invalid_reference")
+	w.run("shop", `POST /items {"parent":"`+updated+`","g":2}`)
+	w.wantText("shop", `PUT /items/`+updated+` {"g":3}`, 409, "entity_referenced")
 	w.wantText("shop", "GET /items/_settings", 200, `"state":"ready"`)
 }
 

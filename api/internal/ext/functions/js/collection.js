@@ -164,6 +164,9 @@ export class Collection extends Query {
     const known = Object.fromEntries(systemProperties.map((name) => [name, target?.[name]]))
     const body = entityBody(properties, { ...known, created })
     const isCopy = typeof properties.uuid === 'string' && typeof properties.modified === 'number'
+    const isTime = Number.isSafeInteger(created) && (created >= 0 || isCopy)
+    if (created !== undefined && created !== null && !isTime)
+      throw new TypeError('Property "created" must be a Unix time in milliseconds')
     return this.#send('upsert', id, { body, created, isCopy })
   }
 
