@@ -44,8 +44,8 @@ func requestEmailCode(w *apitest.World) (token, code string) {
 	return token, regexp.MustCompile(`code is (\w+)`).FindStringSubmatch(text)[1]
 }
 
-// waitForEmailTasks waits until the server has recorded the delivery of every email. A restart before
-// that sends the email again, and [requestEmailCode] would return its outdated code.
+// waitForEmailTasks waits until the server has recorded the delivery of every email. A restart
+// before that sends the email again, and [requestEmailCode] would return its outdated code.
 func waitForEmailTasks(w *apitest.World) {
 	w.T.Helper()
 	list := apitest.Call{Path: "/system/tasks", Basic: apitest.SuperuserName + ":" + apitest.SuperuserPassword}
