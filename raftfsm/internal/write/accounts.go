@@ -12,19 +12,19 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// stepAccount passes an update of an account's entity through [account.Step], and keeps the
-// resulting writes in d.
-func (w *Writer) stepAccount(d *Draft) (err error) {
+// checkAccountUpdate rejects an update of an account's entity unless [account.Step] allows it, and
+// keeps the resulting writes in d.
+func (w *Writer) checkAccountUpdate(d *Draft) (err error) {
 	if d.policy.SkipAccount {
 		return nil
 	}
-	d.account, err = w.accountWrites(d.policy, d.collection, d.old, &d.next)
+	d.account, err = w.checkAccountEvent(d.policy, d.collection, d.old, &d.next)
 	return err
 }
 
-// accountWrites checks the event that a write implies for an account, and returns the resulting
+// checkAccountEvent checks the event that a write implies for an account, and returns the resulting
 // writes. next is nil for a deletion. The result is nil if the write implies no event.
-func (w *Writer) accountWrites(p Policy, c *catalog.Collection, old, next *entity.Entity) (*stored.Writes, error) {
+func (w *Writer) checkAccountEvent(p Policy, c *catalog.Collection, old, next *entity.Entity) (*stored.Writes, error) {
 	tx := w.tx
 	if !constraints.HoldsAccounts(c) || old.ID == p.signUp.account {
 		return nil, nil

@@ -26,9 +26,9 @@ func (w *Writer) Commit(d *Draft) (entity.Entity, error) {
 	switch d.policy.Quota {
 	case QuotaCharged:
 		commit()
-	case QuotaWaivedForIndexes:
+	case QuotaWaivedForDerived:
 		w.tx.Ledger.WaiveDerived(commit)
-	case QuotaWaived:
+	case QuotaWaivedForAccount:
 		w.tx.Ledger.WaiveAccount(commit)
 	}
 	return d.next, err

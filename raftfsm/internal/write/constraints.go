@@ -78,9 +78,9 @@ func (w *Writer) planConstraints(d *Draft) (err error) {
 	return err
 }
 
-// checkKeys rejects a write that violates a unique key. owned holds the entries that the entity
-// already has, and may be nil.
-func (w *Writer) checkKeys(d *Draft, rules *command.Rules, owned *index.Set) error {
+// checkUniqueKeys rejects a write for which [Writer.planConstraints] has found a violated unique
+// key. owned holds the entries that the entity already has, and may be nil.
+func (w *Writer) checkUniqueKeys(d *Draft, rules *command.Rules, owned *index.Set) error {
 	if d.policy.SkipKeys {
 		return nil
 	}
@@ -111,7 +111,8 @@ func (w *Writer) invalidKey(d *Draft, owned *index.Set) (*entity.Constraint, err
 	return w.constraints.ChangedInvalidKey(d.collection, d.old, &d.next)
 }
 
-// checkUniqueValues is like [Writer.checkKeys] for the name and the other unique properties.
+// checkUniqueValues is like [Writer.checkUniqueKeys] for the name and the other unique properties.
+// Unless the policy skips keys, it also rejects an address that another account has reserved.
 func (w *Writer) checkUniqueValues(d *Draft, rules *command.Rules, owned *index.Set) error {
 	if d.policy.Duplicates != DuplicatesRejected {
 		return nil

@@ -38,10 +38,10 @@ func (w *Writer) checkCreate(d *Draft, rules *command.Rules, item *command.NewEn
 			return err
 		}
 	}
-	if err := w.draftNew(d, item, seq); err != nil {
+	if err := w.checkNewContent(d, item, seq); err != nil {
 		return err
 	}
-	if err := w.checkKeys(d, rules, nil); err != nil {
+	if err := w.checkUniqueKeys(d, rules, nil); err != nil {
 		return err
 	}
 	if err := w.checkUniqueValues(d, rules, nil); err != nil {
@@ -53,8 +53,9 @@ func (w *Writer) checkCreate(d *Draft, rules *command.Rules, item *command.NewEn
 	return nil
 }
 
-// draftNew lists the steps of a creation that do not depend on which IDs and values are in use.
-func (w *Writer) draftNew(d *Draft, item *command.NewEntity, seq entity.Seq) error {
+// checkNewContent lists the steps of a creation that do not depend on which IDs and values are in
+// use.
+func (w *Writer) checkNewContent(d *Draft, item *command.NewEntity, seq entity.Seq) error {
 	if err := startNew(d, item, seq); err != nil {
 		return err
 	}
@@ -142,7 +143,7 @@ func (w *Writer) RejectHidden(p Policy, c *catalog.Collection, rules *command.Ru
 	}
 	d := w.newDraft(p, c, nil)
 	defer w.release(d)
-	if err := w.draftNew(d, item, c.Next); err != nil {
+	if err := w.checkNewContent(d, item, c.Next); err != nil {
 		return err
 	}
 	var taken *index.Set // values of the hidden entity, which would be unused without it
@@ -152,7 +153,7 @@ func (w *Writer) RejectHidden(p Policy, c *catalog.Collection, rules *command.Ru
 			return err
 		}
 	}
-	if err := w.checkKeys(d, rules, taken); err != nil {
+	if err := w.checkUniqueKeys(d, rules, taken); err != nil {
 		return err
 	}
 	if err := w.checkUniqueValues(d, rules, taken); err != nil {

@@ -59,7 +59,7 @@ func (x *Deleter) Delete(c *catalog.Collection, e *entity.Entity) error {
 	if err != nil {
 		return err
 	}
-	if err := w.tx.Budget.With(work.Deletion, func() error { return w.planDeletion(d) }); err != nil {
+	if err := w.tx.Budget.With(work.Deletion, func() error { return w.checkDeletionEffects(d) }); err != nil {
 		return err
 	}
 	if edges.MayHaveLinks(c, e) {
@@ -77,7 +77,7 @@ func (x *Deleter) Authorize(c *catalog.Collection, e *entity.Entity) error {
 	if err := x.w.rules.CheckDelete(c, e); err != nil {
 		return err
 	}
-	_, err := x.w.accountWrites(x.policy, c, e, nil)
+	_, err := x.w.checkAccountEvent(x.policy, c, e, nil)
 	return err
 }
 
@@ -101,8 +101,8 @@ func (w *Writer) checkRestrictions(d *Draft) (cascades bool, err error) {
 	}
 }
 
-// planDeletion lists the steps that determine the effects of a deletion, and charge for them.
-func (w *Writer) planDeletion(d *Draft) (err error) {
+// checkDeletionEffects is like [Writer.checkEffects] for a deletion.
+func (w *Writer) checkDeletionEffects(d *Draft) (err error) {
 	if err := buildStoredEntries(&d.before, d.collection, d.old); err != nil {
 		return err
 	}

@@ -6,20 +6,26 @@ import (
 
 // A Policy selects the steps of a write. All policies are declared in this file. The zero value of
 // each field selects what a [Client] write does, so a policy lists only its exceptions.
+//
+// No policy can omit the work limit. The checks that restrict only users and guests, such as the
+// protection of a team's last admin, depend on the caller of the command instead of the policy.
+// They never apply to an import or a cascade.
 type Policy struct {
 	// Name identifies the writers that use the policy, in docs/reference/write-sequence.md.
 	Name string
 
 	// SkipAuthorization omits the checks of the stored entity before an update or a deletion: the
 	// row-level rules, the protection of teams and of a collection that is being dropped, and the
-	// evidence that deleting an account needs.
+	// evidence that deleting an account needs. A replacement never runs these checks.
 	SkipAuthorization bool
 	Properties        PropertyMode
 	Hook              HookMode
 	SkipSchema        bool
-	SkipSizes         bool // omits the size limits of an update; a new entity must always fit
-	References        ReferenceMode
-	SkipSequences     bool // omits assigning and checking sequence numbers
+	// SkipSizes omits the setting entityBytes, and the maximum size of an entity in an update of
+	// [Managed] properties.
+	SkipSizes     bool
+	References    ReferenceMode
+	SkipSequences bool // omits assigning and checking sequence numbers
 	// SkipRuleIndex accepts an entity whose properties in the read rule are too large to be indexed.
 	SkipRuleIndex bool
 	// SkipKeys omits the unique keys, and the addresses that accounts have reserved.
@@ -64,7 +70,8 @@ const (
 	// HookRequired rejects a write without a verdict that allows it.
 	HookRequired HookMode = iota
 	// HookAlreadyRun is for a writer that has run the hook itself, and sends the resulting version.
-	// In a collection with a hook, that version gets no default values and keeps its spelling.
+	// In a collection with a hook, that version has already passed through package revision, so it
+	// gets no default values and keeps its spelling.
 	HookAlreadyRun
 	// HookSkipped runs no hook.
 	HookSkipped
@@ -88,9 +95,8 @@ type DuplicateMode byte
 const (
 	// DuplicatesRejected rejects the write.
 	DuplicatesRejected DuplicateMode = iota
-	// DuplicatesRenamed is for a write that must not fail, and that sets no value that is in use. A
-	// restore can still have made names unique since the entity was written. If its name is then
-	// taken, the entity is renamed.
+	// DuplicatesRenamed checks no unique value, and is only for updates that set none. If a restore has
+	// made names unique since the entity was written, and its name is taken, the entity is renamed.
 	DuplicatesRenamed
 )
 
@@ -133,16 +139,16 @@ const (
 	TriggerSkipped
 )
 
-// QuotaMode specifies which quotas an update can exceed.
+// QuotaMode specifies which quotas [Writer.Commit] can exceed. It has no effect on a deletion.
 type QuotaMode byte
 
 const (
 	// QuotaCharged waives no quota.
 	QuotaCharged QuotaMode = iota
-	// QuotaWaivedForIndexes waives the growth of composite indexes and of data modeling records.
-	QuotaWaivedForIndexes
-	// QuotaWaived waives all quotas.
-	QuotaWaived
+	// QuotaWaivedForDerived waives the growth of composite indexes and of data modeling records.
+	QuotaWaivedForDerived
+	// QuotaWaivedForAccount waives all quotas. It is only for the names and the status of an account.
+	QuotaWaivedForAccount
 )
 
 // DependentMode specifies how a deletion treats the entities that refer to its entity.
@@ -177,7 +183,7 @@ var (
 	// Client is for requests, batches, writes by query, connections and uploads. It runs every step.
 	Client = Policy{Name: "Request"}
 
-	// Mutation is for the writes of a mutation, which has run the hooks while it ran.
+	// Mutation is for the writes of a mutation, which runs the hooks before it is proposed.
 	Mutation = Policy{Name: "Mutation", Hook: HookAlreadyRun, SkipMissingIncrements: true}
 
 	// Deployment is for the roles and the empty groups that a deployment creates.
@@ -216,14 +222,14 @@ var (
 		p.SkipKeys = false
 		p.Duplicates = DuplicatesRejected
 		p.Trigger = TriggerForced
-		p.Quota = QuotaWaived
+		p.Quota = QuotaWaivedForAccount
 	})
 
 	// Cascade deletes the dependents of a deleted entity, clears their references, and removes the
 	// profile of a deleted user from activities. The deletion has already been acknowledged.
 	Cascade = managed("Cascade", func(p *Policy) {
 		p.Trigger = TriggerForced
-		p.Quota = QuotaWaivedForIndexes
+		p.Quota = QuotaWaivedForDerived
 		p.Dependents = DependentsCascaded
 		p.AccessData = AccessDataOfGrantees
 	})

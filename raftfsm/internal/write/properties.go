@@ -22,7 +22,8 @@ import (
 //  4. the stamp: the properties that the server sets for a user's entity, such as its owner;
 //  5. the create or update rule;
 //  6. the hook;
-//  7. the size limit and the schema.
+//  7. the maximum size of an entity, the range of integers, and the form of vectors;
+//  8. the schema.
 
 // checkNewProperties rejects a collection that is being dropped, runs the steps of package revision
 // on the properties of write.Next, and checks the size limit for guests.
@@ -43,9 +44,9 @@ func (w *Writer) checkNewProperties(p Policy, write verdicts.Write) error {
 	return w.constraints.CheckGuestSize(c, e)
 }
 
-// patchProperties is like [Writer.checkNewProperties] for an update. A patch cannot remove the
-// required properties.
-func (w *Writer) patchProperties(d *Draft, patch []byte, required []string) error {
+// checkPatchedProperties is like [Writer.checkNewProperties] for an update. A patch cannot remove
+// the required properties.
+func (w *Writer) checkPatchedProperties(d *Draft, patch []byte, required []string) error {
 	c := d.collection
 	r, err := w.revisionWriter(d.policy, verdicts.Write{Collection: c})
 	if err != nil {

@@ -38,7 +38,8 @@ func (w *Writer) PrepareReplace(p Policy, c *catalog.Collection, rules *command.
 
 var errStored = errors.New("replacement is already stored")
 
-// checkReplace lists the steps of a replacement.
+// checkReplace lists the steps of a replacement. It returns errStored if there is nothing to write.
+// Its order differs from that of a creation and of an update only because protocol 13 fixes it.
 func (w *Writer) checkReplace(d *Draft, rules *command.Rules, r *Replacement) error {
 	d.next = versionOf(r.Item)
 	if err := w.checkNewProperties(d.policy, verdicts.Write{Collection: d.collection, Next: &d.next, Replaces: d.old}); err != nil {
@@ -59,16 +60,23 @@ func (w *Writer) checkReplace(d *Draft, rules *command.Rules, r *Replacement) er
 	if err := w.checkReferrers(d); err != nil {
 		return err
 	}
-	if err := finishReplacement(d, r); err != nil {
+	if err := completeReplacement(d, r); err != nil {
 		return err
 	}
-	if err := w.requireHookCheck(d); err != nil {
+	stored, err := r.IsStored(&d.next)
+	if err != nil {
 		return err
 	}
-	if err := w.planChange(d); err != nil {
+	if stored {
+		return errStored
+	}
+	if err := w.rejectBypassedHook(d); err != nil {
 		return err
 	}
-	if err := w.checkKeys(d, rules, &d.before); err != nil {
+	if err := w.checkEffects(d); err != nil {
+		return err
+	}
+	if err := w.checkUniqueKeys(d, rules, &d.before); err != nil {
 		return err
 	}
 	if err := w.checkUniqueValues(d, rules, &d.before); err != nil {
@@ -77,17 +85,17 @@ func (w *Writer) checkReplace(d *Draft, rules *command.Rules, r *Replacement) er
 	if err := access.CheckCredentialKinds(r.Item.Credentials); err != nil {
 		return err
 	}
-	// The account is charged for even if the entity is too large, whose error takes precedence.
-	accountErr := w.stepAccount(d)
+	// Both checks must run and count their work, but the error of the second one takes precedence.
+	accountErr := w.checkAccountUpdate(d)
 	if err := checkRuleIndex(d); err != nil {
 		return err
 	}
 	return accountErr
 }
 
-// finishReplacement gives d.next its file and the position of the stored entity. It returns
-// errStored if the result need not be written.
-func finishReplacement(d *Draft, r *Replacement) error {
+// completeReplacement gives d.next its file and the position of the stored entity. It rejects the
+// result if it exceeds the maximum size of an entity.
+func completeReplacement(d *Draft, r *Replacement) error {
 	properties, blob, err := r.WithFile(d.next.JSON)
 	if err != nil {
 		return err
@@ -102,19 +110,12 @@ func finishReplacement(d *Draft, r *Replacement) error {
 	d.next.Created = imported.Created
 	d.next.Modified = imported.Modified
 	d.next.Rev = d.collection.Next
-	stored, err := r.IsStored(&d.next)
-	if err != nil {
-		return err
-	}
-	if stored {
-		return errStored
-	}
 	return nil
 }
 
-// requireHookCheck rejects a replacement that has bypassed the hook because it looks like the
-// sign-in of an anonymous user.
-func (w *Writer) requireHookCheck(d *Draft) error {
+// rejectBypassedHook rejects a replacement whose required hook has not run. Package revision skips
+// the hook for a user without a profile, because it takes that write for an anonymous sign-in.
+func (w *Writer) rejectBypassedHook(d *Draft) error {
 	if d.policy.Hook != HookRequired {
 		return nil
 	}

@@ -22,7 +22,7 @@ func (w *Writer) checkUpdate(d *Draft, rules *command.Rules, patch []byte) error
 	if err := w.authorizeUpdate(d); err != nil {
 		return err
 	}
-	if err := w.applyPatch(d, rules, patch); err != nil {
+	if err := w.patchAndCheckProperties(d, rules, patch); err != nil {
 		return err
 	}
 	if err := w.checkReferences(d); err != nil {
@@ -43,10 +43,10 @@ func (w *Writer) checkUpdate(d *Draft, rules *command.Rules, patch []byte) error
 	if err := w.renameDuplicate(d); err != nil {
 		return err
 	}
-	if err := w.planChange(d); err != nil {
+	if err := w.checkEffects(d); err != nil {
 		return err
 	}
-	if err := w.checkKeys(d, rules, &d.before); err != nil {
+	if err := w.checkUniqueKeys(d, rules, &d.before); err != nil {
 		return err
 	}
 	// An entity that is already too large remains editable.
@@ -58,11 +58,12 @@ func (w *Writer) checkUpdate(d *Draft, rules *command.Rules, patch []byte) error
 	if err := w.checkUniqueValues(d, rules, &d.before); err != nil {
 		return err
 	}
-	return w.stepAccount(d)
+	return w.checkAccountUpdate(d)
 }
 
-// planChange lists the steps that determine the effects of a new version, and charge for them.
-func (w *Writer) planChange(d *Draft) error {
+// checkEffects lists the steps that determine the effects of a new version, and charge for them. It
+// rejects the write if that work exceeds its limit, or if the queue of triggers is full.
+func (w *Writer) checkEffects(d *Draft) error {
 	if err := w.buildBothVersions(d); err != nil {
 		return err
 	}
@@ -88,8 +89,9 @@ func (w *Writer) authorizeUpdate(d *Draft) error {
 	return w.rules.CheckUpdate(d.collection, d.old)
 }
 
-// applyPatch sets d.next to the patched version.
-func (w *Writer) applyPatch(d *Draft, rules *command.Rules, patch []byte) (err error) {
+// patchAndCheckProperties sets d.next to the patched version. Unless the properties are [Managed],
+// it runs the steps that properties.go lists, which include the rule, the hook and the schema.
+func (w *Writer) patchAndCheckProperties(d *Draft, rules *command.Rules, patch []byte) (err error) {
 	d.next = *d.old
 	switch d.policy.Revision {
 	case RevisionUnchanged:
@@ -100,7 +102,7 @@ func (w *Writer) applyPatch(d *Draft, rules *command.Rules, patch []byte) (err e
 		w.revise(d)
 	}
 	if d.policy.Properties != Managed {
-		return w.patchProperties(d, patch, rules.Required)
+		return w.checkPatchedProperties(d, patch, rules.Required)
 	}
 	d.next.JSON, err = w.Merge(d.old.JSON, patch)
 	return err
