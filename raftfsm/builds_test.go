@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -208,11 +209,75 @@ func TestDryRunFindsMissingTargetAfterCostlyStaleEntity(t *testing.T) {
 	f.must(command.DeleteEntity{Collection: "tags", Target: command.Target{ID: idOf(100)}})
 	f.must(patchOf(idOf(2), smallPatch))
 	f.must(command.ActivateDeployment{Deployment: 1})
-	f.must(command.ActivateDeployment{Deployment: 1})
 	v := f.state.View(testPartition)
 	defer v.Close()
 	if d, _, err := tables.Deployments.In(entity.FirstApp).Get(v, 1); err != nil || d.State != entity.DeploymentFailed {
 		t.Errorf("got the state %v and the error %v, want a failed deployment", d.State, err)
+	}
+}
+
+func TestWritesCannotPreventTheEndOfABuild(t *testing.T) {
+	for name, test := range map[string]struct {
+		dryRun     bool
+		secondCode int
+	}{
+		"dry run":   {dryRun: true, secondCode: 2},
+		"violation": {secondCode: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, testPartition, 0)
+			f.createItem(1, `{"code":1}`)
+			f.createItem(2, fmt.Sprintf(`{"code":%d}`, test.secondCode))
+			f.createItem(3, `{"code":3}`)
+			key := configureModel("items", entity.Model{Keys: [][]string{{"code"}}})
+			f.must(command.SubmitDeployment{Ops: []command.Op{key}, DryRun: test.dryRun})
+			f.must(f.scanStep(f.peek("items").ID, math.MaxInt))
+			f.must(patchOf(idOf(3), smallPatch))
+			f.must(command.ActivateDeployment{Deployment: 1})
+			if b := f.build(); b.ID != 0 {
+				t.Errorf("the deployment is still pending: %+v", b)
+			}
+			f.mustVerify()
+		})
+	}
+}
+
+func TestUpdateWaitsForTheRemovalOfManyStaleDependents(t *testing.T) {
+	const room, n = 1000, write.MaxSkippedStale + 1
+	f := newFixture(t, testPartition, 0)
+	f.must(creationIn("rooms", room, `{"color":1}`))
+	for i := range n {
+		f.createItem(1+i, fmt.Sprintf(`{"room":"%s","color":1}`, idOf(room)))
+	}
+	reference := entity.Reference{Property: "room", Collection: "rooms", OnDelete: entity.Restrict, Match: []string{"color"}}
+	f.must(command.SubmitDeployment{Ops: []command.Op{configureModel("items", entity.Model{References: []entity.Reference{reference}})}})
+	f.must(f.scanStep(f.peek("items").ID, math.MaxInt))
+	f.must(command.DeleteEntities{Collection: "items", IDs: generate(n, func(i int) entity.ID { return idOf(1 + i) })})
+	update := command.UpdateEntity{Rules: typeOf("rooms"), Target: command.Target{ID: idOf(room)}, Patch: []byte(`{"color":2}`)}
+	if out := f.apply(command.Command{App: entity.FirstApp, Op: update})[0]; !out.IsPaused() {
+		t.Fatalf("got the error %v, want a pause", out.Fault)
+	}
+	f.must(command.ActivateDeployment{Deployment: 1})
+	f.must(update)
+	if b := f.build(); b.Violations > 0 {
+		t.Errorf("got the violations %v, want none", b.Examples)
+	}
+}
+
+// TestRejectedCommandDoesNotReloadTheBuild covers a read that is not metered, and whose cost grows
+// with the number of copies.
+func TestRejectedCommandDoesNotReloadTheBuild(t *testing.T) {
+	f := newBuildingFixture(t)
+	missing := command.Command{App: entity.FirstApp, Op: command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1 << 20)}}}
+	cachedAfterRejection := func() *entity.Build {
+		if out := f.apply(missing)[0]; out.Fault == nil {
+			t.Fatal("the deletion of a missing entity succeeded")
+		}
+		return valueOrPanic(f.machine.tx.Build(entity.FirstApp))
+	}
+	first := cachedAfterRejection()
+	if cachedAfterRejection() != first {
+		t.Error("the build was decoded again")
 	}
 }
 
@@ -284,4 +349,23 @@ func TestCascadeClearsAllDeletedTargetsInOneWrite(t *testing.T) {
 		t.Errorf("got revision %d with %s, want one write that leaves %d targets", e.Rev, e.JSON, tags-deleted)
 	}
 	f.mustVerify()
+}
+
+// TestCascadeClearsTheLongestList covers a list in which a lookup of every target would exceed the
+// work limit.
+func TestCascadeClearsTheLongestList(t *testing.T) {
+	const tags = 120_000
+	f := newFixture(t, testPartition, 0)
+	f.must(configureModel("items", entity.Model{References: []entity.Reference{{Property: "tags", Collection: "tags", OnDelete: entity.Clear, List: true}}}))
+	f.must(creationIn("tags", 100, "{}"))
+	list := strings.Join(generate(tags, func(i int) string { return strconv.Quote(idOf(100 + i).String()) }), ",")
+	item := command.ImportItem{NewEntity: exampleEntity(1, `{"tags":[`+list+`]}`)}
+	f.must(command.ImportEntities{Rules: items, Restore: true, Items: []command.ImportItem{item}})
+	f.must(command.DeleteEntity{Collection: "tags", Target: command.Target{ID: idOf(100)}})
+	target := f.peek("tags")
+	part := command.CascadePart{Collection: target.ID, Deleted: idOf(100), Referrer: target.Settings.Referrers[0], Seqs: []entity.Seq{1}}
+	f.must(command.Cascade{Parts: []command.CascadePart{part}})
+	if e := f.entityAt(f.peek("items").ID, 1); e.Rev != 2 {
+		t.Errorf("got revision %d, want 2", e.Rev)
+	}
 }

@@ -173,7 +173,7 @@ func (s *cascadeStep) process(seq entity.Seq) error {
 
 // deletedTargets returns the targets to clear from a reference. They include all deleted entities
 // whose cascades are pending, so that deleting many targets does not rewrite a list for each of
-// them.
+// them. The search for them ends with the slice, which leaves the rest of the budget for the write.
 func (s *cascadeStep) deletedTargets(targets []entity.ID) (map[entity.ID]bool, error) {
 	tx := s.tx
 	deleted := map[entity.ID]bool{s.part.Deleted: true}
@@ -182,8 +182,11 @@ func (s *cascadeStep) deletedTargets(targets []entity.ID) (map[entity.ID]bool, e
 	}
 	queue := tables.Cascades.In(tx.App).Of(s.part.Collection)
 	for _, id := range targets {
+		if tx.Budget.IsSliceUsed() {
+			break
+		}
 		queued, err := queue.Has(tx.Batch, id)
-		if err := tx.CheckBudgetAfter(err); err != nil {
+		if err != nil {
 			return nil, err
 		}
 		if queued {

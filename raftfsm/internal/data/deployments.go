@@ -283,11 +283,19 @@ func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, err
 	if err != nil || b.Activated || slices.ContainsFunc(b.Copies, func(cp entity.Copy) bool { return !cp.IsScanned() }) {
 		return txn.Result{}, err
 	}
-	stale, err := b.ListStale(1)
+	// A dry run never uses its copies, so it need not wait for an interval without writes.
+	maxStale := 0
+	if b.DryRun {
+		maxStale = write.MaxSkippedStale
+	}
+	stale, err := b.ListStale(maxStale + 1)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if len(stale) > 0 {
+	if len(stale) > maxStale {
+		if b.Violations > 0 {
+			return txn.Result{}, endBuild(tx, b, entity.DeploymentFailed, "")
+		}
 		return txn.Result{}, postponeActivation(tx, b, op.Pause)
 	}
 	complete, err := isComplete(tx, b)

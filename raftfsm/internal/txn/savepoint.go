@@ -11,6 +11,8 @@ type savepoint struct {
 	tasks     []taskChange // task count changes since the savepoint
 	journaled uint32
 	changed   Changes
+	// changedDeployed reports whether [Tx.ForgetDeployed] has been called since the savepoint.
+	changedDeployed bool
 }
 
 type taskChange struct {
@@ -61,7 +63,9 @@ func (tx *Tx) rollback() {
 	tx.Catalog.Rollback()
 	tx.Batch.Rollback()
 	tx.Ledger.Forget(tx.App)
-	tx.ForgetDeployed()
+	if tx.savepoint.changedDeployed { // Loading the records again is not metered.
+		tx.ForgetDeployed()
+	}
 	for _, t := range tx.savepoint.tasks {
 		t.delta = -t.delta
 		tx.adjustTaskCount(t)

@@ -224,7 +224,10 @@ func (tx *Tx) WritePause() (*entity.WritePause, error) {
 
 // ForgetDeployed evicts the bundle, the build and the write pause of the command's application from
 // the cache. Call it after changing any of them.
-func (tx *Tx) ForgetDeployed() { delete(tx.deployed, tx.App) }
+func (tx *Tx) ForgetDeployed() {
+	delete(tx.deployed, tx.App)
+	tx.savepoint.changedDeployed = true
+}
 
 // Get reads a small value from the batch. The value is valid until the next call.
 func (tx *Tx) Get(key []byte) ([]byte, bool, error) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -112,11 +113,16 @@ func (b *Build) ViolateDependent(cp *entity.Copy, r *model.Reference, target ent
 	return err
 }
 
+// MaxSkippedStale is the number of stale entities that a search for a dependent in a copy may skip.
+// If there are more, the command waits until the build has removed them; see [command.ErrPaused].
+const MaxSkippedStale = 256
+
 // findDependent returns an entity in a copy that refers to the given target. It skips the stale
 // ones and the one that is being written, because they are checked when they are copied again.
 func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity.ID, written entity.End) (id entity.ID, found bool, err error) {
 	tx := b.w.tx
 	var seq entity.Seq
+	skipped := 0
 	lower, upper := keys.ConstraintRange(tx.Partition, tx.App, cp.Storage, r.Number, target[:])
 	err = tx.Batch.While(lower, upper, func(key, _ []byte) (more bool, err error) {
 		seq = keys.Tail(key)
@@ -125,11 +131,15 @@ func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity
 		if err != nil {
 			return false, err
 		}
-		if stale || at == written {
-			return true, tx.Charge(txn.PriceGet)
+		if !stale && at != written {
+			found = true
+			return false, nil
 		}
-		found = true
-		return false, nil
+		skipped++
+		if skipped > MaxSkippedStale {
+			return false, command.Rejection{Fault: command.ErrPaused}
+		}
+		return true, tx.Charge(txn.PriceGet)
 	})
 	if err != nil || !found {
 		return id, false, err

@@ -160,9 +160,20 @@ func (b *builder) advance(ctx context.Context) error {
 		}
 		return err
 	case b.DryRun || b.Violations > 0:
-		return b.activate(ctx, false)
+		if err := b.activate(ctx, false); err != nil {
+			return err
+		}
+		return b.endIfStalled(ctx)
 	}
 	return b.catchUp(ctx)
+}
+
+// endIfStalled fails a deployment whose activation the writes of clients have delayed for too long.
+func (b *builder) endIfStalled(ctx context.Context) error {
+	if b.Activated || time.Since(b.progressed) <= maxStall {
+		return nil
+	}
+	return b.end(ctx, fmt.Sprintf("clients have changed entities faster than the build could copy them for %v", maxStall))
 }
 
 // load reads the deployment's command.
@@ -217,14 +228,13 @@ func (b *builder) catchUp(ctx context.Context) error {
 		b.backlog, b.progressed = backlog, time.Now()
 	}
 	pause := time.Since(start)-b.queued < maxCatchUp && time.Now().After(b.nextPause)
-	err = b.activate(ctx, pause)
-	if err == nil && !b.Activated && time.Since(b.progressed) > maxStall {
-		return b.end(ctx, fmt.Sprintf("clients have changed entities faster than the build could copy them for %v", maxStall))
+	if err := b.activate(ctx, pause); err != nil {
+		return err
 	}
-	if err == nil && !b.Activated && stale == 0 && !b.IsPaused(time.Now().UnixMilli()) {
+	if !b.Activated && stale == 0 && !b.IsPaused(time.Now().UnixMilli()) {
 		backoff.Sleep(ctx, idleDelay)
 	}
-	return err
+	return b.endIfStalled(ctx)
 }
 
 // activate proposes a [command.ActivateDeployment], and refreshes b.Build.
