@@ -748,7 +748,10 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     createWithFile(properties: New<T>, file: Blob | Uint8Array, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
     }): Promise<Entity<T>>;
-    /** Uploads an entity's file, replacing any previous file. Creates the entity if necessary. */
+    /**
+     * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
+     * `NotFoundError` for a missing UUID.
+     */
     upload(id: Id, file: Blob | Uint8Array, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
     }): Promise<Entity<T>>;

@@ -1100,13 +1100,13 @@ var Collection = class extends Query {
     const message = { ...options, ...fileForm(file, entityBody(properties)) };
     return (await this.app.send("POST", this.path + "?strict=true", message)).entities[0];
   }
-  /** Uploads an entity's file, replacing any previous file. Creates the entity if necessary. */
+  /**
+   * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
+   * `NotFoundError` for a missing UUID.
+   */
   async upload(id, file, options = {}) {
-    const message = { ...options, ...fileForm(file) };
-    const [entity] = (await this.app.send("PUT", this.entityPath(id), message)).entities;
-    const uploadError = entity["file-metadata"]?.error;
-    if (uploadError) throw new InvalidError("request_too_large", String(uploadError), 413);
-    return entity;
+    const message = { ...options, ...fileForm(file, {}) };
+    return (await this.app.send("PUT", this.entityPath(id) + "?strict=true", message)).entities[0];
   }
   /**
    * Downloads an entity's file. Display untrusted files with `signFileUrl`, because an SVG at a
@@ -1190,10 +1190,10 @@ function fileForm(file, properties) {
   const part = `--${boundary}\r
 Content-Disposition: form-data; name=`;
   const body = new Blob([
-    properties ? `${part}"properties"\r
+    `${part}"properties"\r
 \r
 ${JSON.stringify(properties)}\r
-` : "",
+`,
     `${part}"file"; filename="${filename}"\r
 Content-Type: ${type}\r
 \r
@@ -1209,8 +1209,10 @@ function fileQuery({ thumb, download: download2, ttl }) {
   return queryString(Object.entries({ thumb, download: download2 ? "true" : "", ttl }));
 }
 function upsertBody(collection, id, properties) {
-  const body = entityBody(properties, id);
   const isName = typeof id === "string" && !isUuid(id);
+  const known = typeof id === "string" ? { uuid: id } : id;
+  const { created } = properties ?? {};
+  const body = entityBody(properties, isName ? id : { ...known, created });
   const hasOtherName = body.name && isName && String(body.name).toLowerCase() !== id.toLowerCase();
   if (hasOtherName && !/^(user|group)s?$/i.test(collection.name))
     throw new TypeError(`Invalid name "${body.name}": must be "${id}"; use update to rename`);

@@ -620,17 +620,17 @@ export class Collection<T extends object = Properties> extends Query<T> {
     return (await this.app.send('POST', this.path + '?strict=true', message)).entities[0]
   }
 
-  /** Uploads an entity's file, replacing any previous file. Creates the entity if necessary. */
+  /**
+   * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
+   * `NotFoundError` for a missing UUID.
+   */
   async upload(
     id: Id,
     file: Blob | Uint8Array,
     options: RequestOptions & { onProgress?: (progress: Progress) => void } = {},
   ): Promise<Entity<T>> {
-    const message = { ...options, ...fileForm(file) }
-    const [entity] = (await this.app.send('PUT', this.entityPath(id), message)).entities
-    const uploadError = entity['file-metadata']?.error
-    if (uploadError) throw new InvalidError('request_too_large', String(uploadError), 413)
-    return entity
+    const message = { ...options, ...fileForm(file, {}) }
+    return (await this.app.send('PUT', this.entityPath(id) + '?strict=true', message)).entities[0]
   }
 
   /**
@@ -726,7 +726,7 @@ async function entityOf<T>(response: Promise<any>): Promise<Entity<T> | undefine
  * Encodes a multipart form, in which the server treats any content, including JSON, as a file.
  * Unlike with `FormData`, every retry sends identical bytes.
  */
-function fileForm(file: Blob | Uint8Array, properties?: Properties) {
+function fileForm(file: Blob | Uint8Array, properties: Properties) {
   if (!(file instanceof Blob || ArrayBuffer.isView(file)))
     throw new TypeError('Invalid file: must be a Blob, a File or a Uint8Array')
   const boundary = randomHex()
@@ -734,7 +734,7 @@ function fileForm(file: Blob | Uint8Array, properties?: Properties) {
   const type = (file as Blob).type || 'application/octet-stream'
   const part = `--${boundary}\r\nContent-Disposition: form-data; name=`
   const body = new Blob([
-    properties ? `${part}"properties"\r\n\r\n${JSON.stringify(properties)}\r\n` : '',
+    `${part}"properties"\r\n\r\n${JSON.stringify(properties)}\r\n`,
     `${part}"file"; filename="${filename}"\r\nContent-Type: ${type}\r\n\r\n`,
     file as Blob,
     `\r\n--${boundary}--\r\n`,
@@ -752,8 +752,11 @@ function fileQuery({ thumb, download, ttl }: SignOptions): string {
  * @internal
  */
 export function upsertBody(collection: { name: string }, id: Id, properties: object): Properties {
-  const body = entityBody(properties, id)
   const isName = typeof id === 'string' && !isUuid(id)
+  // The server checks "created", because it depends on the caller and on whether the UUID exists.
+  const known = typeof id === 'string' ? { uuid: id } : id
+  const { created } = (properties ?? {}) as Properties
+  const body = entityBody(properties, isName ? id : { ...known, created })
   // Users and groups are identified by their username and path.
   const hasOtherName = body.name && isName && String(body.name).toLowerCase() !== id.toLowerCase()
   if (hasOtherName && !/^(user|group)s?$/i.test(collection.name))

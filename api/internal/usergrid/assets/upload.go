@@ -257,7 +257,8 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 }
 
 // attach handles the upload of a file to a single entity. If the entity does not exist, attach
-// creates it only for a PUT request with a multipart form.
+// creates it only for a PUT request with a multipart form. A strict form without properties creates
+// no entity that it addresses by UUID.
 func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error) {
 	creates := up.Multipart && c.Req.Method() == "PUT" && !c.DataOnly()
 	var missing error
@@ -288,6 +289,11 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 	if err != nil {
 		return nil, err
 	}
+	// A file alone must not restore a deleted entity without its properties.
+	isFileOnly := in.strict && !hasMembers(text)
+	if isFileOnly && !t.ID.IsZero() {
+		creates = false
+	}
 	var invalid error
 	if creates {
 		change.Create, invalid = c.Upsert(t, text)
@@ -303,6 +309,14 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 		return wire.Raw(200, "", nil), nil
 	}
 	return c.Respond(out.Entities)
+}
+
+// hasMembers reports whether a JSON object has any member.
+func hasMembers(object []byte) bool {
+	for range jsontext.Members(object) {
+		return true
+	}
+	return false
 }
 
 // authorizePost checks an upload to an existing entity if its method is POST. A POST with a JSON
