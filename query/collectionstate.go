@@ -2,6 +2,7 @@ package query
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -258,7 +259,7 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 		}
 	}
 	if readable && p.hidesOrphans && !isSelf && !s.admitsOrphans {
-		orphan, err := isOrphan(s.prober.source, p.settings, e, !s.req.HideOrphans)
+		orphan, err := s.isOrphan(p, e)
 		readable = !s.fail(err) && !orphan
 	}
 	if readable {
@@ -274,6 +275,19 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 	s.waste.total += sizeKeys(size)
 	s.fail(s.meter.add(sizeKeys(size)))
 	return false
+}
+
+// isOrphan reports whether the search must hide an entity because a pending cascade will delete it.
+func (s *search) isOrphan(p *collectionState, e *entity.Entity) (bool, error) {
+	if !s.req.HideOrphans {
+		// A rule denies an entity with too many ancestors, which must not depend on a cache.
+		return isOrphan(s.prober.source, p.settings, e, true)
+	}
+	found, err := s.prober.source.HasQueuedAncestor(p.settings, e)
+	if errors.Is(err, rule.ErrTooManyAncestors) {
+		return false, nil
+	}
+	return found, err
 }
 
 // settings returns the result of [settingsFor] for p's collection, reading it on first use.

@@ -72,11 +72,42 @@ func (src *Source) HasAncestor(s *entity.Settings, e *entity.Entity, match func(
 	return w.visit(s, e.JSON)
 }
 
+// maxKnownAncestors limits the size of Source.ancestors between calls.
+const maxKnownAncestors = 8192
+
+// ancestor identifies the target of a cascading reference.
+type ancestor struct {
+	collection entity.CollectionID
+	id         entity.ID
+}
+
+// HasQueuedAncestor is like [Source.HasAncestor] with [Source.IsQueued], but caches the result for
+// each ancestor, so that the entities of a deep tree need not each examine the whole path. Reader
+// must be a view. Whether it returns [ErrTooManyAncestors] depends on the earlier calls.
+func (src *Source) HasQueuedAncestor(s *entity.Settings, e *entity.Entity) (bool, error) {
+	if src.ancestors == nil || len(src.ancestors) > maxKnownAncestors {
+		src.ancestors = map[ancestor]bool{}
+	}
+	w := ancestorWalk{Source: src, match: src.IsQueued, seen: map[entity.ID]bool{}, known: src.ancestors}
+	found, err := w.visit(s, e.JSON)
+	if found || err != nil {
+		return found, err
+	}
+	// References can form a cycle, so only a complete walk proves that an ancestor has no match.
+	for _, a := range w.visited {
+		w.known[a] = false
+	}
+	return false, nil
+}
+
 type ancestorWalk struct {
 	*Source
 	match func(entity.CollectionID, entity.ID) (bool, error)
 	seen  map[entity.ID]bool
 	bytes int
+
+	known   map[ancestor]bool // results of earlier walks, or nil
+	visited []ancestor        // ancestors that this walk has loaded, if known is not nil
 }
 
 // visit searches the ancestors of an entity with the given properties.
@@ -114,6 +145,9 @@ func (w *ancestorWalk) visitTarget(collection string, id entity.ID) (bool, error
 	if s == nil || err != nil {
 		return false, err
 	}
+	if found, ok := w.known[ancestor{c, id}]; ok {
+		return found, nil
+	}
 	found, err := w.match(c, id)
 	if found || err != nil || !s.Model.HasAction(entity.Cascade) {
 		return found, err
@@ -123,5 +157,18 @@ func (w *ancestorWalk) visitTarget(collection string, id entity.ID) (bool, error
 		return false, err
 	}
 	w.bytes += len(target.JSON)
-	return w.visit(s, target.JSON)
+	found, err = w.visit(s, target.JSON)
+	w.remember(ancestor{c, id}, found)
+	return found, err
+}
+
+// remember records the result of searching the ancestors of a, if the walk has a cache.
+func (w *ancestorWalk) remember(a ancestor, found bool) {
+	switch {
+	case w.known == nil:
+	case found:
+		w.known[a] = true
+	default:
+		w.visited = append(w.visited, a)
+	}
 }

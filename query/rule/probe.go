@@ -197,6 +197,8 @@ type Source struct {
 	// complete lists the subqueries whose keys have no exempt entity. It is empty unless Reader is a
 	// view.
 	complete []*Subquery
+	// ancestors is the cache of [Source.HasQueuedAncestor].
+	ancestors map[ancestor]bool
 }
 
 type candidate struct {

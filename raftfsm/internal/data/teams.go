@@ -68,18 +68,42 @@ func authorizeTeam(tx *Tx, id entity.ID, needAdmin bool) (entity.AppModel, error
 		return a, err
 	}
 	_, isTeam, err := tables.Teams.In(tx.App).Get(tx.Batch, id)
+	if err != nil {
+		return a, err
+	}
 	role := entity.TeamAdmin
-	if err == nil && tx.By.SubjectToRules {
+	if tx.By.SubjectToRules {
 		role, err = storage.RoleIn(tx.Batch, tx.App, tx.By.User, id)
+		if err != nil {
+			return a, err
+		}
 	}
-	switch {
-	case err != nil:
-	case !isTeam || role == "":
-		err = errTeamNotFound()
-	case needAdmin && role != entity.TeamAdmin:
-		err = command.Reject(fault.Unauthorized, "operation requires the team role admin")
+	if !isTeam || role == "" {
+		return a, errTeamNotFound()
 	}
-	return a, err
+	if needAdmin && role != entity.TeamAdmin {
+		return a, command.Reject(fault.Unauthorized, "operation requires the team role admin")
+	}
+	return a, checkTeamNotOrphan(tx, id)
+}
+
+// checkTeamNotOrphan rejects a command from which a pending cascade hides the team.
+func checkTeamNotOrphan(tx *Tx, id entity.ID) error {
+	if !tx.HidesOrphans {
+		return nil
+	}
+	group, found, err := tx.Finder.Resolve(&command.Ref{Collection: txn.Groups, Target: command.Target{ID: id}})
+	if err != nil || !found {
+		return err
+	}
+	hidden, err := tx.Finder.IsHiddenOrphan(group.Collection, &group.Entity)
+	if err != nil {
+		return err
+	}
+	if hidden {
+		return errTeamNotFound()
+	}
+	return nil
 }
 
 func checkTeamRole(teams *entity.TeamSettings, role string) error {

@@ -123,15 +123,21 @@ type reader struct {
 	app    entity.AppID
 	user   entity.ID // zero if the caller is an administrator
 	caller visible.Reader
+	// isHiddenOrphan, if not nil, is [entities.Call.IsHiddenOrphan].
+	isHiddenOrphan func(*storage.View, *entity.Entity) (bool, error)
 }
 
-func newReader(caller visible.Reader) *reader { return &reader{caller.App, caller.User, caller} }
+func newReader(caller visible.Reader) *reader {
+	return &reader{app: caller.App, user: caller.User, caller: caller}
+}
 
 // handle adapts a handler to a route.
 func (h *Handlers) handle(serve func(*call) (*wire.Response, error)) route.Handler {
 	return func(c *route.Call) (*wire.Response, error) {
 		groups := h.data.NewCall(c.Req).ForType(schema.Group.Type())
-		return serve(&call{Call: groups, mailer: h.mailer, reader: *newReader(groups.Reader())})
+		teams := newReader(groups.Reader())
+		teams.isHiddenOrphan = groups.IsHiddenOrphan
+		return serve(&call{Call: groups, mailer: h.mailer, reader: *teams})
 	}
 }
 
@@ -173,10 +179,20 @@ func (c *reader) readTeam(v *storage.View, id entity.ID) (t team, ok bool, err e
 	if t.collection, _, err = storage.ReadCollectionID(v, c.app, schema.Group.Type().Collection); err != nil {
 		return t, false, err
 	}
-	if t.Entity, ok, err = storage.ReadEntityByID(v, c.app, t.collection, id); ok && !c.user.IsZero() {
+	t.Entity, ok, err = storage.ReadEntityByID(v, c.app, t.collection, id)
+	if err != nil || !ok {
+		return t, false, err
+	}
+	if c.isHiddenOrphan != nil {
+		hidden, err := c.isHiddenOrphan(v, &t.Entity)
+		if err != nil || hidden {
+			return t, false, err
+		}
+	}
+	if !c.user.IsZero() {
 		t.role, err = storage.RoleIn(v, c.app, c.user, id)
 	}
-	return t, ok && err == nil, err
+	return t, err == nil, err
 }
 
 // withTeam calls read with the team in the path, if the caller is an administrator or a member. If

@@ -254,3 +254,71 @@ func TestFunctionsCountALargeCollectionDuringACascade(t *testing.T) {
 		want(totals, "[map[c:1 m:1 s:1]]")
 	})
 }
+
+// runAction runs code in an action, and returns its result, or the status of its error.
+func runAction(app *resttest.ModeledApp, format string, args ...any) string {
+	code := fmt.Sprintf("try { return await (async () => { %s })() } catch (e) { return e.status ?? e.message }", fmt.Sprintf(format, args...))
+	return fmt.Sprint(app.OK("POST", "/_functions/act", strconv.Quote(code)).Fields["data"])
+}
+
+func TestActionCannotUseAnOrphanedTeam(t *testing.T) {
+	r, withoutTasks := startPausable(t)
+	app := startWithFunctions(r, fmt.Sprintf(`{"version":1,"access":"owner","teams":{"roles":["admin","member"]},
+		"collections":{"rooms":{},"groups":{"references":{"room":%s}}}}`, cascadeFrom("rooms")))
+	room := resttest.UUIDOf(app.Rest, "POST", "/rooms", `{"n":1}`)
+	create := fmt.Sprintf("return (await ctx.teams.create({name: 't', room: %q})).uuid", room)
+	team := fmt.Sprint(app.OK("POST", "/_functions/write", strconv.Quote(create)).Fields["data"])
+	user := app.SignUp("bo")
+	withoutTasks(func() {
+		app.OK("DELETE", "/rooms/"+room, "")
+		for _, request := range []string{
+			"'GET', team",
+			"'PUT', team, {title: 'n'}",
+			fmt.Sprintf("'PUT', team + '/members/%s', {role: 'member'}", user.ID),
+			"'POST', team + '/invitations', {email: 'z@example.org', role: 'member'}",
+			"'DELETE', team",
+		} {
+			if got := runAction(app, "const team = '/_teams/%s'; return ctx.app.request(%s)", team, request); got != "404" {
+				t.Errorf("request(%s) returns %s, want 404", request, got)
+			}
+		}
+		app.OK("GET", "/_teams/"+team, "") // Other administrators still find the orphan.
+	})
+}
+
+func TestActionListsDeepThreadsDuringACascade(t *testing.T) {
+	const depth = 150
+	r, withoutTasks := startPausable(t, func(c *server.Config) { c.Query.MaxKeys = 20 * depth })
+	app := startWithFunctions(r, fmt.Sprintf(`{"version":1,"access":"owner","collections":{"rooms":{},
+		"posts":{"references":{"room":%s,"parent":%s}}}}`, cascadeFrom("rooms"), cascadeFrom("posts")))
+	var room string
+	for range 2 {
+		room = resttest.UUIDOf(app.Rest, "POST", "/rooms", `{"n":1}`)
+		post := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"room":%q}`, room)
+		for range depth - 1 {
+			post = resttest.UUIDOf(app.Rest, "POST", "/posts", `{"parent":%q}`, post)
+		}
+	}
+	withoutTasks(func() {
+		app.OK("DELETE", "/rooms/"+room, "")
+		for _, code := range []string{"return c('posts').count()", "return (await c('posts').take(1000)).length"} {
+			if got := runAction(app, "%s", code); got != strconv.Itoa(depth) {
+				t.Errorf("%s returns %s, want %d", code, got, depth)
+			}
+		}
+	})
+}
+
+func TestActionNeitherRestoresAnEntityNorLosesItsCreationTime(t *testing.T) {
+	app := startWithFunctions(resttest.StartWith(t, apitest.Options{}), `{"version":1,"access":"owner","collections":{"posts":{}}}`)
+	for _, step := range []struct{ code, want string }{
+		{"return posts.upload(id, new Uint8Array(1))", "404"},
+		{"return (await posts.upsert(id, {created: 1000})).created", "1000"},
+		{"return posts.upsert(id, {created: 5})", "400"},
+		{"return (await posts.upload(id, new Uint8Array(1))).created", "1000"},
+	} {
+		if got := runAction(app, "const posts = c('posts'), id = %q; %s", missingUUID, step.code); got != step.want {
+			t.Errorf("%s returns %s, want %s", step.code, got, step.want)
+		}
+	}
+}
