@@ -99,8 +99,8 @@ func (k *Checker) checkReference(c *catalog.Collection, old, next *entity.Entity
 // need not be stored yet.
 func (k *Checker) checkSelf(r *model.Reference, id entity.ID, matched [][]byte, isImported bool) error {
 	isMissing := func(value []byte) bool { return value == nil }
-	if slices.ContainsFunc(matched, isMissing) {
-		return errInvalidReference(r)
+	if i := slices.IndexFunc(matched, isMissing); i >= 0 {
+		return command.RejectProperty(r.Name, fault.InvalidReference, "property %s must have a value, because the reference %s must match it", r.Match[i], r.Name)
 	}
 	if isImported {
 		return nil

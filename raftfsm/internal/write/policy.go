@@ -235,7 +235,7 @@ var (
 	})
 
 	// Clear deletes the entities of a collection that is being cleared or dropped.
-	Clear = managed("Clear or drop", func(*Policy) {})
+	Clear = managed("`_clear` or drop of a collection", func(*Policy) {})
 
 	// Reindex moves an entity to the current index plan.
 	Reindex = managed("Reindex", func(p *Policy) { p.Revision = RevisionUnchanged })

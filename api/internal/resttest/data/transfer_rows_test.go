@@ -60,7 +60,7 @@ func TestImportAndPutAgreeOnSelfReferences(t *testing.T) {
 
 	load(created, "", "invalid_reference")
 	load(replaced, "", "invalid_reference")
-	w.wantText("shop", fmt.Sprintf(`PUT /items/%s {"parent":%[1]q}`, updated), 400, "invalid_reference")
+	w.wantText("shop", fmt.Sprintf(`PUT /items/%s {"parent":%[1]q}`, updated), 400, "property g must have a value")
 
 	load(created, `,"g":1`, `"imported":1`)
 	load(replaced, `,"g":1`, `"imported":1`)

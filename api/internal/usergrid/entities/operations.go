@@ -219,21 +219,20 @@ func mergeOperation(c *Call, t command.Target, op *Operation) (p preparedOp, err
 		return p, err
 	}
 	change, err := c.MergeCommand(t, body)
-	if err == nil && op.mayCreate(t) && c.Type.Grantee == schema.NoGrantee {
+	if err != nil {
+		return p, err
+	}
+	onlyIncrements := op.Body == nil && !op.Absent
+	switch {
+	case op.requireEntity() || c.Type.Grantee != schema.NoGrantee:
+	case onlyIncrements && !t.ID.IsZero(): // They would restore a part of a deleted entity.
+		p.missing = fault.New(fault.ServiceResourceNotFound,
+			"no entity %s in collection %s; to create a UUID, an operation with add needs a body", t.ID, c.Type.Collection)
+	default:
 		change.Create, p.missing = c.Upsert(t, body)
 	}
 	p.op = change
-	return p, err
-}
-
-// mayCreate reports whether a PUT operation creates its target t if that is missing. Increments
-// without a body do not create a UUID, because they would restore a part of a deleted entity.
-func (op *Operation) mayCreate(t command.Target) bool {
-	onlyIncrements := op.Body == nil && !op.Absent
-	if onlyIncrements && !t.ID.IsZero() {
-		return false
-	}
-	return !op.requireEntity()
+	return p, nil
 }
 
 // validateAddends checks that the caller may increment the given properties. Each top-level
