@@ -242,8 +242,13 @@ func TestWritesCannotPreventTheEndOfABuild(t *testing.T) {
 	}
 }
 
-func TestUpdateWaitsForTheRemovalOfManyStaleDependents(t *testing.T) {
-	const room, n = 1000, write.MaxSkippedStale + 1
+const crowdedRoom, crowdedItems = 1000, write.MaxSkippedStale + 1
+
+var recolorCrowdedRoom = command.UpdateEntity{Rules: typeOf("rooms"), Target: command.Target{ID: idOf(crowdedRoom)}, Patch: []byte(`{"color":2}`)}
+
+// newCrowdedFixture has copied the items of a room for a reference that matches the room's color.
+func newCrowdedFixture(t *testing.T) *fixture {
+	const room, n = crowdedRoom, crowdedItems
 	f := newFixture(t, testPartition, 0)
 	f.must(creationIn("rooms", room, `{"color":1}`))
 	for i := range n {
@@ -252,10 +257,25 @@ func TestUpdateWaitsForTheRemovalOfManyStaleDependents(t *testing.T) {
 	reference := entity.Reference{Property: "room", Collection: "rooms", OnDelete: entity.Restrict, Match: []string{"color"}}
 	f.must(command.SubmitDeployment{Ops: []command.Op{configureModel("items", entity.Model{References: []entity.Reference{reference}})}})
 	f.must(f.scanStep(f.peek("items").ID, math.MaxInt))
-	f.must(command.DeleteEntities{Collection: "items", IDs: generate(n, func(i int) entity.ID { return idOf(1 + i) })})
-	update := command.UpdateEntity{Rules: typeOf("rooms"), Target: command.Target{ID: idOf(room)}, Patch: []byte(`{"color":2}`)}
-	if out := f.apply(command.Command{App: entity.FirstApp, Op: update})[0]; !out.IsPaused() {
-		t.Fatalf("got the error %v, want a pause", out.Fault)
+	return f
+}
+
+func TestBatchDoesNotWaitForItsOwnStaleDependents(t *testing.T) {
+	ops := generate(crowdedItems, func(i int) command.Op {
+		return command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1 + i)}}
+	})
+	newCrowdedFixture(t).must(command.Batch{Ops: append(ops, recolorCrowdedRoom)})
+}
+
+func TestUpdateWaitsForTheRemovalOfManyStaleDependents(t *testing.T) {
+	f := newCrowdedFixture(t)
+	f.must(command.DeleteEntities{Collection: "items", IDs: generate(crowdedItems, func(i int) entity.ID { return idOf(1 + i) })})
+	update := recolorCrowdedRoom
+	item := command.ImportItem{NewEntity: exampleEntity(crowdedRoom, string(update.Patch))}
+	for _, op := range []command.Op{update, command.ImportEntities{Rules: update.Rules, Replace: true, Items: []command.ImportItem{item}}} {
+		if out := f.apply(command.Command{App: entity.FirstApp, Op: op})[0]; !out.IsPaused() {
+			t.Fatalf("%T: got the errors %v and %v, want a pause", op, out.Fault, out.Errors)
+		}
 	}
 	f.must(command.ActivateDeployment{Deployment: 1})
 	f.must(update)

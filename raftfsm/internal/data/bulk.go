@@ -157,8 +157,12 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 // skipItem returns err unchanged.
 func skipItem(tx *Tx, res *txn.Result, i int, err error) error {
 	f := command.RejectionCause(err)
-	// A full queue rejects the first item that would be written, and the whole request can be retried.
-	if f == nil || tx.StopsAt(i, err) || verdicts.IsUnhooked(err) || f == functions.ErrQueueFull.Fault {
+	// A full queue or a pause is not the item's fault, and the whole command can be retried.
+	isTemporary := f == functions.ErrQueueFull.Fault || f == command.ErrPaused
+	if f == nil || isTemporary {
+		return err
+	}
+	if tx.StopsAt(i, err) || verdicts.IsUnhooked(err) {
 		return err
 	}
 	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason, Property: f.Property})

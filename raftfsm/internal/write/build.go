@@ -27,6 +27,9 @@ type Build struct {
 	w      *Writer
 	copies *catalog.Catalog
 	marked bool // whether the command has made a copy incomplete
+	// madeStale is the number of entities that the command has made stale. Waiting would not remove
+	// them, because a paused command is reverted.
+	madeStale int
 }
 
 // Build returns the pending deployment for changing it. Its ID is 0 if there is none.
@@ -136,7 +139,7 @@ func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity
 			return false, nil
 		}
 		skipped++
-		if skipped > MaxSkippedStale {
+		if skipped > MaxSkippedStale+b.madeStale {
 			return false, command.Rejection{Fault: command.ErrPaused}
 		}
 		return true, tx.Charge(txn.PriceGet)
@@ -294,6 +297,7 @@ func (w *Writer) invalidate(at entity.End, remains bool) error {
 	if found {
 		tables.StaleCopies.In(w.tx.App).Put(w.tx.Batch, at, original)
 		b.marked = true
+		b.madeStale++
 	}
 	return err
 }

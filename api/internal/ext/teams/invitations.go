@@ -183,8 +183,8 @@ func (c *call) listReceived() (*wire.Response, error) {
 			if !valid {
 				return 0, err
 			}
-			t, _, err := c.readTeam(v, i.Team)
-			if err != nil {
+			t, found, err := c.readTeam(v, i.Team)
+			if err != nil || !found {
 				return 0, err
 			}
 			name, err := c.visibleName(v, &t)
