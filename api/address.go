@@ -37,7 +37,8 @@ func (s *Server) clientAddress(fh *fasthttp.RequestCtx) (addr netip.Addr, secure
 		if !hop.addr.IsValid() {
 			break
 		}
-		if addr = hop.addr; !s.trusted(addr) {
+		addr = hop.addr
+		if !s.trusted(addr) {
 			break
 		}
 	}

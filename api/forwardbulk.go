@@ -73,7 +73,8 @@ func (c *pacedConn) Write(p []byte) (int, error) {
 	}
 	c.written += int64(n)
 	c.writeErr = err
-	if c.chunkBytes += n; c.chunkBytes >= bulkBytes && err == nil {
+	c.chunkBytes += n
+	if c.chunkBytes >= bulkBytes && err == nil {
 		c.chunkBytes = 0
 		err = c.client.SetReadDeadline(time.Now().Add(c.timeout))
 	}

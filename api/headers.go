@@ -55,7 +55,9 @@ func releaseHeaders(fh *fasthttp.RequestCtx) {
 	if h := &fh.Request.Header; len(h.RawHeaders())+len(h.RequestURI())+len(h.Method()) > maxReusedBytes {
 		discardHead(fh)
 	}
-	h, size, fields := &fh.Response.Header, 0, 0
+	h := &fh.Response.Header
+	size := 0
+	fields := 0
 	for name, value := range h.All() {
 		size, fields = size+len(name)+len(value), fields+1
 	}

@@ -60,7 +60,8 @@ func (g *headGuard) Read(p []byte) (int, error) {
 		if end := bytes.IndexByte(text, '\n'); end >= 0 {
 			text = text[:end+1]
 		}
-		if g.err = g.scan(text); g.err != nil {
+		g.err = g.scan(text)
+		if g.err != nil {
 			return at, g.err
 		}
 		at += len(text)
@@ -96,7 +97,9 @@ func (g *headGuard) endLine(line []byte) {
 	switch {
 	case g.part == inRequestLine:
 		if !blank {
-			g.part, g.length, g.chunked = inHeaders, 0, false
+			g.part = inHeaders
+			g.length = 0
+			g.chunked = false
 			g.pending++
 		}
 	case g.part == inChunkSize:
@@ -117,7 +120,10 @@ func (g *headGuard) endLine(line []byte) {
 }
 
 func (g *headGuard) start(part requestPart, skip int64) {
-	g.part, g.skip, g.size, g.fields = part, skip, 0, 0
+	g.part = part
+	g.skip = skip
+	g.size = 0
+	g.fields = 0
 }
 
 func (g *headGuard) addField(line []byte) {
@@ -149,7 +155,8 @@ func leadingNumber(text []byte, base int) (n int64) {
 
 // responded releases the memory of a request, unless the next one has started to arrive.
 func (g *headGuard) responded() {
-	if g.pending--; g.pending == 0 && g.size == 0 {
+	g.pending--
+	if g.pending == 0 && g.size == 0 {
 		g.memory.resize(0)
 	}
 }

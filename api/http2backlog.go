@@ -90,7 +90,9 @@ func (b *streamBacklog) sent(data []byte) (urgent bool) {
 	for {
 		skipped := min(b.skip, len(data))
 		n := copy(b.header[b.filled:], data[skipped:])
-		b.skip, b.filled, data = b.skip-skipped, b.filled+n, data[skipped+n:]
+		b.skip = b.skip - skipped
+		b.filled = b.filled + n
+		data = data[skipped+n:]
 		if b.filled < frameHeaderBytes {
 			return urgent
 		}

@@ -222,7 +222,8 @@ type singleConnListener struct {
 // Accept implements [net.Listener].
 func (l *singleConnListener) Accept() (net.Conn, error) {
 	conn := l.conn
-	if l.conn = nil; conn == nil {
+	l.conn = nil
+	if conn == nil {
 		return nil, net.ErrClosed
 	}
 	return conn, nil

@@ -94,7 +94,8 @@ func (g *frameGuard) Read(p []byte) (int, error) {
 	}
 	if g.err == nil && g.inBlock != g.hasDeadline {
 		var deadline time.Time
-		if g.hasDeadline = g.inBlock; g.inBlock {
+		g.hasDeadline = g.inBlock
+		if g.inBlock {
 			deadline = time.Now().Add(g.headTimeout)
 		}
 		g.err = g.SetReadDeadline(deadline)
@@ -138,7 +139,8 @@ func (g *frameGuard) scan(data []byte) bool {
 			g.skip, data = g.skip-n, data[n:]
 		} else {
 			n := copy(g.header[g.filled:], data)
-			if g.filled, data = g.filled+n, data[n:]; g.filled < frameHeaderBytes {
+			g.filled, data = g.filled+n, data[n:]
+			if g.filled < frameHeaderBytes {
 				break
 			}
 			if !g.startFrame() {
@@ -164,7 +166,8 @@ func (g *frameGuard) startFrame() bool {
 		if kind == frameHeaders {
 			g.blockBytes = 0
 		}
-		if g.blockBytes += g.skip; !g.backlog.chargeBlock(g.blockBytes) {
+		g.blockBytes += g.skip
+		if !g.backlog.chargeBlock(g.blockBytes) {
 			return false
 		}
 	case frameWindowUpdate:

@@ -93,7 +93,9 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 	_ = r.Body.Close() // Closing an HTTP/2 request body cannot fail.
 	fields := len(r.Header)
 	clear(r.Header)
-	r.URL, r.RequestURI, r.Host = nil, "", ""
+	r.URL = nil
+	r.RequestURI = ""
+	r.Host = ""
 	head.resize(min(head.held, headCost(0, fields)+http2HeadCost(r))) // Maps do not shrink.
 	c.charge(connUsage{takenOver: 1})                                 // This needs no additional reservation, so it succeeds.
 	c.release(usage)
@@ -209,7 +211,8 @@ func convertRequest(dst *fasthttp.Request, r *http.Request, limit int) (int, err
 		}
 	}
 	text = append(text, "\r\n"...)
-	if p.text = text; len(text) > limit {
+	p.text = text
+	if len(text) > limit {
 		return 0, errHeadersTooLong(limit)
 	}
 	if p.reader == nil || p.reader.Size() < limit {

@@ -155,7 +155,8 @@ func (st *http2Stream) writeChunk(p []byte) error {
 	if !st.wroteHeader {
 		st.writeHeader(http.StatusOK, nil)
 	}
-	if _, st.err = st.w.Write(p); st.err == nil {
+	_, st.err = st.w.Write(p)
+	if st.err == nil {
 		st.err = http.NewResponseController(st.w).Flush()
 	}
 	if st.err != nil {

@@ -56,7 +56,8 @@ func (c *coalescer) write(p []byte, urgent bool) error {
 		}
 	}
 	n := copy(c.mu.buffer[c.mu.size:], p)
-	if c.mu.size += n; n == len(p) && !urgent {
+	c.mu.size += n
+	if n == len(p) && !urgent {
 		return nil
 	}
 	if err := c.sendBuffer(); err != nil || n == len(p) {

@@ -102,7 +102,8 @@ func (p *Parts) classifyCall(req *wire.Request) error {
 		if err != nil && fault.ClientError(err) == nil {
 			return err
 		}
-		if req.Function = err == nil && p.tables.applications.find(rest).has(req.Method(), route.CallsFunction); req.Function {
+		req.Function = err == nil && p.tables.applications.find(rest).has(req.Method(), route.CallsFunction)
+		if req.Function {
 			return nil
 		}
 	}

@@ -218,7 +218,8 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	isAPI := t.err == nil && t.hosted == nil
 	var session *wire.Session
 	if s.cfg.Portal && isAPI {
-		if session = wire.OpenSession(fh); session != nil {
+		session = wire.OpenSession(fh)
+		if session != nil {
 			defer session.Close()
 		}
 	}
@@ -228,7 +229,8 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	case len(fh.Request.Header.RequestURI()) > s.cfg.URIBytes:
 		wire.Fail(fh, fault.New(fault.URITooLong, "path and query string must be at most %d bytes long (got %d)", s.cfg.URIBytes, len(fh.Request.Header.RequestURI())))
 	case t.err == nil && !isAPI:
-		if s.handleSite(fh, &t); t.endpoint != nil {
+		s.handleSite(fh, &t)
+		if t.endpoint != nil {
 			s.handle(fh, &t, nil)
 			retireMissingWorker(fh)
 		}

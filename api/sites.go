@@ -40,8 +40,12 @@ func (t *target) newRequest(ctx context.Context, fh *fasthttp.RequestCtx, limits
 // identify stores the request's origin in req.
 func (t *target) identify(req *wire.Request) {
 	req.SetClient(t.address, t.secure)
-	req.Forwarded, req.MayForwardAgain, req.ActionOf = t.forwarded, t.mayForward && t.err == nil, t.actionOf
-	req.Mutation.ID, req.Mutation.Partition, req.Mutation.Repeated = t.mutation, t.partition, t.repeated
+	req.Forwarded = t.forwarded
+	req.MayForwardAgain = t.mayForward && t.err == nil
+	req.ActionOf = t.actionOf
+	req.Mutation.ID = t.mutation
+	req.Mutation.Partition = t.partition
+	req.Mutation.Repeated = t.repeated
 }
 
 // findTarget identifies the client of a request and classifies the host name. For a request to the
@@ -154,7 +158,9 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	req := wire.NewSiteRequest(ctx, fh, &s.limits)
 	t.identify(req)
 	req.Route = siteRoute
-	id, method, attrs := req.ID(), req.Method(), s.logAttrs(req)
+	id := req.ID()
+	method := req.Method()
+	attrs := s.logAttrs(req)
 	defer func() { span.End(method, siteRoute, id, fh.Response.StatusCode()) }()
 	resp, err := req.Run(func(req *wire.Request) (_ *wire.Response, err error) {
 		if t.endpoint, err = t.parts.findEndpoint(req, t.hosted); err != nil || t.endpoint != nil {

@@ -40,9 +40,17 @@ const dedupThreshold = 64
 
 // release drops the builder's references to the caller's data and frees unusually large buffers.
 func (b *builder) release() {
-	b.set, b.c, b.plan, b.e, b.numberErr = nil, nil, nil, nil, nil
-	b.flat.visitor, b.flat.skip, b.flat.intercept, b.flat.meter = nil, nil, nil, nil
-	if b.survey.plan = nil; cap(b.survey.paths) > maxKeptPaths {
+	b.set = nil
+	b.c = nil
+	b.plan = nil
+	b.e = nil
+	b.numberErr = nil
+	b.flat.visitor = nil
+	b.flat.skip = nil
+	b.flat.intercept = nil
+	b.flat.meter = nil
+	b.survey.plan = nil
+	if cap(b.survey.paths) > maxKeptPaths {
 		b.survey = survey{}
 	}
 	if cap(b.omitted) > maxKeptPaths {
@@ -55,7 +63,8 @@ func (b *builder) release() {
 	}
 	clear(b.seen)
 	for k, part := range &b.parts {
-		if clear(part); cap(part) > maxKeptEntries {
+		clear(part)
+		if cap(part) > maxKeptEntries {
 			b.parts[k] = nil
 		}
 	}
@@ -72,7 +81,9 @@ func (b *builder) build() error {
 		s.sortEntries()
 		return nil
 	}
-	p, app, c := b.c.Partition, b.c.App, b.c.Storage
+	p := b.c.Partition
+	app := b.c.App
+	c := b.c.Storage
 	start := len(s.arena)
 	s.arena = keys.AppendCreated(s.arena, p, app, c, b.e.Created, b.e.Seq)
 	s.add(start, len(s.arena))
@@ -84,7 +95,9 @@ func (b *builder) build() error {
 	if limits == nil {
 		limits = &defaultLimits
 	}
-	b.omitted, b.flat.meter, b.flat.stopped = b.omitted[:0], b.c.Meter, false
+	b.omitted = b.omitted[:0]
+	b.flat.meter = b.c.Meter
+	b.flat.stopped = false
 	b.flat.geoJSON = b.plan.GeoJSON
 	if len(b.e.JSON) > limits.SurveyThreshold && b.survey.run(&b.flat, b.plan, b.e.JSON, limits) {
 		b.omitted = b.survey.appendOmitted(b.omitted)
@@ -94,7 +107,8 @@ func (b *builder) build() error {
 	if b.flat.stopped {
 		return work.ErrExceeded
 	}
-	if b.flat.visitor = b; b.c.Changes != nil {
+	b.flat.visitor = b
+	if b.c.Changes != nil {
 		b.flat.intercept = b.skipUnchanged
 	}
 	parseErr := b.flat.run(b.e.JSON)
@@ -103,12 +117,14 @@ func (b *builder) build() error {
 	}
 	s.sortEntries()
 	b.setSortFlags()
-	if b.addComposites(); b.flat.stopped {
+	b.addComposites()
+	if b.flat.stopped {
 		return work.ErrExceeded
 	}
 	if len(b.omitted) > 0 {
 		before := len(s.entries)
-		if b.addOmissions(); !b.flat.charge(work.Of(len(s.entries)-before, priceEntry)) {
+		b.addOmissions()
+		if !b.flat.charge(work.Of(len(s.entries)-before, priceEntry)) {
 			return work.ErrExceeded
 		}
 		s.sortEntries()
@@ -419,7 +435,8 @@ func (b *builder) combine(c *entity.Composite) {
 		}
 		s.arena = keys.AppendTail(s.arena, b.e.Seq)
 		middle := len(s.arena)
-		if s.arena = append(s.arena, flags); repeated {
+		s.arena = append(s.arena, flags)
+		if repeated {
 			s.arena = append(s.arena, keys.RepeatMark)
 		}
 		s.compositeBytes += len(s.arena) - start
@@ -428,7 +445,8 @@ func (b *builder) combine(c *entity.Composite) {
 		}
 		k := 0
 		for ; k < len(c.Keys); k++ {
-			if choice[k]++; choice[k] < len(b.parts[k]) {
+			choice[k]++
+			if choice[k] < len(b.parts[k]) {
 				break
 			}
 			choice[k] = 0

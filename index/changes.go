@@ -213,7 +213,8 @@ func (b *builder) skipUnchanged(path, value []byte) bool {
 		return true
 	}
 	cost := b.c.Changes.lookupCost(path) + work.Of(len(path), priceByte) + work.Of(len(b.plan.Composites), priceField)
-	if b.c.Changes.overhead += cost; !b.flat.charge(cost) {
+	b.c.Changes.overhead += cost
+	if !b.flat.charge(cost) {
 		return true
 	}
 	if b.c.Changes.affects(path) || slices.ContainsFunc(b.plan.Composites, func(c entity.Composite) bool {
@@ -225,7 +226,8 @@ func (b *builder) skipUnchanged(path, value []byte) bool {
 	skipped.cost += decodeCost(value)
 	if b.flat.charge(coversCost(b.plan, path)+work.Of(len(path)+len(value), priceByte)) && b.plan.HasEntries(unsafeString(path)) {
 		skipped.hashes = append(skipped.hashes, hashOf(path))
-		if skipped.cost += maxValueCost; value[0] == '"' {
+		skipped.cost += maxValueCost
+		if value[0] == '"' {
 			// A Unicode escape is at least two bytes longer than its character.
 			skipped.cost += pathsCost(len(b.plan.Words.Paths), path) + work.Of(len(value)-2*bytes.Count(value, []byte(`\u`)), maxTextByteCost)
 		}

@@ -57,7 +57,8 @@ func literalCost(b []byte) work.Units {
 		if c == '.' {
 			cost = priceFloat
 		} else if c|0x20 == 'e' && i > 0 && b[i-1] <= '9' {
-			if cost = priceFloat; len(bytes.TrimLeft(b[i+1:], "+-")) > 2 {
+			cost = priceFloat
+			if len(bytes.TrimLeft(b[i+1:], "+-")) > 2 {
 				return priceHardFloat + work.Of(len(b), priceDigit)
 			}
 		}

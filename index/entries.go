@@ -122,12 +122,19 @@ const (
 // Reset empties the set.
 func (s *Set) Reset() {
 	if cap(s.arena) > maxKeptBytes || cap(s.entries) > maxKeptEntries {
-		s.arena, s.entries, s.arenaCap = nil, nil, 0
+		s.arena = nil
+		s.entries = nil
+		s.arenaCap = 0
 	}
 	clear(s.entries) // The old entries may reference larger buffers that should be garbage collected.
-	s.arena, s.entries, s.uses, s.hasOmissions = s.arena[:0], s.entries[:0], s.uses[:0], false
+	s.arena = s.arena[:0]
+	s.entries = s.entries[:0]
+	s.uses = s.uses[:0]
+	s.hasOmissions = false
 	s.builder.flat.hasCoordinates = false
-	s.omittedRequired, s.invalidKey, s.compositeBytes = "", nil, 0
+	s.omittedRequired = ""
+	s.invalidKey = nil
+	s.compositeBytes = 0
 	s.skipped = skippedValues{hashes: s.skipped.hashes[:0]} // The indexing limits bound the capacity.
 }
 
@@ -151,7 +158,10 @@ func (s *Set) Build(c *Collection, plan *entity.IndexPlan, e *entity.Entity) err
 		return err
 	}
 	b := &s.builder
-	b.set, b.c, b.plan, b.e = s, c, plan, e
+	b.set = s
+	b.c = c
+	b.plan = plan
+	b.e = e
 	err = b.build()
 	b.release()
 	s.skipped.valid = err == nil

@@ -84,7 +84,10 @@ type Selection struct {
 // conditions of commands cannot test locations, and their prices must not change.
 func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 	f := &p.f
-	f.visitor, f.only, f.below, f.meter = v, s.Paths, s.Below, s.Meter
+	f.visitor = v
+	f.only = s.Paths
+	f.below = s.Below
+	f.meter = s.Meter
 	f.geoJSON = s.Meter == nil
 	err := f.run(json)
 	f.visitor, f.meter = nil, nil
@@ -130,7 +133,10 @@ type flattener struct {
 }
 
 func (f *flattener) run(json []byte) error {
-	f.json, f.at, f.path, f.stopped = json, 0, f.path[:0], false
+	f.json = json
+	f.at = 0
+	f.path = f.path[:0]
+	f.stopped = false
 	ok := f.charge(work.Of(len(json), priceByte)) && len(json) > 0 && json[0] == '{' && f.object(0) && f.at == len(json)
 	f.json = nil
 	if cap(f.path)+cap(f.text) > maxKeptText {
@@ -199,7 +205,8 @@ func (f *flattener) object(depth int) bool {
 			return false
 		}
 		key := f.json[f.at : f.at+size]
-		if f.at += size; f.at >= len(f.json) || f.json[f.at] != ':' {
+		f.at += size
+		if f.at >= len(f.json) || f.json[f.at] != ':' {
 			return false
 		}
 		f.at++
@@ -214,7 +221,8 @@ func (f *flattener) object(depth int) bool {
 		}
 		from := f.at
 		if !f.wanted() {
-			if size = jsontext.ValueEnd(f.json[f.at:]); size <= 0 || !f.charge(jsontext.SkipCost(f.json[f.at:f.at+size])-work.Of(size, priceByte)) {
+			size = jsontext.ValueEnd(f.json[f.at:])
+			if size <= 0 || !f.charge(jsontext.SkipCost(f.json[f.at:f.at+size])-work.Of(size, priceByte)) {
 				return false
 			}
 			f.at += size
@@ -473,10 +481,12 @@ func (f *flattener) point(b []byte) (lat, lng float64, size int, ok bool) {
 		}
 		// Return early if the member's value is an object or an array, because such a value cannot
 		// be a coordinate. Scanning these values at every nesting level would take quadratic time.
-		if at += n + 1; at < len(b) && (b[at] == '{' || b[at] == '[') {
+		at += n + 1
+		if at < len(b) && (b[at] == '{' || b[at] == '[') {
 			return 0, 0, 0, false
 		}
-		if n = jsontext.ValueEnd(b[at:]); n <= 0 || at+n >= len(b) || b[at+n] != end {
+		n = jsontext.ValueEnd(b[at:])
+		if n <= 0 || at+n >= len(b) || b[at+n] != end {
 			return 0, 0, 0, false
 		}
 		f.addCoordinate(&c, which, b[at:at+n])

@@ -65,7 +65,9 @@ func Cell(lat, lng float64) (uint64, bool) {
 // project projects p onto the cube that encloses the unit sphere. It returns the cube face and the
 // coordinates on that face, each between -1 and 1.
 func project(p vector) (face uint64, u, v float64) {
-	x, y, z := math.Abs(p.x), math.Abs(p.y), math.Abs(p.z)
+	x := math.Abs(p.x)
+	y := math.Abs(p.y)
+	z := math.Abs(p.z)
 	switch {
 	case x > y && x > z:
 		if p.x >= 0 {

@@ -67,10 +67,12 @@ func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
 	if string(path) != c.path || c.exceeded {
 		return
 	}
-	if c.bytes += len(v.String); c.overflows() {
+	c.bytes += len(v.String)
+	if c.overflows() {
 		return
 	}
-	if c.exceeded = !c.meter.Charge(priceToken + searchCost(v.String)); c.exceeded {
+	c.exceeded = !c.meter.Charge(priceToken + searchCost(v.String))
+	if c.exceeded {
 		return
 	}
 	for word := range SearchWords(v.String) {

@@ -88,7 +88,8 @@ func FindInRun(run, wanted []byte, isPrefix bool) (best Match, compared int) {
 		if i < 0 {
 			break
 		}
-		if at += i; at == 0 || t.startsUnit(run[at:]) {
+		at += i
+		if at == 0 || t.startsUnit(run[at:]) {
 			best = max(best, t.matchStart(run[at:], wanted, isPrefix, &compared))
 		}
 		compared++
@@ -143,20 +144,23 @@ func (t *searchTable) matchStart(run, wanted []byte, isPrefix bool, compared *in
 		var letter, marks, wantedLetter, wantedMarks []byte
 		letter, marks, run = t.cutLetter(run)
 		wantedLetter, wantedMarks, wanted = t.cutLetter(wanted)
-		if *compared += 1 + (len(marks)+len(wantedMarks))/3; !bytes.Equal(letter, wantedLetter) {
+		*compared += 1 + (len(marks)+len(wantedMarks))/3
+		if !bytes.Equal(letter, wantedLetter) {
 			return NoMatch
 		}
 		for _, r := range unsafeString(wantedMarks) {
 			// Loanwords vary in their long vowels, but rarely in the first syllable.
 			if !bytes.ContainsRune(marks, r) {
-				if match = LooseMatch; r != 'ー' || first {
+				match = LooseMatch
+				if r != 'ー' || first {
 					return NoMatch
 				}
 			}
 		}
 		for _, r := range unsafeString(marks) {
 			if !bytes.ContainsRune(wantedMarks, r) {
-				if match = LooseMatch; t.at(r).class != classOptional && (!isPrefix || len(wanted) > 0) {
+				match = LooseMatch
+				if t.at(r).class != classOptional && (!isPrefix || len(wanted) > 0) {
 					return NoMatch
 				}
 			}

@@ -125,7 +125,8 @@ func addCollation() {
 				list = append(list, w[1])
 			}
 		}
-		if weights[r] = list; len(list) == 1 && byWeight[list[0]] == 0 {
+		weights[r] = list
+		if len(list) == 1 && byWeight[list[0]] == 0 {
 			byWeight[list[0]] = r
 		}
 	}

@@ -122,7 +122,8 @@ func eachArabicStem(word []byte, visit func([]byte)) {
 		stem, ok = bytes.CutPrefix(word, []byte(arabicArticle))
 	}
 	if ok && len(stem) >= 2*letterBytes {
-		if visit(word); string(word) != allah {
+		visit(word)
+		if string(word) != allah {
 			visit(stem)
 		}
 	}

@@ -160,7 +160,10 @@ func (s *wordScanner) flush() {
 		s.joints &^= 1 << len(s.Text)
 		s.stopped = s.stopped || !s.yield(s.SearchWord)
 	}
-	s.Text, s.IsRun, s.joints, s.cut = s.Text[:0], false, 0, false
+	s.Text = s.Text[:0]
+	s.IsRun = false
+	s.joints = 0
+	s.cut = false
 }
 
 // add appends a character to a word or a run.
@@ -169,7 +172,8 @@ func (s *wordScanner) add(r rune, isRun bool) {
 		s.flush()
 		s.IsRun = isRun
 	}
-	if s.cut = s.cut || !isRun && len(s.Text)+utf8.RuneLen(r) > keys.MaxWord; !s.cut {
+	s.cut = s.cut || !isRun && len(s.Text)+utf8.RuneLen(r) > keys.MaxWord
+	if !s.cut {
 		s.Text = utf8.AppendRune(s.Text, r)
 	}
 }

@@ -158,7 +158,9 @@ func (s *survey) reset() {
 	clear(s.byHash)
 	clear(s.objects)
 	clear(s.kept)
-	s.paths, s.members, s.last = s.paths[:0], s.members[:0], s.last[:0]
+	s.paths = s.paths[:0]
+	s.members = s.members[:0]
+	s.last = s.last[:0]
 }
 
 // choose selects the property paths to index and stores them in s.kept. It selects the properties
@@ -179,7 +181,8 @@ func (s *survey) choose(l *Limits) {
 	full := false
 	cut := func() {
 		slices.SortFunc(best, first)
-		if full = len(best) >= l.Paths; full {
+		full = len(best) >= l.Paths
+		if full {
 			best = best[:l.Paths]
 		}
 	}
@@ -189,7 +192,8 @@ func (s *survey) choose(l *Limits) {
 		if int(p.members) > l.Paths && p.priority() == 0 || full && first(*p, best[l.Paths-1]) > 0 {
 			continue
 		}
-		if best = append(best, *p); len(best) == cap(best) {
+		best = append(best, *p)
+		if len(best) == cap(best) {
 			cut()
 		}
 	}
@@ -200,7 +204,8 @@ func (s *survey) choose(l *Limits) {
 		if best[i].required && weight+best[i].weight > l.Weight {
 			continue // Skip only this path, because smaller paths that follow may still fit within the weight limit.
 		}
-		if weight += best[i].weight; weight > l.Weight {
+		weight += best[i].weight
+		if weight > l.Weight {
 			return
 		}
 		s.kept[best[i].hash] = true

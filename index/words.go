@@ -88,7 +88,9 @@ func classOf(c byte) class {
 // five times faster.
 func appendASCIIWords(dst []string, s string) []string {
 	for i := 0; i < len(s); {
-		start, last, word := i, other, false
+		start := i
+		last := other
+		word := false
 		for ; i < len(s); i++ {
 			now := classOf(s[i])
 			switch now {

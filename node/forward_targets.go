@@ -118,7 +118,8 @@ func (n *Node) DialAPI(ctx context.Context, node string) (net.Conn, error) {
 		if !peer.IsBusy(err) {
 			return conn, err
 		}
-		if backoff.Sleep(ctx, backoff.Delay(5*time.Millisecond, 100*time.Millisecond, retries)); ctx.Err() != nil {
+		backoff.Sleep(ctx, backoff.Delay(5*time.Millisecond, 100*time.Millisecond, retries))
+		if ctx.Err() != nil {
 			return nil, err
 		}
 	}

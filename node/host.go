@@ -247,7 +247,8 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 
 // ensureOpen returns the local replica of partition p, and opens it first if necessary.
 func (n *Node) ensureOpen(p entity.Partition, number uint32) (r *replica.Replica, err error) {
-	if r = n.local(p); r == nil {
+	r = n.local(p)
+	if r == nil {
 		if r, err = n.openReplica(p, entity.Replica{Node: n.ID(), Number: number}, nil); err == nil {
 			n.setHosted(p, r)
 		}

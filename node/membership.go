@@ -70,7 +70,8 @@ func (n *Node) openOrJoin(ctx context.Context) (*replica.Replica, error) {
 			waitingFor = err.Error()
 		}
 		if time.Since(lastLogged) > 10*time.Second {
-			if lastLogged = time.Now(); n.shares.local != nil && err == nil {
+			lastLogged = time.Now()
+			if n.shares.local != nil && err == nil {
 				waitingFor = "the other shares of the restore; the node with share 1 logs the missing ones"
 			}
 			n.log.Info("waiting to join a cluster", "for", waitingFor)
@@ -350,7 +351,8 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 	if err := entity.CheckProtocol(needed); err != nil { // The version may have been only in the log.
 		return err
 	}
-	if needed = max(needed, entity.OldestProtocol); m.Protocol < needed {
+	needed = max(needed, entity.OldestProtocol)
+	if m.Protocol < needed {
 		return fault.New(fault.Conflict, "node %s supports protocol version %d, but the cluster requires version %d; upgrade the node", m.ID, m.Protocol, needed)
 	}
 	op := command.PutMember{Member: m}
@@ -375,7 +377,9 @@ func sameMember(a, b entity.Member) bool {
 	if a.State == entity.Removed {
 		return false
 	}
-	b.State, b.Joined, b.DownSince = a.State, a.Joined, a.DownSince
+	b.State = a.State
+	b.Joined = a.Joined
+	b.DownSince = a.DownSince
 	return a == b
 }
 

@@ -196,7 +196,10 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.work.Go(func() { n.recordSlowApplies(n.workCtx) })
 	n.work.Go(func() { n.disk.Run(n.workCtx) })
 	tc := cfg.Tasks
-	tc.Log, tc.Paused, tc.Protocol, tc.ClockJump = cfg.Log, n.Paused, n.Protocol, n.clock.Jump
+	tc.Log = cfg.Log
+	tc.Paused = n.Paused
+	tc.Protocol = n.Protocol
+	tc.ClockJump = n.clock.Jump
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
 		err = errors.Join(n.loadRejection(), n.loadShare())
 	}

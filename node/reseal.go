@@ -214,7 +214,8 @@ func keyEpoch(members []entity.Member, reports []Report) (epoch, reason string) 
 
 // resealStatus reports whether every partition has completed a pass in the current key epoch.
 func (n *Node) resealStatus(members []entity.Member, reports []Report) (s ResealStatus) {
-	if s.epoch, s.Pending = keyEpoch(members, reports); s.epoch == "" {
+	s.epoch, s.Pending = keyEpoch(members, reports)
+	if s.epoch == "" {
 		return s
 	}
 	complete := map[entity.Partition]bool{}
@@ -226,7 +227,8 @@ func (n *Node) resealStatus(members []entity.Member, reports []Report) (s Reseal
 			if result.Epoch != s.epoch {
 				continue
 			}
-			if s.Error = max(s.Error, result.Error); result.Complete {
+			s.Error = max(s.Error, result.Error)
+			if result.Complete {
 				complete[p] = true
 			}
 		}

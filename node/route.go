@@ -294,7 +294,8 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 			results[i] = n.notLeaderResult(r)
 			continue
 		}
-		if results[i].Fault = n.disk.CheckProposal(r, list[i].Data); results[i].Fault != nil {
+		results[i].Fault = n.disk.CheckProposal(r, list[i].Data)
+		if results[i].Fault != nil {
 			continue
 		}
 		if n.mover.Delays(list[i].Partition, list[i].Data) {

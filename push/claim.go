@@ -188,7 +188,9 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 			fresh.bytes += receiptPayloadBytes(fresh.payload.Receipt())
 		}
 	}
-	n.payloads, n.pathQuery, n.filters = nil, nil, nil
+	n.payloads = nil
+	n.pathQuery = nil
+	n.filters = nil
 	return fresh, nil
 }
 

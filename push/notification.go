@@ -73,7 +73,8 @@ func parseNotification(e *entity.Entity) (*storedNotification, error) {
 	if err := json.Unmarshal(e.JSON, &p); err != nil {
 		return nil, fmt.Errorf("decode notification %s: %w", e.ID, err)
 	}
-	if n.payloadsErr = checkMembers("payloads", p.Payloads); n.payloadsErr == nil && !isNull(p.Payloads) {
+	n.payloadsErr = checkMembers("payloads", p.Payloads)
+	if n.payloadsErr == nil && !isNull(p.Payloads) {
 		if n.payloads, err = jsontext.ParseFields(p.Payloads); err != nil {
 			return nil, fmt.Errorf("decode payloads of notification %s: %w", e.ID, err)
 		}

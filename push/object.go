@@ -17,7 +17,8 @@ const maxMembers = 1000
 func checkMembers(what string, object []byte) error {
 	n := 0
 	for range jsontext.Members(object) {
-		if n++; n > maxMembers {
+		n++
+		if n > maxMembers {
 			return fault.New(fault.IllegalArgument, "%s must have at most %d properties", what, maxMembers)
 		}
 	}

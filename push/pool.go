@@ -299,7 +299,8 @@ func (p *pool) releaseClaims(deliveries []deliveryKey) {
 		size += p.claimed[at]
 		delete(p.claimed, at)
 		delete(p.prepared, at.notification) // This may have been the only claim that was charged for it.
-		if p.load[at.notification]--; p.load[at.notification] <= 0 {
+		p.load[at.notification]--
+		if p.load[at.notification] <= 0 {
 			delete(p.load, at.notification)
 		}
 	}

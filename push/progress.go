@@ -38,7 +38,8 @@ type progress struct {
 //
 // The body of a new task contains only the notification ID.
 func (p *progress) Fields(c *record.Codec) {
-	if c.Fixed(p.notification[:]); c.Reading() && c.Done() {
+	c.Fixed(p.notification[:])
+	if c.Reading() && c.Done() {
 		return
 	}
 	c.Version(1)
@@ -52,7 +53,8 @@ func (p *progress) append(dst []byte) []byte { return record.Append(dst, p) }
 
 func decodeProgress(b []byte) (p progress, err error) {
 	c := record.Reader(b)
-	if p.Fields(&c); !c.Done() {
+	p.Fields(&c)
+	if !c.Done() {
 		return progress{}, fault.New(fault.Corrupt, "notification task body is malformed or has an unsupported version")
 	}
 	return p, nil

@@ -85,7 +85,9 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 	l := &appQueue{e: e, app: app, partition: p, claims: b}
 	l.ctx, l.stop = context.WithCancel(e.running)
 	l.mu.pools = map[entity.Seq]*pool{}
-	l.mu.halted, l.mu.awaited, l.mu.rejections = map[entity.Seq]bool{}, map[entity.Seq]bool{}, map[entity.Seq]string{}
+	l.mu.halted = map[entity.Seq]bool{}
+	l.mu.awaited = map[entity.Seq]bool{}
+	l.mu.rejections = map[entity.Seq]string{}
 	return l
 }
 

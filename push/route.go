@@ -97,7 +97,8 @@ func newRoute(e *entity.Entity, set provider.Set) (*route, error) {
 	if len(r.name) > notifier.MaxName {
 		r.name = "" // The notifier is addressed only by its UUID.
 	}
-	if r.provider = set[r.kind]; r.provider == nil {
+	r.provider = set[r.kind]
+	if r.provider == nil {
 		return nil, fmt.Errorf("notifier %s has unknown provider %.64q", e.ID, r.kind)
 	}
 	return r, nil

@@ -73,7 +73,8 @@ func (w *scanQueue) enqueue(notification entity.Seq) {
 func (w *scanQueue) pop() (entity.Seq, *scanState) {
 	for len(w.order) > 0 {
 		number := w.order[0]
-		if w.order = w.order[1:]; len(w.order) == 0 {
+		w.order = w.order[1:]
+		if len(w.order) == 0 {
 			w.order = nil
 		}
 		if state := w.states[number]; state != nil && state.queued {

@@ -43,7 +43,9 @@ func (p *pool) refreshSender(v *storage.View, r *route, properties []byte) error
 	p.lastRefresh = time.Now()
 	changed := r == nil || p.route == nil || p.route.rev != r.rev
 	if changed {
-		p.breaker, p.giveUp, p.scans.needsDiscovery = breaker{}, false, true
+		p.breaker = breaker{}
+		p.giveUp = false
+		p.scans.needsDiscovery = true
 		p.releaseReady(func(*item) bool { return true })
 	}
 	if r == nil {
@@ -55,7 +57,8 @@ func (p *pool) refreshSender(v *storage.View, r *route, properties []byte) error
 		p.limit, p.throttledUntil = p.e.cfg.inFlight(r.kind), time.Time{}
 		p.prepared = map[entity.Seq]*preparedNotification{}
 	}
-	if p.route = r; !changed && p.sender != nil && !p.sender.broken {
+	p.route = r
+	if !changed && p.sender != nil && !p.sender.broken {
 		return nil
 	}
 	sealed, sealedOK, err := tables.Credentials.In(p.queue.app).Of(r.id).Get(v, entity.CredentialNotifier)
@@ -99,7 +102,8 @@ func (p *pool) retire(o *senderHandle) {
 	if o == nil {
 		return
 	}
-	if o.retired = true; o.inFlight == 0 {
+	o.retired = true
+	if o.inFlight == 0 {
 		p.e.closeSender(o.sender)
 	}
 }
@@ -159,7 +163,8 @@ func (e *Engine) closeSender(s provider.Sender) {
 func (p *pool) handleSendResult(l sendResult) {
 	p.inFlight--
 	p.releaseSend(l)
-	if l.sender.inFlight--; l.sender.retired && l.sender.inFlight == 0 {
+	l.sender.inFlight--
+	if l.sender.retired && l.sender.inFlight == 0 {
 		p.e.closeSender(l.sender.sender)
 	}
 	p.handleAttempt(l.item, l.sender, l.result, time.Now())
@@ -260,7 +265,8 @@ func (p *pool) recordSuccess(current bool) {
 		return
 	}
 	p.breaker.reset()
-	if p.successes++; p.successes >= growAfter && p.route != nil && p.limit < p.e.cfg.inFlight(p.route.kind) {
+	p.successes++
+	if p.successes >= growAfter && p.route != nil && p.limit < p.e.cfg.inFlight(p.route.kind) {
 		p.successes = 0
 		p.limit++
 	}

@@ -103,7 +103,8 @@ func (s *stepper) update(f func(n *storedNotification, patch map[string]any)) er
 // then adds the notification's "state" property. It returns nil if f adds no properties.
 func (s *stepper) patch(n *storedNotification, f func(n *storedNotification, patch map[string]any)) []byte {
 	patch := map[string]any{}
-	if f(n, patch); len(patch) == 0 {
+	f(n, patch)
+	if len(patch) == 0 {
 		return nil
 	}
 	patch["state"] = entity.NotificationState(n.facts, s.now())
@@ -201,7 +202,8 @@ func (s *stepper) resolve() (Step, error) {
 		}
 		next = nil
 	}
-	if s.state.rest = next; next == nil {
+	s.state.rest = next
+	if next == nil {
 		s.state.phase = phaseSend
 		if len(items) == 0 {
 			return s.awaitDeliveries()
@@ -429,7 +431,8 @@ func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, o 
 func (s *stepper) finish(stats *entity.Deliveries) (Step, error) {
 	reason := ""
 	if stats.Rejected > 0 && stats.Sent == 0 && stats.Failed == 0 {
-		if reason = s.queue.rejection(s.state.number); reason == "" {
+		reason = s.queue.rejection(s.state.number)
+		if reason == "" {
 			reason = "no delivery was possible; see the receipts for details"
 		} else {
 			reason = "no delivery was possible; last error: " + reason

@@ -84,7 +84,9 @@ func (g *verdictBatch) takeChunk() *verdictBatch {
 	}
 	first := &verdictBatch{notif: g.notif, deliveries: g.deliveries[:n:n], verdicts: slices.Clone(g.verdicts[:n])}
 	clear(g.verdicts[:n]) // The array must not keep receipts alive after their memory is refunded.
-	g.deliveries, g.verdicts, g.bytes = g.deliveries[n:], g.verdicts[n:], g.bytes-bytes
+	g.deliveries = g.deliveries[n:]
+	g.verdicts = g.verdicts[n:]
+	g.bytes = g.bytes - bytes
 	return first
 }
 

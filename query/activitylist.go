@@ -17,7 +17,8 @@ func (s *search) listed() {
 	condition := part.condition
 	var l *matcher
 	if condition != nil || !s.order.isDefault() {
-		if l = s.matcher(s.req.From.ID); l == nil || l.neverMatches {
+		l = s.matcher(s.req.From.ID)
+		if l == nil || l.neverMatches {
 			s.explain(func() *Plan { return &Plan{Kind: "nothing", Detail: "the collection has no indexes"} })
 			return
 		}

@@ -151,7 +151,8 @@ func (s *search) indexNeeds() *indexNeeds {
 		}
 		n.scan(key.property, key.desc)
 	}
-	if n.Sorted = len(n.Scanned) > 0; !n.Sorted {
+	n.Sorted = len(n.Scanned) > 0
+	if !n.Sorted {
 		grouped, computed := aggregatedColumns(q.Aggregate)
 		n.scan(grouped, false)
 		n.scan(ranged, false)

@@ -76,7 +76,8 @@ func (c *cell) compare(o *cell, descending bool) int {
 
 // appendKey appends an encoding in which two cells are equal exactly if "=" considers them equal.
 func (c *cell) appendKey(dst []byte) []byte {
-	if dst = append(dst, byte(c.Class), byte(bit(c.Bool))); c.Class == entity.NumberClass {
+	dst = append(dst, byte(c.Class), byte(bit(c.Bool)))
+	if c.Class == entity.NumberClass {
 		return keys.AppendNumber(dst, c.Number)
 	}
 	return append(binary.AppendUvarint(dst, uint64(len(c.String))), c.String...)
@@ -110,7 +111,8 @@ func (s *search) newAggregation() *Aggregation {
 	a.current = entityValues{a: a, outputs: map[string][]int{}, values: make([]outputValues, len(spec.Outputs))}
 	for i, o := range spec.Outputs {
 		zone, _ := o.Location()
-		if a.zones = append(a.zones, zone); o.Func == ql.Count {
+		a.zones = append(a.zones, zone)
+		if o.Func == ql.Count {
 			continue
 		}
 		if o.Func.Groups() {
@@ -130,7 +132,11 @@ func (s *search) newAggregation() *Aggregation {
 // reset removes all entities and releases their memory. The query must not have finished.
 func (a *Aggregation) reset() {
 	a.meter.retained -= a.size
-	a.groups, a.matches, a.work, a.size, a.strings = map[string]*group{}, 0, 0, 0, 0
+	a.groups = map[string]*group{}
+	a.matches = 0
+	a.work = 0
+	a.size = 0
+	a.strings = 0
 	if len(a.grouping) == 0 {
 		a.groups[""] = &group{accumulators: make([]accumulator, len(a.computed))}
 	}
@@ -158,7 +164,8 @@ func (a *Aggregation) groupOf(cells []cell) (*group, error) {
 	for i := range cells {
 		key = cells[i].appendKey(key)
 	}
-	if a.current.key = key; a.groups[string(key)] != nil {
+	a.current.key = key
+	if a.groups[string(key)] != nil {
 		return a.groups[string(key)], nil
 	}
 	if len(a.groups) == a.maxGroups {
@@ -182,7 +189,8 @@ func (a *Aggregation) sizeOf(key []byte) int {
 
 // spend accounts for n combinations of an entity and a group.
 func (a *Aggregation) spend(n int64) error {
-	if a.work += n; a.work > a.maxWork {
+	a.work += n
+	if a.work > a.maxWork {
 		return fault.New(fault.QueryTooCostly, "total or aggregate must cover at most %d entities; add a condition", a.maxWork)
 	}
 	return nil
@@ -201,7 +209,9 @@ func (a *Aggregation) addTotals(cells []cell, t *groupTotals) error {
 	if err != nil {
 		return err
 	}
-	a.matches, g.count, g.newest = a.matches+t.count, g.count+t.count, max(g.newest, t.newest)
+	a.matches = a.matches + t.count
+	g.count = g.count + t.count
+	g.newest = max(g.newest, t.newest)
 	for i := range g.accumulators {
 		if err := a.retain(g.accumulators[i].sum.merge(&t.sum, 1), 0); err != nil {
 			return err
@@ -219,7 +229,8 @@ func (a *Aggregation) add(e *entity.Entity, typ string, age uint64) error {
 	a.matches++
 	return a.eachGroup(e, typ, func(g *group) error {
 		// If the spelling entity was removed, a remaining entity may be newer than this one.
-		if g.count++; g.count == 1 || g.newest != 0 && age > g.newest {
+		g.count++
+		if g.count == 1 || g.newest != 0 && age > g.newest {
 			g.newest = age
 			if err := a.spell(g); err != nil {
 				return err
@@ -272,7 +283,8 @@ func (a *Aggregation) remove(e *entity.Entity, typ string, age uint64) (valid bo
 			a.size += from.sum.merge(&a.current.values[output].sum, -1)
 			valid, from.rounded = valid && from.holder != age, false
 		}
-		if g.count--; g.count > 0 || len(g.cells) == 0 {
+		g.count--
+		if g.count > 0 || len(g.cells) == 0 {
 			return nil
 		}
 		text := 0
@@ -304,7 +316,8 @@ func (a *Aggregation) eachGroup(e *entity.Entity, typ string, visit func(*group)
 		}
 		k := 0
 		for ; k < len(a.grouping); k++ {
-			if choice[k]++; choice[k] < len(a.current.values[a.grouping[k]].distinct) {
+			choice[k]++
+			if choice[k] < len(a.current.values[a.grouping[k]].distinct) {
 				break
 			}
 			choice[k] = 0
@@ -332,7 +345,9 @@ func (a *Aggregation) spell(g *group) error {
 // respell gives the cells of a group the spelling of e, which must be its newest entity.
 func (a *Aggregation) respell(g *group, e *entity.Entity, typ string) error {
 	defer a.current.release()
-	a.current.entity, a.current.typ, g.newest = *e, typ, uint64(e.Seq)
+	a.current.entity = *e
+	a.current.typ = typ
+	g.newest = uint64(e.Seq)
 	for k, output := range a.grouping {
 		values := &a.current.values[output]
 		values.distinct = append(values.distinct, g.cells[k])
@@ -379,7 +394,8 @@ func (a *Aggregation) Rows(limit int) (rows []byte, more bool) {
 	}
 	all := make([]sortable, 0, len(a.groups))
 	for g := range maps.Values(a.groups) {
-		if all = append(all, sortable{group: g}); len(order) > 0 {
+		all = append(all, sortable{group: g})
+		if len(order) > 0 {
 			all[len(all)-1].first = a.cellOf(g, order[0].Output)
 		}
 	}
@@ -459,13 +475,18 @@ type outputValues struct {
 
 // release drops the entity, its values and any large buffers.
 func (v *entityValues) release() {
-	v.entity, v.spellings, v.text, v.kept, v.err = entity.Entity{}, nil, v.text[:0], "", nil
+	v.entity = entity.Entity{}
+	v.spellings = nil
+	v.text = v.text[:0]
+	v.kept = ""
+	v.err = nil
 	if cap(v.text)+cap(v.key) > cond.MaxKeptScratch {
 		v.text, v.key = nil, nil
 	}
 	for i := range v.values {
 		distinct := v.values[i].distinct
-		if clear(distinct); cap(distinct)*cellSize > cond.MaxKeptScratch {
+		clear(distinct)
+		if cap(distinct)*cellSize > cond.MaxKeptScratch {
 			distinct = nil
 		}
 		v.values[i] = outputValues{distinct: distinct[:0]}
@@ -505,7 +526,8 @@ func (v *entityValues) keep(value *entity.Value) cell {
 	if v.kept == "" && value.String != "" {
 		if size := len(v.text) + len(value.String); size > cond.MaxKeptScratch {
 			// Finding the spelling takes a second copy.
-			if v.err = v.a.meter.Scratch(2 * size); v.err != nil {
+			v.err = v.a.meter.Scratch(2 * size)
+			if v.err != nil {
 				return cell{}
 			}
 		}
@@ -520,7 +542,8 @@ func (v *entityValues) keep(value *entity.Value) cell {
 func (v *entityValues) Scalar(path []byte, value *entity.Value) {
 	v.kept = ""
 	for _, output := range v.outputs[string(path)] {
-		if v.visited++; v.visited%checkEvery == 0 && v.err == nil {
+		v.visited++
+		if v.visited%checkEvery == 0 && v.err == nil {
 			v.err = v.a.meter.Pause(0)
 		}
 		switch f, values := v.a.spec.Outputs[output].Func, &v.values[output]; {
@@ -552,10 +575,12 @@ func (v *entityValues) addDistinct(values *outputValues, value *entity.Value) {
 		return
 	}
 	c := v.keep(value)
-	if values.distinct = append(values.distinct, c); values.seen == nil || v.err != nil {
+	values.distinct = append(values.distinct, c)
+	if values.seen == nil || v.err != nil {
 		return
 	}
-	if values.seen[c.Value] = true; len(values.distinct) > v.a.maxGroups {
+	values.seen[c.Value] = true
+	if len(values.distinct) > v.a.maxGroups {
 		v.err = errTooManyGroups(v.a.maxGroups)
 	} else {
 		v.err = v.a.meter.Scratch(len(v.text) + ql.MaxGrouping*2*cellSize*len(values.distinct))

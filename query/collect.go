@@ -102,12 +102,14 @@ func (k *collector) read(l *leaf, ranges []keyRange) (*rankSet, bool) {
 		if r.empty() {
 			continue
 		}
-		if k.maxKeys--; k.maxKeys < 0 {
+		k.maxKeys--
+		if k.maxKeys < 0 {
 			return nil, false
 		}
 		scan := k.scan(r)
 		for ok := scan.first(); ok; ok = scan.next() {
-			if k.maxKeys--; k.maxKeys < 0 {
+			k.maxKeys--
+			if k.maxKeys < 0 {
 				return nil, false
 			}
 			found.examined++

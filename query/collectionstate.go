@@ -68,7 +68,8 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 	}
 	if s.meter.cached > maxCachedBytes && s.subquery == nil {
 		maps.DeleteFunc(s.parts, func(_ entity.CollectionID, p *collectionState) bool { return p != nil && p.matcher == nil })
-		if s.meter.cached = 0; s.fail(s.meter.yield()) {
+		s.meter.cached = 0
+		if s.fail(s.meter.yield()) {
 			return nil
 		}
 	}
@@ -78,7 +79,8 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 		if s.req.Edges != nil && s.cache(p, collectionStateSize) != nil || s.fail(s.loadReadRule(p)) {
 			return nil
 		}
-		if p.invalid = s.checkQuery(p); (s.req.Edges == nil || s.req.Edges.Only == c) && (s.fail(p.invalid) || s.fail(s.openSubqueries(p))) {
+		p.invalid = s.checkQuery(p)
+		if (s.req.Edges == nil || s.req.Edges.Only == c) && (s.fail(p.invalid) || s.fail(s.openSubqueries(p))) {
 			return nil
 		}
 	}
@@ -118,12 +120,14 @@ func (s *search) loadReadRule(p *collectionState) error {
 	if p.rule == nil || err != nil {
 		return err
 	}
-	if p.readRule = r; s.readsProfiles() && !s.req.For.User.IsZero() { // Users can always see themselves.
+	p.readRule = r
+	if s.readsProfiles() && !s.req.For.User.IsZero() { // Users can always see themselves.
 		p.rule = ql.Any(p.rule, equalsID("uuid", s.req.For.User))
 	}
 	if len(r.Subqueries()) > 0 {
 		s.enableProbes(nil)
-		if p.hasSubqueries = true; s.fail(s.checkReady(r)) {
+		p.hasSubqueries = true
+		if s.fail(s.checkReady(r)) {
 			return s.err
 		}
 	}
@@ -183,7 +187,9 @@ func (s *search) checkQuery(p *collectionState) error {
 			return fault.New(fault.Unauthorized, "only administrators may explain queries that have subqueries")
 		}
 		s.enableProbes(nil)
-		p.resolved, p.condition, p.hasSubqueries = q, q.Where, true
+		p.resolved = q
+		p.condition = q.Where
+		p.hasSubqueries = true
 		p.joins = q.Joins
 		err = s.cache(p, conditionSize(q.Where))
 	}

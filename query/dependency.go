@@ -168,7 +168,9 @@ func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*
 	}
 	err = e.withMeter(ctx, req, func(m meter) (int, error) {
 		x := s.newSearch(v)
-		x.cfg, x.tune, x.meter = &e.cfg, &e.tune, m
+		x.cfg = &e.cfg
+		x.tune = &e.tune
+		x.meter = m
 		defer x.meter.release()
 		x.meter.restrict(time.Now().Add(e.cfg.MaxTime), true)
 		p := x.parts[s.From.ID]

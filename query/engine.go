@@ -91,7 +91,9 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page,
 		Where: conditionOf(req.Query), IndexedOnly: req.Query != nil && req.Query.IndexedOnly,
 		Aggregate: &ql.Aggregate{Outputs: []ql.Output{{Func: ql.Count, Name: "count"}}},
 	}
-	counting.Cursor, counting.Explain, counting.MaxGroups = "", false, 1
+	counting.Cursor = ""
+	counting.Explain = false
+	counting.MaxGroups = 1
 	counted, err := e.run(ctx, v, &counting)
 	if err != nil {
 		return nil, err
@@ -228,7 +230,10 @@ func (e *Engine) attempt(s *search) (page *Page, err error) {
 func (s *search) execute() (page *Page, err error) {
 	req := s.req
 	if req.Query != nil && req.Query.Aggregate != nil {
-		req.OldestFirst, req.Start, req.Offset, req.Total = false, 0, 0, false
+		req.OldestFirst = false
+		req.Start = 0
+		req.Offset = 0
+		req.Total = false
 	}
 	if s.order, err = newOrder(req.Query, req.OldestFirst, req.Edges == nil); err != nil {
 		return nil, err
@@ -368,7 +373,8 @@ func (s *search) close() (err error) {
 	for _, c := range s.open {
 		err = errors.Join(err, c.close())
 	}
-	if s.open = nil; s.prober != nil && s.subquery == nil {
+	s.open = nil
+	if s.prober != nil && s.subquery == nil {
 		err = errors.Join(err, s.prober.close())
 	}
 	return err
@@ -483,7 +489,8 @@ func (s *search) page() (*Page, error) {
 	// Close the iterators before reading the number of examined keys. Closing an iterator adds the
 	// tombstones that it skipped to that number.
 	err := s.close()
-	if p.Examined = s.meter.examined; s.req.Explain {
+	p.Examined = s.meter.examined
+	if s.req.Explain {
 		p.Plan, err = s.plan, errors.Join(err, s.explainAdvice(s.plan))
 	}
 	return p, err

@@ -81,7 +81,8 @@ func (s *exactSum) merge(o *exactSum, sign int64) (growth int) {
 	for _, x := range o.pair {
 		s.addFloat(float64(sign) * x)
 	}
-	if s.addInt(o.small, sign); o.large != nil {
+	s.addInt(o.small, sign)
+	if o.large != nil {
 		s.addLarge(o.large, sign)
 	}
 	return largeSumSize * bit(wasSmall && s.large != nil)

@@ -98,7 +98,8 @@ func (w *orderedWalk) plan(c *catalog) *Plan {
 	}
 	if w.walk != nil {
 		back, used := w.walk.used()
-		if p.Examined = used; back {
+		p.Examined = used
+		if back {
 			p.Index += " descending"
 		}
 	}

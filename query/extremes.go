@@ -35,7 +35,8 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 			return false
 		}
 		for plan := s.plan; plan != nil; plan = plan.Parts[0] {
-			if a.index = plan.Index; len(plan.Parts) == 0 {
+			a.index = plan.Index
+			if len(plan.Parts) == 0 {
 				break
 			}
 		}
@@ -55,14 +56,21 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 // firstBy returns a page with the match that sorts first by key. The search must not have a page.
 // It returns false if the sort could reach the key limit although the query has few matches.
 func (s *search) firstBy(part *collectionState, key ql.SortKey) ([]Row, bool) {
-	req, original, separate := *s.req, s.order, s.separate
+	req := *s.req
+	original := s.order
+	separate := s.separate
 	defer func() {
 		*s.req, s.order, part.matcher = req, original, nil
-		s.rows, s.bytes, s.omissions, s.separate = nil, 0, nil, separate
+		s.rows = nil
+		s.bytes = 0
+		s.omissions = nil
+		s.separate = separate
 		part.readable, s.runs = nil, 0 // A canceled plan leaves its filters in an undefined state.
 	}()
 	s.order = &order{keys: []sortKey{newSortKey(key, nil)}, explicit: true, maxStringLen: keys.MaxValue, search: original.search}
-	s.req.Limit, s.req.HasCapacity, part.matcher = 1, nil, nil
+	s.req.Limit = 1
+	s.req.HasCapacity = nil
+	part.matcher = nil
 	if !part.isRestricted() && part.condition != nil {
 		p := s.newPlanner(part)
 		if p == nil {
@@ -99,7 +107,9 @@ func (e *extremeEntry) offer(encoded []byte, seq entity.Seq, direction int) {
 // addExtremes updates the minimums and maximums of a group from the entities that have its first
 // and last value in the index. It returns false if such a value is truncated.
 func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) bool {
-	s, a, descending := g.p.s, g.a, g.columns[g.measuredAt].Desc
+	s := g.p.s
+	a := g.a
+	descending := g.columns[g.measuredAt].Desc
 	group, err := a.groupOf(cells)
 	for i, output := range a.computed {
 		f := a.spec.Outputs[output].Func

@@ -123,7 +123,8 @@ func (s *search) emitBatch(items []item) bool {
 			break
 		}
 		row, ok := s.row(&items[i], adjacent)
-		if bytes += len(row.Entity.JSON); !ok || s.fail(s.meter.holdRows(min(bytes, prefetchBytes))) {
+		bytes += len(row.Entity.JSON)
+		if !ok || s.fail(s.meter.holdRows(min(bytes, prefetchBytes))) {
 			return false
 		}
 		fetched[i] = row
@@ -153,7 +154,9 @@ func (s *search) scanAdjacent(items []item, order []int) *scan {
 	if len(items) < initialFetchBatch {
 		return nil
 	}
-	c, oldest, newest := items[0].end.Collection, items[order[len(order)-1]].end.Seq, items[order[0]].end.Seq
+	c := items[0].end.Collection
+	oldest := items[order[len(order)-1]].end.Seq
+	newest := items[order[0]].end.Seq
 	jumps, previous := 0, newest
 	for _, i := range order {
 		if items[i].end.Collection != c {
@@ -187,10 +190,12 @@ func (s *search) getFrom(entities *scan, end entity.End) (e entity.Entity, found
 	} else {
 		found = entities.seek(s.key)
 	}
-	if entities.seq = end.Seq; !found || string(entities.key()) != string(s.key) {
+	entities.seq = end.Seq
+	if !found || string(entities.key()) != string(s.key) {
 		return e, false
 	}
-	if e, found = s.decode(entities.value(), end.Seq); found {
+	e, found = s.decode(entities.value(), end.Seq)
+	if found {
 		e.JSON = s.arena.clone(e.JSON)
 	}
 	return e, found

@@ -49,7 +49,8 @@ func (p *planner) newIndexAggregator(a *Aggregation) *indexAggregator {
 		output := &a.spec.Outputs[i]
 		prop := &property{name: output.Property} // Only a composite index provides a system property.
 		if !cond.IsSystem(prop.name) {
-			if prop = p.c.property(prop.name); !prop.covered || !prop.usable || !prop.hasID {
+			prop = p.c.property(prop.name)
+			if !prop.covered || !prop.usable || !prop.hasID {
 				return nil
 			}
 		} else if output.Func.Groups() || prop.name == "type" {
@@ -91,7 +92,8 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 		return false
 	}
 	prop := cmp.Or(g.grouped, g.measured)
-	if p.c.loadStats(prop); int64(prop.stats.With) > int64(p.s.meter.limit-p.s.meter.examined) {
+	p.c.loadStats(prop)
+	if int64(prop.stats.With) > int64(p.s.meter.limit-p.s.meter.examined) {
 		return false // The scan would exceed the key limit, but loading the set might not.
 	}
 	g.among = set
@@ -203,10 +205,12 @@ func (g *indexAggregator) scanAll(sources ...aggregateSource) bool {
 				g.current.remove(seq)
 			}
 		}
-		if g.aggregateSource = sources[i]; g.scan() {
+		g.aggregateSource = sources[i]
+		if g.scan() {
 			continue
 		}
-		if g.a.reset(); !m.restricted {
+		g.a.reset()
+		if !m.restricted {
 			m.limit += m.examined - before // The attempt must not make the query exceed its limit.
 		}
 		return false
@@ -246,7 +250,8 @@ func (g *indexAggregator) scan() (complete bool) {
 			}
 			if flags[0]&perGroup == perGroup {
 				totals.count, totals.newest = totals.count+1, max(totals.newest, uint64(seq))
-				if g.entities += int64(bit(flags[0]&perEntity == perEntity)); g.current != nil {
+				g.entities += int64(bit(flags[0]&perEntity == perEntity))
+				if g.current != nil {
 					g.current.add(seq)
 				}
 			}
@@ -267,7 +272,8 @@ func (g *indexAggregator) measure(sum *exactSum, extremes *[2]extremeEntry, rest
 	end := 0
 	for i := g.trailing; i <= g.measuredAt; i++ {
 		rest = rest[end:]
-		if end = keys.ValueEnd(rest, g.columns[i].Desc); end < 0 {
+		end = keys.ValueEnd(rest, g.columns[i].Desc)
+		if end < 0 {
 			return false
 		}
 	}

@@ -163,7 +163,8 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 			return false, err
 		}
 	}
-	if changed, r.changed = r.changed || r.stale, false; !r.stale {
+	changed, r.changed = r.changed || r.stale, false
+	if !r.stale {
 		return changed, nil
 	}
 	var denied error
@@ -178,7 +179,8 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 	if err == nil {
 		err = denied
 	}
-	if r.last = nil; err == nil && len(page.Rows) == req.Limit {
+	r.last = nil
+	if err == nil && len(page.Rows) == req.Limit {
 		r.last = page.end
 	}
 	if err == nil {
@@ -214,7 +216,8 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 			_ = req.Query.Restrict(&ql.Compare{Property: o.Property, Op: ql.Equal, Value: g.cells[k].Value, Literal: true}) // It fails only for direct queries.
 		}
 		// A search, a location or a vector would change the order of the lookup.
-		if lookups++; r.stale || lookups > maxRespelled || r.matcher.order.circle != nil || r.matcher.order.near != nil || r.matcher.ranked {
+		lookups++
+		if r.stale || lookups > maxRespelled || r.matcher.order.circle != nil || r.matcher.order.near != nil || r.matcher.ranked {
 			r.stale = true
 			return nil
 		}
@@ -223,7 +226,8 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 			return err
 		}
 		r.stale = len(page.Rows) == 0 || len(page.Rows[0].Entity.JSON) > maxRespelledBytes
-		if r.stale = r.stale || a.respell(g, &page.Rows[0].Entity, r.scope.From.Type) != nil; r.stale {
+		r.stale = r.stale || a.respell(g, &page.Rows[0].Entity, r.scope.From.Type) != nil
+		if r.stale {
 			return nil
 		}
 	}

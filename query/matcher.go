@@ -37,7 +37,9 @@ const circleTag = -1
 
 // init prepares the matcher for a condition and a sort order, either of which may be nil.
 func (l *matcher) init(condition ql.Node, order *order, plan *entity.IndexPlan, typ string) {
-	l.typ, l.order, l.distance = casefold.String(typ), order, NoDistance
+	l.typ = casefold.String(typ)
+	l.order = order
+	l.distance = NoDistance
 	l.neverMatches = plan.None && (order != nil && order.explicit || needsIndexes(condition))
 	b := cond.Builder{Plan: plan}
 	if condition != nil {

@@ -67,7 +67,8 @@ func (set *seqSet) all(yield func(entity.Seq) bool) {
 		for i, word := range slices.Backward(set.blocks[number][:]) {
 			for word != 0 {
 				n := bits.Len64(word) - 1
-				if word &^= 1 << n; !yield(number*keys.PresentBlock + entity.Seq(64*i+n)) {
+				word &^= 1 << n
+				if !yield(number*keys.PresentBlock + entity.Seq(64*i+n)) {
 					return
 				}
 			}
@@ -120,10 +121,12 @@ func (p *planner) matchSet() matchSet {
 			k.maxKeys = min(k.maxKeys, stepsPerFetch*result.members.size)
 		}
 		found, ok := k.collect(f)
-		if result.exact = result.exact && ok && !found.inexact; !ok {
+		result.exact = result.exact && ok && !found.inexact
+		if !ok {
 			continue
 		}
-		if k.into.addAll(found.rows()); result.members != nil {
+		k.into.addAll(found.rows())
+		if result.members != nil {
 			for seq := range k.into.all {
 				if !result.members.has(seq) {
 					k.into.remove(seq)

@@ -110,7 +110,9 @@ const maxKeyMargin = 1_000_000
 // caller could pad a query so that the key of one hidden entity decides whether it fails. The
 // margin is a sum, so that its distribution has no edge at which one key would stand out.
 func (m *meter) restrict(deadline time.Time, canHide bool) {
-	m.restricted, m.canHide, m.deadline = true, canHide, deadline
+	m.restricted = true
+	m.canHide = canHide
+	m.deadline = deadline
 	if canHide {
 		const terms = 4
 		for range terms {
@@ -135,7 +137,8 @@ func (m *meter) read(bytes int) error {
 	if err := m.reserve(); err != nil {
 		return err
 	}
-	if m.bytes += bytes; m.bytes < yieldBytes {
+	m.bytes += bytes
+	if m.bytes < yieldBytes {
 		return nil
 	}
 	return m.yield()
@@ -176,7 +179,8 @@ func (m *meter) checkpoint() error {
 // add accounts for n more examined keys.
 func (m *meter) add(n int) error {
 	m.examined += n
-	if m.calls++; m.calls%clockEvery == 1 && m.yieldTime > 0 && m.isOverdue() {
+	m.calls++
+	if m.calls%clockEvery == 1 && m.yieldTime > 0 && m.isOverdue() {
 		return m.Pause(0)
 	}
 	if m.examined < m.check {
@@ -367,7 +371,8 @@ func (e *sizeEstimate) add(n ql.Node) {
 // addLeaf adds the size of a comparison. Consecutive comparisons of the same property share their
 // lookup tables.
 func (e *sizeEstimate) addLeaf(property string, operand int) {
-	if e.bytes += 2*len(property) + operand; property != e.property {
+	e.bytes += 2*len(property) + operand
+	if property != e.property {
 		e.bytes, e.property = e.bytes+propertyTestsSize, property
 	}
 }

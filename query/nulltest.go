@@ -17,7 +17,8 @@ func (c *catalog) nullTest(name string) *term {
 		return &term{kind: opaque}
 	}
 	if !c.s.meter.restricted {
-		if c.loadStats(p); p.stats.With == c.entityCount() {
+		c.loadStats(p)
+		if p.stats.With == c.entityCount() {
 			return constant(false)
 		}
 	}
@@ -97,7 +98,8 @@ func (r *filteredRanks) seek(rank uint64) (uint64, bool) {
 		if !ok {
 			break
 		}
-		if rank = r.filter.lowerBound(at); rank == at {
+		rank = r.filter.lowerBound(at)
+		if rank == at {
 			return at, true
 		}
 	}

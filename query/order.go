@@ -136,7 +136,9 @@ func newSortKey(k ql.SortKey, circles []*ql.Within) sortKey {
 		}
 		for _, n := range circles {
 			if n.Property == k.Property {
-				key.kind, key.lat, key.lng = byDistance, n.Lat, n.Lng
+				key.kind = byDistance
+				key.lat = n.Lat
+				key.lng = n.Lng
 				break
 			}
 		}

@@ -70,7 +70,8 @@ const maxProbes = 16
 // probe returns the set of entities that match a term, or false if there are too many matches to
 // collect cheaply.
 func (p *planner) probe(t *term) (*rankSet, bool) {
-	if p.probes++; p.probes > maxProbes {
+	p.probes++
+	if p.probes > maxProbes {
 		return nil, false
 	}
 	return p.c.collect(t, p.s.tune.probe)
@@ -279,7 +280,8 @@ type attempt struct {
 // the attempt must stop because it has reached one of its limits.
 func (a *attempt) exhausted(matched int) bool {
 	if a.earlyLimit > 0 {
-		if a.earlyLimit--; a.earlyLimit == 0 && matched == 0 {
+		a.earlyLimit--
+		if a.earlyLimit == 0 && matched == 0 {
 			return true
 		}
 	}

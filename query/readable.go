@@ -62,7 +62,9 @@ func intersect(sets ...superset) (all superset) {
 	var filters intersectionFilter
 	for _, set := range sets {
 		if set.filter != nil {
-			filters, all.finite, all.runs = append(filters, set.filter), all.finite || set.finite, all.runs+set.runs
+			filters = append(filters, set.filter)
+			all.finite = all.finite || set.finite
+			all.runs = all.runs + set.runs
 		}
 	}
 	if len(filters) > 0 {
@@ -73,12 +75,16 @@ func intersect(sets ...superset) (all superset) {
 
 // unite returns the union of sets.
 func unite(sets ...superset) superset {
-	filters, finite, runs := unionFilter{}, true, 0
+	filters := unionFilter{}
+	finite := true
+	runs := 0
 	for _, set := range sets {
 		if set.filter == nil {
 			return superset{}
 		}
-		filters, finite, runs = append(filters, set.filter), finite && set.finite, runs+set.runs
+		filters = append(filters, set.filter)
+		finite = finite && set.finite
+		runs = runs + set.runs
 	}
 	return superset{filter: filters, finite: finite, runs: runs}
 }
@@ -265,7 +271,8 @@ func (b *filterBuilder) run(prefix []byte) superset {
 // nextCursor returns the iterator to use for a new [runFilter]. Each filter gets its own iterator
 // up to a limit, after which all further filters share one.
 func (s *search) nextCursor() *runCursor {
-	if s.runs++; s.runs <= s.tune.streams+1 {
+	s.runs++
+	if s.runs <= s.tune.streams+1 {
 		s.cursor = &runCursor{s: s}
 	}
 	return s.cursor
@@ -287,7 +294,8 @@ type unionFilter []rankFilter
 func (u unionFilter) lowerBound(rank uint64) uint64 {
 	bound := endRank
 	for _, f := range u {
-		if bound = min(bound, f.lowerBound(rank)); bound == rank {
+		bound = min(bound, f.lowerBound(rank))
+		if bound == rank {
 			break
 		}
 	}
@@ -328,7 +336,8 @@ type restrictedFilter struct {
 func (r *restrictedFilter) lowerBound(rank uint64) uint64 {
 	if rank < r.from || rank > r.at {
 		at, ok := r.both.seek(rank)
-		if r.from, r.at = rank, at; !ok {
+		r.from, r.at = rank, at
+		if !ok {
 			r.at = endRank
 		}
 	}

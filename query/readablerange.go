@@ -105,7 +105,8 @@ type walkHead struct {
 func (h *walkHead) advance() {
 	w := h.source
 	h.seq, h.newGroup, h.valid = w.next()
-	if h.consumed = false; !h.valid {
+	h.consumed = false
+	if !h.valid {
 		return
 	}
 	h.values = append(h.values[:0], w.group[len(w.prefix):]...)
@@ -219,12 +220,14 @@ func (f *readableRanges) readEntry() {
 	}
 	if !f.inRange {
 		s.fail(f.scan.close())
-		if f.unread = f.unread[1:]; len(f.unread) == 0 {
+		f.unread = f.unread[1:]
+		if len(f.unread) == 0 {
 			slices.Sort(f.ranks)
 		}
 		return
 	}
-	if f.ranks = append(f.ranks, s.order.rank(keys.Tail(f.scan.key()))); len(f.ranks)%rangeChunk == 0 {
+	f.ranks = append(f.ranks, s.order.rank(keys.Tail(f.scan.key())))
+	if len(f.ranks)%rangeChunk == 0 {
 		f.abandoned = len(f.ranks) == maxRangeEntries || !s.meter.borrow(rangeChunk*rankSize)
 	}
 }

@@ -81,7 +81,9 @@ func (p *planner) rankByTiers() bool {
 	if _, alone := conditionOf(s.req.Query).(*ql.Search); !alone || tiers == nil || len(p.factors) != 1 || s.req.Limit == 0 {
 		return false
 	}
-	best, seen, k := s.newTopK(), s.newSeqSet(), collector{c: p.c, maxKeys: s.cfg.MaxSet}
+	best := s.newTopK()
+	seen := s.newSeqSet()
+	k := collector{c: p.c, maxKeys: s.cfg.MaxSet}
 	for i := 0; i < len(tiers) && !best.excludesTier(i); i++ {
 		found, ok := k.collect(tiers[i])
 		if !ok {

@@ -51,7 +51,8 @@ func (s *search) runRestricted(part *collectionState) {
 		s.explain(func() *Plan { return &Plan{Kind: "candidates"} })
 		return
 	}
-	if s.substitute(part); part.hidesAll() {
+	s.substitute(part)
+	if part.hidesAll() {
 		return
 	}
 	from := uint64(0)
@@ -84,11 +85,16 @@ func (s *search) runRestricted(part *collectionState) {
 			plan = "candidates"
 		}
 	}
-	if rivals = append(rivals, p.valueRivals(part)...); s.err != nil {
+	rivals = append(rivals, p.valueRivals(part)...)
+	if s.err != nil {
 		return
 	}
 	if winner := s.race(rivals, base); winner != nil {
-		s.rows, s.skipped, s.bytes, s.outOfMemory, s.merged.next = nil, 0, 0, false, 0
+		s.rows = nil
+		s.skipped = 0
+		s.bytes = 0
+		s.outOfMemory = false
+		s.merged.next = 0
 		best, plan = winner.best, winner.name
 	}
 	s.explain(func() *Plan { return &Plan{Kind: plan, Examined: s.meter.examined} })
@@ -112,7 +118,8 @@ func (p *planner) candidates() superset {
 		b = filterBuilder{catalog: p.c, among: readable.filter}
 		set, nulls = b.build(part.condition, false), superset{}
 	}
-	if set = intersect(readable, set, nulls, p.vectorEntries()); !set.finite {
+	set = intersect(readable, set, nulls, p.vectorEntries())
+	if !set.finite {
 		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.c.storage)
 		set = intersect(set, b.run(all))
 	}
@@ -391,9 +398,12 @@ type rival struct {
 func (p *planner) newRival(name string) *rival {
 	base := p.s
 	own := *base.collectionState(p.c.c)
-	own.matcher, own.readable, own.cached = nil, nil, 0
+	own.matcher = nil
+	own.readable = nil
+	own.cached = 0
 	s := &search{cfg: base.cfg, tune: base.tune, view: base.view, req: base.req, order: base.order, after: base.after, separate: base.separate}
-	if s.execution = (&execution{caller: base.caller}); base.prober != nil {
+	s.execution = (&execution{caller: base.caller})
+	if base.prober != nil {
 		s.enableProbes(base.prober.cache)
 	}
 	s.parts = map[entity.CollectionID]*collectionState{p.c.c: &own}
@@ -410,7 +420,8 @@ func (p *planner) newRival(name string) *rival {
 // competing plan that runs out of memory is dropped without an error, because the base plan can
 // still finish.
 func (r *rival) step() (finished bool, err error) {
-	if r.delay--; r.done || r.delay >= 0 {
+	r.delay--
+	if r.done || r.delay >= 0 {
 		return false, nil
 	}
 	if r.resume == nil {
@@ -430,19 +441,22 @@ func (r *rival) step() (finished bool, err error) {
 func (r *rival) execute(yield func(struct{}) bool) {
 	s, stopped := r.s, false
 	s.meter.switchPlan = func() error {
-		if stopped = stopped || !yield(struct{}{}); stopped {
+		stopped = stopped || !yield(struct{}{})
+		if stopped {
 			return errPlanCanceled
 		}
 		return nil
 	}
 	s.meter.slice = s.tune.rivalSlice
 	s.meter.startSlice()
-	if r.l = s.matcher(r.c.c); r.l == nil {
+	r.l = s.matcher(r.c.c)
+	if r.l == nil {
 		return
 	}
 	r.best, r.omitted = s.newTopK(), r.partiallyIndexed()
 	r.best.members = map[entity.Seq]bool{}
-	if r.complete = r.run(); r.complete && r.c.settings.HasPartialEntities {
+	r.complete = r.run()
+	if r.complete && r.c.settings.HasPartialEntities {
 		r.offerAll(intersect(r.omitted, r.candidates()))
 	}
 }

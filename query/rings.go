@@ -125,7 +125,8 @@ func (r *ringSearch) ring(radius float64, inner, outer int64) []geoEntry {
 			if s.fail(s.meter.retain(geoEntrySize)) {
 				return nil
 			}
-			if entries = append(entries, geoEntry{keys.Tail(scan.key()), mm}); len(entries) > maxRingEntries {
+			entries = append(entries, geoEntry{keys.Tail(scan.key()), mm})
+			if len(entries) > maxRingEntries {
 				s.fail(errTooCostly)
 				return nil
 			}

@@ -32,7 +32,8 @@ const (
 func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 	var circle *ql.Within
 	if !p.s.order.isDefault() {
-		if circle = p.sortedCircle(); circle != nil {
+		circle = p.sortedCircle()
+		if circle != nil {
 			r := p.newRival("rings")
 			r.run = func() bool { r.searchRings(circle); return true }
 			list = append(list, r)
@@ -47,7 +48,8 @@ func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 		r := p.newRival("range")
 		r.run = func() bool { r.readCandidates(source, from); return true }
 		list = append(list, r)
-		if ranges++; ranges == maxRangeRivals {
+		ranges++
+		if ranges == maxRangeRivals {
 			break
 		}
 	}
@@ -186,7 +188,8 @@ func rangeSource(t *term) *term {
 	case anyOf:
 		union := &term{kind: anyOf, parts: make([]*term, len(t.parts))}
 		for i, part := range t.parts {
-			if union.parts[i] = rangeSource(part); union.parts[i] == nil {
+			union.parts[i] = rangeSource(part)
+			if union.parts[i] == nil {
 				return nil
 			}
 		}
@@ -269,7 +272,8 @@ func (u *rangeUnion) disjoint() (merged []segment) {
 			continue
 		}
 		last := &merged[len(merged)-1]
-		if last.test = nil; bytes.Compare(seg.upper, last.upper) > 0 {
+		last.test = nil
+		if bytes.Compare(seg.upper, last.upper) > 0 {
 			last.upper = seg.upper
 		}
 	}

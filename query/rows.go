@@ -125,7 +125,8 @@ func (l *rankList) seek(rank uint64) (uint64, bool) {
 			n++
 		}
 	}
-	if l.ranks = l.ranks[n:]; len(l.ranks) == 0 {
+	l.ranks = l.ranks[n:]
+	if len(l.ranks) == 0 {
 		return 0, false
 	}
 	return l.ranks[0], true
@@ -159,7 +160,8 @@ func (a *intersection) seek(rank uint64) (uint64, bool) {
 		if !ok || !a.excluded(at) {
 			return at, ok
 		}
-		if rank = at + 1; rank == 0 {
+		rank = at + 1
+		if rank == 0 {
 			return 0, false
 		}
 	}
@@ -177,7 +179,8 @@ func (a *intersection) nextCommon(rank uint64) (uint64, bool) {
 			continue
 		}
 		a.seekStats[i].skipped += float64(at - rank)
-		if rank = at; i == 0 {
+		rank = at
+		if i == 0 {
 			continue
 		}
 		if a.seekStats[i].sparser(a.seekStats[i-1]) {

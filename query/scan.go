@@ -81,9 +81,12 @@ func (c *scan) value() []byte { return c.it.Value() }
 // keys, even one that finds nothing.
 func (c *scan) moved(ok bool) bool {
 	skipped := 0
-	if c.moves++; !ok || c.moves < denseMoves || c.moves%skipCheckInterval == 0 {
+	c.moves++
+	if !ok || c.moves < denseMoves || c.moves%skipCheckInterval == 0 {
 		if total := c.it.Skipped(); total-c.skipped >= minSkipCharge {
-			skipped, c.skipped, c.moves = min(total-c.skipped, maxSkipCharge), total, 0
+			skipped = min(total-c.skipped, maxSkipCharge)
+			c.skipped = total
+			c.moves = 0
 		}
 	}
 	c.keys += skipped

@@ -83,7 +83,10 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 
 // newScope returns the scope of a request, and its resolved query.
 func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Query, error) {
-	app, from, q, viewer := req.App, req.From, req.Query, req.For
+	app := req.App
+	from := req.From
+	q := req.Query
+	viewer := req.For
 	settings, err := storage.ReadSettings(v, app, from.ID)
 	if err == nil {
 		err = viewer.CheckQuery(q, &settings, from.Properties)
@@ -120,7 +123,8 @@ func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Que
 	if s.plan.All != settings.Plan.All {
 		s.widenedAt = len(s.fingerprint)
 	}
-	if s.mask = viewer.Mask(&settings); s.mask != nil {
+	s.mask = viewer.Mask(&settings)
+	if s.mask != nil {
 		s.fingerprint = append(append(s.fingerprint, 1), s.mask.Key()...)
 	}
 
@@ -175,7 +179,8 @@ func (s *Scope) loadReadRule(v *storage.View, settings *entity.Settings, plan *e
 		s.rule = &ql.Exists{Property: "uuid", Stored: true}
 	}
 	if s.rule != nil {
-		if s.readRule = r; len(r.Subqueries()) > 0 && !ql.HasSubquery(s.rule) {
+		s.readRule = r
+		if len(r.Subqueries()) > 0 && !ql.HasSubquery(s.rule) {
 			// For this viewer, each subquery is empty or cannot affect the verdict.
 			s.caller.Probe = func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) { return false, nil }
 		}

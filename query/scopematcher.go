@@ -92,7 +92,9 @@ func NewScopeMatcher(scopes []*Scope, meter Meter) *ScopeMatcher {
 			n.triggered[nodeID] = append(n.triggered[nodeID], int32(i))
 		}
 	}
-	n.leaves, n.uses, n.builder = nil, nil, nil
+	n.leaves = nil
+	n.uses = nil
+	n.builder = nil
 	return n
 }
 
@@ -175,7 +177,8 @@ func (n *ScopeMatcher) triggers(t *scopeExpr) (triggerNodes []int32, cost int64,
 		if n.matcher.IsTrue(t.nodeID) {
 			return nil, 0, true
 		}
-		if cost = n.uses[t.nodeID]; !t.equal {
+		cost = n.uses[t.nodeID]
+		if !t.equal {
 			cost += rangePenalty
 		}
 		return []int32{t.nodeID}, cost, false
@@ -183,7 +186,9 @@ func (n *ScopeMatcher) triggers(t *scopeExpr) (triggerNodes []int32, cost int64,
 		always = true
 		for i := range t.parts {
 			if g, c, a := n.triggers(&t.parts[i]); !a && (always || c < cost) {
-				triggerNodes, cost, always = g, c, false
+				triggerNodes = g
+				cost = c
+				always = false
 			}
 		}
 		return triggerNodes, cost, always

@@ -105,7 +105,8 @@ func (s *search) enableProbes(cache *probeCache) {
 // charge counts examined keys. It yields only during an exceptionally long probe, because the
 // search may be holding a hidden entity, for which it has reserved no memory.
 func (p *prober) charge(n int) error {
-	if p.meter.examined += n; p.meter.examined < p.meter.check+16*checkEvery {
+	p.meter.examined += n
+	if p.meter.examined < p.meter.check+16*checkEvery {
 		return nil
 	}
 	return p.meter.Pause(0)
@@ -117,7 +118,8 @@ func (p *prober) Get(dst, key []byte) ([]byte, bool, error) {
 		return nil, false, err
 	}
 	value, found, err := p.Shared(key)
-	if p.meter.examined += sizeKeys(len(value)); dst != nil {
+	p.meter.examined += sizeKeys(len(value))
+	if dst != nil {
 		value = append(dst, value...)
 	}
 	return value, found, err
@@ -263,7 +265,8 @@ func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
 		return nil, err
 	}
 	inner := &search{execution: s.execution, cfg: s.cfg, tune: s.tune, view: s.view, req: req, order: &order{maxStringLen: keys.MaxValue}, subquery: n}
-	if inner.matcher(req.From.ID); inner.err != nil {
+	inner.matcher(req.From.ID)
+	if inner.err != nil {
 		return nil, inner.err
 	}
 	s.prober.searches[n] = inner
@@ -385,7 +388,11 @@ func (p *columnProbe) candidates(value entity.ID) superset {
 }
 
 // forgetFilters must be called after the iterators of an inner search have failed or been closed.
-func (s *search) forgetFilters() { s.column, s.cursor, s.runs = nil, nil, 0 }
+func (s *search) forgetFilters() {
+	s.column = nil
+	s.cursor = nil
+	s.runs = 0
+}
 
 // hasValue reports whether an inner search has a match whose column has a value. It stops at the
 // first match.

@@ -154,7 +154,8 @@ func (s *search) valuesOf(e *entity.Entity) []entity.ID {
 // that it is a readable match.
 func (s *search) innerCandidates(yield func(end entity.End, proven bool) bool) {
 	part := s.collectionState(s.req.From.ID)
-	if s.substitute(part); s.err != nil || part.from.ID == 0 || part.hidesAll() {
+	s.substitute(part)
+	if s.err != nil || part.from.ID == 0 || part.hidesAll() {
 		return
 	}
 	p := s.newPlanner(part)

@@ -37,7 +37,8 @@ func (c *catalog) search(n *ql.Search) *term {
 		tooLarge := x.lookup("", true)
 		hasTooLarge := c.s.meter.restricted || c.s.estimate(tooLarge.leaf.run) > 0
 		for i, word := range words {
-			if all.parts[i].parts = append(all.parts[i].parts, x.word(word)); hasTooLarge {
+			all.parts[i].parts = append(all.parts[i].parts, x.word(word))
+			if hasTooLarge {
 				all.parts[i].parts = append(all.parts[i].parts, tooLarge)
 			}
 		}

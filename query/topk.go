@@ -86,7 +86,9 @@ func (t *topK) offer(pos []byte, end entity.End, eseq entity.Seq) {
 		return
 	}
 	root := &t.items[0]
-	root.pos, root.end, root.eseq = append(root.pos[:0], pos...), end, eseq
+	root.pos = append(root.pos[:0], pos...)
+	root.end = end
+	root.eseq = eseq
 	heap.Fix(t, 0)
 }
 

@@ -100,7 +100,8 @@ func (s *search) collectUnindexed(seqs []entity.Seq, o omission, omitted *runFil
 	before := len(seqs)
 	for rank := omitted.firstKey(0); rank != endRank && !o.overLimit && s.err == nil; rank = omitted.firstKey(rank + 1) {
 		if omitted.marked() {
-			if o.overLimit = o.entities == limit; !o.overLimit {
+			o.overLimit = o.entities == limit
+			if !o.overLimit {
 				seqs = append(seqs, s.order.seq(rank))
 				o.entities++
 			}
@@ -108,7 +109,8 @@ func (s *search) collectUnindexed(seqs []entity.Seq, o omission, omitted *runFil
 	}
 	// Record the omission even if the search has failed, so that the error message can name the
 	// property.
-	if o.overLimit = o.overLimit || s.err != nil; o.overLimit {
+	o.overLimit = o.overLimit || s.err != nil
+	if o.overLimit {
 		seqs = seqs[:before]
 	}
 	if o.entities > 0 || o.overLimit && s.err == nil {
@@ -123,7 +125,9 @@ func (s *search) collectUnindexed(seqs []entity.Seq, o omission, omitted *runFil
 // refers to, in sorted order.
 func (s *search) mayUseComposite(settings *entity.Settings, property string, names []string) bool {
 	for _, x := range settings.Plan.Composites {
-		contains, sorts, leadingNamed := false, false, true
+		contains := false
+		sorts := false
+		leadingNamed := true
 		for i, key := range x.Keys {
 			_, named := slices.BinarySearch(names, key.Property)
 			leadingNamed = leadingNamed && (named || i >= 2)

@@ -193,7 +193,8 @@ func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.R
 		if err := LoadGroups(v, app, &c.Caller); err != nil {
 			return nil, err
 		}
-		if c.groupsLoaded = true; c.viewer.Anonymous && c.Registered {
+		c.groupsLoaded = true
+		if c.viewer.Anonymous && c.Registered {
 			c.Groups, c.Registered = append(c.Groups, entity.AnonymousGroup), false
 		}
 	}

@@ -283,7 +283,8 @@ func (w *plainWalk) next() (seq entity.Seq, newGroup, ok bool) {
 		if seq != 0 || !ok {
 			return seq, true, ok
 		}
-		if w.maxSkips--; w.maxSkips < 0 {
+		w.maxSkips--
+		if w.maxSkips < 0 {
 			w.abandoned = true
 			break
 		}

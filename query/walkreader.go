@@ -137,7 +137,8 @@ func (f *walkReader) flush() bool {
 	p := f.p
 	kept := f.pending
 	if f.filter {
-		if kept = f.matching(f.pending); p.s.err != nil {
+		kept = f.matching(f.pending)
+		if p.s.err != nil {
 			return false
 		}
 	}
@@ -261,7 +262,8 @@ func (p *planner) eachMissing(w *orderedWalk, source rankIterator, visit func(en
 	s := p.s
 	start := uint64(0)
 	if s.after != nil && s.after.encodedKeys[0][0] == keys.ClassMissing && w.tieOrder == alreadySorted {
-		if start = s.after.rank + 1; start == 0 {
+		start = s.after.rank + 1
+		if start == 0 {
 			return true
 		}
 	}

@@ -68,7 +68,8 @@ func (inv *Inventory) Add(state *storage.State, p entity.Partition) error {
 	if err != nil {
 		return fmt.Errorf("list applications of partition %d: %w", p, err)
 	}
-	if inv.partitions = append(inv.partitions, p); inv.copies == nil {
+	inv.partitions = append(inv.partitions, p)
+	if inv.copies == nil {
 		inv.copies = map[entity.AppID][]Copy{}
 	}
 	for app, c := range found {
@@ -99,7 +100,8 @@ func eachApplication(view *storage.View, p entity.Partition, visit func(entity.A
 func (inv *Inventory) Choose(app entity.AppID, route tables.Route, latest entity.Move) (best Copy, found bool) {
 	origin := route.Partition
 	if route.Attempt != 0 {
-		if origin = latest.From; latest.Previous != 0 {
+		origin = latest.From
+		if latest.Previous != 0 {
 			origin = entity.System // The partition in which the application was created is unknown.
 		}
 	}
@@ -236,7 +238,9 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 		}
 		m.State, m.Error, m.Changed = entity.MoveAborted, "the cluster was restored", time.Now().UnixMilli()
 		if chosen[app].Partition == m.To {
-			m.State, m.Error, m.Percent = entity.MoveDone, "", 100
+			m.State = entity.MoveDone
+			m.Error = ""
+			m.Percent = 100
 		}
 		tables.Moves.Put(b, m.ID, m)
 	}

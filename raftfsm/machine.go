@@ -364,7 +364,8 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 			m.usage.deferred.Add(1)
 			continue
 		}
-		if m.current = &cmds[i]; m.cfg.BeforeCommand != nil {
+		m.current = &cmds[i]
+		if m.cfg.BeforeCommand != nil {
 			m.cfg.BeforeCommand(m.current)
 		}
 		if outcomes[i], err = m.applyOnce(m.current); err != nil {

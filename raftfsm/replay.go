@@ -134,7 +134,8 @@ func (r *Replayer) Apply(entries []*raft.Log) error {
 }
 
 func (r *Replayer) applyBatch(entries []*raft.Log) error {
-	if r.m.ApplyBatch(entries); r.halted != nil {
+	r.m.ApplyBatch(entries)
+	if r.halted != nil {
 		return errors.Join(fmt.Errorf("partition %d: failed to replay log from entry %d", r.m.cfg.Partition, entries[0].Index), r.halted)
 	}
 	return nil

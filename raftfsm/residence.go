@@ -124,7 +124,9 @@ func (l Locations) corrections(p entity.Partition, app entity.AppID, r entity.Re
 	gone := entity.Residence{State: entity.ResidenceGone, Attempt: max(r.Attempt, route.Attempt)}
 	switch routed, moved := route.Partition == p, m.State == entity.MoveMoved; {
 	case moved && m.From == p:
-		r.State, r.Attempt, r.Activated = entity.ResidenceFenced, m.Attempt, m.Previous
+		r.State = entity.ResidenceFenced
+		r.Attempt = m.Attempt
+		r.Activated = m.Previous
 		return []entity.Residence{r}
 	case routed && r.Activated >= route.Attempt, !routed && !r.IsActive():
 		return nil // The leader lifts obsolete fences and deletes obsolete copies.

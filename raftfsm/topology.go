@@ -92,7 +92,10 @@ func RepairSystem(state *storage.State, placement entity.Placement, lost []entit
 		}
 		l.Routes[a.App] = tables.Route{Attempt: a.Attempt}
 		if recorded && !m.IsFinished() {
-			m.State, m.Attempt, m.Sequence, m.Index = entity.MoveMoved, a.Attempt, a.Sequence, a.Index
+			m.State = entity.MoveMoved
+			m.Attempt = a.Attempt
+			m.Sequence = a.Sequence
+			m.Index = a.Index
 			if m.To != a.To || a.Sequence == 0 { // The record of a later move was lost, so this one has ended.
 				m.State = entity.MoveDone
 			}

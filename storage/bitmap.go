@@ -140,7 +140,8 @@ func (c *change) decode(form []byte) bool {
 			return false
 		}
 		n := 2 * int(binary.BigEndian.Uint16(body))
-		if body = body[2:]; n > len(body) {
+		body = body[2:]
+		if n > len(body) {
 			return false
 		}
 		return c.set.add(body[:n]) && c.clear.add(body[n:])

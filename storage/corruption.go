@@ -64,7 +64,8 @@ func (s *Store) setCorrupt(p entity.Partition, cause error) bool {
 	}
 	all := map[entity.Partition]string{}
 	maps.Copy(all, s.Corrupt())
-	if delete(all, p); cause != nil {
+	delete(all, p)
+	if cause != nil {
 		all[p] = fault.Truncate(cause.Error(), 500)
 		s.corruptions.found.Add(1)
 		s.log.Error("found a corrupt file", "partition", p, "error", cause)
@@ -136,7 +137,8 @@ func containCorruption(s *Store, opts *pebble.Options, paced *pacer) {
 		}
 	}
 	events.WriteStallBegin = func(info pebble.WriteStallBeginInfo) {
-		if halting.WriteStallBegin(info); strings.Contains(info.Reason, "L0") && len(s.Corrupt()) > 0 {
+		halting.WriteStallBegin(info)
+		if strings.Contains(info.Reason, "L0") && len(s.Corrupt()) > 0 {
 			s.Halt(fault.New(fault.Corrupt, "writes have stalled because corrupt files cannot be compacted: %v", s.Corrupt()))
 		}
 	}

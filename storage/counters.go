@@ -96,7 +96,8 @@ func CounterNames(v *View, app entity.AppID, after string, limit int) (names []s
 		if c.Named {
 			names = append(names, name)
 		}
-		if seen++; seen == limit {
+		seen++
+		if seen == limit {
 			return names, name, nil
 		}
 	}
@@ -133,7 +134,8 @@ func ReadBuckets(v *View, app entity.AppID, query *BucketQuery, limit int) (list
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if scanned++; scanned > limit {
+		scanned++
+		if scanned > limit {
 			return list, scanned, false, nil
 		}
 		_, at, ok := keys.DecodeBucket(it.Key())
@@ -183,7 +185,8 @@ func (b *Bucket) applyReset(v *View, app entity.AppID, query *BucketQuery, prefi
 		if err != nil {
 			return err
 		}
-		if sum = (Sum{}); ok {
+		sum = (Sum{})
+		if ok {
 			if sum, ok = DecodeSum(raw); !ok {
 				return errCorruptCounter(v, key)
 			}

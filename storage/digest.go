@@ -72,7 +72,8 @@ func (v *View) digest(throttle func() error) (d Digest, err error) {
 		h.Write(size[:])
 		h.Write(key)
 		h.Write(value)
-		if hashed += len(size) + len(key) + len(value); hashed < blockBytes {
+		hashed += len(size) + len(key) + len(value)
+		if hashed < blockBytes {
 			return nil
 		}
 		hashed = 0
@@ -113,7 +114,8 @@ func (s *Store) scrubFile(throttle func() error, number uint64, suffix string) (
 		return err
 	}
 	defer func() {
-		if _ = f.Close(); err != nil { // The file was only read.
+		_ = f.Close()
+		if err != nil { // The file was only read.
 			err = fmt.Errorf("%s: %w", name, err)
 		}
 	}()

@@ -78,7 +78,8 @@ func Verbs(v *View, app entity.AppID, end entity.End, direction byte, limit int)
 		if !ok || !valid {
 			return nil, fault.New(fault.Corrupt, "partition %d: malformed edge count at key %x", v.Partition(), it.Key())
 		}
-		if list = append(list, VerbCount{Verb: verb, Name: string(name), Count: count}); len(list) == limit {
+		list = append(list, VerbCount{Verb: verb, Name: string(name), Count: count})
+		if len(list) == limit {
 			break
 		}
 	}
@@ -180,7 +181,8 @@ func LocateID(r Reader, app entity.AppID, id entity.ID) (end entity.End, found b
 	if err != nil || !found {
 		return end, false, err
 	}
-	if end, found = keys.DecodeEnd(raw); !found {
+	end, found = keys.DecodeEnd(raw)
+	if !found {
 		return end, false, fault.New(fault.Corrupt, "partition %d: malformed UUID index entry for entity %s", r.Partition(), id)
 	}
 	return end, true, nil

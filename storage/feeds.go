@@ -65,16 +65,26 @@ func AudienceOf(r Reader, app entity.AppID, f *entity.FanOut) (AudienceEdges, er
 	}
 	switch f.Audience {
 	case entity.Followers:
-		edges.Near, edges.Verb, edges.Size = f.User, follows, followed
+		edges.Near = f.User
+		edges.Verb = follows
+		edges.Size = followed
 	case entity.Members:
-		edges.Near, edges.Verb, edges.Size = f.Group, belongs, members
+		edges.Near = f.Group
+		edges.Verb = belongs
+		edges.Size = members
 	case entity.Friends:
 		if f.Next == 0 {
 			f.ByMembers = members < followed
 		}
-		edges.Near, edges.Verb, edges.other, edges.Size = f.User, follows, belongs, followed
+		edges.Near = f.User
+		edges.Verb = follows
+		edges.other = belongs
+		edges.Size = followed
 		if f.ByMembers {
-			edges.Near, edges.Verb, edges.other, edges.Size = f.Group, belongs, follows, members
+			edges.Near = f.Group
+			edges.Verb = belongs
+			edges.other = follows
+			edges.Size = members
 		}
 		if follows == 0 || belongs == 0 {
 			edges.Size = 0

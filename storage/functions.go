@@ -13,7 +13,8 @@ func Calls(v *View, app entity.AppID, state entity.CallState, after entity.CallP
 		if at == after {
 			return true, nil
 		}
-		if more = len(list) >= limit; !more {
+		more = len(list) >= limit
+		if !more {
 			list = append(list, at)
 		}
 		return !more, nil

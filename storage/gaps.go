@@ -183,7 +183,9 @@ func (part *statePart) recordGap(lower, upper string, commits uint64) {
 
 // loadGaps selects the known gaps within new bounds of the iterator.
 func (i *Iterator) loadGaps(lower, upper []byte) {
-	i.lower, i.upper, i.skipper = lower, upper, nil
+	i.lower = lower
+	i.upper = upper
+	i.skipper = nil
 	t := i.part.gaps.table.Load()
 	if t == nil || lower == nil || upper == nil {
 		return
@@ -282,7 +284,9 @@ func (g *gapSkipper) Prev() bool {
 func (g *gapSkipper) forward(isAdjacent bool) bool {
 	it, before := pebbleIterator(g.it), skippedKeys(g.it)
 	n := sort.Search(len(g.gaps), func(i int) bool { return g.gaps[i].upper > string(g.start) })
-	from, jumps, state := g.start, 0, pebble.IterAtLimit
+	from := g.start
+	jumps := 0
+	state := pebble.IterAtLimit
 	for ; state == pebble.IterAtLimit; n++ {
 		var limit []byte
 		if n < len(g.gaps) {
@@ -315,7 +319,9 @@ func (g *gapSkipper) forward(isAdjacent bool) bool {
 func (g *gapSkipper) backward(isAdjacent bool) bool {
 	it, before := pebbleIterator(g.it), skippedKeys(g.it)
 	n := sort.Search(len(g.gaps), func(i int) bool { return g.gaps[i].lower >= string(g.start) }) - 1
-	from, jumps, state := g.start, 0, pebble.IterAtLimit
+	from := g.start
+	jumps := 0
+	state := pebble.IterAtLimit
 	for ; state == pebble.IterAtLimit; n-- {
 		var limit []byte
 		if n >= 0 {

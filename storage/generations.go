@@ -85,11 +85,13 @@ func (g *Generations) Advance() error {
 	g.mu.Lock()
 	f, next := &g.mu.generationsFile, Generation{Count: 1, Run: g.run}
 	if last := len(f.Runs) - 1; last >= 0 {
-		if next.Count += f.Runs[last].Count; f.Runs[last].Run == g.run {
+		next.Count += f.Runs[last].Count
+		if f.Runs[last].Run == g.run {
 			f.Runs = f.Runs[:last]
 		}
 	}
-	if f.Runs = append(f.Runs, next); len(f.Runs) > maxRuns {
+	f.Runs = append(f.Runs, next)
+	if len(f.Runs) > maxRuns {
 		f.Forgotten, f.Runs = f.Runs[0].Count, f.Runs[1:]
 	}
 	line, err := json.Marshal(f)

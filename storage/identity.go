@@ -48,7 +48,8 @@ func DecodeIdentity(b []byte) (Identity, error) {
 	if len(lines) != 5 || lines[0] != identityVersion || !strings.HasPrefix(lines[1], "node ") || !strings.HasPrefix(lines[2], "cluster ") {
 		return id, fault.New(fault.Corrupt, "identity file: malformed contents; expected format %q", identityVersion)
 	}
-	if id.NodeID = entity.NodeID(lines[1][len("node "):]); !validNodeID(id.NodeID) {
+	id.NodeID = entity.NodeID(lines[1][len("node "):])
+	if !validNodeID(id.NodeID) {
 		return Identity{}, fault.New(fault.Corrupt, "identity file: invalid node ID %q", id.NodeID)
 	}
 	var ok bool

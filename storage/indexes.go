@@ -252,7 +252,8 @@ func IndexedProperties(v *View, app entity.AppID, collection entity.CollectionID
 		if stats.With > 0 {
 			names = append(names, name)
 		}
-		if seen++; len(names) == limit || seen == limit*maxScanFactor {
+		seen++
+		if len(names) == limit || seen == limit*maxScanFactor {
 			return names, name, nil
 		}
 	}

@@ -44,7 +44,8 @@ func (c *Collection) Fields(r *record.Codec) {
 	if c.Dropped {
 		version = 4
 	}
-	if r.Byte(&version); r.Reading() {
+	r.Byte(&version)
+	if r.Reading() {
 		c.Dropped = version == 4
 	}
 	r.Check(version == 3 || version == 4)

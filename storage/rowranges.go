@@ -64,7 +64,8 @@ func (s cachingScanner) While(lower, upper []byte, visit func(key, value []byte)
 	complete := true
 	err := s.View.While(lower, upper, func(key, value []byte) (bool, error) {
 		more, err := visit(key, value)
-		if complete = complete && more && len(entries)+len(key)+len(value) <= maxRow; complete {
+		complete = complete && more && len(entries)+len(key)+len(value) <= maxRow
+		if complete {
 			for _, field := range [...][]byte{key[len(lower):], value} {
 				entries = append(binary.AppendUvarint(entries, uint64(len(field))), field...)
 			}

@@ -21,7 +21,8 @@ func (b *Batch) Save() {
 
 // Keep releases the savepoint and keeps the changes made since [Batch.Save].
 func (b *Batch) Keep() {
-	if b.save.open = false; cap(b.save.changed) > maxRetainedUndo {
+	b.save.open = false
+	if cap(b.save.changed) > maxRetainedUndo {
 		b.save.changed = nil
 	}
 }
@@ -40,7 +41,9 @@ func (b *Batch) Rollback() {
 	for n := len(b.ops) - 1; n >= s.ops; n-- {
 		b.table[b.slot(b.keyOf(&b.ops[n]))] = 0
 	}
-	b.ops, b.arena, b.ranges = b.ops[:s.ops], b.arena[:s.arena], b.ranges[:s.ranges]
+	b.ops = b.ops[:s.ops]
+	b.arena = b.arena[:s.arena]
+	b.ranges = b.ranges[:s.ranges]
 	if b.sorted > s.ops {
 		b.truncateRuns(s.ops)
 	}

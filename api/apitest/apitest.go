@@ -222,7 +222,8 @@ func (s *Server) createOrganization(organization, owner string) error {
 	if err != nil {
 		return err
 	}
-	if s.Admin, _ = a.Fields["access_token"].(string); s.Admin == "" {
+	s.Admin, _ = a.Fields["access_token"].(string)
+	if s.Admin == "" {
 		return fmt.Errorf("sign in: response has no access token (status %d): %s", a.Status, a.Body)
 	}
 	return nil

@@ -58,7 +58,9 @@ func OpenCluster(tb testing.TB, dir string, edit ...func(*server.Config)) (*Clus
 			c.Servers[i], errs[i] = OpenWith(filepath.Join(dir, fmt.Sprint(i)), Options{Empty: true, Config: func(c *server.Config) {
 				cfg := &c.Node
 				cfg.Name, cfg.Secret, cfg.Expect = fmt.Sprintf("n%d", i+1), []byte("a secret that only the tests know"), 3
-				cfg.ClusterAddr, cfg.GossipAddr, cfg.Join = peers[i], gossip[i], gossip[:]
+				cfg.ClusterAddr = peers[i]
+				cfg.GossipAddr = gossip[i]
+				cfg.Join = gossip[:]
 				// Use a short timeout for flushing request counters. The last node to stop has no
 				// quorum, so its final flush always waits for the full timeout.
 				c.CountTimeout = 500 * time.Millisecond

@@ -28,10 +28,16 @@ func (s *Server) startWithForwarder(ctx context.Context, cfg server.Config) erro
 			return err
 		}
 	}
-	cfg.Node.Secret, cfg.Node.Replication, cfg.Node.Partitions = []byte("a secret that only the tests know"), 1, 1
+	cfg.Node.Secret = []byte("a secret that only the tests know")
+	cfg.Node.Replication = 1
+	cfg.Node.Partitions = 1
 	front := cfg
-	cfg.Node.Name, cfg.Node.ClusterAddr, cfg.Node.GossipAddr = "data", addrs[0], addrs[1]
-	front.Node.Name, front.Node.ClusterAddr, front.Node.GossipAddr = "forwarder", addrs[2], addrs[3]
+	cfg.Node.Name = "data"
+	cfg.Node.ClusterAddr = addrs[0]
+	cfg.Node.GossipAddr = addrs[1]
+	front.Node.Name = "forwarder"
+	front.Node.ClusterAddr = addrs[2]
+	front.Node.GossipAddr = addrs[3]
 	front.Node.Join = []string{addrs[1]}
 	front.Node.Storage.Dir = filepath.Clean(cfg.Node.Storage.Dir) + "-forwarder"
 	front.Uploads.Dir = filepath.Join(front.Node.Storage.Dir, filepath.Base(cfg.Uploads.Dir))
@@ -47,7 +53,8 @@ func (s *Server) startWithForwarder(ctx context.Context, cfg server.Config) erro
 	if statErr == nil {
 		starting.Go(startFront)
 	}
-	if s.Server, dataErr = server.Start(ctx, cfg); dataErr == nil && statErr != nil {
+	s.Server, dataErr = server.Start(ctx, cfg)
+	if dataErr == nil && statErr != nil {
 		startFront()
 	}
 	starting.Wait()

@@ -106,7 +106,8 @@ func (s *shared) newOrganization(t *testing.T) (*Server, error) {
 func (s *shared) release() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.users--; s.users > 0 || s.host == nil {
+	s.users--
+	if s.users > 0 || s.host == nil {
 		return nil
 	}
 	h := s.host

@@ -53,7 +53,9 @@ func (c *SimulatedCluster) Start(i int, edit func(*server.Config)) (err error) {
 		cfg.Addr, cfg.CountTimeout = ip+":8080", time.Second
 		n := &cfg.Node
 		n.Name, n.Expect, n.Storage, n.Sockets = fmt.Sprint("n", i+1), len(c.Nodes), c.disks[i], c.network.Host(ip)
-		n.ClusterAddr, n.GossipAddr, n.Join = ip+":8081", ip+":8082", []string{"10.0.0.1:8082", "10.0.0.2:8082"}
+		n.ClusterAddr = ip + ":8081"
+		n.GossipAddr = ip + ":8082"
+		n.Join = []string{"10.0.0.1:8082", "10.0.0.2:8082"}
 		edit(cfg)
 	}})
 	return err

@@ -144,7 +144,8 @@ func bundle(text []byte, prefix string, names nameSet, work *budget) (schema, de
 	b.root.draft = b.root.declaredDraft()
 	b.root = b.child(b.root, value)
 	b.index(b.root)
-	if schema = b.convert(b.root, true); work.exhausted() {
+	schema = b.convert(b.root, true)
+	if work.exhausted() {
 		return nil, nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.defs)) {
@@ -268,7 +269,8 @@ func (b *bundler) resolve(s subschema) (to subschema, name string, ok bool) {
 func (b *bundler) locate(base *resource, text string) (to subschema, name string, ok bool) {
 	address, fragment, _ := strings.Cut(text, "#")
 	fragment, err := url.PathUnescape(fragment)
-	if base = b.join(base, address); base == nil || err != nil {
+	base = b.join(base, address)
+	if base == nil || err != nil {
 		return to, "", false
 	}
 	if _, known := base.anchors[""]; !known {
@@ -404,7 +406,8 @@ func upgradeKeywords(s subschema) object {
 	delete(k, "additionalItems")
 	for flag, bound := range map[string]string{"exclusiveMinimum": "minimum", "exclusiveMaximum": "maximum"} {
 		if exclusive, ok := k[flag].(bool); ok {
-			if delete(k, flag); exclusive && k[bound] != nil {
+			delete(k, flag)
+			if exclusive && k[bound] != nil {
 				k[flag] = k[bound]
 				delete(k, bound)
 			}
@@ -440,7 +443,8 @@ func isInert(value any) bool {
 func (b *bundler) relaxEntity(s subschema, out object) {
 	// Without the closing keywords, an entity can match several branches.
 	if branches, ok := out["oneOf"]; ok {
-		if delete(out, "oneOf"); out["anyOf"] == nil {
+		delete(out, "oneOf")
+		if out["anyOf"] == nil {
 			out["anyOf"] = branches
 		} else {
 			out["allOf"] = append(listOf(out["allOf"]), object{"anyOf": branches})
@@ -453,7 +457,8 @@ func (b *bundler) relaxEntity(s subschema, out object) {
 			required = append(required, name)
 		}
 	}
-	if delete(out, "required"); required != nil {
+	delete(out, "required")
+	if required != nil {
 		out["required"] = required
 	}
 }

@@ -74,7 +74,8 @@ func inputSchemas(root, defs object, modeled map[string]Property) (create, updat
 	for _, name := range slices.Sorted(maps.Keys(created)) {
 		property := created[name].(object)
 		// Null removes a property. For percent signs, see [extractPercentProperties].
-		if updated[name] = property; !required[name] && !strings.Contains(name, "%") {
+		updated[name] = property
+		if !required[name] && !strings.Contains(name, "%") {
 			updated[name] = orNull(property)
 		}
 		if m := modeled[name]; required[name] && m.Default == nil && !m.ReadOnly {

@@ -194,7 +194,8 @@ func (t *collectionTypes) add(schemas object, names nameSet, c *Collection, rema
 		repeatTypes(modeled, properties, nil)
 		own["allOf"] = []any{ref("schemas", "Entity"), properties}
 	case json.RawMessage:
-		if own["x-declared"] = false; limit <= 0 {
+		own["x-declared"] = false
+		if limit <= 0 {
 			return 0
 		}
 		work := budget(limit)
@@ -211,7 +212,8 @@ func (t *collectionTypes) add(schemas object, names nameSet, c *Collection, rema
 			text := json.RawMessage(encode(schema))
 			defs[def], size = text, size+len(def)+len(text)+partsCost(text)
 		}
-		if size = max(size, limit-int(work)); size <= limit {
+		size = max(size, limit-int(work))
+		if size <= limit {
 			own["allOf"], own["x-declared"] = []any{ref("schemas", "Entity"), encoded}, c.Declared
 			maps.Copy(schemas, defs)
 			if size <= remaining.inputs {

@@ -19,7 +19,9 @@ type namedTypes struct {
 func (d *collectionType) expand(reference, format string, define func() string) string {
 	t := &d.named
 	if t.names == nil {
-		t.expanding, t.names, t.taken = map[string]bool{}, map[string]string{}, map[string]bool{}
+		t.expanding = map[string]bool{}
+		t.names = map[string]string{}
+		t.taken = map[string]bool{}
 	}
 	switch {
 	case t.names[reference] != "":
@@ -33,7 +35,8 @@ func (d *collectionType) expand(reference, format string, define func() string) 
 	default:
 		t.expanding[reference] = true
 		definition := define()
-		if delete(t.expanding, reference); t.names[reference] != "" && d.budget.spend(len(definition)) {
+		delete(t.expanding, reference)
+		if t.names[reference] != "" && d.budget.spend(len(definition)) {
 			t.declarations = append(t.declarations, fmt.Sprintf(format, t.names[reference], definition))
 		}
 	}

@@ -83,7 +83,8 @@ func (d *collectionType) generate(total *budget, members func() string) (text st
 		d.properties, d.required = d.flatten(parts[1], 0)
 	}
 	modeled, _ := d.schema["properties"].(object)
-	if d.addModeled(modeled); d.spendOnMembers(d.properties, d.required) {
+	d.addModeled(modeled)
+	if d.spendOnMembers(d.properties, d.required) {
 		text = members()
 	}
 	d.properties, d.required = nil, nil
@@ -141,7 +142,8 @@ func (d *collectionType) conjuncts(schema object) []any {
 // the names of those that it always has.
 func (d *collectionType) flatten(value any, depth int) (properties object, required []string) {
 	schema, _ := value.(object)
-	if properties = (object{}); depth > maxTypeDepth || !d.visit(schema) {
+	properties = (object{})
+	if depth > maxTypeDepth || !d.visit(schema) {
 		return properties, nil
 	}
 	merge := func(more object, names []string) {
@@ -334,12 +336,14 @@ func (d *collectionType) alternatives(value any, depth int) (types []string) {
 	if len(factors) == 0 || own != nil && !slices.Equal(own, []string{anyObjectType}) {
 		factors = append(factors, union(own))
 	}
-	if factors = slices.CompactFunc(factors, slices.Equal); len(factors) == 1 {
+	factors = slices.CompactFunc(factors, slices.Equal)
+	if len(factors) == 1 {
 		return factors[0]
 	}
 	parts := make([]string, len(factors))
 	for i, f := range factors {
-		if parts[i] = strings.Join(f, " | "); len(f) > 1 {
+		parts[i] = strings.Join(f, " | ")
+		if len(f) > 1 {
 			parts[i] = "(" + parts[i] + ")"
 		}
 	}
@@ -613,7 +617,8 @@ func exportedName(text string) string {
 // addModeled adds the properties that the settings name or the schema merely requires. A property
 // that the server assigns becomes optional, because the types also describe request bodies.
 func (d *collectionType) addModeled(properties object) {
-	if d.targets = map[string]string{}; d.properties == nil {
+	d.targets = map[string]string{}
+	if d.properties == nil {
 		d.properties = object{}
 	}
 	assigned := map[string]bool{}

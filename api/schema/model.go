@@ -222,7 +222,8 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 		m.Words = entity.WordIndex(*f.Words)
 	}
 	if f.GuestBytes != nil {
-		if m.GuestBytes = *f.GuestBytes; m.GuestBytes == 0 || m.GuestBytes > entity.MaxQuota {
+		m.GuestBytes = *f.GuestBytes
+		if m.GuestBytes == 0 || m.GuestBytes > entity.MaxQuota {
 			return m, 0, fault.New(fault.IllegalArgument, "setting guestBytes must be between 1 and %d, or null for the default", int64(entity.MaxQuota))
 		}
 	}
@@ -232,7 +233,8 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 			return m, 0, fault.New(fault.IllegalArgument, "setting entityBytes must be between 1 and %d, or null for the default", command.MaxEntity)
 		}
 	}
-	if m.HasPublic = f.Public != nil; m.HasPublic {
+	m.HasPublic = f.Public != nil
+	if m.HasPublic {
 		m.Public = *f.Public
 	}
 	for _, property := range slices.Sorted(maps.Keys(f.Sequences)) {

@@ -204,7 +204,8 @@ func (t *Type) ParseStamp(text json.RawMessage) (*string, error) {
 		}
 		object.Key(m.Key).Raw(value)
 	}
-	if stamp = string(object.Finish()); stamp == "{}" {
+	stamp = string(object.Finish())
+	if stamp == "{}" {
 		stamp = ""
 	}
 	_, err := rule.ParseStamp(stamp)

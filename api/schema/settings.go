@@ -70,7 +70,8 @@ func (t *Type) ParseSettings(text []byte, group GroupFinder) (op command.PutSett
 	}
 	op.QueueIndex = oneOf(body.QueueIndex.value, "config", "async", "direct")
 	op.IndexConsistency = oneOf(body.IndexConsistency.value, "strict", "latest")
-	if op.Region = body.AuthoritativeRegion.value; op.Region == nil {
+	op.Region = body.AuthoritativeRegion.value
+	if op.Region == nil {
 		op.Region = body.Region.value
 	}
 	if op.Region != nil && *op.Region != "" {

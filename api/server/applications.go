@@ -139,7 +139,9 @@ func (s *Server) listApplications(c *route.Call) (*wire.Response, error) {
 			Reads: rounded(a.Reads.PerSecond), Writes: rounded(a.Writes.PerSecond), RateLimited: rounded(a.RateLimited.PerSecond),
 		}
 		if a.Usage != nil {
-			v.Used, v.Quota, v.Counting = &a.Usage.Used, &a.Usage.Quota, a.Usage.Counting
+			v.Used = &a.Usage.Used
+			v.Quota = &a.Usage.Quota
+			v.Counting = a.Usage.Counting
 		}
 		page.Applications = append(page.Applications, v)
 	}

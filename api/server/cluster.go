@@ -330,7 +330,9 @@ func (s *Server) resume(c *route.Call) (*wire.Response, error) {
 
 func viewOf(s *node.ClusterStatus) ClusterView {
 	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Replicas: s.Replication, Missing: []string{}, Unreachable: []BrokenLink{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
-	v.Resealed, v.ResealPending, v.ResealError = s.Reseal.Resealed, s.Reseal.Pending, s.Reseal.Error
+	v.Resealed = s.Reseal.Resealed
+	v.ResealPending = s.Reseal.Pending
+	v.ResealError = s.Reseal.Error
 
 	if zones, zoned := s.CriticalZones(); zoned {
 		v.SurvivesZoneLoss, v.CriticalZones = new(len(zones) == 0), zones

@@ -93,7 +93,9 @@ func (s *Server) startAccounts(signing auth.SigningKeys) error {
 	}
 	s.Accounts.AddGrantTypes(passwords.GrantTypes()...)
 	s.Accounts.AddPageMethod(passwords.ForgotPassword())
-	h.Directory, h.Accounts, h.SigningKeys = s.Directory, s.Accounts, signing
+	h.Directory = s.Directory
+	h.Accounts = s.Accounts
+	h.SigningKeys = signing
 	managementConfig := cfg.Management
 	managementConfig.ReservedOrganizations = slices.Concat(cfg.Functions.Organizations, cfg.Accounts.TemplateOrganizations)
 	h.Management = management.New(managementConfig, management.Parts{
@@ -132,7 +134,9 @@ func (s *Server) startData(signing auth.SigningKeys) (err error) {
 	if err != nil {
 		return err
 	}
-	cfg.Notifications.Push, cfg.Notifications.Secrets, cfg.Notifications.Engine = pushes, s.Directory, h.Queries
+	cfg.Notifications.Push = pushes
+	cfg.Notifications.Secrets = s.Directory
+	cfg.Notifications.Engine = h.Queries
 
 	kinds := slices.Concat(
 		roles.Kinds(),

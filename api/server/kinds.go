@@ -49,7 +49,9 @@ type taskHost struct {
 }
 
 func (h taskHost) Waker() func() {
-	n, partition, id := h.node, h.Partition, h.Task.ID
+	n := h.node
+	partition := h.Partition
+	id := h.Task.ID
 	return func() { n.WakeTask(partition, id) }
 }
 

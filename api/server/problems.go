@@ -125,7 +125,9 @@ func (d *diagnosis) verdict() string {
 }
 
 func (d *diagnosis) summary() string {
-	ready, led, tolerated := 0, 0, len(d.members)
+	ready := 0
+	led := 0
+	tolerated := len(d.members)
 	for _, n := range d.members {
 		if n.Ready {
 			ready++

@@ -154,7 +154,11 @@ func (s *Server) start(ctx context.Context) error {
 // startNode opens the ports and starts the node, which joins its cluster.
 func (s *Server) startNode(ctx context.Context) (err error) {
 	cfg, reg := &s.cfg, s.registry
-	cfg.API.Metrics, cfg.Node.Metrics, cfg.RequestCounter.Metrics, cfg.Query.Metrics, cfg.Push.Metrics = reg, reg, reg, reg, reg
+	cfg.API.Metrics = reg
+	cfg.Node.Metrics = reg
+	cfg.RequestCounter.Metrics = reg
+	cfg.Query.Metrics = reg
+	cfg.Push.Metrics = reg
 	if files := storage.OpenFileLimit(); cfg.API.LimitToFiles(files) {
 		s.log.Warn("limit on open files is low; accepting fewer clients", "files", files, "connections", cfg.API.Connections, "streams", cfg.API.Streams)
 	}

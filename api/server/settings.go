@@ -201,7 +201,9 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 	r.Uploads.Dir = filepath.Join(c.Node.Storage.Dir, uploadsName)
 	r.Exposed = c.exposedBy() != ""
 	r.Accounts.Exposed = r.Exposed
-	r.Sites.Development, r.API.LocalOnly, r.Directory.Loopback = !r.Exposed, !r.Exposed, !r.Exposed
+	r.Sites.Development = !r.Exposed
+	r.API.LocalOnly = !r.Exposed
+	r.Directory.Loopback = !r.Exposed
 	for _, step := range []func() error{r.readKeys, r.resolveTLS, r.resolveHTTPS, r.resolveStores, r.resolvePush, r.resolveAccounts} {
 		if err := step(); err != nil {
 			return Config{}, err

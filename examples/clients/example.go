@@ -88,7 +88,8 @@ func listItems(ctx context.Context, c *client, pageSize int) ([]shop.TypeItem, e
 			return nil, err
 		}
 		items = append(items, resp.JSON200.Entities...)
-		if params.Cursor = resp.JSON200.Cursor; params.Cursor == nil {
+		params.Cursor = resp.JSON200.Cursor
+		if params.Cursor == nil {
 			return items, nil
 		}
 	}
@@ -165,7 +166,8 @@ func (r retrier) Do(req *http.Request) (*http.Response, error) {
 		case <-req.Context().Done():
 			return nil, req.Context().Err()
 		}
-		if req = req.Clone(req.Context()); req.GetBody != nil {
+		req = req.Clone(req.Context())
+		if req.GetBody != nil {
 			if req.Body, err = req.GetBody(); err != nil {
 				return nil, err
 			}
@@ -193,7 +195,8 @@ func watch(ctx context.Context, c *client, ql string, render func(map[string]sho
 				delete(items, *change.Out)
 			}
 		}
-		if params.Since = &message.Position; !message.More {
+		params.Since = &message.Position
+		if !message.More {
 			render(items)
 		}
 	}

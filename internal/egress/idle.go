@@ -60,7 +60,8 @@ func (c *trackedConn) Close() error {
 // addUsers changes the number of users and enforces maxIdleConns. The caller must lock idle.
 func (c *trackedConn) addUsers(n int) {
 	idle.conns = slices.DeleteFunc(idle.conns, func(other *trackedConn) bool { return other == c })
-	if c.users += n; c.users == 0 {
+	c.users += n
+	if c.users == 0 {
 		idle.conns = append(idle.conns, c)
 	}
 	if len(idle.conns) > maxIdleConns {
@@ -96,7 +97,8 @@ func (l *lease) startHeaders() {
 	}
 	idle.Lock()
 	defer idle.Unlock()
-	if partialHeaders = append(partialHeaders, l); len(partialHeaders) > maxPartialHeaders {
+	partialHeaders = append(partialHeaders, l)
+	if len(partialHeaders) > maxPartialHeaders {
 		_ = partialHeaders[0].http1.Load().Conn.Close() // The request fails when its read does.
 		partialHeaders = slices.Delete(partialHeaders, 0, 1)
 	}

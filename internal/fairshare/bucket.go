@@ -41,7 +41,8 @@ func (m Buckets[K]) evict(now time.Time, capacity int) {
 		if debt := b.Debt(now); sampled == 0 || debt < least {
 			victim, least = key, debt
 		}
-		if sampled++; sampled == sampleSize || least == 0 {
+		sampled++
+		if sampled == sampleSize || least == 0 {
 			break
 		}
 	}

@@ -29,7 +29,9 @@ type Resources struct {
 // lowMemory, which may be nil, reports whether the heap is almost full; the shares are then small.
 func NewResources(memory int64, lowMemory func() bool) *Resources {
 	pool := NewPool(memory)
-	pool.share, pool.lowMemory, pool.finishers = growShare, lowMemory, map[tenant]finisher{}
+	pool.share = growShare
+	pool.lowMemory = lowMemory
+	pool.finishers = map[tenant]finisher{}
 	// A small container can have many CPUs, and the temporary memory of a slot is not charged.
 	const memoryPerSlot = 128 << 20
 	return &Resources{Memory: pool, CPU: NewQueue(max(2, min(NumCPU, int(memory/memoryPerSlot))))}

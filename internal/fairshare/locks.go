@@ -164,7 +164,8 @@ func (t *Ticket[K]) Release() {
 	next := map[*Ticket[K]]bool{}
 	for _, key := range t.keys {
 		lock := l.mu.locks[key]
-		if lock.dequeue(t); lock.owner == t {
+		lock.dequeue(t)
+		if lock.owner == t {
 			lock.owner = nil
 		}
 		switch {

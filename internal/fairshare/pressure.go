@@ -52,8 +52,11 @@ func (p *MemoryPressure) Active() bool {
 func (p *MemoryPressure) measure() bool {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(samples)
-	live, stacks, limit := samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
-	if p.measured = time.Now(); live != p.live {
+	live := samples[0].Value.Uint64()
+	stacks := samples[1].Value.Uint64()
+	limit := samples[2].Value.Uint64()
+	p.measured = time.Now()
+	if live != p.live {
 		p.live, p.changed = live, p.measured
 	}
 	p.active.Store(live+stacks > max(limit/10*9, p.budget/2))

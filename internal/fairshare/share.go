@@ -107,7 +107,8 @@ const (
 // client, because a subscriber usually controls the whole prefix. An invalid address maps to the
 // zero Client.
 func Address(a netip.Addr) Client {
-	if a = a.Unmap(); a.Is6() {
+	a = a.Unmap()
+	if a.Is6() {
 		b := a.As16()
 		clear(b[8:])
 		return Client{kind: byAddress, id: b}

@@ -80,7 +80,8 @@ func (c *handshakeConn) Write(p []byte) (int, error) {
 func (c *handshakeConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.handshaking.Load() {
-		if c.received += n; c.received > maxHandshakeBytes {
+		c.received += n
+		if c.received > maxHandshakeBytes {
 			return 0, errHandshakeTooLarge
 		}
 	}

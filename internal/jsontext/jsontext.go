@@ -67,11 +67,13 @@ func (o *Object) Next() (Member, bool) {
 		return o.errMalformed()
 	}
 	m := Member{Key: b[:size:size]}
-	if b = skipSpace(b[size:]); len(b) == 0 || b[0] != ':' {
+	b = skipSpace(b[size:])
+	if len(b) == 0 || b[0] != ':' {
 		return o.errMalformed()
 	}
 	b = skipSpace(b[1:])
-	if size = ValueEnd(b); size < 0 {
+	size = ValueEnd(b)
+	if size < 0 {
 		return o.errMalformed()
 	}
 	m.Value, o.rest = b[:size:size], skipSpace(b[size:])
@@ -128,7 +130,8 @@ func Elements(array []byte) iter.Seq[[]byte] {
 			if size < 0 || !yield(b[:size:size]) {
 				return
 			}
-			if b = skipSpace(b[size:]); len(b) == 0 || b[0] != ',' {
+			b = skipSpace(b[size:])
+			if len(b) == 0 || b[0] != ',' {
 				return
 			}
 		}
@@ -155,7 +158,8 @@ func Walk(b []byte, visit func(key, rest []byte) int) int {
 				return -1
 			}
 			key, rest = rest[:size:size], skipSpace(rest[size:])
-			if rest = skipSpace(bytes.TrimPrefix(rest, []byte{':'})); len(rest) == 0 {
+			rest = skipSpace(bytes.TrimPrefix(rest, []byte{':'}))
+			if len(rest) == 0 {
 				return -1
 			}
 		}
@@ -194,7 +198,8 @@ func trim(b []byte) []byte {
 // First returns the first non-space byte of a JSON value, which indicates its type, or 0 if there
 // is none.
 func First(text []byte) byte {
-	if text = skipSpace(text); len(text) > 0 {
+	text = skipSpace(text)
+	if len(text) > 0 {
 		return text[0]
 	}
 	return 0
@@ -259,7 +264,8 @@ type BracketScanner struct {
 func (n *BracketScanner) Feed(b []byte) (size int, complete bool) {
 	for i := 0; i < len(b); i++ {
 		if n.quoted {
-			if i = n.skipString(b, i); i == len(b) {
+			i = n.skipString(b, i)
+			if i == len(b) {
 				break
 			}
 		}
@@ -269,7 +275,8 @@ func (n *BracketScanner) Feed(b []byte) (size int, complete bool) {
 		case '{', '[':
 			n.depth++
 		case '}', ']':
-			if n.depth--; n.depth <= 0 {
+			n.depth--
+			if n.depth <= 0 {
 				return i + 1, true
 			}
 		}
@@ -366,7 +373,8 @@ func IsTooDeep(b []byte) bool {
 			}
 			i += size - 1
 		case '{', '[':
-			if depth++; depth > MaxDepth {
+			depth++
+			if depth > MaxDepth {
 				return true
 			}
 		case '}', ']':

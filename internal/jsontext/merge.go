@@ -53,7 +53,8 @@ func (m *Merger) MergeSpellings(stored, patch []byte, required []string, respell
 		if c := m.find(p); c != nil {
 			c.done = true
 			if !IsEmpty(c.Value) {
-				if left -= len(c.Value); left < 0 && m.Bounded {
+				left -= len(c.Value)
+				if left < 0 && m.Bounded {
 					return nil, fault.Replicated(fault.EntityTooLarge, "entity is too large after replacing its duplicate properties")
 				}
 				p.Value = c.Value
@@ -129,7 +130,8 @@ func (m *Merger) position(name string) int {
 // release drops m's references to the patch, and frees its buffer if it is too big to keep.
 func (m *Merger) release() {
 	clear(m.changes)
-	if m.byName = nil; cap(m.changes) > 16*mapThreshold {
+	m.byName = nil
+	if cap(m.changes) > 16*mapThreshold {
 		m.changes = nil
 	}
 }

@@ -240,7 +240,8 @@ func (b *Bucket) List(ctx context.Context, prefix, after string, limit int) ([]O
 		if len(info.Key)+len(info.ETag) > maxListedBytes {
 			return nil, b.classify(ctx, "list", prefix, errTooLarge)
 		}
-		if found = append(found, objectOf(&info)); len(found) >= limit {
+		found = append(found, objectOf(&info))
+		if len(found) >= limit {
 			break
 		}
 	}

@@ -231,7 +231,8 @@ func (c *contents) measure(ctx context.Context, s *span) error {
 		// The successor of a timeline records how long the timeline's last state was current. A
 		// successor whose leader did not see the timeline records no gap, although there may be one.
 		successor := &c.histories[i]
-		if s.until = later(s.until, successor.GapSince); successor.GapSince.IsZero() && successor.Index == h.end.Index {
+		s.until = later(s.until, successor.GapSince)
+		if successor.GapSince.IsZero() && successor.Index == h.end.Index {
 			s.until = later(s.until, successor.Started)
 		}
 		// An entry with a time in the future must not extend a timeline that has been replaced.
@@ -349,7 +350,8 @@ func intersect(a, b []Range) []Range {
 			if y.limit().Before(x.limit()) {
 				r = y
 			}
-			if r.From = later(x.From, y.From); !r.From.After(r.limit()) {
+			r.From = later(x.From, y.From)
+			if !r.From.After(r.limit()) {
 				both = append(both, r)
 			}
 		}
@@ -481,7 +483,9 @@ func (a *Archive) PlanBefore(ctx context.Context, p entity.Partition, index uint
 			return nil, time.Time{}, err
 		}
 		if e != nil {
-			found, next, at = &c.histories[i], e, e.AppendedAt
+			found = &c.histories[i]
+			next = e
+			at = e.AppendedAt
 			times = append(times, FormatTime(at))
 		}
 	}

@@ -69,11 +69,14 @@ func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context
 			// A partition's tar header contains its size, so its state has been captured by now.
 			section = Section{Read: time.Now().UTC(), Offset: count.n}
 		}, func(h storage.StreamHeader) {
-			section.Partition, section.Applied, section.Size = h.Partition, h.Applied, count.n-section.Offset
+			section.Partition = h.Partition
+			section.Applied = h.Applied
+			section.Size = count.n - section.Offset
 			// A backup contains every entry that was archived before it started. If this one does
 			// not, the node was rolled back and the timeline describes a different history.
 			if head, ok := heads[h.Partition]; ok && head.end.Index <= h.Applied {
-				if section.Timeline = head.Name; s.EntryTime != nil && head.end.Index < h.Applied {
+				section.Timeline = head.Name
+				if s.EntryTime != nil && head.end.Index < h.Applied {
 					section.Appended = s.EntryTime(ctx, h.Partition, h.Applied).UTC()
 				}
 			}

@@ -134,7 +134,8 @@ func (l Log) StartTimeline(ctx context.Context, snapshot io.Reader, gapSince tim
 	if h.Partition != l.Partition {
 		return Timeline{}, fmt.Errorf("snapshot belongs to partition %d, not partition %d", h.Partition, l.Partition)
 	}
-	if t.Index = h.Applied; hashAt != nil {
+	t.Index = h.Applied
+	if hashAt != nil {
 		t.Hash = hashAt(t.Index)
 	}
 	err = l.Store.Write(ctx, l.snapshotName(&t), func(w io.Writer) error {
@@ -275,7 +276,8 @@ func (l Log) EndAfter(ctx context.Context, timeline string, first uint64) (End, 
 		}
 		for _, name := range names {
 			if r, ok := parseSegmentName(path.Base(name)); ok {
-				if segments = append(segments, r); !slices.Contains(starts, r.Last+1) {
+				segments = append(segments, r)
+				if !slices.Contains(starts, r.Last+1) {
 					starts = append(starts, r.Last+1)
 				}
 			}

@@ -300,7 +300,8 @@ func (a *Archive) EntriesSince(ctx context.Context, p entity.Partition, since ti
 		started := false
 		err = c.log.scan(ctx, h, next, func(entries []*raft.Log) error {
 			for _, e := range entries {
-				if started = started || !e.AppendedAt.Before(since); !started {
+				started = started || !e.AppendedAt.Before(since)
+				if !started {
 					continue
 				}
 				if err := visit(e); err != nil {

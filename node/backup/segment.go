@@ -173,7 +173,8 @@ func decodeSegment(cluster entity.ID, p entity.Partition, file []byte) (*Segment
 	for len(body) > 0 {
 		want := first + uint64(len(s.Entries))
 		var e *raft.Log
-		if e, body = cutEntry(body); e == nil || e.Index != want || want == 0 {
+		e, body = cutEntry(body)
+		if e == nil || e.Index != want || want == 0 {
 			return corrupt("entry %d is malformed", want)
 		}
 		s.Entries = append(s.Entries, e)
@@ -196,7 +197,8 @@ func cutEntry(b []byte) (e *raft.Log, rest []byte) {
 	}
 	split := uint64(binary.BigEndian.Uint32(b[25:]))
 	end := split + uint64(binary.BigEndian.Uint32(b[29:]))
-	if b = b[entryHeaderSize:]; end > uint64(len(b)) {
+	b = b[entryHeaderSize:]
+	if end > uint64(len(b)) {
 		return nil, nil
 	}
 	e.Extensions, e.Data = b[:split:split], b[split:end:end]

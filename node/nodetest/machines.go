@@ -67,7 +67,9 @@ func (m *Machines) open() {
 	m.t.Helper()
 	cfg := storage.DefaultConfig(storagetest.Dir)
 	cfg.FS = m.disk
-	cfg.CacheBytes, cfg.StateMemtableBytes, cfg.LogMemtableBytes = int64(m.cfg.MemtableBytes), m.cfg.MemtableBytes, 256<<10
+	cfg.CacheBytes = int64(m.cfg.MemtableBytes)
+	cfg.StateMemtableBytes = m.cfg.MemtableBytes
+	cfg.LogMemtableBytes = 256 << 10
 	cfg.Log = slog.New(slog.DiscardHandler)
 	cfg.Halt = func(err error) { m.t.Errorf("storage halted: %v", err) }
 	var err error

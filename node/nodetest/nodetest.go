@@ -50,10 +50,13 @@ func FindFreeAddr(ctx context.Context) (string, error) {
 			if err != nil {
 				return "", err
 			}
-			ports.claims, ports.next, ports.end = append(ports.claims, claim), first+1, first+blockSize
+			ports.claims = append(ports.claims, claim)
+			ports.next = first + 1
+			ports.end = first + blockSize
 		}
 		addr := loopback(ports.next)
-		if ports.next++; isFree(ctx, addr) {
+		ports.next++
+		if isFree(ctx, addr) {
 			return addr, nil
 		}
 	}

@@ -73,7 +73,8 @@ func listPartition(ctx context.Context, a *backup.Archive, p entity.Partition, a
 				continue
 			}
 			for _, o := range summarize(&cmds[i]) {
-				if o.Partition, o.Index, o.Time = p, e.Index, e.AppendedAt; !yield(o) {
+				o.Partition, o.Index, o.Time = p, e.Index, e.AppendedAt
+				if !yield(o) {
 					return context.Canceled
 				}
 			}

@@ -349,12 +349,14 @@ func (s *Scratch) search(ctx context.Context, app Application, in copySearch) (e
 		if err := inventory.Add(s.State(), p); err != nil {
 			return 0, err
 		}
-		if best, found = inventory.Choose(app.Number, route, move); !found || best.Partition != p {
+		best, found = inventory.Choose(app.Number, route, move)
+		if !found || best.Partition != p {
 			if err := s.store.Drop(ctx, p); err != nil {
 				return 0, err
 			}
 		}
-		if agrees = found && route.IsServedBy(best.Residence); moving {
+		agrees = found && route.IsServedBy(best.Residence)
+		if moving {
 			agrees = found && best.Activated >= move.Previous && best.Attempt <= move.Attempt
 		}
 	}
@@ -400,7 +402,8 @@ func (s *Scratch) FindApplication(org, name string) (app Application, found bool
 			return app, false, err
 		}
 		if found {
-			if app.ID = e.ID; rules.Collection == command.DeletedApplications().Collection {
+			app.ID = e.ID
+			if rules.Collection == command.DeletedApplications().Collection {
 				app.Deleted = time.UnixMilli(e.Modified)
 			}
 			app.Application, err = command.ApplicationOf(&e)

@@ -110,7 +110,8 @@ func (s *Survivor) replay(ctx context.Context, number uint32, file string) error
 		if !errors.As(err, &failed) || errors.As(err, new(syscall.Errno)) {
 			break // An I/O error is not caused by the entry.
 		}
-		if failures[failed.Index]++; failures[failed.Index] < 2 {
+		failures[failed.Index]++
+		if failures[failed.Index] < 2 {
 			continue
 		}
 		if err := s.MayDiscard(failed); err != nil {

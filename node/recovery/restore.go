@@ -122,7 +122,8 @@ type restorer struct {
 // cluster or a share. On failure, it deletes the directory, or empties it if it existed.
 func create(ctx context.Context, cfg *Config, manifest archive.Manifest, fill func(*restorer) error) (_ Restored, err error) {
 	r := restorer{Restored: Restored{Manifest: manifest}, applied: map[entity.Partition]uint64{}}
-	if r.Share.Share = cmp.Or(cfg.Share, Share{1, 1}); r.Share.has(entity.System) {
+	r.Share.Share = cmp.Or(cfg.Share, Share{1, 1})
+	if r.Share.has(entity.System) {
 		r.Cluster = entity.NewID()
 	}
 	sc := cfg.Storage
@@ -144,7 +145,8 @@ func create(ctx context.Context, cfg *Config, manifest archive.Manifest, fill fu
 }
 
 func (r *restorer) setPartitions(count entity.Partition) error {
-	if r.Share.Partitions = count; r.Share.Count > uint32(count) {
+	r.Share.Partitions = count
+	if r.Share.Count > uint32(count) {
 		return fmt.Errorf("number of shares must be at most the number of application partitions, %d (got %d)", count, r.Share.Count)
 	}
 	return nil
@@ -192,11 +194,13 @@ func (r *restorer) finish(ctx context.Context, self entity.Member) (err error) {
 	}
 	point := []byte(r.Manifest.Cluster)
 	for p := entity.System; p <= r.Share.Partitions && err == nil; p++ {
-		if point = fmt.Appendf(point, " %d", r.applied[p]); r.applied[p] != 0 && r.Share.has(p) {
+		point = fmt.Appendf(point, " %d", r.applied[p])
+		if r.applied[p] != 0 && r.Share.has(p) {
 			err = raftlog.MakeStandalone(r.store, p, entity.Replica{Node: self.ID, Number: 1}.ServerID())
 		}
 	}
-	if r.Share.Point = fmt.Sprintf("%.8x", sha256.Sum256(point)); err == nil && r.Share.Count > 1 {
+	r.Share.Point = fmt.Sprintf("%.8x", sha256.Sum256(point))
+	if err == nil && r.Share.Count > 1 {
 		err = r.store.WriteFile(shareFile, func(w io.Writer) error { return json.NewEncoder(w).Encode(r.Share) })
 	}
 	if err != nil {

@@ -101,7 +101,8 @@ func earlier(a, b time.Time) time.Time {
 
 // wait blocks until cond is signaled, the given time is reached or the connection times out.
 func (c *conn) wait(cond *sync.Cond, until time.Time) {
-	if until = earlier(until, c.failAt); !until.IsZero() {
+	until = earlier(until, c.failAt)
+	if !until.IsZero() {
 		defer time.AfterFunc(time.Until(until), func() {
 			cond.L.Lock()
 			defer cond.L.Unlock()
@@ -131,7 +132,8 @@ func (c *conn) Read(b []byte) (int, error) {
 		default:
 			s := &c.inbox[0]
 			n := copy(b, s.data)
-			if s.data = s.data[n:]; len(s.data) == 0 {
+			s.data = s.data[n:]
+			if len(s.data) == 0 {
 				c.inbox = c.inbox[1:]
 			}
 			c.unread -= n

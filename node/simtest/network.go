@@ -163,7 +163,10 @@ func (h *Host) bind(l *listener, addr netip.AddrPort) error {
 	if n.listeners[addr] != nil {
 		return opError("listen", addr, syscall.EADDRINUSE)
 	}
-	l.host, l.addr, l.queue, l.closed = h, addr, make(chan net.Conn, backlog), make(chan struct{})
+	l.host = h
+	l.addr = addr
+	l.queue = make(chan net.Conn, backlog)
+	l.closed = make(chan struct{})
 	n.listeners[addr] = l
 	return nil
 }
@@ -205,7 +208,11 @@ func (h *Host) connect(addr netip.AddrPort) (net.Conn, error) {
 	client := &conn{host: h, addr: h.ephemeralAddr()}
 	client.peer = &conn{host: l.host, addr: addr, peer: client}
 	for _, c := range []*conn{client, client.peer} {
-		c.network, c.dialer, c.target, c.readable.L, c.writable.L = n, h.ip, addr, &n.mu, &n.mu
+		c.network = n
+		c.dialer = h.ip
+		c.target = addr
+		c.readable.L = &n.mu
+		c.writable.L = &n.mu
 		n.conns[c] = struct{}{}
 	}
 	l.queue <- client.peer

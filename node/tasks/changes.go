@@ -172,7 +172,8 @@ func planAppTrims(v *storage.View, list []storage.CollectionJournal, applied uin
 		}
 		before, timeErr := changedSince(v, &j, now.Add(-retention).UnixMilli(), applied)
 		err = errors.Join(err, timeErr)
-		if before = max(before, minIndex); before > j.Floor+1 {
+		before = max(before, minIndex)
+		if before > j.Floor+1 {
 			trims = append(trims, journalTrim{j.App, command.CutChanges{Collection: name, Before: before}})
 		}
 	}

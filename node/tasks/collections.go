@@ -83,7 +83,9 @@ func clearCollection(ctx context.Context, job *Job, view *storage.View, c *stora
 		before, match = 0, func(e *entity.Entity) (bool, error) { return isOrphanedRole(view, job.Task.App, e) }
 	}
 	if w.IsRepeated() && job.Task.LastError != "" { // The references may have changed since the failure.
-		w.Next, w.Previous, w.Found = w.Until, math.MaxUint64, 0
+		w.Next = w.Until
+		w.Previous = math.MaxUint64
+		w.Found = 0
 	}
 	found, err := advance(ctx, view, job, c.ID, w, match)
 	if err != nil {
@@ -123,7 +125,9 @@ func endClearPass(ctx context.Context, job *Job, view *storage.View, w *entity.W
 	case w.Found == 0:
 		return true, nil
 	case w.Found < w.Previous:
-		w.Next, w.Previous, w.Found = w.Until, w.Found, 0
+		w.Next = w.Until
+		w.Previous = w.Found
+		w.Found = 0
 	default:
 		if w.Collection == groupsName {
 			if err := job.Propose(ctx, job.Task.App, command.ClearOrphanedRoles(entity.NewID())); err != nil {
@@ -272,7 +276,8 @@ func advance(ctx context.Context, view *storage.View, job *Job, c entity.Collect
 			return found, err
 		}
 		if matched {
-			if size += len(e.JSON); len(found.seqs) > 0 && size > walkBatchBytes {
+			size += len(e.JSON)
+			if len(found.seqs) > 0 && size > walkBatchBytes {
 				return found, nil
 			}
 			found.seqs = append(found.seqs, seq)

@@ -81,7 +81,8 @@ func existingActivities(v *storage.View, app entity.AppID, list []entity.Activit
 		if err != nil {
 			return nil, err
 		}
-		if value = raw; ok {
+		value = raw
+		if ok {
 			kept = append(kept, p)
 		}
 	}

@@ -69,7 +69,8 @@ func cascade(ctx context.Context, job *Job) (s Step, err error) {
 			op.Parts, s.Done = append(op.Parts, part), s.Done+uint64(len(part.Seqs))
 		}
 	}
-	if s.Body = entries[len(entries)-1].key; len(op.Parts) == 0 {
+	s.Body = entries[len(entries)-1].key
+	if len(op.Parts) == 0 {
 		s.NotBefore = job.Now.Add(cascadeRetryDelay)
 		return s, nil
 	}

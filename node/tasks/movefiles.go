@@ -167,7 +167,8 @@ func (f *Files) move(ctx context.Context, job *Job, m *pendingMove) error {
 	var failure error
 	b, movable, err := m.read(job)
 	if err == nil && movable {
-		if failure = f.upload(ctx, job, m, b.Chunk); failure == nil {
+		failure = f.upload(ctx, job, m, b.Chunk)
+		if failure == nil {
 			return nil
 		}
 		b, movable, err = m.read(job) // The file may have been deleted during the upload.

@@ -53,7 +53,8 @@ func (p *picker) pick(v *storage.View, now int64, limit int, capacity func(entit
 	if err := it.Err(); err != nil {
 		return nil, 0, err
 	}
-	if p.passes++; p.passes%8 == 0 {
+	p.passes++
+	if p.passes%8 == 0 {
 		slices.Reverse(groups)
 	}
 	for _, g := range groups {
@@ -78,7 +79,8 @@ func (p *picker) pick(v *storage.View, now int64, limit int, capacity func(entit
 		for _, q := range selected {
 			picked[q.App]++
 		}
-		if list = append(list, selected...); len(list) == limit {
+		list = append(list, selected...)
+		if len(list) == limit {
 			return list, never, nil
 		}
 	}

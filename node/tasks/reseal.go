@@ -138,7 +138,8 @@ func (r Resealer) advance(ctx context.Context, job *Job, state *resealState) (St
 	default:
 		state.Complete, state.Error = !pass.FoundOld, pass.Error
 		state.Pass = resealPass{}
-		if step.NotBefore = job.Now.Add(resealPollInterval); state.Error != "" {
+		step.NotBefore = job.Now.Add(resealPollInterval)
+		if state.Error != "" {
 			step.NotBefore = job.Now.Add(resealRetryDelay)
 		}
 	}
@@ -263,7 +264,8 @@ func (b *resealBatch) scanTasks(from []byte) (next []byte, err error) {
 	copy(first[:], from)
 	scanned := 0
 	err = tables.Scan(b.view, tables.Tasks, first, func(id entity.ID, t entity.Task) (bool, error) {
-		if scanned++; scanned > resealTaskLimit || len(b.commands) == resealBatchSize {
+		scanned++
+		if scanned > resealTaskLimit || len(b.commands) == resealBatchSize {
 			next = id[:]
 			return false, nil
 		}

@@ -293,10 +293,12 @@ func (r *Runner) handleResult(e stepResult) {
 	}
 	if s != nil && !s.released {
 		s.released = true
-		if r.workersByOrg[s.organization]--; r.workersByOrg[s.organization] == 0 {
+		r.workersByOrg[s.organization]--
+		if r.workersByOrg[s.organization] == 0 {
 			delete(r.workersByOrg, s.organization)
 		}
-		if l.apps[s.App]--; l.apps[s.App] == 0 {
+		l.apps[s.App]--
+		if l.apps[s.App] == 0 {
 			delete(l.apps, s.App)
 		}
 	}

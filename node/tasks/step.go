@@ -106,7 +106,8 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	// A step without an effect has done its work elsewhere, for example by sending an email. Repeat
 	// only the proposal, so that a full disk does not cause that work to be repeated indefinitely.
 	for s.Effect == nil && fault.Is(err, fault.DiskFull) {
-		if release(); !backoff.Sleep(ctx, diskFullDelay) {
+		release()
+		if !backoff.Sleep(ctx, diskFullDelay) {
 			return true
 		}
 		out, err = r.host.ProposeIn(ctx, p, cmd)

@@ -47,7 +47,9 @@ type apnsKey struct {
 func NewAPNs(t testing.TB) *APNs {
 	t.Helper()
 	a := &APNs{clock: time.Now}
-	a.keys.by, a.keys.certs, a.keys.seen = map[string]apnsKey{}, map[string]bool{}, map[string]time.Time{}
+	a.keys.by = map[string]apnsKey{}
+	a.keys.certs = map[string]bool{}
+	a.keys.seen = map[string]time.Time{}
 	a.start(t, http.HandlerFunc(a.serve), func(s *httptest.Server) {
 		s.TLS = &tls.Config{ClientAuth: tls.RequestClientCert, MinVersion: tls.VersionTLS12}
 	})

@@ -72,7 +72,9 @@ type service struct {
 func (s *service) start(t testing.TB, h http.Handler, configure func(*httptest.Server)) {
 	t.Helper()
 	s.t, s.quit = t, make(chan struct{})
-	s.mu.scripts, s.mu.counts, s.mu.arrived = map[string][]Response{}, map[string]int{}, map[string]chan struct{}{}
+	s.mu.scripts = map[string][]Response{}
+	s.mu.counts = map[string]int{}
+	s.mu.arrived = map[string]chan struct{}{}
 	s.server = httptest.NewUnstartedServer(h)
 	s.server.EnableHTTP2 = true
 	s.server.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -236,7 +238,8 @@ func (s *service) record(r *http.Request, device string, body []byte) Response {
 	}
 	a := script[0]
 	if a.Times >= 0 {
-		if script[0].Times--; script[0].Times <= 0 {
+		script[0].Times--
+		if script[0].Times <= 0 {
 			s.mu.scripts[device] = script[1:]
 		}
 	}

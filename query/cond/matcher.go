@@ -118,12 +118,18 @@ func (m *Matcher) reset() {
 		m.counts[at] = 0
 	}
 	clear(m.found)
-	m.changed, m.foreign, m.satisfied, m.err = m.changed[:0], m.foreign[:0], 0, nil
+	m.changed = m.changed[:0]
+	m.foreign = m.foreign[:0]
+	m.satisfied = 0
+	m.err = nil
 }
 
 // ReleaseScratch drops the meter and the working memory for one entity.
 func (m *Matcher) ReleaseScratch() {
-	m.Meter, m.words, m.flat, m.Stored = nil, nil, index.Flattener{}, index.VectorReader{}
+	m.Meter = nil
+	m.words = nil
+	m.flat = index.Flattener{}
+	m.Stored = index.VectorReader{}
 }
 
 // Err returns the error that has stopped the evaluation of the last entity, if any.

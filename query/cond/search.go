@@ -131,7 +131,8 @@ func (m *Matcher) searchText(searches []searchedProperty, text string) {
 			}
 			final = final && found.count >= maxCountedWords && found.whole == 1<<len(s.test.words)-1
 		}
-		if afterRun = word.IsRun; final {
+		afterRun = word.IsRun
+		if final {
 			return
 		}
 	}
@@ -170,7 +171,8 @@ func (f *foundWords) addRun(wanted []SearchWord, run []byte) (steps int) {
 	for i := range wanted {
 		if w := &wanted[i]; w.IsRun && f.whole&(1<<i) == 0 {
 			match, compared := index.FindInRun(run, w.Text, w.IsPrefix)
-			if steps += compared; match == index.ExactMatch {
+			steps += compared
+			if match == index.ExactMatch {
 				f.whole |= 1 << i
 			} else if match == index.LooseMatch {
 				f.prefix |= 1 << i
@@ -232,7 +234,8 @@ func (m *Matcher) finishSearch(t *searchTest) bool {
 	all := uint32(1)<<len(t.words) - 1
 	var whole, prefix uint32
 	for k, found := range m.found[t.first:][:len(t.properties)] {
-		if whole, prefix = whole|found.whole, prefix|found.prefix; all != 0 && whole|prefix == all {
+		whole, prefix = whole|found.whole, prefix|found.prefix
+		if all != 0 && whole|prefix == all {
 			m.Rank = int64((2*k+bit(whole != all))*RanksPerTier + min(found.count, maxCountedWords))
 			return true
 		}

@@ -25,7 +25,9 @@ type arrayNode struct {
 
 // forbidArrays forbids the arrays at and above a path that the schema does not declare.
 func (p *Paths) forbidArrays(r *RulePath) {
-	at, declared, end := &p.arrays, &p.root, -1
+	at := &p.arrays
+	declared := &p.root
+	end := -1
 	for segment := range strings.SplitSeq(r.Path, ".") {
 		end += 1 + len(segment)
 		folded := casefold.String(segment)

@@ -68,7 +68,8 @@ func (k *Mask) Check(paths ...string) error {
 // Apply removes the hidden properties from e, and its file if the file's metadata is hidden. It
 // replaces e.JSON and does not modify the bytes that e.JSON refers to.
 func (k *Mask) Apply(e *entity.Entity) {
-	if k = k.For(e.ID); k == nil {
+	k = k.For(e.ID)
+	if k == nil {
 		return
 	}
 	// Filtering fails only if the meter or the callback reports an error.
@@ -77,7 +78,9 @@ func (k *Mask) Apply(e *entity.Entity) {
 		e.Blob = entity.ID{}
 	}
 	if k.profile {
-		e.Created, e.HasIn, e.HasOut = entity.TimesWithheld, false, false
+		e.Created = entity.TimesWithheld
+		e.HasIn = false
+		e.HasOut = false
 	}
 }
 
@@ -106,7 +109,8 @@ func (k *Mask) Key() string {
 // Shared returns the mask that applies to the entity with the given UUID, without the identity of
 // the user. All users who see the same properties of that entity get masks with the same key.
 func (k *Mask) Shared(id entity.ID) *Mask {
-	if k = k.For(id); k == nil || !k.profile {
+	k = k.For(id)
+	if k == nil || !k.profile {
 		return k
 	}
 	return &Mask{hidden: k.hidden, public: k.public, profile: true}

@@ -345,7 +345,8 @@ func filter(meter *work.Meter, object []byte, keep func(m jsontext.Member, name 
 		if err != nil {
 			return nil, err
 		}
-		if removed = removed || !ok; ok {
+		removed = removed || !ok
+		if ok {
 			kept.Key(m.Key).Raw(m.Value)
 		}
 	}
@@ -385,7 +386,8 @@ func (m *Model) WithDefaults(meter *work.Meter, object []byte) ([]byte, error) {
 	}
 	extended := jsontext.Extend(object)
 	for member := range jsontext.Members(m.defaults) {
-		if meter.Add(memberCost(member)); !present[member.Folded()] {
+		meter.Add(memberCost(member))
+		if !present[member.Folded()] {
 			extended.Key(member.Key).Raw(member.Value)
 		}
 	}

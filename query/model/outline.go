@@ -38,7 +38,8 @@ type outliner struct {
 
 // visit adds a subschema to the outline. always is false if the subschema is conditional.
 func (o *outliner) visit(schema []byte, always bool) error {
-	if o.visited++; o.visited > maxOutlined {
+	o.visited++
+	if o.visited > maxOutlined {
 		return invalid("schema must combine at most %d subschemas at its top level", maxOutlined)
 	}
 	for m := range jsontext.Members(schema) {
@@ -88,7 +89,8 @@ func (o *outliner) require(names []byte, always bool) {
 	for value := range jsontext.Elements(names) {
 		o.meter.Add(priceMember + work.Of(len(value), priceNameByte))
 		if name, ok := (jsontext.Member{Value: value}).Text(); ok {
-			if o.Mentioned = append(o.Mentioned, name); always {
+			o.Mentioned = append(o.Mentioned, name)
+			if always {
 				o.Required = append(o.Required, name)
 			}
 		}
@@ -128,7 +130,8 @@ func (o *outliner) resolve(pointer string) ([]byte, error) {
 				next = m.Value
 			}
 		}
-		if current = next; current == nil {
+		current = next
+		if current == nil {
 			break
 		}
 	}

@@ -188,7 +188,8 @@ func (p *Paths) addPaths(source string, paths []string) {
 		}
 		n := &p.root
 		for segment := range strings.SplitSeq(path, ".") {
-			if n = p.addSegment(n, segment, source); len(n.names) == 0 {
+			n = p.addSegment(n, segment, source)
+			if len(n.names) == 0 {
 				n.names = []string{n.segment}
 			}
 		}
@@ -202,7 +203,8 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 		n = p.addSegment(n, segment, source)
 	}
 	// An existing schema that has two spellings must remain satisfiable, so both are allowed.
-	if p.Size += len(n.names) / 4; !slices.Contains(n.names, name) && (len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts) {
+	p.Size += len(n.names) / 4
+	if !slices.Contains(n.names, name) && (len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts) {
 		n.names = append(n.names, name)
 	}
 	if len(n.names) > 1 && !casefold.Equal(n.names[0], name) {
@@ -246,7 +248,8 @@ func (n *pathNode) copyBelow(parent *pathNode) *pathNode {
 func (n *pathNode) child(segment string) *pathNode {
 	c := n.children[segment]
 	if c == nil {
-		if c = n.shared[segment]; c != nil && c.parent != n {
+		c = n.shared[segment]
+		if c != nil && c.parent != n {
 			return c.copyBelow(n) // Error messages derive the path from the parents.
 		}
 	}
@@ -282,10 +285,12 @@ func (p *Paths) Spelling(name string) (string, bool) {
 func (n *pathNode) find(name string) (found, overlapped *pathNode) {
 	for {
 		segment, rest, dotted := strings.Cut(name, ".")
-		if n = n.child(segment); n == nil || !dotted {
+		n = n.child(segment)
+		if n == nil || !dotted {
 			return n, overlapped
 		}
-		if name = rest; n.declared {
+		name = rest
+		if n.declared {
 			overlapped = n
 		}
 		// In a recursive schema, a name with millions of dots could follow a cycle.

@@ -439,7 +439,9 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	r.level--
-	n.Resolved, n.Key, n.Lookup = true, nil, false
+	n.Resolved = true
+	n.Key = nil
+	n.Lookup = false
 	if n.Column == "uuid" {
 		return &n, nil
 	}

@@ -55,7 +55,9 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, app *ent
 func ValidateLimits(collection string, m *entity.Model) error {
 	restricted := *m
 	restricted.Thumbnails, restricted.Words = nil, entity.WordIndex{} // Every collection supports these.
-	restricted.GuestBytes, restricted.EntityBytes, restricted.Renamed = 0, 0, false
+	restricted.GuestBytes = 0
+	restricted.EntityBytes = 0
+	restricted.Renamed = false
 	switch builtIn := m.IsBuiltIn(collection); {
 	case m.GuestBytes > 0 && !entity.HasGuestLimit(collection):
 		return invalid("setting guestBytes is allowed only for collections users and devices")
@@ -170,7 +172,8 @@ func validateNames(collection string, m *entity.Model) error {
 	}
 	var defaults, references, sequences []string
 	for member := range jsontext.Members([]byte(m.Defaults)) {
-		if defaults = append(defaults, member.Name()); jsontext.IsEmpty(member.Value) {
+		defaults = append(defaults, member.Name())
+		if jsontext.IsEmpty(member.Value) {
 			return invalid("default value of property %.100q must not be null or empty", member.Name())
 		}
 	}
@@ -381,7 +384,8 @@ func (m *Model) validateRuleRoles(collection string, which int, r *rule.Rule, te
 // completeSchema checks the schema against the model and determines the properties that are removed
 // before validation.
 func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.Settings) error {
-	if s.Unvalidated = nil; s.Schema == "" {
+	s.Unvalidated = nil
+	if s.Schema == "" {
 		return nil
 	}
 	outline, err := OutlineOf(meter, []byte(s.Schema))
@@ -399,7 +403,8 @@ func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.S
 	}
 	removed := foldAll(s.Model.Hidden)
 	for _, q := range m.Sequences {
-		if removed = append(removed, q.Property); slices.Contains(required, q.Property) {
+		removed = append(removed, q.Property)
+		if slices.Contains(required, q.Property) {
 			return invalid("schema must not require sequence %.100q, because the number is assigned after validation", q.Name)
 		}
 	}

@@ -191,7 +191,8 @@ func (a *Aggregate) grouping() (n int) {
 //	output = ( name | "count" "(" "*" ")" | function "(" property [ "," string ] ")" )
 //	         [ "as" name ] .
 func (p *parser) output() (o Output, err error) {
-	if o.Func = p.function(); o.Func == Value {
+	o.Func = p.function()
+	if o.Func == Value {
 		o.Name, err = p.name()
 		o.Property = casefold.String(o.Name)
 	} else {
@@ -283,7 +284,8 @@ func (a *Aggregate) appendOutputs(dst []byte) []byte {
 		case o.Func == Count:
 			dst = append(dst, "count(*)"...)
 		default:
-			if dst = appendProperty(append(dst, funcNames[o.Func]+"("...), o.Property); o.Zone != "" {
+			dst = appendProperty(append(dst, funcNames[o.Func]+"("...), o.Property)
+			if o.Zone != "" {
 				dst = appendString(append(dst, ", "...), o.Zone)
 			}
 			dst = append(dst, ')')
@@ -303,7 +305,8 @@ func (a *Aggregate) appendClauses(dst []byte) []byte {
 	}
 	separator = " order by "
 	for _, key := range a.Order {
-		if dst, separator = appendName(append(dst, separator...), a.Outputs[key.Output].Name), ", "; key.Desc {
+		dst, separator = appendName(append(dst, separator...), a.Outputs[key.Output].Name), ", "
+		if key.Desc {
 			dst = append(dst, " desc"...)
 		}
 	}

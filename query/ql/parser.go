@@ -58,7 +58,9 @@ func parse(text string, strict bool, production func(*parser) (*Query, error)) (
 		case strict && p.misleading != nil:
 			return nil, p.misleading
 		case exact || !p.strict: // Otherwise the text is not Usergrid's, and is parsed again.
-			q.Exact, q.IndexedOnly, q.Misleading = exact, !exact, p.misleading
+			q.Exact = exact
+			q.IndexedOnly = !exact
+			q.Misleading = p.misleading
 			return q, nil
 		}
 	}

@@ -78,7 +78,8 @@ func (p Pattern) MatchPaced(s string, pacer Pacer) bool {
 	}
 	s = s[:len(s)-n]
 	for _, part := range p.middle {
-		if n = find(part, s, pacer); n < 0 {
+		n = find(part, s, pacer)
+		if n < 0 {
 			return false
 		}
 		s = s[n:]
@@ -114,7 +115,8 @@ func find(part, s string, pacer Pacer) int {
 		if n := matchHead(part, s[i:]); n >= 0 {
 			return i + n
 		}
-		if compares += len(part); compares >= 8*stepCompares && pacer != nil {
+		compares += len(part)
+		if compares >= 8*stepCompares && pacer != nil {
 			if !pacer.Pace(compares / stepCompares) {
 				break
 			}

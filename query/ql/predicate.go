@@ -133,7 +133,8 @@ func (p *parser) rankedSearch() (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.Text = foldedText(text); p.tok.kind != tokComma {
+	n.Text = foldedText(text)
+	if p.tok.kind != tokComma {
 		return nil, tokenError(p.tok, fault.QueryParse, "cannot be parsed. Name the properties to search, as in search('text', title)")
 	}
 	for p.accept(tokComma) {
@@ -180,7 +181,8 @@ func Walk(n Node, visit func(Node)) {
 	case *And:
 		parts = n.List
 	case *Or:
-		if parts = n.List; n.Written != nil {
+		parts = n.List
+		if n.Written != nil {
 			if in, ok := n.Written.(*In); ok {
 				visit(in)
 			}

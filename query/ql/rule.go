@@ -79,7 +79,9 @@ func (r *ruleParser) parse(text string) (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.rule, p.exact, r.size = r, true, len(text)
+	p.rule = r
+	p.exact = true
+	r.size = len(text)
 	n, err := p.wholeCondition()
 	r.Extended, r.Misleading = p.extended, p.misleading
 	f := fault.ClientError(err)

@@ -49,7 +49,8 @@ func (n *Subquery) appendTo(dst []byte, _ int) []byte {
 	if n.Property == "direct" { // Without quotes, "direct in" starts a direct query.
 		name = appendName
 	}
-	if dst = name(dst, n.Property); n.Negated {
+	dst = name(dst, n.Property)
+	if n.Negated {
 		dst = append(dst, " not"...)
 	}
 	dst = appendProperty(append(dst, " in (select "...), n.Column)
@@ -113,7 +114,8 @@ func (p *parser) subquery(property string, at Position) (_ Node, err error) {
 	n := &Subquery{Property: property, Negated: p.accept(tokNot), Where: &Truth{Value: true}, At: at}
 	p.take()
 	p.take()
-	if p.strict = true; p.level == MaxSubqueryLevels {
+	p.strict = true
+	if p.level == MaxSubqueryLevels {
 		return nil, tokenError(p.tok, fault.IllegalArgument, "exceeds the limit of 2 levels of subqueries")
 	}
 	p.take()
@@ -129,7 +131,8 @@ func (p *parser) subquery(property string, at Position) (_ Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.Collection = casefold.String(collection); p.accept(tokWhere) {
+	n.Collection = casefold.String(collection)
+	if p.accept(tokWhere) {
 		position := p.position
 		if n.Where, err = p.disjunction(); err != nil {
 			return nil, err

@@ -127,7 +127,8 @@ func parseRoles(variable token) (roles []string, err error) {
 		return nil, nil
 	}
 	for role := range strings.SplitSeq(variable.text[len(rolesPrefix):len(variable.text)-1], ",") {
-		if role = strings.ToLower(strings.TrimSpace(role)); !entity.ValidTeamRole(role) || len(roles) == entity.MaxTeamRoles {
+		role = strings.ToLower(strings.TrimSpace(role))
+		if !entity.ValidTeamRole(role) || len(roles) == entity.MaxTeamRoles {
 			return nil, tokenError(variable, fault.QueryParse, "must list 1 to 16 team roles, separated by commas")
 		}
 		roles = append(roles, role)
@@ -142,7 +143,9 @@ func (p *parser) compareVariable(c Compare, variable token) (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.Property, n.Op, n.At = c.Property, c.Op, c.At
+	n.Property = c.Property
+	n.Op = c.Op
+	n.At = c.At
 	if n.Variable > Groups {
 		p.extended = true
 	} else if n.Op != Equal {

@@ -105,7 +105,9 @@ func (c *Caller) bind(n *ql.Caller, class entity.Class) ql.Compare {
 	if n.Variable == ql.UserProperty {
 		bound.Value = c.Values[n.Name]
 	} else {
-		bound.Value, bound.IsTime, bound.Now = TimeValue(c.Now+n.Offset, class), class == entity.StringClass, n
+		bound.Value = TimeValue(c.Now+n.Offset, class)
+		bound.IsTime = class == entity.StringClass
+		bound.Now = n
 	}
 	return bound
 }

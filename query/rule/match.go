@@ -44,7 +44,10 @@ func (r *Rule) read(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (
 	l := evaluations.Get().(*evaluation)
 	l.Caller, l.rule = c, r
 	m := &l.matcher
-	m.Variables, m.Subqueries, m.Price, m.Written = l, l, meter, v == Written
+	m.Variables = l
+	m.Subqueries = l
+	m.Price = meter
+	m.Written = v == Written
 	m.Use(r.condition())
 	return l, m.Read(e)
 }

@@ -112,7 +112,11 @@ func (r *Rule) IsResolved() bool {
 func (r *Rule) Unresolved() *Rule {
 	root := ql.MapTests(r.root, true, simplify)
 	for _, s := range ql.Subqueries(root) {
-		s.Resolved, s.Key, s.Lookup, s.Guarded, s.Target = false, nil, false, false, ""
+		s.Resolved = false
+		s.Key = nil
+		s.Lookup = false
+		s.Guarded = false
+		s.Target = ""
 	}
 	return Compile(root)
 }
@@ -139,7 +143,8 @@ func SingleID(meter *work.Meter, e *entity.Entity, property string) (id entity.I
 			}
 		}
 		if m.Is(property) && !jsontext.IsEmpty(m.Value) {
-			if count++; count > 1 {
+			count++
+			if count > 1 {
 				return id, false, nil
 			}
 			id, ok = index.Target(m.Value)
@@ -488,7 +493,9 @@ func (src *Source) findInRange(s *ql.Subquery, c entity.CollectionID, lower []by
 // It returns a Conflict error unless the key covers every entity, because a missed entity would
 // make "not in" true.
 func ReadyKey(s *ql.Subquery, settings *entity.Settings) (*entity.Constraint, error) {
-	kind, name, state := entity.KeyConstraint, "unique key", "missing"
+	kind := entity.KeyConstraint
+	name := "unique key"
+	state := "missing"
 	if s.Lookup {
 		kind, name = entity.LookupConstraint, "index"
 	}

@@ -188,7 +188,8 @@ func IsAddress(text string) bool {
 
 // addressIn returns the address in an email property, or "" if it is malformed.
 func addressIn(email string) string {
-	if email = strings.TrimSpace(email); IsAddress(email) {
+	email = strings.TrimSpace(email)
+	if IsAddress(email) {
 		return email
 	}
 	return ""

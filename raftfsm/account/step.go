@@ -94,9 +94,12 @@ func (t *transition) apply() error {
 	case Confirm, Approve:
 		t.activate()
 	case Prove, Recover:
-		n.Address, n.Proven, n.Retired = t.Address, true, ""
+		n.Address = t.Address
+		n.Proven = true
+		n.Retired = ""
 		if t.Kind == Recover && !Same(n.Email, t.Address) { // Cancel the pending change.
-			if n.Email = t.Address; n.AddressTaken {
+			n.Email = t.Address
+			if n.AddressTaken {
 				n.Email = ""
 			}
 		}
@@ -120,7 +123,9 @@ func (t *transition) edit() {
 	n.Profile = t.Profile
 	switch {
 	case t.Address != "":
-		n.Address, n.Proven, n.Retired = addressIn(t.Address), true, ""
+		n.Address = addressIn(t.Address)
+		n.Proven = true
+		n.Retired = ""
 	case n.Address == "" && n.Retired == "" && t.changesEmail():
 		n.Address = addressIn(n.Email)
 	}
@@ -286,7 +291,9 @@ func recoveryIsComplete(t *transition) error {
 			t.revoke(Passkey | Link)
 		}
 	case t.Kind == Edit && t.assignsAddresses() && (t.changesEmail() || t.Evidence.Has(Intent)) && !Same(t.next.Email, t.next.Address):
-		t.next.Address, t.next.Proven, t.next.Retired = addressIn(t.next.Email), false, ""
+		t.next.Address = addressIn(t.next.Email)
+		t.next.Proven = false
+		t.next.Retired = ""
 		// The write may repeat an address that a stolen session had requested, so it is not enough
 		// to appoint the successor of a proven address.
 		if (t.old.Proven || t.old.Retired != "") && !t.Evidence.Has(Intent) {
@@ -354,7 +361,8 @@ func signUpFollowsPolicy(t *transition) error {
 	}
 	p, n := t.policy, &t.next
 	unconfirmed, unapproved := p.Confirm && !n.Confirmed, p.Approve && (p.Confirm || !p.LegacyApproval)
-	if n.Activated = !unconfirmed && !unapproved; t.old.Anonymous && !n.Activated {
+	n.Activated = !unconfirmed && !unapproved
+	if t.old.Anonymous && !n.Activated {
 		t.revoke(Sessions) // Their requests in flight would otherwise count as those of a full user.
 	}
 	switch {

@@ -108,7 +108,8 @@ func (o When) fields(c *codec) Op {
 	c.Text(&o.If)
 	for i := range record.List(&c.Codec, &o.Add, 3) {
 		a := &o.Add[i]
-		if c.Text(&a.Property); o.Exact {
+		c.Text(&a.Property)
+		if o.Exact {
 			c.TextList(&a.Nested)
 			c.Text(&a.Amount)
 		} else {

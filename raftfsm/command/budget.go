@@ -196,7 +196,8 @@ func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, err
 			out.Entities, out.Errors = all.Entities, all.Errors
 			return out, err
 		}
-		if last = end - done - out.Remaining; last < 1 {
+		last = end - done - out.Remaining
+		if last < 1 {
 			return Outcome{}, fault.New(fault.Uncaught, "command of kind %d made no progress", cmd.Kind())
 		}
 		all.Entities, all.Handled = append(all.Entities, out.Entities...), all.Handled+out.Handled

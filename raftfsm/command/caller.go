@@ -65,7 +65,8 @@ const firstEncodedProtocol = 12
 // budget, the operation kind, and the flag that indicates whether row-level rules apply to the
 // caller.
 func (c *codec) prefix(cmd *Command) (kind Kind) {
-	if kind = cmd.Validated.wireKind(cmd.Op); cmd.Idempotent != nil {
+	kind = cmd.Validated.wireKind(cmd.Op)
+	if cmd.Idempotent != nil {
 		kind = KindIdempotent
 	}
 	first := byte(kind)
@@ -79,14 +80,16 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	if cmd.Budget != 0 || versioned {
 		next = byte(KindMetered)
 	}
-	if c.Byte(&next); Kind(next) == KindMetered {
+	c.Byte(&next)
+	if Kind(next) == KindMetered {
 		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
 		strict, session := cmd.Strict && versioned, cmd.Session != [32]byte{} && versioned
 		source := cmd.Source != 0 && versioned
 		actor := cmd.OnBehalfOf.Kind != 0 && versioned
 		hideOrphans := cmd.HideOrphans && cmd.Protocol >= 14
 		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor, &hideOrphans)
-		if c.Check(versioned || !strict && !session && !source && !actor); c.Reading() {
+		c.Check(versioned || !strict && !session && !source && !actor)
+		if c.Reading() {
 			cmd.Strict = strict
 			cmd.HideOrphans = hideOrphans
 		}

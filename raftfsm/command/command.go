@@ -120,7 +120,8 @@ func (r *Rules) fields(c *codec) {
 		return
 	}
 	in := record.Reader(raw)
-	if r.names(&in); !in.Done() {
+	r.names(&in)
+	if !in.Done() {
 		c.Check(false)
 		return
 	}
@@ -297,10 +298,12 @@ func (o SetCredential) fields(c *codec) Op {
 	o.Credential.fields(c)
 	c.Bool(&o.RevokeTokens)
 	expects := o.Expect != nil
-	if c.Bool(&expects); !expects {
+	c.Bool(&expects)
+	if !expects {
 		return o
 	}
-	if c.Bytes(&o.Expect); o.Expect == nil {
+	c.Bytes(&o.Expect)
+	if o.Expect == nil {
 		o.Expect = []byte{}
 	}
 	return o

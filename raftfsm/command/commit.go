@@ -58,8 +58,11 @@ func (o Commit) fields(c *codec) Op {
 	o.Result.fields(&c.Codec)
 	o.Cause.Fields(&c.Codec)
 	c.newCalls(&o.Calls)
-	completes, migrates, pauses := o.Completes != nil, o.Progress != nil, o.PauseMillis != 0
-	if c.Flags(&completes, &migrates, &pauses); completes {
+	completes := o.Completes != nil
+	migrates := o.Progress != nil
+	pauses := o.PauseMillis != 0
+	c.Flags(&completes, &migrates, &pauses)
+	if completes {
 		o.Completes = cmp.Or(o.Completes, new(CallRef))
 		o.Completes.fields(c)
 	}
@@ -89,7 +92,8 @@ func (r *FunctionResult) fields(c *record.Codec) {
 	c.Bytes(&r.JSON)
 	hasProperty := r.Property != ""
 	c.Flags(&r.Rejected, &hasProperty)
-	if c.Text(&r.Reason, &r.Message); hasProperty {
+	c.Text(&r.Reason, &r.Message)
+	if hasProperty {
 		c.Text(&r.Property)
 		c.Check(r.Property != "")
 	}

@@ -48,7 +48,8 @@ func newDecimal(negative bool, digits string, exp int) Decimal {
 	if d.digits == "" {
 		return Decimal{}
 	}
-	if d.exp = exp + len(digits) - len(d.digits); negative {
+	d.exp = exp + len(digits) - len(d.digits)
+	if negative {
 		d.digits = "-" + d.digits
 	}
 	return d

@@ -191,7 +191,8 @@ func AppendEnds(dst []byte, ends []entity.End) []byte {
 // DecodeEnds decodes the output of [AppendEnds]. It returns a Corrupt error if b is malformed.
 func DecodeEnds(b []byte) (ends []entity.End, err error) {
 	c := record.Reader(b)
-	if codeEnds(&c, &ends); !c.Done() {
+	codeEnds(&c, &ends)
+	if !c.Done() {
 		return nil, corrupt("malformed endpoint list")
 	}
 	return ends, nil

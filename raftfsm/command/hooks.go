@@ -106,10 +106,16 @@ type HookVersion struct {
 // for a deletion.
 func NewHookVersion(former, next *entity.Entity) (v HookVersion) {
 	if next != nil {
-		v.ID, v.Created, v.Modified, v.Entity = next.ID, next.Created, next.Modified, next.JSON
+		v.ID = next.ID
+		v.Created = next.Created
+		v.Modified = next.Modified
+		v.Entity = next.JSON
 	}
 	if former != nil { // The new modification time differs in each attempt, so use the stored one.
-		v.ID, v.Created, v.Modified, v.Former = former.ID, former.Created, former.Modified, former.JSON
+		v.ID = former.ID
+		v.Created = former.Created
+		v.Modified = former.Modified
+		v.Former = former.JSON
 	}
 	return v
 }

@@ -74,7 +74,8 @@ func DecodeSelection(b []byte) (s Selection, err error) {
 		return s, nil
 	}
 	c := record.Reader(b)
-	if s.Fields(&c); !c.Done() {
+	s.Fields(&c)
+	if !c.Done() {
 		return Selection{}, fault.New(fault.Corrupt, "recorded selection is malformed or has an unsupported version")
 	}
 	return s, nil
@@ -136,7 +137,8 @@ func (a *IdempotencyRecord) Fields(c *record.Codec) {
 // It returns a Corrupt error if b is malformed.
 func DecodeIdempotencyRecord(b []byte) (a IdempotencyRecord, err error) {
 	c := record.Reader(b)
-	if a.Fields(&c); !c.Done() {
+	a.Fields(&c)
+	if !c.Done() {
 		return IdempotencyRecord{}, fault.New(fault.Corrupt, "idempotency record is malformed or has an unsupported version")
 	}
 	return a, nil

@@ -137,7 +137,8 @@ type JobNote struct {
 
 func (n *JobNote) fields(c *codec) {
 	present := !n.Job.IsZero()
-	if c.Bool(&present); !present {
+	c.Bool(&present)
+	if !present {
 		return
 	}
 	c.Fixed(n.Job[:])

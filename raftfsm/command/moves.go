@@ -151,7 +151,8 @@ func (o LoadKeys) Changes() (list []KeyChange, ok bool) {
 	list = make([]KeyChange, 0, min(len(raw)/32, 4096)) // enough for a chunk of index entries
 	for c := record.Reader(raw); !c.Done(); {
 		var change KeyChange
-		if change.fields(&c); !c.Readable() {
+		change.fields(&c)
+		if !c.Readable() {
 			return nil, false
 		}
 		list = append(list, change)

@@ -103,7 +103,9 @@ const minRecorded = 1 + 1 + 18 + 5
 func (r *Record) Fields(c *record.Codec) {
 	o := &r.Outcome
 	rejected, more := o.Fault != nil, !o.Source.IsZero() || len(o.Collections) > 0 || o.Handled != 0 || o.Deployment != 0
-	hasSteps, unvalidated, stopped := len(o.Steps) > 0, len(o.Unvalidated) > 0, o.Remaining > 0
+	hasSteps := len(o.Steps) > 0
+	unvalidated := len(o.Unvalidated) > 0
+	stopped := o.Remaining > 0
 	function := o.Function != nil || o.Conflict != nil || len(o.Unhooked) > 0
 	c.Version(recordVersion)
 	c.Byte((*byte)(&r.Kind))
@@ -172,7 +174,8 @@ func codeError(c *record.Codec, code *fault.Code, message, reason, property *str
 	if *property != "" {
 		label += ":" + *property
 	}
-	if c.Text(&label, message); c.Reading() {
+	c.Text(&label, message)
+	if c.Reading() {
 		name, path, found := strings.Cut(label, ":")
 		c.Check(found == (path != ""))
 		*code, *property = fault.Code(name), path
@@ -190,7 +193,8 @@ func codeEntity(c *record.Codec, e *entity.Entity, whole bool) {
 		c.Bytes(&stored)
 		var err error
 		*e, err = entity.DecodeRecord(stored)
-		if c.Check(err == nil && (whole || len(e.JSON) == 0)); !whole {
+		c.Check(err == nil && (whole || len(e.JSON) == 0))
+		if !whole {
 			e.JSON = nil
 		} else if len(e.JSON) == 0 {
 			e.Truncate()
@@ -213,7 +217,8 @@ func AppendRecord(dst []byte, r *Record) []byte { return record.Append(dst, r) }
 // returns a Corrupt error if b is malformed.
 func DecodeRecord(b []byte) (r Record, err error) {
 	c := record.Reader(b)
-	if r.Fields(&c); !c.Done() {
+	r.Fields(&c)
+	if !c.Done() {
 		return Record{}, corrupt("recorded outcome is malformed or has an unsupported version")
 	}
 	return r, nil

@@ -32,7 +32,9 @@ func (PutSettings) kind() Kind { return KindPutSettings }
 func (o PutSettings) fields(c *codec) Op {
 	c.Text(&o.Collection)
 	c.Fixed(o.Task[:])
-	rules, stamp, schema := o.Rules != nil, o.Stamp != nil, o.Schema != nil
+	rules := o.Rules != nil
+	stamp := o.Stamp != nil
+	schema := o.Schema != nil
 	c.Flags(&o.Replace, &rules, &stamp, &schema)
 	c.Text(&o.By)
 	if f := record.Optional(&c.Codec, &o.Fields); f != nil {

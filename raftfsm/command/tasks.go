@@ -66,7 +66,8 @@ func (o StepTask) fields(c *codec) Op {
 	c.Uvarint(&o.Done, &o.Total)
 	c.Bytes(&o.Body)
 	kind := o.Validated.wireKind(o.Effect)
-	if c.Byte((*byte)(&kind)); kind != 0 {
+	c.Byte((*byte)(&kind))
+	if kind != 0 {
 		c.validatedOp(&o.Validated, &o.Effect, kind, Kind.MayBeEffect)
 	}
 	return o

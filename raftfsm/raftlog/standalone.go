@@ -68,7 +68,9 @@ func End(s *storage.Store, p entity.Partition) (Tail, error) {
 			end.Terms = append(end.Terms, TermRange{Term: e.Term, First: index})
 		}
 		end.Terms[len(end.Terms)-1].Last = index
-		end.Index, end.Term, end.Time = index, e.Term, e.AppendedAt
+		end.Index = index
+		end.Term = e.Term
+		end.Time = e.AppendedAt
 		return nil
 	})
 	if errors.Is(err, tail) {

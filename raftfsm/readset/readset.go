@@ -78,7 +78,8 @@ func Query(v *storage.View, app entity.AppID, kind command.ReadKind, collection 
 	if err != nil || !exists || c.Dropped {
 		return r, err
 	}
-	if r.Next = c.NextSeq; kind == command.ReadMatches {
+	r.Next = c.NextSeq
+	if kind == command.ReadMatches {
 		r.Count = c.Count
 	}
 	s, err := storage.ReadSettings(v, app, c.ID)

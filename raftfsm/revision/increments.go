@@ -45,7 +45,8 @@ func (w *Writer) Sums(object []byte, add []command.Addend, found bool) (sums []s
 		if stored[top] == nil {
 			path, top = strings.Split(a.Property, "."), top+1
 		}
-		if path = append(path, a.Nested...); len(path) > command.MaxAddendDepth {
+		path = append(path, a.Nested...)
+		if len(path) > command.MaxAddendDepth {
 			return nil, nil, command.RejectProperty(a.Path(), fault.IllegalArgument, "cannot increment property %s: it is nested too deeply", command.Excerpt(a.Path()))
 		}
 		at, seen := positions[names[top]]

@@ -47,9 +47,14 @@ func (c *checker) edge(k, v []byte) error {
 	if err := c.countEdge(k, direction, near, verb); err != nil {
 		return err
 	}
-	p, source, target, other := c.view.Partition(), near, far, keys.Inbound
+	p := c.view.Partition()
+	source := near
+	target := far
+	other := keys.Inbound
 	if direction == keys.Inbound {
-		source, target, other = far, near, keys.Outbound
+		source = far
+		target = near
+		other = keys.Outbound
 	}
 	if direction == keys.Outbound {
 		c.report.Edges++

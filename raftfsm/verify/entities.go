@@ -52,7 +52,8 @@ func (c *checker) entity(k, v []byte) error {
 		n.sum(keys.KindPresent).wanted += c.fingerprintOf(u.Property, seq)
 		at := n.positions[u.Property]
 		counted := &n.uses[at]
-		if counted.with++; u.MultiValued {
+		counted.with++
+		if u.MultiValued {
 			counted.several++
 			if p := &n.properties[at]; len(p.Listed) > 0 && !slices.Contains(p.Listed, seq) {
 				c.problem(k, "entity %s has multiple values for property %s, but the statistics record does not list it", e.ID, p.Name)

@@ -44,7 +44,8 @@ func (c *checker) listed(k, v []byte) error {
 		c.problem(k, "activity %d is listed with publication time %d but has no matching reverse entry", seq, published)
 	}
 	if owner != c.lists.last {
-		if c.lists.last = owner; owner.Collection == 0 || owner.Collection != c.lists.owners[0] && owner.Collection != c.lists.owners[1] {
+		c.lists.last = owner
+		if owner.Collection == 0 || owner.Collection != c.lists.owners[0] && owner.Collection != c.lists.owners[1] {
 			c.problem(k, "activity list belongs to entity %d of collection %d, which is not a user or group", owner.Seq, owner.Collection)
 		}
 		if err := c.existsOrPendingCleanup(k, owner); err != nil {

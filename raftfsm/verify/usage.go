@@ -37,7 +37,8 @@ func (c *checker) recount(k, v []byte) {
 		return
 	}
 	size, _ := storage.RecordUsage(k, v)
-	if u.recount.Bytes += size; keys.KindOf(k) == keys.KindBlob {
+	u.recount.Bytes += size
+	if keys.KindOf(k) == keys.KindBlob {
 		u.recount.FileBytes += size
 	}
 }

@@ -116,7 +116,8 @@ func (c *checker) walk(ctx context.Context) error {
 	c.residences = map[entity.AppID]entity.Residence{}
 	// The scan below reports any error again.
 	_ = tables.Each(c.view, tables.Residences, func(app entity.AppID, r entity.Residence) {
-		if c.residences[app] = r; c.isIncoming(app) {
+		c.residences[app] = r
+		if c.isIncoming(app) {
 			c.report.Applications++ // The scan skips its keys.
 		}
 	})
@@ -125,7 +126,8 @@ func (c *checker) walk(ctx context.Context) error {
 		return err
 	}
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
-		if c.report.Keys++; c.report.Keys%1024 == 0 {
+		c.report.Keys++
+		if c.report.Keys%1024 == 0 {
 			err = ctx.Err()
 		}
 		if err == nil {

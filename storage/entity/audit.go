@@ -96,7 +96,10 @@ func (e *AuditEvent) Fields(c *record.Codec) {
 // Fingerprint returns a hash that is equal for an event and its repetitions.
 func (e *AuditEvent) Fingerprint() [16]byte {
 	same := *e
-	same.Time, same.Last, same.Count, same.Request = 0, 0, 0, ""
+	same.Time = 0
+	same.Last = 0
+	same.Count = 0
+	same.Request = ""
 	sum := sha256.Sum256(record.Append(nil, &same))
 	return [16]byte(sum[:])
 }

@@ -121,7 +121,8 @@ func (t *Token) Fields(c *record.Codec) {
 	if t.First != [32]byte{} {
 		first = t.First[:]
 	}
-	if c.Rest(&first); c.Reading() {
+	c.Rest(&first)
+	if c.Reading() {
 		copy(t.First[:], first)
 		c.Check(len(first) == 0 || (len(first) == len(t.First) && t.First != [32]byte{}))
 	}

@@ -71,7 +71,8 @@ func (m *Manifest) Fields(c *record.Codec) {
 		f := &m.Functions[i]
 		c.Byte((*byte)(&f.Kind), (*byte)(&f.Allow))
 		c.Text(&f.Name, &f.Args, &f.Collection, &f.Cron)
-		if c.TextList(&f.Roles); version == 2 {
+		c.TextList(&f.Roles)
+		if version == 2 {
 			c.TextList(&f.Paths)
 		}
 	}

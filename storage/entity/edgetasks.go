@@ -50,7 +50,8 @@ func AppendDeviceLinks(dst []byte, l *DeviceLinks) []byte {
 // malformed.
 func DecodeDeviceLinks(b []byte) (l DeviceLinks, err error) {
 	c := record.Reader(b)
-	if l.Fields(&c); !c.Done() {
+	l.Fields(&c)
+	if !c.Done() {
 		return l, fault.New(fault.Corrupt, "malformed selection of device links")
 	}
 	return l, nil

@@ -32,7 +32,8 @@ func appendBase36(dst []byte, n uint64) []byte {
 	const digits = "0123456789abcdefghijklmnopqrstuvwxyz"
 	var text [13]byte
 	for i := len(text) - 1; ; i-- {
-		if text[i], n = digits[n%36], n/36; n == 0 {
+		text[i], n = digits[n%36], n/36
+		if n == 0 {
 			return append(dst, text[i:]...)
 		}
 	}

@@ -94,7 +94,8 @@ func AppendFanOut(dst []byte, f *FanOut) []byte { return record.Append(dst, f) }
 // malformed.
 func DecodeFanOut(b []byte) (f FanOut, err error) {
 	r := record.Reader(b)
-	if f.Fields(&r); !r.Done() {
+	f.Fields(&r)
+	if !r.Done() {
 		return FanOut{}, errCorrupt("fan-out task body")
 	}
 	return f, nil
@@ -117,7 +118,8 @@ func AppendOutbox(dst []byte, o *Outbox) []byte { return record.Append(dst, o) }
 // malformed.
 func DecodeOutbox(b []byte) (o Outbox, err error) {
 	r := record.Reader(b)
-	if o.Fields(&r); !r.Done() {
+	o.Fields(&r)
+	if !r.Done() {
 		return Outbox{}, errCorrupt("new follower task body")
 	}
 	return o, nil

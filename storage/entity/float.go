@@ -69,7 +69,8 @@ func parseHardFloat(s string) (float64, bool) {
 		// division leaves a remainder, set the quotient's lowest bit so that it rounds correctly.
 		shift := max(0, power.BitLen()-n.BitLen()+65)
 		var remainder big.Int
-		if n.QuoRem(n.Lsh(&n, uint(shift)), &power, &remainder); remainder.Sign() != 0 {
+		n.QuoRem(n.Lsh(&n, uint(shift)), &power, &remainder)
+		if remainder.Sign() != 0 {
 			n.SetBit(&n, 0, 1)
 		}
 		exponent -= shift

@@ -39,7 +39,8 @@ func (r *JournalEntry) Fields(c *record.Codec) {
 // The Former field aliases b.
 func DecodeJournalEntry(b []byte) (r JournalEntry, err error) {
 	c := record.Reader(b)
-	if r.Fields(&c); !c.Done() {
+	r.Fields(&c)
+	if !c.Done() {
 		return JournalEntry{}, fault.New(fault.Corrupt, "malformed journal entry")
 	}
 	return r, nil

@@ -167,7 +167,8 @@ func (p *Placement) Fields(c *record.Codec) {
 	if p.Repair.Number != 0 {
 		version = 2
 	}
-	if c.Byte(&version); version == 2 {
+	c.Byte(&version)
+	if version == 2 {
 		c.Uvarint32(&p.Repair.From, &p.Repair.Number)
 		c.Uvarint(&p.Repair.Keep, &p.Repair.Index)
 	}

@@ -227,7 +227,9 @@ const TaskUpgradeSearch = "upgrade-search"
 func (s *Settings) UseNameKey() {
 	key := []string{"owner", "name"}
 	s.Composites++
-	s.Modeled, s.Model.OrdinaryName, s.Model.Keys = true, true, [][]string{key}
+	s.Modeled = true
+	s.Model.OrdinaryName = true
+	s.Model.Keys = [][]string{key}
 	s.Plan.OrdinaryName, s.Plan.MarksRepeats = true, true
 	s.Plan.Constraints = []Constraint{{Number: s.Composites, Kind: KeyConstraint, Properties: key, NameKey: true}}
 }
@@ -433,7 +435,8 @@ func (n *Counter) Fields(c *record.Codec) {
 // Decode decodes b into r. It returns a Corrupt error if b is malformed.
 func Decode(b []byte, r record.Record) error {
 	c := record.Reader(b)
-	if r.Fields(&c); !c.Done() {
+	r.Fields(&c)
+	if !c.Done() {
 		return errCorrupt("record")
 	}
 	return nil

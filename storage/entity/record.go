@@ -69,7 +69,8 @@ func DecodeRecord(b []byte) (Entity, error) {
 			return Entity{}, fault.New(fault.Corrupt, "entity record %s has an invalid header", e.ID)
 		}
 		copy(e.Blob[:], b)
-		if b = b[16:]; e.Blob.IsZero() {
+		b = b[16:]
+		if e.Blob.IsZero() {
 			return Entity{}, fault.New(fault.Corrupt, "entity record %s has an invalid header", e.ID)
 		}
 	}

@@ -40,7 +40,8 @@ func (s *Settings) Fields(c *record.Codec) {
 	for i := range record.List(c, &plans, minPlan) {
 		plans[i].fields(c)
 	}
-	if c.Check(len(plans) > 0 && plans[0].Generation > 0); c.Reading() && len(plans) > 0 {
+	c.Check(len(plans) > 0 && plans[0].Generation > 0)
+	if c.Reading() && len(plans) > 0 {
 		s.Plan, s.Older = plans[0], append(s.Older, plans[1:]...)
 	}
 	if hasRules {
@@ -128,7 +129,8 @@ func AppendSettings(dst []byte, s *Settings) []byte { return record.Append(dst, 
 // malformed.
 func DecodeSettings(b []byte) (s Settings, err error) {
 	r := record.Reader(b)
-	if s.Fields(&r); !r.Done() {
+	s.Fields(&r)
+	if !r.Done() {
 		return Settings{}, errCorrupt("settings record")
 	}
 	return s, nil

@@ -60,7 +60,8 @@ func AppendWalk(dst []byte, w *Walk) []byte { return record.Append(dst, w) }
 // malformed.
 func DecodeWalk(b []byte) (w Walk, err error) {
 	r := record.Reader(b)
-	if w.Fields(&r); !r.Done() {
+	w.Fields(&r)
+	if !r.Done() {
 		return Walk{}, errCorrupt("collection walk task body")
 	}
 	return w, nil

@@ -54,7 +54,8 @@ func AppendCounterSeries(dst []byte, p entity.Partition, app entity.AppID, c ent
 	}
 	if mask&entity.ByCategory != 0 {
 		for i := range len(d.Category) {
-			if dst = append(dst, d.Category[i]); d.Category[i] == 0 {
+			dst = append(dst, d.Category[i])
+			if d.Category[i] == 0 {
 				dst = append(dst, escaped)
 			}
 		}

@@ -108,7 +108,8 @@ func appendEscaped(dst []byte, s string, limit int) []byte {
 		if s[i] == 0 {
 			size = 2
 		}
-		if remaining -= size; remaining < 0 {
+		remaining -= size
+		if remaining < 0 {
 			break
 		}
 		dst = append(dst, s[i])
@@ -167,7 +168,8 @@ func stringFormEnd(b []byte, flip byte) int {
 		if b[i]^flip != 0 {
 			continue
 		}
-		if i++; b[i]^flip != escaped {
+		i++
+		if b[i]^flip != escaped {
 			return i + 1
 		}
 	}

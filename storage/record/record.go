@@ -61,7 +61,8 @@ func (c *Codec) Check(ok bool) {
 	if ok {
 		return
 	}
-	if c.failed = true; c.reading {
+	c.failed = true
+	if c.reading {
 		c.b = nil
 	}
 }
@@ -104,7 +105,8 @@ func (c *Codec) Bool(list ...*bool) {
 		if *v {
 			b = 1
 		}
-		if c.Byte(&b); c.reading {
+		c.Byte(&b)
+		if c.reading {
 			c.Check(b <= 1)
 			*v = b == 1
 		}
@@ -119,7 +121,8 @@ func (c *Codec) Flags(list ...*bool) {
 			bits |= 1 << i
 		}
 	}
-	if c.Byte(&bits); c.reading {
+	c.Byte(&bits)
+	if c.reading {
 		c.Check(int(bits)>>len(list) == 0)
 		for i, v := range list {
 			*v = bits>>i&1 == 1
@@ -335,7 +338,8 @@ func (c *Codec) readNested(size uint64, fields func()) {
 	rest := c.b
 	c.b = inner
 	fields()
-	if c.Check(len(c.b) == 0); !c.failed {
+	c.Check(len(c.b) == 0)
+	if !c.failed {
 		c.b = rest
 	}
 }
@@ -344,7 +348,8 @@ func (c *Codec) readNested(size uint64, fields func()) {
 func (c *Codec) Count(list ...*int) {
 	for _, v := range list {
 		n := uint32(*v)
-		if c.Uvarint32(&n); c.reading {
+		c.Uvarint32(&n)
+		if c.reading {
 			*v = int(n)
 		}
 	}
@@ -373,7 +378,8 @@ func (c *Codec) Len(n, size int) int {
 func List[T any](c *Codec, list *[]T, size int) []T {
 	n := c.Len(len(*list), size)
 	if c.reading {
-		if *list = nil; n > 0 {
+		*list = nil
+		if n > 0 {
 			*list = make([]T, n)
 		}
 	}
@@ -385,8 +391,10 @@ func List[T any](c *Codec, list *[]T, size int) []T {
 // is not nil.
 func Optional[T any](c *Codec, v **T) *T {
 	present := *v != nil
-	if c.Bool(&present); c.reading {
-		if *v = nil; present {
+	c.Bool(&present)
+	if c.reading {
+		*v = nil
+		if present {
 			*v = new(T)
 		}
 	}

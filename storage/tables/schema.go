@@ -124,7 +124,8 @@ func perApp[T handle](t T) PerApp[T] {
 }
 
 func place(s Span, in scope) Span {
-	if s.Schema.scope = in; in == registryScope {
+	s.Schema.scope = in
+	if in == registryScope {
 		s.app = entity.Management
 	}
 	return s

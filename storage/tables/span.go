@@ -164,12 +164,14 @@ func (s *Schema) decode(k, v []byte, group, key, value any) error {
 
 func (s *Schema) decodeValue(buf *scratch, k, v []byte, value any) error {
 	buf.codec = record.Reader(v)
-	if valueFields(&buf.codec, value); !buf.codec.Done() {
+	valueFields(&buf.codec, value)
+	if !buf.codec.Done() {
 		return s.malformed(k)
 	}
 	if s.keyOf != nil {
 		c := record.Writer(buf.value[:0])
-		if keyFields(&c, s.keyOf(value)); !bytes.Equal(c.Written(), k[s.keyOffset():]) {
+		keyFields(&c, s.keyOf(value))
+		if !bytes.Equal(c.Written(), k[s.keyOffset():]) {
 			return s.malformed(k)
 		}
 	}

@@ -133,7 +133,8 @@ func checkLists(raw []byte, entityFields ...string) error {
 	}
 	values := 0
 	for m := range jsontext.Members(raw) {
-		if values++; !slices.Contains(entityFields, m.Name()) {
+		values++
+		if !slices.Contains(entityFields, m.Name()) {
 			values += countValues(m.Value)
 		}
 	}
@@ -250,7 +251,8 @@ func (rec *record) edge() (*Line, error) {
 		from [2]string
 	}{{&e.Source, rec.Source}, {&e.Target, rec.Target}} {
 		id, ok := entity.ParseID(end.from[1])
-		if *end.to = (EdgeEnd{Collection: end.from[0], ID: id}); !ok {
+		*end.to = (EdgeEnd{Collection: end.from[0], ID: id})
+		if !ok {
 			end.to.Name = end.from[1]
 		}
 		if end.to.ID.IsZero() && (end.to.Name == "" || end.to.Collection == "") {

@@ -42,7 +42,8 @@ func malformed(number uint64, format string, args ...any) *fault.Error {
 // next call.
 func (s *scanner) next() ([]byte, error) {
 	s.hashBytes(s.object)
-	if s.object = s.object[:0]; cap(s.object) > 1<<20 {
+	s.object = s.object[:0]
+	if cap(s.object) > 1<<20 {
 		s.object = nil
 	}
 	for {
@@ -100,7 +101,9 @@ func (s *scanner) enterWrapper() bool {
 	if found == nil {
 		return false
 	}
-	s.inWrapper, s.sawContainer, s.depth = true, true, s.depth+1
+	s.inWrapper = true
+	s.sawContainer = true
+	s.depth = s.depth + 1
 	s.hashBytes([]byte{'{'})
 	if found[2] >= 0 { // The wrapper's first field is "collections", so descend into that nested object too.
 		s.depth++

@@ -36,7 +36,9 @@ func (w *Writer) Err() error { return w.err }
 // Header writes the header, which must be the first line. It sets the kind and the format,
 // and raises the version to at least [PlainVersion].
 func (w *Writer) Header(h Header) {
-	h.Kind, h.Format, h.Version = "header", Format, max(h.Version, PlainVersion)
+	h.Kind = "header"
+	h.Format = Format
+	h.Version = max(h.Version, PlainVersion)
 	w.writeObject(h)
 }
 
@@ -312,7 +314,8 @@ func (w *Writer) writeObject(v any) {
 }
 
 func (w *Writer) writeLine(line []byte) {
-	if w.line = line; cap(line) > 1<<20 {
+	w.line = line
+	if cap(line) > 1<<20 {
 		w.line = nil // Do not keep a buffer larger than 1 MiB for reuse.
 	}
 	if w.err != nil {

@@ -37,7 +37,8 @@ func NewModeledApp(r *apitest.Rest, name, config string) *ModeledApp {
 	server.App = "/" + org + "/" + name
 	a := &ModeledApp{&apitest.Rest{T: r.T, Server: &server, Token: r.Admin}, "/management/orgs/" + org + "/apps"}
 	a.Manage("POST", "", `{"name":"`+name+`","access":"owner"}`, 200)
-	if a.ManagementPath += "/" + name; config != "" {
+	a.ManagementPath += "/" + name
+	if config != "" {
 		a.Manage("PUT", "/config", config, 200)
 	}
 	return a

@@ -53,7 +53,9 @@ type FakeProvider struct {
 func StartFakeProvider(t *testing.T) *FakeProvider {
 	t.Helper()
 	l := &FakeProvider{Issuer: apitest.StartIssuer(t), ClientID: "web", ClientSecret: "s3same &+"}
-	l.Mu.codes, l.Mu.Claims, l.Mu.Metadata = map[string]url.Values{}, map[string]any{}, map[string]any{}
+	l.Mu.codes = map[string]url.Values{}
+	l.Mu.Claims = map[string]any{}
+	l.Mu.Metadata = map[string]any{}
 	usual := l.Config.Handler
 	mux := http.NewServeMux()
 	mux.Handle("/", usual)

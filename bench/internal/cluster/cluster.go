@@ -116,7 +116,8 @@ func freeAddrs(n int) ([]string, error) {
 		if attempts > highest-lowest {
 			return nil, fmt.Errorf("not enough free ports between %d and %d", lowest, highest)
 		}
-		if at++; at > highest {
+		at++
+		if at > highest {
 			at = lowest
 		}
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(at))

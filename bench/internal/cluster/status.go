@@ -108,7 +108,9 @@ func BusiestPartition(before, after [][]Replica) (partition int, known bool) {
 			continue
 		}
 		if grown := applied - old[p]; grown > maxGrowth || grown == maxGrowth && p < partition {
-			partition, maxGrowth, known = p, grown, true
+			partition = p
+			maxGrowth = grown
+			known = true
 		}
 	}
 	return partition, known

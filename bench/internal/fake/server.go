@@ -88,7 +88,8 @@ func (s *Server) handle(rc *fasthttp.RequestCtx) {
 	s.store.key = key
 	s.route(rc)
 	s.store.key = ""
-	if s.idempotentWrites++; s.idempotentWrites%faultInterval == 0 && (s.store.fault == DropResponses || s.store.fault == IgnoreIdempotency) {
+	s.idempotentWrites++
+	if s.idempotentWrites%faultInterval == 0 && (s.store.fault == DropResponses || s.store.fault == IgnoreIdempotency) {
 		rc.HijackSetNoResponse(true)
 		rc.Hijack(func(c net.Conn) { _ = c.Close() })
 	}
@@ -249,7 +250,8 @@ func (s *Server) single(rc *fasthttp.RequestCtx, method, collection, selector st
 			writeError(rc, 404, "entity_not_found")
 			return
 		}
-		if s.reads++; s.store.fault == WrongEntity && s.reads%faultInterval == 0 {
+		s.reads++
+		if s.store.fault == WrongEntity && s.reads%faultInterval == 0 {
 			e = s.store.order[collection][0]
 		}
 		e = s.visibleVersion(rc, e)

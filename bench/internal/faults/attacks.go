@@ -201,7 +201,9 @@ func updateResponseAttack(ctx context.Context, e *attackEnv) (attackPlan, error)
 
 func unreadStreamsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	plan := repeating(e.User.Request(http.MethodGet, e.User.Path("posters", "_changes"), nil, acceptEventStream))
-	plan.Connections, plan.Read, plan.Hold = 150, readHeader, 30*time.Second
+	plan.Connections = 150
+	plan.Read = readHeader
+	plan.Hold = 30 * time.Second
 	return plan, e.create(ctx, "posters", largeEntity("one", 4_900_000))
 }
 
@@ -329,7 +331,9 @@ func incompleteBodiesAttack(_ context.Context, e *attackEnv) (attackPlan, error)
 
 func unreadResponsesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	plan := repeating(e.sandbox.Request(http.MethodGet, e.sandbox.Path("pages")+"?limit=200", nil))
-	plan.Connections, plan.Read, plan.Hold = 100, readHeader, unreadHold
+	plan.Connections = 100
+	plan.Read = readHeader
+	plan.Hold = unreadHold
 	return plan, e.createPages(ctx)
 }
 

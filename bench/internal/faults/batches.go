@@ -164,7 +164,8 @@ func (w *transferWork) checkTotal(ctx context.Context, q *client.Caller) error {
 	}
 	sum := int64(0)
 	for _, a := range resp.Entities {
-		if sum += a.Balance; a.Balance < 0 {
+		sum += a.Balance
+		if a.Balance < 0 {
 			return fmt.Errorf("account %s has negative balance %d", a.Name, a.Balance)
 		}
 	}

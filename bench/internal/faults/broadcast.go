@@ -73,7 +73,9 @@ func (w *broadcastWork) run(ctx context.Context) error {
 		return fmt.Errorf("server created %d notifications, want 1", len(created.Entities))
 	}
 	w.uuid = created.Entities[0].UUID
-	responseTime, updates, seen := time.Since(startTime), 0, 0
+	responseTime := time.Since(startTime)
+	updates := 0
+	seen := 0
 	for {
 		n, err := w.fetchStatus(ctx, q)
 		if err != nil {
@@ -148,7 +150,8 @@ func (w *broadcastWork) verifyReceipts(ctx context.Context, q *client.Caller) er
 			}
 			hasReceipt[r.DeviceID] = true
 		}
-		if cursor = page.Cursor; cursor == "" {
+		cursor = page.Cursor
+		if cursor == "" {
 			break
 		}
 	}

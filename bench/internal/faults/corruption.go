@@ -89,7 +89,9 @@ func (d *corruptionTest) Run(ctx context.Context) error {
 func (d *corruptionTest) fill(ctx context.Context) error {
 	cfg := history.DefaultConfig()
 	cfg.Apps, cfg.Nodes, cfg.Collection, cfg.Clients, cfg.Seed = d.Apps, d.Cluster.Addrs(), "records", d.clients, d.Seed
-	cfg.HotKeys, cfg.PerKey, cfg.Page = 1000, 10, 1000
+	cfg.HotKeys = 1000
+	cfg.PerKey = 10
+	cfg.Page = 1000
 	cfg.Mix = history.Mix{Create: 5, Batch: 1, Update: 2, Delete: 1}
 	var err error
 	if d.recorder, err = history.NewRecorder(cfg); err != nil {

@@ -162,7 +162,9 @@ func createFixture(ctx context.Context, app client.Application, root string) (*u
 	); err != nil {
 		return nil, err
 	}
-	s.cursor, s.position, s.scheduled = page.Cursor, at.Position, sent.Entities[0].UUID
+	s.cursor = page.Cursor
+	s.position = at.Position
+	s.scheduled = sent.Entities[0].UUID
 	var err error
 	s.responses, err = s.readAll(ctx, app.Addr)
 	return s, err

@@ -113,7 +113,9 @@ func (g gapTable) writeMarkdown(out io.Writer, nodes int) {
 		if samples == nil || len(samples.all) == 0 {
 			continue
 		}
-		goal, limit, over := gapGoal(f, nodes), "–", "–"
+		goal := gapGoal(f, nodes)
+		limit := "–"
+		over := "–"
 		if goal > 0 {
 			late := slices.DeleteFunc(slices.Clone(samples.all), func(gap time.Duration) bool { return gap <= goal })
 			limit, over = goal.String(), fmt.Sprint(len(late))

@@ -217,7 +217,8 @@ func (w *clearWork) verify(ctx context.Context) error {
 			if err := json.Unmarshal(raw, &e); err != nil {
 				return err
 			}
-			if n++; e.Name[0] == 'd' {
+			n++
+			if e.Name[0] == 'd' {
 				return fmt.Errorf("entity %s was not deleted", e.Name)
 			}
 			return nil

@@ -94,7 +94,9 @@ func (p *plannedChanges) changeCluster(ctx context.Context) error {
 		{name: "replace a node", add: []int{1}, remove: []int{2}},
 		{name: "restart each node", restart: []int{1, 3, 4}},
 	} {
-		start, requests, failures := time.Now(), p.requests.Load(), len(p.failures())
+		start := time.Now()
+		requests := p.requests.Load()
+		failures := len(p.failures())
 		err := p.add(ctx, step.add)
 		if err == nil {
 			err = p.remove(ctx, step.remove)
@@ -188,7 +190,9 @@ func (p *plannedChanges) waitBalanced(ctx context.Context) error {
 		if err := p.clusterRequest(http.MethodGet, "", &view); err != nil {
 			return err
 		}
-		replicas, total, weighted := map[string]int{}, 0, false
+		replicas := map[string]int{}
+		total := 0
+		weighted := false
 		for _, partition := range view.Data.Partitions {
 			weighted = weighted || partition.Weight > 0
 			if partition.Survives == 0 || partition.Partition > 0 && len(partition.Replicas) != 3 {
@@ -260,7 +264,8 @@ func (p *plannedChanges) sendRequests(ctx context.Context, number int) {
 				return
 			}
 			for range addrs {
-				if node = (node + 1) % len(addrs); p.healthy[node].Load() {
+				node = (node + 1) % len(addrs)
+				if p.healthy[node].Load() {
 					break
 				}
 				_ = conns[node].Close() // A load balancer drops its connections to an unhealthy node.

@@ -144,7 +144,8 @@ func (live liveDigests) compare(restored []server.Digest) (compared int, err err
 		if !found {
 			continue
 		}
-		if compared++; !strings.HasPrefix(want, d.Sum) {
+		compared++
+		if !strings.HasPrefix(want, d.Sum) {
 			err = errors.Join(err, fmt.Errorf("restored partition %d has digest %s at index %d, but the live partition had %s", d.Partition, d.Sum, d.Applied, want))
 		}
 	}
@@ -237,7 +238,8 @@ func (r *restoreCheck) verifyRestore(ctx context.Context, at time.Time, inspect 
 		return fmt.Errorf("check failed: %s", report.Output)
 	}
 	compared, err := r.digests.compare(report.Digests)
-	if r.compared += compared; err != nil {
+	r.compared += compared
+	if err != nil {
 		return err
 	}
 	if err := errors.Join(restored.Start(0), restored.WaitReady(ctx, 0)); err != nil {
@@ -263,7 +265,12 @@ func (r *restoreCheck) verifyRestore(ctx context.Context, at time.Time, inspect 
 // cluster, so it does not write to the store. The caller must close the cluster.
 func restoreNode(ctx context.Context, b *harness.TestCluster, binary, dir string, args ...string) (*cluster.Cluster, error) {
 	cfg := b.Config()
-	cfg.Nodes, cfg.Binary, cfg.Dir, cfg.Args, cfg.Network, cfg.Disks = 1, binary, dir, nil, false, false
+	cfg.Nodes = 1
+	cfg.Binary = binary
+	cfg.Dir = dir
+	cfg.Args = nil
+	cfg.Network = false
+	cfg.Disks = false
 	restored, err := cluster.New(ctx, cfg)
 	if err != nil {
 		return nil, err

@@ -131,7 +131,9 @@ func (w *renameWork) write(ctx context.Context, number int, finished *atomic.Boo
 }
 
 func (w *renameWork) verify(ctx context.Context) error {
-	q, count, writes := w.Caller(0), 0, 0
+	q := w.Caller(0)
+	count := 0
+	writes := 0
 	err := q.Walk(ctx, "listings", 1000, func(raw json.RawMessage) error {
 		var e struct {
 			Name          string

@@ -297,7 +297,8 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 		check = s.finishMoves
 	}
 	pairs, err := check(ctx)
-	if s.pairs += pairs; err != nil {
+	s.pairs += pairs
+	if err != nil {
 		return err
 	}
 	if err := s.Start(ctx); err != nil {

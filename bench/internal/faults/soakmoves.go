@@ -102,7 +102,8 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 		case s.requestedMoves%8 == 0:
 			target, to = "new", count+1
 		}
-		if s.requestedMoves++; err == nil {
+		s.requestedMoves++
+		if err == nil {
 			_, err = s.startMove(app, target)
 		}
 		// A partition may be copying another application, or recovering from the previous fault.
@@ -137,7 +138,8 @@ func (s *soaker) finishMoves(ctx context.Context) (pairs int, err error) {
 	}
 	for _, m := range moves {
 		fmt.Fprintf(s.Out, "  move of %s from partition %d to %d: %s %s\n", m.Application, m.From, m.To, m.State, m.Error)
-		if s.cleanedMoves = m.ID; m.hasSwitched() {
+		s.cleanedMoves = m.ID
+		if m.hasSwitched() {
 			s.doneMoves++
 		}
 	}
@@ -180,7 +182,8 @@ func (s *soaker) checkpoint(ctx context.Context) error {
 			return err
 		}
 		for _, m := range moves {
-			if omitted = append(omitted, m.From); !m.hasSwitched() {
+			omitted = append(omitted, m.From)
+			if !m.hasSwitched() {
 				omitted = append(omitted, m.To)
 			}
 		}

@@ -53,7 +53,9 @@ var workNames = []string{"counters", "stock", "transfers", "feed", "clear", "ren
 // newWork returns the named job and the application whose partition leader should be killed while
 // it runs.
 func (s *survivalTest) newWork(name string) (work, client.Application) {
-	first, second, third := s.Application(0), s.Application(1), s.Application(2)
+	first := s.Application(0)
+	second := s.Application(1)
+	third := s.Application(2)
 	switch name {
 	case "counters":
 		return &countWork{first, s.counts}, first

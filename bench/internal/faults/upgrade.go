@@ -39,12 +39,16 @@ func (u *upgrader) Prepare(ctx context.Context) (err error) {
 	if u.from == "" {
 		return errors.New("missing --from, the binary of the older version")
 	}
-	if u.to = u.Binary; u.to == "" {
+	u.to = u.Binary
+	if u.to == "" {
 		u.to, err = server.Find(ctx, u.Scratch)
 	}
 	u.Binary = u.from // The cluster starts with the older binary.
 	u.Args = append([]string{"--backup-to=" + storeDir(u.TestCluster)}, u.Args...)
-	u.clients, u.think, u.checkTimeout, u.convergeTimeout = 6, 20*time.Millisecond, 20*time.Second, time.Minute
+	u.clients = 6
+	u.think = 20 * time.Millisecond
+	u.checkTimeout = 20 * time.Second
+	u.convergeTimeout = time.Minute
 	return err
 }
 

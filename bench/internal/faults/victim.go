@@ -100,7 +100,8 @@ func (s *subscriber) subscribe(path string) load.Outcome {
 // Close implements [load.Worker].
 func (s *subscriber) Close() error {
 	conn := s.conn
-	if s.conn = nil; conn == nil {
+	s.conn = nil
+	if conn == nil {
 		return nil
 	}
 	return conn.Close()

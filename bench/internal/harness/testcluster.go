@@ -116,7 +116,8 @@ func (b *TestCluster) Open(ctx context.Context) error {
 
 // CreateScratchDir creates the directory for all files that the run writes.
 func (b *TestCluster) CreateScratchDir() (err error) {
-	if b.Scratch = b.dataDir; b.Scratch != "" {
+	b.Scratch = b.dataDir
+	if b.Scratch != "" {
 		err = os.MkdirAll(b.Scratch, 0o755)
 	} else {
 		b.Scratch, err = os.MkdirTemp("", "trellis-bench-")

@@ -82,11 +82,13 @@ func (r roster) step(o *constraintOp) (possible bool, next roster) {
 		possible = o.seen == r
 	case actionClaim:
 		owned, count := r.ownedBy(o.owner)
-		if possible = o.seen == owned; count < slotsPerOwner {
+		possible = o.seen == owned
+		if count < slotsPerOwner {
 			next.owner[o.slot] = o.owner
 		}
 	case actionLeave:
-		if possible = o.seen.away == r.away; !slices.Contains(r.away[:], true) {
+		possible = o.seen.away == r.away
+		if !slices.Contains(r.away[:], true) {
 			next.away[o.doctor] = true
 		}
 	case actionAssign:

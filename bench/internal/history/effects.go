@@ -88,7 +88,9 @@ func NewEffectWorkload(cfg Config) (*EffectWorkload, error) {
 func (w *EffectWorkload) start(ctx context.Context, c *session, collection string, action effectAction) effectOp {
 	o := effectOp{action: action, Op: Op{Key: fmt.Sprintf("c%d-%d", c.id, c.next), Outcome: Unknown}}
 	signal, properties := fmt.Sprint("signal", c.rng.IntN(signals)), map[string]any{"counters": collection, "counter": o.Key}
-	method, path, body := http.MethodPut, []string{signalCollection, signal}, properties
+	method := http.MethodPut
+	path := []string{signalCollection, signal}
+	body := properties
 	switch action {
 	case actionIncrement:
 		o.Key = sharedCounter
@@ -182,7 +184,9 @@ func (w *EffectWorkload) resolve(ctx context.Context, c *session, o *effectOp, l
 // checkCounters compares the counters of a collection with its operations, whose outcomes must be
 // known. It returns a description of each violation.
 func checkCounters(ops []effectOp, counters []counter, now time.Time) (problems []string) {
-	want, got, cause := map[string]int{}, map[string]int{}, map[string]string{}
+	want := map[string]int{}
+	got := map[string]int{}
+	cause := map[string]string{}
 	due := map[string]int64{}
 	var results []uint64
 	for _, o := range ops {
@@ -191,12 +195,14 @@ func checkCounters(ops []effectOp, counters []counter, now time.Time) (problems 
 		}
 		want[o.Key]++
 		due[o.Key] = o.due
-		if cause[o.Key] = o.String(); o.action == actionIncrement {
+		cause[o.Key] = o.String()
+		if o.action == actionIncrement {
 			results = append(results, o.Value)
 		}
 	}
 	for _, c := range counters {
-		if got[c.Name] += c.Count; want[c.Name] == 0 {
+		got[c.Name] += c.Count
+		if want[c.Name] == 0 {
 			problems = append(problems, fmt.Sprintf("counter %s is %d, but no successful operation changed it", c.Name, c.Count))
 		}
 		switch {

@@ -59,7 +59,8 @@ func (s *session) randomFunctionCall(ctx context.Context) {
 	if kind == Read {
 		op := Op{Client: s.id, Node: s.node, Key: k.String(), Kind: Read, Attempts: 1, Call: s.r.Now()}
 		resp := s.roundTrip(s.target(k.app).Request(http.MethodPost, app.Path(functionPath("read")...), mustMarshal(args)))
-		if op.Return = s.r.Now(); resp.retryable() {
+		op.Return = s.r.Now()
+		if resp.retryable() {
 			s.sleep(ctx)
 		} else if s.applyFunctionResponse(&op, k.name, resp) {
 			s.ops = append(s.ops, op)
@@ -67,7 +68,8 @@ func (s *session) randomFunctionCall(ctx context.Context) {
 		return
 	}
 	op := s.newWrite(k, kind)
-	if args["kind"] = kind.String(); kind != Delete {
+	args["kind"] = kind.String()
+	if kind != Delete {
 		args["entity"] = entityOf(k.name, op.Value)
 	}
 	if resp, responded := s.send(ctx, &op, k.app, http.MethodPost, app.Path(functionPath("write")...), mustMarshal(args)); responded {

@@ -155,7 +155,11 @@ const maxErrorSamples = 10
 func (h *History) updateCounts() {
 	slices.SortStableFunc(h.Acks, func(a, b Ack) int { return cmp.Compare(a.At, b.At) })
 	n := &h.Counts
-	n.Operations, n.Stale, n.Unknown, n.Rejected, n.Retried = len(h.Ops), len(h.Stale), 0, 0, 0
+	n.Operations = len(h.Ops)
+	n.Stale = len(h.Stale)
+	n.Unknown = 0
+	n.Rejected = 0
+	n.Retried = 0
 	for _, o := range h.Ops {
 		switch o.Outcome {
 		case Unknown:

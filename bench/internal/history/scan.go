@@ -87,7 +87,8 @@ func (s *session) walk(ctx context.Context, app int) {
 			s.addViolation("GET %s: %v", path, err)
 			return
 		}
-		if cursor = page.Cursor; cursor == "" {
+		cursor = page.Cursor
+		if cursor == "" {
 			break
 		}
 	}

@@ -296,7 +296,8 @@ func (s *session) applyBatchResponse(ops []Op, keys []*key, resp response) {
 			continue
 		}
 		created, err := parseEntity(page.Entities[0])
-		if page.Entities = page.Entities[1:]; err != nil || created.Name != k.name || created.Value != ops[i].Value {
+		page.Entities = page.Entities[1:]
+		if err != nil || created.Name != k.name || created.Value != ops[i].Value {
 			s.addViolation("create of %s returned the wrong entity %+v (error: %v)", k, created, err)
 		}
 	}

@@ -72,7 +72,8 @@ func (b *sideWorkload[T]) readFeed(ctx context.Context, c *session, f *subscribe
 	op.Client, op.Call, op.Outcome = c.id, b.r.Now(), Unknown
 	gotResult := false
 	handle := func(m *message) {
-		if f.apply(m); f.complete {
+		f.apply(m)
+		if f.complete {
 			gotResult, op.Return = true, b.r.Now()
 			onComplete()
 		}

@@ -270,7 +270,8 @@ func (t *TransferWorkload) watch(ctx context.Context, c *session, collection str
 		for _, e := range f.rows {
 			o.seen.set(&e.account)
 		}
-		if o.Outcome = Done; f.resets > 1 {
+		o.Outcome = Done
+		if f.resets > 1 {
 			c.addViolation("change feed of %s was unexpectedly reset", collection)
 		}
 	})

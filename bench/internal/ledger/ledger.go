@@ -120,10 +120,12 @@ func (l *Ledger) RunWhile(ctx context.Context, do func() error) error {
 		})
 	}
 	err := do()
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		abort()
 	}
-	if wg.Wait(); err != nil {
+	wg.Wait()
+	if err != nil {
 		return err
 	}
 	return errors.Join(errs...)

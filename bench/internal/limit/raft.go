@@ -204,7 +204,8 @@ var errNoLeader = errors.New("raft group has no leader")
 // applied by the leader.
 func (p *proposer) Do() load.Outcome {
 	if p.leader == nil {
-		if p.leader = p.group.leader(); p.leader == nil {
+		p.leader = p.group.leader()
+		if p.leader == nil {
 			time.Sleep(5 * time.Millisecond) // Avoid spinning while an election is in progress.
 			return load.Outcome{Err: errNoLeader}
 		}

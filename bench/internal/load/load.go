@@ -170,7 +170,10 @@ func Run(ctx context.Context, plan Plan, worker func(connection int) (Worker, er
 	}
 	if plan.WarmUp > 0 {
 		warm := plan
-		warm.Duration, warm.Operations, warm.Grace, warm.Watch = plan.WarmUp, 0, 0, nil
+		warm.Duration = plan.WarmUp
+		warm.Operations = 0
+		warm.Grace = 0
+		warm.Watch = nil
 		runPhase(ctx, warm, workers)
 	}
 	runtime.GC() // Collect the garbage from setup now, so that it does not disturb the measurement.

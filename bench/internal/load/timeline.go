@@ -115,7 +115,9 @@ func (t *timeline) startWatching(watch func(Sample)) (stop func()) {
 	if watch == nil {
 		return func() {}
 	}
-	start, done, stopped := time.Now(), make(chan struct{}), make(chan struct{})
+	start := time.Now()
+	done := make(chan struct{})
+	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		tick := time.NewTicker(time.Second)

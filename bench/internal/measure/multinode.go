@@ -122,7 +122,8 @@ func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through 
 		if err != nil {
 			return row, err
 		}
-		if row.LeaderMoved = after[0] != nodes[0]; !row.LeaderMoved || attempt == maxAttempts {
+		row.LeaderMoved = after[0] != nodes[0]
+		if !row.LeaderMoved || attempt == maxAttempts {
 			return row, nil
 		}
 	}
@@ -135,7 +136,8 @@ func (s *clusterBench) nodesByRole(ctx context.Context) (nodes []int, err error)
 		replicas := s.Cluster.Replicas()
 		leader, known := cluster.FindLeader(replicas, s.partition)
 		found := false
-		if nodes, found = orderByRole(replicas, s.partition, leader); !known || !found {
+		nodes, found = orderByRole(replicas, s.partition, leader)
+		if !known || !found {
 			return fmt.Errorf("partition %d must have a leader and a follower (got replicas %v)", s.partition, replicas)
 		}
 		return nil

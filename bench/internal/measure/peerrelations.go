@@ -218,7 +218,8 @@ func (c *chat) withSubscribers(ctx context.Context, isBaseline bool, measure fun
 	}
 	group := subscriberGroup{counting: true}
 	defer func() {
-		if group.close(); !isBaseline {
+		group.close()
+		if !isBaseline {
 			_ = client.Sleep(ctx, c.closeDelay) // The next measurement reports a cancellation.
 		}
 	}()

@@ -228,7 +228,8 @@ func (r *runner) runLoops(ctx context.Context, m measurement, record func(contex
 	if err != nil || m.plan.Rate > 0 {
 		return err
 	}
-	if m.plan.Rate = row.Throughput * r.openLoopFraction; m.plan.Rate < 1 {
+	m.plan.Rate = row.Throughput * r.openLoopFraction
+	if m.plan.Rate < 1 {
 		return nil
 	}
 	_, err = record(ctx, m)
@@ -251,7 +252,9 @@ func (r *runner) measureLimits(ctx context.Context, connections int) (map[worklo
 	}
 	commitRow, err := r.measureCommitLimit(ctx, connections, 1)
 	r.table.Rows = append(r.table.Rows, bareRow, pageRow, commitRow)
-	bare, page, commit := bareRow.AsLimit("bare handler"), pageRow.AsLimit("bare page"), commitRow.AsLimit(commitLimitName(1))
+	bare := bareRow.AsLimit("bare handler")
+	page := pageRow.AsLimit("bare page")
+	commit := commitRow.AsLimit(commitLimitName(1))
 	return map[workload.Kind]report.Limit{
 		workload.GetID: bare, workload.GetName: bare, workload.List: page,
 		workload.Create: commit, workload.Update: commit, workload.Mixed: report.MixedLimit(workload.MixedReads, bare, commit),

@@ -173,7 +173,8 @@ func (s *scaleBench) measureSettledReads(ctx context.Context, reads *report.Scal
 			return errors.New("cannot read the node's resource usage")
 		}
 		written := usage[0].WrittenBytes - previous
-		if previous += written; written >= idleBytes {
+		previous += written
+		if written >= idleBytes {
 			return fmt.Errorf("the node wrote %d bytes since the last poll", written)
 		}
 		return nil

@@ -103,7 +103,8 @@ func (s *scaleItems) storeBatch(conn *client.Conn, first int, ids []uuid.UUID) e
 	}
 	body[len(body)-1] = ']'
 	status, resp, err := conn.Do(s.target.Request(http.MethodPost, s.path, body))
-	if s.recordIDs(resp, first, ids); !slices.Contains(ids, uuid.Nil) {
+	s.recordIDs(resp, first, ids)
+	if !slices.Contains(ids, uuid.Nil) {
 		return nil
 	}
 	s.retries.Add(1)

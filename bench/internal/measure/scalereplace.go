@@ -73,7 +73,8 @@ func (s *scaleBench) replaceUnderLoad(ctx context.Context, node int) error {
 		replacing.Go(func() {
 			defer stop()
 			start := time.Now()
-			if replaceErr = s.replaceNode(ctx, node, survivors); replaceErr == nil {
+			replaceErr = s.replaceNode(ctx, node, survivors)
+			if replaceErr == nil {
 				s.report.ReplaceSeconds = time.Since(start).Seconds()
 			}
 		})

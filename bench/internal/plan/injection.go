@@ -40,7 +40,8 @@ func (s Injection) ChooseTargets(replicas [][]cluster.Replica, partition int) Ta
 	n := len(replicas)
 	v := Targets{}
 	var known bool
-	if v.Leader, known = cluster.FindLeader(replicas, partition); !known {
+	v.Leader, known = cluster.FindLeader(replicas, partition)
+	if !known {
 		v.Leader, v.guessed = int(s.Seed%uint64(n)), true
 	}
 	v.Follower = v.Leader

@@ -56,10 +56,13 @@ func medianInterval(values []float64) Interval {
 		for range n {
 			probability /= 2
 		}
-		if tail += probability; tail > 0.025 {
+		tail += probability
+		if tail > 0.025 {
 			break
 		}
-		i.Low, i.High, i.Valid = values[k], values[n-1-k], true
+		i.Low = values[k]
+		i.High = values[n-1-k]
+		i.Valid = true
 		combinations = combinations * float64(n-k) / float64(k+1)
 	}
 	return i

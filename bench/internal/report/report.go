@@ -144,7 +144,9 @@ func (r *Row) CompareWithLimit(l Limit) {
 	if r.Rate > 0 || l.Throughput <= 0 || l.Connections != r.Connections {
 		return
 	}
-	r.Limit, r.LimitRate, r.Ratio = l.Name, l.Throughput, r.Throughput/l.Throughput
+	r.Limit = l.Name
+	r.LimitRate = l.Throughput
+	r.Ratio = r.Throughput / l.Throughput
 }
 
 // ThisMachine returns a description of the local machine.

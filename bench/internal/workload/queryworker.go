@@ -51,7 +51,9 @@ func (a *queryWorker) Do() load.Outcome {
 	method := cmp.Or(a.current.method, http.MethodGet)
 	a.buf = client.AppendRequest(a.buf[:0], method, path, a.target.Addr, a.target.Token, a.current.body, a.headers...)
 	status, resp, err := a.conn.Do(a.buf)
-	a.rows, a.more, a.cursor = 0, false, a.cursor[:0]
+	a.rows = 0
+	a.more = false
+	a.cursor = a.cursor[:0]
 	if err != nil || status != http.StatusOK {
 		return load.Outcome{Status: status, Err: err}
 	}

@@ -70,7 +70,8 @@ func (c Condition) And(other Condition) (result Condition) {
 		for _, b := range other {
 			both := slices.Concat(a, b)
 			slices.Sort(both)
-			if both = slices.Compact(both); slices.ContainsFunc(both, usesCaller) {
+			both = slices.Compact(both)
+			if slices.ContainsFunc(both, usesCaller) {
 				both = slices.DeleteFunc(both, func(comparison string) bool { return comparison == signedIn })
 			}
 			result = result.Or(Condition{both})

@@ -182,7 +182,8 @@ func (p *Properties) Resolve(s *Spool) {
 	original := func(name string) string {
 		for {
 			first, size := utf8.DecodeRuneInString(name)
-			if name = "original" + string(unicode.ToUpper(first)) + name[size:]; claim(name) {
+			name = "original" + string(unicode.ToUpper(first)) + name[size:]
+			if claim(name) {
 				return name
 			}
 		}
@@ -220,7 +221,8 @@ func (p *Properties) Name(field string) string {
 func (p *Properties) Names(fields ...string) (names []string) {
 	for _, field := range fields {
 		if f := p.fields[field]; f != nil {
-			if names = append(names, f.name); f.exactName != "" {
+			names = append(names, f.name)
+			if f.exactName != "" {
 				names = append(names, f.exactName)
 			}
 		}
@@ -237,7 +239,8 @@ func (p *Properties) Set(properties map[string]any, field string, value any) {
 			value = text
 		}
 	}
-	if properties[f.name] = value; f.normalized && p.normalizes(field, value) {
+	properties[f.name] = value
+	if f.normalized && p.normalizes(field, value) {
 		properties[f.exactName] = value
 	}
 }

@@ -127,7 +127,8 @@ func (s *Spool) Close() error {
 
 // Add appends a line to the spool, along with any edges, feeds and counters that the line contains.
 func (s *Spool) Add(at Location, l *transfer.Line) error {
-	if s.added++; s.OnProgress != nil && s.added >= progressInterval {
+	s.added++
+	if s.OnProgress != nil && s.added >= progressInterval {
 		if err := s.OnProgress(s.added); err != nil {
 			return err
 		}

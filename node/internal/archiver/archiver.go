@@ -212,7 +212,8 @@ func (a *Archiver) report(id entity.Partition, term uint64, err error) {
 		return
 	}
 	a.counters.failures.Inc()
-	if p.failures++; p.failures&(p.failures-1) == 0 { // attempts 1, 2, 4, 8 and so on
+	p.failures++
+	if p.failures&(p.failures-1) == 0 { // attempts 1, 2, 4, 8 and so on
 		a.log.Warn("failed to archive log; retrying", "partition", id, "attempts", p.failures, "error", err)
 	}
 }
@@ -278,7 +279,9 @@ func (p *partition) setBroken(term uint64, broken bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !broken || term != p.mu.attemptTerm {
-		p.mu.attemptTerm, p.mu.broken, p.mu.err = term, time.Time{}, nil
+		p.mu.attemptTerm = term
+		p.mu.broken = time.Time{}
+		p.mu.err = nil
 	}
 	if broken && p.mu.broken.IsZero() {
 		p.mu.broken = time.Now()

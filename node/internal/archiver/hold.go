@@ -114,7 +114,8 @@ func (a *Archiver) observe(r *replica.Replica, low bool) (stalled bool, err erro
 func (a *Archiver) limitHeld(logs []heldLog, low bool) {
 	var total, stalled uint64
 	for _, held := range logs {
-		if total += held.bytes; held.stalled {
+		total += held.bytes
+		if held.stalled {
 			stalled += held.bytes
 		}
 	}

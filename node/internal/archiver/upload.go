@@ -86,7 +86,8 @@ func (u *upload) extend(ctx context.Context, checked bool, last, recorded positi
 	ctx, cancel := context.WithTimeout(ctx, backoff.Delay(requestTimeout, maxRequestTimeout, u.state.timeouts))
 	defer cancel()
 	defer func() {
-		if u.state.timeouts++; !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		u.state.timeouts++
+		if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			u.state.timeouts = 0
 		}
 	}()

@@ -216,7 +216,10 @@ func start(cfg Config, t *transport, keyring *memberlist.Keyring, logger *slog.L
 	ml.PushPullInterval, ml.TCPTimeout = stateInterval, streamTimeout
 	ml.GossipInterval /= time.Duration(max(cfg.Speedup, 1))
 	ml.DeadNodeReclaimTime = reclaimAfter
-	ml.Delegate, ml.Alive, ml.Events, ml.Conflict = g.roster, g.roster, g.roster, g.roster
+	ml.Delegate = g.roster
+	ml.Alive = g.roster
+	ml.Events = g.roster
+	ml.Conflict = g.roster
 	ml.Logger = stdLogger
 	if g.list, err = memberlist.Create(ml); err != nil {
 		return nil, fmt.Errorf("gossip: start node %s at %s: %w", self.ID, at, err)

@@ -57,7 +57,9 @@ var (
 
 func newRoster(self Peer, meta []byte, at netip.AddrPort, log *slog.Logger) *roster {
 	r := &roster{log: log, changed: make(chan struct{}, 1), peerLost: make(chan struct{}, 1)}
-	r.mu.self, r.mu.meta, r.mu.at = self, meta, at
+	r.mu.self = self
+	r.mu.meta = meta
+	r.mu.at = at
 	r.mu.nodes = make(map[entity.NodeID]node)
 	r.mu.lost = make(map[entity.NodeID]struct{})
 	r.mu.logged = make(map[string]uint64)

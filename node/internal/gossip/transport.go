@@ -136,7 +136,8 @@ func (t *transport) admit(conn net.Conn) (*stream, bool) {
 		defer t.mu.Unlock()
 		delete(t.mu.open, id)
 		t.mu.inbound--
-		if t.mu.perHost[host]--; t.mu.perHost[host] == 0 {
+		t.mu.perHost[host]--
+		if t.mu.perHost[host] == 0 {
 			delete(t.mu.perHost, host)
 		}
 	}}, true

@@ -49,7 +49,9 @@ func (a *attempt) run(ctx context.Context, id uint32) error {
 		if err != nil || out.Handled == 0 {
 			return err
 		}
-		a.move.Attempt, a.move.Bytes, a.move.Percent = uint32(out.Handled), 0, 0
+		a.move.Attempt = uint32(out.Handled)
+		a.move.Bytes = 0
+		a.move.Percent = 0
 		a.cfg.Log.Info("copying application", "app", a.move.App, "partition", a.move.From, "target", a.move.To, "attempt", a.move.Attempt)
 		if err := a.transfer(ctx); err != nil {
 			return a.abort(ctx, command.MoveAbort, err)
@@ -101,7 +103,8 @@ func (a *attempt) transfer(ctx context.Context) error {
 		return errLeaderChanged
 	}
 	a.move.Index = fence.Index + fence.Offset
-	if a.before(ctx, StepSwitch); ctx.Err() != nil {
+	a.before(ctx, StepSwitch)
+	if ctx.Err() != nil {
 		return errors.New("the last changes were not copied in time")
 	}
 	return a.record(ctx, command.MoveSwitch, nil)
@@ -188,7 +191,8 @@ func (a *attempt) setResidence(ctx context.Context, p entity.Partition, state en
 
 // record proposes an action for the move. cause may be nil.
 func (a *attempt) record(ctx context.Context, action command.MoveAction, cause error) error {
-	if a.move.Error = ""; cause != nil {
+	a.move.Error = ""
+	if cause != nil {
 		a.move.Error = cause.Error()
 	}
 	_, err := a.propose(ctx, entity.System, entity.Management, command.SetMove{Action: action, Move: a.move})

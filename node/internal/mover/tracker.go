@@ -81,7 +81,10 @@ func (t *tracker) add(c change, size int) {
 func (t *tracker) take() ([]change, error) {
 	t.mu.Lock()
 	changes, memory := t.mu.changes, t.mu.memory
-	t.mu.changes, t.mu.memory, t.mu.backlog, t.mu.sent = map[change]struct{}{}, 0, 0, 0
+	t.mu.changes = map[change]struct{}{}
+	t.mu.memory = 0
+	t.mu.backlog = 0
+	t.mu.sent = 0
 	t.mu.Unlock()
 	if memory > maxTrackedBytes {
 		return nil, errBacklog

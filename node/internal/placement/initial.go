@@ -42,7 +42,9 @@ func Initial(nodes []entity.Member, partitions uint32, replication int, system [
 		for i := range p.Replicas {
 			p.Replicas[i].Number = uint32(i + 1)
 		}
-		p.Version, p.Formed, p.Next = 1, false, uint32(len(p.Replicas)+1)
+		p.Version = 1
+		p.Formed = false
+		p.Next = uint32(len(p.Replicas) + 1)
 		all = append(all, p)
 	}
 	return all

@@ -117,7 +117,8 @@ func (pl *planner) chooseVoters(replicas []entity.Replica) bool {
 		}
 		n := pl.node(replicas[best])
 		if n.Dead {
-			if dead++; dead >= live {
+			dead++
+			if dead >= live {
 				break // Stop adding voters, because live voters must outnumber dead voters.
 			}
 		} else {

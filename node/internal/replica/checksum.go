@@ -69,7 +69,8 @@ func (r *Replica) onChecksum(id entity.ID) {
 	})
 	r.checksums.Lock()
 	defer r.checksums.Unlock()
-	if r.checksums.recent = append(r.checksums.recent, sum); len(r.checksums.recent) > maxChecksums {
+	r.checksums.recent = append(r.checksums.recent, sum)
+	if len(r.checksums.recent) > maxChecksums {
 		r.checksums.recent[0].cancel()
 		r.checksums.recent = slices.Delete(r.checksums.recent, 0, 1)
 	}
@@ -86,7 +87,8 @@ func (r *Replica) Checksum(ctx context.Context, id entity.ID) (d storage.Digest,
 		if err := r.Await(ctx, time.Now()); err != nil {
 			return d, false, fault.Wrap(err, fault.NoQuorum, "replica has not caught up with its leader")
 		}
-		if sum = r.checksums.find(id); sum == nil {
+		sum = r.checksums.find(id)
+		if sum == nil {
 			return d, false, fault.New(fault.EntityNotFound, "replica skipped the log index because it restarted or installed a snapshot")
 		}
 	}

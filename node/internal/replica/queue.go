@@ -282,7 +282,8 @@ func (q *queue) send(batch []*Proposal) {
 		err := future.Error()
 		var outcomes []command.Outcome
 		if err == nil {
-			if outcomes, _ = future.Response().([]command.Outcome); outcomes == nil {
+			outcomes, _ = future.Response().([]command.Outcome)
+			if outcomes == nil {
 				err = errHalted
 			}
 		} else {

@@ -546,7 +546,8 @@ func (r *Replica) confirmTerm(ctx context.Context, term uint64) error {
 				return fault.New(fault.NoQuorum, "this node is no longer the leader of partition %d", r.cfg.Partition)
 			}
 			if a.err == nil && a.progress.Term == term {
-				if need--; need == 0 {
+				need--
+				if need == 0 {
 					return nil
 				}
 				continue

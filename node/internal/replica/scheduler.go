@@ -115,7 +115,9 @@ func (f *flow) start() work.Units { return max(f.finish, f.parent.virtualTime) }
 // charge records an applied command.
 func (f *flow) charge(used, minCost work.Units, now time.Time) {
 	parent, start, cost := f.parent, f.start(), max(used, minCost)
-	f.finish, f.lastWork, f.recentWork = start+cost, used, f.recentWork+used
+	f.finish = start + cost
+	f.lastWork = used
+	f.recentWork = f.recentWork + used
 	// Virtual time advances by at least a fair share, so that a series of new flows cannot stop it.
 	parent.virtualTime = max(start, parent.virtualTime+cost/work.Units(parent.backlogged))
 	parent.served.record(f, now)

@@ -89,7 +89,10 @@ func (r *Replica) Status() Status {
 		Sending:   r.snaps.Sending(),
 	}
 	usage := r.machine.Usage()
-	s.Work, s.OverBudget, s.Deferred, s.Throttled = usage.Work, usage.Rejected, usage.Deferred, usage.Throttled
+	s.Work = usage.Work
+	s.OverBudget = usage.Rejected
+	s.Deferred = usage.Deferred
+	s.Throttled = usage.Throttled
 	s.OverQuota, s.OverAllowance = usage.OverQuota, usage.OverAllowance
 	if age := r.Age(); age >= 0 {
 		s.Fresh = int64(age / time.Millisecond)

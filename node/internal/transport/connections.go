@@ -145,7 +145,8 @@ func (l *link) Close() error {
 // write sends a frame and keeps its buffer for reuse.
 func (l *link) write(frame []byte) error {
 	_, err := l.Conn.Write(frame)
-	if l.out = frame; cap(frame) > maxRetainedFrame {
+	l.out = frame
+	if cap(frame) > maxRetainedFrame {
 		l.out = nil
 	}
 	return err
@@ -171,7 +172,8 @@ func (l *link) read(dst []byte) ([]byte, error) {
 // readResponse reads and decodes the next response.
 func (l *link) readResponse(into record.Record) error {
 	frame, err := l.read(l.frame[:0])
-	if l.frame = frame; cap(frame) > maxRetainedFrame {
+	l.frame = frame
+	if cap(frame) > maxRetainedFrame {
 		l.frame = nil
 	}
 	if err != nil {

@@ -214,10 +214,12 @@ func (p *pipeline) read() {
 		case <-p.closed:
 			return
 		}
-		if e.err = p.link.SetReadDeadline(time.Now().Add(p.cfg.RPCTimeout)); e.err == nil {
+		e.err = p.link.SetReadDeadline(time.Now().Add(p.cfg.RPCTimeout))
+		if e.err == nil {
 			e.err = p.link.readResponse((*appendResponse)(e.resp))
 		}
-		if last = e.err != nil || !e.resp.Success || e.resp.Term > e.req.Term; last {
+		last = e.err != nil || !e.resp.Success || e.resp.Term > e.req.Term
+		if last {
 			_ = p.link.Close() // Make any blocked send fail.
 		}
 		select {

@@ -17,7 +17,9 @@ type comparison struct {
 // replicas that a majority outvotes.
 func (c *comparison) judge(previous entity.Verification) entity.Verification {
 	v := previous
-	v.Version, v.Complete, v.Rejected = previous.Version+1, true, nil
+	v.Version = previous.Version + 1
+	v.Complete = true
+	v.Rejected = nil
 	sums := map[string]bool{}
 	for i := range c.replicas {
 		// An earlier verdict stands until the replica is replaced, because its node may be down.
@@ -63,7 +65,9 @@ func (c *comparison) judge(previous entity.Verification) entity.Verification {
 // leader, so it is not an independent witness. The majority must also have more witnesses than any
 // other hash. Every hash has at least one, because the source of a copy may have been removed.
 func (c *comparison) majority(agreed uint64) string {
-	voters, votes, witnesses := 0, map[string]int{}, map[string]int{}
+	voters := 0
+	votes := map[string]int{}
+	witnesses := map[string]int{}
 	for i, d := range c.digests {
 		if !c.replicas[i].Voter {
 			continue

@@ -81,7 +81,8 @@ func (s *signerCache) sweep() {
 		if other.users > 0 {
 			continue
 		}
-		if idle++; idle > maxIdleSigners || !other.signedRecently() {
+		idle++
+		if idle > maxIdleSigners || !other.signedRecently() {
 			delete(s.by, id)
 		}
 	}

@@ -60,7 +60,8 @@ func parseAccount(text, tokens string) (*account, error) {
 	}
 	a := &account{project: parsed.Project, email: parsed.Email, keyID: parsed.KeyID, tokenURL: tokens, operatorEndpoint: tokens != ""}
 	if !a.operatorEndpoint {
-		if a.tokenURL = parsed.Tokens; a.tokenURL == "" {
+		a.tokenURL = parsed.Tokens
+		if a.tokenURL == "" {
 			a.tokenURL = googleTokenURL
 		}
 		if len(a.tokenURL) > maxTokenURL {

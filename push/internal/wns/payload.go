@@ -149,7 +149,8 @@ func validateXML(text, name string) ([]byte, error) {
 		switch t := token.(type) {
 		case xml.StartElement:
 			if depth == 0 {
-				if roots++; roots > 1 || t.Name.Local != name {
+				roots++
+				if roots > 1 || t.Name.Local != name {
 					return nil, errInvalid
 				}
 			}

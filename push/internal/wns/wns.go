@@ -42,7 +42,8 @@ func (p *Provider) Check(in *provider.Input, n *provider.Notifier) error {
 		if err != nil {
 			return err
 		}
-		if text[property] = sent; sent == "" {
+		text[property] = sent
+		if sent == "" {
 			text[property] = n.Text(property)
 		}
 	}

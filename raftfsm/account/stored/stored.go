@@ -103,7 +103,8 @@ func Address(r storage.Reader, app entity.AppID, id entity.ID) (address string, 
 func readAddress(r storage.Reader, app entity.AppID, id entity.ID, s *account.State) error {
 	credentials := tables.Credentials.In(app).Of(id)
 	c, _, err := credentials.Get(r, entity.CredentialVerifiedEmail)
-	if s.Proven = len(c.Value) > 0; err == nil && !s.Proven {
+	s.Proven = len(c.Value) > 0
+	if err == nil && !s.Proven {
 		c, _, err = credentials.Get(r, entity.CredentialUnverifiedEmail)
 	}
 	s.Address = string(c.Value[:min(len(c.Value), maxName)])

@@ -108,7 +108,8 @@ func Append(tx *txn.Tx, op *command.AppendBlob) (txn.Result, error) {
 	case b.State != entity.BlobOpen, b.Object != "", b.Written != b.Chunks(), b.Size != op.Offset:
 		return txn.Result{}, command.Reject(fault.Conflict, "cannot append to file %s at offset %d", op.Blob, op.Offset)
 	}
-	if b.Size += uint64(len(op.Data)); !b.Valid() {
+	b.Size += uint64(len(op.Data))
+	if !b.Valid() {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid file layout: %d bytes in chunks of %d bytes", b.Size, b.Chunk)
 	}
 	number, data := uint32(op.Offset/b.Chunk), op.Data // #nosec G115 -- at most entity.MaxBlobChunks

@@ -82,7 +82,10 @@ func New(state *storage.State, batch *storage.Batch, meter *work.Meter) *Catalog
 // Reset clears the cache. Call it after the state has been replaced, when no changes are waiting to
 // be flushed.
 func (cat *Catalog) Reset() {
-	cat.known, cat.changed, cat.paths, cat.bytes = make(map[name]*Collection), nil, 0, 0
+	cat.known = make(map[name]*Collection)
+	cat.changed = nil
+	cat.paths = 0
+	cat.bytes = 0
 	cat.verbs, cat.names = make(map[name]entity.VerbID), make(map[collectionKey]string)
 }
 
@@ -129,7 +132,11 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	if !ok {
 		return c, c.initDefaults()
 	}
-	c.ID, c.Exists, c.Next, c.Count, c.Older = stored.ID, true, stored.NextSeq, stored.Count, stored.Older
+	c.ID = stored.ID
+	c.Exists = true
+	c.Next = stored.NextSeq
+	c.Count = stored.Count
+	c.Older = stored.Older
 	c.PartiallyIndexed, c.Dropped = stored.LeftOut, stored.Dropped
 	if c.Storage, err = view.StorageOf(app, c.ID); err != nil {
 		return nil, err
@@ -159,7 +166,10 @@ func (cat *Catalog) Flush() error {
 	clear(cat.changed)
 	cat.changed, cat.freeable = cat.changed[:0], nil
 	if cat.IsFull() {
-		cat.known, cat.paths, cat.bytes, cat.value = make(map[name]*Collection), 0, 0, nil
+		cat.known = make(map[name]*Collection)
+		cat.paths = 0
+		cat.bytes = 0
+		cat.value = nil
 	}
 	return cat.err
 }

@@ -82,7 +82,9 @@ func (c *Collection) Prepare(unique []string) error {
 	c.DiscardProvisional()
 	c.catalog.save.saveCollection(c)
 	if c.Dropped { // The defaults may have changed since the collection was dropped.
-		c.Settings, c.rules, c.model = c.droppedSettings(), nil, nil
+		c.Settings = c.droppedSettings()
+		c.rules = nil
+		c.model = nil
 		c.paths = new(cachedPaths)
 		if err := c.initDefaults(); err != nil {
 			return err
@@ -292,7 +294,10 @@ func (c *Collection) SetJournaled(has bool) { c.Journaled = has }
 // older index plan.
 func (c *Collection) SetSettings(s entity.Settings, older []storage.GenerationCount) {
 	s.Unique, s.HasPartialEntities = c.Settings.Unique, c.Settings.HasPartialEntities
-	c.Settings, c.Older, c.rules, c.model = s, older, nil, nil
+	c.Settings = s
+	c.Older = older
+	c.rules = nil
+	c.model = nil
 	c.paths = new(cachedPaths)
 	c.markSettingsChanged()
 }

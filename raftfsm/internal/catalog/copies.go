@@ -52,10 +52,15 @@ func (c *Collection) SwitchTo(cp *Collection) {
 	s.Plan, s.Older = cp.Settings.Plan, nil
 	c.Settings.Unique, c.Settings.HasPartialEntities = cp.Settings.Unique, cp.Settings.HasPartialEntities
 	c.SetSettings(s, nil)
-	c.Storage, c.Unique, c.PartiallyIndexed, c.last = cp.Storage, cp.Settings.Unique, cp.PartiallyIndexed, cp.last
+	c.Storage = cp.Storage
+	c.Unique = cp.Settings.Unique
+	c.PartiallyIndexed = cp.PartiallyIndexed
+	c.last = cp.last
 	// Replace the caches instead of clearing them, because the savepoint shares them.
 	c.properties, c.numbered = make(map[string]*property), make(map[entity.PropertyID]*property)
-	c.provisional, c.kept, c.counted = nil, 0, nil
+	c.provisional = nil
+	c.kept = 0
+	c.counted = nil
 }
 
 // Opened yields the former and the current state of each collection that the command has prepared.

@@ -185,7 +185,8 @@ func (c *Collection) LeaveGeneration(generation uint32) {
 		return
 	}
 	c.markChanged()
-	if c.Older[i].Count--; c.Older[i].Count > 0 {
+	c.Older[i].Count--
+	if c.Older[i].Count > 0 {
 		return
 	}
 	c.Older = without(c.Older, func(o storage.GenerationCount) bool { return o.Generation == generation })

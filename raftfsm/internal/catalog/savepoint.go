@@ -73,7 +73,10 @@ func (cat *Catalog) Keep() {
 	s.freed = nil
 	clear(s.collections)
 	clear(s.properties)
-	s.open, s.collections, s.properties, s.verbs = false, s.collections[:0], s.properties[:0], s.verbs[:0]
+	s.open = false
+	s.collections = s.collections[:0]
+	s.properties = s.properties[:0]
+	s.verbs = s.verbs[:0]
 }
 
 // Rollback reverts all changes made since [Catalog.Save]. Collections that were only read remain
@@ -83,7 +86,8 @@ func (cat *Catalog) Rollback() {
 	s.freed = nil
 	for i := range s.properties {
 		old := &s.properties[i]
-		if *old.p = old.was; old.was.present != nil {
+		*old.p = old.was
+		if old.was.present != nil {
 			present := old.present
 			old.p.present = &present
 		}

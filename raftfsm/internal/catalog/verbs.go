@@ -10,7 +10,8 @@ import (
 // registered and id is the ID that it would receive.
 func (cat *Catalog) Verb(app entity.AppID, verb string) (id entity.VerbID, known bool, err error) {
 	cat.meter.Add(priceVerb)
-	if id, known = cat.verbs[name{app, verb}]; known {
+	id, known = cat.verbs[name{app, verb}]
+	if known {
 		return id, true, nil
 	}
 	if id, known, err = storage.VerbID(cat.batch, app, verb); err != nil {

@@ -39,7 +39,8 @@ func (n *Counters) CountStatistic(app entity.AppID, t command.CounterDelta) erro
 		t.Time = at
 		return n.growth(app, &t)
 	})
-	if t.Time = at; err != nil {
+	t.Time = at
+	if err != nil {
 		return err
 	}
 	return n.Count(app, &t)

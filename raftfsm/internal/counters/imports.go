@@ -66,7 +66,8 @@ func (n *Counters) importDay(app entity.AppID, c *storage.Counter, part *command
 	added := len(part.Cells)
 	if exists {
 		cleared, err := n.clearDay(series, day)
-		if added -= cleared; err != nil {
+		added -= cleared
+		if err != nil {
 			return false, err
 		}
 	} else {

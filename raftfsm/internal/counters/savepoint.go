@@ -29,7 +29,9 @@ func (n *Counters) Keep() {
 	s := &n.save
 	clear(s.recent)
 	clear(s.noted)
-	s.open, s.recent, s.noted = false, s.recent[:0], s.noted[:0]
+	s.open = false
+	s.recent = s.recent[:0]
+	s.noted = s.noted[:0]
 }
 
 // saveAll copies all pending changes into the savepoint, because Flush is about to remove them.

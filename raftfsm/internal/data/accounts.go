@@ -170,7 +170,8 @@ func loadAccount(tx *Tx, op *command.ChangeAccount) (stored.Account, error) {
 		return a, err
 	}
 	other, found, err := tx.Finder.FindAlias(c, []command.Alias{{Property: "email", Value: a.Address}, {Property: "username", Value: a.Address}})
-	if a.AddressTaken = found && other.ID != a.ID; err == nil && !a.AddressTaken {
+	a.AddressTaken = found && other.ID != a.ID
+	if err == nil && !a.AddressTaken {
 		a.AddressTaken, err = tx.constraints.IsReserved(c, a.Address, a.ID)
 	}
 	return a, err

@@ -137,7 +137,9 @@ func (s *cascadeStep) processLater(seq entity.Seq) error {
 // restricting dependent that is not an orphan has bypassed the checks of the deletion, for example
 // in a restore. It keeps its reference, which the status of its collection reports as invalid.
 func (s *cascadeStep) process(seq entity.Seq) error {
-	tx, c, r := s.tx, s.collection, s.reference
+	tx := s.tx
+	c := s.collection
+	r := s.reference
 	e, found, err := tx.Finder.EntityAt(c.ID, seq)
 	if err != nil || !found {
 		return err

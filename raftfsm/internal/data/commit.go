@@ -229,7 +229,8 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 		if err != nil {
 			return 0, err
 		}
-		if v.bytes -= len(e.JSON); v.bytes < 0 {
+		v.bytes -= len(e.JSON)
+		if v.bytes < 0 {
 			return command.ConflictBudget, nil
 		}
 		if !found {
@@ -265,7 +266,8 @@ func (v *readValidator) changed(c *catalog.Collection, replaced *rule.Rule) (seq
 	_, upper := keys.ChangeRange(c.Partition, v.tx.App, c.ID)
 	scanned := v.tx.Batch.Scan(keys.AppendChange(nil, c.Partition, v.tx.App, c.ID, keys.Change{Index: v.index + 1}), upper, func(_, value []byte) bool {
 		v.changes--
-		if v.bytes -= len(value); v.changes < 0 || v.bytes < 0 {
+		v.bytes -= len(value)
+		if v.changes < 0 || v.bytes < 0 {
 			cause = command.ConflictBudget
 			return false
 		}

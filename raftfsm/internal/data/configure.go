@@ -287,7 +287,9 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 	s, never := c.Settings, rule.Never()
 	s.Dropping, s.Rules = true, entity.RowRules{never, never, never, never}
 	// Keep the hidden properties, because responses to earlier writes may still be pending.
-	s.Model, s.Schema, s.Unvalidated = entity.Model{Hidden: s.Model.Hidden, Renamed: s.Model.Renamed}, "", nil
+	s.Model = entity.Model{Hidden: s.Model.Hidden, Renamed: s.Model.Renamed}
+	s.Schema = ""
+	s.Unvalidated = nil
 	c.SetSettings(s, c.Older)
 	tx.Notify(c.ID)
 	t := entity.Task{

@@ -48,7 +48,11 @@ func planCopy(tx *Tx, before, c *catalog.Collection, migrates, allowInvalid bool
 		cp.settings = s
 		return cp, nil
 	}
-	s.Older, s.Unique, s.HasPartialEntities, s.Plan.Required, s.Plan.MarksRepeats = nil, nil, false, required, true
+	s.Older = nil
+	s.Unique = nil
+	s.HasPartialEntities = false
+	s.Plan.Required = required
+	s.Plan.MarksRepeats = true
 	s.Plan.GeoJSON = true // A migration can create points.
 	cp.settings, cp.Storage, cp.Fixed = s, c.Storage.Other(), []string{command.FileMetadata}
 	for _, r := range s.Model.References {
@@ -236,7 +240,9 @@ type buildStep struct {
 // process handles one item of a step. If the work limit stops it, it has changed nothing, unless
 // mustFinish is set; the entity is then a violation.
 func (s *buildStep) process(item *command.BuildItem, mustFinish bool) error {
-	tx, b, cp := s.tx, s.build, s.copy
+	tx := s.tx
+	b := s.build
+	cp := s.copy
 	scanning := cp.IsAhead(item.Seq)
 	if !scanning {
 		marked, err := b.Marks(cp).Has(tx.Batch, item.Seq)

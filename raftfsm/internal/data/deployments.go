@@ -78,7 +78,10 @@ func SubmitDeployment(tx *Tx, op *command.SubmitDeployment) (txn.Result, error) 
 		tables.Deployments.In(tx.App).Delete(tx.Batch, d.ID-entity.MaxDeployments)
 	}
 	if !builds && (len(op.Remaining) == 0 || pending.ID != 0 && !conflicts) {
-		d.State, d.Finished, d.Bundle, d.Release = entity.DeploymentActive, tx.Time, t.bundle, t.release
+		d.State = entity.DeploymentActive
+		d.Finished = tx.Time
+		d.Bundle = t.bundle
+		d.Release = t.release
 		d.Incomplete = len(op.Remaining) > 0
 		tables.Deployments.In(tx.App).Put(tx.Batch, d.ID, d)
 		return txn.Result{Outcome: command.Outcome{Deployment: d.ID, Handled: t.handled}}, nil
@@ -370,7 +373,10 @@ func activate(tx *Tx, op *command.ActivateDeployment) error {
 // setActivated records that the operations of the deployment have been applied, and releases the
 // locks that the remaining settings do not need.
 func setActivated(b *write.Build, t *trial) {
-	b.Activated, b.Bundle, b.Release, b.Scanned = true, t.bundle, t.release, b.Total
+	b.Activated = true
+	b.Bundle = t.bundle
+	b.Release = t.release
+	b.Scanned = b.Total
 	b.Locked, b.Parts = nil, b.Parts&entity.PartApplication
 	b.Copies = nil
 }

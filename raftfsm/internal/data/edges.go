@@ -177,7 +177,8 @@ func Disconnect(tx *Tx, op *command.Disconnect) (txn.Result, error) {
 			return err
 		}
 		if seen && (connected || !op.Strict) {
-			if bytesLeft -= len(target.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
+			bytesLeft -= len(target.JSON)
+			if bytesLeft < 0 && len(res.Entities) > 0 {
 				return txn.ErrFull
 			}
 			target.JSON = bytes.Clone(target.JSON)

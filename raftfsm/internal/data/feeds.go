@@ -110,7 +110,8 @@ func publisher(tx *Tx, by *command.Publisher) (own entity.End, to entity.FanOut,
 	case entity.Members:
 		valid = group && !user
 	case entity.Friends:
-		if valid = user && group; valid {
+		valid = user && group
+		if valid {
 			err = checkGroupMember(tx, to.User, to.Group)
 		}
 	}
@@ -312,7 +313,8 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 		if err != nil || !listed {
 			return err
 		}
-		if bytesLeft -= len(e.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
+		bytesLeft -= len(e.JSON)
+		if bytesLeft < 0 && len(res.Entities) > 0 {
 			return txn.ErrFull
 		}
 		e.JSON = bytes.Clone(e.JSON)

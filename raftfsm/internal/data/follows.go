@@ -25,7 +25,8 @@ func backfillFeed(tx *Tx, e *edges.Edge) error {
 	more := false
 	lower, upper := keys.ListRange(tx.Partition, tx.App, e.Target, keys.Outbox)
 	err := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
-		if more = len(list) == maxInlineFanOut; more {
+		more = len(list) == maxInlineFanOut
+		if more {
 			return false
 		}
 		_, _, published, seq, ok := keys.DecodeListed(key)

@@ -89,10 +89,12 @@ func countInvitation(tx *Tx, a *entity.AppModel, address entity.AddressHash) err
 	if hour > a.InvitationHour {
 		a.InvitationHour, a.Invitations = hour, 0
 	}
-	if a.Invitations++; a.Invitations > entity.MaxAppInvitations {
+	a.Invitations++
+	if a.Invitations > entity.MaxAppInvitations {
 		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d invitations per hour", entity.MaxAppInvitations)
 	}
-	if putAppModel(tx, a); !tx.By.SubjectToRules {
+	putAppModel(tx, a)
+	if !tx.By.SubjectToRules {
 		return nil
 	}
 	sent, _, err := tables.SentInvitations.In(tx.App).Get(tx.Batch, tx.By.User)
@@ -163,7 +165,8 @@ func RedeemTeamInvitation(tx *Tx, op *command.RedeemTeamInvitation) (txn.Result,
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if tx.edges.RemoveInvitation(&i); !op.Accept {
+	tx.edges.RemoveInvitation(&i)
+	if !op.Accept {
 		return txn.Result{}, nil
 	}
 	current, err := storage.RoleIn(tx.Batch, tx.App, user.ID, i.Team)

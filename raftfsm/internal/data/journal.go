@@ -113,7 +113,8 @@ func LimitJournals(tx *Tx) error {
 	slices.SortStableFunc(journals, func(x, y sized) int { return cmp.Compare(x.Older+x.Newer, y.Older+y.Newer) })
 	var total uint64
 	for _, j := range journals {
-		if total += j.Older + j.Newer; total <= half {
+		total += j.Older + j.Newer
+		if total <= half {
 			continue
 		}
 		head, known, err := tables.Journals.Of(tx.App).Get(tx.Batch, j.collection)

@@ -48,7 +48,8 @@ func copyEntities(tx *Tx, res *txn.Result) ([][]byte, error) {
 		if e.Truncated || len(e.JSON) > left || len(e.JSON) > dedup.MaxOptionalCopy && !res.Copied {
 			continue
 		}
-		if left -= len(e.JSON); tx.By.SubjectToRules {
+		left -= len(e.JSON)
+		if tx.By.SubjectToRules {
 			c, err := tx.Finder.OpenByID(res.Where[i])
 			if command.RejectionCause(err) != nil {
 				continue

@@ -52,7 +52,8 @@ func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowR
 	if err := lookup.CheckNotDropping(c); err != nil {
 		return next, err
 	}
-	if next = c.Settings; op.Replace {
+	next = c.Settings
+	if op.Replace {
 		next = withDefaultIndexes(next)
 	}
 	if err := tx.Charge(settingsCost(op, &c.Settings)); err != nil {
@@ -125,7 +126,9 @@ func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	next := withDefaultIndexes(c.Settings)
-	next.Declared, next.Updated, next.UpdatedBy = false, 0, ""
+	next.Declared = false
+	next.Updated = 0
+	next.UpdatedBy = ""
 	keepRestoreLock(c, &next)
 	return txn.Result{}, applySettings(tx, c, next, op.Task)
 }
@@ -161,7 +164,9 @@ func setRules(next *entity.Settings, rules *entity.RowRules, stamp *string, allo
 // number, row-level rules and schema are preserved.
 func withDefaultIndexes(s entity.Settings) entity.Settings {
 	s.Plan = entity.IndexPlan{Generation: s.Plan.Generation, All: true, Stamped: s.Plan.Stamped, Constraints: s.Plan.Constraints, OrdinaryName: s.Plan.OrdinaryName, Words: s.Plan.Words}
-	s.QueueIndex, s.IndexConsistency, s.Region = "", "", ""
+	s.QueueIndex = ""
+	s.IndexConsistency = ""
+	s.Region = ""
 	return s
 }
 
@@ -171,7 +176,8 @@ func fieldsOf(list []string) (fields []string, err error) {
 		return nil, command.Reject(fault.IllegalArgument, "too many indexed fields: %d (maximum %d)", len(list), entity.MaxFields)
 	}
 	for _, name := range list {
-		if name = casefold.String(name); name == "" || len(name) > index.MaxPath {
+		name = casefold.String(name)
+		if name == "" || len(name) > index.MaxPath {
 			return nil, command.Reject(fault.IllegalArgument, "invalid field name length: %d bytes", len(name))
 		}
 		if !slices.Contains(fields, name) {

@@ -118,7 +118,9 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 	if err != nil || !c.Live() {
 		return err
 	}
-	s, former, current := c.Settings, model.RuleUses{}, model.RuleUses{}
+	s := c.Settings
+	former := model.RuleUses{}
+	current := model.RuleUses{}
 	var subqueries []*rule.Subquery
 	if err := eachRule(&before, func(i int, r *rule.Rule) error { former.Add(name, i, r); return nil }); err != nil {
 		return err
@@ -239,7 +241,8 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	if listed == used && (!used || list[at].Listed == d.Listed && slices.Equal(list[at].Required, d.Required) && slices.Equal(list[at].Paths, d.Paths)) {
 		return nil
 	}
-	if list = slices.Clone(list); listed {
+	list = slices.Clone(list)
+	if listed {
 		list = slices.Delete(list, at, at+1)
 	}
 	if used {

@@ -188,7 +188,8 @@ func setRole(tx *Tx, user *lookup.Located, team entity.ID, role string) error {
 	if err := tx.edges.RemoveRole(roles.Key(tx.Partition, end), &entity.TeamRole{Team: team, Role: current}); err != nil {
 		return err
 	}
-	if touchMemberships(tx, entity.VerbGroups); role != entity.TeamMember {
+	touchMemberships(tx, entity.VerbGroups)
+	if role != entity.TeamMember {
 		roles.Put(tx.Batch, end, entity.TeamRole{Team: team, Role: role})
 	}
 	if role != entity.TeamAdmin {

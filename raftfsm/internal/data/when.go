@@ -177,7 +177,8 @@ func checkVisible(tx *Tx, c *catalog.Collection, op *command.When, e *entity.Ent
 		return nil
 	}
 	var paths []string
-	if tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte)); op.If != "" {
+	tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte))
+	if op.If != "" {
 		if condition, err := rule.DecodeCondition(op.If); err == nil { // checkConditions reports a malformed condition.
 			paths = condition.AllProperties()
 		}

@@ -170,7 +170,8 @@ func (a *IdempotencyStore) eachShard(app entity.AppID, f func(shard, entity.Resp
 	lower, upper := tables.ResponseShards.In(app).Range(a.batch.Partition())
 	err := a.batch.Scan(lower, upper, func(k, value []byte) bool {
 		n, head, err := tables.Decode(tables.ResponseShards.In(app), k, value)
-		if decodeErr = err; err == nil {
+		decodeErr = err
+		if err == nil {
 			f(shard{app, n}, head)
 		}
 		return decodeErr == nil

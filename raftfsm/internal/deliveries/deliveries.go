@@ -141,7 +141,8 @@ func RecordResults(tx *data.Tx, op *command.RecordDeliveryResults) (txn.Result, 
 		res.Handled++
 		return nil
 	})
-	if res.Remaining = len(op.Results) - done; err != nil || res.Handled == 0 {
+	res.Remaining = len(op.Results) - done
+	if err != nil || res.Handled == 0 {
 		return res, err
 	}
 	return res, writeDeliveryStats(tx, &d, &op.Rules, op.Notification)

@@ -93,7 +93,9 @@ func QueueCalls(tx *txn.Tx, op *command.QueueCalls) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err
 	}
-	tx.Calls.Cause, tx.Calls.Background, tx.Calls.Privileged = op.Cause, op.Background, false
+	tx.Calls.Cause = op.Cause
+	tx.Calls.Background = op.Background
+	tx.Calls.Privileged = false
 	return txn.Result{}, Enqueue(tx, op.Calls)
 }
 
@@ -291,14 +293,20 @@ func ChangeCall(tx *txn.Tx, op *command.ChangeCall) (txn.Result, error) {
 		}
 		return txn.Result{}, addCall(tx, &next)
 	case command.BackOffCall:
-		next.State, next.Attempts, next.Due = entity.CallRetrying, call.Attempts+1, max(op.Due, 0)
+		next.State = entity.CallRetrying
+		next.Attempts = call.Attempts + 1
+		next.Due = max(op.Due, 0)
 		next.LastError, err = retryError(tx, &call, op.Error)
 	case command.PostponeCall:
 		next.Due = max(op.Due, 0)
 	case command.RetryCall:
-		if next.Due = max(tx.Time, 0); failed {
+		next.Due = max(tx.Time, 0)
+		if failed {
 			// The schedule already has another call, so this one must not queue a successor.
-			next.State, next.Attempts, next.Failure, next.Cron = entity.CallWaiting, 0, 0, ""
+			next.State = entity.CallWaiting
+			next.Attempts = 0
+			next.Failure = 0
+			next.Cron = ""
 			err = AdmitCalls(tx)
 		}
 	default:

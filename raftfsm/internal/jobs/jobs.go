@@ -117,7 +117,12 @@ func putJobFiles(tx *txn.Tx, op *command.PutJob) error {
 			return err
 		}
 		if known && !op.Recount {
-			f.Position, f.Lines, f.Imported, f.Existing, f.Linked, f.Failed = was.Position, was.Lines, was.Imported, was.Existing, was.Linked, was.Failed
+			f.Position = was.Position
+			f.Lines = was.Lines
+			f.Imported = was.Imported
+			f.Existing = was.Existing
+			f.Linked = was.Linked
+			f.Failed = was.Failed
 		}
 		putJobFile(tx, op.Job.ID, &f)
 	}
@@ -142,7 +147,8 @@ func withDerivedState(tx *txn.Tx, job entity.Job) (entity.Job, error) {
 			failed++
 		}
 	}
-	if job.State = entity.JobFinished; failed > 0 {
+	job.State = entity.JobFinished
+	if failed > 0 {
 		job.State, job.Message = entity.JobFailed, fmt.Sprintf("%d of %d files failed", failed, job.Files)
 	}
 	return job, nil

@@ -35,7 +35,9 @@ func Put(tx *txn.Tx, op *command.PutMember) (txn.Result, error) {
 		if old.State == entity.Removed {
 			return txn.Result{}, command.Reject(fault.Conflict, "node %s was removed from the cluster; it must rejoin with an empty data directory", next.ID)
 		}
-		next.State, next.Joined, next.DownSince = old.State, old.Joined, old.DownSince
+		next.State = old.State
+		next.Joined = old.Joined
+		next.DownSince = old.DownSince
 	}
 	if err := claimNodeName(tx, next.ID, op.Replaces); err != nil {
 		return txn.Result{}, err

@@ -57,7 +57,8 @@ func relocate(c command.KeyChange, p entity.Partition, spans []storage.KeySpan) 
 	if len(c.Key) < 4 || isRange && len(c.Value) < 4 {
 		return false
 	}
-	if binary.BigEndian.PutUint32(c.Key, uint32(p)); isRange {
+	binary.BigEndian.PutUint32(c.Key, uint32(p))
+	if isRange {
 		binary.BigEndian.PutUint32(c.Value, uint32(p))
 	}
 	return slices.ContainsFunc(spans, func(s storage.KeySpan) bool {

@@ -55,7 +55,11 @@ func advance(tx *data.Tx, m *entity.Move, op *command.SetMove) error {
 		if _, err := liveRoute(tx, m.App); err != nil {
 			return err
 		}
-		m.State, m.Sequence, m.Index, m.Bytes, m.Percent = entity.MoveMoved, op.Move.Sequence, op.Move.Index, op.Move.Bytes, 100
+		m.State = entity.MoveMoved
+		m.Sequence = op.Move.Sequence
+		m.Index = op.Move.Index
+		m.Bytes = op.Move.Bytes
+		m.Percent = 100
 		return SetRoute(tx, m.App, m.To, m.Attempt)
 	case (action == command.MoveAbort || action == command.MoveCancel) && copying:
 		m.State = entity.MoveAborted
@@ -78,7 +82,10 @@ func startAttempt(tx *data.Tx, m *entity.Move) error {
 		return nil
 	}
 	last, _, err := tables.LastAttempt.Get(tx.Batch)
-	m.Attempt, m.Attempts, m.Bytes, m.Percent = last+1, m.Attempts+1, 0, 0
+	m.Attempt = last + 1
+	m.Attempts = m.Attempts + 1
+	m.Bytes = 0
+	m.Percent = 0
 	tables.LastAttempt.Put(tx.Batch, m.Attempt)
 	return err
 }

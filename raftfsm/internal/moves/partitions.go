@@ -21,7 +21,8 @@ func AddPartitions(tx *data.Tx, op *command.AddPartitions) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.Conflict, "the cluster would exceed its limit of %d application partitions", command.MaxPartitions)
 	}
 	for _, pl := range op.Placements {
-		if cluster.Partitions++; uint32(pl.Partition) != cluster.Partitions {
+		cluster.Partitions++
+		if uint32(pl.Partition) != cluster.Partitions {
 			return txn.Result{}, command.Reject(fault.Conflict, "the number of partitions was changed concurrently; try again")
 		}
 		tables.PendingPartitions.Put(tx.Batch, pl.Partition, struct{}{})

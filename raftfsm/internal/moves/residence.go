@@ -15,7 +15,8 @@ const resetGap = 1 << 32
 
 // SetResidence applies a [command.SetResidence]. It runs without a savepoint.
 func SetResidence(tx *txn.Tx, op *command.SetResidence) (txn.Result, error) {
-	if tx.App = op.App; op.App < entity.FirstApp || tx.Partition == entity.System || op.Attempt == 0 {
+	tx.App = op.App
+	if op.App < entity.FirstApp || tx.Partition == entity.System || op.Attempt == 0 {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid move of application %d in partition %d", op.App, tx.Partition)
 	}
 	r, found, err := tables.Residences.Get(tx.Unmetered, op.App)

@@ -97,7 +97,8 @@ func countRecords(tx *txn.Tx, app entity.AppID, u *entity.Usage, limit uint32) e
 			if !build.HasStorage(keys.StorageOf(key)) {
 				size, err = storage.RecordUsage(key, value)
 			}
-			if u.Bytes += size; kind == keys.KindBlob {
+			u.Bytes += size
+			if kind == keys.KindBlob {
 				u.FileBytes += size
 			}
 			counted++

@@ -55,7 +55,8 @@ func SetMembership(tx *data.Tx, op *command.SetMembership) (txn.Result, error) {
 		unlink(tx, tables.InviteeOrgs, invitee, op.Organization)
 	}
 	res := txn.ResultOf(admins, admin)
-	if res.Created = member != op.Member; !res.Created {
+	res.Created = member != op.Member
+	if !res.Created {
 		return res, nil
 	}
 	if op.Member {

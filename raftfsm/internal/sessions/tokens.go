@@ -136,7 +136,9 @@ func TakeCode(tx *txn.Tx, op *command.TakeCode) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	token := code
-	token.Purpose, token.Created, token.Expires = entity.TokenAccess, max(tx.Time, code.Created), op.Expires
+	token.Purpose = entity.TokenAccess
+	token.Created = max(tx.Time, code.Created)
+	token.Expires = op.Expires
 	writeToken(tx, op.Token, &token)
 	// If a client reuses this authorization code, the token that was issued for the code must be
 	// revoked. Keep the code until that token expires, so that reuse can be detected.

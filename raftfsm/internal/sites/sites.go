@@ -110,7 +110,8 @@ func RollBack(tx *txn.Tx, op *command.RollBackSite) (txn.Result, error) {
 	}
 	number := op.Release
 	if active := site.Release(site.Active); number == 0 && active != nil {
-		if number = active.Replaced; number == 0 {
+		number = active.Replaced
+		if number == 0 {
 			return txn.Result{}, command.Reject(fault.EntityNotFound, "release %d has no previous release", site.Active)
 		}
 	}

@@ -64,7 +64,10 @@ func Step(tx *txn.Tx, op *command.StepTask) (txn.Result, error) {
 	next.Step++
 	next.Revision++
 	next.Attempts, next.LastError = 0, ""
-	next.NotBefore, next.Done, next.Total, next.Body = op.NotBefore, op.Done, op.Total, op.Body
+	next.NotBefore = op.NotBefore
+	next.Done = op.Done
+	next.Total = op.Total
+	next.Body = op.Body
 	switch {
 	case old.State != entity.TaskReady:
 		return txn.Result{}, command.Reject(fault.Conflict, "task %s is %s", op.ID, old.State)
@@ -156,7 +159,9 @@ func Retry(tx *txn.Tx, op *command.RetryTask) (txn.Result, error) {
 	}
 	next := old
 	next.Revision++
-	next.State, next.Attempts, next.NotBefore = entity.TaskReady, 0, max(tx.Time, 0)
+	next.State = entity.TaskReady
+	next.Attempts = 0
+	next.NotBefore = max(tx.Time, 0)
 	return txn.Result{}, tx.PutTask(&next)
 }
 

@@ -105,7 +105,9 @@ func (s *State) Reset(applied uint64) {
 	s.Counters.Reset()
 	s.Ledger.Reset()
 	s.Idempotency.Reset()
-	s.Index, s.TaskCounts, s.deployed = applied, nil, nil
+	s.Index = applied
+	s.TaskCounts = nil
+	s.deployed = nil
 }
 
 // ForgetApplication evicts the command's application from the caches and discards their pending
@@ -120,7 +122,10 @@ func (tx *Tx) ForgetApplication() {
 
 // StartEntry starts the log entry with the given index.
 func (s *State) StartEntry(index uint64) {
-	s.Index, s.journaled, s.Checksums, s.EndsEntry = index, 0, nil, false
+	s.Index = index
+	s.journaled = 0
+	s.Checksums = nil
+	s.EndsEntry = false
 }
 
 // NextChange allocates the position of a new entry in a change journal.
@@ -161,7 +166,8 @@ const PricePeek = 2 * work.Microsecond
 // current command has prepared for the collection.
 func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	tx.Meter.Add(PricePeek)
-	if c = tx.Catalog.Cached(tx.App, name); c == nil {
+	c = tx.Catalog.Cached(tx.App, name)
+	if c == nil {
 		c, err = tx.Catalog.Read(tx.App, name)
 	}
 	// The settings of a dropped collection depend on whether it is cached, so they are not charged.

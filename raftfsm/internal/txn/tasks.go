@@ -19,7 +19,8 @@ func (tx *Tx) RestartTask(t *entity.Task) error {
 	if err != nil {
 		return err
 	}
-	if t.State, t.Created = entity.TaskReady, tx.Time; known {
+	t.State, t.Created = entity.TaskReady, tx.Time
+	if known {
 		t.Revision = old.Revision + 1
 	}
 	return tx.PutTask(t)

@@ -191,7 +191,8 @@ func (l *Ledger) Fits(app entity.AppID, size int64) bool {
 // application is overdrawn. The growth is still counted.
 func (l *Ledger) Waive(write func()) {
 	growth := l.growth
-	if write(); !l.overdrawn {
+	write()
+	if !l.overdrawn {
 		l.growth = growth
 	}
 }
@@ -370,7 +371,9 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 		l.chargeCreator(app, u, version.blob.Owner, version.size, version.size)
 	}
 	if delta != 0 {
-		u.Bytes, u.FileBytes, l.growth = u.Bytes+delta, u.FileBytes+delta, l.growth+delta
+		u.Bytes = u.Bytes + delta
+		u.FileBytes = u.FileBytes + delta
+		l.growth = l.growth + delta
 		l.put(app, u)
 	}
 }

@@ -47,7 +47,9 @@ func (w *Writer) commit(d *Draft) error {
 
 // commitNew lists the effects of a creation.
 func (w *Writer) commitNew(d *Draft) error {
-	tx, c, e := w.tx, d.collection, &d.next
+	tx := w.tx
+	c := d.collection
+	e := &d.next
 	if err := fixCollectionID(d); err != nil {
 		return err
 	}
@@ -73,7 +75,9 @@ func (w *Writer) commitNew(d *Draft) error {
 
 // commitChange lists the effects of an update or a replacement.
 func (w *Writer) commitChange(d *Draft) error {
-	c, old, e := d.collection, d.old, &d.next
+	c := d.collection
+	old := d.old
+	e := &d.next
 	if isReindex := e.Rev == old.Rev; !isReindex {
 		c.Revised()
 		if err := w.announce(d, old, e); err != nil {

@@ -98,7 +98,9 @@ func (b *Build) growComposites(d *Draft, active *catalog.Collection) error {
 
 // commit stores a draft in a copy.
 func (b *Build) commit(d *Draft) error {
-	w, c, e := b.w, d.collection, &d.next
+	w := b.w
+	c := d.collection
+	e := &d.next
 	if err := c.Register(); err != nil {
 		return err
 	}

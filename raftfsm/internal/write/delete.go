@@ -125,7 +125,9 @@ const entityDiskOverhead = 256
 
 // commitDeletion lists the effects of a deletion, except for those of [Writer.unlink].
 func (w *Writer) commitDeletion(d *Draft, cascades bool) error {
-	tx, c, e := w.tx, d.collection, d.old
+	tx := w.tx
+	c := d.collection
+	e := d.old
 	if err := tx.Counters.AddEntities(c.App, c.Name, tx.Time, -1); err != nil {
 		return err
 	}

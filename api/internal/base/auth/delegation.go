@@ -108,7 +108,8 @@ func (c *cover) segments(held, given []segment) bool {
 				next |= 1 << (i + 1)
 			}
 		}
-		if now = next.close(held); now == 0 {
+		now = next.close(held)
+		if now == 0 {
 			return false
 		}
 	}

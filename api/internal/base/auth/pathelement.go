@@ -102,7 +102,8 @@ func matchElements(pat []segment, elements []PathElement, user self, own bool) b
 			}
 			next |= at
 		}
-		if now = next; now == 0 {
+		now = next
+		if now == 0 {
 			return false
 		}
 	}

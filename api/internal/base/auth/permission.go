@@ -87,7 +87,8 @@ func ParsePermission(s string) (*Permission, error) {
 }
 
 func parseOps(list string) (Op, error) {
-	if list = strings.TrimSpace(list); list == "" || list == "*" {
+	list = strings.TrimSpace(list)
+	if list == "" || list == "*" {
 		return allOps, nil
 	}
 	var ops Op
@@ -196,7 +197,8 @@ const (
 
 func compile(path string) (pattern, error) {
 	var pat pattern
-	if path = strings.TrimSpace(path); path == "*" {
+	path = strings.TrimSpace(path)
+	if path == "*" {
 		path = "/**"
 	}
 	for _, text := range SplitPath(path) {

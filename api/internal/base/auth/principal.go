@@ -185,7 +185,9 @@ func (p *Principal) Permissions(sets []*Set) Access {
 	a := Access{grants: sets, caller: Caller{budget: &state.budget}}
 	switch p.Kind {
 	case AppUser:
-		a.caller.Username, a.caller.ID, a.AnonymousUser = p.Username, p.ID, p.AnonymousUser
+		a.caller.Username = p.Username
+		a.caller.ID = p.ID
+		a.AnonymousUser = p.AnonymousUser
 		a.grants = append(append(state.sets[:0], sets...), builtin)
 	case APIKey:
 		a.cannotGrant, a.denialMessage = true, "API key does not have permission to access this resource"

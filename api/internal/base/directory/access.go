@@ -104,7 +104,8 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 		if g.tooLarge != nil {
 			return auth.Access{}, g.tooLarge
 		}
-		if size += g.size; size > auth.MaxCallerSize {
+		size += g.size
+		if size > auth.MaxCallerSize {
 			return auth.Access{}, fault.New(fault.IllegalArgument,
 				"too many paths, segments and wildcards in the caller's effective permissions (maximum %d)", auth.MaxCallerSize)
 		}
@@ -393,7 +394,8 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 		}
 	}
 	var list []*auth.Permission
-	if list, g.tooLarge = parsePermissions(rawPermissions); len(list) > 0 {
+	list, g.tooLarge = parsePermissions(rawPermissions)
+	if len(list) > 0 {
 		g.set, g.size = auth.NewSet(list), size
 	}
 	d.grants.putWeighted(h, g, version.Grants, g.size+min(g.size, textWeight(rawPermissions)))

@@ -184,7 +184,8 @@ func organizationOf(e entity.Entity) (*Organization, error) {
 	o := &Organization{
 		ID: e.ID, Name: text(v, "name"), Activated: flag(v, "activated", true), Properties: customPropertiesJSON(v), Settings: settings(v), Rates: ratesOf(v),
 	}
-	if o.Deleted = lookup(v, command.DeletedAt) != nil; o.Deleted {
+	o.Deleted = lookup(v, command.DeletedAt) != nil
+	if o.Deleted {
 		o.Lock = text(v, RestoreLock)
 	}
 	return o, nil

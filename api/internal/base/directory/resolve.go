@@ -173,7 +173,10 @@ func readApplication(v *storage.View, r route) (*Application, error) {
 func readApplicationByID(v *storage.View, id entity.ID) (*Application, error) {
 	if id == entity.ManagementID {
 		a := &Application{Partition: entity.System}
-		a.ID, a.Number, a.Name, a.OrganizationName = id, entity.Management, "management", "management"
+		a.ID = id
+		a.Number = entity.Management
+		a.Name = "management"
+		a.OrganizationName = "management"
 		a.Detached = new(a.Application)
 		return a, nil
 	}
@@ -301,7 +304,8 @@ func (d *Directory) Organizations(ctx context.Context, deleted bool, after entit
 				}
 				orgs = append(orgs, o)
 			}
-			if scanned++; len(orgs) == limit || scanned == maxScannedOrganizations {
+			scanned++
+			if len(orgs) == limit || scanned == maxScannedOrganizations {
 				next = e.Seq
 				return errPageFull
 			}
@@ -498,8 +502,11 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, detail Det
 				return err
 			}
 			if m != nil {
-				if entries += len(m.Applications) + 10*len(m.Members); entries > maxMembershipEntries {
-					m.Applications, m.Members, m.Truncated = nil, nil, true
+				entries += len(m.Applications) + 10*len(m.Members)
+				if entries > maxMembershipEntries {
+					m.Applications = nil
+					m.Members = nil
+					m.Truncated = true
 				}
 				list = append(list, *m)
 			}
@@ -526,7 +533,8 @@ func (d *Directory) Describe(ctx context.Context, org entity.ID, detail Detail) 
 
 func readMembership(ctx context.Context, v *storage.View, rows *listing, id entity.ID, detail Detail) (*Membership, error) {
 	e, ok, err := find(v, entity.Management, organizationsName, id)
-	if rows.count(&e, 1); err != nil || !ok || isDeleted(&e) {
+	rows.count(&e, 1)
+	if err != nil || !ok || isDeleted(&e) {
 		return nil, err
 	}
 	m := new(Membership)

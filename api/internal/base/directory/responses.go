@@ -141,7 +141,8 @@ func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, detail Deta
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		rows, scanned := new(listing), 0
 		return scan(v, organizationsName, maxSuperuserOrganizations+1, func(e entity.Entity) error {
-			if scanned++; scanned > maxSuperuserOrganizations {
+			scanned++
+			if scanned > maxSuperuserOrganizations {
 				more = true
 				return nil
 			}

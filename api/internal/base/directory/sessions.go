@@ -32,7 +32,8 @@ func (d *Directory) Sessions(ctx context.Context, a *Account, from entity.ID, li
 	err = d.withView(ctx, a.App, func(v *storage.View) error {
 		return tables.Scan(v, tables.Sessions.In(a.App).Of(a.ID), from, func(id entity.ID, stored entity.Session) (bool, error) {
 			s := Session{Session: stored, ID: id}
-			if scanned++; scanned > maxScannedSessions || len(list) == limit {
+			scanned++
+			if scanned > maxScannedSessions || len(list) == limit {
 				next = s.ID
 				return false, nil
 			}

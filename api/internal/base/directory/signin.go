@@ -87,7 +87,8 @@ func mergeSignInSettings(application *entity.Entity, patch []byte) ([]byte, erro
 	settings := map[string]json.RawMessage{}
 	for _, object := range [][]byte{stored, patch} {
 		for m := range jsontext.Members(object) {
-			if settings[m.Name()] = m.Value; jsontext.IsEmpty(m.Value) {
+			settings[m.Name()] = m.Value
+			if jsontext.IsEmpty(m.Value) {
 				delete(settings, m.Name())
 			}
 		}

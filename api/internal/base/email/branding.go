@@ -93,7 +93,8 @@ func (b *Branding) Check(key Key) error {
 // parse validates b and returns its parsed template, which is empty if b has none.
 func (b *Branding) parse(key Key) (p parts, err error) {
 	var known bool
-	if p.kind, known = kindOf(key); !known || !key.ForAppUsers() {
+	p.kind, known = kindOf(key)
+	if !known || !key.ForAppUsers() {
 		return p, invalid("unknown template %.100q; must be one of %q", key, slices.DeleteFunc(Keys(), func(k Key) bool { return !k.ForAppUsers() }))
 	}
 	if err := CheckDisplayName(b.Name); err != nil {

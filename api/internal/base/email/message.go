@@ -156,7 +156,8 @@ func decode(b []byte) (m Message, err error) {
 		return Message{}, fmt.Errorf("message exceeds %d bytes", MaxMessageBytes)
 	}
 	c := record.Reader(b)
-	if m.Fields(&c); !c.Done() {
+	m.Fields(&c)
+	if !c.Done() {
 		return Message{}, fmt.Errorf("message is corrupt or has an unsupported version")
 	}
 	return m, nil
@@ -173,7 +174,8 @@ func (m *Message) Fields(c *record.Codec) {
 	names := slices.Sorted(maps.Keys(m.Variables))
 	for i := range record.List(c, &names, 2) {
 		value := m.Variables[names[i]]
-		if c.Text(&names[i], &value); !c.Reading() {
+		c.Text(&names[i], &value)
+		if !c.Reading() {
 			continue
 		}
 		c.Check(i == 0 || names[i] > names[i-1])

@@ -78,7 +78,8 @@ func Of(q *ql.Query) *Projection {
 			byPath[path] = &value{path: path}
 			p.values = append(p.values, byPath[path])
 		}
-		if p.columns[i].value = byPath[path]; q.Labeled {
+		p.columns[i].value = byPath[path]
+		if q.Labeled {
 			p.columns[i].label = append(jsontext.AppendString(nil, c.Label), ':')
 		}
 	}
@@ -112,12 +113,18 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 			*v = value{path: v.path}
 		}
 	}()
-	p.opened, p.copied, p.reserve, p.err = 0, 0, reserve, nil
+	p.opened = 0
+	p.copied = 0
+	p.reserve = reserve
+	p.err = nil
 	whole := wire.AppendSystem(make([]byte, 0, len(e.Content().JSON)+len(typ)+128), e.Content(), typ)
-	if p.collect(whole, p.paths); p.err != nil {
+	p.collect(whole, p.paths)
+	if p.err != nil {
 		return nil, p.err
 	}
-	row, found, distinct := len("[],"), false, 0
+	row := len("[],")
+	found := false
+	distinct := 0
 	for _, v := range p.values {
 		for ; v.arrays > 0; v.arrays-- {
 			v.text = append(v.text, ']')
@@ -149,7 +156,8 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 // addRow appends the current entity's values to the list as one row. The size argument is an upper
 // bound on the row's length in bytes.
 func (p *Projection) addRow(size int) {
-	if p.list = slices.Grow(p.list, size); p.n > 0 {
+	p.list = slices.Grow(p.list, size)
+	if p.n > 0 {
 		p.list = append(p.list, ',')
 	}
 	p.list = p.appendColumns(p.list, true)
@@ -172,7 +180,8 @@ func (p *Projection) appendColumns(dst []byte, nulls bool) []byte {
 		if len(dst) > start {
 			dst = append(dst, ',')
 		}
-		if dst = append(dst, c.label...); c.value.text == nil {
+		dst = append(dst, c.label...)
+		if c.value.text == nil {
 			dst = append(dst, "null"...)
 		}
 		dst = append(dst, c.value.text...)
@@ -189,7 +198,8 @@ func (p *Projection) Mark() Mark { return Mark{len(p.list), p.n} }
 
 // Reset removes the rows that were added after m.
 func (p *Projection) Reset(m Mark) {
-	if p.list, p.n = p.list[:m.bytes], m.rows; p.n == 0 {
+	p.list, p.n = p.list[:m.bytes], m.rows
+	if p.n == 0 {
 		p.list = slices.Clone(p.list) // The spare capacity is not charged.
 	}
 }
@@ -261,7 +271,8 @@ func (p *Projection) found(v *value, text []byte) {
 		shared = p.open[i].arrays
 	}
 	p.copied += len(text) + 2*(arrays-shared) + 1
-	if p.err = p.reserve(len(p.list) + 2*p.copied); p.err != nil {
+	p.err = p.reserve(len(p.list) + 2*p.copied)
+	if p.err != nil {
 		return
 	}
 	for ; v.arrays > shared; v.arrays-- {
@@ -287,7 +298,8 @@ func reduce(dst, text []byte, n node, top bool) ([]byte, int) {
 	length := jsontext.Walk(text, func(key, rest []byte) (size int) {
 		at := len(dst)
 		if key == nil {
-			if dst, size = reduce(append(dst, ','), rest, n, false); len(dst) == at+1 {
+			dst, size = reduce(append(dst, ','), rest, n, false)
+			if len(dst) == at+1 {
 				dst = dst[:at]
 			}
 			return size

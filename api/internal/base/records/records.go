@@ -142,7 +142,9 @@ func (s spec) header(key string, stored *entity.NamedRecord) Header {
 	if stored.Expired(time.Now().UnixMilli()) {
 		return h
 	}
-	h.Revision, h.Sealed, h.encoded = stored.Revision, stored.Sealed, stored.Value
+	h.Revision = stored.Revision
+	h.Sealed = stored.Sealed
+	h.encoded = stored.Value
 	h.Owner, h.storedOwner, h.sealedFor = stored.Owner, stored.Owner, stored.Owner
 	if stored.Expires != never {
 		h.Expires = stored.Expires

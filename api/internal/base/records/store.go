@@ -77,7 +77,9 @@ func (t Type[T]) Scan(v *storage.View, app entity.AppID, page Page, visit func(*
 }
 
 func (s spec) scan(v *storage.View, app entity.AppID, page Page, visit func(*Header) error) error {
-	all, from, visited := tables.Records.In(app), s.prefix, 0
+	all := tables.Records.In(app)
+	from := s.prefix
+	visited := 0
 	if page.After != "" {
 		from += page.After + "\x00"
 	}
@@ -142,7 +144,8 @@ func swap(store Store, app entity.AppID, plan func() ([]command.RecordChange, er
 	var planErr error
 	err = Retry(func() (err error) {
 		var changes []command.RecordChange
-		if changes, planErr = plan(); planErr == nil {
+		changes, planErr = plan()
+		if planErr == nil {
 			out, err = store.Run(command.Unrestricted(), command.Command{App: app, Op: Change(changes...)})
 		}
 		return err

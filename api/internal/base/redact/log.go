@@ -83,7 +83,8 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	safe := make([]slog.Attr, len(attrs))
 	for i, a := range attrs {
-		if safe[i] = h.redact(a); a.Key == "part" {
+		safe[i] = h.redact(a)
+		if a.Key == "part" {
 			h.part = a.Value.String()
 		}
 	}

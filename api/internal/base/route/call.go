@@ -83,7 +83,8 @@ func (c *Call) Run(by command.Caller, cmd command.Command) (command.Outcome, err
 	}
 	out, err := cluster.Run(c.Req.Context(), c.Cluster, by, cmd)
 	if out.Conflict != nil { // The outcome is not recorded, so the next command takes its place.
-		if c.proposed--; !hadProposed {
+		c.proposed--
+		if !hadProposed {
 			c.Req.RetractCommand()
 		}
 	}

@@ -105,7 +105,8 @@ func (r *Resolver) Authenticate(req *wire.Request, c directory.Credentials) erro
 		if rejection := fault.ClientError(err); rejection != nil {
 			s := r.Directory.RejectedSignIn(req.Context(), c)
 			// An endpoint function can define its own credentials.
-			if s.Failure = rejection.Code; !req.Function || !s.As.ID.IsZero() {
+			s.Failure = rejection.Code
+			if !req.Function || !s.As.ID.IsZero() {
 				req.Audit.SignIn = s
 			}
 		}

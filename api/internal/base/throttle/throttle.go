@@ -159,7 +159,8 @@ func (t *Throttle) countFirstAttempt(at *attempt, n int, now time.Time) {
 	pair := counterKey{account: at.account, from: at.site}
 	w := t.firstAttemptsOf(pair, now)
 	delete(t.mu.first, pair)
-	if w.count += n; w.count > 0 {
+	w.count += n
+	if w.count > 0 {
 		evictIfFull(t.mu.first, t.max)
 		t.mu.first[pair] = w
 	}
@@ -256,7 +257,8 @@ func (t *Throttle) evictTrusted(site fairshare.Client) {
 			victim = pair
 		}
 		if known.site == site && pair.account != superuser {
-			if own++; own == pairsPerAddress {
+			own++
+			if own == pairsPerAddress {
 				break
 			}
 		}
@@ -292,7 +294,8 @@ func (t *Throttle) Try(ctx context.Context, app entity.AppID, who string, compar
 	if err != nil {
 		return false, err
 	}
-	if o = failed; ok {
+	o = failed
+	if ok {
 		o = succeeded
 	}
 	return ok, nil

@@ -63,7 +63,8 @@ func (w *Window) Count(ctx context.Context) {
 	if now.Sub(s.start) >= w.span {
 		s = windowCount{start: now}
 	}
-	if s.count++; s.count == w.limit {
+	s.count++
+	if s.count == w.limit {
 		s.start = now // Restart the window so that the block lasts for its full length.
 	}
 	w.mu.counts[from] = s

@@ -124,12 +124,20 @@ func (w *Writes) Truncated(e entity.Entity) Entity {
 	if !w.returned[e.ID] {
 		return Entity{}
 	}
-	e.JSON, e.Blob, e.HasOut, e.HasIn, e.Truncated = []byte("{}"), entity.ID{}, false, false, true
+	e.JSON = []byte("{}")
+	e.Blob = entity.ID{}
+	e.HasOut = false
+	e.HasIn = false
+	e.Truncated = true
 	return masked(&e, nil)
 }
 
 func (w *Writes) redact(e *entity.Entity) (err error) {
-	e.JSON, e.Blob, e.HasOut, e.HasIn, e.Truncated = []byte("{}"), entity.ID{}, false, false, false
+	e.JSON = []byte("{}")
+	e.Blob = entity.ID{}
+	e.HasOut = false
+	e.HasIn = false
+	e.Truncated = false
 	if w.Patch != nil {
 		e.JSON, err = w.Patch()
 	}

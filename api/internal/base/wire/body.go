@@ -88,7 +88,8 @@ func (s *stream) Read(p []byte) (int, error) {
 	if s.left >= 0 {
 		// The body is truncated if the connection closes before the declared number of bytes has
 		// arrived.
-		if s.left -= int64(n); s.left > 0 && errors.Is(err, io.EOF) {
+		s.left -= int64(n)
+		if s.left > 0 && errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
 	}
@@ -99,7 +100,8 @@ func (s *stream) Read(p []byte) (int, error) {
 // bodyStream returns the stream for the request body, or nil if there is no body.
 func (r *Request) bodyStream() *stream {
 	if r.body.stream.src == nil {
-		if r.body.stream.src = r.fh.RequestBodyStream(); r.body.stream.src == nil {
+		r.body.stream.src = r.fh.RequestBodyStream()
+		if r.body.stream.src == nil {
 			return nil
 		}
 		length := r.fh.Request.Header.ContentLength()
@@ -159,7 +161,8 @@ func (r *Request) Rewind(limit int) (repeatable bool, err error) {
 // default is [MaxParameterBytes], and the limit is capped at Limits.BodyBytes. LimitBody returns a
 // RequestTooLarge error if a larger body has already been read.
 func (r *Request) LimitBody(limit int) error {
-	if r.body.limit = min(limit, r.limits.BodyBytes); len(r.body.raw) > r.body.limit {
+	r.body.limit = min(limit, r.limits.BodyBytes)
+	if len(r.body.raw) > r.body.limit {
 		return TooLarge(int64(r.body.limit))
 	}
 	return nil
@@ -178,11 +181,14 @@ func (r *Request) Body() ([]byte, error) {
 	b := &r.body
 	if !b.read {
 		b.read = true
-		if b.raw, b.err = r.readBody(); b.err == nil {
+		b.raw, b.err = r.readBody()
+		if b.err == nil {
 			b.err = r.parseBody()
 		}
 		if b.err != nil {
-			b.raw, b.content, b.kind = nil, nil, NoBody
+			b.raw = nil
+			b.content = nil
+			b.kind = NoBody
 		}
 	}
 	return b.content, b.err
@@ -195,7 +201,8 @@ func (r *Request) parseBody() error {
 	if err := r.admit(b.raw); err != nil {
 		return err
 	}
-	if b.kind, b.content = kindOf(r.fh.Request.Header.ContentType(), b.raw); b.kind != FormBody {
+	b.kind, b.content = kindOf(r.fh.Request.Header.ContentType(), b.raw)
+	if b.kind != FormBody {
 		return nil
 	}
 	return r.Compute(len(b.content), func() error {
@@ -515,7 +522,8 @@ type yieldingReader struct {
 // Read implements io.Reader.
 func (y *yieldingReader) Read(b []byte) (int, error) {
 	if y.read >= yieldInterval {
-		if y.err = y.req.Yield(); y.err != nil {
+		y.err = y.req.Yield()
+		if y.err != nil {
 			return 0, y.err
 		}
 		y.read = 0

@@ -62,7 +62,8 @@ func AppendSystem(dst []byte, e *entity.Entity, typ string) []byte {
 	from := len(dst)
 	dst = appendInt(dst, e.Created)
 	created := dst[from:]
-	if dst = append(dst, `,"modified":`...); e.Modified == e.Created {
+	dst = append(dst, `,"modified":`...)
+	if e.Modified == e.Created {
 		dst = append(dst, created...)
 	} else {
 		dst = appendInt(dst, e.Modified)

@@ -247,14 +247,21 @@ func toProblem(err error) problem {
 	p.detail, _ = errors.AsType[dataError](err)
 	var o *OAuthError
 	if errors.As(err, &o) {
-		p.errorMapping.status, p.code, p.description, p.oauth = o.Status, o.Code, o.Description, true
+		p.errorMapping.status = o.Status
+		p.code = o.Code
+		p.description = o.Description
+		p.oauth = true
 		p.mfaToken = o.MFAToken
 		return p
 	}
 	var f *fault.Error
 	if errors.As(err, &f) {
 		if r, ok := mappingFor(f.Code); ok && (r.status != 500 || f.Code == fault.FunctionFailed) {
-			p.errorMapping, p.code, p.description, p.reason, p.property = r, f.Code, f.Message, f.Reason, f.Property
+			p.errorMapping = r
+			p.code = f.Code
+			p.description = f.Message
+			p.reason = f.Reason
+			p.property = f.Property
 			return p
 		}
 	} else if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {

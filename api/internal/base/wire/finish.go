@@ -56,7 +56,9 @@ type Failure struct {
 // nor p may be used afterward. It returns the error that the client receives, if any.
 func (r *Request) Finish(p *Response, err error) Failure {
 	defer r.release()
-	r.body.raw, r.body.content, r.body.form = nil, nil, nil
+	r.body.raw = nil
+	r.body.content = nil
+	r.body.form = nil
 	if err == nil && p == nil {
 		err = fault.New(fault.Uncaught, "handler returned neither a response nor an error")
 	}

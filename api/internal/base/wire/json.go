@@ -51,7 +51,8 @@ func checkNumbers(b []byte) error {
 		}
 		start, exponent := i, false
 		for ; i < len(b); i++ {
-			if c = b[i]; c == 'e' || c == 'E' {
+			c = b[i]
+			if c == 'e' || c == 'E' {
 				exponent = true
 			} else if c != '+' && c != '-' && c != '.' && (c < '0' || c > '9') {
 				break

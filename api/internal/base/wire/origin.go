@@ -62,7 +62,8 @@ func (r *Request) isAllowedOrigin() bool {
 func (r *Request) HasForeignOrigin() bool {
 	origin := r.fh.Request.Header.Peek("Origin")
 	if len(origin) == 0 && r.callback != "" && r.mayBeCrossSite() {
-		if origin = originOf(r.fh.Request.Header.Referer()); len(origin) == 0 {
+		origin = originOf(r.fh.Request.Header.Referer())
+		if len(origin) == 0 {
 			return true
 		}
 	}

@@ -27,7 +27,8 @@ func parseParams(dst []param, s string) []param {
 			continue
 		}
 		name, value, _ := strings.Cut(pair, "=")
-		if name = unescapeLenient(name); name == "" {
+		name = unescapeLenient(name)
+		if name == "" {
 			continue
 		}
 		dst = append(dst, param{name, unescapeLenient(value)})

@@ -161,7 +161,8 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	r := newRequest(parent, fh, limits)
 	var err, pathErr error
 	r.callback, err = r.findCallback()
-	if r.segments, pathErr = splitPath(r.segmentBuf[:0], r.path); pathErr != nil {
+	r.segments, pathErr = splitPath(r.segmentBuf[:0], r.path)
+	if pathErr != nil {
 		return r, cmp.Or(err, pathErr)
 	}
 	if err == nil && r.method == "" {
@@ -224,7 +225,8 @@ func Target(h *fasthttp.RequestHeader) (method string, segments []string) {
 	}
 	path, _ := splitTarget(target)
 	segments, _ = splitPath(nil, path)
-	if method = methodOf(h.Method()); method == "" && MayCallFunction(segments) {
+	method = methodOf(h.Method())
+	if method == "" && MayCallFunction(segments) {
 		method = "POST"
 	}
 	return method, segments
@@ -359,7 +361,8 @@ func randomID() (id entity.ID) {
 // UUID.
 func (r *Request) ID() string {
 	if r.id == "" {
-		if r.id = string(peek(r.fh, IDHeader)); !isValidRequestID(r.id) {
+		r.id = string(peek(r.fh, IDHeader))
+		if !isValidRequestID(r.id) {
 			r.id = randomID().String()
 		}
 	}

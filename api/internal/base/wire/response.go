@@ -168,7 +168,8 @@ func (p *Response) Versioned(e *entity.Entity) *Response { p.etag = e.ETag(); re
 // memory is available, the client gets an error instead of the response.
 func (p *Response) AppendRaw(text []byte) *Response {
 	if p.err == nil {
-		if p.err = p.extend(len(text)); p.err == nil {
+		p.err = p.extend(len(text))
+		if p.err == nil {
 			p.entities = append(p.entities, text...)
 		}
 	}
@@ -239,7 +240,8 @@ func minEncodedSize(v reflect.Value, limit int) (size int) {
 	switch kind := v.Kind(); {
 	case kind == reflect.String:
 		for _, c := range []byte(v.String()) {
-			if size++; c < '\b' || c == '\v' || c > '\r' && c < ' ' {
+			size++
+			if c < '\b' || c == '\v' || c > '\r' && c < ' ' {
 				size += len("u0000")
 			}
 		}
@@ -290,7 +292,8 @@ func (p *Response) ListField(name string, n int, appendElement func(dst []byte, 
 		if i > 0 {
 			p.fields = append(p.fields, ',')
 		}
-		if p.fields, p.err = appendElement(p.fields, i); p.err == nil {
+		p.fields, p.err = appendElement(p.fields, i)
+		if p.err == nil {
 			p.err = p.Reserve(0)
 		}
 	}
@@ -355,7 +358,8 @@ func (r *Request) appendResponse(dst []byte, p *Response, duration int64, at *sp
 		if len(dst) > open {
 			dst = append(dst, ',')
 		}
-		if dst = append(dst, '"'); at != nil {
+		dst = append(dst, '"')
+		if at != nil {
 			at.fields = len(dst)
 		} else {
 			dst = append(dst, p.fields[2:]...)

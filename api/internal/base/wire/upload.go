@@ -194,7 +194,8 @@ func (u *Upload) extend() error {
 // Read implements io.Reader.
 func (u *Upload) Read(p []byte) (int, error) {
 	n, err := u.src.Read(p)
-	if u.chunkBytes += n; u.chunkBytes >= uploadChunkBytes && err == nil {
+	u.chunkBytes += n
+	if u.chunkBytes >= uploadChunkBytes && err == nil {
 		err = u.extend()
 	}
 	if err != nil && !errors.Is(err, io.EOF) && !fault.Is(err, fault.Overloaded) {

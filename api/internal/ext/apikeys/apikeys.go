@@ -109,7 +109,9 @@ func createAPIKey(c *route.Call) (*wire.Response, error) {
 	var entropy [auth.APIKeyEntropy]byte
 	_, _ = rand.Read(entropy[:]) // rand.Read never returns an error.
 	text := auth.NewAPIKey(keyOwner(c), entropy)
-	k.Hash, k.Suffix, k.Creator = sha256.Sum256([]byte(text)), text[len(text)-4:], c.Req.Principal.ID
+	k.Hash = sha256.Sum256([]byte(text))
+	k.Suffix = text[len(text)-4:]
+	k.Creator = c.Req.Principal.ID
 	if _, err := c.Propose(command.CreateAPIKey{Owner: keyOwner(c), Key: k}); err != nil {
 		return nil, err
 	}

@@ -210,7 +210,9 @@ func (s *Service) checkProvider(ctx context.Context, st *state, name string, set
 // withSecrets returns the settings of a provider together with the secrets in its stored settings.
 // It returns an error if the new settings would send a stored secret to another server.
 func withSecrets(settings directory.Fields, stored json.RawMessage) (json.RawMessage, error) {
-	all, before, hasSecret := directory.Fields{}, directory.Fields{}, false
+	all := directory.Fields{}
+	before := directory.Fields{}
+	hasSecret := false
 	maps.Copy(all, settings)
 	for m := range jsontext.Members(stored) {
 		before[m.Name()] = m.Value
@@ -409,7 +411,8 @@ func settingsOf(change *command.CollectionChange) entity.Settings {
 			s.Plan.Declared = append(s.Plan.Declared, casefold.String(name))
 		}
 		for _, name := range f.List[:min(len(f.List), entity.MaxFields+1)] { // The state machine rejects a longer list.
-			if name = casefold.String(name); !slices.Contains(s.Plan.Fields, name) {
+			name = casefold.String(name)
+			if !slices.Contains(s.Plan.Fields, name) {
 				s.Plan.Fields = append(s.Plan.Fields, name)
 			}
 		}

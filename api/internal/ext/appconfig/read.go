@@ -109,7 +109,8 @@ func (s *Service) readRemaining(ctx context.Context, st *state) (err error) {
 
 // count reserves memory for settings of the given size.
 func (st *state) count(bytes int) error {
-	if st.bytes += bytes; st.bytes > st.maxBytes {
+	st.bytes += bytes
+	if st.bytes > st.maxBytes {
 		return fault.New(fault.RequestTooLarge, "stored settings of the application exceed this request's limit of %d bytes; use the _settings of individual collections instead", st.maxBytes)
 	}
 	if err := st.req.Reserve(memoryFactor * bytes); err != nil {

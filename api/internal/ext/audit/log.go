@@ -135,7 +135,9 @@ func start(node cluster.Node, dir *directory.Directory, mayExpire func() bool, l
 		failures: metrics.Counter(reg, "trellis_audit_write_failures_total", "Failed attempts to store audit events."),
 	}
 	metrics.GaugeFunc(reg, "trellis_audit_events_pending", "Audit events that this node has not stored yet.", l.pending.Load)
-	l.mu.queue, l.mu.failed, l.uses.recorded = newQueue(), make(chan struct{}), map[credentialUse]int64{}
+	l.mu.queue = newQueue()
+	l.mu.failed = make(chan struct{})
+	l.uses.recorded = map[credentialUse]int64{}
 	go l.run(ctx)
 	return l
 }
@@ -231,7 +233,8 @@ func (l *Log) report(err error) {
 	if l.failing == (err != nil) {
 		return
 	}
-	if l.failing = err != nil; l.failing {
+	l.failing = err != nil
+	if l.failing {
 		l.log.Warn("failed to store audit events; retrying", "events", l.pending.Load(), "error", err)
 	}
 	l.mu.Lock()
@@ -270,7 +273,9 @@ func (l *Log) store(ctx context.Context) error {
 			return err
 		}
 		l.pending.Add(-int64(l.covered))
-		q.entries, l.batch, l.covered = q.entries[l.covered:], nil, 0
+		q.entries = q.entries[l.covered:]
+		l.batch = nil
+		l.covered = 0
 	}
 	close(q.stored)
 	l.storing = nil
@@ -314,7 +319,8 @@ func (l *Log) copiesOf(ctx context.Context, queued *entry) (copies []entity.Audi
 	if len(orgs) == 0 {
 		// Any client may be able to create such an account, so its events must not share a pool
 		// with those of the superuser.
-		if e.Pool = entity.AuditUserChanges; e.Result != success {
+		e.Pool = entity.AuditUserChanges
+		if e.Result != success {
 			e.Pool = entity.AuditDenied
 		}
 		return []entity.AuditEvent{e}, err

@@ -64,7 +64,9 @@ func (l *Log) Observe(req *wire.Request, err error) {
 	case result == failure && !manages:
 		return
 	case p.Kind == auth.Anonymous && a.Authorized && !a.Account.ID.IsZero():
-		e.ActorType, e.Actor, e.ActorName = actorType(a.Account.Kind), a.Account.ID, a.Account.Name
+		e.ActorType = actorType(a.Account.Kind)
+		e.Actor = a.Account.ID
+		e.ActorName = a.Account.Name
 	}
 	e.Pool = poolOf(action, result, manages)
 	l.add(e)
@@ -149,7 +151,9 @@ func newEntry(req *wire.Request, action, result string, code fault.Code) entry {
 		e.Route = req.Method() + " " + req.Route
 	}
 	if p := req.Principal; p != nil {
-		e.ActorType, e.Actor, e.ActorName = actorType(p.Kind), p.ID, p.Username
+		e.ActorType = actorType(p.Kind)
+		e.Actor = p.ID
+		e.ActorName = p.Username
 		if p.Key != nil {
 			e.ActorName = p.Key.Name
 		}
@@ -177,7 +181,10 @@ func actorType(k auth.Kind) string {
 // setTarget sets the organization and the target of an event.
 func setTarget(e *entry, req *wire.Request) {
 	a := &req.Audit
-	e.Organization, e.OrganizationName, e.Application, e.Detail = a.Organization, a.OrganizationName, a.Application, a.Detail
+	e.Organization = a.Organization
+	e.OrganizationName = a.OrganizationName
+	e.Application = a.Application
+	e.Detail = a.Detail
 	if app := req.App; app != nil {
 		e.Organization, e.OrganizationName, e.Application = app.Organization, app.OrganizationName, app.String()
 	}
@@ -213,7 +220,9 @@ func (l *Log) observeSignIn(req *wire.Request, err error) {
 		_, code := resultOf(req, err)
 		e.Pool, e.Result, e.Error = entity.AuditFailedSignIns, failure, string(cmp.Or(s.Failure, code, "incomplete"))
 	case req.Principal.Kind != auth.Superuser: // The superuser can obtain the token of another administrator.
-		e.ActorType, e.Actor, e.ActorName = actorType(s.As.Kind), s.As.ID, s.As.Name
+		e.ActorType = actorType(s.As.Kind)
+		e.Actor = s.As.ID
+		e.ActorName = s.As.Name
 	}
 	if s.As.ID.IsZero() {
 		e.Pool = entity.AuditDenied
@@ -222,7 +231,10 @@ func (l *Log) observeSignIn(req *wire.Request, err error) {
 }
 
 func (l *Log) addSignIn(e entry, method string, as wire.Identity) {
-	e.Route, e.Detail, e.Target, e.Organization = "", method, as.Name, as.Organization
+	e.Route = ""
+	e.Detail = method
+	e.Target = as.Name
+	e.Organization = as.Organization
 	if as.Kind == auth.Admin || as.Kind == auth.Superuser {
 		e.account = as.ID
 	}
@@ -261,7 +273,9 @@ func (l *Log) observeCredentials(req *wire.Request) {
 	l.uses.recorded[use] = now
 	l.uses.Unlock()
 	e := newEntry(req, "signin", success, "")
-	e.Pool, e.ActorName, e.Application = entity.AuditAccess, as.Name, application
+	e.Pool = entity.AuditAccess
+	e.ActorName = as.Name
+	e.Application = application
 	if p.IsLimitedKey() { // A limited key cannot manage the organization.
 		e.Pool = entity.AuditUserData
 	}

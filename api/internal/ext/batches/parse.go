@@ -84,7 +84,8 @@ func parse(text []byte) (o operation, err error) {
 		case "ifMatch":
 			err = o.parseIfMatch(m.Value)
 		case "ifNoneMatch":
-			if o.Absent = string(m.Value) == `"*"`; !o.Absent {
+			o.Absent = string(m.Value) == `"*"`
+			if !o.Absent {
 				err = fault.New(fault.IllegalArgument, `ifNoneMatch must be "*"`)
 			}
 		case "if":
@@ -162,7 +163,8 @@ func (o *operation) parseIfMatch(value []byte) error {
 	if value[0] == '[' {
 		list = list[:0]
 		for element := range jsontext.Elements(value) {
-			if list = append(list, element); len(list) > maxVersions {
+			list = append(list, element)
+			if len(list) > maxVersions {
 				return fault.New(fault.IllegalArgument, "ifMatch must contain at most %d versions", maxVersions)
 			}
 		}

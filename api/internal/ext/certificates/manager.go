@@ -181,7 +181,8 @@ func (m *Manager) snapshot() snapshot {
 func (m *Manager) poll(ctx context.Context) {
 	var message string
 	if err := errors.Join(m.readNames(ctx), m.readRecords()); err != nil && ctx.Err() == nil {
-		if message = err.Error(); message != m.pollError {
+		message = err.Error()
+		if message != m.pollError {
 			m.log.Warn("failed to read certificates; retrying", "error", err)
 		}
 	}

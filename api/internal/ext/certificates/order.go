@@ -104,7 +104,8 @@ func (m *Manager) order(ctx context.Context, name string) error {
 		r.Lease, r.LeaseExpires = l.id, now.Add(leaseDuration).UnixMilli()
 		// Naming the old certificate exempts a renewal from rate limits. Every second attempt omits
 		// it, because the CA rejects the order if it does not associate it with the account.
-		if replaces = nil; r.cert != nil && r.Window != [2]int64{} && r.Attempts%2 == 1 {
+		replaces = nil
+		if r.cert != nil && r.Window != [2]int64{} && r.Attempts%2 == 1 {
 			replaces = r.cert.Leaf
 		}
 		return nil
@@ -137,7 +138,10 @@ func (m *Manager) order(ctx context.Context, name string) error {
 	}
 	m.log.Warn("failed to obtain certificate; retrying with backoff", "name", name, "error", failure)
 	return l.update(ctx, func(r *nameRecord, now time.Time) {
-		r.Lease, r.LeaseExpires, r.Token, r.Response = "", 0, "", ""
+		r.Lease = ""
+		r.LeaseExpires = 0
+		r.Token = ""
+		r.Response = ""
 		r.NextAttempt = now.Add(max(retryDelay(r.Attempts), transport.retryAfter)).UnixMilli()
 		r.Error = errorText(failure)
 	})

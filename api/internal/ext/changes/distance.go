@@ -21,7 +21,8 @@ func (e *encodedEntity) withDistance(circle *ql.Within, stored []byte) (*encoded
 
 // appendTo appends the JSON of the entity to b.
 func (e *encodedEntity) appendTo(b []byte) []byte {
-	if b = append(b, e.encoded...); e.distance == "" {
+	b = append(b, e.encoded...)
+	if e.distance == "" {
 		return b
 	}
 	const end = "}}" // The metadata is the last member of an entity.

@@ -116,7 +116,9 @@ func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 		}
 	}
 	if listed := int(b[12]); listed > 0 && listed <= len(f.queries) && bytes.Equal(b[13:eachHeader], f.fingerprint[:8]) {
-		at.listing, at.queryIndex, at.cursor = true, listed-1, cursor
+		at.listing = true
+		at.queryIndex = listed - 1
+		at.cursor = cursor
 	}
 	return at, true
 }
@@ -157,7 +159,8 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 		checked = plain
 	}
 	changed, err := f.changedSubqueries(w, v, checked, d)
-	if resend(changed, resetAltered); err != nil || d.at.listing {
+	resend(changed, resetAltered)
+	if err != nil || d.at.listing {
 		return err
 	}
 	err = f.addChanges(w, v, applied, d.at.pending|f.results.queries, d)

@@ -511,7 +511,9 @@ func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 	}
 	at.Change = keys.Change{Index: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint32(b[8:])}
 	if listing {
-		at.listing, at.queryIndex, at.cursor = true, int(b[12]), cursor
+		at.listing = true
+		at.queryIndex = int(b[12])
+		at.cursor = cursor
 	}
 	return at, at.queryIndex < len(f.queries)
 }

@@ -156,7 +156,8 @@ func (r *journalReader) advance(v *storage.View, app entity.AppID) error {
 }
 
 func (r *journalReader) updatePosition(ok bool) error {
-	if r.more = ok; !ok {
+	r.more = ok
+	if !ok {
 		return r.it.Err()
 	}
 	_, at, valid := keys.DecodeChange(r.it.Key())
@@ -348,7 +349,10 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 		return false, err
 	}
 	key := entityKey{journal.from.id, r.Seq}
-	c, retained, adds, size := b.known[key], b.retained, 0, 0
+	c := b.known[key]
+	retained := b.retained
+	adds := 0
+	size := 0
 	isNew := c == nil
 	if isNew {
 		if c, err = b.matchCurrent(journal.from, r.Seq); err != nil {
@@ -386,7 +390,10 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 		c.out = append(c.out, left...)
 		slices.Sort(c.out)
 	}
-	b.changes, b.bytes, b.retained, b.last = b.changes+adds, b.bytes+size, retained, journal.at
+	b.changes = b.changes + adds
+	b.bytes = b.bytes + size
+	b.retained = retained
+	b.last = journal.at
 	return true, nil
 }
 
@@ -435,7 +442,8 @@ func (s *source) encodeMatches(w *worker, c *changedEntity, row *query.Row) erro
 			if e, err = e.withDistance(circle, row.Entity.JSON); err == nil {
 				err = w.spend(len(row.Entity.JSON))
 			}
-			if c.memory += 2 * changeBytes; err != nil {
+			c.memory += 2 * changeBytes
+			if err != nil {
 				return err
 			}
 		}
@@ -569,7 +577,8 @@ func (p *changeSet) appendTo(b []byte) []byte {
 		if !p.sets[i].rows {
 			b = append(b, `"set":`...)
 		}
-		if b = p.sets[i].c.appendTo(b); p.sets[i].position > 0 {
+		b = p.sets[i].c.appendTo(b)
+		if p.sets[i].position > 0 {
 			b = fmt.Appendf(b, `,"index":%d`, p.sets[i].position-1)
 		}
 		b = append(b, '}')

@@ -69,7 +69,9 @@ type Update struct {
 // of memory is exhausted.
 func (l *Listener) Next(ctx context.Context, position string, since time.Time) (Update, error) {
 	f := l.feed
-	f.since, f.at, f.fresh = position, feedPosition{}, since
+	f.since = position
+	f.at = feedPosition{}
+	f.fresh = since
 	m, err := f.next(ctx)
 	if err != nil {
 		return Update{}, err

@@ -228,7 +228,10 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 	})
 	if err == nil {
 		m.encoded() // Encode now, because the encoding includes the feed's fingerprint, which may change later.
-		f.at, f.fresh, f.rebound, f.altered = m.at, time.Time{}, false, 0
+		f.at = m.at
+		f.fresh = time.Time{}
+		f.rebound = false
+		f.altered = 0
 	}
 	return m, err
 }
@@ -333,7 +336,8 @@ func (f *feed) journalFloors(v *storage.View) ([]uint64, error) {
 		if err != nil {
 			return nil, err
 		}
-		if floors[i] = floor; !kept {
+		floors[i] = floor
+		if !kept {
 			return nil, journalNeededError{[]string{s.From.Name}}
 		}
 	}
@@ -476,7 +480,8 @@ func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped qu
 	for _, c := range g.list {
 		c.distribute(func(e *encodedEntity, set bool, on int) { d.add(e, set, f.queryLabel(on)) })
 	}
-	if d.from = d.at.Index; g.truncated {
+	d.from = d.at.Index
+	if g.truncated {
 		d.at.Change, d.more = g.last, true
 	} else {
 		d.at.Change = positionAfter(applied).Change
@@ -528,7 +533,8 @@ func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) 
 		for _, e := range page.Entities {
 			p.add(&encodedEntity{id: e.ID, encoded: e.JSON}, true, f.queryLabel(at.queryIndex))
 		}
-		if at.cursor = page.Cursor; at.cursor == "" {
+		at.cursor = page.Cursor
+		if at.cursor == "" {
 			at.pending &^= 1 << at.queryIndex
 			at.queryIndex++
 		}

@@ -45,7 +45,8 @@ func (f *feed) fetch(w *worker, v *storage.View, i int, r *entities.Read) (entit
 	defer done()
 	if r.Complete { // Lookups and truncation run outside the engine, so wait for a turn after each slice.
 		r.Count = func(bytes, _ int) error {
-			if w.slice += recordBytes + bytes; w.slice < sliceBytes {
+			w.slice += recordBytes + bytes
+			if w.slice < sliceBytes {
 				return nil
 			}
 			defer w.leave()

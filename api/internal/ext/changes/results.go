@@ -129,7 +129,8 @@ func (f *feed) releaseResults() {
 	f.results.shared = nil
 	f.h.mu.Lock()
 	defer f.h.mu.Unlock()
-	if shared.refs--; shared.refs == 0 {
+	shared.refs--
+	if shared.refs == 0 {
 		delete(f.h.mu.results, shared.key)
 		shared.memory.Close()
 	}
@@ -454,13 +455,16 @@ func (f *feed) messageOf(w *worker, u *update) (*message, error) {
 		return nil, err
 	}
 	f.readsSize = size
-	if m.encoded(); shareable {
+	m.encoded()
+	if shareable {
 		u.message = m
 	}
 	for i := range r.queries.all {
 		r.sent[i] = u.results[i].summary
 	}
-	r.resetDue, r.behind, f.watches = false, false, u.watches
+	r.resetDue = false
+	r.behind = false
+	f.watches = u.watches
 	return m, nil
 }
 
@@ -471,7 +475,8 @@ func (f *feed) addDifference(p *changeSet, i int, next *result) {
 	case sent == next.summary:
 		return
 	case sent == nil:
-		if sent = (&summary{}); f.resetsEach() {
+		sent = (&summary{})
+		if f.resetsEach() {
 			p.reset(on)
 		}
 	}

@@ -239,7 +239,8 @@ func (s *stream) receive() (*message, error) {
 	}
 	keepAliveSet := s.waiting
 	for s.waiting || s.tail.join(s.feed, s.morePending) {
-		if s.waiting = true; !keepAliveSet {
+		s.waiting = true
+		if !keepAliveSet {
 			// Only a write postpones the event, because a hidden change can also wake the stream.
 			s.keepAliveTimer.Reset(time.Until(s.keepAliveAt))
 		}
@@ -259,7 +260,8 @@ func (s *stream) receive() (*message, error) {
 		if rebind, err := s.reauthorize(s.h.ctx); err != nil || rebind {
 			return nil, err
 		}
-		if keepAliveSet = !due; keepAliveSet {
+		keepAliveSet = !due
+		if keepAliveSet {
 			continue
 		}
 		if err := s.keepAlive(); err != nil {

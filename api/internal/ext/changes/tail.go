@@ -258,7 +258,8 @@ func (h *Handlers) releaseTailer(t *tailer, f *feed) {
 	t.mu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if t.refs--; t.refs == 0 {
+	t.refs--
+	if t.refs == 0 {
 		t.stop()
 		if h.mu.tails[t.app] == t {
 			delete(h.mu.tails, t.app)
@@ -314,7 +315,8 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 		w.subscriberGroup, f.scopes = a, a.feed.scopes
 		a.refs++
 	}
-	if w.from = at; a.last != nil && at < a.last.at.Index {
+	w.from = at
+	if a.last != nil && at < a.last.at.Index {
 		w.inbox <- a.last
 		return true
 	}
@@ -344,7 +346,8 @@ func (w *waiter) acknowledge() {
 	if w.pendingBatch == nil {
 		return
 	}
-	if w.pendingBatch.remaining--; w.pendingBatch.remaining == 0 {
+	w.pendingBatch.remaining--
+	if w.pendingBatch.remaining == 0 {
 		close(w.pendingBatch.mostlyDone)
 	}
 	w.pendingBatch = nil
@@ -358,7 +361,8 @@ func (t *tailer) unsubscribeLocked(w *waiter) {
 	}
 	w.subscriberGroup = nil
 	delete(a.waiting, w)
-	if a.refs--; a.refs > 0 {
+	a.refs--
+	if a.refs > 0 {
 		return
 	}
 	if a.watches != nil {
@@ -367,7 +371,8 @@ func (t *tailer) unsubscribeLocked(w *waiter) {
 	}
 	if a.cachedSince != notIndexed {
 		// The allowance grows with the index, because a trim forces a rebuild.
-		if t.mu.removed += a.size; t.mu.removed > 256<<10+freeBytes*len(t.mu.groups) {
+		t.mu.removed += a.size
+		if t.mu.removed > 256<<10+freeBytes*len(t.mu.groups) {
 			t.trimDue.Store(true)
 			t.signal()
 		}
@@ -406,7 +411,8 @@ func (t *tailer) run(ctx context.Context) {
 			accessChanged, mayRecheck = t.accessChanged, nil
 			continue
 		case ok := <-confirming:
-			if confirming = nil; ok {
+			confirming = nil
+			if ok {
 				t.upToDate = time.Now()
 			}
 			continue
@@ -460,7 +466,11 @@ func (t *tailer) trim() {
 	t.mu.removed = 0
 	t.trimDue.Store(false)
 	if t.mu.changed { // Free the outdated index. The next journal scan rebuilds it.
-		t.sources, t.owners, t.collections, t.indexed.groups, t.indexed.at = nil, nil, nil, nil, time.Time{}
+		t.sources = nil
+		t.owners = nil
+		t.collections = nil
+		t.indexed.groups = nil
+		t.indexed.at = time.Time{}
 	}
 }
 

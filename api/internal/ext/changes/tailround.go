@@ -172,7 +172,9 @@ func (t *tailer) readCollectionState(v *storage.View, name string) (g collection
 		return g, err
 	}
 	head, kept, err := tables.Journals.Of(t.app).Get(v, g.id)
-	g.basis, g.hasJournal, g.floor = query.BasisOf(&settings), kept, head.Floor
+	g.basis = query.BasisOf(&settings)
+	g.hasJournal = kept
+	g.floor = head.Floor
 	return g, err
 }
 
@@ -237,7 +239,8 @@ func (t *tailer) advance(applied uint64, seen versions, changeSets map[*subscrib
 		m := a.feed.newMessage(positionAfter(applied), false, more, p.split()...)
 		m.seen = seen
 		send(a, m)
-		if cached += m.size; cached > roundLimit.bytes || !t.cache.TryGrow(cached) {
+		cached += m.size
+		if cached > roundLimit.bytes || !t.cache.TryGrow(cached) {
 			a.cachedSince = applied
 			continue
 		}

@@ -144,7 +144,9 @@ func (t *tailer) watchRound(v *storage.View, applied uint64, before, after entit
 // affected, which it returns. It checks them in a separate table, so that a watcher that is far
 // behind cannot invalidate those that are already filed.
 func (t *tailer) fileWatchers(v *storage.View, applied uint64, added []*watcher) (affected []*watcher, err error) {
-	x, late, oldest := &t.watches, watchTable{}, scanStart{index: applied}
+	x := &t.watches
+	late := watchTable{}
+	oldest := scanStart{index: applied}
 	file := func(table watchTable, o *watcher) error {
 		o.filed = nil
 		for _, watch := range o.group.watches.list {

@@ -59,7 +59,8 @@ type watchTarget struct {
 }
 
 func readTarget(v *storage.View, app entity.AppID, name string) (t watchTarget, err error) {
-	if t.name = name; name == wire.FunctionsWord {
+	t.name = name
+	if name == wire.FunctionsWord {
 		deployment, _, err := tables.Bundle.In(app).Get(v)
 		t.version = deployment.Number
 		return t, err
@@ -162,7 +163,8 @@ func (f *feed) watchScopes(v *storage.View) error {
 	for i, s := range f.scopes {
 		needed = needed || len(s.Dependencies()) > 0 || f.queries[i].hasReadSet()
 	}
-	if f.watches = nil; !needed {
+	f.watches = nil
+	if !needed {
 		return nil
 	}
 	f.watches = &watchSet{}
@@ -173,7 +175,9 @@ func (f *feed) watchScopes(v *storage.View) error {
 		cost := compileCost(s.Size())
 		add := func(dependency int, collection string, conditions ...ql.Node) *watch {
 			x := newWatch(i, collection, conditions...)
-			x.scope, x.dependency, x.cost = s, dependency, cost
+			x.scope = s
+			x.dependency = dependency
+			x.cost = cost
 			f.watches.list = append(f.watches.list, x)
 			return x
 		}
@@ -198,7 +202,9 @@ func (f *feed) watchReads(v *storage.View, i int, set *entities.ReadSet, r *resu
 		d := &set.Entries[n]
 		if d.Kind != command.ReadEntity && d.Kind != command.ReadSettings {
 			x := newWatch(i, d.Collection, d.Where)
-			x.cost, x.times, x.timeOnly = compileCost(x.size()), d.Times, d.TimeOnly
+			x.cost = compileCost(x.size())
+			x.times = d.Times
+			x.timeOnly = d.TimeOnly
 			for _, id := range d.Values {
 				x.keys = append(x.keys, stringKey(d.Property, id.String()))
 			}

@@ -340,7 +340,8 @@ func (s *watchScan) checkVersions(at uint64, former, current *entity.Entity) err
 				s.w.slice += changeBytes
 				continue
 			}
-			if s.spent[entry.owner] += entry.watch.cost; s.w.shared && s.spent[entry.owner] > maxWatcherCost {
+			s.spent[entry.owner] += entry.watch.cost
+			if s.w.shared && s.spent[entry.owner] > maxWatcherCost {
 				s.mark(entry.owner)
 				continue
 			}

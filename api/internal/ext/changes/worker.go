@@ -115,7 +115,8 @@ func (w *worker) leave() {
 
 // Pause implements query.Meter.
 func (w *worker) Pause(int) error {
-	if w.pauses++; w.shared && w.pauses > w.pauseLimit {
+	w.pauses++
+	if w.shared && w.pauses > w.pauseLimit {
 		return errTooCostly
 	}
 	return w.yield()
@@ -168,7 +169,8 @@ func (w *worker) count(bytes int) error {
 // skip is like count, but records only CPU time. It is used for data that the client cannot read,
 // which must not affect where a message ends.
 func (w *worker) skip(bytes int) error {
-	if w.slice += bytes; w.slice < sliceBytes {
+	w.slice += bytes
+	if w.slice < sliceBytes {
 		return nil
 	}
 	return w.yield()
@@ -176,7 +178,8 @@ func (w *worker) skip(bytes int) error {
 
 // spend is like skip, but counts each time slice like one that is spent on matching.
 func (w *worker) spend(bytes int) error {
-	if w.slice += bytes; w.slice < sliceBytes {
+	w.slice += bytes
+	if w.slice < sliceBytes {
 		return nil
 	}
 	return w.Pause(0)

@@ -118,7 +118,9 @@ func (p *plan) addConfig(c *route.Call, text []byte) error {
 		return err
 	}
 	p.config = config
-	p.result.Changes, p.result.Unmanaged, p.result.Warnings = config.Changes, config.Unmanaged, config.Warnings
+	p.result.Changes = config.Changes
+	p.result.Unmanaged = config.Unmanaged
+	p.result.Warnings = config.Warnings
 	if config.Configure != nil {
 		p.op.Remaining = config.Remaining
 		if !p.op.AllowDestructive {

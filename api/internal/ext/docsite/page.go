@@ -159,7 +159,8 @@ func splitSections(doc ast.Node, source []byte) (sections []section) {
 		content := textOf(n, source)
 		if heading, ok := n.(*ast.Heading); ok {
 			id := strings.Map(anchorRune, content)
-			if uses[id]++; uses[id] > 1 {
+			uses[id]++
+			if uses[id] > 1 {
 				id = fmt.Sprintf("%s-%d", id, uses[id]-1)
 			}
 			heading.SetAttributeString("id", []byte(id))

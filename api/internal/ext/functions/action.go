@@ -244,7 +244,8 @@ func opPublicURL(_ context.Context, r *run, _ string) (string, error) {
 // opWake sets the delay until the next timer event, in milliseconds. An empty payload clears it.
 func opWake(_ context.Context, r *run, payload string) (string, error) {
 	l := r.loop
-	if l.sleeping = payload != ""; !l.sleeping {
+	l.sleeping = payload != ""
+	if !l.sleeping {
 		l.timer.Stop()
 		return "", nil
 	}

@@ -51,7 +51,9 @@ func parseCallCursor(text string) (entity.CallState, entity.CallPosition, error)
 func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
 	req, app := c.Req, c.App
 	var err error
-	first, last, limit := entity.CallWaiting, entity.CallFailed, 100
+	first := entity.CallWaiting
+	last := entity.CallFailed
+	limit := 100
 	if text := req.Query("state"); text != "" {
 		if err := fault.CheckKnown("state", text, stateNames[1:]...); err != nil {
 			return nil, err
@@ -111,7 +113,9 @@ func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
 // changeCall retries a call or, for a DELETE request, deletes it. Deleting the queued call of a
 // schedule skips that time.
 func changeCall(c *route.Call) (*wire.Response, error) {
-	id, action, change := c.Segment("call"), "retry function call", command.RetryCall
+	id := c.Segment("call")
+	action := "retry function call"
+	change := command.RetryCall
 	if c.Req.Method() == "DELETE" {
 		action, change = "delete function call", command.DeleteCall
 	}

@@ -94,7 +94,11 @@ func (r *run) attemptOn(ctx context.Context, v *storage.View) (*transaction, err
 		return nil, err
 	}
 	r.tx = tx
-	defer func() { r.tx, tx.collections, tx.recorded = nil, nil, nil }()
+	defer func() {
+		r.tx = nil
+		tx.collections = nil
+		tx.recorded = nil
+	}()
 	return tx, r.execute(ctx)
 }
 
@@ -145,7 +149,9 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		commit := tx.commit
 		commit.Result, commit.Completes = *r.result, o.completes
 		if r.result.Rejected {
-			commit.Ops, commit.Calls, tx.written = nil, nil, nil
+			commit.Ops = nil
+			commit.Calls = nil
+			tx.written = nil
 		}
 		writes := len(commit.Ops)+len(commit.Calls) > 0
 		if first && !writes && o.key == nil && o.completes == nil && !o.repeated {

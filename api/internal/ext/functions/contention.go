@@ -75,7 +75,8 @@ func queueNames(reads ...*command.Read) (names []string) {
 		if len(names) >= maxHeldQueues {
 			break
 		}
-		if names = append(names, describeRead(read)); !read.ID.IsZero() && len(read.Target.Aliases) > 0 {
+		names = append(names, describeRead(read))
+		if !read.ID.IsZero() && len(read.Target.Aliases) > 0 {
 			names = append(names, describeName(read))
 		}
 	}
@@ -121,7 +122,8 @@ func (t *ticket) enter(ctx context.Context, names []string) bool {
 	if t.position == 0 {
 		t.position = t.queues.lastPosition.Add(1)
 	}
-	if t.locks = t.queues.heads.AcquireInOrder(ctx, t.position, wanted); t.locks == nil {
+	t.locks = t.queues.heads.AcquireInOrder(ctx, t.position, wanted)
+	if t.locks == nil {
 		return false
 	}
 	t.held = names

@@ -263,7 +263,9 @@ const maxListElements = 1 << 16
 // countListElements counts the commas between the elements of the arrays that are properties of a
 // valid JSON object.
 func countListElements(text []byte) (n int) {
-	depth, inList, inString := 0, false, false
+	depth := 0
+	inList := false
+	inString := false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '\\':
@@ -272,7 +274,8 @@ func countListElements(text []byte) (n int) {
 			inString = !inString
 		case inString:
 		case c == '[' || c == '{':
-			if depth++; depth == 2 {
+			depth++
+			if depth == 2 {
 				inList = c == '['
 			}
 		case c == ']' || c == '}':

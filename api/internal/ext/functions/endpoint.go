@@ -149,7 +149,9 @@ func (c *endpointCall) parseResponse(payload string, stream func([]byte) wire.Li
 	case len(in.Body) > maxBody || len(in.Headers) > maxHeaders:
 		return nil, false, exceeded("a response must have at most %d bytes and %d headers", maxBody, maxHeaders)
 	}
-	header, size, limit := http.Header{}, 0, maxAPIHeaderBytes
+	header := http.Header{}
+	size := 0
+	limit := maxAPIHeaderBytes
 	if c.onSite {
 		limit = wire.MaxSiteHeaderBytes
 	}
@@ -163,7 +165,8 @@ func (c *endpointCall) parseResponse(payload string, stream func([]byte) wire.Li
 		if err := wire.CheckSiteHeader(name, value); err != nil && !(name == "Content-Encoding" && httpguts.ValidHeaderFieldName(value)) {
 			return nil, false, exceeded("%s", fault.ClientError(err).Message)
 		}
-		if size += len(name) + len(value); size > limit {
+		size += len(name) + len(value)
+		if size > limit {
 			return nil, false, exceeded("response headers must have at most %d bytes in total", limit)
 		}
 		header.Add(name, value)
@@ -173,7 +176,8 @@ func (c *endpointCall) parseResponse(payload string, stream func([]byte) wire.Li
 		contentType = binaryType
 	}
 	if !c.onSite && contentType != "" && contentType != binaryType {
-		if contentType = safeContentType(contentType); contentType == binaryType {
+		contentType = safeContentType(contentType)
+		if contentType == binaryType {
 			c.warn("sent the content type %.64q as %s; "+siteHint, header.Get("Content-Type"), binaryType)
 		}
 	}

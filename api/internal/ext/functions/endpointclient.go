@@ -44,7 +44,8 @@ func opAuthenticate(ctx context.Context, r *run, token string) (string, error) {
 	if !auth.IsUserTokenOf(token, r.app.Number) {
 		return "null", nil
 	}
-	if r.loop.appRequests++; r.loop.appRequests > maxAppRequests {
+	r.loop.appRequests++
+	if r.loop.appRequests > maxAppRequests {
 		return "", exceeded("a run may make at most %d requests to ctx.app, ctx.client and ctx.authenticate", maxAppRequests)
 	}
 	var p *auth.Principal

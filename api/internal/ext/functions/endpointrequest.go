@@ -81,10 +81,12 @@ func (f *requestFilter) form(body []byte) []byte {
 	searched := 0
 	return []byte(deleteItems(string(body), "&", func(field string) bool {
 		name, value, _ := strings.Cut(field[:min(len(field), maxFormSecret)], "=")
-		if name = wire.DecodeParam(name); name != "access_token" && name != "client_secret" && name != "mfa_token" {
+		name = wire.DecodeParam(name)
+		if name != "access_token" && name != "client_secret" && name != "mfa_token" {
 			return false
 		}
-		if searched++; searched > maxFormFields && f.err == nil {
+		searched++
+		if searched > maxFormFields && f.err == nil {
 			f.err = invalid("a form must have at most %d fields named access_token, client_secret or mfa_token", maxFormFields)
 		}
 		return f.err != nil || f.withholdsRepeatable("form field "+name, value)

@@ -53,7 +53,9 @@ func opWrite(_ context.Context, r *run, payload string) (string, error) {
 	if err != nil || s == nil || !s.pulling {
 		return "", sandbox.ErrMisuse
 	}
-	s.chunk, s.pulling, s.ended = chunk, false, len(chunk) == 0
+	s.chunk = chunk
+	s.pulling = false
+	s.ended = len(chunk) == 0
 	r.loop.responseBytes = len(chunk)
 	return "", nil
 }

@@ -105,7 +105,8 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 	case req.URL.Scheme != "http" && req.URL.Scheme != "https" || req.URL.Hostname() == "" || req.URL.User != nil:
 		return nil, invalid("URL must start with http:// or https://, and have a host and no credentials")
 	}
-	if req.Header = header; o.App {
+	req.Header = header
+	if o.App {
 		if o.URL != "" && o.URL[0] != '/' && o.URL[0] != '?' || strings.ContainsFunc(o.URL, func(c rune) bool { return c <= ' ' || c > '~' || c == '#' }) {
 			return nil, invalid("path must start with a slash and be percent-encoded")
 		}
@@ -449,7 +450,8 @@ func (t *transfer) read(src io.Reader) (body []byte, err error) {
 		}
 		var n int
 		n, err = src.Read(body[len(body):cap(body)])
-		if body = body[:len(body)+n]; len(body) > maxFetchBytes {
+		body = body[:len(body)+n]
+		if len(body) > maxFetchBytes {
 			return nil, errResponseTooLarge()
 		}
 	}

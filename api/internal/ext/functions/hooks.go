@@ -150,7 +150,8 @@ func (h *hookRunner) omitRecord(rec *logRecord) bool {
 	case h.logged == maxHookRecords, silent && h.logged > 0:
 		return true
 	}
-	if h.logged++; h.logged == maxHookRecords {
+	h.logged++
+	if h.logged == maxHookRecords {
 		rec.Console = append(rec.Console, consoleLine{"warn", "further runs of hooks in this request are logged only if they fail"})
 	}
 	return false

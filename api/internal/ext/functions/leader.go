@@ -28,7 +28,9 @@ func (s *Service) shareCall(req *wire.Request, o *commitOptions) {
 	if m.ID.IsZero() {
 		m.ID = entity.NewID()
 	}
-	o.id, o.partition, o.repeated = m.ID, m.Partition, m.Repeated
+	o.id = m.ID
+	o.partition = m.Partition
+	o.repeated = m.Repeated
 	if !canMove {
 		return
 	}

@@ -73,7 +73,8 @@ type appLog struct {
 
 // add stores a record, and discards the oldest records as necessary.
 func (l *logs) add(app *wire.Application, r *logRecord) {
-	if r.Time = time.Now().UnixMilli(); r.Console == nil {
+	r.Time = time.Now().UnixMilli()
+	if r.Console == nil {
 		r.Console = []consoleLine{}
 	}
 	text, err := json.Marshal(r)
@@ -200,7 +201,8 @@ func (s *Service) functionLogs(c *route.Call) (*wire.Response, error) {
 	for i, node := range peers {
 		wg.Go(func() {
 			var text []byte
-			if text, errs[i] = s.parts.CallPeer(ctx, node, logsPath, body); errs[i] == nil {
+			text, errs[i] = s.parts.CallPeer(ctx, node, logsPath, body)
+			if errs[i] == nil {
 				errs[i] = json.Unmarshal(text, &lists[i])
 			}
 		})

@@ -243,7 +243,9 @@ func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) 
 		err = s.accept(patch)
 	}
 	if err == nil {
-		s.offered, s.numbers, s.offeredBytes = nil, nil, 0
+		s.offered = nil
+		s.numbers = nil
+		s.offeredBytes = 0
 	}
 	return "null", cmp.Or(r.guest.Check(), err)
 }

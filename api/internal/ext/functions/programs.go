@@ -108,7 +108,8 @@ func (p *programs) add(d *deployed) {
 		var largest *deployed
 		sizes := map[entity.ID]int64{d.org: d.size}
 		for _, other := range p.byApp {
-			if sizes[other.org] += other.size; largest == nil || sizes[other.org] > sizes[largest.org] {
+			sizes[other.org] += other.size
+			if largest == nil || sizes[other.org] > sizes[largest.org] {
 				largest = other
 			}
 		}

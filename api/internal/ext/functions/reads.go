@@ -110,7 +110,8 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	if err != nil {
 		return nil, err
 	}
-	if tx.queries++; tx.queries > command.MaxQueries {
+	tx.queries++
+	if tx.queries > command.MaxQueries {
 		return nil, errQueryLimit()
 	}
 	result, err := tx.fetch(call, &read, in.Expand)
@@ -222,7 +223,10 @@ func (tx *transaction) buildQuery(in *request) (*query.Request, error) {
 func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand string) (entities.Result, error) {
 	memory := readMemory{guest: tx.run.guest}
 	defer memory.release()
-	read.Reserve, read.Truncator, read.Bare, read.Complete = memory.reserve, &tx.truncator, true, true
+	read.Reserve = memory.reserve
+	read.Truncator = &tx.truncator
+	read.Bare = true
+	read.Complete = true
 	read.Request.Spent = tx.keysExamined
 	read.Count = func(loaded, returned int) error {
 		tx.extendCPU(max(loaded, returned))
@@ -244,7 +248,8 @@ func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand st
 	if err = cmp.Or(memory.err, err); err != nil && fault.ClientError(err) == nil {
 		return result, err
 	}
-	if tx.keysExamined += result.Examined; tx.keysExamined > maxKeys {
+	tx.keysExamined += result.Examined
+	if tx.keysExamined > maxKeys {
 		return result, exceeded("the queries of a function can examine at most %d keys; use a more selective query or an index", maxKeys)
 	}
 	// An error that the function can catch is also an observation.
@@ -322,7 +327,8 @@ func (tx *transaction) runConnected(call *entities.Call, c *collection, in *requ
 	}
 	edges.Collection = func(id entity.CollectionID) (query.Collection, bool) {
 		typ, err := call.TypeOf(tx.view, id)
-		if failed = cmp.Or(failed, err); err != nil || typ == nil {
+		failed = cmp.Or(failed, err)
+		if err != nil || typ == nil {
 			return query.Collection{}, false
 		}
 		return entities.SourceOf(id, typ), true
@@ -371,7 +377,8 @@ func encodePage(r *entities.Result, allowLazy bool) []byte {
 		text = strconv.AppendInt(text, int64(length), 10)
 		lazyLength += length
 	}
-	if text = append(text, ']'); r.Cursor != "" {
+	text = append(text, ']')
+	if r.Cursor != "" {
 		text = jsontext.AppendString(append(text, `,"cursor":`...), r.Cursor)
 	}
 	if r.Total != nil {

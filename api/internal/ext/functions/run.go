@@ -161,7 +161,9 @@ func (r *run) start(ctx context.Context) error {
 	r.release()
 	r.budget = fairshare.BudgetOf(ctx)
 	r.record.Attempts++
-	r.record.Console, r.result, r.unhandled = nil, nil, ""
+	r.record.Console = nil
+	r.result = nil
+	r.unhandled = ""
 	r.integers = validation.Integers{}
 	program, err := r.s.program(r.deployment, r.runtime)
 	if err != nil {
@@ -423,7 +425,9 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 	f := guestFailure(err)
 	switch {
 	case f != nil:
-		rec.Outcome, rec.Error, rec.Stack = "failed", f.message, f.stack
+		rec.Outcome = "failed"
+		rec.Error = f.message
+		rec.Stack = f.stack
 		err = fault.New(fault.FunctionFailed, "the function failed; an administrator can find the cause in its log")
 	case err != nil:
 		detail, contended := errors.AsType[contentionError](err)

@@ -169,7 +169,8 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 			return err
 		}
 		totals, _, err := tables.CallQueue.In(q.app).Get(v)
-		if wait, needed = maxQueueIdle, header.Live || totals.Calls > 0; err == nil && totals.Calls > 0 {
+		wait, needed = maxQueueIdle, header.Live || totals.Calls > 0
+		if err == nil && totals.Calls > 0 {
 			due, wait, err = q.scan(v, now)
 		}
 		if err == nil && q.lastFullScan.Equal(now) {
@@ -216,7 +217,9 @@ func (q *callQueue) scan(v *storage.View, now time.Time) (due []entity.CallPosit
 	// that a slow clock has placed there is found by the next full scan.
 	from, wait := entity.CallPosition{Order: q.floor}, fullScanInterval-now.Sub(q.lastFullScan)
 	if wait <= 0 {
-		from, wait, q.lastFullScan = entity.CallPosition{}, maxQueueIdle, now
+		from = entity.CallPosition{}
+		wait = maxQueueIdle
+		q.lastFullScan = now
 	}
 	if to := q.s.parts.ClockJump(); !to.IsZero() {
 		from.Order = max(from.Order, uint64(to.UnixMilli()))

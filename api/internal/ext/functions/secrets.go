@@ -206,7 +206,9 @@ func maskSecrets(text string, secrets []string) string {
 // small.
 func overlap(text, secret string) (longest int) {
 	const base = 1099511628211
-	prefix, suffix, power := uint64(0), uint64(0), uint64(1)
+	prefix := uint64(0)
+	suffix := uint64(0)
+	power := uint64(1)
 	for n := 1; n <= min(len(text), len(secret)); n++ {
 		prefix = prefix*base + uint64(secret[n-1])
 		suffix += power * uint64(text[len(text)-n])

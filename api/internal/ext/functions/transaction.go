@@ -197,7 +197,8 @@ func (tx *transaction) collection(name string) (*collection, error) {
 
 // grow accounts for n more bytes in the command.
 func (tx *transaction) grow(n int) error {
-	if tx.size += n; tx.size > maxCommand-command.MaxResult {
+	tx.size += n
+	if tx.size > maxCommand-command.MaxResult {
 		return exceeded("the reads and writes of a mutation must fit in a command of %d bytes", maxCommand)
 	}
 	return nil
@@ -210,7 +211,8 @@ func isReadOnly(f *entity.Function) bool { return f.Kind == entity.FunctionQuery
 // countRecorded applies the limits to one more entry of a read set that has n entries.
 func (tx *transaction) countRecorded(kind command.ReadKind, n int) error {
 	if kind != command.ReadEntity && kind != command.ReadSettings && kind != command.ReadCounter {
-		if tx.conditions++; tx.conditions > command.MaxQueries {
+		tx.conditions++
+		if tx.conditions > command.MaxQueries {
 			return errQueryLimit()
 		}
 	}

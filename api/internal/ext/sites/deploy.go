@@ -73,7 +73,9 @@ func (s *Service) upload(c *route.Call, isNew func(*packer) (bool, error), propo
 	if err := c.InitializeApp(); err != nil {
 		return nil, err
 	}
-	req, app, store := c.Req, c.App, s.parts.Assets
+	req := c.Req
+	app := c.App
+	store := s.parts.Assets
 	if err := store.CheckSpace(); err != nil {
 		return nil, err
 	}

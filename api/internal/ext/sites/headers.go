@@ -33,7 +33,8 @@ func (rs *rules) addHeaderLine(_ int, line string) error {
 	if line[0] == '/' || strings.HasPrefix(line, "https://") || strings.HasPrefix(line, "http://") {
 		line, _, _ = strings.Cut(line, " #")
 		p, err := parsePattern(strings.TrimSpace(line), "")
-		if rs.blocks = append(rs.blocks, headerBlock{pattern: p}); len(strings.Fields(line)) > 1 {
+		rs.blocks = append(rs.blocks, headerBlock{pattern: p})
+		if len(strings.Fields(line)) > 1 {
 			return errors.New("path must be on a line of its own; write a space as %20, and start a comment with #")
 		}
 		return cmp.Or(err, rs.countSteps(&p, 0))
@@ -44,7 +45,8 @@ func (rs *rules) addHeaderLine(_ int, line string) error {
 		return errors.New(`expected a path that starts with /, followed by lines of the form "Name: value" or "! Name"`)
 	}
 	b, h := &rs.blocks[len(rs.blocks)-1], headerLine{http.CanonicalHeaderKey(strings.TrimSpace(name)), strings.TrimSpace(value), isRemoval}
-	if b.size += headerSize(h.name, h.value); b.size > wire.MaxSiteHeaderBytes {
+	b.size += headerSize(h.name, h.value)
+	if b.size > wire.MaxSiteHeaderBytes {
 		return fmt.Errorf("headers of one path exceed the limit of %d bytes; remove some", wire.MaxSiteHeaderBytes)
 	}
 	b.lines = append(b.lines, h)
@@ -118,7 +120,8 @@ func (rs *rules) findHeaders(r *siteRequest) (http.Header, error) {
 			}
 			// Values that are later replaced also count, so that the limit bounds the work.
 			value := b.expand(h.value, values)
-			if size += max(headerSize(h.name, value), len(h.value)); size > wire.MaxSiteHeaderBytes || len(value) > maxLineBytes {
+			size += max(headerSize(h.name, value), len(h.value))
+			if size > wire.MaxSiteHeaderBytes || len(value) > maxLineBytes {
 				return nil, fault.New(fault.BadRequest, "_headers: headers for this URL exceed %d bytes in total or %d bytes each; shorten them", wire.MaxSiteHeaderBytes, maxLineBytes)
 			}
 			if strings.Count(value, "<//") > strings.Count(h.value, "<//") {

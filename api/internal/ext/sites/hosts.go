@@ -73,7 +73,8 @@ func (s *Service) reloadTable(version uint64) (*hostTable, error) {
 		if err != nil {
 			return err
 		}
-		if t.generation = head.Generation; old != nil && old.generation == t.generation {
+		t.generation = head.Generation
+		if old != nil && old.generation == t.generation {
 			t.hosts = old.hosts
 			return nil
 		}

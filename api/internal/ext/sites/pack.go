@@ -155,7 +155,8 @@ func (p *packer) Read(dst []byte) (n int, err error) {
 		default:
 			err = p.nextFile()
 		}
-		if p.written += int64(len(p.pending)); err == nil && p.written > p.limit {
+		p.written += int64(len(p.pending))
+		if err == nil && p.written > p.limit {
 			err = p.errTooLarge()
 		}
 		if err != nil {
@@ -186,7 +187,8 @@ func (p *packer) nextFile() error {
 	if err != nil {
 		return archiveError(err)
 	}
-	if p.entries++; p.entries > maxEntries || h.Typeflag == tar.TypeReg && len(p.files) == maxFiles {
+	p.entries++
+	if p.entries > maxEntries || h.Typeflag == tar.TypeReg && len(p.files) == maxFiles {
 		return fault.New(fault.RequestTooLarge, "site must have at most %d files and as many directories", maxFiles)
 	}
 	switch h.Typeflag {
@@ -234,7 +236,8 @@ func (p *packer) startFile(h *tar.Header) error {
 	if p.names[name] {
 		return fault.New(fault.IllegalArgument, "file name %.200q appears twice, possibly in different Unicode normalization forms; remove one file", h.Name)
 	}
-	if p.manifestSize += len(name) + 32; p.manifestSize > maxManifestBytes {
+	p.manifestSize += len(name) + 32
+	if p.manifestSize > maxManifestBytes {
 		return fault.New(fault.RequestTooLarge, "file names of the site exceed the limit of %d bytes in total", maxManifestBytes)
 	}
 	t, _ := typeOf(name)
@@ -243,7 +246,8 @@ func (p *packer) startFile(h *tar.Header) error {
 	memory, capacity := 3*len(name)+2*fileOverhead, 0
 	if p.compressing {
 		// Incompressible input grows slightly.
-		if capacity = int(h.Size + h.Size/64 + 1<<10); capacity > p.compressed.Cap() {
+		capacity = int(h.Size + h.Size/64 + 1<<10)
+		if capacity > p.compressed.Cap() {
 			memory += capacity - p.compressed.Cap()
 		}
 	}
@@ -301,7 +305,8 @@ func isUTF8Chunk(b []byte) bool {
 func (p *packer) endFile() error {
 	f := &p.files[len(p.files)-1]
 	copy(f.sum[:], p.sum.Sum(nil))
-	if p.reading = false; !p.compressing {
+	p.reading = false
+	if !p.compressing {
 		return nil
 	}
 	if err := p.budget.Compute(packChunkBytes, p.compressor.Close); err != nil {
@@ -347,7 +352,8 @@ func (p *packer) checkRules() error {
 }
 
 func (p *packer) warn(format string, args ...any) {
-	if p.warningCount++; p.warningCount <= maxWarnings {
+	p.warningCount++
+	if p.warningCount <= maxWarnings {
 		p.warnings = append(p.warnings, fmt.Sprintf(format, args...))
 	}
 }

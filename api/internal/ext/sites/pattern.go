@@ -42,7 +42,9 @@ type glob string
 
 // match reports whether g matches in, and appends the values of the wildcards to values.
 func (g glob) match(in segmented, values []string) ([]string, bool) {
-	rest, start, left := string(g), 0, in.segments
+	rest := string(g)
+	start := 0
+	left := in.segments
 	for more := true; more; {
 		var part string
 		part, rest, more = strings.Cut(rest, "/")
@@ -53,13 +55,15 @@ func (g glob) match(in segmented, values []string) ([]string, bool) {
 		prefix, suffix, isWild := strings.Cut(part, splatMark)
 		minimum := len(prefix) + len(suffix)
 		if isWild { // The splat takes the segments that the rest of the pattern does not need.
-			if count = len(left); more {
+			count = len(left)
+			if more {
 				count -= 1 + strings.Count(rest, "/")
 			}
 			if count < 1 {
 				return nil, false
 			}
-			if text = in.text[start:]; more || suffix != "" {
+			text = in.text[start:]
+			if more || suffix != "" {
 				text = strings.TrimSuffix(text, "/")
 			}
 			for _, later := range left[count:] {
@@ -98,7 +102,9 @@ func parsePattern(text, destination string) (p pattern, err error) {
 		if p.host, err = p.parseGlob(strings.NewReplacer(".", "/", "*", ":subdomain").Replace(host), ""); err != nil {
 			return p, err
 		}
-		p.host, p.isHTTP, text = glob(strings.ToLower(string(p.host))), scheme == "http", "/"+path
+		p.host = glob(strings.ToLower(string(p.host)))
+		p.isHTTP = scheme == "http"
+		text = "/" + path
 	}
 	switch {
 	case !strings.HasPrefix(text, "/"):

@@ -98,7 +98,10 @@ func (d *redirect) parseParameters(fields []string) error {
 
 func (d *redirect) parseDestination(text string) error {
 	parts := destinationSyntax.FindStringSubmatch(unsafeInURL.ReplaceAllStringFunc(text, url.PathEscape))
-	d.origin, d.path, d.query, d.fragment = parts[1], parts[2], parts[3], parts[4]
+	d.origin = parts[1]
+	d.path = parts[2]
+	d.query = parts[3]
+	d.fragment = parts[4]
 	if d.isRewrite() {
 		if d.origin != "" || strings.HasPrefix(d.path, "/.netlify/") {
 			return fmt.Errorf("status %d requires a file of the site, because sites never proxy; redirect with status 302, or serve the path with an endpoint", d.status)
@@ -157,7 +160,9 @@ func (rs *rules) findRedirect(r *siteRequest, fileExists bool) (*redirect, strin
 		if !ok {
 			continue
 		}
-		path, query, fragment := d.from.expand(d.path, values), "", d.from.expand(d.fragment, values)
+		path := d.from.expand(d.path, values)
+		query := ""
+		fragment := d.from.expand(d.fragment, values)
 		if d.query != "" {
 			for j := range values {
 				values[j] = queryEscaper.Replace(values[j])

@@ -57,12 +57,14 @@ func (m *manifest) find(path string) (f *file, moved string) {
 	}
 	name := fileNameOf(path)
 	if bare, ok := strings.CutSuffix(path, "/"); ok {
-		if f = m.lookup(name + indexPage); f != nil || bare == "" {
+		f = m.lookup(name + indexPage)
+		if f != nil || bare == "" {
 			return f, ""
 		}
 		return m.lookup(name[:len(name)-1] + ".html"), bare
 	}
-	if f = cmp.Or(m.lookup(name), m.lookup(name+".html")); f != nil {
+	f = cmp.Or(m.lookup(name), m.lookup(name+".html"))
+	if f != nil {
 		return f, ""
 	}
 	return m.lookup(name + "/" + indexPage), path + "/"
@@ -104,7 +106,8 @@ func (m *manifest) route(r *siteRequest, previous *manifest) (resolution, error)
 	default:
 		path, _ := parseRequestPath(to)
 		res.status = rule.status
-		if res.file, _ = m.find(path); res.file == nil {
+		res.file, _ = m.find(path)
+		if res.file == nil {
 			res.status, res.file = http.StatusNotFound, m.findNotFoundPage(r)
 			if rule.status != http.StatusOK {
 				res.status = rule.status

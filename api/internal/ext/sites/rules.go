@@ -44,7 +44,8 @@ func (rs *rules) cost(r *siteRequest) int {
 
 // countSteps accounts for a pattern with the given number of query parameters.
 func (rs *rules) countSteps(p *pattern, parameters int) error {
-	if rs.steps += parameters + strings.Count(string(p.host), "/"); !p.isExact {
+	rs.steps += parameters + strings.Count(string(p.host), "/")
+	if !p.isExact {
 		rs.steps += strings.Count(string(p.path), "/")
 	}
 	if rs.steps > maxMatchSteps {
@@ -70,7 +71,8 @@ func (rs *rules) parse(b budget, name, text string) error {
 	number, count := 0, 0
 	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
 		number++
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' && !strings.Contains(line, "\r") {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' && !strings.Contains(line, "\r") {
 			continue
 		}
 		report := func(problem string) { problems = append(problems, fmt.Sprintf("%s:%d: %s", name[1:], number, problem)) }

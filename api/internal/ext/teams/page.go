@@ -59,12 +59,14 @@ func (c *call) writePage(v *storage.View, resp *wire.Response, lower, upper []by
 	}
 	scanned, total := 0, 0
 	return v.While(lower, upper, func(key, value []byte) (bool, error) {
-		if scanned++; resp.Len() == limit || total > maxPageBytes || scanned > maxScanned {
+		scanned++
+		if resp.Len() == limit || total > maxPageBytes || scanned > maxScanned {
 			resp.Cursor(c.QueryEngine().EncodeCursor(binding, key[prefix:]))
 			return false, nil
 		}
 		size, err := visit(key, value)
-		if total += size; err == nil {
+		total += size
+		if err == nil {
 			err = c.Req.Compute(size, func() error { return nil }) // Charge the client for reading the entity.
 		}
 		return true, err

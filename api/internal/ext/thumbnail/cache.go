@@ -66,7 +66,8 @@ func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, admit func()
 				return Image{}, err
 			}
 			var claimed bool
-			if e, claimed = c.find(key, true); claimed {
+			e, claimed = c.find(key, true)
+			if claimed {
 				return c.run(key, e, release, create)
 			}
 			release()
@@ -99,7 +100,8 @@ func (c *thumbnailCache) find(key thumbnailKey, claim bool) (e *thumbnailEntry, 
 	if e, ok := c.finished.Get(key); ok {
 		return e, false
 	}
-	if e = c.mu.running[key]; e != nil || !claim {
+	e = c.mu.running[key]
+	if e != nil || !claim {
 		return e, false
 	}
 	e = &thumbnailEntry{done: make(chan struct{})}

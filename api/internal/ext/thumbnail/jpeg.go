@@ -34,7 +34,9 @@ const profilePrefix = "ICC_PROFILE\x00"
 // decoder's input. That input ends after the last scan, because some cameras omit the end marker,
 // and phones append videos, further images and their own data.
 func (s *Source) inspectJPEG(data []byte) error {
-	s.decode, s.isPhoto, s.parts = jpeg.Decode, true, nil
+	s.decode = jpeg.Decode
+	s.isPhoto = true
+	s.parts = nil
 	var hasEXIF, isRGB, hasScan, inScan bool
 	var profileSegments [][]byte
 	kept := 0       // start of the data that has been neither added to s.parts nor skipped
@@ -64,7 +66,9 @@ func (s *Source) inspectJPEG(data []byte) error {
 			}
 			isRGB = isRGB || usesRGB
 		case marker == markerScan: // A read ends with its part, so the decoder can yield before each scan.
-			s.parts, kept, hasScan = append(s.parts, data[kept:at]), at, true
+			s.parts = append(s.parts, data[kept:at])
+			kept = at
+			hasScan = true
 		case marker == markerAdobe: // The decoder needs this segment and the JFIF segment for the color space.
 			isRGB = isRGB || len(body) >= 12 && body[11] == 0
 		case marker > markerJFIF && marker <= markerComment:

@@ -51,7 +51,9 @@ func (s *Source) inspectPNG(data []byte) error {
 		}
 		chunks = chunks[end+4:]
 	}
-	depth, colorType, interlaced := header[8], header[9], header[12] != 0
+	depth := header[8]
+	colorType := header[9]
+	interlaced := header[12] != 0
 	if colorType == pngGray || colorType == pngGrayAlpha {
 		s.space = spaceGray
 	}

@@ -125,7 +125,8 @@ func (c profile) reduced() profile {
 	for i, name := range names {
 		data := c.tag(name)
 		if !bytes.Equal(data, previous) { // The three channels usually share one curve.
-			if offset, previous = len(out), data; offset+len(data) > maxCopiedProfile {
+			offset, previous = len(out), data
+			if offset+len(data) > maxCopiedProfile {
 				return nil
 			}
 			out = append(append(out, data...), make([]byte, -len(data)&3)...)

@@ -34,7 +34,8 @@ func scale(src image.Image, area image.Rectangle, out image.Point, o orientation
 		for i, v := range narrowed {
 			sums[i] += v * int64(weight)
 		}
-		if missing -= weight; missing > 0 {
+		missing -= weight
+		if missing > 0 {
 			continue
 		}
 		for x := range out.X {
@@ -58,13 +59,23 @@ func narrow(dst []int64, src []byte) {
 	from, to := int64(len(src)/4), int64(len(dst)/4)
 	var r, g, b, a int64
 	for missing := from; len(src) >= 4; src = src[4:] {
-		sr, sg, sb, sa := int64(src[0]), int64(src[1]), int64(src[2]), int64(src[3])
+		sr := int64(src[0])
+		sg := int64(src[1])
+		sb := int64(src[2])
+		sa := int64(src[3])
 		weight := min(to, missing)
-		r, g, b, a = r+sr*weight, g+sg*weight, b+sb*weight, a+sa*weight
-		if missing -= weight; missing == 0 {
+		r = r + sr*weight
+		g = g + sg*weight
+		b = b + sb*weight
+		a = a + sa*weight
+		missing -= weight
+		if missing == 0 {
 			dst[0], dst[1], dst[2], dst[3] = r, g, b, a
 			rest := to - weight
-			r, g, b, a = sr*rest, sg*rest, sb*rest, sa*rest
+			r = sr * rest
+			g = sg * rest
+			b = sb * rest
+			a = sa * rest
 			dst, missing = dst[4:], from-rest
 		}
 	}

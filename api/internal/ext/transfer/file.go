@@ -51,7 +51,8 @@ func (h *Handlers) parseDialect(format rows.Format, body jsontext.Value) (d rows
 	for field, into := range map[string]*string{"encoding": &d.Encoding, "separator": &d.Separator, "decimal": &d.Decimal} {
 		if v := body.Get(field); v != nil {
 			var isString bool
-			if *into, isString = v.Text(); !isString {
+			*into, isString = v.Text()
+			if !isString {
 				return d, fault.New(fault.IllegalArgument, "field %q must be a string", field)
 			}
 		}
@@ -105,7 +106,9 @@ func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wir
 	if err := h.pruneJobs(ctx, app.Number); err != nil {
 		return JobStatus{}, err
 	}
-	job.Organization, job.Application, job.Files = app.Organization, app.ID, 1
+	job.Organization = app.Organization
+	job.Application = app.ID
+	job.Files = 1
 	files := []entity.JobFile{{State: entity.JobCreated, Name: job.Target, Size: task.Total}}
 	status, err := h.start(order, app.Number, command.PutJob{Job: job, Files: files, Task: &task}, body, emptyFile(order.ID))
 	if err != nil {
@@ -166,7 +169,8 @@ func finishJobOp(v *storage.View, task *entity.Task, cause error, keep bool, war
 		return op, err
 	}
 	f, _, err := tables.JobFiles.In(task.App).Of(task.ID).Get(v, 0)
-	if job.State = entity.JobFinished; cause != nil {
+	job.State = entity.JobFinished
+	if cause != nil {
 		job.State, job.Message = entity.JobFailed, messageOf(cause)
 	}
 	f.State, f.Message = job.State, cmp.Or(job.Message, fault.Truncate(strings.Join(warnings, "\n"), entity.MaxJobText))

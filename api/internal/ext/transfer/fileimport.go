@@ -100,7 +100,8 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	typed := true
 	if v := body.Get("typed"); v != nil {
 		var isBool bool
-		if typed, isBool = v.Bool(); !isBool {
+		typed, isBool = v.Bool()
+		if !isBool {
 			return JobStatus{}, fault.New(fault.IllegalArgument, `field "typed" must be true or false`)
 		}
 	}
@@ -205,7 +206,8 @@ func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, j
 			return fault.New(fault.Conflict, "import has failed: %s", j.Message)
 		}
 		f, _, err := tables.JobFiles.In(app.Number).Of(j.ID).Get(v, 0)
-		if u = (uploadState{j.ID, f.Size, f.Size}); err != nil || j.State != entity.JobCreated {
+		u = (uploadState{j.ID, f.Size, f.Size})
+		if err != nil || j.State != entity.JobCreated {
 			return err
 		}
 		stored, err := openFile(v, app.Number, j.ID)
@@ -503,7 +505,8 @@ const maxRowMembers = 1 << 17
 func checkRowSize(object []byte) error {
 	members := 0
 	for range jsontext.Members(object) {
-		if members++; members > maxRowMembers {
+		members++
+		if members > maxRowMembers {
 			return fault.New(fault.EntityTooLarge, "row must have at most %d properties", maxRowMembers)
 		}
 	}

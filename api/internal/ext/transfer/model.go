@@ -45,7 +45,10 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 	op, err := extendBatch[command.Configure](b, line.Number, 0, limit{items: 1})
 	if err == nil {
 		autoCreate := a.AutoCreate == nil || *a.AutoCreate
-		op.Before, op.Teams, op.AutoCreate, op.NameKeys = seed, &teams, &autoCreate, a.Access == transfer.AccessOwner && !a.UniqueNames
+		op.Before = seed
+		op.Teams = &teams
+		op.AutoCreate = &autoCreate
+		op.NameKeys = a.Access == transfer.AccessOwner && !a.UniqueNames
 		op.Restore = p.o.export != nil
 	}
 	return err
@@ -146,7 +149,9 @@ func (p *planner) addModel(b *batch, line *transfer.Line) error {
 		if err != nil {
 			return err
 		}
-		item.Collection, item.Property, item.Value = typ.Collection, m.Name, m.Value
+		item.Collection = typ.Collection
+		item.Property = m.Name
+		item.Value = m.Value
 	}
 	op, err := extendBatch[command.ImportModel](b, line.Number, len(m.Role)+len(m.Name), limit{batchEdges, batchBytes})
 	if err == nil {

@@ -392,7 +392,9 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 	if err != nil {
 		return err
 	}
-	op.Rules, op.Replace, op.Adopt = typ.Rules(), p.o.replace, typ.Grantee == schema.Role
+	op.Rules = typ.Rules()
+	op.Replace = p.o.replace
+	op.Adopt = typ.Grantee == schema.Role
 	op.Hooked = p.o.runsHooks()
 	op.Items = append(op.Items, item)
 	return nil
@@ -451,7 +453,8 @@ func checkBuiltInSizes(typ *schema.Type, object []byte) error {
 // item builds the import item for an entity that is about to be added to b.
 func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item command.ImportItem, err error) {
 	e, convert := line.Entity, p.foreignEntity
-	if item.Line = line.Number; p.o.export != nil {
+	item.Line = line.Number
+	if p.o.export != nil {
 		convert = p.restoredEntity
 	}
 	if item.NewEntity, err = convertEntity(convert, typ, e); err != nil {

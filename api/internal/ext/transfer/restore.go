@@ -244,7 +244,10 @@ func (p *planner) prepareEntities(b *batch, op *command.ImportEntities) error {
 		}
 		return nil
 	}
-	op.Restore, op.WithFiles, op.WithCredentials, op.Exported = true, !export.NoData, export.Credentials && p.o.credentials, export.Exported
+	op.Restore = true
+	op.WithFiles = !export.NoData
+	op.WithCredentials = export.Credentials && p.o.credentials
+	op.Exported = export.Exported
 	if !op.Replace {
 		return nil
 	}
@@ -450,7 +453,8 @@ func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collect
 					continue
 				}
 				rules := cmp.Or(string(transfer.SettingsOf(&s).Rules), "null")
-				if quoted += len(rules); quoted > maxQuotedRuleBytes {
+				quoted += len(rules)
+				if quoted > maxQuotedRuleBytes {
 					rules = "omitted from this long report"
 				}
 				b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and was locked, because %s; its rules were %s", c.Name, reason, rules))

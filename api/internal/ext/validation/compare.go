@@ -27,7 +27,8 @@ type valueHasher struct {
 
 // more skips separators and reports whether a value follows. It consumes a closing bracket.
 func (h *valueHasher) more() bool {
-	if h.rest = bytes.TrimLeft(h.rest, ",: \t\r\n"); len(h.rest) == 0 {
+	h.rest = bytes.TrimLeft(h.rest, ",: \t\r\n")
+	if len(h.rest) == 0 {
 		return false
 	}
 	if h.rest[0] == ']' || h.rest[0] == '}' {

@@ -247,7 +247,8 @@ func (e *evaluator) checkSubschemas(s *jsonschema.Schema, v value, seen marks) b
 	}
 	matched := len(s.AnyOf) == 0
 	for _, sub := range s.AnyOf {
-		if matched = e.matches(sub, v, seen) || matched; matched && seen == nil {
+		matched = e.matches(sub, v, seen) || matched
+		if matched && seen == nil {
 			break
 		}
 	}
@@ -423,7 +424,8 @@ func (e *evaluator) checkUnique(v value) bool {
 	var element value
 	for i, rest := 0, v.children(); len(rest) > 0; i++ {
 		offset := len(v) - len(rest)
-		if element, rest = split(rest); !e.charge(2*stepsPerVisit + len(element)/bytesPerCopyStep) {
+		element, rest = split(rest)
+		if !e.charge(2*stepsPerVisit + len(element)/bytesPerCopyStep) {
 			return false
 		}
 		slot := maphash.Bytes(seed, element) % uint64(size)
@@ -466,7 +468,8 @@ func (e *evaluator) checkElements(s *jsonschema.Schema, v value, seen marks) boo
 		if sub == nil && !allowed {
 			break
 		}
-		if element, rest = split(rest); !e.charge(1) || sub != nil && !e.checkElement(sub, i, element) {
+		element, rest = split(rest)
+		if !e.charge(1) || sub != nil && !e.checkElement(sub, i, element) {
 			return false
 		}
 		seen.set(i)
@@ -481,8 +484,10 @@ func (e *evaluator) checkContains(s *jsonschema.Schema, v value, seen marks) boo
 	matched := 0
 	var element value
 	for i, rest := 0, v.children(); len(rest) > 0 && e.stopped == nil; i++ {
-		if element, rest = split(rest); e.matches(s.Contains, element, nil) {
-			if matched++; s.DraftVersion >= 2020 {
+		element, rest = split(rest)
+		if e.matches(s.Contains, element, nil) {
+			matched++
+			if s.DraftVersion >= 2020 {
 				seen.set(i)
 			}
 		}
@@ -534,7 +539,8 @@ func (e *evaluator) findMissing(object value, required []string) (missing []stri
 			if !e.charge(2 + len(want)/bytesPerCopyStep) {
 				return nil, true
 			}
-			if order = 1; string(name.text()) < want {
+			order = 1
+			if string(name.text()) < want {
 				order, rest = -1, after
 			} else if string(name.text()) == want {
 				order = 0
@@ -557,7 +563,8 @@ func (e *evaluator) checkMembers(s *jsonschema.Schema, v value, seen marks) bool
 	}
 	var name, child value
 	for i, rest := 0, v.children(); len(rest) > 0; i++ {
-		if name, child, rest = splitMember(rest); !e.charge(stepsPerVisit + len(name)/bytesPerScanStep) {
+		name, child, rest = splitMember(rest)
+		if !e.charge(stepsPerVisit + len(name)/bytesPerScanStep) {
 			return false
 		}
 		sub, evaluated := s.Properties[string(name.text())]
@@ -566,7 +573,8 @@ func (e *evaluator) checkMembers(s *jsonschema.Schema, v value, seen marks) bool
 		}
 		for re, sub := range s.PatternProperties {
 			if e.matchPattern(re, name.text()) {
-				if evaluated = true; !e.checkMember(sub, name, child) {
+				evaluated = true
+				if !e.checkMember(sub, name, child) {
 					return false
 				}
 			}

@@ -280,7 +280,8 @@ func (p *Proposer) runHook(ctx context.Context, by command.Actor, h *commandHook
 			return added, err
 		}
 		h.request.remember(c)
-		if fits = fits && h.add(u, &call.Versions[i], c); fits {
+		fits = fits && h.add(u, &call.Versions[i], c)
+		if fits {
 			added++
 		}
 	}

@@ -209,7 +209,8 @@ func (l *lease) finish(attempts int) {
 	if l == nil {
 		return
 	}
-	if l.inGap = l.ticket.CountUse(writesPerGap) && len(l.locks.others()) > 0 && l.expiry.Stop(); l.inGap {
+	l.inGap = l.ticket.CountUse(writesPerGap) && len(l.locks.others()) > 0 && l.expiry.Stop()
+	if l.inGap {
 		// Randomize the length of the pause so that it does not always favor the same node.
 		attempt := time.Since(l.since) / time.Duration(attempts)
 		limit := max(maxGap, l.locks.roundTrips(gapAttempts+2))

@@ -55,7 +55,8 @@ var errDigitsTooLong = fault.New(fault.EntityTooLarge, "value exceeds %d bytes w
 func hasLongNumbers(document []byte, limit int) bool {
 	for _, text := range jsontext.Numbers(document) {
 		if _, long := parseLong(text); long {
-			if limit--; limit < 0 {
+			limit--
+			if limit < 0 {
 				return true
 			}
 		}
@@ -70,7 +71,8 @@ func HookVersions(v *command.HookVersion) (next, former []byte, err error) {
 		return nil, nil, fault.New(fault.EntityTooLarge, "entity must have at most %d numbers of 15 or more digits to pass through a hook", maxLongNumbers)
 	}
 	numbers, complete := hookNumbers(v)
-	if former = v.Former; complete {
+	former = v.Former
+	if complete {
 		former = numbers.ToJavaScript(former)
 	}
 	return numbers.ToJavaScript(v.Entity), former, nil
@@ -162,7 +164,8 @@ func (n *NumberMap) fromJavaScript(value []byte) []byte {
 	restored := 0
 	value = replaceNumbers(value, func(text []byte) string {
 		f, _ := strconv.ParseFloat(string(text), 64) // An invalid number matches nothing.
-		if restored += len(n.stored[f]); restored > command.MaxEntity {
+		restored += len(n.stored[f])
+		if restored > command.MaxEntity {
 			return ""
 		}
 		return n.stored[f]
@@ -196,7 +199,8 @@ func RestoreDigits(stored, patch []byte, received Integers) ([]byte, error) {
 				return nil, fault.New(fault.IllegalArgument, "cannot change property %.100q, because JavaScript cannot distinguish its numbers; store them as strings", m.Name())
 			}
 			value = numbers.fromJavaScript(m.Value)
-			if grown += len(value) - len(m.Value); value == nil || grown > command.MaxEntity {
+			grown += len(value) - len(m.Value)
+			if value == nil || grown > command.MaxEntity {
 				return nil, errDigitsTooLong
 			}
 		}

@@ -80,7 +80,8 @@ func (c *compiled) prepareAll(session *Session) error {
 	limited := all
 	// A recursive schema has no finite expansion, so only the parts for one value are limited.
 	// A schema with a large expansion is treated in the same way.
-	if c.recursive = all.cycle != nil || all.sizes[c.root].parts > maxParts; c.recursive {
+	c.recursive = all.cycle != nil || all.sizes[c.root].parts > maxParts
+	if c.recursive {
 		limited = newGraph(c.root, inPlaceSubschemas)
 	}
 	total := 0

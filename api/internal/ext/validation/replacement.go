@@ -63,7 +63,8 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	if !complete && hasLongNumbers(changes, 0) {
 		return nil, fault.New(fault.IllegalArgument, "cannot set long numbers, because the former version has too many to restore their digits")
 	}
-	if changes = numbers.fromJavaScript(changes); changes == nil {
+	changes = numbers.fromJavaScript(changes)
+	if changes == nil {
 		return nil, errDigitsTooLong
 	}
 	doc, err := body.NormalizeStrict(t, changes, body.ForCreate, time.Now().UnixMilli())

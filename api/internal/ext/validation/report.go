@@ -102,7 +102,8 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 			reason = pathReason(model.CheckVectors(nil, settings, nil, e.JSON))
 		}
 		if reason != "" {
-			if found.Count++; len(found.First) < maxReportedViolations {
+			found.Count++
+			if len(found.First) < maxReportedViolations {
 				found.First = append(found.First, collections.SchemaViolation{UUID: e.ID.String(), Reason: reason})
 			}
 		}

@@ -179,7 +179,8 @@ func (d *document) measure(v any, parent, name string, depth, pointer, base int)
 		before, rivals := d.values, min(len(v), 20)
 		for _, element := range v {
 			n := d.values
-			if d.measure(element, name, "", depth+1, pointer+4, base); d.values > n+1 {
+			d.measure(element, name, "", depth+1, pointer+4, base)
+			if d.values > n+1 {
 				rivals++
 			}
 		}
@@ -530,7 +531,8 @@ func findContradiction(s *jsonschema.Schema, known map[*jsonschema.Schema]string
 	for _, branches := range [][]*jsonschema.Schema{s.AnyOf, s.OneOf} {
 		var reason string
 		for _, branch := range branches {
-			if reason = unsatisfiable(branch, known); reason == "" {
+			reason = unsatisfiable(branch, known)
+			if reason == "" {
 				break
 			}
 		}

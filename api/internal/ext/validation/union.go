@@ -16,7 +16,8 @@ func (e *evaluator) failUnion(branches []*jsonschema.Schema, v value, describe f
 			selected, count = branch, count+1
 		}
 	}
-	if e.quiet--; count == 1 && !e.check(selected, v, nil) {
+	e.quiet--
+	if count == 1 && !e.check(selected, v, nil) {
 		return false
 	}
 	return e.fail(describe)
@@ -33,7 +34,8 @@ func (e *evaluator) selects(branch *jsonschema.Schema, v value) bool {
 		}
 		var name, child value
 		for rest := v.children(); len(rest) > 0; {
-			if name, child, rest = splitMember(rest); !e.charge(stepsPerVisit + len(name)/bytesPerScanStep) {
+			name, child, rest = splitMember(rest)
+			if !e.charge(stepsPerVisit + len(name)/bytesPerScanStep) {
 				return false
 			}
 			sub := s.Properties[string(name.text())]

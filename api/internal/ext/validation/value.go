@@ -134,7 +134,8 @@ func (e *encoder) encode(text []byte, depth int) bool {
 	case '[':
 		start, n := e.open(tagArray), 0
 		for element := range jsontext.Elements(text) {
-			if n++; !e.encode(element, depth+1) {
+			n++
+			if !e.encode(element, depth+1) {
 				return false
 			}
 		}
@@ -195,7 +196,8 @@ func (e *encoder) encodeObject(text []byte, depth int) bool {
 			continue // If a name is duplicated, the last member wins, as in encoding/json.
 		}
 		e.appendString(m.name)
-		if n++; !e.encode(m.text, depth+1) {
+		n++
+		if !e.encode(m.text, depth+1) {
 			return false
 		}
 	}

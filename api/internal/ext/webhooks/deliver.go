@@ -98,7 +98,10 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 		}
 		t.Done++
 		h.grow(&next)
-		h.Delivered, h.Partial, h.Failures, h.FailingSince = time.Now().UnixMilli(), next.More, 0, 0
+		h.Delivered = time.Now().UnixMilli()
+		h.Partial = next.More
+		h.Failures = 0
+		h.FailingSince = 0
 	}
 	h.Position, h.PositionSavedAt = next.Position, now.UnixMilli()
 	return h.step(t, time.Time{})
@@ -126,7 +129,8 @@ func (s *Service) send(ctx context.Context, id entity.ID, h *hook, m *changes.Up
 // delivery does not count as a task failure, because it needs no action from operators.
 func (s *Service) recordFailure(h *hook, err error) time.Time {
 	now := time.Now()
-	if h.Failures++; h.Failures == 1 {
+	h.Failures++
+	if h.Failures == 1 {
 		h.FailingSince = now.UnixMilli()
 	}
 	h.LastError = fault.Truncate(err.Error(), entity.MaxTaskError)

@@ -57,17 +57,20 @@ func parseWebhookChange(c *route.Call) (change Change, err error) {
 		switch to := stringFields[key]; {
 		case to != nil:
 			text, ok := value.Text()
-			if *to = &text; !ok {
+			*to = &text
+			if !ok {
 				err = fault.New(fault.IllegalArgument, "%s must be a string", key)
 			}
 		case key == "paused":
 			paused, ok := value.Bool()
-			if change.Paused = &paused; !ok {
+			change.Paused = &paused
+			if !ok {
 				err = fault.New(fault.IllegalArgument, "paused must be true or false")
 			}
 		case key == "maxChanges":
 			n, failed := strconv.Atoi(string(value))
-			if change.MaxChanges = &n; failed != nil {
+			change.MaxChanges = &n
+			if failed != nil {
 				err = fault.New(fault.IllegalArgument, "maxChanges must be an integer between 1 and %d", DefaultMaxChanges)
 			}
 		case key == "headers":

@@ -81,7 +81,9 @@ func (s *Service) reseal(t *entity.Task) (body []byte, changed bool, err error) 
 		return nil, false, err
 	}
 	if h.SealedOldSecret != nil && time.Now().UnixMilli() >= h.OldSecretExpiry {
-		h.SealedOldSecret, h.OldSecretExpiry, changed = nil, 0, true
+		h.SealedOldSecret = nil
+		h.OldSecretExpiry = 0
+		changed = true
 	}
 	for field, kind := range map[*[]byte]byte{&h.Headers: sealedHeaders, &h.SealedSecret: sealedSecret, &h.SealedOldSecret: sealedSecret} {
 		sealed, stale, err := s.Directory.Reseal(t.ID, kind, *field)

@@ -86,7 +86,8 @@ func (s *Sender) route(text string) (client *egress.Client, host string, err err
 	if address, _ := netip.ParseAddr(host); address.IsLoopback() || strings.EqualFold(host, "localhost") {
 		switch {
 		case s.cfg.AllowLocalhost:
-			if client = s.local; u.Scheme == "http" {
+			client = s.local
+			if u.Scheme == "http" {
 				u.Scheme = "https" // Apply the remaining checks.
 			}
 		case u.Scheme == "http" || !s.cfg.AllowPrivate:

@@ -177,7 +177,8 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, id entity.ID
 		if text.from == nil {
 			continue
 		}
-		if *text.to = *text.from; len(*text.to) > maxFieldBytes {
+		*text.to = *text.from
+		if len(*text.to) > maxFieldBytes {
 			return fault.New(fault.IllegalArgument, "%s must be at most %d bytes long", text.name, maxFieldBytes)
 		}
 	}
@@ -281,7 +282,9 @@ func (s *Service) edit(ctx context.Context, app *wire.Application, id string, pr
 		if err := change(t.ID, &h); err != nil {
 			return nil, err
 		}
-		h.Failures, h.FailingSince, h.Abandoned = 0, 0, false
+		h.Failures = 0
+		h.FailingSince = 0
+		h.Abandoned = false
 		due := time.Now().UnixMilli()
 		if due == t.NotBefore {
 			// Make sure that the task's due time changes, because the task runner notices an update

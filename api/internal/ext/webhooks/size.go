@@ -51,10 +51,12 @@ func (h *hook) grow(m *changes.Update) {
 	if h.SizeLimit == 0 || !m.More {
 		return
 	}
-	if h.FullMessages++; h.FullMessages < growAfterMessages {
+	h.FullMessages++
+	if h.FullMessages < growAfterMessages {
 		return
 	}
-	if h.SizeLimit, h.FullMessages = 2*h.SizeLimit, 0; h.SizeLimit >= changes.MaxMessageBytes {
+	h.SizeLimit, h.FullMessages = 2*h.SizeLimit, 0
+	if h.SizeLimit >= changes.MaxMessageBytes {
 		h.SizeLimit = 0
 	}
 }

@@ -40,7 +40,8 @@ type Change struct {
 // verified. It adds the evidence that the call has collected to the event. The Seq of an account
 // that does not exist yet is zero.
 func (c *Call) NewChange(a *directory.Account, e account.Event) *Change {
-	if e.Evidence |= c.Evidence; a.Seq != 0 {
+	e.Evidence |= c.Evidence
+	if a.Seq != 0 {
 		e.Revision = a.Revision()
 	}
 	if e.Kind == account.Add || e.Kind == account.Remove || e.Kind == account.Edit {
@@ -151,7 +152,8 @@ func (ch *Change) Prepare() (_ []command.Op, err error) {
 		}
 		ch.Ops = slices.Insert(ch.Ops, 0, write)
 	}
-	if op.Emails = ch.Compose(effects, t); ch.Err != nil {
+	op.Emails = ch.Compose(effects, t)
+	if ch.Err != nil {
 		return nil, ch.Err
 	}
 	op.Ops = ch.Ops
@@ -244,7 +246,10 @@ func (c *Call) NewSignUp(id entity.ID, e account.Event, properties directory.Fie
 	ch := c.NewChange(a, e)
 	ch.Entity = func(next *account.State) (command.Op, error) {
 		item := WithProfile(properties, next).Entity()
-		item.ID, item.Created, item.Modified, item.Credentials = id, ch.Now, ch.Now, credentials
+		item.ID = id
+		item.Created = ch.Now
+		item.Modified = ch.Now
+		item.Credentials = credentials
 		return command.CreateEntities{Rules: UserRealm.Rules, Items: []command.NewEntity{item}}, nil
 	}
 	return ch

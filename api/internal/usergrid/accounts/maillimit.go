@@ -149,7 +149,9 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		if to.role == approver && !from.recovery {
 			b.class, factor = classNotice, noticeFactor
 		}
-		byTemplate, byTenant, byClient := b, b, b
+		byTemplate := b
+		byTenant := b
+		byClient := b
 		byTemplate.tenant, byTemplate.template, byTemplate.mailbox = from.organization, m.Key, strings.ToLower(to.Address)
 		byTenant.tenant, byClient.client = from.organization, from.client
 		add(byTemplate, factor*mailsPerTemplate, 1)
@@ -191,7 +193,9 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge {
 	own := slices.DeleteFunc(slices.Clone(charges), mailCharge.isShared)
 	reserve := bucket{scope: scopeRecipient, class: classReserve, tenant: from.app, mailbox: strings.ToLower(m.To[0].Address), template: m.Key}
-	reserve.proven, reserve.named, reserve.addressee = m.To[0].proven, m.To[0].named, m.To[0].addressee
+	reserve.proven = m.To[0].proven
+	reserve.named = m.To[0].named
+	reserve.addressee = m.To[0].addressee
 	return append(own, mailCharge{reserve, 1, 1})
 }
 
@@ -201,7 +205,8 @@ func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge
 func newcomerCharges(charges []mailCharge) (own []mailCharge) {
 	for _, c := range charges {
 		if c.scope == scopeRecipient {
-			if c.count = c.perHour; c.isShared() {
+			c.count = c.perHour
+			if c.isShared() {
 				continue
 			}
 		}

@@ -265,7 +265,8 @@ func (o *Outbox) approvers(p *MailSubject) ([]Recipient, map[string]string) {
 	var list []Recipient
 	for i, m := range members {
 		for _, to := range RecipientsOf(members[i : i+1]) {
-			if to.role = approver; m.Proves(to.Address) {
+			to.role = approver
+			if m.Proves(to.Address) {
 				to.role = verifiedApprover
 			}
 			list = append(list, to)

@@ -40,7 +40,9 @@ func Latest(ctx context.Context) context.Context {
 
 // PutOwned returns the change that stores a record with the given owner and value.
 func PutOwned[T any](r records.Record[T], owner *directory.Account, value T) (command.RecordChange, error) {
-	r.Owner, r.OwnerSeq, r.Value = owner.ID, owner.Seq, value
+	r.Owner = owner.ID
+	r.OwnerSeq = owner.Seq
+	r.Value = value
 	return r.Put()
 }
 

@@ -168,7 +168,8 @@ func (c *Call) ParseProfile(text []byte) (fields directory.Fields, username stri
 	if err != nil {
 		return nil, "", err
 	}
-	if username, _ = doc.Text("username"); username != "" {
+	username, _ = doc.Text("username")
+	if username != "" {
 		if err := directory.CheckName("username", username); err != nil {
 			return nil, "", err
 		}

@@ -130,7 +130,8 @@ func countFailure(failures *int, lockedUntil *int64, lockout func(int) time.Dura
 // the lockout, so that an attacker who has the password cannot lock the owner out.
 func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSuccess ...command.RecordChange) (err error) {
 	defer func() {
-		if c.auditCode(a, err); err == nil {
+		c.auditCode(a, err)
+		if err == nil {
 			c.Evidence |= account.SecondFactor
 		}
 	}()
@@ -142,12 +143,15 @@ func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSucc
 		return InvalidCode()
 	}
 	state, right := record.Value, true
-	if code = NormalizeCode(code); len(code) == recoveryCodeLength {
+	code = NormalizeCode(code)
+	if len(code) == recoveryCodeLength {
 		i := slices.Index(state.Recovery, saltedHash(a.ID, code))
 		if i < 0 {
 			return InvalidCode()
 		}
-		state.Recovery, state.Failures, state.LockedUntil = slices.Delete(state.Recovery, i, i+1), 0, 0
+		state.Recovery = slices.Delete(state.Recovery, i, i+1)
+		state.Failures = 0
+		state.LockedUntil = 0
 		if inSession {
 			state.SessionFailures, state.SessionsLockedUntil = 0, 0
 		}

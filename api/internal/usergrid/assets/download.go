@@ -165,7 +165,9 @@ func (h *storedFile) isCachedBy(req *wire.Request) bool {
 // respond builds the response for the range that req selects from content of the given size. The
 // open function returns a response with the bytes of that range.
 func (h *storedFile) respond(req *wire.Request, size int64, open func(status int, part Range) (*wire.Response, error)) (*wire.Response, error) {
-	part, whole, ok := Range{Size: size}, true, true
+	part := Range{Size: size}
+	whole := true
+	ok := true
 	if !req.Head() && IfRangeMatches(req.Header("If-Range"), h.etag, h.modified) {
 		part, whole, ok = ParseRange(req.Header("Range"), size)
 	}

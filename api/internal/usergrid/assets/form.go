@@ -98,7 +98,8 @@ func (f *Form) read(part *multipart.Part, remaining *int, consume func(io.Reader
 	if err != nil {
 		return err
 	}
-	if *remaining -= int(n) + len(name); *remaining < 0 {
+	*remaining -= int(n) + len(name)
+	if *remaining < 0 {
 		return fault.New(fault.EntityTooLarge, "total size of form properties exceeds %d bytes", MaxFormProperties)
 	}
 	if !utf8.ValidString(name) || !utf8.Valid(value.Bytes()) {

@@ -28,7 +28,8 @@ func WantsData(accept string) bool {
 func acceptsEntity(accept string) bool {
 	for part := range strings.SplitSeq(accept, ",") {
 		media, params, _ := strings.Cut(part, ";")
-		if media = strings.ToLower(strings.TrimSpace(media)); media != "" && isEntityMediaRange(media) && quality(params) > 0 {
+		media = strings.ToLower(strings.TrimSpace(media))
+		if media != "" && isEntityMediaRange(media) && quality(params) > 0 {
 			return true
 		}
 	}

@@ -169,7 +169,9 @@ func (f *Files) serveSign(c *entities.Call) (*wire.Response, error) {
 				err = o.checkSize(c, v)
 				sizeChecked = err == nil
 			}
-			g.entity, g.blob, g.name = e.ID, file.id, file.name
+			g.entity = e.ID
+			g.blob = file.id
+			g.name = file.name
 			return err
 		})
 		if rejection := fault.ClientError(err); rejection != nil {

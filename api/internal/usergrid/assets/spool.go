@@ -174,7 +174,9 @@ func (f *File) add(p []byte, sum hash.Hash) error {
 	if f.Size > f.spool.cfg.FileBytes {
 		size := f.Size
 		err := f.Close()
-		f.TooLarge, f.Size, f.Head = true, size, nil
+		f.TooLarge = true
+		f.Size = size
+		f.Head = nil
 		return err
 	}
 	if !f.spool.capacity.Take(f.client, int64(len(p))) {

@@ -304,7 +304,8 @@ func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blo
 	if fault.Is(err, fault.Conflict) {
 		err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
 			b, _, err := tables.Blobs.In(app).Get(v, blob)
-			if key = b.Object; err == nil && (b.State != entity.BlobOpen || key == "") {
+			key = b.Object
+			if err == nil && (b.State != entity.BlobOpen || key == "") {
 				err = fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
 			} else if err == nil && b.Size != uint64(size) { // #nosec G115 -- not negative
 				// The quota counts the recorded size.

@@ -170,7 +170,8 @@ func (m *formMeter) Read(p []byte) (int, error) {
 	if m.inFile {
 		return n, err
 	}
-	if m.read += n; m.read > freeFormBytes && m.read <= freeFormBytes+MaxFormProperties {
+	m.read += n
+	if m.read > freeFormBytes && m.read <= freeFormBytes+MaxFormProperties {
 		if err := m.req.Reserve(formCopies * n); err != nil {
 			return 0, err
 		}
@@ -266,7 +267,8 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 		// Look up the entity first, so that a client does not upload a large file for an entity
 		// that does not exist. However, only the body identifies the retry of an earlier success.
 		_, found, err := c.Lookup(&t)
-		if missing = errors.Join(err, c.missingUnless(found)); missing != nil && c.Req.Header("Idempotency-Key") == "" {
+		missing = errors.Join(err, c.missingUnless(found))
+		if missing != nil && c.Req.Header("Idempotency-Key") == "" {
 			return nil, missing
 		}
 	}
@@ -429,7 +431,9 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		if err != nil {
 			return command.Outcome{}, err
 		}
-		op.Blob, op.Whole, op.Data = stored.Blob, stored.Whole, stored.Data
+		op.Blob = stored.Blob
+		op.Whole = stored.Whole
+		op.Data = stored.Data
 		c.Req.ResetDeadline()
 	}
 	all, err := c.WithCreation(c.Type, op.Change.Create, op)

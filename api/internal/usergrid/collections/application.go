@@ -139,7 +139,8 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 			value = []byte("null")
 		}
 		if casefold.Equal(name, directory.SignInProperty) {
-			if signIn = nil; !jsontext.IsEmpty(m.Value) {
+			signIn = nil
+			if !jsontext.IsEmpty(m.Value) {
 				signIn = m.Value
 			}
 		}

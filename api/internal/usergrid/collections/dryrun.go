@@ -249,7 +249,9 @@ func (t *dryRun) run(c *entities.Call, dir Directory, principal *auth.Principal,
 	err = c.ReadLatest(func(v *storage.View) error {
 		inner := rule.ViewSource(v, c.Req.App.Number)
 		inner.Draft = t.draft != nil
-		t.v, inner.Meter, t.user.Probe = v, &t.meter, inner.Probe
+		t.v = v
+		inner.Meter = &t.meter
+		t.user.Probe = inner.Probe
 		return t.checkRules(c)
 	})
 	if errors.Is(err, work.ErrExceeded) {
@@ -372,7 +374,9 @@ func (t *dryRun) write(size int, apply func(*revision.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	w.Host, w.Meter, w.By = t, &t.meter, command.Caller{SubjectToRules: true, User: t.user.User}
+	w.Host = t
+	w.Meter = &t.meter
+	w.By = command.Caller{SubjectToRules: true, User: t.user.User}
 	const decodedWeight = 70 // The writer decodes protected values in order to compare them.
 	return t.c.Req.Compute(decodedWeight*size, func() error { return t.recordDenial(apply(w)) })
 }
@@ -439,7 +443,8 @@ func (t *dryRun) checkRule(which int, e *entity.Entity, version rule.Version) er
 	}
 	t.Rule = &ruleFailure{Name: entity.RuleNames[which], On: []string{rule.Stored: "stored", rule.Written: "new"}[version]}
 	// The long form of a path through a reference can exceed the length that Display accepts.
-	if t.Rule.Part = part; len(part) <= ql.MaxRule {
+	t.Rule.Part = part
+	if len(part) <= ql.MaxRule {
 		t.Rule.Part, err = rule.Display(part, groupPaths(t.c, t.v))
 	}
 	return err

@@ -86,7 +86,9 @@ func readProgress(c *entities.Call, v *storage.View, j *job, kind string) error 
 	case task.Kind != kind || task.App != c.Req.App.Number:
 		j.status = "UNKNOWN"
 	case task.State == entity.TaskDead:
-		j.status, j.failed, j.count = "FAILED", &task, task.Done
+		j.status = "FAILED"
+		j.failed = &task
+		j.count = task.Done
 	case task.Step == 0:
 		j.status = "STARTED"
 	default:

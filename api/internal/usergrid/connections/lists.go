@@ -27,7 +27,10 @@ func listOf(kind *entities.Kind, word string) *entities.List {
 // parseListStep parses a path step that refers to a list. It also parses the next segment, if any,
 // which must be a UUID or a query.
 func parseListStep(c *entities.Call, r *relation, list *entities.List, segments []string) (rest []string, err error) {
-	r.list, r.displayPath, r.itemPath, r.typed = list, list.Word, list.Word, list.Word == list.Collection
+	r.list = list
+	r.displayPath = list.Word
+	r.itemPath = list.Word
+	r.typed = list.Word == list.Collection
 	if r.typ, err = c.BuiltInType(list.Collection); err != nil || len(segments) == 0 {
 		return nil, err
 	}

@@ -157,7 +157,9 @@ func joinCreated(c *entities.Call, o *Owner, r *relation, create *command.NewEnt
 
 // proposeOutbound atomically creates or updates an entity and connects o to it.
 func proposeOutbound(c *entities.Call, o *Owner, r *relation, op command.Connect) (*wire.Response, error) {
-	op.Source, op.Verb, op.Keep = o.ref(), r.verb, true
+	op.Source = o.ref()
+	op.Verb = r.verb
+	op.Keep = true
 	if op.Target.Collection == "" {
 		op.Target.Collection = r.membership.Collection
 	}

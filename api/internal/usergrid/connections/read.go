@@ -285,7 +285,8 @@ func writeMerged(c *entities.Call, v *storage.View, owners []Owner, r *relation,
 				if seen[row.Entity.ID] {
 					continue
 				}
-				if seen[row.Entity.ID] = true; len(seen) <= offset {
+				seen[row.Entity.ID] = true
+				if len(seen) <= offset {
 					continue
 				}
 				row.Cursor = "" // The row's cursor applies to only one of the merged lists, so omit it.
@@ -377,7 +378,8 @@ func firstConnected(c *entities.Call, v *storage.View, owners []Owner, r *relati
 		for _, row := range rows {
 			if !seen[row.Entity.ID] {
 				seen[row.Entity.ID] = true
-				if all = append(all, row); len(all) == 2 {
+				all = append(all, row)
+				if len(all) == 2 {
 					return all, nil
 				}
 			}

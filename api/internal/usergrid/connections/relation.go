@@ -82,7 +82,9 @@ func parseRelations(c *entities.Call, v *storage.View, source *schema.Type, segm
 		if err != nil {
 			return steps, err
 		}
-		step.start, step.end, step.pathLen = all-len(segments), all-len(rest), all
+		step.start = all - len(segments)
+		step.end = all - len(rest)
+		step.pathLen = all
 		steps, segments = append(steps, step), rest
 		if len(rest) > 0 {
 			if source, err = targetType(c, v, &step); err != nil {
@@ -123,12 +125,20 @@ func parseRelation(c *entities.Call, v *storage.View, source *schema.Type, segme
 	case word == "connections" || word == "connected":
 		r.displayPath, r.itemPath = "connections", "connections"
 	case word == "connecting":
-		r.direction, r.displayPath, r.itemPath = keys.Inbound, "connecting", "connecting"
+		r.direction = keys.Inbound
+		r.displayPath = "connecting"
+		r.itemPath = "connecting"
 	case word == "followers" && source != nil && source.Grantee == schema.User:
-		r.direction, r.verb, r.displayPath, r.itemPath, r.readOnly = keys.Inbound, "following", word, word, true
+		r.direction = keys.Inbound
+		r.verb = "following"
+		r.displayPath = word
+		r.itemPath = word
+		r.readOnly = true
 		return parseTargets(c, v, r, segments)
 	default:
-		r.verb, r.displayPath, r.itemPath = word, word, word
+		r.verb = word
+		r.displayPath = word
+		r.itemPath = word
 		return parseTargets(c, v, r, segments)
 	}
 	if len(segments) == 0 {
@@ -152,7 +162,8 @@ func parseRelation(c *entities.Call, v *storage.View, source *schema.Type, segme
 // the name given in the path.
 func parseDeclared(c *entities.Call, v *storage.View, r *relation, source *schema.Type, word string, segments []string) (done bool, rest []string, err error) {
 	kind := c.KindOf(source)
-	if r.dictionary = dictionaryOf(source, word); r.dictionary != "" {
+	r.dictionary = dictionaryOf(source, word)
+	if r.dictionary != "" {
 		maxSegments := 0
 		if word == "rolenames" {
 			maxSegments = 1
@@ -176,10 +187,15 @@ func parseDeclared(c *entities.Call, v *storage.View, r *relation, source *schem
 		rest, err = parseListStep(c, r, list, segments)
 		return true, rest, err
 	}
-	if r.membership = kind.Membership(collection); r.membership == nil {
+	r.membership = kind.Membership(collection)
+	if r.membership == nil {
 		return false, nil, nil
 	}
-	r.direction, r.verb, r.displayPath, r.itemPath, r.typed = r.membership.Direction, r.membership.Verb, r.membership.Word, r.membership.Word, true
+	r.direction = r.membership.Direction
+	r.verb = r.membership.Verb
+	r.displayPath = r.membership.Word
+	r.itemPath = r.membership.Word
+	r.typed = true
 	if r.typ, err = c.TypeNamed(r.membership.Collection); err != nil {
 		return false, nil, err
 	}
@@ -229,7 +245,9 @@ func parseTargets(c *entities.Call, v *storage.View, r relation, segments []stri
 		}
 		if r.verb == "following" && typ.Grantee != schema.User && len(segments) == 1 {
 			if followed, ok, err := userExists(c, v, name); err != nil || ok {
-				r.typ, r.width, r.target = followed, 1, &command.Target{Aliases: []command.Alias{{Property: "username", Value: name}}}
+				r.typ = followed
+				r.width = 1
+				r.target = &command.Target{Aliases: []command.Alias{{Property: "username", Value: name}}}
 				if !c.Reader().MayList(followed) && !c.Req.Access.May(auth.Get, []string{followed.Collection, name}) {
 					r.otherType = typ
 				}

@@ -99,7 +99,10 @@ func hideUnreachable(c *entities.Call, v *storage.View, owners []Owner, r *relat
 			return err
 		}
 	}
-	r.typ, r.typed, r.target, r.width = r.otherType, true, nil, 0
+	r.typ = r.otherType
+	r.typed = true
+	r.target = nil
+	r.width = 0
 	return nil
 }
 

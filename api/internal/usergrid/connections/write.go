@@ -232,7 +232,8 @@ func putConnected(c *entities.Call, v *storage.View, o *Owner, r *relation) (fun
 			}
 		}
 		named := *r
-		if named.typ = typ; found {
+		named.typ = typ
+		if found {
 			named.target = &command.Target{ID: row.Entity.ID}
 		}
 		return connect(c, o, &named, op)

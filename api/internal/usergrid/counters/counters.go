@@ -124,7 +124,8 @@ func (c *call) counterSpan() (s span) {
 	if s.resolution == entity.Whole {
 		return s
 	}
-	if s.pad = strings.EqualFold(strings.TrimSpace(c.Req.Query("pad")), "true"); s.pad {
+	s.pad = strings.EqualFold(strings.TrimSpace(c.Req.Query("pad")), "true")
+	if s.pad {
 		s.to = min(s.to, s.from+(maxPadded-1)*s.resolution.Interval())
 	}
 	return s

@@ -144,7 +144,9 @@ type eventBatch struct {
 
 func (b *eventBatch) reset() {
 	b.op = command.CreateEvents{Create: command.CreateEntities{Rules: b.Type.Rules(), Partial: true}}
-	b.work, b.size, b.members = 0, 0, 0
+	b.work = 0
+	b.size = 0
+	b.members = 0
 }
 
 func (b *eventBatch) add(item command.NewEntity, delta command.CounterDelta) error {
@@ -157,7 +159,9 @@ func (b *eventBatch) add(item command.NewEntity, delta command.CounterDelta) err
 			return err
 		}
 	}
-	b.work, b.size, b.members = b.work+work, b.size+size, b.members+members
+	b.work = b.work + work
+	b.size = b.size + size
+	b.members = b.members + members
 	b.op.Create.Items, b.op.Deltas = append(b.op.Create.Items, item), append(b.op.Deltas, delta)
 	return nil
 }

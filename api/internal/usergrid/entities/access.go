@@ -47,7 +47,8 @@ func (c *Call) Permitted(op auth.Op) (granted bool, err error) {
 	}
 	err = c.Read(func(v *storage.View) error {
 		elements, err := c.PathElements(v, path)
-		if granted = err == nil && c.MayAt(op, elements); granted {
+		granted = err == nil && c.MayAt(op, elements)
+		if granted {
 			pinEntity(c, &elements[1])
 		}
 		return err
@@ -86,7 +87,8 @@ func (c *Call) CheckedPath() (path []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if path[i+1], _ = CutParams(path[i+1]); every {
+		path[i+1], _ = CutParams(path[i+1])
+		if every {
 			path[i+1] = auth.Selected
 		}
 	}

@@ -228,7 +228,8 @@ func (c *Call) ProposeInSteps(ids []entity.ID, op func([]entity.ID) command.Op) 
 		if update, ok := step.(command.UpdateEntities); ok {
 			unstored := len(update.Patch)
 			for k := range out.Entities {
-				if unstored -= len(out.Entities[k].JSON); out.Entities[k].Truncated {
+				unstored -= len(out.Entities[k].JSON)
+				if out.Entities[k].Truncated {
 					unstored = 0 // A retry does not know the size of the entity.
 				}
 			}

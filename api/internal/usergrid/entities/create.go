@@ -220,7 +220,9 @@ func CheckGrowth(added int) error {
 func createInChunks(c *Call, op *command.CreateEntities) (all []entity.Entity, err error) {
 	part := *op
 	for at := 0; at == 0 || at < len(op.Items); at += len(part.Items) {
-		n, size, members := 0, 0, 0
+		n := 0
+		size := 0
+		members := 0
 		for _, item := range op.Items[at:] {
 			size, members = size+len(item.JSON), members+command.Members(item.JSON)
 			if n > 0 && (size > command.MaxManyBytes || members > command.MaxMembers) {

@@ -66,7 +66,9 @@ func (c *Call) IsHiddenOrphan(v *storage.View, e *entity.Entity) (bool, error) {
 func (h *Handlers) directCall(ctx context.Context, app *wire.Application, p *auth.Principal, access auth.Access, v *storage.View) (c *Call, done func()) {
 	req, done := wire.Internal(ctx, app, p, access)
 	c = h.NewCall(req)
-	c.direct, c.directCtx, c.strict = v, ctx, true
+	c.direct = v
+	c.directCtx = ctx
+	c.strict = true
 	return c, done
 }
 

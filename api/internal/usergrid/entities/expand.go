@@ -171,7 +171,8 @@ func (x *expander) targetOf(step *expandStep, source *schema.Type) (*schema.Type
 				return nil, err
 			}
 		}
-		if name = step.targets[source.Collection]; name == "" {
+		name = step.targets[source.Collection]
+		if name == "" {
 			return nil, nil
 		}
 	}
@@ -248,7 +249,9 @@ func (x *expander) take(entities, bytes int) error {
 		x.full = true
 		return fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, MaxResultBytes)
 	}
-	x.entities, x.bytes, x.rowBytes = x.entities+entities, x.bytes+bytes, x.rowBytes+bytes
+	x.entities = x.entities + entities
+	x.bytes = x.bytes + bytes
+	x.rowBytes = x.rowBytes + bytes
 	return x.reserve(0)
 }
 
@@ -262,7 +265,8 @@ func (x *expander) reserve(n int) error {
 // lookUp accounts for one lookup or query, whether or not it finds anything.
 func (x *expander) lookUp() error {
 	const lookupBytes = 1 << 10 // the cost of a lookup, as a number of processed bytes
-	if x.keys += lookupKeys; x.keys > x.c.QueryEngine().MaxKeys() {
+	x.keys += lookupKeys
+	if x.keys > x.c.QueryEngine().MaxKeys() {
 		return fault.New(fault.QueryTooCostly, "expansions would examine too many keys; request fewer entities")
 	}
 	return cmp.Or(x.c.Req.Context().Err(), x.c.Req.Compute(lookupBytes, func() error { return nil }))
@@ -277,10 +281,13 @@ func (x *expander) expand(steps []*expandStep, typ *schema.Type, row *query.Row)
 		}
 		if step.writer == nil {
 			step.writer = x.c.NewPageWriter(x.v, &query.Request{Query: step.query}, nil, collectionPath)
-			step.writer.expander, step.writer.steps, step.writer.collected = x, step.children, x.root.collected
+			step.writer.expander = x
+			step.writer.steps = step.children
+			step.writer.collected = x.root.collected
 			step.writer.truncator = x.root.truncator
 		}
-		if text = append(jsontext.AppendString(append(text, "{,"[min(i, 1)]), step.name), ':'); step.kind <= explicitStep {
+		text = append(jsontext.AppendString(append(text, "{,"[min(i, 1)]), step.name), ':')
+		if step.kind <= explicitStep {
 			text, err = x.appendTargets(text, step, typ, &row.Entity)
 		} else {
 			text, err = x.appendList(text, step, typ, row)
@@ -319,7 +326,8 @@ func (x *expander) appendTargets(dst []byte, step *expandStep, source *schema.Ty
 		if dst, found, err = x.appendTarget(dst, step, typ, element); found {
 			dst = append(dst, ',')
 		}
-		if n++; n == maxExpandLimit || err != nil {
+		n++
+		if n == maxExpandLimit || err != nil {
 			break
 		}
 	}
@@ -350,7 +358,9 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err != nil || target == nil {
 		return dst, false, cmp.Or(err, x.root.collected.count(0, 0))
 	}
-	entities, bytes, used := x.entities, x.bytes, t.used
+	entities := x.entities
+	bytes := x.bytes
+	used := t.used
 	text, err := x.appendRow(dst, step, target)
 	if err != nil {
 		return dst, false, err
@@ -522,7 +532,8 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 	if err != nil {
 		return nil, err
 	}
-	if queryReq.Query = step.queryFor(row.Entity.ID); x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
+	queryReq.Query = step.queryFor(row.Entity.ID)
+	if x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
 		queryReq.From, err = x.c.Source(x.v, typ)
 		if err == nil && queryReq.Cursor == "" {
 			err = x.recordList(step, queryReq.From, row.Entity.ID)

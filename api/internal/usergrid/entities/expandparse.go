@@ -89,17 +89,20 @@ func parseExpand(values []string) ([]*expandStep, error) {
 		parent := &root
 		for _, text := range texts {
 			name, query, hasQuery := strings.Cut(strings.TrimSpace(text), "(")
-			if name = strings.TrimSpace(name); hasQuery && !strings.HasSuffix(query, ")") {
+			name = strings.TrimSpace(name)
+			if hasQuery && !strings.HasSuffix(query, ")") {
 				return nil, errExpand("step %.100q must end with a closing parenthesis", text)
 			}
 			at := slices.IndexFunc(parent.children, func(s *expandStep) bool { return s.name == name })
 			if at < 0 {
-				if count++; count > maxExpandSteps {
+				count++
+				if count > maxExpandSteps {
 					return nil, errExpand("must have at most %d steps", maxExpandSteps)
 				}
 				at, parent.children = len(parent.children), append(parent.children, &expandStep{name: name})
 			}
-			if parent = parent.children[at]; hasQuery && parent.text != "" {
+			parent = parent.children[at]
+			if hasQuery && parent.text != "" {
 				return nil, errExpand("query of step %.100q must be given only once", name)
 			} else if hasQuery {
 				parent.text = strings.TrimSuffix(query, ")")
@@ -127,14 +130,17 @@ func (s *expandStep) parseChildren() error {
 func (s *expandStep) parseName() error {
 	s.property = s.name
 	if at := strings.LastIndexByte(s.name, '@'); at >= 0 {
-		s.kind, s.property, s.collection = explicitStep, s.name[:at], s.name[at+1:]
+		s.kind = explicitStep
+		s.property = s.name[:at]
+		s.collection = s.name[at+1:]
 	} else if before, after, ok := strings.Cut(s.name, ":"); ok {
 		s.kind, s.collection, s.property = reverseStep, casefold.String(before), after
 		if s.collection == "connections" || s.collection == "connecting" {
 			s.kind = connectionStep
 		}
 	}
-	if s.property = casefold.String(s.property); s.property == "" || s.kind != declaredStep && s.collection == "" || strings.ContainsAny(s.name, ")\x00") {
+	s.property = casefold.String(s.property)
+	if s.property == "" || s.kind != declaredStep && s.collection == "" || strings.ContainsAny(s.name, ")\x00") {
 		return errExpand("step %.100q must have the form author, labels@tags, comments:issue or connections:likes", s.name)
 	}
 	return nil
@@ -145,7 +151,8 @@ func (s *expandStep) parseQuery() (err error) {
 		return fault.New(fault.CodeOf(err), "expand: query of step %.100q is invalid: %s", s.name, fault.ClientError(err).Message)
 	}
 	q := s.query
-	if s.limit = DefaultLimit; q.Aggregate != nil {
+	s.limit = DefaultLimit
+	if q.Aggregate != nil {
 		s.limit = maxExpandLimit
 	}
 	switch {

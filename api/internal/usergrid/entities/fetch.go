@@ -128,7 +128,9 @@ func continueAfter(req *query.Request, page *query.Page) bool {
 	if page.Cursor == "" || len(page.Rows) >= req.Limit {
 		return false
 	}
-	req.Cursor, req.Limit, req.Total = page.Cursor, req.Limit-len(page.Rows), false
+	req.Cursor = page.Cursor
+	req.Limit = req.Limit - len(page.Rows)
+	req.Total = false
 	return true
 }
 

@@ -83,7 +83,9 @@ func (c *Call) TypeMismatchOr(id entity.ID, missing error) error {
 // because the related entities can change while the entity does not.
 func writeExpanded(c *Call, v *storage.View, resp *wire.Response, row *query.Row) error {
 	read := ReadOf(c.Type, row)
-	read.Expand, read.Response, read.Path = c.Req.QueryAll("expand"), resp, c.Path
+	read.Expand = c.Req.QueryAll("expand")
+	read.Response = resp
+	read.Path = c.Path
 	_, err := c.Fetch(v, &read)
 	return err
 }

@@ -67,7 +67,8 @@ func (c *Call) WriteIndexNames(resp *wire.Response, v *storage.View, collections
 		if err != nil {
 			return err
 		}
-		if own = slices.DeleteFunc(own, mask.Hides); mask != nil && next != "" { // The cursor would contain a name that may be hidden.
+		own = slices.DeleteFunc(own, mask.Hides)
+		if mask != nil && next != "" { // The cursor would contain a name that may be hidden.
 			return c.RequireAdmin()
 		}
 		if next != "" && (last == "" || next < last) {

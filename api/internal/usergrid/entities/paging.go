@@ -55,7 +55,8 @@ func (c *Call) BuildListQuery(p *Params, defaultLimit int) (query.Request, error
 		return queryReq, err
 	}
 	if queryReq.Query.Aggregate != nil {
-		if queryReq.MaxGroups = MaxGroups; queryReq.Cursor != "" || p.Has(extendedParams...) {
+		queryReq.MaxGroups = MaxGroups
+		if queryReq.Cursor != "" || p.Has(extendedParams...) {
 			err = fault.New(fault.IllegalArgument, "aggregate must not be combined with cursor, offset, total or expand")
 		}
 		return queryReq, err
@@ -233,7 +234,8 @@ func (s *PageWriter) aggregate(page *query.Page) error {
 	if page.Plan != nil {
 		s.resp.Field("plan", page.Plan)
 	}
-	if s.resp.RawField("rows", rows); more {
+	s.resp.RawField("rows", rows)
+	if more {
 		s.resp.Field("more", true)
 	}
 	return nil

@@ -319,7 +319,9 @@ func ParseStoredQuery(text string) (*ql.Query, error) {
 		q, err = ParseQuery(text)
 	}
 	if err == nil {
-		q.Exact, q.IndexedOnly, q.Misleading = false, false, nil
+		q.Exact = false
+		q.IndexedOnly = false
+		q.Misleading = nil
 	}
 	return q, err
 }

@@ -77,7 +77,8 @@ func selectOnce(c *Call, queryReq *query.Request, run func() (*query.Page, error
 	if err != nil {
 		return nil, err
 	}
-	if c.selected.resumed = len(all.Entities) > 0; c.selected.resumed {
+	c.selected.resumed = len(all.Entities) > 0
+	if c.selected.resumed {
 		page, err = reloadSelection(c, &all)
 	} else if page, err = run(); err == nil {
 		all.Cursor = page.Cursor
@@ -93,7 +94,9 @@ func selectOnce(c *Call, queryReq *query.Request, run func() (*query.Page, error
 // memory for the response.
 func reloadSelection(c *Call, all *command.Selection) (*query.Page, error) {
 	page := &query.Page{Cursor: all.Cursor, Rows: make([]query.Row, len(all.Entities))}
-	shape, growth, size := c.Shape(), growth(c), 0
+	shape := c.Shape()
+	growth := growth(c)
+	size := 0
 	return page, c.ReadLatest(func(v *storage.View) error {
 		for i, s := range all.Entities {
 			e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, s.Collection, s.ID)

@@ -228,7 +228,8 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 	var failure error
 	switch {
 	case fault.Is(rejection, fault.PreconditionFailed) && w.c.HasQueryCondition():
-		if w.conflicts++; w.conflicts == maxConflicts {
+		w.conflicts++
+		if w.conflicts == maxConflicts {
 			return errContended()
 		}
 		w.equivalent = rule.Equivalent(w.c.selected.condition)

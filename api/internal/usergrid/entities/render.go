@@ -172,7 +172,9 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 	}
 	shape := collectionFormat{s.c.h.shapeOf(typ, s.path(typ)), typ, s.c.h.kindOf(typ), filter}
 	if s.collected != nil {
-		shape.Sets, shape.Collections, shape.Bare = nil, nil, s.collected.bare
+		shape.Sets = nil
+		shape.Collections = nil
+		shape.Bare = s.collected.bare
 	}
 	if s.cached > maxFilterBytes {
 		s.ResetPaths()

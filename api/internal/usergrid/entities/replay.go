@@ -14,7 +14,9 @@ import (
 // the caller may read, under the paths of their collections. It is marked as truncated if it may
 // lack a part of the result.
 func (h *Handlers) Replay(req *wire.Request, rec *command.Record) (*wire.Response, error) {
-	c, resp, out := h.NewCall(req), req.Root(), &rec.Outcome
+	c := h.NewCall(req)
+	resp := req.Root()
+	out := &rec.Outcome
 	err := c.ReadLatest(func(v *storage.View) error {
 		page := c.NewPageWriter(v, &query.Request{Query: &ql.Query{}}, resp, func(typ *schema.Type) string { return "/" + typ.Collection })
 		for i, collection := range rec.Collections {

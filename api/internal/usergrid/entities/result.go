@@ -86,7 +86,9 @@ func (b *bulkResult) recordElements(created []entity.Entity, skipped []command.I
 		}
 		item.rejection = rejections[n]
 		if item.rejection == nil && len(created) > 0 {
-			item.id, item.changed, created = created[0].ID, true, created[1:]
+			item.id = created[0].ID
+			item.changed = true
+			created = created[1:]
 		}
 		n++
 	}

@@ -18,7 +18,8 @@ import (
 func (c *Call) Target(segment string) (command.Target, error) {
 	if c.direct == nil {
 		var ignored []Param
-		if segment, ignored = CutParams(segment); c.strict && len(ignored) > 0 {
+		segment, ignored = CutParams(segment)
+		if c.strict && len(ignored) > 0 {
 			return command.Target{}, fault.New(fault.IllegalArgument, "path segment %.100q names one entity, so it must not have parameters", segment)
 		}
 	}

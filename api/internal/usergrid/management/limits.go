@@ -65,11 +65,13 @@ func (h *Handlers) pruneActivities(c *route.Call, org entity.ID) error {
 				return err
 			}
 			for i := range p.Rows {
-				if seen++; seen >= h.cfg.MaxActivities {
+				seen++
+				if seen >= h.cfg.MaxActivities {
 					old = append(old, p.Rows[i].Entity.ID)
 				}
 			}
-			if request.Cursor = p.Cursor; p.Cursor == "" {
+			request.Cursor = p.Cursor
+			if p.Cursor == "" {
 				break
 			}
 		}

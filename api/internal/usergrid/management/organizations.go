@@ -138,7 +138,9 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 		return nil, illegalArgument("The organization parameter was missing: send it in a form or JSON body")
 	}
 	a := wire.Args{Req: c.Req}
-	name, email, password := a.Get("organization"), a.Get("email"), a.Exact("password")
+	name := a.Get("organization")
+	email := a.Get("email")
+	password := a.Exact("password")
 	if a.Err != nil {
 		return nil, a.Err
 	}

@@ -137,7 +137,9 @@ func (h *Handlers) createTestOrganization(ctx context.Context, t *TestAccount) e
 	// different person.
 	switch existing, err := h.Accounts.SignIn(ctx, entity.Management, t.Username, entity.CredentialPassword, t.Password); {
 	case err == nil:
-		admin, op.Owner, op.OwnerID = existing, nil, existing.ID
+		admin = existing
+		op.Owner = nil
+		op.OwnerID = existing.ID
 	case !fault.Is(err, fault.InvalidGrant):
 		return err
 	}

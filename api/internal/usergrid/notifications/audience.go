@@ -123,7 +123,9 @@ func (c *call) validateQuery(token *pathToken, strict bool) error {
 		// Syntax that Usergrid does not have keeps the stored query from trimming its strings.
 		token.Query = ql.Format(&ql.And{List: []ql.Node{q.Where, &ql.Truth{Value: true}}})
 	}
-	q.Exact, q.Order, q.Columns = true, nil, nil
+	q.Exact = true
+	q.Order = nil
+	q.Columns = nil
 	of := c.forCollection(token.Collection)
 	return cmp.Or(checkQuerySize(token.Query), of.ReadLatest(func(v *storage.View) error {
 		from, err := of.Source(v, of.Type)
@@ -146,7 +148,9 @@ func queryToken(collection string, p *entities.Params) (pathToken, error) {
 			spaced.Segment[i].Value = strings.ReplaceAll(spaced.Segment[i].Value, "+", " ")
 		}
 		if again, spacedErr := spaced.Query(); spacedErr == nil {
-			q, p, err = again, &spaced, nil
+			q = again
+			p = &spaced
+			err = nil
 		}
 	}
 	if err != nil {
@@ -235,7 +239,8 @@ func (c *call) resolveTarget(v *storage.View) (target []pathToken, path string, 
 		}
 		word, _ := entities.CutParams(rest[0])
 		next := inflect.Collection(word)
-		if by = hops[collection]; by.to != next {
+		by = hops[collection]
+		if by.to != next {
 			return nil, "", false, nil
 		}
 		collection = next
@@ -255,7 +260,9 @@ func (c *call) parseTargetStep(segments []string, first bool) (token *pathToken,
 		case err != nil:
 			return nil, nil, "", err
 		case every:
-			own, rest, selects = append(more, own...), rest[1:], true
+			own = append(more, own...)
+			rest = rest[1:]
+			selects = true
 			own = slices.Clip(own)
 		case !selects:
 			return &pathToken{Collection: c.Type.Collection}, rest[1:], rest[0], nil

@@ -117,7 +117,8 @@ func formInput(secrets []string, contentType string, body []byte) (NotifierInput
 			return in, fault.New(fault.IllegalArgument, "form part %.100q is not valid UTF-8", name)
 		}
 		value := jsontext.AppendString(nil, strings.TrimSpace(string(content)))
-		if size += len(value); size > maxNotifier {
+		size += len(value)
+		if size > maxNotifier {
 			return in, fault.New(fault.EntityTooLarge, "notifier size exceeds %d bytes", maxNotifier)
 		}
 		if err := in.add(name, value); err != nil {

@@ -221,7 +221,8 @@ func (c *call) notifier(v *storage.View, name string) (entity.Entity, bool, erro
 			return e, found, err
 		}
 	}
-	if name = strings.TrimSpace(name); name == "" {
+	name = strings.TrimSpace(name)
+	if name == "" {
 		return entity.Entity{}, false, nil
 	}
 	return storage.ReadEntityByAlias(v, c.Req.App.Number, col, "name", name)

@@ -170,7 +170,8 @@ func parseTimestamp(name string, value []byte) (*int64, error) {
 		if f < secondsThreshold {
 			f *= 1000
 		}
-		if ms = int64(f); ms <= 0 {
+		ms = int64(f)
+		if ms <= 0 {
 			ms = 1 // A result of 0 means null, so round a time below 1 ms up to 1 ms.
 		}
 	}

@@ -56,7 +56,8 @@ func (c *call) targetDevices(v *storage.View, target []pathToken) (ids []entity.
 		for i := range devices {
 			ids = append(ids, devices[i].ID)
 		}
-		if position = next; next == nil || len(ids) == entities.MaxLimit {
+		position = next
+		if next == nil || len(ids) == entities.MaxLimit {
 			break
 		}
 	}

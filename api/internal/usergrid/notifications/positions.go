@@ -38,7 +38,8 @@ func decodePositions(b []byte, steps int) ([]stepPosition, error) {
 		return positions, nil
 	}
 	c := record.Reader(b)
-	if transcodePositions(&c, positions); !c.Done() {
+	transcodePositions(&c, positions)
+	if !c.Done() {
 		return nil, fault.New(fault.IllegalArgument, "invalid or unsupported position in recipient list")
 	}
 	return positions, nil

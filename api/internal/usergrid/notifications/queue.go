@@ -125,7 +125,8 @@ func (c *call) queueResponse(v *storage.View, list []entity.Entity, path string)
 			if rows, err = of.filterDevices(v, &queryReq, waiting); err != nil {
 				return nil, err
 			}
-			if next = rest; next == nil {
+			next = rest
+			if next == nil {
 				break
 			}
 		}
@@ -261,7 +262,8 @@ func (c *call) prospectiveDevices(v *storage.View, e *entity.Entity, position []
 				return nil, nil, err
 			}
 		}
-		if next = rest; next == nil || len(devices) == limit {
+		next = rest
+		if next == nil || len(devices) == limit {
 			break
 		}
 	}

@@ -144,7 +144,8 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 			}
 		}
 		found.Cursor, found.Plan = page.Cursor, page.Plan
-		if queryReq.Cursor = page.Cursor; page.Cursor == "" {
+		queryReq.Cursor = page.Cursor
+		if page.Cursor == "" {
 			break
 		}
 	}

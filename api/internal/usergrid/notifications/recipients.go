@@ -263,7 +263,8 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 				return false, nil
 			}
 		}
-		if *p = (stepPosition{cursor: next}); next == "" || w.stopped() {
+		*p = (stepPosition{cursor: next})
+		if next == "" || w.stopped() {
 			return next == "", nil
 		}
 	}
@@ -379,7 +380,8 @@ func (w *walk) matchesFilters(device []byte) bool {
 	}
 	some := false
 	for f := range jsontext.Members(w.filters) {
-		if some = true; w.ctx.Err() != nil {
+		some = true
+		if w.ctx.Err() != nil {
 			return false // Devices returns the error.
 		}
 		if held, ok := jsontext.Find(device, f.Name()); ok && sameValue(held.Value, f.Value) {
@@ -437,12 +439,14 @@ func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app e
 			// The query ignores case, but tokens are case-sensitive.
 			if identity, ok := tokenIdentity(registration.Value); ok && identity == token {
 				page.Rows[i].Entity.JSON = nil
-				if held = append(held, page.Rows[i].Entity); len(held) == limit {
+				held = append(held, page.Rows[i].Entity)
+				if len(held) == limit {
 					return held, nil
 				}
 			}
 		}
-		if req.Cursor = page.Cursor; req.Cursor == "" {
+		req.Cursor = page.Cursor
+		if req.Cursor == "" {
 			return held, nil
 		}
 	}

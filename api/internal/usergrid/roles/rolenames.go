@@ -36,7 +36,8 @@ func prepareRoleNames(c *entities.Call, v *storage.View, o *connections.Owner, r
 		if err != nil {
 			return nil, err
 		}
-		if role = strings.TrimSpace(role); role == "" {
+		role = strings.TrimSpace(role)
+		if role == "" {
 			return nil, fault.New(fault.IllegalArgument, "role name is required")
 		}
 	default:

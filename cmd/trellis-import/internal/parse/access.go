@@ -41,7 +41,9 @@ func (c *class) convertACL(acl any, properties object) (isPublic bool) {
 	}
 	lists := map[string][]string{}
 	for _, principal := range slices.Sorted(maps.Keys(grants)) {
-		read, write, value := aclRead, aclWrite, everyone
+		read := aclRead
+		write := aclWrite
+		value := everyone
 		if name, isRole := strings.CutPrefix(principal, "role:"); isRole {
 			group, exists := c.groupOf(name)
 			if !exists {

@@ -39,7 +39,8 @@ type record struct {
 func (c *class) prepare(o object) (*record, error) {
 	c.normalize(o)
 	rec := &record{fields: o}
-	if rec.id, _ = o["objectId"].(string); rec.id == "" {
+	rec.id, _ = o["objectId"].(string)
+	if rec.id == "" {
 		return nil, rejection("object is missing objectId")
 	}
 	// A value that cannot serve as the entity's timestamp remains a property.

@@ -99,7 +99,9 @@ func tableOf(f importer.File) (table string, isBSON bool) {
 func (r *reader) classify(files []importer.File) error {
 	dirOf := func(f importer.File) string { return path.Dir(filepath.ToSlash(f.Name)) }
 	var schemaFile *importer.File
-	prefix, classDirs, dumps := "", map[string]bool{}, map[string]bool{}
+	prefix := ""
+	classDirs := map[string]bool{}
+	dumps := map[string]bool{}
 	for i, f := range files {
 		table, isBSON := tableOf(f)
 		dumps[table] = dumps[table] || isBSON

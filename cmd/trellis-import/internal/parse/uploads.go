@@ -53,7 +53,8 @@ func (r *reader) readGridFS() error {
 				parts, missing = append(parts, part), missing-float64(part.Size())
 			}
 		}
-		if delete(chunks, id); err != nil || missing != 0 || name == "" {
+		delete(chunks, id)
+		if err != nil || missing != 0 || name == "" {
 			return rejection(fmt.Sprintf("file %q is incomplete in %s", name, gridChunks))
 		}
 		contentType, _ := o["contentType"].(string)

@@ -203,7 +203,8 @@ func (c *class) normalize(o object) {
 				typ, value = "*"+class, id
 			}
 		case strings.HasPrefix(key, "_auth_data_") && c.name == userClass:
-			if delete(o, key); value != nil {
+			delete(o, key)
+			if value != nil {
 				o["authData"] = object{key: value}
 			}
 			continue

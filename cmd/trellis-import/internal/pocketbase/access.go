@@ -162,7 +162,8 @@ func (t *translator) translate(groups []fexpr.ExprGroup) (result importer.Condit
 		case []fexpr.ExprGroup:
 			operand, ok = t.translate(item)
 		}
-		if complete = complete && ok; i == 0 || g.Join == fexpr.JoinOr {
+		complete = complete && ok
+		if i == 0 || g.Join == fexpr.JoinOr {
 			result, alternative = result.Or(alternative), importer.Anyone()
 		}
 		alternative = alternative.And(operand)

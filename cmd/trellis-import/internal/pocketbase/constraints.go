@@ -31,7 +31,8 @@ func (r *reader) addConstraints(c *collection, m *schema.Model) error {
 		case !f.isSingle() || c.hides(column) || len(m.References) == entity.MaxReferences || r.referrers[to.id] == entity.MaxReferrers:
 			r.spool.Note("%s: deletes do not cascade through %s", c.target, column)
 		default:
-			if r.referrers[to.id]++; m.References == nil {
+			r.referrers[to.id]++
+			if m.References == nil {
 				m.References = map[string]schema.Reference{}
 			}
 			m.References[c.properties.Name(column)] = schema.Reference{Collection: to.target, OnDelete: "cascade"}
@@ -93,7 +94,9 @@ func (r *reader) isEnforceable(c *collection, columns []string) (bool, error) {
 	}) {
 		return false, nil
 	}
-	seed, seen, distinct := maphash.MakeSeed(), map[uint64]bool{}, true
+	seed := maphash.MakeSeed()
+	seen := map[uint64]bool{}
+	distinct := true
 	err := r.forEachRow("SELECT * FROM "+quoteIdentifier(c.name), func(row map[string]any) error {
 		key := ""
 		for _, column := range columns {

@@ -195,7 +195,8 @@ func (r *reader) read(usersCollection string) error {
 		return err
 	}
 	for _, c := range r.collections {
-		if c.target = "users"; !c.isUsers {
+		c.target = "users"
+		if !c.isUsers {
 			if c.target, err = r.spool.NewCollection(c.name); err != nil {
 				return err
 			}

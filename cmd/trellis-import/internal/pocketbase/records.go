@@ -64,7 +64,8 @@ func (r *reader) readRecords(c *collection) error {
 // decode converts a row. It returns an error if a value cannot be represented in JSON.
 func (c *collection) decode(row map[string]any) (*record, error) {
 	rec := &record{values: map[string]any{}}
-	if rec.id, _ = row["id"].(string); rec.id == "" {
+	rec.id, _ = row["id"].(string)
+	if rec.id == "" {
 		return nil, errors.New("record is missing its id")
 	}
 	for _, column := range slices.Sorted(maps.Keys(row)) {
@@ -185,7 +186,8 @@ func (r *reader) convertRelation(line *transfer.Line, f field, verb string, valu
 	ids := []string{}
 	for _, id := range toStrings(value) {
 		target := transfer.EdgeEnd{Collection: to.target, ID: importer.EntityID("pocketbase", to.id, id)}
-		if ids = append(ids, target.ID.String()); verb != "" {
+		ids = append(ids, target.ID.String())
+		if verb != "" {
 			line.Edges = append(line.Edges, transfer.Edge{Source: transfer.EdgeEnd{Collection: line.Entity.Collection, ID: line.Entity.ID}, Target: target, Verb: verb})
 		}
 	}

@@ -288,7 +288,8 @@ func findApplications(ctx context.Context, archive *backup.Archive, scratchDir, 
 				if i < 0 {
 					i, apps = len(apps), append(apps, app)
 				}
-				if app.Partitions = apps[i].Partitions; !slices.Contains(app.Partitions, app.Partition) {
+				app.Partitions = apps[i].Partitions
+				if !slices.Contains(app.Partitions, app.Partition) {
 					app.Partitions = append(app.Partitions, app.Partition)
 				}
 				apps[i] = app

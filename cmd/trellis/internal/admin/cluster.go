@@ -131,7 +131,8 @@ majority is stopped and replaced.`,
 				if !v.Agree {
 					mismatches++
 				}
-				if results = append(results, v); !o.json {
+				results = append(results, v)
+				if !o.json {
 					printVerification(c.OutOrStdout(), &v)
 				}
 			}

@@ -88,7 +88,9 @@ func printApplications(w io.Writer, page *server.ApplicationPage) {
 	client.PrintTable(w, func(add func(...any)) {
 		add("APPLICATION", "PARTITION", "USED", "QUOTA", "READS/S", "WRITES/S", "LIMITED/S")
 		for _, a := range page.Applications {
-			name, used, quota := a.Name, "unknown", "unknown"
+			name := a.Name
+			used := "unknown"
+			quota := "unknown"
 			if a.Deleted {
 				name += " (deleted)"
 			}

@@ -122,7 +122,9 @@ func printRepairPlan(w io.Writer, plan *node.RepairPlan) {
 	client.PrintTable(w, func(add func(...any)) {
 		add("NODE", "LAST TERM", "LAST INDEX", "LAST ENTRY", "APPLIED", "ACTION", "STATE")
 		for _, r := range plan.Replicas {
-			action, state, last := "replace", "running", "unknown"
+			action := "replace"
+			state := "running"
+			last := "unknown"
 			if r.Node == plan.Node && r.IsUsable() {
 				action = "keep"
 			}

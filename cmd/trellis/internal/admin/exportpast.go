@@ -173,12 +173,15 @@ func (e *PastExport) planBefore(ctx context.Context, archive *backup.Archive, st
 	err = fmt.Errorf("partition %d has not stored the application", e.partition)
 	for _, app := range apps {
 		for _, p := range app.Partitions {
-			if stored[p] = append(stored[p], app.ID); e.partition != 0 && uint32(p) != e.partition {
+			stored[p] = append(stored[p], app.ID)
+			if e.partition != 0 && uint32(p) != e.partition {
 				continue
 			}
 			candidate, appended, failure := archive.PlanBefore(ctx, p, uint64(e.before))
 			if len(matches) == 0 {
-				plan, at, err = candidate, appended, failure
+				plan = candidate
+				at = appended
+				err = failure
 			}
 			if failure == nil && recovery.HasCommand(candidate.Before, app.Number) {
 				matches = append(matches, fmt.Sprintf("%s in partition %d", describeApplication(app), p))
@@ -230,7 +233,8 @@ func (e *PastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	}
 	var plan *backup.Plan
 	var owners []entity.ID
-	if at = e.at.Time; e.before != 0 {
+	at = e.at.Time
+	if e.before != 0 {
 		if plan, at, owners, err = e.planBefore(ctx, archive, stderr); err != nil {
 			return at, err
 		}

@@ -101,7 +101,8 @@ func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error 
 		if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || seen[key.Value] {
 			return f.errorAt(key, "key %.100q must be a string that appears only once; merge keys are not supported", key.Value)
 		}
-		if seen[key.Value] = true; depth == 0 && slices.Contains(client.ProjectKeys, key.Value) {
+		seen[key.Value] = true
+		if depth == 0 && slices.Contains(client.ProjectKeys, key.Value) {
 			continue
 		}
 		if f.json[len(f.json)-1] != '{' {
@@ -227,7 +228,8 @@ func yamlNode(value any) *yaml.Node {
 	case []any:
 		n := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
 		for _, element := range value {
-			if n.Content = append(n.Content, yamlNode(element)); n.Content[len(n.Content)-1].Kind != yaml.ScalarNode {
+			n.Content = append(n.Content, yamlNode(element))
+			if n.Content[len(n.Content)-1].Kind != yaml.ScalarNode {
 				n.Style = 0
 			}
 		}

@@ -194,7 +194,8 @@ func (d *devCluster) checkPorts(offsets []int) error {
 // password returns the superuser password from the environment. If none is set, it returns a
 // generated password and the path of the file that stores it.
 func (d *devCluster) password() (password, passwordFile string, err error) {
-	if password = os.Getenv(serve.EnvPrefix + "SUPERUSER_PASSWORD"); password != "" {
+	password = os.Getenv(serve.EnvPrefix + "SUPERUSER_PASSWORD")
+	if password != "" {
 		return password, "", nil
 	}
 	const name = "superuser-password"

@@ -80,7 +80,9 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *client.Project) error {
 		s.mailDir = settings["mail-spool"]
 	}
 	s.Client = client.Client{URL: "http://" + d.addr(0, 0), ContentType: "application/json", Project: p, Env: client.LocalEnvironment}
-	d.standalone, d.localWebhooks, d.onReady = d.nodes == 1, true, s.run
+	d.standalone = d.nodes == 1
+	d.localWebhooks = true
+	d.onReady = s.run
 	d.env = []string{
 		serve.VariableOf("mail-spool") + "=" + s.mailDir,
 		serve.VariableOf("mail-from") + "=noreply@example.org",
@@ -203,7 +205,9 @@ func (s *devSession) prepare(p *client.Project) error {
 		return fmt.Errorf(`the organization of the local environment has changed from %s to %s; restart "trellis dev" to use it`, s.projectOrg, target.Org)
 	}
 	if target.Org != s.Org || target.App != s.App {
-		s.Org, s.App, s.secrets = target.Org, target.App, nil
+		s.Org = target.Org
+		s.App = target.App
+		s.secrets = nil
 	}
 	if err := s.ensureOrganization(s.Org); err != nil {
 		return err

@@ -54,7 +54,8 @@ before the log entry --before, or by default at the end of the archive. Use
 	past := admin.NewPastExport(cmd, &c.AppClient)
 	_ = cmd.MarkFlagRequired("output") // cannot fail, because the flag is defined above
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if o.Credentials = c.credentials; o.Connections && o.Collection == "" {
+		o.Credentials = c.credentials
+		if o.Connections && o.Collection == "" {
 			return errors.New("--connections requires --collection; an export of all collections always includes the connections")
 		}
 		fetch := func(w io.Writer) error {

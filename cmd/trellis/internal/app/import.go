@@ -411,7 +411,8 @@ func (im *importCommand) put(ctx context.Context, at importer.Location, line []b
 		p.add(importer.Location{File: at.File, Line: 1}, im.header)
 	}
 	im.progress.Add(1)
-	if p.add(at, line); p.body.Len() >= maxBatchBytes || len(p.locations) >= maxBatchLines {
+	p.add(at, line)
+	if p.body.Len() >= maxBatchBytes || len(p.locations) >= maxBatchLines {
 		return im.flush(ctx)
 	}
 	return nil

@@ -75,7 +75,8 @@ func newKeysCreate() *cobra.Command {
 	create.Flags().StringArrayVar(&key.Roles, "role", nil, "role of the key; can be repeated")
 	create.Flags().StringVar(&expiresIn, "expires-in", "", "lifetime of the key, such as 12h or 30d (default: no expiry)")
 	return newKeysCommand(create, func(c *functionsClient, args []string) error {
-		if key.Name = args[0]; create.Flags().Changed("expires-in") {
+		key.Name = args[0]
+		if create.Flags().Changed("expires-in") {
 			lifetime, err := client.ParseDuration(expiresIn)
 			if err != nil || lifetime <= 0 {
 				return fmt.Errorf("--expires-in must be a positive duration such as 12h or 30d (got %q)", expiresIn)

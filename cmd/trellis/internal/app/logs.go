@@ -116,7 +116,9 @@ type logFollower struct {
 func (f *logFollower) poll(ctx context.Context) error {
 	var fresh []functionRun
 	var unreachable []string
-	current, nodes, newest := map[runKey]bool{}, map[string]bool{}, int64(0)
+	current := map[runKey]bool{}
+	nodes := map[string]bool{}
+	newest := int64(0)
 	for since := f.since; ; {
 		page, err := f.fetch(ctx, url.Values{"since": {strconv.FormatInt(since, 10)}, "limit": {strconv.Itoa(maxLogPage)}})
 		if err != nil {

@@ -228,7 +228,8 @@ func (f *queryResult) marshalTruncated() (string, error) {
 	}
 	size, total := 0, len(*all)
 	for i, item := range *all {
-		if size += len(item) + 1; size <= maxToolResultBytes {
+		size += len(item) + 1
+		if size <= maxToolResultBytes {
 			continue
 		}
 		if i == 0 {
@@ -297,7 +298,8 @@ func convertOperation(op map[string]json.RawMessage) error {
 		amounts[item.Property] = item.Amount
 	}
 	var err error
-	if delete(op, "add"); len(amounts) > 0 {
+	delete(op, "add")
+	if len(amounts) > 0 {
 		op["add"], err = json.Marshal(amounts)
 	}
 	return err

@@ -165,7 +165,9 @@ func (d *deployment) printInvalid(ctx context.Context, collection string) {
 			d.warn(fmt.Sprintf("failed to list the invalid entities of collection %s: %v", collection, err))
 			return
 		}
-		cursor, compared, count = page.Cursor, compared+page.Unfit.Compared, count+page.Unfit.Count
+		cursor = page.Cursor
+		compared = compared + page.Unfit.Compared
+		count = count + page.Unfit.Count
 		for _, e := range page.Unfit.First[:min(len(page.Unfit.First), maxListed-len(lines))] {
 			lines = append(lines, fmt.Sprintf("%s/%s: %s", collection, e.UUID, e.Reason))
 		}

@@ -57,7 +57,8 @@ the value from ctx.secrets.NAME.
 // setSecret stores a secret. If create is true, it first creates a missing application.
 func (c *functionsClient) setSecret(cmd *cobra.Command, name, value string, create bool) (err error) {
 	d := newDeployment(cmd, c)
-	if d.create = create; create {
+	d.create = create
+	if create {
 		if c.Project == nil {
 			return fmt.Errorf("--create requires a project: %w", cmp.Or(c.ProjectErr, client.ErrNoProject))
 		}

@@ -70,7 +70,8 @@ func (a *siteArchiver) addDirectory(prefix string, sources []string) error {
 	if err != nil {
 		return err
 	}
-	if a.entries += len(entries); a.entries > maxSiteEntries {
+	a.entries += len(entries)
+	if a.entries > maxSiteEntries {
 		return fmt.Errorf("site exceeds %d files and directories; deploy only the output directory", maxSiteEntries)
 	}
 	for _, entry := range entries {

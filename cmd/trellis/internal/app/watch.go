@@ -74,7 +74,8 @@ func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*deployme
 			return err
 		}
 		p = loaded
-		if files.add(p.FunctionsDir(), p.SiteDir()); before != nil {
+		files.add(p.FunctionsDir(), p.SiteDir())
+		if before != nil {
 			if err := before(d, p); err != nil {
 				return err
 			}

@@ -136,9 +136,13 @@ func fromResult(result *api.BuildResult) (*Bundle, error) {
 			return nil, errors.New("functions cannot import CSS; they can import only JavaScript, TypeScript, JSON and text files")
 		}
 	}
-	name, size, limit := "bundle", len(b.Code), maxCodeBytes
+	name := "bundle"
+	size := len(b.Code)
+	limit := maxCodeBytes
 	if size <= limit {
-		name, size, limit = "source map", len(b.SourceMap), maxSourceMapBytes
+		name = "source map"
+		size = len(b.SourceMap)
+		limit = maxSourceMapBytes
 	}
 	if size > limit {
 		lines := strings.Split(strings.TrimSpace(api.AnalyzeMetafile(result.Metafile, api.AnalyzeMetafileOptions{})), "\n")

@@ -215,7 +215,9 @@ func localURL(addr string, useTLS bool) (string, error) {
 
 // authorize adds credentials to req. It returns an error if none are configured.
 func (o *Client) authorize(req *http.Request) error {
-	token, id, password := os.Getenv(serve.EnvPrefix+"TOKEN"), os.Getenv(serve.EnvPrefix+"CLIENT_ID"), o.password
+	token := os.Getenv(serve.EnvPrefix + "TOKEN")
+	id := os.Getenv(serve.EnvPrefix + "CLIENT_ID")
+	password := o.password
 	switch {
 	case o.anonymous:
 	case o.UserToken != "":

@@ -145,7 +145,8 @@ func (o *Client) promptForSession(ctx context.Context, in *prompter, username st
 // promptForKey reads an API key, and verifies that the server accepts it.
 func (o *Client) promptForKey(ctx context.Context, in *prompter) (string, error) {
 	key, err := in.read(ctx, "API key", true)
-	if key = strings.TrimSpace(key); err != nil || !strings.HasPrefix(key, apiKeyPrefix) {
+	key = strings.TrimSpace(key)
+	if err != nil || !strings.HasPrefix(key, apiKeyPrefix) {
 		return "", cmp.Or(err, errors.New("API key must start with "+apiKeyPrefix))
 	}
 	// No key may use this route, but an invalid key fails earlier, with another error code.

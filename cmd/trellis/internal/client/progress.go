@@ -36,7 +36,9 @@ func (p *Progress) Start(out io.Writer, total uint64) {
 // StartEntities is like [Progress.Start] for a named task that has already processed some entities.
 func (p *Progress) StartEntities(out io.Writer, task string, done uint64) {
 	p.Start(out, 0)
-	p.task, p.Done, p.skipped = task, done, done
+	p.task = task
+	p.Done = done
+	p.skipped = done
 }
 
 func (p *Progress) interval() time.Duration {
@@ -66,7 +68,10 @@ func (p *Progress) Add(n uint64) {
 // format formats the number of items processed, the processing rate and the estimated
 // remaining time.
 func (p *Progress) format(elapsed time.Duration) string {
-	done, total, prefix, unit := p.Done, p.Total, "", " lines"
+	done := p.Done
+	total := p.Total
+	prefix := ""
+	unit := " lines"
 	rate := float64(done-p.skipped) / max(elapsed.Seconds(), 1e-3)
 	if p.task != "" { // A line that is wider than the terminal cannot be redrawn.
 		const width = 10

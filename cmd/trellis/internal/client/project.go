@@ -278,7 +278,8 @@ func (p *Project) LocalSecrets() (map[string]string, error) {
 func parseSecrets(file, text string) (map[string]string, error) {
 	secrets := map[string]string{}
 	for i, line := range strings.Split(text, "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		name, value, ok := strings.Cut(strings.TrimPrefix(line, "export "), "=")

@@ -42,7 +42,9 @@ func newGCPolicy(budget server.MemoryBudget, cacheBytes int64, inHeap bool) gcPo
 	p := gcPolicy{percent: gcPercent, floor: baseHeapBytes, ceiling: budget.Bytes}
 	switch {
 	case inHeap:
-		p.percent, p.floor, p.caches = gcPercentWithCaches, baseHeapBytes+cacheBytes, cacheBytes
+		p.percent = gcPercentWithCaches
+		p.floor = baseHeapBytes + cacheBytes
+		p.caches = cacheBytes
 	case !budget.Explicit:
 		// The runtime does not count the caches. Keep a usable heap even if --cache-mb is too high.
 		p.ceiling = max(budget.Bytes-cacheBytes, budget.Bytes/4)

@@ -21,7 +21,8 @@ func (s *Schedule) Next(after time.Time) (next time.Time, found bool) {
 		}
 	}
 	for end := wall.AddDate(horizon, 0, 0); ; wall = wall.Add(time.Minute) {
-		if wall = s.nextWall(wall, end); !wall.Before(end) {
+		wall = s.nextWall(wall, end)
+		if !wall.Before(end) {
 			return next, found
 		}
 		// No zone changes its offset twice within two days.

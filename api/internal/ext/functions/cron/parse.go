@@ -70,11 +70,13 @@ func Parse(text string) (*Schedule, error) {
 	variable, rest, hasZone := strings.Cut(text, "=")
 	words := strings.Fields(text)
 	if hasZone {
-		if variable, words = strings.TrimSpace(variable), strings.Fields(rest); variable != "CRON_TZ" && variable != "TZ" || len(words) == 0 {
+		variable, words = strings.TrimSpace(variable), strings.Fields(rest)
+		if variable != "CRON_TZ" && variable != "TZ" || len(words) == 0 {
 			return nil, errors.New("only a time zone may be assigned, before the fields, as in CRON_TZ=Europe/Paris 0 9 * * *")
 		}
 		var known bool
-		if s.zone, known = (&ql.Output{Zone: strings.Trim(words[0], `"'`)}).Location(); !known {
+		s.zone, known = (&ql.Output{Zone: strings.Trim(words[0], `"'`)}).Location()
+		if !known {
 			return nil, fmt.Errorf("unknown time zone %q; use a case-sensitive IANA name such as America/New_York", words[0])
 		}
 		words = words[1:]

@@ -135,7 +135,8 @@ func (r *Run) parseMultipart(payload string) (string, error) {
 			return "", ThrowError(fmt.Sprintf("invalid multipart body: %.200s", err.Error()))
 		}
 		headerBytes += len(part.Name) + len(part.Type) + len(*cmp.Or(part.Filename, new(string)))
-		if parts = append(parts, part); len(parts) > maxFormParts || headerBytes > 50*maxFormParts {
+		parts = append(parts, part)
+		if len(parts) > maxFormParts || headerBytes > 50*maxFormParts {
 			return "", ThrowError(fmt.Sprintf("a form must have at most %d parts and %d bytes of names and types", maxFormParts, 50*maxFormParts))
 		}
 	}

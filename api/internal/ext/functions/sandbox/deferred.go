@@ -28,7 +28,9 @@ func (e *randomnessError) Error() string {
 // host, no console and its own CPU limit.
 func (r *Run) evaluateDeferred() {
 	options := r.options
-	r.options.Host, r.options.Console, r.options.CPU = nil, nil, deferredCPU
+	r.options.Host = nil
+	r.options.Console = nil
+	r.options.CPU = deferredCPU
 	r.loading = true
 	r.invoke("resume", "", "")
 	r.requireLoaded()

@@ -293,7 +293,8 @@ func (in *instance) clearFreeHeap() {
 	for range in.memory.size / size {
 		address := in.call("malloc", size)
 		clear(in.slice(address, size))
-		if blocks = append(blocks, address); address+3*size > uint64(in.memory.size) {
+		blocks = append(blocks, address)
+		if address+3*size > uint64(in.memory.size) {
 			break
 		}
 	}

@@ -156,10 +156,13 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 	}
 	// The load outlives ctx. Otherwise a busy node would start it again for each request, and never
 	// finish it.
-	e, results, abandoned := p.engine, make(chan loadResult), make(chan struct{})
+	e := p.engine
+	results := make(chan loadResult)
+	abandoned := make(chan struct{})
 	defer close(abandoned)
 	e.mu.Lock()
-	if started = !e.closed.Load(); started {
+	started = !e.closed.Load()
+	if started {
 		e.loads.Go(func() { p.finishLoad(r, results, abandoned) })
 	}
 	e.mu.Unlock()
@@ -252,7 +255,9 @@ func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
 		return &Exception{Message: fmt.Sprintf("sourceMap must be at most %d bytes (got %d)", entity.MaxSourceMap, len(bundle.SourceMap))}
 	}
 	r.options.CPU += (loadCPU * time.Duration(len(bundle.Code)) >> 20).Truncate(time.Second)
-	r.loading, r.code, r.sourceMap = true, bundle.Code, &sourceMap{text: bundle.SourceMap}
+	r.loading = true
+	r.code = bundle.Code
+	r.sourceMap = &sourceMap{text: bundle.SourceMap}
 	r.memory.charged = len(bundle.Code) + len(bundle.SourceMap)
 	return nil
 }
@@ -260,7 +265,8 @@ func (p *Program) prepareLoad(ctx context.Context, r *Run) error {
 // takeSnapshot runs the top-level code of the bundle, unless that code is deferred.
 func (p *Program) takeSnapshot(r *Run) (*image, error) {
 	mapBytes := len(r.sourceMap.text)
-	if r.gated = p.deferredBy != nil; r.gated {
+	r.gated = p.deferredBy != nil
+	if r.gated {
 		r.code += "\n;import '" + gateModule + "'"
 	}
 	err := r.enter(p.engine.lifetime, func() {
@@ -286,7 +292,8 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 		return nil, &Exception{Message: fmt.Sprintf("the loaded bundle is too large for this server; remove imports, or raise --functions-mb above %d", 3*img.footprint>>20)}
 	}
 	if img.size >= minMappedBytes {
-		if img.file = newMemoryFile(memory); img.file != nil {
+		img.file = newMemoryFile(memory)
+		if img.file != nil {
 			return img, nil
 		}
 	}
@@ -300,7 +307,8 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 // The following methods require engine.mu.
 
 func (p *Program) unref(img *image) {
-	if img.refs--; img.refs == 0 {
+	img.refs--
+	if img.refs == 0 {
 		if img.file != nil {
 			img.file.Close()
 		}

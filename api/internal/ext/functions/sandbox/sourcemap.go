@@ -90,20 +90,29 @@ func (m *sourceMap) locate(frames map[int][]*frame, check func() error) {
 	var source, line, column, segments int
 	row := 0
 	for group := range strings.SplitSeq(m.mappings, ";") {
-		wanted, generated, first := frames[row], 0, true
+		wanted := frames[row]
+		generated := 0
+		first := true
 		row++
 		for segment := range strings.SplitSeq(group, ",") {
 			fields, n := decodeSegment(segment)
-			if segments++; n < 0 || segments%checkInterval == 0 && check() != nil {
+			segments++
+			if n < 0 || segments%checkInterval == 0 && check() != nil {
 				return
 			}
 			if n == 0 {
 				continue
 			}
-			generated, source, line, column = generated+fields[0], source+fields[1], line+fields[2], column+fields[3]
+			generated = generated + fields[0]
+			source = source + fields[1]
+			line = line + fields[2]
+			column = column + fields[3]
 			for _, f := range wanted {
 				if first || generated <= f.column {
-					f.found, f.source, f.originalLine, f.originalColumn = n >= 4, source, line, column
+					f.found = n >= 4
+					f.source = source
+					f.originalLine = line
+					f.originalColumn = column
 				}
 			}
 			first = false
@@ -120,9 +129,12 @@ func decodeSegment(segment string) (fields [5]int, n int) {
 			return fields, -1
 		}
 		value |= (digit & 31) << shift
-		if shift += 5; digit < 32 {
+		shift += 5
+		if digit < 32 {
 			fields[n] = (value >> 1) * (1 - 2*(value&1))
-			n, value, shift = n+1, 0, 0
+			n = n + 1
+			value = 0
+			shift = 0
 		}
 	}
 	if shift != 0 {

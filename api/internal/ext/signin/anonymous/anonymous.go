@@ -155,7 +155,8 @@ func serveUpgrade(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if u.Username = cmp.Or(u.Username, username); username != "" && username != u.Username {
+	u.Username = cmp.Or(u.Username, username)
+	if username != "" && username != u.Username {
 		return nil, accounts.BadRequest("username and profile.username must not differ")
 	}
 	hash, err := c.Accounts.Hash(c.Req.Context(), a.App, password)
@@ -228,7 +229,8 @@ func upgrade(c *accounts.Call, a *directory.Account, e account.Event, properties
 	if err != nil {
 		return nil, err
 	}
-	if e.Profile.Username = cmp.Or(e.Profile.Username, a.Username); e.Profile.Username == anonymousPrefix+a.ID.String() {
+	e.Profile.Username = cmp.Or(e.Profile.Username, a.Username)
+	if e.Profile.Username == anonymousPrefix+a.ID.String() {
 		e.Profile.Username = "user-" + a.ID.String()
 		if taken, err := c.Directory.FindAccount(c.Req.Context(), a.App, e.Profile.Username); err != nil {
 			return nil, err

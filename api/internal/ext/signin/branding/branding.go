@@ -87,7 +87,8 @@ func Patch(ctx context.Context, s *accounts.Accounts, app *wire.Application, b *
 		directory.DisplayName: b.DisplayName, directory.ReturnURL: b.ReturnURL, directory.LogoURL: b.LogoURL, directory.Color: b.Color,
 		directory.EmailTemplates: templates.String(),
 	} {
-		if patch[name] = json.RawMessage("null"); value != "" {
+		patch[name] = json.RawMessage("null")
+		if value != "" {
 			patch[name] = jsontext.AppendString(nil, value)
 		}
 	}

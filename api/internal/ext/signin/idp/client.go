@@ -110,7 +110,8 @@ func (b *limitedBody) Read(p []byte) (int, error) {
 		p = p[:b.left+1]
 	}
 	n, err := b.ReadCloser.Read(p)
-	if b.values += egress.CountValues(p[:n]); b.values > egress.MaxValues {
+	b.values += egress.CountValues(p[:n])
+	if b.values > egress.MaxValues {
 		return 0, errTooLong
 	}
 	if n > b.left {

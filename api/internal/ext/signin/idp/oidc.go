@@ -295,7 +295,8 @@ func readKeys(body []byte) ([]jose.JSONWebKey, error) {
 		}
 		// Drop the key's certificates, which are never used.
 		key = jose.JSONWebKey{Key: key.Key, KeyID: key.KeyID, Algorithm: key.Algorithm}
-		if keys = append(keys, key); len(keys) == maxKeys {
+		keys = append(keys, key)
+		if len(keys) == maxKeys {
 			break
 		}
 	}

@@ -224,7 +224,8 @@ func serveSetMFAPolicy(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.Req.Audit.Detail = "optional"; required {
+	c.Req.Audit.Detail = "optional"
+	if required {
 		c.Req.Audit.Detail = "required"
 	}
 	return wire.Management("set second factor policy").Field("data", mfaPolicy{Required: required}), nil

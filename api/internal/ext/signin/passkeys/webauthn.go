@@ -100,7 +100,8 @@ func relyingPartyOf(c *accounts.Call, to accounts.Destination) (*relyingParty, e
 	if _, err := netip.ParseAddr(rp.host); err == nil {
 		return nil, fault.New(fault.ForbiddenOperation, "passkeys require a base-url with a host name instead of an IP address")
 	}
-	if rp.id = rp.host; own.Covers(rp.host) {
+	rp.id = rp.host
+	if own.Covers(rp.host) {
 		rp.id = own.RPID
 	}
 	return rp, nil

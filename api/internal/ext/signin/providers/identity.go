@@ -109,7 +109,9 @@ func updateProfile(c *accounts.Call, u *directory.Account, p *ExternalIdentity, 
 	}
 	updated, err := accounts.AccountOf(u.App, &out)
 	if err == nil { // A command's outcome has no credentials.
-		updated.Password, updated.DeliveryEmail, updated.Proven = u.Password, u.DeliveryEmail, u.Proven
+		updated.Password = u.Password
+		updated.DeliveryEmail = u.DeliveryEmail
+		updated.Proven = u.Proven
 	}
 	return updated, err
 }
@@ -119,7 +121,9 @@ func updateProfile(c *accounts.Call, u *directory.Account, p *ExternalIdentity, 
 // They are also random after a collision. If the identity was removed by a recovery of its account,
 // it returns an AccountExists error, so that a legitimate user does not get an empty account.
 func newExternalName(c *accounts.Call, p *ExternalIdentity, collided bool) (entity.ID, string, error) {
-	ctx, id, random := accounts.Latest(c.Req.Context()), derivedID(p, c.AppNumber()), entity.NewID()
+	ctx := accounts.Latest(c.Req.Context())
+	id := derivedID(p, c.AppNumber())
+	random := entity.NewID()
 	randomName := "user-" + random.String()
 	u, err := c.Directory.FindAccount(ctx, c.AppNumber(), id.String())
 	if err == nil && u != nil {

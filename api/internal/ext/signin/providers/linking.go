@@ -31,7 +31,9 @@ func trustsEmail(p *ExternalIdentity, trustedIssuers []string) bool {
 // identify completes an identity that the provider with the given name has authenticated.
 func identify(c *accounts.Call, p *ExternalIdentity, name string, s *Service) error {
 	settings, err := c.ApplicationSignIn()
-	p.Service, p.Username, p.Issuer = s.Name, s.Prefix+p.ID, s.Issuer
+	p.Service = s.Name
+	p.Username = s.Prefix + p.ID
+	p.Issuer = s.Issuer
 	p.Link = entity.IdentityLink{Identity: string(identityKey(p)), Provider: name, Email: p.Email, Trusted: trustsEmail(p, settings.TrustedEmailIssuers), Created: c.Now()}
 	return err
 }

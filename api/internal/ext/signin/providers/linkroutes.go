@@ -85,7 +85,10 @@ func redirectWithLinkCode(c *accounts.Call, w *accounts.Authorization, p *Extern
 // change that uses up a link_code.
 func (h *handlers) identityToLink(c *accounts.Call) (*ExternalIdentity, []command.RecordChange, error) {
 	args := wire.Args{Req: c.Req}
-	name, token, text, verifier := strings.ToLower(args.Get("provider")), args.Get("token"), args.Get("link_code"), args.Get("code_verifier")
+	name := strings.ToLower(args.Get("provider"))
+	token := args.Get("token")
+	text := args.Get("link_code")
+	verifier := args.Get("code_verifier")
 	byCode := text != "" && verifier != "" && name == "" && token == ""
 	if args.Err != nil {
 		return nil, nil, args.Err
@@ -151,7 +154,8 @@ func (h *handlers) serveLink(c *accounts.Call) (*wire.Response, error) {
 		return nil, accounts.IdentityInUse()
 	}
 	changes, err := c.LinkChanges(a, &p.Link)
-	if changes = append(changes, use...); err == nil && a.Anonymous {
+	changes = append(changes, use...)
+	if err == nil && a.Anonymous {
 		err = anonymous.UpgradeWithProvider(c, a, &p.Link, changes)
 	} else if err == nil {
 		err = c.ChangeCredential(a, account.Add, account.Link, accounts.LinkNotice(&p.Link), records.Change(changes...))

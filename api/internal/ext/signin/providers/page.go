@@ -107,7 +107,10 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 	name := c.Segment("provider")
 	c.StartAttempt("provider")
 	a := wire.Args{Req: c.Req}
-	state, code, iss, providerError := a.Get("state"), a.Get("code"), a.Get("iss"), a.Get("error")
+	state := a.Get("state")
+	code := a.Get("code")
+	iss := a.Get("iss")
+	providerError := a.Get("error")
 	if a.Err != nil {
 		return nil, a.Err
 	}

@@ -97,7 +97,8 @@ func (e *exporter) oldestEdges(after entity.Seq) (list []edge, more bool, err er
 		case len(kept) < e.EdgeBatchSize:
 			heap.Push(&kept, one)
 		default:
-			if more = true; eseq < kept[0].eseq {
+			more = true
+			if eseq < kept[0].eseq {
 				kept[0] = one
 				heap.Fix(&kept, 0)
 			}

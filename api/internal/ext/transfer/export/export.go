@@ -75,7 +75,10 @@ func Write(ctx context.Context, v *storage.View, o Options, w *transfer.Writer) 
 	if e.EdgeBatchSize == 0 {
 		e.EdgeBatchSize = 100_000
 	}
-	o.Header.Only, o.Header.Credentials, o.Header.NoData, o.Header.Connections = o.Only, o.Credentials, o.NoData, o.Connections
+	o.Header.Only = o.Only
+	o.Header.Credentials = o.Credentials
+	o.Header.NoData = o.NoData
+	o.Header.Connections = o.Connections
 	modeled, err := usesModel(v, o.App)
 	if err != nil {
 		return err
@@ -138,7 +141,8 @@ func (e *exporter) application(migrations []transfer.Migration) error {
 				return err
 			}
 		}
-		if line.Access = transfer.AccessOpen; !defaults.IsZero() {
+		line.Access = transfer.AccessOpen
+		if !defaults.IsZero() {
 			line.Access = transfer.AccessOwner
 		}
 		if err := e.addAppModel(&line); err != nil {
@@ -194,7 +198,8 @@ func (e *exporter) checkAborted() error {
 // interrupted returns an error if the context has been canceled. It checks the context only on
 // every 256th call.
 func (e *exporter) interrupted() error {
-	if e.scanned++; e.scanned%256 == 0 && e.ctx.Err() != nil {
+	e.scanned++
+	if e.scanned%256 == 0 && e.ctx.Err() != nil {
 		return context.Cause(e.ctx)
 	}
 	return nil

@@ -131,7 +131,8 @@ func parseNumber(cell string, mark byte) (n number) {
 		n.isCode = n.isCode || len(whole) > exactDigits || isIPv4(grouped) || exponent != "" && !strings.ContainsAny(exponent, "+-")
 	}
 	n.isCode = n.isCode || len(whole) > 1 && whole[0] == '0'
-	if whole = strings.TrimLeft(whole, "0"); whole == "" {
+	whole = strings.TrimLeft(whole, "0")
+	if whole == "" {
 		whole = "0"
 	}
 	if hasFraction {
@@ -205,7 +206,8 @@ func needsEscape(text string) bool {
 	if text != "" && (text[0] == '\t' || text[0] == '\r') {
 		return true
 	}
-	if text = strings.TrimSpace(text); text == "" {
+	text = strings.TrimSpace(text)
+	if text == "" {
 		return false
 	}
 	return strings.IndexByte("=+-@", text[0]) >= 0 || looksNumeric(text) || isStructured(text) ||

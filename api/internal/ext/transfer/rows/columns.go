@@ -95,7 +95,8 @@ func (r *Reader) nameColumns(seen []evidence) error {
 		for n = max(n, next[folded]); taken[folded+strconv.Itoa(n)]; n++ {
 		}
 		r.columns[i].Name, next[folded] = prefix+strconv.Itoa(n), n+1
-		if taken[folded+strconv.Itoa(n)] = true; seen[i] != 0 {
+		taken[folded+strconv.Itoa(n)] = true
+		if seen[i] != 0 {
 			r.warn(warning, r.columns[i].Name)
 		}
 	}
@@ -141,7 +142,8 @@ func (r *Reader) typeColumns(cfg *Config) error {
 		case e&sawValue == sawStructured:
 			c.Type = Structured
 		default:
-			if c.Type = String; e.isNumeric() && allowed&(String|Number) == String|Number {
+			c.Type = String
+			if e.isNumeric() && allowed&(String|Number) == String|Number {
 				r.warn(warnDecimal, c.Name)
 			}
 		}
@@ -174,7 +176,8 @@ func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	}
 	if value == "" && c.Type&Number != 0 {
 		point, comma := readings(trimmed, c.decimal)
-		if value = cmp.Or(point.json, comma.json); comma.json != "" && comma.json != value {
+		value = cmp.Or(point.json, comma.json)
+		if comma.json != "" && comma.json != value {
 			return nil, fault.New(fault.PropertyTypeConversion, `column %.100q: %.40q could be %.40s or %.40s; specify "decimal"`, c.Name, trimmed, point.json, comma.json)
 		}
 	}

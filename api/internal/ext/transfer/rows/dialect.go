@@ -77,7 +77,8 @@ func looksWestern(cell string) bool {
 	run := 0
 	for i := range len(cell) {
 		c := cell[i]
-		if run++; c <= 0xa0 {
+		run++
+		if c <= 0xa0 {
 			run = 0
 		}
 		if c >= utf8.RuneSelf && (run > 3 || strings.IndexByte(unlikely, c) >= 0 ||
@@ -103,7 +104,9 @@ func detectSeparator(sample []byte) (byte, error) {
 	if len(sample) == bufferSize && len(lines) > 1 { // The last line may be incomplete.
 		complete = lines[:len(lines)-1]
 	}
-	best, bestScore, rival := -1, 0, -1
+	best := -1
+	bestScore := 0
+	rival := -1
 	for i, n := range lines[0] {
 		if n == 0 {
 			continue
@@ -116,7 +119,9 @@ func detectSeparator(sample []byte) (byte, error) {
 		}
 		switch {
 		case score > bestScore:
-			best, bestScore, rival = i, score, -1
+			best = i
+			bestScore = score
+			rival = -1
 		case score == bestScore:
 			rival = i
 		}
@@ -162,7 +167,9 @@ func singleColumnSeparator(sample []byte, lines [][len(separators)]int) byte {
 // countSeparators returns, for each nonempty line of a sample, how often each possible separator
 // occurs outside quotation marks.
 func countSeparators(sample []byte) (lines [][len(separators)]int) {
-	quoted, mayQuote, inLine := false, true, false
+	quoted := false
+	mayQuote := true
+	inLine := false
 	for _, c := range sample {
 		if !quoted && (c == '\r' || c == '\n') {
 			mayQuote, inLine = true, false

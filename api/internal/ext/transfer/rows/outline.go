@@ -94,7 +94,9 @@ func (o *Outline) scan(r *Reader) error {
 	case c == '{' && o.Depth == 0 && len(o.Path) < maxPathDepth:
 		o.Path = append(o.Path, "")
 	case c == '[' && o.Depth == 0:
-		o.Depth, o.Open, o.HasArrays = 1, r.offset, true
+		o.Depth = 1
+		o.Open = r.offset
+		o.HasArrays = true
 	case c == '{' || c == '[':
 		if c == '{' && o.Depth == 1 && o.Open != 0 {
 			o.HasRecords = true

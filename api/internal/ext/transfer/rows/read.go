@@ -134,7 +134,8 @@ func open(file io.ReaderAt, format Format, cfg *Config) (*Reader, error) {
 		r.next = r.line
 		// Some lines of an indented document are valid objects, but they are not its records.
 		first, _, complete := bytes.Cut(bytes.TrimLeft(sample, blank), []byte{'\n'})
-		if first = bytes.TrimRight(first, blank); complete && (bytes.HasSuffix(first, []byte{'{'}) || bytes.HasSuffix(first, []byte{'['})) {
+		first = bytes.TrimRight(first, blank)
+		if complete && (bytes.HasSuffix(first, []byte{'{'}) || bytes.HasSuffix(first, []byte{'['})) {
 			err = fault.New(fault.IllegalArgument, "file must be a JSON array of objects or have one object per line, or be one complete object; its first object spans several lines, but is incomplete or followed by more data")
 		}
 	}
@@ -150,7 +151,8 @@ func (r *Reader) resume(at Position) {
 
 // readHeader determines the separator of a CSV file and reads the header into r.cells.
 func (r *Reader) readHeader(sample []byte) (err error) {
-	if r.detectsEncoding = !r.isUnicode && r.dialect.Encoding == ""; !r.isUnicode {
+	r.detectsEncoding = !r.isUnicode && r.dialect.Encoding == ""
+	if !r.isUnicode {
 		if r.decoder, err = r.dialect.decoder(); err != nil {
 			return err
 		}
@@ -249,7 +251,8 @@ func (r *Reader) line() (Row, error) {
 		c, err := r.read(r.lines + 1)
 		switch {
 		case errors.Is(err, io.EOF) && len(r.text) > 0, err == nil && c == '\n' && !r.isDocument:
-			if r.lines++; len(r.text) > 0 {
+			r.lines++
+			if len(r.text) > 0 {
 				return Row{Line: r.lines, JSON: r.text}, nil
 			}
 		case err != nil:
@@ -269,7 +272,9 @@ func (r *Reader) keep(c byte) {
 
 // element reads one element of a JSON array and the comma or bracket that follows it.
 func (r *Reader) element() (Row, error) {
-	depth, quoted, escaped := 0, false, false
+	depth := 0
+	quoted := false
+	escaped := false
 	for r.text = r.text[:0]; ; {
 		c, err := r.read(r.lines + 1)
 		switch {
@@ -290,7 +295,8 @@ func (r *Reader) element() (Row, error) {
 		case depth > 0 && (c == '}' || c == ']'):
 			depth--
 		case depth == 0 && (c == ',' || c == ']'):
-			if r.closed = c == ']'; len(r.text) == 0 {
+			r.closed = c == ']'
+			if len(r.text) == 0 {
 				continue
 			}
 			r.lines++
@@ -324,7 +330,8 @@ func (r *Reader) record() (Row, error) {
 		if len(r.text) > 1 {
 			r.text = append(r.text, ',')
 		}
-		if r.text, invalid = c.appendValue(append(jsontext.AppendString(r.text, c.Name), ':'), cell); invalid != nil {
+		r.text, invalid = c.appendValue(append(jsontext.AppendString(r.text, c.Name), ':'), cell)
+		if invalid != nil {
 			return Row{Line: line, Fault: invalid}, nil
 		}
 	}
@@ -378,7 +385,8 @@ func (r *Reader) cell(line uint64) (more bool, err error) {
 		case c == r.separator:
 			return true, nil
 		case c == '\r' || c == '\n':
-			if r.lines++; c == '\r' {
+			r.lines++
+			if c == '\r' {
 				r.skip('\n')
 			}
 			return false, nil

@@ -86,7 +86,8 @@ func (s *source) readByte() (byte, error) {
 			return 0, err
 		}
 		c, size := s.decodeUTF16(units)
-		if s.discard(size); c < 0 {
+		s.discard(size)
+		if c < 0 {
 			return 0xff, nil
 		}
 		s.pending = utf8.AppendRune(s.buffer[:0], c)
@@ -102,11 +103,13 @@ func (s *source) decodeUTF16(units []byte) (c rune, size int) {
 	if len(units) < 2 {
 		return -1, 1
 	}
-	if c = rune(s.order.Uint16(units)); !utf16.IsSurrogate(c) {
+	c = rune(s.order.Uint16(units))
+	if !utf16.IsSurrogate(c) {
 		return c, 2
 	}
 	if len(units) == 4 {
-		if c = utf16.DecodeRune(c, rune(s.order.Uint16(units[2:]))); c != utf8.RuneError {
+		c = utf16.DecodeRune(c, rune(s.order.Uint16(units[2:])))
+		if c != utf8.RuneError {
 			return c, 4
 		}
 	}

@@ -74,10 +74,12 @@ func (w *Writer) Survey(e *entity.Entity) error {
 	for m := range jsontext.Members(e.JSON) {
 		index, known := w.columnIndex[m.Folded()]
 		if !known {
-			if index = len(l.Columns); index == MaxColumns {
+			index = len(l.Columns)
+			if index == MaxColumns {
 				return fault.New(fault.IllegalArgument, "too many distinct properties for CSV (maximum %d); export as JSON instead", MaxColumns)
 			}
-			if w.headerBytes += len(m.Key); w.headerBytes > maxHeaderBytes {
+			w.headerBytes += len(m.Key)
+			if w.headerBytes > maxHeaderBytes {
 				return fault.New(fault.IllegalArgument, "property names exceed the limit of %d bytes for a CSV header; export as JSON instead", maxHeaderBytes)
 			}
 			w.columnIndex[m.Folded()] = index

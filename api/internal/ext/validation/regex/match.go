@@ -56,7 +56,11 @@ func (p *Program) MatchMemory(textBytes int) int {
 // Match reports whether text contains a match of p. It returns [ErrTooComplex] if the result is
 // unknown, which the caller must not treat as a mismatch.
 func (m *Matcher) Match(p *Program, text []byte, meter Meter) (matched bool, err error) {
-	m.program, m.text, m.meter, m.steps, m.stopped = p, text, meter, 5, false
+	m.program = p
+	m.text = text
+	m.meter = meter
+	m.steps = 5
+	m.stopped = false
 	first := &p.code[p.start]
 	anchored := first.op == opStart && len(first.class.spans) == 0
 	if p.slots > 0 {
@@ -77,7 +81,8 @@ func (m *Matcher) Match(p *Program, text []byte, meter Meter) (matched bool, err
 
 // step accounts for one instruction, and reports whether the match may continue.
 func (m *Matcher) step() bool {
-	if m.steps++; m.steps >= stepsPerCharge {
+	m.steps++
+	if m.steps >= stepsPerCharge {
 		m.flush()
 	}
 	return !m.stopped
@@ -134,7 +139,9 @@ func (m *Matcher) fillTables() {
 // simulate runs the NFA at start. It runs each instruction at most once for each position. If ends
 // is not nil, it adds the end of every match to that bit set instead of returning at the first.
 func (m *Matcher) simulate(start, position int32, backward, anchored bool, ends []byte) bool {
-	code, activeBase, advancedBase := m.program.code, len(m.active), len(m.advanced)
+	code := m.program.code
+	activeBase := len(m.active)
+	advancedBase := len(m.advanced)
 	m.active = append(m.active, start)
 	for len(m.active) > activeBase {
 		m.generation++
@@ -169,7 +176,8 @@ func (m *Matcher) simulate(start, position int32, backward, anchored bool, ends 
 			}
 		}
 		m.active, m.advanced = append(m.active, m.advanced[advancedBase:]...), m.advanced[:advancedBase]
-		if position = following; !anchored && r != none {
+		position = following
+		if !anchored && r != none {
 			m.active = append(m.active, start)
 		}
 	}
@@ -236,10 +244,13 @@ func (m *Matcher) backtrack(pc, position int32, backward bool) bool {
 				return false
 			}
 			f := m.frames[len(m.frames)-1]
-			if m.frames = m.frames[:len(m.frames)-1]; f.pc < 0 {
+			m.frames = m.frames[:len(m.frames)-1]
+			if f.pc < 0 {
 				m.slots[^f.pc] = f.position
 			} else {
-				pc, position, ok = f.pc, f.position, true
+				pc = f.pc
+				position = f.position
+				ok = true
 			}
 		}
 	}

@@ -63,7 +63,8 @@ func parseECMAScript(text string) (*Syntax, error) {
 		if len(groups) == 0 {
 			p.fail("backreference to missing group %.40q", r.name)
 		}
-		if expanded += len(groups); expanded > len(text) {
+		expanded += len(groups)
+		if expanded > len(text) {
 			return nil, ErrTooComplex
 		}
 		// Groups in different alternatives may share a name. Those that did not match are empty.
@@ -81,7 +82,8 @@ func parseECMAScript(text string) (*Syntax, error) {
 }
 
 func (p *parser) fail(format string, args ...any) {
-	if p.rest = ""; p.err == nil {
+	p.rest = ""
+	if p.err == nil {
 		p.err = fmt.Errorf(format, args...)
 	}
 }
@@ -123,7 +125,8 @@ func number(text string, base int) int32 {
 
 func (p *parser) next() rune {
 	r, size := utf8.DecodeRuneInString(p.rest)
-	if p.rest = p.rest[size:]; size == 0 {
+	p.rest = p.rest[size:]
+	if size == 0 {
 		p.fail("missing ] or incomplete escape at the end")
 	}
 	return r
@@ -175,7 +178,8 @@ func (p *parser) quantifier() *node {
 	if m[2] == "" {
 		n.max = n.min
 	} else if m[3] != "" {
-		if n.max = number(m[3], 10); n.max < n.min {
+		n.max = number(m[3], 10)
+		if n.max < n.min {
 			p.fail("bounds of %s must be in ascending order", m[0])
 		}
 	}
@@ -196,7 +200,8 @@ func (p *parser) atom() *node {
 		}
 		return &node{op: opEnd, class: c}
 	case '.':
-		if c.negated = true; !p.dotAll {
+		c.negated = true
+		if !p.dotAll {
 			c.spans = newlines
 		}
 	case '[':
@@ -215,7 +220,8 @@ func (p *parser) atom() *node {
 // group parses the rest of a group after its opening parenthesis.
 func (p *parser) group() *node {
 	outer, n := p.flags, &node{op: opCapture}
-	if p.depth++; p.depth > maxNesting {
+	p.depth++
+	if p.depth > maxNesting {
 		p.fail("groups must be nested at most %d levels deep", maxNesting)
 	}
 	switch {
@@ -245,7 +251,8 @@ func (p *parser) group() *node {
 		p.groups++
 		p.names[strconv.Itoa(int(p.groups))] = []int32{n.group}
 	}
-	if n.children = []*node{p.alternatives()}; !p.accept(")") {
+	n.children = []*node{p.alternatives()}
+	if !p.accept(")") {
 		p.fail("missing )")
 	}
 	p.flags = outer
@@ -256,14 +263,16 @@ func (p *parser) group() *node {
 // atomEscape parses the rest of an escape outside brackets. c is an empty class.
 func (p *parser) atomEscape(c *class) *node {
 	if negated := p.accept("B"); negated || p.accept("b") {
-		if c.spans, c.ignoreCase = word, false; p.ignoreCase {
+		c.spans, c.ignoreCase = word, false
+		if p.ignoreCase {
 			c.spans = foldedWord
 		}
 		return &node{op: opBoundary, negated: negated, class: c}
 	}
 	m := p.token(numberToken)
 	if m == nil && p.accept("k") {
-		if m = p.token(nameToken); m == nil {
+		m = p.token(nameToken)
+		if m == nil {
 			p.fail(`\k must be followed by <name>`)
 		}
 	}
@@ -287,7 +296,8 @@ func (p *parser) brackets(c *class) {
 		if strings.HasPrefix(p.rest, "[:") && p.token(posixToken) != nil {
 			p.fail("ECMAScript has no classes such as [:alpha:]; use a range")
 		}
-		if r, isCharacter = p.next(), true; r == '\\' {
+		r, isCharacter = p.next(), true
+		if r == '\\' {
 			r, isCharacter = p.escape(c)
 		}
 		if isCharacter {
@@ -323,7 +333,8 @@ func (p *parser) escape(c *class) (r rune, isCharacter bool) {
 	} else if m = p.token(pairToken); m != nil {
 		return utf16.DecodeRune(number(m[1], 16), number(m[2], 16)), true
 	} else if m = p.token(hexToken); m != nil {
-		if r = number(strings.Trim(m[0], "xu{}"), 16); r > unicode.MaxRune {
+		r = number(strings.Trim(m[0], "xu{}"), 16)
+		if r > unicode.MaxRune {
 			p.fail(`\%s exceeds the largest code point`, m[0])
 		}
 		return r, true

@@ -118,7 +118,8 @@ func (s *Syntax) Compile(maxSize int, meter Meter) (*Program, error) {
 	c := compiler{Program: &Program{slots: 2 * s.groups}, maxSize: maxSize, meter: meter}
 	c.measure(s.root)
 	c.anchored = anchoredLookaheads(s.root)
-	if c.start = c.compile(s.root, c.emit(instruction{op: opMatch}), false); !c.charge() {
+	c.start = c.compile(s.root, c.emit(instruction{op: opMatch}), false)
+	if !c.charge() {
 		return nil, ErrTooComplex
 	}
 	return c.Program, nil
@@ -226,7 +227,8 @@ func (c *compiler) repeat(n *node, exit int32, backward bool) int32 {
 		entry = c.emit(instruction{})
 		body := c.iteration(n, entry, backward, true)
 		// An NFA needs no copy for the first iteration, which would double at each level of nesting.
-		if c.code[entry] = choice(body); required > 0 && c.slots == 0 {
+		c.code[entry] = choice(body)
+		if required > 0 && c.slots == 0 {
 			entry, required = body, required-1
 		}
 	}

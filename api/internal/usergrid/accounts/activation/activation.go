@@ -155,7 +155,8 @@ func followLinkOnce(c *accounts.Call, l *linkPage, purpose entity.TokenPurpose) 
 	if err != nil {
 		return nil, err
 	}
-	if l.workflow = proof.Workflow; !ok {
+	l.workflow = proof.Workflow
+	if !ok {
 		return linkFailed(c, l)
 	}
 	e := account.Event{Kind: account.Approve, Evidence: account.Administrator}
@@ -175,7 +176,8 @@ func followLinkOnce(c *accounts.Call, l *linkPage, purpose entity.TokenPurpose) 
 	if _, _, err := account.Step(state.State, c.Accounts.AccountPolicy(a.App, t), e); err != nil {
 		return linkFailed(c, l)
 	}
-	if l.account = a.Username; a.Email != "" && a.Email != a.Username {
+	l.account = a.Username
+	if a.Email != "" && a.Email != a.Username {
 		l.account += " (" + a.Email + ")"
 	}
 	l.offerProof = l.confirm && len(a.Password.Value) > 0 && !a.Proves(a.Email)
@@ -245,7 +247,8 @@ func SendUnauthenticatedEmail(c *accounts.Call, purpose string, id entity.ID, se
 	// The throttle also counts requests that send nothing, so clients must not share it. The mail
 	// limits bound the total for the recipient.
 	err := c.Accounts.MailThrottle.Count(c.Req.Context(), c.AppNumber(), fmt.Sprint(fairshare.Site(c.Req.Address()), " ", purpose, " ", who))
-	if c.Recovery = true; err == nil && known {
+	c.Recovery = true
+	if err == nil && known {
 		if err = send(); err != nil && !c.HidesRejection() {
 			return err
 		}

@@ -160,7 +160,8 @@ func activateOrganization(c *accounts.Call, org *directory.Organization, notify 
 		if _, err := c.ProposeIn(entity.Management, o.Now, first, o.Ops[:n]...); err != nil {
 			return err
 		}
-		if o.Ops = o.Ops[n:]; len(o.Ops) == 0 {
+		o.Ops = o.Ops[n:]
+		if len(o.Ops) == 0 {
 			return nil
 		}
 	}

@@ -153,8 +153,12 @@ func customProperties(c *accounts.Call, exclude []string) (map[string]json.RawMe
 // serveUpdateAdmin handles a PUT request that updates an admin user.
 func serveUpdateAdmin(c *accounts.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	username, name, email := a.Get("username"), a.Get("name"), a.Get("email")
-	old, next, password := a.Exact("oldpassword"), a.Exact("newpassword"), a.Exact("password")
+	username := a.Get("username")
+	name := a.Get("name")
+	email := a.Get("email")
+	old := a.Exact("oldpassword")
+	next := a.Exact("newpassword")
+	password := a.Exact("password")
 	kind, err := c.Req.Kind()
 	switch {
 	case a.Err != nil:

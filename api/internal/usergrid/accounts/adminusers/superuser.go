@@ -208,7 +208,8 @@ func applyPasswordSetting(ctx context.Context, s *accounts.Accounts, a *director
 		if err != nil {
 			return false, err
 		}
-		if resetsFactor = factor.Exists(); resetsFactor {
+		resetsFactor = factor.Exists()
+		if resetsFactor {
 			s.Log.Warn("superuser-reset-mfa is set; removing the superuser's second factor")
 			ops = append(ops, records.Change(factor.Remove()))
 		}

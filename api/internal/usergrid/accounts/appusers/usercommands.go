@@ -274,7 +274,10 @@ func credentials(s *accounts.Accounts, c *entities.Call, method string) (*wire.R
 	result.SecondFactor = factor.Exists()
 	if legacyhash.Is(result.Secret) {
 		old := legacyhash.RecordOf(result.Secret)
-		result.Secret, result.CryptoChain, result.Cipher, result.HashType = old.Secret, old.CryptoChain, "", ""
+		result.Secret = old.Secret
+		result.CryptoChain = old.CryptoChain
+		result.Cipher = ""
+		result.HashType = ""
 	}
 	return resp.Field("credentials", result), nil
 }

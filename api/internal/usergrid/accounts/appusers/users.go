@@ -182,7 +182,8 @@ func checkIdentifiers(c *entities.Call, doc *document.Document) error {
 func stepNewUser(s *accounts.Accounts, c *entities.Call, t accounts.SignUpRules, email string, proves bool) (account.State, []account.Effect, error) {
 	e := account.Event{Kind: account.SignUp, Evidence: s.CallFor(c.Req).AdminEvidence(), Profile: account.Profile{Email: email}}
 	if proves {
-		if e.Address = email; email == "" {
+		e.Address = email
+		if email == "" {
 			return account.State{}, nil, emailaddress.NoAddressToProve()
 		}
 	}

@@ -45,14 +45,16 @@ func newEdit(c *accounts.Call, a *directory.Account, e edit) (ch *accounts.Chang
 		return nil, err
 	}
 	ch = c.NewChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
-	if ch.Notice = "the username was changed"; c.Administers() {
+	ch.Notice = "the username was changed"
+	if c.Administers() {
 		ch.Notice = "an administrator replaced the email address"
 	}
 	if e.explicit || e.proves {
 		ch.Event.Evidence |= account.Intent
 	}
 	if e.proves {
-		if ch.Event.Address = e.email; e.email == "" {
+		ch.Event.Address = e.email
+		if e.email == "" {
 			return nil, NoAddressToProve()
 		}
 	}
@@ -320,7 +322,9 @@ func VerifyAddress(c *accounts.Call, a *directory.Account, token, password, code
 // Prove commits the proof of an address that has received the request's link.
 func Prove(c *accounts.Call, a *directory.Account, address string, ops ...command.Op) error {
 	ch := c.NewChange(a, account.Event{Kind: account.Prove, Evidence: account.Mailbox, Address: address})
-	ch.Keyed, ch.Notice, ch.Ops = true, "the email address was replaced", ops
+	ch.Keyed = true
+	ch.Notice = "the email address was replaced"
+	ch.Ops = ops
 	return ch.Commit()
 }
 

@@ -56,7 +56,8 @@ func CanRelease(c *accounts.Call, holder *directory.Account, address string) (bo
 	if err != nil || !state.Releases(address) {
 		return false, err
 	}
-	if state.Assigned = true; state.Releases(address) || state.Anonymous {
+	state.Assigned = true
+	if state.Releases(address) || state.Anonymous {
 		return true, nil
 	}
 	links, first, err := c.Accounts.LinksOf(c.Req.Context(), holder)
@@ -107,7 +108,8 @@ func Release(c *accounts.Call, token, password string) (bool, error) {
 func retryRelease(c *accounts.Call, token string, signsUp bool, commit func(*accounts.Change) error) (valid bool, err error) {
 	err = records.Retry(func() error {
 		link, holder, err := openMailboxLink(c, token, signsUp)
-		if valid = holder != nil; err != nil || !valid {
+		valid = holder != nil
+		if err != nil || !valid {
 			return err
 		}
 		ch := newRelease(c, holder, link.Address)

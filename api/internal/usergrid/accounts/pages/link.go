@@ -18,12 +18,16 @@ type LinkForm struct {
 
 // LinkForm renders the form that activates an account or organization, or confirms an address.
 func (s *Site) LinkForm(v Visit, d LinkForm) Page {
-	title, text, button := "Activate Account", "Activate the account "+d.Account+", so that its user can sign in.", "Activate"
+	title := "Activate Account"
+	text := "Activate the account " + d.Account + ", so that its user can sign in."
+	button := "Activate"
 	switch {
 	case d.Subject == Organization:
 		title, text = "Activate Organization", "Activate the organization that is named in the email."
 	case d.Confirm:
-		title, text, button = "Confirm Email Address", "An account was created with your email address. If you did not expect this, close this page.", "Confirm"
+		title = "Confirm Email Address"
+		text = "An account was created with your email address. If you did not expect this, close this page."
+		button = "Confirm"
 	}
 	spec := pageSpec{template: "link", title: title, message: d.Message, purpose: ForLink, data: struct {
 		LinkForm

@@ -185,7 +185,9 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	a := wire.Args{Req: c.Req}
-	one, two, token := a.Exact("password1"), a.Exact("password2"), a.Get("token")
+	one := a.Exact("password1")
+	two := a.Exact("password2")
+	token := a.Get("token")
 	json, err := c.FormWantsJSON()
 	if err := errors.Join(a.Err, err); err != nil {
 		return nil, err
@@ -204,11 +206,14 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 		current, err = unchangedPassword(c, user, token, one)
 	}
 	var valid bool
-	action, event, done := "prove address", "email.verify", c.Pages.AddressVerified
+	action := "prove address"
+	event := "email.verify"
+	done := c.Pages.AddressVerified
 	switch {
 	case err != nil:
 	case notMine:
-		if done = c.Pages.AddressRemoved; newPassword != "" {
+		done = c.Pages.AddressRemoved
+		if newPassword != "" {
 			done = c.Pages.AccountCreated
 		}
 		valid, err = emailaddress.Release(c, token, newPassword)
@@ -226,7 +231,8 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 	case !valid:
 		return badToken(c, user, json)
 	}
-	if c.AuditLinkUse(event); json {
+	c.AuditLinkUse(event)
+	if json {
 		return wire.Management(action), nil
 	}
 	return accounts.Page(done()), nil

@@ -91,7 +91,10 @@ func Rewrite(wasm []byte, tick string) ([]byte, error) {
 type probes struct{ entry, loop, bulk, beforeCall, afterCall []byte }
 
 func newProbes(tick, firstGlobal uint64) probes {
-	fuel, length, depth, limit := firstGlobal, firstGlobal+1, firstGlobal+2, firstGlobal+3
+	fuel := firstGlobal
+	length := firstGlobal + 1
+	depth := firstGlobal + 2
+	limit := firstGlobal + 3
 	get := func(global uint64) []byte { return indexed(opGet, global) }
 	set := func(global uint64) []byte { return indexed(opSet, global) }
 	one := []byte{opConst, 1}

@@ -173,7 +173,9 @@ func (r *request) parseJWK(data []byte) (any, error) {
 		if min(len(jwk.P), len(jwk.Q), len(jwk.DP), len(jwk.DQ), len(jwk.QI)) == 0 {
 			return nil, errors.New("a private RSA key must have p, q, dp, dq and qi")
 		}
-		dp, dq, qi := number(jwk.DP), number(jwk.DQ), number(jwk.QI)
+		dp := number(jwk.DP)
+		dq := number(jwk.DQ)
+		qi := number(jwk.QI)
 		if err := checkPrivateSize(key.N, key.D, key.Primes[0], key.Primes[1], dp, dq, qi); err != nil {
 			return nil, err
 		}

@@ -75,7 +75,8 @@ func Do(op, payload string, check func()) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("malformed request: %w", err)
 	}
-	if r.hash = hashes[r.Hash]; r.hash == 0 {
+	r.hash = hashes[r.Hash]
+	if r.hash == 0 {
 		return "", exception("NotSupportedError", "unknown hash function")
 	}
 	check()
@@ -190,7 +191,8 @@ type yieldingHash struct {
 }
 
 func (h *yieldingHash) Write(p []byte) (int, error) {
-	if h.unchecked += len(p); h.unchecked >= 16<<10 {
+	h.unchecked += len(p)
+	if h.unchecked >= 16<<10 {
 		h.unchecked = 0
 		h.check()
 	}
