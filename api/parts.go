@@ -37,7 +37,7 @@ type Parts struct {
 
 	tables tables
 	apiDoc *openapi.API
-	meter  *fairshare.Meter // request counters for rate limiting
+	meter  *fairshare.RateLimiter // request counters for rate limiting
 }
 
 // Resolver identifies the caller and the application of a request, and enforces the policies of

@@ -25,7 +25,7 @@ func TestForwardedRequestsCannotReachPeerHandlers(t *testing.T) {
 	f.target.parts.Store(&target)
 
 	limits := []fairshare.Limit{{Owner: fairshare.ID(entity.NewID()), Rate: 1}}
-	forger := fairshare.NewMeter(1)
+	forger := fairshare.NewRateLimiter(1)
 	forger.Export() // The first call enables counting.
 	forger.Take(limits)
 	counts := forger.Export()

@@ -78,7 +78,7 @@ func (s *Server) Install(parts Parts) error {
 	if err != nil {
 		return fmt.Errorf("api: %w", err)
 	}
-	parts.tables, parts.meter = t, fairshare.NewMeter(maxMetered)
+	parts.tables, parts.meter = t, fairshare.NewRateLimiter(maxMetered)
 	parts.apiDoc = &openapi.API{Version: s.cfg.Version, Routes: t.entries}
 	s.metrics.instrument(&parts.tables)
 	s.parts.Store(&parts)

@@ -50,7 +50,7 @@ type sendResult struct {
 type pool struct {
 	queue        *appQueue
 	e            *Engine
-	budget       *fairshare.Budget
+	budget       *fairshare.ResourceBudget
 	notifier     entity.Seq
 	woken        chan struct{}
 	sendResults  chan sendResult

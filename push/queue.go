@@ -92,7 +92,7 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 }
 
 // newBudget returns an empty budget for the queue's application.
-func (l *appQueue) newBudget() *fairshare.Budget {
+func (l *appQueue) newBudget() *fairshare.ResourceBudget {
 	return l.e.cfg.Resources.NewBudget(fairshare.Client{}.In(uint32(l.app)).For(l.e.host.Organization(l.app)))
 }
 

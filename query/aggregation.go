@@ -49,8 +49,8 @@ type Aggregation struct {
 
 	maxGroups int
 	maxWork   int64
-	maxSize   int    // limit on size during a live update; 0 before the first one
-	meter     *meter // of the running query or live update; nil between them, so that no work is free
+	maxSize   int          // limit on size during a live update; 0 before the first one
+	meter     *searchMeter // of the running query or live update; nil between them, so that no work is free
 
 	current entityValues
 }

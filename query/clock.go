@@ -69,7 +69,7 @@ func (s *Scope) UsesTime() bool {
 
 // At is like [Scope.On] for the view from which s was created, but with another value for ${now}.
 // The result has its dependencies in the same order.
-func (s *Scope) At(v *storage.View, now int64, m Meter) (*Scope, error) {
+func (s *Scope) At(v *storage.View, now int64, m EvaluationMeter) (*Scope, error) {
 	other, _, err := newScope(model.InLiveQuery, v.At(now), &Request{App: s.app, From: s.From, For: s.viewer, Query: s.query, Inner: s.innerSource})
 	if err != nil {
 		return nil, err

@@ -148,7 +148,7 @@ func (s *Scope) innerSource(name string) (Collection, bool, error) {
 func (s *Scope) newSearch(v *storage.View) *search {
 	x := &search{execution: new(execution), tune: new(defaultTuning()), view: v.Prepaid(nil), order: &order{maxStringLen: keys.MaxValue}}
 	x.req = &Request{App: s.app, From: s.From, For: s.viewer, Inner: s.innerSource}
-	x.meter = meter{ctx: context.Background(), limit: math.MaxInt}
+	x.meter = searchMeter{ctx: context.Background(), limit: math.MaxInt}
 	x.caller = caller{Caller: s.caller, viewer: s.viewer, groupsLoaded: s.groups}
 	x.parts = map[entity.CollectionID]*collectionState{s.From.ID: {
 		from: s.From, settings: &entity.Settings{Plan: s.plan, Model: entity.Model{References: s.references}}, condition: s.condition, readRule: s.readRule, rule: s.rule, hasSubqueries: true,
@@ -166,7 +166,7 @@ func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*
 	if err != nil || s.dependencies == nil {
 		return s, err
 	}
-	err = e.withMeter(ctx, req, func(m meter) (int, error) {
+	err = e.withMeter(ctx, req, func(m searchMeter) (int, error) {
 		x := s.newSearch(v)
 		x.cfg = &e.cfg
 		x.tune = &e.tune
@@ -187,7 +187,7 @@ func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*
 // On returns a copy of the scope that evaluates subqueries on a view, or s itself if it has no
 // subqueries. The copy is valid while the view is open, and is not safe for concurrent use. The
 // meter may be nil.
-func (s *Scope) On(v *storage.View, m Meter) *Scope {
+func (s *Scope) On(v *storage.View, m EvaluationMeter) *Scope {
 	if s.dependencies == nil {
 		return s
 	}

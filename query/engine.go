@@ -30,7 +30,7 @@ type Config struct {
 	PageBytes int // page size limit, in bytes of entity data; a page that exceeds it ends early with a cursor
 
 	// Budget returns the budget that pays for a query. If it is nil, queries are not limited.
-	Budget func(ctx context.Context, app entity.AppID) Budget
+	Budget func(ctx context.Context, app entity.AppID) ResourceBudget
 
 	// MaxTime is the time limit for queries with subqueries or hidden entities. It should exceed
 	// the request timeout, but be shorter than the timeout for one step of a background task.
@@ -45,8 +45,9 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
-// A Budget provides the CPU time and the working memory of a query. See [fairshare.Budget].
-type Budget interface {
+// A ResourceBudget provides the CPU time and the working memory of a query. See
+// [fairshare.ResourceBudget].
+type ResourceBudget interface {
 	Begin()
 	End()
 	Compute(ctx context.Context, size int, f func() error) error
@@ -80,7 +81,7 @@ func (e *Engine) MaxKeys() int { return e.cfg.MaxKeys }
 
 // Run executes a request on a view. It returns an IllegalArgument error if the cursor belongs to a
 // different request, a QueryTooCostly error if the query exceeds its key, memory or time limit, and
-// a Timeout error if ctx is canceled. It also passes on errors from the [Budget].
+// a Timeout error if ctx is canceled. It also passes on errors from the [ResourceBudget].
 func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
 	page, err := e.run(ctx, v, req)
 	if err != nil || !req.Total || req.Limit == 0 || page.Total != nil {
@@ -106,8 +107,8 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page,
 // withMeter calls attempt until it has enough memory. An attempt that lacks memory is abandoned,
 // because it has already loaded the entity that it cannot pay for. The next one waits for a larger
 // charge before it starts. A small query takes a CPU slot only when it first yields.
-func (e *Engine) withMeter(ctx context.Context, req *Request, attempt func(meter) (needed int, err error)) error {
-	m := meter{ctx: ctx, limit: e.cfg.MaxKeys - req.Spent, yieldTime: e.tune.yieldTime}
+func (e *Engine) withMeter(ctx context.Context, req *Request, attempt func(searchMeter) (needed int, err error)) error {
+	m := searchMeter{ctx: ctx, limit: e.cfg.MaxKeys - req.Spent, yieldTime: e.tune.yieldTime}
 	if e.cfg.Budget == nil {
 		_, err := attempt(m)
 		return err
@@ -149,7 +150,7 @@ func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page,
 }
 
 func (e *Engine) runOnce(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
-	err = e.withMeter(ctx, req, func(m meter) (int, error) {
+	err = e.withMeter(ctx, req, func(m searchMeter) (int, error) {
 		s := &search{cfg: &e.cfg, tune: &e.tune, req: new(*req), execution: &execution{meter: m}}
 		s.view = v.Prepaid(s.meter.process)
 		defer s.meter.release()
@@ -310,7 +311,7 @@ func validateProperties(q *ql.Query) error {
 
 // execution is the state that a search shares with the inner searches of its subqueries.
 type execution struct {
-	meter  meter
+	meter  searchMeter
 	caller caller  // the viewer's identity and groups, for evaluating read rules
 	prober *prober // nil unless there are subqueries
 	// admitsOrphans suspends [collectionState.hidesOrphans]; see [Scope.Contribution].

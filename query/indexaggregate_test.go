@@ -130,7 +130,7 @@ func TestSumsDoNotLoadEntities(t *testing.T) {
 
 func TestResetReleasesMemoryOfGroups(t *testing.T) {
 	const other = 1000 // memory that the search uses for other purposes
-	a := &Aggregation{grouping: []int{0}, computed: []int{1}, maxGroups: 1, meter: &meter{retained: other}}
+	a := &Aggregation{grouping: []int{0}, computed: []int{1}, maxGroups: 1, meter: &searchMeter{retained: other}}
 	a.reset()
 	if err := a.addTotals([]cell{{}}, &groupTotals{count: 1}); err != nil {
 		t.Fatal(err)

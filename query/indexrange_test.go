@@ -87,7 +87,7 @@ func (k *testCollection) checkAgainstScan(viewer Viewer, text string, offset int
 		w.must(err)
 		return page.Examined
 	}
-	a := (&search{cfg: &w.engine.cfg, req: &req, execution: &execution{meter: meter{ctx: w.t.Context(), limit: math.MaxInt32}}}).newAggregation()
+	a := (&search{cfg: &w.engine.cfg, req: &req, execution: &execution{meter: searchMeter{ctx: w.t.Context(), limit: math.MaxInt32}}}).newAggregation()
 	for _, c := range matches {
 		if err := a.add(&c.doc.Entity, k.typ, uint64(c.doc.Seq)); err != nil {
 			w.t.Fatal(err)

@@ -281,13 +281,13 @@ func TestRemovingAnEntityThatWasNotAggregatedStopsEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page.Aggregation.meter = &meter{ctx: t.Context(), limit: 1000}
+	page.Aggregation.meter = &searchMeter{ctx: t.Context(), limit: 1000}
 	if _, err := page.Aggregation.remove(&entity.Entity{JSON: []byte(`{"a":[1,2,3],"b":[1,2,3]}`)}, "thing", 1); err == nil {
 		t.Error("remove visited the groups of an entity that was never added")
 	}
 }
 
-// memorylessMeter is a [Meter] that denies all memory.
+// memorylessMeter is an [EvaluationMeter] that denies all memory.
 type memorylessMeter struct{ stoppingMeter }
 
 func (*memorylessMeter) Scratch(int) error { return errNoMemory }
@@ -302,7 +302,7 @@ func TestLiveAggregateChargesItsCaller(t *testing.T) {
 	long := `{"a":"` + strings.Repeat("x", 300<<10) + `"}`
 	for name, tc := range map[string]struct {
 		query, json string
-		meter       Meter
+		meter       EvaluationMeter
 		want        error
 	}{
 		"long array":   {"select sum(a)", `{"a":[` + strings.Repeat("1,", 1000) + `1]}`, &stoppingMeter{stopAt: 2}, context.Canceled},

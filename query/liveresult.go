@@ -98,9 +98,9 @@ func (r *LiveResult) Invalidate() { r.stale, r.Page = true, &Page{} }
 // deleted. Matching and aggregating are charged to caller, which must not be nil. After an error,
 // the result is stale. If caller denies memory for aggregating, the result becomes stale without an
 // error.
-func (r *LiveResult) Apply(former, current *entity.Entity, caller Meter) (err error) {
+func (r *LiveResult) Apply(former, current *entity.Entity, caller EvaluationMeter) (err error) {
 	r.matcher.Meter = caller
-	m := &meter{ctx: context.Background(), limit: math.MaxInt, caller: caller} // The caller checks its own deadline.
+	m := &searchMeter{ctx: context.Background(), limit: math.MaxInt, caller: caller} // The caller checks its own deadline.
 	if a := r.Page.Aggregation; a != nil {
 		a.meter, a.work = m, 0
 		a.maxSize = a.size + 1<<20 // Leave more growth to the query, which reserves memory first.
@@ -201,7 +201,7 @@ const maxRespelledBytes = 64 << 10
 // It marks the result as stale if it cannot.
 func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) error {
 	a, lookups := r.Page.Aggregation, 0
-	a.meter = &meter{ctx: ctx, limit: math.MaxInt} // The lookups pay for the entities, which are few and small.
+	a.meter = &searchMeter{ctx: ctx, limit: math.MaxInt} // The lookups pay for the entities, which are few and small.
 	for _, g := range a.groups {
 		if g.newest != 0 || !slices.ContainsFunc(g.cells, func(c cell) bool { return c.Class == entity.StringClass }) {
 			continue

@@ -21,7 +21,7 @@ const (
 	yieldBytes = cond.YieldBytes
 	// checkEvery is the number of keys that a search examines before it yields.
 	checkEvery = yieldSteps / keySteps
-	// clockEvery is the number of calls of [meter.add] between readings of the clock.
+	// clockEvery is the number of calls of [searchMeter.add] between readings of the clock.
 	clockEvery = 8
 )
 
@@ -57,15 +57,15 @@ var errTooCostly = errors.New("too many keys examined")
 // errNoMemory stops a search that must wait for memory and then restart.
 var errNoMemory = errors.New("not enough memory for query")
 
-// Meter is the interface through which a caller can interrupt an evaluation.
-type Meter = cond.Meter
+// EvaluationMeter is the interface through which a caller can interrupt an evaluation.
+type EvaluationMeter = cond.EvaluationMeter
 
-// meter accounts for the work and memory of a search. It yields to other searches, and stops the
-// search at its deadline or at a limit. It implements [Meter].
-type meter struct {
+// searchMeter accounts for the work and memory of a search. It yields to other searches, and stops
+// the search at its deadline or at a limit. It implements [EvaluationMeter].
+type searchMeter struct {
 	ctx       context.Context
-	budget    Budget // may be nil
-	denied    error  // first error of process
+	budget    ResourceBudget // may be nil
+	denied    error          // first error of process
 	examined  int
 	limit     int
 	check     int           // number of examined keys at which the search next yields to other queries
@@ -76,7 +76,7 @@ type meter struct {
 
 	// caller, if it is not nil, provides the CPU time and memory instead of budget. It is set
 	// during the update of a live aggregate, which runs in the caller's CPU slot.
-	caller    Meter
+	caller    EvaluationMeter
 	callerErr error // error with which caller.Pause has stopped the update
 
 	restricted bool // whether the search uses the plans in restricted.go, and has a deadline
@@ -100,7 +100,7 @@ type meter struct {
 	borrowed int // bytes reserved for optional optimizations; see borrow
 }
 
-// maxKeyMargin is the upper bound of the random number of keys that [meter.restrict] adds.
+// maxKeyMargin is the upper bound of the random number of keys that [searchMeter.restrict] adds.
 const maxKeyMargin = 1_000_000
 
 // restrict sets a deadline. Ordinary requests time out before this deadline, so it affects only
@@ -109,7 +109,7 @@ const maxKeyMargin = 1_000_000
 // If canHide is true, restrict raises the key limit by a random margin. With a fixed limit, a
 // caller could pad a query so that the key of one hidden entity decides whether it fails. The
 // margin is a sum, so that its distribution has no edge at which one key would stand out.
-func (m *meter) restrict(deadline time.Time, canHide bool) {
+func (m *searchMeter) restrict(deadline time.Time, canHide bool) {
 	m.restricted = true
 	m.canHide = canHide
 	m.deadline = deadline
@@ -123,7 +123,7 @@ func (m *meter) restrict(deadline time.Time, canHide bool) {
 
 // process takes a CPU slot for the rest of the query before it handles much data. The slots limit
 // the number of large entities that are loaded but not yet charged.
-func (m *meter) process(bytes int) error {
+func (m *searchMeter) process(bytes int) error {
 	if m.budget == nil {
 		return nil
 	}
@@ -132,7 +132,7 @@ func (m *meter) process(bytes int) error {
 }
 
 // read accounts for reading an entity of the given size.
-func (m *meter) read(bytes int) error {
+func (m *searchMeter) read(bytes int) error {
 	m.entity = max(m.entity, EntityCopies*bytes)
 	if err := m.reserve(); err != nil {
 		return err
@@ -147,7 +147,7 @@ func (m *meter) read(bytes int) error {
 // yield lets other queries and goroutines run, and then checks the deadline. It calls
 // [runtime.Gosched] because the Go runtime preempts a goroutine only after 10 ms, which would delay
 // short requests that are waiting for a CPU.
-func (m *meter) yield() error {
+func (m *searchMeter) yield() error {
 	m.bytes = 0
 	if m.caller != nil {
 		m.callerErr = m.caller.Pause(0)
@@ -163,7 +163,7 @@ func (m *meter) yield() error {
 }
 
 // checkpoint checks the deadline, and lets competing plans run.
-func (m *meter) checkpoint() error {
+func (m *searchMeter) checkpoint() error {
 	if err := m.ctx.Err(); err != nil {
 		return fault.Wrap(err, fault.Timeout, "query timed out")
 	}
@@ -177,7 +177,7 @@ func (m *meter) checkpoint() error {
 }
 
 // add accounts for n more examined keys.
-func (m *meter) add(n int) error {
+func (m *searchMeter) add(n int) error {
 	m.examined += n
 	m.calls++
 	if m.calls%clockEvery == 1 && m.yieldTime > 0 && m.isOverdue() {
@@ -196,7 +196,7 @@ func (m *meter) add(n int) error {
 
 // isOverdue reports whether the search has run for yieldTime without yielding. This catches storage
 // work that is not counted, such as slow disk reads and the merging of a value's updates.
-func (m *meter) isOverdue() bool {
+func (m *searchMeter) isOverdue() bool {
 	if m.resumed.IsZero() {
 		m.resumed = time.Now()
 		return false
@@ -204,8 +204,8 @@ func (m *meter) isOverdue() bool {
 	return time.Since(m.resumed) >= m.yieldTime
 }
 
-// Pause implements [Meter].
-func (m *meter) Pause(cost int) error {
+// Pause implements [EvaluationMeter].
+func (m *searchMeter) Pause(cost int) error {
 	m.examined += cost
 	m.startSlice()
 	if err := m.yield(); err != nil {
@@ -222,34 +222,34 @@ func (m *meter) Pause(cost int) error {
 // timing attack. With a fixed number, an attacker could craft a query whose readable keys fill a
 // time slice exactly. A single key of a hidden entity would then cause an extra time slice, which
 // the attacker could measure.
-func (m *meter) startSlice() {
+func (m *searchMeter) startSlice() {
 	m.check = m.examined + checkEvery
 	if m.switchPlan != nil {
 		m.check = m.examined + m.slice - rand.IntN(m.slice/2+1)
 	}
 }
 
-// Scratch implements [Meter].
-func (m *meter) Scratch(bytes int) error {
+// Scratch implements [EvaluationMeter].
+func (m *searchMeter) Scratch(bytes int) error {
 	m.scratch = max(m.scratch, bytes)
 	return m.reserve()
 }
 
 // retain accounts for memory that the search is about to allocate and may keep until it ends.
-func (m *meter) retain(bytes int) error {
+func (m *searchMeter) retain(bytes int) error {
 	m.retained += bytes
 	return m.reserve()
 }
 
 // holdRows accounts for fetched entities with the given total size.
-func (m *meter) holdRows(bytes int) error {
+func (m *searchMeter) holdRows(bytes int) error {
 	m.rows = max(m.rows, bytes)
 	return m.reserve()
 }
 
 // borrow tries to reserve memory for an optional optimization and reports whether it succeeded.
 // Unlike the other methods, it never makes the search fail or wait.
-func (m *meter) borrow(bytes int) bool {
+func (m *searchMeter) borrow(bytes int) bool {
 	if m.budget == nil {
 		return true
 	}
@@ -261,7 +261,7 @@ func (m *meter) borrow(bytes int) bool {
 }
 
 // release returns all reserved memory to the pool.
-func (m *meter) release() {
+func (m *searchMeter) release() {
 	if total := m.reserved + m.borrowed; total > 0 {
 		m.budget.Release(total)
 	}
@@ -275,7 +275,7 @@ func (m *meter) release() {
 // because they influence which of the competing plans finishes first and therefore how much memory
 // is used. Actual memory use can exceed the cap only slightly, because the size of an entity is
 // limited.
-func (m *meter) needed() int {
+func (m *searchMeter) needed() int {
 	n := m.retained + m.cached + m.rows + m.entity + m.scratch - freeMemory
 	if m.restricted {
 		return min(n, MaxMemory)
@@ -284,7 +284,7 @@ func (m *meter) needed() int {
 }
 
 // reserve extends the reservation to the needed amount. It does not block; see [Engine.withMeter].
-func (m *meter) reserve() error {
+func (m *searchMeter) reserve() error {
 	more := m.needed() - m.reserved
 	switch {
 	case m.caller != nil && m.scratch > freeMemory: // The caller itself charges for entities and groups.

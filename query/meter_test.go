@@ -33,12 +33,12 @@ func anyOfN(n int, format string) string {
 	return strings.Join(list, " or ")
 }
 
-func scopeMatcherOf(t *testing.T, condition string, m Meter) *ScopeMatcher {
+func scopeMatcherOf(t *testing.T, condition string, m EvaluationMeter) *ScopeMatcher {
 	return NewScopeMatcher([]*Scope{{condition: mustParse(t, condition).Where, plan: entity.IndexPlan{Generation: 1, All: true}}}, m)
 }
 
-// stoppingMeter is a [Meter] whose Pause method returns an error on call number stopAt, which stops
-// the evaluation.
+// stoppingMeter is an [EvaluationMeter] whose Pause method returns an error on call number stopAt,
+// which stops the evaluation.
 type stoppingMeter struct{ pauses, stopAt int }
 
 func (m *stoppingMeter) Scratch(int) error { return nil }

@@ -9,7 +9,7 @@ import (
 // pageBudget records the charges of pages. A query must not use the other methods of its view's
 // budget, because it would then pay for hidden entities.
 type pageBudget struct {
-	storage.Budget
+	storage.ReadBudget
 	kept, transient int
 }
 

@@ -149,7 +149,7 @@ func (p *Page) Truncate(n int) (bool, error) {
 		return false, nil
 	}
 	// The query has finished, so switch to a meter without a budget.
-	p.search.meter = meter{ctx: p.search.meter.ctx, limit: math.MaxInt}
+	p.search.meter = searchMeter{ctx: p.search.meter.ctx, limit: math.MaxInt}
 	pos, err := p.search.positionOf(&p.Rows[n-1])
 	err = cmp.Or(err, p.search.close()) // A join can open iterators.
 	if err != nil {

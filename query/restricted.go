@@ -407,7 +407,7 @@ func (p *planner) newRival(name string) *rival {
 		s.enableProbes(base.prober.cache)
 	}
 	s.parts = map[entity.CollectionID]*collectionState{p.c.c: &own}
-	s.meter = meter{ctx: base.meter.ctx, budget: base.meter.budget, yieldTime: base.meter.yieldTime}
+	s.meter = searchMeter{ctx: base.meter.ctx, budget: base.meter.budget, yieldTime: base.meter.yieldTime}
 	s.meter.restrict(base.meter.deadline, true)
 	s.meter.limit = math.MaxInt // [search.race] applies the key limit.
 	// Share the base plan's cache of property metadata, because the compiled condition holds

@@ -16,7 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// testBudget is a [Budget] that counts the calls of its methods.
+// testBudget is a [ResourceBudget] that counts the calls of its methods.
 type testBudget struct {
 	entered, yielded, left int
 	held, waits            int
@@ -33,7 +33,7 @@ func exhaustedBudget() *testBudget {
 }
 
 // get is a value for [Config.Budget].
-func (b *testBudget) get(context.Context, entity.AppID) Budget { return b }
+func (b *testBudget) get(context.Context, entity.AppID) ResourceBudget { return b }
 
 func (b *testBudget) Begin()        { b.entered++ }
 func (b *testBudget) End()          { b.left++ }
@@ -135,7 +135,7 @@ func TestSeeksOverDeletedKeysAreCharged(t *testing.T) {
 func TestSlowSearchYields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		scheduler := &testBudget{}
-		m := meter{ctx: t.Context(), budget: scheduler, limit: 1000, yieldTime: defaultTuning().yieldTime}
+		m := searchMeter{ctx: t.Context(), budget: scheduler, limit: 1000, yieldTime: defaultTuning().yieldTime}
 		for want := range 3 {
 			for range 2 * clockEvery {
 				if err := m.add(1); err != nil {

@@ -56,7 +56,7 @@ const (
 
 // NewScopeMatcher returns a matcher for one or more scopes. Both the construction and every call to
 // [ScopeMatcher.Match] report their work to meter, which may be nil.
-func NewScopeMatcher(scopes []*Scope, meter Meter) *ScopeMatcher {
+func NewScopeMatcher(scopes []*Scope, meter EvaluationMeter) *ScopeMatcher {
 	n := &ScopeMatcher{leaves: map[string]int32{}, exprs: make([]scopeExpr, len(scopes)), deferred: map[int32]*matcher{}}
 	l := &n.matcher
 	l.Meter, n.builder = meter, new(cond.Builder)

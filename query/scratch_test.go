@@ -14,7 +14,7 @@ func TestAggregationChargesAndReleasesScratch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &meter{ctx: t.Context(), limit: size, check: size}
+	m := &searchMeter{ctx: t.Context(), limit: size, check: size}
 	a := &Aggregation{spec: q.Aggregate, computed: []int{0, 1, 2}, maxGroups: 1, maxWork: size, meter: m}
 	a.current = entityValues{a: a, outputs: map[string][]int{"a": a.computed}, paths: []string{"a"}, values: make([]outputValues, 3)}
 	a.reset()

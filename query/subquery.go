@@ -38,7 +38,7 @@ type probeCache struct {
 	results map[probeKey]bool
 	// meter, which may be nil, lends the memory for further results. A lack of memory must not fail
 	// the search, because the cache also holds the values of hidden entities.
-	meter    *meter
+	meter    *searchMeter
 	borrowed int // number of results for which meter has lent memory
 }
 
@@ -82,7 +82,7 @@ func (c *probeCache) ruleProbe(source *rule.Source) func(*rule.Caller, *rule.Sub
 // prober holds the state of the subqueries of one plan. It implements [rule.Reader].
 type prober struct {
 	*storage.View
-	meter    *meter
+	meter    *searchMeter
 	source   *rule.Source
 	cache    *probeCache // shared with competing plans
 	searches map[*ql.Subquery]*search

@@ -764,7 +764,7 @@ func TestScopeWithSubqueryFailsClosed(t *testing.T) {
 	c.must(err)
 	_, err = live.Refresh(t.Context(), v, inFive, func(int) error { return nil })
 	c.must(err)
-	m := &meter{ctx: t.Context(), limit: unlimited}
+	m := &searchMeter{ctx: t.Context(), limit: unlimited}
 	live.SetScope(scope.On(v, m))
 	if c.must(live.Apply(post, nil, m)); live.Page.Aggregation.matches != 25 {
 		t.Errorf("counted %d posts, want 25", live.Page.Aggregation.matches)

@@ -21,12 +21,12 @@ const (
 	hugeValueMillis = 30_000
 )
 
-// movesPerCheck is the number of moves of an iterator between calls of [Budget.Err].
+// movesPerCheck is the number of moves of an iterator between calls of [ReadBudget.Err].
 const movesPerCheck = 64
 
-// A Budget accounts for the data that is read through one view, and can stop the view's reads. It
-// must be safe for concurrent use. Methods that return an error, except for Err, may block.
-type Budget interface {
+// A ReadBudget accounts for the data that is read through one view, and can stop the view's reads.
+// It must be safe for concurrent use. Methods that return an error, except for Err, may block.
+type ReadBudget interface {
 	// Charge charges a large value for as long as the reader may keep it, once for each key. A nil
 	// key denotes a transient value, which the reader drops before it reads the next one, so only the
 	// largest such value is charged.
@@ -49,7 +49,7 @@ type Budget interface {
 }
 
 // SetBudget makes the view charge b. It must be called before the view is used.
-func (v *View) SetBudget(b Budget) { v.budget = b }
+func (v *View) SetBudget(b ReadBudget) { v.budget = b }
 
 // Transient returns an alias of v in which large values and query pages do not add up: only the
 // largest is charged, until v is closed. Use it in a loop that drops each one. The alias must not
@@ -164,8 +164,9 @@ func (v *View) peekSize(key []byte) int {
 	return lazy.Len()
 }
 
-// copyValue implements [View.load]. charged is the key for [Budget.Charge]. If a large value is not
-// paid for and its charge would wait, copyValue returns only its size, so that no block is pinned.
+// copyValue implements [View.load]. charged is the key for [ReadBudget.Charge]. If a large value is
+// not paid for and its charge would wait, copyValue returns only its size, so that no block is
+// pinned.
 func (v *View) copyValue(dst, key, charged []byte, shared, paid bool) (_ []byte, exists bool, denied int, err error) {
 	value, closer, err := lookUp(pebbleSnapshot(v.snapshot.snap), key)
 	if errors.Is(err, pebble.ErrNotFound) {

@@ -13,7 +13,7 @@ import (
 
 // countingBudget counts the values that a view reads.
 type countingBudget struct {
-	storage.Budget
+	storage.ReadBudget
 
 	reads int
 }

@@ -97,7 +97,7 @@ type bundler struct {
 	names     nameSet
 	targets   map[target]string // component names
 	defs      object            // components, by name
-	budget    *budget
+	budget    *workBudget
 
 	// Results of resolve and allowsNull, by the address of the subschema.
 	resolved map[uintptr]resolution
@@ -117,23 +117,23 @@ type resolution struct {
 	ok   bool
 }
 
-// budget is an amount of remaining work. One unit is the work of processing about one byte.
-type budget int
+// workBudget is an amount of remaining work. One unit is the work of processing about one byte.
+type workBudget int
 
 // spend deducts n units and reports whether the budget covered them.
-func (b *budget) spend(n int) bool {
-	*b -= budget(n)
+func (b *workBudget) spend(n int) bool {
+	*b -= workBudget(n)
 	return !b.exhausted()
 }
 
-func (b *budget) exhausted() bool { return *b < 0 }
+func (b *workBudget) exhausted() bool { return *b < 0 }
 
 // partCost is the cost of a part of a schema, such as a keyword, in addition to its bytes.
 const partCost = 16
 
 // bundle returns the converted form of a declared schema and the components that it refers to.
 // Their names start with prefix, and are added to names. It returns nil if it exhausts the budget.
-func bundle(text []byte, prefix string, names nameSet, work *budget) (schema, defs object) {
+func bundle(text []byte, prefix string, names nameSet, work *workBudget) (schema, defs object) {
 	b := &bundler{
 		resources: map[string]*resource{}, prefix: prefix, names: names, targets: map[target]string{}, defs: object{}, budget: work,
 		resolved: map[uintptr]resolution{}, nullable: map[uintptr]bool{},

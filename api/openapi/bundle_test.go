@@ -25,7 +25,7 @@ func FuzzBundle(f *testing.F) {
 	}
 	references := regexp.MustCompile(`[{,]"\$ref":"([^"]*)"`)
 	f.Fuzz(func(t *testing.T, text []byte) {
-		work := budget(maxBundledBytes)
+		work := workBudget(maxBundledBytes)
 		root, defs := bundle(text, "def.", nameSet{}, &work)
 		create, update := inputSchemas(root, defs, nil)
 		for _, m := range references.FindAllSubmatch(encode([]any{root, defs, create, update}), -1) {

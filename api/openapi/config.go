@@ -102,7 +102,7 @@ func (c *Config) TypeScript() (string, error) {
 		if text, ok := c.collections[all[i].collection].Properties.(json.RawMessage); ok {
 			root = decodeValue(text)
 		}
-		work := budget(maxTypeWork)
+		work := workBudget(maxTypeWork)
 		all[i].open = !isClosed(root, root, &work)
 	}
 	return declareTypes(all, c.exhaustive), nil
@@ -110,7 +110,7 @@ func (c *Config) TypeScript() (string, error) {
 
 // isClosed reports whether value, a part of the JSON Schema root, rejects the properties that it
 // does not name. It follows only references that are JSON pointers, and returns false if in doubt.
-func isClosed(root, value any, work *budget) bool {
+func isClosed(root, value any, work *workBudget) bool {
 	const cost = maxTypeWork / 1000 // It also ends cycles of references.
 	s, _ := value.(object)
 	if s == nil || s["patternProperties"] != nil || !work.spend(cost) {

@@ -198,7 +198,7 @@ func (t *collectionTypes) add(schemas object, names nameSet, c *Collection, rema
 		if limit <= 0 {
 			return 0
 		}
-		work := budget(limit)
+		work := workBudget(limit)
 		root, defs := bundle(properties, prefix, names, &work)
 		if work.exhausted() {
 			return limit

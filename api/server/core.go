@@ -70,7 +70,7 @@ func (s *Server) startQueries() {
 	cfg := &s.cfg
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	budgets := readbudget.Source{Resources: s.Resources}
-	cfg.Query.Budget = func(ctx context.Context, app entity.AppID) query.Budget { return budgets.BudgetFor(ctx, app) }
+	cfg.Query.Budget = func(ctx context.Context, app entity.AppID) query.ResourceBudget { return budgets.BudgetFor(ctx, app) }
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	s.host.Queries = query.New(cfg.Query)
 }

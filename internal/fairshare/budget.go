@@ -37,12 +37,12 @@ func NewResources(memory int64, lowMemory func() bool) *Resources {
 	return &Resources{Memory: pool, CPU: NewQueue(max(2, min(NumCPU, int(memory/memoryPerSlot))))}
 }
 
-// A Budget holds the memory and the CPU slot of one request, stream or background job. A charge
-// fails immediately only if it exceeds [Budget.Limit]. Otherwise it waits until the client's share
-// allows it, and gives up the budget's CPU slot in the meantime.
+// A ResourceBudget holds the memory and the CPU slot of one request, stream or background job. A
+// charge fails immediately only if it exceeds [ResourceBudget.Limit]. Otherwise it waits until the
+// client's share allows it, and gives up the budget's CPU slot in the meantime.
 //
-// The zero value has no limits. A Budget is safe for concurrent use and must not be copied.
-type Budget struct {
+// The zero value has no limits. A ResourceBudget is safe for concurrent use and must not be copied.
+type ResourceBudget struct {
 	resources *Resources
 	client    Client
 
@@ -61,33 +61,35 @@ type Budget struct {
 
 // NewBudget returns an empty budget for client h. The caller must close it, or release each charge.
 // If r is nil, the budget has no limits.
-func (r *Resources) NewBudget(h Client) *Budget { return &Budget{resources: r, client: h} }
+func (r *Resources) NewBudget(h Client) *ResourceBudget {
+	return &ResourceBudget{resources: r, client: h}
+}
 
 // Init is like [Resources.NewBudget], for a budget that is part of another value.
-func (b *Budget) Init(r *Resources) { b.resources = r }
+func (b *ResourceBudget) Init(r *Resources) { b.resources = r }
 
-// BudgetKey is the context key for a *[Budget].
+// BudgetKey is the context key for a *[ResourceBudget].
 type BudgetKey struct{}
 
 // WithBudget returns a context whose views and queries charge b.
-func WithBudget(ctx context.Context, b *Budget) context.Context {
+func WithBudget(ctx context.Context, b *ResourceBudget) context.Context {
 	return context.WithValue(ctx, BudgetKey{}, b)
 }
 
 // BudgetOf returns the open budget of ctx, or nil if there is none.
-func BudgetOf(ctx context.Context) *Budget {
-	if b, ok := ctx.Value(BudgetKey{}).(*Budget); ok && !b.closed.Load() {
+func BudgetOf(ctx context.Context) *ResourceBudget {
+	if b, ok := ctx.Value(BudgetKey{}).(*ResourceBudget); ok && !b.closed.Load() {
 		return b
 	}
 	return nil
 }
 
 // Client returns the client that pays for the budget.
-func (b *Budget) Client() Client { return b.client }
+func (b *ResourceBudget) Client() Client { return b.client }
 
 // SetClient moves the budget and its charges to client h. If the client changes, no other call on
 // the budget may be in progress.
-func (b *Budget) SetClient(h Client) {
+func (b *ResourceBudget) SetClient(h Client) {
 	if h == b.client {
 		return
 	}
@@ -105,7 +107,7 @@ func (b *Budget) SetClient(h Client) {
 }
 
 // Limit returns the maximum number of bytes that the budget can hold.
-func (b *Budget) Limit() int {
+func (b *ResourceBudget) Limit() int {
 	if b.resources == nil {
 		return math.MaxInt / 16
 	}
@@ -113,18 +115,18 @@ func (b *Budget) Limit() int {
 }
 
 // Used returns the number of bytes that the budget holds.
-func (b *Budget) Used() int { return int(b.used.Load()) }
+func (b *ResourceBudget) Used() int { return int(b.used.Load()) }
 
 // Charge adds n bytes to the budget. Call it before allocating them, because it may block. It
 // returns a QueryTooCostly error if the budget would exceed its limit, and [ErrNoMemory] if ctx is
 // canceled first, the budget is closed, or the tenant's started work has deadlocked.
-func (b *Budget) Charge(ctx context.Context, n int) error { return b.claim(ctx, n, false) }
+func (b *ResourceBudget) Charge(ctx context.Context, n int) error { return b.claim(ctx, n, false) }
 
-// Admit is like [Budget.Charge], for the first charge of work that will need more. It waits longer,
-// so that memory remains for the work that has started.
-func (b *Budget) Admit(ctx context.Context, n int) error { return b.claim(ctx, n, true) }
+// Admit is like [ResourceBudget.Charge], for the first charge of work that will need more. It waits
+// longer, so that memory remains for the work that has started.
+func (b *ResourceBudget) Admit(ctx context.Context, n int) error { return b.claim(ctx, n, true) }
 
-func (b *Budget) claim(ctx context.Context, n int, isNew bool) error {
+func (b *ResourceBudget) claim(ctx context.Context, n int, isNew bool) error {
 	if n <= 0 || b.resources == nil {
 		return nil
 	}
@@ -162,7 +164,7 @@ func (b *Budget) claim(ctx context.Context, n int, isNew bool) error {
 }
 
 // lock locks the budget's pool, and reports whether the heap is almost full.
-func (b *Budget) lock() (p *Pool, lowMemory bool) {
+func (b *ResourceBudget) lock() (p *Pool, lowMemory bool) {
 	b.active.Store(true)
 	p = b.resources.Memory
 	lowMemory = p.lock()
@@ -173,9 +175,9 @@ func (b *Budget) lock() (p *Pool, lowMemory bool) {
 	return p, lowMemory
 }
 
-// TryCharge is like [Budget.Charge], but does not block, and reports whether it succeeded. It is
-// for memory without which the work can continue.
-func (b *Budget) TryCharge(n int) bool {
+// TryCharge is like [ResourceBudget.Charge], but does not block, and reports whether it succeeded.
+// It is for memory without which the work can continue.
+func (b *ResourceBudget) TryCharge(n int) bool {
 	if n <= 0 || b.resources == nil {
 		return true
 	}
@@ -191,7 +193,7 @@ func (b *Budget) TryCharge(n int) bool {
 
 // Overdraw adds n bytes regardless of shares and limits, for work that must neither wait nor fail.
 // The caller must limit such work.
-func (b *Budget) Overdraw(n int) {
+func (b *ResourceBudget) Overdraw(n int) {
 	if n == 0 || b.resources == nil {
 		return
 	}
@@ -203,13 +205,13 @@ func (b *Budget) Overdraw(n int) {
 }
 
 // Release returns n bytes to the pool. It does nothing if the budget is closed.
-func (b *Budget) Release(n int) { b.Overdraw(-n) }
+func (b *ResourceBudget) Release(n int) { b.Overdraw(-n) }
 
 // Close releases all of the budget's memory. It may be called repeatedly.
-func (b *Budget) Close() { b.Retain(0) }
+func (b *ResourceBudget) Close() { b.Retain(0) }
 
-// Retain closes the budget, but keeps n bytes for the work's result until [Budget.Close].
-func (b *Budget) Retain(n int) {
+// Retain closes the budget, but keeps n bytes for the work's result until [ResourceBudget.Close].
+func (b *ResourceBudget) Retain(n int) {
 	b.closed.Store(true)
 	if b.resources == nil || n == 0 && !b.active.Load() {
 		return
@@ -219,34 +221,34 @@ func (b *Budget) Retain(n int) {
 	p.resize(b, int64(n)-b.used.Load())
 }
 
-// A Reservation is the part of a [Budget] that pays for one buffer or structure, whose size can
-// change. It is not safe for concurrent use.
+// A Reservation is the part of a [ResourceBudget] that pays for one buffer or structure, whose size
+// can change. It is not safe for concurrent use.
 type Reservation struct {
-	budget    *Budget
+	budget    *ResourceBudget
 	allowance int
 	charged   int
 }
 
 // Reservation returns an empty reservation that can grow to allowance bytes without a charge, so
 // that small operations neither lock the pool nor wait.
-func (b *Budget) Reservation(allowance int) Reservation {
+func (b *ResourceBudget) Reservation(allowance int) Reservation {
 	return Reservation{budget: b, allowance: allowance}
 }
 
 // Size returns the number of bytes that the reservation covers.
 func (r *Reservation) Size() int { return r.allowance + r.charged }
 
-// Grow extends the reservation to at least n bytes with [Budget.Charge].
+// Grow extends the reservation to at least n bytes with [ResourceBudget.Charge].
 func (r *Reservation) Grow(ctx context.Context, n int) error {
 	return r.extend(n, func(more int) error { return r.budget.Charge(ctx, more) })
 }
 
-// Admit extends the reservation to at least n bytes with [Budget.Admit].
+// Admit extends the reservation to at least n bytes with [ResourceBudget.Admit].
 func (r *Reservation) Admit(ctx context.Context, n int) error {
 	return r.extend(n, func(more int) error { return r.budget.Admit(ctx, more) })
 }
 
-// TryGrow extends the reservation to at least n bytes with [Budget.TryCharge].
+// TryGrow extends the reservation to at least n bytes with [ResourceBudget.TryCharge].
 func (r *Reservation) TryGrow(n int) bool {
 	if !r.budget.TryCharge(n - r.Size()) {
 		return false

@@ -17,14 +17,14 @@ import (
 const poolSize = 100_000
 
 // chargeNow charges b without waiting.
-func chargeNow(t *testing.T, b *fairshare.Budget, n int) error {
+func chargeNow(t *testing.T, b *fairshare.ResourceBudget, n int) error {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return b.Charge(ctx, n)
 }
 
 // admit admits a percentage of the pool within the deadline of a request.
-func admit(t *testing.T, b *fairshare.Budget, percent int) error {
+func admit(t *testing.T, b *fairshare.ResourceBudget, percent int) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
 	return b.Admit(ctx, poolSize*percent/100)
@@ -91,7 +91,7 @@ func TestLargeJobsDoNotFailEachOther(t *testing.T) {
 
 func TestIdleWorkDoesNotDelayStartedWork(t *testing.T) {
 	r := fairshare.NewResources(poolSize, nil)
-	var started []*fairshare.Budget
+	var started []*fairshare.ResourceBudget
 	for range 10 {
 		b := r.NewBudget(fairshare.Client{}.In(1))
 		b.Overdraw(poolSize / 30)
@@ -146,7 +146,7 @@ func TestGreedyClientsLeaveMemoryForOthers(t *testing.T) {
 		for _, a := range attacks[:3] {
 			for _, step := range []int{100, 5000} {
 				r := fairshare.NewResources(poolSize, nil)
-				var budgets []*fairshare.Budget
+				var budgets []*fairshare.ResourceBudget
 				for i := range 50 {
 					budgets = append(budgets, r.NewBudget(a.client(i)))
 				}

@@ -22,10 +22,10 @@ const (
 // ErrNoCPU is the error of work that has stopped waiting for a CPU slot.
 var ErrNoCPU error = fault.New(fault.Overloaded, "not enough CPU time for the request; retry later")
 
-// Compute calls f, which does CPU-bound work on size bytes, between [Budget.Begin] and
-// [Budget.End]. Once the budget has processed [FreeCompute] bytes, it first waits for a CPU slot.
-// It returns the error from f, or [ErrNoCPU] if ctx is canceled first.
-func (b *Budget) Compute(ctx context.Context, size int, f func() error) error {
+// Compute calls f, which does CPU-bound work on size bytes, between [ResourceBudget.Begin] and
+// [ResourceBudget.End]. Once the budget has processed [FreeCompute] bytes, it first waits for a CPU
+// slot. It returns the error from f, or [ErrNoCPU] if ctx is canceled first.
+func (b *ResourceBudget) Compute(ctx context.Context, size int, f func() error) error {
 	b.cpu.Lock()
 	b.cpu.depth++
 	b.cpu.bytes += min(size, FreeCompute+1)
@@ -41,17 +41,18 @@ func (b *Budget) Compute(ctx context.Context, size int, f func() error) error {
 	return f()
 }
 
-// Begin starts a computation, which lasts until [Budget.End]. The computation has no CPU slot until
-// it calls [Budget.Yield] or [Budget.Acquire], so a short one never waits. It must not block,
-// except in a charge or in [Budget.Pause]. Nested computations share one slot.
-func (b *Budget) Begin() {
+// Begin starts a computation, which lasts until [ResourceBudget.End]. The computation has no CPU
+// slot until it calls [ResourceBudget.Yield] or [ResourceBudget.Acquire], so a short one never
+// waits. It must not block, except in a charge or in [ResourceBudget.Pause]. Nested computations
+// share one slot.
+func (b *ResourceBudget) Begin() {
 	b.cpu.Lock()
 	defer b.cpu.Unlock()
 	b.cpu.depth++
 }
 
 // End finishes a computation.
-func (b *Budget) End() {
+func (b *ResourceBudget) End() {
 	b.cpu.Lock()
 	defer b.cpu.Unlock()
 	b.cpu.depth--
@@ -62,9 +63,9 @@ func (b *Budget) End() {
 
 // Acquire blocks until the current computation has a CPU slot. It returns [ErrNoCPU] if ctx is
 // canceled first.
-func (b *Budget) Acquire(ctx context.Context) error { return b.acquire(ctx, math.MaxInt) }
+func (b *ResourceBudget) Acquire(ctx context.Context) error { return b.acquire(ctx, math.MaxInt) }
 
-func (b *Budget) acquire(ctx context.Context, position int) error {
+func (b *ResourceBudget) acquire(ctx context.Context, position int) error {
 	b.cpu.Lock()
 	hasSlot := b.cpu.hasSlot
 	b.cpu.Unlock()
@@ -85,7 +86,7 @@ func (b *Budget) acquire(ctx context.Context, position int) error {
 }
 
 // releaseSlot reports whether the budget had a slot. The caller must hold the mutex.
-func (b *Budget) releaseSlot() bool {
+func (b *ResourceBudget) releaseSlot() bool {
 	if !b.cpu.hasSlot {
 		return false
 	}
@@ -96,7 +97,7 @@ func (b *Budget) releaseSlot() bool {
 
 // Yield lets urgent work and waiting clients run, and then continues with a CPU slot. A long
 // computation must call it every few milliseconds. It returns [ErrNoCPU] if ctx is canceled.
-func (b *Budget) Yield(ctx context.Context) error {
+func (b *ResourceBudget) Yield(ctx context.Context) error {
 	var err error
 	if r := b.resources; r != nil && (r.CPU.hasWaiters() || r.Urgent != nil && r.Urgent()) {
 		err = b.Pause(ctx, func() { b.awaitUrgent(ctx) })
@@ -109,7 +110,7 @@ func (b *Budget) Yield(ctx context.Context) error {
 
 // Pause calls f, which may block, without the budget's CPU slot. If the budget had a slot, Pause
 // then waits for one again, and returns [ErrNoCPU] if ctx is canceled first.
-func (b *Budget) Pause(ctx context.Context, f func()) error {
+func (b *ResourceBudget) Pause(ctx context.Context, f func()) error {
 	b.cpu.Lock()
 	hadSlot, depth := b.releaseSlot(), b.cpu.depth
 	b.cpu.depth = 0 // A computation in f must release its slot when it ends.
@@ -131,7 +132,7 @@ func (b *Budget) Pause(ctx context.Context, f func()) error {
 	return b.acquire(ctx, maxInterleaved-1)
 }
 
-func (b *Budget) awaitUrgent(ctx context.Context) {
+func (b *ResourceBudget) awaitUrgent(ctx context.Context) {
 	if b.resources == nil || b.resources.Urgent == nil {
 		return
 	}

@@ -33,7 +33,7 @@ var ErrNoMemory error = fault.New(fault.Overloaded, "not enough memory for the r
 
 // A claim is a budget's request for more memory.
 type claim struct {
-	budget *Budget
+	budget *ResourceBudget
 	bytes  int64
 	isNew  bool      // whether the work has yet to be admitted
 	queued time.Time // zero until the claim waits
@@ -44,7 +44,7 @@ func (c *claim) isOverdue() bool { return !c.queued.IsZero() && time.Since(c.que
 
 // finisher is a budget that may exceed its share until it has released the additional memory.
 type finisher struct {
-	budget *Budget
+	budget *ResourceBudget
 	base   int64 // bytes that it held before
 }
 
@@ -127,7 +127,7 @@ func (p *Pool) free() int64 {
 // Idle reports that the budget's work is about to wait for another system. If the budget is its
 // tenant's finisher only because other clients have reduced its share, it gives up that role, so
 // that the tenant's other started work does not have to wait as long.
-func (b *Budget) Idle() {
+func (b *ResourceBudget) Idle() {
 	if b.resources == nil {
 		return
 	}
@@ -142,7 +142,7 @@ func (b *Budget) Idle() {
 }
 
 // resize adds n bytes, which may be negative, to a budget.
-func (p *Pool) resize(b *Budget, n int64) {
+func (p *Pool) resize(b *ResourceBudget, n int64) {
 	p.add(b.client, n)
 	used := b.used.Add(n)
 	if f := p.finishers[b.client.tenant()]; f.budget == b && used <= f.base {

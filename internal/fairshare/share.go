@@ -10,8 +10,8 @@
 // A client is also limited together with the other clients of its site and of its tenant, so an
 // attacker cannot exhaust a resource by using more addresses, applications or accounts.
 //
-// Each request, stream and background job has a [Budget], which draws on the node's [Resources].
-// See docs/explanation/resources.md.
+// Each request, stream and background job has a [ResourceBudget], which draws on the node's
+// [Resources]. See docs/explanation/resources.md.
 package fairshare
 
 import (

@@ -59,7 +59,7 @@ func (k *Kind) isPeriodicIn(p entity.Partition) bool {
 }
 
 // Handler runs one step of a task and returns the step's effect and the task's new state. It must
-// return promptly when ctx is canceled. The context has a [fairshare.Budget] for the task's
+// return promptly when ctx is canceled. The context has a [fairshare.ResourceBudget] for the task's
 // organization, which is closed after the step has been proposed.
 type Handler func(ctx context.Context, job *Job) (Step, error)
 

@@ -20,8 +20,8 @@ import (
 const (
 	StepBytes = 64
 	KeySteps  = 64 // number of steps charged for examining one key
-	// YieldSteps is the number of steps after which a matcher calls its [Meter], even in the middle of
-	// an entity.
+	// YieldSteps is the number of steps after which a matcher calls its [EvaluationMeter], even in the
+	// middle of an entity.
 	YieldSteps = 256 * KeySteps
 	YieldBytes = 64 << 10 // number of bytes that may be processed without a call of the meter
 
@@ -39,9 +39,9 @@ const (
 	priceExactByte  work.Units = 40   // cost per byte of decoding a string for "=="
 )
 
-// A Meter lets the caller interrupt the evaluation of conditions, which can take seconds for a
-// single large entity. An error from either method stops the evaluation.
-type Meter interface {
+// An EvaluationMeter lets the caller interrupt the evaluation of conditions, which can take seconds
+// for a single large entity. An error from either method stops the evaluation.
+type EvaluationMeter interface {
 	// Pause is called after roughly a millisecond of work, or sooner. The cost argument is the
 	// amount of work to count toward the query's limit, expressed as a number of examined keys.
 	Pause(cost int) error
@@ -77,8 +77,8 @@ type Matcher struct {
 	Variables  Variables
 	Subqueries Subqueries
 	Observer   Observer
-	Meter      Meter       // can stop the evaluation for a query; may be nil
-	Price      *work.Meter // is charged for the evaluation in a command; may be nil
+	Meter      EvaluationMeter // can stop the evaluation for a query; may be nil
+	Price      *work.Meter     // is charged for the evaluation in a command; may be nil
 	// Written requires every value of a property to be among ${groups}, instead of any.
 	Written bool
 

@@ -51,16 +51,16 @@ func CheckSize(permissions []string) error {
 	return nil
 }
 
-// budget tracks the work that one request spends on matching permissions, up to maxSteps. Once the
-// budget is exhausted, no pattern matches. A nil budget is unlimited. A budget is not safe for
+// stepBudget tracks the work that one request spends on matching permissions, up to maxSteps. Once
+// the budget is exhausted, no pattern matches. A nil budget is unlimited. A budget is not safe for
 // concurrent use.
-type budget struct {
+type stepBudget struct {
 	spent   int
 	renames entity.Renames // determine the collections that ${data} matches
 }
 
 // isData reports whether ${data} matches the first segment of a path. b may be nil.
-func (b *budget) isData(segment string) bool {
+func (b *stepBudget) isData(segment string) bool {
 	if b == nil {
 		return schema.IsData(segment, 0)
 	}
@@ -81,7 +81,7 @@ func (a *Access) Renames() (entity.Renames, bool) {
 
 // charge deducts n steps from the budget and reports whether they are within the limit. Call it
 // before doing the work.
-func (b *budget) charge(n int) bool {
+func (b *stepBudget) charge(n int) bool {
 	if b == nil {
 		return true
 	}

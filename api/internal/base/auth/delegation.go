@@ -71,7 +71,7 @@ func (o *opIndex) patterns() iter.Seq[*pattern] {
 // cover holds the parameters for checking whether one of the caller's patterns matches every path
 // that a pattern being granted matches.
 type cover struct {
-	budget *budget
+	budget *stepBudget
 
 	op   Op
 	user string // UUID of the caller

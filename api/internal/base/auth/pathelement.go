@@ -65,7 +65,7 @@ func (s states) step(pat []segment, element *PathElement, before, text string, f
 
 // matchesAt is like [segment.matches], but matches one spelling of a path element. If the element
 // identifies a user, ${user} matches only if that user is the caller, regardless of the spelling.
-func (s *segment) matchesAt(element *PathElement, text string, first bool, user string, b *budget) bool {
+func (s *segment) matchesAt(element *PathElement, text string, first bool, user string, b *stepBudget) bool {
 	if element.User && s.user {
 		return element.Self && len(s.parts) == 1
 	}

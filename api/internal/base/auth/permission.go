@@ -115,7 +115,7 @@ type Caller struct {
 	Username string
 	ID       entity.ID
 
-	budget *budget // matching budget of the request; nil means unlimited
+	budget *stepBudget // matching budget of the request; nil means unlimited
 }
 
 // Grants reports whether p allows op on a path. The path consists of decoded segments and is
@@ -270,7 +270,7 @@ type self struct {
 	name string // lowercase username or UUID
 	id   bool
 
-	budget *budget
+	budget *stepBudget
 }
 
 // identities omits a username that a path would treat as the UUID of another entity.
@@ -337,8 +337,8 @@ func confersPermissions(word string) bool {
 }
 
 // segmentSteps returns the cost of comparing a path segment with a literal pattern segment, in the
-// steps that a [budget] counts. If the boolean argument is true, the cost also includes normalizing
-// the path segment as a collection name.
+// steps that a [stepBudget] counts. If the boolean argument is true, the cost also includes
+// normalizing the path segment as a collection name.
 func segmentSteps(text string, own bool) int {
 	if own {
 		return stepsPerInflect + 4*len(text)
@@ -381,7 +381,7 @@ func matchPath(pat []segment, path []string, user self, own bool) bool {
 
 // matches reports whether s matches one path segment. The first segment of a path names a
 // collection and is compared by its canonical name.
-func (s *segment) matches(text string, first bool, user string, b *budget) bool {
+func (s *segment) matches(text string, first bool, user string, b *stepBudget) bool {
 	if first && !b.charge(stepsPerInflect+4*len(text)) {
 		return false
 	}
@@ -409,7 +409,7 @@ func (s *segment) matches(text string, first bool, user string, b *budget) bool 
 
 // matchParts matches text against a sequence of wildcards and literals. On a mismatch, it
 // backtracks to the most recent *.
-func matchParts(parts []part, text, user string, b *budget) bool {
+func matchParts(parts []part, text, user string, b *stepBudget) bool {
 	i, rest := 0, text
 	run, from := -1, ""
 	for {

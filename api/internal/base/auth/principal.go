@@ -179,7 +179,7 @@ func (p *Principal) Permissions(sets []*Set) Access {
 	// Use a single allocation for the matching budget and the list of permission sets. The array is
 	// large enough for the sets of most users.
 	state := new(struct {
-		budget budget
+		budget stepBudget
 		sets   [7]*Set
 	})
 	a := Access{grants: sets, caller: Caller{budget: &state.budget}}

@@ -19,27 +19,27 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Budget pays for a compilation. A *wire.Request is a Budget.
-type Budget interface {
+// ResourceBudget pays for a compilation. A *wire.Request is a ResourceBudget.
+type ResourceBudget interface {
 	// Compute calls f, in a CPU slot if size is large.
 	Compute(size int, f func() error) error
 	// Reserve reserves n bytes until the caller has finished.
 	Reserve(n int) error
 }
 
-// InSlot is the [Budget] of a caller that already holds a slot, such as a function run. The
+// InSlot is the [ResourceBudget] of a caller that already holds a slot, such as a function run. The
 // function reserves memory.
 type InSlot func(n int64) error
 
-// Compute implements [Budget].
+// Compute implements [ResourceBudget].
 func (InSlot) Compute(_ int, f func() error) error { return f() }
 
-// Reserve implements [Budget].
+// Reserve implements [ResourceBudget].
 func (reserve InSlot) Reserve(n int) error { return reserve(int64(n)) }
 
 // run calls compile in a CPU slot. If compile returns paths, run reserves their memory before it
 // leaves the slot, so that the number of slots bounds the memory that is not reserved.
-func run(b Budget, compile func() (kept *model.Paths, err error)) error {
+func run(b ResourceBudget, compile func() (kept *model.Paths, err error)) error {
 	return b.Compute(math.MaxInt/2, func() error {
 		kept, err := compile()
 		if err != nil || kept == nil {
@@ -51,7 +51,7 @@ func run(b Budget, compile func() (kept *model.Paths, err error)) error {
 
 // Paths returns the declared paths of a collection whose dependents are stored in v, or the error
 // of the budget.
-func Paths(b Budget, v *storage.View, app entity.AppID, collection string, s *entity.Settings) (paths *model.Paths, err error) {
+func Paths(b ResourceBudget, v *storage.View, app entity.AppID, collection string, s *entity.Settings) (paths *model.Paths, err error) {
 	inner, err := InnerPaths(v, app, collection, s)
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func InnerPaths(v *storage.View, app entity.AppID, collection string, s *entity.
 
 // SpellingWarnings returns the [model.Paths.Warnings] of a collection that has the given inner
 // paths, or the error of the budget.
-func SpellingWarnings(b Budget, collection string, s *entity.Settings, inner []model.RulePath) (warnings []string, err error) {
+func SpellingWarnings(b ResourceBudget, collection string, s *entity.Settings, inner []model.RulePath) (warnings []string, err error) {
 	if len(inner) == 0 {
 		return nil, nil
 	}
@@ -97,7 +97,7 @@ func SpellingWarnings(b Budget, collection string, s *entity.Settings, inner []m
 }
 
 // Writer is like [Paths], but returns a writer without a host.
-func Writer(b Budget, v *storage.View, app entity.AppID, collection string, s *entity.Settings) (w *revision.Writer, err error) {
+func Writer(b ResourceBudget, v *storage.View, app entity.AppID, collection string, s *entity.Settings) (w *revision.Writer, err error) {
 	inner, err := InnerPaths(v, app, collection, s)
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func Writer(b Budget, v *storage.View, app entity.AppID, collection string, s *e
 
 // WithModel calls use with a collection's model. The function processes size bytes, and must
 // neither block nor keep the model. A model does not expand, so small ones need no slot.
-func WithModel(b Budget, s *entity.Settings, size int, use func(*model.Model) error) error {
+func WithModel(b ResourceBudget, s *entity.Settings, size int, use func(*model.Model) error) error {
 	for _, name := range slices.Concat(s.Model.ReadOnly, s.Model.Immutable, s.Model.Hidden) {
 		size += len(name)
 	}
@@ -127,7 +127,7 @@ const maxModelDots = 16 << 10
 
 // CheckChange calls [schema.CheckPaths] within a budget. It also returns an IllegalArgument error
 // if the new model is too large to compile.
-func CheckChange(b Budget, collection string, stored entity.Settings, change *command.CollectionChange) error {
+func CheckChange(b ResourceBudget, collection string, stored entity.Settings, change *command.CollectionChange) error {
 	text, err := json.Marshal(&change.Model)
 	if err != nil {
 		return err

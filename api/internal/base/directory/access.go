@@ -377,7 +377,7 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 	}
 	size := auth.Size(rawPermissions...)
 	if size > freePermissions { // Let concurrent requests share one copy.
-		budget := cmp.Or(fairshare.BudgetOf(ctx), new(fairshare.Budget))
+		budget := cmp.Or(fairshare.BudgetOf(ctx), new(fairshare.ResourceBudget))
 		var lock *fairshare.Ticket[entity.AppID]
 		err := budget.Pause(ctx, func() { lock = d.compiling.Acquire(ctx, budget.Client(), []entity.AppID{h.app}) })
 		if lock == nil {

@@ -1,5 +1,5 @@
-// Package readbudget charges the data that a view reads to the [fairshare.Budget] of its reader, so
-// that handlers need not account for it. See docs/explanation/resources.md.
+// Package readbudget charges the data that a view reads to the [fairshare.ResourceBudget] of its
+// reader, so that handlers need not account for it. See docs/explanation/resources.md.
 package readbudget
 
 import (
@@ -36,7 +36,7 @@ type Source struct{ Resources *fairshare.Resources }
 
 // BudgetFor returns the budget of ctx. If there is none, it returns a new budget for the address in
 // ctx and the application. In both cases, the caller must release each of its charges.
-func (s Source) BudgetFor(ctx context.Context, app entity.AppID) *fairshare.Budget {
+func (s Source) BudgetFor(ctx context.Context, app entity.AppID) *fairshare.ResourceBudget {
 	if b := fairshare.BudgetOf(ctx); b != nil {
 		return b
 	}
@@ -45,7 +45,7 @@ func (s Source) BudgetFor(ctx context.Context, app entity.AppID) *fairshare.Budg
 
 // ForContext returns the budget for a view that is opened with ctx. Unless ctx has an [Account],
 // only the largest value is charged, until the view is closed.
-func (s Source) ForContext(ctx context.Context, app entity.AppID) storage.Budget {
+func (s Source) ForContext(ctx context.Context, app entity.AppID) storage.ReadBudget {
 	r := &reader{ctx: ctx, budget: s.BudgetFor(ctx, app)}
 	if a, ok := ctx.Value(AccountKey{}).(*Account); ok && a.Budget == r.budget {
 		r.account = a
@@ -55,7 +55,7 @@ func (s Source) ForContext(ctx context.Context, app entity.AppID) storage.Budget
 
 // ForTask returns the budget for work whose concurrency is limited by other means. Its reads
 // neither wait nor fail, but leave less memory for requests.
-func (s Source) ForTask() storage.Budget {
+func (s Source) ForTask() storage.ReadBudget {
 	return &reader{ctx: context.Background(), budget: s.Resources.NewBudget(fairshare.Client{}), task: true}
 }
 
@@ -73,7 +73,7 @@ func Wrote(ctx context.Context) {
 // Account records the data that the views of one request have read, which stays charged until the
 // request ends. It is safe for concurrent use.
 type Account struct {
-	Budget *fairshare.Budget
+	Budget *fairshare.ResourceBudget
 
 	wrote   atomic.Bool
 	items   atomic.Int64 // total size of the small values and scanned items
@@ -102,10 +102,10 @@ func (a *Account) Release() {
 	a.results.Store(0)
 }
 
-// reader implements [storage.Budget] for one view.
+// reader implements [storage.ReadBudget] for one view.
 type reader struct {
 	ctx     context.Context // stored because reads take no context
-	budget  *fairshare.Budget
+	budget  *fairshare.ResourceBudget
 	account *Account // nil if all values are transient
 	task    bool
 
@@ -144,7 +144,7 @@ func (r *reader) record(key []byte, size int, charge func(more int) error) error
 	return nil
 }
 
-// TryCharge implements [storage.Budget].
+// TryCharge implements [storage.ReadBudget].
 func (r *reader) TryCharge(key []byte, size int) bool {
 	err := r.record(key, size, func(more int) error {
 		if !r.budget.TryCharge(more) {
@@ -155,12 +155,12 @@ func (r *reader) TryCharge(key []byte, size int) bool {
 	return err == nil
 }
 
-// Charge implements [storage.Budget].
+// Charge implements [storage.ReadBudget].
 func (r *reader) Charge(key []byte, size int) error {
 	return r.record(key, size, func(more int) error { return r.wait(more, true) })
 }
 
-// Collect implements [storage.Budget]. Only requests pay for items, because other readers are
+// Collect implements [storage.ReadBudget]. Only requests pay for items, because other readers are
 // limited in number or charge what they keep.
 func (r *reader) Collect(size int) error {
 	if r.account == nil {
@@ -175,7 +175,7 @@ func (r *reader) Collect(size int) error {
 	return r.record([]byte(itemsKey), cost, func(more int) error { return r.wait(more, cost <= 1<<20) })
 }
 
-// Compute implements [storage.Budget].
+// Compute implements [storage.ReadBudget].
 func (r *reader) Compute(size int, load func() error) error {
 	if r.task || r.account != nil && r.account.wrote.Load() {
 		return load()
@@ -183,7 +183,7 @@ func (r *reader) Compute(size int, load func() error) error {
 	return r.budget.Compute(r.ctx, size, load)
 }
 
-// Keep implements [storage.Budget].
+// Keep implements [storage.ReadBudget].
 func (r *reader) Keep(size int) error {
 	if r.account != nil {
 		size = int(r.account.results.Add(int64(size)))
@@ -218,7 +218,7 @@ func (r *reader) wait(n int, mayOverdraw bool) error {
 	return err
 }
 
-// Err implements [storage.Budget]. It stops the reads of a request whose deadline has passed,
+// Err implements [storage.ReadBudget]. It stops the reads of a request whose deadline has passed,
 // unless the request may have written.
 func (r *reader) Err() error {
 	if r.account == nil || r.account.wrote.Load() {
@@ -235,7 +235,7 @@ func (r *reader) Err() error {
 	return err
 }
 
-// Share implements [storage.Budget]. Repeated reads of a kept value return the same copy.
+// Share implements [storage.ReadBudget]. Repeated reads of a kept value return the same copy.
 func (r *reader) Share(key, value []byte) []byte {
 	a := r.account
 	if a == nil || key == nil {
@@ -253,7 +253,7 @@ func (r *reader) Share(key, value []byte) []byte {
 	return v.copy
 }
 
-// Close implements [storage.Budget].
+// Close implements [storage.ReadBudget].
 func (r *reader) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

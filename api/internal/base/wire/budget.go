@@ -52,14 +52,14 @@ type charges struct {
 }
 
 // useBudget makes the request and its views charge b.
-func (r *Request) useBudget(b *fairshare.Budget) {
+func (r *Request) useBudget(b *fairshare.ResourceBudget) {
 	r.ctx.reads.Budget, r.budget = b, &r.ownBudget
 	r.budget.body, r.budget.work = b.Reservation(freeWork), b.Reservation(freeWork)
 	r.budget.response = b.Reservation(responseCopies * smallResponseBytes)
 }
 
 // Budget returns the request's budget, which is closed when the request finishes.
-func (r *Request) Budget() *fairshare.Budget { return r.ctx.reads.Budget }
+func (r *Request) Budget() *fairshare.ResourceBudget { return r.ctx.reads.Budget }
 
 // Identify charges the request's budget to the address, the tenant and the caller that are known so
 // far. The dispatcher calls it after it has set one of them.
@@ -133,7 +133,7 @@ func (r *Request) responseError(err error) error {
 
 // Reserve charges n bytes until the request finishes. A handler calls it before it allocates much
 // more memory than its body, its reads and its response account for. Reserve may block, and returns
-// the errors of [fairshare.Budget.Charge].
+// the errors of [fairshare.ResourceBudget.Charge].
 func (r *Request) Reserve(n int) error {
 	if err := r.budget.work.Grow(r.ctx, r.budget.reserved+n); err != nil {
 		return err
@@ -228,10 +228,10 @@ func (r *Request) releaseBody() {
 	r.budget.reserved = 0
 }
 
-// Compute calls [fairshare.Budget.Compute] with the request's budget and context.
+// Compute calls [fairshare.ResourceBudget.Compute] with the request's budget and context.
 func (r *Request) Compute(size int, f func() error) error { return r.Budget().Compute(r.ctx, size, f) }
 
-// Yield calls [fairshare.Budget.Yield] with the request's budget and context.
+// Yield calls [fairshare.ResourceBudget.Yield] with the request's budget and context.
 func (r *Request) Yield() error { return r.Budget().Yield(r.ctx) }
 
 // entityExtra is the approximate size of an entity's system properties and metadata.

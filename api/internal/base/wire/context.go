@@ -22,7 +22,7 @@ type deadlineContext struct {
 	slot            atomic.Value       // see [SlotOf]
 	address         netip.Addr         // IP address of the client
 	reads           readbudget.Account // stored data that the request has read
-	budget          fairshare.Budget
+	budget          fairshare.ResourceBudget
 	locality        Locality
 
 	mu struct {

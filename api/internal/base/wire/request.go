@@ -112,7 +112,7 @@ type Request struct {
 	// ActionOf is the application whose action made the request through ctx.app, or zero.
 	ActionOf entity.ID
 	// RateMeter enforces the rate limits of App.
-	RateMeter *fairshare.Meter
+	RateMeter *fairshare.RateLimiter
 	// Audit describes the request for the audit log.
 	Audit Audit
 

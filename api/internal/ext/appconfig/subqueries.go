@@ -31,7 +31,7 @@ func (t *target) nextSettings(st *state) map[string]*entity.Settings {
 
 // reviewPaths adds the [model.Paths.Warnings] of all collections to t. It returns the paths that
 // the rules read.
-func (t *target) reviewPaths(b compiled.Budget, st *state) ([]model.RulePath, error) {
+func (t *target) reviewPaths(b compiled.ResourceBudget, st *state) ([]model.RulePath, error) {
 	next := t.nextSettings(st)
 	var list, ofCaller []model.RulePath
 	err := b.Compute(st.bytes+4*ql.MaxRule*len(next), func() error {

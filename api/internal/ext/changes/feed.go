@@ -91,12 +91,12 @@ type feed struct {
 
 	rebound bool // true if the fingerprint has changed since the last message
 
-	budget     *fairshare.Budget     // pays for the current message; empty while the feed is idle
-	message    fairshare.Reservation // part of budget that the worker charges
-	conditions *fairshare.Budget     // pays for the following sizes, which are in bytes
-	parsed     int                   // size of the parsed request
-	compiled   int                   // size of the scopes
-	readsSize  int                   // size of the read sets of the last results
+	budget     *fairshare.ResourceBudget // pays for the current message; empty while the feed is idle
+	message    fairshare.Reservation     // part of budget that the worker charges
+	conditions *fairshare.ResourceBudget // pays for the following sizes, which are in bytes
+	parsed     int                       // size of the parsed request
+	compiled   int                       // size of the scopes
+	readsSize  int                       // size of the read sets of the last results
 
 	strict     bool        // true if the request has strict=true
 	subscribes bool        // true for a stream or a long poll

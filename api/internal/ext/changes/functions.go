@@ -43,7 +43,7 @@ var errNoQuota = errors.New("the rate limit does not allow the functions to run 
 // runQuota counts the runs of a feed's functions toward its caller's rate limits. All runs of one
 // update share a view, so the feed collects their quota before the first one starts.
 type runQuota struct {
-	meter  *fairshare.Meter
+	meter  *fairshare.RateLimiter
 	limits []fairshare.Limit
 	paid   int // runs that have been counted but not started
 	needed int // runs of the next update, if they are known

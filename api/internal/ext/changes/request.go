@@ -56,7 +56,7 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 // reservedBody is a response body that keeps its memory reserved until the client has read it.
 type reservedBody struct {
 	bytes.Reader
-	budget *fairshare.Budget
+	budget *fairshare.ResourceBudget
 }
 
 // Close implements io.Closer.

@@ -80,7 +80,7 @@ type sharedResults struct {
 	live      [maxQueries]*query.LiveResult
 	last      *update // nil if there are no results yet
 	notBefore time.Time
-	memory    *fairshare.Budget // pays for last
+	memory    *fairshare.ResourceBudget // pays for last
 }
 
 // update is the state of a feed's queries at one point in the log.

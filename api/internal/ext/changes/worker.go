@@ -68,10 +68,10 @@ var (
 )
 
 // A worker charges the CPU time and memory used to build messages to one budget. It runs in short
-// time slices. It implements query.Meter and is not safe for concurrent use.
+// time slices. It implements query.EvaluationMeter and is not safe for concurrent use.
 type worker struct {
-	ctx    context.Context // stored because the methods of query.Meter take no context
-	budget *fairshare.Budget
+	ctx    context.Context // stored because the methods of query.EvaluationMeter take no context
+	budget *fairshare.ResourceBudget
 	shared bool // true if the work is done on behalf of all streams of an application
 
 	clockScans prometheus.Counter
@@ -113,7 +113,7 @@ func (w *worker) leave() {
 	w.budget.End()
 }
 
-// Pause implements query.Meter.
+// Pause implements query.EvaluationMeter.
 func (w *worker) Pause(int) error {
 	w.pauses++
 	if w.shared && w.pauses > w.pauseLimit {
@@ -122,11 +122,11 @@ func (w *worker) Pause(int) error {
 	return w.yield()
 }
 
-// probeMeter is the [query.Meter] for subqueries. Its time slices do not count toward the limit of
-// a message, because probes also read hidden entities.
+// probeMeter is the [query.EvaluationMeter] for subqueries. Its time slices do not count toward the
+// limit of a message, because probes also read hidden entities.
 type probeMeter struct{ *worker }
 
-// Pause implements [query.Meter].
+// Pause implements [query.EvaluationMeter].
 func (m probeMeter) Pause(int) error { return m.yield() }
 
 // yield releases the CPU slot and waits for the next time slice.
@@ -145,9 +145,10 @@ func (w *worker) yield() error {
 	return nil
 }
 
-// Scratch implements [query.Meter]. It charges the worker's memory and the given number of further
-// bytes, or returns errNoMemory. It never waits, because thousands of streams could each hold a
-// view and a large entity in the meantime. Instead, the message ends early, or [feed.next] waits.
+// Scratch implements [query.EvaluationMeter]. It charges the worker's memory and the given number
+// of further bytes, or returns errNoMemory. It never waits, because thousands of streams could each
+// hold a view and a large entity in the meantime. Instead, the message ends early, or [feed.next]
+// waits.
 func (w *worker) Scratch(bytes int) error {
 	if total := w.base + w.inUse + bytes; !w.memory.TryGrow(total) {
 		w.needed = total
@@ -203,7 +204,7 @@ func (w *worker) skipDeadline() time.Time {
 
 // keep moves memory that a worker has charged to a budget that outlives the message, so that this
 // budget holds the given total. The caller must then release the worker's charge.
-func keep(b *fairshare.Budget, bytes int) { b.Overdraw(max(0, bytes) - b.Used()) }
+func keep(b *fairshare.ResourceBudget, bytes int) { b.Overdraw(max(0, bytes) - b.Used()) }
 
 // entityOverhead returns an upper bound for the bytes that [wire.AppendEntity] adds to the stored
 // JSON of an entity.

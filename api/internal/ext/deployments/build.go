@@ -462,7 +462,7 @@ type schemaCheck struct {
 	rulePaths              []model.RulePath    // paths of the collection that the next rules read
 }
 
-func newSchemaCheck(budget compiled.Budget, v *storage.View, app entity.AppID, cp *entity.Copy) (*schemaCheck, error) {
+func newSchemaCheck(budget compiled.ResourceBudget, v *storage.View, app entity.AppID, cp *entity.Copy) (*schemaCheck, error) {
 	active, activeErr := storage.ReadSettings(v, app, cp.ID)
 	next, _, err := tables.CopySettings.In(app).Get(v, cp.ID)
 	if err = cmp.Or(activeErr, err); err != nil {

@@ -84,7 +84,7 @@ type run struct {
 	caller  caller
 	args    []byte // valid JSON
 	runtime *runtime
-	budget  *fairshare.Budget // nil until the first attempt
+	budget  *fairshare.ResourceBudget // nil until the first attempt
 	started time.Time
 	record  logRecord
 

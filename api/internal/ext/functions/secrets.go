@@ -114,7 +114,7 @@ const maxMaskingWait = 10 * time.Second
 // maskRecord hides secrets in a log record that contains output. It applies to all kinds of
 // functions, because an action can pass a secret to a mutation. If secrets is nil, it reads those
 // of the application. It pauses the budget of the caller, which may be nil.
-func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[string]string, caller *fairshare.Budget) {
+func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[string]string, caller *fairshare.ResourceBudget) {
 	fields := []*string{&rec.Error, &rec.Stack}
 	for i := range rec.Console {
 		fields = append(fields, &rec.Console[i].Text)

@@ -200,6 +200,6 @@ func (s *Service) withBudget(ctx context.Context, app *wire.Application) context
 }
 
 // newBudget returns a budget for work that no request pays for.
-func (s *Service) newBudget(app *wire.Application) *fairshare.Budget {
+func (s *Service) newBudget(app *wire.Application) *fairshare.ResourceBudget {
 	return s.parts.Resources.NewBudget(fairshare.Client{}.In(uint32(app.Number)).For(app.Organization))
 }

@@ -35,8 +35,9 @@ const (
 	packerBytes = 3 << 20
 )
 
-// budget accounts for the resources that a request uses. It is implemented by [wire.Request].
-type budget interface {
+// resourceBudget accounts for the resources that a request uses. It is implemented by
+// [wire.Request].
+type resourceBudget interface {
 	Reserve(n int) error
 	Compute(size int, f func() error) error
 	ResetDeadline()
@@ -44,7 +45,7 @@ type budget interface {
 
 // packer is a reader that converts a tar archive into the blob of a release.
 type packer struct {
-	budget  budget
+	budget  resourceBudget
 	archive *tar.Reader
 	source  io.LimitedReader // input of archive; limited only while headers are read
 	inputs  []*limitedReader // the archive before and after decompression
@@ -76,7 +77,7 @@ type packer struct {
 // because decompressing and skipping headers takes time even if it yields no file contents.
 type limitedReader struct {
 	src    io.Reader
-	budget budget
+	budget resourceBudget
 	left   int64
 }
 
@@ -109,7 +110,7 @@ func (r noEOF) Read(p []byte) (int, error) {
 
 // newPacker returns a packer for a tar archive, which may be compressed with gzip. The blob may be
 // at most limit bytes long.
-func newPacker(b budget, archive io.Reader, limit int64) (*packer, error) {
+func newPacker(b resourceBudget, archive io.Reader, limit int64) (*packer, error) {
 	if err := b.Reserve(packerBytes); err != nil {
 		return nil, err
 	}

@@ -61,7 +61,7 @@ func ruleMemory(text string) int {
 }
 
 // parse adds the rules of headersFile or redirectsFile. Its error names the invalid lines.
-func (rs *rules) parse(b budget, name, text string) error {
+func (rs *rules) parse(b resourceBudget, name, text string) error {
 	rs.size += len(text)
 	add := rs.addRedirect
 	if name == headersFile {

@@ -33,7 +33,7 @@ type Data interface {
 	// Remote reports whether new files are written to an object store.
 	Remote() bool
 	// PutObject writes a blob to the object store without attaching it to an entity.
-	PutObject(ctx context.Context, b *fairshare.Budget, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error
+	PutObject(ctx context.Context, b *fairshare.ResourceBudget, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error
 	// FileBytes returns the maximum size of a file attached to an entity, in bytes.
 	FileBytes() int64
 }

@@ -36,9 +36,9 @@ type evaluator struct {
 	nesting int // remaining levels of nested subschemas
 
 	matcher    regex.Matcher
-	meter      regex.Meter // the session's charge method
-	matchMeter regex.Meter // the chargeMatch method
-	matchSteps int         // steps that remain for the current match; negative for an excess
+	meter      regex.StepMeter // the session's charge method
+	matchMeter regex.StepMeter // the chargeMatch method
+	matchSteps int             // steps that remain for the current match; negative for an excess
 	results    map[application]bool
 	maxResults int
 

@@ -92,7 +92,7 @@ func (e *evaluator) matchPattern(re jsonschema.Regexp, text []byte) bool {
 	return matched
 }
 
-// chargeMatch is the [regex.Meter] of a match.
+// chargeMatch is the [regex.StepMeter] of a match.
 func (e *evaluator) chargeMatch(steps int) bool {
 	e.matchSteps -= steps
 	return e.charge(steps) && e.excessSteps-e.matchSteps <= maxExcessSteps

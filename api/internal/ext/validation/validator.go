@@ -92,7 +92,7 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 type Session struct {
 	validator *Validator
 	ctx       context.Context
-	budget    *fairshare.Budget
+	budget    *fairshare.ResourceBudget
 	memory    fairshare.Reservation
 
 	spent    int   // number of steps used so far
@@ -105,7 +105,7 @@ type Session struct {
 }
 
 // budgetFor returns the budget of ctx, or a new one for its address.
-func (v *Validator) budgetFor(ctx context.Context) *fairshare.Budget {
+func (v *Validator) budgetFor(ctx context.Context) *fairshare.ResourceBudget {
 	if b := fairshare.BudgetOf(ctx); b != nil {
 		return b
 	}

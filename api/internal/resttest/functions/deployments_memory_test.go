@@ -19,7 +19,7 @@ import (
 
 func TestBuildStepReservesEntitiesAndSchemaPaths(t *testing.T) {
 	t.Parallel()
-	var budget atomic.Pointer[fairshare.Budget]
+	var budget atomic.Pointer[fairshare.ResourceBudget]
 	var reserved atomic.Int64
 	measure := func(ctx context.Context, cmd command.Command) error {
 		if cmd.Kind() == command.KindBuildStep && budget.CompareAndSwap(nil, fairshare.BudgetOf(ctx)) {

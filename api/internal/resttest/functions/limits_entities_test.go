@@ -169,9 +169,9 @@ export const copy = after('lists', async (ctx, {entity}) => { await ctx.collecti
 	s.Returns("20001", s.Eval("write", `return (await c('copies').first()).list.length`))
 }
 
-// loadCounter is a [storage.Budget] that counts the loads of large values.
+// loadCounter is a [storage.ReadBudget] that counts the loads of large values.
 type loadCounter struct {
-	storage.Budget
+	storage.ReadBudget
 	loads int
 }
 

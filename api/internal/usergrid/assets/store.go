@@ -124,7 +124,7 @@ func uploadTTL(size int64) time.Duration {
 // caller must fill in the target entity and propose the command. Until the command is applied, the
 // blob is unattached and [Store.Drop] can remove it. If the command fails, the caller must call
 // [Store.DropIfFailed]. The object argument is the application's key prefix in the object store.
-func (s *Store) Put(ctx context.Context, b *fairshare.Budget, app entity.AppID, object string, f *File) (command.AttachBlob, error) {
+func (s *Store) Put(ctx context.Context, b *fairshare.ResourceBudget, app entity.AppID, object string, f *File) (command.AttachBlob, error) {
 	op := command.AttachBlob{Blob: entity.NewID()}
 	done, err := s.start(ctx, b, f.Size)
 	if err != nil {
@@ -155,7 +155,7 @@ func (s *Store) Put(ctx context.Context, b *fairshare.Budget, app entity.AppID, 
 
 // start waits for the memory to store a file of the given size. The caller must call done when it
 // has stored the file.
-func (s *Store) start(ctx context.Context, b *fairshare.Budget, size int64) (done func(), err error) {
+func (s *Store) start(ctx context.Context, b *fairshare.ResourceBudget, size int64) (done func(), err error) {
 	memory := chunkCopies * min(size, maxInFlightChunks*chunkSize(size))
 	if s.remote {
 		memory = min(size, objects.PutPartSize)
@@ -193,7 +193,7 @@ func (s *Store) FileBytes() int64 { return s.spool.FileBytes() }
 // to an entity. The object argument is the application's key prefix in the object store. A cleanup
 // task deletes the blob if it is never attached. It is safe to repeat the call with the same
 // content.
-func (s *Store) PutObject(ctx context.Context, b *fairshare.Budget, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error {
+func (s *Store) PutObject(ctx context.Context, b *fairshare.ResourceBudget, app entity.AppID, object string, id entity.ID, body io.Reader, size int64) error {
 	done, err := s.start(ctx, b, size)
 	if err != nil {
 		return err

@@ -50,8 +50,8 @@ const (
 	collectionBytes = 32 << 10 // memory for the route descriptions of one collection
 )
 
-// budget tracks how much more work may be spent on describing an application.
-type budget struct {
+// samplingBudget tracks how much more work may be spent on describing an application.
+type samplingBudget struct {
 	bytes, declared, lookups, shapes int
 }
 
@@ -66,7 +66,7 @@ func Describer(data *entities.Handlers) func(*wire.Request) ([]openapi.Collectio
 // entities that contain indexed properties missing from that sample.
 func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 	req := c.Req
-	all, remaining := []openapi.Collection{}, budget{bytes: maxSampleBytes, declared: maxDeclaredBytes, lookups: maxLookups, shapes: maxShapes}
+	all, remaining := []openapi.Collection{}, samplingBudget{bytes: maxSampleBytes, declared: maxDeclaredBytes, lookups: maxLookups, shapes: maxShapes}
 	return all, c.Read(func(v *storage.View) error {
 		stored, err := storage.Collections(v, req.App.Number)
 		if err != nil {
@@ -94,7 +94,7 @@ func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 	})
 }
 
-func describeCollection(c *entities.Call, v *storage.View, col *storage.Collection, typ *schema.Type, remaining *budget) (openapi.Collection, error) {
+func describeCollection(c *entities.Call, v *storage.View, col *storage.Collection, typ *schema.Type, remaining *samplingBudget) (openapi.Collection, error) {
 	d := openapi.Collection{Name: typ.Collection, Type: typ.Name}
 	settings, err := storage.ReadSettings(v, c.Req.App.Number, col.ID)
 	if err != nil {
@@ -142,7 +142,7 @@ type sample struct {
 	c         entity.CollectionID
 	shape     openapi.Shape
 	names     map[string]bool // case-folded names of the properties seen so far
-	remaining *budget
+	remaining *samplingBudget
 	used      int // bytes counted for this collection
 }
 

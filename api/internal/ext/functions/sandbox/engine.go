@@ -1,9 +1,9 @@
 // Package sandbox runs untrusted JavaScript in QuickJS-NG, compiled to WebAssembly.
 //
 // A [Program] is a bundle that has been loaded into a snapshot, which an [Engine] caches.
-// A [Run] starts from that snapshot, takes its memory and CPU time from a [fairshare.Budget], and
-// reaches the outside only through its [Host]. The bundle shares a realm with the trusted modules,
-// so everything that comes out of the guest is hostile.
+// A [Run] starts from that snapshot, takes its memory and CPU time from a
+// [fairshare.ResourceBudget], and reaches the outside only through its [Host]. The bundle shares a
+// realm with the trusted modules, so everything that comes out of the guest is hostile.
 package sandbox
 
 import (

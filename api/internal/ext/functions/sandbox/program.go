@@ -90,8 +90,8 @@ type image struct {
 	footprint int64    // bytes, including the source map
 	handles   handles
 	sourceMap *sourceMap
-	budget    *fairshare.Budget // pays for the image while runs use it outside the cache
-	refs      int               // one for the program's cache and one for each run
+	budget    *fairshare.ResourceBudget // pays for the image while runs use it outside the cache
+	refs      int                       // one for the program's cache and one for each run
 
 	deferredBy *randomnessError // reason why the top-level code has not run, or nil
 }
@@ -130,7 +130,7 @@ func (p *Program) Close() {
 }
 
 // newBudget returns a budget for memory that the program's callers share.
-func (p *Program) newBudget() *fairshare.Budget {
+func (p *Program) newBudget() *fairshare.ResourceBudget {
 	return p.engine.config.Resources.NewBudget(fairshare.Client{}.For(p.source.Org))
 }
 

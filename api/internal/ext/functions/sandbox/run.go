@@ -27,8 +27,8 @@ type Host func(ctx context.Context, run *Run, op, payload string) (string, error
 
 // Options configures a run.
 type Options struct {
-	Budget *fairshare.Budget // pays for the run; nil means no limits
-	CPU    time.Duration     // limit on the total CPU time of all calls; required
+	Budget *fairshare.ResourceBudget // pays for the run; nil means no limits
+	CPU    time.Duration             // limit on the total CPU time of all calls; required
 	Host   Host
 	// Console receives console output. The level is "debug", "log", "info", "warn" or "error", or
 	// "unhandled" for a rejected promise that has no handler at the end of a call. It may be nil.
@@ -130,7 +130,7 @@ func clearSparse(memory []byte) {
 
 func (p *Program) newRun(options Options) *Run {
 	if options.Budget == nil {
-		options.Budget = new(fairshare.Budget)
+		options.Budget = new(fairshare.ResourceBudget)
 	}
 	return &Run{program: p, options: options, memory: runMemory{held: options.Budget.Reservation(0)}, created: time.Now()}
 }

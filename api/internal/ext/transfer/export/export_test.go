@@ -160,7 +160,7 @@ func TestWrite(t *testing.T) {
 
 // denyingBudget denies each charge for a value of the maximum size. A streaming view calls no other
 // method for small values.
-type denyingBudget struct{ storage.Budget }
+type denyingBudget struct{ storage.ReadBudget }
 
 var errDenied = errors.New("charge denied")
 

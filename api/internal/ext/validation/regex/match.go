@@ -18,7 +18,7 @@ const (
 type Matcher struct {
 	program *Program
 	text    []byte
-	meter   Meter
+	meter   StepMeter
 	steps   int // work that has not been charged yet
 	stopped bool
 
@@ -55,7 +55,7 @@ func (p *Program) MatchMemory(textBytes int) int {
 
 // Match reports whether text contains a match of p. It returns [ErrTooComplex] if the result is
 // unknown, which the caller must not treat as a mismatch.
-func (m *Matcher) Match(p *Program, text []byte, meter Meter) (matched bool, err error) {
+func (m *Matcher) Match(p *Program, text []byte, meter StepMeter) (matched bool, err error) {
 	m.program = p
 	m.text = text
 	m.meter = meter

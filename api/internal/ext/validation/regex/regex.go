@@ -15,14 +15,14 @@ import (
 	"slices"
 )
 
-// Meter accounts for steps of work of roughly 10 ns each. It may block, and it returns false if
+// StepMeter accounts for steps of work of roughly 10 ns each. It may block, and it returns false if
 // the work must stop.
-type Meter func(steps int) bool
+type StepMeter func(steps int) bool
 
 // MaxParseSteps is the maximum work for parsing one expression, which cannot be interrupted.
 const MaxParseSteps = 5_000_000
 
-// ErrTooComplex is returned if a [Meter] stops the work, or if a size limit is exceeded.
+// ErrTooComplex is returned if a [StepMeter] stops the work, or if a size limit is exceeded.
 var ErrTooComplex = errors.New("regular expression is too long or too complex; replace large counted repetitions with minLength and maxLength")
 
 // opcode is the kind of a [node] or an [instruction].
@@ -62,7 +62,7 @@ type Syntax struct {
 }
 
 // Parse parses an expression. It returns [ErrTooComplex] if the validity of text is unknown.
-func Parse(text string, meter Meter) (*Syntax, error) {
+func Parse(text string, meter StepMeter) (*Syntax, error) {
 	if steps := 100 * len(text); steps > MaxParseSteps || !meter(steps) {
 		return nil, ErrTooComplex
 	}
@@ -114,7 +114,7 @@ func (p *Program) Size() int { return len(p.code) }
 func (p *Program) Retained() int { return 128 + 24*cap(p.code) + 8*cap(p.tables) + p.classBytes }
 
 // Compile returns a program of at most maxSize instructions, or [ErrTooComplex].
-func (s *Syntax) Compile(maxSize int, meter Meter) (*Program, error) {
+func (s *Syntax) Compile(maxSize int, meter StepMeter) (*Program, error) {
 	c := compiler{Program: &Program{slots: 2 * s.groups}, maxSize: maxSize, meter: meter}
 	c.measure(s.root)
 	c.anchored = anchoredLookaheads(s.root)
@@ -129,7 +129,7 @@ func (s *Syntax) Compile(maxSize int, meter Meter) (*Program, error) {
 type compiler struct {
 	*Program
 	maxSize    int
-	meter      Meter
+	meter      StepMeter
 	failed     bool
 	anchored   []*node // lookaheads that run only once
 	tableCount int     // includes the tables that are being compiled

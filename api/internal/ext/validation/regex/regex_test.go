@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func budget(steps int) Meter {
+func budget(steps int) StepMeter {
 	return func(n int) bool {
 		steps -= n
 		return steps >= 0

@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// Meter enforces per-second rate limits with a token bucket for each client. A client that has been
-// idle for a second may send a burst of one second's quota. Nodes exchange their counts with
-// [Meter.Export] and [Meter.Merge], so that limits apply to the whole cluster. A Meter is safe for
-// concurrent use.
-type Meter struct {
+// RateLimiter enforces per-second rate limits with a token bucket for each client. A client that
+// has been idle for a second may send a burst of one second's quota. Nodes exchange their counts
+// with [RateLimiter.Export] and [RateLimiter.Merge], so that limits apply to the whole cluster. A
+// RateLimiter is safe for concurrent use.
+type RateLimiter struct {
 	capacity int
 
 	mu       sync.Mutex
-	buckets  Buckets[meterKey]
-	pending  map[meterKey]countDelta // requests counted since the last call to Export; nil until Export is first called
+	buckets  Buckets[rateKey]
+	pending  map[rateKey]countDelta // requests counted since the last call to Export; nil until Export is first called
 	rejected uint64
 	counted  chan struct{} // signaled when a request is added to pending; has a buffer of one
 }
 
-// meterKey identifies a token bucket. It consists of the application or organization that set the
+// rateKey identifies a token bucket. It consists of the application or organization that set the
 // limit, and the client whose requests are counted.
-type meterKey struct{ owner, client Client }
+type rateKey struct{ owner, client Client }
 
 // Limit is a rate limit in requests per second.
 type Limit struct {
@@ -38,10 +38,10 @@ const MaxLimit = 1_000_000
 // refillInterval returns the time needed to regain one token at the given rate per second.
 func refillInterval(most int) time.Duration { return time.Second / time.Duration(most) }
 
-// NewMeter returns a meter that tracks at most the given number of clients. When the meter is full,
-// adding a client evicts another.
-func NewMeter(most int) *Meter {
-	return &Meter{capacity: most, buckets: Buckets[meterKey]{}, counted: make(chan struct{}, 1)}
+// NewRateLimiter returns a limiter that tracks at most the given number of clients. When it is
+// full, adding a client evicts another.
+func NewRateLimiter(most int) *RateLimiter {
+	return &RateLimiter{capacity: most, buckets: Buckets[rateKey]{}, counted: make(chan struct{}, 1)}
 }
 
 // Quota describes the remaining allowance under a rate limit.
@@ -54,13 +54,13 @@ type Quota struct {
 // Take counts one request against each of the limits, which must not be empty. If any limit is
 // exhausted, it counts nothing and returns false. The returned quota describes the limit with the
 // fewest remaining requests.
-func (m *Meter) Take(limits []Limit) (Quota, bool) {
+func (m *RateLimiter) Take(limits []Limit) (Quota, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
 	var tightest Quota
 	for i, l := range limits {
-		busy := m.buckets[meterKey{l.Owner, l.Client}].Debt(now)
+		busy := m.buckets[rateKey{l.Owner, l.Client}].Debt(now)
 		left := max(0, int((time.Second-busy)/refillInterval(l.Rate)))
 		if i == 0 || left < tightest.Remaining {
 			tightest = Quota{Index: i, Remaining: left, RetryAfter: max(0, busy+refillInterval(l.Rate)-time.Second)}
@@ -75,14 +75,15 @@ func (m *Meter) Take(limits []Limit) (Quota, bool) {
 	return tightest, true
 }
 
-// TakeSpare is like [Meter.Take] for work that can wait. It succeeds only while each limit has the
-// quota for the given part of a second left. It returns 0, or the time after which to retry.
-func (m *Meter) TakeSpare(limits []Limit, reserve time.Duration) (delay time.Duration) {
+// TakeSpare is like [RateLimiter.Take] for work that can wait. It succeeds only while each limit
+// has the quota for the given part of a second left. It returns 0, or the time after which to
+// retry.
+func (m *RateLimiter) TakeSpare(limits []Limit, reserve time.Duration) (delay time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
 	for _, l := range limits {
-		busy := m.buckets[meterKey{l.Owner, l.Client}].Debt(now)
+		busy := m.buckets[rateKey{l.Owner, l.Client}].Debt(now)
 		delay = max(delay, min(busy, busy+refillInterval(l.Rate)+reserve-time.Second))
 	}
 	if delay == 0 {
@@ -91,9 +92,9 @@ func (m *Meter) TakeSpare(limits []Limit, reserve time.Duration) (delay time.Dur
 	return delay
 }
 
-func (m *Meter) count(now time.Time, limits []Limit) {
+func (m *RateLimiter) count(now time.Time, limits []Limit) {
 	for _, l := range limits {
-		key := meterKey{l.Owner, l.Client}
+		key := rateKey{l.Owner, l.Client}
 		m.buckets.Charge(now, key, refillInterval(l.Rate), m.capacity)
 		if n := m.pending[key]; m.pending != nil && len(m.pending) < m.capacity {
 			m.pending[key] = countDelta{key, l.Rate, n.count + 1}
@@ -105,8 +106,8 @@ func (m *Meter) count(now time.Time, limits []Limit) {
 	}
 }
 
-// Rejected returns the number of times that [Meter.Take] has returned false.
-func (m *Meter) Rejected() uint64 {
+// Rejected returns the number of times that [RateLimiter.Take] has returned false.
+func (m *RateLimiter) Rejected() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.rejected
@@ -115,7 +116,7 @@ func (m *Meter) Rejected() uint64 {
 // countDelta is the number of requests by one client that have not yet been reported to other
 // nodes.
 type countDelta struct {
-	meterKey
+	rateKey
 	rate, count int
 }
 
@@ -160,15 +161,15 @@ func cutUvarint(data []byte) (value int, rest []byte, ok bool) {
 }
 
 // Counted returns a channel that receives a value when there may be new counts to export. It
-// receives nothing until [Meter.Export] has been called once.
-func (m *Meter) Counted() <-chan struct{} { return m.counted }
+// receives nothing until [RateLimiter.Export] has been called once.
+func (m *RateLimiter) Counted() <-chan struct{} { return m.counted }
 
-// Export returns the requests counted since the previous call, encoded for [Meter.Merge] on other
-// nodes. It returns nil if there are none.
-func (m *Meter) Export() []byte {
+// Export returns the requests counted since the previous call, encoded for [RateLimiter.Merge] on
+// other nodes. It returns nil if there are none.
+func (m *RateLimiter) Export() []byte {
 	m.mu.Lock()
 	pending := m.pending
-	m.pending = map[meterKey]countDelta{}
+	m.pending = map[rateKey]countDelta{}
 	m.mu.Unlock()
 	if len(pending) == 0 {
 		return nil
@@ -182,7 +183,7 @@ func (m *Meter) Export() []byte {
 
 // Merge adds the counts that another node's meter has exported. It returns false if data is
 // malformed.
-func (m *Meter) Merge(data []byte) bool {
+func (m *RateLimiter) Merge(data []byte) bool {
 	all, ok := parseDeltas(data)
 	if !ok {
 		return false
@@ -192,7 +193,7 @@ func (m *Meter) Merge(data []byte) bool {
 	now := time.Now()
 	for _, n := range all {
 		count := min(n.count, maxDeltaSeconds*n.rate)
-		m.buckets.Charge(now, n.meterKey, time.Duration(count)*refillInterval(n.rate), m.capacity)
+		m.buckets.Charge(now, n.rateKey, time.Duration(count)*refillInterval(n.rate), m.capacity)
 	}
 	return true
 }

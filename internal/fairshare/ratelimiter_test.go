@@ -12,7 +12,7 @@ import (
 var shop = fairshare.ID(fairshare.UUID{1})
 
 // takeAll calls Take until it fails and returns the number of successful calls.
-func takeAll(m *fairshare.Meter, limits ...fairshare.Limit) (n int) {
+func takeAll(m *fairshare.RateLimiter, limits ...fairshare.Limit) (n int) {
 	for {
 		if _, ok := m.Take(limits); !ok || n > 10_000 {
 			return n
@@ -24,7 +24,7 @@ func takeAll(m *fairshare.Meter, limits ...fairshare.Limit) (n int) {
 // TestMeterEnforcesRate checks both the burst size and the sustained rate.
 func TestMeterEnforcesRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := fairshare.NewMeter(100)
+		m := fairshare.NewRateLimiter(100)
 		limit := fairshare.Limit{Owner: shop, Client: address("192.0.2.1"), Rate: 10}
 		if n := takeAll(m, limit); n != 10 || m.Rejected() != 1 {
 			t.Errorf("burst allowed %d and rejected %d, want 10 and 1", n, m.Rejected())
@@ -52,7 +52,7 @@ func TestMeterEnforcesRate(t *testing.T) {
 // consume the shared limit.
 func TestRejectedRequestsAreNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := fairshare.NewMeter(100)
+		m := fairshare.NewRateLimiter(100)
 		all := fairshare.Limit{Owner: shop, Rate: 25}
 		for i, want := range []int{10, 10, 5, 0} {
 			own := fairshare.Limit{Owner: shop, Client: address(fmt.Sprint("192.0.2.", i)), Rate: 10}
@@ -70,7 +70,7 @@ func TestRejectedRequestsAreNotCounted(t *testing.T) {
 // counts.
 func TestMergedCountsApplyToLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := fairshare.NewMeter(100), fairshare.NewMeter(100)
+		a, b := fairshare.NewRateLimiter(100), fairshare.NewRateLimiter(100)
 		limit := fairshare.Limit{Owner: shop, Client: address("2001:db8::1"), Rate: 10}
 		if a.Export() != nil || b.Export() != nil {
 			t.Error("Export returned data although nothing was counted")
@@ -97,7 +97,7 @@ func TestMergedCountsApplyToLimit(t *testing.T) {
 // exceed the limit only briefly, and is throttled afterward to compensate.
 func TestClusterWideRateHoldsOnAverage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := []*fairshare.Meter{fairshare.NewMeter(100), fairshare.NewMeter(100), fairshare.NewMeter(100)}
+		nodes := []*fairshare.RateLimiter{fairshare.NewRateLimiter(100), fairshare.NewRateLimiter(100), fairshare.NewRateLimiter(100)}
 		limit := fairshare.Limit{Owner: shop, Client: address("192.0.2.1"), Rate: 50}
 		got := 0
 		for range 300 { // Simulate 30 seconds in steps of 100 ms.
@@ -124,7 +124,7 @@ func TestClusterWideRateHoldsOnAverage(t *testing.T) {
 // capacity.
 func TestMeterIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := fairshare.NewMeter(100)
+		m := fairshare.NewRateLimiter(100)
 		m.Export()
 		for i := range 1000 {
 			_, _ = m.Take([]fairshare.Limit{{Owner: shop, Client: fairshare.ID(fairshare.UUID{byte(i), byte(i >> 8)}), Rate: 10}})
@@ -137,9 +137,9 @@ func TestMeterIsBounded(t *testing.T) {
 }
 
 func FuzzHear(f *testing.F) {
-	m := fairshare.NewMeter(100)
+	m := fairshare.NewRateLimiter(100)
 	m.Export()
 	_, _ = m.Take([]fairshare.Limit{{Owner: shop, Rate: 3}, {Owner: shop, Client: address("192.0.2.1"), Rate: 3}})
 	f.Add(m.Export())
-	f.Fuzz(func(_ *testing.T, data []byte) { fairshare.NewMeter(100).Merge(data) })
+	f.Fuzz(func(_ *testing.T, data []byte) { fairshare.NewRateLimiter(100).Merge(data) })
 }
