@@ -198,13 +198,19 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 // it cannot be sent.
 func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 	d, ok, err := tables.Deliveries.In(t.queue.app).Of(at.Notification).Get(t.v, at.Device)
-	if err != nil || !ok || d.State != entity.DeliveryOpen {
+	if err != nil {
 		return err
+	}
+	if !ok || d.State != entity.DeliveryOpen {
+		return nil
 	}
 	it := &item{deliveryKey: deliveryKey{at.Notification, at.Device}, notif: n.storedNotification, route: t.route, payload: n.payload, queuedAt: time.UnixMilli(d.Queued), attempts: d.Attempts}
 	failure, err := t.readDevice(it)
-	if err != nil || !t.queue.claim(it.deliveryKey) {
+	if err != nil {
 		return err
+	}
+	if !t.queue.claim(it.deliveryKey) {
+		return nil
 	}
 	if !t.charge(it, n) {
 		t.queue.claims.release(it.deliveryKey)

@@ -13,16 +13,22 @@ import (
 // notificationUUID, so it misses receipts if the application has disabled that index.
 func findReceipts(v *storage.View, app entity.AppID, notification entity.ID, limit int) (ids []entity.ID, err error) {
 	c, ok, err := storage.ReadBuiltInID(v, app, receipts.Collection)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	id, err := v.StorageOf(app, c)
 	if err != nil {
 		return nil, err
 	}
 	property, ok, err := storage.PropertyID(v, app, id, "notificationuuid")
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	text := notification.String()
 	prefix := keys.AppendValue(keys.AppendOrdered(nil, v.Partition(), app, id, property), &entity.Value{Class: entity.StringClass, String: text})

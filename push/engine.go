@@ -219,8 +219,11 @@ func waitingNotifiers(v *storage.View, app entity.AppID) (list []entity.Seq, err
 	var after *storage.PendingNotification
 	for {
 		next, err := storage.PendingNotifications(v, app, after, 1)
-		if err != nil || len(next) == 0 {
+		if err != nil {
 			return list, err
+		}
+		if len(next) == 0 {
+			return list, nil
 		}
 		list = append(list, next[0].Notifier)
 		after = &storage.PendingNotification{Notifier: next[0].Notifier, Notification: ^entity.Seq(0)}

@@ -85,7 +85,9 @@ func parseNotification(e *entity.Entity) (*storedNotification, error) {
 	if !isNull(p.Filters) {
 		n.filters = p.Filters
 	}
-	n.useGraph, n.debug, n.saveReceipts = string(p.UseGraph) == "true", string(p.Debug) == "true", string(p.SaveReceipts) != "false"
+	n.useGraph = string(p.UseGraph) == "true"
+	n.debug = string(p.Debug) == "true"
+	n.saveReceipts = string(p.SaveReceipts) != "false"
 	n.hasStatistics = !isNull(p.Statistics)
 	n.processed = !isNull(p.Processed) && string(p.Processed) != "0"
 	// The stored priority defaults to "normal" when the client specifies none. Use PriorityNormal

@@ -136,7 +136,10 @@ func (p *pool) run() {
 			finished := p.drained && p.next.IsZero()
 			// A pool that cannot claim anything exits, because pools could otherwise block each other.
 			starved := now.Before(p.memoryRetry)
-			if (stopped || p.yielding || starved || short && finished || now.Sub(p.lastUsed) >= p.e.cfg.IdleTimeout) && p.queue.remove(p) {
+			timedOut := now.Sub(p.lastUsed) >= p.e.cfg.IdleTimeout
+			mustFreeMemory := p.yielding || starved || short && finished
+			shouldExit := stopped || timedOut || mustFreeMemory
+			if shouldExit && p.queue.remove(p) {
 				return
 			}
 		} else {

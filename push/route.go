@@ -151,8 +151,12 @@ func routesOf(v storage.Reader, app entity.AppID, n *storedNotification, set pro
 
 func findNotifier(v storage.Reader, app entity.AppID, c entity.CollectionID, key string) (entity.Entity, bool, error) {
 	if id, ok := entity.ParseID(key); ok {
-		if e, ok, err := storage.ReadEntityByID(v, app, c, id); err != nil || ok {
-			return e, ok, err
+		e, found, err := storage.ReadEntityByID(v, app, c, id)
+		if err != nil {
+			return e, found, err
+		}
+		if found {
+			return e, true, nil
 		}
 	}
 	return storage.ReadEntityByAlias(v, app, c, "name", key)

@@ -1,7 +1,6 @@
 package push
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -90,7 +89,10 @@ func (e *Engine) openSender(r *route, properties, sealed []byte) (*senderHandle,
 		}
 	}
 	n, err := ParseNotifier(properties, plain)
-	if err = cmp.Or(err, notifier.CheckSettings(properties)); err != nil { // Older imports had no limits.
+	if err != nil {
+		return nil, err
+	}
+	if err := notifier.CheckSettings(properties); err != nil { // Older imports had no limits.
 		return nil, err
 	}
 	s, err := r.provider.Open(*n)

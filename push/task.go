@@ -161,8 +161,11 @@ func (s *stepper) startNotification() (Step, error) {
 			patch["started"] = n.facts.Started
 		}
 	})
-	if err != nil || s.notif == nil || s.notif.facts.Started == 0 {
+	if err != nil {
 		return s.nextStep(nil, 0), err
+	}
+	if s.notif == nil || s.notif.facts.Started == 0 {
+		return s.nextStep(nil, 0), nil
 	}
 	s.state.phase = phaseResolve
 	return s.resolve()
@@ -197,8 +200,11 @@ func (s *stepper) resolve() (Step, error) {
 		if fault.CodeOf(err) == fault.Corrupt || fault.CodeOf(err) == fault.Uncaught {
 			s.log.Error("failed to resolve notification target", "application", s.task.App, "notification", s.state.notification, "error", err)
 		}
-		if err = s.fail(err); err != nil || s.notif == nil {
+		if err = s.fail(err); err != nil {
 			return s.nextStep(nil, 0), err
+		}
+		if s.notif == nil {
+			return s.nextStep(nil, 0), nil
 		}
 		next = nil
 	}
@@ -229,8 +235,11 @@ func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
 	}
 	err = s.view(func(v *storage.View) error {
 		routes, err := routesOf(v, s.task.App, s.notif, s.cfg.Providers)
-		if err != nil || len(routes) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(routes) == 0 {
+			return nil
 		}
 		var found []entity.Entity
 		for _, r := range routes {
@@ -309,8 +318,11 @@ func (s *stepper) awaitDeliveries() (Step, error) {
 		return s.finish(&stats)
 	}
 	if !s.notif.processed {
-		if err := s.update(s.markResolved); err != nil || s.notif == nil {
+		if err := s.update(s.markResolved); err != nil {
 			return s.nextStep(nil, 0), err
+		}
+		if s.notif == nil {
+			return s.nextStep(nil, 0), nil
 		}
 	}
 	switch {

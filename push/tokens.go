@@ -158,15 +158,21 @@ func (e *Engine) revise(l *appQueue, rules command.Rules, id entity.ID, change f
 		var rev entity.Seq
 		err := l.limitRead(e.sending, func(context.Context) error {
 			stored, ok, err := l.readEntity(rules.Collection, id)
-			if err != nil || !ok {
+			if err != nil {
 				return err
+			}
+			if !ok {
+				return nil
 			}
 			rev = stored.Rev
 			patch, err = change(&stored)
 			return err
 		})
-		if err != nil || patch == nil {
+		if err != nil {
 			return false, err
+		}
+		if patch == nil {
+			return false, nil
 		}
 		if !json.Valid(patch) {
 			return false, fault.New(fault.Uncaught, "patch for entity %s is not valid JSON", id)

@@ -53,7 +53,8 @@ func (p *pool) addVerdict(n *storedNotification, at deliveryKey, v command.Deliv
 func (p *pool) flushBatches(now time.Time, force bool) (until time.Time) {
 	for number, g := range p.batches {
 		due := g.since.Add(p.e.cfg.BatchDelay)
-		if !force && !g.full() && p.load[number] > len(g.deliveries) && now.Before(due) {
+		mayGrow := !g.full() && p.load[number] > len(g.deliveries)
+		if !force && mayGrow && now.Before(due) {
 			until = earlier(due, until)
 			continue
 		}
@@ -137,8 +138,12 @@ func (e *Engine) writeBatch(l *appQueue, g *verdictBatch) error {
 	stats, err := e.deliveryStats(l, g.notif.number)
 	if errors.Is(err, command.ErrMoved) {
 		return nil // The task notices the completion when it next polls.
-	} else if err != nil || stats.Open > 0 {
+	}
+	if err != nil {
 		return err
+	}
+	if stats.Open > 0 {
+		return nil
 	}
 	// The last delivery has finished, so wake the notification's background task. If the wakeup is
 	// lost, the task still notices the completion when it next polls.

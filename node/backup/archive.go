@@ -55,8 +55,12 @@ func hasFiles(ctx context.Context, s Store, name string) (bool, error) {
 		if child == name {
 			continue // Some S3 tools store an object for each directory.
 		}
-		if found, err := hasFiles(ctx, s, child); found || err != nil {
-			return found, err
+		found, err := hasFiles(ctx, s, child)
+		if err != nil {
+			return false, err
+		}
+		if found {
+			return true, nil
 		}
 	}
 	return false, err
@@ -251,7 +255,12 @@ func (c *contents) plan(s *span, at time.Time) *Plan {
 		if newer.Name < older.Name {
 			older, newer = newer, older
 		}
-		if older != newer && (len(newer.segments) > 0 || newer == s.history) && older.end.Time.After(newer.Started) && (at.IsZero() || !at.Before(newer.Started)) {
+		if older == newer {
+			continue
+		}
+		newerIsUsed := len(newer.segments) > 0 || newer == s.history
+		newerHasStarted := at.IsZero() || !at.Before(newer.Started)
+		if newerIsUsed && newerHasStarted && older.end.Time.After(newer.Started) {
 			p.overlapping = c.log.timelineDir(c.histories[i].Name)
 		}
 	}

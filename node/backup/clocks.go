@@ -64,8 +64,12 @@ func (c *contents) trustedBase(ctx context.Context, h *history, at time.Time) (*
 		if s.history != h || s.base.Time.After(at) {
 			continue
 		}
-		if suspect, err := c.mayBeAfter(ctx, s, at); err != nil || !suspect {
+		suspect, err := c.mayBeAfter(ctx, s, at)
+		if err != nil {
 			return s, err
+		}
+		if !suspect {
+			return s, nil
 		}
 	}
 	return nil, nil
@@ -170,8 +174,11 @@ func (p *Plan) findStop(ctx context.Context, first stop) (stop, error) {
 	if !isAfter {
 		current = stop{index: p.history.end.Index + 1, previous: previous}
 	}
-	if err != nil || len(rejected) == 0 {
+	if err != nil {
 		return current, err
+	}
+	if len(rejected) == 0 {
+		return current, nil
 	}
 	var choices strings.Builder
 	for _, s := range append(rejected, current) {

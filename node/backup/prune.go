@@ -27,8 +27,11 @@ const removeWorkers = 8
 // backup is the oldest, because the log that a backup needs includes the log of all later ones.
 func (s *Schedule) prune(ctx context.Context, cluster entity.ID, created string) error {
 	backups, err := listCluster(ctx, s.Store, cluster)
-	if err != nil || len(backups) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(backups) == 0 {
+		return nil
 	}
 	if i := slices.IndexFunc(backups, func(b Stored) bool { return b.Name == created }); i >= 0 {
 		backups = slices.Concat(backups[i+1:], backups[:i+1])
@@ -67,8 +70,11 @@ func (s *Schedule) prune(ctx context.Context, cluster entity.ID, created string)
 // The partition's last segment is never deleted, because a new leader compares it with its own log.
 func (l Log) prune(ctx context.Context, started time.Time, sections []Section) error {
 	all, err := l.histories(ctx)
-	if err != nil || len(all) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(all) == 0 {
+		return nil
 	}
 	oldest := sections[0]
 	first := oldest // the earliest position in the log at which a backup starts
@@ -110,7 +116,8 @@ func (l Log) superseded(h *history, applied uint64) []string {
 	for _, name := range h.others {
 		base := path.Base(name)
 		r, ok := parseSegmentName(base[:strings.Index(base+".", ".")] + segmentSuffix)
-		if name == l.snapshotName(&h.Timeline) || ok && r.Last < applied && strings.HasSuffix(name, PartialSuffix) {
+		isOldPartial := ok && r.Last < applied && strings.HasSuffix(name, PartialSuffix)
+		if name == l.snapshotName(&h.Timeline) || isOldPartial {
 			names = append(names, name)
 		}
 	}

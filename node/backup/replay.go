@@ -87,8 +87,11 @@ func (p *Plan) Replay(ctx context.Context, apply func([]*raft.Log) error) (Repla
 		}
 	}
 	next, err := r.applyUntil(ctx, p.end, p.at)
-	if err != nil || p.at.IsZero() {
+	if err != nil {
 		return r.done, err
+	}
+	if p.at.IsZero() {
+		return r.done, nil
 	}
 	var end stop
 	if next != nil {

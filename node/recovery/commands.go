@@ -73,7 +73,9 @@ func listPartition(ctx context.Context, a *backup.Archive, p entity.Partition, a
 				continue
 			}
 			for _, o := range summarize(&cmds[i]) {
-				o.Partition, o.Index, o.Time = p, e.Index, e.AppendedAt
+				o.Partition = p
+				o.Index = e.Index
+				o.Time = e.AppendedAt
 				if !yield(o) {
 					return context.Canceled
 				}

@@ -76,7 +76,9 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 				_, err = a.Plan(ctx, route.Partition, at)
 			}
 		})
-		err = cmp.Or(err, readErr, view.Close(), r.setPartitions(max(count, last)))
+		closeErr := view.Close()
+		sharesErr := r.setPartitions(max(count, last))
+		err = cmp.Or(err, readErr, closeErr, sharesErr)
 		for _, kept := range []bool{false, true} { // Read other shares while the disk is still empty.
 			for p := entity.Partition(1); p <= last && err == nil; p++ {
 				if plans[p] != nil && r.Share.has(p) == kept {
@@ -211,8 +213,11 @@ func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Parti
 			err = ctx.Err()
 		}
 		if err == nil && next == p {
-			if err = restoreSection(ctx, s.State(), p, in); err != nil || p != entity.System {
+			if err := restoreSection(ctx, s.State(), p, in); err != nil {
 				return in.Manifest, err
+			}
+			if p != entity.System {
+				return in.Manifest, nil
 			}
 		}
 	}
@@ -267,7 +272,10 @@ func (s *Scratch) LoadArchivedApplication(ctx context.Context, app Application, 
 		return false
 	}
 	chosen, err := s.search(ctx, app, copySearch{partitions: a.Partitions, load: load, mayReplace: mayReplace})
-	return all[chosen], cmp.Or(err, ctx.Err())
+	if err != nil {
+		return all[chosen], err
+	}
+	return all[chosen], ctx.Err()
 }
 
 var errActivated = errors.New("log activates a copy of the application")
@@ -338,7 +346,11 @@ func (s *Scratch) search(ctx context.Context, app Application, in copySearch) (e
 	var found, agrees bool
 	moving := move.Attempt != 0 && !move.IsFinished()
 	for i, p := range order {
-		if p == entity.System || slices.Contains(order[:i], p) || agrees && !in.mayReplace(best, p, moving && p == move.To) {
+		if p == entity.System || slices.Contains(order[:i], p) {
+			continue
+		}
+		isTarget := moving && p == move.To
+		if agrees && !in.mayReplace(best, p, isTarget) {
 			continue
 		}
 		if err := in.load(p); i > 0 && backup.IsBeforeFirstBase(err) {

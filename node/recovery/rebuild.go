@@ -119,8 +119,11 @@ func (s *Survivor) replay(ctx context.Context, number uint32, file string) error
 		}
 		keep = failed.Index - 1
 	}
-	if err != nil || keep == end.Index {
+	if err != nil {
 		return err
+	}
+	if keep == end.Index {
+		return nil
 	}
 	mayDecode := fatal == nil || fatal.Command != "" // Otherwise, decoding has ended the process.
 	if err := s.Store.WriteFile(file, func(w io.Writer) error { return s.writeEntries(w, keep+1, end.Index, mayDecode) }); err != nil {

@@ -162,11 +162,18 @@ func (r *restorer) add(ctx context.Context, p entity.Partition, load func(*stora
 	if err := load(state); err != nil {
 		return err
 	}
-	if r.applied[p], err = state.Applied(p); err != nil || p == entity.System {
+	r.applied[p], err = state.Applied(p)
+	if err != nil {
 		return err
 	}
-	if err := r.inventory.Add(state, p); err != nil || r.Share.has(p) {
+	if p == entity.System {
+		return nil
+	}
+	if err := r.inventory.Add(state, p); err != nil {
 		return err
+	}
+	if r.Share.has(p) {
+		return nil
 	}
 	return r.store.Drop(ctx, p)
 }

@@ -50,7 +50,10 @@ func (t *gossipTransport) WriteTo(b []byte, address string) (time.Time, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t.host.sent++
-	if l := n.listeners[to]; l != nil && l.receive != nil && t.isOpen() && !n.drops(t.host.ip, to) && !t.host.isPaused() && !l.host.isPaused() {
+	l := n.listeners[to]
+	isListening := l != nil && l.receive != nil && !l.host.isPaused()
+	canSend := t.isOpen() && !t.host.isPaused()
+	if isListening && canSend && !n.drops(t.host.ip, to) {
 		l.receive(t.addr, b)
 	}
 	return time.Now(), nil

@@ -185,8 +185,12 @@ func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, er
 		if ctx.Err() != nil {
 			return nil, opError("dial", addr, ctx.Err())
 		}
-		if c, err := h.connect(addr); c != nil || err != nil {
-			return c, err
+		c, err := h.connect(addr)
+		if err != nil {
+			return nil, err
+		}
+		if c != nil {
+			return c, nil
 		}
 	}
 }

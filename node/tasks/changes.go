@@ -106,8 +106,11 @@ func (g *journalGroup) sizeLimit(v *storage.View, maxBytes uint64) (uint64, erro
 		return v.Estimate(lower, upper)
 	}
 	total, err := size(0, ^entity.CollectionID(0))
-	if err != nil || total <= maxBytes {
+	if err != nil {
 		return maxBytes, err
+	}
+	if total <= maxBytes {
+		return maxBytes, nil
 	}
 	own, err := size(g.list[0].Collection, g.list[len(g.list)-1].Collection)
 	return uint64(float64(maxBytes) * float64(own) / float64(total)), err
@@ -163,8 +166,12 @@ func planAppTrims(v *storage.View, list []storage.CollectionJournal, applied uin
 	}
 	for _, j := range list {
 		name, ok, nameErr := storage.CollectionName(v, j.App, j.Collection)
-		if err = errors.Join(err, nameErr); err != nil || !ok {
+		err = errors.Join(err, nameErr)
+		if err != nil {
 			return trims, err
+		}
+		if !ok {
+			return trims, nil
 		}
 		if j.Until < now.UnixMilli() {
 			trims = append(trims, journalTrim{j.App, command.CutChanges{Collection: name, Until: j.Until}})

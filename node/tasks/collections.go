@@ -94,8 +94,13 @@ func clearCollection(ctx context.Context, job *Job, view *storage.View, c *stora
 	s = job.Keep()
 	if w.IsRepeated() {
 		if w.Found == 0 && len(found.seqs) > 0 {
-			if waits, err := awaitsReferrers(view, job.Task.App, c.Name); err != nil || waits {
-				return Step{Idle: true, NotBefore: job.Now.Add(time.Second)}, err
+			idle := Step{Idle: true, NotBefore: job.Now.Add(time.Second)}
+			waits, err := awaitsReferrers(view, job.Task.App, c.Name)
+			if err != nil {
+				return idle, err
+			}
+			if waits {
+				return idle, nil
 			}
 		}
 		w.Found += uint64(len(found.seqs))
@@ -144,8 +149,11 @@ func endClearPass(ctx context.Context, job *Job, view *storage.View, w *entity.W
 // collection. Tasks whose collections refer to each other wait only for each other's first pass.
 func awaitsReferrers(view *storage.View, app entity.AppID, collection string) (bool, error) {
 	cascade, cascading, err := tables.Tasks.Get(view, entity.CascadeTask(app))
-	if err != nil || cascading && cascade.State == entity.TaskReady {
+	if err != nil {
 		return true, err
+	}
+	if cascading && cascade.State == entity.TaskReady {
+		return true, nil
 	}
 	referrers, err := withReferrers(view, app, collection)
 	if err != nil {
@@ -158,8 +166,11 @@ func awaitsReferrers(view *storage.View, app entity.AppID, collection string) (b
 			continue
 		}
 		theirs, err := withReferrers(view, app, other.Collection)
-		if err != nil || !other.IsRepeated() || !slices.Contains(theirs, collection) {
+		if err != nil {
 			return true, err
+		}
+		if !other.IsRepeated() || !slices.Contains(theirs, collection) {
+			return true, nil
 		}
 	}
 	return false, err
@@ -191,8 +202,11 @@ const groupsName, rolesName = "groups", "roles"
 // collection and therefore no roles to remove.
 func startOrphanWalk(view *storage.View, app entity.AppID, w *entity.Walk) (none bool, err error) {
 	roles, ok, err := storage.ReadCollection(view, app, rolesName)
-	if err != nil || !ok {
+	if err != nil {
 		return true, err
+	}
+	if !ok {
+		return true, nil
 	}
 	*w = entity.Walk{Collection: rolesName, Next: 1, Until: max(roles.NextSeq, 1), Generation: entity.WalkOrphans}
 	return false, nil
@@ -208,8 +222,11 @@ func isOrphanedRole(view *storage.View, app entity.AppID, e *entity.Entity) (boo
 		return false, nil
 	}
 	groups, ok, err := storage.ReadCollectionID(view, app, groupsName)
-	if err != nil || !ok {
+	if err != nil {
 		return false, err
+	}
+	if !ok {
+		return false, nil
 	}
 	_, exists, err := storage.ReadEntityByID(view, app, groups, group)
 	return !exists, err
@@ -230,8 +247,11 @@ func walkKind(name string, step func(context.Context, *Job, *storage.View, *stor
 		}
 		defer func() { err = errors.Join(err, view.Close()) }()
 		c, ok, err := storage.ReadCollection(view, job.Task.App, w.Collection)
-		if err != nil || !ok {
+		if err != nil {
 			return Step{Finish: true}, err
+		}
+		if !ok {
+			return Step{Finish: true}, nil
 		}
 		return step(ctx, job, view, &c, &w)
 	}}

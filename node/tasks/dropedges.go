@@ -60,8 +60,12 @@ func unlinkDevices(_ context.Context, job *Job) (_ Step, err error) {
 		return Step{}, err
 	}
 	lower, upper := keys.DeviceLinksRange(view.Partition(), job.Task.App, verb, &links)
-	if remain, err := hasKeyInRange(view, lower, upper); err != nil || !remain {
+	remain, err := hasKeyInRange(view, lower, upper)
+	if err != nil {
 		return Step{Finish: true}, err
+	}
+	if !remain {
+		return Step{Finish: true}, nil
 	}
 	step := job.Keep()
 	step.Effect = command.UnlinkDevices{Links: links}

@@ -75,7 +75,8 @@ func findExpiredJobs(ctx context.Context, view *storage.View, from []byte, befor
 // appendExpiredJobs appends further expired jobs of app to found, up to a total of jobsPerStep.
 func appendExpiredJobs(view *storage.View, app entity.AppID, before int64, found []entity.ID) ([]entity.ID, error) {
 	err := storage.EachJob(view, app, func(j entity.Job) {
-		if len(found) < jobsPerStep && j.ID != found[0] && j.State.IsTerminal() && j.Modified < before {
+		isExpired := j.State.IsTerminal() && j.Modified < before
+		if isExpired && len(found) < jobsPerStep && j.ID != found[0] {
 			found = append(found, j.ID)
 		}
 	})

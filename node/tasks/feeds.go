@@ -67,8 +67,11 @@ func fanOut(_ context.Context, job *Job) (s Step, err error) {
 // existingActivities returns the activities in list that have not been deleted.
 func existingActivities(v *storage.View, app entity.AppID, list []entity.ActivityRef) (kept []entity.ActivityRef, err error) {
 	c, known, err := storage.ReadBuiltInID(v, app, "activities")
-	if err != nil || !known {
+	if err != nil {
 		return nil, err
+	}
+	if !known {
+		return nil, nil
 	}
 	id, err := v.StorageOf(app, c)
 	if err != nil {

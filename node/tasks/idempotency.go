@@ -69,8 +69,11 @@ func oldestResponse(v *storage.View, app entity.AppID, k, value []byte) (int64, 
 		return head.Started, err
 	}
 	shard, head, err := tables.Decode(tables.ResponseShards.In(app), k, value)
-	if err != nil || head.First == head.Next {
+	if err != nil {
 		return math.MaxInt64, err
+	}
+	if head.First == head.Next {
+		return math.MaxInt64, nil
 	}
 	oldest, ok, err := tables.ResponseRefs.In(app).Of(shard).Get(v, head.First)
 	if err == nil && !ok {

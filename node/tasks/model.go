@@ -51,8 +51,11 @@ func cascade(ctx context.Context, job *Job) (s Step, err error) {
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	entries, err := nextQueued(view, job.Task.App, job.Task.Body, job.BatchSize(cascadeEntries))
-	if err != nil || len(entries) == 0 {
+	if err != nil {
 		return Step{Finish: true}, err
+	}
+	if len(entries) == 0 {
+		return Step{Finish: true}, nil
 	}
 	planner := cascadePlanner{view: view, app: job.Task.App, references: map[entity.CollectionID][]cascadeReference{}}
 	var op command.Cascade
@@ -142,7 +145,8 @@ func (p *cascadePlanner) part(entry *queuedEntity, limit int) (part command.Casc
 		if r.restricts && from > 0 {
 			from--
 		}
-		if part.Seqs, err = storage.Constrained(p.view, p.app, r.source, r.Number, entry.id[:], from, limit); err != nil || len(part.Seqs) > 0 {
+		part.Seqs, err = storage.Constrained(p.view, p.app, r.source, r.Number, entry.id[:], from, limit)
+		if err != nil || len(part.Seqs) > 0 {
 			part.Referrer = r.Referrer
 			return part, true, err
 		}

@@ -1,7 +1,6 @@
 package tasks
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -138,8 +137,11 @@ func (f *Files) findMoves(ctx context.Context, job *Job, from []byte) (body move
 	defer func() { err = errors.Join(err, view.Close()) }()
 	body.Next, err = visitKeys(ctx, view, from, moveScanLimit, tables.Blobs.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
 		id, b, err := tables.Decode(tables.Blobs.In(app), k, value)
-		if err != nil || b.State != entity.BlobAttached || b.Chunks() == 0 {
+		if err != nil {
 			return true, err
+		}
+		if b.State != entity.BlobAttached || b.Chunks() == 0 {
+			return true, nil
 		}
 		route, routed, err := tables.Routes.Get(system, app)
 		if routed {
@@ -175,8 +177,12 @@ func (f *Files) move(ctx context.Context, job *Job, m *pendingMove) error {
 	}
 	switch {
 	case errors.Is(err, command.ErrMoved):
-		if resident, readErr := job.residences(); readErr != nil || resident[m.App].State != entity.ResidenceGone {
-			return cmp.Or(readErr, err)
+		resident, readErr := job.residences()
+		if readErr != nil {
+			return readErr
+		}
+		if resident[m.App].State != entity.ResidenceGone {
+			return err
 		}
 		// Only the application's new partition can check whether an earlier attempt succeeded.
 		return f.writeTombstone(ctx, job, m.Object)

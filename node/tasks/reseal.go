@@ -2,7 +2,6 @@ package tasks
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -153,9 +152,14 @@ func (r Resealer) FindMissingKeys(ctx context.Context, v *storage.View, missing 
 	pass := &resealPass{}
 	for {
 		b := resealBatch{Resealer: r, view: v, now: time.Now().UnixMilli(), pass: pass, missing: missing}
-		err := cmp.Or(b.scan(ctx), ctx.Err())
-		if err != nil || pass.NextKey == nil && pass.InTasks {
+		if err := b.scan(ctx); err != nil {
 			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if pass.NextKey == nil && pass.InTasks {
+			return nil
 		}
 		pass.InTasks = pass.InTasks || pass.NextKey == nil
 	}
@@ -209,8 +213,11 @@ func (b *resealBatch) visit(app entity.AppID, k, value []byte) (more bool, err e
 
 func (b *resealBatch) visitRecord(app entity.AppID, k, value []byte) error {
 	name, record, err := tables.Decode(tables.Records.In(app), k, value)
-	if err != nil || len(record.Sealed) == 0 || record.Expired(b.now) {
+	if err != nil {
 		return err
+	}
+	if len(record.Sealed) == 0 || record.Expired(b.now) {
+		return nil
 	}
 	if after, changed, err := b.Value(record.Owner, entity.RecordSealKind, record.Sealed); err != nil {
 		b.recordError(app, fmt.Sprintf("record %q", name), err)
@@ -238,16 +245,22 @@ func (b *resealBatch) visitFunctionSecret(app entity.AppID, k, value []byte) err
 
 func (b *resealBatch) visitCredential(app entity.AppID, k, value []byte) error {
 	owner, kind, c, err := tables.DecodeGrouped(tables.Credentials.In(app), k, value)
-	if err != nil || !entity.SealedCredential(kind) {
+	if err != nil {
 		return err
+	}
+	if !entity.SealedCredential(kind) {
+		return nil
 	}
 	after, changed, resealErr := b.Value(owner, kind, c.Value)
 	if resealErr == nil && !changed {
 		return nil
 	}
 	collection, _, exists, err := storage.Locate(b.view, app, owner)
-	if err != nil || !exists {
+	if err != nil {
 		return err
+	}
+	if !exists {
+		return nil
 	}
 	if resealErr != nil {
 		b.recordError(app, fmt.Sprintf("credential of %s/%s", collection, owner), resealErr)

@@ -53,8 +53,11 @@ func (all residences) hasInactiveCopy() bool {
 // activeView returns a view of partition p, or [command.ErrMoved] if app is not active in it.
 func activeView(host Host, p entity.Partition, app entity.AppID) (*storage.View, error) {
 	v, err := host.View(p)
-	if err != nil || app < entity.FirstApp {
+	if err != nil {
 		return v, err
+	}
+	if app < entity.FirstApp {
+		return v, nil
 	}
 	r, _, err := tables.Residences.Get(v, app)
 	if err == nil && !r.IsActive() {

@@ -124,7 +124,9 @@ func New(cfg Config, host Host) (*Runner, error) {
 		wake: make(chan struct{}, 1), results: make(chan stepResult),
 		partitions: map[entity.Partition]*partitionState{}, freeWorkers: cfg.Workers, workersByOrg: map[entity.ID]int{}, busy: map[taskKey]bool{},
 	}
-	r.mu.woken, r.mu.wokenTasks, r.mu.stats = map[entity.Partition]bool{}, map[taskKey]bool{}, map[string]*KindStats{}
+	r.mu.woken = map[entity.Partition]bool{}
+	r.mu.wokenTasks = map[taskKey]bool{}
+	r.mu.stats = map[string]*KindStats{}
 	return r, nil
 }
 

@@ -38,7 +38,8 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	if err != nil {
 		return r.postpone(ctx, p, "read task", err)
 	}
-	if t == nil || t.State != entity.TaskReady || t.NotBefore > started.UnixMilli() || waitsAfterJump(q, r.cfg.ClockJump()) {
+	isDue := t != nil && t.State == entity.TaskReady && t.NotBefore <= started.UnixMilli()
+	if !isDue || waitsAfterJump(q, r.cfg.ClockJump()) {
 		return true // The task or the clock has changed since the task was picked from the queue.
 	}
 	if purged {
@@ -205,8 +206,11 @@ func (r *Runner) read(p entity.Partition, id entity.ID, app entity.AppID) (t *en
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	task, ok, err := tables.Tasks.Get(view, id)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, false, err
+	}
+	if !ok {
+		return nil, false, nil
 	}
 	if app >= entity.FirstApp {
 		purged, err = tables.Purged.Has(view, app)

@@ -133,8 +133,12 @@ func (f *Files) expire(ctx context.Context, job *Job) (Step, error) {
 		// The tombstones of applications belong to the system partition, and those of files do not.
 		if t, ok := parseTombstone(object.Key, prefix); ok && t.blob.IsZero() == (job.Partition == entity.System) {
 			expired := !object.Modified.IsZero() && object.Modified.Before(cutoff)
-			if more, err := f.examine(ctx, job.Partition, &t, expired, &step); err != nil || more {
+			more, err := f.examine(ctx, job.Partition, &t, expired, &step)
+			if err != nil {
 				return step, err
+			}
+			if more {
+				return step, nil
 			}
 		}
 		step.Body = []byte(object.Key)

@@ -91,9 +91,12 @@ func nextUnlisted(ctx context.Context, view *storage.View, protocol uint32, from
 			return nil, key, err
 		}
 		dependents, err = outdatedDependents(view, protocol, app, &settings)
-		size += len(it.Value())
-		if err != nil || len(dependents) > 0 || size > rulesSweepBytes {
+		if err != nil {
 			return dependents, key, err
+		}
+		size += len(it.Value())
+		if len(dependents) > 0 || size > rulesSweepBytes {
+			return dependents, key, nil
 		}
 		from = keys.Successor(key)
 	}
@@ -136,8 +139,11 @@ func hasUnlistedKey(src *rule.Source, collection string) (bool, error) {
 		}
 		for _, subquery := range r.Subqueries() {
 			key, err := src.UnlistedKey(subquery)
-			if err != nil || key != nil {
+			if err != nil {
 				return key != nil, err
+			}
+			if key != nil {
+				return true, nil
 			}
 		}
 	}

@@ -172,8 +172,11 @@ func (in *Input) Bytes(property string) (content []byte, filename string, err er
 		return file.Content, file.Name, nil
 	}
 	text, err := in.Text(property, MaxSecretBytes*4/3+4)
-	if err != nil || text == "" {
+	if err != nil {
 		return nil, "", err
+	}
+	if text == "" {
+		return nil, "", nil
 	}
 	content, err = DecodeBase64(text)
 	if err != nil {

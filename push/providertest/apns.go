@@ -215,7 +215,10 @@ func (a *APNs) verify(token string) (time.Time, bool) {
 		Issuer string `json:"iss"`
 		Issued int64  `json:"iat"`
 	}
-	if err := json.Unmarshal(payload, &claims); err != nil || claims.Issuer != key.team || claims.Issued == 0 {
+	if err := json.Unmarshal(payload, &claims); err != nil {
+		return time.Time{}, false
+	}
+	if claims.Issuer != key.team || claims.Issued == 0 {
 		return time.Time{}, false
 	}
 	return time.Unix(claims.Issued, 0), true

@@ -191,7 +191,9 @@ func decrypt(b browser, body []byte) ([]byte, error) {
 	if len(body) < 21 {
 		return nil, errors.New("message is too short")
 	}
-	salt, size, idLength := body[:16], binary.BigEndian.Uint32(body[16:20]), int(body[20])
+	salt := body[:16]
+	size := binary.BigEndian.Uint32(body[16:20])
+	idLength := int(body[20])
 	if len(body) < 21+idLength || len(body)-21-idLength > int(size) {
 		return nil, fmt.Errorf("message length %d is inconsistent with record size %d", len(body), size)
 	}

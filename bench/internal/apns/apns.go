@@ -154,14 +154,23 @@ func (s *Service) verifyToken(header string) bool {
 		return found
 	}
 	parsed, err := jose.ParseSignedCompact(token, []jose.SignatureAlgorithm{jose.ES256})
-	if err != nil || parsed.Signatures[0].Protected.KeyID != KeyID {
+	if err != nil {
+		return false
+	}
+	if parsed.Signatures[0].Protected.KeyID != KeyID {
 		return false
 	}
 	claims, err := parsed.Verify(&s.key.PublicKey)
+	if err != nil {
+		return false
+	}
 	var decoded struct {
 		Issuer string `json:"iss"`
 	}
-	if err != nil || json.Unmarshal(claims, &decoded) != nil || decoded.Issuer != TeamID {
+	if err := json.Unmarshal(claims, &decoded); err != nil {
+		return false
+	}
+	if decoded.Issuer != TeamID {
 		return false
 	}
 	s.verified[token] = true

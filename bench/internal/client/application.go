@@ -54,7 +54,12 @@ func (c *Caller) Call(ctx context.Context, method, path string, in any, key stri
 			c.conn = NewConn(c.app.Nodes[c.node], Timeout)
 		}
 		err := c.app.At(c.app.Nodes[c.node]).CallWith(c.conn, method, path, in, out, headers...)
-		if err == nil || (StatusOf(err) != 0 && StatusOf(err) < 500 && StatusOf(err) != 429) {
+		if err == nil {
+			return nil
+		}
+		status := StatusOf(err)
+		isRetryable := status == 0 || status == 429 || status >= 500
+		if !isRetryable {
 			return err
 		}
 		if time.Now().After(end) || ctx.Err() != nil {

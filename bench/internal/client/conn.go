@@ -35,13 +35,19 @@ const tlsPrefix = "https://"
 // AddrOf converts an http or https URL without a path to an address for [Dial] and [NewConn].
 func AddrOf(text string) (string, error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || !isHTTPOrigin(u) {
 		return "", fmt.Errorf("invalid URL %q: must be http://HOST[:PORT] or https://HOST[:PORT]", text)
 	}
 	if u.Scheme == "https" {
 		return tlsPrefix + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")), nil
 	}
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80")), nil
+}
+
+// isHTTPOrigin reports whether u is an http or https URL with a host and without a path.
+func isHTTPOrigin(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Host != "" && strings.Trim(u.Path, "/") == ""
 }
 
 // Dial connects to HOST:PORT or to an address returned by [AddrOf]. TLS connections use the

@@ -48,8 +48,11 @@ func (f Functions) Deploy(ctx context.Context, code string, limit time.Duration)
 func (f Functions) WaitForQueue(ctx context.Context, limit time.Duration) error {
 	return Retry(ctx, limit, func() error {
 		var calls struct{ Data []map[string]any }
-		if err := f.call(http.MethodGet, "/functions/calls?limit=1", nil, &calls); err != nil || len(calls.Data) == 0 {
+		if err := f.call(http.MethodGet, "/functions/calls?limit=1", nil, &calls); err != nil {
 			return err
+		}
+		if len(calls.Data) == 0 {
+			return nil
 		}
 		return fmt.Errorf("queue of function calls is not empty after %s; first call: %v", limit, calls.Data[0])
 	})

@@ -39,7 +39,9 @@ func (c *Conn) doHTTP2(request []byte) (status int, body []byte, err error) {
 	if err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
-	req.RequestURI, req.URL.Scheme, req.URL.Host = "", "https", hostOf(c.addr)
+	req.RequestURI = ""
+	req.URL.Scheme = "https"
+	req.URL.Host = hostOf(c.addr)
 	resp, err := c.http2.Do(req)
 	if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
 		return 0, nil, fmt.Errorf("%w: %w", ErrNotSent, err)

@@ -186,7 +186,7 @@ func (s *store) commit(c change) error {
 	}
 	c.Key = s.key
 	line := c
-	if inject && s.fault == PartialUpdates && c.Body != nil && c.Body["twin"] != nil {
+	if inject && s.fault == PartialUpdates && c.Body["twin"] != nil {
 		line.Body = object{}
 		for k, v := range c.Body {
 			line.Body[k] = v
@@ -224,7 +224,9 @@ func (s *store) create(collection string, body object) (*item, error) {
 	s.seq++
 	id := uuid.Must(uuid.NewV7()).String()
 	now := json.RawMessage(fmt.Sprint(time.Now().UnixMilli()))
-	body["uuid"], body["created"], body["modified"] = json.RawMessage(`"`+id+`"`), now, now
+	body["uuid"] = json.RawMessage(`"` + id + `"`)
+	body["created"] = now
+	body["modified"] = now
 	if err := s.commit(change{Collection: collection, Seq: s.seq, ID: id, Body: body}); err != nil {
 		return nil, err
 	}

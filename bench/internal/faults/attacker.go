@@ -80,8 +80,11 @@ func (p *attackPlan) verify(ctx context.Context, node string) (err error) {
 	for _, probe := range p.probes {
 		err = errors.Join(err, probe.check(node))
 	}
-	if err != nil || p.Read != readFrames {
+	if err != nil {
 		return err
+	}
+	if p.Read != readFrames {
+		return nil
 	}
 	conn, err := client.DialContext(ctx, &net.Dialer{Timeout: client.Timeout}, node)
 	if err != nil {

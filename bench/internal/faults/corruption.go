@@ -88,7 +88,11 @@ func (d *corruptionTest) Run(ctx context.Context) error {
 // and verifies that the data is intact.
 func (d *corruptionTest) fill(ctx context.Context) error {
 	cfg := history.DefaultConfig()
-	cfg.Apps, cfg.Nodes, cfg.Collection, cfg.Clients, cfg.Seed = d.Apps, d.Cluster.Addrs(), "records", d.clients, d.Seed
+	cfg.Apps = d.Apps
+	cfg.Nodes = d.Cluster.Addrs()
+	cfg.Collection = "records"
+	cfg.Clients = d.clients
+	cfg.Seed = d.Seed
 	cfg.HotKeys = 1000
 	cfg.PerKey = 10
 	cfg.Page = 1000
@@ -151,8 +155,11 @@ func (w corruption) apply(dir string) error {
 func (d *corruptionTest) randomCorruption() (corruption, error) {
 	var files []corruption
 	err := filepath.WalkDir(d.original, func(path string, e os.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
+		if err != nil {
 			return err
+		}
+		if !e.Type().IsRegular() {
+			return nil
 		}
 		info, err := e.Info()
 		if err != nil {

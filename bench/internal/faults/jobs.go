@@ -196,8 +196,11 @@ func (w *clearWork) run(ctx context.Context) error {
 	}
 	for {
 		err := q.Call(ctx, "GET", w.Path("ruins", "_clear", job.ID), nil, "", &job)
-		if err != nil || job.Status == "COMPLETE" {
+		if err != nil {
 			return errors.Join(err, q.Close())
+		}
+		if job.Status == "COMPLETE" {
+			return q.Close()
 		}
 		if job.Status == "FAILED" {
 			return fmt.Errorf("job %s failed to clear the collection", job.ID)

@@ -143,7 +143,8 @@ func (w *renameWork) verify(ctx context.Context) error {
 		if err := json.Unmarshal(raw, &e); err != nil {
 			return err
 		}
-		if e.Price != nil || e.Amount == nil || e.Name != fmt.Sprint("l", *e.Amount) || e.Stats.Runs != 1 {
+		isRenamed := e.Price == nil && e.Amount != nil && e.Name == fmt.Sprint("l", *e.Amount)
+		if !isRenamed || e.Stats.Runs != 1 {
 			return fmt.Errorf("entity was not migrated exactly once: %s", raw)
 		}
 		if want := w.views[*e.Amount].Load(); e.Stats.Views != want {

@@ -221,7 +221,12 @@ func (s *soaker) warmUpFunctions(ctx context.Context) (time.Duration, error) {
 // historyConfig returns the configuration of the clients for one collection.
 func (s *soaker) historyConfig(collection string, seed uint64) history.Config {
 	cfg := history.DefaultConfig()
-	cfg.Apps, cfg.Nodes, cfg.Clients, cfg.Seed, cfg.Think, cfg.Collection = s.Apps, s.Cluster.Addrs(), s.clients, seed, s.think, collection
+	cfg.Apps = s.Apps
+	cfg.Nodes = s.Cluster.Addrs()
+	cfg.Clients = s.clients
+	cfg.Seed = seed
+	cfg.Think = s.think
+	cfg.Collection = collection
 	if s.deployed {
 		cfg.FunctionClients = s.Nodes
 	}
@@ -373,7 +378,9 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 			w.led = s.ledBy(replicas, v.Follower)
 		}
 		err = injection.Run(ctx, s.Cluster, v)
-		w.description, w.healed, w.from = injection.Describe(v), recorder.Now(), w.injected
+		w.description = injection.Describe(v)
+		w.healed = recorder.Now()
+		w.from = w.injected
 		if partition != cluster.AnyPartition {
 			w.Fault, w.description = faultDuringMove(), w.description+" during a move"
 		}
@@ -493,8 +500,11 @@ func (s *soaker) sideWorkloads(ctx context.Context, cfg history.Config) ([]sideW
 		return nil, fmt.Errorf("create users for the row-level rule workload: %w", err)
 	}
 	transfers, err := history.NewTransferWorkload(cfg)
-	if err != nil || !s.deployed {
+	if err != nil {
 		return []sideWorkload{ruled, transfers}, err
+	}
+	if !s.deployed {
+		return []sideWorkload{ruled, transfers}, nil
 	}
 	constraints, err := history.NewConstraintWorkload(cfg)
 	if err != nil {
@@ -511,7 +521,9 @@ func (s *soaker) checkHistories(h *history.History, others []sideWorkload, numbe
 	for _, o := range others {
 		fmt.Fprintf(s.Out, "  %s\n", o.Summary())
 		more, wrong := checkHistory(o, o.Violations(), s.checkTimeout, dir)
-		v.Keys, v.TimedOut, err = v.Keys+more.Keys, append(v.TimedOut, more.TimedOut...), errors.Join(err, wrong)
+		v.Keys += more.Keys
+		v.TimedOut = append(v.TimedOut, more.TimedOut...)
+		err = errors.Join(err, wrong)
 	}
 	s.keys, s.undecidedKeys = s.keys+v.Keys, s.undecidedKeys+len(v.TimedOut)
 	for _, key := range v.TimedOut {

@@ -31,11 +31,14 @@ func (u *upgrader) fixtureQuota() (quota, error) {
 func (u *upgrader) verifyUsage(ctx context.Context) error {
 	return client.Retry(ctx, archiveTimeout, func() error {
 		q, err := u.fixtureQuota()
-		files := len(fileContent())
-		if err == nil && (q.Counting || q.UsedByFiles != files || q.Used < files+len(wideNote())) {
-			err = fmt.Errorf("got %+v, want a completed count with %d bytes of files and at least %d other bytes", q, files, len(wideNote()))
+		if err != nil {
+			return err
 		}
-		return err
+		files := len(fileContent())
+		if q.Counting || q.UsedByFiles != files || q.Used < files+len(wideNote()) {
+			return fmt.Errorf("got %+v, want a completed count with %d bytes of files and at least %d other bytes", q, files, len(wideNote()))
+		}
+		return nil
 	})
 }
 

@@ -131,8 +131,11 @@ func (w *eventWaiter) writeAndWait() load.Outcome {
 	}
 	text := rand.Text()
 	status, _, err := w.writes.Do(w.user.Request(http.MethodPost, w.user.Path("messages"), fmt.Appendf(nil, `{"text":%q}`, text)))
-	if err != nil || status != http.StatusOK {
+	if err != nil {
 		return load.Outcome{Status: status, Err: err}
+	}
+	if status != http.StatusOK {
+		return load.Outcome{Status: status}
 	}
 	err = w.conn.SetDeadline(time.Now().Add(client.Timeout))
 	for event := ""; err == nil && !strings.Contains(event, text); {

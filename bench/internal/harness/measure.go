@@ -39,7 +39,11 @@ func Measure(ctx context.Context, name string, plan load.Plan, usage func() []se
 // progressPrinter returns a function that displays live statistics on a single terminal line. It
 // returns nil if standard error is not a terminal.
 func progressPrinter(name string, connections int) func(load.Sample) {
-	if info, err := os.Stderr.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
+	info, err := os.Stderr.Stat()
+	if err != nil {
+		return nil
+	}
+	if info.Mode()&os.ModeCharDevice == 0 {
 		return nil
 	}
 	return func(m load.Sample) {

@@ -179,7 +179,10 @@ func (b *TestCluster) RecreateCluster(ctx context.Context) error {
 // one could otherwise take their ports.
 func (b *TestCluster) StartSibling(ctx context.Context, dir string, configure func(*TestCluster)) (*TestCluster, error) {
 	s := *b
-	s.Cluster, s.Cleanups, s.siblings, s.dataDir = nil, nil, nil, filepath.Join(b.Scratch, dir)
+	s.Cluster = nil
+	s.Cleanups = nil
+	s.siblings = nil
+	s.dataDir = filepath.Join(b.Scratch, dir)
 	configure(&s)
 	b.siblings = append(b.siblings, &s)
 	if err := s.CreateScratchDir(); err != nil {

@@ -171,18 +171,28 @@ func (w *ConstraintWorkload) randomOperation(ctx context.Context, c *session, co
 	actions := []constraintAction{actionListRoster, actionClaim, actionClaim, actionClaim, actionLeave, actionLeave, actionAssign, actionRelease, actionRelease, actionReturn}
 	o := constraintOp{action: actions[c.rng.IntN(len(actions))], slot: c.rng.IntN(slots), owner: 1 + c.rng.IntN(slotOwners), doctor: c.rng.IntN(doctors)}
 	slot, doctor := slotName(o.slot), doctorNames()[o.doctor]
-	method, path, body := http.MethodGet, []string{collection}, any(nil) // All entities fit on one page of the default size.
+	method := http.MethodGet
+	path := []string{collection} // All entities fit on one page of the default size.
+	var body any
 	switch o.action {
 	case actionClaim:
-		method, path, body = http.MethodPost, functionPath("claim"), map[string]any{"collection": collection, "name": slot, "owner": o.owner, "limit": slotsPerOwner}
+		method = http.MethodPost
+		path = functionPath("claim")
+		body = map[string]any{"collection": collection, "name": slot, "owner": o.owner, "limit": slotsPerOwner}
 	case actionLeave:
-		method, path, body = http.MethodPost, functionPath("leave"), map[string]any{"collection": collection, "name": doctor, "names": doctorNames()}
+		method = http.MethodPost
+		path = functionPath("leave")
+		body = map[string]any{"collection": collection, "name": doctor, "names": doctorNames()}
 	case actionAssign:
-		method, path, body = http.MethodPut, append(path, slot), map[string]any{"owner": o.owner}
+		method = http.MethodPut
+		path = append(path, slot)
+		body = map[string]any{"owner": o.owner}
 	case actionRelease:
 		method, path = http.MethodDelete, append(path, slot)
 	case actionReturn:
-		method, path, body = http.MethodPut, append(path, doctor), map[string]any{"away": false}
+		method = http.MethodPut
+		path = append(path, doctor)
+		body = map[string]any{"away": false}
 	}
 	resp, responded := w.send(ctx, c, &o.Op, method, path, body)
 	var result struct{ Entities, Data []rosterEntity }

@@ -94,13 +94,19 @@ func (w *EffectWorkload) start(ctx context.Context, c *session, collection strin
 	switch action {
 	case actionIncrement:
 		o.Key = sharedCounter
-		method, path, body = http.MethodPost, functionPath("increment"), map[string]any{"collection": collection, "name": o.Key}
+		method = http.MethodPost
+		path = functionPath("increment")
+		body = map[string]any{"collection": collection, "name": o.Key}
 	case actionSchedule:
 		delay := c.rng.Int64N(2) * scheduleDelay.Milliseconds()
 		o.due = time.Now().UnixMilli() + delay
-		method, path, body = http.MethodPost, functionPath("addLater"), map[string]any{"collection": collection, "name": o.Key, "delay": delay}
+		method = http.MethodPost
+		path = functionPath("addLater")
+		body = map[string]any{"collection": collection, "name": o.Key, "delay": delay}
 	case actionSignalInMutation:
-		method, path, body = http.MethodPost, functionPath("signal"), map[string]any{"name": signal, "properties": properties}
+		method = http.MethodPost
+		path = functionPath("signal")
+		body = map[string]any{"name": signal, "properties": properties}
 	}
 	if resp, responded := w.send(ctx, c, &o.Op, method, path, body); responded {
 		o.complete(c, resp)

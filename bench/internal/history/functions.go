@@ -81,7 +81,9 @@ func (s *session) randomFunctionCall(ctx context.Context) {
 // applyFunctionResponse sets the outcome of op, and reports whether the response is valid. Unlike a
 // plain write, a retried mutation must return its original result.
 func (s *session) applyFunctionResponse(op *Op, name string, resp response) bool {
-	if op.Kind == Create && resp.isRejection("exists") || op.Kind == Delete && resp.isRejection("missing") {
+	alreadyExists := op.Kind == Create && resp.isRejection("exists")
+	alreadyDeleted := op.Kind == Delete && resp.isRejection("missing")
+	if alreadyExists || alreadyDeleted {
 		op.Outcome = Rejected
 		return true
 	}
@@ -92,7 +94,9 @@ func (s *session) applyFunctionResponse(op *Op, name string, resp response) bool
 		return true
 	}
 	e, err := parseEntity(result)
-	if !valid || err != nil || e.Name != name || (op.Kind == Create || op.Kind == Update) && e.Value != op.Value {
+	writesValue := op.Kind == Create || op.Kind == Update
+	isExpected := e.Name == name && (!writesValue || e.Value == op.Value)
+	if err != nil || !valid || !isExpected {
 		s.addViolation("%s of %s through a function returned status %d: %.300q", op.Kind, op.Key, resp.status, resp.body)
 		return false
 	}

@@ -300,7 +300,9 @@ func (g *RuleWorkload) watch(ctx context.Context, c *session, collection string,
 	g.readFeed(ctx, c, f, ql, &o.Op, func() {
 		o.Outcome = Rejected
 		for _, e := range f.rows {
-			o.Outcome, o.Value, o.owner = Done, e.Value, slices.Index(g.users[:], e.Owner)
+			o.Outcome = Done
+			o.Value = e.Value
+			o.owner = slices.Index(g.users[:], e.Owner)
 		}
 	})
 }

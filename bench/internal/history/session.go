@@ -186,7 +186,9 @@ func (r response) isDuplicate() bool {
 // write creates, updates or deletes one key and records the operation.
 func (s *session) write(ctx context.Context, k *key, kind Kind) {
 	op := s.newWrite(k, kind)
-	method, addressed, body := http.MethodPost, kind != Create, []byte(nil)
+	method := http.MethodPost
+	addressed := kind != Create
+	var body []byte
 	switch kind {
 	case Update:
 		method = http.MethodPut
@@ -269,7 +271,9 @@ func (s *session) createBatch(ctx context.Context, first *key) {
 		s.acks = append(s.acks, Ack{At: sent.Return, App: first.app, Node: sent.Node})
 	}
 	for i, k := range keys {
-		ops[i].Node, ops[i].Return, ops[i].Attempts = sent.Node, sent.Return, sent.Attempts
+		ops[i].Node = sent.Node
+		ops[i].Return = sent.Return
+		ops[i].Attempts = sent.Attempts
 		s.recordWrite(ops[i], k)
 	}
 }
@@ -285,7 +289,8 @@ func (s *session) applyBatchResponse(ops []Op, keys []*key, resp response) {
 		ops[i].Outcome = Done
 	}
 	for _, e := range page.Errors {
-		if e.Index < 0 || e.Index >= len(ops) || ops[e.Index].Outcome == Rejected || e.Error != "duplicate_unique_property_exists" {
+		isNewRejection := e.Index >= 0 && e.Index < len(ops) && ops[e.Index].Outcome != Rejected
+		if !isNewRejection || e.Error != "duplicate_unique_property_exists" {
 			s.addViolation("batch create: unexpected error for element %d of %d: %s", e.Index, len(ops), e.Error)
 			return
 		}

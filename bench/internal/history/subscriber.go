@@ -69,7 +69,9 @@ func (f *subscriber) apply(m *message) {
 // reflects all writes acknowledged before readFeed was called, so readFeed records that result as a
 // linearizable read.
 func (b *sideWorkload[T]) readFeed(ctx context.Context, c *session, f *subscriber, ql string, op *Op, onComplete func()) {
-	op.Client, op.Call, op.Outcome = c.id, b.r.Now(), Unknown
+	op.Client = c.id
+	op.Call = b.r.Now()
+	op.Outcome = Unknown
 	gotResult := false
 	handle := func(m *message) {
 		f.apply(m)

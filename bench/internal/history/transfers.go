@@ -183,7 +183,8 @@ func (t *TransferWorkload) createAccounts(ctx context.Context, collection string
 func (t *TransferWorkload) randomOperation(ctx context.Context, c *session, collection string) transferOp {
 	o := transferOp{action: transferAction(c.rng.IntN(int(actionTransferIfMatch) + 1)), from: c.rng.IntN(accounts), amount: 1 + c.rng.Int64N(initialBalance)}
 	o.to = (o.from + 1 + c.rng.IntN(accounts-1)) % accounts
-	if t.r.cfg.FunctionClients > 0 && (o.action == actionListAccounts || o.action == actionTransfer) && c.rng.IntN(2) == 0 {
+	hasFunction := o.action == actionListAccounts || o.action == actionTransfer
+	if t.r.cfg.FunctionClients > 0 && hasFunction && c.rng.IntN(2) == 0 {
 		t.callFunction(ctx, c, collection, &o)
 		return o
 	}

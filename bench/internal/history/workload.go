@@ -127,7 +127,8 @@ func (b *sideWorkload[T]) send(ctx context.Context, c *session, op *Op, method s
 	c.next++
 	op.Client, op.Call = c.id, b.r.Now()
 	resp, responded := c.send(ctx, op, c.id%len(b.r.cfg.Apps), method, b.r.cfg.Apps[0].Path(path...), text)
-	if responded && method != http.MethodGet && (resp.status/100 != 2 || c.rng.IntN(4) == 0) {
+	isCompletedWrite := responded && method != http.MethodGet
+	if isCompletedWrite && (resp.status/100 != 2 || c.rng.IntN(4) == 0) {
 		c.pendingReplays = append(c.pendingReplays, c.last)
 	}
 	return resp, responded

@@ -204,7 +204,9 @@ func (b *peerBench) openIssues(ctx context.Context) (map[string]peerWorkload, er
 		}
 	}
 	const sqlWeek, byNumber, byPriority = "and created >= $2 and created < $3", "order by number desc", "order by priority, number desc"
-	offset, commonWord, latest := min(9000, len(visible)-issuePage), data.Word(5), numbersFrom(newest, 2)
+	offset := min(9000, len(visible)-issuePage)
+	commonWord := data.Word(5)
+	latest := numbersFrom(newest, 2)
 	return map[string]peerWorkload{
 		"null": query("due is null", "", sqlIssues+"and due is null", expectedValues{"number": nil}),
 		"max":  query("select max(number) as result", "", "select max(number) as result"+sqlTeam, expectedValues{"result": {float64(newest)}}),

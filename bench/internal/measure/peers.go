@@ -281,8 +281,11 @@ func (b *peerBench) waitUntilIdle(ctx context.Context) error {
 	cpuTime := func() time.Duration { return server.TreeCPUTime(os.Getpid()) - server.SelfCPUTime() }
 	for end := time.Now().Add(b.settle); time.Now().Before(end); {
 		before := cpuTime()
-		if err := client.Sleep(ctx, interval); err != nil || cpuTime()-before < interval/10 {
+		if err := client.Sleep(ctx, interval); err != nil {
 			return err
+		}
+		if cpuTime()-before < interval/10 {
+			return nil
 		}
 	}
 	return nil
@@ -310,11 +313,14 @@ func (b *peerBench) load(ctx context.Context, app client.Application, c peerColl
 		defer b.noteLoad(c, b.Binary)()
 		return c.fill(ctx, app)
 	})
-	if err == nil && len(stored) != c.count {
-		err = fmt.Errorf("--entities must be %d, as in the run that loaded --data-dir (got %d)", len(stored), c.count)
-	}
-	if err != nil || b.postgres == nil || c.script == "" {
+	if err != nil {
 		return stored, err
+	}
+	if len(stored) != c.count {
+		return stored, fmt.Errorf("--entities must be %d, as in the run that loaded --data-dir (got %d)", len(stored), c.count)
+	}
+	if b.postgres == nil || c.script == "" {
+		return stored, nil
 	}
 	_, err = loadOnce(b, c.name+"-postgres", func() (bool, error) {
 		defer b.noteLoad(c, "PostgreSQL")()

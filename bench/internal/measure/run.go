@@ -225,8 +225,11 @@ func (r *runner) recordFootprint(what string, took time.Duration) error {
 func (r *runner) runLoops(ctx context.Context, m measurement, record func(context.Context, measurement) (report.Row, error)) error {
 	m.plan.Rate = cmp.Or(m.plan.Rate, r.rate)
 	row, err := record(ctx, m)
-	if err != nil || m.plan.Rate > 0 {
+	if err != nil {
 		return err
+	}
+	if m.plan.Rate > 0 {
+		return nil
 	}
 	m.plan.Rate = row.Throughput * r.openLoopFraction
 	if m.plan.Rate < 1 {

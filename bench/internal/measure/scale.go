@@ -89,8 +89,11 @@ func (s *scaleBench) runStages(ctx context.Context) error {
 			LoadRetries: s.items.retries.Swap(0), DiskBytes: -1, ResidentBytes: -1, PeakBytes: -1, BackupSeconds: -1, BackupBytes: -1, StopSeconds: -1, RestartSeconds: -1}
 		err := s.measureStage(ctx, &stage, last && s.settle > 0)
 		s.report.Stages = append(s.report.Stages, stage)
-		if err := errors.Join(err, s.save()); err != nil || last {
+		if err := errors.Join(err, s.save()); err != nil {
 			return err
+		}
+		if last {
+			return nil
 		}
 	}
 }

@@ -141,7 +141,10 @@ func (s *scaleItems) recordIDs(resp []byte, first int, ids []uuid.UUID) {
 		text, uuids = cutJSONString(uuids, `uuid":"`)
 		n, numberErr := strconv.Atoi(string(number))
 		id, idErr := uuid.ParseBytes(text)
-		if numberErr != nil || idErr != nil || n < first || n >= first+len(ids) {
+		if numberErr != nil || idErr != nil {
+			return
+		}
+		if n < first || n >= first+len(ids) {
 			return
 		}
 		ids[n-first] = id

@@ -131,8 +131,11 @@ func restartWithClockOffset(c *cluster.Cluster, node, seconds int) error {
 // restartAfterFreeze restarts the leader if it exited because its disk was frozen. It first waits
 // briefly, because the process cannot finish exiting until the disk has been unfrozen.
 func restartAfterFreeze(ctx context.Context, c *cluster.Cluster, v Targets) error {
-	if err := client.Sleep(ctx, time.Second); err != nil || !c.Died(v.Leader) {
+	if err := client.Sleep(ctx, time.Second); err != nil {
 		return err
+	}
+	if !c.Died(v.Leader) {
+		return nil
 	}
 	return errors.Join(c.Reap(v.Leader), c.Start(v.Leader))
 }

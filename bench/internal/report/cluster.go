@@ -81,7 +81,9 @@ func (r *ClusterRow) SetUsage(nodes []int, before, after []server.Usage, clientC
 // nothing for a fixed-rate (open loop) measurement, whose throughput is configured instead of
 // measured.
 func (r *ClusterRow) Compare(single Row) {
-	if r.Rate > 0 || single.Rate > 0 || r.Connections != single.Connections || single.Throughput <= 0 || single.Latency.P50 <= 0 || single.Latency.P99 <= 0 {
+	isOpenLoop := r.Rate > 0 || single.Rate > 0
+	lacksResults := single.Throughput <= 0 || single.Latency.P50 <= 0 || single.Latency.P99 <= 0
+	if isOpenLoop || lacksResults || r.Connections != single.Connections {
 		return
 	}
 	r.AgainstOne = &Ratios{Throughput: r.Throughput / single.Throughput, P50: r.Latency.P50 / single.Latency.P50, P99: r.Latency.P99 / single.Latency.P99}

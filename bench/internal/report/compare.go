@@ -88,7 +88,10 @@ func (i Interval) String() string {
 func (c *Comparison) Ratio(workload string, connections int, metric func(Row) float64) Interval {
 	var ratios []float64
 	for _, p := range c.Pairs {
-		if p.This.Workload == workload && p.This.Connections == connections && metric(p.This) > 0 && metric(p.Against) > 0 {
+		if p.This.Workload != workload || p.This.Connections != connections {
+			continue
+		}
+		if metric(p.This) > 0 && metric(p.Against) > 0 {
 			ratios = append(ratios, metric(p.This)/metric(p.Against))
 		}
 	}

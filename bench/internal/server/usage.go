@@ -77,7 +77,10 @@ func readMetric(addr, metricsPath, name string, headers ...string) float64 {
 	c := client.NewConn(addr, 5*time.Second)
 	defer c.Close() //nolint:errcheck // there are no pending writes
 	status, page, err := c.Do(client.AppendRequest(nil, "GET", metricsPath, addr, "", nil, headers...))
-	if err != nil || status != 200 {
+	if err != nil {
+		return -1
+	}
+	if status != 200 {
 		return -1
 	}
 	return findValue(page, name)
@@ -124,9 +127,12 @@ func TreeCPUTime(pid int) time.Duration {
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // The pattern is valid.
 	for _, file := range files {
 		stat, err := os.ReadFile(file)
-		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-		if err != nil || len(fields) < 15 {
+		if err != nil {
 			continue // The process has exited.
+		}
+		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+		if len(fields) < 15 {
+			continue
 		}
 		id, parent := filepath.Base(filepath.Dir(file)), fields[1]
 		children[parent] = append(children[parent], id)
@@ -155,8 +161,11 @@ func SelfCPUTime() time.Duration {
 func DiskBytes(dir string) (int64, error) {
 	var total int64
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
+		if err != nil {
 			return ignoreNotExist(err)
+		}
+		if !d.Type().IsRegular() {
+			return nil
 		}
 		info, err := d.Info()
 		if err != nil {

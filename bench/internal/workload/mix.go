@@ -58,7 +58,9 @@ func parseMixes(text []byte) ([]Mix, error) {
 	var all []Mix
 	for _, name := range slices.Sorted(maps.Keys(named)) {
 		m := named[name]
-		m.Name, m.Keys, m.Bytes = name, cmp.Or(m.Keys, uniform), cmp.Or(m.Bytes, data.EntityBytes)
+		m.Name = name
+		m.Keys = cmp.Or(m.Keys, uniform)
+		m.Bytes = cmp.Or(m.Bytes, data.EntityBytes)
 		if err := m.validate(); err != nil {
 			return nil, fmt.Errorf("invalid workload %s: %w", name, err)
 		}

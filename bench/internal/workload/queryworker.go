@@ -54,8 +54,11 @@ func (a *queryWorker) Do() load.Outcome {
 	a.rows = 0
 	a.more = false
 	a.cursor = a.cursor[:0]
-	if err != nil || status != http.StatusOK {
+	if err != nil {
 		return load.Outcome{Status: status, Err: err}
+	}
+	if status != http.StatusOK {
+		return load.Outcome{Status: status}
 	}
 	a.rows = countEntities(resp)
 	cursor := findCursor(resp)

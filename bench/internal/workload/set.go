@@ -90,9 +90,10 @@ func (s *Set) loadIDs() error {
 		if err := json.Unmarshal(raw, &e); err != nil {
 			return fmt.Errorf("decode entity: %w", err)
 		}
-		number, ok := strings.CutPrefix(e.Name, prefix)
+		number, hasPrefix := strings.CutPrefix(e.Name, prefix)
 		n, err := strconv.Atoi(number)
-		if !ok || err != nil || n < 0 || n >= len(s.ids) {
+		isInSet := hasPrefix && err == nil && n >= 0 && n < len(s.ids)
+		if !isInSet {
 			return nil // Skip entities that were generated with a different seed or for a larger data set.
 		}
 		if len(e.UUID) != idBytes {

@@ -128,7 +128,8 @@ func (a *Archiver) limitHeld(logs []heldLog, low bool) {
 			p.urgent.Store(true)
 			a.host.WakeTask(id, tasks.PeriodicTaskID(entity.TaskArchiveLog))
 		}
-		if total > a.cfg.HoldBytes || low && held.stalled && stalled > lowSpaceHoldBytes {
+		mustFreeSpace := low && held.stalled && stalled > lowSpaceHoldBytes
+		if total > a.cfg.HoldBytes || mustFreeSpace {
 			if err := held.replica.DropHeldLog(); err != nil {
 				a.log.Warn("failed to drop unarchived log; retrying", "partition", id, "error", err)
 			} else {

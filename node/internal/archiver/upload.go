@@ -48,8 +48,12 @@ func (a *Archiver) archive(ctx context.Context, r *replica.Replica, term uint64,
 	last, checked := p.mu.end, p.mu.term == term && time.Now().Before(p.mu.nextCheck)
 	p.mu.Unlock()
 	if checked {
-		if b, err := p.backlog(r, last.Index); err != nil || b.since.IsZero() {
+		backlog, err := p.backlog(r, last.Index)
+		if err != nil {
 			return false, err
+		}
+		if backlog.since.IsZero() {
+			return false, nil
 		}
 	}
 	u := upload{Archiver: a, replica: r, term: term, state: p, store: backup.Log{Store: a.cfg.Store, Cluster: a.host.Cluster(), Partition: r.Partition()}}
@@ -93,15 +97,22 @@ func (u *upload) extend(ctx context.Context, checked bool, last, recorded positi
 	}()
 	end := last
 	if !checked {
-		if end, broken, err = u.findEnd(ctx, last, recorded); broken != nil || err != nil {
-			return broken, false, err
+		end, broken, err = u.findEnd(ctx, last, recorded)
+		if err != nil {
+			return nil, false, err
+		}
+		if broken != nil {
+			return broken, false, nil
 		}
 		u.setEnd(end, true)
 	}
 	applied := u.replica.Applied()
 	backlog, err := u.state.backlog(u.replica, end.Index)
-	if err != nil || backlog.since.IsZero() {
+	if err != nil {
 		return nil, false, err
+	}
+	if backlog.since.IsZero() {
+		return nil, false, nil
 	}
 	if err := u.guard.Check(ctx); err != nil {
 		return nil, false, err
@@ -124,7 +135,9 @@ func (u *upload) extend(ctx context.Context, checked bool, last, recorded positi
 	u.counters.segments.Inc()
 	u.counters.bytes.Add(float64(size))
 	newest := entries[len(entries)-1]
-	end.First, end.Index, end.Hash = entries[0].Index, newest.Index, backup.HashEntry(newest)
+	end.First = entries[0].Index
+	end.Index = newest.Index
+	end.Hash = backup.HashEntry(newest)
 	u.setEnd(end, false)
 	return nil, end.Index < applied, nil
 }
@@ -162,8 +175,11 @@ func (u *upload) findEnd(ctx context.Context, last, recorded position) (position
 	}
 	if end.Hash != (backup.Hash{}) && end.Index <= u.replica.Applied() {
 		own, err := u.read(ctx, end.Index, 0)
-		if err != nil || len(own) > 0 && backup.HashEntry(own[0]) == end.Hash {
+		if err != nil {
 			return end, nil, err
+		}
+		if len(own) > 0 && backup.HashEntry(own[0]) == end.Hash {
+			return end, nil, nil
 		}
 	}
 	broken := &interruption{reason: fmt.Sprintf("the log does not contain entry %d of timeline %s", end.Index, end.Timeline), gapSince: stored.Time}

@@ -272,7 +272,9 @@ func (m *Monitor) DetectJump() (to time.Time, jumps int) {
 			c.trusted = c.origin
 		}
 		c.jumps++
-		c.jumpedAt, c.jumpedTo, isRecent = now, m.WallClock(now), true
+		c.jumpedAt = now
+		c.jumpedTo = m.WallClock(now)
+		isRecent = true
 	}
 	c.origin = origin
 	if !isRecent || origin.Sub(c.trusted) <= entity.MaxClockSkew {
@@ -288,8 +290,11 @@ func (m *Monitor) apparentDowntime(now time.Time) time.Duration {
 	view := m.cfg.Store.State().View(entity.System)
 	defer func() { _ = view.Close() }() // Other readers of the system partition report errors.
 	task, found, err := tables.Tasks.Get(view, tasks.PeriodicTaskID(entity.TaskExpireTokens))
+	if err != nil || !found {
+		return 0
+	}
 	overdue := now.Sub(time.UnixMilli(task.NotBefore))
-	if err != nil || !found || overdue < longDowntime {
+	if overdue < longDowntime {
 		return 0
 	}
 	return overdue

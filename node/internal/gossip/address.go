@@ -49,8 +49,11 @@ func resolveHost(ctx context.Context, host string) ([]netip.Addr, error) {
 // resolveBindAddr resolves the address to listen on. A zero ip means all local addresses.
 func resolveBindAddr(ctx context.Context, bind string) (ip netip.Addr, port uint16, err error) {
 	host, port, err := splitHostPort(bind)
-	if err != nil || host == "" {
+	if err != nil {
 		return netip.Addr{}, port, err
+	}
+	if host == "" {
+		return netip.Addr{}, port, nil
 	}
 	ips, err := resolveHost(ctx, host)
 	if err != nil {

@@ -62,7 +62,8 @@ func appendPeer(dst []byte, p *Peer) []byte {
 // invalid. The result does not alias b.
 func decodePeer(id entity.NodeID, b []byte) (Peer, error) {
 	p := Peer{ID: id}
-	if !validID(id) || len(b) < 1+len(p.Cluster) || len(b) > memberlist.MetaMaxSize || b[0] != peerVersion {
+	hasValidSize := len(b) >= 1+len(p.Cluster) && len(b) <= memberlist.MetaMaxSize
+	if !validID(id) || !hasValidSize || b[0] != peerVersion {
 		return Peer{}, errUnreadable
 	}
 	b = b[1+copy(p.Cluster[:], b[1:]):]

@@ -60,8 +60,11 @@ func (c *appCounter) count(state *storage.State) (_ AppCounts, err error) {
 	view := state.View(entity.System)
 	defer func() { err = errors.Join(err, view.Close()) }()
 	records, found, err := storage.ReadCollectionID(view, entity.Management, command.Applications().Collection)
-	if err != nil || !found {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	lower, upper := keys.EntityRange(entity.System, entity.Management, records.FirstStorage())
 	if c.blocks == nil {

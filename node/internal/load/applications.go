@@ -79,8 +79,11 @@ func (t *Tracker) ListApplications(p entity.Partition) (list []ApplicationLoad, 
 					return err
 				}
 				a, err := command.ApplicationOf(&record)
-				if err != nil || p != entity.System && a.Partition != p {
+				if err != nil {
 					return err
+				}
+				if p != entity.System && a.Partition != p {
+					return nil
 				}
 				name, _ := jsontext.FindText(record.JSON, "name")
 				list = append(list, ApplicationLoad{Application: a, ID: record.ID, Name: strings.Clone(name), Deleted: i > 0})
@@ -119,8 +122,12 @@ func (t *Tracker) readUsage(list []ApplicationLoad, use func(*replica.Replica) b
 
 func readApplicationUsage(view *storage.View, app entity.AppID) (ApplicationUsage, error) {
 	u, enabled, err := tables.Usage.In(app).Get(view)
-	if err != nil || enabled {
-		return ApplicationUsage{Used: u.Bytes, Quota: u.Quota, Counting: u.Counting()}, err
+	usage := ApplicationUsage{Used: u.Bytes, Quota: u.Quota, Counting: u.Counting()}
+	if err != nil {
+		return usage, err
+	}
+	if enabled {
+		return usage, nil
 	}
 	// The application is either empty or has data for which counting has not started yet.
 	it, err := view.Scan(keys.AppRange(view.Partition(), app))

@@ -40,14 +40,20 @@ func (a *attempt) run(ctx context.Context, id uint32) error {
 		a.move, found, err = tables.Moves.Get(v, id)
 		return err
 	})
-	if err != nil || !found || a.move.IsFinished() {
+	if err != nil {
 		return err
+	}
+	if !found || a.move.IsFinished() {
+		return nil
 	}
 	if a.move.State == entity.MoveCopying {
 		// Handled is the new attempt's number, or 0 if the move has had too many attempts.
 		out, err := a.propose(ctx, entity.System, entity.Management, command.SetMove{Action: command.MoveAttempt, Move: entity.Move{ID: id, Attempt: a.move.Attempt}})
-		if err != nil || out.Handled == 0 {
+		if err != nil {
 			return err
+		}
+		if out.Handled == 0 {
+			return nil
 		}
 		a.move.Attempt = uint32(out.Handled)
 		a.move.Bytes = 0

@@ -52,18 +52,22 @@ func (c *copier) copyAll(ctx context.Context) error {
 				}
 				nextRound = c.move.Bytes + sent
 			}
-			err := c.reportProgress(ctx, cursor)
-			if err == nil {
-				cursor, err = c.sendRange(ctx, cursor, span.Upper)
+			if err := c.reportProgress(ctx, cursor); err != nil {
+				return err
 			}
+			next, err := c.sendRange(ctx, cursor, span.Upper)
 			if err != nil {
 				return err
 			}
+			cursor = next
 		}
 	}
 	for round := 1; ; round++ {
-		if err := c.flush(ctx); err != nil || round > maxRounds || c.tracker.backlog() < chunkBytes {
+		if err := c.flush(ctx); err != nil {
 			return err
+		}
+		if round > maxRounds || c.tracker.backlog() < chunkBytes {
+			return nil
 		}
 		if _, err := c.sendChanges(ctx, nil); err != nil {
 			return err
@@ -139,8 +143,11 @@ func (c *copier) isFull() bool { return len(c.chunk) >= chunkBytes }
 
 // fill calls add with a new view. It closes the view, and then sends the chunk if it is full.
 func (c *copier) fill(ctx context.Context, add func(*storage.View) error) error {
-	if err := read(c.source, add); err != nil || !c.isFull() {
+	if err := read(c.source, add); err != nil {
 		return err
+	}
+	if !c.isFull() {
+		return nil
 	}
 	return c.flush(ctx)
 }
@@ -171,7 +178,8 @@ func (c *copier) awaitReplicas(ctx context.Context) error {
 	}
 	for deadline := time.Now().Add(maxLagDelay); ; {
 		lowest, highest, err := c.host.Progress(ctx, c.move.To)
-		if err != nil || lowest >= c.applied || time.Now().After(deadline) || !backoff.Sleep(ctx, lagInterval/4) {
+		isLagging := err == nil && lowest < c.applied
+		if !isLagging || time.Now().After(deadline) || !backoff.Sleep(ctx, lagInterval/4) {
 			c.checked, c.applied = time.Now(), highest
 			return err
 		}

@@ -196,22 +196,28 @@ func (m *Mover) reconcile(ctx context.Context, r *replica.Replica) error {
 	var ops []command.SetResidence
 	err := m.readSystem(ctx, func(v *storage.View) error {
 		moves, err := tables.Values(v, tables.Moves)
+		if err != nil {
+			return err
+		}
 		for app, residence := range residences {
 			if op := awaitedActivation(residence, moves); op != nil {
 				ops = append(ops, *op)
 			}
-			if err != nil || !isObsolete(residence, moves) {
+			if !isObsolete(residence, moves) {
 				continue
 			}
 			op := command.SetResidence{App: app, State: entity.ResidenceGone, Attempt: residence.Attempt}
-			var route tables.Route
-			if route, _, err = tables.Routes.Get(v, app); route.Partition == r.Partition() {
+			route, _, err := tables.Routes.Get(v, app)
+			if err != nil {
+				return err
+			}
+			if route.Partition == r.Partition() {
 				op.State = entity.ResidenceActive
 				op.Reset = slices.ContainsFunc(moves, func(m entity.Move) bool { return m.Attempt == op.Attempt && m.Sequence != 0 })
 			}
 			ops = append(ops, op)
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return err

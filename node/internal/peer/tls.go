@@ -151,8 +151,7 @@ func (f *TLSFiles) load() (tls.Certificate, func(tls.ConnectionState) error, err
 	}
 	// Verify that the certificate allows both client and server authentication. Otherwise, other
 	// nodes would reject it, and the error would appear only in their logs.
-	if uses := own.Leaf.ExtKeyUsage; len(uses) > 0 && !slices.Contains(uses, x509.ExtKeyUsageAny) &&
-		!(slices.Contains(uses, x509.ExtKeyUsageServerAuth) && slices.Contains(uses, x509.ExtKeyUsageClientAuth)) {
+	if !allowsMutualAuth(own.Leaf.ExtKeyUsage) {
 		return own, nil, fmt.Errorf("certificate %s must have both the serverAuth and clientAuth extended key usages", f.Cert)
 	}
 	pem, err := os.ReadFile(f.CA)
@@ -164,6 +163,15 @@ func (f *TLSFiles) load() (tls.Certificate, func(tls.ConnectionState) error, err
 		return own, nil, fmt.Errorf("no certificate found in %s", f.CA)
 	}
 	return own, func(s tls.ConnectionState) error { return verifyOperatorCert(s.PeerCertificates, authorities) }, nil
+}
+
+// allowsMutualAuth reports whether a certificate with the given extended key usages can
+// authenticate both a client and a server.
+func allowsMutualAuth(uses []x509.ExtKeyUsage) bool {
+	if len(uses) == 0 || slices.Contains(uses, x509.ExtKeyUsageAny) {
+		return true
+	}
+	return slices.Contains(uses, x509.ExtKeyUsageServerAuth) && slices.Contains(uses, x509.ExtKeyUsageClientAuth)
 }
 
 // verifyOperatorCert verifies the operator-supplied certificate in a peer's chain. That certificate

@@ -65,7 +65,8 @@ func newGroup(want entity.Placement, have []Server, health map[string]ServerHeal
 		g.serverFor[r.ServerID()] = r.ServerID()
 	}
 	for _, r := range want.Replicas {
-		if s, ok := g.predecessor(r); ok && s.Voter && r.Voter && !g.have[r.ServerID()].Voter {
+		awaitsPromotion := r.Voter && !g.have[r.ServerID()].Voter
+		if s, ok := g.predecessor(r); ok && s.Voter && awaitsPromotion {
 			g.wanted[s.ID] = r
 			g.serverFor[r.ServerID()] = s.ID
 		}
@@ -109,7 +110,9 @@ func (g *group) predecessor(of entity.Replica) (Server, bool) {
 func (g *group) removeUnwanted() Step {
 	for _, s := range g.servers {
 		r, wanted := g.wanted[s.ID]
-		if wanted && r.ServerID() != s.ID && !g.alive(s.ID) && !g.health[s.ID].Unreachable && g.hasQuorumWithout(s.ID) {
+		isSubstitute := wanted && r.ServerID() != s.ID
+		isDead := !g.alive(s.ID) && !g.health[s.ID].Unreachable
+		if isSubstitute && isDead && g.hasQuorumWithout(s.ID) {
 			return Step{Kind: Remove, Server: s.ID}
 		}
 	}
@@ -143,14 +146,18 @@ func (g *group) promote() Step {
 	for _, r := range g.want {
 		id := r.ServerID()
 		s, joined := g.have[id]
-		if !r.Voter || !joined || s.Voter || !g.isHealthy(id) || 2*(g.healthyVoters+1) <= g.voters+1 {
+		awaitsPromotion := r.Voter && joined && !s.Voter
+		keepsQuorum := 2*(g.healthyVoters+1) > g.voters+1
+		if !awaitsPromotion || !g.isHealthy(id) || !keepsQuorum {
 			continue
 		}
 		if _, blocked := g.predecessor(r); blocked {
 			continue
 		}
 		for _, old := range g.servers {
-			if _, stays := g.wanted[old.ID]; !stays && old.Voter && !g.alive(old.ID) && g.hasQuorumWithout(old.ID) {
+			_, stays := g.wanted[old.ID]
+			isDeadVoter := old.Voter && !g.alive(old.ID)
+			if !stays && isDeadVoter && g.hasQuorumWithout(old.ID) {
 				return Step{Kind: Remove, Server: old.ID}
 			}
 		}
@@ -213,7 +220,8 @@ func (g *group) stepDown() Step {
 // the plan.
 func (g *group) transferToPreferred() Step {
 	first := g.serverFor[g.want[0].ServerID()]
-	if !g.settled() || first == g.self || !g.have[first].Voter || !g.isHealthy(first) {
+	canLead := g.have[first].Voter && g.isHealthy(first)
+	if !g.settled() || first == g.self || !canLead {
 		return Step{}
 	}
 	return Step{Kind: Transfer, Server: first}

@@ -143,7 +143,10 @@ func (pl *planner) blockingReplica(p *entity.Placement) int {
 		return -1
 	}
 	for at, i := range slices.Backward(order) {
-		if n := pl.node(p.Replicas[i]); n.Dead && at > oldest || n.State == entity.Removed && (n.Dead || n.Down) {
+		n := pl.node(p.Replicas[i])
+		isDeadWithOlderCopy := n.Dead && at > oldest
+		isRemovedAndDown := n.State == entity.Removed && (n.Dead || n.Down)
+		if isDeadWithOlderCopy || isRemovedAndDown {
 			return i
 		}
 	}
@@ -174,7 +177,7 @@ func (pl *planner) candidates(p *entity.Placement) []*node {
 		}
 	}
 	for _, n := range pl.nodes {
-		if _, hasReplica := p.Replica(n.ID); !hasReplica && n.usable() && !n.Down && pl.hasSystemReplica(n) && pl.hasSpace(n, p) {
+		if _, hasReplica := p.Replica(n.ID); !hasReplica && pl.canHost(n, p) {
 			all = append(all, n)
 		}
 	}
@@ -182,6 +185,11 @@ func (pl *planner) candidates(p *entity.Placement) []*node {
 		return cmp.Or(cmp.Compare(zone[a.Zone], zone[b.Zone]), compareLoad(a, b))
 	})
 	return all
+}
+
+// canHost reports whether n is ready to receive a replica of p, and has enough space for it.
+func (pl *planner) canHost(n *node, p *entity.Placement) bool {
+	return n.usable() && !n.Down && pl.hasSystemReplica(n) && pl.hasSpace(n, p)
 }
 
 // compareLoad orders nodes by weight, and then by their number of replicas.

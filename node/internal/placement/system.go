@@ -37,7 +37,10 @@ func (pl *planner) planSystem() (Change, bool) {
 	}
 	replicas = moveToFront(replicas, pl.preferredLeader(replicas))
 	change := Change{Placement: successor(p, replicas, next)}
-	if slices.Equal(replicas, p.Replicas) || unsettled && live > dead && !pl.demotesLostVoter(p, &change.Placement) {
+	if slices.Equal(replicas, p.Replicas) {
+		return Change{}, false
+	}
+	if unsettled && live > dead && !pl.demotesLostVoter(p, &change.Placement) {
 		return Change{}, false
 	}
 	change.Why = fmt.Sprintf("system partition: %s", pl.describeChange(p, &change.Placement))
@@ -111,7 +114,8 @@ func (pl *planner) chooseVoters(replicas []entity.Replica) bool {
 	for range wanted {
 		best := -1
 		for i, r := range replicas {
-			if !r.Voter && rank(pl.node(r)) < 3 && (best < 0 || better(i, best)) {
+			isCandidate := !r.Voter && rank(pl.node(r)) < 3
+			if isCandidate && (best < 0 || better(i, best)) {
 				best = i
 			}
 		}

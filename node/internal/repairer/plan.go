@@ -34,7 +34,8 @@ func (s *survey) plan(minLeaderless time.Duration) RepairPlan {
 	if len(plan.Replicas) > 0 && plan.Replicas[0].IsUsable() {
 		source = &plan.Replicas[0]
 	}
-	if s.opts.Empty && source != nil && !s.placement.Formed && source.LastIndex == 1 {
+	isOnlyBootstrapped := source != nil && !s.placement.Formed && source.LastIndex == 1
+	if s.opts.Empty && isOnlyBootstrapped {
 		source = nil // The replica has only the configuration with which it was bootstrapped.
 	}
 	group := s.group(source)
@@ -92,7 +93,8 @@ func (s *survey) checkLeaderless(replicas []Survivor, minLeaderless time.Duratio
 	}
 	for id, r := range s.responses {
 		isRequested := s.placement.IsRepairing() && id == s.placement.Replicas[0].Node
-		if r.Rebuilding || isRequested && r.Number < s.placement.Repair.Number && r.FailedRepair != s.placement.Repair.Number {
+		isUnfinished := r.Number < s.placement.Repair.Number && r.FailedRepair != s.placement.Repair.Number
+		if r.Rebuilding || isRequested && isUnfinished {
 			obstacles = append(obstacles, fmt.Sprintf("node %s is already repairing the partition; see its log", id))
 		}
 	}
@@ -205,7 +207,9 @@ func (s *survey) rank() []Survivor {
 			if r.hasFailedEntryOf(other) {
 				continue // The logs match up to that entry.
 			}
-			if at := other.lastSuccess(); other.IsUsable() && at > r.lastSuccess() && (at > r.LastIndex || other.LastTerm > r.LastTerm) {
+			at := other.lastSuccess()
+			hasAppliedMore := other.IsUsable() && at > r.lastSuccess()
+			if hasAppliedMore && (at > r.LastIndex || other.LastTerm > r.LastTerm) {
 				return false
 			}
 		}
@@ -276,10 +280,13 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) (list, lost []s
 		// A working group makes the kept replica its leader first.
 		isAhead = isAhead && (source.LeaderlessMs > 0 || s.opts.Keep == "")
 		isObsolete := !s.isCurrent(r) && s.isCurrent(*source)
-		if isAhead && !isObsolete || r.LastIndex == 0 && slices.Contains(source.Group, id) {
+		isMissing := r.LastIndex == 0 && slices.Contains(source.Group, id)
+		if isAhead && !isObsolete || isMissing {
 			lost = append(lost, string(id))
 		}
-		if at := r.failedIndex(); at > source.Applied && at <= source.LastIndex && (failed == 0 || at < failed) {
+		at := r.failedIndex()
+		isUnapplied := at > source.Applied && at <= source.LastIndex
+		if isUnapplied && (failed == 0 || at < failed) {
 			failed = at
 		}
 	}
@@ -344,7 +351,11 @@ func (s *survey) reasonToKeep(id entity.NodeID, index uint64) string {
 // a replica.
 func (s *survey) emptyTarget() (id entity.NodeID) {
 	for _, m := range s.members {
-		if r, responded := s.responses[m.ID]; responded && m.State == entity.Active && (id == "" || r.Number == 0) {
+		r, responded := s.responses[m.ID]
+		if !responded || m.State != entity.Active {
+			continue
+		}
+		if id == "" || r.Number == 0 {
 			id = m.ID
 		}
 	}

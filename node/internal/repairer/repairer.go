@@ -183,7 +183,9 @@ func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options
 // requestRebuild stops the replicas, updates plan, and tells the chosen node to rebuild the
 // partition. It returns the placement that requests the repair. snapshot may be nil.
 func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairPlan, snapshot *upload) (next entity.Placement, err error) {
-	p, announced, lastRepair := plan.Partition, *plan, s.placement.Repair.Number
+	p := plan.Partition
+	announced := *plan
+	lastRepair := s.placement.Repair.Number
 	for range placementAttempts {
 		s, err = rp.stopReplicas(ctx, s, plan)
 		if err != nil {

@@ -58,13 +58,19 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 		return s, err
 	}
 	if p == entity.System {
-		if err := rp.changeSystem(ctx, q); err != nil || q.Rebuild != nil {
+		if err := rp.changeSystem(ctx, q); err != nil {
 			return s, err
+		}
+		if q.Rebuild != nil {
+			return s, nil
 		}
 	}
 	s.Number, err = rp.cfg.Store.Replica(p)
-	if err != nil || s.Number == 0 {
+	if err != nil {
 		return s, err
+	}
+	if s.Number == 0 {
+		return s, nil
 	}
 	r := rp.host.LocalReplica(p)
 	if r == nil || r.Number() != s.Number {
@@ -93,7 +99,8 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 	}
 	last := rp.lastRebuild(p)
 	s.Leads, s.Rebuilding = r.Failure() == nil && r.IsLeader(), last != nil && !last.done.Load()
-	if last != nil && !s.Rebuilding && last.err != nil && last.repair.From == s.Number {
+	rebuildFailed := last != nil && !s.Rebuilding && last.err != nil
+	if rebuildFailed && last.repair.From == s.Number {
 		s.FailedRepair, s.RepairError = last.repair.Number, last.err.Error()
 	}
 	end, err := raftlog.End(rp.cfg.Store, p)
@@ -107,7 +114,9 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 	if !s.Corrupt {
 		s.Applied, err = rp.cfg.Store.State().Applied(p)
 	}
-	s.LastTerm, s.LastIndex, s.LastTime = end.Term, max(end.Index, s.Applied), max(0, end.Time.UnixMilli())
+	s.LastTerm = end.Term
+	s.LastIndex = max(end.Index, s.Applied)
+	s.LastTime = max(0, end.Time.UnixMilli())
 	s.Terms = end.Terms
 	for _, id := range end.Servers {
 		member, _ := entity.ParseServerID(id)

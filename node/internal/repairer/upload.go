@@ -66,8 +66,11 @@ func (rp *Repairer) discard(p entity.Partition, u *upload) {
 // lost, because the repair would otherwise create an empty partition.
 func (rp *Repairer) installUpload(ctx context.Context, p entity.Partition, repair entity.Repair) error {
 	end, err := raftlog.End(rp.cfg.Store, p)
-	if err != nil || end.Index > 0 || repair.Keep == 0 {
+	if err != nil {
 		return err
+	}
+	if end.Index > 0 || repair.Keep == 0 {
+		return nil
 	}
 	stored, _ := rp.uploads.Load(p)
 	u, _ := stored.(*upload)

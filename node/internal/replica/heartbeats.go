@@ -27,7 +27,8 @@ func (r *Replica) sendHeartbeat(to raft.ServerID, term uint64) (uint64, bool, er
 	}
 	p, err := r.cfg.Peers.Heartbeat(r.ctx, other.Node, rpc.Heartbeat{Partition: r.cfg.Partition, To: string(to), From: string(r.id), Term: term})
 	now := r.reads.now()
-	if err == nil && p.Success && r.queue.outstanding.Load() == 0 && !r.entries.storing.Load() && now-r.pacedAt.Load() >= int64(minPaceInterval) {
+	accepted := err == nil && p.Success
+	if accepted && r.hasNoPendingWrites() && now-r.pacedAt.Load() >= int64(minPaceInterval) {
 		r.pacedAt.Store(now)
 		select {
 		case r.heartbeatAcked <- struct{}{}:
@@ -35,6 +36,11 @@ func (r *Replica) sendHeartbeat(to raft.ServerID, term uint64) (uint64, bool, er
 		}
 	}
 	return p.Term, p.Success, err
+}
+
+// hasNoPendingWrites reports whether no proposal is outstanding and no entry is being stored.
+func (r *Replica) hasNoPendingWrites() bool {
+	return r.queue.outstanding.Load() == 0 && !r.entries.storing.Load()
 }
 
 // paceHeartbeats makes Raft issue the next heartbeats as soon as a heartbeat response arrives. The

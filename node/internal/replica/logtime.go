@@ -23,7 +23,9 @@ func (l timedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.L
 // StoreLogs implements raft.LogStore. Followers receive the corrected times, because Raft reads the
 // entries from the store to replicate them.
 func (l timedLog) StoreLogs(entries []*raft.Log) error {
-	if r := l.raft.Load(); l.correct == nil || r == nil || r.State() != raft.Leader || len(entries) == 0 {
+	r := l.raft.Load()
+	correctsTimes := l.correct != nil && r != nil && r.State() == raft.Leader
+	if !correctsTimes || len(entries) == 0 {
 		return l.pacedLog.StoreLogs(entries)
 	}
 	// Raft gives all entries of one call the same time.
@@ -47,7 +49,10 @@ func startsTerm(e *raft.Log) bool {
 		return e.Type == raft.LogNoop
 	}
 	commands, err := command.DecodeEntry(e.Data)
-	if err != nil || len(commands) != 1 {
+	if err != nil {
+		return false
+	}
+	if len(commands) != 1 {
 		return false
 	}
 	_, isStart := commands[0].Op.(command.TermStart)

@@ -100,8 +100,11 @@ func (r *Replica) DiscardOldEntries(protocol uint32) error {
 	defer r.spoolers.running.Done()
 	return r.snaps.Mark(func() error {
 		applied := r.machine.Applied()
-		if err := r.markNow(); err != nil || r.markedIndex.Load() < applied {
+		if err := r.markNow(); err != nil {
 			return err
+		}
+		if r.markedIndex.Load() < applied {
+			return nil
 		}
 		err := r.store.TrimTrailing(r.cfg.TrailingEntries, func(e *raft.Log) bool { return predates(e, protocol) })
 		if err != nil {

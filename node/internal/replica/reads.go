@@ -428,8 +428,10 @@ func (r *Replica) fetchIndex(ctx context.Context) (rpc.Index, error) {
 // advanceCommitIndex passes the leader's commit index to the local Raft instance, so that a read
 // does not have to wait for the next AppendEntries RPC.
 func (r *Replica) advanceCommitIndex(ctx context.Context, x *rpc.Index) {
-	if r.machine.Applied() >= x.Index || r.raft.CommitIndex() >= x.Index ||
-		r.raft.State() != raft.Follower || r.raft.CurrentTerm() != x.Term {
+	if r.machine.Applied() >= x.Index || r.raft.CommitIndex() >= x.Index {
+		return
+	}
+	if r.raft.State() != raft.Follower || r.raft.CurrentTerm() != x.Term {
 		return
 	}
 	_ = r.trans.LearnCommit(ctx, transport.Commit{

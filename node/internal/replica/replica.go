@@ -221,7 +221,9 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	if err := cfg.Store.Adopt(p, cfg.Replica.Number); err != nil {
 		return nil, fmt.Errorf("partition %d: register replica %d: %w", p, cfg.Replica.Number, err)
 	}
-	r.opened, r.stopped, r.shutDown = make(chan struct{}), make(chan struct{}), sync.OnceValue(r.stopRaft)
+	r.opened = make(chan struct{})
+	r.stopped = make(chan struct{})
+	r.shutDown = sync.OnceValue(r.stopRaft)
 	defer close(r.opened)
 	failure, err := LoadFailure(cfg.Store, p, cfg.Replica.Number)
 	if err != nil {

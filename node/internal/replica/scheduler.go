@@ -114,7 +114,9 @@ func (f *flow) start() work.Units { return max(f.finish, f.parent.virtualTime) }
 
 // charge records an applied command.
 func (f *flow) charge(used, minCost work.Units, now time.Time) {
-	parent, start, cost := f.parent, f.start(), max(used, minCost)
+	parent := f.parent
+	start := f.start()
+	cost := max(used, minCost)
 	f.finish = start + cost
 	f.lastWork = used
 	f.recentWork = f.recentWork + used

@@ -45,7 +45,11 @@ func (t *Transport) LearnCommit(ctx context.Context, c Commit) error {
 // append request m.
 func (t *Transport) injectPendingCommit(m *raft.AppendEntriesRequest) {
 	c := t.learned.Load()
-	if c != nil && c.Term == m.Term && max(m.PrevLogEntry, m.LeaderCommitIndex) < c.Index && c.Index <= m.PrevLogEntry+uint64(len(m.Entries)) {
+	if c == nil || c.Term != m.Term {
+		return
+	}
+	lastIndex := m.PrevLogEntry + uint64(len(m.Entries))
+	if max(m.PrevLogEntry, m.LeaderCommitIndex) < c.Index && c.Index <= lastIndex {
 		_ = t.injectCommit(context.Background(), c) // This fails only if Raft has shut down.
 	}
 }

@@ -139,7 +139,8 @@ type position struct{ index, term uint64 }
 // docs/design/replication.md#snapshots.
 func (t *Transport) afterSnapshot(m *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	last, s := t.installed.Load(), t.raftState.Load()
-	if last == nil || *last != (position{m.PrevLogEntry, m.PrevLogTerm}) || s == nil || (*s).LastIndex() != last.index {
+	followsSnapshot := last != nil && *last == position{m.PrevLogEntry, m.PrevLogTerm}
+	if !followsSnapshot || s == nil || (*s).LastIndex() != last.index {
 		return m
 	}
 	unchecked := *m

@@ -214,7 +214,9 @@ func (t *Transport) AppendEntries(
 		req.LeaderCommitIndex = t.cfg.OnDisk(req.LeaderCommitIndex)
 		err = t.call(target, kindAppend, (*appendRequest)(req), (*appendResponse)(resp))
 	}
-	if s := t.raftState.Load(); err == nil && resp.Term > req.Term && s != nil && (*s).CurrentTerm() >= resp.Term {
+	s := t.raftState.Load()
+	peerHasNewerTerm := err == nil && resp.Term > req.Term
+	if peerHasNewerTerm && s != nil && (*s).CurrentTerm() >= resp.Term {
 		// The peer rejected a request from an old term, but this replica has since reached the
 		// peer's term. Drop the response, because it would make Raft step down even if this replica
 		// has been reelected.

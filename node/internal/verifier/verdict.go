@@ -87,7 +87,8 @@ func (c *comparison) majority(agreed uint64) string {
 		}
 	}
 	for _, d := range c.digests {
-		if d.Sum != "" && d.Sum != winner && !d.Rejected && max(1, witnesses[d.Sum]) >= witnesses[winner] {
+		disagrees := d.Sum != "" && d.Sum != winner && !d.Rejected
+		if disagrees && max(1, witnesses[d.Sum]) >= witnesses[winner] {
 			return ""
 		}
 	}

@@ -153,10 +153,13 @@ func (v *Verifier) compare(ctx context.Context, p entity.Partition) (*comparison
 func (v *Verifier) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Digest) (ReplicaDigest, error) {
 	for failures := 0; ctx.Err() == nil; {
 		d, err := v.fetchDigest(ctx, r.Node, q)
-		transient := fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Uncaught)
 		if err == nil && d.Sum == "" {
 			failures = 0
-		} else if failures++; !transient || failures == digestAttempts || !v.host.Alive(r.Node) {
+			continue
+		}
+		failures++
+		transient := fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Uncaught)
+		if !transient || failures == digestAttempts || !v.host.Alive(r.Node) {
 			return d, err
 		}
 	}
@@ -188,8 +191,11 @@ func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDige
 	} else if err = r.Machine().WaitApplied(ctx, q.MinIndex); err == nil {
 		d, err = v.cfg.Store.State().Digest(ctx, q.Partition)
 	}
-	if err != nil || !done {
+	if err != nil {
 		return ReplicaDigest{}, err
+	}
+	if !done {
+		return ReplicaDigest{}, nil
 	}
 	return ReplicaDigest{Node: v.host.ID(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
 }

@@ -103,7 +103,10 @@ func unescaped(text string) string {
 // or sound. Otherwise it returns "alert".
 func pushType(members jsontext.Fields) string {
 	aps, err := provider.Members(members.Get("aps"))
-	if err != nil || string(aps.Get("content-available")) != "1" {
+	if err != nil {
+		return "alert"
+	}
+	if string(aps.Get("content-available")) != "1" {
 		return "alert"
 	}
 	for _, key := range []string{"alert", "badge", "sound"} {

@@ -58,7 +58,8 @@ func (s *sender) Send(ctx context.Context, m provider.Message) provider.Result {
 			return s.errorResult(ctx, err)
 		}
 		result := s.result(resp).Scrub(signed, m.Token, token)
-		if result.Code == "ExpiredProviderToken" && s.signer != nil && !refreshed && s.signer.refreshExpired(signed) {
+		mayRefresh := s.signer != nil && !refreshed
+		if result.Code == "ExpiredProviderToken" && mayRefresh && s.signer.refreshExpired(signed) {
 			continue
 		}
 		return result

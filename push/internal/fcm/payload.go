@@ -55,7 +55,8 @@ func (p *Provider) Translate(n provider.Notifier, raw json.RawMessage) (provider
 	if err := checkSize(out.receipt); err != nil {
 		return nil, err
 	}
-	if n.Text("projectId") != "" && len(members) == 1 && members[0].Name == "message" && provider.IsObject(members[0].Value) {
+	isRawMessage := len(members) == 1 && members[0].Name == "message" && provider.IsObject(members[0].Value)
+	if isRawMessage && n.Text("projectId") != "" {
 		return out, out.setRawMessage(members[0].Value)
 	}
 	for _, m := range members {
@@ -152,7 +153,10 @@ func wholeNumber(raw json.RawMessage) (int64, bool) {
 		text = string(raw)
 	}
 	var n float64
-	if err := json.Unmarshal([]byte(text), &n); err != nil || n < 0 || n != math.Trunc(n) {
+	if err := json.Unmarshal([]byte(text), &n); err != nil {
+		return 0, false
+	}
+	if n < 0 || n != math.Trunc(n) {
 		return 0, false
 	}
 	return int64(min(n, 1<<40)), true

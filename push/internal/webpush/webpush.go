@@ -136,7 +136,10 @@ func publicBytes(key *ecdsa.PrivateKey) []byte {
 // seconds parses a time to live, and caps it at maxTTL.
 func seconds(raw json.RawMessage) (int64, bool) {
 	var n float64
-	if err := json.Unmarshal(raw, &n); err != nil || n < 0 || n != math.Trunc(n) {
+	if err := json.Unmarshal(raw, &n); err != nil {
+		return 0, false
+	}
+	if n < 0 || n != math.Trunc(n) {
 		return 0, false
 	}
 	return int64(min(n, maxTTL)), string(raw) != "null"

@@ -70,7 +70,10 @@ func (s *sender) Send(ctx context.Context, m provider.Message) provider.Result {
 // isChannel reports whether token is an https URL on an allowed WNS host.
 func (s *sender) isChannel(token string) bool {
 	u, err := egress.ParseURL(token)
-	if err != nil || len(token) > maxChannelLen {
+	if err != nil {
+		return false
+	}
+	if len(token) > maxChannelLen {
 		return false
 	}
 	host := strings.ToLower(u.Hostname())

@@ -57,7 +57,9 @@ func (p *Provider) Check(in *provider.Input, n *provider.Notifier) error {
 	sentEntra := in.Has("tenantId") || in.Has("clientId") || in.Has("clientSecret")
 	switch {
 	case sentSID && !sentEntra:
-		text["tenantId"], text["clientId"], text["clientSecret"] = "", "", ""
+		text["tenantId"] = ""
+		text["clientId"] = ""
+		text["clientSecret"] = ""
 	case sentEntra && !sentSID:
 		text["sid"], text["apiKey"] = "", ""
 	}
