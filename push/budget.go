@@ -78,7 +78,7 @@ func (p *pool) shrinkClaim(at deliveryKey, n int) {
 // releaseSend releases the slot and the buffers of a completed send.
 func (p *pool) releaseSend(r sendResult) {
 	if r.hasSlot {
-		p.e.slots.Release(p.budget.Client(), 1)
+		p.engine.slots.Release(p.budget.Client(), 1)
 	}
 	p.shrinkClaim(r.item.deliveryKey, r.item.sendBytes)
 	p.budget.Release(r.item.sendBytes)
@@ -111,5 +111,5 @@ func (l *appQueue) limitRead(ctx context.Context, read func(context.Context) err
 	if err := budget.Acquire(ctx); err != nil {
 		return err
 	}
-	return panics.Catch(l.e.log, "push scan", func() error { return read(fairshare.WithBudget(ctx, budget)) })
+	return panics.Catch(l.engine.log, "push scan", func() error { return read(fairshare.WithBudget(ctx, budget)) })
 }

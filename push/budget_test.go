@@ -81,7 +81,7 @@ func TestApplicationIsLimitedToItsShare(t *testing.T) {
 func TestOrganizationCannotExhaustResources(t *testing.T) {
 	// Each function takes one more unit of a resource, and reports whether it was available.
 	for name, take := range map[string]func(*pool) bool{
-		"pools":  func(p *pool) bool { return p.e.startPool(newPool(p.queue, 1)) },
+		"pools":  func(p *pool) bool { return p.engine.startPool(newPool(p.queue, 1)) },
 		"memory": func(p *pool) bool { return p.charge(&item{}, &preparedNotification{bytes: 1 << 20}) },
 		"Web Push sends": func(p *pool) bool {
 			return p.charge(&item{route: &route{kind: provider.WebPush}}, &preparedNotification{})
@@ -154,7 +154,7 @@ func TestOnlyNeededPartsOfNotificationAreKept(t *testing.T) {
 		if err != nil || len(routes) != 1 {
 			t.Fatalf("got %d routes and error %v, want 1 route", len(routes), err)
 		}
-		pass := claimPass{pool: newPool(&appQueue{e: &Engine{host: &fakeNode{}}, app: app}, notifier.Seq), v: v, properties: notifier.JSON}
+		pass := claimPass{pool: newPool(&appQueue{engine: &Engine{host: &fakeNode{}}, app: app}, notifier.Seq), view: v, properties: notifier.JSON}
 		pass.route = routes[0]
 		got, err := pass.prepare(n.number)
 		if err != nil || got.payload == nil || got.payloads != nil || got.filters != nil || got.pathQuery != nil {

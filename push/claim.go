@@ -49,7 +49,7 @@ func (p *pool) claimDue(now time.Time) (err error) {
 	if err != nil {
 		return err
 	}
-	t := claimPass{pool: p, v: v, properties: properties, now: now, until: now.UnixMilli()}
+	t := claimPass{pool: p, view: v, properties: properties, now: now, until: now.UnixMilli()}
 	if p.route == nil || p.giveUp {
 		t.until = math.MaxInt64
 	}
@@ -87,7 +87,7 @@ func (p *pool) claimDue(now time.Time) (err error) {
 // claimPass holds the state of one call to claimDue.
 type claimPass struct {
 	*pool
-	v     *storage.View
+	view  *storage.View
 	now   time.Time
 	until int64 // latest due time to claim, in Unix milliseconds
 	found int
@@ -115,9 +115,9 @@ func (t *claimPass) scanNotification(number entity.Seq, w *scanState) error {
 	}
 	var err error
 	if w.started {
-		err = storage.DueDeliveriesAfter(t.v, t.queue.app, w.from, t.until, collect)
+		err = storage.DueDeliveriesAfter(t.view, t.queue.app, w.from, t.until, collect)
 	} else {
-		err = storage.DueDeliveries(t.v, t.queue.app, t.notifier, number, t.until, collect)
+		err = storage.DueDeliveries(t.view, t.queue.app, t.notifier, number, t.until, collect)
 	}
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (t *claimPass) parkScan(number entity.Seq, w *scanState) error {
 		return nil
 	}
 	after := keys.Due{Notifier: t.notifier, Notification: number, At: t.until, Device: ^entity.Seq(0)}
-	return storage.DueDeliveriesAfter(t.v, t.queue.app, after, math.MaxInt64, func(d keys.Due) (bool, error) {
+	return storage.DueDeliveriesAfter(t.view, t.queue.app, after, math.MaxInt64, func(d keys.Due) (bool, error) {
 		w.next = d.At
 		return false, nil
 	})
@@ -169,7 +169,7 @@ func (t *claimPass) parkScan(number entity.Seq, w *scanState) error {
 // prepare loads a notification and translates its payload. The result is empty if the notification
 // has been deleted.
 func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
-	n, err := notificationByNumber(t.v, t.queue.app, number)
+	n, err := notificationByNumber(t.view, t.queue.app, number)
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +182,7 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 	}
 	fresh := &preparedNotification{storedNotification: n}
 	if t.route != nil {
-		fresh.payload, fresh.translateErr = t.e.translate(t.route, t.properties, n)
+		fresh.payload, fresh.translateErr = t.engine.translate(t.route, t.properties, n)
 		fresh.bytes = payloadCopies * len(t.route.payloadOf(n))
 		if fresh.translateErr == nil {
 			fresh.bytes += receiptPayloadBytes(fresh.payload.Receipt())
@@ -197,7 +197,7 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 // claimDelivery claims one delivery, and either queues it for sending or finishes it immediately if
 // it cannot be sent.
 func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
-	d, ok, err := tables.Deliveries.In(t.queue.app).Of(at.Notification).Get(t.v, at.Device)
+	d, ok, err := tables.Deliveries.In(t.queue.app).Of(at.Notification).Get(t.view, at.Device)
 	if err != nil {
 		return err
 	}
@@ -241,7 +241,7 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 // readDevice loads the device's ID and token into the item. It returns a failure result if the
 // device has been deleted or has no token.
 func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
-	e, ok, err := readDevice(t.v, t.queue.app, it.device)
+	e, ok, err := readDevice(t.view, t.queue.app, it.device)
 	if err != nil {
 		return nil, err
 	}

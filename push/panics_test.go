@@ -10,7 +10,7 @@ import (
 
 func TestPanicsAreContained(t *testing.T) {
 	e := &Engine{log: slog.New(slog.DiscardHandler), host: &fakeNode{}}
-	l := &appQueue{e: e}
+	l := &appQueue{engine: e}
 	if err := l.limitRead(t.Context(), func(context.Context) error { panic("scan") }); err == nil {
 		t.Error("the scan returned no error")
 	}

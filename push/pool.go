@@ -49,7 +49,7 @@ type sendResult struct {
 // pool sends the deliveries for a single notifier.
 type pool struct {
 	queue        *appQueue
-	e            *Engine
+	engine       *Engine
 	budget       *fairshare.ResourceBudget
 	notifier     entity.Seq
 	woken        chan struct{}
@@ -87,7 +87,7 @@ type pool struct {
 
 func newPool(l *appQueue, notifier entity.Seq) *pool {
 	p := &pool{
-		queue: l, e: l.e, budget: l.newBudget(), notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
+		queue: l, engine: l.engine, budget: l.newBudget(), notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
 		accepted: map[deliveryKey]int{}, scans: scanQueue{states: map[entity.Seq]*scanState{}, needsDiscovery: true}, lastUsed: time.Now(),
 	}
 	p.resetClaims()
@@ -117,7 +117,7 @@ func (p *pool) run() {
 	defer func() { p.retire(p.sender) }()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	turnEnd := time.Now().Add(p.e.cfg.IdleTimeout)
+	turnEnd := time.Now().Add(p.engine.cfg.IdleTimeout)
 	for {
 		now := time.Now()
 		short := p.queue.shortOfMemory(now)
@@ -127,7 +127,7 @@ func (p *pool) run() {
 		if isLeader {
 			until = earlier(until, p.work(now))
 		} else {
-			until = now.Add(p.e.cfg.LeadershipPollInterval)
+			until = now.Add(p.engine.cfg.LeadershipPollInterval)
 			p.releaseReady(func(*item) bool { return true })
 		}
 		until = earlier(until, p.flushBatches(now, !isLeader))
@@ -136,7 +136,7 @@ func (p *pool) run() {
 			finished := p.drained && p.next.IsZero()
 			// A pool that cannot claim anything exits, because pools could otherwise block each other.
 			starved := now.Before(p.memoryRetry)
-			timedOut := now.Sub(p.lastUsed) >= p.e.cfg.IdleTimeout
+			timedOut := now.Sub(p.lastUsed) >= p.engine.cfg.IdleTimeout
 			mustFreeMemory := p.yielding || starved || short && finished
 			shouldExit := stopped || timedOut || mustFreeMemory
 			if shouldExit && p.queue.remove(p) {
@@ -218,7 +218,7 @@ func (p *pool) wantsClaims() bool {
 // logReadError logs a failure to read the partition and returns the time at which to retry.
 func (p *pool) logReadError(now time.Time, err error) time.Time {
 	if p.queue.isLeader() {
-		p.e.log.Warn("failed to read open deliveries; retrying", "partition", p.queue.partition, "application", p.queue.app, "error", err)
+		p.engine.log.Warn("failed to read open deliveries; retrying", "partition", p.queue.partition, "application", p.queue.app, "error", err)
 	}
 	return now.Add(readRetryDelay)
 }
@@ -246,13 +246,13 @@ func (p *pool) startSends() (slotsExhausted bool) {
 	if p.sender == nil {
 		return false
 	}
-	limit := max(1, min(p.limit, p.e.cfg.inFlight(p.route.kind)))
+	limit := max(1, min(p.limit, p.engine.cfg.inFlight(p.route.kind)))
 	if p.breaker.halfOpen() {
 		limit = 1
 	}
 	for p.inFlight < limit && len(p.ready) > 0 && p.queue.isLeader() {
 		needsSlot := p.inFlight >= reservedInFlight
-		if needsSlot && !p.e.slots.Take(p.budget.Client(), 1) {
+		if needsSlot && !p.engine.slots.Take(p.budget.Client(), 1) {
 			return true
 		}
 		it := p.ready[0]

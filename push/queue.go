@@ -16,7 +16,7 @@ import (
 
 // appQueue holds the in-memory delivery state of one application on the leader of its partition.
 type appQueue struct {
-	e         *Engine
+	engine    *Engine
 	app       entity.AppID
 	partition entity.Partition
 	ctx       context.Context // canceled by a fence or the loss of leadership; no new work starts afterward
@@ -82,7 +82,7 @@ func (b *claimSet) count() int {
 }
 
 func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *appQueue {
-	l := &appQueue{e: e, app: app, partition: p, claims: b}
+	l := &appQueue{engine: e, app: app, partition: p, claims: b}
 	l.ctx, l.stop = context.WithCancel(e.running)
 	l.mu.pools = map[entity.Seq]*pool{}
 	l.mu.halted = map[entity.Seq]bool{}
@@ -93,19 +93,19 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 
 // newBudget returns an empty budget for the queue's application.
 func (l *appQueue) newBudget() *fairshare.ResourceBudget {
-	return l.e.cfg.Resources.NewBudget(fairshare.Client{}.In(uint32(l.app)).For(l.e.host.Organization(l.app)))
+	return l.engine.cfg.Resources.NewBudget(fairshare.Client{}.In(uint32(l.app)).For(l.engine.host.Organization(l.app)))
 }
 
 // isLeader reports whether the queue is running and the node leads the partition in which the
 // application is active, so that new work may start.
 func (l *appQueue) isLeader() bool {
-	return l.ctx.Err() == nil && l.e.host.Leads(l.partition) && l.e.host.Residences(l.partition)[l.app].IsActive()
+	return l.ctx.Err() == nil && l.engine.host.Leads(l.partition) && l.engine.host.Residences(l.partition)[l.app].IsActive()
 }
 
 // view returns a view of the queue's partition, or [command.ErrMoved] if the application is not
 // active in it.
 func (l *appQueue) view() (*storage.View, error) {
-	v, err := l.e.host.View(l.partition)
+	v, err := l.engine.host.View(l.partition)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (l *appQueue) wake(notifier, notification entity.Seq) {
 	p := l.mu.pools[notifier]
 	if p == nil {
 		p = newPool(l, notifier)
-		if l.ctx.Err() != nil || !l.e.startPool(p) {
+		if l.ctx.Err() != nil || !l.engine.startPool(p) {
 			l.mu.memoryDenied = time.Now()
 			return
 		}

@@ -27,7 +27,7 @@ type senderHandle struct {
 
 // refreshRoute reloads the notifier and returns its properties, which the caller must not retain.
 func (p *pool) refreshRoute(v *storage.View) ([]byte, error) {
-	r, properties, err := routeByNumber(v, p.queue.app, p.notifier, p.e.cfg.Providers)
+	r, properties, err := routeByNumber(v, p.queue.app, p.notifier, p.engine.cfg.Providers)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (p *pool) refreshSender(v *storage.View, r *route, properties []byte) error
 		return nil
 	}
 	if changed {
-		p.limit, p.throttledUntil = p.e.cfg.inFlight(r.kind), time.Time{}
+		p.limit, p.throttledUntil = p.engine.cfg.inFlight(r.kind), time.Time{}
 		p.prepared = map[entity.Seq]*preparedNotification{}
 	}
 	p.route = r
@@ -67,10 +67,10 @@ func (p *pool) refreshSender(v *storage.View, r *route, properties []byte) error
 	if !sealedOK {
 		sealed.Value = nil
 	}
-	fresh, err := p.e.openSender(r, properties, sealed.Value)
+	fresh, err := p.engine.openSender(r, properties, sealed.Value)
 	if err != nil {
 		if p.sender == nil || !p.sender.broken {
-			p.e.log.Warn("failed to open notifier", "application", p.queue.app, "notifier", r.id, "error", err)
+			p.engine.log.Warn("failed to open notifier", "application", p.queue.app, "notifier", r.id, "error", err)
 		}
 		fresh = &senderHandle{sender: unusable{}, broken: true}
 	}
@@ -106,7 +106,7 @@ func (p *pool) retire(o *senderHandle) {
 	}
 	o.retired = true
 	if o.inFlight == 0 {
-		p.e.closeSender(o.sender)
+		p.engine.closeSender(o.sender)
 	}
 }
 
@@ -135,13 +135,13 @@ func (p *pool) sendAsync(o *senderHandle, it *item, hasSlot bool) {
 		ID: MessageID(it.notif.id, it.id), Token: it.registration.token.Text, Payload: it.payload, Expires: it.notif.expires(),
 		Priority: it.notif.priority, Attempt: int(it.attempts) + 1, Accepted: p.accepted[it.deliveryKey],
 	}
-	p.e.done.Go(func() {
-		result := p.e.send(o.sender, m)
+	p.engine.done.Go(func() {
+		result := p.engine.send(o.sender, m)
 		switch {
 		case result.TokenInvalid:
-			panics.Run(p.e.log, "push token", func() { p.e.clearToken(p.queue, it, result.InvalidSince) })
+			panics.Run(p.engine.log, "push token", func() { p.engine.clearToken(p.queue, it, result.InvalidSince) })
 		case result.NewToken != "":
-			panics.Run(p.e.log, "push token", func() { p.e.replaceToken(p.queue, it, result.NewToken) })
+			panics.Run(p.engine.log, "push token", func() { p.engine.replaceToken(p.queue, it, result.NewToken) })
 		}
 		p.sendResults <- sendResult{o, hasSlot, it, result}
 	})
@@ -167,7 +167,7 @@ func (p *pool) handleSendResult(l sendResult) {
 	p.releaseSend(l)
 	l.sender.inFlight--
 	if l.sender.retired && l.sender.inFlight == 0 {
-		p.e.closeSender(l.sender.sender)
+		p.engine.closeSender(l.sender.sender)
 	}
 	p.handleAttempt(l.item, l.sender, l.result, time.Now())
 }
@@ -193,7 +193,7 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 		p.finishDelivery(it, failedOutcome(r, attempt), now)
 		return
 	case provider.Blocked:
-		if current && p.breaker.recordRejection(now, p.e.cfg.BreakerPause, r) {
+		if current && p.breaker.recordRejection(now, p.engine.cfg.BreakerPause, r) {
 			// Fail all of the notifier's deliveries, including those that are not yet due.
 			p.giveUp, p.scans.needsDiscovery = true, true
 		}
@@ -206,7 +206,7 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 		p.reopen([]deliveryKey{it.deliveryKey})
 		return
 	}
-	at, ok := nextAttempt(r, attempt, p.e.cfg.RetryCap, now, it.queuedAt, it.notif.expires(), rand.Float64())
+	at, ok := nextAttempt(r, attempt, p.engine.cfg.RetryCap, now, it.queuedAt, it.notif.expires(), rand.Float64())
 	if !ok {
 		p.finishDelivery(it, failedOutcome(r, attempt), now)
 		return
@@ -214,7 +214,7 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 	if r.Accepted > 0 {
 		p.setAccepted(it.deliveryKey, r.Accepted)
 	}
-	p.e.counts.of(p.kind()).retries.Inc()
+	p.engine.counts.of(p.kind()).retries.Inc()
 	p.addVerdict(it.notif, it.deliveryKey, command.DeliveryResult{Device: it.device, Attempts: it.attempts, State: entity.DeliveryOpen, Due: at.UnixMilli()}, now)
 }
 
@@ -222,7 +222,7 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 // required.
 func (p *pool) finishDelivery(it *item, o outcome, now time.Time) {
 	v := command.DeliveryResult{Device: it.device, Attempts: it.attempts, State: o.state}
-	if it.notif.wantsReceipt(o.state == entity.DeliverySent, p.e.cfg.allReceipts()) {
+	if it.notif.wantsReceipt(o.state == entity.DeliverySent, p.engine.cfg.allReceipts()) {
 		var payload json.RawMessage
 		if it.payload != nil {
 			payload = it.payload.Receipt()
@@ -239,10 +239,10 @@ func (p *pool) finishDelivery(it *item, o outcome, now time.Time) {
 func (p *pool) recordOutcome(notification entity.Seq, o outcome) {
 	switch o.state {
 	case entity.DeliverySent:
-		p.e.counts.of(p.kind()).sent.Inc()
+		p.engine.counts.of(p.kind()).sent.Inc()
 	case entity.DeliveryFailed, entity.DeliveryRejected:
 		code := fmt.Sprint(o.code)
-		p.e.counts.fail(p.kind(), code)
+		p.engine.counts.fail(p.kind(), code)
 		if o.state == entity.DeliveryRejected {
 			why := code + ": " + o.message
 			if p.route != nil {
@@ -268,7 +268,7 @@ func (p *pool) recordSuccess(current bool) {
 	}
 	p.breaker.reset()
 	p.successes++
-	if p.successes >= growAfter && p.route != nil && p.limit < p.e.cfg.inFlight(p.route.kind) {
+	if p.successes >= growAfter && p.route != nil && p.limit < p.engine.cfg.inFlight(p.route.kind) {
 		p.successes = 0
 		p.limit++
 	}

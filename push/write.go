@@ -52,13 +52,13 @@ func (p *pool) addVerdict(n *storedNotification, at deliveryKey, v command.Deliv
 // should be called again.
 func (p *pool) flushBatches(now time.Time, force bool) (until time.Time) {
 	for number, g := range p.batches {
-		due := g.since.Add(p.e.cfg.BatchDelay)
+		due := g.since.Add(p.engine.cfg.BatchDelay)
 		mayGrow := !g.full() && p.load[number] > len(g.deliveries)
 		if !force && mayGrow && now.Before(due) {
 			until = earlier(due, until)
 			continue
 		}
-		if p.writes >= p.e.cfg.MaxConcurrentWrites {
+		if p.writes >= p.engine.cfg.MaxConcurrentWrites {
 			continue // The pool calls flushBatches again when a write completes.
 		}
 		part := g.takeChunk()
@@ -93,8 +93,8 @@ func (g *verdictBatch) takeChunk() *verdictBatch {
 
 // write writes a batch in a new goroutine and reports the result to the pool.
 func (p *pool) write(g *verdictBatch) {
-	l, e := p.queue, p.e
-	p.e.done.Go(func() {
+	l, e := p.queue, p.engine
+	p.engine.done.Go(func() {
 		err := panics.Catch(e.log, "push outcomes", func() error { return e.writeBatch(l, g) })
 		if err != nil {
 			e.log.Warn("failed to write delivery outcomes; messages will be sent again", "application", l.app, "notification", g.notif.id, "deliveries", len(g.deliveries), "error", err)

@@ -63,15 +63,15 @@ func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context
 	}
 	index := Index{Format: metadataFormat}
 	err = s.Store.Write(ctx, b.Name, func(w io.Writer) error {
-		count := &countingWriter{w: w}
+		count := &countingWriter{writer: w}
 		var section Section
 		_, err := verify(ctx, io.TeeReader(from, count), func() {
 			// A partition's tar header contains its size, so its state has been captured by now.
-			section = Section{Read: time.Now().UTC(), Offset: count.n}
+			section = Section{Read: time.Now().UTC(), Offset: count.written}
 		}, func(h storage.StreamHeader) {
 			section.Partition = h.Partition
 			section.Applied = h.Applied
-			section.Size = count.n - section.Offset
+			section.Size = count.written - section.Offset
 			// A backup contains every entry that was archived before it started. If this one does
 			// not, the node was rolled back and the timeline describes a different history.
 			if head, ok := heads[h.Partition]; ok && head.end.Index <= h.Applied {
@@ -82,7 +82,7 @@ func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context
 			}
 			index.Partitions = append(index.Partitions, section)
 		})
-		b.Bytes = count.n
+		b.Bytes = count.written
 		return err
 	})
 	if err = errors.Join(err, from.Close()); err != nil {
@@ -130,14 +130,14 @@ func listCluster(ctx context.Context, s Store, cluster entity.ID) ([]Stored, err
 
 // countingWriter counts the bytes written to w.
 type countingWriter struct {
-	w io.Writer
-	n int64
+	writer  io.Writer
+	written int64
 }
 
 // Write implements io.Writer.
 func (c *countingWriter) Write(b []byte) (int, error) {
-	n, err := c.w.Write(b)
-	c.n += int64(n)
+	n, err := c.writer.Write(b)
+	c.written += int64(n)
 	return n, err
 }
 

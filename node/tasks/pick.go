@@ -40,7 +40,7 @@ func (p *picker) pick(v *storage.View, now int64, limit int, capacity func(entit
 	defer func() { err = errors.Join(err, it.Close()) }()
 	picked := map[entity.AppID]int{}
 	remaining := func(app entity.AppID) int { return capacity(app) - picked[app] }
-	w := queueScan{it: it, p: v.Partition(), now: now, capacity: remaining, skip: skip, next: never}
+	w := queueScan{it: it, partition: v.Partition(), now: now, capacity: remaining, skip: skip, next: never}
 	var groups []*priorityGroup
 	for ok := it.First(); ok; {
 		q, ok2 := keys.DecodeQueued(it.Key())
@@ -89,18 +89,18 @@ func (p *picker) pick(v *storage.View, now int64, limit int, capacity func(entit
 
 // queueScan holds the state of a scan of a partition's task queue.
 type queueScan struct {
-	it       *storage.Iterator
-	p        entity.Partition
-	now      int64
-	capacity func(entity.AppID) int
-	skip     func(queuedTask) bool
-	next     int64 // earliest due time among the scanned tasks that are not yet due
-	key      []byte
+	it        *storage.Iterator
+	partition entity.Partition
+	now       int64
+	capacity  func(entity.AppID) int
+	skip      func(queuedTask) bool
+	next      int64 // earliest due time among the scanned tasks that are not yet due
+	key       []byte
 }
 
 // startKey returns the first possible queue key for the given priority and application.
 func (w *queueScan) startKey(priority entity.Priority, app entity.AppID) []byte {
-	w.key = keys.AppendQueued(w.key[:0], w.p, keys.Queued{State: entity.TaskReady, Priority: priority, App: app})
+	w.key = keys.AppendQueued(w.key[:0], w.partition, keys.Queued{State: entity.TaskReady, Priority: priority, App: app})
 	return w.key
 }
 
@@ -119,7 +119,7 @@ func (w *queueScan) collect(g *priorityGroup, first, last entity.AppID, maxApps 
 		}
 		q, ok := keys.DecodeQueued(w.it.Key())
 		if !ok {
-			return fault.New(fault.Corrupt, "partition %d: malformed task queue key %x", w.p, w.it.Key())
+			return fault.New(fault.Corrupt, "partition %d: malformed task queue key %x", w.partition, w.it.Key())
 		}
 		if q.Priority != g.priority || q.App > last {
 			return nil

@@ -30,7 +30,7 @@ type APNs struct {
 	service
 	keys struct {
 		sync.Mutex
-		by     map[string]apnsKey   // signing keys by key ID
+		byID   map[string]apnsKey   // signing keys by key ID
 		certs  map[string]bool      // accepted certificates, keyed by their DER encoding
 		seen   map[string]time.Time // verified provider tokens and their issue times
 		topics []string             // allowed topics; empty allows all
@@ -47,7 +47,7 @@ type apnsKey struct {
 func NewAPNs(t testing.TB) *APNs {
 	t.Helper()
 	a := &APNs{clock: time.Now}
-	a.keys.by = map[string]apnsKey{}
+	a.keys.byID = map[string]apnsKey{}
 	a.keys.certs = map[string]bool{}
 	a.keys.seen = map[string]time.Time{}
 	a.start(t, http.HandlerFunc(a.serve), func(s *httptest.Server) {
@@ -60,7 +60,7 @@ func NewAPNs(t testing.TB) *APNs {
 func (a *APNs) AddKey(team, keyID string, public *ecdsa.PublicKey) {
 	a.keys.Lock()
 	defer a.keys.Unlock()
-	a.keys.by[keyID] = apnsKey{team, public}
+	a.keys.byID[keyID] = apnsKey{team, public}
 }
 
 // AddCertificate makes the service accept the given client certificate.
@@ -203,7 +203,7 @@ func (a *APNs) verify(token string) (time.Time, bool) {
 	if err != nil {
 		return time.Time{}, false
 	}
-	key, ok := a.keys.by[parsed.Signatures[0].Protected.KeyID]
+	key, ok := a.keys.byID[parsed.Signatures[0].Protected.KeyID]
 	if !ok {
 		return time.Time{}, false
 	}

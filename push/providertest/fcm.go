@@ -21,7 +21,7 @@ type FCM struct {
 	service
 	accounts struct {
 		sync.Mutex
-		by      map[string]fcmAccount // service accounts by email address
+		byEmail map[string]fcmAccount // service accounts by email address
 		granted map[string]string     // maps each access token to its project
 		issued  int
 	}
@@ -42,7 +42,7 @@ const OAuth = "oauth"
 func NewFCM(t testing.TB) *FCM {
 	t.Helper()
 	f := &FCM{}
-	f.accounts.by, f.accounts.granted = map[string]fcmAccount{}, map[string]string{}
+	f.accounts.byEmail, f.accounts.granted = map[string]fcmAccount{}, map[string]string{}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /token", f.token)
 	mux.HandleFunc("POST /v1/projects/{project}/{verb}", f.send)
@@ -61,7 +61,7 @@ func (f *FCM) TokenURL() string { return f.URL() + "/token" }
 func (f *FCM) AddAccount(project, email string, public *rsa.PublicKey) {
 	f.accounts.Lock()
 	defer f.accounts.Unlock()
-	f.accounts.by[email] = fcmAccount{project, public}
+	f.accounts.byEmail[email] = fcmAccount{project, public}
 }
 
 // Revoke invalidates all access tokens.
@@ -133,7 +133,7 @@ func (f *FCM) verify(assertion string) (project, why string) {
 		return "", "malformed claims"
 	}
 	f.accounts.Lock()
-	account, ok := f.accounts.by[claims.Issuer]
+	account, ok := f.accounts.byEmail[claims.Issuer]
 	f.accounts.Unlock()
 	if !ok {
 		return "", "unknown account"

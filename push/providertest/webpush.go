@@ -32,8 +32,8 @@ type WebPush struct {
 	service
 	browsers struct {
 		sync.Mutex
-		by     map[string]browser
-		tokens map[string]bool // distinct VAPID tokens received
+		byDevice map[string]browser
+		tokens   map[string]bool // distinct VAPID tokens received
 	}
 }
 
@@ -47,7 +47,7 @@ type browser struct {
 func NewWebPush(t testing.TB) *WebPush {
 	t.Helper()
 	s := &WebPush{}
-	s.browsers.by, s.browsers.tokens = map[string]browser{}, map[string]bool{}
+	s.browsers.byDevice, s.browsers.tokens = map[string]browser{}, map[string]bool{}
 	s.start(t, http.HandlerFunc(s.serve), nil)
 	return s
 }
@@ -62,7 +62,7 @@ func (s *WebPush) Subscribe(device, vapidPublicKey string) string {
 	auth := make([]byte, 16)
 	_, _ = rand.Read(auth) // rand.Read never returns an error.
 	s.browsers.Lock()
-	s.browsers.by[device] = browser{key, auth, vapidPublicKey}
+	s.browsers.byDevice[device] = browser{key, auth, vapidPublicKey}
 	s.browsers.Unlock()
 	b64 := base64.RawURLEncoding
 	text, _ := json.Marshal(map[string]any{
@@ -87,7 +87,7 @@ func (s *WebPush) serve(w http.ResponseWriter, r *http.Request) {
 	device, ok := strings.CutPrefix(r.URL.Path, "/push/")
 	body := s.body(r)
 	s.browsers.Lock()
-	b, known := s.browsers.by[device]
+	b, known := s.browsers.byDevice[device]
 	s.browsers.Unlock()
 	var plain []byte
 	if known {

@@ -75,11 +75,11 @@ type Conn struct {
 	timeout         time.Duration
 	refreshInterval time.Duration // minimum interval between deadline updates
 
-	nc          net.Conn
-	br          *bufio.Reader
+	netConn     net.Conn
+	reader      *bufio.Reader
 	resp        fasthttp.Response
 	lastRefresh time.Time
-	http2       *http.Client // used instead of nc for an address from [HTTP2Addr]
+	http2       *http.Client // used instead of netConn for an address from [HTTP2Addr]
 }
 
 // NewConn returns a connection to addr that is opened on first use. The timeout is approximate: a
@@ -96,18 +96,18 @@ func (c *Conn) Close() error {
 	if c.http2 != nil {
 		c.http2.CloseIdleConnections()
 	}
-	if c.nc == nil {
+	if c.netConn == nil {
 		return nil
 	}
-	err := c.nc.Close()
-	c.nc = nil
+	err := c.netConn.Close()
+	c.netConn = nil
 	return err
 }
 
 // Do sends a request and reads the response. The body is valid until the next call. Do closes the
 // connection after an error.
 func (c *Conn) Do(request []byte) (status int, body []byte, err error) {
-	if c.nc == nil {
+	if c.netConn == nil {
 		if strings.HasPrefix(c.addr, http2Prefix) {
 			return c.doHTTP2(request)
 		}
@@ -116,15 +116,15 @@ func (c *Conn) Do(request []byte) (status int, body []byte, err error) {
 		}
 	}
 	if now := time.Now(); now.Sub(c.lastRefresh) > c.refreshInterval {
-		if err := c.nc.SetDeadline(now.Add(c.timeout + c.refreshInterval)); err != nil {
+		if err := c.netConn.SetDeadline(now.Add(c.timeout + c.refreshInterval)); err != nil {
 			return 0, nil, errors.Join(fmt.Errorf("set deadline: %w", err), c.Close())
 		}
 		c.lastRefresh = now
 	}
-	if _, err := c.nc.Write(request); err != nil {
+	if _, err := c.netConn.Write(request); err != nil {
 		return 0, nil, errors.Join(fmt.Errorf("send request: %w", err), c.Close())
 	}
-	if err := c.resp.ReadLimitBody(c.br, maxBodyBytes); err != nil {
+	if err := c.resp.ReadLimitBody(c.reader, maxBodyBytes); err != nil {
 		return 0, nil, errors.Join(fmt.Errorf("read response: %w", err), c.Close())
 	}
 	if c.resp.ConnectionClose() {
@@ -140,11 +140,11 @@ func (c *Conn) dial() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
-	c.nc, c.lastRefresh = nc, time.Time{}
-	if c.br == nil {
-		c.br = bufio.NewReaderSize(nc, 16<<10)
+	c.netConn, c.lastRefresh = nc, time.Time{}
+	if c.reader == nil {
+		c.reader = bufio.NewReaderSize(nc, 16<<10)
 	} else {
-		c.br.Reset(nc)
+		c.reader.Reset(nc)
 	}
 	return nil
 }

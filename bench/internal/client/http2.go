@@ -32,10 +32,10 @@ func (c *Conn) doHTTP2(request []byte) (status int, body []byte, err error) {
 		transport.Protocols.SetHTTP2(true)
 		c.http2 = &http.Client{Transport: transport, Timeout: c.timeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-		c.br = bufio.NewReader(nil)
+		c.reader = bufio.NewReader(nil)
 	}
-	c.br.Reset(bytes.NewReader(request))
-	req, err := http.ReadRequest(c.br)
+	c.reader.Reset(bytes.NewReader(request))
+	req, err := http.ReadRequest(c.reader)
 	if err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}

@@ -14,7 +14,7 @@ import (
 // conventionally use 0.99. The algorithm is from Gray et al., "Quickly Generating Billion-Record
 // Synthetic Databases" (1994).
 type Zipf struct {
-	n                       uint64
+	count                   uint64
 	theta, alpha, zeta, eta float64
 }
 
@@ -31,7 +31,7 @@ func NewZipf(n uint64, theta float64) (*Zipf, error) {
 	case theta <= 0 || theta >= 1:
 		return nil, fmt.Errorf("exponent of Zipf distribution must be greater than 0 and less than 1 (got %g)", theta)
 	}
-	z := &Zipf{n: n, theta: theta, alpha: 1 / (1 - theta)}
+	z := &Zipf{count: n, theta: theta, alpha: 1 / (1 - theta)}
 	for i := uint64(1); i <= n; i++ {
 		z.zeta += 1 / math.Pow(float64(i), theta)
 	}
@@ -50,12 +50,12 @@ func (z *Zipf) Rank(rng *rand.Rand) uint64 {
 	case uz < 1+math.Pow(0.5, z.theta):
 		return 1
 	}
-	return min(z.n-1, uint64(float64(z.n)*math.Pow(z.eta*u-z.eta+1, z.alpha)))
+	return min(z.count-1, uint64(float64(z.count)*math.Pow(z.eta*u-z.eta+1, z.alpha)))
 }
 
 // Next returns a random key, computed by hashing a random rank. Two ranks may map to the same key.
 func (z *Zipf) Next(rng *rand.Rand) uint64 {
-	return scatter(z.Rank(rng)) % z.n
+	return scatter(z.Rank(rng)) % z.count
 }
 
 // scatter is the splitmix64 finalizer, a pseudorandom bijection.

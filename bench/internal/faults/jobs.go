@@ -33,13 +33,13 @@ func namedEntities(collection, property, prefix string) workload.Entities {
 // retried.
 type countWork struct {
 	client.Application
-	n int
+	count int
 }
 
 func (w *countWork) prepare(context.Context) error { return nil }
 
 func (w *countWork) run(ctx context.Context) error {
-	return w.Each(ctx, w.n, func(ctx context.Context, q *client.Caller, i int) error {
+	return w.Each(ctx, w.count, func(ctx context.Context, q *client.Caller, i int) error {
 		body := fmt.Appendf(nil, `{"timestamp":0,"counters":{"survived.hits":%d}}`, 1+i%3)
 		return q.Call(ctx, "POST", w.Path("events"), body, fmt.Sprintf("count-%d", i), nil)
 	})
@@ -47,7 +47,7 @@ func (w *countWork) run(ctx context.Context) error {
 
 func (w *countWork) verify(ctx context.Context) error {
 	want := int64(0)
-	for i := range w.n {
+	for i := range w.count {
 		want += int64(1 + i%3)
 	}
 	q := w.Caller(0)

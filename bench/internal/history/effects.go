@@ -130,15 +130,15 @@ func (o *effectOp) complete(c *session, resp response) {
 // idempotency key until it succeeds, so that the expected counts are exact. It then calls
 // waitForQueue, which must return when no calls are queued. The limit applies to each request.
 func (w *EffectWorkload) Settle(ctx context.Context, limit time.Duration, waitForQueue func() error) (err error) {
-	c := newSession(w.r, effectClients)
-	app := client.Application{Target: w.r.cfg.Apps[0], Nodes: w.r.cfg.Nodes}
+	c := newSession(w.recorder, effectClients)
+	app := client.Application{Target: w.recorder.cfg.Apps[0], Nodes: w.recorder.cfg.Nodes}
 	reader := app.Caller(0)
 	defer func() {
-		w.r.history.merge(c)
+		w.recorder.history.merge(c)
 		err = errors.Join(err, c.conn.Close(), reader.Close())
 	}()
 	// Perform each action once more, so that the check cannot pass without any operations.
-	last := w.r.cfg.Collection + "-finalcounters"
+	last := w.recorder.cfg.Collection + "-finalcounters"
 	for action := range effectActions {
 		w.done[last] = append(w.done[last], w.start(ctx, c, last, action))
 	}

@@ -52,14 +52,14 @@ func (r response) isException() bool {
 // randomFunctionCall reads a key through a query, or writes it through a mutation. The operation
 // becomes part of the same history as the plain requests of other clients.
 func (s *session) randomFunctionCall(ctx context.Context) {
-	k := s.r.keys.pick(s.rng)
-	args := map[string]any{"collection": s.r.cfg.Collection, "name": k.name}
-	app := s.r.cfg.Apps[k.app]
+	k := s.recorder.keys.pick(s.rng)
+	args := map[string]any{"collection": s.recorder.cfg.Collection, "name": k.name}
+	app := s.recorder.cfg.Apps[k.app]
 	kind := Kind(s.rng.IntN(int(Delete) + 1))
 	if kind == Read {
-		op := Op{Client: s.id, Node: s.node, Key: k.String(), Kind: Read, Attempts: 1, Call: s.r.Now()}
+		op := Op{Client: s.id, Node: s.node, Key: k.String(), Kind: Read, Attempts: 1, Call: s.recorder.Now()}
 		resp := s.roundTrip(s.target(k.app).Request(http.MethodPost, app.Path(functionPath("read")...), mustMarshal(args)))
-		op.Return = s.r.Now()
+		op.Return = s.recorder.Now()
 		if resp.retryable() {
 			s.sleep(ctx)
 		} else if s.applyFunctionResponse(&op, k.name, resp) {

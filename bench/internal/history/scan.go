@@ -50,14 +50,14 @@ func (l Listing) duplicates() []string {
 // a key appears on a page, its read spans the request for that page. If a key appears on no page,
 // its read observes Absent and spans the whole scan.
 func (s *session) walk(ctx context.Context, app int) {
-	names := s.r.keys.inUse(app)
-	start := s.r.Now()
+	names := s.recorder.keys.inUse(app)
+	start := s.recorder.Now()
 	var all Listing
 	for cursor := ""; ; {
-		path := s.r.pagePath(app, cursor)
-		op := Op{Client: s.id, Node: s.node, Kind: Read, Attempts: 1, Call: s.r.Now()}
+		path := s.recorder.pagePath(app, cursor)
+		op := Op{Client: s.id, Node: s.node, Kind: Read, Attempts: 1, Call: s.recorder.Now()}
 		resp := s.roundTrip(s.target(app).Request(http.MethodGet, path, nil))
-		op.Return = s.r.Now()
+		op.Return = s.recorder.Now()
 		if resp.retryable() {
 			s.sleep(ctx)
 			return
@@ -93,7 +93,7 @@ func (s *session) walk(ctx context.Context, app int) {
 		}
 	}
 	s.violations = append(s.violations, all.duplicates()...)
-	end := s.r.Now()
+	end := s.recorder.Now()
 	for _, name := range names {
 		if !slices.ContainsFunc(all, func(e testEntity) bool { return e.Name == name }) {
 			s.ops = append(s.ops, Op{Client: s.id, Node: s.node, Key: keyName(app, name), Kind: Read, Value: Absent, Attempts: 1, Call: start, Return: end})

@@ -27,10 +27,10 @@ const (
 // session is one test client. It sends requests to its preferred ("home") node as long as that node
 // responds. After a connection failure, it temporarily switches to another node.
 type session struct {
-	r    *Recorder
-	id   int
-	rng  *rand.Rand
-	next uint64 // sequence number of the client's last write
+	recorder *Recorder
+	id       int
+	rng      *rand.Rand
+	next     uint64 // sequence number of the client's last write
 
 	conn           *client.Conn
 	node           int
@@ -47,25 +47,25 @@ type session struct {
 }
 
 func newSession(r *Recorder, id int) *session {
-	s := &session{r: r, id: id, rng: rand.New(rand.NewPCG(r.cfg.Seed, uint64(id)))}
+	s := &session{recorder: r, id: id, rng: rand.New(rand.NewPCG(r.cfg.Seed, uint64(id)))}
 	s.attach(s.home())
 	return s
 }
 
 // home returns the index of the client's preferred node.
-func (s *session) home() int { return s.id % len(s.r.cfg.Nodes) }
+func (s *session) home() int { return s.id % len(s.recorder.cfg.Nodes) }
 
 func (s *session) attach(node int) {
 	if s.conn != nil {
 		_ = s.conn.Close() // No request is in flight.
 	}
 	s.node = node
-	s.conn = client.NewConn(s.r.cfg.Nodes[node], s.r.cfg.AttemptTimeout)
+	s.conn = client.NewConn(s.recorder.cfg.Nodes[node], s.recorder.cfg.AttemptTimeout)
 }
 
 // failOver switches the client to a random other node.
 func (s *session) failOver() {
-	if n := len(s.r.cfg.Nodes); n > 1 {
+	if n := len(s.recorder.cfg.Nodes); n > 1 {
 		s.attach((s.node + 1 + s.rng.IntN(n-1)) % n)
 		s.awaySince = time.Now()
 	}
@@ -73,27 +73,27 @@ func (s *session) failOver() {
 
 func (s *session) run(ctx context.Context) {
 	defer func() { _ = s.conn.Close() }() // No request is in flight.
-	for n := 0; ctx.Err() == nil && (s.r.cfg.Operations == 0 || n < s.r.cfg.Operations); n++ {
+	for n := 0; ctx.Err() == nil && (s.recorder.cfg.Operations == 0 || n < s.recorder.cfg.Operations); n++ {
 		if s.node != s.home() && time.Since(s.awaySince) > returnHomeAfter {
 			s.attach(s.home())
 		}
 		// Functions have their own clients, because a node's first call waits for the engine to
 		// compile, which would distort the measured length of an outage.
-		if s.id < s.r.cfg.Clients {
+		if s.id < s.recorder.cfg.Clients {
 			s.randomOperation(ctx)
 		} else {
 			s.randomFunctionCall(ctx)
 		}
-		if s.r.cfg.Think > 0 {
-			_ = client.Sleep(ctx, time.Duration(s.rng.Int64N(int64(s.r.cfg.Think)))) // The loop condition detects cancellation.
+		if s.recorder.cfg.Think > 0 {
+			_ = client.Sleep(ctx, time.Duration(s.rng.Int64N(int64(s.recorder.cfg.Think)))) // The loop condition detects cancellation.
 		}
 	}
 }
 
 // randomOperation performs one operation, chosen according to the configured mix.
 func (s *session) randomOperation(ctx context.Context) {
-	m := s.r.cfg.Mix
-	k := s.r.keys.pick(s.rng)
+	m := s.recorder.cfg.Mix
+	k := s.recorder.keys.pick(s.rng)
 	roll := s.rng.IntN(m.sum())
 	for _, choice := range []struct {
 		weight int
@@ -121,15 +121,15 @@ func (s *session) addViolation(format string, args ...any) {
 
 // target returns a client.Target for the given application on the session's current node.
 func (s *session) target(app int) client.Target {
-	return s.r.cfg.Apps[app].At(s.r.cfg.Nodes[s.node])
+	return s.recorder.cfg.Apps[app].At(s.recorder.cfg.Nodes[s.node])
 }
 
 func (s *session) path(k *key, addressed bool) string {
-	t := s.r.cfg.Apps[k.app]
+	t := s.recorder.cfg.Apps[k.app]
 	if addressed {
-		return t.Path(s.r.cfg.Collection, k.name)
+		return t.Path(s.recorder.cfg.Collection, k.name)
 	}
-	return t.Path(s.r.cfg.Collection)
+	return t.Path(s.recorder.cfg.Collection)
 }
 
 // sleep waits for a short random delay between attempts.
@@ -207,7 +207,7 @@ func (s *session) write(ctx context.Context, k *key, kind Kind) {
 // newWrite returns a new write operation. Creates and updates are assigned a unique value.
 func (s *session) newWrite(k *key, kind Kind) Op {
 	s.next++
-	op := Op{Client: s.id, Key: k.String(), Kind: kind, Outcome: Unknown, Call: s.r.Now()}
+	op := Op{Client: s.id, Key: k.String(), Kind: kind, Outcome: Unknown, Call: s.recorder.Now()}
 	if kind != Delete {
 		op.Value = uint64(s.id)<<clientShift | s.next
 	}
@@ -217,12 +217,12 @@ func (s *session) newWrite(k *key, kind Kind) Op {
 // send sends a request and retries it with the same idempotency key until it gets a definite
 // response, the operation times out or ctx is canceled.
 func (s *session) send(ctx context.Context, op *Op, app int, method, path string, body []byte) (resp response, responded bool) {
-	header := fmt.Sprintf("Idempotency-Key: %x-%d-%d", s.r.cfg.Seed, s.id, s.next)
-	for deadline := op.Call + s.r.cfg.OperationTimeout; ; s.sleep(ctx) {
+	header := fmt.Sprintf("Idempotency-Key: %x-%d-%d", s.recorder.cfg.Seed, s.id, s.next)
+	for deadline := op.Call + s.recorder.cfg.OperationTimeout; ; s.sleep(ctx) {
 		op.Node = s.node
 		s.last = s.target(app).Request(method, path, body, header)
 		resp = s.roundTrip(s.last)
-		op.Return = s.r.Now()
+		op.Return = s.recorder.Now()
 		if resp.sent {
 			op.Attempts++
 		}
@@ -241,7 +241,7 @@ func (s *session) recordWrite(op Op, k *key) {
 		return
 	}
 	if op.Outcome == Unknown {
-		s.r.keys.recordUnknown(k)
+		s.recorder.keys.recordUnknown(k)
 	}
 	s.ops = append(s.ops, op)
 }
@@ -251,7 +251,7 @@ func (s *session) recordWrite(op Op, k *key) {
 func (s *session) createBatch(ctx context.Context, first *key) {
 	keys := []*key{first}
 	for range 3 {
-		if k := s.r.keys.pick(s.rng); k.app == first.app && !slices.Contains(keys, k) {
+		if k := s.recorder.keys.pick(s.rng); k.app == first.app && !slices.Contains(keys, k) {
 			keys = append(keys, k)
 		}
 	}
@@ -359,9 +359,9 @@ func (s *session) parseRead(k *key, resp response) (value uint64, ok bool) {
 
 // read performs one linearizable read. A failed read is not recorded.
 func (s *session) read(ctx context.Context, k *key) {
-	op := Op{Client: s.id, Node: s.node, Key: k.String(), Kind: Read, Attempts: 1, Call: s.r.Now()}
+	op := Op{Client: s.id, Node: s.node, Key: k.String(), Kind: Read, Attempts: 1, Call: s.recorder.Now()}
 	resp := s.roundTrip(s.target(k.app).Request(http.MethodGet, s.path(k, true), nil))
-	op.Return = s.r.Now()
+	op.Return = s.recorder.Now()
 	var ok bool
 	if op.Value, ok = s.parseRead(k, resp); ok {
 		s.ops = append(s.ops, op)
@@ -372,10 +372,10 @@ func (s *session) read(ctx context.Context, k *key) {
 
 // readStale performs one read that may return stale data.
 func (s *session) readStale(ctx context.Context, k *key) {
-	r := StaleRead{Op: Op{Client: s.id, Node: s.node, Key: k.String(), Kind: Read, Attempts: 1, Call: s.r.Now()}, NodeAddr: s.r.cfg.Nodes[s.node]}
+	r := StaleRead{Op: Op{Client: s.id, Node: s.node, Key: k.String(), Kind: Read, Attempts: 1, Call: s.recorder.Now()}, NodeAddr: s.recorder.cfg.Nodes[s.node]}
 	conn := s.conn
 	resp := s.roundTrip(s.target(k.app).Request(http.MethodGet, s.path(k, true), nil, "X-Trellis-Consistency: stale"))
-	r.Return = s.r.Now()
+	r.Return = s.recorder.Now()
 	var ok bool
 	if r.Value, ok = s.parseRead(k, resp); !ok {
 		s.sleep(ctx)

@@ -70,18 +70,18 @@ func (f *subscriber) apply(m *message) {
 // linearizable read.
 func (b *sideWorkload[T]) readFeed(ctx context.Context, c *session, f *subscriber, ql string, op *Op, onComplete func()) {
 	op.Client = c.id
-	op.Call = b.r.Now()
+	op.Call = b.recorder.Now()
 	op.Outcome = Unknown
 	gotResult := false
 	handle := func(m *message) {
 		f.apply(m)
 		if f.complete {
-			gotResult, op.Return = true, b.r.Now()
+			gotResult, op.Return = true, b.recorder.Now()
 			onComplete()
 		}
 	}
-	app := c.id % len(b.r.cfg.Apps)
-	path := b.r.cfg.Apps[app].Path(f.collection, "_changes") + "?ql=" + url.QueryEscape(ql)
+	app := c.id % len(b.recorder.cfg.Apps)
+	path := b.recorder.cfg.Apps[app].Path(f.collection, "_changes") + "?ql=" + url.QueryEscape(ql)
 	if c.rng.IntN(2) == 0 {
 		b.stream(c, app, path, f.position, 1+c.rng.IntN(5), handle)
 		return
@@ -105,13 +105,13 @@ func (b *sideWorkload[T]) readFeed(ctx context.Context, c *session, f *subscribe
 // idle.
 func (b *sideWorkload[T]) stream(c *session, app int, path, position string, messages int, handle func(*message)) {
 	const idleTimeout = 300 * time.Millisecond
-	conn, err := net.DialTimeout("tcp", b.r.cfg.Nodes[c.node], b.r.cfg.AttemptTimeout)
+	conn, err := net.DialTimeout("tcp", b.recorder.cfg.Nodes[c.node], b.recorder.cfg.AttemptTimeout)
 	if err != nil {
 		c.failOver()
 		return
 	}
 	defer func() { _ = conn.Close() }() // No request is in flight.
-	_ = conn.SetDeadline(time.Now().Add(b.r.cfg.AttemptTimeout))
+	_ = conn.SetDeadline(time.Now().Add(b.recorder.cfg.AttemptTimeout))
 	if _, err := conn.Write(c.target(app).Request(http.MethodGet, path, nil, "Accept: text/event-stream", "Last-Event-ID: "+position)); err != nil {
 		c.failOver()
 		return

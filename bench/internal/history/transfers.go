@@ -184,7 +184,7 @@ func (t *TransferWorkload) randomOperation(ctx context.Context, c *session, coll
 	o := transferOp{action: transferAction(c.rng.IntN(int(actionTransferIfMatch) + 1)), from: c.rng.IntN(accounts), amount: 1 + c.rng.Int64N(initialBalance)}
 	o.to = (o.from + 1 + c.rng.IntN(accounts-1)) % accounts
 	hasFunction := o.action == actionListAccounts || o.action == actionTransfer
-	if t.r.cfg.FunctionClients > 0 && hasFunction && c.rng.IntN(2) == 0 {
+	if t.recorder.cfg.FunctionClients > 0 && hasFunction && c.rng.IntN(2) == 0 {
 		t.callFunction(ctx, c, collection, &o)
 		return o
 	}

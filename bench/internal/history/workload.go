@@ -34,10 +34,10 @@ type operation interface {
 // clients work on one collection at a time, and all operations on a collection are checked as one
 // history.
 type sideWorkload[T operation] struct {
-	r       *Recorder
-	clients []*session
-	done    map[string][]T // recorded operations, by collection
-	kind    string         // workload name, used in collection names
+	recorder *Recorder
+	clients  []*session
+	done     map[string][]T // recorded operations, by collection
+	kind     string         // workload name, used in collection names
 	// The setUp function initializes a new collection and reports whether it succeeded. The perform
 	// function runs one operation on a collection.
 	setUp   func(ctx context.Context, collection string) bool
@@ -51,7 +51,7 @@ func newSideWorkload[T operation](cfg Config, kind string, clients int) (sideWor
 		cfg.Seed = cfg.Seed*31 + uint64(c)
 	}
 	r, err := NewRecorder(cfg)
-	b := sideWorkload[T]{r: r, clients: make([]*session, clients), done: make(map[string][]T), kind: kind}
+	b := sideWorkload[T]{recorder: r, clients: make([]*session, clients), done: make(map[string][]T), kind: kind}
 	for i := range b.clients {
 		if err == nil {
 			b.clients[i] = newSession(r, i)
@@ -66,7 +66,7 @@ func (b *sideWorkload[T]) RunWhile(ctx context.Context, do func() error) error {
 	defer func() {
 		for _, c := range b.clients {
 			_ = c.conn.Close() // No request is in flight.
-			b.r.history.merge(c)
+			b.recorder.history.merge(c)
 		}
 	}()
 	return runWhile(ctx, b.run, do)
@@ -74,7 +74,7 @@ func (b *sideWorkload[T]) RunWhile(ctx context.Context, do func() error) error {
 
 func (b *sideWorkload[T]) run(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
-		name := fmt.Sprintf("%s-%s%ds", b.r.cfg.Collection, b.kind, n)
+		name := fmt.Sprintf("%s-%s%ds", b.recorder.cfg.Collection, b.kind, n)
 		if !b.setUp(ctx, name) {
 			continue
 		}
@@ -84,7 +84,7 @@ func (b *sideWorkload[T]) run(ctx context.Context) {
 			all.Go(func() {
 				for len(done[i]) < opsPerCollection && ctx.Err() == nil {
 					done[i] = append(done[i], b.perform(ctx, c, name))
-					_ = client.Sleep(ctx, time.Duration(c.rng.Int64N(int64(max(1, b.r.cfg.Think))))) // The loop condition detects cancellation.
+					_ = client.Sleep(ctx, time.Duration(c.rng.Int64N(int64(max(1, b.recorder.cfg.Think))))) // The loop condition detects cancellation.
 				}
 			})
 		}
@@ -125,8 +125,8 @@ func (b *sideWorkload[T]) send(ctx context.Context, c *session, op *Op, method s
 		c.pendingReplays = c.pendingReplays[1:]
 	}
 	c.next++
-	op.Client, op.Call = c.id, b.r.Now()
-	resp, responded := c.send(ctx, op, c.id%len(b.r.cfg.Apps), method, b.r.cfg.Apps[0].Path(path...), text)
+	op.Client, op.Call = c.id, b.recorder.Now()
+	resp, responded := c.send(ctx, op, c.id%len(b.recorder.cfg.Apps), method, b.recorder.cfg.Apps[0].Path(path...), text)
 	isCompletedWrite := responded && method != http.MethodGet
 	if isCompletedWrite && (resp.status/100 != 2 || c.rng.IntN(4) == 0) {
 		c.pendingReplays = append(c.pendingReplays, c.last)
@@ -136,7 +136,7 @@ func (b *sideWorkload[T]) send(ctx context.Context, c *session, op *Op, method s
 
 // Violations returns descriptions of the invalid responses that the clients received. It must not
 // be called before RunWhile has returned.
-func (b *sideWorkload[T]) Violations() []string { return b.r.history.Violations }
+func (b *sideWorkload[T]) Violations() []string { return b.recorder.history.Violations }
 
 // check verifies that the history of each collection is linearizable under the given model. See
 // [History.Check] for the other arguments.

@@ -34,7 +34,7 @@ type coalescer[Q, A any] struct {
 }
 
 type pendingRequest[Q, A any] struct {
-	q        Q
+	request  Q
 	callback func(A, error) // called once with the response, unless withdrawn; must not block
 	id       any            // identifies the request for withdraw; may be nil
 }
@@ -84,15 +84,15 @@ func (c *coalescer[Q, A]) addCaller() {
 // leader.
 func (c *coalescer[Q, A]) do(ctx context.Context, leaderChanged <-chan struct{}, q Q) (A, error) {
 	type result struct {
-		a   A
-		err error
+		response A
+		err      error
 	}
 	done := make(chan result, 1)
 	c.submit(q, done, func(a A, err error) { done <- result{a, err} })
 	var none A
 	select {
 	case r := <-done:
-		return r.a, r.err
+		return r.response, r.err
 	case <-leaderChanged:
 		c.withdraw(done)
 		return none, fault.New(fault.NoQuorum, "partition leader changed; try again")
@@ -122,7 +122,7 @@ func (c *coalescer[Q, A]) run() {
 		}
 		requests := make([]Q, len(batch))
 		for i := range batch {
-			requests[i] = batch[i].q
+			requests[i] = batch[i].request
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
 		responses, err := c.call(ctx, requests)
@@ -146,7 +146,7 @@ func (c *coalescer[Q, A]) take(wake chan struct{}) []pendingRequest[Q, A] {
 	n, size := 0, 0
 	for n < len(c.mu.waiting) && n < c.maxBatch {
 		if c.size != nil {
-			size += c.size(c.mu.waiting[n].q)
+			size += c.size(c.mu.waiting[n].request)
 			if n > 0 && size > c.maxSize {
 				break
 			}

@@ -94,7 +94,7 @@ func TestCoalescerLimitsBatchSize(t *testing.T) {
 	c := d.coalescer(1, 10)
 	c.size, c.maxSize = func(q int) int { return q }, 100
 	defer c.close()
-	c.mu.waiting = []pendingRequest[int, int]{{q: 500}, {q: 60}, {q: 40}, {q: 1}}
+	c.mu.waiting = []pendingRequest[int, int]{{request: 500}, {request: 60}, {request: 40}, {request: 1}}
 	for i := range c.mu.waiting {
 		c.mu.waiting[i].callback = func(int, error) {}
 	}
@@ -136,7 +136,7 @@ func TestCoalescerDropsAbandonedRequests(t *testing.T) {
 	c.submit(1, nil, func(int, error) {})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := c.do(ctx, nil, 2); err == nil || len(c.mu.waiting) != 1 || c.mu.waiting[0].q != 1 {
+	if _, err := c.do(ctx, nil, 2); err == nil || len(c.mu.waiting) != 1 || c.mu.waiting[0].request != 1 {
 		t.Errorf("got error %v and %d queued requests, want only the first request", err, len(c.mu.waiting))
 	}
 }

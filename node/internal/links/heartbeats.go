@@ -44,7 +44,7 @@ func (b *heartbeats) send(ctx context.Context, h rpc.Heartbeat) (rpc.HeartbeatRe
 		b.mu.Unlock()
 		return rpc.HeartbeatResponse{}, replica.Stopping()
 	}
-	b.mu.waiting = append(b.mu.waiting, pendingRequest[rpc.Heartbeat, rpc.HeartbeatResponse]{q: h, callback: func(p rpc.HeartbeatResponse, err error) { done <- result{p, err} }})
+	b.mu.waiting = append(b.mu.waiting, pendingRequest[rpc.Heartbeat, rpc.HeartbeatResponse]{request: h, callback: func(p rpc.HeartbeatResponse, err error) { done <- result{p, err} }})
 	if len(b.mu.waiting) == 1 {
 		b.running.Go(b.flush)
 	}
@@ -71,7 +71,7 @@ func (b *heartbeats) flush() {
 	b.mu.Unlock()
 	list := make([]rpc.Heartbeat, len(batch))
 	for i := range batch {
-		list[i] = batch[i].q
+		list[i] = batch[i].request
 	}
 	timeout := replica.HeartbeatTimeout
 	if !b.connected.Load() {

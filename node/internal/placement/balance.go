@@ -10,7 +10,7 @@ import (
 
 // replicaMove is a candidate move of a partition's replica from one node to another.
 type replicaMove struct {
-	p           *entity.Placement
+	placement   *entity.Placement
 	from, to    *node
 	zoneOverlap int   // net change in the number of replica pairs that share a zone
 	gain        int64 // reduction of the sum of the nodes' squared weights, divided by two
@@ -25,7 +25,7 @@ func (s *replicaMove) compare(o *replicaMove) int {
 		-cmp.Compare(s.gain, o.gain),
 		-cmp.Compare(s.countGap, o.countGap),
 		cmp.Compare(s.movesLeader, o.movesLeader),
-		cmp.Compare(s.p.Partition, o.p.Partition),
+		cmp.Compare(s.placement.Partition, o.placement.Partition),
 		cmp.Compare(s.from.ID, o.from.ID),
 		cmp.Compare(s.to.ID, o.to.ID),
 	)
@@ -47,7 +47,7 @@ func (pl *planner) planMove() (Change, bool) {
 		}
 		for j, r := range p.Replicas {
 			for _, to := range pl.candidates(p) {
-				s := &replicaMove{p: p, from: pl.node(r), to: to}
+				s := &replicaMove{placement: p, from: pl.node(r), to: to}
 				s.countGap = s.from.replicas - to.replicas
 				s.zoneOverlap = pl.zoneOverlap(p, s.from, to)
 				if s.zoneOverlap > 0 || s.zoneOverlap == 0 && !pl.improvesBalance(s) {
@@ -67,7 +67,7 @@ func (pl *planner) planMove() (Change, bool) {
 	if best == nil {
 		return Change{}, false
 	}
-	replicas := append(slices.Clone(best.p.Replicas), entity.Replica{Node: best.to.ID, Number: best.p.Next, Voter: true})
+	replicas := append(slices.Clone(best.placement.Replicas), entity.Replica{Node: best.to.ID, Number: best.placement.Next, Voter: true})
 	reason := fmt.Sprintf("which holds fewer replicas than %s", best.from.ID)
 	forWeight := best.zoneOverlap == 0 && pl.meanWeight > 0
 	if forWeight {
@@ -75,8 +75,8 @@ func (pl *planner) planMove() (Change, bool) {
 	} else if best.zoneOverlap < 0 {
 		reason = fmt.Sprintf("since %s shares its zone with another replica", best.from.ID)
 	}
-	why := fmt.Sprintf("partition %d: add %s as voter, %s", best.p.Partition, best.to.ID, reason)
-	return Change{Placement: successor(best.p, replicas, best.p.Next+1), Why: why, ForWeight: forWeight}, true
+	why := fmt.Sprintf("partition %d: add %s as voter, %s", best.placement.Partition, best.to.ID, reason)
+	return Change{Placement: successor(best.placement, replicas, best.placement.Next+1), Why: why, ForWeight: forWeight}, true
 }
 
 // improvesBalance reports whether a move is worth copying a replica although it does not improve
@@ -90,13 +90,13 @@ func (pl *planner) planMove() (Change, bool) {
 // A replica with less than 1% of the source's weight moves only if that also evens out the replica
 // counts. Without this exception, new nodes would stay empty if one partition had all the weight.
 func (pl *planner) improvesBalance(s *replicaMove) bool {
-	if pl.incomplete || pl.moved[s.p.Partition] {
+	if pl.incomplete || pl.moved[s.placement.Partition] {
 		return false
 	}
 	if pl.meanWeight == 0 {
 		return s.countGap >= 2
 	}
-	weight, margin := pl.weights[s.p.Partition], pl.meanWeight/10
+	weight, margin := pl.weights[s.placement.Partition], pl.meanWeight/10
 	return s.from.weight > pl.meanWeight+margin && s.to.weight+weight+margin < s.from.weight &&
 		(100*weight >= s.from.weight || s.countGap >= 2)
 }
@@ -137,9 +137,9 @@ func (pl *planner) zoneOverlap(p *entity.Placement, from, to *node) int {
 
 // leaderTransfer is a possible transfer of a partition's leadership to another node.
 type leaderTransfer struct {
-	p    *entity.Placement
-	i    int // index in p.Replicas of the replica that would become leader
-	from *node
+	placement *entity.Placement
+	index     int // index in placement.Replicas of the replica that would become leader
+	from      *node
 }
 
 // balanceLeaders returns changes that distribute leadership more evenly across nodes. The changes
@@ -178,7 +178,7 @@ func (pl *planner) transferChain(from *node) []Change {
 			for j, r := range p.Replicas {
 				n := pl.node(r)
 				if _, seen := via[n]; !seen && n.usable() && r.Voter {
-					via[n] = leaderTransfer{p: p, i: j, from: at}
+					via[n] = leaderTransfer{placement: p, index: j, from: at}
 					queue = append(queue, n)
 				}
 			}
@@ -191,8 +191,8 @@ func (pl *planner) transferChain(from *node) []Change {
 	for n := to; n != from; n = via[n].from {
 		s := via[n]
 		changes = append(changes, Change{
-			Placement: successor(s.p, moveToFront(s.p.Replicas, s.i), s.p.Next),
-			Why:       fmt.Sprintf("partition %d: transfer leadership to %s from %s, which leads more partitions", s.p.Partition, n.ID, s.from.ID),
+			Placement: successor(s.placement, moveToFront(s.placement.Replicas, s.index), s.placement.Next),
+			Why:       fmt.Sprintf("partition %d: transfer leadership to %s from %s, which leads more partitions", s.placement.Partition, n.ID, s.from.ID),
 		})
 	}
 	slices.SortFunc(changes, func(a, b Change) int { return cmp.Compare(a.Placement.Partition, b.Placement.Partition) })

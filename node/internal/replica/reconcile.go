@@ -167,9 +167,9 @@ func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[
 	defer func() { r.followerCatchingUp.Store(catchingUp) }()
 	out := make(map[string]placement.ServerHealth, len(have))
 	type result struct {
-		server string
-		s      rpc.ReplicaProgress
-		err    error
+		server   string
+		progress rpc.ReplicaProgress
+		err      error
 	}
 	results := make(chan result, len(have))
 	sent := 0
@@ -189,10 +189,10 @@ func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[
 	for range sent {
 		select {
 		case a := <-results:
-			catchingUp = catchingUp || wasCatchingUp && (a.err != nil || a.s.Held == 0)
-			if a.err == nil && a.s.Term != 0 {
-				out[a.server] = placement.ServerHealth{Alive: true, CaughtUp: a.s.Term == term && CaughtUp(a.s.Held, commit)}
-				catchingUp = catchingUp || a.s.Held != 0 && !CaughtUp(a.s.Held, commit)
+			catchingUp = catchingUp || wasCatchingUp && (a.err != nil || a.progress.Held == 0)
+			if a.err == nil && a.progress.Term != 0 {
+				out[a.server] = placement.ServerHealth{Alive: true, CaughtUp: a.progress.Term == term && CaughtUp(a.progress.Held, commit)}
+				catchingUp = catchingUp || a.progress.Held != 0 && !CaughtUp(a.progress.Held, commit)
 			} else if a.err == nil {
 				out[a.server] = placement.ServerHealth{}
 			}

@@ -72,7 +72,7 @@ func (c *connections) dial(id raft.ServerAddress) (*link, error) {
 
 // track wraps conn in a link and tracks it until it is closed.
 func (c *connections) track(conn net.Conn) (*link, error) {
-	l := &link{Conn: conn, owner: c, in: bufio.NewReaderSize(conn, readAhead)}
+	l := &link{Conn: conn, owner: c, reader: bufio.NewReaderSize(conn, readAhead)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.closed {
@@ -128,10 +128,10 @@ const (
 // goroutine may write while another reads.
 type link struct {
 	net.Conn
-	owner *connections
-	in    *bufio.Reader
-	out   []byte // reusable buffer for outgoing frames
-	frame []byte // reusable buffer for incoming responses
+	owner  *connections
+	reader *bufio.Reader
+	out    []byte // reusable buffer for outgoing frames
+	frame  []byte // reusable buffer for incoming responses
 }
 
 // Close closes the connection and stops tracking it.
@@ -155,13 +155,13 @@ func (l *link) write(frame []byte) error {
 // read reads the next frame and appends its payload to dst.
 func (l *link) read(dst []byte) ([]byte, error) {
 	var size [4]byte
-	if _, err := io.ReadFull(l.in, size[:]); err != nil {
+	if _, err := io.ReadFull(l.reader, size[:]); err != nil {
 		return dst, err
 	}
 	for remaining := int(binary.BigEndian.Uint32(size[:])); remaining > 0; {
 		n := min(remaining, frameChunkSize)
 		dst = slices.Grow(dst, n)
-		if _, err := io.ReadFull(l.in, dst[len(dst):len(dst)+n]); err != nil {
+		if _, err := io.ReadFull(l.reader, dst[len(dst):len(dst)+n]); err != nil {
 			return dst, err
 		}
 		dst, remaining = dst[:len(dst)+n], remaining-n

@@ -77,7 +77,7 @@ func (p *deadlineReader) Read(b []byte) (int, error) {
 	if err := p.link.SetReadDeadline(time.Now().Add(p.timeout)); err != nil {
 		return 0, err
 	}
-	return p.link.in.Read(b)
+	return p.link.reader.Read(b)
 }
 
 // receive delivers a peer's request to Raft and returns the response.

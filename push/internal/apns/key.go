@@ -43,8 +43,8 @@ const maxIdleSigners = 100
 // signers, so that reopening a notifier's sender, such as after an update, does not require a new
 // provider token.
 type signerCache struct {
-	mu sync.Mutex
-	by map[[32]byte]*signer
+	mu    sync.Mutex
+	byKey map[[32]byte]*signer
 }
 
 // get returns the signer for a key, and a function that releases it.
@@ -56,13 +56,13 @@ func (s *signerCache) get(team, keyID string, key *ecdsa.PrivateKey, now func() 
 	id := sha256.Sum256([]byte(team + "\x00" + keyID + "\x00" + string(scalar)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.by == nil {
-		s.by = map[[32]byte]*signer{}
+	if s.byKey == nil {
+		s.byKey = map[[32]byte]*signer{}
 	}
-	found := s.by[id]
+	found := s.byKey[id]
 	if found == nil {
 		found = &signer{team: team, keyID: keyID, key: key, now: now}
-		s.by[id] = found
+		s.byKey[id] = found
 	}
 	found.users++
 	return found, sync.OnceFunc(func() {
@@ -77,13 +77,13 @@ func (s *signerCache) get(team, keyID string, key *ecdsa.PrivateKey, now func() 
 // those whose provider token is too recent to be replaced. The caller must hold s.mu.
 func (s *signerCache) sweep() {
 	idle := 0
-	for id, other := range s.by {
+	for id, other := range s.byKey {
 		if other.users > 0 {
 			continue
 		}
 		idle++
 		if idle > maxIdleSigners || !other.signedRecently() {
-			delete(s.by, id)
+			delete(s.byKey, id)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (p *Provider) Open(n provider.Notifier) (provider.Sender, error) {
 			key: key, public: encode(publicBytes(key)), subject: n.Text("subject"), now: p.cfg.Now,
 			tokens: newOriginCache[signedToken](),
 		},
-		rejections: rejectionTracker{by: newOriginCache[endpointSet]()},
+		rejections: rejectionTracker{byOrigin: newOriginCache[endpointSet]()},
 	}
 	if ttl, ok := seconds(n.Properties["defaultTtl"]); ok {
 		s.ttl = ttl

@@ -71,15 +71,15 @@ type endpointSet map[[sha256.Size]byte]bool
 
 // rejectionTracker tracks authorization failures per push service.
 type rejectionTracker struct {
-	mu sync.Mutex
-	by *lru.Cache[string, endpointSet] // maps an origin to the endpoints rejected since its last success
+	mu       sync.Mutex
+	byOrigin *lru.Cache[string, endpointSet] // maps an origin to the endpoints rejected since its last success
 }
 
 // reset clears the rejections recorded for an origin.
 func (r *rejectionTracker) reset(origin string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.by.Remove(origin)
+	r.byOrigin.Remove(origin)
 }
 
 // recordRejection records a rejected endpoint and reports whether its origin has reached
@@ -87,10 +87,10 @@ func (r *rejectionTracker) reset(origin string) {
 func (r *rejectionTracker) recordRejection(origin, endpoint string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	endpoints, ok := r.by.Get(origin)
+	endpoints, ok := r.byOrigin.Get(origin)
 	if !ok {
 		endpoints = endpointSet{}
-		r.by.Add(origin, endpoints)
+		r.byOrigin.Add(origin, endpoints)
 	}
 	if len(endpoints) < rejectionThreshold {
 		endpoints[sha256.Sum256([]byte(endpoint))] = true
