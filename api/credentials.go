@@ -27,7 +27,8 @@ func (p *Parts) identify(req *wire.Request) error {
 		return e.has(req.Method(), flags)
 	}
 	management, kind := segments[0] == "management", wire.NoBody
-	if req.Method() != "GET" && !req.Function && (management || mayBeForm(req)) && !routeHas(route.OpaqueBody|route.Upload) {
+	mayHaveBodyCredentials := req.Method() != "GET" && !req.Function && (management || mayBeForm(req))
+	if mayHaveBodyCredentials && !routeHas(route.OpaqueBody|route.Upload) {
 		if isApplicationPath(segments) { // The organization pays for the body's working memory.
 			if app, _, err := p.resolve(req.Context(), segments); err == nil {
 				req.Organization = app.Organization
@@ -38,7 +39,8 @@ func (p *Parts) identify(req *wire.Request) error {
 		// it parses the body.
 		kind, _ = req.Kind()
 	}
-	if c.AccessToken == "" && (kind == wire.FormBody || kind == wire.JSONBody && management) {
+	bodyMayHaveToken := kind == wire.FormBody || kind == wire.JSONBody && management
+	if c.AccessToken == "" && bodyMayHaveToken {
 		c.AccessToken, _ = req.Param("access_token")
 	}
 	if kind == wire.FormBody && c.ClientID == "" && !routeHas(route.OAuth) {

@@ -67,7 +67,8 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 			return nil, err
 		}
 	}
-	if s.cfg.LocalOnly && !isApplicationPath(segments) && req.HasForeignOrigin() && !parts.IsHostedForm(req) {
+	checksOrigin := s.cfg.LocalOnly && !isApplicationPath(segments)
+	if checksOrigin && req.HasForeignOrigin() && !parts.IsHostedForm(req) {
 		return nil, fault.New(fault.ForbiddenOperation, "a loopback server does not accept management requests from the origin %.300q; add it to --allowed-origins", req.Header("Origin"))
 	}
 	authenticate := s.authenticate
@@ -238,8 +239,14 @@ func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 	if req.Stale() && errors.Is(err, entity.ErrLeaderUnreachable) {
 		return nil
 	}
-	if err != nil || parts.PreferLeader == nil || req.Method() != "POST" || req.Forwarded || req.InSession() || req.Mutation.Restarts > 0 {
+	if err != nil {
 		return err
+	}
+	if parts.PreferLeader == nil || req.Method() != "POST" {
+		return nil
+	}
+	if req.Forwarded || req.InSession() || req.Mutation.Restarts > 0 {
+		return nil
 	}
 	return parts.PreferLeader(req.Context(), app, rest)
 }

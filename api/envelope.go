@@ -45,7 +45,10 @@ func newEnvelope(req *wire.Request, repeatable bool) envelope {
 		if m.ID.IsZero() {
 			m.ID = entity.NewID()
 		}
-		e.mutation, e.partition, e.repeated, e.sent = m.ID, m.Partition, m.Repeated, time.Now().UnixMilli()
+		e.mutation = m.ID
+		e.partition = m.Partition
+		e.repeated = m.Repeated
+		e.sent = time.Now().UnixMilli()
 	}
 	return e
 }

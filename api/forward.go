@@ -259,7 +259,11 @@ func (s *Server) declines(req *wire.Request, err error) bool {
 // forwarded if it has already proposed a write or if its body cannot be restored.
 func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, err error) error {
 	parts := s.parts.Load()
-	if parts == nil || parts.Peers == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() || req.Forwarded && !req.MayForwardAgain {
+	if parts == nil || parts.Peers == nil || !fault.Is(err, fault.NoReplica) {
+		return err
+	}
+	hasHopLeft := !req.Forwarded || req.MayForwardAgain
+	if req.Wrote() || !hasHopLeft {
 		return err
 	}
 	if req.Function && !errors.As(err, new(wire.PreferLeaderError)) {
@@ -483,7 +487,8 @@ func (s *Server) relayPooled(fh *fasthttp.RequestCtx, req *wire.Request, node st
 		req.RelayLive(s.stopping, resp)
 		return nil
 	}
-	if size < 0 || size > wire.MaxResponseBytes || size > slotBytes && !req.Budget().TryCharge(size) {
+	isBufferable := size >= 0 && size <= wire.MaxResponseBytes
+	if !isBufferable || size > slotBytes && !req.Budget().TryCharge(size) {
 		// The response has an unknown size or does not fit in the memory budget, so stream it. The
 		// client must read it before the request's deadline. Do not wait or fail instead,
 		// because the other node may already have applied a write.

@@ -31,7 +31,9 @@ const (
 // isBulk reports whether a request or its response may be arbitrarily large. Such a transfer has no
 // overall deadline as long as it makes progress.
 func (t *tables) isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
-	if n := fh.Request.Header.ContentLength(); n == -1 || n > bulkBytes || n > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType()) {
+	size := fh.Request.Header.ContentLength()
+	mayBeLarge := size == -1 || size > bulkBytes
+	if mayBeLarge || size > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType()) {
 		return true
 	}
 	if req.IsSite() {

@@ -56,7 +56,8 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 	node := nodes[0]
 	if !leader.Contended { // The call has not run yet, and moves to the leader later if it conflicts.
 		size := fh.Request.Header.ContentLength()
-		if size == -1 || size > min(bulkBytes, wire.MaxParameterBytes) || len(fh.Request.Header.ContentEncoding()) > 0 || s.peers.isAvoided(node) {
+		mayBeLarge := size == -1 || size > min(bulkBytes, wire.MaxParameterBytes) || len(fh.Request.Header.ContentEncoding()) > 0
+		if mayBeLarge || s.peers.isAvoided(node) {
 			return false
 		}
 		if _, err := req.Body(); err != nil { // The handler reports the error.
@@ -133,7 +134,8 @@ func uncertainMutation(req *wire.Request, err error) error {
 	if !req.Mutation.Repeated {
 		return err
 	}
-	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.FunctionFailed) || fault.ClientError(err) != nil && !req.Proposed() {
+	rejectedBeforeProposal := fault.ClientError(err) != nil && !req.Proposed()
+	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.FunctionFailed) || rejectedBeforeProposal {
 		return fault.New(fault.Timeout, "the mutation was interrupted on another node, and may or may not have been applied")
 	}
 	return err

@@ -89,7 +89,8 @@ func (g *frameGuard) earn(credit int) { g.earned.Add(int64(credit)) }
 
 // Read implements io.Reader.
 func (g *frameGuard) Read(p []byte) (int, error) {
-	if g.err == nil && g.skip == 0 && g.filled == 0 && !g.inBlock {
+	betweenFrames := g.skip == 0 && g.filled == 0
+	if g.err == nil && betweenFrames && !g.inBlock {
 		g.err = g.waitForBacklog()
 	}
 	if g.err == nil && g.inBlock != g.hasDeadline {
@@ -179,7 +180,11 @@ func (g *frameGuard) startFrame() bool {
 		g.unchecked += g.skip
 		// A client can have a window of data in flight when its request is rejected. Such data is
 		// discarded without being parsed, so only small frames are charged.
-		if g.skip >= creditBytes || g.skip > 0 && isOpen && flags&flagPadded == 0 && g.expectsData.Load() {
+		if g.skip >= creditBytes {
+			return true
+		}
+		hasUnpaddedData := g.skip > 0 && flags&flagPadded == 0
+		if hasUnpaddedData && isOpen && g.expectsData.Load() {
 			return true
 		}
 	}

@@ -86,8 +86,11 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 		return c.rejectStream(st, r)
 	}
 	defer func() { c.release(usage) }()
-	if err := c.serveRequest(st, r); err != nil || st.takeover == nil {
+	if err := c.serveRequest(st, r); err != nil {
 		return err
+	}
+	if st.takeover == nil {
+		return nil
 	}
 	// The stream may stay open for days, so free everything that only the request needed.
 	_ = r.Body.Close() // Closing an HTTP/2 request body cannot fail.

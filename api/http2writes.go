@@ -60,8 +60,11 @@ func (c *coalescer) write(p []byte, urgent bool) error {
 	if n == len(p) && !urgent {
 		return nil
 	}
-	if err := c.sendBuffer(); err != nil || n == len(p) {
+	if err := c.sendBuffer(); err != nil {
 		return err
+	}
+	if n == len(p) {
+		return nil
 	}
 	return c.send(p[n:])
 }

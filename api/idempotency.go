@@ -28,7 +28,9 @@ func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *
 	// If a request succeeds without proposing a command, assume that its route does not support
 	// idempotency keys, as is the case for sign-in. The exception is the application data route,
 	// which always supports them.
-	if !isDefinitive(failure) || proposed && !reused || failure == nil && req.Route != route.Data {
+	hasOutcome := proposed && !reused
+	ignoresKeys := failure == nil && req.Route != route.Data
+	if !isDefinitive(failure) || hasOutcome || ignoresKeys {
 		return resp, failure
 	}
 	key, ok, err := req.IdempotencyKey(0)
@@ -107,7 +109,9 @@ func (p *Parts) outcomeApp(req *wire.Request, segments []string, failure error) 
 func (p *Parts) recordNoOp(req *wire.Request, app entity.AppID, key wire.IdempotencyKey, failure error) error {
 	var op command.RecordNoOp
 	if f := fault.ClientError(failure); f != nil {
-		op.Code, op.Message, op.Property = f.Code, fault.Ellipsize(f.Message, maxRecordedMessage), f.Property
+		op.Code = f.Code
+		op.Message = fault.Ellipsize(f.Message, maxRecordedMessage)
+		op.Property = f.Property
 	}
 	_, err := cluster.Run(req.Context(), p.Node, command.Unrestricted(), command.Command{
 		App: app, Request: key.Command, Idempotent: &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}, Op: op,

@@ -83,7 +83,8 @@ func (t *tables) checkAction(req *wire.Request) error {
 		if end := strings.IndexAny(word, ";\x00"); end >= 0 {
 			word = word[:end]
 		}
-		if word == ".." || word == "." || !admitted && t.reserved.isClosedToActions(word, i, rest[0]) {
+		isDotSegment := word == ".." || word == "."
+		if isDotSegment || !admitted && t.reserved.isClosedToActions(word, i, rest[0]) {
 			return fault.New(fault.ForbiddenOperation, "ctx.app must not use the path segment %q: credentials, tokens, exports and live queries are not available to functions", word)
 		}
 	}

@@ -119,7 +119,10 @@ func areOpen(routes ...*route.Entry) bool {
 // data collection. isRoute reports whether the path belongs to the application's route table.
 func explainReserved(req *wire.Request, segments []string, isRoute bool, err error) error {
 	f, ok := errors.AsType[*fault.Error](err)
-	if !ok || req.Renamed || len(segments) != 1 || strings.HasPrefix(segments[0], "_") || !isRoute && schema.IsData(segments[0], 0) {
+	if !ok || req.Renamed || len(segments) != 1 {
+		return err
+	}
+	if strings.HasPrefix(segments[0], "_") || !isRoute && schema.IsData(segments[0], 0) {
 		return err
 	}
 	typ, invalid := schema.Of(segments[0])

@@ -157,7 +157,9 @@ func (e *endpoint) add(r *instrumentedRoute) {
 	case len(e.routes) > 0 && (open != e.open || cacheable != e.cacheable):
 		panic("the methods of " + r.Path + " must agree on authentication and caching")
 	}
-	e.routes[r.Method], e.open, e.cacheable = r, open, cacheable
+	e.routes[r.Method] = r
+	e.open = open
+	e.cacheable = cacheable
 }
 
 // route returns the route for a method, or nil if there is none. e may be nil.
@@ -206,7 +208,9 @@ func (e *endpoint) handle(req *wire.Request) (*wire.Response, error) {
 		return nil, wire.NoRoute(true)
 	}
 	r.requests.Inc()
-	req.Timings, req.Route, req.Audit.Action = r.timings, r.Path, r.AuditAction()
+	req.Timings = r.timings
+	req.Route = r.Path
+	req.Audit.Action = r.AuditAction()
 	if err := req.LimitBody(r.bodyLimit()); err != nil {
 		return nil, err
 	}

@@ -264,7 +264,8 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	_, req.Monitoring = fh.Conn().(monitorConn)
 	req.Mutation.IsCall = req.Method() == "POST" && !req.IsSite() && wire.MayCallFunction(req.Segments())
 	if session != nil {
-		err = cmp.Or(err, session.Admit(req))
+		sessionErr := session.Admit(req)
+		err = cmp.Or(err, sessionErr)
 	}
 	if t.parts == nil { // Install may have been called since, but the host name is unchecked.
 		err = cmp.Or(err, errStarting())
@@ -276,7 +277,10 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 		resp, err = s.safeDispatch(req)
 	}
 	// Copy these values now, because req is invalid once the response is written.
-	id, method, route, attrs := req.ID(), req.Method(), req.Route, s.logAttrs(req)
+	id := req.ID()
+	method := req.Method()
+	route := req.Route
+	attrs := s.logAttrs(req)
 	defer func() { span.End(method, route, id, fh.Response.StatusCode()) }()
 	if err != nil {
 		var relayed bool
@@ -348,7 +352,8 @@ func (s *Server) safeDispatch(req *wire.Request) (resp *wire.Response, err error
 			resp, err = nil, fmt.Errorf("panic: %v\n%s", v, debug.Stack())
 		}
 	}()
-	if req.Monitoring || !req.IsSite() && (req.Path() == "/status" || req.Path() == "/lb-status") {
+	isHealthCheck := !req.IsSite() && (req.Path() == "/status" || req.Path() == "/lb-status")
+	if req.Monitoring || isHealthCheck {
 		return s.dispatch(req) // Health checks and monitoring never wait.
 	}
 	return req.Run(s.dispatch)
@@ -534,8 +539,11 @@ func (l *listener) Accept() (net.Conn, error) {
 			time.Sleep(acceptRetryDelay)
 			continue
 		}
-		if err != nil || l.server.admitConn(l.server.clientOf(conn)) {
+		if err != nil {
 			return conn, err
+		}
+		if l.server.admitConn(l.server.clientOf(conn)) {
+			return conn, nil
 		}
 		l.reject(conn)
 	}

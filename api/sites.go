@@ -128,10 +128,13 @@ func sentHost(h *fasthttp.RequestHeader) []byte {
 // store a response in the cache of another origin.
 func checkReplacedHost(ctx context.Context, sites route.Sites, header string, effective route.Site, mayBeStale func() bool) error {
 	original, err := sites.Resolve(ctx, []byte(header), mayBeStale)
-	if err == nil && original != effective && (original != nil || sites.IsAPIName([]byte(header))) {
-		err = fault.New(fault.BadRequest, "the Host header conflicts with the forwarded host or the request target")
+	if err != nil {
+		return err
 	}
-	return err
+	if original != effective && (original != nil || sites.IsAPIName([]byte(header))) {
+		return fault.New(fault.BadRequest, "the Host header conflicts with the forwarded host or the request target")
+	}
+	return nil
 }
 
 // worksWithoutQuorum reports whether a request is a stale read, or is for a route that does not
@@ -163,8 +166,11 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	attrs := s.logAttrs(req)
 	defer func() { span.End(method, siteRoute, id, fh.Response.StatusCode()) }()
 	resp, err := req.Run(func(req *wire.Request) (_ *wire.Response, err error) {
-		if t.endpoint, err = t.parts.findEndpoint(req, t.hosted); err != nil || t.endpoint != nil {
+		if t.endpoint, err = t.parts.findEndpoint(req, t.hosted); err != nil {
 			return nil, err
+		}
+		if t.endpoint != nil {
+			return nil, nil
 		}
 		return t.hosted.Serve(req, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
 	})
@@ -196,7 +202,8 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 func retireMissingWorker(fh *fasthttp.RequestCtx) {
 	h, status := &fh.Response.Header, fh.Response.StatusCode()
 	isScript := status == fasthttp.StatusNotModified || status == fasthttp.StatusOK && bytes.Contains(h.ContentType(), []byte("script"))
-	if string(fh.Request.Header.Peek("Service-Worker")) != "script" || isScript || status == fasthttp.StatusTooManyRequests || status >= 500 {
+	isTransient := status == fasthttp.StatusTooManyRequests || status >= 500
+	if string(fh.Request.Header.Peek("Service-Worker")) != "script" || isScript || isTransient {
 		return
 	}
 	h.SetStatusCode(fasthttp.StatusOK)
@@ -210,8 +217,11 @@ func retireMissingWorker(fh *fasthttp.RequestCtx) {
 // the function that serves it, or nil if there is none.
 func (p *Parts) findEndpoint(req *wire.Request, site route.Site) ([]string, error) {
 	app, err := site.Application(req)
-	if app == nil || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if app == nil {
+		return nil, nil
 	}
 	req.App = app
 	req.Identify()
@@ -228,8 +238,11 @@ func (p *Parts) findEndpoint(req *wire.Request, site route.Site) ([]string, erro
 		return nil, nil
 	}
 	name, err := p.EndpointAt(req.Context(), app, req.Path())
-	if name == "" || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if name == "" {
+		return nil, nil
 	}
 	return []string{"apps", app.ID.String(), wire.FunctionsWord, name}, nil
 }

@@ -95,7 +95,9 @@ func Start(tb testing.TB, o Options) *CA {
 
 	root := issuer.GetRootCert(0).Cert
 	c.Roots.AddCert(root)
-	c.Directory, c.CAFile, c.RootFile = server.URL+wfe.DirectoryPath, writePEM(tb, server.Certificate()), writePEM(tb, root)
+	c.Directory = server.URL + wfe.DirectoryPath
+	c.CAFile = writePEM(tb, server.Certificate())
+	c.RootFile = writePEM(tb, root)
 	return c
 }
 

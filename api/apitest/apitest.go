@@ -121,7 +121,8 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	defer cancel()
 	defer s.watchdog.Watch("the start of a server", startStopTimeout/2)()
 	var err error
-	if opts.Forward || Forwarding() && !opts.Direct && len(cfg.Node.Secret) == 0 {
+	forwardsByDefault := Forwarding() && !opts.Direct && len(cfg.Node.Secret) == 0
+	if opts.Forward || forwardsByDefault {
 		err = s.startWithForwarder(ctx, cfg)
 	} else {
 		s.Server, err = server.Start(ctx, cfg)

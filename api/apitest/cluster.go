@@ -57,7 +57,9 @@ func OpenCluster(tb testing.TB, dir string, edit ...func(*server.Config)) (*Clus
 		starting.Go(func() {
 			c.Servers[i], errs[i] = OpenWith(filepath.Join(dir, fmt.Sprint(i)), Options{Empty: true, Config: func(c *server.Config) {
 				cfg := &c.Node
-				cfg.Name, cfg.Secret, cfg.Expect = fmt.Sprintf("n%d", i+1), []byte("a secret that only the tests know"), 3
+				cfg.Name = fmt.Sprintf("n%d", i+1)
+				cfg.Secret = []byte("a secret that only the tests know")
+				cfg.Expect = 3
 				cfg.ClusterAddr = peers[i]
 				cfg.GossipAddr = gossip[i]
 				cfg.Join = gossip[:]

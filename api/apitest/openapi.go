@@ -147,7 +147,11 @@ func (d *Description) Check(method, path string, a Response) error {
 	normalized := normalizePath(path)
 	pattern := d.Pattern(method, normalized)
 	err := d.check(strings.ToLower(method), pattern, a)
-	if err == nil || a.Status == 200 && isAmbiguous(normalized, pattern) && (d.matchesAny(a, "Entities") || d.matchesAny(a, d.inApp...)) {
+	if err == nil {
+		return nil
+	}
+	mayMatchOtherRoute := a.Status == 200 && isAmbiguous(normalized, pattern)
+	if mayMatchOtherRoute && (d.matchesAny(a, "Entities") || d.matchesAny(a, d.inApp...)) {
 		return nil
 	}
 	return fmt.Errorf("response to %s %s (status %d, body %.500s) does not match the OpenAPI description: %w", method, path, a.Status, a.Body, err)
@@ -174,7 +178,9 @@ func normalizePath(path string) string {
 
 func (d *Description) check(method, pattern string, a Response) error {
 	media, _, err := mime.ParseMediaType(a.Header.Get("Content-Type"))
-	if err != nil || media != "application/json" || method == "head" || a.Header.Get("Accept-Ranges") != "" {
+	isJSON := err == nil && media == "application/json"
+	isFile := a.Header.Get("Accept-Ranges") != ""
+	if !isJSON || isFile || method == "head" {
 		return nil // Files (including JSON files) and HTML pages have no schema.
 	}
 	item, _ := d.Doc["paths"].(map[string]any)[pattern].(map[string]any)

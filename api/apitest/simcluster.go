@@ -52,7 +52,10 @@ func (c *SimulatedCluster) Start(i int, edit func(*server.Config)) (err error) {
 	w.Server, err = OpenWith(c.disks[i].Dir, Options{Simulated: true, Empty: true, Log: w.Log, Config: func(cfg *server.Config) {
 		cfg.Addr, cfg.CountTimeout = ip+":8080", time.Second
 		n := &cfg.Node
-		n.Name, n.Expect, n.Storage, n.Sockets = fmt.Sprint("n", i+1), len(c.Nodes), c.disks[i], c.network.Host(ip)
+		n.Name = fmt.Sprint("n", i+1)
+		n.Expect = len(c.Nodes)
+		n.Storage = c.disks[i]
+		n.Sockets = c.network.Host(ip)
 		n.ClusterAddr = ip + ":8081"
 		n.GossipAddr = ip + ":8082"
 		n.Join = []string{"10.0.0.1:8082", "10.0.0.2:8082"}

@@ -327,7 +327,8 @@ func (b *bundler) convert(s subschema, entity bool) object {
 	}
 	keywords := upgradeKeywords(s)
 	for _, key := range slices.Sorted(maps.Keys(keywords)) {
-		if b.budget.exhausted() || slices.Contains(reservedKeywords, key) || entity && slices.Contains(closingKeywords, key) {
+		isOmitted := slices.Contains(reservedKeywords, key) || entity && slices.Contains(closingKeywords, key)
+		if b.budget.exhausted() || isOmitted {
 			continue
 		}
 		if value, ok := b.convertKeyword(s, key, keywords[key], entity); ok {
@@ -516,7 +517,9 @@ func makeExplicit(schema object) {
 // removeRedundant removes the parts of a schema that its type or its listed values make
 // irrelevant, because linters reject them and generators misread them.
 func removeRedundant(schema object) {
-	kinds, typed, listed := kindsOf(schema), schema["type"] != nil, hasAny(schema, []string{"enum", "const"})
+	kinds := kindsOf(schema)
+	typed := schema["type"] != nil
+	listed := hasAny(schema, []string{"enum", "const"})
 	maps.DeleteFunc(schema, func(key string, _ any) bool {
 		forObjects := key == "required" || slices.Contains(mapKeywords, key) || slices.Contains(closingKeywords, key)
 		forArrays := key == "items" || key == "prefixItems" || key == "unevaluatedItems"

@@ -72,7 +72,8 @@ func (r *reflector) parameters(e *route.Entry) (all []object) {
 // hasBodyField reports whether the JSON body of a route has the named field.
 func hasBodyField(e *route.Entry, name string) bool {
 	t := reflect.TypeOf(route.ContentOf(e.Request)[route.JSON])
-	if e.Method != http.MethodPost && e.Method != http.MethodPut || t == nil || t.Kind() != reflect.Struct {
+	hasBody := e.Method == http.MethodPost || e.Method == http.MethodPut
+	if !hasBody || t == nil || t.Kind() != reflect.Struct {
 		return false
 	}
 	return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return jsonName(f) == name })

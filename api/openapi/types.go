@@ -213,7 +213,8 @@ func TypeScript(document []byte, only string) (string, error) {
 		return "", err
 	}
 	if only != "" {
-		if all = slices.DeleteFunc(all, func(d collectionType) bool { return d.collection != only }); len(all) == 0 {
+		all = slices.DeleteFunc(all, func(d collectionType) bool { return d.collection != only })
+		if len(all) == 0 {
 			return "", fmt.Errorf("collection %q not found", only)
 		}
 	}
@@ -509,7 +510,8 @@ func (d *collectionType) fields(properties object, required, taken []string, dep
 		tag, fieldType := name, d.goType(properties[name], depth+1)
 		if !slices.Contains(required, name) {
 			tag += ",omitempty"
-			if fieldType == "string" || fieldType == "bool" || fieldType == "float64" || fieldType == "int64" || strings.HasPrefix(fieldType, "struct") {
+			isScalar := fieldType == "string" || fieldType == "bool" || fieldType == "float64" || fieldType == "int64"
+			if isScalar || strings.HasPrefix(fieldType, "struct") {
 				fieldType = "*" + fieldType // Use a pointer to distinguish a missing value from the zero value.
 			}
 		}

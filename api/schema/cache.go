@@ -25,8 +25,11 @@ func (t *Cache) Of(segment string) (*Type, error) {
 	}
 	segment = strings.Clone(segment) // The key and the type must not retain the rest of the path.
 	typ, err := Of(segment)
-	if err != nil || full {
+	if err != nil {
 		return typ, err
+	}
+	if full {
+		return typ, nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -18,6 +18,8 @@ func OwnerDefaults() (entity.CollectionDefaults, error) {
 		return f, err
 	}
 	own := entity.RowRule{Text: text, Tree: r.Tree()}
-	f.Rules[entity.RuleRead], f.Rules[entity.RuleUpdate], f.Rules[entity.RuleDelete] = own, own, own
+	f.Rules[entity.RuleRead] = own
+	f.Rules[entity.RuleUpdate] = own
+	f.Rules[entity.RuleDelete] = own
 	return f, nil
 }

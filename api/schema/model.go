@@ -369,10 +369,20 @@ func (t *Teams) Settings() (entity.TeamSettings, error) {
 	if t == nil {
 		return entity.TeamSettings{}, nil
 	}
-	if u, err := url.Parse(t.InvitationURL); t.InvitationURL != "" && (err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.ContainsAny(t.InvitationURL, "# ")) {
+	if t.InvitationURL != "" && !isInvitationURL(t.InvitationURL) {
 		return entity.TeamSettings{}, fault.New(fault.IllegalArgument, "invitationUrl must be an http or https URL without a fragment (got %.100q)", t.InvitationURL)
 	}
 	roles := slices.Concat(t.Roles, []string{entity.TeamAdmin, entity.TeamMember})
 	slices.Sort(roles)
 	return entity.TeamSettings{Roles: slices.Compact(roles), InvitationURL: t.InvitationURL}, nil
+}
+
+// isInvitationURL reports whether text is an http or https URL without a fragment or spaces.
+func isInvitationURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	return isHTTP && u.Host != "" && !strings.ContainsAny(text, "# ")
 }

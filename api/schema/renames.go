@@ -82,7 +82,10 @@ func (t *Type) RenameHint() string {
 func DeclaredRename(segment string, settings []byte) entity.Renames {
 	collection := inflect.Collection(segment)
 	m, _ := jsontext.Find(settings, "builtIn")
-	if builtIn := entity.IsBuiltIn(collection); builtIn && string(m.Value) == "false" || !builtIn && string(m.Value) == "true" {
+	builtIn := entity.IsBuiltIn(collection)
+	turnsOff := builtIn && string(m.Value) == "false"
+	turnsOn := !builtIn && string(m.Value) == "true"
+	if turnsOff || turnsOn {
 		return entity.RenameOf(collection)
 	}
 	return 0

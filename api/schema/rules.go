@@ -55,13 +55,22 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 			return nil, err
 		}
 		for _, s := range r.Subqueries() {
-			if inner, err := Of(s.Collection); err != nil || inner.Collection != s.Collection || !inner.Default && !IsData(s.Collection, 0) {
+			if !isCollectionName(s.Collection) {
 				return nil, fault.New(fault.IllegalArgument, "invalid %s rule: subquery must name a collection in the plural (got %.100q)", entity.RuleNames[at], s.Collection)
 			}
 		}
 		rules[at] = entity.RowRule{Text: normalized, Tree: r.Tree()}
 	}
 	return rules, nil
+}
+
+// isCollectionName reports whether name is the exact, plural name of a default or data collection.
+func isCollectionName(name string) bool {
+	t, err := Of(name)
+	if err != nil {
+		return false
+	}
+	return t.Collection == name && (t.Default || IsData(name, 0))
 }
 
 // Changed returns the settings with the model, stamp, schema and rules that a change gives them.

@@ -130,8 +130,11 @@ func (s *Server) backupStatus() (status *backupStatus, err error) {
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	t, found, err := tables.Tasks.Get(view, tasks.PeriodicTaskID(entity.TaskBackup))
-	if err != nil || !found {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	last, err := lastBackup(&t)
 	status = &backupStatus{Since: t.Created, Last: last}

@@ -421,7 +421,9 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 	v := PartitionView{Partition: uint32(placement.Partition), Survives: s.FailureTolerance(placement.Partition), Replicas: []ReplicaView{}}
 	v.Repairing = placement.IsRepairing()
 	load := s.Loads[placement.Partition]
-	v.Bytes, v.Apply, v.Weight = load.Bytes, rounded(load.Apply), s.Weights[placement.Partition].Float()
+	v.Bytes = load.Bytes
+	v.Apply = rounded(load.Apply)
+	v.Weight = s.Weights[placement.Partition].Float()
 	v.FileBytes = load.FileBytes
 	verification, verified := s.Verifications[placement.Partition]
 	if verified {

@@ -82,8 +82,11 @@ func proposePlanned(c *route.Call, plan func() (command.Op, error)) (command.Out
 		return c.Propose(op)
 	}
 	key, hasKey, err := c.Req.IdempotencyKey(0)
-	if err != nil || !hasKey {
-		return command.Outcome{}, cmp.Or(err, failure)
+	if err != nil {
+		return command.Outcome{}, err
+	}
+	if !hasKey {
+		return command.Outcome{}, failure
 	}
 	rec, found, err := cluster.Recorded(c.Req.Context(), c.Cluster, entity.Management, key.Key, key.Fingerprint, command.RequestID{})
 	switch {

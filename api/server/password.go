@@ -33,7 +33,9 @@ func (s *Server) ensureSuperuser(ctx context.Context) error {
 	}
 	// Remove the password file if the password in it is not the one in effect. That happens when
 	// another node generated the superuser's password, or when the configuration sets it.
-	if offered && !inEffect || s.cfg.SuperuserPassword != "" && inEffect {
+	generatedElsewhere := offered && !inEffect
+	configured := s.cfg.SuperuserPassword != "" && inEffect
+	if generatedElsewhere || configured {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove obsolete superuser password file: %w", err)
 		}
@@ -56,8 +58,11 @@ func (s *Server) SetupURL(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	code, err := s.SetupCode(ctx)
-	if code == "" || err != nil {
+	if err != nil {
 		return "", err
+	}
+	if code == "" {
+		return "", nil
 	}
 	return s.publicURL() + PortalPath + "#setup?code=" + code, nil
 }

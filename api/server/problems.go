@@ -91,7 +91,9 @@ func (v *ClusterView) diagnose(now time.Time, hasSpareKey bool) {
 	}
 	order := []string{critical, warning, advice, note}
 	slices.SortStableFunc(d.problems, func(a, b Problem) int { return slices.Index(order, a.Severity) - slices.Index(order, b.Severity) })
-	v.Verdict, v.Summary, v.Problems = d.verdict(), d.summary(), d.problems
+	v.Verdict = d.verdict()
+	v.Summary = d.summary()
+	v.Problems = d.problems
 }
 
 func (d *diagnosis) add(severity, kind, text, nextStep string) {

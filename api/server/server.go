@@ -173,7 +173,9 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 		n := started.Load()
 		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
-	cfg.Node.Tasks.LowMemory, cfg.Node.Tasks.Resources, cfg.Push.Resources = cfg.API.LowMemory, s.Resources, s.Resources
+	cfg.Node.Tasks.LowMemory = cfg.API.LowMemory
+	cfg.Node.Tasks.Resources = s.Resources
+	cfg.Push.Resources = s.Resources
 	s.newHTTPS()
 	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)

@@ -60,8 +60,10 @@ func parseSettings(values map[string]any, budget MemoryBudget) (*Config, error) 
 	}
 	c.applyExposedDefaults()
 	c.applyMemoryDefaults(budget, &defaults)
-	if err := cmp.Or(settings.Check(), c.checkNode(), c.checkAPI(), c.checkAccounts(), c.checkStores()); err != nil {
-		return nil, err
+	for _, check := range []func() error{settings.Check, c.checkNode, c.checkAPI, c.checkAccounts, c.checkStores} {
+		if err := check(); err != nil {
+			return nil, err
+		}
 	}
 	return &c, nil
 }
@@ -128,12 +130,20 @@ func (c *Config) checkAPI() error {
 // send in the Origin header.
 func (c *Config) checkOrigins() error {
 	for _, text := range c.API.Origins {
-		u, err := url.Parse(text)
-		if err != nil || u.Host == "" || u.Scheme+"://"+u.Host != text || strings.ToLower(text) != text {
+		if !isOrigin(text) {
 			return fmt.Errorf("--allowed-origins entries must have the form https://HOST or https://HOST:PORT, in lowercase and without a path (got %q)", text)
 		}
 	}
 	return nil
+}
+
+// isOrigin reports whether text consists of a scheme, a host and an optional port, in lowercase.
+func isOrigin(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	return u.Host != "" && u.Scheme+"://"+u.Host == text && strings.ToLower(text) == text
 }
 
 func (c *Config) checkAccounts() error {
@@ -195,7 +205,9 @@ func (c *Config) Resolve(log *slog.Logger) (Config, error) {
 		report("webhooks of every organization can reach services on this machine; use --webhooks-allow-localhost only for development")
 	}
 	r.Traces.Log = log
-	r.Node.Version, r.API.Version, r.Traces.Version = buildinfo.Version, buildinfo.Version, buildinfo.Version
+	r.Node.Version = buildinfo.Version
+	r.API.Version = buildinfo.Version
+	r.Traces.Version = buildinfo.Version
 	r.Traces.Node = cmp.Or(c.Node.Name, c.Addr)
 	r.Node.ClusterAdvertise = c.clusterAdvertise()
 	r.Uploads.Dir = filepath.Join(c.Node.Storage.Dir, uploadsName)
@@ -284,9 +296,15 @@ func (c *Config) resolveAccounts() (err error) {
 // If the node listens on a wildcard address, which other nodes cannot dial, it uses the host of the
 // advertised gossip address instead.
 func (c *Config) clusterAdvertise() string {
-	host, port, err := net.SplitHostPort(c.Node.ClusterAddr)
-	if c.Node.ClusterAdvertise != "" || err != nil || !IsWildcard(host) || port == "0" {
+	if c.Node.ClusterAdvertise != "" {
 		return c.Node.ClusterAdvertise
+	}
+	host, port, err := net.SplitHostPort(c.Node.ClusterAddr)
+	if err != nil {
+		return ""
+	}
+	if !IsWildcard(host) || port == "0" {
+		return ""
 	}
 	// Ignore the parse error, because an invalid gossip address is reported when the node starts
 	// gossip.
@@ -314,7 +332,8 @@ func (c *Config) logIneffectiveSettings(log *slog.Logger) {
 // message does not name the setting, so the caller must add the name.
 func CheckHTTPURL(text string) error {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(text, "?#") {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" || strings.ContainsAny(text, "?#") {
 		return fmt.Errorf("URL must have the form http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH] (got %q)", text)
 	}
 	return nil

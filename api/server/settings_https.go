@@ -56,7 +56,9 @@ func (c *Config) applyDomains() error {
 		_, port, _ := net.SplitHostPort(h.Addr)
 		c.API.BaseURL = "https://" + strings.TrimSuffix(net.JoinHostPort(h.Domains[0], port), ":443")
 	}
-	if u, err := url.Parse(c.API.BaseURL); err != nil || u.Scheme != "https" || u.Path != "" || !slices.Contains(h.Domains, u.Hostname()) {
+	u, err := url.Parse(c.API.BaseURL)
+	isHTTPSOrigin := err == nil && u.Scheme == "https" && u.Path == ""
+	if !isHTTPSOrigin || !slices.Contains(h.Domains, u.Hostname()) {
 		return fmt.Errorf("--base-url must have the form https://HOST[:PORT], where HOST is a --domain (got %q)", c.API.BaseURL)
 	}
 	return nil

@@ -181,7 +181,9 @@ type ProviderFixture struct {
 func NewProviderFixture(t *testing.T, provider *httptest.Server, allowPrivate bool) *ProviderFixture {
 	t.Helper()
 	cfg := idp.DefaultTenantsConfig()
-	cfg.AllowPrivate, cfg.HTTP.RootCAs, cfg.HTTP.Timeout = allowPrivate, x509.NewCertPool(), 12*cfg.HTTP.Timeout
+	cfg.AllowPrivate = allowPrivate
+	cfg.HTTP.RootCAs = x509.NewCertPool()
+	cfg.HTTP.Timeout = 12 * cfg.HTTP.Timeout
 	cfg.HTTP.RootCAs.AddCert(provider.Certificate())
 	all, err := idp.NewTenants(cfg)
 	if err != nil {

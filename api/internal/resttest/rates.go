@@ -29,8 +29,9 @@ func (l RateClient) WaitUntilLimited(policy, token string) {
 		if status == 200 {
 			return false
 		}
-		if status != 429 || !strings.Contains(text, `"error":"too_many_requests"`) || header.Get("Retry-After") == "" ||
-			!strings.HasPrefix(header.Get("RateLimit"), fmt.Sprintf("%q;r=0;t=", policy)) {
+		isLimited := status == 429 && strings.Contains(text, `"error":"too_many_requests"`)
+		hasHeaders := header.Get("Retry-After") != "" && strings.HasPrefix(header.Get("RateLimit"), fmt.Sprintf("%q;r=0;t=", policy))
+		if !isLimited || !hasHeaders {
 			l.Fatalf("%s: %d %v %s", policy, status, header, text)
 		}
 		return true

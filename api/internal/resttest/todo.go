@@ -40,7 +40,9 @@ func (w *Todo) Page(method, path, token, body string) apitest.Response {
 		w.Fatal(err)
 	}
 	headers := strings.ToLower(allowed.Header.Get("Access-Control-Allow-Headers"))
-	if allowed.Status >= 300 || !strings.Contains(allowed.Header.Get("Access-Control-Allow-Methods"), method) || !strings.Contains(headers, "authorization") || !strings.Contains(headers, "content-type") {
+	allowsMethod := strings.Contains(allowed.Header.Get("Access-Control-Allow-Methods"), method)
+	allowsHeaders := strings.Contains(headers, "authorization") && strings.Contains(headers, "content-type")
+	if allowed.Status >= 300 || !allowsMethod || !allowsHeaders {
 		w.Fatalf("a page may not %s %s: %d %v", method, path, allowed.Status, allowed.Header)
 	}
 	req, err := http.NewRequest(method, w.URL+path, strings.NewReader(body))

@@ -94,7 +94,9 @@ func (r *Receiver) Handle(w http.ResponseWriter, req *http.Request) {
 			delete(r.Rows, c.Out)
 		}
 	}
-	r.complete, r.Accepted, r.Positions = !m.More, append(r.Accepted, id), append(r.Positions, m.Position)
+	r.complete = !m.More
+	r.Accepted = append(r.Accepted, id)
+	r.Positions = append(r.Positions, m.Position)
 }
 
 // WithLock calls f while holding the receiver's lock.

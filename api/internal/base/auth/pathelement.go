@@ -125,7 +125,10 @@ func (pat *pattern) matchesElements(op Op, elements []PathElement, caller Caller
 		users = caller.identities()
 	}
 	for i, user := range users {
-		if pat.user && user.name == "" || !pat.user && i > 0 {
+		if pat.user && user.name == "" {
+			continue
+		}
+		if !pat.user && i > 0 {
 			continue
 		}
 		own := pat.user && op&(Put|Post) != 0

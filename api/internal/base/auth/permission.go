@@ -285,7 +285,13 @@ func (c Caller) identities() [2]self {
 // at returns the value of ${user} for pattern segment s, given the preceding segment of the path.
 // It returns "" if the variable cannot match at that position.
 func (u self) at(s *segment, before string) string {
-	if s.user && !u.id && (!u.budget.charge(stepsPerInflect+4*len(before)) || inflect.Collection(before) != schema.User.Type().Collection) {
+	if !s.user || u.id {
+		return u.name
+	}
+	if !u.budget.charge(stepsPerInflect + 4*len(before)) {
+		return ""
+	}
+	if inflect.Collection(before) != schema.User.Type().Collection {
 		return ""
 	}
 	return u.name

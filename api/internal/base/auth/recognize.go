@@ -39,7 +39,11 @@ func Words(text string) iter.Seq[string] {
 // IsUserTokenOf reports whether text has the format of an access token or an email token of a user
 // of app. It does not verify the token.
 func IsUserTokenOf(text string, app entity.AppID) bool {
-	if app == entity.Management || !IsEmailToken(text) && (len(text) != TokenLength || !strings.HasPrefix(text, tokenPrefix)) {
+	if app == entity.Management {
+		return false
+	}
+	isAccessToken := len(text) == TokenLength && strings.HasPrefix(text, tokenPrefix)
+	if !isAccessToken && !IsEmailToken(text) {
 		return false
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text[len(tokenPrefix):])

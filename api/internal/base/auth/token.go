@@ -143,7 +143,8 @@ func corruptToken() error {
 // ExpiredToken error if the token has expired, and an AuthInvalid error for a well-formed token of
 // another kind, such as an email token.
 func ParseToken(key Key, text string, now int64) (Token, error) {
-	if IsEmailToken(text) || (len(text) == EmailTokenLength && (strings.HasPrefix(text, "cmUt") || strings.HasPrefix(text, "b2Yt"))) {
+	isOtherKind := len(text) == EmailTokenLength && (strings.HasPrefix(text, "cmUt") || strings.HasPrefix(text, "b2Yt"))
+	if IsEmailToken(text) || isOtherKind {
 		return Token{}, fault.New(fault.AuthInvalid, "Unable to authenticate")
 	}
 	switch strings.Trim(text, "\"' ") {

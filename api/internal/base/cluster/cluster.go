@@ -108,8 +108,11 @@ func actorOf(req *wire.Request) command.Actor {
 // processed all the entities that the request selected.
 func Succeeded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint, commandID command.RequestID) (bool, error) {
 	recorded, found, err := lookupOutcome(ctx, v, app, key, fingerprint, commandID)
-	if err != nil || !found || recorded.Record.Outcome.Fault != nil || recorded.Record.Outcome.Remaining > 0 {
+	if err != nil {
 		return false, err
+	}
+	if !found || recorded.Record.Outcome.Fault != nil || recorded.Record.Outcome.Remaining > 0 {
+		return false, nil
 	}
 	all, err := command.DecodeSelection(recorded.Selected)
 	handled := recorded.Record.Outcome.Handled
@@ -126,8 +129,11 @@ func Succeeded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint
 // for [command.Record.Restore], but no read rule has been applied to its entities.
 func Recorded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint, commandID command.RequestID) (rec command.Record, found bool, err error) {
 	recorded, found, err := lookupOutcome(ctx, v, app, key, fingerprint, commandID)
-	if err != nil || !found {
+	if err != nil {
 		return rec, false, err
+	}
+	if !found {
+		return rec, false, nil
 	}
 	err = Read(ctx, v, app, func(v *storage.View) error {
 		details, err := storage.ReadDetails(v, app, recorded.Command)
@@ -161,12 +167,18 @@ func lookupOutcome(ctx context.Context, v Viewer, app entity.AppID, key, fingerp
 		// outcome under its command ID.
 		for _, id := range []command.RequestID{key, commandID} {
 			raw, ok, err := tables.Responses.In(app).Of(command.ShardOf(key)).Get(v, id)
-			if err != nil || !ok {
+			if err != nil {
 				return err
 			}
+			if !ok {
+				return nil
+			}
 			a, err := command.DecodeIdempotencyRecord(raw)
-			if err != nil || a.Fingerprint != fingerprint {
+			if err != nil {
 				return err
+			}
+			if a.Fingerprint != fingerprint {
+				return nil
 			}
 			if commandID == (command.RequestID{}) || a.Command == commandID {
 				recorded, found = a, true

@@ -42,8 +42,11 @@ func (reserve InSlot) Reserve(n int) error { return reserve(int64(n)) }
 func run(b ResourceBudget, compile func() (kept *model.Paths, err error)) error {
 	return b.Compute(math.MaxInt/2, func() error {
 		kept, err := compile()
-		if err != nil || kept == nil {
+		if err != nil {
 			return err
+		}
+		if kept == nil {
+			return nil
 		}
 		return b.Reserve(kept.Size * model.BytesPerStep)
 	})

@@ -189,11 +189,18 @@ func (d *Directory) HasRole(ctx context.Context, app entity.AppID, p *auth.Princ
 			continue
 		}
 		g, _, err := d.grantsOf(ctx, grantee{app, id}, version)
-		if err != nil || g.idleTimeout <= 0 {
-			return err == nil, err
+		if err != nil {
+			return false, err
 		}
-		if out, err := d.idle(ctx, app, p, g.idleTimeout); err != nil || !out {
-			return err == nil, err
+		if g.idleTimeout <= 0 {
+			return true, nil
+		}
+		out, err := d.idle(ctx, app, p, g.idleTimeout)
+		if err != nil {
+			return false, err
+		}
+		if !out {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -236,8 +243,11 @@ func (d *Directory) granteesOf(ctx context.Context, app entity.AppID, p *auth.Pr
 
 func guestGrantees(v *storage.View, app entity.AppID) (granteeList, error) {
 	e, ok, err := findBy(v, app, "roles", "name", guestRole)
-	if err != nil || !ok {
+	if err != nil {
 		return granteeList{missing: true}, err
+	}
+	if !ok {
+		return granteeList{missing: true}, nil
 	}
 	return granteeList{ids: []entity.ID{e.ID}}, nil
 }
@@ -261,8 +271,11 @@ func userGrantees(v *storage.View, app entity.AppID, user entity.ID, wasAnonymou
 		h.ids = append(h.ids, e.ID)
 	}
 	e, ok, err = find(v, app, "users", user)
-	if err != nil || !ok || !e.HasOut {
+	if err != nil {
 		return h, err
+	}
+	if !ok || !e.HasOut {
+		return h, nil
 	}
 	users, _, err := storage.ReadCollectionID(v, app, "users")
 	if err != nil {
@@ -302,8 +315,11 @@ type member struct {
 // members returns the entities that the given entity is connected to by a reserved verb.
 func members(v *storage.View, app entity.AppID, from entity.End, verb string) ([]member, error) {
 	number, ok, err := storage.VerbID(v, app, verb)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, wrapRead("read verb", err)
+	}
+	if !ok {
+		return nil, nil
 	}
 	ends, err := storage.Edges(v, app, from, keys.Outbound, number)
 	if err != nil {
@@ -406,8 +422,11 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 // group.
 func (g *granteePermissions) readRole(v *storage.View, h grantee) error {
 	e, ok, err := find(v, h.app, "roles", h.id)
-	if err != nil || !ok {
+	if err != nil {
 		return err
+	}
+	if !ok {
+		return nil
 	}
 	role, err := parseRecord(&e)
 	if err != nil {

@@ -151,8 +151,11 @@ func findAccount(r storage.Reader, app entity.AppID, identifier string) (*Accoun
 	}
 	// A proven address keeps identifying its account until its successor is proven.
 	id, proven, err := stored.Addressee(r, app, identifier)
-	if err != nil || !proven {
+	if err != nil {
 		return nil, err
+	}
+	if !proven {
+		return nil, nil
 	}
 	return accountLoader(r, app)(find(r, app, collection, id))
 }
@@ -171,8 +174,11 @@ func Names(name string) []command.Alias {
 // including its password.
 func accountLoader(r storage.Reader, app entity.AppID) func(entity.Entity, bool, error) (*Account, error) {
 	return func(e entity.Entity, ok bool, err error) (*Account, error) {
-		if err != nil || !ok {
+		if err != nil {
 			return nil, err
+		}
+		if !ok {
+			return nil, nil
 		}
 		a, err := AccountOf(e, app)
 		if err != nil {

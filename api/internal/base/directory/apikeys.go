@@ -56,7 +56,9 @@ func keyPrincipal(v *storage.View, owner entity.ID, k *entity.APIKey) (*auth.Pri
 	if err != nil {
 		return nil, err
 	}
-	p.Kind, p.ID, p.Expires = auth.APIKey, k.ID(), k.Expires
+	p.Kind = auth.APIKey
+	p.ID = k.ID()
+	p.Expires = k.Expires
 	p.Key = &auth.KeyInfo{Name: k.Name, Owner: owner, FullAccess: k.FullAccess, Roles: k.Roles, Size: auth.Size(k.Permissions...)}
 	if len(permissions) > 0 {
 		p.Key.Permissions = auth.NewSet(permissions)

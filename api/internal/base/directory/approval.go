@@ -29,8 +29,11 @@ func (d *Directory) IsApproved(ctx context.Context, listed []string, app *wire.A
 		return isListed, nil
 	}
 	first, err := d.firstOrganization(ctx)
-	if err != nil || first == nil {
+	if err != nil {
 		return false, err
+	}
+	if first == nil {
+		return false, nil
 	}
 	return first.id == app.Organization && (first.bySuperuser || !d.cfg.Loopback), nil
 }
@@ -49,12 +52,18 @@ func (d *Directory) firstOrganization(ctx context.Context) (*organizationOrigin,
 	}
 	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
 		c, ok, err := storage.ReadCollectionID(v, entity.Management, organizationsName)
-		if err != nil || !ok {
+		if err != nil {
 			return wrapRead("read the first organization", err)
 		}
+		if !ok {
+			return nil
+		}
 		e, ok, err := storage.ReadEntity(v, entity.Management, c, 1)
-		if err != nil || !ok {
+		if err != nil {
 			return wrapRead("read the first organization", err)
+		}
+		if !ok {
+			return nil
 		}
 		record, err := parseRecord(&e)
 		if err == nil {

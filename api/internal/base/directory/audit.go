@@ -153,7 +153,9 @@ func afterCursor(p entity.Partition, app entity.AppID, cursor string) ([]byte, e
 	key := slices.Concat(lower, rest)
 	isGrant := tables.Find(key) == tables.Grants.Schema
 	direction, _, _, _, _, isEdge := keys.DecodeEdge(key)
-	if err != nil || !isGrant && !(isEdge && direction == keys.Inbound) {
+	isInboundEdge := isEdge && direction == keys.Inbound
+	isValid := err == nil && (isGrant || isInboundEdge)
+	if !isValid {
 		return nil, fault.New(fault.IllegalArgument, "invalid cursor for this listing")
 	}
 	return append(key, 0), nil
@@ -251,10 +253,13 @@ func (w *grantWalk) membership(key []byte) error {
 		}
 	}
 	e, found, err := storage.ReadEntity(w.v, w.app, far.Collection, far.Seq)
+	if err != nil {
+		return wrapRead("read role member", err)
+	}
 	// The role or its member was deleted, so skip the edge between them. A background task will
 	// remove it.
-	if err != nil || !found || w.name == "" {
-		return wrapRead("read role member", err)
+	if !found || w.name == "" {
+		return nil
 	}
 	collection, _, err := storage.CollectionName(w.v, w.app, far.Collection)
 	if err != nil {

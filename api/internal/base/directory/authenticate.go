@@ -146,14 +146,19 @@ func (d *Directory) AuthenticateToken(ctx context.Context, text string) (*auth.P
 	}
 	if err == nil {
 		err = d.withView(ctx, t.App, func(v *storage.View) (err error) {
-			if p, err = d.principalOf(v, t, app); err == nil && settings != nil {
-				err = checkEnrolled(v, settings, p)
-			}
-			if err == nil {
-				p.Expires, err = tokenExpiry(v, &t, p, now)
-			}
-			if err != nil || p.Session.IsZero() {
+			if p, err = d.principalOf(v, t, app); err != nil {
 				return err
+			}
+			if settings != nil {
+				if err := checkEnrolled(v, settings, p); err != nil {
+					return err
+				}
+			}
+			if p.Expires, err = tokenExpiry(v, &t, p, now); err != nil {
+				return err
+			}
+			if p.Session.IsZero() {
+				return nil
 			}
 			s, recorded, err := tables.Sessions.In(t.App).Of(p.ID).Get(v, p.Session)
 			use, p.SessionUnrecorded = newLastUse(s.LastUsed, entity.ID{}), !recorded

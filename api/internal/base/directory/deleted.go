@@ -34,12 +34,18 @@ type DeletedApplication struct {
 func (d *Directory) DeletedApplication(ctx context.Context, org, id entity.ID) (deleted *DeletedApplication, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := tables.Keys(v, tables.OrgDeletedApps.Of(org))
-		if err != nil || !slices.Contains(ids, id) {
+		if err != nil {
 			return wrapRead("list deleted applications of "+org.String(), err)
 		}
+		if !slices.Contains(ids, id) {
+			return nil
+		}
 		e, ok, err := find(v, entity.Management, deletedName, id)
-		if err != nil || !ok {
+		if err != nil {
 			return err
+		}
+		if !ok {
+			return nil
 		}
 		record, err := parseRecord(&e)
 		if err != nil {
@@ -95,8 +101,11 @@ func (d *Directory) IsApplicationDeleted(ctx context.Context, app entity.AppID) 
 		route, known, err = tables.Routes.Get(v, app)
 		return err
 	})
-	if err != nil || !known {
+	if err != nil {
 		return false, err
+	}
+	if !known {
+		return false, nil
 	}
 	if _, err = d.ApplicationByID(ctx, route.ID); fault.Is(err, fault.OrganizationApplicationNotFound) {
 		return true, nil

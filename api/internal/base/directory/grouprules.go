@@ -24,8 +24,12 @@ func (d *Directory) CheckGroupRules(ctx context.Context, app auth.Application, n
 	if rules == nil {
 		return nil
 	}
-	if named, err := ReferencesGroups(rules); err != nil || !named {
+	named, err := ReferencesGroups(rules)
+	if err != nil {
 		return err
+	}
+	if !named {
+		return nil
 	}
 	return d.withView(ctx, number, func(v *storage.View) error {
 		for _, role := range PublicRoles() {
@@ -66,16 +70,22 @@ func (d *Directory) CheckRole(ctx context.Context, app auth.Application, number 
 		return nil
 	}
 	permission, err := joinPermission(app, role, nil, permissions)
-	if err != nil || permission == "" {
+	if err != nil {
 		return err
+	}
+	if permission == "" {
+		return nil
 	}
 	return d.withView(ctx, number, func(v *storage.View) error { return checkNoGroupRules(v, number, role, permission) })
 }
 
 func checkGrants(v *storage.View, app auth.Application, number entity.AppID, role string, permissions []string) error {
 	permission, err := storedJoinPermission(v, app, number, role, permissions)
-	if err != nil || permission == "" {
+	if err != nil {
 		return err
+	}
+	if permission == "" {
+		return nil
 	}
 	return checkNoGroupRules(v, number, role, permission)
 }
@@ -108,8 +118,12 @@ func ReferencesGroups(rules *entity.RowRules) (bool, error) {
 		if rules[i].Tree == "" {
 			continue
 		}
-		if r, err := rule.Decode(rules[i].Tree); err != nil || r.UsesJoinableGroups() {
-			return err == nil, err
+		r, err := rule.Decode(rules[i].Tree)
+		if err != nil {
+			return false, err
+		}
+		if r.UsesJoinableGroups() {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -167,8 +181,11 @@ func joinPermission(app auth.Application, role string, held []*auth.Permission, 
 // of a role against the rules of the named collection.
 func CheckJoinable(app auth.Application, role string, permissions []string, collection string, rules *entity.RowRules) error {
 	named, err := ReferencesGroups(rules)
-	if err != nil || !named || !slices.Contains(PublicRoles(), role) {
+	if err != nil {
 		return err
+	}
+	if !named || !slices.Contains(PublicRoles(), role) {
+		return nil
 	}
 	permission, err := joinPermission(app, role, nil, permissions)
 	if err == nil && permission != "" {

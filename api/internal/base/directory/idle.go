@@ -69,8 +69,11 @@ func (d *Directory) idle(ctx context.Context, app entity.AppID, p *auth.Principa
 func (d *Directory) loadUsage(ctx context.Context, app entity.AppID, hash [32]byte, u *tokenUsage) error {
 	return d.withView(ctx, app, func(v *storage.View) error {
 		t, ok, err := tables.Tokens.In(app).Get(v, hash)
-		if err != nil || !ok {
+		if err != nil {
 			return wrapRead("read token", err)
+		}
+		if !ok {
+			return nil
 		}
 		u.last = max(u.last, t.Accessed, t.Created)
 		u.longest = max(u.longest, t.Inactive)

@@ -42,7 +42,7 @@ func (p *PasskeySettings) validate() error {
 	if p == nil || p.RPID == "" && len(p.Origins) == 0 {
 		return nil
 	}
-	if _, err := netip.ParseAddr(p.RPID); err == nil || p.RPID == "" || len(p.RPID) > 253 || strings.Trim(p.RPID, "abcdefghijklmnopqrstuvwxyz0123456789.-") != "" {
+	if !isDomainName(p.RPID) {
 		return fault.New(fault.IllegalArgument, "passkeys.rpId must be a lowercase domain name")
 	}
 	if len(p.Origins) == 0 || len(p.Origins) > maxPasskeyOrigins {
@@ -54,6 +54,15 @@ func (p *PasskeySettings) validate() error {
 		}
 	}
 	return nil
+}
+
+// isDomainName reports whether name has the length and characters of a lowercase domain name, and
+// is not an IP address.
+func isDomainName(name string) bool {
+	if _, err := netip.ParseAddr(name); err == nil {
+		return false
+	}
+	return name != "" && len(name) <= 253 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789.-") == ""
 }
 
 // originProblem describes why an origin is invalid, or returns "".

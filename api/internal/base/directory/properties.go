@@ -116,8 +116,11 @@ func (d *Directory) AdmitPatch(ctx context.Context, collection string, id entity
 	fresh := entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
 	err = d.withView(fresh, entity.Management, func(v *storage.View) error {
 		e, ok, err := find(v, entity.Management, collection, id)
-		if err != nil || !ok { // A missing record is not an error here; it is reported when the patch is applied.
+		if err != nil {
 			return err
+		}
+		if !ok { // A missing record is not an error here; it is reported when the patch is applied.
+			return nil
 		}
 		merged, err := new(jsontext.Merger).Merge(e.JSON, patch, nil)
 		if err != nil {

@@ -226,8 +226,11 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	}
 	a.Partition = route.Partition
 	o, err := readOrganization(view, org.String())
-	if err != nil || o == nil {
+	if err != nil {
 		return nil, err
+	}
+	if o == nil {
+		return nil, nil
 	}
 	a.BaseURL = strings.TrimRight(o.Settings[SettingBaseURL], "/")
 	a.Branding = brandingOf(v)
@@ -254,8 +257,11 @@ func ratesOf(v *record) wire.Rates {
 // find looks up an entity in a collection by UUID.
 func find(r storage.Reader, app entity.AppID, collection string, id entity.ID) (entity.Entity, bool, error) {
 	c, ok, err := storage.ReadCollection(r, app, collection)
-	if err != nil || !ok {
+	if err != nil {
 		return entity.Entity{}, false, wrapRead("read collection "+collection, err)
+	}
+	if !ok {
+		return entity.Entity{}, false, nil
 	}
 	e, ok, err := storage.ReadEntityByID(r, app, c.ID, id)
 	return e, ok, wrapRead("read "+collection+" "+id.String(), err)
@@ -267,8 +273,11 @@ func findBy(r storage.Reader, app entity.AppID, collection, property, value stri
 		return entity.Entity{}, false, nil
 	}
 	c, ok, err := storage.ReadCollection(r, app, collection)
-	if err != nil || !ok {
+	if err != nil {
 		return entity.Entity{}, false, wrapRead("read collection "+collection, err)
+	}
+	if !ok {
+		return entity.Entity{}, false, nil
 	}
 	e, ok, err := storage.ReadEntityByAlias(r, app, c.ID, property, value)
 	return e, ok, wrapRead("read "+collection+" by "+property, err)

@@ -80,8 +80,11 @@ func clip(s string) string { return fault.Ellipsize(s, 200) }
 // does not exist or is deleted.
 func readOrganization(v *storage.View, segment string) (*Organization, error) {
 	o, err := readAnyOrganization(v, segment)
-	if err != nil || o == nil || o.Deleted {
+	if err != nil {
 		return nil, err
+	}
+	if o == nil || o.Deleted {
+		return nil, nil
 	}
 	return o, nil
 }
@@ -96,8 +99,11 @@ func readAnyOrganization(v *storage.View, segment string) (*Organization, error)
 	} else {
 		e, ok, err = findBy(v, entity.Management, organizationsName, "name", segment)
 	}
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	return organizationOf(e)
 }
@@ -155,17 +161,27 @@ func readApplication(v *storage.View, r route) (*Application, error) {
 		return readApplicationByID(v, id)
 	}
 	org, err := readOrganization(v, r.org)
-	if err != nil || org == nil {
+	if err != nil {
 		return nil, err
 	}
+	if org == nil {
+		return nil, nil
+	}
 	if isID {
-		if a, err := readApplicationByID(v, id); err != nil || (a != nil && a.Organization == org.ID) {
+		a, err := readApplicationByID(v, id)
+		if err != nil {
 			return a, err
+		}
+		if a != nil && a.Organization == org.ID {
+			return a, nil
 		}
 	}
 	e, ok, err := findBy(v, entity.Management, applicationsName, "name", org.Key()+"/"+strings.TrimSpace(r.app))
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	return applicationOf(v, e)
 }
@@ -181,8 +197,11 @@ func readApplicationByID(v *storage.View, id entity.ID) (*Application, error) {
 		return a, nil
 	}
 	e, ok, err := find(v, entity.Management, applicationsName, id)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	return applicationOf(v, e)
 }
@@ -347,8 +366,11 @@ func scan(v *storage.View, collection string, limit int, f func(entity.Entity) e
 
 func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f func(entity.Entity) error) error {
 	c, ok, err := storage.ReadCollection(v, entity.Management, collection)
-	if err != nil || !ok {
+	if err != nil {
 		return wrapRead("read collection "+collection, err)
+	}
+	if !ok {
+		return nil
 	}
 	lower, upper := keys.EntityRange(entity.System, entity.Management, c.ID.FirstStorage())
 	if after > 0 {
@@ -534,8 +556,11 @@ func (d *Directory) Describe(ctx context.Context, org entity.ID, detail Detail) 
 func readMembership(ctx context.Context, v *storage.View, rows *listing, id entity.ID, detail Detail) (*Membership, error) {
 	e, ok, err := find(v, entity.Management, organizationsName, id)
 	rows.count(&e, 1)
-	if err != nil || !ok || isDeleted(&e) {
+	if err != nil {
 		return nil, err
+	}
+	if !ok || isDeleted(&e) {
+		return nil, nil
 	}
 	m := new(Membership)
 	if m.Organization, err = listedOrganization(ctx, e); err != nil {

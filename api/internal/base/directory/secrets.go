@@ -35,8 +35,11 @@ func (d *Directory) Open(owner entity.ID, kind byte, sealed []byte) ([]byte, err
 // encrypted with that key.
 func (d *Directory) Reseal(owner entity.ID, kind byte, sealed []byte) ([]byte, bool, error) {
 	plain, stale, err := d.ring.Open(sealed, sealContext(owner, kind))
-	if err != nil || !stale {
+	if err != nil {
 		return nil, false, err
+	}
+	if !stale {
+		return nil, false, nil
 	}
 	resealed, err := d.Seal(owner, kind, plain)
 	return resealed, err == nil, err

@@ -38,7 +38,8 @@ func (d *Directory) Sessions(ctx context.Context, a *Account, from entity.ID, li
 				return false, nil
 			}
 			t, valid, err := storage.ReadSessionToken(v, a.App, s.First)
-			if valid && !revokedFor(a, &t) && (t.Expires == 0 || now < t.Expires) {
+			expired := t.Expires != 0 && now >= t.Expires
+			if valid && !revokedFor(a, &t) && !expired {
 				s.Expires, s.secret = t.Expires, tokenSecret(&t)
 				list = append(list, s)
 			}

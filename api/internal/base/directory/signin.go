@@ -175,8 +175,11 @@ func checkNoSecondFactor(v *storage.View, a *Account) error {
 // to p.Restricted, if the administrator has none. The superuser is exempt.
 func restrictOrganizations(v *storage.View, p *auth.Principal) error {
 	enrolled, err := storage.HasSecondFactor(v, entity.Management, p.ID)
-	if err != nil || enrolled || p.Kind == auth.Superuser {
+	if err != nil {
 		return err
+	}
+	if enrolled || p.Kind == auth.Superuser {
+		return nil
 	}
 	for _, id := range p.Organizations {
 		policy, err := MFAPolicies.Read(v, entity.Management, id.String())

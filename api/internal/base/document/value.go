@@ -205,7 +205,8 @@ func coordinate(value []byte) []byte {
 		return value
 	case first == '"' && len(value) > 1:
 		text := []byte(strings.TrimSpace(jsontext.Unquote(value)))
-		if len(text) <= 64 && len(text) > 0 && !bytes.ContainsAny(text, "\"{[tfn") && wire.CheckJSON(text) == nil {
+		mayBeNumber := len(text) > 0 && len(text) <= 64 && !bytes.ContainsAny(text, "\"{[tfn")
+		if mayBeNumber && wire.CheckJSON(text) == nil {
 			return text
 		}
 	}

@@ -73,7 +73,10 @@ func CheckReturnURL(address string) error {
 		return nil
 	}
 	forbidden := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"<>\`, r) }
-	if u, err := url.Parse(address); err == nil && u.Hostname() != "" && u.User == nil && len(address) <= MaxReturnURLBytes && !strings.ContainsFunc(address, forbidden) {
+	isWellFormed := len(address) <= MaxReturnURLBytes && !strings.ContainsFunc(address, forbidden)
+	u, err := url.Parse(address)
+	hasPlainHost := err == nil && u.Hostname() != "" && u.User == nil
+	if isWellFormed && hasPlainHost {
 		ip, _ := netip.ParseAddr(u.Hostname()) // The zero address of a host name is not a loopback address.
 		// A development server hosts sites on subdomains of localhost (RFC 6761, section 6.3).
 		isLocal := strings.HasSuffix("."+u.Hostname(), ".localhost") || ip.IsLoopback()
@@ -101,8 +104,11 @@ func (b *Branding) parse(key Key) (p parts, err error) {
 		return p, err
 	}
 	t := b.Template
-	if err := CheckReturnURL(b.ReturnURL); err != nil || t == (AppTemplate{}) {
+	if err := CheckReturnURL(b.ReturnURL); err != nil {
 		return p, err
+	}
+	if t == (AppTemplate{}) {
+		return p, nil
 	}
 	switch size := len(t.Subject) + len(t.Text) + len(t.HTML); {
 	case size > MaxAppTemplateBytes:
@@ -120,8 +126,11 @@ func (b *Branding) parse(key Key) (p parts, err error) {
 			return p, invalid("subject must not contain ${%s}, because subjects appear in logs and notifications", name)
 		}
 	}
-	if p.text, err = b.parseBody(&p.kind, "text", t.Text); err != nil || t.HTML == "" {
+	if p.text, err = b.parseBody(&p.kind, "text", t.Text); err != nil {
 		return p, err
+	}
+	if t.HTML == "" {
+		return p, nil
 	}
 	if p.html, err = b.parseBody(&p.kind, "html", t.HTML); err != nil {
 		return p, err

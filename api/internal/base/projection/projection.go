@@ -305,14 +305,21 @@ func reduce(dst, text []byte, n node, top bool) ([]byte, int) {
 			return size
 		}
 		child, ok := n.child(key)
-		if m := (jsontext.Member{Key: key}); !ok || top && (m.Is("uuid") || m.Is("type")) {
+		if !ok {
+			return 0
+		}
+		if m := (jsontext.Member{Key: key}); top && (m.Is("uuid") || m.Is("type")) {
 			return 0
 		}
 		dst = append(append(append(dst, ','), key...), ':')
-		if valueAt := len(dst); child.value != nil {
+		if child.value != nil {
 			size = jsontext.ValueEnd(rest)
 			dst = append(dst, rest[:max(size, 0)]...)
-		} else if dst, size = reduce(dst, rest, child, false); len(dst) == valueAt {
+			return size
+		}
+		valueAt := len(dst)
+		dst, size = reduce(dst, rest, child, false)
+		if len(dst) == valueAt {
 			dst = dst[:at]
 		}
 		return size

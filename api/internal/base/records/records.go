@@ -145,7 +145,9 @@ func (s spec) header(key string, stored *entity.NamedRecord) Header {
 	h.Revision = stored.Revision
 	h.Sealed = stored.Sealed
 	h.encoded = stored.Value
-	h.Owner, h.storedOwner, h.sealedFor = stored.Owner, stored.Owner, stored.Owner
+	h.Owner = stored.Owner
+	h.storedOwner = stored.Owner
+	h.sealedFor = stored.Owner
 	if stored.Expires != never {
 		h.Expires = stored.Expires
 	}

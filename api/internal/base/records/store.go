@@ -163,8 +163,11 @@ const guardLifetime = time.Hour
 // putWithinLimit returns the changes that store a record without exceeding the limit of its type.
 func (h *Header) putWithinLimit(store Store, app entity.AppID, value any) ([]command.RecordChange, error) {
 	put, err := h.put(value)
-	if err != nil || !h.needsCount() {
+	if err != nil {
 		return []command.RecordChange{put}, err
+	}
+	if !h.needsCount() {
+		return []command.RecordChange{put}, nil
 	}
 	var guard Header
 	count := 0

@@ -72,7 +72,8 @@ func checkScheme(u *url.URL) error {
 		"jar", "chrome", "resource", "ws", "wss", "ftp", "mailto", "tel", "sms":
 		return fault.New(fault.IllegalArgument, "redirect_uri must not use the %s scheme", u.Scheme)
 	}
-	if u.Opaque == "" && u.Host == "" && u.Path == "" && u.RawQuery == "" && !strings.Contains(u.String(), "//") {
+	hasTarget := u.Opaque != "" || u.Host != "" || u.Path != "" || u.RawQuery != ""
+	if !hasTarget && !strings.Contains(u.String(), "//") {
 		return fault.New(fault.IllegalArgument, "redirect_uri must have a host or path after the scheme")
 	}
 	return nil

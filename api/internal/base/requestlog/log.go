@@ -56,7 +56,9 @@ type Record struct {
 
 // Start records the request line. It must precede the dispatch, which changes the path segments.
 func (r *Record) Start(req *wire.Request) {
-	r.started, r.method, r.address = req.Time(), req.Method(), req.Address()
+	r.started = req.Time()
+	r.method = req.Method()
+	r.address = req.Address()
 	segments := req.Segments()
 	r.path.appendPath(segments)
 	if r.method == "GET" && len(segments) > 0 {

@@ -111,7 +111,11 @@ func (e *Entry) contains(words []string) bool {
 		e.Method, e.Path, e.Application, e.Node, e.Address, e.CallerType, e.Error, strconv.Itoa(e.Status),
 	}, " "))
 	for _, word := range words {
-		if !strings.Contains(fields, word) && !strings.EqualFold(word, e.ID) && word != e.Caller && word != e.ErrorID {
+		if strings.Contains(fields, word) {
+			continue
+		}
+		isID := strings.EqualFold(word, e.ID) || word == e.Caller || word == e.ErrorID
+		if !isID {
 			return false
 		}
 	}

@@ -151,8 +151,11 @@ func (c *Call) checkOwnUser() error {
 	}
 	if c.isAppUser() {
 		user, err := c.Directory.FindAccount(c.Req.Context(), c.Req.App.Number, who)
-		if err != nil || user != nil && c.Req.Principal.Identity() == auth.UserIdentity(c.Req.App.ID, user.ID) {
+		if err != nil {
 			return err
+		}
+		if user != nil && c.Req.Principal.Identity() == auth.UserIdentity(c.Req.App.ID, user.ID) {
+			return nil
 		}
 	}
 	return NotAccountOwner()

@@ -119,7 +119,10 @@ func (c *Call) resolvePurgeTarget(segment string) error {
 		return fault.New(fault.EntityNotFound, "Could not find application %s/%s", c.Org.Key(), segment)
 	}
 	c.App = new(directory.Application)
-	c.App.ID, c.App.Name, c.App.Organization, c.App.OrganizationName = target.ID, shortName(target), c.Org.ID, c.Org.Name
+	c.App.ID = target.ID
+	c.App.Name = shortName(target)
+	c.App.Organization = c.Org.ID
+	c.App.OrganizationName = c.Org.Name
 	return nil
 }
 
@@ -131,7 +134,9 @@ func (c *Call) describeTarget(succeeded bool) {
 		a.Organization, a.OrganizationName = c.Org.ID, c.Org.Name
 	}
 	if c.App != nil {
-		a.Organization, a.OrganizationName, a.Application = c.App.Organization, c.App.OrganizationName, c.App.FullName()
+		a.Organization = c.App.Organization
+		a.OrganizationName = c.App.OrganizationName
+		a.Application = c.App.FullName()
 	}
 	if !succeeded {
 		return

@@ -1,7 +1,6 @@
 package route
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -51,7 +50,10 @@ func (r *Resolver) Serve(e *Entry, req *wire.Request) (_ *wire.Response, err err
 		// Resolve the path even for a rejected key, so that the organization's audit log gets the event.
 		err = c.Resolve()
 	}
-	if err := cmp.Or(c.checkClient(), err); err != nil {
+	if err := c.checkClient(); err != nil {
+		return nil, err
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := r.authorize(c); err != nil {
@@ -76,8 +78,11 @@ func (r *Resolver) authorize(c *Call) error {
 	case allow.Has(Self) && c.Org != nil && c.notFound == nil && !c.route.Flags.Has(OrgMayBeInactive):
 		return r.Accounts.MayUseOrganization(c.Req.Context(), p, c.Org.ID)
 	case allow.Has(Members|Invited) && c.Org != nil:
-		if err := r.authorizeMember(c); err != nil || c.route.Flags.Has(UserMayBeUnknown) {
+		if err := r.authorizeMember(c); err != nil {
 			return err
+		}
+		if c.route.Flags.Has(UserMayBeUnknown) {
+			return nil
 		}
 	}
 	return c.notFound

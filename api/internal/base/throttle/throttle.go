@@ -171,7 +171,8 @@ func (t *Throttle) admit(at *attempt, now time.Time) error {
 		f, after := t.mu.failures[key], at.after[i]
 		// Expired failures must not count, or attempts that are never decided could prolong the limit.
 		oneAtATime := f.count >= after && now.Sub(f.last) <= resetAfter
-		if now.Before(f.until) || oneAtATime && f.pending > 0 || f.pending >= burstFactor*after {
+		tooManyPending := oneAtATime && f.pending > 0 || f.pending >= burstFactor*after
+		if now.Before(f.until) || tooManyPending {
 			return fault.New(fault.TooManyRequests, "too many failed sign-in attempts; try again later")
 		}
 	}
@@ -251,7 +252,9 @@ func (t *Throttle) finish(at *attempt, o outcome, now time.Time) {
 // displaces its own, and the superuser's are displaced last, because it has no password reset.
 func (t *Throttle) evictTrusted(site fairshare.Client) {
 	const pairsPerAddress = 64
-	victim, own, superuser := counterKey{}, 0, accountOf(entity.Management, entity.SuperuserID.String())
+	superuser := accountOf(entity.Management, entity.SuperuserID.String())
+	var victim counterKey
+	own := 0
 	for pair, known := range t.mu.trusted {
 		if victim == (counterKey{}) || pair.account != superuser {
 			victim = pair

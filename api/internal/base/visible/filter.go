@@ -71,8 +71,12 @@ func (f *Filter) Read(row *query.Row) (Entity, error) {
 	if !granted && !f.reader.May(auth.Get, f.typ, &row.Entity) {
 		return Entity{}, f.reader.Access.Err()
 	}
-	if ok, err := f.canSee(row); err != nil || !ok {
+	ok, err := f.canSee(row)
+	if err != nil {
 		return Entity{}, err
+	}
+	if !ok {
+		return Entity{}, nil
 	}
 	return masked(&row.Entity, f.mask), nil
 }
@@ -95,8 +99,12 @@ func (f *Filter) canSee(row *query.Row) (bool, error) {
 // but is reduced to a profile, and a team is always visible to its members.
 func (f *Filter) Referenced(row *query.Row) (Entity, error) {
 	if f.typ.Grantee == schema.User && !f.reader.IsCaller(f.typ, row.Entity.ID) {
-		if ok, err := f.canSee(row); err != nil || !ok {
+		ok, err := f.canSee(row)
+		if err != nil {
 			return Entity{}, err
+		}
+		if !ok {
+			return Entity{}, nil
 		}
 		return f.profileOf(&row.Entity)
 	}
@@ -113,8 +121,12 @@ func (f *Filter) Referenced(row *query.Row) (Entity, error) {
 // Membership replaces the permission and the read rule.
 func (f *Filter) Team(group *entity.Entity) (Entity, error) {
 	if !f.reader.Writes.returned[group.ID] {
-		if ok, err := f.inTeam(group.ID); err != nil || !ok {
+		ok, err := f.inTeam(group.ID)
+		if err != nil {
 			return Entity{}, err
+		}
+		if !ok {
+			return Entity{}, nil
 		}
 	}
 	return masked(group, f.mask), nil
@@ -139,8 +151,12 @@ func (f *Filter) inTeam(team entity.ID) (bool, error) {
 	if r.Access.Everything() {
 		return true, nil
 	}
-	if _, isTeam, err := tables.Teams.In(r.App).Get(f.view, team); err != nil || !isTeam || r.User.IsZero() {
+	_, isTeam, err := tables.Teams.In(r.App).Get(f.view, team)
+	if err != nil {
 		return false, err
+	}
+	if !isTeam || r.User.IsZero() {
+		return false, nil
 	}
 	role, err := storage.RoleIn(f.view, r.App, r.User, team)
 	return role != "", err

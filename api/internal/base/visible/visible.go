@@ -46,8 +46,12 @@ func masked(e *entity.Entity, mask *model.Mask) Entity {
 // shared by many subscribers, so the permission to list the collection must be checked for each of
 // them when it subscribes.
 func InScope(s *query.Scope, row *query.Row) (Entity, error) {
-	if ok, err := s.Admit(row); err != nil || !ok {
+	ok, err := s.Admit(row)
+	if err != nil {
 		return Entity{}, err
+	}
+	if !ok {
+		return Entity{}, nil
 	}
 	return masked(&row.Entity, s.Mask()), nil
 }

@@ -72,8 +72,12 @@ func (r Reader) CopySource(v *storage.View, typ *schema.Type, source *query.Row,
 func (f *Filter) Written(row *query.Row) (Entity, error) {
 	w, e := f.reader.Writes, row.Entity
 	if !w.returned[e.ID] {
-		if ok, err := f.canSee(row); err != nil || !ok {
+		ok, err := f.canSee(row)
+		if err != nil {
 			return Entity{}, err
+		}
+		if !ok {
+			return Entity{}, nil
 		}
 	}
 	created := w.created[e.ID]

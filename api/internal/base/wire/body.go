@@ -244,8 +244,11 @@ func (r *Request) RejectEntityData(collection string) error {
 func (r *Request) hasEntityData() (bool, error) {
 	r.TreatNullAsEmpty()
 	kind, err := r.Kind()
-	if err != nil || kind == NoBody {
+	if err != nil {
 		return false, err
+	}
+	if kind == NoBody {
+		return false, nil
 	}
 	isData := func(name string) bool {
 		return r.Header("Authorization") != "" || !slices.Contains([]string{"access_token", "client_id", "client_secret", "grant_type"}, name)
@@ -254,8 +257,11 @@ func (r *Request) hasEntityData() (bool, error) {
 		return kind != FormBody || slices.ContainsFunc(r.body.form, func(p param) bool { return isData(p.name) }), nil
 	}
 	text, err := r.JSON()
-	if err != nil || jsontext.First(text) != '{' {
+	if err != nil {
 		return true, err
+	}
+	if jsontext.First(text) != '{' {
+		return true, nil
 	}
 	for m := range jsontext.Members(text) {
 		if isData(m.Name()) {
@@ -302,8 +308,11 @@ func (r *Request) SetJSON(text []byte) {
 // returns a RequestTooLarge error if the body may contain more than maxValues values.
 func (r *Request) Value() (jsontext.Value, error) {
 	text, err := r.JSON()
-	if err != nil || text == nil {
+	if err != nil {
 		return nil, err
+	}
+	if text == nil {
+		return nil, nil
 	}
 	values := 1 + bytes.Count(text, []byte{','}) + bytes.Count(text, []byte{'['}) + bytes.Count(text, []byte{'{'})
 	if values > maxValues {
@@ -357,8 +366,11 @@ func (r *Request) member(name string) (value []byte, err error) {
 // present and not null.
 func (r *Request) field(name string) (string, bool, error) {
 	value, err := r.member(name)
-	if err != nil || value == nil {
+	if err != nil {
 		return "", false, err
+	}
+	if value == nil {
+		return "", false, nil
 	}
 	switch value[0] {
 	case 'n':
@@ -376,15 +388,21 @@ func (r *Request) field(name string) (string, bool, error) {
 // not an object, and an IllegalArgument error if the property is not a non-negative integer.
 func (r *Request) Millis(member string) (int64, error) {
 	text, err := r.JSON()
-	if err != nil || text == nil {
+	if err != nil {
 		return 0, err
+	}
+	if text == nil {
+		return 0, nil
 	}
 	if first := jsontext.First(text); first != '{' && first != 'n' {
 		return 0, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
 	raw, err := r.member(member)
-	if err != nil || raw == nil || string(raw) == "null" {
+	if err != nil {
 		return 0, err
+	}
+	if raw == nil || string(raw) == "null" {
+		return 0, nil
 	}
 	ms, err := strconv.ParseInt(string(raw), 10, 64)
 	if err != nil || ms < 0 {
@@ -608,12 +626,14 @@ func (r *Request) finishBody() {
 	if r.body.limit < r.limits.BodyBytes {
 		discard = int64(r.body.limit)
 	}
-	if stream.left > discard || stream.err == nil && r.body.err != nil && fault.Is(r.body.err, fault.RequestTooLarge) {
+	rejectedAsTooLarge := stream.err == nil && r.body.err != nil && fault.Is(r.body.err, fault.RequestTooLarge)
+	if stream.left > discard || rejectedAsTooLarge {
 		CloseUnread(r.fh)
 		return
 	}
 	n, err := io.Copy(io.Discard, io.LimitReader(stream, discard+1))
-	if err != nil || stream.err != nil && !errors.Is(stream.err, io.EOF) || n > discard {
+	readFailed := err != nil || stream.err != nil && !errors.Is(stream.err, io.EOF)
+	if readFailed || n > discard {
 		CloseUnread(r.fh)
 	}
 }

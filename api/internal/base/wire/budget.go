@@ -95,8 +95,11 @@ func (r *Request) Run(h Handler) (*Response, error) {
 	}
 	defer r.budget.permit.Leave()
 	p, err := h(r)
-	if err != nil || p == nil || p.err != nil {
+	if err != nil {
 		return p, err
+	}
+	if p == nil || p.err != nil {
+		return p, nil
 	}
 	// Wait here, because the permit limits the number of responses that are not yet charged.
 	if err := r.chargeUnread(p); err != nil {

@@ -160,7 +160,10 @@ func (d *Details) appendComputed(dst []byte) []byte {
 
 // appendBare appends the metadata of an entity with a bare [Shape], if it has any.
 func (d *Details) appendBare(dst []byte) []byte {
-	if d == nil || d.Distance == nil && len(d.Expand) == 0 && d.Truncated == 0 {
+	if d == nil {
+		return dst
+	}
+	if d.Distance == nil && len(d.Expand) == 0 && d.Truncated == 0 {
 		return dst
 	}
 	dst = append(dst, `,"metadata":`...)

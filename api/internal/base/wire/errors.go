@@ -269,7 +269,9 @@ func toProblem(err error) problem {
 		p.errorMapping, _ = mappingFor(p.code)
 		return p
 	}
-	p.code, p.description, p.id = fault.Uncaught, "Internal error", entity.NewID()
+	p.code = fault.Uncaught
+	p.description = "Internal error"
+	p.id = entity.NewID()
 	p.errorMapping, _ = mappingFor(p.code)
 	return p
 }

@@ -150,7 +150,8 @@ func (r *Request) elapsed() int64 { return time.Since(r.start).Milliseconds() }
 func (r *Request) writeError(buf *buffer, err error) {
 	p := toProblem(err)
 	r.failure = Failure{Status: p.status, Code: p.code, ID: p.id}
-	if p.code == fault.Unauthorized && !p.oauth && r.Principal != nil && r.Principal.Kind == auth.Anonymous {
+	isGuest := r.Principal != nil && r.Principal.Kind == auth.Anonymous
+	if p.code == fault.Unauthorized && !p.oauth && isGuest {
 		p.description += ": the request has no access token"
 	}
 	p.description = fault.Ellipsize(p.description, maxDescription)

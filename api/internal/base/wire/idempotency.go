@@ -53,8 +53,11 @@ func (r *Request) IdempotencyKey(step int) (o IdempotencyKey, ok bool, err error
 // gets the same ID.
 func (r *Request) NewID() (entity.ID, error) {
 	key, ok, err := r.IdempotencyKey(-1) // Index -1 cannot collide with the index of any command.
-	if err != nil || ok {
+	if err != nil {
 		return key.Command, err
+	}
+	if ok {
+		return key.Command, nil
 	}
 	return entity.NewID(), nil
 }

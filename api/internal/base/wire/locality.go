@@ -73,7 +73,11 @@ func (l *Locality) IsOriginFresh(ctx context.Context) bool {
 func (l *Locality) Retract(app entity.AppID) bool {
 	l.ctx.mu.Lock()
 	defer l.ctx.mu.Unlock()
-	if req := l.ctx.mu.req; req == nil || app != l.app || l.effects.Load() > 0 || req.isStreamed() {
+	req := l.ctx.mu.req
+	if req == nil || app != l.app {
+		return false
+	}
+	if l.effects.Load() > 0 || req.isStreamed() {
 		return false
 	}
 	l.retracted.Store(true)

@@ -176,7 +176,8 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	if n := strings.Count(r.rawQuery, "&") + 1; n > maxParams { // parseParams would silently ignore the excess parameters.
 		return r, fault.New(fault.IllegalArgument, "query string must have at most %d parameters (got %d)", maxParams, n)
 	}
-	r.Deferred = cmp.Or(err, r.findCondition())
+	conditionErr := r.findCondition()
+	r.Deferred = cmp.Or(err, conditionErr)
 	if r.Deferred == nil {
 		r.Deferred = r.checkBodyHeaders()
 	}
@@ -527,8 +528,12 @@ func (r *Request) LookupParam(name string) (string, bool, error) {
 	case err != nil:
 		return "", false, err
 	case kind == JSONBody:
-		if v, ok, err := r.field(name); err != nil || ok {
+		v, ok, err := r.field(name)
+		if err != nil {
 			return v, ok, err
+		}
+		if ok {
+			return v, true, nil
 		}
 	case kind == FormBody:
 		if v, ok := first(r.body.form, name); ok {
@@ -546,8 +551,11 @@ func (r *Request) QueryOrForm(name string) (string, error) {
 		return v, nil
 	}
 	kind, err := r.Kind()
-	if err != nil || kind != FormBody {
+	if err != nil {
 		return "", err
+	}
+	if kind != FormBody {
+		return "", nil
 	}
 	v, _ := first(r.body.form, name)
 	return v, nil

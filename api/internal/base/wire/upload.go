@@ -74,12 +74,17 @@ func (r *Request) Upload(e UploadMode) (*Upload, error) {
 	if !u.Multipart && !binary {
 		// A compressed body with a generic content type could be JSON, but detecting JSON requires
 		// the uncompressed bytes. Do not treat such a body as an upload.
-		if zipped && (declared == "" || declared == "*/*" || declared == "text/plain") {
+		isGeneric := declared == "" || declared == "*/*" || declared == "text/plain"
+		if zipped && isGeneric {
 			return nil, nil
 		}
 		if !zipped {
-			if is, err := r.isRawFile(declared); err != nil || !is {
+			isFile, err := r.isRawFile(declared)
+			if err != nil {
 				return nil, err
+			}
+			if !isFile {
+				return nil, nil
 			}
 		}
 	}
@@ -146,7 +151,9 @@ func (u *Upload) open(encoding string) error {
 		if err != nil {
 			return BodyError(err)
 		}
-		u.src, u.Size, u.releaseGzip = pacedReader{r, z}, -1, func() { gzipReaders.Put(z) }
+		u.src = pacedReader{r, z}
+		u.Size = -1
+		u.releaseGzip = func() { gzipReaders.Put(z) }
 	default:
 		return fault.New(fault.NotSupported, "unsupported Content-Encoding: must be gzip or identity")
 	}

@@ -48,9 +48,12 @@ func (c *Call) emailBranding(key email.Key) (email.Branding, error) {
 		return email.Branding{}, err
 	}
 	b, err := BrandingOf(app)
-	t, customized := b.Templates[key]
-	if err != nil || !customized {
+	if err != nil {
 		return email.Branding{Name: b.DisplayName}, err
+	}
+	t, customized := b.Templates[key]
+	if !customized {
+		return email.Branding{Name: b.DisplayName}, nil
 	}
 	// The operator may have withdrawn the permission after the template was stored.
 	allowed, err := c.Accounts.MayUseTemplates(c.Req.Context(), c.Req.App)

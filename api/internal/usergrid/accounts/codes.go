@@ -142,15 +142,26 @@ const (
 // serves as its own code_verifier. Once an organization has been created, existing codes become
 // invalid and SetupCode returns "". The same applies once the superuser has a second factor.
 func (s *Accounts) SetupCode(ctx context.Context) (string, error) {
-	if done, err := s.Directory.HasHadOrganization(ctx); err != nil || done {
+	done, err := s.Directory.HasHadOrganization(ctx)
+	if err != nil {
 		return "", err
+	}
+	if done {
+		return "", nil
 	}
 	a, err := s.Directory.FindAccount(ctx, entity.Management, entity.SuperuserID.String())
-	if err != nil || a == nil {
+	if err != nil {
 		return "", err
 	}
-	if factor, err := FactorRecords.Get(records.Latest(ctx, s.Cluster), a.App, a.ID.String()); err != nil || factor.Exists() {
+	if a == nil {
+		return "", nil
+	}
+	factor, err := FactorRecords.Get(records.Latest(ctx, s.Cluster), a.App, a.ID.String())
+	if err != nil {
 		return "", err
+	}
+	if factor.Exists() {
+		return "", nil
 	}
 	text := auth.NewCode()
 	code := auth.Code{Text: text, Client: SetupClient, Challenge: auth.CodeChallenge(text)}

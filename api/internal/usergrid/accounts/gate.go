@@ -80,8 +80,11 @@ func (c *Call) CompleteSignIn(a *directory.Account, to Destination) (*wire.Respo
 		}
 		// A factor that was enabled concurrently may have missed the new token when it revoked the
 		// account's sessions. In that case, never reveal the token.
-		if step, err = c.NextStep(a); err != nil || step == StepNone {
+		if step, err = c.NextStep(a); err != nil {
 			return resp, err
+		}
+		if step == StepNone {
+			return resp, nil
 		}
 		if c.Req.InSession() {
 			c.Req.ClearSessionToken()
@@ -139,14 +142,21 @@ func (c *Call) FinishSignIn(a *directory.Account, to Destination) (*wire.Respons
 // access to that organization.
 func (c *Call) NextStep(a *directory.Account) (SignInStep, error) {
 	factor, err := c.ReadFactor(a)
-	if err != nil || factor.Exists() {
+	if err != nil {
 		return stepCode, err
+	}
+	if factor.Exists() {
+		return stepCode, nil
 	}
 	if a.App == entity.Management {
 		return StepNone, nil
 	}
-	if required, err := c.RequiresMFA(a); err != nil || required {
+	required, err := c.RequiresMFA(a)
+	if err != nil {
 		return StepEnroll, err
+	}
+	if required {
+		return StepEnroll, nil
 	}
 	return StepNone, nil
 }

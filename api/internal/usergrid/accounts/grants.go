@@ -199,7 +199,8 @@ func (c *Call) clientGrant(client *auth.Principal, life int64) (*wire.Response, 
 // the user and the token. It treats other requests as token requests.
 func serveMe(c *Call) (*wire.Response, error) {
 	p := c.Req.Principal
-	if c.Req.Method() != "GET" || p.Kind == auth.Anonymous || p.Kind == auth.OrgClient || p.Kind == auth.AppClient {
+	isClient := p.Kind == auth.OrgClient || p.Kind == auth.AppClient
+	if c.Req.Method() != "GET" || p.Kind == auth.Anonymous || isClient {
 		return serveManagementToken(c)
 	}
 	if !p.IsAdmin() {

@@ -152,7 +152,9 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		byTemplate := b
 		byTenant := b
 		byClient := b
-		byTemplate.tenant, byTemplate.template, byTemplate.mailbox = from.organization, m.Key, strings.ToLower(to.Address)
+		byTemplate.tenant = from.organization
+		byTemplate.template = m.Key
+		byTemplate.mailbox = strings.ToLower(to.Address)
 		byTenant.tenant, byClient.client = from.organization, from.client
 		add(byTemplate, factor*mailsPerTemplate, 1)
 		if !from.organization.IsZero() {

@@ -38,8 +38,12 @@ func (s *Accounts) MayLookUp(c *route.Call, name string) error {
 		return err
 	}
 	if a != nil {
-		if member, err := s.Directory.IsMember(ctx, c.Org.ID, a.ID); err != nil || member {
+		member, err := s.Directory.IsMember(ctx, c.Org.ID, a.ID)
+		if err != nil {
 			return err
+		}
+		if member {
+			return nil
 		}
 	}
 	return s.MayClaim(c.Req, entity.Management, name)

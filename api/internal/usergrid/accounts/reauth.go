@@ -72,11 +72,13 @@ func (c *Call) RequireRecentAuth(a *directory.Account) error {
 	if a.Anonymous {
 		return anonymousError("add credentials")
 	}
-	if enrolled, err := c.requireCode(a); err != nil || enrolled {
-		if err == nil {
-			c.Evidence |= account.Credential // Within a session, the code takes the place of the password.
-		}
+	enrolled, err := c.requireCode(a)
+	if err != nil {
 		return err
+	}
+	if enrolled {
+		c.Evidence |= account.Credential // Within a session, the code takes the place of the password.
+		return nil
 	}
 	if len(a.Password.Value) == 0 {
 		recent, err := c.CheckRecentSignIn(a)
@@ -103,8 +105,11 @@ func (c *Call) RequireRecentAuth(a *directory.Account) error {
 // request's mfa_code parameter.
 func (c *Call) requireCode(a *directory.Account) (enrolled bool, err error) {
 	factor, err := c.ReadFactor(a)
-	if err != nil || !factor.Exists() {
+	if err != nil {
 		return false, err
+	}
+	if !factor.Exists() {
+		return false, nil
 	}
 	args := wire.Args{Req: c.Req}
 	code := args.Get(MFACodeParam)
@@ -141,8 +146,11 @@ const Reauthenticated = account.Credential | account.SecondFactor
 // CheckPassword reports whether password is the password of account a, and records the evidence.
 func (c *Call) CheckPassword(a *directory.Account, password string) (bool, error) {
 	verified, right, err := c.Accounts.VerifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
-	if err != nil || !right {
+	if err != nil {
 		return false, err
+	}
+	if !right {
+		return false, nil
 	}
 	a.Password.Value = verified.Password.Value // The verification may have replaced a legacy hash.
 	c.Evidence |= account.Credential
@@ -153,8 +161,14 @@ func (c *Call) CheckPassword(a *directory.Account, password string) (bool, error
 // recentSignIn, and records the evidence. Only the superuser may have a password.
 func (c *Call) CheckRecentSignIn(a *directory.Account) (bool, error) {
 	token, err := c.Accounts.ReadAccessToken(c.Req.Context(), c.Req.Principal.Token)
-	if err != nil || !token.BelongsTo(a) || token.Created <= a.Password.RevokedBefore || c.Now()-token.Created > recentSignIn.Milliseconds() {
+	if err != nil {
 		return false, err
+	}
+	if !token.BelongsTo(a) || token.Created <= a.Password.RevokedBefore {
+		return false, nil
+	}
+	if age := c.Now() - token.Created; age > recentSignIn.Milliseconds() {
+		return false, nil
 	}
 	c.Evidence |= account.Credential
 	return true, nil

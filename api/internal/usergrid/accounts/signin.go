@@ -112,8 +112,11 @@ func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, passwo
 	// A failed write must not prevent the sign-in. If the hash was replaced nevertheless, adopt it
 	// for the same password, because the replacement would otherwise count as a password change.
 	current, err := s.Directory.FindAccount(Latest(ctx), a.App, a.ID.String())
-	if err != nil || current == nil {
+	if err != nil {
 		return err
+	}
+	if current == nil {
+		return nil
 	}
 	same, err := s.Passwords.Is(ctx, current.Password.Value, password)
 	if same {
@@ -244,8 +247,11 @@ func (s *Accounts) Pin(ctx context.Context, app entity.AppID, user entity.ID) (p
 		sealed, _, err = tables.Credentials.In(app).Of(user).Get(v, entity.CredentialPin)
 		return err
 	})
-	if err != nil || len(sealed.Value) == 0 {
+	if err != nil {
 		return "", 0, err
+	}
+	if len(sealed.Value) == 0 {
+		return "", 0, nil
 	}
 	plain, err := s.Directory.Open(user, entity.CredentialPin, sealed.Value)
 	return string(plain), sealed.Changed, err

@@ -91,8 +91,12 @@ func (c *Call) ProfileForm() (form []pages.ProfileField, err error) {
 	if c.Req.App == nil {
 		return nil, nil
 	}
-	if open, err := c.GuestsCanSignUp(); err != nil || !open {
+	open, err := c.GuestsCanSignUp()
+	if err != nil {
 		return nil, err
+	}
+	if !open {
+		return nil, nil
 	}
 	err = c.Read(c.AppNumber(), func(v *storage.View) error {
 		settings, _, err := storage.SettingsByName(v, c.AppNumber(), UserRealm.Rules.Collection)

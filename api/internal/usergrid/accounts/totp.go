@@ -98,7 +98,9 @@ func (f *FactorState) attempt(secret, code string, inSession bool, now time.Time
 		return false, fault.New(fault.TooManyRequests, "too many wrong codes; retry in %d seconds or use a recovery code", wait/1000+1)
 	}
 	if step, ok := MatchStep(secret, code, now, f.LastStep); ok {
-		f.LastStep, *failures, *lockedUntil = step, 0, 0
+		f.LastStep = step
+		*failures = 0
+		*lockedUntil = 0
 		return true, nil
 	}
 	countFailure(failures, lockedUntil, lockoutAfter, now)
@@ -183,8 +185,11 @@ func (c *Call) useCode(a *directory.Account, code string, inSession bool, onSucc
 		}
 	}
 	// Ignore the request's idempotency key, because a replayed outcome would not count the attempt.
-	if _, err := c.Accounts.Do(c.Req.Context(), a.App, FollowedBy(op, revoke)); err != nil || right {
+	if _, err := c.Accounts.Do(c.Req.Context(), a.App, FollowedBy(op, revoke)); err != nil {
 		return err
+	}
+	if right {
+		return nil
 	}
 	return InvalidCode()
 }

@@ -103,9 +103,12 @@ func expireAnonymousIn(ctx context.Context, s *accounts.Accounts, data cluster.P
 	}
 	return records.Retry(func() error {
 		count, err := readAnonymousCount(ctx, s, app.Number)
-		next := live + count.Value.Created - before.Value.Created
-		if err != nil || next == count.Value.Live {
+		if err != nil {
 			return err
+		}
+		next := live + count.Value.Created - before.Value.Created
+		if next == count.Value.Live {
+			return nil
 		}
 		count.Value.Live = next
 		change, err := count.Put()
@@ -120,15 +123,21 @@ func expireAnonymousIn(ctx context.Context, s *accounts.Accounts, data cluster.P
 // copies the last use from the sessions to the marker, at most once a day, because sessions expire.
 func expireUser(ctx context.Context, s *accounts.Accounts, data cluster.Proposer, app entity.AppID, user string, cutoff, now int64) (gone bool, err error) {
 	r, err := anonymousMarkers.Get(records.Latest(ctx, s.Cluster), app, user)
-	if err != nil || !r.Exists() {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if !r.Exists() {
+		return true, nil
 	}
 	if r.Value.Used > now-day.Milliseconds() {
 		return false, nil
 	}
 	a, err := s.Directory.FindAccount(ctx, app, user)
-	if err != nil || a == nil {
+	if err != nil {
 		return false, err
+	}
+	if a == nil {
+		return false, nil
 	}
 	used := cmp.Or(r.Value.Used, now)
 	for from := (entity.ID{}); ; {

@@ -30,8 +30,11 @@ func checkCreateRule(c *accounts.Call, a *directory.Account, patch []byte) error
 			return err
 		})
 	})
-	if err != nil || tree == "" {
+	if err != nil {
 		return err
+	}
+	if tree == "" {
+		return nil
 	}
 	r, err := rule.Decode(tree)
 	if err != nil {

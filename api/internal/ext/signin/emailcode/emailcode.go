@@ -82,12 +82,17 @@ func readAddressee(c *accounts.Call, address string) (a *directory.Account, r re
 	if a, err = c.Directory.FindAccount(accounts.Latest(c.Req.Context()), c.AppNumber(), address); err != nil {
 		return nil, r, err
 	}
-	if a != nil && (a.Superuser() || !casefold.Equal(a.DeliveryEmail, address) || c.Accounts.CheckCanSignIn(a) != nil) {
+	if a != nil && !acceptsCodeAt(c, a, address) {
 		a = nil
 	}
 	r, err = emailCodeRecords.Get(c.SignInRecords(), c.AppNumber(), activation.AccountID(a).String())
 	r.Value.Failures = slices.DeleteFunc(r.Value.Failures, func(at int64) bool { return at < c.Now()-guessWindow.Milliseconds() })
 	return a, r, err
+}
+
+// acceptsCodeAt reports whether a may sign in with a code that is sent to address.
+func acceptsCodeAt(c *accounts.Call, a *directory.Account, address string) bool {
+	return !a.Superuser() && casefold.Equal(a.DeliveryEmail, address) && c.Accounts.CheckCanSignIn(a) == nil
 }
 
 // serveRequestEmailCode emails a sign-in code. The response does not depend on whether the account
@@ -148,7 +153,8 @@ func badEmailCode() error { return fault.New(fault.InvalidGrant, "invalid or exp
 func (s *service) signIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	args := wire.Args{Req: c.Req}
 	token, code := args.Get(tokenParam), args.Get("code")
-	if err := cmp.Or(args.Err, checkEnabled(c)); err != nil {
+	enabledErr := checkEnabled(c)
+	if err := cmp.Or(args.Err, enabledErr); err != nil {
 		return nil, err
 	}
 	if token == "" {
@@ -209,8 +215,11 @@ func (s *service) useEmailCode(c *accounts.Call, address, code string) (*directo
 	// Every attempt starts with the same kind of command, so that its rejection reveals nothing.
 	attempt := change
 	attempt.CheckOnly = claims || a == nil || len(state.Failures) > maxGuesses
-	if _, err := c.Accounts.Do(ctx, c.AppNumber(), records.Change(attempt)); err != nil || !right {
-		return nil, cmp.Or(err, badEmailCode())
+	if _, err := c.Accounts.Do(ctx, c.AppNumber(), records.Change(attempt)); err != nil {
+		return nil, err
+	}
+	if !right {
+		return nil, badEmailCode()
 	}
 	if claims {
 		return claim(c, a, records.Change(change, factor.Unchanged()))
@@ -236,8 +245,11 @@ func claim(c *accounts.Call, a *directory.Account, use command.Op) (*directory.A
 		return nil, err
 	}
 	claimed, err := c.Directory.FindAccount(accounts.Latest(ctx), a.App, a.ID.String())
-	if err != nil || claimed == nil || claimed.Seq != a.Seq || !claimed.Proves(a.DeliveryEmail) {
-		return nil, cmp.Or(err, badEmailCode())
+	if err != nil {
+		return nil, err
+	}
+	if claimed == nil || claimed.Seq != a.Seq || !claimed.Proves(a.DeliveryEmail) {
+		return nil, badEmailCode()
 	}
 	return claimed, nil
 }

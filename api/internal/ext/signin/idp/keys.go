@@ -55,7 +55,9 @@ func (s *keySet) VerifySignature(ctx context.Context, token string) ([]byte, err
 // payload in s.
 func (s *keySet) verify(signed *jose.JSONWebSignature, header jose.Header, keys []jose.JSONWebKey) bool {
 	for _, key := range keys {
-		if header.KeyID != "" && key.KeyID != header.KeyID || key.Algorithm != "" && key.Algorithm != header.Algorithm {
+		isOtherKey := header.KeyID != "" && key.KeyID != header.KeyID
+		isOtherAlgorithm := key.Algorithm != "" && key.Algorithm != header.Algorithm
+		if isOtherKey || isOtherAlgorithm {
 			continue
 		}
 		if payload, err := signed.Verify(key); err == nil {

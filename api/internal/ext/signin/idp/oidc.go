@@ -284,7 +284,10 @@ func readKeys(body []byte) ([]jose.JSONWebKey, error) {
 	for _, raw := range set.Keys[:min(len(set.Keys), 2*maxKeys)] {
 		var key jose.JSONWebKey
 		// Ignore unsupported keys (RFC 7517, section 5).
-		if len(raw) > maxKeyBytes || json.Unmarshal(raw, &key) != nil || !key.IsPublic() || key.Use == "enc" || len(key.KeyID)+len(key.Algorithm) > maxKeyName {
+		if len(raw) > maxKeyBytes || json.Unmarshal(raw, &key) != nil {
+			continue
+		}
+		if !key.IsPublic() || key.Use == "enc" || len(key.KeyID)+len(key.Algorithm) > maxKeyName {
 			continue
 		}
 		if long, ok := key.Key.(*rsa.PublicKey); ok {

@@ -64,8 +64,11 @@ func NewTenants(cfg TenantsConfig) (*Tenants, error) {
 // checked as well.
 func (t *Tenants) CheckIssuer(ctx context.Context, issuer string) error {
 	at, err := parseURL(issuer)
-	if err != nil || !t.guarded {
+	if err != nil {
 		return err
+	}
+	if !t.guarded {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()

@@ -36,8 +36,11 @@ type setupState struct {
 // readSetup returns an account's unconfirmed TOTP secret, or "" if it has none that is still valid.
 func readSetup(c *accounts.Call, a *directory.Account) (record records.Record[setupState], secret string, err error) {
 	record, err = setupRecords.Get(c.SignInRecords(), a.App, a.ID.String())
-	if err != nil || !record.Exists() || record.Value.State != accounts.CredentialState(a) || record.Value.Failures >= maxSetupFailures {
+	if err != nil {
 		return record, "", err
+	}
+	if !record.Exists() || record.Value.State != accounts.CredentialState(a) || record.Value.Failures >= maxSetupFailures {
+		return record, "", nil
 	}
 	plain, err := record.Open(c.Directory)
 	return record, string(plain), err
@@ -51,7 +54,9 @@ func startSetup(c *accounts.Call, a *directory.Account) (*pages.Authenticator, e
 		return nil, fmt.Errorf("accounts: generate TOTP secret: %w", err)
 	}
 	err = setupRecords.Update(c.SignInRecords(), a.App, a.ID.String(), func(r *records.Record[setupState]) error {
-		r.Owner, r.OwnerSeq, r.Value = a.ID, a.Seq, setupState{State: accounts.CredentialState(a)}
+		r.Owner = a.ID
+		r.OwnerSeq = a.Seq
+		r.Value = setupState{State: accounts.CredentialState(a)}
 		r.Expires = time.Now().Add(setupLifetime).UnixMilli()
 		return r.Seal(c.Directory, []byte(key.Secret()))
 	})

@@ -114,10 +114,20 @@ func serveStartPasskey(c *accounts.Call) (*wire.Response, error) {
 func passkeyName(c *accounts.Call, fallback string) (string, error) {
 	args := wire.Args{Req: c.Req}
 	name := cmp.Or(args.Get("name"), fallback)
-	if args.Err == nil && (name == "" || len(name) > maxPasskeyName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl)) {
+	if args.Err != nil {
+		return name, args.Err
+	}
+	if !isValidPasskeyName(name) {
 		return "", accounts.BadRequest("name must be 1 to %d bytes of text without control characters", maxPasskeyName)
 	}
-	return name, args.Err
+	return name, nil
+}
+
+func isValidPasskeyName(name string) bool {
+	if name == "" || len(name) > maxPasskeyName {
+		return false
+	}
+	return utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
 // serveAddPasskey stores the passkey that was created with the options from [serveStartPasskey].
@@ -144,7 +154,8 @@ func openCreation(c *accounts.Call, challenge string, to accounts.Destination) (
 	if err != nil {
 		return nil, use, err
 	}
-	if a == nil || accounts.CredentialState(a) != payload.State || to.Page == nil && !c.IsOwner(a) {
+	isCurrent := a != nil && accounts.CredentialState(a) == payload.State
+	if !isCurrent || to.Page == nil && !c.IsOwner(a) {
 		return nil, use, accounts.BadRequest("challenge of the credential is invalid, expired or already used")
 	}
 	c.Evidence |= accounts.Reauthenticated
@@ -222,8 +233,11 @@ func noPasskey() error {
 // ownedPasskey reads an active passkey of an account.
 func ownedPasskey(c *accounts.Call, a *directory.Account, id string) (records.Record[passkey], error) {
 	index, err := ReadIndex(c, a.ID.String())
-	if err != nil || !slices.Contains(index.Value.Active, id) {
-		return records.Record[passkey]{}, cmp.Or(err, noPasskey())
+	if err != nil {
+		return records.Record[passkey]{}, err
+	}
+	if !slices.Contains(index.Value.Active, id) {
+		return records.Record[passkey]{}, noPasskey()
 	}
 	r, err := readPasskey(c, id)
 	if err == nil && r.Owner != a.ID {
@@ -266,8 +280,12 @@ func checkNotOnlyPasskeys(c *accounts.Call, a *directory.Account) ([]command.Rec
 	if a.App == entity.Management { // Administrators always have a password.
 		return nil, nil
 	}
-	if passwordOrCode, _, err := OtherMethods(c, a); err != nil || passwordOrCode {
+	passwordOrCode, _, err := OtherMethods(c, a)
+	if err != nil {
 		return nil, err
+	}
+	if passwordOrCode {
+		return nil, nil
 	}
 	manual, err := accounts.ManualLinks.Get(c.SignInRecords(), a.App, a.ID.String())
 	if err != nil {
@@ -295,8 +313,11 @@ func serveRemovePasskey(c *accounts.Call) (*wire.Response, error) {
 	}
 	err = records.Retry(func() error {
 		index, err := ReadIndex(c, a.ID.String())
-		if err != nil || !slices.Contains(index.Value.Active, id) {
-			return cmp.Or(err, noPasskey())
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(index.Value.Active, id) {
+			return noPasskey()
 		}
 		var checks []command.RecordChange
 		if len(index.Value.Active) == 1 && c.IsOwner(a) {

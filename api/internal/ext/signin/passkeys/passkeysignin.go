@@ -65,8 +65,11 @@ func signIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 // setup.
 func replacesCode(c *accounts.Call, a *directory.Account, id string) (bool, error) {
 	factor, err := c.ReadFactor(a)
-	if err != nil || !factor.Exists() {
+	if err != nil {
 		return false, err
+	}
+	if !factor.Exists() {
+		return false, nil
 	}
 	index, err := ReadIndex(c, a.ID.String())
 	return slices.Contains(index.Value.Active, id) && !slices.Contains(index.Value.BeforeFactor, id), err
@@ -81,12 +84,18 @@ func useAssertion(c *accounts.Call, rp *relyingParty, r *protocol.ParsedCredenti
 		return nil, cmp.Or[error](err, fault.New(fault.InvalidGrant, "challenge is invalid, expired or already used; request new options, and decode their challenge from base64url"))
 	}
 	record, err := readPasskey(c, passkeyID(r.RawID))
-	if err != nil || !record.Exists() {
-		return nil, cmp.Or(err, badAssertion())
+	if err != nil {
+		return nil, err
+	}
+	if !record.Exists() {
+		return nil, badAssertion()
 	}
 	a, err := c.Directory.FindAccount(accounts.Latest(ctx), c.AppNumber(), record.Owner.String())
-	if err != nil || a == nil {
-		return nil, cmp.Or(err, badAssertion())
+	if err != nil {
+		return nil, err
+	}
+	if a == nil {
+		return nil, badAssertion()
 	}
 	accounts.AuditAttempt(ctx, a.App, "passkey", a)
 	record, err = ownedPasskey(c, a, passkeyID(r.RawID))
@@ -110,7 +119,9 @@ func useAssertion(c *accounts.Call, rp *relyingParty, r *protocol.ParsedCredenti
 	if err := c.Accounts.CheckCanSignIn(a); err != nil {
 		return nil, err
 	}
-	p.Counter, p.BackedUp, p.LastUsed = max(p.Counter, data.Counter), data.Flags.HasBackupState(), c.Now()
+	p.Counter = max(p.Counter, data.Counter)
+	p.BackedUp = data.Flags.HasBackupState()
+	p.LastUsed = c.Now()
 	change, err := accounts.PutOwned(record, a, p)
 	if err == nil {
 		_, err = c.Accounts.Do(ctx, a.App, records.Change(use, change))

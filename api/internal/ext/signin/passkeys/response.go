@@ -62,7 +62,9 @@ func parseResponse(text []byte) (r response, err error) {
 }
 
 func (r *response) credential() (c protocol.PublicKeyCredential) {
-	c.ID, c.RawID, c.Type = base64.RawURLEncoding.EncodeToString(r.RawID), []byte(r.RawID), string(protocol.PublicKeyCredentialType)
+	c.ID = base64.RawURLEncoding.EncodeToString(r.RawID)
+	c.RawID = []byte(r.RawID)
+	c.Type = string(protocol.PublicKeyCredentialType)
 	return c
 }
 

@@ -2,7 +2,6 @@ package providers
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -76,8 +75,12 @@ func findOrCreateExternalUser(c *accounts.Call, p *ExternalIdentity) (*directory
 			u = nil
 		}
 		if u != nil && p.Issuer != "" {
-			if again, err := linkedUser(c, p); err != nil || again != nil { // A concurrent sign-in created u.
+			again, err := linkedUser(c, p)
+			if err != nil {
 				return again, nil, err
+			}
+			if again != nil { // A concurrent sign-in created u.
+				return again, nil, nil
 			}
 			_, err = c.CheckJoin(u, &p.Link)
 			return u, &p.Link, err
@@ -98,8 +101,12 @@ func findOrCreateExternalUser(c *accounts.Call, p *ExternalIdentity) (*directory
 // updateProfile stores the provider's profile if the user was created from the identity p.
 func updateProfile(c *accounts.Call, u *directory.Account, p *ExternalIdentity, profile json.RawMessage) (*directory.Account, error) {
 	ctx := c.Req.Context()
-	if first, err := hasIdentity(ctx, c.Accounts, u.App, u, p); err != nil || !first {
+	first, err := hasIdentity(ctx, c.Accounts, u.App, u, p)
+	if err != nil {
 		return u, err
+	}
+	if !first {
+		return u, nil
 	}
 	patch := directory.Fields{p.Service: profile}
 	out, err := c.Accounts.Do(ctx, u.App, command.UpdateEntity{Rules: accounts.UserRealm.Rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
@@ -129,11 +136,17 @@ func newExternalName(c *accounts.Call, p *ExternalIdentity, collided bool) (enti
 	if err == nil && u != nil {
 		err = checkNotRecovered(c, u)
 	}
-	if err != nil || u != nil || collided {
+	if err != nil {
 		return random, randomName, err
 	}
-	if u, err = c.Directory.FindAccount(ctx, c.AppNumber(), p.Username); err != nil || u != nil || c.Accounts.CheckUsername(p.Username) != nil {
+	if u != nil || collided {
+		return random, randomName, nil
+	}
+	if u, err = c.Directory.FindAccount(ctx, c.AppNumber(), p.Username); err != nil {
 		return id, randomName, err
+	}
+	if u != nil || c.Accounts.CheckUsername(p.Username) != nil {
+		return id, randomName, nil
 	}
 	return id, p.Username, nil
 }
@@ -141,11 +154,19 @@ func newExternalName(c *accounts.Call, p *ExternalIdentity, collided bool) (enti
 // checkNotRecovered returns an AccountExists error if a recovery has removed the identity from
 // which u was created.
 func checkNotRecovered(c *accounts.Call, u *directory.Account) error {
-	if manual, err := accounts.ManualLinks.Get(c.SignInRecords(), u.App, u.ID.String()); err != nil || manual.Exists() {
+	manual, err := accounts.ManualLinks.Get(c.SignInRecords(), u.App, u.ID.String())
+	if err != nil {
 		return err
 	}
-	if _, first, err := c.Accounts.LinksOf(c.Req.Context(), u); err != nil || first == entity.UnlinkedIdentity {
-		return cmp.Or(err, accounts.AccountExists())
+	if manual.Exists() {
+		return nil
+	}
+	_, first, err := c.Accounts.LinksOf(c.Req.Context(), u)
+	if err != nil {
+		return err
+	}
+	if first == entity.UnlinkedIdentity {
+		return accounts.AccountExists()
 	}
 	return nil
 }
@@ -157,11 +178,17 @@ func findExternalUser(ctx context.Context, s *accounts.Accounts, app entity.AppI
 	if u, err = s.Directory.FindAccount(ctx, app, derivedID(p, app).String()); err == nil && u != nil {
 		matches, err = hasIdentity(ctx, s, app, u, p)
 	}
-	if err != nil || matches {
+	if err != nil {
 		return u, matches, err
 	}
-	if u, err = s.Directory.AccountBy(ctx, app, "username", p.Username); err != nil || u == nil {
+	if matches {
+		return u, true, nil
+	}
+	if u, err = s.Directory.AccountBy(ctx, app, "username", p.Username); err != nil {
 		return nil, false, err
+	}
+	if u == nil {
+		return nil, false, nil
 	}
 	matches, err = hasIdentity(ctx, s, app, u, p)
 	return u, matches, err
@@ -244,7 +271,9 @@ func normalizeValue(v any, depth int, left *int) any {
 		for _, key := range names {
 			value := v[key]
 			folded := strings.ToLower(key)
-			if depth == 0 || *left == 0 || value == nil || key == "" || seen[folded] {
+			isOverLimit := depth == 0 || *left == 0
+			isEmpty := value == nil || key == ""
+			if isOverLimit || isEmpty || seen[folded] {
 				continue
 			}
 			seen[folded] = true

@@ -47,12 +47,18 @@ func linkedUser(c *accounts.Call, p *ExternalIdentity) (*directory.Account, erro
 	}
 	if r.Exists() {
 		u, err := c.Directory.FindAccount(ctx, c.AppNumber(), r.Owner.String())
-		if err != nil || u == nil {
+		if err != nil {
 			return nil, err
 		}
+		if u == nil {
+			return nil, nil
+		}
 		// A claim of the account may have removed the link before u was read.
-		if r, err = accounts.LinkRecords.Get(c.SignInRecords(), c.AppNumber(), p.Link.Key()); err != nil || r.Owner != u.ID {
+		if r, err = accounts.LinkRecords.Get(c.SignInRecords(), c.AppNumber(), p.Link.Key()); err != nil {
 			return nil, err
+		}
+		if r.Owner != u.ID {
+			return nil, nil
 		}
 		return u, nil
 	}

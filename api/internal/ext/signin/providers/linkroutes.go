@@ -93,7 +93,8 @@ func (h *handlers) identityToLink(c *accounts.Call) (*ExternalIdentity, []comman
 	if args.Err != nil {
 		return nil, nil, args.Err
 	}
-	if !byCode && (name == "" || token == "" || text != "") {
+	byToken := name != "" && token != "" && text == ""
+	if !byCode && !byToken {
 		return nil, nil, accounts.BadRequest("request must contain either provider and token, or link_code and code_verifier")
 	}
 	var code linkCode
@@ -128,10 +129,14 @@ func (h *handlers) identityToLink(c *accounts.Call) (*ExternalIdentity, []comman
 // Otherwise a token that was issued to any other application could be linked.
 func (h *handlers) linkableService(c *accounts.Call, name string) (*Service, error) {
 	s, err := h.findService(c, name)
-	if err == nil && (s == nil || s.Check == nil || s.Issuer == "" && s.Name != facebookName) {
-		err = accounts.BadRequest("provider %.40q is not configured or cannot be linked", name)
+	if err != nil {
+		return s, err
 	}
-	return s, err
+	isConfigured := s != nil && s.Check != nil
+	if !isConfigured || s.Issuer == "" && s.Name != facebookName {
+		return s, accounts.BadRequest("provider %.40q is not configured or cannot be linked", name)
+	}
+	return s, nil
 }
 
 // serveLink adds an identity provider to the caller's account. An anonymous user becomes a full

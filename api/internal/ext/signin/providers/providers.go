@@ -118,8 +118,7 @@ func ReadProvider(name string, settings []byte) (*Provider, error) {
 // checkIssuer validates the OpenID Connect settings. The issuer's IP address is checked later, on
 // each connection.
 func checkIssuer(p *Provider) error {
-	u, err := url.Parse(p.Issuer)
-	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+	if !isIssuerURL(p.Issuer) {
 		return fault.New(fault.IllegalArgument, "issuer must be an https URL without user information, query or fragment")
 	}
 	invalid := func(id string) bool { return id == "" || len(id) > maxClientIDBytes }
@@ -136,6 +135,16 @@ func checkIssuer(p *Provider) error {
 		return fault.New(fault.IllegalArgument, "scope must include openid (got %.100q)", p.Scope)
 	}
 	return nil
+}
+
+// isIssuerURL reports whether text is an https URL without user information, query or fragment.
+func isIssuerURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	hasOtherParts := u.User != nil || u.RawQuery != "" || u.Fragment != ""
+	return u.Scheme == "https" && u.Hostname() != "" && !hasOtherParts
 }
 
 // CheckProvider returns an IllegalArgument error if the server is not allowed to connect to the
@@ -181,8 +190,11 @@ func ProviderSettings(ctx context.Context, s *accounts.Accounts, app entity.ID) 
 		return err
 	})
 	all := directory.Fields{}
-	if err != nil || len(stored.Value) == 0 {
+	if err != nil {
 		return all, nil, err
+	}
+	if len(stored.Value) == 0 {
+		return all, nil, nil
 	}
 	text, err := s.Directory.Open(app, kind, stored.Value)
 	if err != nil {
@@ -246,8 +258,11 @@ func (h *handlers) findService(c *accounts.Call, name string) (*Service, error) 
 // none.
 func findProvider(c *accounts.Call, name string) (*Provider, error) {
 	settings, _, err := ProviderSettings(c.Req.Context(), c.Accounts, c.Req.App.ID)
-	if err != nil || settings[name] == nil {
+	if err != nil {
 		return nil, err
+	}
+	if settings[name] == nil {
+		return nil, nil
 	}
 	return ReadProvider(name, settings[name])
 }
@@ -268,7 +283,9 @@ func (h *handlers) applicationService(p *Provider) *Service {
 		sum := sha256.Sum256([]byte(p.Issuer))
 		svc = Service{Name: "oidc", Parameter: "id_token", Prefix: "oidc_" + hex.EncodeToString(sum[:6]) + "_", Issuer: p.Issuer}
 		if p.Type == providerGitHub {
-			svc.Name, svc.Parameter, svc.Prefix = providerGitHub, "github_access_token", "github_"+hex.EncodeToString(sum[:6])+"_"
+			svc.Name = providerGitHub
+			svc.Parameter = "github_access_token"
+			svc.Prefix = "github_" + hex.EncodeToString(sum[:6]) + "_"
 		}
 	}
 	if h.client != nil {
@@ -284,7 +301,8 @@ func (h *handlers) applicationService(p *Provider) *Service {
 func ProviderName(name string) (string, error) {
 	name = strings.ToLower(name)
 	for _, c := range []byte(name) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '_' && c != '-' {
+		isAlphanumeric := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
+		if !isAlphanumeric && c != '_' && c != '-' {
 			name = ""
 			break
 		}

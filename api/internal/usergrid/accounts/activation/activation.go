@@ -54,8 +54,11 @@ func requireSubmission(c *accounts.Call, l *linkPage) (*wire.Response, error) {
 	}
 	args := wire.Args{Req: c.Req}
 	message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForLink, args.Get(pages.FormField)))
-	if err != nil || message == "" {
+	if err != nil {
 		return nil, err
+	}
+	if message == "" {
+		return nil, nil
 	}
 	return rejectSubmission(c, l, message)
 }
@@ -284,13 +287,20 @@ func serveReactivate(c *accounts.Call) (*wire.Response, error) {
 
 func restartActivation(c *accounts.Call, a *directory.Account) error {
 	t, err := c.SignUpRules()
-	// If no confirmation or approval is required, an inactive application user has no link to follow.
-	noSteps := a.App != entity.Management && !a.Activated && !t.Confirm && !t.Approve
-	if err != nil || a.Superuser() || noSteps {
+	if err != nil {
 		return err
 	}
-	if state, err := c.StateOf(a); err != nil || state.Suspended(c.Accounts.AccountPolicy(a.App, t)) {
+	// If no confirmation or approval is required, an inactive application user has no link to follow.
+	noSteps := a.App != entity.Management && !a.Activated && !t.Confirm && !t.Approve
+	if a.Superuser() || noSteps {
+		return nil
+	}
+	state, err := c.StateOf(a)
+	if err != nil {
 		return err
+	}
+	if state.Suspended(c.Accounts.AccountPolicy(a.App, t)) {
+		return nil
 	}
 	o, p := c.Outbox(), c.MailSubject(a, entity.ID{})
 	// If the application does not require email confirmation, the user got no confirmation link at

@@ -140,8 +140,12 @@ func Applicant(c *accounts.Call, email, password string, active bool, exclude ..
 
 // customProperties returns the fields of a JSON body that are in neither adminFields nor exclude.
 func customProperties(c *accounts.Call, exclude []string) (map[string]json.RawMessage, error) {
-	if kind, err := c.Req.Kind(); err != nil || kind != wire.JSONBody {
+	kind, err := c.Req.Kind()
+	if err != nil {
 		return nil, err
+	}
+	if kind != wire.JSONBody {
+		return nil, nil
 	}
 	text, err := c.Req.ObjectText()
 	if err != nil {
@@ -300,8 +304,12 @@ func mayOmitOldPassword(c *accounts.Call) (bool, error) {
 	if c.Administers() || c.Req.Principal.Kind != auth.Superuser {
 		return c.Administers(), nil
 	}
-	if step, err := c.NextStep(c.Admin); err != nil || step != accounts.StepNone {
+	step, err := c.NextStep(c.Admin)
+	if err != nil {
 		return false, err
+	}
+	if step != accounts.StepNone {
+		return false, nil
 	}
 	return c.CheckRecentSignIn(c.Admin)
 }
@@ -346,8 +354,11 @@ func serveAdminOrganizations(c *accounts.Call) (*wire.Response, error) {
 // register an organization name that is already in use. Until the rate limit is reached, it returns
 // nil even for a duplicate name, which the state machine rejects later.
 func MayCreateOrganization(c *accounts.Call, name string) error {
-	if err := c.MayRegister(); err != nil || c.Req.Principal.Kind == auth.Superuser {
+	if err := c.MayRegister(); err != nil {
 		return err
+	}
+	if c.Req.Principal.Kind == auth.Superuser {
+		return nil
 	}
 	ctx := c.Req.Context()
 	if err := c.Accounts.NameProbes.Check(ctx); err != nil {

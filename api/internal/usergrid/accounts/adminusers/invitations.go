@@ -44,8 +44,11 @@ func nonMemberResponse(action, who string, invited bool) *wire.Response {
 // nothing if the user is already a member.
 func addOrInvite(c *accounts.Call, who string, hasConsent bool) (invited bool, err error) {
 	member, err := c.Directory.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
-	if err != nil || member {
+	if err != nil {
 		return false, err
+	}
+	if member {
+		return false, nil
 	}
 	if hasConsent || c.Req.Principal.Kind == auth.Superuser && c.Accounts.IsOwnerOf(c.Admin, who) {
 		return false, join(c, false)
@@ -174,10 +177,11 @@ func serveLeaveOrganization(c *accounts.Call) (*wire.Response, error) {
 // invitation can be withdrawn even if the invited account has since been renamed or deleted.
 func serveRemoveMember(c *accounts.Call) (*wire.Response, error) {
 	const action = "remove user from organization"
-	if removed, err := removeIfMember(c); err != nil || removed {
-		if err != nil {
-			return nil, err
-		}
+	removed, err := removeIfMember(c)
+	if err != nil {
+		return nil, err
+	}
+	if removed {
 		return adminResponse(c, action, c.Admin)
 	}
 	withdrawn, err := withdraw(c, func(i directory.Invitation) bool { return casefold.Equal(i.InvitedAs, c.Who) })
@@ -197,8 +201,11 @@ func removeIfMember(c *accounts.Call) (bool, error) {
 		return false, nil
 	}
 	member, err := c.Directory.IsMember(accounts.Latest(c.Req.Context()), c.Org.ID, c.Admin.ID)
-	if err != nil || !member {
+	if err != nil {
 		return false, err
+	}
+	if !member {
+		return false, nil
 	}
 	return true, leave(c)
 }

@@ -168,8 +168,11 @@ func servePutMember(c *accounts.Call) (*wire.Response, error) {
 // bodyHasFields reports whether the request body is a form or a non-empty JSON object.
 func bodyHasFields(c *accounts.Call) (bool, error) {
 	kind, err := c.Req.Kind()
-	if err != nil || kind != wire.JSONBody {
+	if err != nil {
 		return kind == wire.FormBody, err
+	}
+	if kind != wire.JSONBody {
+		return kind == wire.FormBody, nil
 	}
 	text, err := c.Req.ObjectText()
 	if err != nil {

@@ -128,8 +128,11 @@ func deactivationEvidence(s *accounts.Accounts, c *entities.Call, id entity.ID) 
 		return nil, nil
 	}
 	user, err := s.Directory.Account(c.Req.Context(), c.Req.App.Number, id.String())
-	if err != nil || !user.Proven {
+	if err != nil {
 		return nil, err
+	}
+	if !user.Proven {
+		return nil, nil
 	}
 	call, verified := s.CallFor(c.Req), false
 	password, err := c.Req.Param("password")
@@ -197,7 +200,8 @@ func sendPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	id, err := userID(c)
-	if !c.Req.Access.Everything() && !c.Reader().IsCaller(schema.User.Type(), id) && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
+	mayRequest := c.Req.Access.Everything() || c.Reader().IsCaller(schema.User.Type(), id)
+	if !mayRequest && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		err = c.Req.Access.DenialError()
 	}
 	if err != nil {

@@ -219,8 +219,11 @@ func activationCommands(s *accounts.Accounts, c *entities.Call, create *command.
 		return nil, nil, err
 	}
 	next, effects, err := stepNewUser(s, c, t, a.Email, hasVerifiedAddress(create))
-	if err != nil || len(effects) == 0 {
+	if err != nil {
 		return nil, nil, err
+	}
+	if len(effects) == 0 {
+		return nil, nil, nil
 	}
 	a.DeliveryEmail = next.Address
 	o := s.CallFor(c.Req).NewChange(a, account.Event{Kind: account.SignUp})
@@ -265,8 +268,12 @@ func recordSuspension(s *accounts.Accounts, c *entities.Call, doc *document.Docu
 	case activated != nil && !doc.Has("deactivated"):
 		// A client that sends back the whole entity of an inactive user does not change its status.
 		if _, whole := doc.UUID(); whole && doc.Has("username") && doc.Value("deactivated") == nil {
-			if a, err := emailaddress.TargetAccount(s, c, t); err != nil || a != nil && !a.Activated {
+			a, err := emailaddress.TargetAccount(s, c, t)
+			if err != nil {
 				return err
+			}
+			if a != nil && !a.Activated {
+				return nil
 			}
 		}
 		doc.SetAs("deactivated", strconv.AppendInt(nil, c.Now(), 10))
@@ -294,8 +301,11 @@ func rejectSecretChange(s *accounts.Accounts, c *entities.Call, doc *document.Do
 		}
 		if t != nil {
 			e, found, err := c.Lookup(t)
-			if err != nil || !found {
+			if err != nil {
 				return err
+			}
+			if !found {
+				return nil
 			}
 			if _, has, err := s.VerifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), credential.kind, secret); err != nil {
 				return err

@@ -57,7 +57,9 @@ const maxRepeatedBytes = 8 << 10
 func requestError(c *accounts.Call, w *accounts.Authorization) string {
 	if c.Req.App != nil {
 		owner, ownerID, _ := auth.ParseClientID(w.ClientID)
-		if (owner != auth.OwnerApplication || ownerID != c.Req.App.ID) && (owner != auth.OwnerOrganization || ownerID != c.Req.App.Organization) {
+		isApplication := owner == auth.OwnerApplication && ownerID == c.Req.App.ID
+		isOrganization := owner == auth.OwnerOrganization && ownerID == c.Req.App.Organization
+		if !isApplication && !isOrganization {
 			return pages.InvalidClientID
 		}
 	}

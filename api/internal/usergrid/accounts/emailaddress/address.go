@@ -38,11 +38,13 @@ func newEdit(c *accounts.Call, a *directory.Account, e edit) (ch *accounts.Chang
 	case e.password != "":
 		_, err = c.CheckPassword(a, e.password)
 	}
-	if err == nil && byOwner && (changesEmail || account.Differ(a.Username, e.username)) {
-		err = c.CheckOptionalCode(a, e.code)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if byOwner && (changesEmail || account.Differ(a.Username, e.username)) {
+		if err := c.CheckOptionalCode(a, e.code); err != nil {
+			return nil, err
+		}
 	}
 	ch = c.NewChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
 	ch.Notice = "the username was changed"
@@ -96,8 +98,11 @@ func AdminEditOps(c *accounts.Call, username, email string, patch directory.Fiel
 		password: args.Exact("password"), code: args.Get(accounts.MFACodeParam),
 		explicit: c.Administers() && email != "" && args.Get("proven") == "false",
 	}
-	if args.Err != nil || username == "" && email == "" && !e.proves {
+	if args.Err != nil {
 		return nil, args.Err
+	}
+	if username == "" && email == "" && !e.proves {
+		return nil, nil
 	}
 	if e.proves {
 		if err := c.Accounts.RequireOwnerOf(a, c.Who); err != nil {
@@ -135,7 +140,8 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	username, _ := doc.Text("username")
 	email, _ := doc.Text("email")
 	sent := doc.Value("email") != nil // sent is true even if the request sets "email" to null.
-	if !sent && !verifies && (admin || username == "") {
+	concernsEmail := sent || verifies
+	if !concernsEmail && (admin || username == "") {
 		return nil
 	}
 	if sent && byAction && t == nil {
@@ -161,8 +167,11 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	// Apply the rate limit for renaming users even if no account was found. In a batch request, the
 	// account may exist by the time this operation runs, because an earlier operation can rename
 	// another account to the requested name.
-	if err := s.MayRename(c.Req, c.Req.App.Number, a, username, email); err != nil || a == nil {
+	if err := s.MayRename(c.Req, c.Req.App.Number, a, username, email); err != nil {
 		return err
+	}
+	if a == nil {
+		return nil
 	}
 	if changes && admin && !explicit && !verifies {
 		if err := rejectStaleCopy(c, doc, t); err != nil {
@@ -179,8 +188,10 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	}
 	e := edit{username: cmp.Or(username, a.Username), email: email, proves: verifies, explicit: explicit, code: cmp.Or(c.Req.Query(accounts.MFACodeParam), code)}
 	plainRename := e.code == "" && !a.Proven && !auth.IsPlausibleEmail(e.username)
+	editsEmail := changes || verifies || explicit
+	needsRenameChecks := !admin && account.Differ(a.Username, e.username) && !plainRename
 	// An action always identifies itself, because the address may differ when the write is applied.
-	if !changes && !verifies && !explicit && !byAction && (admin || !account.Differ(a.Username, e.username) || plainRename) {
+	if !editsEmail && !needsRenameChecks && !byAction {
 		return nil
 	}
 	e.password, _ = doc.Secret("password")
@@ -217,11 +228,16 @@ func PrepareDeletion(s *accounts.Accounts, c *entities.Call) error {
 		return err
 	}
 	a, err := TargetAccount(s, c, &t)
-	if err == nil && call.IsOwner(a) {
-		err = call.CheckOptionalCode(a, code)
-	}
-	if err != nil || a == nil || code == "" && !a.Proven {
+	if err != nil {
 		return err
+	}
+	if call.IsOwner(a) {
+		if err := call.CheckOptionalCode(a, code); err != nil {
+			return err
+		}
+	}
+	if a == nil || code == "" && !a.Proven {
+		return nil
 	}
 	ch := call.NewChange(a, account.Event{Kind: account.Delete})
 	ch.Notice = "the account was deleted"
@@ -235,8 +251,11 @@ func TargetAccount(s *accounts.Accounts, c *entities.Call, t *command.Target) (*
 		return nil, nil
 	}
 	e, found, err := c.Lookup(t)
-	if err != nil || !found {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	return s.Directory.FindAccount(c.Req.Context(), c.Req.App.Number, e.ID.String())
 }
@@ -259,8 +278,11 @@ func OpenPasswordLink(c *accounts.Call, a *directory.Account, text string) (Pass
 	if err == nil && !ok {
 		p, ok, err = c.Accounts.Redeem(c.Req.Context(), a, entity.TokenVerifyEmail, text)
 	}
-	if err != nil || !ok || p.Address == "" {
+	if err != nil {
 		return PasswordLink{}, false, err
+	}
+	if !ok || p.Address == "" {
+		return PasswordLink{}, false, nil
 	}
 	isDeliveryAddress := casefold.Equal(p.Address, a.DeliveryEmail)
 	o := PasswordLink{p, isDeliveryAddress && !a.Superuser() && p.Created >= a.Password.Changed}
@@ -275,8 +297,11 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 		return nil, err
 	}
 	mailbox, holder, err := openMailboxLink(c, token, false)
-	if err != nil || !valid && holder == nil {
+	if err != nil {
 		return nil, err
+	}
+	if !valid && holder == nil {
+		return nil, nil
 	}
 	var state stored.Account
 	if valid {
@@ -307,11 +332,18 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 // token is unusable.
 func VerifyAddress(c *accounts.Call, a *directory.Account, token, password, code string) (bool, error) {
 	link, ok, err := OpenPasswordLink(c, a, token)
-	if err != nil || !ok {
+	if err != nil {
 		return false, err
 	}
-	if right, err := c.CheckPassword(a, password); err != nil || !right {
-		return true, cmp.Or(err, accounts.BadRequest("%s", pages.IncorrectPassword))
+	if !ok {
+		return false, nil
+	}
+	right, err := c.CheckPassword(a, password)
+	if err != nil {
+		return true, err
+	}
+	if !right {
+		return true, accounts.BadRequest("%s", pages.IncorrectPassword)
 	}
 	if err := c.CheckOptionalCode(a, code); err != nil {
 		return true, err

@@ -27,9 +27,12 @@ import (
 // unless a sign-up follows, which needs the address from the account that has it as a name.
 func openMailboxLink(c *accounts.Call, text string, signsUp bool) (link accounts.TokenRecord, holder *directory.Account, err error) {
 	link, ok, err := c.Accounts.ReadLinkToken(c.Req.Context(), text)
-	isPasswordLink := link.Purpose == entity.TokenResetPassword || link.Purpose == entity.TokenVerifyEmail
-	if err != nil || !ok || !isPasswordLink || link.App != c.AppNumber() || !auth.IsPlausibleEmail(link.Address) {
+	if err != nil {
 		return link, nil, err
+	}
+	isPasswordLink := ok && (link.Purpose == entity.TokenResetPassword || link.Purpose == entity.TokenVerifyEmail)
+	if !isPasswordLink || link.App != c.AppNumber() || !auth.IsPlausibleEmail(link.Address) {
+		return link, nil, nil
 	}
 	candidates := []string{link.Principal.String(), link.Address}
 	if signsUp {
@@ -41,8 +44,12 @@ func openMailboxLink(c *accounts.Call, text string, signsUp bool) (link accounts
 		} else if holder == nil {
 			continue
 		}
-		if ok, err := CanRelease(c, holder, link.Address); err != nil || ok {
+		canRelease, err := CanRelease(c, holder, link.Address)
+		if err != nil {
 			return link, holder, err
+		}
+		if canRelease {
+			return link, holder, nil
 		}
 	}
 	return link, nil, nil
@@ -53,16 +60,22 @@ func openMailboxLink(c *accounts.Call, text string, signsUp bool) (link accounts
 // created it, or guests can sign up.
 func CanRelease(c *accounts.Call, holder *directory.Account, address string) (bool, error) {
 	state, err := c.StateOf(holder)
-	if err != nil || !state.Releases(address) {
+	if err != nil {
 		return false, err
+	}
+	if !state.Releases(address) {
+		return false, nil
 	}
 	state.Assigned = true
 	if state.Releases(address) || state.Anonymous {
 		return true, nil
 	}
 	links, first, err := c.Accounts.LinksOf(c.Req.Context(), holder)
-	if err != nil || first != "" || slices.ContainsFunc(links, func(l entity.IdentityLink) bool { return l.Created <= holder.Created }) {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if first != "" || slices.ContainsFunc(links, func(l entity.IdentityLink) bool { return l.Created <= holder.Created }) {
+		return true, nil
 	}
 	return c.GuestsCanSignUp()
 }
@@ -72,8 +85,11 @@ func CanRelease(c *accounts.Call, holder *directory.Account, address string) (bo
 // the address in between. It returns false if the token is unusable.
 func Release(c *accounts.Call, token, password string) (bool, error) {
 	link, holder, err := openMailboxLink(c, token, password != "")
-	if err != nil || holder == nil {
+	if err != nil {
 		return false, err
+	}
+	if holder == nil {
+		return false, nil
 	}
 	if password == "" {
 		return retryRelease(c, token, false, func(ch *accounts.Change) error {
@@ -109,8 +125,11 @@ func retryRelease(c *accounts.Call, token string, signsUp bool, commit func(*acc
 	err = records.Retry(func() error {
 		link, holder, err := openMailboxLink(c, token, signsUp)
 		valid = holder != nil
-		if err != nil || !valid {
+		if err != nil {
 			return err
+		}
+		if !valid {
+			return nil
 		}
 		ch := newRelease(c, holder, link.Address)
 		ch.Keyed = true
@@ -170,15 +189,27 @@ func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.Ide
 		return nil, nil
 	}
 	if !link.Trusted {
-		if open, err := c.GuestsCanSignUp(); err != nil || open {
+		open, err := c.GuestsCanSignUp()
+		if err != nil {
 			return nil, err
 		}
+		if open {
+			return nil, nil
+		}
 	}
-	if record, err := readRelease(c, link.Email, link.Trusted); err != nil || !record.Exists() {
+	record, err := readRelease(c, link.Email, link.Trusted)
+	if err != nil {
 		return nil, err
 	}
-	if ok, err := CanRelease(c, holder, link.Email); err != nil || !ok {
+	if !record.Exists() {
+		return nil, nil
+	}
+	ok, err := CanRelease(c, holder, link.Email)
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	return newRelease(c, holder, link.Email), nil
 }

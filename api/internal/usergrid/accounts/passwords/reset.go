@@ -72,7 +72,9 @@ func serveRequestReset(c *accounts.Call) (*wire.Response, error) {
 // that name, or nil.
 func sendRequestedReset(c *accounts.Call, user *directory.Account, who string) error {
 	c.Who = who
-	return cmp.Or(sendReset(c, user), sendToMailbox(c, user, who))
+	resetErr := sendReset(c, user)
+	mailboxErr := sendToMailbox(c, user, who)
+	return cmp.Or(resetErr, mailboxErr)
 }
 
 // checkResetForm verifies the CSRF token and the CAPTCHA of a password reset request. It returns a
@@ -84,8 +86,12 @@ func checkResetForm(c *accounts.Call, json bool) (message string, err error) {
 		if a.Err != nil {
 			return "", a.Err
 		}
-		if message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForReset, token)); err != nil || message != "" {
+		message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForReset, token))
+		if err != nil {
 			return message, err
+		}
+		if message != "" {
+			return message, nil
 		}
 	}
 	if json && !c.Accounts.Config.ChallengeJSONRequests {
@@ -123,14 +129,23 @@ func sendToMailbox(c *accounts.Call, holder *directory.Account, address string) 
 		return nil
 	}
 	addressee, err := c.Directory.Addressee(c.Req.Context(), c.AppNumber(), address)
-	if err == nil && addressee != nil && addressee.ID != activation.AccountID(holder) {
-		err = sendReset(c, addressee)
-	}
-	if err != nil || holder == nil || account.Same(holder.DeliveryEmail, address) {
+	if err != nil {
 		return err
 	}
-	if ok, err := emailaddress.CanRelease(c, holder, address); err != nil || !ok {
+	if addressee != nil && addressee.ID != activation.AccountID(holder) {
+		if err := sendReset(c, addressee); err != nil {
+			return err
+		}
+	}
+	if holder == nil || account.Same(holder.DeliveryEmail, address) {
+		return nil
+	}
+	ok, err := emailaddress.CanRelease(c, holder, address)
+	if err != nil {
 		return err
+	}
+	if !ok {
+		return nil
 	}
 	return activation.SendUnauthenticatedEmail(c, "release "+casefold.String(address), holder.ID, func() error {
 		o := c.Outbox()
@@ -192,7 +207,9 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 	if err := errors.Join(a.Err, err); err != nil {
 		return nil, err
 	}
-	current, notMine, newPassword := a.Exact("password"), a.Get("stranger") == "true", a.Exact("newpassword")
+	current := a.Exact("password")
+	notMine := a.Get("stranger") == "true"
+	newPassword := a.Exact("newpassword")
 	code, keep := a.Get(accounts.MFACodeParam), a.Get("keep_credentials") == "true"
 	switch {
 	case a.Err != nil:
@@ -202,7 +219,8 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 	case !json:
 		err = c.Pages.VerifyForm(c.Visit(), pages.ForPassword, a.Get(pages.FormField))
 	}
-	if err == nil && one != "" && one == two && current == "" {
+	passwordsMatch := one != "" && one == two
+	if err == nil && passwordsMatch && current == "" {
 		current, err = unchangedPassword(c, user, token, one)
 	}
 	var valid bool
@@ -220,7 +238,9 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 	case current != "":
 		valid, err = emailaddress.VerifyAddress(c, user, token, current, code)
 	default:
-		action, event, done = actionReset, "password.reset", func() pages.Page { return c.Pages.PasswordSet(c.Accounts.Config.LoginURL) }
+		action = actionReset
+		event = "password.reset"
+		done = func() pages.Page { return c.Pages.PasswordSet(c.Accounts.Config.LoginURL) }
 		valid, err = resetPassword(c, user, token, one, two, code, keep)
 	}
 	switch {
@@ -242,11 +262,18 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 // is the current one. The form then only verifies the address.
 func unchangedPassword(c *accounts.Call, a *directory.Account, token, password string) (string, error) {
 	link, ok, err := emailaddress.OpenPasswordLink(c, a, token)
-	if err != nil || !ok || !link.CanSetPassword || link.Purpose != entity.TokenVerifyEmail {
+	if err != nil {
 		return "", err
 	}
-	if same, err := c.Accounts.Passwords.Is(c.Req.Context(), a.Password.Value, password); err != nil || !same {
+	if !ok || !link.CanSetPassword || link.Purpose != entity.TokenVerifyEmail {
+		return "", nil
+	}
+	same, err := c.Accounts.Passwords.Is(c.Req.Context(), a.Password.Value, password)
+	if err != nil {
 		return "", err
+	}
+	if !same {
+		return "", nil
 	}
 	return password, nil
 }

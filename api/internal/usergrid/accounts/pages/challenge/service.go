@@ -94,14 +94,23 @@ func NewService(cfg ServiceConfig) (*Service, error) {
 // checkURL verifies that a URL is safe to include in a content security policy, which does not
 // allow user information, whitespace, commas or semicolons.
 func checkURL(address string) error {
-	u, err := url.Parse(address)
-	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || u.User != nil {
+	if !isHTTPURL(address) {
 		return fmt.Errorf("%q is not a valid HTTP or HTTPS URL", address)
 	}
 	if !regexp.MustCompile(`^[A-Za-z0-9:/?=&._~%\[\]-]+$`).MatchString(address) {
 		return fmt.Errorf("URL %q contains a character that must be escaped", address)
 	}
 	return nil
+}
+
+// isHTTPURL reports whether address is an HTTP or HTTPS URL with a host and no user information.
+func isHTTPURL(address string) bool {
+	u, err := url.Parse(address)
+	if err != nil {
+		return false
+	}
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	return isHTTP && u.Host != "" && u.User == nil
 }
 
 // Issue returns the service's widget.
