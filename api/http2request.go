@@ -281,7 +281,7 @@ func isHopByHop(name string) bool {
 
 // copyHeader adds the headers of a response, except for its length, to the stream's response.
 func (st *http2Stream) copyHeader(from *fasthttp.ResponseHeader) {
-	to := st.w.Header()
+	to := st.writer.Header()
 	for key, value := range from.All() {
 		if name := http.CanonicalHeaderKey(string(key)); name != "Content-Length" && !isHopByHop(name) {
 			to[name] = append(to[name], string(value))
@@ -299,7 +299,7 @@ func (st *http2Stream) writeResponse(resp *fasthttp.Response, isHead bool) error
 	st.copyHeader(&resp.Header)
 	hasBody := status != http.StatusNoContent && status != http.StatusNotModified
 	if size >= 0 && hasBody {
-		st.w.Header()["Content-Length"] = []string{strconv.Itoa(size)}
+		st.writer.Header()["Content-Length"] = []string{strconv.Itoa(size)}
 	}
 	st.writeHeader(status, nil)
 	if resp.ImmediateHeaderFlush {
@@ -335,7 +335,7 @@ func (s *Server) relayToStream(st *http2Stream, from idleTimeoutConn) (err error
 	}
 	resp.Header.Del(declinedHeader)
 	resp.Header.Del(drainingHeader)
-	clear(st.w.Header())
+	clear(st.writer.Header())
 	st.writeHeader(resp.StatusCode, resp.Header)
 	for buf := make([]byte, relayBuffer); err == nil; {
 		var n int

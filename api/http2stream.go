@@ -37,7 +37,7 @@ type http2Stream struct {
 	// mu is held while w is in use, because a goroutine that has taken over the stream can outlive
 	// ServeHTTP, after which w is invalid. It is acquired before the mutex of a deadline.
 	mu            sync.Mutex
-	w             http.ResponseWriter
+	writer        http.ResponseWriter
 	err           error // first write error, or net.ErrClosed after ServeHTTP has returned
 	wroteHeader   bool
 	isEventStream bool
@@ -48,7 +48,7 @@ type http2Stream struct {
 var _ wire.MultiplexedConn = (*http2Stream)(nil)
 
 func newHTTP2Stream(c *http2Conn, w http.ResponseWriter, r *http.Request) *http2Stream {
-	st := &http2Stream{conn: c, ctx: r.Context(), body: r.Body, w: w}
+	st := &http2Stream{conn: c, ctx: r.Context(), body: r.Body, writer: w}
 	control := http.NewResponseController(w)
 	st.reading.expire, st.writing.expire = control.SetReadDeadline, control.SetWriteDeadline
 	return st
@@ -115,7 +115,7 @@ func (st *http2Stream) Read(p []byte) (int, error) {
 
 // writeHeader sets the status and adds headers. It must not be called concurrently with Write.
 func (st *http2Stream) writeHeader(status int, more http.Header) {
-	h := st.w.Header()
+	h := st.writer.Header()
 	for name, values := range more {
 		if !isHopByHop(name) {
 			h[name] = values
@@ -125,7 +125,7 @@ func (st *http2Stream) writeHeader(status int, more http.Header) {
 		h["Content-Type"] = nil // Stop net/http from guessing a type.
 	}
 	st.wroteHeader, st.isEventStream = true, h.Get("Content-Type") == wire.EventStream
-	st.w.WriteHeader(status)
+	st.writer.WriteHeader(status)
 }
 
 // Write sends a part of the response body. It returns only when the client's flow control window
@@ -155,9 +155,9 @@ func (st *http2Stream) writeChunk(p []byte) error {
 	if !st.wroteHeader {
 		st.writeHeader(http.StatusOK, nil)
 	}
-	_, st.err = st.w.Write(p)
+	_, st.err = st.writer.Write(p)
 	if st.err == nil {
-		st.err = http.NewResponseController(st.w).Flush()
+		st.err = http.NewResponseController(st.writer).Flush()
 	}
 	if st.err != nil {
 		return st.err

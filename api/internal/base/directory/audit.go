@@ -98,7 +98,7 @@ type Grant struct {
 // page may be empty. Grants returns an IllegalArgument error if cursor is invalid.
 func (d *Directory) Grants(ctx context.Context, app entity.AppID, cursor string, limit int) (list []Grant, next string, err error) {
 	err = d.withView(ctx, app, func(v *storage.View) error {
-		w := &grantWalk{v: v, app: app, limit: limit, list: []Grant{}}
+		w := &grantWalk{view: v, app: app, limit: limit, list: []Grant{}}
 		roles, _, err := storage.ReadCollectionID(v, app, "roles")
 		if err == nil {
 			w.verb, _, err = storage.VerbID(v, app, entity.VerbRoles)
@@ -163,7 +163,7 @@ func afterCursor(p entity.Partition, app entity.AppID, cursor string) ([]byte, e
 
 // grantWalk collects a page of grants.
 type grantWalk struct {
-	v     *storage.View
+	view  *storage.View
 	app   entity.AppID
 	verb  entity.VerbID // verb that connects users and groups to their roles
 	limit int
@@ -183,7 +183,7 @@ func (w *grantWalk) scan(lower, upper []byte, visit func(key []byte) error) (err
 	if string(lower) >= string(upper) {
 		return nil
 	}
-	it, err := w.v.Scan(lower, upper)
+	it, err := w.view.Scan(lower, upper)
 	if err != nil {
 		return wrapRead("read grants", err)
 	}
@@ -210,7 +210,7 @@ func (w *grantWalk) permission(key []byte) error {
 	if owner != w.owner {
 		w.owner, w.ownerGrant = owner, Grant{}
 		for _, collection := range [...]string{"users", "groups"} {
-			e, found, err := find(w.v, w.app, collection, owner)
+			e, found, err := find(w.view, w.app, collection, owner)
 			if err != nil {
 				return err
 			}
@@ -239,7 +239,7 @@ func (w *grantWalk) membership(key []byte) error {
 		return nil
 	}
 	if role != w.role {
-		e, found, err := storage.ReadEntity(w.v, w.app, role.Collection, role.Seq)
+		e, found, err := storage.ReadEntity(w.view, w.app, role.Collection, role.Seq)
 		if err != nil {
 			return wrapRead("read role", err)
 		}
@@ -252,7 +252,7 @@ func (w *grantWalk) membership(key []byte) error {
 			w.name = fault.Ellipsize(text(record, "name"), maxReportedName)
 		}
 	}
-	e, found, err := storage.ReadEntity(w.v, w.app, far.Collection, far.Seq)
+	e, found, err := storage.ReadEntity(w.view, w.app, far.Collection, far.Seq)
 	if err != nil {
 		return wrapRead("read role member", err)
 	}
@@ -261,7 +261,7 @@ func (w *grantWalk) membership(key []byte) error {
 	if !found || w.name == "" {
 		return nil
 	}
-	collection, _, err := storage.CollectionName(w.v, w.app, far.Collection)
+	collection, _, err := storage.CollectionName(w.view, w.app, far.Collection)
 	if err != nil {
 		return wrapRead("read collection", err)
 	}

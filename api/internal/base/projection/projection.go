@@ -25,7 +25,7 @@ type Projection struct {
 	paths   node
 	values  []*value // the current entity's value for each distinct selected path
 	list    []byte   // the "list" array without its closing bracket
-	n       int      // number of elements in list
+	rows    int      // number of elements in list
 
 	// The remaining fields hold temporary state that is used while one entity is scanned.
 	open    []container // containers that enclose the current position, outermost first
@@ -157,11 +157,11 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 // bound on the row's length in bytes.
 func (p *Projection) addRow(size int) {
 	p.list = slices.Grow(p.list, size)
-	if p.n > 0 {
+	if p.rows > 0 {
 		p.list = append(p.list, ',')
 	}
 	p.list = p.appendColumns(p.list, true)
-	p.n++
+	p.rows++
 }
 
 // appendColumns appends the current values as an array, or as an object if they have labels. A
@@ -194,12 +194,12 @@ func (p *Projection) appendColumns(dst []byte, nulls bool) []byte {
 type Mark struct{ bytes, rows int }
 
 // Mark returns the current end of the result list.
-func (p *Projection) Mark() Mark { return Mark{len(p.list), p.n} }
+func (p *Projection) Mark() Mark { return Mark{len(p.list), p.rows} }
 
 // Reset removes the rows that were added after m.
 func (p *Projection) Reset(m Mark) {
-	p.list, p.n = p.list[:m.bytes], m.rows
-	if p.n == 0 {
+	p.list, p.rows = p.list[:m.bytes], m.rows
+	if p.rows == 0 {
 		p.list = slices.Clone(p.list) // The spare capacity is not charged.
 	}
 }
@@ -210,7 +210,7 @@ func (p *Projection) Size() int { return len(p.list) + 1 }
 // Finish adds the "list" field and its row count to the response.
 func (p *Projection) Finish(reply *wire.Response) {
 	reply.RawField("list", append(p.list, ']'))
-	reply.Count(p.n)
+	reply.Count(p.rows)
 }
 
 // collect scans the JSON value at the start of text, records the matches for all selected paths

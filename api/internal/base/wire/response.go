@@ -38,29 +38,29 @@ const maxCopiedBytes = 256 << 10
 type Response struct {
 	// req is the request whose memory budget is charged for this response's two buffers, "entities"
 	// and "fields". If req is nil, [Request.Finish] reserves the memory for those buffers.
-	req      *Request
-	kind     responseKind
-	action   string
-	path     string // collection path; empty for the application root
-	rootPath string // value of the "path" field in a response for the application root
-	entities []byte // comma-separated JSON elements of the "entities" array
-	n        int
-	cursor   string
-	counted  bool
-	count    *int   // value of the "count" field; nil means the number of entities
-	fields   []byte // extra top-level fields, each encoded as ,"name":value
-	err      error
-	status   int
-	content  string // content type, or the location of a redirect
-	raw      []byte
-	shared   bool // whether the raw body is exempt from the memory budget; see Unbudgeted
-	stream   io.ReadCloser
-	serve    func(conn net.Conn, head []byte)
-	sized    bool // whether the stream is a download with a known size
-	live     bool // whether the stream is a [LiveBody]
-	size     int64
-	headers  []header // extra headers for a raw response, a redirect or a download
-	etag     entity.ETag
+	req         *Request
+	kind        responseKind
+	action      string
+	path        string // collection path; empty for the application root
+	rootPath    string // value of the "path" field in a response for the application root
+	entities    []byte // comma-separated JSON elements of the "entities" array
+	entityCount int
+	cursor      string
+	counted     bool
+	count       *int   // value of the "count" field; nil means the number of entities
+	fields      []byte // extra top-level fields, each encoded as ,"name":value
+	err         error
+	status      int
+	content     string // content type, or the location of a redirect
+	raw         []byte
+	shared      bool // whether the raw body is exempt from the memory budget; see Unbudgeted
+	stream      io.ReadCloser
+	serve       func(conn net.Conn, head []byte)
+	sized       bool // whether the stream is a download with a known size
+	live        bool // whether the stream is a [LiveBody]
+	size        int64
+	headers     []header // extra headers for a raw response, a redirect or a download
+	etag        entity.ETag
 }
 
 type header struct{ name, value string }
@@ -177,14 +177,14 @@ func (p *Response) AppendRaw(text []byte) *Response {
 }
 
 func (p *Response) separate() {
-	if p.n > 0 {
+	if p.entityCount > 0 {
 		p.entities = append(p.entities, ',')
 	}
-	p.n++
+	p.entityCount++
 }
 
 // Len returns the number of entities added so far.
-func (p *Response) Len() int { return p.n }
+func (p *Response) Len() int { return p.entityCount }
 
 // Cursor sets the cursor for the next page. An empty cursor indicates the last page.
 func (p *Response) Cursor(c string) *Response { p.cursor = c; return p }
@@ -382,7 +382,7 @@ func (r *Request) appendResponse(dst []byte, p *Response, duration int64, at *sp
 			dst = jsontext.AppendString(append(dst, `,"cursor":`...), p.cursor)
 		}
 		if p.counted {
-			n := p.n
+			n := p.entityCount
 			if p.count != nil {
 				n = *p.count
 			}

@@ -171,7 +171,7 @@ func TestReplayCacheIsBounded(t *testing.T) {
 	if !m.add(id(0), 100, 0) {
 		t.Error("oldest entry was not evicted")
 	}
-	if !m.add(id(9), 200, 100) || len(m.mu.expires) != 1 || m.mu.n != 1 {
+	if !m.add(id(9), 200, 100) || len(m.mu.expires) != 1 || m.mu.count != 1 {
 		t.Errorf("expired entries were not evicted: %d remain", len(m.mu.expires))
 	}
 }

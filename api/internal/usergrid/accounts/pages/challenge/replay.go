@@ -10,7 +10,7 @@ type replayCache struct {
 		expires map[[16]byte]int64 // expiry of each submitted problem, in Unix milliseconds
 		order   [][16]byte         // ring buffer of map keys, in insertion order
 		oldest  int
-		n       int
+		count   int
 	}
 }
 
@@ -28,13 +28,13 @@ func (m *replayCache) add(id [16]byte, expires, now int64) bool {
 	if _, known := m.mu.expires[id]; known {
 		return false
 	}
-	for m.mu.n > 0 && (m.mu.n == len(m.mu.order) || m.mu.expires[m.mu.order[m.mu.oldest]] <= now) {
+	for m.mu.count > 0 && (m.mu.count == len(m.mu.order) || m.mu.expires[m.mu.order[m.mu.oldest]] <= now) {
 		delete(m.mu.expires, m.mu.order[m.mu.oldest])
 		m.mu.oldest = (m.mu.oldest + 1) % len(m.mu.order)
-		m.mu.n--
+		m.mu.count--
 	}
-	m.mu.order[(m.mu.oldest+m.mu.n)%len(m.mu.order)] = id
-	m.mu.n++
+	m.mu.order[(m.mu.oldest+m.mu.count)%len(m.mu.order)] = id
+	m.mu.count++
 	m.mu.expires[id] = expires
 	return true
 }
