@@ -77,14 +77,17 @@ func isContainer(path []string, exists bool) bool {
 
 // compare adds the changes between two values. A missing value is nil.
 func (d *differ) compare(path []string, from, to json.RawMessage) {
-	if isContainer(path, from != nil && to != nil) && cmp.Or(jsontext.First(from), jsontext.First(to)) == '{' && (to == nil || jsontext.First(to) == '{') {
+	areObjects := cmp.Or(jsontext.First(from), jsontext.First(to)) == '{' && (to == nil || jsontext.First(to) == '{')
+	if areObjects && isContainer(path, from != nil && to != nil) {
 		before, after := members(from), members(to)
 		for _, name := range sortedSet(slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))) {
 			d.compare(append(slices.Clip(path), name), before[name], after[name])
 		}
 		return
 	}
-	if d.pathBytes > maxPathBytes || equal(from, to) && (len(path) < 4 || path[2] != "schema" || (from == nil) == (to == nil)) { // A keyword can be null.
+	// In a schema, a keyword whose value is null differs from a missing keyword.
+	addsOrRemovesKeyword := len(path) >= 4 && path[2] == "schema" && (from == nil) != (to == nil)
+	if d.pathBytes > maxPathBytes || equal(from, to) && !addsOrRemovesKeyword {
 		return
 	}
 	change := Change{Path: strings.Join(path, "."), Destructive: d.isDestructive(path, from, to)}

@@ -111,7 +111,9 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 	if t.teams, err = t.Teams.Settings(); err != nil {
 		return nil, at(err, "teams")
 	}
-	t.AutoCreate, t.Teams, t.Collections = &autoCreate, schema.FormatTeams(&t.teams), map[string]*Collection{}
+	t.AutoCreate = &autoCreate
+	t.Teams = schema.FormatTeams(&t.teams)
+	t.Collections = map[string]*Collection{}
 	if r := t.RateLimits; min(r.Address, r.User, r.All) < 0 || max(r.Address, r.User, r.All) > wire.MaxRate {
 		return nil, at(invalid("each limit must be between 0 and %d requests per second", wire.MaxRate), "rateLimits")
 	}
@@ -140,7 +142,8 @@ func (t *target) parseRoles(st *state) error {
 	for _, name := range slices.Sorted(maps.Keys(t.Roles)) {
 		folded := casefold.String(name)
 		permissions, err := canonicalPermissions(t.Roles[name])
-		if _, duplicate := roles[folded]; duplicate || name == "" || len(name) > directory.MaxName || name != strings.TrimSpace(name) || strings.Contains(name, ":") {
+		isValid := name != "" && len(name) <= directory.MaxName && name == strings.TrimSpace(name) && !strings.Contains(name, ":")
+		if _, duplicate := roles[folded]; duplicate || !isValid {
 			err = invalid("role name must be unique, must not be empty or too long, and must not contain a colon")
 		}
 		if err != nil {
@@ -201,8 +204,11 @@ func (s *Service) checkProvider(ctx context.Context, st *state, name string, set
 		return err
 	}
 	p, err := providers.ReadProvider(name, complete)
-	if err != nil || equal(settings, st.Auth.Providers[name]) {
+	if err != nil {
 		return err
+	}
+	if equal(settings, st.Auth.Providers[name]) {
+		return nil
 	}
 	return s.Providers.CheckProvider(ctx, p)
 }
@@ -317,7 +323,9 @@ func (t *target) addGroup(st *state, path string) error {
 	}
 	group := command.NewEntity{ID: id, Created: created, Modified: created}
 	group.JSON, err = doc.JSON(document.ForCreate)
-	t.groupIDs[casefold.String(path)], st.groupPaths[id], t.newGroups = id, path, append(t.newGroups, group)
+	t.groupIDs[casefold.String(path)] = id
+	st.groupPaths[id] = path
+	t.newGroups = append(t.newGroups, group)
 	return err
 }
 
@@ -345,7 +353,10 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 		return err
 	}
 	op := &change.Settings
-	op.Replace, op.Task, op.Rules, op.Stamp = true, entity.NewID(), cmp.Or(op.Rules, new(entity.RowRules)), cmp.Or(op.Stamp, new(string))
+	op.Replace = true
+	op.Task = entity.NewID()
+	op.Rules = cmp.Or(op.Rules, new(entity.RowRules))
+	op.Stamp = cmp.Or(op.Stamp, new(string))
 	warnings := schema.CompleteRules(typ.Default, t.Access == accessOwner, op.Rules)
 	if t.Access == accessOwner && !typ.Default {
 		change.Model.OrdinaryName = change.Model.OrdinaryName || given&command.ModelUniqueName == 0
@@ -403,7 +414,10 @@ func (s *Service) parseSchemas(ctx context.Context, st *state, t *target, collec
 // configuration.
 func settingsOf(change *command.CollectionChange) entity.Settings {
 	op, s := &change.Settings, entity.DefaultSettings()
-	s.Rules, s.Stamp, s.Schema, s.Model = *op.Rules, *op.Stamp, *op.Schema, change.Model
+	s.Rules = *op.Rules
+	s.Stamp = *op.Stamp
+	s.Schema = *op.Schema
+	s.Model = change.Model
 	s.QueueIndex, s.IndexConsistency = *cmp.Or(op.QueueIndex, new(string)), *cmp.Or(op.IndexConsistency, new(string))
 	if f := op.Fields; f != nil {
 		s.Plan.All, s.Plan.None = f.All, f.None

@@ -100,10 +100,13 @@ func (s *Service) Require(req *wire.Request, app *directory.Application, c wire.
 
 func (st *state) check(c wire.Condition) error {
 	etag, err := st.etag()
-	if err == nil && (c.Absent || len(c.Versions) > 0 && !slices.Contains(c.Versions, etag)) {
-		err = fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
+	if err != nil {
+		return err
 	}
-	return err
+	if c.Absent || len(c.Versions) > 0 && !slices.Contains(c.Versions, etag) {
+		return fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
+	}
+	return nil
 }
 
 // CompareSettings returns the changes that an update of one collection's settings makes to its
@@ -115,8 +118,11 @@ func (s *Service) CompareSettings(req *wire.Request, app entity.AppID, owned boo
 	}
 	err = cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
 		col, _, err := storage.ReadCollection(v, app, name)
-		if err != nil || col.Count == 0 {
+		if err != nil {
 			return err
+		}
+		if col.Count == 0 {
+			return nil
 		}
 		stored, err := storage.ReadSettings(v, app, col.ID)
 		if err != nil {

@@ -157,8 +157,11 @@ func (st *state) readPartition(v *storage.View) (err error) {
 
 func (st *state) readCollection(v *storage.View, col *storage.Collection) error {
 	s, err := storage.ReadSettings(v, st.app.Number, col.ID)
-	if err != nil || s.Dropping {
+	if err != nil {
 		return err
+	}
+	if s.Dropping {
+		return nil
 	}
 	stored := collectionBytes + len(entity.AppendSettings(nil, &s))
 	if err := st.count(stored); err != nil {
@@ -169,8 +172,11 @@ func (st *state) readCollection(v *storage.View, col *storage.Collection) error 
 	}
 	st.settings[col.Name], st.counts[col.Name] = s, col.Count
 	c, err := formatCollection(col.Name, &s, st.Access, st.groupPaths)
-	if err != nil || s.Model.IsBuiltIn(col.Name) && c.isEmpty() {
+	if err != nil {
 		return err
+	}
+	if s.Model.IsBuiltIn(col.Name) && c.isEmpty() {
+		return nil
 	}
 	st.Collections[col.Name] = c
 	// Group paths and JSON escapes can make the document far larger than the stored settings.

@@ -74,7 +74,8 @@ func newQueue() *queue {
 func (q *queue) add(e entry) (grew, dropped bool) {
 	pool := queuedPool{e.Organization, e.account, e.Pool}
 	key := repetitionKey{e.account, e.Fingerprint()}
-	if q.repeated[key] == nil && e.Pool.Public() && (q.perPool[pool] >= entity.AuditEventsPerWindow || q.perClass[e.Pool] >= maxQueued/2) {
+	isCrowded := q.perPool[pool] >= entity.AuditEventsPerWindow || q.perClass[e.Pool] >= maxQueued/2
+	if q.repeated[key] == nil && e.Pool.Public() && isCrowded {
 		e.AuditEvent = e.Overflow()
 		key.fingerprint = e.Fingerprint()
 	}
@@ -82,7 +83,10 @@ func (q *queue) add(e entry) (grew, dropped bool) {
 		first.Add(&e.AuditEvent)
 		return false, false
 	}
-	if own, all := q.perPool[pool], q.perClass[e.Pool]; own >= maxQueuedPerPool || all >= maxQueued || own >= reservedPerPool && all >= maxQueued/2 {
+	own, all := q.perPool[pool], q.perClass[e.Pool]
+	isFull := own >= maxQueuedPerPool || all >= maxQueued
+	exceedsReserve := own >= reservedPerPool && all >= maxQueued/2
+	if isFull || exceedsReserve {
 		return false, true
 	}
 	q.entries = append(q.entries, &e)
@@ -297,7 +301,9 @@ func (l *Log) prepareBatch(ctx context.Context) error {
 		batch = append(batch, copies...)
 		covered++
 	}
-	l.batch, l.covered, l.request = batch, covered, command.RequestID(entity.NewID())
+	l.batch = batch
+	l.covered = covered
+	l.request = command.RequestID(entity.NewID())
 	return nil
 }
 
@@ -351,8 +357,11 @@ func (l *Log) expire(ctx context.Context) error {
 				return false, nil
 			})
 		})
-		if err != nil || oldest.Count == 0 || oldest.Time >= l.expiryTime() {
+		if err != nil {
 			return err
+		}
+		if oldest.Count == 0 || oldest.Time >= l.expiryTime() {
+			return nil
 		}
 		if _, err := cluster.Do(ctx, l.cluster, command.Unrestricted(), entity.Management, command.RecordAuditEvents{ExpireBefore: l.expiryTime()}); err != nil {
 			return err

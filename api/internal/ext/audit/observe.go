@@ -37,7 +37,8 @@ func (l *Log) Observe(req *wire.Request, err error) {
 	case p != nil && p.Token == "" && p.Kind != auth.Anonymous && req.ActionOf.IsZero():
 		l.observeCredentials(req)
 	}
-	if p == nil || a.Action == "" && (err == nil || req.App != nil) {
+	isFailedManagementRequest := err != nil && req.App == nil
+	if p == nil || a.Action == "" && !isFailedManagementRequest {
 		return
 	}
 	result, code := resultOf(req, err)
@@ -186,14 +187,19 @@ func setTarget(e *entry, req *wire.Request) {
 	e.Application = a.Application
 	e.Detail = a.Detail
 	if app := req.App; app != nil {
-		e.Organization, e.OrganizationName, e.Application = app.Organization, app.OrganizationName, app.String()
+		e.Organization = app.Organization
+		e.OrganizationName = app.OrganizationName
+		e.Application = app.String()
 	}
 	if strings.HasPrefix(e.Action, "admin.") || e.Organization.IsZero() {
 		e.account = a.Account.ID
 	}
 	e.Target = cmp.Or(a.Target, a.Account.Name)
 	// The path of a failed request, or of a public route, can contain anything.
-	if e.Target == "" && e.Result == success && (req.Principal.Kind != auth.Anonymous || req.Access.May(auth.OpOf(req.Method()), req.Segments())) {
+	if e.Target != "" || e.Result != success {
+		return
+	}
+	if req.Principal.Kind != auth.Anonymous || req.Access.May(auth.OpOf(req.Method()), req.Segments()) {
 		e.Target = pathOf(req.Segments())
 	}
 }
@@ -218,7 +224,9 @@ func (l *Log) observeSignIn(req *wire.Request, err error) {
 	switch {
 	case !s.Granted:
 		_, code := resultOf(req, err)
-		e.Pool, e.Result, e.Error = entity.AuditFailedSignIns, failure, string(cmp.Or(s.Failure, code, "incomplete"))
+		e.Pool = entity.AuditFailedSignIns
+		e.Result = failure
+		e.Error = string(cmp.Or(s.Failure, code, "incomplete"))
 	case req.Principal.Kind != auth.Superuser: // The superuser can obtain the token of another administrator.
 		e.ActorType = actorType(s.As.Kind)
 		e.Actor = s.As.ID
@@ -263,8 +271,11 @@ func (l *Log) observeCredentials(req *wire.Request) {
 		return
 	}
 	as, method, application, err := l.identify(req.Context(), p)
-	if err != nil || as.ID.IsZero() {
+	if err != nil {
 		return // The caller's next request is recorded instead.
+	}
+	if as.ID.IsZero() {
+		return
 	}
 	l.uses.Lock()
 	if len(l.uses.recorded) >= maxCredentialUses {

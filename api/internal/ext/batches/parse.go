@@ -149,7 +149,9 @@ func stringValue(m *jsontext.Member) (string, error) {
 
 func isValidID(s string) bool {
 	for i := 0; i < len(s); i++ {
-		if c := s[i]; (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '_' && c != '-' {
+		c := s[i]
+		isAlphanumeric := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
+		if !isAlphanumeric && c != '_' && c != '-' {
 			return false
 		}
 	}

@@ -202,7 +202,10 @@ func (m *Manager) poll(ctx context.Context) {
 	}
 	for _, r := range m.loaded {
 		h, approved := next[r.Name]
-		if approved && h.record.cert == nil && r.cert != nil && (h.served == nil || r.cert.Leaf.NotAfter.After(h.served.Leaf.NotAfter)) {
+		if !approved || h.record.cert != nil || r.cert == nil {
+			continue
+		}
+		if h.served == nil || r.cert.Leaf.NotAfter.After(h.served.Leaf.NotAfter) {
 			next[r.Name] = hostState{record: h.record, served: r.cert}
 		}
 	}

@@ -155,7 +155,7 @@ func errorText(err error) string {
 		text = strings.TrimPrefix(problem.Type, acme.ProblemTypeNamespace) + ": " + problem.Detail
 	}
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r > '~' || r == '<' || r == '>' || r == '&' {
+		if r < ' ' || r > '~' || strings.ContainsRune("<>&", r) {
 			return ' '
 		}
 		return r
@@ -216,8 +216,11 @@ func (m *Manager) register(ctx context.Context, client *acme.Client) (acme.Accou
 		contact = []string{"mailto:" + m.cfg.Email}
 	}
 	account, err := client.NewAccount(ctx, acme.Account{PrivateKey: key, Contact: slices.Clone(contact), TermsOfServiceAgreed: true})
-	if err != nil || contact == nil || slices.Equal(account.Contact, contact) {
+	if err != nil {
 		return account, err
+	}
+	if contact == nil || slices.Equal(account.Contact, contact) {
+		return account, nil
 	}
 	if _, err := client.UpdateAccount(ctx, acme.Account{PrivateKey: key, Location: account.Location, Contact: contact}); err != nil {
 		m.log.Warn("failed to update contact address of ACME account", "error", err)
@@ -244,8 +247,10 @@ func (m *Manager) install(ctx context.Context, name string, cert *tls.Certificat
 		})
 		if err == nil {
 			m.log.Info("obtained certificate", "name", name, "expires", cert.Leaf.NotAfter)
+			return nil
 		}
-		if err == nil || errors.Is(err, errNoChange) || fault.Is(err, fault.IllegalArgument) || !backoff.Sleep(ctx, time.Second) {
+		isFinal := errors.Is(err, errNoChange) || fault.Is(err, fault.IllegalArgument)
+		if isFinal || !backoff.Sleep(ctx, time.Second) {
 			return err
 		}
 	}

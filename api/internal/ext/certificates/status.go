@@ -32,7 +32,10 @@ func (m *Manager) Statuses() []Status {
 		r := hosts[name].record
 		s := Status{Name: name, State: "missing", Ordering: r.isOrdering(now), Failures: r.Attempts, LastError: r.Error}
 		if cert := hosts[name].served; cert != nil {
-			s.State, s.Issuer, s.Expires, s.Renews = "valid", cert.Leaf.Issuer.String(), cert.Leaf.NotAfter.UnixMilli(), r.RenewAt
+			s.State = "valid"
+			s.Issuer = cert.Leaf.Issuer.String()
+			s.Expires = cert.Leaf.NotAfter.UnixMilli()
+			s.Renews = r.RenewAt
 			if now.After(cert.Leaf.NotAfter) {
 				s.State = "expired"
 			}

@@ -82,8 +82,11 @@ func (s *watchScan) formerScope(scope *query.Scope) (_ *query.Scope, err error) 
 func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Entity) (bool, error) {
 	x := entry.watch
 	isCandidate, err := x.matchesAny(former, current)
-	if err != nil || !isCandidate || s.w.shared || x.scope == nil {
+	if err != nil {
 		return isCandidate, err
+	}
+	if !isCandidate || s.w.shared || x.scope == nil {
+		return isCandidate, nil
 	}
 	then, err := s.formerScope(x.scope)
 	if err != nil {
@@ -100,9 +103,11 @@ func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Enti
 	}
 	was, errThen := contains(then, former)
 	is, errNow := contains(now, former)
-	err = cmp.Or(errThen, errNow)
-	if err != nil || was == is || entry.owner.passed == nil {
+	if err := cmp.Or(errThen, errNow); err != nil {
 		return was != is, err
+	}
+	if was == is || entry.owner.passed == nil {
+		return was != is, nil
 	}
 	if was && s.late[former.Seq] { // The version may have been written with a time that had passed.
 		return false, nil
@@ -188,7 +193,9 @@ func (f *feed) addPassed(w *worker, v *storage.View, d *draft) error {
 		req.Query, req.Limit = new(*req.Query), len(ids)
 		req.HasCapacity = func(int, int) bool { return true }
 		w.inUse = messageCopies * d.bytes
-		if err := cmp.Or(req.Query.Restrict(ql.Any(ids...)), w.count(min(d.passed.bytes, MaxMessageBytes))); err != nil {
+		restrictErr := req.Query.Restrict(ql.Any(ids...))
+		countErr := w.count(min(d.passed.bytes, MaxMessageBytes))
+		if err := cmp.Or(restrictErr, countErr); err != nil {
 			return err
 		}
 		page, err := f.fetch(w, v, i, &entities.Read{Request: req})

@@ -13,8 +13,11 @@ import (
 // center. It is e itself if the entity has no location.
 func (e *encodedEntity) withDistance(circle *ql.Within, stored []byte) (*encodedEntity, error) {
 	nearest := &nearestPoint{circle: circle}
-	if err := index.Flatten(stored, nearest); err != nil || !nearest.found {
+	if err := index.Flatten(stored, nearest); err != nil {
 		return e, err
+	}
+	if !nearest.found {
+		return e, nil
 	}
 	return &encodedEntity{id: e.id, encoded: e.encoded, distance: strconv.FormatFloat(float64(nearest.millimeters)/1000, 'f', -1, 64)}, nil
 }

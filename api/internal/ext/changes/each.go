@@ -94,7 +94,10 @@ func (f *feed) encodeEach(b []byte, at *feedPosition) string {
 func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 	text, cursor, _ := strings.Cut(text, ".")
 	b, err := f.h.Engine.DecodeCursor(f.eachBinding(), text)
-	if err != nil || len(b) < eachHeader || (len(b)-eachHeader)%len(queryHash{}) != 0 {
+	if err != nil {
+		return at, false
+	}
+	if len(b) < eachHeader || (len(b)-eachHeader)%len(queryHash{}) != 0 {
 		return at, false
 	}
 	at.Change, at.pending = keys.Change{Index: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint32(b[8:])}, f.plainQueries()
@@ -160,8 +163,11 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 	}
 	changed, err := f.changedSubqueries(w, v, checked, d)
 	resend(changed, resetAltered)
-	if err != nil || d.at.listing {
+	if err != nil {
 		return err
+	}
+	if d.at.listing {
+		return nil
 	}
 	err = f.addChanges(w, v, applied, d.at.pending|f.results.queries, d)
 	if errors.Is(err, errTooLarge) {

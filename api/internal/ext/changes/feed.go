@@ -366,8 +366,11 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 		return false, nil
 	}
 	now, err := f.h.versions(ctx, f.app.Number)
-	if err != nil || f.authorized(now) {
+	if err != nil {
 		return false, err
+	}
+	if f.authorized(now) {
+		return false, nil
 	}
 	// A password must not delay the other subscribers, and waits in the queue for hashes instead.
 	if f.tail != nil && !strings.Contains(strings.ToLower(f.credentials.Authorization), "basic ") {
@@ -506,7 +509,10 @@ func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 		at.clock = int64(binary.BigEndian.Uint64(b[12:]))
 		b = slices.Delete(b, 12, 20)
 	}
-	if err != nil || len(b) < 12 || listing != (len(b) == 13) {
+	if err != nil {
+		return at, false
+	}
+	if len(b) < 12 || listing != (len(b) == 13) {
 		return at, false
 	}
 	at.Change = keys.Change{Index: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint32(b[8:])}

@@ -76,8 +76,11 @@ func (s *source) matchScopes(e *entity.Entity) ([]int32, error) {
 // match returns the sorted indexes of the compiled queries that match e.
 func (s *source) match(e *entity.Entity) ([]int32, error) {
 	found, err := s.matchScopes(e)
-	if err != nil || len(found) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, nil
 	}
 	list := make([]int32, len(found))
 	for i, at := range found {
@@ -250,7 +253,8 @@ func scanJournals(w *worker, v *storage.View, app entity.AppID, after keys.Chang
 		added := false
 		if done < records && (done == 0 || !w.exhausted()) {
 			added, err = b.add(next)
-			if err != nil && (done == 0 || !errors.Is(err, errNoMemory) && !errors.Is(err, errTooLarge)) {
+			isTooBig := errors.Is(err, errNoMemory) || errors.Is(err, errTooLarge)
+			if err != nil && (done == 0 || !isTooBig) {
 				return g, err
 			}
 		}
@@ -294,15 +298,22 @@ func (b *batch) record(journal *journalReader) (r entity.JournalEntry, hidden in
 		}
 	}
 	r, err = entity.DecodeJournalEntry(journal.it.Value())
-	if err != nil || journal.from.restricted == nil || len(r.Former) == 0 {
+	if err != nil {
 		return r, 0, err
+	}
+	if journal.from.restricted == nil || len(r.Former) == 0 {
+		return r, 0, nil
 	}
 	former, err := entity.DecodeRecord(r.Former)
 	if err != nil {
 		return r, 0, fmt.Errorf("decode previous entity version in journal of collection %d: %w", journal.from.id, err)
 	}
-	if hides, err := journal.from.restricted.Hides(&former); err != nil || !hides {
+	hides, err := journal.from.restricted.Hides(&former)
+	if err != nil {
 		return r, 0, err
+	}
+	if !hides {
+		return r, 0, nil
 	}
 	hidden, r.Former = len(r.Former), nil
 	return r, hidden, journal.suspend() // Closing the iterator frees the memory that holds the entity's previous version.
@@ -315,16 +326,23 @@ func (b *batch) skipHidden(journal *journalReader) (bool, error) {
 		return false, nil
 	}
 	r, hidden, err := b.record(journal)
-	if err != nil || len(r.Former) > 0 {
+	if err != nil {
 		return false, err
+	}
+	if len(r.Former) > 0 {
+		return false, nil
 	}
 	e, found, err := storage.ReadEntity(b.view, b.app, journal.from.id, r.Seq)
 	if err != nil {
 		return false, err
 	}
 	if found {
-		if hides, err := journal.from.restricted.Hides(&e); err != nil || !hides {
+		hides, err := journal.from.restricted.Hides(&e)
+		if err != nil {
 			return false, err
+		}
+		if !hides {
+			return false, nil
 		}
 		hidden += len(e.JSON)
 	}

@@ -273,7 +273,8 @@ func (f *feed) bind(w *worker, v *storage.View) error {
 			return err
 		}
 	}
-	if f.scopes == nil && f.subscribes && (f.results.queries != 0 || f.parsed+size > freeBytes) {
+	isCostly := f.results.queries != 0 || f.parsed+size > freeBytes
+	if f.scopes == nil && f.subscribes && isCostly {
 		if err := f.admit(w.ctx); err != nil {
 			return err
 		}
@@ -502,7 +503,9 @@ func (f *feed) queryLabel(on int) int {
 // occur while the pages are being sent are delivered after the last page. If the client's memory
 // quota runs out, addListing adds fewer entities, or errNoMemory if no entity fits.
 func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) error {
-	p, at, limit := &d.changeSet, &d.at, f.messageLimit()
+	p := &d.changeSet
+	at := &d.at
+	limit := f.messageLimit()
 	for at.queryIndex < len(f.queries) && p.count() < limit.changes && p.bytes < limit.bytes {
 		if f.results.queries.has(at.queryIndex) || f.resetsEach() && !at.pending.has(at.queryIndex) {
 			at.queryIndex++

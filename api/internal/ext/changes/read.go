@@ -65,9 +65,15 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 	// A window can be kept both as stored and as encoded entities.
 	changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return w.Scratch(2 * bytes) })
 	previous, expands := u.results[i], f.queries[i].expand != nil
-	// Expansions also depend on the caller's permissions and groups, which have no journal.
-	if err != nil || !changed && (!expands || !u.outdated.has(i) && f.samePermissions(previous.readAt, u.seen)) {
+	if err != nil {
 		return previous, err
+	}
+	if !changed && !expands {
+		return previous, nil
+	}
+	// Expansions also depend on the caller's permissions and groups, which have no journal.
+	if !changed && !u.outdated.has(i) && f.samePermissions(previous.readAt, u.seen) {
+		return previous, nil
 	}
 	kept := live.Size()
 	for n := range live.Page.Rows {
@@ -142,6 +148,8 @@ func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*mess
 		f.addDifference(p, 0, r)
 	}
 	m := f.newMessage(positionAfter(applied), reset, false, p)
-	f.since, f.watches, f.readsSize = m.encoded().position, f.watches.with(r.reads), r.readsSize
+	f.since = m.encoded().position
+	f.watches = f.watches.with(r.reads)
+	f.readsSize = r.readsSize
 	return m, nil
 }

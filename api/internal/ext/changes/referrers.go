@@ -48,8 +48,11 @@ func (s *watchScan) findReferrer(by query.Referrers, target entity.ID, until uin
 			refers = id == target
 			return !refers
 		})
-		if err != nil || !refers || newer[e.Seq] {
+		if err != nil {
 			return err
+		}
+		if !refers || newer[e.Seq] {
+			return nil
 		}
 		matches, err := condition.Matches(&rule.Caller{}, e, rule.Stored)
 		if matches {

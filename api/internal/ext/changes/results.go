@@ -162,10 +162,16 @@ func (f *feed) buildWithResults(w *worker) (*message, error) {
 		return nil, err
 	}
 	// Do the work that other feeds cannot share before taking the lock.
-	if f.since != "" || f.at.Index == 0 || f.at.listing || f.at.pending != 0 || now != f.results.boundAt || !f.streaming {
+	isPositioned := f.since == "" && f.at.Index != 0 && !f.at.listing && f.at.pending == 0
+	if !isPositioned || now != f.results.boundAt || !f.streaming {
 		m, err := f.buildAt(w, now)
-		if err != nil || !m.isEmpty() || f.at.listing || f.at.pending != 0 || !f.streaming && !f.results.resetDue {
+		if err != nil {
 			return m, err
+		}
+		isListing := f.at.listing || f.at.pending != 0
+		needsResults := f.streaming || f.results.resetDue
+		if !m.isEmpty() || isListing || !needsResults {
+			return m, nil
 		}
 	}
 	shared := f.acquireResults()
@@ -192,10 +198,13 @@ func (f *feed) buildWithResults(w *worker) (*message, error) {
 		return nil, err
 	}
 	m, err := f.buildAt(w, now)
-	if err == nil && !f.streaming && m.isEmpty() && f.results.resetDue { // The rule or the indexes have just changed.
-		m = f.newMessage(m.at, true, true, &changeSet{})
+	if err != nil {
+		return m, err
 	}
-	return m, err
+	if !f.streaming && m.isEmpty() && f.results.resetDue { // The rule or the indexes have just changed.
+		return f.newMessage(m.at, true, true, &changeSet{}), nil
+	}
+	return m, nil
 }
 
 // buildAt calls [feed.buildNext]. now must be read before the call.
@@ -222,7 +231,10 @@ func growStack(i uint8) byte {
 // The caller's access must not have changed since the feed compiled its queries, and the client
 // must have received a message for those queries.
 func (f *feed) canUse(u *update) bool {
-	if u == nil || f.rebound || u.at < f.viewIndex || u.seen != f.results.boundAt || !f.authorized(u.seen) {
+	if u == nil || u.at < f.viewIndex {
+		return false
+	}
+	if f.rebound || u.seen != f.results.boundAt || !f.authorized(u.seen) {
 		return false
 	}
 	// The changes of the other queries depend on the time of each feed's own position.
@@ -244,7 +256,9 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 	if reset {
 		r.sent, r.resetDue = [maxQueries]*summary{}, true
 	}
-	if !r.locked || r.shared.key != f.sharingKey || d.more || len(d.resets) > 0 || reset && d.count() > 0 {
+	holdsSharedResults := r.locked && r.shared.key == f.sharingKey
+	isListing := d.more || len(d.resets) > 0 || reset && d.count() > 0
+	if !holdsSharedResults || isListing {
 		return f.withoutResults(d), nil
 	}
 	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, clock: d.at.clock, changes: d.changeSet, watches: f.watches}
@@ -374,7 +388,8 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 				shared.live[i].Invalidate()
 			}
 		}
-		if queries = slices.DeleteFunc(queries, func(i int) bool { return shared.live[i].Stale() }); len(queries) == 0 {
+		queries = slices.DeleteFunc(queries, func(i int) bool { return shared.live[i].Stale() })
+		if len(queries) == 0 {
 			return nil
 		}
 		r, err := entity.DecodeJournalEntry(journal.it.Value())

@@ -191,8 +191,11 @@ func (s *stream) run() error {
 			return err
 		}
 		m, err := s.receive()
-		if err != nil || s.waiting {
+		if err != nil {
 			return err
+		}
+		if s.waiting {
+			return nil
 		}
 		if m == nil {
 			if m, err = s.catchUp(); err != nil {
@@ -257,8 +260,12 @@ func (s *stream) receive() (*message, error) {
 			break
 		}
 		s.waiting, s.rechecked = false, rechecks
-		if rebind, err := s.reauthorize(s.h.ctx); err != nil || rebind {
+		rebind, err := s.reauthorize(s.h.ctx)
+		if err != nil {
 			return nil, err
+		}
+		if rebind {
+			return nil, nil
 		}
 		keepAliveSet = !due
 		if keepAliveSet {
@@ -277,13 +284,21 @@ func (s *stream) receive() (*message, error) {
 func (s *stream) acceptMessage(m *message) (*message, error) {
 	s.at = s.waiter.position()
 	// For a feed with windows or aggregates, the message only signals that something has changed.
-	if m == nil || s.results.queries != 0 || m.size > 2*maxMessage || !s.message.TryGrow(m.size) {
+	if m == nil || s.results.queries != 0 {
+		return nil, nil
+	}
+	if m.size > 2*maxMessage || !s.message.TryGrow(m.size) {
 		return nil, nil
 	}
 	if !s.authorized(m.seen) {
-		if rebind, err := s.reauthorize(s.h.ctx); err != nil || rebind {
+		rebind, err := s.reauthorize(s.h.ctx)
+		if err != nil {
 			s.releaseMessage()
 			return nil, err
+		}
+		if rebind {
+			s.releaseMessage()
+			return nil, nil
 		}
 	}
 	if m.size > sliceBytes {

@@ -291,7 +291,7 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	if max(at, t.mu.at) < f.viewIndex {
 		return false
 	}
-	if morePending && (a == nil || a.last == nil || !a.last.more && at >= a.last.at.Index) {
+	if morePending && !a.canContinueFrom(at) {
 		return false
 	}
 	if len(t.mu.groups) == 0 {
@@ -323,6 +323,15 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	w.from = max(at, t.mu.at)
 	a.waiting[w] = struct{}{}
 	return true
+}
+
+// canContinueFrom reports whether the group has changes after the log index at, or its last message
+// announced further changes. The group may be nil.
+func (a *subscriberGroup) canContinueFrom(at uint64) bool {
+	if a == nil || a.last == nil {
+		return false
+	}
+	return a.last.more || at < a.last.at.Index
 }
 
 // leave cancels a feed's wait and advances the feed to the tailer's position. It returns false if a
@@ -434,7 +443,10 @@ func (t *tailer) run(ctx context.Context) {
 		case <-t.watches.nextTick():
 		case <-t.wake:
 		}
-		t.worker.busy, t.worker.inUse, t.worker.pauses, t.worker.pauseLimit = 0, 0, 0, roundPauses()
+		t.worker.busy = 0
+		t.worker.inUse = 0
+		t.worker.pauses = 0
+		t.worker.pauseLimit = roundPauses()
 		list, err := t.round(ctx)
 		if err != nil {
 			if ctx.Err() == nil {

@@ -164,8 +164,12 @@ func (t *tailer) rebuildIndex(v *storage.View, at uint64, principals bool) (stal
 
 func (t *tailer) readCollectionState(v *storage.View, name string) (g collectionState, err error) {
 	var exists bool
-	if g.id, exists, err = storage.ReadCollectionID(v, t.app, name); err != nil || !exists {
+	g.id, exists, err = storage.ReadCollectionID(v, t.app, name)
+	if err != nil {
 		return collectionState{}, err
+	}
+	if !exists {
+		return collectionState{}, nil
 	}
 	settings, err := storage.ReadSettings(v, t.app, g.id)
 	if err != nil {

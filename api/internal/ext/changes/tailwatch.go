@@ -51,7 +51,8 @@ func (t *tailer) joinWatching(f *feed, at uint64) bool {
 		a = &subscriberGroup{watches: f.watches, waiting: map[*waiter]struct{}{}}
 		a.watcher = &watcher{since: at, clock: clock, group: a}
 		all.bySet[f.watches], all.unfiled[a] = a, struct{}{}
-		if at < all.at || len(all.bySet) == 1 || len(all.unfiled) >= deliveryBatchSize || f.watches.usesTime() {
+		needsRound := at < all.at || len(all.bySet) == 1 || len(all.unfiled) >= deliveryBatchSize
+		if needsRound || f.watches.usesTime() {
 			t.signal()
 		}
 	}
@@ -60,7 +61,9 @@ func (t *tailer) joinWatching(f *feed, at uint64) bool {
 		w.subscriberGroup = a
 		a.refs++
 	}
-	w.from, w.clock, a.waiting[w] = at, clock, struct{}{}
+	w.from = at
+	w.clock = clock
+	a.waiting[w] = struct{}{}
 	return true
 }
 
@@ -117,7 +120,9 @@ func (t *tailer) watchRound(v *storage.View, applied uint64, before, after entit
 	}
 	since := scanStart{index: at}
 	if time.Since(x.ticked) >= tickInterval {
-		since.clock, x.clock, x.ticked = x.clock, v.Now(), time.Now()
+		since.clock = x.clock
+		x.clock = v.Now()
+		x.ticked = time.Now()
 	}
 	x.version = before
 	if len(x.table)+len(added) > 0 {

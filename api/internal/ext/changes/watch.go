@@ -65,8 +65,12 @@ func readTarget(v *storage.View, app entity.AppID, name string) (t watchTarget, 
 		t.version = deployment.Number
 		return t, err
 	}
-	if t.id, _, err = storage.ReadCollectionID(v, app, name); err != nil || t.id == 0 {
+	t.id, _, err = storage.ReadCollectionID(v, app, name)
+	if err != nil {
 		return t, err
+	}
+	if t.id == 0 {
+		return t, nil
 	}
 	settings, _, err := v.Shared(keys.AppendSettings(nil, v.Partition(), app, t.id))
 	t.version = maphash.Bytes(hashSeed, settings)
@@ -108,11 +112,14 @@ func (x *watch) matchesAny(versions ...*entity.Entity) (matches bool, err error)
 		if matches && x.widened != nil {
 			matches, err = x.widened().Matches(&rule.Caller{}, e, rule.Stored)
 		}
-		if matches || err != nil {
-			break
+		if err != nil {
+			return matches, err
+		}
+		if matches {
+			return true, nil
 		}
 	}
-	return matches, err
+	return false, nil
 }
 
 // affectedBy reports whether the result can depend on the difference between a replaced version of
@@ -133,8 +140,11 @@ func (x *watch) affectedBy(w *worker, v *storage.View, former, current *entity.E
 			matches = false
 			values[i], err = bound.Contribution(x.dependency, e)
 		}
-		if err != nil || matches {
+		if err != nil {
 			return matches, err
+		}
+		if matches {
+			return true, nil
 		}
 	}
 	return values[0] != values[1], nil
@@ -189,7 +199,9 @@ func (f *feed) watchScopes(v *storage.View) error {
 				d.Where, d.Rule = s.Candidates(), nil
 			}
 			x := add(n, d.From.Name, d.Where, d.Rule)
-			x.times, x.timeOnly, x.referrers = d.Times, d.IsTimeOnly(), d.Referrers
+			x.times = d.Times
+			x.timeOnly = d.IsTimeOnly()
+			x.referrers = d.Referrers
 		}
 	}
 	return f.resolveTargets(v, f.watches.list)
@@ -214,7 +226,9 @@ func (f *feed) watchReads(v *storage.View, i int, set *entities.ReadSet, r *resu
 		x := lookups[d.Collection]
 		if x == nil {
 			x = newWatch(i, d.Collection)
-			x.keys, lookups[d.Collection], r.reads = []watchKey{}, x, append(r.reads, x)
+			x.keys = []watchKey{}
+			lookups[d.Collection] = x
+			r.reads = append(r.reads, x)
 		}
 		if id := cmp.Or(d.ID, d.Target.ID); !id.IsZero() {
 			x.keys = append(x.keys, stringKey("uuid", id.String()))

@@ -194,11 +194,14 @@ const notWritten = math.MaxUint64
 func (t watchTable) scan(w *worker, v *storage.View, app entity.AppID, since scanStart) ([]*watcher, error) {
 	defer func(pauses int) { w.pauses = pauses }(w.pauses)
 	s := &watchScan{w: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}, spent: map[*watcher]int{}, late: map[entity.Seq]bool{}}
-	s.since, s.formerScopes, s.referenced = since, map[*query.Scope]*query.Scope{}, map[query.Referrers]bool{}
+	s.since = since
+	s.formerScopes = map[*query.Scope]*query.Scope{}
+	s.referenced = map[query.Referrers]bool{}
 	for target, buckets := range t {
 		s.buckets = buckets
 		complete, err := s.scanTarget(target)
-		if err != nil && !errors.Is(err, errTooCostly) && !(w.shared && errors.Is(err, errNoMemory)) {
+		isOverBudget := errors.Is(err, errTooCostly) || w.shared && errors.Is(err, errNoMemory)
+		if err != nil && !isOverBudget {
 			return nil, err
 		}
 		if complete {
@@ -253,8 +256,11 @@ func (s *watchScan) pace(bytes int) error {
 func (s *watchScan) scanTarget(target watchTarget) (complete bool, err error) {
 	v := s.view
 	now, err := readTarget(v, s.app, target.name)
-	if err = errors.Join(err, s.w.skip(recordBytes)); err != nil || now != target || target.id == 0 {
+	if err = errors.Join(err, s.w.skip(recordBytes)); err != nil {
 		return now == target, err
+	}
+	if now != target || target.id == 0 {
+		return now == target, nil
 	}
 	if len(s.buckets) == 1 && s.buckets[noEntity] != nil {
 		return true, nil
@@ -280,8 +286,12 @@ func (s *watchScan) scanTarget(target watchTarget) (complete bool, err error) {
 // given index, and reports whether it has seen all of them.
 func (s *watchScan) eachChange(id entity.CollectionID, after uint64, visit func(uint64, *entity.JournalEntry) error) (complete bool, err error) {
 	v := s.view
-	if head, kept, err := tables.Journals.Of(s.app).Get(v, id); err != nil || !kept || head.Floor > after {
+	head, kept, err := tables.Journals.Of(s.app).Get(v, id)
+	if err != nil {
 		return false, err
+	}
+	if !kept || head.Floor > after {
+		return false, nil
 	}
 	journal := &journalReader{from: &source{id: id}}
 	defer func() {
@@ -346,11 +356,14 @@ func (s *watchScan) checkVersions(at uint64, former, current *entity.Entity) err
 				continue
 			}
 			affected, err := s.affects(entry, at, former, current)
-			if err != nil && (!s.w.shared || errors.Is(err, errTooCostly) || s.w.ctx.Err() != nil) {
-				return err
+			if err != nil {
+				if !s.w.shared || errors.Is(err, errTooCostly) || s.w.ctx.Err() != nil {
+					return err
+				}
+				// The tailer's probes can fail after a change of settings, which must not close other streams.
+				affected = true
 			}
-			// The tailer's probes can fail after a change of settings, which must not close other streams.
-			if affected || err != nil {
+			if affected {
 				s.mark(entry.owner)
 			}
 			if err := s.pace(size + entry.watch.cost); err != nil {

@@ -98,7 +98,10 @@ func (p *plan) checkMigrated(c *route.Call, bundle *functions.Plan) error {
 			} else if !exists {
 				p.warnAboutFunction("collection %s does not exist, so its migrations finish without effect; check its name", name)
 			}
-			if err = cmp.Or(err, settingsErr, checkProtections(bundle, name, &stored, next)); err != nil {
+			if err := cmp.Or(err, settingsErr); err != nil {
+				return err
+			}
+			if err := checkProtections(bundle, name, &stored, next); err != nil {
 				return err
 			}
 		}

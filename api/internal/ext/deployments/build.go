@@ -84,7 +84,9 @@ func (s *service) runBuild(ctx context.Context, t *entity.Task, host background.
 		if err != nil {
 			return background.Step{}, err
 		}
-		err = cmp.Or(local.Close(), b.advance(ctx))
+		closeErr := local.Close()
+		advanceErr := b.advance(ctx)
+		err = cmp.Or(closeErr, advanceErr)
 		if errors.Is(err, errEnded) {
 			break
 		}

@@ -97,7 +97,9 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 		err = p.addSite(c, in.site)
 	}
 	var unchanged *command.Configure
-	if condition := p.options.Condition; err == nil && in.config == nil && (condition.Absent || len(condition.Versions) > 0) {
+	condition := p.options.Condition
+	isConditional := condition.Absent || len(condition.Versions) > 0
+	if err == nil && in.config == nil && isConditional {
 		unchanged, err = p.s.Config.Require(p.req, c.App, condition)
 	}
 	if err == nil && in.functions != nil {
@@ -138,8 +140,11 @@ func (p *plan) addSite(c *route.Call, text []byte) error {
 	}
 	return c.Read(p.app, func(v *storage.View) error {
 		site, _, err := tables.Site.In(p.app).Get(v)
-		if err != nil || site.Active == release {
+		if err != nil {
 			return err
+		}
+		if site.Active == release {
+			return nil
 		}
 		change := appconfig.Change{Path: "site", To: release}
 		if site.Active != 0 {
@@ -157,7 +162,9 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 	if err := p.req.Budget().Charge(p.req.Context(), functions.PlanBytes(source)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(c.InitializeApp(), p.park()); err != nil {
+	initErr := c.InitializeApp()
+	parkErr := p.park()
+	if err := cmp.Or(initErr, parkErr); err != nil {
 		return nil, err
 	}
 	renames, err := cluster.Renames(p.req.Context(), p.s.cluster, p.app)
@@ -192,7 +199,9 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		m := &bundle.Migrations[i]
 		p.op.Migrated, p.result.Migrations = append(p.op.Migrated, m.Collection), append(p.result.Migrations, migration{m.Name, m.Collection})
 	}
-	return manifest, cmp.Or(p.checkRules(bundle), p.checkMigrated(c, bundle))
+	rulesErr := p.checkRules(bundle)
+	migratedErr := p.checkMigrated(c, bundle)
+	return manifest, cmp.Or(rulesErr, migratedErr)
 }
 
 // markDestructiveFunctions marks the changes of a bundle that need confirmation.
@@ -359,5 +368,8 @@ func (p *plan) failure() error {
 		}
 	}
 	data, err := json.Marshal(p.result)
-	return cmp.Or(err, wire.WithData(data, fault.New(code, "%s", message)))
+	if err != nil {
+		return err
+	}
+	return wire.WithData(data, fault.New(code, "%s", message))
 }

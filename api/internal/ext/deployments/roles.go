@@ -162,7 +162,10 @@ func clearedCollection(t *command.NewTask) string {
 		return ""
 	}
 	walk, err := entity.DecodeWalk(t.Body)
-	if err != nil || walk.Orphans() {
+	if err != nil {
+		return ""
+	}
+	if walk.Orphans() {
 		return ""
 	}
 	return walk.Collection

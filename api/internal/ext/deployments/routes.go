@@ -149,8 +149,11 @@ func (s *service) markManaged(c *route.Call, in parts) error {
 	}
 	store := records.Latest(c.Req.Context(), s.cluster)
 	stored, err := managed.Get(store, c.App.Number, "")
-	if err != nil || with(stored.Value) == stored.Value {
+	if err != nil {
 		return err
+	}
+	if with(stored.Value) == stored.Value {
+		return nil
 	}
 	return managed.Update(store, c.App.Number, "", func(r *records.Record[managedParts]) error {
 		r.Value = with(r.Value)

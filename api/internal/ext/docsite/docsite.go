@@ -113,8 +113,11 @@ func newSite(cfg Config) (*site, error) {
 		}
 		return err
 	})
-	if err != nil || cfg.Files == nil {
+	if err != nil {
 		return s, err
+	}
+	if cfg.Files == nil {
+		return s, nil
 	}
 	if err := fs.WalkDir(cfg.Files, ".", s.add); err != nil {
 		return nil, err

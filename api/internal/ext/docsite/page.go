@@ -52,8 +52,11 @@ func (s *site) source(name string, isDir bool) ([]byte, error) {
 		return list, err
 	}
 	content, err := fs.ReadFile(s.Files, name)
-	if err != nil || path.Ext(name) == ".md" {
+	if err != nil {
 		return content, err
+	}
+	if path.Ext(name) == ".md" {
+		return content, nil
 	}
 	const fence = "``````````"
 	return fmt.Appendf(nil, "# %s\n\n`%s` · [Plain text](%s?raw)\n\n"+fence+"%s\n%s\n"+fence,

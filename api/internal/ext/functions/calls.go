@@ -127,8 +127,11 @@ func changeCall(c *route.Call) (*wire.Response, error) {
 		}
 		return err
 	})
-	if err != nil || !found {
-		return nil, cmp.Or[error](err, fault.New(fault.EntityNotFound, "call %.40q not found; it may have completed", id))
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, fault.New(fault.EntityNotFound, "call %.40q not found; it may have completed", id)
 	}
 	ref, err := call.ref()
 	if err == nil {

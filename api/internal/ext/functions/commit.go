@@ -154,7 +154,8 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 			tx.written = nil
 		}
 		writes := len(commit.Ops)+len(commit.Calls) > 0
-		if first && !writes && o.key == nil && o.completes == nil && !o.repeated {
+		mustRecord := o.key != nil || o.completes != nil || o.repeated
+		if first && !writes && !mustRecord {
 			return r.result, nil
 		}
 		// A call that conflicts at the head of its queues has lost to writes that do not queue.
@@ -251,7 +252,8 @@ func (r *run) propose(ctx context.Context, request command.RequestID, commit *co
 		}
 		timedOut = err
 	}
-	if timedOut != nil && err != nil && out.Conflict == nil && fault.ClientError(err) == nil {
+	isInconclusive := err != nil && out.Conflict == nil && fault.ClientError(err) == nil
+	if timedOut != nil && isInconclusive {
 		return out, timedOut // A later error must not claim that nothing was written.
 	}
 	return out, err

@@ -2,7 +2,6 @@ package functions
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -41,8 +40,11 @@ func (s *Service) showDeployment(c *route.Call) (*wire.Response, error) {
 	var d Bundle
 	err := c.Read(c.App.Number, func(v *storage.View) error {
 		header, _, err := tables.Bundle.In(c.App.Number).Get(v)
-		if err != nil || !header.Live {
-			return cmp.Or(err, errNoDeployment())
+		if err != nil {
+			return err
+		}
+		if !header.Live {
+			return errNoDeployment()
 		}
 		manifest, _, err := tables.Manifest.In(c.App.Number).Get(v)
 		if err != nil {

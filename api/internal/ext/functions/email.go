@@ -91,7 +91,9 @@ func (s *Service) sendEmail(ctx context.Context, app *wire.Application, call *en
 		cancel()
 	}
 	if err != nil {
-		outcome, rec.Outcome, rec.Error = "rejected", "failed", err.Error()
+		outcome = "rejected"
+		rec.Outcome = "failed"
+		rec.Error = err.Error()
 		undelivered, ok := errors.AsType[*email.Undelivered](err)
 		if ok && !undelivered.Failures[0].Permanent {
 			// The cause describes the operator's infrastructure, so the tenant does not see it.

@@ -90,7 +90,8 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	// session key. The endpoint could then use an administrator's rights in other organizations.
 	// If the URL has credentials, the principal may not be the owner of the header.
 	isOwnHeader := req.Principal.App == req.App.ID && !req.HasQuery("access_token") && !req.HasQuery("client_secret")
-	if err == nil && r.loop.redirects && call.authorizationWithheld && !isOwnHeader {
+	withheldForeignHeader := call.authorizationWithheld && !isOwnHeader
+	if err == nil && r.loop.redirects && withheldForeignHeader {
 		err = exceeded("an endpoint must not redirect a request whose Authorization header was withheld from it")
 	}
 	// A client also repeats its body and its other headers, and can send its URL as Referer.
@@ -217,7 +218,10 @@ func (c *endpointCall) maySend(name string) bool {
 // browsers and Go parse unusual values differently.
 func safeContentType(declared string) string {
 	media, params, err := mime.ParseMediaType(declared)
-	if err != nil || !slices.Contains(passedTypes, media) {
+	if err != nil {
+		return binaryType
+	}
+	if !slices.Contains(passedTypes, media) {
 		return binaryType
 	}
 	if charset := params["charset"]; len(charset) <= 40 && httpguts.ValidHeaderFieldName(charset) {

@@ -30,7 +30,8 @@ var challengePath = regexp.MustCompile(`(?i)^/\.well-known/+(acme-challenge|pki-
 // parsePaths parses the option path of an endpoint.
 func parsePaths(value []byte) ([]string, error) {
 	paths := make([]string, 1)
-	if json.Unmarshal(value, &paths[0]) != nil && json.Unmarshal(value, &paths) != nil || len(paths) > maxPaths || !slices.ContainsFunc(paths, isInclusion) {
+	isDecoded := json.Unmarshal(value, &paths[0]) == nil || json.Unmarshal(value, &paths) == nil
+	if !isDecoded || len(paths) > maxPaths || !slices.ContainsFunc(paths, isInclusion) {
 		return nil, invalid("path must be a string that starts with a slash, or an array of up to %d patterns that has such a string", maxPaths)
 	}
 	for i, p := range paths {

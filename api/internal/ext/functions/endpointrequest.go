@@ -167,13 +167,14 @@ func (f *requestFilter) mayBeAdmin(pair string) bool {
 
 // isSecret reports whether text is the value of one of the application's secrets.
 func (f *requestFilter) isSecret(text string) (found bool) {
-	f.err = cmp.Or(f.err, cluster.Read(f.req.Context(), f.s.parts.Cluster, f.req.App.Number, func(v *storage.View) error {
+	err := cluster.Read(f.req.Context(), f.s.parts.Cluster, f.req.App.Number, func(v *storage.View) error {
 		secrets, err := f.s.openSecrets(v, f.req.App)
 		for _, secret := range secrets {
 			found = found || auth.SecretsEqual(secret, text)
 		}
 		return err
-	}))
+	})
+	f.err = cmp.Or(f.err, err)
 	return found
 }
 

@@ -50,7 +50,10 @@ func newResponseStream(r *run, first []byte) *responseStream {
 func opWrite(_ context.Context, r *run, payload string) (string, error) {
 	s := r.stream
 	chunk, err := base64.StdEncoding.DecodeString(payload)
-	if err != nil || s == nil || !s.pulling {
+	if err != nil {
+		return "", sandbox.ErrMisuse
+	}
+	if s == nil || !s.pulling {
 		return "", sandbox.ErrMisuse
 	}
 	s.chunk = chunk
@@ -81,16 +84,18 @@ func (s *responseStream) Read(p []byte) (int, error) {
 // fill runs the event loop until the guest has written a chunk or the end of the body.
 func (s *responseStream) fill() error {
 	r := s.r
-	err := r.loop.ctx.Err()
-	if err != nil || len(s.chunk) > 0 {
+	if err := r.loop.ctx.Err(); err != nil {
 		return err
+	}
+	if len(s.chunk) > 0 {
+		return nil
 	}
 	// A stream that always has a chunk ready must not starve the timers and the requests.
 	if err := r.handleReadyEvent(); err != nil {
 		return err
 	}
 	s.pulling = true
-	err = r.guest.Call(r.loop.ctx, "pull", "")
+	err := r.guest.Call(r.loop.ctx, "pull", "")
 	for err == nil && s.pulling {
 		if r.loop.isIdle() {
 			return r.stalled("the stream of the response was not closed, and has no timer or request to wait for")

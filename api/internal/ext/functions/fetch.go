@@ -85,7 +85,8 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 	for _, h := range o.Headers {
 		name := strings.ToLower(h[0])
 		allowed := !o.App || slices.Contains(appHeaders, name) || asClient && (name == "authorization" || isNestedHeader(h))
-		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(h[1]) || slices.Contains(connectionHeaders, name) || !allowed {
+		isValid := httpguts.ValidHeaderFieldName(name) && httpguts.ValidHeaderFieldValue(h[1])
+		if !isValid || slices.Contains(connectionHeaders, name) || !allowed {
 			return nil, invalid("request header %.64q is invalid or not allowed", h[0])
 		}
 		size += len(name) + len(h[1])
@@ -107,7 +108,9 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 	}
 	req.Header = header
 	if o.App {
-		if o.URL != "" && o.URL[0] != '/' && o.URL[0] != '?' || strings.ContainsFunc(o.URL, func(c rune) bool { return c <= ' ' || c > '~' || c == '#' }) {
+		hasValidStart := o.URL == "" || o.URL[0] == '/' || o.URL[0] == '?'
+		needsEscape := func(c rune) bool { return c <= ' ' || c > '~' || c == '#' }
+		if !hasValidStart || strings.ContainsFunc(o.URL, needsEscape) {
 			return nil, invalid("path must start with a slash and be percent-encoded")
 		}
 		req.URL, req.Close = &url.URL{Opaque: appPath + o.URL}, true
@@ -410,7 +413,8 @@ func (t *transfer) stream(ctx context.Context, head incoming, body io.Reader) er
 			}
 		}
 		if n > 0 {
-			err = cmp.Or(t.emit(&incoming{Body: chunk[:n]}), err)
+			emitErr := t.emit(&incoming{Body: chunk[:n]})
+			err = cmp.Or(emitErr, err)
 		}
 	}
 	if errors.Is(err, io.EOF) {

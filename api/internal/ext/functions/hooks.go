@@ -228,8 +228,11 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 		if errors.Is(err, errReplaced) {
 			return validation.ErrDeploymentChanged
 		}
-		if err != nil || !yield(result) {
+		if err != nil {
 			return err
+		}
+		if !yield(result) {
+			return nil
 		}
 	}
 	return nil

@@ -54,7 +54,10 @@ func appendLazy(dst, text []byte) []byte {
 		case c == '-' || isDigit(c):
 			size = bytes.IndexAny(text, ",]}")
 			f, err := strconv.ParseFloat(string(text[:size]), 64)
-			if err != nil || !isPlainNumber(f) {
+			if err != nil {
+				return dst
+			}
+			if !isPlainNumber(f) {
 				return dst
 			}
 			digits := strconv.AppendFloat(buffer[:0], f, 'f', -1, 64)

@@ -53,7 +53,10 @@ func (s *Service) liveFunction(ctx context.Context, v *storage.View, app *wire.A
 	req, done := wire.Internal(ctx, app, p, access)
 	defer done()
 	f := d.manifest.Function(name)
-	if err = cmp.Or(s.checkEnabled(ctx, app), s.authorize(ctx, req, name, f)); err == nil && f.Kind != entity.FunctionQuery {
+	enabledErr := s.checkEnabled(ctx, app)
+	accessErr := s.authorize(ctx, req, name, f)
+	err = cmp.Or(enabledErr, accessErr)
+	if err == nil && f.Kind != entity.FunctionQuery {
 		err = invalid("function %s must be a query to be live (got %s)", f.Name, kindNames[f.Kind])
 	}
 	return d, f, callerOf(req), err

@@ -102,7 +102,9 @@ func (l *logs) add(app *wire.Application, r *logRecord) {
 		a = new(appLog)
 		org.apps[app.ID] = a
 	}
-	a.entries, a.size, org.size = append(a.entries, e), a.size+e.size(), org.size+e.size()
+	a.entries = append(a.entries, e)
+	a.size += e.size()
+	org.size += e.size()
 }
 
 func (o *orgLog) largestApp() entity.ID {
@@ -115,7 +117,9 @@ func (l *logs) dropOldest(org, app entity.ID) {
 	a := o.apps[app]
 	size := a.entries[0].size()
 	a.entries[0] = logEntry{}
-	a.entries, a.size, o.size = a.entries[1:], a.size-size, o.size-size
+	a.entries = a.entries[1:]
+	a.size -= size
+	o.size -= size
 	if len(a.entries) == 0 {
 		delete(o.apps, app)
 	}
@@ -196,7 +200,9 @@ func (s *Service) functionLogs(c *route.Call) (*wire.Response, error) {
 	if err := req.ReserveResponse((len(peers) + 1) * maxAppLog); err != nil {
 		return nil, err
 	}
-	lists, errs, ctx := make([][]logEntry, len(peers)), make([]error, len(peers)), req.Context()
+	lists := make([][]logEntry, len(peers))
+	errs := make([]error, len(peers))
+	ctx := req.Context()
 	var wg sync.WaitGroup
 	for i, node := range peers {
 		wg.Go(func() {

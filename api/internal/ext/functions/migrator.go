@@ -247,5 +247,6 @@ func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) 
 		s.numbers = nil
 		s.offeredBytes = 0
 	}
-	return "null", cmp.Or(r.guest.Check(), err)
+	guestErr := r.guest.Check()
+	return "null", cmp.Or(guestErr, err)
 }

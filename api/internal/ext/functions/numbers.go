@@ -77,10 +77,13 @@ type counterChange struct {
 // opNumber returns a sequence number of an entity that the mutation has created.
 func opNumber(_ context.Context, r *run, handle string) (string, error) {
 	i, err := strconv.Atoi(handle)
-	if err != nil || i < 0 || i >= len(r.tx.numbers) || !r.tx.numbers[i].deleted.IsZero() {
+	if err != nil || i < 0 || i >= len(r.tx.numbers) {
 		return "", sandbox.ErrMisuse
 	}
 	n := &r.tx.numbers[i]
+	if !n.deleted.IsZero() {
+		return "", sandbox.ErrMisuse
+	}
 	return strconv.FormatUint(n.Value, 10), r.tx.recordCounter(&n.stored)
 }
 
@@ -198,13 +201,17 @@ func (tx *transaction) runNumberedHook(ctx context.Context, c *collection, f *en
 	for range 1 + entity.MaxSequences {
 		result, err := tx.runHook(ctx, c, f, v)
 		for _, n := range result.Numbers {
-			err = cmp.Or(tx.recordCounter(&counters[slices.Index(v.Numbers, n)]), err)
+			recordErr := tx.recordCounter(&counters[slices.Index(v.Numbers, n)])
+			err = cmp.Or(recordErr, err)
 		}
 		if err == nil && len(result.Numbers) > 0 {
 			counters, err = tx.offerNumbers(c, v, result.Patch)
 		}
-		if err != nil || command.HasNumbers(v.Numbers, result.Numbers) {
+		if err != nil {
 			return result.Patch, err
+		}
+		if command.HasNumbers(v.Numbers, result.Numbers) {
+			return result.Patch, nil
 		}
 	}
 	return nil, &failure{message: "hook " + f.Name + " must not derive the reference of a sequence from its number"}

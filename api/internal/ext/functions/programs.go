@@ -1,7 +1,6 @@
 package functions
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -148,8 +147,11 @@ func (s *Service) program(d *deployed, rt *runtime) (*sandbox.Program, error) {
 	d.programs[kind] = s.engine.NewProgram(sandbox.Source{Org: d.org, Library: s.libraries[kind], Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
 		err = cluster.Read(ctx, s.parts.Cluster, d.app, func(v *storage.View) error {
 			header, _, err := tables.Bundle.In(d.app).Get(v)
-			if err != nil || header.Number != d.number {
-				return cmp.Or(err, errReplaced)
+			if err != nil {
+				return err
+			}
+			if header.Number != d.number {
+				return errReplaced
 			}
 			b, err = readBundle(v.Transient(), d.app)
 			return err

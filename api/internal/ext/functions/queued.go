@@ -40,8 +40,12 @@ type storedCall struct {
 }
 
 func readCall(v *storage.View, app entity.AppID, id entity.ID) (c storedCall, found bool, err error) {
-	if c.Call, found, err = tables.Calls.In(app).Get(v, id); err != nil || c.Cron == "" {
+	c.Call, found, err = tables.Calls.In(app).Get(v, id)
+	if err != nil {
 		return c, found, err
+	}
+	if c.Cron == "" {
+		return c, found, nil
 	}
 	schedule, _, err := tables.Schedules.In(app).Get(v, c.Function)
 	c.cronTime = schedule.Time
@@ -77,14 +81,21 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	// The read is linearizable, so a deposed leader does not start a call that has been completed.
 	err := cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) (err error) {
 		var found bool
-		if call, found, err = readCall(v, app.Number, id); err != nil || !found || call.State == entity.CallFailed || call.Due > time.Now().UnixMilli() {
+		call, found, err = readCall(v, app.Number, id)
+		if err != nil {
 			return err
+		}
+		if !found || call.State == entity.CallFailed || call.Due > time.Now().UnixMilli() {
+			return nil
 		}
 		d, err = s.programs.get(v, app)
 		return err
 	})
-	if err != nil || d == nil {
+	if err != nil {
 		return err
+	}
+	if d == nil {
+		return nil
 	}
 	fairshare.BudgetOf(ctx).Release(max(0, maxCallBytes-2*int(call.Size())))
 	var change command.ChangeCall
@@ -96,8 +107,11 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	default:
 		change, err = s.callFunction(ctx, app, d, &call)
 	}
-	if err != nil || change.Change == 0 {
+	if err != nil {
 		return err
+	}
+	if change.Change == 0 {
+		return nil
 	}
 	if change.Call, err = call.ref(); err != nil {
 		return err
@@ -134,7 +148,7 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 			f, kind = nil, "trigger of the same collection"
 		}
 	}
-	if f == nil || call.Kind == entity.CallTrigger && f.Kind != entity.FunctionAfter || call.Kind != entity.CallTrigger && !isSchedulable(f) {
+	if !canRun(f, call.Kind) {
 		// The call is retried like one that throws, because another deployment may restore the function.
 		problem := fmt.Sprintf("the deployment has no %s named %s", kind, call.Function)
 		s.logs.add(app, &logRecord{ID: entity.NewID().String(), Node: s.parts.Node, Function: call.Function, Kind: "unknown", Caller: by.label, Outcome: "failed", Error: problem})
@@ -190,6 +204,17 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 	// Overload, contention and cluster errors are not the function's fault, and count no attempt.
 	s.warnUnlessTransient(ctx, "failed to run queued call; retrying", app.Number, err)
 	return command.ChangeCall{Change: command.PostponeCall, Due: time.Now().Add(s.parts.Backoff + rand.N(s.parts.Backoff)).UnixMilli()}, nil
+}
+
+// canRun reports whether the function f, which may be nil, can run a call of the given kind.
+func canRun(f *entity.Function, kind entity.CallKind) bool {
+	if f == nil {
+		return false
+	}
+	if kind == entity.CallTrigger {
+		return f.Kind == entity.FunctionAfter
+	}
+	return isSchedulable(f)
 }
 
 // hasMoved reports whether a trigger now belongs to another collection than its queued call.

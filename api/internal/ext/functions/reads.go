@@ -46,7 +46,10 @@ func opProperty(_ context.Context, r *run, payload string) (string, error) {
 	if in.All {
 		value = listProperties(properties)
 	}
-	return "[" + string(value) + "]", cmp.Or(err, r.tx.countBytes(len(value)), r.guest.Check())
+	countErr := r.tx.countBytes(len(value))
+	result := "[" + string(value) + "]"
+	guestErr := r.guest.Check()
+	return result, cmp.Or(err, countErr, guestErr)
 }
 
 // listProperties returns a comma-separated array for each member of an object, with its name and,
@@ -105,7 +108,9 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	} else {
 		read.Type = c.Type
 		req.From, err = call.Source(tx.view, c.Type)
-		err = cmp.Or(err, tx.addPending(c, req), call.ApplyFilter(req))
+		pendingErr := tx.addPending(c, req)
+		filterErr := call.ApplyFilter(req)
+		err = cmp.Or(err, pendingErr, filterErr)
 	}
 	if err != nil {
 		return nil, err
@@ -171,7 +176,8 @@ func (tx *transaction) readEntity(c *collection, in *request) ([]byte, error) {
 		err = tx.record(reads...)
 	}
 	if err != nil || v == nil {
-		return nil, cmp.Or(err, tx.countRead(0))
+		countErr := tx.countRead(0)
+		return nil, cmp.Or(err, countErr)
 	}
 	if in.Expand == "" && tx.truncator.Admit(v.JSON) {
 		tx.extendCPU(len(v.JSON))
@@ -233,7 +239,9 @@ func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand st
 		if expand == "" && loaded <= returned { // The read limits bound the work.
 			return tx.countRead(returned)
 		}
-		return cmp.Or(tx.countRead(returned), tx.run.guest.Check())
+		countErr := tx.countRead(returned)
+		guestErr := tx.run.guest.Check()
+		return cmp.Or(countErr, guestErr)
 	}
 	if expand != "" {
 		read.Expand = []string{expand}
@@ -253,7 +261,8 @@ func (tx *transaction) fetch(call *entities.Call, read *entities.Read, expand st
 		return result, exceeded("the queries of a function can examine at most %d keys; use a more selective query or an index", maxKeys)
 	}
 	// An error that the function can catch is also an observation.
-	return result, cmp.Or(tx.recordSet(read.Set, call.Type.Collection), err)
+	recordErr := tx.recordSet(read.Set, call.Type.Collection)
+	return result, cmp.Or(recordErr, err)
 }
 
 // recordSet records the dependencies of a read from the named collection. The set may be nil. It
@@ -268,7 +277,8 @@ func (tx *transaction) recordSet(set *entities.ReadSet, source string) error {
 	var missed error
 	for i := range set.Entries {
 		d := &set.Entries[i]
-		if missed == nil && !d.SeesPending && (d.Kind != command.ReadSettings || d.Collection != source) {
+		isSourceSettings := d.Kind == command.ReadSettings && d.Collection == source
+		if missed == nil && !d.SeesPending && !isSourceSettings {
 			missed = tx.checkUnwritten(d.Collection)
 		}
 		read := command.Read{Kind: d.Kind, Collection: d.Collection, Target: d.Target, ID: d.ID, Rev: d.Rev}
@@ -278,7 +288,8 @@ func (tx *transaction) recordSet(set *entities.ReadSet, source string) error {
 		} else if d.Kind != command.ReadEntity {
 			read, err = readset.Query(tx.view, tx.app, d.Kind, d.Collection, d.Condition())
 		}
-		if err = cmp.Or(err, tx.record(read)); err != nil {
+		recordErr := tx.record(read)
+		if err := cmp.Or(err, recordErr); err != nil {
 			return err
 		}
 	}
@@ -318,7 +329,8 @@ func (tx *transaction) runConnected(call *entities.Call, c *collection, in *requ
 	}
 	edges.Near = entity.End{Collection: from.ID, Seq: source.Seq}
 	read, err := readset.Connected(tx.view, tx.app, c.Collection, edges.Near, edges.Direction, verb)
-	if err = cmp.Or(err, tx.record(read)); err != nil {
+	recordErr := tx.record(read)
+	if err := cmp.Or(err, recordErr); err != nil {
 		return nil, err
 	}
 	id, known, failed := storage.VerbID(tx.view, tx.app, verb)

@@ -295,8 +295,11 @@ func (e callError) Unwrap() error { return e.error }
 // schema of f. It releases the CPU slot, because the validator can block.
 func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte) (err error) {
 	err = checkArgNames(f, args)
-	if err != nil || f.Args == "" {
+	if err != nil {
 		return err
+	}
+	if f.Args == "" {
+		return nil
 	}
 	var reason, property string
 	ended := r.guest.BlockCounted(func() {
@@ -445,7 +448,9 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 			rec.Error += "; the last conflict was on " + detail.read
 		}
 	case result.Rejected:
-		rec.Outcome, rec.Error, err = "rejected", result.Reason+": "+result.Message, rejection(result)
+		rec.Outcome = "rejected"
+		rec.Error = result.Reason + ": " + result.Message
+		err = rejection(result)
 	default:
 		rec.Outcome = "ok"
 	}

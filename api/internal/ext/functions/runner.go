@@ -179,8 +179,11 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 		return err
 	})
 	q.recoverCronCalls(ctx, late)
-	if err != nil || len(due) == 0 {
+	if err != nil {
 		return wait, needed, err
+	}
+	if len(due) == 0 {
+		return wait, needed, nil
 	}
 	app, err := q.s.runnableApplication(ctx, q.app)
 	if err != nil {

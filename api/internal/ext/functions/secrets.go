@@ -119,7 +119,8 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[
 	for i := range rec.Console {
 		fields = append(fields, &rec.Console[i].Text)
 	}
-	if fields = slices.DeleteFunc(fields, func(field *string) bool { return *field == "" }); len(fields) == 0 {
+	fields = slices.DeleteFunc(fields, func(field *string) bool { return *field == "" })
+	if len(fields) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), maxMaskingWait)

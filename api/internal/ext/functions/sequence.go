@@ -55,8 +55,11 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 			return false, nil
 		}
 		patch, err := tx.runNumberedHook(ctx, c, hook, former, next)
-		if err != nil || patch == nil {
+		if err != nil {
 			return false, err
+		}
+		if patch == nil {
+			return false, nil
 		}
 		return true, w.ApplyHookPatch(next, patch, former != nil)
 	}}

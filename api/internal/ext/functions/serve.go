@@ -66,7 +66,10 @@ func (s *Service) serve(c *route.Call) (*wire.Response, error) {
 	if c.Req.IsSite() {
 		return nil, s.sandboxError(c.Req.App, errReplaced)
 	}
-	if err := cmp.Or(c.Req.Deferred, c.Req.RejectConditional()); err != nil {
+	if c.Req.Deferred != nil {
+		return nil, c.Req.Deferred
+	}
+	if err := c.Req.RejectConditional(); err != nil {
 		return nil, err
 	}
 	result, err := s.serveByKind(c.Req, d)
@@ -96,7 +99,8 @@ func (s *Service) serveByKind(req *wire.Request, d *deployed) (*command.Function
 	if keyed {
 		options.key = &key
 		if result, found, err := s.recorded(ctx, req.App.Number, &key); found {
-			return result, cmp.Or(options.prepare(), err)
+			prepareErr := options.prepare()
+			return result, cmp.Or(prepareErr, err)
 		} else if err != nil {
 			return nil, err
 		}
@@ -128,9 +132,12 @@ func (s *Service) serveByKind(req *wire.Request, d *deployed) (*command.Function
 
 // checkCall returns an error unless the request may run f, which is nil if it does not exist.
 func (s *Service) checkCall(req *wire.Request, f *entity.Function, admit func(context.Context, *entity.Function) error) error {
-	switch err := cmp.Or(s.checkEnabled(req.Context(), req.App), admit(req.Context(), f)); {
-	case err != nil:
+	enabledErr := s.checkEnabled(req.Context(), req.App)
+	admitErr := admit(req.Context(), f)
+	if err := cmp.Or(enabledErr, admitErr); err != nil {
 		return err
+	}
+	switch {
 	case req.IsNested() && f.Kind != entity.FunctionQuery && f.Kind != entity.FunctionMutation:
 		return fault.New(fault.ForbiddenOperation, "ctx.client and ctx.app can call only queries and mutations; %s is an %s", f.Name, kindNames[f.Kind])
 	case f.Kind != entity.FunctionEndpoint && (len(req.Segments()) > 2 || req.Method() != "POST"):

@@ -176,8 +176,12 @@ func (s *Service) checkEnabled(ctx context.Context, app *wire.Application) error
 	if !s.config.Enabled {
 		return fault.New(fault.FunctionsDisabled, "functions are disabled on this server by --functions=false")
 	}
-	if approved, err := s.parts.Directory.IsApproved(ctx, s.config.Organizations, app); approved || err != nil {
+	approved, err := s.parts.Directory.IsApproved(ctx, s.config.Organizations, app)
+	if err != nil {
 		return err
+	}
+	if approved {
+		return nil
 	}
 	return fault.New(fault.FunctionsDisabled, "organization %s may not run functions; the operator must add it to --functions-orgs and restart the server", app.OrganizationName)
 }

@@ -128,7 +128,7 @@ func (in *request) parsingCost() int64 {
 func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction, error) {
 	index, err := storage.AppIndex(v, r.app.Number)
 	// A cascade may already have deleted the entity, such as a ban, that the function checks.
-	if err == nil && (!r.caller.Admin || r.caller.action) && r.function.Kind != entity.FunctionAfter {
+	if err == nil && r.hidesOrphans() {
 		err = data.HideOrphans()
 	}
 	return &transaction{
@@ -138,6 +138,11 @@ func newTransaction(r *run, v *storage.View, data entities.Direct) (*transaction
 		commit:    command.Commit{Deployment: r.deployment.number, Index: index, Cause: r.caller.Cause},
 		recorded:  map[string]bool{}, collections: map[string]*collection{}, written: map[writtenKey]bool{},
 	}, err
+}
+
+// hidesOrphans reports whether the run must not see the entities that a cascade has yet to delete.
+func (r *run) hidesOrphans() bool {
+	return (!r.caller.Admin || r.caller.action) && r.function.Kind != entity.FunctionAfter
 }
 
 func parseRequest(payload string) (*request, error) {
@@ -178,7 +183,9 @@ func onCollection(fixed string, op func(*transaction, context.Context, *collecti
 		if f := fault.ClientError(err); f != nil && f.Property != "" && !errors.As(err, new(callError)) {
 			return thrownResponse("", f.Message, f.Property), r.guest.Check()
 		}
-		return cmp.Or(string(result), "null"), cmp.Or(r.guest.Check(), err)
+		text := cmp.Or(string(result), "null")
+		guestErr := r.guest.Check()
+		return text, cmp.Or(guestErr, err)
 	}
 }
 
@@ -246,7 +253,9 @@ func (tx *transaction) record(reads ...command.Read) error {
 			}
 			continue
 		}
-		if err := cmp.Or(tx.countRecorded(read.Kind, len(tx.commit.Reads)), tx.grow(size)); err != nil {
+		countErr := tx.countRecorded(read.Kind, len(tx.commit.Reads))
+		sizeErr := tx.grow(size)
+		if err := cmp.Or(countErr, sizeErr); err != nil {
 			return err
 		}
 		tx.commit.Reads = append(tx.commit.Reads, *read)
@@ -324,9 +333,14 @@ func (tx *transaction) resolve(c *collection, name string) (found *version, read
 	if slices.ContainsFunc(c.versions, func(v *version) bool { return v.ID == e.ID }) {
 		return nil, reads, nil // The transaction has renamed or deleted the entity.
 	}
-	if orphan, err := call.IsHiddenOrphan(tx.view, &e); err != nil || orphan {
+	orphan, err := call.IsHiddenOrphan(tx.view, &e)
+	if err != nil {
 		c.orphan = name
 		return nil, reads, err
+	}
+	if orphan {
+		c.orphan = name
+		return nil, reads, nil
 	}
 	return &version{Entity: e}, reads, nil
 }
@@ -350,7 +364,9 @@ func (tx *transaction) lookup(c *collection, name string) (*version, error) {
 	if v != nil {
 		size = len(v.JSON)
 	}
-	return v, cmp.Or(tx.countRead(size), tx.record(reads...))
+	countErr := tx.countRead(size)
+	recordErr := tx.record(reads...)
+	return v, cmp.Or(countErr, recordErr)
 }
 
 // require is like lookup, but returns an error if the entity does not exist.

@@ -102,7 +102,9 @@ func checkBody(c *collection, body []byte, isUpdate bool) error {
 		return invalid("properties must not be nested more than %d levels deep", jsontext.MaxDepth)
 	}
 	for m := range jsontext.Members(body) {
-		if name := m.Folded(); schema.Dropped(name) || isUpdate && schema.DroppedOnUpdate(name) || c.Secret(name) {
+		name := m.Folded()
+		isDropped := schema.Dropped(name) || isUpdate && schema.DroppedOnUpdate(name)
+		if isDropped || c.Secret(name) {
 			return invalid("a mutation cannot write property %.100q in collection %s", m.Name(), c.Collection)
 		}
 	}
@@ -193,7 +195,9 @@ func withoutRespelled(paths *model.Paths, stored, patch []byte) []byte {
 	var kept jsontext.Builder
 	for m := range jsontext.Members(patch) {
 		_, declared := paths.Spelling(m.Name())
-		if old := current[m.Folded()]; declared || old.Key == nil || bytes.Equal(old.Key, m.Key) || !validation.EqualInJavaScript(old.Value, m.Value) || !validation.HaveSameIntegers(old.Value, m.Value) {
+		old := current[m.Folded()]
+		isRespelled := !declared && old.Key != nil && !bytes.Equal(old.Key, m.Key)
+		if !isRespelled || !validation.EqualInJavaScript(old.Value, m.Value) || !validation.HaveSameIntegers(old.Value, m.Value) {
 			kept.Key(m.Key).Raw(m.Value)
 		}
 	}
@@ -223,7 +227,10 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 	if former != nil {
 		return tx.change(ctx, c, former, in.Body)
 	}
-	if err := cmp.Or(c.checkCreatable(in.ID), checkBody(c, in.Body, false)); err != nil {
+	if err := c.checkCreatable(in.ID); err != nil {
+		return nil, err
+	}
+	if err := checkBody(c, in.Body, false); err != nil {
 		return nil, err
 	}
 	body, err := tx.run.integers.Restore(in.Body)
@@ -313,7 +320,8 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 		w, err = tx.check(ctx, c, op, former, false)
 	}
 	if err != nil { // The error reveals the entity's state.
-		return nil, cmp.Or(tx.record(reads...), err)
+		recordErr := tx.record(reads...)
+		return nil, cmp.Or(recordErr, err)
 	}
 	w.next.unread = reads
 	for _, a := range put.Add {

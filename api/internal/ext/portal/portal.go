@@ -29,8 +29,11 @@ var allRoutes = sync.OnceValue(newRoutes)
 func newRoutes() []route.Route {
 	handlers := map[string]wire.Handler{}
 	err := fs.WalkDir(web.Files, "portal", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
+		if err != nil {
 			return err
+		}
+		if entry.IsDir() {
+			return nil
 		}
 		content, err := web.Files.ReadFile(name)
 		if err != nil {

@@ -95,8 +95,12 @@ func (s *Service) upload(c *route.Call, isNew func(*packer) (bool, error), propo
 	defer func() { _ = packed.Close() }() // The temporary file is discarded even if Close fails.
 	req.SetDigest([]byte(packed.Checksum))
 	req.ResetDeadline()
-	if ok, err := isNew(p); err != nil || !ok {
+	ok, err := isNew(p)
+	if err != nil {
 		return p, err
+	}
+	if !ok {
+		return p, nil
 	}
 	blob, err := store.Put(req.StreamContext(), req.Budget(), app.Number, app.ID.String(), packed)
 	if err != nil {
@@ -131,9 +135,13 @@ func (s *Service) stageRelease(c *route.Call) (*wire.Response, error) {
 		if err == nil {
 			result.siteCheck, err = s.compareWithActive(c, p)
 		}
-		if err != nil || result.isSame() {
+		if err != nil {
 			result.Release = result.Active
 			return false, err
+		}
+		if result.isSame() {
+			result.Release = result.Active
+			return false, nil
 		}
 		check, err := s.compare(c.Req, p, staged)
 		result.Release = check.Active

@@ -65,7 +65,11 @@ func parseRequestPath(raw string) (string, bool) {
 	var b strings.Builder
 	for part := range strings.SplitSeq(raw, "/") {
 		text, err := url.PathUnescape(part)
-		if err != nil || text == "." || text == ".." || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
+		if err != nil {
+			return "", false
+		}
+		isDotSegment := text == "." || text == ".."
+		if isDotSegment || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
 			return "", false
 		}
 		if text != "" {

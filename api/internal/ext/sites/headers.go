@@ -37,7 +37,8 @@ func (rs *rules) addHeaderLine(_ int, line string) error {
 		if len(strings.Fields(line)) > 1 {
 			return errors.New("path must be on a line of its own; write a space as %20, and start a comment with #")
 		}
-		return cmp.Or(err, rs.countSteps(&p, 0))
+		stepsErr := rs.countSteps(&p, 0)
+		return cmp.Or(err, stepsErr)
 	}
 	line, isRemoval := strings.CutPrefix(line, "!")
 	name, value, hasValue := strings.Cut(line, ":")
@@ -106,7 +107,9 @@ func (b *headerBlock) specificity() int {
 
 // findHeaders returns the headers for a request. A removed header has an entry without values.
 func (rs *rules) findHeaders(r *siteRequest) (http.Header, error) {
-	headers, sources, size := http.Header{}, map[string]*headerBlock{}, 0
+	headers := http.Header{}
+	sources := map[string]*headerBlock{}
+	size := 0
 	for i := range rs.blocks {
 		b := &rs.blocks[i]
 		values, ok := b.match(r)
@@ -148,8 +151,9 @@ func (rs *rules) findHeaders(r *siteRequest) (http.Header, error) {
 // another page in its place. Otherwise, browsers could cache that page as a script for a year.
 func dropFileHeaders(headers http.Header) {
 	for name, values := range headers {
-		if controlsCaching(name) && !strings.Contains(strings.Join(values, ","), "no-store") ||
-			name == "Expires" || name == "Content-Type" || name == "Content-Encoding" || name == "Content-Disposition" {
+		allowsCaching := controlsCaching(name) && !strings.Contains(strings.Join(values, ","), "no-store")
+		describesFile := name == "Content-Type" || name == "Content-Encoding" || name == "Content-Disposition"
+		if allowsCaching || name == "Expires" || describesFile {
 			delete(headers, name)
 		}
 	}

@@ -111,11 +111,13 @@ func (s *Service) Classify(ctx context.Context, header []byte, mayBeStale func()
 	// Check this first, so that the table is at least as new as the confirmation.
 	trusted := configured || s.parts.Cluster.IsRegistryRecent()
 	t, err := s.table(s.local)
-	if err == nil && !trusted && (len(t.hosts) > 0 || !mayBeStale()) {
-		t, err = s.table(ctx)
-	}
 	if err != nil {
 		return Host{}, err
+	}
+	if !trusted && (len(t.hosts) > 0 || !mayBeStale()) {
+		if t, err = s.table(ctx); err != nil {
+			return Host{}, err
+		}
 	}
 	switch h, known := t.hosts[string(name)]; {
 	case !known:

@@ -20,8 +20,11 @@ func Install(h *ext.Host, cfg Config) *Service {
 // Resolve implements [route.Sites].
 func (s *Service) Resolve(ctx context.Context, header []byte, mayBeStale func() bool) (route.Site, error) {
 	host, err := s.Classify(ctx, header, mayBeStale)
-	if err != nil || host.Kind == APIHost {
+	if err != nil {
 		return nil, err
+	}
+	if host.Kind == APIHost {
+		return nil, nil
 	}
 	return hostedSite{s, host}, nil
 }

@@ -112,8 +112,11 @@ func maxParsedMemory(size int64) int { return int(5*size + min(32*size, 12<<20))
 
 // readBlob reads a part of a release into memory, and charges the request for parsing it.
 func (s *Service) readBlob(req *wire.Request, r *release, offset, size int64) ([]byte, error) {
-	if err := req.Reserve(maxParsedMemory(size)); err != nil || size == 0 {
+	if err := req.Reserve(maxParsedMemory(size)); err != nil {
 		return nil, err
+	}
+	if size == 0 {
+		return nil, nil
 	}
 	body, err := s.parts.Assets.Open(req.Context(), r.app, r.Blob, &r.blob, offset, size)
 	if err != nil {

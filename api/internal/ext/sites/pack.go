@@ -267,7 +267,9 @@ func (p *packer) startFile(h *tar.Header) error {
 	}
 	// Copy the name, which may be part of a much larger header.
 	name = strings.Clone(name)
-	p.names[name], p.files, p.reading = true, append(p.files, file{path: name, size: h.Size}), true
+	p.names[name] = true
+	p.files = append(p.files, file{path: name, size: h.Size})
+	p.reading = true
 	p.sum.Reset()
 	if isRuleFile(name) {
 		return p.readRules(name, h.Size)

@@ -72,7 +72,11 @@ func (g glob) match(in segmented, values []string) ([]string, bool) {
 		} else {
 			prefix, suffix, isWild = strings.Cut(part, placeholderMark)
 		}
-		if len(text) < minimum || !strings.HasPrefix(text, prefix) || !strings.HasSuffix(text, suffix) || !isWild && text != part {
+		hasAffixes := strings.HasPrefix(text, prefix) && strings.HasSuffix(text, suffix)
+		if len(text) < minimum || !hasAffixes {
+			return nil, false
+		}
+		if !isWild && text != part {
 			return nil, false
 		}
 		if isWild {

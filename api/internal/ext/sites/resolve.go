@@ -76,8 +76,11 @@ func (m *manifest) resolve(r *siteRequest, previous *manifest) (resolution, erro
 		return resolution{status: http.StatusNotFound}, nil
 	}
 	res, err := m.route(r, previous)
-	if err != nil || res.file == nil || res.isPrevious {
+	if err != nil {
 		return res, err
+	}
+	if res.file == nil || res.isPrevious {
+		return res, nil
 	}
 	if res.headers, err = m.findHeaders(r); res.isSubstitute {
 		dropFileHeaders(res.headers)
@@ -132,7 +135,8 @@ func (m *manifest) route(r *siteRequest, previous *manifest) (resolution, error)
 // destination is to. It does if the rule is a fallback for missing files, or if the previous
 // release had the same rule. A new rule that moves or removes the file applies immediately.
 func (d *redirect) yieldsTo(previous *manifest, r *siteRequest, to string) bool {
-	if d.isCatchAll() && !d.isForced && (d.status < http.StatusBadRequest || d.status == http.StatusNotFound) {
+	isFallbackStatus := d.status < http.StatusBadRequest || d.status == http.StatusNotFound
+	if d.isCatchAll() && !d.isForced && isFallbackStatus {
 		return true
 	}
 	old, oldTo, _ := previous.findRedirect(r, false) // After an error, old is nil.
@@ -168,7 +172,8 @@ func (m *manifest) resolveUnknown(r *siteRequest) resolution {
 	}
 	// A path such as /packages/chart.js can be a route or a missing script.
 	_, res.variesByAccept = typeOf(r.path.text[1:])
-	if fallback != nil && !strings.HasPrefix(r.path.text, "/.") && (r.isNavigation || !res.variesByAccept) {
+	mayBeRoute := !strings.HasPrefix(r.path.text, "/.") && (r.isNavigation || !res.variesByAccept)
+	if fallback != nil && mayBeRoute {
 		res.status, res.file = http.StatusOK, fallback
 	}
 	return res

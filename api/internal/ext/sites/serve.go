@@ -105,7 +105,8 @@ func (s *Service) describeApplication(req *wire.Request) (*wire.Response, error)
 // noSite returns the response for a host that has no site. Only a local developer receives an
 // explanation.
 func (s *Service) noSite(req *wire.Request, host Host) *wire.Response {
-	if host.Kind != DevelopmentHost || !s.development || !isLocal(req) || wantsWorker(req) {
+	isDevelopment := host.Kind == DevelopmentHost && s.development
+	if !isDevelopment || !isLocal(req) || wantsWorker(req) {
 		return missing(req, http.StatusNotFound)
 	}
 	const text = "Not Found\n\nNo site is deployed under this name. The format is APP.ORG.localhost.\n" +

@@ -37,8 +37,11 @@ func appendInvitation(out listWriter, i *entity.Invitation, teamName string) err
 // visibleName returns the name of a team, or "" if the name is hidden from users.
 func (c *call) visibleName(v *storage.View, t *team) (string, error) {
 	settings, err := storage.ReadSettings(v, c.app, t.collection)
-	if err != nil || casefold.Contains(settings.Model.Hidden, "name") {
+	if err != nil {
 		return "", err
+	}
+	if casefold.Contains(settings.Model.Hidden, "name") {
+		return "", nil
 	}
 	name, _ := jsontext.FindText(t.JSON, "name")
 	return fault.Truncate(name, 4*maxName), nil
@@ -48,8 +51,11 @@ func (c *call) visibleName(v *storage.View, t *team) (string, error) {
 // administrator.
 func (c *call) profileName(v *storage.View) (string, error) {
 	settings, _, err := storage.SettingsByName(v, c.app, schema.User.Type().Collection)
-	if err != nil || c.user.IsZero() || model.ProfileMask(&settings).Hides("name") {
+	if err != nil {
 		return "", err
+	}
+	if c.user.IsZero() || model.ProfileMask(&settings).Hides("name") {
+		return "", nil
 	}
 	user, _, err := c.ForType(schema.User.Type()).Find(v, &command.Target{ID: c.user})
 	name, _ := jsontext.FindText(user.JSON, "name")

@@ -33,7 +33,8 @@ func ParseLiveList(path string) (*LiveList, error) {
 	}
 	team, kind, _ := strings.Cut(strings.TrimPrefix(path, "_teams/"), "/")
 	id, ok := entity.ParseID(team)
-	if !ok || id.IsZero() || kind != "members" && kind != "invitations" {
+	isKnownKind := kind == "members" || kind == "invitations"
+	if !ok || id.IsZero() || !isKnownKind {
 		return nil, fault.New(fault.IllegalArgument, "invalid team list %.100q: must be _teams, _teams/UUID/members or _teams/UUID/invitations, without a query", path)
 	}
 	return &LiveList{team: id, invitations: kind == "invitations"}, nil

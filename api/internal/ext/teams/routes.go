@@ -185,8 +185,11 @@ func (c *reader) readTeam(v *storage.View, id entity.ID) (t team, ok bool, err e
 	}
 	if c.isHiddenOrphan != nil {
 		hidden, err := c.isHiddenOrphan(v, &t.Entity)
-		if err != nil || hidden {
+		if err != nil {
 			return t, false, err
+		}
+		if hidden {
+			return t, false, nil
 		}
 	}
 	if !c.user.IsZero() {
@@ -223,8 +226,11 @@ func (c *call) withTeam(needAdmin bool, read func(v *storage.View, t *team, sett
 // decodeBody decodes the request's JSON object into value. A missing body leaves value unchanged.
 func (c *call) decodeBody(value any) error {
 	text, err := c.ObjectBody()
-	if err != nil || text == nil {
+	if err != nil {
 		return err
+	}
+	if text == nil {
+		return nil
 	}
 	return schema.DecodeStrictly(text, value)
 }

@@ -285,8 +285,11 @@ func (c *call) changeMember(role string) (*wire.Response, error) {
 	resp := c.Req.Entities(shape.Path)
 	return resp, c.ForType(schema.User.Type()).FilterAfterWrite(func(users *visible.Filter) error {
 		profileOf, err := users.Members(op.Team)
-		if err != nil || len(out.Entities) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(out.Entities) == 0 {
+			return nil
 		}
 		profile, err := profileOf(&out.Entities[0])
 		resp.Append(&profile, shape, &wire.Details{Role: role})

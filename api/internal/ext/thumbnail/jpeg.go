@@ -72,10 +72,12 @@ func (s *Source) inspectJPEG(data []byte) error {
 		case marker == markerAdobe: // The decoder needs this segment and the JFIF segment for the color space.
 			isRGB = isRGB || len(body) >= 12 && body[11] == 0
 		case marker > markerJFIF && marker <= markerComment:
-			if marker == markerEXIF && !hasEXIF && !hasScan && hasPrefix(body, exifPrefix) {
+			isEXIF := marker == markerEXIF && hasPrefix(body, exifPrefix)
+			if isEXIF && !hasEXIF && !hasScan {
 				s.orientation, hasEXIF = parseOrientation(body), true
 			}
-			if marker == markerProfile && !hasScan && hasPrefix(body, profilePrefix) && len(body) >= len(profilePrefix)+2 {
+			isProfile := marker == markerProfile && hasPrefix(body, profilePrefix)
+			if isProfile && !hasScan && len(body) >= len(profilePrefix)+2 {
 				profileSegments = append(profileSegments, body[len(profilePrefix):])
 			}
 			// Leave an empty segment. Otherwise, a fill byte before the segment would combine with the
@@ -132,7 +134,8 @@ func orderProfileSegments(segments [][]byte) [][]byte {
 	parts := make([][]byte, len(segments))
 	for _, segment := range segments {
 		i := int(segment[0]) - 1
-		if int(segment[1]) != len(parts) || i < 0 || i >= len(parts) || parts[i] != nil {
+		inRange := i >= 0 && i < len(parts)
+		if int(segment[1]) != len(parts) || !inRange || parts[i] != nil {
 			return nil
 		}
 		parts[i] = segment[2:]
@@ -149,7 +152,10 @@ func nextMarker(data []byte, at int) int {
 			continue
 		}
 		isFilled := at > start && data[at-1] == 0xff
-		if b := data[at+1]; (b != 0 || isFilled) && b != 0xff && (b < markerRestart0 || b > markerRestart7) {
+		b := data[at+1]
+		isStuffed := b == 0 && !isFilled
+		isRestart := b >= markerRestart0 && b <= markerRestart7
+		if !isStuffed && b != 0xff && !isRestart {
 			return at
 		}
 	}
@@ -158,7 +164,8 @@ func nextMarker(data []byte, at int) int {
 
 // inspectJPEGFrame reads a frame header. It reports whether the components are RGB or CMYK.
 func (s *Source) inspectJPEGFrame(header []byte, progressive bool) (isRGB bool, err error) {
-	if s.width != 0 || len(header) < 9 || header[5] > 4 || len(header) != 6+3*int(header[5]) {
+	isWellFormed := len(header) >= 9 && header[5] <= 4 && len(header) == 6+3*int(header[5])
+	if s.width != 0 || !isWellFormed {
 		return false, malformed("JPEG has an invalid or repeated frame header")
 	}
 	if err := s.setCanvas(int64(binary.BigEndian.Uint16(header[3:])), int64(binary.BigEndian.Uint16(header[1:])), maxPixels); err != nil {

@@ -70,7 +70,10 @@ func narrow(dst []int64, src []byte) {
 		a = a + sa*weight
 		missing -= weight
 		if missing == 0 {
-			dst[0], dst[1], dst[2], dst[3] = r, g, b, a
+			dst[0] = r
+			dst[1] = g
+			dst[2] = b
+			dst[3] = a
 			rest := to - weight
 			r = sr * rest
 			g = sg * rest

@@ -94,7 +94,8 @@ func (s *Source) inspectWebP(data []byte) error {
 	if err := s.setCanvas(canvasWidth, canvasHeight, maxWebPPixels); err != nil {
 		return err
 	}
-	if width == 0 || height == 0 || int64(s.offset.X)+width > canvasWidth || int64(s.offset.Y)+height > canvasHeight {
+	fitsCanvas := int64(s.offset.X)+width <= canvasWidth && int64(s.offset.Y)+height <= canvasHeight
+	if width == 0 || height == 0 || !fitsCanvas {
 		return malformed("WebP frame is missing or exceeds the canvas")
 	}
 	s.decode = decodeWebP // The EXIF orientation is not applied, because Chromium ignores it.

@@ -148,8 +148,11 @@ func (h *Handlers) importChunk(ctx, uploadCtx context.Context, app App, d *trans
 	}
 	op.Staged = entity.HashID([]byte("staged"), d.Blob[:])
 	whole, err := h.stage(ctx, app.Number, d, op)
-	if err != nil || !d.Last() {
+	if err != nil {
 		return nil, err
+	}
+	if !d.Last() {
+		return nil, nil
 	}
 	return op, h.putObject(ctx, uploadCtx, app, d, &stagedReader{ctx: uploadCtx, h: h, app: app.Number, id: op.Staged, blob: whole})
 }
@@ -165,16 +168,22 @@ func (h *Handlers) stage(ctx context.Context, app entity.AppID, d *transfer.Data
 			return b, err
 		}
 	}
-	if _, err = h.do(ctx, app, command.PutChunk{Blob: op.Staged, Number: op.Number, Data: d.Bytes}); err != nil || !d.Last() {
+	if _, err = h.do(ctx, app, command.PutChunk{Blob: op.Staged, Number: op.Number, Data: d.Bytes}); err != nil {
 		return b, err
+	}
+	if !d.Last() {
+		return b, nil
 	}
 	err = h.read(ctx, app, func(v *storage.View) error {
 		var found bool
 		b, found, err = tables.Blobs.In(app).Get(v, op.Staged)
-		if err == nil && (!found || b.Written != b.Chunks() || b.Size != d.Size) {
-			err = fault.New(fault.EntityNotFound, "chunks of file %s are missing or have expired; run the import again", d.Blob)
+		if err != nil {
+			return err
 		}
-		return err
+		if !found || b.Written != b.Chunks() || b.Size != d.Size {
+			return fault.New(fault.EntityNotFound, "chunks of file %s are missing or have expired; run the import again", d.Blob)
+		}
+		return nil
 	})
 	return b, err
 }
@@ -183,10 +192,13 @@ func (h *Handlers) stage(ctx context.Context, app entity.AppID, d *transfer.Data
 func (h *Handlers) putObject(ctx, uploadCtx context.Context, app App, d *transfer.Data, body io.Reader) error {
 	err := h.read(ctx, app.Number, func(v *storage.View) error {
 		b, found, err := tables.Blobs.In(app.Number).Get(v, d.Blob)
-		if err == nil && found && (b.State != entity.BlobOpen || b.Object == "") {
-			err = fault.New(fault.Conflict, "file %s is attached to another entity or is being deleted", d.Blob)
+		if err != nil {
+			return err
 		}
-		return err
+		if found && (b.State != entity.BlobOpen || b.Object == "") {
+			return fault.New(fault.Conflict, "file %s is attached to another entity or is being deleted", d.Blob)
+		}
+		return nil
 	})
 	if err != nil {
 		return err
@@ -219,10 +231,13 @@ func (s *stagedReader) Read(p []byte) (n int, err error) {
 	err = s.h.read(s.ctx, s.app, func(v *storage.View) error {
 		var found bool
 		n, found, err = v.CopyChunk(p, s.app, s.id, uint32(s.at/s.blob.Chunk), int(s.at%s.blob.Chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
-		if err == nil && (!found || n == 0) && len(p) > 0 {
-			err = fault.New(fault.EntityNotFound, "staged file %s no longer exists", s.id)
+		if err != nil {
+			return err
 		}
-		return err
+		if (!found || n == 0) && len(p) > 0 {
+			return fault.New(fault.EntityNotFound, "staged file %s no longer exists", s.id)
+		}
+		return nil
 	})
 	s.at += uint64(n) // #nosec G115 -- not negative
 	return n, err

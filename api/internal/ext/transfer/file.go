@@ -119,7 +119,10 @@ func (h *Handlers) startWithFile(ctx context.Context, order JobRequest, app *wir
 	if !fault.Is(quotaErr, fault.IllegalArgument) {
 		return status, nil // The job has been created, so report success even if the quota could not be checked.
 	}
-	return JobStatus{}, cmp.Or(h.abandon(ctx, &entity.Task{ID: order.ID, App: app.Number}, quotaErr), quotaErr)
+	if err := h.abandon(ctx, &entity.Task{ID: order.ID, App: app.Number}, quotaErr); err != nil {
+		return JobStatus{}, err
+	}
+	return JobStatus{}, quotaErr
 }
 
 // abandon marks a job as failed and removes its task and its file.

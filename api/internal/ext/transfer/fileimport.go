@@ -207,8 +207,11 @@ func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, j
 		}
 		f, _, err := tables.JobFiles.In(app.Number).Of(j.ID).Get(v, 0)
 		u = (uploadState{j.ID, f.Size, f.Size})
-		if err != nil || j.State != entity.JobCreated {
+		if err != nil {
 			return err
+		}
+		if j.State != entity.JobCreated {
+			return nil
 		}
 		stored, err := openFile(v, app.Number, j.ID)
 		u.stored = stored.Size
@@ -224,16 +227,21 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		if f.Size < task.Total {
 			return s, fault.New(fault.IllegalArgument, "upload stopped after %d of %d bytes; nothing was imported", f.Size, task.Total)
 		}
-		err = cmp.Or(checkNotMigrated(f.view, f.app, body.Collection, body.LastMigration), checkNotMigrating(f.view, f.app, body.Collection))
-		if err != nil {
+		if err := checkNotMigrated(f.view, f.app, body.Collection, body.LastMigration); err != nil {
+			return s, err
+		}
+		if err := checkNotMigrating(f.view, f.app, body.Collection); err != nil {
 			return s, err
 		}
 		if body.Format == rows.CSV && !body.Survey.Done {
 			return background.Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
 		}
 		if body.Format == rows.JSON && body.At == (rows.Position{}) {
-			if err := body.Outline.Advance(f, surveyBytes); err != nil || !body.Outline.Done {
+			if err := body.Outline.Advance(f, surveyBytes); err != nil {
 				return background.Step{Done: task.Done}, err
+			}
+			if !body.Outline.Done {
+				return background.Step{Done: task.Done}, nil
 			}
 		}
 		renames, err := f.view.Renames(f.app)
@@ -282,9 +290,14 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			return s, err
 		}
 		if op, ok := b.op.(*command.ImportEntities); ok && body.Creates && !body.Repeats {
-			if change, err := allowRepeatedNames(f.view, f.app, op); err != nil || change != nil {
-				body.At, body.Repeats = start, true // The next step reads the same rows again.
+			change, err := allowRepeatedNames(f.view, f.app, op)
+			if err != nil {
+				body.At, body.Repeats = start, true
 				return background.Step{Done: task.Done, Effect: change}, err
+			}
+			if change != nil {
+				body.At, body.Repeats = start, true // The next step reads the same rows again.
+				return background.Step{Done: task.Done, Effect: change}, nil
 			}
 		}
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
@@ -327,8 +340,12 @@ func allowRepeatedNames(v *storage.View, app entity.AppID, op *command.ImportEnt
 	if err != nil {
 		return nil, err
 	}
-	if rejects, err := rejectsName(v, app, &s, op); err != nil || !rejects {
+	rejects, err := rejectsName(v, app, &s, op)
+	if err != nil {
 		return nil, err
+	}
+	if !rejects {
+		return nil, nil
 	}
 	isNameKey := func(key []string) bool { return slices.Equal(key, []string{"owner", "name"}) }
 	return command.Configure{Collections: []command.CollectionChange{{
@@ -357,8 +374,12 @@ func rejectsName(v *storage.View, app entity.AppID, s *entity.Settings, op *comm
 		if value == "" {
 			continue
 		}
-		if stored, err := namesakes(v, app, s, &op.Rules, object); err != nil || len(stored) > 0 || seen[value] {
+		stored, err := namesakes(v, app, s, &op.Rules, object)
+		if err != nil {
 			return true, err
+		}
+		if len(stored) > 0 || seen[value] {
+			return true, nil
 		}
 		seen[value] = true
 	}

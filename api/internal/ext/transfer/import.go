@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -215,12 +214,18 @@ func (im *lineImport) runEntities(op *command.ImportEntities, b *batch) error {
 	var skipped []string
 	check := func(v *storage.View) (err error) {
 		skipped, err = im.o.skippedFunctions(v, op.Rules.Collection)
-		return cmp.Or(err, im.o.checkMigrations(v, op.Rules.Collection))
+		if err != nil {
+			return err
+		}
+		return im.o.checkMigrations(v, op.Rules.Collection)
 	}
 	for {
 		// The last check detects a migration that has overtaken the preceding command.
-		if err := im.o.target.read(check); err != nil || len(op.Items) == 0 {
+		if err := im.o.target.read(check); err != nil {
 			return err
+		}
+		if len(op.Items) == 0 {
+			return nil
 		}
 		out, err := im.h.do(im.req.Context(), im.app.Number, *op)
 		if err != nil {

@@ -197,19 +197,29 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 		return false, nil
 	}
 	keeps, _, err := p.o.keepsSettings()
-	if err != nil || !keeps {
+	if err != nil {
 		return false, err
+	}
+	if !keeps {
+		return false, nil
 	}
 	var held []string
 	var replaces bool
 	app := p.o.target.app.Number
 	err = p.o.target.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, app, "roles")
-		if err != nil || p.o.continuesRestore(&s) {
+		if err != nil {
 			return err
 		}
-		if _, exists, err := storage.LocateID(v, app, item.ID); err != nil || exists {
+		if p.o.continuesRestore(&s) {
+			return nil
+		}
+		_, exists, err := storage.LocateID(v, app, item.ID)
+		if err != nil {
 			return err
+		}
+		if exists {
+			return nil
 		}
 		replaces = true
 		roles, _, err := storage.ReadCollectionID(v, app, "roles")
@@ -222,9 +232,12 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 		}
 		return err
 	})
-	added := permissionsBeyond(item.Permissions, held)
-	if err != nil || !replaces || len(added) == 0 {
+	if err != nil {
 		return false, err
+	}
+	added := permissionsBeyond(item.Permissions, held)
+	if !replaces || len(added) == 0 {
+		return false, nil
 	}
 	list := fault.Ellipsize(strings.Join(added, " "), 500)
 	if len(permissionsBeyond(held, item.Permissions)) > 0 {
@@ -295,8 +308,11 @@ func hasEdge(v *storage.View, app entity.AppID, e *command.ImportEdge) (bool, er
 	source, hasSource, sourceErr := storage.LocateID(v, app, e.Source.Target.ID)
 	target, hasTarget, targetErr := storage.LocateID(v, app, e.Target.Target.ID)
 	verb, hasVerb, err := storage.VerbID(v, app, e.Verb)
-	if err := cmp.Or(sourceErr, targetErr, err); err != nil || !hasSource || !hasTarget || !hasVerb {
+	if err := cmp.Or(sourceErr, targetErr, err); err != nil {
 		return false, err
+	}
+	if !hasSource || !hasTarget || !hasVerb {
+		return false, nil
 	}
 	_, connected, err := storage.Connected(v, app, source, verb, target)
 	return connected, err

@@ -102,7 +102,11 @@ func (h *Handlers) pruneJobs(ctx context.Context, app entity.AppID) error {
 	var all []entity.Job
 	err := h.read(ctx, app, func(v *storage.View) error {
 		return storage.EachJob(v, app, func(j entity.Job) {
-			j.Target, j.Collection, j.Query, j.Message = "", "", "", "" // These can take kilobytes for each job.
+			// These fields can take kilobytes for each job.
+			j.Target = ""
+			j.Collection = ""
+			j.Query = ""
+			j.Message = ""
 			all = append(all, j)
 		})
 	})
@@ -192,8 +196,11 @@ func currentStatus(v *storage.View, app entity.AppID, job *entity.Job) (JobStatu
 	case !running && app != entity.Management: // An operator has canceled the job's task.
 		status.State, status.Message = entity.JobFailed.String(), canceledMessage
 	}
-	if err != nil || app == entity.Management || job.Collection == "" {
+	if err != nil {
 		return status, err
+	}
+	if app == entity.Management || job.Collection == "" {
+		return status, nil
 	}
 	f, _, errFile := tables.JobFiles.In(app).Of(job.ID).Get(v, 0)
 	blob, _, errBlob := tables.Blobs.In(app).Get(v, job.ID)

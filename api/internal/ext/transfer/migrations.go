@@ -132,8 +132,12 @@ func (im *lineImport) compareMigrations(start preamble) error {
 	im.o.adoptMigrations = sync.OnceValue(func() error {
 		// A client may have stored an entity before the import locked the collection.
 		for _, collection := range adopting {
-			if state, err := o.target.stateOf(collection); err != nil || state.hasEntities {
-				return cmp.Or(err, comparison.Check(collection))
+			state, err := o.target.stateOf(collection)
+			if err != nil {
+				return err
+			}
+			if state.hasEntities {
+				return comparison.Check(collection)
 			}
 		}
 		for chunk := range slices.Chunk(changes, command.MaxRecordChanges) {
@@ -169,9 +173,14 @@ func (im *lineImport) warnOfUnlistedMigrations(start *preamble) error {
 // have another form than the stored ones.
 func (o *options) checkMigrations(v *storage.View, collection string) error {
 	app := o.target.app.Number
-	err := cmp.Or(checkNotMigrated(v, app, collection, o.lastMigration), checkNotMigrating(v, app, collection))
-	if err != nil || o.export == nil || o.export.Migrations == nil {
+	if err := checkNotMigrated(v, app, collection, o.lastMigration); err != nil {
 		return err
+	}
+	if err := checkNotMigrating(v, app, collection); err != nil {
+		return err
+	}
+	if o.export == nil || o.export.Migrations == nil {
+		return nil
 	}
 	comparison, err := history.Compare(v, app, o.export.Migrations)
 	if err != nil {

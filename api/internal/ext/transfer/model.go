@@ -22,7 +22,8 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 	if err != nil {
 		return err
 	}
-	if !modeled && a.AutoCreate == nil && a.Teams == nil && p.o.export == nil {
+	fileHasModel := a.AutoCreate != nil || a.Teams != nil
+	if !modeled && !fileHasModel && p.o.export == nil {
 		if len(seed) == 0 {
 			return nil
 		}
@@ -114,7 +115,10 @@ func unresolvedWarnings(v *storage.View, app entity.AppID) (warnings []string, e
 		}
 		for i, row := range s.Rules {
 			r, err := rule.Decode(row.Tree)
-			if err != nil || len(warnings) >= maxErrors { // An empty tree does not decode.
+			if err != nil { // An empty tree does not decode.
+				continue
+			}
+			if len(warnings) >= maxErrors {
 				continue
 			}
 			err = model.CheckTrusted(r.CallerProperties(), rule.ViewSource(v, app).Settings)
@@ -137,7 +141,9 @@ func (p *planner) addModel(b *batch, line *transfer.Line) error {
 	m := line.Model
 	target, validTarget := entity.ParseID(m.UUID)
 	user, validUser := entity.ParseID(m.User)
-	if !validTarget && (m.UUID != "" || m.Kind != "sequence") || !validUser && m.User != "" {
+	badTarget := !validTarget && (m.UUID != "" || m.Kind != "sequence")
+	badUser := !validUser && m.User != ""
+	if badTarget || badUser {
 		return fault.New(fault.IllegalArgument, "%s line has an invalid UUID", m.Kind)
 	}
 	item := command.ModelItem{Target: target, User: user, Role: m.Role, Line: line.Number}

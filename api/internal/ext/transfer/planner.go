@@ -182,7 +182,8 @@ func (p *planner) fill() (*batch, error) {
 			// The data of a restore must not be imported without the settings that protect it. Neither
 			// must foreign data whose valid settings cannot be applied; see skipSettings.
 			f, isLineErr := asLineError(err)
-			if isLineErr && p.line.Kind == transfer.KindCollection && (p.o.export != nil || f.Code == fault.PreconditionFailed) {
+			isSettingsErr := isLineErr && p.line.Kind == transfer.KindCollection
+			if isSettingsErr && (p.o.export != nil || f.Code == fault.PreconditionFailed) {
 				return nil, fault.New(fault.PreconditionFailed, "cannot restore the settings of collection %.100q: %s", p.line.Collection.Name, f.Message)
 			}
 		}
@@ -239,7 +240,8 @@ func extendBatch[T any](b *batch, line uint64, size int, maxSize limit) (*T, err
 		maxSize.items = b.scale(maxSize.items)
 	}
 	op, same := b.op.(*T)
-	if !same || len(b.lines) > 0 && (len(b.lines) >= maxSize.items || b.size+size > maxSize.size) {
+	isFull := len(b.lines) > 0 && (len(b.lines) >= maxSize.items || b.size+size > maxSize.size)
+	if !same || isFull {
 		return nil, errFull
 	}
 	b.lines, b.size = append(b.lines, line), b.size+size
@@ -377,8 +379,12 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 		return err
 	}
 	if typ.Grantee == schema.Role {
-		if skip, err := p.skipRole(b, &item); skip || err != nil {
+		skip, err := p.skipRole(b, &item)
+		if err != nil {
 			return err
+		}
+		if skip {
+			return nil
 		}
 	}
 	size := len(item.JSON)
@@ -475,7 +481,8 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 	if typ.Grantee == schema.Role {
 		name, _ := jsontext.FindText(item.JSON, "name")
 		err := p.o.checkGrant(strings.ToLower(name), item.Permissions)
-		if fault.Is(err, fault.IllegalArgument) && p.o.export != nil && p.o.export.Only == "" && p.o.replace {
+		replacesApplication := p.o.export != nil && p.o.export.Only == "" && p.o.replace
+		if fault.Is(err, fault.IllegalArgument) && replacesApplication {
 			err = p.o.target.lockOthers(b, "the restored roles let anyone join the groups in its rules", func(_ string, rules *entity.RowRules) (bool, error) {
 				return directory.ReferencesGroups(rules)
 			})
@@ -523,13 +530,19 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 		case transfer.SecondFactor:
 			continue
 		case transfer.UnverifiedEmail:
-			kind, ok, hasEmail = entity.CredentialUnverifiedEmail, auth.IsPlausibleEmail(c.Value), true
+			kind = entity.CredentialUnverifiedEmail
+			ok = auth.IsPlausibleEmail(c.Value)
+			hasEmail = true
 		case transfer.RetiredEmail:
-			kind, ok, hasEmail = entity.CredentialUnverifiedEmail, auth.IsPlausibleEmail(c.Value), true
+			kind = entity.CredentialUnverifiedEmail
+			ok = auth.IsPlausibleEmail(c.Value)
+			hasEmail = true
 			c.Value = stored.RetiredPrefix + c.Value
 		case transfer.Origin:
 			flags, err := strconv.ParseUint(c.Value, 10, 2)
-			kind, ok, c.Value = stored.OriginKind, err == nil, string([]byte{byte(flags)})
+			kind = stored.OriginKind
+			ok = err == nil
+			c.Value = string([]byte{byte(flags)})
 		case transfer.VerifiedEmail:
 			kind, ok = entity.CredentialVerifiedEmail, auth.IsPlausibleEmail(c.Value)
 		}
@@ -583,7 +596,9 @@ func (p *planner) addEdge(b *batch, e *transfer.Edge, line uint64) error {
 	}
 	if e.Member {
 		verb, from, to, ok := entity.Membership(e.Verb)
-		if !ok || edge.Target.Collection != to || edge.Target.Any || edge.Source.Any || !slices.Contains(from, edge.Source.Collection) {
+		validSource := !edge.Source.Any && slices.Contains(from, edge.Source.Collection)
+		validTarget := !edge.Target.Any && edge.Target.Collection == to
+		if !ok || !validSource || !validTarget {
 			return fault.New(fault.IllegalArgument, "invalid membership %.60q from collection %.60q to %.60q", e.Verb, edge.Source.Collection, edge.Target.Collection)
 		}
 		edge.Verb = verb

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"io"
 
@@ -25,7 +24,10 @@ const exportPageSize = 1000
 func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collection string, format rows.Format) (*wire.Response, error) {
 	dialect := rows.Dialect{Encoding: req.Query("encoding"), Separator: req.Query("separator"), Decimal: req.Query("decimal")}
 	layout, err := exportLayout(dialect)
-	if err = cmp.Or(err, checkDialect(format, dialect)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := checkDialect(format, dialect); err != nil {
 		return nil, err
 	}
 	return h.streamResponse(req, app, func(view *storage.View) (exportFile, error) {
@@ -121,8 +123,12 @@ func (f *resultSet) page(ctx context.Context, cursor string, visit func(*entity.
 // each calls visit for every entity, starting at cursor.
 func (f *resultSet) each(ctx context.Context, cursor string, visit func(*entity.Entity) error) (err error) {
 	for ctx.Err() == nil {
-		if cursor, err = f.page(ctx, cursor, visit); err != nil || cursor == "" {
+		cursor, err = f.page(ctx, cursor, visit)
+		if err != nil {
 			return err
+		}
+		if cursor == "" {
+			return nil
 		}
 	}
 	return context.Cause(ctx)

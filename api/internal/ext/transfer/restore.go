@@ -99,11 +99,18 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		return errFull
 	}
 	state, err := p.o.target.awaitState(typ.Collection, isExport && isFirstPass)
-	if err != nil || !isFirstPass && state.settings.UpdatedBy != lockedBy(p.o.export) {
+	if err != nil {
 		return err
 	}
-	if skip, err := p.skipSettings(b, typ, state, line.Collection.Settings); skip || err != nil {
+	if !isFirstPass && state.settings.UpdatedBy != lockedBy(p.o.export) {
+		return nil
+	}
+	skip, err := p.skipSettings(b, typ, state, line.Collection.Settings)
+	if err != nil {
 		return err
+	}
+	if skip {
+		return nil
 	}
 	change, err := p.exportedSettings(typ, line.Collection.Settings)
 	if err == nil && isFirstPass {
@@ -154,7 +161,9 @@ func (p *planner) exportedSettings(typ *schema.Type, s *transfer.Settings) (chan
 	if err != nil {
 		return change, err
 	}
-	put.Rules, put.Stamp, put.Schema = cmp.Or(put.Rules, &entity.RowRules{}), cmp.Or(put.Stamp, new("")), cmp.Or(put.Schema, new(""))
+	put.Rules = cmp.Or(put.Rules, &entity.RowRules{})
+	put.Stamp = cmp.Or(put.Stamp, new(""))
+	put.Schema = cmp.Or(put.Schema, new(""))
 	if s == nil {
 		put.By = ""
 	}
@@ -175,7 +184,10 @@ func (p *planner) restoredEntity(typ *schema.Type, e *transfer.Entity) (item com
 		return item, fault.New(fault.IllegalArgument, "timestamps of entity %s must be between 0 and %d", e.ID, int64(maxTimestamp))
 	}
 	var compact bytes.Buffer
-	if err := cmp.Or(wire.CheckJSON(e.JSON), json.Compact(&compact, e.JSON)); err != nil {
+	if err := wire.CheckJSON(e.JSON); err != nil {
+		return item, err
+	}
+	if err := json.Compact(&compact, e.JSON); err != nil {
 		return item, err
 	}
 	if compact.Len() > command.MaxEntity {
@@ -368,8 +380,11 @@ func (t *restoreTarget) awaitState(collection string, deletions bool) (s collect
 			}
 			return err
 		})
-		if err != nil || !s.settings.Dropping && len(s.settings.Older) < entity.MaxPlans && !deleting {
+		if err != nil {
 			return s, err
+		}
+		if !s.settings.Dropping && len(s.settings.Older) < entity.MaxPlans && !deleting {
+			return s, nil
 		}
 		if !backoff.Sleep(t.ctx, backoff.Delay(10*time.Millisecond, time.Second, attempt)) {
 			return s, fault.New(fault.Overloaded, "cannot restore collection %s until a drop, clear, reindex or cascade has finished; retry later", collection)
@@ -380,8 +395,11 @@ func (t *restoreTarget) awaitState(collection string, deletions bool) (s collect
 // isDeleting reports whether a task is clearing a collection or cascading any deletion.
 func isDeleting(v *storage.View, app entity.AppID, collection string) (bool, error) {
 	cascade, found, err := tables.Tasks.Get(v, entity.CascadeTask(app))
-	if err != nil || found && cascade.State == entity.TaskReady {
+	if err != nil {
 		return true, err
+	}
+	if found && cascade.State == entity.TaskReady {
+		return true, nil
 	}
 	clears, err := storage.TasksOfKind(v, app, entity.TaskClear)
 	return slices.ContainsFunc(clears, func(task entity.Task) bool {
@@ -485,8 +503,11 @@ func (t *restoreTarget) warnOfLaterGroups(v *storage.View, b *batch, users []ent
 			if err == nil && !team.IsZero() {
 				role, err = storage.RoleIn(v, app, user, team)
 			}
-			if err != nil || len(b.warnings) >= maxErrors {
+			if err != nil {
 				return err
+			}
+			if len(b.warnings) >= maxErrors {
+				return nil
 			}
 			if role == entity.TeamAdmin {
 				b.warnings = append(b.warnings, fmt.Sprintf("team %s lost its admin %s", team, user))
@@ -513,8 +534,11 @@ func groupsOf(v *storage.View, app entity.AppID, user entity.ID) ([]entity.End, 
 // milliseconds. It returns the ID of such a group if it is a team, and otherwise zero.
 func warnOfLaterGroup(v *storage.View, b *batch, app entity.AppID, group entity.End, since int64) (team entity.ID, err error) {
 	e, found, err := storage.ReadEntity(v, app, group.Collection, group.Seq)
-	if err != nil || !found || e.Created < since {
+	if err != nil {
 		return team, err
+	}
+	if !found || e.Created < since {
+		return team, nil
 	}
 	_, isTeam, err := tables.Teams.In(app).Get(v, e.ID)
 	path, _ := jsontext.FindText(e.JSON, "path")

@@ -133,8 +133,12 @@ func (h *Handlers) exportApplication(c *route.Call) (*wire.Response, error) {
 func parseExportOptions(c *route.Call) (o ExportOptions, err error) {
 	collection := c.Req.Query("collection")
 	o.NoData = c.Req.Query("data") == "false"
-	if o.Credentials, err = includeCredentials(c); err != nil || collection == "" {
+	o.Credentials, err = includeCredentials(c)
+	if err != nil {
 		return o, err
+	}
+	if collection == "" {
+		return o, nil
 	}
 	t, err := schema.Of(collection)
 	if err != nil {

@@ -234,7 +234,10 @@ func (e *evaluator) checkByType(s *jsonschema.Schema, v value, seen marks) bool 
 // checkSubschemas checks keywords such as $ref, not, allOf and anyOf, which validate v against
 // other schemas.
 func (e *evaluator) checkSubschemas(s *jsonschema.Schema, v value, seen marks) bool {
-	if s.Ref != nil && !e.checkReference(s.Ref, v, seen) || s.RecursiveRef != nil && !e.check(s.RecursiveRef, v, seen) {
+	if s.Ref != nil && !e.checkReference(s.Ref, v, seen) {
+		return false
+	}
+	if s.RecursiveRef != nil && !e.check(s.RecursiveRef, v, seen) {
 		return false
 	}
 	if s.Not != nil && e.matches(s.Not, v, nil) {
@@ -558,7 +561,8 @@ func (e *evaluator) findMissing(object value, required []string) (missing []stri
 
 // checkMembers checks the keywords that apply to each member of an object.
 func (e *evaluator) checkMembers(s *jsonschema.Schema, v value, seen marks) bool {
-	if len(s.Properties)+len(s.PatternProperties) == 0 && s.AdditionalProperties == nil && s.PropertyNames == nil && !hasDependencies(s) {
+	constrainsValues := len(s.Properties)+len(s.PatternProperties) > 0 || s.AdditionalProperties != nil
+	if !constrainsValues && s.PropertyNames == nil && !hasDependencies(s) {
 		return true
 	}
 	var name, child value

@@ -1,7 +1,6 @@
 package validation
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -62,11 +61,13 @@ func validateFormat(f *jsonschema.Format, s string) error {
 	if f.Name == "duration" {
 		s = withoutFraction(s)
 	}
-	err := f.Validate(s)
-	if err == nil && (f.Name == "time" || f.Name == "date-time") && !timeDigits.MatchString(s) {
+	if err := f.Validate(s); err != nil {
+		return err
+	}
+	if (f.Name == "time" || f.Name == "date-time") && !timeDigits.MatchString(s) {
 		return errors.New("hours, minutes and seconds must have two digits")
 	}
-	return err
+	return nil
 }
 
 // checkEmail checks a mailbox of RFC 5321 or, if international is true, of RFC 6531.
@@ -155,8 +156,17 @@ func (u uriSyntax) check(s string) error {
 	if rest, ok := strings.CutPrefix(path, "//"); ok {
 		authority, path, _ = strings.Cut(rest, "/")
 	}
+	if err := u.checkAuthority(authority); err != nil {
+		return err
+	}
+	if err := u.checkPart(path, ":@/"); err != nil {
+		return err
+	}
 	inQuery := uriSyntax{international: u.international, private: true}
-	return cmp.Or(u.checkAuthority(authority), u.checkPart(path, ":@/"), inQuery.checkPart(query, ":@/?"), u.checkPart(fragment, ":@/?"))
+	if err := inQuery.checkPart(query, ":@/?"); err != nil {
+		return err
+	}
+	return u.checkPart(fragment, ":@/?")
 }
 
 func (u uriSyntax) checkAuthority(s string) error {
@@ -167,13 +177,17 @@ func (u uriSyntax) checkAuthority(s string) error {
 	if name, hasPort := strings.CutSuffix(strings.TrimRight(host, "0123456789"), ":"); hasPort {
 		host = name
 	}
-	var err error
-	if address, isLiteral := cutBrackets(host); !isLiteral || len(host) > maxDomain {
-		err = u.checkPart(host, "")
-	} else if !futureIP.MatchString(address) {
-		err = checkIP(address, 6)
+	if err := u.checkPart(user, ":"); err != nil {
+		return err
 	}
-	return cmp.Or(u.checkPart(user, ":"), err)
+	address, isLiteral := cutBrackets(host)
+	if !isLiteral || len(host) > maxDomain {
+		return u.checkPart(host, "")
+	}
+	if futureIP.MatchString(address) {
+		return nil
+	}
+	return checkIP(address, 6)
 }
 
 // checkPart checks the characters of a part of a URI, which may also contain the given delimiters.
@@ -205,8 +219,11 @@ func checkURITemplate(s string) error {
 	for {
 		literal, rest, opened := strings.Cut(s, "{")
 		err := uriSyntax{international: true, private: true}.checkPart(literal, ":@/?#[]")
-		if err != nil || !opened {
+		if err != nil {
 			return err
+		}
+		if !opened {
+			return nil
 		}
 		expression, rest, closed := strings.Cut(rest, "}")
 		if !closed || !templateExpression.MatchString(expression) {

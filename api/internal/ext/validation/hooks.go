@@ -175,7 +175,9 @@ func (h *commandHooks) add(u *command.Unhooked, v *command.HookVersion, c *check
 	} else if known {
 		size -= h.list[at].bytes
 	}
-	e.list, e.bytes, e.numbers = append(e.list, c), e.bytes+c.size(), v.Numbers
+	e.list = append(e.list, c)
+	e.bytes += c.size()
+	e.numbers = v.Numbers
 	switch {
 	case size > maxVerdictBytes:
 		return false
@@ -290,7 +292,8 @@ func (p *Proposer) runHook(ctx context.Context, by command.Actor, h *commandHook
 
 // validateHooked validates the entity that results from a verdict against the collection's schema.
 func (s *Session) validateHooked(u *command.Unhooked, v *command.HookVersion, verdict *command.HookVerdict) ([]command.ValidationResult, error) {
-	if u.Schema == "" || len(v.Entity) == 0 || verdict.Action != command.HookAccept && verdict.Action != command.HookReplace {
+	isAccepted := verdict.Action == command.HookAccept || verdict.Action == command.HookReplace
+	if u.Schema == "" || len(v.Entity) == 0 || !isAccepted {
 		return nil, nil
 	}
 	result, err := s.verdict(&entity.Settings{Schema: u.Schema, Unvalidated: u.Unvalidated, Model: entity.Model{Hidden: u.Hidden}}, v.Entity, verdict.Patch)

@@ -30,8 +30,11 @@ type Property struct {
 // error if the context is canceled.
 func (s *Session) Property(schema, name string) (Property, error) {
 	c, err := s.load(schema)
-	if err != nil || c.problem != "" {
+	if err != nil {
 		return Property{name, anyType}, err
+	}
+	if c.problem != "" {
+		return Property{name, anyType}, nil
 	}
 	if declared, ok := c.paths.Spelling(name); ok {
 		name = declared

@@ -57,8 +57,11 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	seen := *v
 	seen.Entity = numbers.ToJavaScript(v.Entity)
 	changes, err := changedProperties(t, &seen, replacement, true)
-	if err != nil || changes == nil {
+	if err != nil {
 		return nil, err
+	}
+	if changes == nil {
+		return nil, nil
 	}
 	if !complete && hasLongNumbers(changes, 0) {
 		return nil, fault.New(fault.IllegalArgument, "cannot set long numbers, because the former version has too many to restore their digits")
@@ -79,8 +82,11 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 // received it, which numbers has converted.
 func MigrationPatch(t *schema.Type, offered *entity.Entity, numbers *NumberMap, replacement []byte) ([]byte, error) {
 	changes, err := changedProperties(t, new(command.NewHookVersion(nil, offered)), replacement, false)
-	if err != nil || changes == nil {
+	if err != nil {
 		return nil, err
+	}
+	if changes == nil {
+		return nil, nil
 	}
 	changes = numbers.fromJavaScript(changes)
 	if changes == nil {

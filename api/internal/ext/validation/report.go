@@ -64,7 +64,9 @@ const (
 // scan validates the entities that follow the given sequence number. If it stops before the end of
 // the collection, it returns the sequence number of the last entity that it validated.
 func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.CollectionID, settings *entity.Settings, after entity.Seq) (found collections.ValidationReport, last entity.Seq, err error) {
-	ctx, app, deadline := c.Req.Context(), c.Req.App.Number, time.Now().Add(validationTimeLimit)
+	ctx := c.Req.Context()
+	app := c.Req.App.Number
+	deadline := time.Now().Add(validationTimeLimit)
 	found.First = []collections.SchemaViolation{}
 	paths, err := compiledsettings.Paths(c.Req, view, app, c.Type.Collection, settings)
 	if err != nil {

@@ -170,7 +170,9 @@ func (d *document) measure(v any, parent, name string, depth, pointer, base int)
 	d.depthSum += depth
 	d.pointerBytes += pointer
 	_, isObject := v.(map[string]any)
-	if _, isBool := v.(bool); isBool || isObject || slices.Contains(schemaContainers, parent) || parent == "items" && name == "" {
+	_, isBool := v.(bool)
+	inSchemaPosition := slices.Contains(schemaContainers, parent) || parent == "items" && name == ""
+	if isBool || isObject || inSchemaPosition {
 		d.subschemas++
 	}
 	switch v := v.(type) {
@@ -271,7 +273,9 @@ func (s *Session) compile(d *document) *compiled {
 	c := &compiled{operands: map[*jsonschema.Schema]*operands{}}
 	var err error
 	var duplicate *jsonschema.DuplicateIDError
-	if c.root, err = compileAt(schemaURL); errors.As(err, &duplicate) || err == nil && d.external && newGraph(c.root, subschemas).cycle != nil {
+	c.root, err = compileAt(schemaURL)
+	hasExternalCycle := err == nil && d.external && newGraph(c.root, subschemas).cycle != nil
+	if errors.As(err, &duplicate) || hasExternalCycle {
 		c.root, err = compileAt(nestedIDsURL)
 	}
 	if errors.As(err, &duplicate) && s.charge(d.compileSteps()) {

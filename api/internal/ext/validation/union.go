@@ -39,7 +39,11 @@ func (e *evaluator) selects(branch *jsonschema.Schema, v value) bool {
 				return false
 			}
 			sub := s.Properties[string(name.text())]
-			if sub != nil && (sub.Const != nil || sub.Enum != nil && len(sub.Enum.Values) == 1) && !e.checkAnyType(sub, child) {
+			if sub == nil {
+				continue
+			}
+			isConstant := sub.Const != nil || sub.Enum != nil && len(sub.Enum.Values) == 1
+			if isConstant && !e.checkAnyType(sub, child) {
 				return false
 			}
 		}

@@ -242,8 +242,12 @@ func schemaInput(settings *entity.Settings, properties, patch []byte) (_ []byte,
 func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, properties []byte) (reason string, err error) {
 	if settings.Schema != "" {
 		s.excessSteps = 0 // The result must not depend on other stored entities.
-		if _, reason, err = s.validate(settings, properties, nil); err != nil || reason != "" {
+		_, reason, err = s.validate(settings, properties, nil)
+		if err != nil {
 			return reason, err
+		}
+		if reason != "" {
+			return reason, nil
 		}
 	}
 	_, err = paths.Check(work.NewMeter(command.DefaultBudget), properties)
@@ -370,8 +374,11 @@ func (v *Validator) CheckSatisfiable(ctx context.Context, text *string) error {
 	s := v.Start(ctx)
 	defer s.Close()
 	c, err := s.load(*text)
-	if err != nil || c.problem != "" {
+	if err != nil {
 		return err
+	}
+	if c.problem != "" {
+		return nil
 	}
 	if reason := unsatisfiable(c.root, map[*jsonschema.Schema]string{}); reason != "" {
 		return fault.New(fault.IllegalArgument, "no entity can conform to the schema: %s", reason)

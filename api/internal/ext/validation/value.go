@@ -151,7 +151,8 @@ func (e *encoder) encode(text []byte, depth int) bool {
 func (e *encoder) encodeNumber(text []byte) bool {
 	// ParseFloat falls back to slow decimal arithmetic for some long or extreme numbers.
 	exponent := bytes.IndexAny(text, "eE")
-	if (len(text) > 30 || exponent >= 0 && len(text)-exponent > 4) && !e.session.charge(stepsPerBigNumber) {
+	isSlow := len(text) > 30 || exponent >= 0 && len(text)-exponent > 4
+	if isSlow && !e.session.charge(stepsPerBigNumber) {
 		return false
 	}
 	f, err := strconv.ParseFloat(string(text), 64)

@@ -147,7 +147,9 @@ func (s *Service) showWebhook(c *route.Call) (*wire.Response, error) {
 // rotateWebhook generates a new secret and returns the webhook with that secret. For one day,
 // messages are also signed with the previous secret.
 func (s *Service) rotateWebhook(c *route.Call) (*wire.Response, error) {
-	ctx, app, id := c.Req.Context(), &c.App.Application, c.Segment("webhook")
+	ctx := c.Req.Context()
+	app := &c.App.Application
+	id := c.Segment("webhook")
 	_, err := s.edit(ctx, app, id, c.Apply, s.rotateSecret)
 	if err != nil {
 		return nil, err

@@ -52,8 +52,11 @@ func (s *Service) secret(id entity.ID, version uint64, sealed []byte) (string, e
 // secret that cannot be decrypted.
 func (s *Service) secrets(id entity.ID, h *hook) ([]string, error) {
 	current, err := s.secret(id, h.Secret, h.SealedSecret)
-	if err != nil || time.Now().UnixMilli() >= h.OldSecretExpiry {
+	if err != nil {
 		return []string{current}, err
+	}
+	if time.Now().UnixMilli() >= h.OldSecretExpiry {
+		return []string{current}, nil
 	}
 	if old, err := s.secret(id, h.Secret-1, h.SealedOldSecret); err == nil {
 		return []string{current, old}, nil
@@ -68,8 +71,11 @@ func (s *Service) initialSecret(ctx context.Context, app *wire.Application, id e
 	if fault.Is(err, fault.EntityNotFound) {
 		return "", nil
 	}
-	if err != nil || h.Secret != 1 {
+	if err != nil {
 		return "", err
+	}
+	if h.Secret != 1 {
+		return "", nil
 	}
 	return s.secret(id, h.Secret, h.SealedSecret)
 }

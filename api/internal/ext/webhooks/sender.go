@@ -102,8 +102,11 @@ func (s *Sender) route(text string) (client *egress.Client, host string, err err
 // not currently resolve is accepted, because every connection is checked again.
 func (s *Sender) Check(ctx context.Context, text string) error {
 	client, host, err := s.route(text)
-	if err != nil || client == s.local || s.cfg.AllowPrivate {
+	if err != nil {
 		return err
+	}
+	if client == s.local || s.cfg.AllowPrivate {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()

@@ -118,10 +118,13 @@ func (s *Service) find(ctx context.Context, app *wire.Application, id string) (t
 	}
 	err = cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
 		t, ok, err = tables.Tasks.Get(v, key)
-		if err == nil && (!ok || t.App != app.Number || t.Kind != entity.TaskWebhook) {
-			err = missing
+		if err != nil {
+			return err
 		}
-		return err
+		if !ok || t.App != app.Number || t.Kind != entity.TaskWebhook {
+			return missing
+		}
+		return nil
 	})
 	if err == nil {
 		h, err = decodeHook(&t)
@@ -376,8 +379,11 @@ func (s *Service) listen(ctx context.Context, app *wire.Application, renames ent
 func (s *Service) CheckCondition(ctx context.Context, app *wire.Application, renames entity.Renames, collection, condition string) error {
 	q, err := entities.ParseStrictQuery(condition)
 	typ, nameErr := schema.Lookup(collection, renames)
-	if err != nil || nameErr != nil { // Listen reports an invalid name.
+	if err != nil {
 		return err
+	}
+	if nameErr != nil {
+		return nil // Listen reports an invalid name.
 	}
 	return cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
 		settings, _, err := storage.SettingsByName(v, app.Number, typ.Collection)

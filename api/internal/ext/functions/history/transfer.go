@@ -75,7 +75,9 @@ func Compare(v *storage.View, app entity.AppID, exported []transfer.Migration) (
 	}
 	seen := map[string]bool{}
 	for _, m := range exported {
-		if m.Name == "" || len(m.Name) > entity.MaxFunctionName || seen[m.Name] || m.Collection == "" || len(m.Collection) > maxCollection {
+		hasName := m.Name != "" && len(m.Name) <= entity.MaxFunctionName
+		hasCollection := m.Collection != "" && len(m.Collection) <= maxCollection
+		if !hasName || seen[m.Name] || !hasCollection {
 			return nil, fault.New(fault.PreconditionFailed, "migration %.128q of the export must have a valid, unique name and a collection", m.Name)
 		}
 		seen[m.Name] = true

@@ -80,7 +80,8 @@ func compress(format string, dst io.Writer, src *bufio.Reader) error {
 		w, _ = flate.NewWriter(dst, flate.DefaultCompression) // The level is valid.
 	}
 	_, err := io.Copy(w, src)
-	return cmp.Or(err, w.Close())
+	closeErr := w.Close()
+	return cmp.Or(err, closeErr)
 }
 
 func decompress(format string, dst io.Writer, src *bufio.Reader) (err error) {

@@ -219,7 +219,8 @@ type rejection struct {
 func (r *Run) trackRejection(args []uint64) uint64 {
 	current := rejection{binary.LittleEndian.Uint64(r.in.slice(args[0], 8)), args[0], args[1], args[2] != 0}
 	i := slices.IndexFunc(r.rejected, func(o rejection) bool { return o.identity == current.identity })
-	if i < 0 && (!current.handled || r.unhandled) && len(r.rejected) < maxRejections {
+	needsEvent := !current.handled || r.unhandled
+	if i < 0 && needsEvent && len(r.rejected) < maxRejections {
 		r.rejected = append(r.rejected, current)
 		return 0
 	}

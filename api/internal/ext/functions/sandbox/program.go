@@ -148,8 +148,12 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 			<-p.loading
 		}
 	}()
-	if img, err := p.cachedImage(); img != nil || err != nil {
+	img, err := p.cachedImage()
+	if err != nil {
 		return img, err
+	}
+	if img != nil {
+		return img, nil
 	}
 	if err := p.prepareLoad(ctx, r); err != nil {
 		return nil, err
@@ -203,7 +207,7 @@ func (p *Program) finishLoad(r *Run, results chan<- loadResult, abandoned <-chan
 		}
 		e.trimCache()
 	}
-	if errors.As(err, new(*Exception)) || errors.Is(err, ErrCPU) || errors.Is(err, ErrMemory) || errors.Is(err, ErrStack) || errors.Is(err, ErrMisuse) {
+	if isCodeFailure(err) {
 		p.failure, p.failedAt = err, time.Now()
 	}
 	e.mu.Unlock()
@@ -216,6 +220,13 @@ func (p *Program) finishLoad(r *Run, results chan<- loadResult, abandoned <-chan
 			p.unref(img)
 		}
 	}
+}
+
+// isCodeFailure reports whether the program's own code caused err, by throwing an exception,
+// exceeding a limit or misusing the host.
+func isCodeFailure(err error) bool {
+	exceedsLimit := errors.Is(err, ErrCPU) || errors.Is(err, ErrMemory) || errors.Is(err, ErrStack)
+	return exceedsLimit || errors.As(err, new(*Exception)) || errors.Is(err, ErrMisuse)
 }
 
 func (p *Program) cachedImage() (*image, error) {

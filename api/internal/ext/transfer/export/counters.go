@@ -23,8 +23,11 @@ func (e *exporter) counters() error {
 			return nil
 		}
 		w := &counterWriter{e: e, line: transfer.Counter{Name: name, Named: c.Named, Resets: c.Resets}}
-		if err := w.buckets(c.ID, false); err != nil || c.Resets == 0 {
+		if err := w.buckets(c.ID, false); err != nil {
 			return err
+		}
+		if c.Resets == 0 {
+			return nil
 		}
 		return w.buckets(c.ID, true)
 	})

@@ -56,14 +56,21 @@ func (o *Options) Check(v *storage.View) error {
 	if o.Only == "" {
 		return nil
 	}
-	if typ, err := schema.Of(o.Only); err != nil || typ.Default {
+	typ, err := schema.Of(o.Only)
+	if err != nil {
 		return err
 	}
-	c, exists, err := storage.ReadCollection(v, o.App, o.Only)
-	if err == nil && (!exists || c.Dropped) {
-		err = fault.New(fault.CollectionNotFound, "application has no collection %q", o.Only)
+	if typ.Default {
+		return nil
 	}
-	return err
+	c, exists, err := storage.ReadCollection(v, o.App, o.Only)
+	if err != nil {
+		return err
+	}
+	if !exists || c.Dropped {
+		return fault.New(fault.CollectionNotFound, "application has no collection %q", o.Only)
+	}
+	return nil
 }
 
 // Write writes a complete export to w. It stops at the first read or write error.
@@ -234,7 +241,9 @@ func (e *exporter) collection(c *storage.Collection) error {
 
 // Settings returns the exported form of a collection's settings, or nil if it has none.
 func Settings(collection string, s *entity.Settings) *transfer.Settings {
-	if !s.Declared && !s.HasRules() && s.Schema == "" && !needsModel(s) { // Clearing the settings resets only Declared.
+	// Clearing the settings resets only Declared.
+	isConfigured := s.Declared || s.HasRules() || s.Schema != ""
+	if !isConfigured && !needsModel(s) {
 		return nil
 	}
 	exported := transfer.SettingsOf(s)

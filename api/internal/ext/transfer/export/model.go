@@ -21,16 +21,23 @@ func needsModel(s *entity.Settings) bool {
 // usesModel reports whether the export of an application needs [transfer.Version].
 func usesModel(v *storage.View, app entity.AppID) (bool, error) {
 	a, _, err := tables.AppModel.In(app).Get(v)
-	if err != nil || a.Revision == 0 {
+	if err != nil {
 		return false, err
+	}
+	if a.Revision == 0 {
+		return false, nil
 	}
 	if a.NoAutoCreate || a.HasTeams || a.Teams.Enabled() {
 		return true, nil
 	}
 	all, err := storage.Collections(v, app)
 	for i := range all {
-		if s, err := storage.ReadSettings(v, app, all[i].ID); err != nil || needsModel(&s) {
-			return err == nil, err
+		s, err := storage.ReadSettings(v, app, all[i].ID)
+		if err != nil {
+			return false, err
+		}
+		if needsModel(&s) {
+			return true, nil
 		}
 	}
 	return false, err
@@ -69,8 +76,11 @@ func (e *exporter) teams() error {
 		}
 		if e.Only != "" {
 			team, found, err := storage.LocateID(e.view, e.App, id)
-			if err != nil || !found || team.Collection != e.onlyID {
+			if err != nil {
 				return err
+			}
+			if !found || team.Collection != e.onlyID {
+				return nil
 			}
 		}
 		e.w.Model(transfer.Model{Kind: "team", UUID: id.String()})
@@ -84,8 +94,11 @@ func (e *exporter) roles() error {
 	roles := tables.TeamRoles.In(e.App)
 	return e.eachRecord(roles.Span, func(key, value []byte) error {
 		userEnd, teamEnd, role, err := tables.DecodeGrouped(roles, key, value)
-		if err != nil || e.omits(userEnd, teamEnd) {
+		if err != nil {
 			return err
+		}
+		if e.omits(userEnd, teamEnd) {
+			return nil
 		}
 		if _, exists, err := ids.of(teamEnd); err != nil || !exists {
 			return err
@@ -120,7 +133,8 @@ func (e *exporter) sequences() error {
 			loaded = col
 		}
 		sequence := settings.Plan.Constraint(constraint.Number)
-		if sequence == nil || settings.Dropping || e.Only != "" && e.Only != name {
+		isOmitted := e.Only != "" && e.Only != name
+		if sequence == nil || settings.Dropping || isOmitted {
 			return nil
 		}
 		line := transfer.Model{Kind: "sequence", Collection: name, Name: sequence.Properties[0], Value: uint64(last)}
@@ -140,8 +154,12 @@ func (e *exporter) cascades() error {
 		if err != nil {
 			return err
 		}
-		if s, err := storage.ReadSettings(e.view, e.App, col); err != nil || len(s.Referrers) == 0 {
+		s, err := storage.ReadSettings(e.view, e.App, col)
+		if err != nil {
 			return err
+		}
+		if len(s.Referrers) == 0 {
+			return nil
 		}
 		name, _, err := storage.CollectionName(e.view, e.App, col)
 		if err == nil {

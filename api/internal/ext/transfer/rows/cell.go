@@ -123,7 +123,9 @@ func parseNumber(cell string, mark byte) (n number) {
 	}
 	grouped, fraction, hasFraction := strings.Cut(cell, string(mark))
 	whole, ok := ungroup(grouped)
-	if !ok || !isDigits(fraction) || hasFraction && fraction == "" || exponent != "" && whole != grouped {
+	validFraction := isDigits(fraction) && (!hasFraction || fraction != "")
+	isGroupedWithExponent := exponent != "" && whole != grouped
+	if !ok || !validFraction || isGroupedWithExponent {
 		return number{}
 	}
 	if !hasFraction {

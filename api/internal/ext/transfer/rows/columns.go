@@ -200,7 +200,8 @@ func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 func appendText(row []byte, text string) ([]byte, *fault.Error) {
 	size := len(row) + len(text)
 	for _, c := range []byte(text) {
-		if c == '<' || c < ' ' && c != '\n' && c != '\r' && c != '\t' {
+		hasShortEscape := c == '\n' || c == '\r' || c == '\t'
+		if c == '<' || c < ' ' && !hasShortEscape {
 			size += len(`\u0000`) - 1
 		}
 	}

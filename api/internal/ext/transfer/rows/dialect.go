@@ -81,8 +81,16 @@ func looksWestern(cell string) bool {
 		if c <= 0xa0 {
 			run = 0
 		}
-		if c >= utf8.RuneSelf && (run > 3 || strings.IndexByte(unlikely, c) >= 0 ||
-			isLower(i-1) && (strings.IndexByte(capitals, c) >= 0 || isLower(i+1) && strings.IndexByte(neverInWords, c) >= 0)) {
+		if c < utf8.RuneSelf {
+			continue
+		}
+		if run > 3 || strings.IndexByte(unlikely, c) >= 0 {
+			return false
+		}
+		if !isLower(i - 1) {
+			continue
+		}
+		if strings.IndexByte(capitals, c) >= 0 || isLower(i+1) && strings.IndexByte(neverInWords, c) >= 0 {
 			return false
 		}
 	}

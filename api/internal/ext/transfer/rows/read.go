@@ -160,7 +160,9 @@ func (r *Reader) readHeader(sample []byte) (err error) {
 	separator := r.dialect.Separator
 	if match := separatorLine.FindSubmatch(sample); match != nil {
 		separator, r.lines = cmp.Or(separator, string(match[1])), 1
-		if err := cmp.Or(Dialect{Separator: separator}.Validate(), r.advance(len(match[0]))); err != nil {
+		invalidErr := Dialect{Separator: separator}.Validate()
+		readErr := r.advance(len(match[0]))
+		if err := cmp.Or(invalidErr, readErr); err != nil {
 			return err
 		}
 	}

@@ -124,7 +124,10 @@ func (s *source) skip(c byte) bool {
 		size = 2
 	}
 	next, err := s.in.Peek(size)
-	if err != nil || size == 1 && next[0] != c || size == 2 && s.order.Uint16(next) != uint16(c) {
+	if err != nil {
+		return false
+	}
+	if size == 1 && next[0] != c || size == 2 && s.order.Uint16(next) != uint16(c) {
 		return false
 	}
 	s.discard(size)

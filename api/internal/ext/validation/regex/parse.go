@@ -154,7 +154,10 @@ func (p *parser) term() *node {
 	if n == nil {
 		return atom
 	}
-	n.children, n.lazy, n.group, n.endGroup = []*node{atom}, p.accept("?"), first, p.groups
+	n.children = []*node{atom}
+	n.lazy = p.accept("?")
+	n.group = first
+	n.endGroup = p.groups
 	return n
 }
 
@@ -240,7 +243,7 @@ func (p *parser) group() *node {
 				return (was || strings.Contains(m[1], flag)) && !strings.Contains(m[2], flag)
 			}
 			n.op, p.flags = opSequence, flags{apply("i", p.ignoreCase), apply("m", p.multiline), apply("s", p.dotAll)}
-		} else if m = p.token(nameToken); m != nil {
+		} else if m := p.token(nameToken); m != nil {
 			p.names[m[1]] = append(p.names[m[1]], p.groups)
 		} else {
 			p.fail("invalid group (?%.3s; use (?:...), (?i:...), (?<name>...) or a lookaround", p.rest)
@@ -330,17 +333,21 @@ func (p *parser) escape(c *class) (r rune, isCharacter bool) {
 		}
 		c.properties = append(c.properties, has)
 		return 0, false
-	} else if m = p.token(pairToken); m != nil {
+	}
+	if m := p.token(pairToken); m != nil {
 		return utf16.DecodeRune(number(m[1], 16), number(m[2], 16)), true
-	} else if m = p.token(hexToken); m != nil {
+	}
+	if m := p.token(hexToken); m != nil {
 		r = number(strings.Trim(m[0], "xu{}"), 16)
 		if r > unicode.MaxRune {
 			p.fail(`\%s exceeds the largest code point`, m[0])
 		}
 		return r, true
-	} else if m = p.token(octalToken); m != nil {
+	}
+	if m := p.token(octalToken); m != nil {
 		return number(m[0], 8), true
-	} else if m = p.token(controlToken); m != nil {
+	}
+	if m := p.token(controlToken); m != nil {
 		return rune(m[0][1] % 32), true
 	}
 	r = p.next()

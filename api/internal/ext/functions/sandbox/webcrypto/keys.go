@@ -191,8 +191,11 @@ func (r *request) parseJWK(data []byte) (any, error) {
 		point = append(append([]byte{4}, jwk.X...), jwk.Y...)
 	}
 	public, err := r.parsePoint(point)
-	if err != nil || jwk.D == nil {
+	if err != nil {
 		return public, err
+	}
+	if jwk.D == nil {
+		return public, nil
 	}
 	var private privateKey
 	switch {
