@@ -49,7 +49,7 @@ const maxSchemaPath = 12
 
 // differ computes the changes between two documents.
 type differ struct {
-	st        *state
+	state     *state
 	target    *target
 	changes   []Change
 	pathBytes int // the comparison stops when this exceeds maxPathBytes
@@ -112,7 +112,7 @@ func (d *differ) isDestructive(path []string, from, to json.RawMessage) bool {
 		return string(from) == "true"
 	case section != "collections" || len(path) < 3 || !d.weakensCollection(path, from, to):
 		return false
-	case d.st.counts[path[1]] == 0:
+	case d.state.counts[path[1]] == 0:
 		d.target.empty = append(d.target.empty, path[1])
 		return false
 	}

@@ -136,7 +136,7 @@ func (s *Service) CompareSettings(req *wire.Request, app entity.AppID, owned boo
 		if err = cmp.Or(fromErr, err); err != nil {
 			return err
 		}
-		d := differ{st: &state{counts: map[string]uint64{name: col.Count}}, target: &target{changes: map[string]*command.CollectionChange{name: change}}}
+		d := differ{state: &state{counts: map[string]uint64{name: col.Count}}, target: &target{changes: map[string]*command.CollectionChange{name: change}}}
 		d.compare([]string{"collections", name}, mustMarshal(from), mustMarshal(to))
 		changes = d.changes
 		return nil
@@ -194,7 +194,7 @@ func (t *target) diff(st *state) ([]Change, error) {
 	}
 	// Groups are only ever created.
 	t.Groups = st.Groups
-	d := differ{st: st, target: t, changes: []Change{}}
+	d := differ{state: st, target: t, changes: []Change{}}
 	d.compare(nil, mustMarshal(&st.Document), mustMarshal(&t.Document))
 	for _, group := range t.newGroups {
 		path, _ := jsontext.FindText(group.JSON, "path")

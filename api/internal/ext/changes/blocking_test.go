@@ -17,7 +17,7 @@ import (
 // timeout as long as the client keeps reading.
 func TestWriteDeadlineIsPerChunk(t *testing.T) {
 	conn := &deadlineConn{}
-	s := &stream{feed: &feed{h: &Handlers{counts: newCounts(nil), cfg: DefaultConfig()}}, conn: conn}
+	s := &stream{feed: &feed{handlers: &Handlers{counts: newCounts(nil), cfg: DefaultConfig()}}, conn: conn}
 	if err := s.write(t.Context(), make([]byte, 1<<20)); err != nil || conn.written != 1<<20 || conn.most > 64<<10 {
 		t.Errorf("wrote %d bytes, up to %d with one deadline (error: %v)", conn.written, conn.most, err)
 	}
@@ -66,7 +66,7 @@ func TestWaitingForTheStateMachineHoldsNoSlot(t *testing.T) {
 		return errors.New("the slot is in use")
 	}}
 	f := feedWithoutCluster(t)
-	f.h.Cluster, f.h.Resources.CPU, f.app.Number, f.internal = c, queue, entity.Management, true
+	f.handlers.Cluster, f.handlers.Resources.CPU, f.app.Number, f.internal = c, queue, entity.Management, true
 	if _, err := f.buildNext(f.newWorker(t.Context())); !errors.Is(err, errFree) {
 		t.Error(err)
 	}

@@ -57,7 +57,7 @@ func (s *watchScan) checkPassed(id entity.CollectionID) error {
 		return nil
 	}
 	for _, path := range s.buckets.timePaths() {
-		s.w.clockScans.Inc()
+		s.worker.clockScans.Inc()
 		for _, span := range path.Spans(s.since.clock, s.view.Now()) {
 			err := span.Each(s.view, s.app, id, s.pace, func(e *entity.Entity) error { return s.checkVersions(notWritten, e, e) })
 			if err != nil {
@@ -73,7 +73,7 @@ func (s *watchScan) hasTimePassed() bool { return s.since.clock != 0 && s.since.
 // formerScope returns a scope as of the time at which the scan starts, bound to the scan's view.
 func (s *watchScan) formerScope(scope *query.Scope) (_ *query.Scope, err error) {
 	if s.formerScopes[scope] == nil {
-		s.formerScopes[scope], err = scope.At(s.view, cmp.Or(s.since.clock, s.view.Now()), s.w)
+		s.formerScopes[scope], err = scope.At(s.view, cmp.Or(s.since.clock, s.view.Now()), s.worker)
 	}
 	return s.formerScopes[scope], err
 }
@@ -85,14 +85,14 @@ func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Enti
 	if err != nil {
 		return isCandidate, err
 	}
-	if !isCandidate || s.w.shared || x.scope == nil {
+	if !isCandidate || s.worker.shared || x.scope == nil {
 		return isCandidate, nil
 	}
 	then, err := s.formerScope(x.scope)
 	if err != nil {
 		return false, err
 	}
-	now := x.scope.On(s.view, s.w)
+	now := x.scope.On(s.view, s.worker)
 	if !x.timeOnly {
 		before, err := then.Contribution(x.dependency, former)
 		if err != nil {
@@ -174,7 +174,7 @@ func (f *feed) addPassed(w *worker, v *storage.View, d *draft) error {
 	var entered [maxQueries][]ql.Node
 	for _, p := range d.passed.list {
 		on := f.queryLabel(p.queryIndex)
-		same := func(it item) bool { return it.c.id == p.id && it.queryIndex == on }
+		same := func(it item) bool { return it.entity.id == p.id && it.queryIndex == on }
 		switch {
 		case slices.Contains(d.resets, on) || !d.at.hasEntitiesOf(p.queryIndex):
 		case slices.ContainsFunc(d.sets, same) || slices.ContainsFunc(d.removals, same):

@@ -60,7 +60,7 @@ func (f *feed) rehash() {
 
 // eachBinding returns the data that positions are bound to. It does not depend on the queries.
 func (f *feed) eachBinding() []byte {
-	return binary.BigEndian.AppendUint32(append([]byte("each"), f.h.ID[:]...), uint32(f.app.Number))
+	return binary.BigEndian.AppendUint32(append([]byte("each"), f.handlers.ID[:]...), uint32(f.app.Number))
 }
 
 // eachHeader is the length of a position without its hashes: the log index and the change number,
@@ -86,14 +86,14 @@ func (f *feed) encodeEach(b []byte, at *feedPosition) string {
 			b = append(b, f.hashes[i][:]...)
 		}
 	}
-	return strings.TrimSuffix(f.h.Engine.EncodeCursor(f.eachBinding(), b)+"."+at.cursor, ".")
+	return strings.TrimSuffix(f.handlers.Engine.EncodeCursor(f.eachBinding(), b)+"."+at.cursor, ".")
 }
 
 // decodeEach parses a position, which may have been issued for other queries. The queries that it
 // does not cover are pending. It returns false if the position is invalid.
 func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 	text, cursor, _ := strings.Cut(text, ".")
-	b, err := f.h.Engine.DecodeCursor(f.eachBinding(), text)
+	b, err := f.handlers.Engine.DecodeCursor(f.eachBinding(), text)
 	if err != nil {
 		return at, false
 	}

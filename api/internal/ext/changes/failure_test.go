@@ -27,7 +27,7 @@ func feedWithoutCluster(t *testing.T) *feed {
 	}
 	h.Data = entities.New(entities.Parts{Engine: h.Engine})
 	h.mu.tails = map[entity.AppID]*tailer{}
-	f := &feed{h: h, app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
+	f := &feed{handlers: h, app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
 	f.setClient(fairshare.Client{})
 	return f
 }
@@ -44,7 +44,7 @@ func subscribe(t *testing.T, f *feed, v *storage.View, text string) *query.LiveR
 		t.Fatal(err)
 	}
 	f.scopes = []*query.Scope{s}
-	if f.results.shared.live[0], err = f.h.Engine.NewLiveResult(f.request(0), s); err != nil {
+	if f.results.shared.live[0], err = f.handlers.Engine.NewLiveResult(f.request(0), s); err != nil {
 		t.Fatal(err)
 	}
 	return f.results.shared.live[0]
@@ -52,9 +52,9 @@ func subscribe(t *testing.T, f *feed, v *storage.View, text string) *query.LiveR
 
 func TestPanicStopsOnlyTheTailer(t *testing.T) {
 	f := feedWithoutCluster(t)
-	tail := f.h.acquireTailer(f)
-	f.h.running.Wait()
-	if tail.ctx.Err() == nil || len(f.h.mu.tails) != 0 {
+	tail := f.handlers.acquireTailer(f)
+	f.handlers.running.Wait()
+	if tail.ctx.Err() == nil || len(f.handlers.mu.tails) != 0 {
 		t.Error("the tailer was not shut down")
 	}
 }
@@ -98,7 +98,7 @@ func TestReadSetsAreAlwaysCharged(t *testing.T) {
 	f, v := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State().View(1)
 	defer v.Close()
 	subscribe(t, f, v, "a = 1")
-	f.h.Cluster, f.queries[0].expand = unchangingCluster{}, []string{"room@rooms"}
+	f.handlers.Cluster, f.queries[0].expand = unchangingCluster{}, []string{"room@rooms"}
 	f.message = f.budget.Reservation(0)
 	w, u := f.newWorker(t.Context()), &update{watches: &watchSet{}}
 	if err := errors.Join(f.bind(w, v), f.refreshResults(w, v, nil, u)); err != nil {

@@ -50,7 +50,7 @@ func (q *collectionQuery) hasReadSet() bool { return q.function != nil || q.expa
 // feed holds the queries of one subscriber and the subscriber's progress through the changes. It is
 // not safe for concurrent use.
 type feed struct {
-	h          *Handlers
+	handlers   *Handlers
 	app        *wire.Application
 	renames    entity.Renames // as of the start of the feed
 	queries    []collectionQuery
@@ -109,7 +109,7 @@ type feed struct {
 
 // setClient sets the client that pays for the feed's CPU time and memory.
 func (f *feed) setClient(client fairshare.Client) {
-	f.budget, f.conditions = f.h.Resources.NewBudget(client), f.h.Resources.NewBudget(client)
+	f.budget, f.conditions = f.handlers.Resources.NewBudget(client), f.handlers.Resources.NewBudget(client)
 	f.message = f.budget.Reservation(freeBytes)
 }
 
@@ -132,7 +132,7 @@ func (f *feed) release() {
 
 // newWorker returns a worker for the feed's next message. Its queries share its budget.
 func (f *feed) newWorker(ctx context.Context) *worker {
-	w := &worker{ctx: fairshare.WithBudget(ctx, f.budget), budget: f.budget, memory: &f.message, clockScans: f.h.counts.clockScans}
+	w := &worker{ctx: fairshare.WithBudget(ctx, f.budget), budget: f.budget, memory: &f.message, clockScans: f.handlers.counts.clockScans}
 	if f.scopes == nil {
 		w.base = f.parsed - freeBytes
 	}
@@ -188,7 +188,7 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 	}
 	user, _ := req.User()
 	f := &feed{
-		h: h, app: req.App, renames: renames, address: req.Address(), principal: req.Principal, viewer: visible.ViewerOf(user, &req.Access),
+		handlers: h, app: req.App, renames: renames, address: req.Address(), principal: req.Principal, viewer: visible.ViewerOf(user, &req.Access),
 		credentials: directory.Credentials{
 			AccessToken: req.Query("access_token"), Authorization: req.Header("Authorization"), ClientID: req.Query("client_id"), ClientSecret: req.Query("client_secret"),
 		},
@@ -312,7 +312,7 @@ func (f *feed) inQuery(i int, err error) error {
 
 // add adds a query. If limits is not empty, the query is a window.
 func (f *feed) add(collection string, q *ql.Query, limits []string) error {
-	typ, err := f.h.types.Of(collection)
+	typ, err := f.handlers.types.Of(collection)
 	if err != nil {
 		return err
 	}
@@ -365,7 +365,7 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	if f.internal {
 		return false, nil
 	}
-	now, err := f.h.versions(ctx, f.app.Number)
+	now, err := f.handlers.versions(ctx, f.app.Number)
 	if err != nil {
 		return false, err
 	}
@@ -377,7 +377,7 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 		f.tail.authorizing.Lock()
 		defer f.tail.authorizing.Unlock()
 	}
-	dir := f.h.Directory
+	dir := f.handlers.Directory
 	ctx = context.WithValue(fairshare.WithBudget(ctx, f.budget), auth.AddressKey{}, f.address)
 	if f.principal, err = dir.Authenticate(ctx, f.credentials); err != nil {
 		return false, err
@@ -426,7 +426,7 @@ func (f *feed) fingerprintOf(s *query.Scope) []byte {
 		return s.Fingerprint()
 	}
 	sum := sha256.Sum256(s.Fingerprint())
-	return []byte(f.h.Engine.EncodeCursor([]byte("scope"), sum[:])) // A client cannot compute the signature.
+	return []byte(f.handlers.Engine.EncodeCursor([]byte("scope"), sum[:])) // A client cannot compute the signature.
 }
 
 // computeFingerprint returns the fingerprint of the feed, given a function that returns the
@@ -437,7 +437,7 @@ func (f *feed) computeFingerprint(ofScope func(*query.Scope) []byte) (p fingerpr
 		_, _ = hash.Write(binary.AppendUvarint(nil, uint64(len(b)))) // hash.Write never returns an error.
 		_, _ = hash.Write(b)
 	}
-	part(f.h.ID[:])
+	part(f.handlers.ID[:])
 	part(binary.BigEndian.AppendUint32(nil, uint32(f.app.Number)))
 	if f.multiQuery {
 		part([]byte("several"))
@@ -491,19 +491,19 @@ func (f *feed) encodePosition(at *feedPosition) string {
 		b = binary.BigEndian.AppendUint64(b, uint64(at.clock))
 	}
 	if !at.listing {
-		return f.h.Engine.EncodeCursor(f.fingerprint[:], b)
+		return f.handlers.Engine.EncodeCursor(f.fingerprint[:], b)
 	}
-	return f.h.Engine.EncodeCursor(f.fingerprint[:], append(b, byte(at.queryIndex))) + "." + at.cursor
+	return f.handlers.Engine.EncodeCursor(f.fingerprint[:], append(b, byte(at.queryIndex))) + "." + at.cursor
 }
 
 // decodePosition parses a position string. It returns false if the string is invalid or was issued
 // for a feed with a different fingerprint.
 func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 	text, cursor, listing := strings.Cut(text, ".")
-	b, err := f.h.Engine.DecodeCursor(f.fingerprint[:], text)
+	b, err := f.handlers.Engine.DecodeCursor(f.fingerprint[:], text)
 	if err != nil && !f.pollsExpansions() { // Such a position must also match the result.
 		legacy := f.computeFingerprint((*query.Scope).LegacyFingerprint)
-		b, err = f.h.Engine.DecodeCursor(legacy[:], text)
+		b, err = f.handlers.Engine.DecodeCursor(legacy[:], text)
 	}
 	if len(b) >= 20 {
 		at.clock = int64(binary.BigEndian.Uint64(b[12:]))

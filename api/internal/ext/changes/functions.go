@@ -128,10 +128,10 @@ func (f *feed) refreshFunction(w *worker, v *storage.View, i int, u *update) (*r
 	if unchanged { // The caller's roles decide only whether the function may run.
 		next := *previous
 		next.readAt = f.results.boundAt
-		return &next, f.h.Functions.AuthorizeQuery(w.ctx, v, f.app, f.principal, access, call.name)
+		return &next, f.handlers.Functions.AuthorizeQuery(w.ctx, v, f.app, f.principal, access, call.name)
 	}
-	f.h.counts.reruns.Inc()
-	value, set, err := f.h.Functions.RunQuery(w.ctx, v, f.app, f.principal, access, call.name, []byte(call.args))
+	f.handlers.counts.reruns.Inc()
+	value, set, err := f.handlers.Functions.RunQuery(w.ctx, v, f.app, f.principal, access, call.name, []byte(call.args))
 	if err != nil {
 		return nil, err
 	}

@@ -135,37 +135,37 @@ type scanResult struct {
 
 // journalReader iterates over the records of one journal.
 type journalReader struct {
-	from *source
-	it   *storage.Iterator // nil while the reader is suspended or closed
-	at   keys.Change
-	more bool // whether the journal has an unread record; if so, that record's position is in journalReader.at
+	from     *source
+	iterator *storage.Iterator // nil while the reader is suspended or closed
+	at       keys.Change
+	more     bool // whether the journal has an unread record; if so, that record's position is in journalReader.at
 }
 
 // open creates the iterator and positions it at the first record whose key is greater than or equal
 // to lower.
 func (r *journalReader) open(v *storage.View, app entity.AppID, lower []byte) (err error) {
 	_, upper := keys.ChangeRange(v.Partition(), app, r.from.id)
-	if r.it, err = v.Scan(lower, upper); err != nil {
+	if r.iterator, err = v.Scan(lower, upper); err != nil {
 		return err
 	}
-	return r.updatePosition(r.it.First())
+	return r.updatePosition(r.iterator.First())
 }
 
 func (r *journalReader) advance(v *storage.View, app entity.AppID) error {
-	if r.it == nil {
+	if r.iterator == nil {
 		return r.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, r.from.id, r.at), 0))
 	}
-	return r.updatePosition(r.it.Next())
+	return r.updatePosition(r.iterator.Next())
 }
 
 func (r *journalReader) updatePosition(ok bool) error {
 	r.more = ok
 	if !ok {
-		return r.it.Err()
+		return r.iterator.Err()
 	}
-	_, at, valid := keys.DecodeChange(r.it.Key())
+	_, at, valid := keys.DecodeChange(r.iterator.Key())
 	if !valid {
-		return fault.New(fault.Corrupt, "invalid journal key %x", r.it.Key())
+		return fault.New(fault.Corrupt, "invalid journal key %x", r.iterator.Key())
 	}
 	r.at = at
 	return nil
@@ -174,18 +174,18 @@ func (r *journalReader) updatePosition(ok bool) error {
 // suspend closes the iterator to free the memory of its current record while other journals are
 // read. It leaves the iterator open if the record is small.
 func (r *journalReader) suspend() error {
-	if r.more && len(r.it.Value()) <= freeBytes {
+	if r.more && len(r.iterator.Value()) <= freeBytes {
 		return nil
 	}
 	return r.close()
 }
 
 func (r *journalReader) close() error {
-	it := r.it
+	it := r.iterator
 	if it == nil {
 		return nil
 	}
-	r.it = nil
+	r.iterator = nil
 	return it.Close()
 }
 
@@ -215,14 +215,14 @@ func scanJournals(w *worker, v *storage.View, app entity.AppID, after keys.Chang
 		}
 		size := recordBytes
 		if r.more {
-			size += len(r.it.Value())
+			size += len(r.iterator.Value())
 		}
 		if err := errors.Join(r.suspend(), w.skip(size)); err != nil {
 			return g, err
 		}
 	}
 	w.read = 0 // Earlier work does not count toward maxReadBytes.
-	b := &batch{scanResult: &g, w: w, view: v, app: app, limit: batchLimit, known: map[entityKey]*changedEntity{}}
+	b := &batch{scanResult: &g, worker: w, view: v, app: app, limit: batchLimit, known: map[entityKey]*changedEntity{}}
 	var current *journalReader
 	skipUntil := w.skipDeadline()
 	for done := 0; ; {
@@ -278,11 +278,11 @@ type entityKey struct {
 // batch accumulates the result of scanJournals.
 type batch struct {
 	*scanResult
-	w     *worker
-	view  *storage.View
-	app   entity.AppID
-	limit batchLimit
-	known map[entityKey]*changedEntity
+	worker *worker
+	view   *storage.View
+	app    entity.AppID
+	limit  batchLimit
+	known  map[entityKey]*changedEntity
 
 	bytes    int // total size of the entities in the encoded message, in bytes
 	retained int // memory used by the changes collected so far, in bytes
@@ -292,12 +292,12 @@ type batch struct {
 // read rule hides the entity's previous version from the subscriber, that version is removed from
 // the record, and the integer result is its size in bytes.
 func (b *batch) record(journal *journalReader) (r entity.JournalEntry, hidden int, err error) {
-	if journal.it == nil {
+	if journal.iterator == nil {
 		if err := journal.open(b.view, b.app, keys.AppendChange(nil, b.view.Partition(), b.app, journal.from.id, journal.at)); err != nil {
 			return r, 0, err
 		}
 	}
-	r, err = entity.DecodeJournalEntry(journal.it.Value())
+	r, err = entity.DecodeJournalEntry(journal.iterator.Value())
 	if err != nil {
 		return r, 0, err
 	}
@@ -350,7 +350,7 @@ func (b *batch) skipHidden(journal *journalReader) (bool, error) {
 	if err := journal.advance(b.view, b.app); err != nil {
 		return false, err
 	}
-	return true, errors.Join(journal.suspend(), b.w.skip(recordBytes+hidden))
+	return true, errors.Join(journal.suspend(), b.worker.skip(recordBytes+hidden))
 }
 
 // add adds the journal's current record to the result. If the record exceeds a limit or an error
@@ -358,10 +358,10 @@ func (b *batch) skipHidden(journal *journalReader) (bool, error) {
 func (b *batch) add(journal *journalReader) (bool, error) {
 	r, hidden, err := b.record(journal)
 	if err == nil && hidden > 0 {
-		err = b.w.skip(hidden)
+		err = b.worker.skip(hidden)
 	}
 	if err == nil {
-		err = b.w.count(recordBytes + len(r.Former))
+		err = b.worker.count(recordBytes + len(r.Former))
 	}
 	if err != nil {
 		return false, err
@@ -379,7 +379,7 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 		retained += c.memory + 2*changeBytes
 		adds, size = len(c.in), c.largest*max(1, min(len(c.in), maxQueries))
 	}
-	if !b.w.shared && size > maxMessage {
+	if !b.worker.shared && size > maxMessage {
 		return false, errTooLarge
 	}
 	left, err := journal.from.matchFormer(c, r.Former)
@@ -394,11 +394,11 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 	// size of the encoded message; zero if streams share the message, because each reserves its own
 	// memory for it
 	encoded := 0
-	if !b.w.shared {
+	if !b.worker.shared {
 		encoded = b.bytes + size + (b.changes+adds)*changeBytes
 	}
-	b.w.inUse = retained
-	if err := b.w.Scratch(encoded); err != nil {
+	b.worker.inUse = retained
+	if err := b.worker.Scratch(encoded); err != nil {
 		return false, err
 	}
 	if isNew {
@@ -427,14 +427,14 @@ func (b *batch) matchCurrent(from *source, seq entity.Seq) (*changedEntity, erro
 		if ok, err := from.restricted.Admit(row); err != nil {
 			return nil, err
 		} else if !ok {
-			return c, b.w.skip(len(e.JSON))
+			return c, b.worker.skip(len(e.JSON))
 		}
 	}
-	if err := b.w.count(len(e.JSON)); err != nil {
+	if err := b.worker.count(len(e.JSON)); err != nil {
 		return nil, err
 	}
 	c.id = e.ID
-	return c, from.encodeMatches(b.w, c, row)
+	return c, from.encodeMatches(b.worker, c, row)
 }
 
 // encodeMatches adds the queries that match a row to c, and encodes the row once for each mask and
@@ -525,10 +525,10 @@ type changeSet struct {
 
 // item is a single change in a message.
 type item struct {
-	c          *encodedEntity
+	entity     *encodedEntity
 	queryIndex int  // index of the query that the change belongs to; negative if changes are not labeled with their query
 	position   int  // one-based position in a window; zero for other queries
-	rows       bool // true if c.encoded holds the members of an aggregate's change instead of an entity
+	rows       bool // true if entity.encoded holds the members of an aggregate's change instead of an entity
 }
 
 // add records a change to a query result. The boolean argument is true if the entity was added to
@@ -536,10 +536,10 @@ type item struct {
 func (p *changeSet) add(c *encodedEntity, set bool, on int) {
 	const overhead = 64 // bytes of JSON syntax per change, including a UUID
 	if set {
-		p.sets = append(p.sets, item{c: c, queryIndex: on})
+		p.sets = append(p.sets, item{entity: c, queryIndex: on})
 		p.bytes += len(c.encoded)
 	} else {
-		p.removals = append(p.removals, item{c: c, queryIndex: on})
+		p.removals = append(p.removals, item{entity: c, queryIndex: on})
 	}
 	p.bytes += overhead
 }
@@ -556,11 +556,11 @@ func (p *changeSet) split() []*changeSet {
 	last := &changeSet{}
 	parts := []*changeSet{last}
 	add := func(it item, set bool) {
-		if n := last.count(); n == messageLimit.changes || n > 0 && last.bytes+len(it.c.encoded) > messageLimit.bytes {
+		if n := last.count(); n == messageLimit.changes || n > 0 && last.bytes+len(it.entity.encoded) > messageLimit.bytes {
 			last = &changeSet{}
 			parts = append(parts, last)
 		}
-		last.add(it.c, set, it.queryIndex)
+		last.add(it.entity, set, it.queryIndex)
 	}
 	for _, it := range p.removals {
 		add(it, false)
@@ -588,14 +588,14 @@ func (p *changeSet) appendTo(b []byte) []byte {
 	}
 	for i := range p.removals {
 		openItem(&p.removals[i])
-		b = append(p.removals[i].c.id.AppendText(append(b, `"out":"`...)), `"}`...)
+		b = append(p.removals[i].entity.id.AppendText(append(b, `"out":"`...)), `"}`...)
 	}
 	for i := range p.sets {
 		openItem(&p.sets[i])
 		if !p.sets[i].rows {
 			b = append(b, `"set":`...)
 		}
-		b = p.sets[i].c.appendTo(b)
+		b = p.sets[i].entity.appendTo(b)
 		if p.sets[i].position > 0 {
 			b = fmt.Appendf(b, `,"index":%d`, p.sets[i].position-1)
 		}

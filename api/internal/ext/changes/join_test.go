@@ -43,7 +43,7 @@ func TestLateWatchersAreCheckedBeforeTheyAdvance(t *testing.T) {
 	} {
 		f := feedWithoutCluster(t)
 		f.at, f.watches = positionAfter(position), &tc.watches
-		tail := &tailer{h: f.h, app: f.app.Number, watches: watchIndex{table: watchTable{}, principalsAt: position + 1}}
+		tail := &tailer{handlers: f.handlers, app: f.app.Number, watches: watchIndex{table: watchTable{}, principalsAt: position + 1}}
 		tail.worker = worker{ctx: t.Context(), budget: f.budget, shared: true, memory: &f.message}
 		tail.mu.watching = watchGroups{at: tailerIndex, bySet: map[*watchSet]*subscriberGroup{}, unfiled: map[*subscriberGroup]struct{}{}}
 		if !tail.join(f, false) || !tail.leave(f) || !tail.join(f, false) || f.at.Index != position || tail.mu.changed {
@@ -84,8 +84,8 @@ func TestFeedThatJoinsAfterATruncatedRoundRereadsItsGroups(t *testing.T) {
 	if err := errors.Join(b.Commit(), b.Close()); err != nil {
 		t.Fatal(err)
 	}
-	f.h.Cluster, f.h.cfg.MaxRecords = changedCluster{state: state}, 1
-	tail := &tailer{h: f.h, app: f.app.Number, polled: 1, sources: []*source{{id: 1}}}
+	f.handlers.Cluster, f.handlers.cfg.MaxRecords = changedCluster{state: state}, 1
+	tail := &tailer{handlers: f.handlers, app: f.app.Number, polled: 1, sources: []*source{{id: 1}}}
 	tail.worker = worker{ctx: t.Context(), budget: f.budget, shared: true, memory: &f.message}
 	tail.mu.at, tail.mu.groups, tail.mu.unindexed = position, map[fingerprint]*subscriberGroup{}, map[*subscriberGroup]struct{}{}
 	if _, err := tail.round(t.Context()); err != nil || tail.mu.at != firstChange {

@@ -32,7 +32,7 @@ func (h *Handlers) Listen(app *wire.Application, renames entity.Renames, collect
 		return nil, err
 	}
 	q.Literal = true // A later change of the settings must not change the result.
-	f := &feed{h: h, app: app, renames: renames, internal: true, parsed: len(condition), viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
+	f := &feed{handlers: h, app: app, renames: renames, internal: true, parsed: len(condition), viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
 	f.principal = &auth.Principal{Kind: auth.AppClient, ID: app.ID, App: app.ID}
 	f.setClient(serverClient(app))
 	return &Listener{f}, f.add(collection, q, nil)
@@ -78,7 +78,7 @@ func (l *Listener) Next(ctx context.Context, position string, since time.Time) (
 	}
 	body := m.json()
 	f.message.Shrink(deliveryBytes + len(body))
-	return Update{Body: body, Content: body[:len(m.encoded().text)], Position: m.encoded().position, Changes: m.n, First: m.first, Empty: m.isEmpty(), More: m.more}, nil
+	return Update{Body: body, Content: body[:len(m.encoded().text)], Position: m.encoded().position, Changes: m.changeCount, First: m.first, Empty: m.isEmpty(), More: m.more}, nil
 }
 
 // Await waits in the background for further changes. It must be called only after an [Update] whose
@@ -87,17 +87,17 @@ func (l *Listener) Next(ctx context.Context, position string, since time.Time) (
 // used afterward.
 func (l *Listener) Await(ctx context.Context, done func(changed bool)) error {
 	f := l.feed
-	if err := f.h.beginRequest(); err != nil {
+	if err := f.handlers.beginRequest(); err != nil {
 		return err
 	}
 	l.feed = nil
 	f.releaseMessage()
 	go func() {
-		defer f.h.running.Done()
+		defer f.handlers.running.Done()
 		changed := true // After a panic, the caller must look for changes itself.
-		panics.Run(f.h.Log, "change listener", func() { changed = f.waitForChange(ctx) })
+		panics.Run(f.handlers.Log, "change listener", func() { changed = f.waitForChange(ctx) })
 		f.release()
-		panics.Run(f.h.Log, "change listener", func() { done(changed) })
+		panics.Run(f.handlers.Log, "change listener", func() { done(changed) })
 	}()
 	return nil
 }
@@ -105,8 +105,8 @@ func (l *Listener) Await(ctx context.Context, done func(changed bool)) error {
 // waitForChange blocks until there may be changes after the feed's position. It returns false if
 // ctx is canceled or the server shuts down first.
 func (f *feed) waitForChange(ctx context.Context) bool {
-	t := f.h.acquireTailer(f)
-	defer f.h.releaseTailer(t, f)
+	t := f.handlers.acquireTailer(f)
+	defer f.handlers.releaseTailer(t, f)
 	if !t.join(f, false) {
 		return true
 	}
@@ -115,7 +115,7 @@ func (f *feed) waitForChange(ctx context.Context) bool {
 	case <-f.waiter.inbox:
 		return true
 	case <-t.ctx.Done():
-		return f.h.ctx.Err() == nil
+		return f.handlers.ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}

@@ -36,12 +36,12 @@ var messageLimit = batchLimit{changes: MaxMessageChanges, bytes: MaxMessageBytes
 
 // message is a batch of changes that is sent to a client as a unit. It is immutable.
 type message struct {
-	at    feedPosition // client's position after it has received the message
-	n     int          // number of changes
-	size  int          // upper bound on the encoded size in bytes, excluding the position
-	first entity.ID    // entity of the first change; set only for a [Listener]
-	reset bool
-	more  bool
+	at          feedPosition // client's position after it has received the message
+	changeCount int          // number of changes
+	size        int          // upper bound on the encoded size in bytes, excluding the position
+	first       entity.ID    // entity of the first change; set only for a [Listener]
+	reset       bool
+	more        bool
 	// seen holds the version numbers of the credentials and permissions at the time when the
 	// message was built. It is set only if several streams share the message.
 	seen    versions
@@ -62,7 +62,7 @@ type encoding struct {
 func (f *feed) newMessage(at feedPosition, reset, more bool, parts ...*changeSet) *message {
 	m := &message{at: at, reset: reset, more: more}
 	for _, p := range parts {
-		m.n += p.count()
+		m.changeCount += p.count()
 		m.size += p.bytes + 128
 	}
 	m.encoded = sync.OnceValue(func() *encoding {
@@ -122,8 +122,8 @@ func (f *feed) next(ctx context.Context) (*message, error) {
 			// modifies that value, and the one in ctx is shared by all streams.
 			staleCtx := entity.WithFreshness(ctx, entity.Freshness{Stale: true})
 			for _, name := range u.collections {
-				keep := command.KeepChanges{Collection: name, Until: time.Now().Add(f.h.cfg.Retention).UnixMilli()}
-				if _, err = cluster.Do(staleCtx, f.h.Cluster, command.Unrestricted(), f.app.Number, keep); err != nil {
+				keep := command.KeepChanges{Collection: name, Until: time.Now().Add(f.handlers.cfg.Retention).UnixMilli()}
+				if _, err = cluster.Do(staleCtx, f.handlers.Cluster, command.Unrestricted(), f.app.Number, keep); err != nil {
 					break
 				}
 			}
@@ -142,8 +142,8 @@ const listenerMemoryTimeout = 100 * time.Millisecond
 // waitForMemory blocks until the feed has reserved the given number of bytes for its next message.
 // It reserves extra memory, so that the message need not be built again for each further entity.
 func (f *feed) waitForMemory(ctx context.Context, bytes int) error {
-	f.h.counts.memoryWaits.Inc()
-	timeout := f.h.cfg.Timeout
+	f.handlers.counts.memoryWaits.Inc()
+	timeout := f.handlers.cfg.Timeout
 	if f.internal {
 		timeout = listenerMemoryTimeout
 	}
@@ -191,14 +191,14 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		if f.results.queries != 0 {
 			growStack(0)
 		}
-		if v, _, err = f.h.Cluster.StaleView(withoutWaiting(ctx), f.app.Number); err != nil {
+		if v, _, err = f.handlers.Cluster.StaleView(withoutWaiting(ctx), f.app.Number); err != nil {
 			w.leave() // Do not hold the slot while a move has fenced the application.
-			v, _, err = f.h.Cluster.StaleView(ctx, f.app.Number)
+			v, _, err = f.handlers.Cluster.StaleView(ctx, f.app.Number)
 		}
 	} else {
 		// Open this view without holding a CPU slot, because opening it may block while waiting for
 		// a quorum.
-		v, err = f.h.Cluster.View(entity.WithFreshness(ctx, entity.Freshness{Since: f.fresh}), f.app.Number)
+		v, err = f.handlers.Cluster.View(entity.WithFreshness(ctx, entity.Freshness{Since: f.fresh}), f.app.Number)
 	}
 	if err != nil {
 		return nil, err
@@ -211,7 +211,7 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		}
 		if !f.fresh.IsZero() || !f.isCurrent(ctx, applied) {
 			w.leave() // Release the CPU slot, because the calls below may block.
-			if err := f.h.Cluster.WaitApplied(ctx, f.app.Number, applied); err != nil {
+			if err := f.handlers.Cluster.WaitApplied(ctx, f.app.Number, applied); err != nil {
 				return err
 			}
 			// Check the caller's access again, because the view may include permission changes.
@@ -247,13 +247,13 @@ func withoutWaiting(ctx context.Context) context.Context {
 // still valid. It never blocks, and returns false if the check would have to wait.
 func (f *feed) isCurrent(ctx context.Context, applied uint64) bool {
 	ctx = withoutWaiting(ctx)
-	if f.h.Cluster.WaitApplied(ctx, f.app.Number, applied) != nil {
+	if f.handlers.Cluster.WaitApplied(ctx, f.app.Number, applied) != nil {
 		return false
 	}
 	if f.internal {
 		return true
 	}
-	now, err := f.h.versions(ctx, f.app.Number)
+	now, err := f.handlers.versions(ctx, f.app.Number)
 	return err == nil && f.authorized(now)
 }
 
@@ -315,12 +315,12 @@ func (f *feed) compile(w *worker, v *storage.View, i int) (*query.Scope, error) 
 	if err != nil {
 		return nil, err
 	}
-	call, done, err := f.h.Data.ListCall(w.ctx, f.app, f.principal, access, v, q.typ)
+	call, done, err := f.handlers.Data.ListCall(w.ctx, f.app, f.principal, access, v, q.typ)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	s, err := f.h.Engine.NewScope(w.ctx, v, &query.Request{App: f.app.Number, Owner: f.app, From: from, For: f.viewer, Query: q.query, Inner: call.Reader().InnerSource})
+	s, err := f.handlers.Engine.NewScope(w.ctx, v, &query.Request{App: f.app.Number, Owner: f.app, From: from, For: f.viewer, Query: q.query, Inner: call.Reader().InnerSource})
 	if err != nil {
 		return nil, err
 	}
@@ -352,7 +352,7 @@ func (f *feed) journalFloor(v *storage.View, id entity.CollectionID) (floor uint
 		return 0, true, nil
 	}
 	head, ok, err := tables.Journals.Of(f.app.Number).Get(v, id)
-	return head.Floor, ok && time.Until(time.UnixMilli(head.Until)) >= f.h.cfg.Retention/2, err
+	return head.Floor, ok && time.Until(time.UnixMilli(head.Until)) >= f.handlers.cfg.Retention/2, err
 }
 
 // draft is a message that is being built.
@@ -402,15 +402,15 @@ func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*messag
 		m, err = f.finishWithResults(w, v, applied, floors, d, reset)
 	} else {
 		m = f.newMessage(d.at, reset, d.more, &d.changeSet)
-		if f.internal && m.n > 0 {
-			m.first = slices.Concat(d.removals, d.sets)[0].c.id
+		if f.internal && m.changeCount > 0 {
+			m.first = slices.Concat(d.removals, d.sets)[0].entity.id
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
 	if d.reason != noReset {
-		f.h.counts.resets[d.reason].Inc()
+		f.handlers.counts.resets[d.reason].Inc()
 	}
 	f.since, f.checkedIndex = "", applied
 	return m, nil
@@ -474,7 +474,7 @@ func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped qu
 			scopes[i] = s.On(v, probeMeter{w})
 		}
 	}
-	g, err := scanJournals(w, v, f.app.Number, d.at.Change, groupScopes(scopes, w), f.messageLimit(), f.h.cfg.MaxRecords)
+	g, err := scanJournals(w, v, f.app.Number, d.at.Change, groupScopes(scopes, w), f.messageLimit(), f.handlers.cfg.MaxRecords)
 	if err != nil {
 		return err
 	}

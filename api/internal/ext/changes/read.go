@@ -20,7 +20,7 @@ func (f *feed) access(ctx context.Context) (auth.Access, error) {
 	if f.internal {
 		return f.principal.In(f.app.Application)
 	}
-	return f.h.Directory.Access(ctx, f.principal, &f.app.Application, f.app.Number)
+	return f.handlers.Directory.Access(ctx, f.principal, &f.app.Application, f.app.Number)
 }
 
 // request returns the engine's request for the first page of query i.
@@ -38,7 +38,7 @@ func (f *feed) fetch(w *worker, v *storage.View, i int, r *entities.Read) (entit
 	}
 	r.Type, r.Expand = f.queries[i].typ, f.queries[i].expand
 	r.Reserve = func(bytes int) error { return w.Scratch(messageCopies * bytes) }
-	call, done, err := f.h.Data.ListCall(w.ctx, f.app, f.principal, access, v, r.Type)
+	call, done, err := f.handlers.Data.ListCall(w.ctx, f.app, f.principal, access, v, r.Type)
 	if err != nil {
 		return entities.Result{}, err
 	}
@@ -60,7 +60,7 @@ func (f *feed) fetch(w *worker, v *storage.View, i int, r *entities.Read) (entit
 // previous result, if there is one, which refresh returns if it is still correct.
 func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult, u *update) (*result, error) {
 	if live.Stale() {
-		f.h.counts.reruns.Inc()
+		f.handlers.counts.reruns.Inc()
 	}
 	// A window can be kept both as stored and as encoded entities.
 	changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return w.Scratch(2 * bytes) })
@@ -124,7 +124,7 @@ func (f *feed) pollsExpansions() bool { return !f.streaming && f.queries[0].expa
 // cannot hold a read set, so it is bound to the result instead, and the client receives the whole
 // result whenever its position is invalid.
 func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*message, error) {
-	live, err := f.h.Engine.NewLiveResult(f.request(0), f.scopes[0])
+	live, err := f.handlers.Engine.NewLiveResult(f.request(0), f.scopes[0])
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*mess
 	_, unchanged := f.decodePosition(f.since)
 	p, reset := &changeSet{}, !unchanged && f.since != "now"
 	if reset {
-		f.h.counts.resets[resetNew].Inc()
+		f.handlers.counts.resets[resetNew].Inc()
 		f.addDifference(p, 0, r)
 	}
 	m := f.newMessage(positionAfter(applied), reset, false, p)

@@ -19,7 +19,7 @@ func (s *watchScan) affectsReferrers(by query.Referrers, index uint64, former, c
 	if (former == nil) == (current == nil) || by.Collection == 0 {
 		return false, nil
 	}
-	if s.w.shared { // One result serves all subscribers.
+	if s.worker.shared { // One result serves all subscribers.
 		by.Where = nil
 	}
 	referenced, known := s.referenced[by]

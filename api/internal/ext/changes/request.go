@@ -98,7 +98,7 @@ func (f *feed) acquireSlot(req *wire.Request) (free func(), err error) {
 }
 
 // isEmpty reports whether the message contains neither changes nor a reset.
-func (m *message) isEmpty() bool { return m.n == 0 && !m.reset }
+func (m *message) isEmpty() bool { return m.changeCount == 0 && !m.reset }
 
 // longPoll waits for the next nonempty message. If the timeout expires first, it returns the most
 // recent empty message.
@@ -108,15 +108,15 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 		return nil, err
 	}
 	defer freeSlot()
-	if err := f.h.beginRequest(); err != nil {
+	if err := f.handlers.beginRequest(); err != nil {
 		return nil, err
 	}
-	defer f.h.running.Done()
+	defer f.handlers.running.Done()
 	if err := req.ExtendDeadline(timeout); err != nil {
 		return nil, err
 	}
-	t := f.h.acquireTailer(f)
-	defer f.h.releaseTailer(t, f)
+	t := f.handlers.acquireTailer(f)
+	defer f.handlers.releaseTailer(t, f)
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	ctx := entity.WithFreshness(req.Context(), entity.Freshness{Stale: true})

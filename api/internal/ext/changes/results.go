@@ -127,11 +127,11 @@ func (f *feed) releaseResults() {
 		return
 	}
 	f.results.shared = nil
-	f.h.mu.Lock()
-	defer f.h.mu.Unlock()
+	f.handlers.mu.Lock()
+	defer f.handlers.mu.Unlock()
 	shared.refs--
 	if shared.refs == 0 {
-		delete(f.h.mu.results, shared.key)
+		delete(f.handlers.mu.results, shared.key)
 		shared.memory.Close()
 	}
 }
@@ -143,12 +143,12 @@ func (f *feed) acquireResults() *sharedResults {
 		return shared
 	}
 	f.releaseResults()
-	f.h.mu.Lock()
-	defer f.h.mu.Unlock()
-	shared := f.h.mu.results[f.sharingKey]
+	f.handlers.mu.Lock()
+	defer f.handlers.mu.Unlock()
+	shared := f.handlers.mu.results[f.sharingKey]
 	if shared == nil {
-		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.h.Resources.NewBudget(f.budget.Client())}
-		f.h.mu.results[f.sharingKey] = shared
+		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.handlers.Resources.NewBudget(f.budget.Client())}
+		f.handlers.mu.results[f.sharingKey] = shared
 	}
 	shared.refs++
 	f.results.shared = shared
@@ -157,7 +157,7 @@ func (f *feed) acquireResults() *sharedResults {
 
 // buildWithResults is like [feed.buildNext], for a feed that has windows or aggregates.
 func (f *feed) buildWithResults(w *worker) (*message, error) {
-	now, err := f.h.versions(w.ctx, f.app.Number)
+	now, err := f.handlers.versions(w.ctx, f.app.Number)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (f *feed) buildWithResults(w *worker) (*message, error) {
 		return m, err
 	}
 	wait(w.ctx, nil, time.Until(shared.notBefore))
-	if now, err = f.h.versions(w.ctx, f.app.Number); err != nil {
+	if now, err = f.handlers.versions(w.ctx, f.app.Number); err != nil {
 		return nil, err
 	}
 	m, err := f.buildAt(w, now)
@@ -263,7 +263,7 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 	}
 	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, clock: d.at.clock, changes: d.changeSet, watches: f.watches}
 	started := time.Now()
-	err := panics.Catch(f.h.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
+	err := panics.Catch(f.handlers.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
 	r.shared.notBefore = time.Now().Add(delayFactor * time.Since(started))
 	if errors.Is(err, errNoQuota) {
 		return f.withoutResults(d), nil
@@ -292,7 +292,7 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		return err
 	}
 	w.leave() // Release the CPU slot, because the calls below may block.
-	if u.seen, err = f.h.versions(w.ctx, f.app.Number); err != nil {
+	if u.seen, err = f.handlers.versions(w.ctx, f.app.Number); err != nil {
 		return err
 	}
 	w.base += u.changes.bytes
@@ -310,7 +310,7 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		case q.function != nil:
 			u.results[i], err = f.refreshFunction(w, v, i, u)
 		case shared.live[i] == nil:
-			if shared.live[i], err = f.h.Engine.NewLiveResult(f.request(i), f.scopes[i]); err != nil {
+			if shared.live[i], err = f.handlers.Engine.NewLiveResult(f.request(i), f.scopes[i]); err != nil {
 				break
 			}
 			fallthrough
@@ -383,7 +383,7 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 	seen, start := map[entity.Seq]bool{}, w.read
 	err = journal.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, id, positionAfter(after).Change), 0))
 	for ; err == nil && journal.more; err = journal.advance(v, app) {
-		if len(seen) > f.h.cfg.MaxRecords || w.read-start > maxReadBytes {
+		if len(seen) > f.handlers.cfg.MaxRecords || w.read-start > maxReadBytes {
 			for _, i := range queries {
 				shared.live[i].Invalidate()
 			}
@@ -392,7 +392,7 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 		if len(queries) == 0 {
 			return nil
 		}
-		r, err := entity.DecodeJournalEntry(journal.it.Value())
+		r, err := entity.DecodeJournalEntry(journal.iterator.Value())
 		if err == nil {
 			err = w.count(recordBytes + len(r.Former))
 		}

@@ -38,40 +38,40 @@ type stream struct {
 // when it is done with the feed.
 func (f *feed) streamResponse(first *message, release func()) *wire.Response {
 	f.message.Shrink(first.size)
-	claim := wire.Guard(f.h.cfg.Timeout, release)
+	claim := wire.Guard(f.handlers.cfg.Timeout, release)
 	return wire.Takeover(wire.EventStream, func(conn net.Conn, head []byte) {
 		s := &stream{feed: f, conn: conn, morePending: first.more}
 		if !claim() {
 			s.reject(head, fault.Timeout)
 			return
 		}
-		if f.h.beginRequest() != nil {
+		if f.handlers.beginRequest() != nil {
 			s.reject(head, fault.Stopping)
 			release()
 			return
 		}
-		f.h.counts.streams.Inc()
+		f.handlers.counts.streams.Inc()
 		s.wakeups.Store(1) // Mark the stream as running, so that wake does not start a second goroutine.
-		unwatch := context.AfterFunc(f.h.ctx, s.interrupt)
-		err := panics.Catch(f.h.Log, "live query stream", func() error {
+		unwatch := context.AfterFunc(f.handlers.ctx, s.interrupt)
+		err := panics.Catch(f.handlers.Log, "live query stream", func() error {
 			return s.writeFirst(fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500)), first.encoded().event)
 		})
 		first = nil // Allow the message to be garbage collected now that it has been sent.
 		f.releaseMessage()
 		unwatch()
 
-		f.h.acquireTailer(f)
-		f.waiter.stream, s.keepAliveTimer = s, time.AfterFunc(f.h.cfg.KeepAliveInterval, s.wake)
+		f.handlers.acquireTailer(f)
+		f.waiter.stream, s.keepAliveTimer = s, time.AfterFunc(f.handlers.cfg.KeepAliveInterval, s.wake)
 		unwatch = context.AfterFunc(s.tail.ctx, s.interrupt)
 		unwatchClient := context.AfterFunc(wire.ClientContext(conn), s.wake)
 		s.release = func() {
 			unwatch()
 			unwatchClient()
 			s.keepAliveTimer.Stop()
-			f.h.releaseTailer(s.tail, f)
-			f.h.counts.streams.Dec()
+			f.handlers.releaseTailer(s.tail, f)
+			f.handlers.counts.streams.Dec()
 			release()
-			f.h.running.Done()
+			f.handlers.running.Done()
 			_ = conn.Close() // The client sees the stream end even if Close fails.
 		}
 		if err != nil {
@@ -86,18 +86,18 @@ func (f *feed) streamResponse(first *message, release func()) *wire.Response {
 // the event is small enough to copy.
 func (s *stream) writeFirst(head, event []byte) error {
 	if len(event) <= freeBytes {
-		return s.write(s.h.ctx, append(head, event...))
+		return s.write(s.handlers.ctx, append(head, event...))
 	}
-	if err := s.write(s.h.ctx, head); err != nil {
+	if err := s.write(s.handlers.ctx, head); err != nil {
 		return err
 	}
-	return s.write(s.h.ctx, event)
+	return s.write(s.handlers.ctx, event)
 }
 
 // reject sends a retry-later event and closes the connection. Errors are ignored because the client
 // may have disconnected.
 func (s *stream) reject(head []byte, code fault.Code) {
-	_, _ = s.write(s.h.ctx, append(head, wire.RetryEvent(code)...)), s.conn.Close()
+	_, _ = s.write(s.handlers.ctx, append(head, wire.RetryEvent(code)...)), s.conn.Close()
 }
 
 // chunkBytes is the number of bytes that a client must read within Config.Timeout.
@@ -112,7 +112,7 @@ func (s *stream) write(ctx context.Context, b []byte) error {
 			n++
 		}
 		now := time.Now()
-		if err := s.conn.SetWriteDeadline(now.Add(s.h.cfg.Timeout)); err != nil {
+		if err := s.conn.SetWriteDeadline(now.Add(s.handlers.cfg.Timeout)); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -121,7 +121,7 @@ func (s *stream) write(ctx context.Context, b []byte) error {
 		if err := writeEscaped(s.conn, b[:n]); err != nil {
 			return err
 		}
-		b, s.keepAliveAt = b[n:], now.Add(s.h.cfg.KeepAliveInterval)
+		b, s.keepAliveAt = b[n:], now.Add(s.handlers.cfg.KeepAliveInterval)
 	}
 	return nil
 }
@@ -173,9 +173,9 @@ func (s *stream) wake() {
 // work runs the stream until all wakeups have been handled or the stream closes.
 func (s *stream) work() {
 	for calls := s.wakeups.Load(); calls > 0; calls = s.wakeups.Add(-calls) {
-		if err := panics.Catch(s.h.Log, "live query stream", s.run); err != nil {
+		if err := panics.Catch(s.handlers.Log, "live query stream", s.run); err != nil {
 			if s.tail.ctx.Err() == nil {
-				s.h.Log.Debug("live query stream closed", "application", s.app.Number, "error", err)
+				s.handlers.Log.Debug("live query stream closed", "application", s.app.Number, "error", err)
 			}
 			s.release()
 			return
@@ -221,15 +221,15 @@ func (s *stream) send(m *message) error {
 		return s.keepAlive() // The keep-alive event also detects a client that disconnected during a long scan.
 	}
 	s.morePending = m.more
-	s.h.counts.messages.Inc()
+	s.handlers.counts.messages.Inc()
 	return s.write(s.tail.ctx, m.encoded().event)
 }
 
 // catchUp builds a message specifically for this stream, for use when it cannot use the tailer's
 // shared message.
 func (s *stream) catchUp() (*message, error) {
-	s.h.counts.behind.Inc()
-	defer s.h.counts.behind.Dec()
+	s.handlers.counts.behind.Inc()
+	defer s.handlers.counts.behind.Dec()
 	return s.next(s.tail.ctx)
 }
 
@@ -260,7 +260,7 @@ func (s *stream) receive() (*message, error) {
 			break
 		}
 		s.waiting, s.rechecked = false, rechecks
-		rebind, err := s.reauthorize(s.h.ctx)
+		rebind, err := s.reauthorize(s.handlers.ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -291,7 +291,7 @@ func (s *stream) acceptMessage(m *message) (*message, error) {
 		return nil, nil
 	}
 	if !s.authorized(m.seen) {
-		rebind, err := s.reauthorize(s.h.ctx)
+		rebind, err := s.reauthorize(s.handlers.ctx)
 		if err != nil {
 			s.releaseMessage()
 			return nil, err

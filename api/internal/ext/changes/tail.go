@@ -50,12 +50,12 @@ var roundLimit = batchLimit{changes: 1 << 20, bytes: 16 << 20}
 // tailer follows the log on behalf of all up-to-date subscribers of an application. It is reference
 // counted and stops when the last subscriber releases it.
 type tailer struct {
-	h    *Handlers
-	app  entity.AppID
-	wake chan struct{}
-	ctx  context.Context // canceled when the node can no longer serve the application, or shuts down
-	stop context.CancelFunc
-	refs int // number of subscribers; guarded by Handlers.mu
+	handlers *Handlers
+	app      entity.AppID
+	wake     chan struct{}
+	ctx      context.Context // canceled when the node can no longer serve the application, or shuts down
+	stop     context.CancelFunc
+	refs     int // number of subscribers; guarded by Handlers.mu
 
 	// authorizing is held while a subscriber rechecks its caller's access, because one change can make
 	// all of them do so. A check may block, so it cannot hold a CPU slot.
@@ -230,7 +230,7 @@ func (h *Handlers) acquireTailer(f *feed) *tailer {
 	defer h.mu.Unlock()
 	t := h.mu.tails[app]
 	if t == nil {
-		t = &tailer{h: h, app: app, wake: make(chan struct{}, 1), accessChanged: make(chan struct{}, 1), upToDate: time.Now()}
+		t = &tailer{handlers: h, app: app, wake: make(chan struct{}, 1), accessChanged: make(chan struct{}, 1), upToDate: time.Now()}
 		t.rechecks.Store(1)
 		t.mu.groups, t.mu.unindexed = map[fingerprint]*subscriberGroup{}, map[*subscriberGroup]struct{}{}
 		t.mu.watching = watchGroups{bySet: map[*watchSet]*subscriberGroup{}, unfiled: map[*subscriberGroup]struct{}{}}
@@ -300,7 +300,7 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	}
 	if a == nil {
 		a = &subscriberGroup{
-			feed:    &feed{h: f.h, app: f.app, queries: f.queries, multiQuery: f.multiQuery, scopes: f.scopes, fingerprint: f.fingerprint, sharingKey: f.sharingKey, strict: f.strict, hashes: f.hashes},
+			feed:    &feed{handlers: f.handlers, app: f.app, queries: f.queries, multiQuery: f.multiQuery, scopes: f.scopes, fingerprint: f.fingerprint, sharingKey: f.sharingKey, strict: f.strict, hashes: f.hashes},
 			waiting: map[*waiter]struct{}{}, cachedSince: notIndexed, size: max(freeBytes, f.parsed+f.compiled),
 		}
 		for i, s := range f.scopes {
@@ -397,14 +397,14 @@ func (t *tailer) unsubscribeLocked(w *waiter) {
 // application.
 func (t *tailer) run(ctx context.Context) {
 	var err error
-	if t.stopPolling, err = t.h.Cluster.PollCommitIndex(ctx, t.app); err != nil {
+	if t.stopPolling, err = t.handlers.Cluster.PollCommitIndex(ctx, t.app); err != nil {
 		t.shutdown()
 		return
 	}
 	defer func() { t.stopPolling() }()
 	defer t.cache.Release()
 	defer t.memory.Release()
-	confirm := time.NewTicker(t.h.cfg.KeepAliveInterval)
+	confirm := time.NewTicker(t.handlers.cfg.KeepAliveInterval)
 	defer confirm.Stop()
 	var confirming chan bool // non-nil while confirmUpToDate is running
 	// Exactly one of these channels is nil at any time.
@@ -426,8 +426,8 @@ func (t *tailer) run(ctx context.Context) {
 			}
 			continue
 		case <-confirm.C:
-			if time.Since(t.upToDate) > t.h.cfg.Timeout {
-				t.h.Log.Info("failed to confirm that the node is up to date; closing live query streams", "application", t.app)
+			if time.Since(t.upToDate) > t.handlers.cfg.Timeout {
+				t.handlers.Log.Info("failed to confirm that the node is up to date; closing live query streams", "application", t.app)
 				t.shutdown()
 				return
 			}
@@ -435,9 +435,9 @@ func (t *tailer) run(ctx context.Context) {
 			if confirming == nil {
 				confirming = make(chan bool, 1)
 				result, names := confirming, t.collectionNames()
-				t.h.running.Go(func() {
+				t.handlers.running.Go(func() {
 					defer close(result)
-					panics.Run(t.h.Log, "live query tailer", func() { result <- t.confirmUpToDate(ctx, names) })
+					panics.Run(t.handlers.Log, "live query tailer", func() { result <- t.confirmUpToDate(ctx, names) })
 				})
 			}
 		case <-t.watches.nextTick():
@@ -450,7 +450,7 @@ func (t *tailer) run(ctx context.Context) {
 		list, err := t.round(ctx)
 		if err != nil {
 			if ctx.Err() == nil {
-				t.h.Log.Info("failed to read changes; closing live query streams", "application", t.app, "error", err)
+				t.handlers.Log.Info("failed to read changes; closing live query streams", "application", t.app, "error", err)
 				t.shutdown()
 			}
 			return
@@ -539,11 +539,11 @@ func wait(ctx context.Context, done <-chan struct{}, most time.Duration) {
 
 // shutdown closes all streams of the tailer. Later subscribers start a new tailer.
 func (t *tailer) shutdown() {
-	t.h.mu.Lock()
-	if t.h.mu.tails[t.app] == t {
-		delete(t.h.mu.tails, t.app)
+	t.handlers.mu.Lock()
+	if t.handlers.mu.tails[t.app] == t {
+		delete(t.handlers.mu.tails, t.app)
 	}
-	t.h.mu.Unlock()
+	t.handlers.mu.Unlock()
 	t.stop()
 }
 
@@ -569,13 +569,13 @@ func (t *tailer) collectionNames() []string {
 // records that control access to it. It also extends the lifetime of the journals of the named
 // collections.
 func (t *tailer) confirmUpToDate(ctx context.Context, names []string) bool {
-	ctx, cancel := context.WithTimeout(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}), t.h.cfg.Timeout/2)
+	ctx, cancel := context.WithTimeout(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}), t.handlers.cfg.Timeout/2)
 	defer cancel()
-	if _, err := t.h.Cluster.Version(ctx, entity.Management); err != nil {
+	if _, err := t.handlers.Cluster.Version(ctx, entity.Management); err != nil {
 		return false
 	}
 	var expiring []string
-	err := cluster.Read(ctx, t.h.Cluster, t.app, func(v *storage.View) error {
+	err := cluster.Read(ctx, t.handlers.Cluster, t.app, func(v *storage.View) error {
 		for _, name := range names {
 			id, exists, err := storage.ReadCollectionID(v, t.app, name)
 			if err != nil {
@@ -588,16 +588,16 @@ func (t *tailer) confirmUpToDate(ctx context.Context, names []string) bool {
 			if err != nil {
 				return err
 			}
-			if time.Until(time.UnixMilli(head.Until)) < t.h.cfg.Retention/4*3 {
+			if time.Until(time.UnixMilli(head.Until)) < t.handlers.cfg.Retention/4*3 {
 				expiring = append(expiring, name)
 			}
 		}
 		return nil
 	})
 	for _, name := range expiring {
-		keep := command.KeepChanges{Collection: name, Until: time.Now().Add(t.h.cfg.Retention).UnixMilli()}
-		if _, err := cluster.Do(ctx, t.h.Cluster, command.Unrestricted(), t.app, keep); err != nil {
-			t.h.Log.Info("failed to extend journal lifetime; will retry", "application", t.app, "collection", name, "error", err)
+		keep := command.KeepChanges{Collection: name, Until: time.Now().Add(t.handlers.cfg.Retention).UnixMilli()}
+		if _, err := cluster.Do(ctx, t.handlers.Cluster, command.Unrestricted(), t.app, keep); err != nil {
+			t.handlers.Log.Info("failed to extend journal lifetime; will retry", "application", t.app, "collection", name, "error", err)
 		}
 	}
 	return err == nil

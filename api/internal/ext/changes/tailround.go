@@ -18,18 +18,18 @@ import (
 func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 	// Read the version of the application's permissions before opening the view, so that a
 	// concurrent permission change is detected in the next round.
-	before, err := t.h.Cluster.Version(ctx, t.app)
+	before, err := t.handlers.Cluster.Version(ctx, t.app)
 	if err != nil {
 		return nil, err
 	}
-	v, _, err := t.h.Cluster.StaleView(ctx, t.app)
+	v, _, err := t.handlers.Cluster.StaleView(ctx, t.app)
 	if err != nil {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
 		v = v.Prepaid(nil)
 		if v.Partition() != t.polled { // The application may have moved.
-			stop, err := t.h.Cluster.PollCommitIndex(ctx, t.app)
+			stop, err := t.handlers.Cluster.PollCommitIndex(ctx, t.app)
 			if err != nil {
 				return err
 			}
@@ -40,10 +40,10 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		if err != nil {
 			return err
 		}
-		if err := t.h.Cluster.WaitApplied(ctx, t.app, applied); err != nil {
+		if err := t.handlers.Cluster.WaitApplied(ctx, t.app, applied); err != nil {
 			return err
 		}
-		seen, err := t.h.versions(ctx, t.app)
+		seen, err := t.handlers.versions(ctx, t.app)
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		if err != nil {
 			return err
 		}
-		g, err := scanJournals(&t.worker, v, t.app, positionAfter(at).Change, t.sources, roundLimit, t.h.cfg.MaxRecords)
+		g, err := scanJournals(&t.worker, v, t.app, positionAfter(at).Change, t.sources, roundLimit, t.handlers.cfg.MaxRecords)
 		if errors.Is(err, errNoMemory) || errors.Is(err, errTooCostly) {
 			g = scanResult{truncated: true}
 		} else if err != nil {

@@ -207,7 +207,7 @@ func (t *tailer) advanceWatching(applied uint64, added, affected []*watcher) (li
 	for _, o := range added {
 		o.group.checked = true
 	}
-	t.h.counts.wakeups.Add(float64(len(list)))
+	t.handlers.counts.wakeups.Add(float64(len(list)))
 	all.at, all.clock = applied, t.watches.clock
 	for a := range all.unfiled {
 		if a.watcher.since < all.at || a.watches.usesTime() {

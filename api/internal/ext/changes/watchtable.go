@@ -193,7 +193,7 @@ const notWritten = math.MaxUint64
 // of the message, because it also reads hidden entities.
 func (t watchTable) scan(w *worker, v *storage.View, app entity.AppID, since scanStart) ([]*watcher, error) {
 	defer func(pauses int) { w.pauses = pauses }(w.pauses)
-	s := &watchScan{w: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}, spent: map[*watcher]int{}, late: map[entity.Seq]bool{}}
+	s := &watchScan{worker: w, view: v, app: app, deadline: w.skipDeadline(), hits: map[watchKey]struct{}{}, spent: map[*watcher]int{}, late: map[entity.Seq]bool{}}
 	s.since = since
 	s.formerScopes = map[*query.Scope]*query.Scope{}
 	s.referenced = map[query.Referrers]bool{}
@@ -218,7 +218,7 @@ func (t watchTable) scan(w *worker, v *storage.View, app entity.AppID, since sca
 
 // watchScan is the state of [watchTable.scan].
 type watchScan struct {
-	w        *worker
+	worker   *worker
 	view     *storage.View
 	app      entity.AppID
 	since    scanStart
@@ -249,14 +249,14 @@ func (s *watchScan) pace(bytes int) error {
 	if time.Now().After(s.deadline) {
 		return errTooCostly
 	}
-	return s.w.spend(recordBytes + bytes)
+	return s.worker.spend(recordBytes + bytes)
 }
 
 // scanTarget checks the changes to one target, and reports whether it has seen all of them.
 func (s *watchScan) scanTarget(target watchTarget) (complete bool, err error) {
 	v := s.view
 	now, err := readTarget(v, s.app, target.name)
-	if err = errors.Join(err, s.w.skip(recordBytes)); err != nil {
+	if err = errors.Join(err, s.worker.skip(recordBytes)); err != nil {
 		return now == target, err
 	}
 	if now != target || target.id == 0 {
@@ -271,7 +271,7 @@ func (s *watchScan) scanTarget(target watchTarget) (complete bool, err error) {
 		if err == nil {
 			err = s.checkVersions(at, former, current)
 		}
-		if !s.w.shared && s.hasTimePassed() && r.Time > s.since.clock {
+		if !s.worker.shared && s.hasTimePassed() && r.Time > s.since.clock {
 			s.late[r.Seq] = true
 		}
 		return err
@@ -300,7 +300,7 @@ func (s *watchScan) eachChange(id entity.CollectionID, after uint64, visit func(
 	}()
 	err = journal.open(v, s.app, append(keys.AppendChange(nil, v.Partition(), s.app, id, positionAfter(after).Change), 0))
 	for ; err == nil && journal.more; err = journal.advance(v, s.app) {
-		r, err := entity.DecodeJournalEntry(journal.it.Value())
+		r, err := entity.DecodeJournalEntry(journal.iterator.Value())
 		if err == nil {
 			err = visit(journal.at.Index, &r)
 		}
@@ -321,7 +321,7 @@ func (s *watchScan) affects(entry *watchEntry, at uint64, former, current *entit
 	case x.referrers != nil:
 		return s.affectsReferrers(*x.referrers, at, former, current)
 	default:
-		return x.affectedBy(s.w, s.view, former, current)
+		return x.affectedBy(s.worker, s.view, former, current)
 	}
 }
 
@@ -341,23 +341,23 @@ func (s *watchScan) checkVersions(at uint64, former, current *entity.Entity) err
 			return fault.Wrap(err, fault.Corrupt, "evaluate entity %s", e.ID)
 		}
 	}
-	if err := s.w.Scratch(2 * size); err != nil { // A condition can make a case-folded copy.
+	if err := s.worker.Scratch(2 * size); err != nil { // A condition can make a case-folded copy.
 		return err
 	}
 	for key := range s.hits {
 		for _, entry := range s.buckets[key] {
 			if entry.owner.affected || at <= entry.owner.since {
-				s.w.slice += changeBytes
+				s.worker.slice += changeBytes
 				continue
 			}
 			s.spent[entry.owner] += entry.watch.cost
-			if s.w.shared && s.spent[entry.owner] > maxWatcherCost {
+			if s.worker.shared && s.spent[entry.owner] > maxWatcherCost {
 				s.mark(entry.owner)
 				continue
 			}
 			affected, err := s.affects(entry, at, former, current)
 			if err != nil {
-				if !s.w.shared || errors.Is(err, errTooCostly) || s.w.ctx.Err() != nil {
+				if !s.worker.shared || errors.Is(err, errTooCostly) || s.worker.ctx.Err() != nil {
 					return err
 				}
 				// The tailer's probes can fail after a change of settings, which must not close other streams.

@@ -73,7 +73,7 @@ func (p *plan) checkRules(bundle *functions.Plan) (err error) {
 	if p.config != nil {
 		paths = p.config.RulePaths
 	} else if len(bundle.Migrations) > 0 {
-		paths, err = p.s.Config.RulePaths(p.req, p.app)
+		paths, err = p.service.Config.RulePaths(p.req, p.app)
 	}
 	for _, read := range paths {
 		property, _, _ := strings.Cut(read.Path, ".")

@@ -53,8 +53,8 @@ var errEnded = errors.New("the build has ended")
 // builder advances one deployment. The state machine holds its progress and verifies each step, so
 // another node can take over at any time.
 type builder struct {
-	s    *service
-	task *entity.Task
+	service *service
+	task    *entity.Task
 	entity.Build
 
 	// The following fields are set by the first step.
@@ -73,7 +73,7 @@ type builder struct {
 // stop.
 func (s *service) runBuild(ctx context.Context, t *entity.Task, host background.Host) (background.Step, error) {
 	host.Release()
-	b := &builder{s: s, task: t, progressed: time.Now(), backlog: math.MaxInt}
+	b := &builder{service: s, task: t, progressed: time.Now(), backlog: math.MaxInt}
 	defer func() {
 		if b.migrator != nil {
 			b.migrator.Close()
@@ -111,26 +111,26 @@ func (b *builder) handle(ctx context.Context, cause error) {
 		reason = f.Message
 	}
 	if reason == "" && time.Since(b.progressed) > maxStall {
-		b.s.log.Warn("build made no progress; ending it", "app", b.task.App, "deployment", b.ID, "error", cause)
+		b.service.log.Warn("build made no progress; ending it", "app", b.task.App, "deployment", b.ID, "error", cause)
 		reason = fmt.Sprintf("no progress for %v: %s", maxStall, cmp.Or(f, &fault.Error{Message: string(fault.CodeOf(cause))}).Message)
 	}
 	if reason != "" && b.ID != 0 {
 		cause = b.end(ctx, reason)
 	}
 	if cause != nil {
-		b.s.log.Debug("build step failed; retrying", "app", b.task.App, "deployment", b.ID, "error", cause)
-		backoff.Sleep(ctx, min(b.s.backoff, time.Second))
+		b.service.log.Debug("build step failed; retrying", "app", b.task.App, "deployment", b.ID, "error", cause)
+		backoff.Sleep(ctx, min(b.service.backoff, time.Second))
 	}
 }
 
 func (b *builder) propose(ctx context.Context, op command.Op) error {
-	_, err := cluster.Do(ctx, b.s.cluster, command.Unrestricted(), b.task.App, op)
+	_, err := cluster.Do(ctx, b.service.cluster, command.Unrestricted(), b.task.App, op)
 	return err
 }
 
 // read refreshes b.Build, and calls f with the same view.
 func (b *builder) read(ctx context.Context, f func(*storage.View) error) error {
-	return cluster.Read(ctx, b.s.cluster, b.task.App, func(v *storage.View) error {
+	return cluster.Read(ctx, b.service.cluster, b.task.App, func(v *storage.View) error {
 		build, _, err := tables.Build.In(b.task.App).Get(v)
 		if err != nil {
 			return err
@@ -186,11 +186,11 @@ func (b *builder) load(ctx context.Context) error {
 		return err
 	})
 	if err == nil {
-		b.app, err = b.s.directory.ApplicationByNumber(ctx, b.task.App)
+		b.app, err = b.service.directory.ApplicationByNumber(ctx, b.task.App)
 	}
 	if err == nil {
 		b.remaining = op.Remaining
-		b.migrator, err = b.s.Functions.NewMigrator(ctx, &b.app.Application, &op)
+		b.migrator, err = b.service.Functions.NewMigrator(ctx, &b.app.Application, &op)
 	}
 	return err
 }
@@ -242,7 +242,7 @@ func (b *builder) catchUp(ctx context.Context) error {
 // activate proposes a [command.ActivateDeployment], and refreshes b.Build.
 func (b *builder) activate(ctx context.Context, pause bool) error {
 	if !b.DryRun {
-		if err := b.s.Config.CheckRemaining(ctx, b.task.App, b.remaining); err != nil {
+		if err := b.service.Config.CheckRemaining(ctx, b.task.App, b.remaining); err != nil {
 			return err
 		}
 	}
@@ -262,7 +262,7 @@ func (b *builder) activate(ctx context.Context, pause bool) error {
 		b.migrator.CountFinished()
 		b.progressed = time.Now()
 	case b.PausedAt != pausedAt:
-		b.s.pauses.Inc()
+		b.service.pauses.Inc()
 		b.pauses, b.nextPause = b.pauses+1, time.Now().Add(backoff.Delay(minPauseInterval, maxPauseInterval, b.pauses))
 	}
 	return err
@@ -271,7 +271,7 @@ func (b *builder) activate(ctx context.Context, pause bool) error {
 // finish completes an activated deployment.
 func (b *builder) finish(ctx context.Context) error {
 	if len(b.remaining) > 0 {
-		if err := b.s.Config.ApplyRemaining(ctx, b.app, b.remaining); err != nil {
+		if err := b.service.Config.ApplyRemaining(ctx, b.app, b.remaining); err != nil {
 			return err
 		}
 		b.remaining = nil
@@ -298,9 +298,9 @@ func (b *builder) end(ctx context.Context, reason string) error {
 
 // count records the result of a deployment that this node has ended.
 func (b *builder) count(ctx context.Context) {
-	if d, err := b.s.read(ctx, b.task.App, b.ID); err == nil && d.Total > 0 {
-		b.s.builds.WithLabelValues(d.State.String()).Inc()
-		b.s.log.Info("build ended", "app", b.task.App, "deployment", d.ID, "state", d.State.String(), "entities", d.Total, "violations", d.Violations)
+	if d, err := b.service.read(ctx, b.task.App, b.ID); err == nil && d.Total > 0 {
+		b.service.builds.WithLabelValues(d.State.String()).Inc()
+		b.service.log.Info("build ended", "app", b.task.App, "deployment", d.ID, "state", d.State.String(), "entities", d.Total, "violations", d.Violations)
 	}
 }
 
@@ -308,7 +308,7 @@ func (b *builder) count(ctx context.Context) {
 // the leading entities of that list instead, and removes them from it.
 func (b *builder) step(ctx context.Context, cp entity.Copy, marked *[]entity.Seq) error {
 	start := time.Now()
-	ticket := b.s.steps.Acquire(ctx, fairshare.Client{}, []entity.ID{b.app.Organization})
+	ticket := b.service.steps.Acquire(ctx, fairshare.Client{}, []entity.ID{b.app.Organization})
 	if ticket == nil {
 		return context.Cause(ctx)
 	}
@@ -429,7 +429,7 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		}
 		results = results[:n]
 	}
-	session := b.s.Schemas.Start(ctx)
+	session := b.service.Schemas.Start(ctx)
 	defer session.Close()
 	items := make([]command.BuildItem, len(results))
 	for i := range results {

@@ -33,7 +33,7 @@ const (
 
 // plan collects the parts of one request's deployment, and submits them.
 type plan struct {
-	s       *service
+	service *service
 	req     *wire.Request
 	app     entity.AppID
 	propose func(command.Op) (command.Outcome, error) // uses the request's idempotency key
@@ -54,7 +54,7 @@ type plan struct {
 func (s *service) newPlan(c *route.Call) *plan {
 	by := collections.CallerName(c.Req)
 	return &plan{
-		s: s, req: c.Req, app: c.App.Number, options: appconfig.Options{By: by}, op: command.SubmitDeployment{By: by},
+		service: s, req: c.Req, app: c.App.Number, options: appconfig.Options{By: by}, op: command.SubmitDeployment{By: by},
 		propose: func(op command.Op) (command.Outcome, error) { return c.ProposeIn(c.App.Number, 0, op) },
 		result:  deploymentResult{Changes: []appconfig.Change{}, Unmanaged: []string{}, Warnings: []string{}},
 	}
@@ -100,7 +100,7 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 	condition := p.options.Condition
 	isConditional := condition.Absent || len(condition.Versions) > 0
 	if err == nil && in.config == nil && isConditional {
-		unchanged, err = p.s.Config.Require(p.req, c.App, condition)
+		unchanged, err = p.service.Config.Require(p.req, c.App, condition)
 	}
 	if err == nil && in.functions != nil {
 		_, err = p.addFunctions(c, in.functions, false)
@@ -115,7 +115,7 @@ func (p *plan) addConfig(c *route.Call, text []byte) error {
 	if len(text) > appconfig.MaxBytes {
 		return fault.New(fault.RequestTooLarge, "config must be at most %d bytes long (got %d)", appconfig.MaxBytes, len(text))
 	}
-	config, err := p.s.Config.Plan(p.req, c.App, text, p.options)
+	config, err := p.service.Config.Plan(p.req, c.App, text, p.options)
 	if err != nil {
 		return err
 	}
@@ -167,14 +167,14 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 	if err := cmp.Or(initErr, parkErr); err != nil {
 		return nil, err
 	}
-	renames, err := cluster.Renames(p.req.Context(), p.s.cluster, p.app)
+	renames, err := cluster.Renames(p.req.Context(), p.service.cluster, p.app)
 	if err != nil {
 		return nil, err
 	}
 	if p.config != nil {
 		renames |= p.config.Renames
 	}
-	bundle, err := p.s.Functions.Plan(p.req.Context(), &c.App.Application, source, renames)
+	bundle, err := p.service.Functions.Plan(p.req.Context(), &c.App.Application, source, renames)
 	if err != nil {
 		return nil, err
 	}
@@ -267,9 +267,9 @@ func (p *plan) submit() error {
 		}
 	}
 	if d.Incomplete {
-		app, err := p.s.directory.ApplicationByNumber(p.req.Context(), p.app)
+		app, err := p.service.directory.ApplicationByNumber(p.req.Context(), p.app)
 		if err == nil {
-			err = p.s.Config.ApplyRemaining(p.req.Context(), app, p.op.Remaining)
+			err = p.service.Config.ApplyRemaining(p.req.Context(), app, p.op.Remaining)
 		}
 		if err != nil {
 			return err
@@ -317,7 +317,7 @@ func (p *plan) validateSettings() error {
 	for _, op := range p.op.Ops {
 		if trial, ok := op.(command.Configure); ok {
 			trial.DryRun, trial.IfRevision = true, nil
-			if _, err := cluster.Do(p.req.Context(), p.s.cluster, command.Unrestricted(), p.app, trial); !fault.Is(err, fault.PreconditionFailed) {
+			if _, err := cluster.Do(p.req.Context(), p.service.cluster, command.Unrestricted(), p.app, trial); !fault.Is(err, fault.PreconditionFailed) {
 				return err
 			}
 		}
@@ -330,7 +330,7 @@ func (p *plan) await(id uint64) (*entity.Deployment, error) {
 	// The first read needs only the request's own write, which it finds even if the application has
 	// since left this node.
 	ctx, start := p.req.Context(), time.Now()
-	d, err := p.s.read(ctx, p.app, id)
+	d, err := p.service.read(ctx, p.app, id)
 	if err != nil {
 		return nil, err
 	}
@@ -339,7 +339,7 @@ func (p *plan) await(id uint64) (*entity.Deployment, error) {
 		if p.park() != nil || !backoff.Sleep(ctx, backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
 			break
 		}
-		latest, err := p.s.read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now(), Wrote: true}), p.app, id)
+		latest, err := p.service.read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now(), Wrote: true}), p.app, id)
 		if err != nil {
 			break
 		}

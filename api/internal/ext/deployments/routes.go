@@ -249,7 +249,7 @@ func (s *service) putSite(c *route.Call) (*wire.Response, error) {
 
 // DeploySettings implements [collections.Deployer].
 func (s *service) DeploySettings(c *entities.Call, change *command.CollectionChange, allowDestructive bool) (err error) {
-	p := &plan{s: s, req: c.Req, app: c.Req.App.Number, propose: c.Propose}
+	p := &plan{service: s, req: c.Req, app: c.Req.App.Number, propose: c.Propose}
 	defer p.close()
 	p.op.By, p.op.AllowDestructive = change.Settings.By, allowDestructive
 	if !allowDestructive {

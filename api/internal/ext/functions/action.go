@@ -67,7 +67,7 @@ type eventLoop struct {
 func (r *run) act(parent context.Context, client fairshare.Client, id string) (*command.FunctionResult, error) {
 	ctx, abort := context.WithCancelCause(parent)
 	ctx, cancel := context.WithTimeout(ctx, r.runtime.elapsed)
-	unwatch := context.AfterFunc(r.s.stopping, cancel)
+	unwatch := context.AfterFunc(r.service.stopping, cancel)
 	release := func() { unwatch(); cancel(); abort(nil) }
 	stop := release
 	defer func() {
@@ -77,7 +77,7 @@ func (r *run) act(parent context.Context, client fairshare.Client, id string) (*
 	}()
 	// However long actions wait, they must leave memory for other callers and for the organization's
 	// other work, which includes their own requests to ctx.app.
-	ctx = fairshare.WithBudget(ctx, r.s.parts.Resources.NewBudget(client.LongRunning()))
+	ctx = fairshare.WithBudget(ctx, r.service.parts.Resources.NewBudget(client.LongRunning()))
 	if err := r.startAction(ctx); err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func (r *run) startAction(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for range maxReloads {
-		err = cluster.Read(ctx, r.s.parts.Cluster, r.app.Number, func(v *storage.View) error { return r.refresh(ctx, v) })
+		err = cluster.Read(ctx, r.service.parts.Cluster, r.app.Number, func(v *storage.View) error { return r.refresh(ctx, v) })
 		if err == nil {
 			err = r.start(ctx)
 		}
@@ -199,8 +199,8 @@ func (r *run) startAction(ctx context.Context) (err error) {
 		return err
 	}
 	// Read the secrets only now, so that an action does not hold them while it waits for memory.
-	err = cluster.Read(ctx, r.s.parts.Cluster, r.app.Number, func(v *storage.View) (err error) {
-		r.secrets, err = r.s.openSecrets(v, r.app)
+	err = cluster.Read(ctx, r.service.parts.Cluster, r.app.Number, func(v *storage.View) (err error) {
+		r.secrets, err = r.service.openSecrets(v, r.app)
 		return err
 	})
 	for _, value := range r.secrets {
@@ -234,7 +234,7 @@ func opContext(_ context.Context, r *run, _ string) (string, error) {
 // opPublicURL returns the URL of the application for links. It never uses the Host header, because
 // a caller could then choose where the links in another user's email lead.
 func opPublicURL(_ context.Context, r *run, _ string) (string, error) {
-	base := cmp.Or(r.app.BaseURL, r.s.config.BaseURL)
+	base := cmp.Or(r.app.BaseURL, r.service.config.BaseURL)
 	if base == "" {
 		return "", invalid("the public URL of the server is unknown; the operator must set --base-url")
 	}

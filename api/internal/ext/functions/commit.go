@@ -67,7 +67,7 @@ func (r *run) attempt(ctx context.Context) (tx *transaction, err error) {
 		if r.record.Attempts > 0 {
 			ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
 		}
-		err = cluster.Read(ctx, r.s.parts.Cluster, r.app.Number, func(v *storage.View) error {
+		err = cluster.Read(ctx, r.service.parts.Cluster, r.app.Number, func(v *storage.View) error {
 			tx, err = r.attemptOn(ctx, v)
 			return err
 		})
@@ -84,7 +84,7 @@ func (r *run) attemptOn(ctx context.Context, v *storage.View) (*transaction, err
 	if err := r.refresh(ctx, v); err != nil {
 		return nil, err
 	}
-	data, done, err := r.s.parts.Data.Direct(ctx, r.app, v)
+	data, done, err := r.service.parts.Data.Direct(ctx, r.app, v)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (r *run) mutate(ctx context.Context, o commitOptions) (*command.FunctionRes
 	if o.key != nil && err != nil && fault.ClientError(err) == nil {
 		// A concurrent request with the same key may have committed, and even caused this failure.
 		ctx := entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
-		if first, found, err := r.s.recorded(ctx, r.app.Number, o.key); found {
+		if first, found, err := r.service.recorded(ctx, r.app.Number, o.key); found {
 			return first, err
 		}
 	}
@@ -132,7 +132,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 	if o.key != nil {
 		request = o.key.Command
 	}
-	position := ticket{queues: &r.s.queues, app: r.app.Number}
+	position := ticket{queues: &r.service.queues, app: r.app.Number}
 	defer position.leave()
 	lastRead := "the deployment"
 	contended := func() error {
@@ -171,7 +171,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 				tx.logSkippedSteps(out.Steps)
 				return resultOf(&out, err)
 			}
-			r.s.conflicts.Inc()
+			r.service.conflicts.Inc()
 			failed, err := r.resolveConflict(ctx, &commit, out.Conflict)
 			if err != nil {
 				return nil, err
@@ -226,7 +226,7 @@ func (r *run) resolveConflict(ctx context.Context, commit *command.Commit, c *co
 		return read, nil
 	}
 	keep := command.KeepChanges{Collection: read.Collection, Until: time.Now().Add(journalTime).UnixMilli()}
-	_, err := cluster.Do(ctx, r.s.parts.Cluster, command.Unrestricted(), r.app.Number, keep)
+	_, err := cluster.Do(ctx, r.service.parts.Cluster, command.Unrestricted(), r.app.Number, keep)
 	if fault.ClientError(err) != nil { // For example, the collection was dropped. The next attempt sees that.
 		err = nil
 	}
@@ -246,7 +246,7 @@ func (r *run) propose(ctx context.Context, request command.RequestID, commit *co
 	}
 	var timedOut error
 	for range maxProposals {
-		out, err = cluster.Run(ctx, r.s.parts.Cluster, command.Unrestricted(), cmd)
+		out, err = cluster.Run(ctx, r.service.parts.Cluster, command.Unrestricted(), cmd)
 		if !fault.Is(err, fault.Timeout) || ctx.Err() != nil {
 			break
 		}

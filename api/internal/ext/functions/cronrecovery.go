@@ -79,8 +79,8 @@ func (s *Service) correctDueTime(schedule *entity.Schedule, call *entity.Call, n
 // that has failed.
 func (q *callQueue) recoverCronCalls(ctx context.Context, changes []command.ChangeCall) {
 	for _, change := range changes {
-		if _, err := cluster.Do(ctx, q.s.parts.Cluster, command.Unrestricted(), q.app, change); err != nil {
-			q.s.warnUnlessTransient(ctx, "failed to reschedule cron job; retrying", q.app, err)
+		if _, err := cluster.Do(ctx, q.service.parts.Cluster, command.Unrestricted(), q.app, change); err != nil {
+			q.service.warnUnlessTransient(ctx, "failed to reschedule cron job; retrying", q.app, err)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (s *Service) serveEndpoint(req *wire.Request, d *deployed, f *entity.Functi
 	}
 	call := &endpointCall{onSite: req.IsSite(), mayBeForged: req.MayBeForged(), userAgent: wire.UserAgentOf(req.Context())}
 	call.fromBrowser = req.Header("Sec-Fetch-Site") != "" || strings.HasPrefix(call.userAgent, "Mozilla/")
-	filter := requestFilter{req: req, s: s, call: call}
+	filter := requestFilter{req: req, service: s, call: call}
 	args, err := filter.describe()
 	if err != nil {
 		return nil, err

@@ -53,7 +53,7 @@ func opAuthenticate(ctx context.Context, r *run, token string) (string, error) {
 	ended := r.guest.Block(func() {
 		ctx, cancel := context.WithTimeout(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}), startTimeout)
 		defer cancel()
-		p, err = r.s.parts.Directory.AuthenticateToken(ctx, token)
+		p, err = r.service.parts.Directory.AuthenticateToken(ctx, token)
 	})
 	if fault.ClientError(err) != nil {
 		return "null", ended

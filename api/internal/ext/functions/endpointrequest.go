@@ -34,7 +34,7 @@ var (
 // never verifies a password or a key, so its decisions cannot be used to guess one.
 type requestFilter struct {
 	req     *wire.Request
-	s       *Service
+	service *Service
 	call    *endpointCall
 	lookups int
 	err     error // first error
@@ -134,7 +134,7 @@ func (f *requestFilter) withholds(part, text string) bool {
 
 func (f *requestFilter) hasCredential(text string) bool {
 	app := f.req.App.Number
-	if auth.HasForeignCredential(text, app) || f.s.parts.HasAdminMFAToken(text) || strings.Contains(strings.ToLower(text), "portal_key=") {
+	if auth.HasForeignCredential(text, app) || f.service.parts.HasAdminMFAToken(text) || strings.Contains(strings.ToLower(text), "portal_key=") {
 		return true
 	}
 	for _, match := range basicCredentials.FindAllStringSubmatch(text, -1) {
@@ -158,7 +158,7 @@ func (f *requestFilter) mayBeAdmin(pair string) bool {
 	if _, _, isClient := auth.ParseClientID(name); isClient || f.lookups > maxBasicLookups {
 		return true
 	}
-	admin, err := f.s.parts.Directory.FindAccount(f.req.Context(), entity.Management, strings.ToValidUTF8(name, "\uFFFD"))
+	admin, err := f.service.parts.Directory.FindAccount(f.req.Context(), entity.Management, strings.ToValidUTF8(name, "\uFFFD"))
 	f.err = cmp.Or(f.err, err)
 	// Registering the username of a webhook must not block it. The superuser has no such exception,
 	// because its clients send its password routinely, so that an application could test guesses.
@@ -167,8 +167,8 @@ func (f *requestFilter) mayBeAdmin(pair string) bool {
 
 // isSecret reports whether text is the value of one of the application's secrets.
 func (f *requestFilter) isSecret(text string) (found bool) {
-	err := cluster.Read(f.req.Context(), f.s.parts.Cluster, f.req.App.Number, func(v *storage.View) error {
-		secrets, err := f.s.openSecrets(v, f.req.App)
+	err := cluster.Read(f.req.Context(), f.service.parts.Cluster, f.req.App.Number, func(v *storage.View) error {
+		secrets, err := f.service.openSecrets(v, f.req.App)
 		for _, secret := range secrets {
 			found = found || auth.SecretsEqual(secret, text)
 		}

@@ -25,7 +25,7 @@ const (
 // It owns the run after the handler has returned. The event loop runs only within Read and Close,
 // so a slow client also slows the timers and the fetches of the run.
 type responseStream struct {
-	r            *run
+	run          *run
 	chunk        []byte // bytes that the guest has written and the server has not read yet
 	pulling      bool   // whether the guest has been asked for a chunk
 	ended        bool   // whether the guest has written the whole body
@@ -43,7 +43,7 @@ func newResponseStream(r *run, first []byte) *responseStream {
 			abort(exceeded("the function must finish within %v after its client disconnects; stop its timers and requests when request.signal is aborted", disconnectGrace))
 		})
 	})
-	return &responseStream{r: r, chunk: first, disconnected: make(chan struct{}), startGrace: startGrace}
+	return &responseStream{run: r, chunk: first, disconnected: make(chan struct{}), startGrace: startGrace}
 }
 
 // opWrite responds to a "pull" with the next chunk in base64, which is empty at the end.
@@ -68,7 +68,7 @@ func (s *responseStream) Read(p []byte) (int, error) {
 	if s.err != nil {
 		return 0, s.err
 	}
-	err := panics.Catch(s.r.s.parts.Log, "streamed response", s.fill)
+	err := panics.Catch(s.run.service.parts.Log, "streamed response", s.fill)
 	switch {
 	case errors.Is(err, errInterrupted):
 		return 0, net.ErrClosed // Close finishes the run.
@@ -83,7 +83,7 @@ func (s *responseStream) Read(p []byte) (int, error) {
 
 // fill runs the event loop until the guest has written a chunk or the end of the body.
 func (s *responseStream) fill() error {
-	r := s.r
+	r := s.run
 	if err := r.loop.ctx.Err(); err != nil {
 		return err
 	}
@@ -114,14 +114,14 @@ func (s *responseStream) Interrupt() {
 // Close cancels the stream unless it has ended, and waits until the run has finished.
 func (s *responseStream) Close() error {
 	if s.err == nil {
-		s.finish(panics.Catch(s.r.s.parts.Log, "streamed response", s.cancel))
+		s.finish(panics.Catch(s.run.service.parts.Log, "streamed response", s.cancel))
 	}
 	return nil
 }
 
 // cancel notifies the guest of a disconnect, and lets it complete its timers and requests.
 func (s *responseStream) cancel() error {
-	r := s.r
+	r := s.run
 	r.console("info", "the client disconnected before the end of the response")
 	s.startGrace()
 	err := r.guest.Call(r.loop.ctx, "disconnect", "")
@@ -133,7 +133,7 @@ func (s *responseStream) cancel() error {
 
 // finish stops the run and logs it.
 func (s *responseStream) finish(err error) {
-	r := s.r
+	r := s.run
 	if err != nil {
 		err = r.explainInterruption(err)
 	} else {
@@ -147,6 +147,6 @@ func (s *responseStream) finish(err error) {
 }
 
 func (s *responseStream) stop() {
-	s.r.loop.stop()
+	s.run.loop.stop()
 	s.freeSlot()
 }

@@ -173,13 +173,13 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
 	id := l.fetches + l.appRequests
 	ctx, cancel := context.WithCancel(l.ctx)
-	t := &transfer{r: r, id: id, toApp: out.App, size: len(payload) + 8<<10, cancel: cancel, demand: make(chan struct{}, 1)}
+	t := &transfer{run: r, id: id, toApp: out.App, size: len(payload) + 8<<10, cancel: cancel, demand: make(chan struct{}, 1)}
 	l.requestBytes += t.size
 	l.pending[id] = t
 	l.workers.Go(func() {
 		defer cancel()
 		var in incoming
-		err := panics.Catch(r.s.parts.Log, "fetch", func() (err error) {
+		err := panics.Catch(r.service.parts.Log, "fetch", func() (err error) {
 			in, err = t.exchange(req.WithContext(ctx), &out)
 			return err
 		})
@@ -190,7 +190,7 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 			} else if err != nil && (in.Status == 0 || ctx.Err() == nil) { // The guest need not read the body.
 				outcome = "failed"
 			}
-			r.s.fetches.WithLabelValues(outcome).Inc()
+			r.service.fetches.WithLabelValues(outcome).Inc()
 		}
 		l.post(func() error { in.ID = id; return t.deliver(&in, out.Text, err) })
 	})
@@ -221,7 +221,7 @@ func opRead(_ context.Context, r *run, payload string) (string, error) {
 
 // transfer is one request in flight.
 type transfer struct {
-	r      *run
+	run    *run
 	id     int
 	toApp  bool
 	size   int // part of eventLoop.requestBytes
@@ -237,9 +237,9 @@ type transfer struct {
 // charge charges n bytes until the response has been delivered. An error ends the run.
 func (t *transfer) charge(n int) error {
 	done := make(chan error, 1)
-	if !t.r.loop.post(func() error {
+	if !t.run.loop.post(func() error {
 		t.charged += int64(n)
-		err := t.r.guest.Charge(int64(n))
+		err := t.run.guest.Charge(int64(n))
 		done <- err
 		return err
 	}) {
@@ -250,7 +250,7 @@ func (t *transfer) charge(n int) error {
 
 // deliver passes the outcome of the request to the guest.
 func (t *transfer) deliver(in *incoming, asText bool, err error) error {
-	r := t.r
+	r := t.run
 	defer r.guest.Release(t.charged)
 	delete(r.loop.pending, in.ID)
 	r.loop.requestBytes -= t.size
@@ -293,15 +293,15 @@ func (t *transfer) RoundTrip(req *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case !t.toApp:
-		resp, err := t.r.s.egress.RoundTrip(req)
+		resp, err := t.run.service.egress.RoundTrip(req)
 		if err == nil {
 			escapeLocation(resp)
 		}
 		return resp, err
 	case isClientRequest(req):
-		return t.r.s.parts.ServeAction(entity.ID{}, req)
+		return t.run.service.parts.ServeAction(entity.ID{}, req)
 	}
-	return t.r.s.parts.ServeAction(t.r.app.ID, req)
+	return t.run.service.parts.ServeAction(t.run.app.ID, req)
 }
 
 // escapeLocation applies [pathEscaper] to the path of a redirect's target.
@@ -316,12 +316,12 @@ func escapeLocation(resp *http.Response) {
 
 // exchange sends a request and returns its last event.
 func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err error) {
-	if !out.App && t.r.s.parts.Paused() {
+	if !out.App && t.run.service.parts.Paused() {
 		return in, errPaused
 	}
-	slots := t.r.loop.fetchSlots
+	slots := t.run.loop.fetchSlots
 	if out.App { // These requests have no timeout while they wait, so stalled fetches must not block them.
-		slots = t.r.loop.appSlots
+		slots = t.run.loop.appSlots
 	}
 	select {
 	case slots <- struct{}{}:
@@ -403,7 +403,7 @@ func (t *transfer) stream(ctx context.Context, head incoming, body io.Reader) er
 		n, err = body.Read(chunk)
 		size += n
 		if n > 0 && size > maxFetchBytes {
-			if t.r.loop.stream.Load() == nil {
+			if t.run.loop.stream.Load() == nil {
 				return errResponseTooLarge()
 			}
 			select {
@@ -430,10 +430,10 @@ func (t *transfer) emit(in *incoming) error {
 	if err != nil {
 		return err
 	}
-	l := t.r.loop
+	l := t.run.loop
 	if !l.post(func() error {
 		t.responded = true
-		return t.r.guest.Call(l.ctx, "event", string(event)+"\n")
+		return t.run.guest.Call(l.ctx, "event", string(event)+"\n")
 	}) {
 		return context.Canceled
 	}

@@ -31,13 +31,13 @@ const (
 // hookRunner runs the hooks of one request, or of one attempt of a mutation. Each run has a fresh
 // instance and no operations on data.
 type hookRunner struct {
-	s      *Service
-	app    *wire.Application
-	caller caller
-	cpu    time.Duration // total of all runs so far
-	setup  time.Duration // total of [sandbox.Run.SetupCPU] so far
-	input  int           // size of all versions so far, in bytes
-	logged int           // number of log records so far
+	service *Service
+	app     *wire.Application
+	caller  caller
+	cpu     time.Duration // total of all runs so far
+	setup   time.Duration // total of [sandbox.Run.SetupCPU] so far
+	input   int           // size of all versions so far, in bytes
+	logged  int           // number of log records so far
 }
 
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
@@ -63,7 +63,7 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	h.input += size
 	runCPU := hookCPU + inputCPU(size)
 	limits := &runtime{cpu: min(runCPU, requestHookCPU+inputCPU(h.input)-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps, {"number": numbers.serve}}}
-	r := h.s.newRunWith(limits, h.app, d, f, h.caller, args)
+	r := h.service.newRunWith(limits, h.app, d, f, h.caller, args)
 	defer r.release()
 	r.omitRecord = h.omitRecord
 	cause = sandbox.ErrCPU
@@ -184,7 +184,7 @@ type hookSession struct {
 
 // NewSession implements [validation.Hooks].
 func (s *Service) NewSession(app entity.AppID) validation.HookSession {
-	return &hookSession{runner: hookRunner{s: s}, number: app}
+	return &hookSession{runner: hookRunner{service: s}, number: app}
 }
 
 // Run implements [validation.HookSession].
@@ -194,7 +194,7 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 		ctx, cancel = context.WithTimeout(ctx, hookTimeout)
 		defer cancel()
 	}
-	s := h.runner.s
+	s := h.runner.service
 	app, err := s.parts.Directory.ApplicationByNumber(ctx, h.number)
 	if err != nil {
 		return err
@@ -246,7 +246,7 @@ func (h *hookSession) identify(ctx context.Context, by command.Actor) error {
 	case by.User.IsZero():
 		*c = guestCaller()
 	case by.User != c.User:
-		account, err := h.runner.s.parts.Directory.FindAccount(ctx, h.number, by.User.String())
+		account, err := h.runner.service.parts.Directory.FindAccount(ctx, h.number, by.User.String())
 		if err != nil {
 			return err
 		}
@@ -260,7 +260,7 @@ func (h *hookSession) identify(ctx context.Context, by command.Actor) error {
 
 // deployment returns the deployment with the given number, which the leader has already applied.
 func (h *hookSession) deployment(ctx context.Context, number uint64) (d *deployed, err error) {
-	s := h.runner.s
+	s := h.runner.service
 	read := func(v *storage.View) (err error) {
 		d, err = s.programs.get(v, h.runner.app)
 		return err

@@ -35,7 +35,7 @@ var migrationRuntime = runtime{
 
 // Migrator runs the migrations of a pending deployment. It is not safe for concurrent use.
 type Migrator struct {
-	s          *Service
+	service    *Service
 	app        *wire.Application
 	bundle     *deployed // nil if the deployment keeps the functions
 	migrations []entity.Function
@@ -52,7 +52,7 @@ func (e *MigrationError) Error() string { return e.Message }
 // NewMigrator returns the migrator of a deployment. The caller must close it.
 func (s *Service) NewMigrator(ctx context.Context, app *wire.Application, op *command.SubmitDeployment) (*Migrator, error) {
 	bundle, migrations := submitted(op)
-	m := &Migrator{s: s, app: app, migrations: migrations}
+	m := &Migrator{service: s, app: app, migrations: migrations}
 	if bundle == nil {
 		return m, nil
 	}
@@ -87,7 +87,7 @@ func (m *Migrator) PrepareActivation(v *storage.View, build *entity.Build, op *c
 
 // CountFinished counts the migrations in the metrics. Call it after the activation.
 func (m *Migrator) CountFinished() {
-	m.s.migrations.WithLabelValues(stateFinished).Add(float64(len(m.migrations)))
+	m.service.migrations.WithLabelValues(stateFinished).Add(float64(len(m.migrations)))
 }
 
 // Migrate passes entities through the pending migrations of their collection, and replaces their
@@ -113,11 +113,11 @@ func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity
 		}
 		list = list[:step.done]
 		if failed, ok := errors.AsType[*MigrationError](err); ok {
-			m.s.migrations.WithLabelValues(stateFailed).Inc()
+			m.service.migrations.WithLabelValues(stateFailed).Inc()
 			failed.Message = fmt.Sprintf("migration %s failed: %s", f.Name, failed.Message)
 		}
 	}
-	m.s.migrated.Add(float64(len(list)))
+	m.service.migrated.Add(float64(len(list)))
 	return len(list), err
 }
 
@@ -169,11 +169,11 @@ func (s *migrationStep) edit(declared string) error {
 // runHandler passes at least one entity through a migration that has a handler. The entities share
 // the limits of the run, so a failure counts only if it concerns the first.
 func (m *Migrator) runHandler(ctx context.Context, f *entity.Function, step *migrationStep) error {
-	r := m.s.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
+	r := m.service.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
 	defer r.release()
 	r.step = step
 	r.omitRecord = func(rec *logRecord) bool { return rec.Outcome == "ok" && len(rec.Console) == 0 }
-	ctx, cancel := context.WithTimeout(m.s.withBudget(ctx, m.app), r.runtime.elapsed)
+	ctx, cancel := context.WithTimeout(m.service.withBudget(ctx, m.app), r.runtime.elapsed)
 	defer cancel()
 	_, cause := r.attempt(ctx)
 	if cause == nil && r.result.Rejected {

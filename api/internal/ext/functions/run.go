@@ -79,7 +79,7 @@ var callOps = map[string]hostOp{"start": opStart, "return": opReturn, "reject": 
 
 // run is one call of a function, with all of its attempts. It is not safe for concurrent use.
 type run struct {
-	s       *Service
+	service *Service
 	app     *wire.Application
 	caller  caller
 	args    []byte // valid JSON
@@ -128,7 +128,7 @@ func (s *Service) newRun(app *wire.Application, d *deployed, f *entity.Function,
 // newRunWith is like [Service.newRun] but takes the runtime.
 func (s *Service) newRunWith(rt *runtime, app *wire.Application, d *deployed, f *entity.Function, by caller, args []byte) *run {
 	return &run{
-		s: s, app: app, caller: by, args: args, runtime: rt, started: time.Now(), deployment: d, function: f,
+		service: s, app: app, caller: by, args: args, runtime: rt, started: time.Now(), deployment: d, function: f,
 		record: logRecord{ID: entity.NewID().String(), Node: s.parts.Node, Function: f.Name, Kind: kindNames[f.Kind], Caller: by.label},
 	}
 }
@@ -138,7 +138,7 @@ func (r *run) refresh(ctx context.Context, v *storage.View) error {
 	if r.deployment.number == 0 { // The bundle of a build is not active yet.
 		return nil
 	}
-	d, err := r.s.programs.get(v, r.app)
+	d, err := r.service.programs.get(v, r.app)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (r *run) start(ctx context.Context) error {
 	r.result = nil
 	r.unhandled = ""
 	r.integers = validation.Integers{}
-	program, err := r.s.program(r.deployment, r.runtime)
+	program, err := r.service.program(r.deployment, r.runtime)
 	if err != nil {
 		return err
 	}
@@ -303,7 +303,7 @@ func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte)
 	}
 	var reason, property string
 	ended := r.guest.BlockCounted(func() {
-		session := r.s.parts.Validator.Start(ctx)
+		session := r.service.parts.Validator.Start(ctx)
 		defer session.Close()
 		reason, err = session.Validate(f.Args, args)
 		property = session.InvalidProperty()
@@ -434,7 +434,7 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 		err = fault.New(fault.FunctionFailed, "the function failed; an administrator can find the cause in its log")
 	case err != nil:
 		detail, contended := errors.AsType[contentionError](err)
-		err = r.s.sandboxError(r.app, err)
+		err = r.service.sandboxError(r.app, err)
 		rec.Outcome, rec.Error = "failed", "internal error"
 		if known, ok := errors.AsType[*fault.Error](err); ok {
 			rec.Error = known.Message
@@ -459,7 +459,7 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 	if err != nil {
 		r.result, r.loop = nil, nil
 	}
-	r.s.maskRecord(r.app, rec, r.secrets, r.budget)
+	r.service.maskRecord(r.app, rec, r.secrets, r.budget)
 	if f != nil && r.caller.Admin {
 		masked := failure{rec.Error, rec.Stack}
 		err = fault.New(fault.FunctionFailed, "%s", masked.describe())
@@ -474,10 +474,10 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 	if r.stream != nil { // Streams last much longer than other endpoints, and fail after their status.
 		kind = "stream"
 	}
-	r.s.runs.WithLabelValues(kind, rec.Outcome).Inc()
-	r.s.durations.WithLabelValues(kind).Observe(elapsed.Seconds())
+	r.service.runs.WithLabelValues(kind, rec.Outcome).Inc()
+	r.service.durations.WithLabelValues(kind).Observe(elapsed.Seconds())
 	if r.omitRecord == nil || !r.omitRecord(rec) {
-		r.s.logs.add(r.app, rec)
+		r.service.logs.add(r.app, rec)
 	}
 	return err
 }

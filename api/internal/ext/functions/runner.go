@@ -83,7 +83,7 @@ func (s *Service) WakeQueue(app entity.AppID) {
 
 // callQueue starts the due calls of one application. Other goroutines may use only its channels.
 type callQueue struct {
-	s       *Service
+	service *Service
 	app     entity.AppID
 	view    func() (*storage.View, error)
 	wake    chan struct{}
@@ -109,7 +109,7 @@ func (q *callQueue) signal() {
 // The partition's leader must call it, and cancel ctx when the application is fenced. view returns
 // a view of the local replica.
 func (s *Service) RunQueue(ctx context.Context, app entity.AppID, view func() (*storage.View, error)) time.Time {
-	q := &callQueue{s: s, app: app, view: view, wake: make(chan struct{}, 1), done: make(chan entity.ID, maxAppCalls), running: map[entity.ID]bool{}}
+	q := &callQueue{service: s, app: app, view: view, wake: make(chan struct{}, 1), done: make(chan entity.ID, maxAppCalls), running: map[entity.ID]bool{}}
 	s.runner.mu.Lock()
 	s.runner.queues[app] = q
 	s.runner.mu.Unlock()
@@ -174,7 +174,7 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 			due, wait, err = q.scan(v, now)
 		}
 		if err == nil && q.lastFullScan.Equal(now) {
-			late, err = q.s.findLateCronCalls(v, q.app, now)
+			late, err = q.service.findLateCronCalls(v, q.app, now)
 		}
 		return err
 	})
@@ -185,11 +185,11 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 	if len(due) == 0 {
 		return wait, needed, nil
 	}
-	app, err := q.s.runnableApplication(ctx, q.app)
+	app, err := q.service.runnableApplication(ctx, q.app)
 	if err != nil {
 		return 0, true, err
 	}
-	shared := q.s.runner
+	shared := q.service.runner
 	budget := shared.budget(orgPartition{app.Organization, partition})
 	if delay := budget.delay(time.Now()); delay > 0 {
 		shared.throttled.Inc()
@@ -200,13 +200,13 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 		if len(q.running) == maxAppCalls {
 			break
 		}
-		memory := q.s.newBudget(app)
+		memory := q.service.newBudget(app)
 		if err := memory.Admit(ctx, callOverhead+maxCallBytes); err != nil {
 			return 0, true, err
 		}
 		q.running[at.ID] = true
 		q.workers.Go(func() {
-			q.s.runCall(fairshare.WithBudget(metered, memory), app, at.ID)
+			q.service.runCall(fairshare.WithBudget(metered, memory), app, at.ID)
 			memory.Close()
 			q.done <- at.ID
 		})
@@ -224,7 +224,7 @@ func (q *callQueue) scan(v *storage.View, now time.Time) (due []entity.CallPosit
 		wait = maxQueueIdle
 		q.lastFullScan = now
 	}
-	if to := q.s.parts.ClockJump(); !to.IsZero() {
+	if to := q.service.parts.ClockJump(); !to.IsZero() {
 		from.Order = max(from.Order, uint64(to.UnixMilli()))
 	}
 	floor := uint64(now.Add(-fullScanInterval).UnixMilli())

@@ -70,7 +70,7 @@ func (r *run) enqueue(ctx context.Context, call command.NewCall) error {
 		op := command.QueueCalls{Calls: []command.NewCall{call}, Cause: r.caller.Cause, Background: r.caller.label == labelSchedule || r.caller.label == labelCron}
 		var err error
 		ended := r.guest.BlockCounted(func() {
-			_, err = cluster.Run(ctx, r.s.parts.Cluster, command.Unrestricted(), command.Command{App: r.app.Number, Request: command.RequestID(call.ID), Op: op})
+			_, err = cluster.Run(ctx, r.service.parts.Cluster, command.Unrestricted(), command.Command{App: r.app.Number, Request: command.RequestID(call.ID), Op: op})
 		})
 		return cmp.Or(ended, err)
 	}

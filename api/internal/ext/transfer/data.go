@@ -96,7 +96,7 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)
 	}
 	o.adoptMigrations = func() error { return nil }
-	o.target = &restoreTarget{ctx: ctx, h: h, app: app}
+	o.target = &restoreTarget{ctx: ctx, handlers: h, app: app}
 	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
 	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) {
 		return h.schemas.ParseSchema(ctx, t, text)
@@ -154,7 +154,7 @@ func (h *Handlers) importChunk(ctx, uploadCtx context.Context, app App, d *trans
 	if !d.Last() {
 		return nil, nil
 	}
-	return op, h.putObject(ctx, uploadCtx, app, d, &stagedReader{ctx: uploadCtx, h: h, app: app.Number, id: op.Staged, blob: whole})
+	return op, h.putObject(ctx, uploadCtx, app, d, &stagedReader{ctx: uploadCtx, handlers: h, app: app.Number, id: op.Staged, blob: whole})
 }
 
 // stage stores a chunk in the cluster, where it is kept until the rest of the file arrives. For the
@@ -215,12 +215,12 @@ func (h *Handlers) putObject(ctx, uploadCtx context.Context, app App, d *transfe
 // stagedReader reads a staged blob. Each read opens a new storage view so that it sees all staged
 // chunks.
 type stagedReader struct {
-	ctx  context.Context // stored because io.Reader takes no context
-	h    *Handlers
-	app  entity.AppID
-	id   entity.ID
-	blob entity.Blob
-	at   uint64
+	ctx      context.Context // stored because io.Reader takes no context
+	handlers *Handlers
+	app      entity.AppID
+	id       entity.ID
+	blob     entity.Blob
+	at       uint64
 }
 
 // Read implements io.Reader.
@@ -228,7 +228,7 @@ func (s *stagedReader) Read(p []byte) (n int, err error) {
 	if s.at >= s.blob.Size {
 		return 0, io.EOF
 	}
-	err = s.h.read(s.ctx, s.app, func(v *storage.View) error {
+	err = s.handlers.read(s.ctx, s.app, func(v *storage.View) error {
 		var found bool
 		n, found, err = v.CopyChunk(p, s.app, s.id, uint32(s.at/s.blob.Chunk), int(s.at%s.blob.Chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
 		if err != nil {

@@ -259,8 +259,8 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		if err != nil {
 			return s, err
 		}
-		p := &planner{o: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize, renames: renames}}
-		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.o)
+		p := &planner{options: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize, renames: renames}}
+		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.options)
 		start := body.At
 		if start == (rows.Position{}) && !body.Creates && !typ.Default {
 			state, err := readCollectionState(f.view, f.app, typ.Collection)
@@ -277,7 +277,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		b, err := body.next(ctx, r, typ, declared, p)
 		if errors.Is(err, io.EOF) {
-			skipped, err := p.o.skippedFunctions(f.view, typ.Collection)
+			skipped, err := p.options.skippedFunctions(f.view, typ.Collection)
 			if err != nil {
 				return s, err
 			}
@@ -435,7 +435,7 @@ var (
 // next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
 // See [keepOriginals] for declared.
 func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner) (*batch, error) {
-	b := &batch{scale: p.o.batchSize}
+	b := &batch{scale: p.options.batchSize}
 	for start, jsonBytes := im.At, 0; !b.isFull() && max(im.At.Offset-start.Offset, int64(jsonBytes)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
 		if err != nil && im.At == start {

@@ -46,16 +46,16 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	im := &lineImport{h: h, req: req, app: App{Number: app.Number, ID: app.ID}, sum: transfer.Result{Errors: []transfer.LineError{}}}
-	im.o = options{
+	im := &lineImport{handlers: h, req: req, app: App{Number: app.Number, ID: app.ID}, sum: transfer.Result{Errors: []transfer.LineError{}}}
+	im.options = options{
 		part: transfer.Part(req.Query("part")), replace: req.Query("replace") == "true", credentials: credentials, now: req.Time().UnixMilli(),
 	}
-	if im.o.renames, err = cluster.Renames(req.Context(), h.cluster, app.Number); err != nil {
+	if im.options.renames, err = cluster.Renames(req.Context(), h.cluster, app.Number); err != nil {
 		return nil, err
 	}
-	h.installCallbacks(req.Context(), im.app, &im.o)
-	if im.o.part != transfer.Entities && im.o.part != transfer.Edges {
-		return nil, fault.New(fault.IllegalArgument, "parameter \"part\" must be entities or edges (got %.40q)", im.o.part)
+	h.installCallbacks(req.Context(), im.app, &im.options)
+	if im.options.part != transfer.Entities && im.options.part != transfer.Edges {
+		return nil, fault.New(fault.IllegalArgument, "parameter \"part\" must be entities or edges (got %.40q)", im.options.part)
 	}
 	if bytes.Count(body, []byte("\n")) > maxLines {
 		return nil, fault.New(fault.IllegalArgument, "request must contain at most %d lines", maxLines)
@@ -69,10 +69,10 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	if err := im.readLastMigration(); err != nil {
 		return nil, err
 	}
-	if im.o.part == transfer.Entities {
+	if im.options.part == transfer.Entities {
 		// Check before any collection is locked, because no retry could unlock it.
 		start := readPreamble(body)
-		if start.header != nil && start.undeclared&im.o.renames != 0 {
+		if start.header != nil && start.undeclared&im.options.renames != 0 {
 			return nil, errUndeclaredRename()
 		}
 		if err := im.compareMigrations(start); err != nil {
@@ -81,10 +81,10 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	}
 	err = im.runPass(body)
 	if err == nil {
-		err = im.o.adoptMigrations()
+		err = im.options.adoptMigrations()
 	}
-	if err == nil && im.o.part == transfer.Edges {
-		im.o.part = transfer.Rules
+	if err == nil && im.options.part == transfer.Edges {
+		im.options.part = transfer.Rules
 		err = im.runPass(body)
 	}
 	if err == nil && im.changedSettings {
@@ -97,28 +97,28 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("import").Field("status", "ok").Field("data", importSummary{im.sum, *im.o.lastMigration}), nil
+	return wire.Management("import").Field("status", "ok").Field("data", importSummary{im.sum, *im.options.lastMigration}), nil
 }
 
-// readLastMigration sets im.o.lastMigration from the request, or to the current value.
+// readLastMigration sets im.options.lastMigration from the request, or to the current value.
 func (im *lineImport) readLastMigration() error {
 	text := im.req.Query("lastMigration")
 	if text == "" {
-		latest, err := im.h.lastMigration(im.req.Context(), im.app.Number)
-		im.o.lastMigration = &latest
+		latest, err := im.handlers.lastMigration(im.req.Context(), im.app.Number)
+		im.options.lastMigration = &latest
 		return err
 	}
 	latest, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		return fault.New(fault.IllegalArgument, "parameter \"lastMigration\" must be an integer (got %.40q)", text)
 	}
-	im.o.lastMigration = &latest
+	im.options.lastMigration = &latest
 	return nil
 }
 
 // runPass imports the lines of the current part.
 func (im *lineImport) runPass(body []byte) error {
-	p := &planner{r: transfer.NewExcerptReader(bytes.NewReader(body)), o: &im.o}
+	p := &planner{reader: transfer.NewExcerptReader(bytes.NewReader(body)), options: &im.options}
 	for {
 		// Acquire and immediately release a slot in the CPU queue, so that the import yields to
 		// other requests. Do not hold the slot while building the batch, which may block on reads.
@@ -126,8 +126,8 @@ func (im *lineImport) runPass(body []byte) error {
 			return err
 		}
 		b, err := p.next()
-		if err == nil && im.o.isOwnExport() && !im.o.replace {
-			err = im.o.target.read(func(v *storage.View) error { return b.noteRegainedAccess(v, im.app.Number) })
+		if err == nil && im.options.isOwnExport() && !im.options.replace {
+			err = im.options.target.read(func(v *storage.View) error { return b.noteRegainedAccess(v, im.app.Number) })
 		}
 		if err == nil {
 			err = im.run(b)
@@ -146,11 +146,11 @@ func (im *lineImport) runPass(body []byte) error {
 
 // lineImport holds the state of an import of the lines in one request body.
 type lineImport struct {
-	h   *Handlers
-	req *wire.Request
-	app App
-	o   options
-	sum transfer.Result
+	handlers *Handlers
+	req      *wire.Request
+	app      App
+	options  options
+	sum      transfer.Result
 
 	changedSettings bool
 }
@@ -174,7 +174,7 @@ func (im *lineImport) run(b *batch) error {
 		return im.runEntities(op, b)
 	case *command.Configure:
 		im.changedSettings = true
-		_, err := im.h.do(im.req.Context(), im.app.Number, *op)
+		_, err := im.handlers.do(im.req.Context(), im.app.Number, *op)
 		if op.IfRevision != nil && fault.Is(err, fault.PreconditionFailed) {
 			return fault.New(fault.Overloaded, "settings of the application were changed during the import; retry the request")
 		}
@@ -182,13 +182,13 @@ func (im *lineImport) run(b *batch) error {
 	case *settings:
 		im.changedSettings = true
 		for _, one := range *op {
-			if _, err := im.h.do(im.req.Context(), im.app.Number, one); err != nil {
+			if _, err := im.handlers.do(im.req.Context(), im.app.Number, one); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	out, err := im.h.do(im.req.Context(), im.app.Number, b.operation())
+	out, err := im.handlers.do(im.req.Context(), im.app.Number, b.operation())
 	if err != nil {
 		return err
 	}
@@ -213,21 +213,21 @@ func (im *lineImport) run(b *batch) error {
 func (im *lineImport) runEntities(op *command.ImportEntities, b *batch) error {
 	var skipped []string
 	check := func(v *storage.View) (err error) {
-		skipped, err = im.o.skippedFunctions(v, op.Rules.Collection)
+		skipped, err = im.options.skippedFunctions(v, op.Rules.Collection)
 		if err != nil {
 			return err
 		}
-		return im.o.checkMigrations(v, op.Rules.Collection)
+		return im.options.checkMigrations(v, op.Rules.Collection)
 	}
 	for {
 		// The last check detects a migration that has overtaken the preceding command.
-		if err := im.o.target.read(check); err != nil {
+		if err := im.options.target.read(check); err != nil {
 			return err
 		}
 		if len(op.Items) == 0 {
 			return nil
 		}
-		out, err := im.h.do(im.req.Context(), im.app.Number, *op)
+		out, err := im.handlers.do(im.req.Context(), im.app.Number, *op)
 		if err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ func (im *lineImport) runEntities(op *command.ImportEntities, b *batch) error {
 		switch {
 		case out.Handled == 0:
 		case op.Restore:
-			if err := im.o.target.recheck(op.Rules.Collection); err != nil {
+			if err := im.options.target.recheck(op.Rules.Collection); err != nil {
 				return err
 			}
 		default:
@@ -274,13 +274,13 @@ const objectUploadTimeout = 10 * time.Minute
 func (im *lineImport) runData(d *transfer.Data, line uint64) error {
 	uploadCtx, cancel := context.WithTimeout(im.req.StreamContext(), objectUploadTimeout)
 	defer cancel()
-	op, err := im.h.importChunk(im.req.Context(), uploadCtx, im.app, d, &im.o)
-	if d.Last() && im.h.data.Remote() {
+	op, err := im.handlers.importChunk(im.req.Context(), uploadCtx, im.app, d, &im.options)
+	if d.Last() && im.handlers.data.Remote() {
 		im.req.ResetDeadline()
 	}
 	var out command.Outcome
 	if err == nil && op != nil {
-		out, err = im.h.do(im.req.Context(), im.app.Number, *op)
+		out, err = im.handlers.do(im.req.Context(), im.app.Number, *op)
 	}
 	if f, isLineErr := asLineError(err); isLineErr {
 		im.fail(line, f.Code, f.Message)

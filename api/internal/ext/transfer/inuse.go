@@ -77,7 +77,7 @@ func (o *options) keepsCollection(c *collectionState) bool {
 // It returns an error if the file protects its entities, and the collection neither has that
 // protection nor was ever configured. Skipping the settings would then expose the imported data.
 func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, imported *transfer.Settings) (skip bool, err error) {
-	keeps, owned, err := p.o.keepsSettings()
+	keeps, owned, err := p.options.keepsSettings()
 	if err != nil {
 		return false, err
 	}
@@ -86,7 +86,7 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 	}
 	current, reason := export.Settings(typ.Collection, &c.settings), "is in use and keeps its settings"
 	switch {
-	case p.o.keepsCollection(&c):
+	case p.options.keepsCollection(&c):
 	case c.isUnused() && owned && c.settings.HasRules() && p.lacksRules(imported, keeps):
 		reason = "lacks rules in the file, and keeps the default settings of the access mode owner"
 	default:
@@ -104,9 +104,9 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 }
 
 // lacksRules reports whether imported settings, which may be nil, omit rules and come without the
-// permissions that protected their entities. keeps is the result of p.o.keepsSettings.
+// permissions that protected their entities. keeps is the result of p.options.keepsSettings.
 func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
-	if p.o.export != nil && (!keeps || p.o.isOwnExport()) {
+	if p.options.export != nil && (!keeps || p.options.isOwnExport()) {
 		return false
 	}
 	if imported == nil || jsontext.First(imported.Rules) != '{' {
@@ -120,7 +120,7 @@ func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
 	}
 	// A restore stores exactly the exported rules, whereas [planner.prepareCollection] completes
 	// others.
-	return declared == 0 || p.o.export != nil && declared < len(entity.RuleNames)
+	return declared == 0 || p.options.export != nil && declared < len(entity.RuleNames)
 }
 
 // continuesRestore reports whether a collection is locked by an unfinished restore that this import
@@ -192,11 +192,11 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	name, _ := jsontext.FindText(item.JSON, "name")
 	// A job imports its file in several steps, so it cannot distinguish an application that is
 	// in use from one that it has filled itself.
-	isJob := p.o.batchSize != nil
+	isJob := p.options.batchSize != nil
 	if isJob || !casefold.Contains(directory.PublicRoles(), name) {
 		return false, nil
 	}
-	keeps, _, err := p.o.keepsSettings()
+	keeps, _, err := p.options.keepsSettings()
 	if err != nil {
 		return false, err
 	}
@@ -205,13 +205,13 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	}
 	var held []string
 	var replaces bool
-	app := p.o.target.app.Number
-	err = p.o.target.read(func(v *storage.View) error {
+	app := p.options.target.app.Number
+	err = p.options.target.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, app, "roles")
 		if err != nil {
 			return err
 		}
-		if p.o.continuesRestore(&s) {
+		if p.options.continuesRestore(&s) {
 			return nil
 		}
 		_, exists, err := storage.LocateID(v, app, item.ID)

@@ -85,14 +85,14 @@ func readPreamble(body []byte) (p preamble) {
 	}
 }
 
-// compareMigrations prepares im.o.adoptMigrations for the empty collections that a request
+// compareMigrations prepares im.options.adoptMigrations for the empty collections that a request
 // restores. It rejects the request if the migrations of another of its collections differ from the
 // exported ones.
 func (im *lineImport) compareMigrations(start preamble) error {
 	if start.migrations == nil {
 		return im.warnOfUnlistedMigrations(&start)
 	}
-	o := im.o
+	o := im.options
 	o.export = start.header
 	if start.header == nil || start.header.Migrations == nil {
 		// The next request will not repeat the list, so it cannot check its collections.
@@ -101,7 +101,7 @@ func (im *lineImport) compareMigrations(start preamble) error {
 		}
 	}
 	var comparison *history.Comparison
-	err := im.o.target.read(func(v *storage.View) (err error) {
+	err := im.options.target.read(func(v *storage.View) (err error) {
 		comparison, err = history.Compare(v, im.app.Number, start.migrations)
 		return err
 	})
@@ -129,7 +129,7 @@ func (im *lineImport) compareMigrations(start preamble) error {
 		adopting = append(adopting, collection)
 		changes, warnings = append(changes, more...), append(warnings, notes...)
 	}
-	im.o.adoptMigrations = sync.OnceValue(func() error {
+	im.options.adoptMigrations = sync.OnceValue(func() error {
 		// A client may have stored an entity before the import locked the collection.
 		for _, collection := range adopting {
 			state, err := o.target.stateOf(collection)
@@ -141,7 +141,7 @@ func (im *lineImport) compareMigrations(start preamble) error {
 			}
 		}
 		for chunk := range slices.Chunk(changes, command.MaxRecordChanges) {
-			if _, err := im.h.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
+			if _, err := im.handlers.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
 				return err
 			}
 		}
@@ -157,7 +157,7 @@ func (im *lineImport) warnOfUnlistedMigrations(start *preamble) error {
 	if start.header == nil || len(start.collections) == 0 {
 		return nil
 	}
-	return im.o.target.read(func(v *storage.View) error {
+	return im.options.target.read(func(v *storage.View) error {
 		all, err := history.Export(v, im.app.Number, "")
 		for _, m := range all {
 			if slices.Contains(start.collections, m.Collection) {

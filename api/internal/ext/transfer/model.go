@@ -18,12 +18,12 @@ import (
 // those commands.
 func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) error {
 	a := line.Application
-	modeled, err := p.o.isModeled()
+	modeled, err := p.options.isModeled()
 	if err != nil {
 		return err
 	}
 	fileHasModel := a.AutoCreate != nil || a.Teams != nil
-	if !modeled && !fileHasModel && p.o.export == nil {
+	if !modeled && !fileHasModel && p.options.export == nil {
 		if len(seed) == 0 {
 			return nil
 		}
@@ -50,7 +50,7 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 		op.Teams = &teams
 		op.AutoCreate = &autoCreate
 		op.NameKeys = a.Access == transfer.AccessOwner && !a.UniqueNames
-		op.Restore = p.o.export != nil
+		op.Restore = p.options.export != nil
 	}
 	return err
 }
@@ -60,11 +60,11 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 func (p *planner) declareRenames(b *batch, name string, s *transfer.Settings) error {
 	text := cmp.Or(s, &transfer.Settings{}).Model
 	declared := schema.DeclaredRename(name, text)
-	typ, err := supportedType(name, p.o.renames|declared)
+	typ, err := supportedType(name, p.options.renames|declared)
 	if err != nil {
 		return err
 	}
-	if p.o.export != nil && typ.IsRenamed() && declared == 0 {
+	if p.options.export != nil && typ.IsRenamed() && declared == 0 {
 		return errUndeclaredRename()
 	}
 	m, _, err := typ.ParseModel(text)
@@ -76,27 +76,27 @@ func (p *planner) declareRenames(b *batch, name string, s *transfer.Settings) er
 		names = append(names, typ.Collection)
 	}
 	for _, r := range m.References {
-		if p.o.export != nil && entity.IsBuiltIn(r.Collection) {
+		if p.options.export != nil && entity.IsBuiltIn(r.Collection) {
 			names = append(names, r.Collection)
 		}
 	}
 	for _, name := range names {
-		if entity.RenameOf(name)&^p.o.renames == 0 {
+		if entity.RenameOf(name)&^p.options.renames == 0 {
 			continue
 		}
 		if b.op != nil {
 			return errFull
 		}
 		change := command.CollectionChange{Settings: command.PutSettings{Collection: name, Task: entity.NewID()}, Model: entity.Model{Renamed: true}}
-		t := p.o.target
-		_, err := t.h.do(t.ctx, t.app.Number, command.Configure{Restore: true, Collections: []command.CollectionChange{change}})
+		t := p.options.target
+		_, err := t.handlers.do(t.ctx, t.app.Number, command.Configure{Restore: true, Collections: []command.CollectionChange{change}})
 		if fault.Is(err, fault.Conflict) { // The entities must not be imported into the built-in collection.
 			return fault.New(fault.PreconditionFailed, "%s", fault.ClientError(err).Message)
 		}
 		if err != nil {
 			return err
 		}
-		p.o.renames |= entity.RenameOf(name)
+		p.options.renames |= entity.RenameOf(name)
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (p *planner) addModel(b *batch, line *transfer.Line) error {
 		if (m.Name == "") != (m.Kind == "cascade") {
 			return fault.New(fault.IllegalArgument, "a sequence line must have a name, and a cascade line must not")
 		}
-		typ, err := supportedType(m.Collection, p.o.renames)
+		typ, err := supportedType(m.Collection, p.options.renames)
 		if err != nil {
 			return err
 		}

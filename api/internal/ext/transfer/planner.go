@@ -109,8 +109,8 @@ func (o *options) skippedFunctions(v *storage.View, collection string) (warnings
 
 // planner groups the lines of an input file into batches.
 type planner struct {
-	r         *transfer.Reader
-	o         *options
+	reader    *transfer.Reader
+	options   *options
 	at        transfer.Position // position after the last line that was added to a batch
 	line      *transfer.Line    // line that has been read but did not fit in the previous batch
 	invalid   error             // error from parsing p.line, if any
@@ -163,27 +163,27 @@ func (p *planner) fill() (*batch, error) {
 	start := p.at.Offset
 	for n := 0; n < readLines && p.at.Offset-start < readBytes && !b.isFull(); n++ {
 		if p.line == nil && p.invalid == nil {
-			p.line, p.invalid = p.r.Next()
-			p.afterLine = p.r.Position()
+			p.line, p.invalid = p.reader.Next()
+			p.afterLine = p.reader.Position()
 		}
 		err := p.invalid
 		switch {
-		case errors.Is(err, io.EOF), err == nil && p.o.part == transfer.Rules && p.endsRules(p.line):
+		case errors.Is(err, io.EOF), err == nil && p.options.part == transfer.Rules && p.endsRules(p.line):
 			b.end = true
 			return b, nil
-		case err != nil && p.r.Broken():
+		case err != nil && p.reader.Broken():
 			return nil, err
-		case err != nil && p.o.part != transfer.Entities:
+		case err != nil && p.options.part != transfer.Entities:
 			err = nil // The error was already reported during the first pass, which imports the entities.
 		case err == nil && p.line.Kind == transfer.KindHeader:
 			p.startRestore(p.line.Header)
-		case err == nil && p.line.In(p.o.part):
+		case err == nil && p.line.In(p.options.part):
 			err = p.add(b, p.line)
 			// The data of a restore must not be imported without the settings that protect it. Neither
 			// must foreign data whose valid settings cannot be applied; see skipSettings.
 			f, isLineErr := asLineError(err)
 			isSettingsErr := isLineErr && p.line.Kind == transfer.KindCollection
-			if isSettingsErr && (p.o.export != nil || f.Code == fault.PreconditionFailed) {
+			if isSettingsErr && (p.options.export != nil || f.Code == fault.PreconditionFailed) {
 				return nil, fault.New(fault.PreconditionFailed, "cannot restore the settings of collection %.100q: %s", p.line.Collection.Name, f.Message)
 			}
 		}
@@ -263,7 +263,7 @@ func (p *planner) add(b *batch, line *transfer.Line) error {
 	case transfer.KindCounter:
 		return p.addCounter(b, line)
 	case transfer.KindEntity:
-		if p.o.part == transfer.Entities {
+		if p.options.part == transfer.Entities {
 			return p.addEntity(b, line)
 		}
 	case transfer.KindEdge:
@@ -277,7 +277,7 @@ func (p *planner) add(b *batch, line *transfer.Line) error {
 // role entities.
 func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 	owner := line.Application.Access == transfer.AccessOwner
-	keeps, owned, err := p.o.keepsSettings()
+	keeps, owned, err := p.options.keepsSettings()
 	if err != nil {
 		return err
 	}
@@ -299,7 +299,7 @@ func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 	if err := p.addAppModel(b, line, seed); err != nil {
 		return err
 	}
-	return p.o.applySettings(line.Application, func(warning string) {
+	return p.options.applySettings(line.Application, func(warning string) {
 		b.warnings = append(b.warnings, warning)
 	})
 }
@@ -328,16 +328,16 @@ func (p *planner) parseSettings(typ *schema.Type, s *transfer.Settings) (put com
 	if put.Stamp, err = typ.ParseStamp(s.Stamp); err != nil {
 		return put, err
 	}
-	put.Schema, err = p.o.checkSchema(typ, s.Schema)
+	put.Schema, err = p.options.checkSchema(typ, s.Schema)
 	return put, err
 }
 
 // protectGroups ensures that users cannot bypass imported rules by joining a group. It revokes that
 // permission from the default roles, or returns an error if keeps is true.
 func (p *planner) protectGroups(rules *entity.RowRules, keeps bool) error {
-	err := p.o.checkRules(rules)
+	err := p.options.checkRules(rules)
 	if !keeps && fault.Is(err, fault.IllegalArgument) {
-		return p.o.closeRoles()
+		return p.options.closeRoles()
 	}
 	return err
 }
@@ -366,7 +366,7 @@ func supportedType(name string, renames entity.Renames) (*schema.Type, error) {
 }
 
 func (p *planner) addEntity(b *batch, line *transfer.Line) error {
-	typ, err := supportedType(line.Entity.Collection, p.o.renames)
+	typ, err := supportedType(line.Entity.Collection, p.options.renames)
 	if err != nil {
 		return err
 	}
@@ -399,9 +399,9 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 		return err
 	}
 	op.Rules = typ.Rules()
-	op.Replace = p.o.replace
+	op.Replace = p.options.replace
 	op.Adopt = typ.Grantee == schema.Role
-	op.Hooked = p.o.runsHooks()
+	op.Hooked = p.options.runsHooks()
 	op.Items = append(op.Items, item)
 	return nil
 }
@@ -413,15 +413,15 @@ func (p *planner) foreignEntity(typ *schema.Type, e *transfer.Entity) (item comm
 	item = command.NewEntity{ID: e.ID, Created: e.Created, Modified: e.Modified}
 	if item.Created <= 0 {
 		var ok bool
-		if item.Created, ok = e.ID.Time(); !ok || item.Created <= 0 || item.Created > p.o.now {
-			item.Created = p.o.now
+		if item.Created, ok = e.ID.Time(); !ok || item.Created <= 0 || item.Created > p.options.now {
+			item.Created = p.options.now
 		}
 	}
 	item.Modified = max(item.Modified, item.Created)
-	if item.Modified > p.o.now+clockMargin {
+	if item.Modified > p.options.now+clockMargin {
 		return item, fault.New(fault.IllegalArgument, "entity %s has a modification time in the future (%d)", e.ID, item.Modified)
 	}
-	item.JSON, err = document.Imported(typ, e.JSON, p.o.now)
+	item.JSON, err = document.Imported(typ, e.JSON, p.options.now)
 	return item, err
 }
 
@@ -460,7 +460,7 @@ func checkBuiltInSizes(typ *schema.Type, object []byte) error {
 func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item command.ImportItem, err error) {
 	e, convert := line.Entity, p.foreignEntity
 	item.Line = line.Number
-	if p.o.export != nil {
+	if p.options.export != nil {
 		convert = p.restoredEntity
 	}
 	if item.NewEntity, err = convertEntity(convert, typ, e); err != nil {
@@ -480,10 +480,10 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 	}
 	if typ.Grantee == schema.Role {
 		name, _ := jsontext.FindText(item.JSON, "name")
-		err := p.o.checkGrant(strings.ToLower(name), item.Permissions)
-		replacesApplication := p.o.export != nil && p.o.export.Only == "" && p.o.replace
+		err := p.options.checkGrant(strings.ToLower(name), item.Permissions)
+		replacesApplication := p.options.export != nil && p.options.export.Only == "" && p.options.replace
 		if fault.Is(err, fault.IllegalArgument) && replacesApplication {
-			err = p.o.target.lockOthers(b, "the restored roles let anyone join the groups in its rules", func(_ string, rules *entity.RowRules) (bool, error) {
+			err = p.options.target.lockOthers(b, "the restored roles let anyone join the groups in its rules", func(_ string, rules *entity.RowRules) (bool, error) {
 				return directory.ReferencesGroups(rules)
 			})
 		}
@@ -494,8 +494,8 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 	if typ.Grantee == schema.User {
 		// Exports omit the secret of a second factor. Disable such an account, so that its password
 		// is not sufficient until an administrator decides otherwise, unless it still has a factor.
-		if p.o.credentials && slices.ContainsFunc(e.Credentials, func(c transfer.Credential) bool { return c.Kind == transfer.SecondFactor }) {
-			enrolled, err := p.o.target.hasSecondFactor(e.ID)
+		if p.options.credentials && slices.ContainsFunc(e.Credentials, func(c transfer.Credential) bool { return c.Kind == transfer.SecondFactor }) {
+			enrolled, err := p.options.target.hasSecondFactor(e.ID)
 			if err == nil && !enrolled {
 				item.JSON, err = new(jsontext.Merger).Merge(item.JSON, []byte(`{"disabled":true}`), nil)
 			}
@@ -518,11 +518,11 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 		switch c.Kind {
 		case transfer.Password:
 			kind, ok = entity.CredentialPassword, ok && c.Value != ""
-			if ok && !p.o.credentials {
+			if ok && !p.options.credentials {
 				continue
 			}
 		case transfer.Link, transfer.Marker:
-			if c.Kind == transfer.Link && !p.o.credentials {
+			if c.Kind == transfer.Link && !p.options.credentials {
 				continue
 			}
 			c.Value = importedRecord(e.ID, c)
@@ -551,7 +551,7 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 		}
 		list = append(list, command.Credential{Kind: kind, Value: []byte(c.Value)})
 	}
-	if hasEmail || p.o.export != nil {
+	if hasEmail || p.options.export != nil {
 		return list, nil
 	}
 	initial, err := signUpCredentials(properties, false)
@@ -618,7 +618,7 @@ func (p *planner) refOf(end *transfer.EdgeEnd) (command.Ref, error) {
 	if end.Collection == "" {
 		return command.Ref{Any: true, Target: command.Target{ID: end.ID}}, nil
 	}
-	typ, err := schema.Lookup(end.Collection, p.o.renames)
+	typ, err := schema.Lookup(end.Collection, p.options.renames)
 	if err != nil {
 		return command.Ref{}, err
 	}
@@ -634,7 +634,7 @@ func (p *planner) refOf(end *transfer.EdgeEnd) (command.Ref, error) {
 
 // addData adds one chunk of an attached file. Each chunk is a separate batch.
 func (p *planner) addData(b *batch, line *transfer.Line) error {
-	has, err := p.o.hasData(line.Data)
+	has, err := p.options.hasData(line.Data)
 	if err != nil {
 		return err
 	}
@@ -683,7 +683,7 @@ func (p *planner) addCounter(b *batch, line *transfer.Line) error {
 	}
 	op, err := extendBatch[command.ImportCounters](b, line.Number, len(c.Cells), limit{batchBuckets, batchBuckets})
 	if err == nil {
-		op.Replace, op.Parts = p.o.replace, append(op.Parts, part)
+		op.Replace, op.Parts = p.options.replace, append(op.Parts, part)
 	}
 	return err
 }

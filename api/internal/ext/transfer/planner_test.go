@@ -31,7 +31,7 @@ func batchesOf(t *testing.T, text string, part transfer.Part) (all []string) {
 		checkSchema: func(typ *schema.Type, text json.RawMessage) (*string, error) {
 			return validation.NewValidator(validation.DefaultConfig(), nil).ParseSchema(t.Context(), typ, text)
 		}}
-	p := &planner{r: transfer.NewExcerptReader(strings.NewReader(text)), o: o}
+	p := &planner{reader: transfer.NewExcerptReader(strings.NewReader(text)), options: o}
 	for {
 		b, err := p.next()
 		if err != nil {
@@ -144,7 +144,7 @@ func TestErrorClassification(t *testing.T) {
 }
 
 func TestBatchSizeIncludesNamesAndPermissions(t *testing.T) {
-	p, b := &planner{o: &options{now: 1}}, &batch{}
+	p, b := &planner{options: &options{now: 1}}, &batch{}
 	end := transfer.EdgeEnd{Collection: "items", Name: strings.Repeat("x", batchBytes/3)}
 	for _, want := range []error{nil, errFull} {
 		if err := p.addEdge(b, &transfer.Edge{Verb: "likes", Source: end, Target: end}, 1); !errors.Is(err, want) {
@@ -165,7 +165,7 @@ func TestLargeRowIsRejectedBeforeRenaming(t *testing.T) {
 	}
 	for _, members := range []string{strings.Repeat(`"a":0,`, 1<<17), `"a":"` + strings.Repeat("x", command.MaxEntity) + `",`} {
 		var im fileImport
-		err := im.addRow(&planner{o: &options{now: 1}}, &batch{}, typ, nil, rows.Row{JSON: []byte("{" + members + `"a":0}`)})
+		err := im.addRow(&planner{options: &options{now: 1}}, &batch{}, typ, nil, rows.Row{JSON: []byte("{" + members + `"a":0}`)})
 		if !fault.Is(err, fault.EntityTooLarge) || im.Renamed {
 			t.Errorf("%.12s: error %v, renamed %t", members, err, im.Renamed)
 		}

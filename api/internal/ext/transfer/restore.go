@@ -59,13 +59,13 @@ func (p *planner) endsRules(line *transfer.Line) bool {
 	case transfer.KindHeader, transfer.KindApplication, transfer.KindBlank:
 		return false
 	}
-	return line.Kind != transfer.KindCollection || p.o.export == nil
+	return line.Kind != transfer.KindCollection || p.options.export == nil
 }
 
 // startRestore treats the lines that follow a header as stored state.
 func (p *planner) startRestore(header *transfer.Header) {
 	// Copy only the fields that a restore uses, and bound their size.
-	p.o.export = &transfer.Header{
+	p.options.export = &transfer.Header{
 		UUID: fault.Truncate(header.UUID, 36), Only: fault.Truncate(header.Only, 256), Exported: header.Exported,
 		Credentials: header.Credentials, NoData: header.NoData, Connections: header.Connections,
 		Migrations: header.Migrations, // [history.Compare] bounds the list.
@@ -82,11 +82,11 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	if err := p.declareRenames(b, line.Collection.Name, line.Collection.Settings); err != nil {
 		return err
 	}
-	typ, err := supportedType(line.Collection.Name, p.o.renames)
+	typ, err := supportedType(line.Collection.Name, p.options.renames)
 	if err != nil {
 		return err
 	}
-	isExport, isFirstPass := p.o.export != nil, p.o.part == transfer.Entities
+	isExport, isFirstPass := p.options.export != nil, p.options.part == transfer.Entities
 	if !isExport && line.Collection.Settings == nil { // The line only creates the collection.
 		ops, err := extendBatch[settings](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 		if err == nil {
@@ -98,11 +98,11 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	if op, ok := b.op.(*command.Configure); b.op != nil && (!ok || len(op.Collections) == 0) {
 		return errFull
 	}
-	state, err := p.o.target.awaitState(typ.Collection, isExport && isFirstPass)
+	state, err := p.options.target.awaitState(typ.Collection, isExport && isFirstPass)
 	if err != nil {
 		return err
 	}
-	if !isFirstPass && state.settings.UpdatedBy != lockedBy(p.o.export) {
+	if !isFirstPass && state.settings.UpdatedBy != lockedBy(p.options.export) {
 		return nil
 	}
 	skip, err := p.skipSettings(b, typ, state, line.Collection.Settings)
@@ -130,23 +130,23 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 // prepareCollection ensures that the roles do not undermine the rules in put. For an export, it
 // then changes put to lock the collection.
 func (p *planner) prepareCollection(b *batch, typ *schema.Type, put *command.PutSettings, locked bool) error {
-	keeps, owned, err := p.o.keepsSettings()
+	keeps, owned, err := p.options.keepsSettings()
 	switch {
 	case err != nil:
-	case p.o.export == nil:
+	case p.options.export == nil:
 		if *put.Rules != (entity.RowRules{}) && owned {
 			b.warnings = append(b.warnings, schema.CloseRules(put.Rules)...)
 		}
 		return p.protectGroups(put.Rules, keeps)
 	case typ.Grantee == schema.Role && !keeps:
-		err = p.o.target.resetRoles()
-	case p.o.export.Only != "" || keeps && !locked:
+		err = p.options.target.resetRoles()
+	case p.options.export.Only != "" || keeps && !locked:
 		err = p.protectGroups(put.Rules, keeps)
 	}
 	if err != nil {
 		return err
 	}
-	put.By = lockedBy(p.o.export)
+	put.By = lockedBy(p.options.export)
 	if !typ.NoRowRules {
 		put.Rules = lockedRules()
 	}
@@ -201,7 +201,7 @@ func (p *planner) restoredEntity(typ *schema.Type, e *transfer.Entity) (item com
 		seen[m.Folded()] = true
 		switch name := m.Name(); {
 		case casefold.Equal(name, command.FileMetadata):
-			m.Value = restoredMetadata(m.Value, p.o.now)
+			m.Value = restoredMetadata(m.Value, p.options.now)
 		case schema.Dropped(name), typ.Secret(name), casefold.Contains(typ.Sealed, name):
 			continue
 		case typ.Class(name) != schema.Integer || !isNumber(m.Value): // An increment can store a fraction.
@@ -239,18 +239,18 @@ func restoredMetadata(value []byte, now int64) []byte {
 // prepareEntities completes op, which restores its entities only if the import replaces existing
 // ones or has locked their collection. Otherwise, they must pass the collection's checks.
 func (p *planner) prepareEntities(b *batch, op *command.ImportEntities) error {
-	export := p.o.export
+	export := p.options.export
 	if export == nil {
 		return nil
 	}
-	if err := p.o.adoptMigrations(); err != nil {
+	if err := p.options.adoptMigrations(); err != nil {
 		return err
 	}
-	state, err := p.o.target.stateOf(op.Rules.Collection)
+	state, err := p.options.target.stateOf(op.Rules.Collection)
 	if err != nil {
 		return err
 	}
-	if !op.Replace && !p.o.continuesRestore(&state.settings) {
+	if !op.Replace && !p.options.continuesRestore(&state.settings) {
 		for i := range op.Items {
 			op.Items[i].JSON = withoutFileMetadata(op.Items[i].JSON)
 		}
@@ -258,13 +258,13 @@ func (p *planner) prepareEntities(b *batch, op *command.ImportEntities) error {
 	}
 	op.Restore = true
 	op.WithFiles = !export.NoData
-	op.WithCredentials = export.Credentials && p.o.credentials
+	op.WithCredentials = export.Credentials && p.options.credentials
 	op.Exported = export.Exported
 	if !op.Replace {
 		return nil
 	}
 	// The memberships must stay if the entities will be rejected.
-	err = p.o.target.read(func(v *storage.View) error { return p.o.checkMigrations(v, op.Rules.Collection) })
+	err = p.options.target.read(func(v *storage.View) error { return p.options.checkMigrations(v, op.Rules.Collection) })
 	if err != nil {
 		return err
 	}
@@ -290,7 +290,7 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 	for i := range op.Items {
 		ids[i] = op.Items[i].ID
 	}
-	t := p.o.target
+	t := p.options.target
 	err := t.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, t.app.Number, op.Rules.Collection)
 		for i := 0; i < len(ids) && err == nil; i++ {
@@ -298,11 +298,11 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 		}
 		return err
 	})
-	if err == nil && op.Rules.Collection == schema.Role.Type().Collection && p.o.export.Only == "" {
+	if err == nil && op.Rules.Collection == schema.Role.Type().Collection && p.options.export.Only == "" {
 		err = p.lockUnprotected(b)
 	}
 	hasMembers := slices.Contains([]string{"users", "groups", "roles", "devices"}, op.Rules.Collection)
-	if !hasMembers || p.o.export.Only != "" && !p.o.export.Connections {
+	if !hasMembers || p.options.export.Only != "" && !p.options.export.Connections {
 		return err
 	}
 	if err == nil && op.Rules.Collection == schema.User.Type().Collection {
@@ -310,7 +310,7 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 	}
 	for err == nil && len(ids) > 0 {
 		var out command.Outcome
-		out, err = t.h.do(t.ctx, t.app.Number, command.DropMemberships{IDs: ids})
+		out, err = t.handlers.do(t.ctx, t.app.Number, command.DropMemberships{IDs: ids})
 		ids = ids[out.Handled:]
 	}
 	return err
@@ -320,12 +320,12 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 // because the roles of that mode rely on rules. It adds a warning to b for each other data
 // collection without a read rule, because later permissions may have been its only protection.
 func (p *planner) lockUnprotected(b *batch) error {
-	_, owned, err := p.o.keepsSettings()
+	_, owned, err := p.options.keepsSettings()
 	if err != nil {
 		return err
 	}
-	return p.o.target.lockOthers(b, "the restored access mode is owner", func(collection string, rules *entity.RowRules) (bool, error) {
-		if p.o.renames.IsBuiltIn(collection) || rules[entity.RuleRead].Tree != "" {
+	return p.options.target.lockOthers(b, "the restored access mode is owner", func(collection string, rules *entity.RowRules) (bool, error) {
+		if p.options.renames.IsBuiltIn(collection) || rules[entity.RuleRead].Tree != "" {
 			return false, nil
 		}
 		if owned && *rules == (entity.RowRules{}) {
@@ -339,13 +339,13 @@ func (p *planner) lockUnprotected(b *batch) error {
 // restoreTarget reads and changes the application that a restore writes to. It is valid for one
 // request.
 type restoreTarget struct {
-	ctx context.Context
-	h   *Handlers
-	app App
+	ctx      context.Context
+	handlers *Handlers
+	app      App
 }
 
 func (t *restoreTarget) read(f func(*storage.View) error) error {
-	return t.h.read(t.ctx, t.app.Number, f)
+	return t.handlers.read(t.ctx, t.app.Number, f)
 }
 
 // applyPlan applies the operations that plan derives from a view, one at a time.
@@ -356,7 +356,7 @@ func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)
 		return err
 	})
 	for i := 0; i < len(ops) && err == nil; i++ {
-		_, err = t.h.do(cluster.KeepRevision(t.ctx), t.app.Number, ops[i])
+		_, err = t.handlers.do(cluster.KeepRevision(t.ctx), t.app.Number, ops[i])
 	}
 	return err
 }
@@ -412,7 +412,7 @@ func isDeleting(v *storage.View, app entity.AppID, collection string) (bool, err
 // the initial roles of an application without data, and otherwise revokes the public roles'
 // permissions.
 func (t *restoreTarget) resetRoles() error {
-	used, _, err := t.h.keepsSettings(t.ctx, t.app.Number, false)()
+	used, _, err := t.handlers.keepsSettings(t.ctx, t.app.Number, false)()
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 func FuzzRestoredEntity(f *testing.F) {
 	f.Add([]byte(`{"username":"a", "Password":"x","uuid":1,"deactivated":1.5,"disabled":"1","a.b":{"k":1,"K":2}}`))
 	f.Add([]byte(`{"username":7,"file-metadata":{"last-modified":1,"content-length":"x","etag":"\n"}}`))
-	p, users := &planner{o: &options{now: 1}}, schema.User.Type()
+	p, users := &planner{options: &options{now: 1}}, schema.User.Type()
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if jsontext.First(text) != '{' {
 			return

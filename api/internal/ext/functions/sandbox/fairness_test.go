@@ -14,7 +14,7 @@ func TestRunsTakeACleanInstanceOnlyWhenTheyExecute(t *testing.T) {
 	p := evaluator(t, e, 1)
 	const deep = stackBytes / 2 // an address that these calls do not reach
 	host := func(_ context.Context, r *Run, _, _ string) (string, error) {
-		stack := r.in.memory.bytes()
+		stack := r.instance.memory.bytes()
 		if stack[deep] != 0 {
 			t.Error("the stack holds data of an earlier run")
 		}

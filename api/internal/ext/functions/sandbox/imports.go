@@ -33,12 +33,12 @@ func importedFunction(name string) func(r *Run, args []uint64) uint64 {
 		return func(*Run, []uint64) uint64 { return 0 }
 	case "clock_time_get":
 		return func(r *Run, args []uint64) uint64 {
-			binary.LittleEndian.PutUint64(r.in.slice(args[2], 8), uint64(time.Now().Truncate(time.Millisecond).UnixNano()))
+			binary.LittleEndian.PutUint64(r.instance.slice(args[2], 8), uint64(time.Now().Truncate(time.Millisecond).UnixNano()))
 			return 0
 		}
 	case "random_get":
 		return func(r *Run, args []uint64) uint64 {
-			_, _ = rand.Read(r.in.slice(args[0], args[1])) // Read never fails.
+			_, _ = rand.Read(r.instance.slice(args[0], args[1])) // Read never fails.
 			return 0
 		}
 	case "fd_close", "fd_fdstat_get", "fd_seek", "fd_write":
@@ -50,12 +50,12 @@ func importedFunction(name string) func(r *Run, args []uint64) uint64 {
 
 // invoke calls the prelude's enter function with strings and runs all pending jobs.
 func (r *Run) invoke(mode, op, payload string) {
-	r.invokeWith(r.in.newString(mode), r.in.newString(op), r.in.newString(payload))
+	r.invokeWith(r.instance.newString(mode), r.instance.newString(op), r.instance.newString(payload))
 }
 
 // invokeWith is like invoke, but takes handles and frees them.
 func (r *Run) invokeWith(args ...uint64) {
-	in := r.in
+	in := r.instance
 	for i, arg := range args {
 		binary.LittleEndian.PutUint32(in.slice(in.handles.scratch+uint64(4*i), 4), uint32(arg))
 	}
@@ -84,7 +84,7 @@ func (r *Run) invokeWith(args ...uint64) {
 // dropStack frees the native stack that an export may have grown, because a run pays for only one.
 func (r *Run) dropStack(export string) {
 	if r.nativeStack > 0 {
-		delete(r.in.functions, export)
+		delete(r.instance.functions, export)
 	}
 }
 
@@ -94,7 +94,7 @@ func (r *Run) hostCall(args []uint64) uint64 {
 		abortOn(fmt.Errorf("%w: the host function takes two strings and is not reentrant", ErrMisuse))
 	}
 	r.inHost = true
-	argv := r.in.slice(args[4], 8)
+	argv := r.instance.slice(args[4], 8)
 	op := r.readString(binary.LittleEndian.Uint32(argv), maxNameBytes, "")
 	payload := r.readString(binary.LittleEndian.Uint32(argv[4:]), MaxPayloadBytes, op)
 	var result string
@@ -115,7 +115,7 @@ func (r *Run) hostCall(args []uint64) uint64 {
 		r.throw(string(thrown))
 	} else if handle == 0 {
 		abortOn(err)
-		handle = r.in.newString(result)
+		handle = r.instance.newString(result)
 	}
 	r.memory.scratch = 0
 	abortOn(r.Check())
@@ -141,7 +141,7 @@ func scratchBytes(op string, n int) int {
 // readString copies a string out of the guest, after charging the memory that op needs for it. It
 // rejects other values, because converting them would run guest code.
 func (r *Run) readString(handle uint32, limit uint64, op string) string {
-	in := r.in
+	in := r.instance
 	if in.call("qjs_is_string", uint64(handle)) == 0 {
 		abortOn(fmt.Errorf("%w: arguments must be strings", ErrMisuse))
 	}
@@ -163,13 +163,13 @@ func (r *Run) readString(handle uint32, limit uint64, op string) string {
 // throw sets the guest's pending exception to a string, because creating an Error could run guest
 // code.
 func (r *Run) throw(message string) {
-	handle := r.in.newString(message)
-	r.in.call("qjs_free_value", r.in.call("qjs_throw", handle))
-	r.in.call("qjs_free_value", handle)
+	handle := r.instance.newString(message)
+	r.instance.call("qjs_free_value", r.instance.call("qjs_throw", handle))
+	r.instance.call("qjs_free_value", handle)
 }
 
 func (r *Run) readName(address uint64) string {
-	name, _, _ := bytes.Cut(r.in.slice(address, min(maxNameBytes, uint64(r.in.memory.size)-min(address, uint64(r.in.memory.size)))), []byte{0})
+	name, _, _ := bytes.Cut(r.instance.slice(address, min(maxNameBytes, uint64(r.instance.memory.size)-min(address, uint64(r.instance.memory.size)))), []byte{0})
 	return string(name)
 }
 
@@ -180,9 +180,9 @@ func (r *Run) resolveModule(args []uint64) uint64 {
 	trusted := importer == preludeName || modules[importer] != ""
 	switch {
 	case trusted && name == bundleModule:
-		return r.in.cString(bundleName)
+		return r.instance.cString(bundleName)
 	case trusted && name == hostModule, r.gated && name == gateModule, modules[name] != "" && (trusted || name == libraryModule):
-		return r.in.cString(name)
+		return r.instance.cString(name)
 	}
 	if strings.HasPrefix(name, "node:") {
 		r.throw(fmt.Sprintf("cannot import %q: the bundle does not contain this Node.js module; use a web API, or a module that trellis deploy provides", name))
@@ -205,8 +205,8 @@ func (r *Run) loadModule(args []uint64) uint64 {
 	default:
 		source = r.program.source.Library.Modules[name]
 	}
-	binary.LittleEndian.PutUint32(r.in.slice(args[1], 4), uint32(len(source)))
-	return r.in.cString(source)
+	binary.LittleEndian.PutUint32(r.instance.slice(args[1], 4), uint32(len(source)))
+	return r.instance.cString(source)
 }
 
 // rejection is a rejected promise that has not been reported. The run owns both handles.
@@ -217,7 +217,7 @@ type rejection struct {
 
 // trackRejection records unhandled rejections. Its arguments are (promise, reason, is handled).
 func (r *Run) trackRejection(args []uint64) uint64 {
-	current := rejection{binary.LittleEndian.Uint64(r.in.slice(args[0], 8)), args[0], args[1], args[2] != 0}
+	current := rejection{binary.LittleEndian.Uint64(r.instance.slice(args[0], 8)), args[0], args[1], args[2] != 0}
 	i := slices.IndexFunc(r.rejected, func(o rejection) bool { return o.identity == current.identity })
 	needsEvent := !current.handled || r.unhandled
 	if i < 0 && needsEvent && len(r.rejected) < maxRejections {
@@ -230,7 +230,7 @@ func (r *Run) trackRejection(args []uint64) uint64 {
 		r.rejected = slices.Delete(r.rejected, i, i+1)
 	}
 	for _, handle := range free {
-		r.in.call("qjs_free_value", handle)
+		r.instance.call("qjs_free_value", handle)
 	}
 	return 0
 }
@@ -243,7 +243,7 @@ func (r *Run) reportRejections() {
 		if first.handled {
 			event = "rejectionhandled"
 		}
-		r.invokeWith(r.in.newString(event), first.reason, first.promise)
+		r.invokeWith(r.instance.newString(event), first.reason, first.promise)
 	}
 }
 

@@ -130,9 +130,9 @@ func canExecuteMemory() bool {
 // linearMemory is an instance's memory, mapped outside the Go heap. Only the charged part is
 // accessible, so that the kernel cannot round it up to a huge page.
 type linearMemory struct {
-	in      *instance
-	mapping []byte
-	size    int // bytes that are charged
+	instance *instance
+	mapping  []byte
+	size     int // bytes that are charged
 }
 
 func (m *linearMemory) bytes() []byte { return m.mapping[:m.size] }
@@ -144,7 +144,7 @@ func (m *linearMemory) Reallocate(size uint64) []byte {
 		abortOn(fmt.Errorf("%w of %d MiB", ErrMemory, MaxMemoryBytes>>20))
 	}
 	if int(size) > m.size {
-		r := m.in.run
+		r := m.instance.run
 		r.memory.linear = int(size)
 		abortOn(r.updateCharge(r.ctx))
 		m.size = int(size)
@@ -187,13 +187,13 @@ func (r *Run) instantiate(ctx context.Context, size int) (err error) {
 	}
 	e.mu.Lock()
 	if p.image == r.image {
-		r.in = p.popIdle()
+		r.instance = p.popIdle()
 	}
 	e.mu.Unlock()
-	if r.in != nil {
-		r.in.run = r
-		if !r.in.stackIsZero {
-			clearSparse(r.in.memory.bytes()[:stackBytes])
+	if r.instance != nil {
+		r.instance.run = r
+		if !r.instance.stackIsZero {
+			clearSparse(r.instance.memory.bytes()[:stackBytes])
 		}
 		return nil
 	}
@@ -215,9 +215,9 @@ func (r *Run) instantiate(ctx context.Context, size int) (err error) {
 		return err
 	}
 	in := &instance{engine: e, run: r, functions: map[string]api.Function{}}
-	in.memory = linearMemory{in: in, mapping: mapping, size: size}
+	in.memory = linearMemory{instance: in, mapping: mapping, size: size}
 	in.ctx = context.WithValue(context.Background(), instanceKey{}, in)
-	r.in = in
+	r.instance = in
 	e.instances.Add(1)
 	allocator := experimental.MemoryAllocatorFunc(func(_, _ uint64) experimental.LinearMemory { return &in.memory })
 	in.module, err = compiled.runtime.InstantiateModule(experimental.WithMemoryAllocator(in.ctx, allocator), compiled.module, wazero.NewModuleConfig().WithName("").WithStartFunctions())

@@ -83,7 +83,7 @@ func (r *Run) Release(n int64) {
 
 // park releases the memory that a background run does not use until its next call.
 func (r *Run) park() {
-	memory := r.in.memory.bytes()
+	memory := r.instance.memory.bytes()
 	r.parked = unix.Madvise(memory[:stackBytes], unix.MADV_DONTNEED) == nil
 	if !r.parked {
 		return

@@ -48,7 +48,7 @@ func compileScript(name, source string) (bytecode string, err error) {
 	}
 	err = r.enter(context.Background(), func() {
 		const stripSource = 1 << 4
-		in := r.in
+		in := r.instance
 		in.initialize()
 		address := in.call("qjs_compile", in.cString(source), uint64(len(source)), in.cString(name), 0, stripSource, in.handles.scratch)
 		if address == 0 {
@@ -79,10 +79,10 @@ func (r *Run) evalScript(name, prefix, pattern, suffix string) uint64 {
 	var err error
 	ended := r.Block(func() { bytecode, err = compile.(func() (string, error))() })
 	abortOn(cmp.Or(err, ended))
-	address := r.in.cString(bytecode)
-	handle := r.in.call("qjs_eval_bytecode", address, uint64(len(bytecode)))
-	r.in.call("free", address)
-	if r.in.call("qjs_is_function", handle) == 0 {
+	address := r.instance.cString(bytecode)
+	handle := r.instance.call("qjs_eval_bytecode", address, uint64(len(bytecode)))
+	r.instance.call("free", address)
+	if r.instance.call("qjs_is_function", handle) == 0 {
 		abortOn(fmt.Errorf("%w: a built-in script threw an exception", ErrInternal))
 	}
 	return handle

@@ -281,15 +281,15 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 		r.code += "\n;import '" + gateModule + "'"
 	}
 	err := r.enter(p.engine.lifetime, func() {
-		r.in.boot()
+		r.instance.boot()
 		r.invoke("load", "", "")
 		if !r.gated {
 			r.requireLoaded()
 		}
-		r.in.call("free", r.in.call("malloc", heapHeadroom))
-		r.in.clearFreeHeap()
+		r.instance.call("free", r.instance.call("malloc", heapHeadroom))
+		r.instance.clearFreeHeap()
 		// If the snapshot were just below the threshold, every run would collect the entire heap.
-		r.in.call("qjs_set_gc_threshold", max(r.in.call("qjs_get_gc_threshold"), uint64(r.in.memory.size-stackBytes)))
+		r.instance.call("qjs_set_gc_threshold", max(r.instance.call("qjs_get_gc_threshold"), uint64(r.instance.memory.size-stackBytes)))
 	})
 	if reason, ok := errors.AsType[*randomnessError](err); ok {
 		p.deferredBy = reason
@@ -297,8 +297,8 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 	if err != nil {
 		return nil, err
 	}
-	memory := r.in.memory.bytes()[stackBytes:]
-	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, budget: p.newBudget(), footprint: int64(len(memory) + 2*mapBytes), refs: 1, deferredBy: p.deferredBy}
+	memory := r.instance.memory.bytes()[stackBytes:]
+	img := &image{size: len(memory), handles: r.instance.handles, sourceMap: r.sourceMap, budget: p.newBudget(), footprint: int64(len(memory) + 2*mapBytes), refs: 1, deferredBy: p.deferredBy}
 	if img.footprint > p.engine.config.CacheBytes {
 		return nil, &Exception{Message: fmt.Sprintf("the loaded bundle is too large for this server; remove imports, or raise --functions-mb above %d", 3*img.footprint>>20)}
 	}

@@ -47,7 +47,7 @@ type Run struct {
 	options   Options
 	image     *image // nil in the run that loads the bundle
 	sourceMap *sourceMap
-	in        *instance
+	instance  *instance
 	err       error // reason why the run has stopped
 	memory    runMemory
 	created   time.Time
@@ -108,11 +108,11 @@ func (r *Run) restore(ctx context.Context) error {
 	if err := r.instantiate(ctx, stackBytes+img.size); err != nil {
 		return err
 	}
-	if err := img.copyTo(r.in.memory.bytes()[stackBytes:]); err != nil {
+	if err := img.copyTo(r.instance.memory.bytes()[stackBytes:]); err != nil {
 		r.err = fmt.Errorf("%w: map the snapshot: %w", ErrInternal, err)
 		return r.err
 	}
-	r.in.handles = img.handles
+	r.instance.handles = img.handles
 	return nil
 }
 
@@ -168,7 +168,7 @@ func (r *Run) enter(ctx context.Context, f func()) (err error) {
 			r.err = r.classify(p)
 		}
 		if r.nativeStack > 0 {
-			clear(r.in.functions) // Each function retains the native stack that it has grown.
+			clear(r.instance.functions) // Each function retains the native stack that it has grown.
 			r.nativeStack = 0
 		}
 		if r.options.Background && r.err == nil {
@@ -180,13 +180,13 @@ func (r *Run) enter(ctx context.Context, f func()) (err error) {
 	}()
 	r.fail(ctx, r.options.Budget.Acquire(ctx))
 	abortOn(r.err)
-	if r.in == nil {
+	if r.instance == nil {
 		abortOn(r.restore(ctx))
 	}
-	r.parked, r.memory.linear = false, r.in.memory.size
+	r.parked, r.memory.linear = false, r.instance.memory.size
 	r.startClock()
 	abortOn(r.Check())
-	r.in.depthLimit.Set(depthStep)
+	r.instance.depthLimit.Set(depthStep)
 	f()
 	abortOn(r.err)
 	return nil
@@ -199,8 +199,8 @@ func (r *Run) classify(p any) error {
 		return abort.cause
 	}
 	// The stack is at the start of linear memory and grows downward, so an overflow traps.
-	if r.in != nil {
-		if sp := uint32(r.in.stackPointer.Get()); sp < 1024 || sp > stackBytes {
+	if r.instance != nil {
+		if sp := uint32(r.instance.stackPointer.Get()); sp < 1024 || sp > stackBytes {
 			return ErrStack
 		}
 	}
@@ -231,23 +231,23 @@ func (r *Run) Stop() {
 func (r *Run) freeInstance() {
 	p, e := r.program, r.program.engine
 	// An instance that has not trapped has its initial stack pointer and call depth.
-	reusable := r.err == nil && r.in != nil && r.image != nil && r.in.memory.size == stackBytes+r.image.size
+	reusable := r.err == nil && r.instance != nil && r.image != nil && r.instance.memory.size == stackBytes+r.image.size
 	r.err = ErrClosed
 	e.mu.Lock()
 	if reusable && p.image == r.image && len(p.idle) < 4*fairshare.NumCPU {
-		e.idleBytes += r.in.footprint()
+		e.idleBytes += r.instance.footprint()
 		// Only Linux guarantees that returned pages read as zero.
-		r.in.run, r.in.stackIsZero = nil, r.parked && runtime.GOOS == "linux"
-		p.idle, r.in = append(p.idle, r.in), nil
+		r.instance.run, r.instance.stackIsZero = nil, r.parked && runtime.GOOS == "linux"
+		p.idle, r.instance = append(p.idle, r.instance), nil
 		e.trimCache()
 	}
 	if r.image != nil {
 		p.unref(r.image)
 	}
 	e.mu.Unlock()
-	if r.in != nil {
-		r.in.close()
-		r.in = nil
+	if r.instance != nil {
+		r.instance.close()
+		r.instance = nil
 	}
 	r.image, r.sourceMap = nil, nil // The owner may keep the run after the image is evicted.
 }

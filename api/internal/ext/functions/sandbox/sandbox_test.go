@@ -264,9 +264,9 @@ func TestBackgroundRunsReuseAFreshInstance(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		instances[r.in] = true
-		if int64(r.options.Budget.Used()) < r.in.footprint() || strings.Trim(string(r.in.memory.bytes()[:stackBytes]), "\x00") != "" {
-			t.Errorf("the instance is charged %d of %d bytes, or its stack is not clear", r.options.Budget.Used(), r.in.footprint())
+		instances[r.instance] = true
+		if int64(r.options.Budget.Used()) < r.instance.footprint() || strings.Trim(string(r.instance.memory.bytes()[:stackBytes]), "\x00") != "" {
+			t.Errorf("the instance is charged %d of %d bytes, or its stack is not clear", r.options.Budget.Used(), r.instance.footprint())
 		}
 		if err := r.Call(t.Context(), "", `globalThis.n = (globalThis.n ?? 0) + 1`); err != nil || result != "1" {
 			t.Errorf("got %q, %v; want 1", result, err)

@@ -97,12 +97,12 @@ func (r *Run) BlockCounted(f func()) error {
 
 // tick is called by the metered module.
 func (r *Run) tick() {
-	if limit := uint32(r.in.depthLimit.Get()); uint32(r.in.depth.Get()) > limit {
+	if limit := uint32(r.instance.depthLimit.Get()); uint32(r.instance.depth.Get()) > limit {
 		if limit >= maxDepth {
 			abortOn(ErrStack)
 		}
 		r.nativeStack += depthStep * frameBytes
-		r.in.depthLimit.Set(uint64(limit + depthStep))
+		r.instance.depthLimit.Set(uint64(limit + depthStep))
 	}
 	abortOn(r.Check())
 }

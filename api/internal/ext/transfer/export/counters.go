@@ -22,7 +22,7 @@ func (e *exporter) counters() error {
 		if name == "" || name == systemCounters || strings.HasPrefix(name, systemCounters+".") {
 			return nil
 		}
-		w := &counterWriter{e: e, line: transfer.Counter{Name: name, Named: c.Named, Resets: c.Resets}}
+		w := &counterWriter{exporter: e, line: transfer.Counter{Name: name, Named: c.Named, Resets: c.Resets}}
 		if err := w.buckets(c.ID, false); err != nil {
 			return err
 		}
@@ -39,27 +39,27 @@ const systemCounters = "application"
 
 // counterWriter collects counter buckets into output lines.
 type counterWriter struct {
-	e    *exporter
-	line transfer.Counter
+	exporter *exporter
+	line     transfer.Counter
 }
 
 // buckets exports the time buckets of a counter. If cleared is false, it writes the buckets that
 // hold the counter's values. If cleared is true, it writes the buckets that record when the counter
 // was reset.
 func (w *counterWriter) buckets(c entity.CounterID, cleared bool) error {
-	lower, upper := keys.CounterRange(w.e.view.Partition(), w.e.App, c, cleared)
-	err := w.e.scan(lower, upper, func(k, value []byte) error {
+	lower, upper := keys.CounterRange(w.exporter.view.Partition(), w.exporter.App, c, cleared)
+	err := w.exporter.scan(lower, upper, func(k, value []byte) error {
 		key, valid := keys.DecodeCounter(k)
 		cell := entity.CounterCell{Resolution: key.Resolution, Bucket: key.Bucket, Clears: cleared}
 		if !valid || !readCell(&cell, value) {
-			return w.e.corrupt("counter", k)
+			return w.exporter.corrupt("counter", k)
 		}
 		if w.line.Resets == 0 && cell.Resolution != entity.Minute {
 			return nil // The import recomputes coarser resolutions from the minute buckets.
 		}
 		if w.needsNewLine(&key, &cell) {
 			w.flush()
-			if err := w.e.checkAborted(); err != nil {
+			if err := w.exporter.checkAborted(); err != nil {
 				return err
 			}
 		}
@@ -71,7 +71,7 @@ func (w *counterWriter) buckets(c entity.CounterID, cleared bool) error {
 		return err
 	}
 	w.flush()
-	return w.e.w.Err()
+	return w.exporter.writer.Err()
 }
 
 func readCell(cell *entity.CounterCell, value []byte) bool {
@@ -99,7 +99,7 @@ func (w *counterWriter) needsNewLine(key *keys.CounterKey, cell *entity.CounterC
 // flush writes the buffered buckets as one output line.
 func (w *counterWriter) flush() {
 	if len(w.line.Cells) > 0 {
-		w.e.w.Counter(&w.line)
+		w.exporter.writer.Counter(&w.line)
 	}
 	w.line.Cells = w.line.Cells[:0]
 }

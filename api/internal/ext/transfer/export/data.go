@@ -29,7 +29,7 @@ func (e *exporter) data(c *storage.Collection, owner *entity.Entity) error {
 		return err
 	}
 	line := transfer.Data{ID: owner.ID, Blob: owner.Blob, Size: b.Size, Chunk: chunkBytes, Metadata: metadataOf(owner.JSON)}
-	r := &blobReader{e: e, id: owner.Blob, blob: &b}
+	r := &blobReader{exporter: e, id: owner.Blob, blob: &b}
 	defer r.close()
 	if e.chunkBuf == nil {
 		e.chunkBuf = make([]byte, chunkBytes)
@@ -44,15 +44,15 @@ func (e *exporter) data(c *storage.Collection, owner *entity.Entity) error {
 		line.Bytes = e.chunkBuf[:min(chunkBytes, b.Size-line.Offset)]
 		err := r.read(line.Bytes, line.Offset)
 		if b.Object != "" && fault.Is(err, fault.EntityNotFound) {
-			e.w.MissingFile(c.Name, owner.ID)
+			e.writer.MissingFile(c.Name, owner.ID)
 			break
 		}
 		if err != nil {
 			return fmt.Errorf("export file of entity %s: %w", owner.ID, err)
 		}
-		e.w.Data(e.quotedName(c.ID), &line)
+		e.writer.Data(e.quotedName(c.ID), &line)
 	}
-	return e.w.Err()
+	return e.writer.Err()
 }
 
 // metadataOf returns the file metadata of an entity, or nil if it has none.
@@ -68,10 +68,10 @@ const fileMetadata = "file-metadata"
 
 // blobReader reads a blob sequentially.
 type blobReader struct {
-	e    *exporter
-	id   entity.ID
-	blob *entity.Blob
-	body io.ReadCloser // open download from the object store, if any
+	exporter *exporter
+	id       entity.ID
+	blob     *entity.Blob
+	body     io.ReadCloser // open download from the object store, if any
 }
 
 // read fills p with the bytes of the blob that start at offset.
@@ -80,7 +80,7 @@ func (r *blobReader) read(p []byte, offset uint64) error {
 		return r.readObject(p, offset)
 	}
 	for len(p) > 0 {
-		n, found, err := r.e.view.CopyChunk(p, r.e.App, r.id, uint32(offset/r.blob.Chunk), int(offset%r.blob.Chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
+		n, found, err := r.exporter.view.CopyChunk(p, r.exporter.App, r.id, uint32(offset/r.blob.Chunk), int(offset%r.blob.Chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
 		if err != nil {
 			return err
 		}
@@ -95,13 +95,13 @@ func (r *blobReader) read(p []byte, offset uint64) error {
 // readObject fills p from the object store. It retries once, because the store may close the
 // connection of a slow reader.
 func (r *blobReader) readObject(p []byte, offset uint64) (err error) {
-	if r.e.Objects == nil {
+	if r.exporter.Objects == nil {
 		return fault.New(fault.NotImplemented, "file is stored in an object store, but no object store is configured")
 	}
 	for retried := false; ; retried = true {
 		if r.body == nil {
 			// #nosec G115 -- file sizes fit in an int64
-			if r.body, err = r.e.Objects(r.e.ctx, r.e.App, r.id, r.blob, int64(offset), int64(r.blob.Size-offset)); err != nil {
+			if r.body, err = r.exporter.Objects(r.exporter.ctx, r.exporter.App, r.id, r.blob, int64(offset), int64(r.blob.Size-offset)); err != nil {
 				return err
 			}
 		}
@@ -109,7 +109,7 @@ func (r *blobReader) readObject(p []byte, offset uint64) (err error) {
 			return nil
 		}
 		r.close()
-		if retried || r.e.ctx.Err() != nil {
+		if retried || r.exporter.ctx.Err() != nil {
 			return fmt.Errorf("read object %s: %w", r.blob.Object, err)
 		}
 	}

@@ -65,7 +65,7 @@ func (e *exporter) edges() (err error) {
 			last = next[i].eseq
 		}
 	}
-	return e.w.Err()
+	return e.writer.Err()
 }
 
 // maxVerbs is the maximum number of verb names that an export holds at a time.
@@ -130,14 +130,14 @@ func (e *exporter) edge(ids *entityIDs, verbs map[entity.VerbID]string, one *edg
 	if err != nil || !ok {
 		return err
 	}
-	e.w.Edge(member, e.quotedName(one.source.Collection), from, transfer.MustMarshal(verb), e.quotedName(one.target.Collection), to)
+	e.writer.Edge(member, e.quotedName(one.source.Collection), from, transfer.MustMarshal(verb), e.quotedName(one.target.Collection), to)
 	return nil
 }
 
 // entityIDs caches entity IDs, because consecutive edges often share an entity.
 type entityIDs struct {
-	e     *exporter
-	known map[entity.End]entity.ID
+	exporter *exporter
+	known    map[entity.End]entity.ID
 }
 
 func (e *exporter) entityIDs() *entityIDs { return &entityIDs{e, make(map[entity.End]entity.ID)} }
@@ -150,10 +150,10 @@ func (ids *entityIDs) of(end entity.End) (entity.ID, bool, error) {
 	if id, ok := ids.known[end]; ok {
 		return id, true, nil
 	}
-	if ids.e.names[end.Collection] == "" {
+	if ids.exporter.names[end.Collection] == "" {
 		return entity.ID{}, false, nil
 	}
-	one, ok, err := storage.ReadEntity(ids.e.view, ids.e.App, end.Collection, end.Seq)
+	one, ok, err := storage.ReadEntity(ids.exporter.view, ids.exporter.App, end.Collection, end.Seq)
 	if err != nil || !ok {
 		return entity.ID{}, false, err
 	}

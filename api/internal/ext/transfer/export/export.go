@@ -78,7 +78,7 @@ func Write(ctx context.Context, v *storage.View, o Options, w *transfer.Writer) 
 	if err := o.Check(v); err != nil {
 		return err
 	}
-	e := &exporter{ctx: ctx, view: v, Options: o, w: w}
+	e := &exporter{ctx: ctx, view: v, Options: o, writer: w}
 	if e.EdgeBatchSize == 0 {
 		e.EdgeBatchSize = 100_000
 	}
@@ -109,7 +109,7 @@ type exporter struct {
 	Options
 	ctx      context.Context
 	view     *storage.View
-	w        *transfer.Writer
+	writer   *transfer.Writer
 	names    map[entity.CollectionID]string // unquoted, because escapes can take six times the memory
 	onlyID   entity.CollectionID            // ID of the collection Only, if it exists
 	scanned  int                            // number of keys scanned
@@ -156,7 +156,7 @@ func (e *exporter) application(migrations []transfer.Migration) error {
 			return err
 		}
 		line.Migrations = migrations // Release 0.3 reads them only here.
-		e.w.Application(line)
+		e.writer.Application(line)
 	}
 	for i := range collections {
 		if err := e.collection(&collections[i]); err != nil {
@@ -199,7 +199,7 @@ func (e *exporter) checkAborted() error {
 	if err := e.interrupted(); err != nil {
 		return err
 	}
-	return e.w.Err()
+	return e.writer.Err()
 }
 
 // interrupted returns an error if the context has been canceled. It checks the context only on
@@ -235,8 +235,8 @@ func (e *exporter) collection(c *storage.Collection) error {
 		return err
 	}
 	line.Settings = Settings(c.Name, &s)
-	e.w.Collection(line)
-	return e.w.Err()
+	e.writer.Collection(line)
+	return e.writer.Err()
 }
 
 // Settings returns the exported form of a collection's settings, or nil if it has none.
@@ -304,7 +304,7 @@ func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) e
 			return err
 		}
 	}
-	e.w.Entity(e.quotedName(c.ID), &one, permissions, credentials)
+	e.writer.Entity(e.quotedName(c.ID), &one, permissions, credentials)
 	if one.Blob.IsZero() || e.NoData {
 		return nil
 	}

@@ -28,7 +28,7 @@ func (e *exporter) feeds() error {
 		if !known {
 			continue
 		}
-		if err := (&feedWriter{e: e, activities: activities, ids: ids}).writeCollection(c); err != nil {
+		if err := (&feedWriter{exporter: e, activities: activities, ids: ids}).writeCollection(c); err != nil {
 			return err
 		}
 	}
@@ -37,7 +37,7 @@ func (e *exporter) feeds() error {
 
 // feedWriter collects activities into output lines.
 type feedWriter struct {
-	e          *exporter
+	exporter   *exporter
 	activities entity.CollectionID
 	ids        *entityIDs
 	owner      entity.End
@@ -47,17 +47,17 @@ type feedWriter struct {
 
 // writeCollection writes the feeds of all entities in a collection.
 func (f *feedWriter) writeCollection(c entity.CollectionID) error {
-	lower, upper := keys.ListsOfRange(f.e.view.Partition(), f.e.App, c)
-	err := f.e.scan(lower, upper, func(key, _ []byte) error {
+	lower, upper := keys.ListsOfRange(f.exporter.view.Partition(), f.exporter.App, c)
+	err := f.exporter.scan(lower, upper, func(key, _ []byte) error {
 		owner, list, _, activity, valid := keys.DecodeListed(key)
 		if !valid {
-			return f.e.corrupt("activity", key)
+			return f.exporter.corrupt("activity", key)
 		}
 		if owner != f.owner || list != f.list || len(f.line.Activities) >= maxActivitiesPerLine {
 			if err := f.flush(); err != nil {
 				return err
 			}
-			if err := f.e.checkAborted(); err != nil {
+			if err := f.exporter.checkAborted(); err != nil {
 				return err
 			}
 			f.owner, f.list = owner, list
@@ -80,7 +80,7 @@ func (f *feedWriter) flush() error {
 	if len(f.line.Activities) == 0 {
 		return nil
 	}
-	owner, found, err := storage.ReadEntity(f.e.view, f.e.App, f.owner.Collection, f.owner.Seq)
+	owner, found, err := storage.ReadEntity(f.exporter.view, f.exporter.App, f.owner.Collection, f.owner.Seq)
 	if err != nil {
 		return err
 	}
@@ -89,8 +89,8 @@ func (f *feedWriter) flush() error {
 		if f.list == keys.Outbox {
 			f.line.List = transfer.ListOutbox
 		}
-		f.e.w.Feed(f.e.quotedName(f.owner.Collection), &f.line)
+		f.exporter.writer.Feed(f.exporter.quotedName(f.owner.Collection), &f.line)
 	}
 	f.line.Activities = f.line.Activities[:0]
-	return f.e.w.Err()
+	return f.exporter.writer.Err()
 }

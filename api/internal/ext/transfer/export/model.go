@@ -83,7 +83,7 @@ func (e *exporter) teams() error {
 				return nil
 			}
 		}
-		e.w.Model(transfer.Model{Kind: "team", UUID: id.String()})
+		e.writer.Model(transfer.Model{Kind: "team", UUID: id.String()})
 		return nil
 	})
 }
@@ -105,7 +105,7 @@ func (e *exporter) roles() error {
 		}
 		user, exists, err := ids.of(userEnd)
 		if exists {
-			e.w.Model(transfer.Model{Kind: "team", UUID: role.Team.String(), User: user.String(), Role: role.Role})
+			e.writer.Model(transfer.Model{Kind: "team", UUID: role.Team.String(), User: user.String(), Role: role.Role})
 		}
 		return err
 	})
@@ -141,7 +141,7 @@ func (e *exporter) sequences() error {
 		if !per.IsZero() {
 			line.UUID = per.String()
 		}
-		e.w.Model(line)
+		e.writer.Model(line)
 		return nil
 	})
 }
@@ -163,7 +163,7 @@ func (e *exporter) cascades() error {
 		}
 		name, _, err := storage.CollectionName(e.view, e.App, col)
 		if err == nil {
-			e.w.Model(transfer.Model{Kind: "cascade", Collection: name, UUID: id.String()})
+			e.writer.Model(transfer.Model{Kind: "cascade", Collection: name, UUID: id.String()})
 		}
 		return err
 	})

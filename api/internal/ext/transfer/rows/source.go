@@ -19,7 +19,7 @@ const bom = "\xef\xbb\xbf"
 // of any other encoding unchanged.
 type source struct {
 	file   io.ReaderAt
-	in     *bufio.Reader
+	input  *bufio.Reader
 	offset int64 // file offset of the next character
 
 	order     binary.ByteOrder // byte order of a UTF-16 file; nil for other encodings
@@ -31,8 +31,8 @@ type source struct {
 // newSource returns a source that is positioned after the byte order mark, if there is one. It
 // returns an IllegalArgument error if the file is not text.
 func newSource(file io.ReaderAt) (*source, error) {
-	s := &source{file: file, in: bufio.NewReaderSize(io.NewSectionReader(file, 0, math.MaxInt64), bufferSize)}
-	head, err := s.in.Peek(16)
+	s := &source{file: file, input: bufio.NewReaderSize(io.NewSectionReader(file, 0, math.MaxInt64), bufferSize)}
+	head, err := s.input.Peek(16)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
@@ -62,26 +62,26 @@ func newSource(file io.ReaderAt) (*source, error) {
 
 // discard skips n bytes of the file, which must be buffered.
 func (s *source) discard(n int) {
-	_, _ = s.in.Discard(n) // Discard cannot fail because the bytes are buffered.
+	_, _ = s.input.Discard(n) // Discard cannot fail because the bytes are buffered.
 	s.offset += int64(n)
 }
 
 func (s *source) seek(offset int64) {
-	s.in.Reset(io.NewSectionReader(s.file, offset, math.MaxInt64-offset))
+	s.input.Reset(io.NewSectionReader(s.file, offset, math.MaxInt64-offset))
 	s.offset, s.pending = offset, nil
 }
 
 // readByte returns the next byte. Malformed UTF-16 yields a byte that is invalid in UTF-8.
 func (s *source) readByte() (byte, error) {
 	if s.order == nil {
-		c, err := s.in.ReadByte()
+		c, err := s.input.ReadByte()
 		if err == nil {
 			s.offset++
 		}
 		return c, err
 	}
 	if len(s.pending) == 0 {
-		units, err := s.in.Peek(4)
+		units, err := s.input.Peek(4)
 		if len(units) == 0 || err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
 		}
@@ -123,7 +123,7 @@ func (s *source) skip(c byte) bool {
 	if s.order != nil {
 		size = 2
 	}
-	next, err := s.in.Peek(size)
+	next, err := s.input.Peek(size)
 	if err != nil {
 		return false
 	}
