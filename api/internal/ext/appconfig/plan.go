@@ -100,10 +100,13 @@ func (s *Service) Require(req *wire.Request, app *directory.Application, c wire.
 
 func (st *state) check(c wire.Condition) error {
 	etag, err := st.etag()
-	if err == nil && (c.Absent || len(c.Versions) > 0 && !slices.Contains(c.Versions, etag)) {
-		err = fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
+	if err != nil {
+		return err
 	}
-	return err
+	if c.Absent || len(c.Versions) > 0 && !slices.Contains(c.Versions, etag) {
+		return fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
+	}
+	return nil
 }
 
 // CompareSettings returns the changes that an update of one collection's settings makes to its
@@ -115,8 +118,11 @@ func (s *Service) CompareSettings(req *wire.Request, app entity.AppID, owned boo
 	}
 	err = cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
 		col, _, err := storage.ReadCollection(v, app, name)
-		if err != nil || col.Count == 0 {
+		if err != nil {
 			return err
+		}
+		if col.Count == 0 {
+			return nil
 		}
 		stored, err := storage.ReadSettings(v, app, col.ID)
 		if err != nil {
@@ -130,7 +136,7 @@ func (s *Service) CompareSettings(req *wire.Request, app entity.AppID, owned boo
 		if err = cmp.Or(fromErr, err); err != nil {
 			return err
 		}
-		d := differ{st: &state{counts: map[string]uint64{name: col.Count}}, target: &target{changes: map[string]*command.CollectionChange{name: change}}}
+		d := differ{state: &state{counts: map[string]uint64{name: col.Count}}, target: &target{changes: map[string]*command.CollectionChange{name: change}}}
 		d.compare([]string{"collections", name}, mustMarshal(from), mustMarshal(to))
 		changes = d.changes
 		return nil
@@ -188,7 +194,7 @@ func (t *target) diff(st *state) ([]Change, error) {
 	}
 	// Groups are only ever created.
 	t.Groups = st.Groups
-	d := differ{st: st, target: t, changes: []Change{}}
+	d := differ{state: st, target: t, changes: []Change{}}
 	d.compare(nil, mustMarshal(&st.Document), mustMarshal(&t.Document))
 	for _, group := range t.newGroups {
 		path, _ := jsontext.FindText(group.JSON, "path")

@@ -57,7 +57,7 @@ func (s *watchScan) checkPassed(id entity.CollectionID) error {
 		return nil
 	}
 	for _, path := range s.buckets.timePaths() {
-		s.w.clockScans.Inc()
+		s.worker.clockScans.Inc()
 		for _, span := range path.Spans(s.since.clock, s.view.Now()) {
 			err := span.Each(s.view, s.app, id, s.pace, func(e *entity.Entity) error { return s.checkVersions(notWritten, e, e) })
 			if err != nil {
@@ -73,7 +73,7 @@ func (s *watchScan) hasTimePassed() bool { return s.since.clock != 0 && s.since.
 // formerScope returns a scope as of the time at which the scan starts, bound to the scan's view.
 func (s *watchScan) formerScope(scope *query.Scope) (_ *query.Scope, err error) {
 	if s.formerScopes[scope] == nil {
-		s.formerScopes[scope], err = scope.At(s.view, cmp.Or(s.since.clock, s.view.Now()), s.w)
+		s.formerScopes[scope], err = scope.At(s.view, cmp.Or(s.since.clock, s.view.Now()), s.worker)
 	}
 	return s.formerScopes[scope], err
 }
@@ -82,14 +82,17 @@ func (s *watchScan) formerScope(scope *query.Scope) (_ *query.Scope, err error) 
 func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Entity) (bool, error) {
 	x := entry.watch
 	isCandidate, err := x.matchesAny(former, current)
-	if err != nil || !isCandidate || s.w.shared || x.scope == nil {
+	if err != nil {
 		return isCandidate, err
+	}
+	if !isCandidate || s.worker.shared || x.scope == nil {
+		return isCandidate, nil
 	}
 	then, err := s.formerScope(x.scope)
 	if err != nil {
 		return false, err
 	}
-	now := x.scope.On(s.view, s.w)
+	now := x.scope.On(s.view, s.worker)
 	if !x.timeOnly {
 		before, err := then.Contribution(x.dependency, former)
 		if err != nil {
@@ -100,9 +103,11 @@ func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Enti
 	}
 	was, errThen := contains(then, former)
 	is, errNow := contains(now, former)
-	err = cmp.Or(errThen, errNow)
-	if err != nil || was == is || entry.owner.passed == nil {
+	if err := cmp.Or(errThen, errNow); err != nil {
 		return was != is, err
+	}
+	if was == is || entry.owner.passed == nil {
+		return was != is, nil
 	}
 	if was && s.late[former.Seq] { // The version may have been written with a time that had passed.
 		return false, nil
@@ -169,7 +174,7 @@ func (f *feed) addPassed(w *worker, v *storage.View, d *draft) error {
 	var entered [maxQueries][]ql.Node
 	for _, p := range d.passed.list {
 		on := f.queryLabel(p.queryIndex)
-		same := func(it item) bool { return it.c.id == p.id && it.queryIndex == on }
+		same := func(it item) bool { return it.entity.id == p.id && it.queryIndex == on }
 		switch {
 		case slices.Contains(d.resets, on) || !d.at.hasEntitiesOf(p.queryIndex):
 		case slices.ContainsFunc(d.sets, same) || slices.ContainsFunc(d.removals, same):
@@ -188,7 +193,9 @@ func (f *feed) addPassed(w *worker, v *storage.View, d *draft) error {
 		req.Query, req.Limit = new(*req.Query), len(ids)
 		req.HasCapacity = func(int, int) bool { return true }
 		w.inUse = messageCopies * d.bytes
-		if err := cmp.Or(req.Query.Restrict(ql.Any(ids...)), w.count(min(d.passed.bytes, MaxMessageBytes))); err != nil {
+		restrictErr := req.Query.Restrict(ql.Any(ids...))
+		countErr := w.count(min(d.passed.bytes, MaxMessageBytes))
+		if err := cmp.Or(restrictErr, countErr); err != nil {
 			return err
 		}
 		page, err := f.fetch(w, v, i, &entities.Read{Request: req})

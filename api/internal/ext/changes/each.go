@@ -60,7 +60,7 @@ func (f *feed) rehash() {
 
 // eachBinding returns the data that positions are bound to. It does not depend on the queries.
 func (f *feed) eachBinding() []byte {
-	return binary.BigEndian.AppendUint32(append([]byte("each"), f.h.ID[:]...), uint32(f.app.Number))
+	return binary.BigEndian.AppendUint32(append([]byte("each"), f.handlers.ID[:]...), uint32(f.app.Number))
 }
 
 // eachHeader is the length of a position without its hashes: the log index and the change number,
@@ -86,15 +86,18 @@ func (f *feed) encodeEach(b []byte, at *feedPosition) string {
 			b = append(b, f.hashes[i][:]...)
 		}
 	}
-	return strings.TrimSuffix(f.h.Engine.EncodeCursor(f.eachBinding(), b)+"."+at.cursor, ".")
+	return strings.TrimSuffix(f.handlers.Engine.EncodeCursor(f.eachBinding(), b)+"."+at.cursor, ".")
 }
 
 // decodeEach parses a position, which may have been issued for other queries. The queries that it
 // does not cover are pending. It returns false if the position is invalid.
 func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 	text, cursor, _ := strings.Cut(text, ".")
-	b, err := f.h.Engine.DecodeCursor(f.eachBinding(), text)
-	if err != nil || len(b) < eachHeader || (len(b)-eachHeader)%len(queryHash{}) != 0 {
+	b, err := f.handlers.Engine.DecodeCursor(f.eachBinding(), text)
+	if err != nil {
+		return at, false
+	}
+	if len(b) < eachHeader || (len(b)-eachHeader)%len(queryHash{}) != 0 {
 		return at, false
 	}
 	at.Change, at.pending = keys.Change{Index: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint32(b[8:])}, f.plainQueries()
@@ -160,8 +163,11 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 	}
 	changed, err := f.changedSubqueries(w, v, checked, d)
 	resend(changed, resetAltered)
-	if err != nil || d.at.listing {
+	if err != nil {
 		return err
+	}
+	if d.at.listing {
+		return nil
 	}
 	err = f.addChanges(w, v, applied, d.at.pending|f.results.queries, d)
 	if errors.Is(err, errTooLarge) {

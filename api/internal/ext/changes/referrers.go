@@ -19,7 +19,7 @@ func (s *watchScan) affectsReferrers(by query.Referrers, index uint64, former, c
 	if (former == nil) == (current == nil) || by.Collection == 0 {
 		return false, nil
 	}
-	if s.w.shared { // One result serves all subscribers.
+	if s.worker.shared { // One result serves all subscribers.
 		by.Where = nil
 	}
 	referenced, known := s.referenced[by]
@@ -48,8 +48,11 @@ func (s *watchScan) findReferrer(by query.Referrers, target entity.ID, until uin
 			refers = id == target
 			return !refers
 		})
-		if err != nil || !refers || newer[e.Seq] {
+		if err != nil {
 			return err
+		}
+		if !refers || newer[e.Seq] {
+			return nil
 		}
 		matches, err := condition.Matches(&rule.Caller{}, e, rule.Stored)
 		if matches {

@@ -127,11 +127,11 @@ func (f *feed) releaseResults() {
 		return
 	}
 	f.results.shared = nil
-	f.h.mu.Lock()
-	defer f.h.mu.Unlock()
+	f.handlers.mu.Lock()
+	defer f.handlers.mu.Unlock()
 	shared.refs--
 	if shared.refs == 0 {
-		delete(f.h.mu.results, shared.key)
+		delete(f.handlers.mu.results, shared.key)
 		shared.memory.Close()
 	}
 }
@@ -143,12 +143,12 @@ func (f *feed) acquireResults() *sharedResults {
 		return shared
 	}
 	f.releaseResults()
-	f.h.mu.Lock()
-	defer f.h.mu.Unlock()
-	shared := f.h.mu.results[f.sharingKey]
+	f.handlers.mu.Lock()
+	defer f.handlers.mu.Unlock()
+	shared := f.handlers.mu.results[f.sharingKey]
 	if shared == nil {
-		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.h.Resources.NewBudget(f.budget.Client())}
-		f.h.mu.results[f.sharingKey] = shared
+		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.handlers.Resources.NewBudget(f.budget.Client())}
+		f.handlers.mu.results[f.sharingKey] = shared
 	}
 	shared.refs++
 	f.results.shared = shared
@@ -157,15 +157,21 @@ func (f *feed) acquireResults() *sharedResults {
 
 // buildWithResults is like [feed.buildNext], for a feed that has windows or aggregates.
 func (f *feed) buildWithResults(w *worker) (*message, error) {
-	now, err := f.h.versions(w.ctx, f.app.Number)
+	now, err := f.handlers.versions(w.ctx, f.app.Number)
 	if err != nil {
 		return nil, err
 	}
 	// Do the work that other feeds cannot share before taking the lock.
-	if f.since != "" || f.at.Index == 0 || f.at.listing || f.at.pending != 0 || now != f.results.boundAt || !f.streaming {
+	isPositioned := f.since == "" && f.at.Index != 0 && !f.at.listing && f.at.pending == 0
+	if !isPositioned || now != f.results.boundAt || !f.streaming {
 		m, err := f.buildAt(w, now)
-		if err != nil || !m.isEmpty() || f.at.listing || f.at.pending != 0 || !f.streaming && !f.results.resetDue {
+		if err != nil {
 			return m, err
+		}
+		isListing := f.at.listing || f.at.pending != 0
+		needsResults := f.streaming || f.results.resetDue
+		if !m.isEmpty() || isListing || !needsResults {
+			return m, nil
 		}
 	}
 	shared := f.acquireResults()
@@ -188,14 +194,17 @@ func (f *feed) buildWithResults(w *worker) (*message, error) {
 		return m, err
 	}
 	wait(w.ctx, nil, time.Until(shared.notBefore))
-	if now, err = f.h.versions(w.ctx, f.app.Number); err != nil {
+	if now, err = f.handlers.versions(w.ctx, f.app.Number); err != nil {
 		return nil, err
 	}
 	m, err := f.buildAt(w, now)
-	if err == nil && !f.streaming && m.isEmpty() && f.results.resetDue { // The rule or the indexes have just changed.
-		m = f.newMessage(m.at, true, true, &changeSet{})
+	if err != nil {
+		return m, err
 	}
-	return m, err
+	if !f.streaming && m.isEmpty() && f.results.resetDue { // The rule or the indexes have just changed.
+		return f.newMessage(m.at, true, true, &changeSet{}), nil
+	}
+	return m, nil
 }
 
 // buildAt calls [feed.buildNext]. now must be read before the call.
@@ -222,7 +231,10 @@ func growStack(i uint8) byte {
 // The caller's access must not have changed since the feed compiled its queries, and the client
 // must have received a message for those queries.
 func (f *feed) canUse(u *update) bool {
-	if u == nil || f.rebound || u.at < f.viewIndex || u.seen != f.results.boundAt || !f.authorized(u.seen) {
+	if u == nil || u.at < f.viewIndex {
+		return false
+	}
+	if f.rebound || u.seen != f.results.boundAt || !f.authorized(u.seen) {
 		return false
 	}
 	// The changes of the other queries depend on the time of each feed's own position.
@@ -244,12 +256,14 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 	if reset {
 		r.sent, r.resetDue = [maxQueries]*summary{}, true
 	}
-	if !r.locked || r.shared.key != f.sharingKey || d.more || len(d.resets) > 0 || reset && d.count() > 0 {
+	holdsSharedResults := r.locked && r.shared.key == f.sharingKey
+	isListing := d.more || len(d.resets) > 0 || reset && d.count() > 0
+	if !holdsSharedResults || isListing {
 		return f.withoutResults(d), nil
 	}
 	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, clock: d.at.clock, changes: d.changeSet, watches: f.watches}
 	started := time.Now()
-	err := panics.Catch(f.h.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
+	err := panics.Catch(f.handlers.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
 	r.shared.notBefore = time.Now().Add(delayFactor * time.Since(started))
 	if errors.Is(err, errNoQuota) {
 		return f.withoutResults(d), nil
@@ -278,7 +292,7 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		return err
 	}
 	w.leave() // Release the CPU slot, because the calls below may block.
-	if u.seen, err = f.h.versions(w.ctx, f.app.Number); err != nil {
+	if u.seen, err = f.handlers.versions(w.ctx, f.app.Number); err != nil {
 		return err
 	}
 	w.base += u.changes.bytes
@@ -296,7 +310,7 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		case q.function != nil:
 			u.results[i], err = f.refreshFunction(w, v, i, u)
 		case shared.live[i] == nil:
-			if shared.live[i], err = f.h.Engine.NewLiveResult(f.request(i), f.scopes[i]); err != nil {
+			if shared.live[i], err = f.handlers.Engine.NewLiveResult(f.request(i), f.scopes[i]); err != nil {
 				break
 			}
 			fallthrough
@@ -369,15 +383,16 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 	seen, start := map[entity.Seq]bool{}, w.read
 	err = journal.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, id, positionAfter(after).Change), 0))
 	for ; err == nil && journal.more; err = journal.advance(v, app) {
-		if len(seen) > f.h.cfg.MaxRecords || w.read-start > maxReadBytes {
+		if len(seen) > f.handlers.cfg.MaxRecords || w.read-start > maxReadBytes {
 			for _, i := range queries {
 				shared.live[i].Invalidate()
 			}
 		}
-		if queries = slices.DeleteFunc(queries, func(i int) bool { return shared.live[i].Stale() }); len(queries) == 0 {
+		queries = slices.DeleteFunc(queries, func(i int) bool { return shared.live[i].Stale() })
+		if len(queries) == 0 {
 			return nil
 		}
-		r, err := entity.DecodeJournalEntry(journal.it.Value())
+		r, err := entity.DecodeJournalEntry(journal.iterator.Value())
 		if err == nil {
 			err = w.count(recordBytes + len(r.Former))
 		}

@@ -73,7 +73,7 @@ func (p *plan) checkRules(bundle *functions.Plan) (err error) {
 	if p.config != nil {
 		paths = p.config.RulePaths
 	} else if len(bundle.Migrations) > 0 {
-		paths, err = p.s.Config.RulePaths(p.req, p.app)
+		paths, err = p.service.Config.RulePaths(p.req, p.app)
 	}
 	for _, read := range paths {
 		property, _, _ := strings.Cut(read.Path, ".")
@@ -98,7 +98,10 @@ func (p *plan) checkMigrated(c *route.Call, bundle *functions.Plan) error {
 			} else if !exists {
 				p.warnAboutFunction("collection %s does not exist, so its migrations finish without effect; check its name", name)
 			}
-			if err = cmp.Or(err, settingsErr, checkProtections(bundle, name, &stored, next)); err != nil {
+			if err := cmp.Or(err, settingsErr); err != nil {
+				return err
+			}
+			if err := checkProtections(bundle, name, &stored, next); err != nil {
 				return err
 			}
 		}

@@ -149,8 +149,11 @@ func (s *service) markManaged(c *route.Call, in parts) error {
 	}
 	store := records.Latest(c.Req.Context(), s.cluster)
 	stored, err := managed.Get(store, c.App.Number, "")
-	if err != nil || with(stored.Value) == stored.Value {
+	if err != nil {
 		return err
+	}
+	if with(stored.Value) == stored.Value {
+		return nil
 	}
 	return managed.Update(store, c.App.Number, "", func(r *records.Record[managedParts]) error {
 		r.Value = with(r.Value)
@@ -246,7 +249,7 @@ func (s *service) putSite(c *route.Call) (*wire.Response, error) {
 
 // DeploySettings implements [collections.Deployer].
 func (s *service) DeploySettings(c *entities.Call, change *command.CollectionChange, allowDestructive bool) (err error) {
-	p := &plan{s: s, req: c.Req, app: c.Req.App.Number, propose: c.Propose}
+	p := &plan{service: s, req: c.Req, app: c.Req.App.Number, propose: c.Propose}
 	defer p.close()
 	p.op.By, p.op.AllowDestructive = change.Settings.By, allowDestructive
 	if !allowDestructive {

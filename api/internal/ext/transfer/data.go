@@ -96,7 +96,7 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)
 	}
 	o.adoptMigrations = func() error { return nil }
-	o.target = &restoreTarget{ctx: ctx, h: h, app: app}
+	o.target = &restoreTarget{ctx: ctx, handlers: h, app: app}
 	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
 	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) {
 		return h.schemas.ParseSchema(ctx, t, text)
@@ -148,10 +148,13 @@ func (h *Handlers) importChunk(ctx, uploadCtx context.Context, app App, d *trans
 	}
 	op.Staged = entity.HashID([]byte("staged"), d.Blob[:])
 	whole, err := h.stage(ctx, app.Number, d, op)
-	if err != nil || !d.Last() {
+	if err != nil {
 		return nil, err
 	}
-	return op, h.putObject(ctx, uploadCtx, app, d, &stagedReader{ctx: uploadCtx, h: h, app: app.Number, id: op.Staged, blob: whole})
+	if !d.Last() {
+		return nil, nil
+	}
+	return op, h.putObject(ctx, uploadCtx, app, d, &stagedReader{ctx: uploadCtx, handlers: h, app: app.Number, id: op.Staged, blob: whole})
 }
 
 // stage stores a chunk in the cluster, where it is kept until the rest of the file arrives. For the
@@ -165,16 +168,22 @@ func (h *Handlers) stage(ctx context.Context, app entity.AppID, d *transfer.Data
 			return b, err
 		}
 	}
-	if _, err = h.do(ctx, app, command.PutChunk{Blob: op.Staged, Number: op.Number, Data: d.Bytes}); err != nil || !d.Last() {
+	if _, err = h.do(ctx, app, command.PutChunk{Blob: op.Staged, Number: op.Number, Data: d.Bytes}); err != nil {
 		return b, err
+	}
+	if !d.Last() {
+		return b, nil
 	}
 	err = h.read(ctx, app, func(v *storage.View) error {
 		var found bool
 		b, found, err = tables.Blobs.In(app).Get(v, op.Staged)
-		if err == nil && (!found || b.Written != b.Chunks() || b.Size != d.Size) {
-			err = fault.New(fault.EntityNotFound, "chunks of file %s are missing or have expired; run the import again", d.Blob)
+		if err != nil {
+			return err
 		}
-		return err
+		if !found || b.Written != b.Chunks() || b.Size != d.Size {
+			return fault.New(fault.EntityNotFound, "chunks of file %s are missing or have expired; run the import again", d.Blob)
+		}
+		return nil
 	})
 	return b, err
 }
@@ -183,10 +192,13 @@ func (h *Handlers) stage(ctx context.Context, app entity.AppID, d *transfer.Data
 func (h *Handlers) putObject(ctx, uploadCtx context.Context, app App, d *transfer.Data, body io.Reader) error {
 	err := h.read(ctx, app.Number, func(v *storage.View) error {
 		b, found, err := tables.Blobs.In(app.Number).Get(v, d.Blob)
-		if err == nil && found && (b.State != entity.BlobOpen || b.Object == "") {
-			err = fault.New(fault.Conflict, "file %s is attached to another entity or is being deleted", d.Blob)
+		if err != nil {
+			return err
 		}
-		return err
+		if found && (b.State != entity.BlobOpen || b.Object == "") {
+			return fault.New(fault.Conflict, "file %s is attached to another entity or is being deleted", d.Blob)
+		}
+		return nil
 	})
 	if err != nil {
 		return err
@@ -203,12 +215,12 @@ func (h *Handlers) putObject(ctx, uploadCtx context.Context, app App, d *transfe
 // stagedReader reads a staged blob. Each read opens a new storage view so that it sees all staged
 // chunks.
 type stagedReader struct {
-	ctx  context.Context // stored because io.Reader takes no context
-	h    *Handlers
-	app  entity.AppID
-	id   entity.ID
-	blob entity.Blob
-	at   uint64
+	ctx      context.Context // stored because io.Reader takes no context
+	handlers *Handlers
+	app      entity.AppID
+	id       entity.ID
+	blob     entity.Blob
+	at       uint64
 }
 
 // Read implements io.Reader.
@@ -216,13 +228,16 @@ func (s *stagedReader) Read(p []byte) (n int, err error) {
 	if s.at >= s.blob.Size {
 		return 0, io.EOF
 	}
-	err = s.h.read(s.ctx, s.app, func(v *storage.View) error {
+	err = s.handlers.read(s.ctx, s.app, func(v *storage.View) error {
 		var found bool
 		n, found, err = v.CopyChunk(p, s.app, s.id, uint32(s.at/s.blob.Chunk), int(s.at%s.blob.Chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
-		if err == nil && (!found || n == 0) && len(p) > 0 {
-			err = fault.New(fault.EntityNotFound, "staged file %s no longer exists", s.id)
+		if err != nil {
+			return err
 		}
-		return err
+		if (!found || n == 0) && len(p) > 0 {
+			return fault.New(fault.EntityNotFound, "staged file %s no longer exists", s.id)
+		}
+		return nil
 	})
 	s.at += uint64(n) // #nosec G115 -- not negative
 	return n, err

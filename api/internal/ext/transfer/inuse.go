@@ -77,7 +77,7 @@ func (o *options) keepsCollection(c *collectionState) bool {
 // It returns an error if the file protects its entities, and the collection neither has that
 // protection nor was ever configured. Skipping the settings would then expose the imported data.
 func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, imported *transfer.Settings) (skip bool, err error) {
-	keeps, owned, err := p.o.keepsSettings()
+	keeps, owned, err := p.options.keepsSettings()
 	if err != nil {
 		return false, err
 	}
@@ -86,7 +86,7 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 	}
 	current, reason := export.Settings(typ.Collection, &c.settings), "is in use and keeps its settings"
 	switch {
-	case p.o.keepsCollection(&c):
+	case p.options.keepsCollection(&c):
 	case c.isUnused() && owned && c.settings.HasRules() && p.lacksRules(imported, keeps):
 		reason = "lacks rules in the file, and keeps the default settings of the access mode owner"
 	default:
@@ -104,9 +104,9 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 }
 
 // lacksRules reports whether imported settings, which may be nil, omit rules and come without the
-// permissions that protected their entities. keeps is the result of p.o.keepsSettings.
+// permissions that protected their entities. keeps is the result of p.options.keepsSettings.
 func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
-	if p.o.export != nil && (!keeps || p.o.isOwnExport()) {
+	if p.options.export != nil && (!keeps || p.options.isOwnExport()) {
 		return false
 	}
 	if imported == nil || jsontext.First(imported.Rules) != '{' {
@@ -120,7 +120,7 @@ func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
 	}
 	// A restore stores exactly the exported rules, whereas [planner.prepareCollection] completes
 	// others.
-	return declared == 0 || p.o.export != nil && declared < len(entity.RuleNames)
+	return declared == 0 || p.options.export != nil && declared < len(entity.RuleNames)
 }
 
 // continuesRestore reports whether a collection is locked by an unfinished restore that this import
@@ -192,24 +192,34 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	name, _ := jsontext.FindText(item.JSON, "name")
 	// A job imports its file in several steps, so it cannot distinguish an application that is
 	// in use from one that it has filled itself.
-	isJob := p.o.batchSize != nil
+	isJob := p.options.batchSize != nil
 	if isJob || !casefold.Contains(directory.PublicRoles(), name) {
 		return false, nil
 	}
-	keeps, _, err := p.o.keepsSettings()
-	if err != nil || !keeps {
+	keeps, _, err := p.options.keepsSettings()
+	if err != nil {
 		return false, err
+	}
+	if !keeps {
+		return false, nil
 	}
 	var held []string
 	var replaces bool
-	app := p.o.target.app.Number
-	err = p.o.target.read(func(v *storage.View) error {
+	app := p.options.target.app.Number
+	err = p.options.target.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, app, "roles")
-		if err != nil || p.o.continuesRestore(&s) {
+		if err != nil {
 			return err
 		}
-		if _, exists, err := storage.LocateID(v, app, item.ID); err != nil || exists {
+		if p.options.continuesRestore(&s) {
+			return nil
+		}
+		_, exists, err := storage.LocateID(v, app, item.ID)
+		if err != nil {
 			return err
+		}
+		if exists {
+			return nil
 		}
 		replaces = true
 		roles, _, err := storage.ReadCollectionID(v, app, "roles")
@@ -222,9 +232,12 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 		}
 		return err
 	})
-	added := permissionsBeyond(item.Permissions, held)
-	if err != nil || !replaces || len(added) == 0 {
+	if err != nil {
 		return false, err
+	}
+	added := permissionsBeyond(item.Permissions, held)
+	if !replaces || len(added) == 0 {
+		return false, nil
 	}
 	list := fault.Ellipsize(strings.Join(added, " "), 500)
 	if len(permissionsBeyond(held, item.Permissions)) > 0 {
@@ -295,8 +308,11 @@ func hasEdge(v *storage.View, app entity.AppID, e *command.ImportEdge) (bool, er
 	source, hasSource, sourceErr := storage.LocateID(v, app, e.Source.Target.ID)
 	target, hasTarget, targetErr := storage.LocateID(v, app, e.Target.Target.ID)
 	verb, hasVerb, err := storage.VerbID(v, app, e.Verb)
-	if err := cmp.Or(sourceErr, targetErr, err); err != nil || !hasSource || !hasTarget || !hasVerb {
+	if err := cmp.Or(sourceErr, targetErr, err); err != nil {
 		return false, err
+	}
+	if !hasSource || !hasTarget || !hasVerb {
+		return false, nil
 	}
 	_, connected, err := storage.Connected(v, app, source, verb, target)
 	return connected, err

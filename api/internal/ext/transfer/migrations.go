@@ -85,14 +85,14 @@ func readPreamble(body []byte) (p preamble) {
 	}
 }
 
-// compareMigrations prepares im.o.adoptMigrations for the empty collections that a request
+// compareMigrations prepares im.options.adoptMigrations for the empty collections that a request
 // restores. It rejects the request if the migrations of another of its collections differ from the
 // exported ones.
 func (im *lineImport) compareMigrations(start preamble) error {
 	if start.migrations == nil {
 		return im.warnOfUnlistedMigrations(&start)
 	}
-	o := im.o
+	o := im.options
 	o.export = start.header
 	if start.header == nil || start.header.Migrations == nil {
 		// The next request will not repeat the list, so it cannot check its collections.
@@ -101,7 +101,7 @@ func (im *lineImport) compareMigrations(start preamble) error {
 		}
 	}
 	var comparison *history.Comparison
-	err := im.o.target.read(func(v *storage.View) (err error) {
+	err := im.options.target.read(func(v *storage.View) (err error) {
 		comparison, err = history.Compare(v, im.app.Number, start.migrations)
 		return err
 	})
@@ -129,15 +129,19 @@ func (im *lineImport) compareMigrations(start preamble) error {
 		adopting = append(adopting, collection)
 		changes, warnings = append(changes, more...), append(warnings, notes...)
 	}
-	im.o.adoptMigrations = sync.OnceValue(func() error {
+	im.options.adoptMigrations = sync.OnceValue(func() error {
 		// A client may have stored an entity before the import locked the collection.
 		for _, collection := range adopting {
-			if state, err := o.target.stateOf(collection); err != nil || state.hasEntities {
-				return cmp.Or(err, comparison.Check(collection))
+			state, err := o.target.stateOf(collection)
+			if err != nil {
+				return err
+			}
+			if state.hasEntities {
+				return comparison.Check(collection)
 			}
 		}
 		for chunk := range slices.Chunk(changes, command.MaxRecordChanges) {
-			if _, err := im.h.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
+			if _, err := im.handlers.do(im.req.Context(), im.app.Number, records.Change(chunk...)); err != nil {
 				return err
 			}
 		}
@@ -153,7 +157,7 @@ func (im *lineImport) warnOfUnlistedMigrations(start *preamble) error {
 	if start.header == nil || len(start.collections) == 0 {
 		return nil
 	}
-	return im.o.target.read(func(v *storage.View) error {
+	return im.options.target.read(func(v *storage.View) error {
 		all, err := history.Export(v, im.app.Number, "")
 		for _, m := range all {
 			if slices.Contains(start.collections, m.Collection) {
@@ -169,9 +173,14 @@ func (im *lineImport) warnOfUnlistedMigrations(start *preamble) error {
 // have another form than the stored ones.
 func (o *options) checkMigrations(v *storage.View, collection string) error {
 	app := o.target.app.Number
-	err := cmp.Or(checkNotMigrated(v, app, collection, o.lastMigration), checkNotMigrating(v, app, collection))
-	if err != nil || o.export == nil || o.export.Migrations == nil {
+	if err := checkNotMigrated(v, app, collection, o.lastMigration); err != nil {
 		return err
+	}
+	if err := checkNotMigrating(v, app, collection); err != nil {
+		return err
+	}
+	if o.export == nil || o.export.Migrations == nil {
+		return nil
 	}
 	comparison, err := history.Compare(v, app, o.export.Migrations)
 	if err != nil {

@@ -18,11 +18,12 @@ import (
 // those commands.
 func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) error {
 	a := line.Application
-	modeled, err := p.o.isModeled()
+	modeled, err := p.options.isModeled()
 	if err != nil {
 		return err
 	}
-	if !modeled && a.AutoCreate == nil && a.Teams == nil && p.o.export == nil {
+	fileHasModel := a.AutoCreate != nil || a.Teams != nil
+	if !modeled && !fileHasModel && p.options.export == nil {
 		if len(seed) == 0 {
 			return nil
 		}
@@ -49,7 +50,7 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 		op.Teams = &teams
 		op.AutoCreate = &autoCreate
 		op.NameKeys = a.Access == transfer.AccessOwner && !a.UniqueNames
-		op.Restore = p.o.export != nil
+		op.Restore = p.options.export != nil
 	}
 	return err
 }
@@ -59,11 +60,11 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 func (p *planner) declareRenames(b *batch, name string, s *transfer.Settings) error {
 	text := cmp.Or(s, &transfer.Settings{}).Model
 	declared := schema.DeclaredRename(name, text)
-	typ, err := supportedType(name, p.o.renames|declared)
+	typ, err := supportedType(name, p.options.renames|declared)
 	if err != nil {
 		return err
 	}
-	if p.o.export != nil && typ.IsRenamed() && declared == 0 {
+	if p.options.export != nil && typ.IsRenamed() && declared == 0 {
 		return errUndeclaredRename()
 	}
 	m, _, err := typ.ParseModel(text)
@@ -75,27 +76,27 @@ func (p *planner) declareRenames(b *batch, name string, s *transfer.Settings) er
 		names = append(names, typ.Collection)
 	}
 	for _, r := range m.References {
-		if p.o.export != nil && entity.IsBuiltIn(r.Collection) {
+		if p.options.export != nil && entity.IsBuiltIn(r.Collection) {
 			names = append(names, r.Collection)
 		}
 	}
 	for _, name := range names {
-		if entity.RenameOf(name)&^p.o.renames == 0 {
+		if entity.RenameOf(name)&^p.options.renames == 0 {
 			continue
 		}
 		if b.op != nil {
 			return errFull
 		}
 		change := command.CollectionChange{Settings: command.PutSettings{Collection: name, Task: entity.NewID()}, Model: entity.Model{Renamed: true}}
-		t := p.o.target
-		_, err := t.h.do(t.ctx, t.app.Number, command.Configure{Restore: true, Collections: []command.CollectionChange{change}})
+		t := p.options.target
+		_, err := t.handlers.do(t.ctx, t.app.Number, command.Configure{Restore: true, Collections: []command.CollectionChange{change}})
 		if fault.Is(err, fault.Conflict) { // The entities must not be imported into the built-in collection.
 			return fault.New(fault.PreconditionFailed, "%s", fault.ClientError(err).Message)
 		}
 		if err != nil {
 			return err
 		}
-		p.o.renames |= entity.RenameOf(name)
+		p.options.renames |= entity.RenameOf(name)
 	}
 	return nil
 }
@@ -114,7 +115,10 @@ func unresolvedWarnings(v *storage.View, app entity.AppID) (warnings []string, e
 		}
 		for i, row := range s.Rules {
 			r, err := rule.Decode(row.Tree)
-			if err != nil || len(warnings) >= maxErrors { // An empty tree does not decode.
+			if err != nil { // An empty tree does not decode.
+				continue
+			}
+			if len(warnings) >= maxErrors {
 				continue
 			}
 			err = model.CheckTrusted(r.CallerProperties(), rule.ViewSource(v, app).Settings)
@@ -137,7 +141,9 @@ func (p *planner) addModel(b *batch, line *transfer.Line) error {
 	m := line.Model
 	target, validTarget := entity.ParseID(m.UUID)
 	user, validUser := entity.ParseID(m.User)
-	if !validTarget && (m.UUID != "" || m.Kind != "sequence") || !validUser && m.User != "" {
+	badTarget := !validTarget && (m.UUID != "" || m.Kind != "sequence")
+	badUser := !validUser && m.User != ""
+	if badTarget || badUser {
 		return fault.New(fault.IllegalArgument, "%s line has an invalid UUID", m.Kind)
 	}
 	item := command.ModelItem{Target: target, User: user, Role: m.Role, Line: line.Number}
@@ -145,7 +151,7 @@ func (p *planner) addModel(b *batch, line *transfer.Line) error {
 		if (m.Name == "") != (m.Kind == "cascade") {
 			return fault.New(fault.IllegalArgument, "a sequence line must have a name, and a cascade line must not")
 		}
-		typ, err := supportedType(m.Collection, p.o.renames)
+		typ, err := supportedType(m.Collection, p.options.renames)
 		if err != nil {
 			return err
 		}

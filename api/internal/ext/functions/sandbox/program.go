@@ -148,8 +148,12 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 			<-p.loading
 		}
 	}()
-	if img, err := p.cachedImage(); img != nil || err != nil {
+	img, err := p.cachedImage()
+	if err != nil {
 		return img, err
+	}
+	if img != nil {
+		return img, nil
 	}
 	if err := p.prepareLoad(ctx, r); err != nil {
 		return nil, err
@@ -203,7 +207,7 @@ func (p *Program) finishLoad(r *Run, results chan<- loadResult, abandoned <-chan
 		}
 		e.trimCache()
 	}
-	if errors.As(err, new(*Exception)) || errors.Is(err, ErrCPU) || errors.Is(err, ErrMemory) || errors.Is(err, ErrStack) || errors.Is(err, ErrMisuse) {
+	if isCodeFailure(err) {
 		p.failure, p.failedAt = err, time.Now()
 	}
 	e.mu.Unlock()
@@ -216,6 +220,13 @@ func (p *Program) finishLoad(r *Run, results chan<- loadResult, abandoned <-chan
 			p.unref(img)
 		}
 	}
+}
+
+// isCodeFailure reports whether the program's own code caused err, by throwing an exception,
+// exceeding a limit or misusing the host.
+func isCodeFailure(err error) bool {
+	exceedsLimit := errors.Is(err, ErrCPU) || errors.Is(err, ErrMemory) || errors.Is(err, ErrStack)
+	return exceedsLimit || errors.As(err, new(*Exception)) || errors.Is(err, ErrMisuse)
 }
 
 func (p *Program) cachedImage() (*image, error) {
@@ -270,15 +281,15 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 		r.code += "\n;import '" + gateModule + "'"
 	}
 	err := r.enter(p.engine.lifetime, func() {
-		r.in.boot()
+		r.instance.boot()
 		r.invoke("load", "", "")
 		if !r.gated {
 			r.requireLoaded()
 		}
-		r.in.call("free", r.in.call("malloc", heapHeadroom))
-		r.in.clearFreeHeap()
+		r.instance.call("free", r.instance.call("malloc", heapHeadroom))
+		r.instance.clearFreeHeap()
 		// If the snapshot were just below the threshold, every run would collect the entire heap.
-		r.in.call("qjs_set_gc_threshold", max(r.in.call("qjs_get_gc_threshold"), uint64(r.in.memory.size-stackBytes)))
+		r.instance.call("qjs_set_gc_threshold", max(r.instance.call("qjs_get_gc_threshold"), uint64(r.instance.memory.size-stackBytes)))
 	})
 	if reason, ok := errors.AsType[*randomnessError](err); ok {
 		p.deferredBy = reason
@@ -286,8 +297,8 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 	if err != nil {
 		return nil, err
 	}
-	memory := r.in.memory.bytes()[stackBytes:]
-	img := &image{size: len(memory), handles: r.in.handles, sourceMap: r.sourceMap, budget: p.newBudget(), footprint: int64(len(memory) + 2*mapBytes), refs: 1, deferredBy: p.deferredBy}
+	memory := r.instance.memory.bytes()[stackBytes:]
+	img := &image{size: len(memory), handles: r.instance.handles, sourceMap: r.sourceMap, budget: p.newBudget(), footprint: int64(len(memory) + 2*mapBytes), refs: 1, deferredBy: p.deferredBy}
 	if img.footprint > p.engine.config.CacheBytes {
 		return nil, &Exception{Message: fmt.Sprintf("the loaded bundle is too large for this server; remove imports, or raise --functions-mb above %d", 3*img.footprint>>20)}
 	}

@@ -56,14 +56,21 @@ func (o *Options) Check(v *storage.View) error {
 	if o.Only == "" {
 		return nil
 	}
-	if typ, err := schema.Of(o.Only); err != nil || typ.Default {
+	typ, err := schema.Of(o.Only)
+	if err != nil {
 		return err
 	}
-	c, exists, err := storage.ReadCollection(v, o.App, o.Only)
-	if err == nil && (!exists || c.Dropped) {
-		err = fault.New(fault.CollectionNotFound, "application has no collection %q", o.Only)
+	if typ.Default {
+		return nil
 	}
-	return err
+	c, exists, err := storage.ReadCollection(v, o.App, o.Only)
+	if err != nil {
+		return err
+	}
+	if !exists || c.Dropped {
+		return fault.New(fault.CollectionNotFound, "application has no collection %q", o.Only)
+	}
+	return nil
 }
 
 // Write writes a complete export to w. It stops at the first read or write error.
@@ -71,7 +78,7 @@ func Write(ctx context.Context, v *storage.View, o Options, w *transfer.Writer) 
 	if err := o.Check(v); err != nil {
 		return err
 	}
-	e := &exporter{ctx: ctx, view: v, Options: o, w: w}
+	e := &exporter{ctx: ctx, view: v, Options: o, writer: w}
 	if e.EdgeBatchSize == 0 {
 		e.EdgeBatchSize = 100_000
 	}
@@ -102,7 +109,7 @@ type exporter struct {
 	Options
 	ctx      context.Context
 	view     *storage.View
-	w        *transfer.Writer
+	writer   *transfer.Writer
 	names    map[entity.CollectionID]string // unquoted, because escapes can take six times the memory
 	onlyID   entity.CollectionID            // ID of the collection Only, if it exists
 	scanned  int                            // number of keys scanned
@@ -149,7 +156,7 @@ func (e *exporter) application(migrations []transfer.Migration) error {
 			return err
 		}
 		line.Migrations = migrations // Release 0.3 reads them only here.
-		e.w.Application(line)
+		e.writer.Application(line)
 	}
 	for i := range collections {
 		if err := e.collection(&collections[i]); err != nil {
@@ -192,7 +199,7 @@ func (e *exporter) checkAborted() error {
 	if err := e.interrupted(); err != nil {
 		return err
 	}
-	return e.w.Err()
+	return e.writer.Err()
 }
 
 // interrupted returns an error if the context has been canceled. It checks the context only on
@@ -228,13 +235,15 @@ func (e *exporter) collection(c *storage.Collection) error {
 		return err
 	}
 	line.Settings = Settings(c.Name, &s)
-	e.w.Collection(line)
-	return e.w.Err()
+	e.writer.Collection(line)
+	return e.writer.Err()
 }
 
 // Settings returns the exported form of a collection's settings, or nil if it has none.
 func Settings(collection string, s *entity.Settings) *transfer.Settings {
-	if !s.Declared && !s.HasRules() && s.Schema == "" && !needsModel(s) { // Clearing the settings resets only Declared.
+	// Clearing the settings resets only Declared.
+	isConfigured := s.Declared || s.HasRules() || s.Schema != ""
+	if !isConfigured && !needsModel(s) {
 		return nil
 	}
 	exported := transfer.SettingsOf(s)
@@ -295,7 +304,7 @@ func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) e
 			return err
 		}
 	}
-	e.w.Entity(e.quotedName(c.ID), &one, permissions, credentials)
+	e.writer.Entity(e.quotedName(c.ID), &one, permissions, credentials)
 	if one.Blob.IsZero() || e.NoData {
 		return nil
 	}
