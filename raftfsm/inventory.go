@@ -112,7 +112,11 @@ func (inv *Inventory) Choose(app entity.AppID, route tables.Route, latest entity
 	}
 	for _, c := range inv.copies[app] {
 		complete := c.IsActive() || c.State == entity.ResidenceFenced
-		if complete && (!found || c.recency() > best.recency() || c.recency() == best.recency() && c.Partition == route.Partition) {
+		if !complete {
+			continue
+		}
+		winsTie := c.recency() == best.recency() && c.Partition == route.Partition
+		if !found || c.recency() > best.recency() || winsTie {
 			best, found = c, true
 		}
 	}
@@ -143,7 +147,8 @@ func (inv *Inventory) Reconcile(state *storage.State) (orphans []Orphan, err err
 	view, routes := state.View(entity.System), map[entity.AppID]tables.Route{}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	l, err := ReadLocations(view)
-	if err = cmp.Or(err, tables.Each(view, tables.Routes, func(app entity.AppID, r tables.Route) { routes[app] = r })); err != nil {
+	routesErr := tables.Each(view, tables.Routes, func(app entity.AppID, r tables.Route) { routes[app] = r })
+	if err := cmp.Or(err, routesErr); err != nil {
 		return nil, err
 	}
 	chosen := map[entity.AppID]Copy{}
@@ -236,7 +241,9 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 		if m.IsFinished() {
 			continue
 		}
-		m.State, m.Error, m.Changed = entity.MoveAborted, "the cluster was restored", time.Now().UnixMilli()
+		m.State = entity.MoveAborted
+		m.Error = "the cluster was restored"
+		m.Changed = time.Now().UnixMilli()
 		if chosen[app].Partition == m.To {
 			m.State = entity.MoveDone
 			m.Error = ""

@@ -249,8 +249,7 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if m.cfg.OnOutcomes == nil || m.cfg.OnOutcomes(entry, outcomes) {
 			responses[i] = outcomes
 		}
-		// A large entry can leave a large buffer in the batch even if it was rolled back.
-		if m.release != nil || m.isFull() || m.tx.Batch.Rescanned() > maxRescanned || len(m.tx.Checksums) > 0 || m.tx.EndsEntry {
+		if m.mustCommit() {
 			if err := m.commit(); err != nil {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 			}
@@ -274,6 +273,18 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 
 // isFull reports whether the machine must commit after the current entry to free memory.
 func (m *Machine) isFull() bool { return m.tx.Batch.Size() > m.maxApply || m.tx.Catalog.IsFull() }
+
+// mustCommit reports whether the batch must be committed before the next log entry is applied.
+func (m *Machine) mustCommit() bool {
+	// A large entry can leave a large buffer in the batch even if it was rolled back.
+	if m.release != nil {
+		return true
+	}
+	if m.isFull() || m.tx.Batch.Rescanned() > maxRescanned {
+		return true
+	}
+	return len(m.tx.Checksums) > 0 || m.tx.EndsEntry
+}
 
 // admitLarge calls [Config.AdmitLarge], at most once for each entry.
 func (m *Machine) admitLarge() {
@@ -420,17 +431,21 @@ func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 		return data.ReplayOutcome(m.tx, cmd, &rec)
 	}
 	res, err := m.applyCommand(cmd)
-	if err != nil || !remembered || !res.IsFinal() {
+	if err != nil {
 		return res.Outcome, err
 	}
+	if !remembered || !res.IsFinal() {
+		return res.Outcome, nil
+	}
 	rec, err := data.RecordOutcome(m.tx, cmd, &res)
-	if err == nil {
-		err = m.window.Offload(m.tx.Unmetered, cmd, &rec, m.tx.Ledger.Quota(cmd.App))
+	if err != nil {
+		return res.Outcome, err
 	}
-	if err == nil {
-		m.window.Remember(cmd.Request, &rec)
+	if err := m.window.Offload(m.tx.Unmetered, cmd, &rec, m.tx.Ledger.Quota(cmd.App)); err != nil {
+		return res.Outcome, err
 	}
-	return res.Outcome, err
+	m.window.Remember(cmd.Request, &rec)
+	return res.Outcome, nil
 }
 
 // applyIdempotent is like applyOnce for a command with an idempotency key. The outcome is stored in
@@ -456,9 +471,13 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 		return data.ReplayOutcome(m.tx, cmd, &rec)
 	}
 	res, err := m.applyCommand(cmd)
-	// Clients retry a 429 with the same key, so recording a full queue would fail every retry.
-	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault || res.Fault == functions.ErrShareFull.Fault {
+	if err != nil {
 		return res.Outcome, err
+	}
+	// Clients retry a 429 with the same key, so recording a full queue would fail every retry.
+	queueIsFull := res.Fault == functions.ErrQueueFull.Fault || res.Fault == functions.ErrShareFull.Fault
+	if !res.IsFinal() || queueIsFull {
+		return res.Outcome, nil
 	}
 	// The proposer repeats a compare-and-swap with the same request ID until it succeeds.
 	if cmd.Kind() == command.KindChangeRecords && res.Fault != nil && res.Fault.Code == fault.Conflict {

@@ -105,8 +105,11 @@ func CheckSearchIndexes(state *storage.State, p entity.Partition) (err error) {
 // checkSettings implements [CheckSearchIndexes] for the encoded settings of one collection.
 func checkSettings(state *storage.State, view *storage.View, app entity.AppID, collection entity.CollectionID, encoded []byte) error {
 	settings, err := entity.DecodeSettings(encoded)
-	if err != nil || !settings.HasOldSearch() {
+	if err != nil {
 		return err
+	}
+	if !settings.HasOldSearch() {
+		return nil
 	}
 	name, _, err := storage.CollectionName(view, app, collection)
 	if err != nil {

@@ -85,8 +85,12 @@ func (t *transition) apply() error {
 		if t.old != (State{}) && !t.old.Anonymous {
 			return fault.Replicated(fault.Conflict, "account is already registered")
 		}
-		n.Username, n.Email, n.Address = t.Profile.Username, t.Profile.Email, addressIn(t.Profile.Email)
-		n.Anonymous, n.SelfNamed, n.Activated = t.Anonymous, !t.assignsAddresses(), true
+		n.Username = t.Profile.Username
+		n.Email = t.Profile.Email
+		n.Address = addressIn(t.Profile.Email)
+		n.Anonymous = t.Anonymous
+		n.SelfNamed = !t.assignsAddresses()
+		n.Activated = true
 		n.Assigned, n.Proven = !n.SelfNamed, t.Address != ""
 		n.Confirmed = n.Proven || t.Evidence.Has(Issuer) && n.Address != ""
 	case Edit:
@@ -112,10 +116,20 @@ func (t *transition) apply() error {
 	default:
 		return fault.Replicated(fault.IllegalArgument, "unknown account event %d", t.Kind)
 	}
-	if n.Anonymous && (t.Kind == Add || t.changesEmail() && n.Email != "" || t.takesAddressAsName()) {
+	if n.Anonymous && t.needsRegistration() {
 		return errAnonymous
 	}
 	return nil
+}
+
+// needsRegistration reports whether the event adds a way to sign in or an email address, which an
+// anonymous account must not have.
+func (t *transition) needsRegistration() bool {
+	if t.Kind == Add {
+		return true
+	}
+	setsEmail := t.changesEmail() && t.next.Email != ""
+	return setsEmail || t.takesAddressAsName()
 }
 
 func (t *transition) edit() {
@@ -149,7 +163,10 @@ func (t *transition) activate() {
 // release is exempt, because the account's holder could otherwise prevent it. For the same reason,
 // a revocation does not overtake a recovery that needs only the mailbox.
 func evidenceIsCurrent(t *transition) error {
-	if t.Revision == t.old.Revision || t.Kind == Release || t.byAdmin() && t.Revision == (Revision{}) {
+	if t.Revision == t.old.Revision || t.Kind == Release {
+		return nil
+	}
+	if t.byAdmin() && t.Revision == (Revision{}) {
 		return nil
 	}
 	samePassword := [PasswordBytes]byte(t.Revision[:]) == [PasswordBytes]byte(t.old.Revision[:])

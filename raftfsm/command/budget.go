@@ -163,8 +163,11 @@ const MaxContinuations = 64
 // [Outcome.Errors].
 func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, error) {
 	all, err := propose(cmd)
-	if err != nil || all.Remaining == 0 {
+	if err != nil {
 		return all, err
+	}
+	if all.Remaining == 0 {
+		return all, nil
 	}
 	whole, ok := cmd.Op.(divisible)
 	if !ok || all.Remaining >= whole.items() {

@@ -134,8 +134,11 @@ func (s *Snapshots) openReceived(m *storage.Marker, name string) (*raft.Snapshot
 // dropReceived removes a received snapshot if the state has reached its index.
 func (s *Snapshots) dropReceived(name string, index uint64) error {
 	applied, err := s.store.store.State().Applied(s.store.partition)
-	if err != nil || applied < index {
+	if err != nil {
 		return err
+	}
+	if applied < index {
+		return nil
 	}
 	return s.store.store.DropReceived(name)
 }

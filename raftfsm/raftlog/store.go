@@ -68,8 +68,11 @@ func Open(s *storage.Store, p entity.Partition) (*Store, error) {
 func (s *Store) DiscardEntriesBeforeGap() error {
 	marker, _, err := s.log.Marker(s.partition)
 	first := s.log.First(s.partition)
-	if err != nil || first == 0 || first > marker.Index {
+	if err != nil {
 		return err
+	}
+	if first == 0 || first > marker.Index {
+		return nil
 	}
 	var missing uint64
 	next := first
@@ -83,8 +86,11 @@ func (s *Store) DiscardEntriesBeforeGap() error {
 	if next <= marker.Index {
 		missing = marker.Index
 	}
-	if err != nil || missing == 0 {
+	if err != nil {
 		return err
+	}
+	if missing == 0 {
+		return nil
 	}
 	return s.log.DeletePrefix(s.partition, missing)
 }
@@ -150,10 +156,16 @@ func (s *Store) StoreLogs(entries []*raft.Log) error {
 		records[i] = storage.LogEntry{Index: e.Index, Data: arena[start:]}
 	}
 	held := s.takeHeld()
-	if isLeader := s.isLeader.Load(); len(held) == 0 && isLeader != nil && (*isLeader)() && !slices.ContainsFunc(entries, notCommand) {
+	if len(held) == 0 && s.isLeading() && !slices.ContainsFunc(entries, notCommand) {
 		return s.log.AppendAsync(s.partition, records)
 	}
 	return s.log.Append(s.partition, records, held...)
+}
+
+// isLeading reports whether the replica is known to be the leader.
+func (s *Store) isLeading() bool {
+	isLeader := s.isLeader.Load()
+	return isLeader != nil && (*isLeader)()
 }
 
 func notCommand(e *raft.Log) bool { return e.Type != raft.LogCommand }
@@ -257,8 +269,11 @@ func (s *Store) heldValue(key []byte) []byte {
 // GetUint64 implements [raft.StableStore].
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	value, err := s.Get(key)
-	if err != nil || len(value) == 0 {
+	if err != nil {
 		return 0, err
+	}
+	if len(value) == 0 {
+		return 0, nil
 	}
 	if len(value) != 8 {
 		return 0, fault.New(fault.Corrupt, "partition %d: stable value %q must be 8 bytes long (got %d)", s.partition, key, len(value))

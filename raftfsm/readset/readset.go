@@ -56,8 +56,12 @@ func Connected(v *storage.View, app entity.AppID, collection string, source enti
 	if err != nil || !ok {
 		return r, err
 	}
-	if r.Count, err = storage.EdgeCount(v, app, source, direction, id); err != nil || r.Count == 0 {
+	r.Count, err = storage.EdgeCount(v, app, source, direction, id)
+	if err != nil {
 		return r, err
+	}
+	if r.Count == 0 {
+		return r, nil
 	}
 	lower, upper := keys.EdgeRange(v.Partition(), app, direction, source, id)
 	err = v.While(lower, upper, func(key, _ []byte) (bool, error) {
@@ -75,8 +79,11 @@ func Connected(v *storage.View, app entity.AppID, collection string, source enti
 func Query(v *storage.View, app entity.AppID, kind command.ReadKind, collection string, where ql.Node) (command.Read, error) {
 	r := command.Read{Kind: kind, Collection: collection, Condition: rule.Widen(where).Tree()}
 	c, exists, err := storage.ReadCollection(v, app, collection)
-	if err != nil || !exists || c.Dropped {
+	if err != nil {
 		return r, err
+	}
+	if !exists || c.Dropped {
+		return r, nil
 	}
 	r.Next = c.NextSeq
 	if kind == command.ReadMatches {

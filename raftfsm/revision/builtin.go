@@ -57,7 +57,11 @@ func (w *Writer) resetConfirmed(stored, patch, patched []byte) ([]byte, error) {
 	confirmed, _ := jsontext.Find(stored, "confirmed")
 	before, _ := jsontext.Find(stored, "email")
 	after, _ := jsontext.Find(patched, "email")
-	if explicit || string(confirmed.Value) != "true" || len(before.Value)+len(after.Value) == 0 || equalFoldStrings(before, after) {
+	if explicit || string(confirmed.Value) != "true" {
+		return patched, nil
+	}
+	sameEmail := len(before.Value)+len(after.Value) == 0 || equalFoldStrings(before, after)
+	if sameEmail {
 		return patched, nil
 	}
 	return Merge(w.Meter, w.Merger, patched, []byte(`{"confirmed":false}`))

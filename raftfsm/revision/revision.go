@@ -128,8 +128,11 @@ func (w *Writer) Create(e *entity.Entity) (err error) {
 			return err
 		}
 	}
-	if err := w.applyStamp(e); err != nil || anonymous {
+	if err := w.applyStamp(e); err != nil {
 		return err
+	}
+	if anonymous {
+		return nil
 	}
 	if w.Anonymous { // There is no profile for the hook and the schema to check.
 		return w.Host.CheckRule(entity.RuleCreate, e)
@@ -299,8 +302,11 @@ func (w *Writer) respell(strict bool) func(jsontext.Member) (bool, error) {
 // applyStamp adds the server-assigned properties to a new entity.
 func (w *Writer) applyStamp(e *entity.Entity) error {
 	stamp, err := w.Host.Stamp(e.ID)
-	if err != nil || stamp == nil {
+	if err != nil {
 		return err
+	}
+	if stamp == nil {
+		return nil
 	}
 	if n := stamp.Len(); n > 0 { // Stamp.Apply looks up each property and adds it to a copy.
 		if err := chargeFind(w.Meter, e.JSON, 3*n); err != nil {

@@ -91,8 +91,12 @@ func (c *checker) hasBlob(k []byte, collection entity.CollectionID, e *entity.En
 		return nil
 	}
 	b, known, err := tables.Blobs.In(c.app).Get(c.view, e.Blob)
-	if err == nil && (!known || b.State != entity.BlobAttached || b.Owner != entity.End{Collection: collection, Seq: e.Seq}) {
+	if err != nil {
+		return err
+	}
+	owner := entity.End{Collection: collection, Seq: e.Seq}
+	if !known || b.State != entity.BlobAttached || b.Owner != owner {
 		c.problem(k, "entity %s refers to blob %s, which is not attached to it", e.ID, e.Blob)
 	}
-	return err
+	return nil
 }

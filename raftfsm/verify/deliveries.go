@@ -38,8 +38,12 @@ func (c *checker) due(k, v []byte) error {
 		return nil
 	}
 	d, ok, err := tables.Deliveries.In(c.app).Of(at.Notification).Get(c.view, at.Device)
-	if err == nil && (!ok || d.State != entity.DeliveryOpen || d.Notifier != at.Notifier || d.Due != at.At) {
+	if err != nil {
+		return err
+	}
+	isOpen := ok && d.State == entity.DeliveryOpen
+	if !isOpen || d.Notifier != at.Notifier || d.Due != at.At {
 		c.problem(k, "queue entry does not match an open delivery of notification %d", at.Notification)
 	}
-	return err
+	return nil
 }

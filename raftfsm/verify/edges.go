@@ -82,7 +82,8 @@ func (c *checker) edge(k, v []byte) error {
 // endpoint, direction or verb differs.
 func (c *checker) countEdge(k []byte, direction byte, near entity.End, verb entity.VerbID) error {
 	r := &c.run
-	if r.edges > 0 && r.direction == direction && r.app == c.app && r.near == near && r.verb == verb {
+	sameEndpoint := r.direction == direction && r.app == c.app && r.near == near
+	if r.edges > 0 && sameEndpoint && r.verb == verb {
 		r.edges++
 		return nil
 	}
@@ -146,7 +147,8 @@ func (c *checker) connected(k, v []byte) error {
 func (c *checker) verbCount(k, v []byte) error {
 	end, direction, verb, ok := keys.DecodeVerb(k)
 	_, name, valid := storage.DecodeVerbCount(v)
-	if !ok || !valid || direction != keys.Outbound && direction != keys.Inbound {
+	validDirection := direction == keys.Outbound || direction == keys.Inbound
+	if !ok || !valid || !validDirection {
 		c.problem(k, "malformed edge count")
 		return nil
 	}

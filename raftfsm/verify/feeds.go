@@ -31,7 +31,8 @@ func (c *checker) loadLists(app entity.AppID) (err error) {
 // so c.pendingCleanup already lists every deleted entity whose entries are waiting to be removed.
 func (c *checker) listed(k, v []byte) error {
 	owner, list, published, seq, ok := keys.DecodeListed(k)
-	if !ok || len(v) != 0 || list != keys.Outbox && list != keys.Feed {
+	validList := list == keys.Outbox || list == keys.Feed
+	if !ok || len(v) != 0 || !validList {
 		c.problem(k, "malformed activity list entry")
 		return nil
 	}

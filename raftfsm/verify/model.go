@@ -125,8 +125,12 @@ func (c *checker) number(k []byte, n *collectionStats, e *entity.Entity, s *enti
 	var per entity.ID
 	if len(values) > 1 {
 		per, _ = index.Target(values[1])
-		if _, exists, err := storage.LocateID(c.view, c.app, per); err != nil || !exists { // The counter is deleted with its target.
+		_, exists, err := storage.LocateID(c.view, c.app, per)
+		if err != nil {
 			return err
+		}
+		if !exists {
+			return nil // The counter is deleted with its target.
 		}
 	}
 	last, _, err := tables.Sequences.In(n.App).Of(tables.Constraint{Collection: n.ID, Number: s.Number}).Get(c.view, per)

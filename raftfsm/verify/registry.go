@@ -34,10 +34,13 @@ func (c *checker) grant(k []byte, owner entity.ID, permission string, _ *struct{
 // owner reports a problem for key k if the given owner entity does not exist in any collection of
 // the application.
 func (c *checker) owner(k []byte, owner entity.ID) error {
-	if _, found, err := storage.LocateID(c.view, c.app, owner); err != nil || found {
+	_, found, err := storage.LocateID(c.view, c.app, owner)
+	if err != nil {
 		return err
 	}
-	c.problem(k, "owner %s does not exist", owner)
+	if !found {
+		c.problem(k, "owner %s does not exist", owner)
+	}
 	return nil
 }
 
@@ -101,8 +104,11 @@ func (c *checker) application(k []byte, rules command.Rules, organization, id en
 		return err
 	}
 	e, err := c.exists(k, rules, id)
-	if err != nil || e.ID.IsZero() {
+	if err != nil {
 		return err
+	}
+	if e.ID.IsZero() {
+		return nil
 	}
 	record, err := command.ApplicationOf(&e)
 	if err != nil {
@@ -113,10 +119,13 @@ func (c *checker) application(k []byte, rules command.Rules, organization, id en
 		c.problem(k, "application %s is linked to the wrong organization; its record specifies %s", e.ID, record.Organization)
 	}
 	route, ok, err := tables.Routes.Get(c.view, record.Number)
-	if err == nil && (!ok || route.Partition != record.Partition || route.ID != e.ID) {
+	if err != nil {
+		return err
+	}
+	if !ok || route.Partition != record.Partition || route.ID != e.ID {
 		c.problem(tables.Routes.Key(entity.System, record.Number), "route is missing or does not match application %s in partition %d", e.ID, record.Partition)
 	}
-	return err
+	return nil
 }
 
 // route checks a route record, which maps an application number to a partition. The application

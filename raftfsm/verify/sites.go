@@ -22,7 +22,8 @@ func (c *checker) site(k []byte, s *entity.Site) error {
 		if err != nil {
 			return err
 		}
-		if !known || b.State != entity.BlobAttached || b.Owner != (entity.End{}) || b.Size < r.ManifestSize {
+		attachedToSite := known && b.State == entity.BlobAttached && b.Owner == (entity.End{})
+		if !attachedToSite || b.Size < r.ManifestSize {
 			c.problem(k, "release %d refers to blob %s, which is not attached to it", r.Number, r.Blob)
 		}
 	}

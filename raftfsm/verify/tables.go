@@ -59,7 +59,9 @@ func (c *checker) newTableChecks() tableChecks {
 	onTable(m, tables.UserGrowth.In(app), c.userGrowth)
 
 	onRow(m, tables.Bundle.In(app), c.deployment)
-	m[tables.Manifest.Schema], m[tables.Code.Schema], m[tables.SourceMap.Schema] = c.deployed, c.deployed, c.deployed
+	m[tables.Manifest.Schema] = c.deployed
+	m[tables.Code.Schema] = c.deployed
+	m[tables.SourceMap.Schema] = c.deployed
 	onRow(m, tables.CallQueue.In(app), c.callQueue)
 	onTable(m, tables.Calls.In(app), c.call)
 	onGroups(m, tables.CallOrder.In(app), c.callOrder)

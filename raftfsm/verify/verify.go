@@ -197,8 +197,11 @@ func (c *checker) visit(k, v []byte) error {
 	}
 	if stored := keys.StorageOf(k); stored != 0 && app != entity.NoApp {
 		used, err := c.view.StorageOf(app, stored.Collection())
-		if err != nil || used != stored { // A copy is checked once it is in use.
-			return c.require(c.pending.HasStorage(stored), err, k, "key belongs to a storage that is not in use")
+		if err != nil {
+			return err
+		}
+		if used != stored { // A copy is checked once it is in use.
+			return c.require(c.pending.HasStorage(stored), nil, k, "key belongs to a storage that is not in use")
 		}
 	}
 	c.recount(k, v)

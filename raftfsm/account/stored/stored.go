@@ -116,7 +116,9 @@ func readAddress(r storage.Reader, app entity.AppID, id entity.ID, s *account.St
 
 // Load returns the account that has the entity e. It does not set AddressTaken.
 func Load(r storage.Reader, app entity.AppID, e *entity.Entity) (a Account, err error) {
-	a.App, a.ID, a.Profile = app, e.ID, ProfileOf(app, e.JSON)
+	a.App = app
+	a.ID = e.ID
+	a.Profile = ProfileOf(app, e.JSON)
 	credentials := tables.Credentials.In(app).Of(e.ID)
 	password, _, err := credentials.Get(r, entity.CredentialPassword)
 	if err != nil {
@@ -159,8 +161,11 @@ func Addressee(r storage.Reader, app entity.AppID, address string) (id entity.ID
 		return id, false, err
 	}
 	current, proven, err := Address(r, app, record.Owner)
-	if err != nil || !account.Same(current, address) {
+	if err != nil {
 		return id, false, err
+	}
+	if !account.Same(current, address) {
+		return id, false, nil
 	}
 	return record.Owner, proven, nil
 }

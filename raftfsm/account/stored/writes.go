@@ -155,8 +155,12 @@ func (a *Account) indexAddress(r storage.RangeReader, w *Writes, next *account.S
 		return nil
 	}
 	holder, proven, err := Addressee(r, a.App, next.Address)
-	if err != nil || !holder.IsZero() && (proven || !next.Proven) {
+	if err != nil {
 		return err
+	}
+	hasPrecedence := proven || !next.Proven
+	if !holder.IsZero() && hasPrecedence {
+		return nil
 	}
 	return a.put(r, w, addressRecord(next.Address), nil)
 }

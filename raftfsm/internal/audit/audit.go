@@ -33,13 +33,19 @@ func RecordEvents(tx *txn.Tx, op *command.RecordAuditEvents) (res txn.Result, er
 func expireEvents(tx *txn.Tx, head *entity.AuditHead, before int64) (n int, err error) {
 	for ; n < command.MaxAuditEvents; n++ {
 		seq, err := firstSeq(tx, tables.AuditEvents, head.Oldest)
-		if err != nil || seq == 0 {
+		if err != nil {
 			return n, err
+		}
+		if seq == 0 {
+			return n, nil
 		}
 		head.Oldest = seq
 		e, err := storage.ReadAuditEvent(tx.Batch, seq)
-		if err != nil || e.Time >= before {
+		if err != nil {
 			return n, err
+		}
+		if e.Time >= before {
+			return n, nil
 		}
 		if err := removeEvent(tx, seq, &e); err != nil {
 			return n, err
@@ -58,8 +64,12 @@ func firstSeq[V any](tx *txn.Tx, t tables.Table[uint64, V], from uint64) (first 
 }
 
 func addEvent(tx *txn.Tx, head *entity.AuditHead, e *entity.AuditEvent) error {
-	if counted, err := countRepetition(tx, e); counted || err != nil {
+	counted, err := countRepetition(tx, e)
+	if err != nil {
 		return err
+	}
+	if counted {
+		return nil
 	}
 	poolID := tables.PoolOf(e)
 	pool, _, err := tables.AuditPools.Get(tx.Batch, poolID)
@@ -75,8 +85,12 @@ func addEvent(tx *txn.Tx, head *entity.AuditHead, e *entity.AuditEvent) error {
 		} else {
 			overflow := e.Overflow()
 			e = &overflow
-			if counted, err := countRepetition(tx, e); counted || err != nil {
+			counted, err := countRepetition(tx, e)
+			if err != nil {
 				return err
+			}
+			if counted {
+				return nil
 			}
 		}
 	}
@@ -106,12 +120,18 @@ func addEvent(tx *txn.Tx, head *entity.AuditHead, e *entity.AuditEvent) error {
 // one. Administrative changes are never merged, because their order matters.
 func countRepetition(tx *txn.Tx, e *entity.AuditEvent) (bool, error) {
 	seq, err := latestSeq(tx, e)
-	if err != nil || seq == 0 {
+	if err != nil {
 		return false, err
 	}
+	if seq == 0 {
+		return false, nil
+	}
 	first, err := storage.ReadAuditEvent(tx.Batch, seq)
-	if err != nil || e.Time-first.Time >= entity.AuditWindow {
+	if err != nil {
 		return false, err
+	}
+	if e.Time-first.Time >= entity.AuditWindow {
+		return false, nil
 	}
 	first.Add(e)
 	tables.AuditEvents.Put(tx.Batch, seq, first)

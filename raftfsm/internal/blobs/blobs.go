@@ -88,8 +88,12 @@ func PutChunk(tx *txn.Tx, op *command.PutChunk) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "chunk does not match the size of file %s: chunk %d has %d bytes", op.Blob, op.Number, len(op.Data))
 	}
 	key := keys.AppendChunk(nil, tx.Partition, tx.App, op.Blob, op.Number)
-	if _, chunkExists, err := tx.Get(key); err != nil || chunkExists {
+	_, chunkExists, err := tx.Get(key)
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if chunkExists {
+		return txn.Result{}, nil
 	}
 	tx.Batch.Set(key, op.Data)
 	b.Written++

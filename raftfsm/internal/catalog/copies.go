@@ -27,7 +27,11 @@ func (cat *Catalog) Copy(app entity.AppID, cp *entity.Copy) (*Collection, error)
 	settings, _, settingsErr := tables.CopySettings.In(app).Get(cat.batch, cp.ID)
 	partial, _, partialErr := tables.CopyPartial.In(app).Get(cat.batch, cp.ID)
 	next, err := cat.next(app, cp.Storage)
-	c.Exists, c.Settings, c.Unique, c.PartiallyIndexed, c.last = true, settings, settings.Unique, partial, entity.PropertyID(next-1)
+	c.Exists = true
+	c.Settings = settings
+	c.Unique = settings.Unique
+	c.PartiallyIndexed = partial
+	c.last = entity.PropertyID(next - 1)
 	cat.known[name{app, cp.Collection}] = c
 	return c, cmp.Or(settingsErr, partialErr, err)
 }

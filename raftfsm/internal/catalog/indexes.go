@@ -55,7 +55,8 @@ func (p *property) merge(c *Collection) {
 	case p.stats.With == 0:
 		cat.batch.Delete(key)
 	default:
-		cat.err = cmp.Or(cat.err, cat.deleteIfEmpty(key))
+		err := cat.deleteIfEmpty(key)
+		cat.err = cmp.Or(cat.err, err)
 	}
 }
 

@@ -32,16 +32,23 @@ func (cat *Catalog) OverfillsList(app entity.AppID) (bool, error) {
 		return false, nil
 	}
 	size, measured, err := tables.CollectionListSize.In(app).Get(cat.batch)
-	if err != nil || measured {
+	if err != nil {
 		return size > entity.MaxCollectionListBytes, err
+	}
+	if measured {
+		return size > entity.MaxCollectionListBytes, nil
 	}
 	created, err := cat.Created(app)
 	if err != nil {
 		return false, err
 	}
 	a, _, err := tables.AppModel.In(app).Get(cat.batch)
-	if err != nil || (created-a.Dropped)*(MaxName+entity.ListedCollectionBytes) <= entity.MaxCollectionListBytes {
+	if err != nil {
 		return false, err
+	}
+	maxSize := (created - a.Dropped) * (MaxName + entity.ListedCollectionBytes)
+	if maxSize <= entity.MaxCollectionListBytes {
+		return false, nil
 	}
 	if !cat.meter.Charge(work.Of(int(created), 2*priceName)) { // #nosec G115 -- collection IDs have 32 bits
 		return false, work.ErrExceeded

@@ -21,7 +21,10 @@ type propertyName struct {
 func (cat *Catalog) FreeNames() error {
 	for _, used := range cat.freeable {
 		c, p := used.c, used.c.properties[used.path]
-		if p == nil || p.id > c.last || p.stats.With > 0 || cat.save.freed[p] != nil {
+		if p == nil || p.id > c.last {
+			continue
+		}
+		if p.stats.With > 0 || cat.save.freed[p] != nil {
 			continue
 		}
 		// A discarded name can have returned with a lower ID. Stored IDs are not reused, so the

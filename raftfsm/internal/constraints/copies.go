@@ -81,8 +81,11 @@ func (k *Checker) planCopiedReference(plan *Plan, c *catalog.Collection, e *enti
 
 func (k *Checker) planNewSequence(plan *Plan, c *catalog.Collection, e *entity.Entity, s *model.Sequence) error {
 	n, err := k.NumberingOf(e.JSON, s)
-	if err != nil || n.Value == nil {
+	if err != nil {
 		return err
+	}
+	if n.Value == nil {
+		return nil
 	}
 	// Protocol 13 charges for the counter even if the number is invalid.
 	counterErr := k.planCounter(plan, c, nil, e, s)
@@ -113,8 +116,11 @@ func (k *Checker) CheckMigrated(original, migrated *entity.Entity, fixed []strin
 		return err
 	}
 	changed, err := k.Differ(original, migrated, fixed)
-	if err != nil || !changed {
+	if err != nil {
 		return err
+	}
+	if !changed {
+		return nil
 	}
 	for _, property := range fixed {
 		changed, err := k.Differ(original, migrated, []string{property})

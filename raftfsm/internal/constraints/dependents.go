@@ -30,8 +30,11 @@ func (k *Checker) CheckReferrers(c *catalog.Collection, old, next *entity.Entity
 
 func (k *Checker) checkStillMatches(c *catalog.Collection, old, next *entity.Entity, source *catalog.Collection, r *model.Reference) error {
 	changed, err := k.Differ(old, next, r.Match)
-	if err != nil || !changed {
+	if err != nil {
 		return err
+	}
+	if !changed {
+		return nil
 	}
 	self := old.Seq // [Checker.CheckReferences] checks the entity's reference to itself.
 	if k.tx.Protocol < 14 {
@@ -54,8 +57,11 @@ func (k *Checker) CheckStaysInCascade(c *catalog.Collection, old, next *entity.E
 		return nil
 	}
 	possible, err := k.finder.MayHaveOrphans(c)
-	if err != nil || !possible {
+	if err != nil {
 		return err
+	}
+	if !possible {
+		return nil
 	}
 	var names []string
 	for _, r := range c.Model().References {
@@ -64,12 +70,18 @@ func (k *Checker) CheckStaysInCascade(c *catalog.Collection, old, next *entity.E
 		}
 	}
 	moves, err := k.Differ(old, next, names)
-	if err != nil || !moves {
+	if err != nil {
 		return err
 	}
+	if !moves {
+		return nil
+	}
 	orphan, err := k.finder.IsOrphan(c, old)
-	if err != nil || !orphan {
+	if err != nil {
 		return err
+	}
+	if !orphan {
+		return nil
 	}
 	return command.Reject(fault.Conflict, "cannot move an entity that a cascade is deleting; move entities before you delete their target")
 }
@@ -119,7 +131,8 @@ func (k *Checker) CheckDependents(c *catalog.Collection, e *entity.Entity) (depe
 		found, err := k.hasDependent(c, e.ID, source, r, e.Seq)
 		dependents = dependents || found
 		remains := !source.Settings.Model.HasAction(entity.Cascade)
-		if found && r.OnDelete == entity.Restrict && remains && restricted == nil {
+		restricts := r.OnDelete == entity.Restrict && remains
+		if found && restricts && restricted == nil {
 			restricted = errReferenced(source)
 		}
 		return k.tx.CheckBudgetAfter(err)
@@ -212,8 +225,11 @@ func (w *restrictWalk) visit(c *catalog.Collection, e *entity.Entity) error {
 			return w.checkDeleted(source, r, e.ID)
 		}
 		relevant, err := w.leadsToRestrict(source, r)
-		if err != nil || !relevant {
+		if err != nil {
 			return err
+		}
+		if !relevant {
+			return nil
 		}
 		seqs, err := w.dependents(source, r, e.ID)
 		if err != nil {
@@ -264,12 +280,18 @@ func (w *restrictWalk) loseAdmin(id entity.ID) error {
 		return err
 	}
 	deleted, err := w.finder.IsOrphanWithout(team.Collection, &team.Entity, w.root)
-	if err != nil || deleted {
+	if err != nil {
 		return err
 	}
+	if deleted {
+		return nil
+	}
 	admins, isTeam, err := tables.Teams.In(w.tx.App).Get(w.tx.Batch, id)
-	if err != nil || !isTeam {
+	if err != nil {
 		return err
+	}
+	if !isTeam {
+		return nil
 	}
 	w.lostAdmins[id]++
 	return w.checkRemainingAdmins(admins - min(admins, w.lostAdmins[id]))
@@ -361,8 +383,11 @@ func (w *restrictWalk) cascadeReaches(c *catalog.Collection, match func(*catalog
 // restricting reference r has the given target.
 func (w *restrictWalk) checkDeleted(source *catalog.Collection, r *model.Reference, target entity.ID) error {
 	seqs, err := w.dependents(source, r, target)
-	if err != nil || len(seqs) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(seqs) == 0 {
+		return nil
 	}
 	children, err := w.childrenIn(source)
 	if err != nil {

@@ -61,8 +61,11 @@ func (k *Checker) checkReference(c *catalog.Collection, old, next *entity.Entity
 		names = append(names, r.MemberOf)
 	}
 	values, err := k.tx.PropertyValues(next.JSON, names...)
-	if err != nil || values[0] == nil {
+	if err != nil {
 		return err
+	}
+	if values[0] == nil {
+		return nil
 	}
 	ids, wellFormed, err := k.TargetsOf(r, values[0])
 	if err != nil {
@@ -71,8 +74,11 @@ func (k *Checker) checkReference(c *catalog.Collection, old, next *entity.Entity
 	if old != nil {
 		var changed bool
 		ids, changed, err = k.changedTargets(c, old, next, r, names[1:], ids)
-		if err != nil || !changed {
+		if err != nil {
 			return err
+		}
+		if !changed {
+			return nil
 		}
 	}
 	if !wellFormed {
@@ -268,8 +274,11 @@ func (k *Checker) isValidTarget(r *model.Reference, id entity.ID, matched [][]by
 func (k *Checker) isKnownMember(user, group entity.ID) (bool, error) {
 	if k.tx.By.SubjectToRules {
 		callerIsMember, err := k.isMember(k.tx.By.User, group)
-		if err != nil || !callerIsMember {
+		if err != nil {
 			return false, err
+		}
+		if !callerIsMember {
+			return false, nil
 		}
 	}
 	return k.isMember(user, group)
@@ -353,8 +362,11 @@ func (k *Checker) mayReferTo(t *target) (bool, error) {
 // earlier write of the command may have changed its result.
 func (k *Checker) refreshAccess(t *target) error {
 	rules, err := t.Collection.Rules()
-	if err != nil || rules == nil {
+	if err != nil {
 		return err
+	}
+	if rules == nil {
+		return nil
 	}
 	if !rules.ReadHasSubqueries() || t.Collection.Name == txn.Groups {
 		return nil

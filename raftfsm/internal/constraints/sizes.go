@@ -23,8 +23,11 @@ func (k *Checker) CheckUserSize(c *catalog.Collection, former []byte, e *entity.
 	}
 	if declared == 0 {
 		limited, err := k.hasDefaultLimits()
-		if err != nil || !limited {
+		if err != nil {
 			return err
+		}
+		if !limited {
+			return nil
 		}
 	}
 	// The message omits the size, which includes hidden properties.
@@ -41,15 +44,21 @@ func (k *Checker) CheckGuestSize(c *catalog.Collection, e *entity.Entity) error 
 	}
 	if !tx.By.User.IsZero() {
 		anonymous, err := storage.IsAnonymous(tx.Batch, tx.App, tx.By.User)
-		if err != nil || !anonymous {
+		if err != nil {
 			return err
+		}
+		if !anonymous {
+			return nil
 		}
 	}
 	limit := c.Settings.Model.GuestBytes
 	if limit == 0 {
 		limited, err := k.hasDefaultLimits()
-		if err != nil || !limited {
+		if err != nil {
 			return err
+		}
+		if !limited {
+			return nil
 		}
 		limit = entity.DefaultGuestBytes
 	}

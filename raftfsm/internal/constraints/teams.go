@@ -40,8 +40,11 @@ func (k *Checker) CheckOtherAdmin(user, team entity.ID) error {
 		return nil
 	}
 	app, err := k.finder.AppModel()
-	if err != nil || !app.Teams.Enabled() {
+	if err != nil {
 		return err
+	}
+	if !app.Teams.Enabled() {
+		return nil
 	}
 	role, err := storage.RoleIn(tx.Batch, tx.App, user, team)
 	if err != nil {
@@ -64,12 +67,18 @@ func (k *Checker) checkRemainingAdmins(n entity.Counter) error {
 		return err
 	}
 	possible, err := k.finder.MayHaveOrphans(users)
-	if err != nil || !possible {
+	if err != nil {
 		return err
 	}
+	if !possible {
+		return nil
+	}
 	pending, err := k.finder.PendingDeletion(lookup.CascadeParents(users))
-	if err != nil || pending == "" {
+	if err != nil {
 		return err
+	}
+	if pending == "" {
+		return nil
 	}
 	return command.Reject(fault.LastAdmin, "team must keep at least one admin, and a deletion in collection %s may delete the others; retry later", pending)
 }

@@ -131,8 +131,12 @@ func (n *Counters) next(app entity.AppID) (entity.CounterID, error) {
 // counter.
 func (n *Counters) getOrCreate(app entity.AppID, counterName string, named bool) (storage.Counter, error) {
 	c, ok, err := n.counter(app, counterName)
-	if err != nil || ok && (c.Named || !named) {
+	if err != nil {
 		return c, err
+	}
+	gainsName := named && !c.Named
+	if ok && !gainsName {
+		return c, nil
 	}
 	if !ok {
 		if c.ID, err = n.next(app); err != nil {

@@ -59,8 +59,11 @@ func (n *Counters) importDay(app entity.AppID, c *storage.Counter, part *command
 	day := entity.Day.Bucket(part.Cells[0].Bucket)
 	series := keys.AppendCounterSeries(nil, n.partition, app, c.ID, &part.Dimensions)
 	before, exists, err := n.sumAt(keys.AppendBucket(series, entity.Day, day))
-	if err != nil || exists && !replace {
+	if err != nil {
 		return false, err
+	}
+	if exists && !replace {
+		return false, nil
 	}
 	whole := -before.Value
 	added := len(part.Cells)

@@ -143,8 +143,11 @@ func applyEvent(tx *Tx, op *command.ChangeAccount) error {
 	if revoked&account.Sessions == 0 {
 		return nil
 	}
-	if _, err := tx.Apply(command.RevokeSessions{Account: a.ID, Others: true}); err != nil || op.Event.Kind == account.SignUp {
-		return err // Revoking all tokens would also invalidate the links that a sign-up sends.
+	if _, err := tx.Apply(command.RevokeSessions{Account: a.ID, Others: true}); err != nil {
+		return err
+	}
+	if op.Event.Kind == account.SignUp {
+		return nil // Revoking all tokens would also invalidate the links that a sign-up sends.
 	}
 	_, err = SetCredential(tx, &command.SetCredential{
 		Collection: op.Rules.Collection, Owner: a.ID, Credential: command.Credential{Kind: entity.CredentialPassword}, RevokeTokens: true,
@@ -166,14 +169,23 @@ func loadAccount(tx *Tx, op *command.ChangeAccount) (stored.Account, error) {
 	if err := tx.ChargeFind(e.JSON, 2); err != nil {
 		return a, err
 	}
-	if a, err = stored.Load(tx.Batch, tx.App, &e); err != nil || a.Address == "" || op.Event.Kind != account.Recover && op.Event.Kind != account.Release {
+	a, err = stored.Load(tx.Batch, tx.App, &e)
+	if err != nil {
 		return a, err
+	}
+	checksAddress := op.Event.Kind == account.Recover || op.Event.Kind == account.Release
+	if a.Address == "" || !checksAddress {
+		return a, nil
 	}
 	other, found, err := tx.Finder.FindAlias(c, []command.Alias{{Property: "email", Value: a.Address}, {Property: "username", Value: a.Address}})
 	a.AddressTaken = found && other.ID != a.ID
-	if err == nil && !a.AddressTaken {
-		a.AddressTaken, err = tx.constraints.IsReserved(c, a.Address, a.ID)
+	if err != nil {
+		return a, err
 	}
+	if a.AddressTaken {
+		return a, nil
+	}
+	a.AddressTaken, err = tx.constraints.IsReserved(c, a.Address, a.ID)
 	return a, err
 }
 

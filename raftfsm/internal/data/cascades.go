@@ -34,8 +34,11 @@ func Cascade(tx *Tx, op *command.Cascade) (txn.Result, error) {
 // cascadePart processes dependents of one deleted entity, or ends its cascade.
 func cascadePart(tx *Tx, part *command.CascadePart, isFirst bool) error {
 	queued, err := tables.Cascades.In(tx.App).Of(part.Collection).Has(tx.Batch, part.Deleted)
-	if err != nil || !queued {
+	if err != nil {
 		return err
+	}
+	if !queued {
+		return nil
 	}
 	if len(part.Seqs) == 0 {
 		return dequeueCascade(tx, part)

@@ -177,12 +177,21 @@ func (v *readValidator) sameEdges(r *command.Read) (bool, error) {
 		return false, command.Reject(fault.IllegalArgument, "invalid edge direction %d", r.Direction)
 	}
 	verb, known, err := storage.VerbID(v.tx.Batch, v.tx.App, r.Verb)
-	if err != nil || !known {
+	if err != nil {
 		return r.Count == 0, err
 	}
+	if !known {
+		return r.Count == 0, nil
+	}
 	count, err := storage.EdgeCount(v.tx.Batch, v.tx.App, r.Source, r.Direction, verb)
-	if err != nil || count != r.Count || count == 0 {
+	if err != nil {
 		return count == r.Count, err
+	}
+	if count != r.Count {
+		return false, nil
+	}
+	if count == 0 {
+		return true, nil
 	}
 	var newest entity.Seq
 	lower, upper := keys.EdgeRange(v.tx.Partition, v.tx.App, r.Direction, r.Source, verb)
@@ -203,8 +212,15 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 	allVersions := r.Kind == command.ReadMatches
 	unchanged := c.Next == r.Next && (!allVersions || c.Count == r.Count) // A delete does not advance Next.
 	sum, size := readset.QueryState(&c.Settings, c.Older)
-	if err := v.tx.Charge(work.Of(size, txn.PriceHashByte+txn.PriceWriteByte)); err != nil || sum != r.State || unchanged {
-		return conflictUnless(sum == r.State, err)
+	sameState := sum == r.State
+	if err := v.tx.Charge(work.Of(size, txn.PriceHashByte+txn.PriceWriteByte)); err != nil {
+		return conflictUnless(sameState, err)
+	}
+	if !sameState {
+		return command.ConflictRead, nil
+	}
+	if unchanged {
+		return 0, nil
 	}
 	if len(r.Condition) > command.MaxCondition {
 		return 0, command.Reject(fault.IllegalArgument, "condition of a read must be at most %d bytes long", command.MaxCondition)
@@ -260,8 +276,11 @@ func (v *readValidator) conflictIfMatches(condition *rule.Rule, e *entity.Entity
 // If replaced is not nil, a replaced version that matches it is a conflict.
 func (v *readValidator) changed(c *catalog.Collection, replaced *rule.Rule) (seqs []entity.Seq, cause command.ConflictCause, err error) {
 	head, known, err := tables.Journals.Of(v.tx.App).Get(v.tx.Batch, c.ID)
-	if err != nil || !known || head.Floor > v.index {
+	if err != nil {
 		return nil, command.ConflictJournal, err
+	}
+	if !known || head.Floor > v.index {
+		return nil, command.ConflictJournal, nil
 	}
 	_, upper := keys.ChangeRange(c.Partition, v.tx.App, c.ID)
 	scanned := v.tx.Batch.Scan(keys.AppendChange(nil, c.Partition, v.tx.App, c.ID, keys.Change{Index: v.index + 1}), upper, func(_, value []byte) bool {

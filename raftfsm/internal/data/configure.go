@@ -75,8 +75,11 @@ func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	if err := tx.CheckBudget(); err != nil || !op.DryRun {
+	if err := tx.CheckBudget(); err != nil {
 		return txn.Result{}, err
+	}
+	if !op.DryRun {
+		return txn.Result{}, nil
 	}
 	return txn.Result{}, command.Reject(fault.PreconditionFailed, "dry run succeeded; nothing was changed")
 }
@@ -132,7 +135,8 @@ func configureCollection(tx *Tx, change *command.CollectionChange, origin settin
 	before := c.Settings
 	next.Modeled = true
 	change.ApplyTo(&next.Model)
-	if before.Model.OrdinaryName && !next.Model.OrdinaryName && c.Count > 0 && origin == declared {
+	enablesUniqueName := before.Model.OrdinaryName && !next.Model.OrdinaryName
+	if enablesUniqueName && c.Count > 0 && origin == declared {
 		return command.Reject(fault.IllegalArgument, "uniqueName can be enabled only while collection %s is empty", c.Name)
 	}
 	*saved = append(*saved, savedRules{c.Name, before.Rules, change.Settings.By == importAuthor, before.Model})
@@ -212,17 +216,22 @@ func linkReferrers(tx *Tx, source *catalog.Collection, before, after []entity.Co
 			continue
 		}
 		target, err := tx.Finder.Open(k.Target, nil)
-		if err == nil && added {
-			err = cmp.Or(lookup.CheckNotDropping(target), tx.Charge(txn.PriceNewCollection))
-		}
-		if err == nil {
-			err = target.Register()
-		}
 		if err != nil {
 			return err
 		}
+		if added {
+			droppingErr := lookup.CheckNotDropping(target)
+			chargeErr := tx.Charge(txn.PriceNewCollection)
+			if err := cmp.Or(droppingErr, chargeErr); err != nil {
+				return err
+			}
+		}
+		if err := target.Register(); err != nil {
+			return err
+		}
 		s, referrer := target.Settings, entity.Referrer{Collection: source.Name, Number: k.Number}
-		if s.Referrers = slices.DeleteFunc(slices.Clone(s.Referrers), func(r entity.Referrer) bool { return r == referrer }); added {
+		s.Referrers = slices.DeleteFunc(slices.Clone(s.Referrers), func(r entity.Referrer) bool { return r == referrer })
+		if added {
 			s.Referrers = append(s.Referrers, referrer)
 		}
 		target.SetSettings(s, target.Older)
@@ -275,8 +284,11 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 		return command.Reject(fault.IllegalArgument, "built-in collection %s cannot be dropped", name)
 	}
 	c, err := tx.Finder.Open(name, nil)
-	if err != nil || !c.Live() {
+	if err != nil {
 		return err
+	}
+	if !c.Live() {
+		return nil
 	}
 	if !c.Settings.Dropping {
 		if err := linkReferrers(tx, c, c.Settings.Plan.Constraints, nil); err != nil {
@@ -316,8 +328,11 @@ func checkUnreferenced(tx *Tx, name string) error {
 // FinishDrop applies a [command.FinishDrop].
 func FinishDrop(tx *Tx, op *command.FinishDrop) (txn.Result, error) {
 	c, err := tx.Finder.Open(op.Collection, nil)
-	if err != nil || !c.Settings.Dropping {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if !c.Settings.Dropping {
+		return txn.Result{}, nil
 	}
 	if c.Count > 0 {
 		return txn.Result{}, command.Reject(fault.Conflict, "collection %s still has %d entities", c.Name, c.Count)

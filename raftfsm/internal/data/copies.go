@@ -54,7 +54,9 @@ func planCopy(tx *Tx, before, c *catalog.Collection, migrates, allowInvalid bool
 	s.Plan.Required = required
 	s.Plan.MarksRepeats = true
 	s.Plan.GeoJSON = true // A migration can create points.
-	cp.settings, cp.Storage, cp.Fixed = s, c.Storage.Other(), []string{command.FileMetadata}
+	cp.settings = s
+	cp.Storage = c.Storage.Other()
+	cp.Fixed = []string{command.FileMetadata}
 	for _, r := range s.Model.References {
 		cp.Targets = append(cp.Targets, r.Collection)
 	}
@@ -95,8 +97,11 @@ const maxRemovedStale = 2000
 // reports whether none remain and the command can continue.
 func removeStale(tx *Tx, b *write.Build) (current bool, err error) {
 	stale, err := b.ListStale(maxRemovedStale)
-	if err != nil || len(stale) == 0 {
+	if err != nil {
 		return true, err
+	}
+	if len(stale) == 0 {
+		return true, nil
 	}
 	for i, at := range stale {
 		allowance := work.LaterItem
@@ -107,8 +112,11 @@ func removeStale(tx *Tx, b *write.Build) (current bool, err error) {
 		if i > 0 && txn.IsOverBudget(err) {
 			return false, nil
 		}
-		if err != nil || tx.Budget.IsSliceUsed() {
+		if err != nil {
 			return false, err
+		}
+		if tx.Budget.IsSliceUsed() {
+			return false, nil
 		}
 	}
 	return len(stale) < maxRemovedStale, nil
@@ -197,8 +205,11 @@ func BuildStep(tx *Tx, op *command.BuildStep) (txn.Result, error) {
 	}
 	// A stale entity could cause a false violation. The proposer repeats the items that are left.
 	current, err := removeStale(tx, b)
-	if err != nil || !current {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if !current {
+		return txn.Result{}, nil
 	}
 	step := buildStep{tx: tx, build: b, copy: cp, active: active}
 	done, err := tx.EachItem(len(op.Items), func(i int) error {
@@ -246,8 +257,11 @@ func (s *buildStep) process(item *command.BuildItem, mustFinish bool) error {
 	scanning := cp.IsAhead(item.Seq)
 	if !scanning {
 		marked, err := b.Marks(cp).Has(tx.Batch, item.Seq)
-		if err != nil || !marked {
+		if err != nil {
 			return err
+		}
+		if !marked {
+			return nil
 		}
 	}
 	e, found, err := tx.Finder.EntityAt(cp.ID, item.Seq)

@@ -41,7 +41,8 @@ type plannedCopy struct {
 // SubmitDeployment applies a [command.SubmitDeployment].
 func SubmitDeployment(tx *Tx, op *command.SubmitDeployment) (txn.Result, error) {
 	pending, err := tx.Build(tx.App)
-	if err = cmp.Or(err, tx.CheckNotPurged(tx.App)); err != nil {
+	purgedErr := tx.CheckNotPurged(tx.App)
+	if err := cmp.Or(err, purgedErr); err != nil {
 		return txn.Result{}, err
 	}
 	if pending.ID != 0 && pending.Digest == op.Digest && pending.DryRun == op.DryRun {
@@ -77,7 +78,8 @@ func SubmitDeployment(tx *Tx, op *command.SubmitDeployment) (txn.Result, error) 
 	if d.ID > entity.MaxDeployments {
 		tables.Deployments.In(tx.App).Delete(tx.Batch, d.ID-entity.MaxDeployments)
 	}
-	if !builds && (len(op.Remaining) == 0 || pending.ID != 0 && !conflicts) {
+	bypassesPending := pending.ID != 0 && !conflicts
+	if !builds && (len(op.Remaining) == 0 || bypassesPending) {
 		d.State = entity.DeploymentActive
 		d.Finished = tx.Time
 		d.Bundle = t.bundle
@@ -256,7 +258,8 @@ func updateBuild(tx *Tx, op command.Op) error {
 	}
 	b := tx.Writer.ChangedBuild()
 	mayWait := !tx.IsTaskStep && !appliesDeployment(op) // The build may be waiting for a cascade.
-	if b != nil && b.HasMarked() && b.IsPaused(tx.Time) && mayWait {
+	violatesPause := b != nil && b.HasMarked() && b.IsPaused(tx.Time)
+	if violatesPause && mayWait {
 		return command.Rejection{Fault: command.ErrPaused}
 	}
 	return tx.Writer.StoreBuild()
@@ -283,8 +286,15 @@ func buildOf(tx *Tx, id uint64) (*write.Build, error) {
 // ActivateDeployment applies a [command.ActivateDeployment].
 func ActivateDeployment(tx *Tx, op *command.ActivateDeployment) (txn.Result, error) {
 	b, err := buildOf(tx, op.Deployment)
-	if err != nil || b.Activated || slices.ContainsFunc(b.Copies, func(cp entity.Copy) bool { return !cp.IsScanned() }) {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if b.Activated {
+		return txn.Result{}, nil
+	}
+	scanning := slices.ContainsFunc(b.Copies, func(cp entity.Copy) bool { return !cp.IsScanned() })
+	if scanning {
+		return txn.Result{}, nil
 	}
 	// A dry run never uses its copies, so it need not wait for an interval without writes.
 	maxStale := 0
@@ -423,14 +433,19 @@ func EndDeployment(tx *Tx, op *command.EndDeployment) (txn.Result, error) {
 		users = append(users, user)
 		return len(users) < maxChargedUsers, nil
 	})
-	for i := 0; i < len(users) && err == nil; i++ {
-		var delta int64
-		delta, _, err = growth.Get(tx.Batch, users[i])
-		growth.Delete(tx.Batch, users[i])
-		tx.Ledger.ChargeMigration(tx.App, users[i], delta)
-	}
-	if err != nil || len(users) == maxChargedUsers {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	for _, user := range users {
+		delta, _, err := growth.Get(tx.Batch, user)
+		growth.Delete(tx.Batch, user)
+		tx.Ledger.ChargeMigration(tx.App, user, delta)
+		if err != nil {
+			return txn.Result{}, err
+		}
+	}
+	if len(users) == maxChargedUsers {
+		return txn.Result{}, nil
 	}
 	return txn.Result{}, endBuild(tx, b, entity.DeploymentActive, op.Error)
 }
@@ -451,7 +466,9 @@ func endBuild(tx *Tx, b *write.Build, state entity.DeploymentState, cause string
 	}
 	tables.Build.In(tx.App).Delete(tx.Batch)
 	tables.BuildCommand.In(tx.App).Delete(tx.Batch)
-	b.State, b.Finished, b.Error = state, tx.Time, fault.Ellipsize(cause, entity.MaxViolationText)
+	b.State = state
+	b.Finished = tx.Time
+	b.Error = fault.Ellipsize(cause, entity.MaxViolationText)
 	tables.Deployments.In(tx.App).Put(tx.Batch, b.ID, b.Deployment)
 	// Remove earlier builds that have ended after their turn to be forgotten.
 	last, _, err := tables.LastDeployment.In(tx.App).Get(tx.Batch)
@@ -461,7 +478,8 @@ func endBuild(tx *Tx, b *write.Build, state entity.DeploymentState, cause string
 	}
 	tx.Writer.ForgetBuild()
 	tx.ForgetDeployed()
-	return cmp.Or(err, tx.RemoveTask(entity.DeployTask(tx.App, b.ID)))
+	removeErr := tx.RemoveTask(entity.DeployTask(tx.App, b.ID))
+	return cmp.Or(err, removeErr)
 }
 
 // discardCopy deletes the storage of a copy, and the counters of its new sequences.

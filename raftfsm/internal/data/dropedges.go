@@ -45,8 +45,12 @@ func revokeDevices(tx *Tx, id entity.ID) error {
 	if links.Before, err = tx.edges.NextNumber(); err != nil {
 		return err
 	}
-	if done, err := dropDeviceLinks(tx, &links); err != nil || done {
+	done, err := dropDeviceLinks(tx, &links)
+	if err != nil {
 		return err
+	}
+	if done {
+		return nil
 	}
 	return tx.RestartTask(&entity.Task{
 		ID: entity.EdgeTaskID(entity.TaskUnlinkDevices, tx.App, user, 0), Kind: entity.TaskUnlinkDevices, App: tx.App, Priority: entity.Normal,
@@ -65,8 +69,11 @@ func UnlinkDevices(tx *Tx, op *command.UnlinkDevices) (txn.Result, error) {
 // dropDeviceLinks removes some of the given links, and reports whether it removed all of them.
 func dropDeviceLinks(tx *Tx, links *entity.DeviceLinks) (done bool, err error) {
 	verb, known, err := tx.Catalog.Verb(tx.App, entity.VerbDevices)
-	if err != nil || !known {
+	if err != nil {
 		return true, err
+	}
+	if !known {
+		return true, nil
 	}
 	quota := revokedDevicesQuota
 	lower, upper := keys.DeviceLinksRange(tx.Partition, tx.App, verb, links)

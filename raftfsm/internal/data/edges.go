@@ -69,11 +69,13 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 	}
 	e := edges.Edge{Source: source.End(), Verb: verb.id, Target: target.End()}
 	fresh, err := tx.edges.Put(&e, verb.name, op.Keep)
-	if err == nil && fresh && feeds && isFollow(&source, &target, verb.name) {
-		err = backfillFeed(tx, &e)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if fresh && feeds && isFollow(&source, &target, verb.name) {
+		if err := backfillFeed(tx, &e); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	returned := &res.Entities[0]
 	if !source.HasOut {
@@ -243,17 +245,26 @@ func checkGroupLimit(tx *Tx, source *lookup.Located, verb verbName, to *command.
 		return nil
 	}
 	n, err := storage.EdgeCount(tx.Batch, tx.App, source.End(), keys.Outbound, verb.id)
-	if err != nil || n < rule.MaxGroups {
+	if err != nil {
 		return err
 	}
-	group, member, err := tx.Finder.Resolve(to)
-	if err == nil && member {
-		_, member, err = storage.Connected(tx.Batch, tx.App, source.End(), verb.id, group.End())
+	if n < rule.MaxGroups {
+		return nil
 	}
-	if err == nil && !member {
-		err = command.Reject(fault.IllegalArgument, "user already belongs to %d groups; only that user or an administrator can add more", n)
+	group, found, err := tx.Finder.Resolve(to)
+	if err != nil {
+		return err
 	}
-	return err
+	if found {
+		_, member, err := storage.Connected(tx.Batch, tx.App, source.End(), verb.id, group.End())
+		if err != nil {
+			return err
+		}
+		if member {
+			return nil
+		}
+	}
+	return command.Reject(fault.IllegalArgument, "user already belongs to %d groups; only that user or an administrator can add more", n)
 }
 
 // verbName is the name and ID of a connection verb within an application.

@@ -175,8 +175,11 @@ func fanOut(tx *Tx, to *entity.FanOut, task entity.ID) error {
 		return err
 	}
 	reach, err := storage.AudienceOf(tx.Batch, tx.App, to)
-	if err != nil || reach.Size == 0 || len(to.Activities) == 0 {
+	if err != nil {
 		return err
+	}
+	if reach.Size == 0 || len(to.Activities) == 0 {
+		return nil
 	}
 	entries := reach.Size * uint64(len(to.Activities))
 	if entries <= maxInlineFanOut {
@@ -260,8 +263,11 @@ func Deliver(tx *Tx, op *command.Deliver) (txn.Result, error) {
 // limit.
 func existingActivities(tx *Tx, all []entity.ActivityRef) (list []entity.ActivityRef, examined int, err error) {
 	c, err := tx.Finder.OpenActivities()
-	if err != nil || !c.Exists {
+	if err != nil {
 		return nil, len(all), err
+	}
+	if !c.Exists {
+		return nil, len(all), nil
 	}
 	for i, p := range all {
 		if i > 0 && !tx.Meter.Charge(0) {
@@ -303,15 +309,22 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 	res := txn.NewResult(len(op.IDs))
 	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
 		e, found, err := tx.Finder.Find(c, &command.Target{ID: op.IDs[i]})
-		if err == nil && found {
-			found, err = tx.rules.CanRead(c, &e)
-		}
 		if err != nil || !found {
 			return err
 		}
-		published, listed, err := storage.Listed(tx.Batch, tx.App, e.Seq, end, op.List)
-		if err != nil || !listed {
+		readable, err := tx.rules.CanRead(c, &e)
+		if err != nil {
 			return err
+		}
+		if !readable {
+			return nil
+		}
+		published, listed, err := storage.Listed(tx.Batch, tx.App, e.Seq, end, op.List)
+		if err != nil {
+			return err
+		}
+		if !listed {
+			return nil
 		}
 		bytesLeft -= len(e.JSON)
 		if bytesLeft < 0 && len(res.Entities) > 0 {

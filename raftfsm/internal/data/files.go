@@ -47,8 +47,11 @@ func attachToEntity(tx *Tx, op *command.AttachBlob, b *entity.Blob, res *txn.Res
 	if err := tx.Writer.SetBlob(res.Where[0], &res.Entities[0], op.Blob); err != nil {
 		return err
 	}
-	if err := blobs.PutAttached(tx.Tx, op, b); err != nil || !tx.constraints.MayLimitGuest(op.Change.Rules.Collection) {
+	if err := blobs.PutAttached(tx.Tx, op, b); err != nil {
 		return err
+	}
+	if !tx.constraints.MayLimitGuest(op.Change.Rules.Collection) {
+		return nil
 	}
 	c, err := tx.Peek(op.Change.Rules.Collection)
 	if err != nil {

@@ -37,8 +37,11 @@ func backfillFeed(tx *Tx, e *edges.Edge) error {
 		list = append(list, entity.ActivityRef{Seq: seq, Published: published})
 		return true
 	})
-	if err := cmp.Or(err, decodeErr); err != nil || len(list) == 0 {
+	if err := cmp.Or(err, decodeErr); err != nil {
 		return err
+	}
+	if len(list) == 0 {
+		return nil
 	}
 	err = tx.Budget.With(work.Optional, func() error {
 		existing, examined, err := existingActivities(tx, list)
@@ -48,8 +51,11 @@ func backfillFeed(tx *Tx, e *edges.Edge) error {
 		more, list = more || examined < len(list), list[:examined]
 		return addToFeeds(tx, existing, []entity.End{e.Source})
 	})
-	if err != nil || !more {
+	if err != nil {
 		return err
+	}
+	if !more {
+		return nil
 	}
 	posts, err := tx.Finder.OpenActivities()
 	if err != nil {

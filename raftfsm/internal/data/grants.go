@@ -88,8 +88,12 @@ func SeedRoles(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 
 func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	c, err := tx.Finder.Open(op.Rules.Collection, op.Rules.Unique)
-	if err != nil || (c.Exists && !op.Reset && !op.Exact) {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	overwrites := op.Reset || op.Exact
+	if c.Exists && !overwrites {
+		return txn.Result{}, nil
 	}
 	if !txn.HasPermissions(op.Rules.Collection) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(op.Rules.Collection))

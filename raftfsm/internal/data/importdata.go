@@ -55,8 +55,11 @@ func importFilePart(tx *Tx, op *command.ImportData) (bool, error) {
 		if !exists || b.Object == "" {
 			return false, blobs.ErrNotFound(op.Blob)
 		}
-		if err := attachImported(tx, &p, op, &b); err != nil || op.Staged.IsZero() {
+		if err := attachImported(tx, &p, op, &b); err != nil {
 			return true, err
+		}
+		if op.Staged.IsZero() {
+			return true, nil
 		}
 		_, err := blobs.Drop(tx.Tx, &command.DropBlob{Blob: op.Staged})
 		// Ignore a rejection. It means that the blob op.Staged is attached to an entity and
@@ -180,7 +183,9 @@ func ImportFeeds(tx *Tx, op *command.ImportFeeds) (txn.Result, error) {
 // are now in the list, including any that were already present. If an activity does not exist,
 // importFeed also returns a rejection that identifies it.
 func importFeed(tx *Tx, part *command.FeedPart) (listed int, err error) {
-	if part.List != keys.Outbox && part.List != keys.Feed || part.Owner.Collection != "users" && part.Owner.Collection != "groups" {
+	validList := part.List == keys.Outbox || part.List == keys.Feed
+	validOwner := part.Owner.Collection == "users" || part.Owner.Collection == "groups"
+	if !validList || !validOwner {
 		return 0, command.Reject(fault.IllegalArgument, "invalid activity list type %d for collection %s", part.List, command.Excerpt(part.Owner.Collection))
 	}
 	owner, err := tx.Finder.ResolveExisting(&part.Owner)

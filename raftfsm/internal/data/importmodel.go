@@ -62,11 +62,18 @@ func importCounter(tx *Tx, item *command.ModelItem) error {
 // them. It has no effect if the entity exists in this application.
 func importCascade(tx *Tx, item *command.ModelItem) error {
 	c, err := tx.Finder.Open(item.Collection, nil)
-	if err != nil || len(c.Settings.Referrers) == 0 {
+	if err != nil {
 		return err
 	}
-	if _, exists, err := tx.Finder.Locate(item.Target); err != nil || exists {
+	if len(c.Settings.Referrers) == 0 {
+		return nil
+	}
+	_, exists, err := tx.Finder.Locate(item.Target)
+	if err != nil {
 		return err
+	}
+	if exists {
+		return nil
 	}
 	return tx.Writer.QueueCascade(c, item.Target)
 }

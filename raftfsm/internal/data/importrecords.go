@@ -38,8 +38,12 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 	}
 	for _, cr := range item.Credentials {
 		name, value, _ := strings.Cut(string(cr.Value), "\x00")
+		if !isRecord(cr) {
+			continue
+		}
 		// A user who keeps a later password or identity must not become anonymous, and then expire.
-		if !isRecord(cr) || exists && !exact && (!op.Replace || name == entity.AnonymousRecord(item.ID)) {
+		keepsCredentials := exists && !exact
+		if keepsCredentials && (!op.Replace || name == entity.AnonymousRecord(item.ID)) {
 			continue
 		}
 		delete(obsolete, name)

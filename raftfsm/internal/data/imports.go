@@ -175,8 +175,11 @@ func checkImportPermissions(tx *Tx, c *catalog.Collection, item *command.ImportI
 func hasCredentials(tx *Tx, owner entity.ID, credentials []command.Credential) (bool, error) {
 	for _, c := range credentials {
 		stored, _, err := tables.Credentials.In(tx.App).Of(owner).Get(tx.Batch, c.Kind)
-		if err != nil || !bytes.Equal(stored.Value, c.Value) {
+		if err != nil {
 			return false, err
+		}
+		if !bytes.Equal(stored.Value, c.Value) {
+			return false, nil
 		}
 	}
 	return true, nil
@@ -194,8 +197,11 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 		r.credentials = restoredCredentials(c, op, item)
 	}
 	d, err := tx.Writer.PrepareReplace(tx.policy, c, &op.Rules, old, &write.Replacement{Item: &item.NewEntity, WithFile: r.withFile, IsStored: r.isStored})
-	if err != nil || d == nil {
+	if err != nil {
 		return false, err
+	}
+	if d == nil {
+		return false, nil
 	}
 	e, err := tx.Writer.Commit(d)
 	if err != nil {
@@ -284,8 +290,12 @@ func evictConflicting(tx *Tx, c *catalog.Collection, rules *command.Rules, item 
 		return false, nil
 	}
 	e, found, err := tx.Finder.Find(c, &command.Target{Aliases: []command.Alias{{Property: rules.Unique[0], Value: value}}})
-	if err != nil || !found || e.HasIn || e.HasOut {
+	if err != nil {
 		return false, err
+	}
+	hasEdges := e.HasIn || e.HasOut
+	if !found || hasEdges {
+		return false, nil
 	}
 	return true, tx.Writer.Delete(tx.policy, c, &e)
 }

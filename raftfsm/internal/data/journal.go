@@ -15,8 +15,11 @@ import (
 // KeepChanges applies a [command.KeepChanges].
 func KeepChanges(tx *Tx, op *command.KeepChanges) (txn.Result, error) {
 	c, err := tx.Finder.Open(op.Collection, nil)
-	if err != nil || !c.Exists {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if !c.Exists {
+		return txn.Result{}, nil
 	}
 	head, known, err := tables.Journals.Of(c.App).Get(tx.Batch, c.ID)
 	if err != nil {
@@ -36,8 +39,11 @@ func KeepChanges(tx *Tx, op *command.KeepChanges) (txn.Result, error) {
 // CutChanges applies a [command.CutChanges].
 func CutChanges(tx *Tx, op *command.CutChanges) (txn.Result, error) {
 	c, err := tx.Finder.Open(op.Collection, nil)
-	if err != nil || !c.Exists {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if !c.Exists {
+		return txn.Result{}, nil
 	}
 	head, known, err := tables.Journals.Of(c.App).Get(tx.Batch, c.ID)
 	if err != nil || !known {
@@ -106,9 +112,12 @@ func LimitJournals(tx *Tx) error {
 	err := tables.Each(tx.Batch, tables.JournalSizes.In(tx.App), func(c entity.CollectionID, size tables.JournalSize) {
 		journals = append(journals, sized{size, c})
 	})
-	// Never delete the journal records that the current log entry has written.
-	if err != nil || slices.ContainsFunc(journals, func(j sized) bool { return j.Start > tx.AppIndex() }) {
+	if err != nil {
 		return err
+	}
+	// Never delete the journal records that the current log entry has written.
+	if slices.ContainsFunc(journals, func(j sized) bool { return j.Start > tx.AppIndex() }) {
+		return nil
 	}
 	slices.SortStableFunc(journals, func(x, y sized) int { return cmp.Compare(x.Older+x.Newer, y.Older+y.Newer) })
 	var total uint64

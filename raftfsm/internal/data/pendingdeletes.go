@@ -37,8 +37,11 @@ func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) er
 		return nil
 	}
 	pending, err := tx.Finder.PendingDeletion(targets)
-	if err != nil || pending == "" {
+	if err != nil {
 		return err
+	}
+	if pending == "" {
+		return nil
 	}
 	if tx.trial != nil {
 		tx.trial.waits = true

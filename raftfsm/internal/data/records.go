@@ -52,8 +52,11 @@ func changeRecord(tx *Tx, change *command.RecordChange) error {
 	if change.CheckOnly {
 		return nil
 	}
+	kind, _, _ := strings.Cut(change.Name, "/")
+	isCode := kind == "pin" || kind == "email-code"
+	isFactor := kind == "mfa" || kind == "mfa-setup"
 	// These records count wrong guesses, which no quota may prevent. They are bounded per account.
-	if kind, _, _ := strings.Cut(change.Name, "/"); kind == "pin" || kind == "email-code" || found && (kind == "mfa" || kind == "mfa-setup") {
+	if isCode || found && isFactor {
 		defer tx.Ledger.Suspend(tables.AccountBytes)()
 	}
 	if found {

@@ -26,7 +26,9 @@ func renameBuiltIn(tx *Tx, change *command.CollectionChange) error {
 	case added&^a.Renames == 0:
 		return nil
 	}
-	if err := cmp.Or(checkRenameable(tx, name), tx.Charge(2*txn.PriceNewCollection)); err != nil {
+	renameErr := checkRenameable(tx, name)
+	chargeErr := tx.Charge(2 * txn.PriceNewCollection)
+	if err := cmp.Or(renameErr, chargeErr); err != nil {
 		return err
 	}
 	a.Renames |= added
@@ -35,16 +37,20 @@ func renameBuiltIn(tx *Tx, change *command.CollectionChange) error {
 	var next entity.Seq
 	for _, name := range []string{name, a.Renames.NameOf(name)} {
 		c, err := tx.Finder.Open(name, nil)
-		if err == nil && c.Live() {
-			err = c.Drop()
-		}
 		if err != nil {
 			return err
+		}
+		if c.Live() {
+			if err := c.Drop(); err != nil {
+				return err
+			}
 		}
 		// Tasks may still refer to deleted activities and notifications by their numbers.
 		next = max(next, c.Next)
 		c.Next, c.Settings.Unique = next, nil
-		if err := cmp.Or(c.Prepare(nil), c.Register()); err != nil {
+		prepareErr := c.Prepare(nil)
+		registerErr := c.Register()
+		if err := cmp.Or(prepareErr, registerErr); err != nil {
 			return err
 		}
 		tx.Notify(c.ID)

@@ -98,17 +98,28 @@ func releaseOwnedName(tx *Tx, c *catalog.Collection, op *command.ImportEntities,
 		return nil
 	}
 	hash, state, err := index.KeyOf(tx.Meter, key, item.JSON)
-	if err != nil || state != index.KeyPresent {
+	if err != nil {
 		return txn.OverBudget(err)
 	}
+	if state != index.KeyPresent {
+		return nil
+	}
 	seqs, err := tx.Finder.ListByValue(c, key.Number, hash[:], 0, 2)
-	for i := 0; i < len(seqs) && err == nil; i++ {
-		var old entity.Entity
-		if old, _, err = tx.Finder.ReadIndexed(c, seqs[i]); err == nil && old.ID != item.ID && old.Modified > op.Exported {
-			err = displace(tx, c, old, "name")
+	if err != nil {
+		return err
+	}
+	for _, seq := range seqs {
+		old, _, err := tx.Finder.ReadIndexed(c, seq)
+		if err != nil {
+			return err
+		}
+		if old.ID != item.ID && old.Modified > op.Exported {
+			if err := displace(tx, c, old, "name"); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 // displace stores a renamed version of an entity.
@@ -196,8 +207,12 @@ func DropMemberships(tx *Tx, op *command.DropMemberships) (res txn.Result, err e
 	quota := new(edges.CleanupQuota())
 	err = tx.Budget.With(work.Optional, func() error {
 		for ; res.Handled < len(op.IDs) && tx.Meter.Charge(0); res.Handled++ {
-			if done, err := dropMemberships(tx, op.IDs[res.Handled], quota); err != nil || !done {
+			done, err := dropMemberships(tx, op.IDs[res.Handled], quota)
+			if err != nil {
 				return err
+			}
+			if !done {
+				return nil
 			}
 		}
 		return nil
@@ -208,8 +223,11 @@ func DropMemberships(tx *Tx, op *command.DropMemberships) (res txn.Result, err e
 // dropMemberships removes memberships of one entity, and reports whether it removed all of them.
 func dropMemberships(tx *Tx, id entity.ID, quota *edges.Quota) (done bool, err error) {
 	end, found, err := tx.Finder.Locate(id)
-	if err != nil || !found {
+	if err != nil {
 		return true, err
+	}
+	if !found {
+		return true, nil
 	}
 	for _, name := range []string{entity.VerbRoles, entity.VerbGroups, entity.VerbDevices} {
 		verb, known, err := tx.Catalog.Verb(tx.App, name)
@@ -221,8 +239,12 @@ func dropMemberships(tx *Tx, id entity.ID, quota *edges.Quota) (done bool, err e
 		}
 		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
 			lower, upper := keys.EdgeRange(tx.Partition, tx.App, direction, end, verb)
-			if done, err := tx.edges.DropRange(lower, upper, direction, quota); err != nil || !done {
+			done, err := tx.edges.DropRange(lower, upper, direction, quota)
+			if err != nil {
 				return false, err
+			}
+			if !done {
+				return false, nil
 			}
 		}
 	}

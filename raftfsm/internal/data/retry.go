@@ -45,7 +45,8 @@ func copyEntities(tx *Tx, res *txn.Result) ([][]byte, error) {
 	// Even a list without copies is stored, so that it replaces those of an expired use of the key.
 	copies, left := make([][]byte, len(res.Entities)), dedup.MaxCopiedBytes
 	for i, e := range res.Entities {
-		if e.Truncated || len(e.JSON) > left || len(e.JSON) > dedup.MaxOptionalCopy && !res.Copied {
+		worthCopying := res.Copied || len(e.JSON) <= dedup.MaxOptionalCopy
+		if e.Truncated || len(e.JSON) > left || !worthCopying {
 			continue
 		}
 		left -= len(e.JSON)

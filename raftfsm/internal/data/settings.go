@@ -122,8 +122,11 @@ func settingsCost(op *command.PutSettings, current *entity.Settings) work.Units 
 // ClearSettings applies a [command.ClearSettings].
 func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
 	c, err := tx.Finder.Open(op.Collection, nil)
-	if err != nil || !c.Live() {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if !c.Live() {
+		return txn.Result{}, nil
 	}
 	next := withDefaultIndexes(c.Settings)
 	next.Declared = false
@@ -153,11 +156,22 @@ func setRules(next *entity.Settings, rules *entity.RowRules, stamp *string, allo
 			continue
 		}
 		r, err := rule.Decode(next.Rules[i].Tree)
-		if err != nil || rules != nil && (!allowRoles && r.UsesRoles() || !allowSubqueries && len(r.Subqueries()) > 0) {
+		if err != nil {
+			return command.Reject(fault.IllegalArgument, "malformed %s rule", entity.RuleNames[i])
+		}
+		if rules != nil && usesDisallowedFeature(r, allowRoles, allowSubqueries) {
 			return command.Reject(fault.IllegalArgument, "malformed %s rule", entity.RuleNames[i])
 		}
 	}
 	return nil
+}
+
+// usesDisallowedFeature reports whether a rule uses roles or subqueries without being allowed to.
+func usesDisallowedFeature(r *rule.Rule, allowRoles, allowSubqueries bool) bool {
+	if !allowRoles && r.UsesRoles() {
+		return true
+	}
+	return !allowSubqueries && len(r.Subqueries()) > 0
 }
 
 // withDefaultIndexes returns s with its index settings reset to the defaults. The index generation

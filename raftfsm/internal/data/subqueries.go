@@ -103,8 +103,11 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 // valid.
 func resolveAgain(tx *Tx, origin settingsOrigin, name string) error {
 	c, err := tx.Peek(name)
-	if err != nil || !c.Live() {
+	if err != nil {
 		return err
+	}
+	if !c.Live() {
+		return nil
 	}
 	return resolveRules(tx, origin, name, c.Settings.Rules, func(r *rule.Rule) bool { return !r.IsResolved() })
 }
@@ -115,8 +118,11 @@ func resolveAgain(tx *Tx, origin settingsOrigin, name string) error {
 // until a later change resolves it.
 func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowRules, mayDefer func(*rule.Rule) bool) error {
 	c, err := tx.Finder.Open(name, nil)
-	if err != nil || !c.Live() {
+	if err != nil {
 		return err
+	}
+	if !c.Live() {
+		return nil
 	}
 	s := c.Settings
 	former := model.RuleUses{}
@@ -238,7 +244,10 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	}
 	list := c.Settings.Dependents
 	at, listed := slices.BinarySearchFunc(list, d.Collection, func(o entity.Dependent, name string) int { return strings.Compare(o.Collection, name) })
-	if listed == used && (!used || list[at].Listed == d.Listed && slices.Equal(list[at].Required, d.Required) && slices.Equal(list[at].Paths, d.Paths)) {
+	if !listed && !used {
+		return nil
+	}
+	if listed && used && sameUses(&list[at], &d) {
 		return nil
 	}
 	list = slices.Clone(list)
@@ -262,7 +271,9 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	if size > maxInnerPathBytes {
 		return command.Reject(fault.IllegalArgument, "paths that subqueries in rules read from collection %s must total at most %d bytes", c.Name, maxInnerPathBytes)
 	}
-	if err := cmp.Or(tx.Charge(txn.PriceNewCollection), c.Register()); err != nil {
+	chargeErr := tx.Charge(txn.PriceNewCollection)
+	registerErr := c.Register()
+	if err := cmp.Or(chargeErr, registerErr); err != nil {
 		return err
 	}
 	s := c.Settings
@@ -275,12 +286,20 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	return err
 }
 
+// sameUses reports whether two dependents use a collection in the same way.
+func sameUses(a, b *entity.Dependent) bool {
+	return a.Listed == b.Listed && slices.Equal(a.Required, b.Required) && slices.Equal(a.Paths, b.Paths)
+}
+
 // linkLookups records the lookups that the rules of a dependent need in an inner collection. It
 // adds the missing lookups to the index plan, and removes those that no rule needs.
 func linkLookups(tx *Tx, collection, dependent string, needed [][]string) error {
 	c, err := tx.Finder.Open(collection, nil)
-	if err != nil || c.Settings.Dropping {
+	if err != nil {
 		return err
+	}
+	if c.Settings.Dropping {
+		return nil
 	}
 	s := c.Settings
 	list := slices.Clone(s.Plan.Constraints)

@@ -118,8 +118,12 @@ func checkLeaving(tx *Tx, user entity.ID, targets []command.Ref) error {
 	if !tx.By.SubjectToRules {
 		return nil
 	}
-	if a, err := tx.Finder.AppModel(); err != nil || !a.HasTeams {
+	a, err := tx.Finder.AppModel()
+	if err != nil {
 		return err
+	}
+	if !a.HasTeams {
+		return nil
 	}
 	for i := range targets {
 		group, found, err := tx.Finder.Resolve(&targets[i])
@@ -139,16 +143,23 @@ func checkLeaving(tx *Tx, user entity.ID, targets []command.Ref) error {
 
 // markTeam makes a group a team, unless it already is one.
 func markTeam(tx *Tx, id entity.ID) error {
-	if _, isTeam, err := tables.Teams.In(tx.App).Get(tx.Batch, id); err != nil || isTeam {
+	_, isTeam, err := tables.Teams.In(tx.App).Get(tx.Batch, id)
+	if err != nil {
 		return err
+	}
+	if isTeam {
+		return nil
 	}
 	tx.edges.PutTeam(id, 0)
 	a, err := tx.Finder.AppModel()
-	if err == nil && !a.HasTeams {
+	if err != nil {
+		return err
+	}
+	if !a.HasTeams {
 		a.HasTeams = true
 		putAppModel(tx, &a)
 	}
-	return err
+	return nil
 }
 
 // memberAccount returns the account of a user who is or becomes a member of a team.
@@ -165,8 +176,11 @@ func memberAccount(tx *Tx, id entity.ID) (lookup.Located, error) {
 // must already have been authorized. If setRole returns a rejection, it has written nothing.
 func setRole(tx *Tx, user *lookup.Located, team entity.ID, role string) error {
 	current, err := storage.RoleIn(tx.Batch, tx.App, user.ID, team)
-	if err != nil || current == role {
+	if err != nil {
 		return err
+	}
+	if current == role {
+		return nil
 	}
 	if current == "" {
 		if err := addMember(tx, user, team); err != nil {
@@ -303,33 +317,43 @@ func DeleteTeam(tx *Tx, op *command.DeleteTeam) (txn.Result, error) {
 func SetTeamMember(tx *Tx, op *command.SetTeamMember) (txn.Result, error) {
 	leaves := op.Role == "" && op.User == tx.By.User
 	a, err := authorizeTeam(tx, op.Team, !leaves)
-	if err == nil && op.Role != "" {
-		err = checkTeamRole(&a.Teams, op.Role)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if op.Role != "" {
+		if err := checkTeamRole(&a.Teams, op.Role); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	user, err := memberAccount(tx, op.User)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	current, err := storage.RoleIn(tx.Batch, tx.App, op.User, op.Team)
-	if err == nil && current == "" && (op.Role == "" || tx.By.SubjectToRules) {
-		err = command.Reject(fault.ServiceResourceNotFound, "team member not found")
-	}
-	if err == nil && op.Role != entity.TeamAdmin {
-		err = tx.constraints.CheckOtherAdmin(op.User, op.Team)
-	}
-	switch {
-	case err != nil:
-	case op.Role == "":
-		err = removeMember(tx, op.User, op.Team)
-	default:
-		err = setRole(tx, &user, op.Team, op.Role)
-	}
+	err = changeMember(tx, op, &user)
 	res := txn.NewResult(1)
 	addCopy(tx, &res, user.Collection, user.Entity)
 	return res, err
+}
+
+// changeMember gives a user the role in op, or removes the user from the team if Role is empty.
+func changeMember(tx *Tx, op *command.SetTeamMember, user *lookup.Located) error {
+	current, err := storage.RoleIn(tx.Batch, tx.App, op.User, op.Team)
+	if err != nil {
+		return err
+	}
+	mayAdd := op.Role != "" && !tx.By.SubjectToRules
+	if current == "" && !mayAdd {
+		return command.Reject(fault.ServiceResourceNotFound, "team member not found")
+	}
+	if op.Role != entity.TeamAdmin {
+		if err := tx.constraints.CheckOtherAdmin(op.User, op.Team); err != nil {
+			return err
+		}
+	}
+	if op.Role == "" {
+		return removeMember(tx, op.User, op.Team)
+	}
+	return setRole(tx, user, op.Team, op.Role)
 }
 
 // removeMember disconnects a user from a team on the server's authority.

@@ -24,8 +24,11 @@ func checkTrusted(tx *Tx, c *catalog.Collection, saved *savedRules, origin setti
 		return nil
 	}
 	err := checkCallerProperties(tx, c.Name, &c.Settings.Rules, func(string) bool { return saved.imported })
-	if err != nil || c.Name != txn.Users {
+	if err != nil {
 		return err
+	}
+	if c.Name != txn.Users {
+		return nil
 	}
 	for _, d := range c.Settings.Dependents {
 		_, s, err := tx.Finder.InnerCollection(d.Collection)

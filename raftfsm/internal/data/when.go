@@ -86,7 +86,10 @@ func checkConditions(tx *Tx, op *command.When, change *command.UpdateEntity, e *
 	}
 	tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte))
 	condition, err := rule.DecodeCondition(op.If)
-	if err != nil || condition.UsesRoles() {
+	if err != nil {
+		return command.Reject(fault.IllegalArgument, "malformed condition")
+	}
+	if condition.UsesRoles() {
 		return command.Reject(fault.IllegalArgument, "malformed condition")
 	}
 	tx.Volume.Read += len(e.JSON)

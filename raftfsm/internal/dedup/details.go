@@ -52,8 +52,11 @@ func KeepDetails(b *storage.Batch, cmd *command.Command, d *entity.Details, quot
 // before a cutoff. Both times are in Unix milliseconds.
 func ExpireDetails(b *storage.Batch, app entity.AppID, before, now int64) error {
 	head, found, err := tables.DetailsHead.In(app).Get(b)
-	if err != nil || !found || head.Started >= before {
+	if err != nil {
 		return err
+	}
+	if !found || head.Started >= before {
+		return nil
 	}
 	if next := nextGeneration(b, app, head, now); head.Bytes > 0 {
 		tables.DetailsHead.In(app).Put(b, next)
@@ -104,8 +107,11 @@ func reload(b *storage.Batch, request command.RequestID, rec *command.Record) (c
 		return *rec, nil
 	}
 	d, err := storage.ReadDetails(b, rec.App, offloadedID(request))
-	if err != nil || len(d.Result) == 0 {
+	if err != nil {
 		return *rec, err
+	}
+	if len(d.Result) == 0 {
+		return *rec, nil
 	}
 	return command.DecodeRecord(d.Result)
 }

@@ -120,8 +120,12 @@ func RecordResults(tx *data.Tx, op *command.RecordDeliveryResults) (txn.Result, 
 	done, err := tx.EachItem(len(op.Results), func(i int) error {
 		v := &op.Results[i]
 		old, ok, err := tables.Deliveries.In(tx.App).Of(op.Number).Get(tx.Batch, v.Device)
-		if err != nil || !ok || old.State != entity.DeliveryOpen || old.Attempts != v.Attempts || d.stats.Of(v.State) == nil {
+		if err != nil {
 			return err
+		}
+		isCurrentAttempt := ok && old.State == entity.DeliveryOpen && old.Attempts == v.Attempts
+		if !isCurrentAttempt || d.stats.Of(v.State) == nil {
+			return nil
 		}
 		// Record the delivery's result even if its receipt is rejected or exceeds the quota.
 		if v.Receipt != nil && tx.Ledger.Fits(tx.App, int64(len(v.Receipt.JSON))+entity.EntityOverhead) {
@@ -142,8 +146,11 @@ func RecordResults(tx *data.Tx, op *command.RecordDeliveryResults) (txn.Result, 
 		return nil
 	})
 	res.Remaining = len(op.Results) - done
-	if err != nil || res.Handled == 0 {
+	if err != nil {
 		return res, err
+	}
+	if res.Handled == 0 {
+		return res, nil
 	}
 	return res, writeDeliveryStats(tx, &d, &op.Rules, op.Notification)
 }

@@ -59,8 +59,11 @@ func (s *Store) dropLinks(end entity.End, quota *Quota, setActor ActorWriter) (d
 	for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
 		lower, upper := keys.EdgesRange(s.tx.Partition, s.tx.App, direction, end)
 		done, err := s.DropRange(lower, upper, direction, quota)
-		if err != nil || !done {
+		if err != nil {
 			return false, err
+		}
+		if !done {
+			return false, nil
 		}
 	}
 	return s.dropListEntries(end, quota, setActor)
@@ -118,8 +121,11 @@ func (s *Store) MarkDeletedActor(c *catalog.Collection, e *entity.Entity) error 
 	}
 	end := entity.End{Collection: c.ID, Seq: e.Seq}
 	hasEntries, err := tx.Batch.PeekKeys(keys.ListsRange(tx.Partition, tx.App, end))
-	if err != nil || !hasEntries {
+	if err != nil {
 		return err
+	}
+	if !hasEntries {
+		return nil
 	}
 	defer tx.Ledger.Suspend(tables.AccountBytes)() // No quota may prevent a deletion.
 	record := entity.NamedRecord{Revision: e.ID, Expires: math.MaxInt64, Value: []byte(e.ID.String())}
@@ -132,8 +138,11 @@ func (s *Store) MarkDeletedActor(c *catalog.Collection, e *entity.Entity) error 
 func (s *Store) dropListEntries(end entity.End, quota *Quota, setActor ActorWriter) (done bool, err error) {
 	tx := s.tx
 	lower, upper, err := storage.ActivityListRange(tx.Batch, tx.App, end)
-	if err != nil || lower == nil {
+	if err != nil {
 		return true, err
+	}
+	if lower == nil {
+		return true, nil
 	}
 	// The read bypasses the meter, because released protocols fix the price of a deletion.
 	name := deletedActorRecord(end)
@@ -148,8 +157,11 @@ func (s *Store) dropListEntries(end entity.End, quota *Quota, setActor ActorWrit
 	for _, entry := range entries {
 		if len(actor.Value) > 0 {
 			retracted, err := s.retract(entry.Seq, entry.owner, string(actor.Value), quota, setActor)
-			if err != nil || !retracted {
+			if err != nil {
 				return false, err
+			}
+			if !retracted {
+				return false, nil
 			}
 		}
 		s.dropEntry(entry, quota)
@@ -215,8 +227,11 @@ func (s *Store) retract(seq entity.Seq, user entity.End, userID string, quota *Q
 		return false, err
 	}
 	activity, found, err := s.finder.EntityAt(c.ID, seq)
-	if err != nil || !found {
+	if err != nil {
 		return true, err
+	}
+	if !found {
+		return true, nil
 	}
 	quota.Bytes -= len(activity.JSON)
 	tx.Meter.Add(work.Of(2*len(activity.JSON), txn.PriceFindByte))
@@ -227,8 +242,11 @@ func (s *Store) retract(seq entity.Seq, user entity.End, userID string, quota *Q
 	}
 	if reduced := `{"uuid":"` + userID + `"}`; string(actor.Value) != reduced {
 		done, err := setActor(c, &activity, reduced)
-		if err != nil || !done {
+		if err != nil {
 			return false, err
+		}
+		if !done {
+			return false, nil
 		}
 	}
 	// Skip the user's own entries, through which the next call finds the activity.
@@ -236,8 +254,11 @@ func (s *Store) retract(seq entity.Seq, user entity.End, userID string, quota *Q
 		return keys.AppendListedIn(nil, tx.Partition, tx.App, seq, entity.End{Collection: user.Collection, Seq: owner}, 0)
 	}
 	done, err = s.dropEntries(key(0), key(user.Seq), quota)
-	if err != nil || !done {
+	if err != nil {
 		return false, err
+	}
+	if !done {
+		return false, nil
 	}
 	return s.dropEntries(key(user.Seq+1), key(math.MaxUint64), quota)
 }

@@ -125,12 +125,18 @@ func (s *Store) countNew(e *Edge, verb string) error {
 // direction, uncount clears its flag, and returns the number of bytes written.
 func (s *Store) uncount(end entity.End, direction byte, verb entity.VerbID) (written int, err error) {
 	left, err := s.addCount(end, direction, verb, "", -1)
-	if err != nil || left > 0 {
+	if err != nil {
 		return 0, err
 	}
+	if left > 0 {
+		return 0, nil
+	}
 	hasOthers, err := s.HasEdges(end, direction)
-	if err != nil || hasOthers {
+	if err != nil {
 		return 0, err
+	}
+	if hasOthers {
+		return 0, nil
 	}
 	return s.records.SetEdgeFlag(end, direction, false)
 }

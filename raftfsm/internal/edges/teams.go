@@ -82,8 +82,11 @@ func (s *Store) RemoveTeamData(c *catalog.Collection, e *entity.Entity) error {
 		return nil
 	}
 	app, err := s.finder.AppModel()
-	if err != nil || !app.HasTeams {
+	if err != nil {
 		return err
+	}
+	if !app.HasTeams {
+		return nil
 	}
 	if c.Name == txn.Users {
 		return s.removeMember(c, e)

@@ -25,7 +25,8 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 	}
 	manifest := record.Append(nil, &op.Manifest)
 	bindings, err := checkDeployment(op, len(manifest))
-	if err := cmp.Or(err, tx.Afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), txn.PriceWriteByte))); err != nil {
+	budgetErr := tx.Afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), txn.PriceWriteByte))
+	if err := cmp.Or(err, budgetErr); err != nil {
 		return txn.Result{}, err
 	}
 	old, _, err := tables.Bundle.In(tx.App).Get(tx.Batch)

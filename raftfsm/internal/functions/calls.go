@@ -186,8 +186,11 @@ func wakeCalls(tx *txn.Tx) error {
 	tx.Notify(entity.CallsChanged)
 	t := entity.Task{ID: entity.CallsTask(tx.App), Kind: entity.TaskCalls, App: tx.App, Priority: entity.Urgent}
 	stored, known, err := tables.Tasks.Get(tx.Batch, t.ID)
-	if err != nil || known && stored.State == entity.TaskReady {
+	if err != nil {
 		return err
+	}
+	if known && stored.State == entity.TaskReady {
+		return nil
 	}
 	return tx.RestartTask(&t)
 }
@@ -232,8 +235,11 @@ func removeCall(tx *txn.Tx, call *entity.Call) error {
 
 // EndCall removes a call. If it is the queued call of a schedule, EndCall queues the next one.
 func EndCall(tx *txn.Tx, call *entity.Call, nextCron int64) error {
-	if err := removeCall(tx, call); err != nil || call.Cron == "" || call.State == entity.CallFailed {
+	if err := removeCall(tx, call); err != nil {
 		return err
+	}
+	if call.Cron == "" || call.State == entity.CallFailed {
+		return nil
 	}
 	s, _, err := tables.Schedules.In(tx.App).Get(tx.Batch, call.Function)
 	if err != nil {
@@ -287,7 +293,9 @@ func ChangeCall(tx *txn.Tx, op *command.ChangeCall) (txn.Result, error) {
 	case command.FinishCall, command.DeleteCall:
 		return txn.Result{}, EndCall(tx, &call, op.Call.NextCron)
 	case command.FailCall:
-		next.State, next.Attempts, next.LastError = entity.CallFailed, call.Attempts+1, fault.Truncate(op.Error, entity.MaxCallError)
+		next.State = entity.CallFailed
+		next.Attempts = call.Attempts + 1
+		next.LastError = fault.Truncate(op.Error, entity.MaxCallError)
 		if err := EndCall(tx, &call, op.Call.NextCron); err != nil {
 			return txn.Result{}, err
 		}

@@ -64,8 +64,11 @@ func Put(tx *txn.Tx, op *command.PutJob) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	old, known, err := tables.Jobs.In(tx.App).Get(tx.Batch, op.Job.ID)
-	if err != nil || !known && op.DeriveState {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if !known && op.DeriveState {
+		return txn.Result{}, nil
 	}
 	// The job already exists, so reject the attempt to create it. Job IDs are derived from
 	// idempotency keys, so this happens if a client reuses a key after its stored response has
@@ -162,8 +165,11 @@ func Drop(tx *txn.Tx, op *command.DropJobs) (txn.Result, error) {
 	done, err := tx.EachItem(len(op.Jobs), func(i int) error {
 		id := op.Jobs[i]
 		job, ok, err := tables.Jobs.In(tx.App).Get(tx.Batch, id)
-		if err != nil || !ok || id.IsZero() || !job.State.IsTerminal() {
+		if err != nil {
 			return err
+		}
+		if !ok || id.IsZero() || !job.State.IsTerminal() {
+			return nil
 		}
 		jobs, _, err := tables.JobCount.In(tx.App).Get(tx.Batch)
 		if err != nil {

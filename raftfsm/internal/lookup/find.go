@@ -100,8 +100,11 @@ func (f *Finder) FindAlias(c *catalog.Collection, aliases []command.Alias) (enti
 // OwnerOf returns the sequence number of the entity that has the key of a unique value.
 func (f *Finder) OwnerOf(key []byte) (seq entity.Seq, taken bool, err error) {
 	raw, taken, err := f.tx.Get(key)
-	if err != nil || !taken {
+	if err != nil {
 		return 0, false, err
+	}
+	if !taken {
+		return 0, false, nil
 	}
 	seq, ok := keys.DecodeSeq(raw)
 	if !ok {

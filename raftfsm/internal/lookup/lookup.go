@@ -192,8 +192,11 @@ func (f *Finder) TeamRolesOf(c *catalog.Collection, e *entity.Entity) ([]TeamRol
 		return nil, nil
 	}
 	app, err := f.AppModel()
-	if err != nil || !app.HasTeams {
+	if err != nil {
 		return nil, err
+	}
+	if !app.HasTeams {
+		return nil, nil
 	}
 	return f.TeamRoles(entity.End{Collection: c.ID, Seq: e.Seq})
 }

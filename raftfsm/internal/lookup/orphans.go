@@ -36,8 +36,11 @@ func (f *Finder) MayHaveOrphans(c *catalog.Collection) (bool, error) {
 // IsOrphan reports whether a pending cascade will delete an entity.
 func (f *Finder) IsOrphan(c *catalog.Collection, e *entity.Entity) (bool, error) {
 	possible, err := f.MayHaveOrphans(c)
-	if err != nil || !possible {
+	if err != nil {
 		return false, err
+	}
+	if !possible {
+		return false, nil
 	}
 	return f.IsOrphanWithout(c, e, entity.ID{})
 }
@@ -50,8 +53,11 @@ func (f *Finder) IsHiddenOrphan(c *catalog.Collection, e *entity.Entity) (bool, 
 		return false, nil
 	}
 	possible, err := f.MayHaveOrphans(c)
-	if err != nil || !possible {
+	if err != nil {
 		return false, err
+	}
+	if !possible {
+		return false, nil
 	}
 	source := f.RuleSource()
 	found, err := hasAncestor(source, c, e, func(collection entity.CollectionID, id entity.ID) (bool, error) {
@@ -101,8 +107,11 @@ func hasAncestor(source *rule.Source, c *catalog.Collection, e *entity.Entity, m
 // IsBeingCascaded reports whether the dependents of a deleted target of r are still being removed.
 func (f *Finder) IsBeingCascaded(r *model.Reference, target entity.ID) (bool, error) {
 	c, err := f.tx.Peek(r.Collection)
-	if err != nil || !c.Exists {
+	if err != nil {
 		return false, err
+	}
+	if !c.Exists {
+		return false, nil
 	}
 	return tables.Cascades.In(f.tx.App).Of(c.ID).Has(f.tx.Batch, target)
 }

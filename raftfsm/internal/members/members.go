@@ -125,7 +125,9 @@ func SetPlacements(tx *txn.Tx, op *command.SetPlacements) (txn.Result, error) {
 		if p.Version != old.Version+1 {
 			return txn.Result{}, command.Reject(fault.Conflict, "placement of partition %d was modified concurrently", p.Partition)
 		}
-		if p.Next < old.Next || (old.Formed && !p.Formed && p.Repair.Number <= old.Repair.Number) {
+		isRepair := p.Repair.Number > old.Repair.Number
+		losesFormed := old.Formed && !p.Formed
+		if p.Next < old.Next || losesFormed && !isRepair {
 			return txn.Result{}, command.Reject(fault.IllegalArgument, "new placement of partition %d is older than the current one", p.Partition)
 		}
 		for _, other := range op.Placements[:i] {

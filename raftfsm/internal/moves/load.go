@@ -109,8 +109,11 @@ func writeTask(tx *txn.Tx, q keys.Queued, c command.KeyChange) error {
 		tx.Unmetered.Delete(keys.AppendQueued(nil, tx.Partition, keys.QueuedOf(&stored)))
 		tables.Tasks.Delete(tx.Unmetered, q.ID)
 	}
-	if err != nil || c.Op == command.KeyDelete {
+	if err != nil {
 		return err
+	}
+	if c.Op == command.KeyDelete {
+		return nil
 	}
 	t, err := decodeTask(tx, q.ID, c.Value)
 	tables.Tasks.Put(tx.Unmetered, q.ID, t)

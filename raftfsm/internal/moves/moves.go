@@ -91,12 +91,13 @@ func startAttempt(tx *data.Tx, m *entity.Move) error {
 }
 
 func request(tx *data.Tx, app entity.AppID, to entity.Partition) (txn.Result, error) {
-	route, err := liveRoute(tx, app)
+	route, routeErr := liveRoute(tx, app)
 	cluster, _, clusterErr := tables.Cluster.Get(tx.Batch)
 	others, listErr := tables.Values(tx.Batch, tables.Moves)
-	switch err = cmp.Or(clusterErr, listErr, err); {
-	case err != nil:
+	if err := cmp.Or(clusterErr, listErr, routeErr); err != nil {
 		return txn.Result{}, err
+	}
+	switch {
 	case to == entity.System || uint32(to) > cluster.Partitions:
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "target partition must be between 1 and %d (got %d)", cluster.Partitions, to)
 	case to == route.Partition:

@@ -28,8 +28,11 @@ func AddPartitions(tx *data.Tx, op *command.AddPartitions) (txn.Result, error) {
 		tables.PendingPartitions.Put(tx.Batch, pl.Partition, struct{}{})
 	}
 	tables.Cluster.Put(tx.Batch, cluster)
-	if _, err := tx.Apply(command.SetPlacements{Placements: op.Placements}); err != nil || op.For == entity.NoApp {
+	if _, err := tx.Apply(command.SetPlacements{Placements: op.Placements}); err != nil {
 		return txn.Result{}, err
+	}
+	if op.For == entity.NoApp {
+		return txn.Result{}, nil
 	}
 	last := entity.Partition(cluster.Partitions)
 	tables.DedicatedPartitions.Put(tx.Batch, last, uint32(op.For))

@@ -20,8 +20,11 @@ func SetResidence(tx *txn.Tx, op *command.SetResidence) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid move of application %d in partition %d", op.App, tx.Partition)
 	}
 	r, found, err := tables.Residences.Get(tx.Unmetered, op.App)
-	if err != nil || r.Attempt == op.Attempt && r.State == op.State {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if r.Attempt == op.Attempt && r.State == op.State {
+		return txn.Result{}, nil
 	}
 	if !found && op.State == entity.ResidenceIncoming {
 		// Without a record, the partition has an active copy only if it has data.
@@ -41,8 +44,11 @@ func SetResidence(tx *txn.Tx, op *command.SetResidence) (txn.Result, error) {
 		r.Offset += resetGap
 	}
 	r.State, r.Attempt = op.State, op.Attempt
-	if err := Put(tx, r); err != nil || !op.Reset {
+	if err := Put(tx, r); err != nil {
 		return txn.Result{}, err
+	}
+	if !op.Reset {
+		return txn.Result{}, nil
 	}
 	return txn.Result{}, ResetJournals(tx)
 }

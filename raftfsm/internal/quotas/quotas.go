@@ -27,8 +27,12 @@ func Set(tx *txn.Tx, op *command.SetQuota) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	if op.Initial {
-		if roles, err := tx.Peek("roles"); err != nil || roles.Exists {
+		roles, err := tx.Peek("roles")
+		if err != nil {
 			return txn.Result{}, err
+		}
+		if roles.Exists {
+			return txn.Result{}, nil
 		}
 	}
 	u, enabled := tx.Ledger.Get(tx.App)
@@ -51,8 +55,12 @@ func CountUsage(tx *txn.Tx, op *command.CountUsage) (txn.Result, error) {
 	if tx.App != entity.NoApp || op.App < entity.FirstApp || tx.Partition == entity.System {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "cannot count the usage of application %d in partition %d", op.App, tx.Partition)
 	}
-	if purged, err := tables.Purged.Has(tx.Batch, op.App); err != nil || purged || !tx.IsActive(op.App) {
+	purged, err := tables.Purged.Has(tx.Batch, op.App)
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if purged || !tx.IsActive(op.App) {
+		return txn.Result{}, nil
 	}
 	u, enabled := tx.Ledger.Get(op.App)
 	if !enabled {
@@ -104,8 +112,11 @@ func countRecords(tx *txn.Tx, app entity.AppID, u *entity.Usage, limit uint32) e
 			counted++
 			return err == nil
 		})
-		if err = cmp.Or(err, scanned); err != nil || u.Counting() {
+		if err = cmp.Or(err, scanned); err != nil {
 			return err
+		}
+		if u.Counting() {
+			return nil
 		}
 	}
 	return nil

@@ -91,8 +91,11 @@ func SetInvitation(tx *data.Tx, op *command.SetInvitation) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "invitation has no recipient")
 	}
 	open, err := tables.OrgInvitees.Of(op.Organization).Has(tx.Batch, op.Invitee)
-	if err != nil || open == op.Open {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if open == op.Open {
+		return txn.Result{}, nil
 	}
 	if op.Open {
 		invited, err := tables.OrgInvitees.Of(op.Organization).Count(tx.Batch)
@@ -178,7 +181,8 @@ func findOrganization(tx *data.Tx, id entity.ID) (o organizationRecord, err erro
 	if o.collection, err = tx.Finder.Open(rules.Collection, rules.Unique); err != nil {
 		return o, err
 	}
-	if o.Entity, o.exists, err = tx.Finder.Find(o.collection, &command.Target{ID: id}); err != nil || !o.exists {
+	o.Entity, o.exists, err = tx.Finder.Find(o.collection, &command.Target{ID: id})
+	if err != nil || !o.exists {
 		return o, err
 	}
 	if err := tx.ChargeFind(o.JSON, 1); err != nil {
@@ -247,12 +251,19 @@ const maxForgottenLinks = 500
 // ForgetOrganization applies a [command.ForgetOrganization].
 func ForgetOrganization(tx *data.Tx, op *command.ForgetOrganization) (txn.Result, error) {
 	o, err := findOrganization(tx, op.Organization)
-	if err != nil || !o.deleted {
+	if err != nil {
 		return txn.Result{}, err
 	}
+	if !o.deleted {
+		return txn.Result{}, nil
+	}
 	for _, relation := range []tables.Links{tables.OrgApps, tables.OrgDeletedApps} {
-		if apps, err := links(tx, relation, o.ID, 1); err != nil || len(apps) > 0 {
+		apps, err := links(tx, relation, o.ID, 1)
+		if err != nil {
 			return txn.Result{}, err
+		}
+		if len(apps) > 0 {
+			return txn.Result{}, nil
 		}
 	}
 	for _, relation := range [][2]tables.Links{{tables.OrgInvitees, tables.InviteeOrgs}, {tables.OrgAdmins, tables.AdminOrgs}} {

@@ -85,8 +85,11 @@ func (r *Checker) CheckNotTeam(c *catalog.Collection, id entity.ID) error {
 // [entity.RuleCreate] or [entity.RuleUpdate].
 func (r *Checker) CheckWritten(c *catalog.Collection, e *entity.Entity, which int) error {
 	rules, err := r.rulesFor(c, e.ID)
-	if err != nil || rules == nil {
+	if err != nil {
 		return err
+	}
+	if rules == nil {
+		return nil
 	}
 	if which == entity.RuleUpdate && r.IsTeamAdminOf(e.ID) {
 		return nil
@@ -97,8 +100,11 @@ func (r *Checker) CheckWritten(c *catalog.Collection, e *entity.Entity, which in
 // Stamp returns the stamp that applies to the caller's write of an entity, or nil.
 func (r *Checker) Stamp(c *catalog.Collection, id entity.ID) (*rule.Stamp, error) {
 	rules, err := r.rulesFor(c, id)
-	if err != nil || rules == nil {
+	if err != nil {
 		return nil, err
+	}
+	if rules == nil {
+		return nil, nil
 	}
 	return rules.Stamp, nil
 }
@@ -120,8 +126,11 @@ func (r *Checker) rulesFor(c *catalog.Collection, id entity.ID) (*catalog.Rules,
 		return nil, nil
 	}
 	rules, err := c.Rules()
-	if err != nil || rules == nil {
+	if err != nil {
 		return nil, err
+	}
+	if rules == nil {
+		return nil, nil
 	}
 	if err := r.checkCallerExists(); err != nil {
 		return nil, err
@@ -140,8 +149,11 @@ func (r *Checker) checkStored(c *catalog.Collection, e *entity.Entity, which int
 		return lookup.ErrNoSuchEntity(c.Name)
 	}
 	rules, err := r.rulesFor(c, e.ID)
-	if err != nil || rules == nil {
+	if err != nil {
 		return err
+	}
+	if rules == nil {
+		return nil
 	}
 	if r.IsUpgrading(e.ID) {
 		return nil
@@ -182,8 +194,11 @@ func (r *Checker) allows(c *catalog.Collection, condition *rule.Rule, e *entity.
 		return true, nil
 	}
 	matches, err := r.matches(condition, e, v)
-	if err != nil || !matches {
+	if err != nil {
 		return false, err
+	}
+	if !matches {
+		return false, nil
 	}
 	if v == rule.Written || !condition.DeniesOrphans(&c.Settings) {
 		return true, nil

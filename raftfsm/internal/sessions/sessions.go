@@ -60,8 +60,11 @@ func writeSession(tx *txn.Tx, account entity.ID, s *entity.Session) {
 
 func recordSessionUse(tx *txn.Tx, use *command.Use) error {
 	t, valid, err := storage.ReadSessionToken(tx.Batch, tx.App, use.Hash)
-	if err != nil || !valid || !t.HasSession() {
+	if err != nil {
 		return err
+	}
+	if !valid || !t.HasSession() {
+		return nil
 	}
 	if _, exists, err := tx.Get(keys.AppendUUID(nil, tx.Partition, tx.App, t.Principal)); err != nil || !exists {
 		return err
@@ -82,15 +85,19 @@ func joinEpoch(tx *txn.Tx, hash [32]byte, t *entity.Token) error {
 		return nil
 	}
 	epoch, _, err := tables.SessionEpochs.In(tx.App).Get(tx.Unmetered, t.Principal)
-	if err != nil || epoch == 0 {
+	if err != nil {
 		return err
 	}
-	s, err := sessionOf(tx, hash, t)
-	if err == nil {
-		s.Epoch = uint64(epoch)
-		writeSession(tx, t.Principal, &s)
+	if epoch == 0 {
+		return nil
 	}
-	return err
+	s, err := sessionOf(tx, hash, t)
+	if err != nil {
+		return err
+	}
+	s.Epoch = uint64(epoch)
+	writeSession(tx, t.Principal, &s)
+	return nil
 }
 
 func revokeSession(tx *txn.Tx, op *command.RevokeSessions) error {

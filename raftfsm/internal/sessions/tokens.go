@@ -41,8 +41,11 @@ func PutToken(tx *txn.Tx, op *command.PutToken) (txn.Result, error) {
 // tokens, a new token displaces one of the same account and purpose. Rejecting it would let one
 // user prevent all sign-ins.
 func admitToken(tx *txn.Tx, hash [32]byte, t *entity.Token) error {
-	if err := joinEpoch(tx, hash, t); err != nil || !tx.Ledger.Exceeds(tx.App, tables.TokenBytes) {
+	if err := joinEpoch(tx, hash, t); err != nil {
 		return err
+	}
+	if !tx.Ledger.Exceeds(tx.App, tables.TokenBytes) {
+		return nil
 	}
 	// These links can release an address, so the account's holder must not be able to remove them.
 	// The rate limits for emails bound their number.
@@ -51,8 +54,11 @@ func admitToken(tx *txn.Tx, hash [32]byte, t *entity.Token) error {
 	}
 	lists := tables.ExtraTokens.In(tx.App).Of(t.Principal)
 	extra, _, err := lists.Get(tx.Batch, byte(t.Purpose))
-	if err != nil || slices.Contains(extra, hash) {
+	if err != nil {
 		return err
+	}
+	if slices.Contains(extra, hash) {
+		return nil
 	}
 	if at := slices.Index(extra, t.First); at >= 0 { // A refreshed session needs its first token.
 		extra = append(slices.Delete(extra, at, at+1), t.First)
@@ -83,10 +89,13 @@ func indexOfInvalid(tx *txn.Tx, account entity.ID, hashes entity.ExtraTokens) (i
 	}
 	for i, hash := range hashes {
 		t, valid, err := storage.ReadSessionToken(tx.Batch, tx.App, hash)
+		if err != nil {
+			return i, err
+		}
 		expired := t.Expires != 0 && t.Expires < tx.Time
 		revoked := t.HasSession() && password.RevokedBefore != 0 && t.Created <= password.RevokedBefore
-		if err != nil || !valid || expired || revoked {
-			return i, err
+		if !valid || expired || revoked {
+			return i, nil
 		}
 	}
 	return -1, nil
@@ -110,8 +119,11 @@ func removeExtraTokens(tx *txn.Tx, account entity.ID) error {
 	}
 	table := tables.ExtraTokens.In(tx.App).Of(account)
 	lists, err := tables.Values(tx.Batch, table)
-	if err != nil || len(lists) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(lists) == 0 {
+		return nil
 	}
 	tx.Batch.DeleteRange(table.Range(tx.Partition))
 	tx.TouchPrincipals()
@@ -125,15 +137,23 @@ func writeToken(tx *txn.Tx, hash [32]byte, t *entity.Token) {
 // TakeCode applies a [command.TakeCode].
 func TakeCode(tx *txn.Tx, op *command.TakeCode) (txn.Result, error) {
 	code, ok, err := tables.Tokens.In(tx.App).Get(tx.Batch, op.Code)
-	if err != nil || !ok || code.Purpose != entity.TokenCode {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if !ok || code.Purpose != entity.TokenCode {
+		return txn.Result{}, nil
 	}
 	if code.First != [32]byte{} {
 		return RevokeToken(tx, &command.RevokeToken{Hash: code.First})
 	}
 	password, _, err := tables.Credentials.In(tx.App).Of(code.Principal).Get(tx.Batch, entity.CredentialPassword)
-	if err != nil || tx.Time >= code.Expires || code.Created <= password.RevokedBefore {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	expired := tx.Time >= code.Expires
+	revoked := code.Created <= password.RevokedBefore
+	if expired || revoked {
+		return txn.Result{}, nil
 	}
 	token := code
 	token.Purpose = entity.TokenAccess

@@ -140,7 +140,9 @@ func Remove(tx *txn.Tx, _ *command.RemoveSite) (txn.Result, error) {
 
 // ChangeHost applies a [command.ChangeSiteHost].
 func ChangeHost(tx *txn.Tx, op *command.ChangeSiteHost) (txn.Result, error) {
-	if op.Name == "" || len(op.Name) > entity.MaxHostName || op.Change < command.ApproveHost || op.Change > command.ForgetHost {
+	validName := op.Name != "" && len(op.Name) <= entity.MaxHostName
+	validChange := op.Change >= command.ApproveHost && op.Change <= command.ForgetHost
+	if !validName || !validChange {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid change of host name %q", command.Excerpt(op.Name))
 	}
 	head, _, err := tables.SiteHostsHead.Get(tx.Batch)

@@ -43,8 +43,11 @@ func Put(tx *txn.Tx, op *command.PutTask) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	_, known, err := tables.Tasks.Get(tx.Batch, t.ID)
-	if err != nil || known {
+	if err != nil {
 		return txn.Result{}, err
+	}
+	if known {
+		return txn.Result{}, nil
 	}
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err

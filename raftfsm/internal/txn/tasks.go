@@ -202,8 +202,11 @@ func (tx *Tx) admitEmail(priority entity.Priority) error {
 		limit, ceiling = 2*limit, 2*ceiling
 	}
 	n, err := tx.countTasks()
-	if err != nil || n.Emails < limit && !tx.Ledger.ExceedsCeiling(tx.App, tables.EmailBytes, ceiling) {
+	if err != nil {
 		return err
+	}
+	if n.Emails < limit && !tx.Ledger.ExceedsCeiling(tx.App, tables.EmailBytes, ceiling) {
+		return nil
 	}
 	var failed []entity.ID
 	err = tx.eachQueued(func(id entity.ID, isEmail bool) bool {

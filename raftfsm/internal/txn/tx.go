@@ -186,7 +186,9 @@ func (tx *Tx) CheckQuotas() error {
 	if tx.Ledger.Quota(tx.App) != 0 {
 		tx.Catalog.MeasureSettings(tx.Ledger.ChargeSettings)
 	}
-	return cmp.Or(tx.Ledger.Check(tx.App), tx.Ledger.CheckAllowances(tx.App, tx.ceiling(), tx.ShareUser()))
+	quotaErr := tx.Ledger.Check(tx.App)
+	allowanceErr := tx.Ledger.CheckAllowances(tx.App, tx.ceiling(), tx.ShareUser())
+	return cmp.Or(quotaErr, allowanceErr)
 }
 
 // Result is the outcome of an operation, with details that the proposer does not receive.

@@ -98,8 +98,11 @@ func (v *Checker) HookOf(c *catalog.Collection) (Hook, error) {
 func (v *Checker) CheckHook(w *Write) (patch []byte, err error) {
 	c := w.Collection
 	hook, err := v.HookOf(c)
-	if err != nil || hook.Function == "" {
+	if err != nil {
 		return nil, err
+	}
+	if hook.Function == "" {
+		return nil, nil
 	}
 	if w.Next == nil && !model.HookSeesDeletions(c.Name) {
 		return nil, nil
@@ -253,8 +256,11 @@ func (v *Checker) RequireChecked(c *catalog.Collection, id entity.ID) error {
 		return nil
 	}
 	hook, err := v.HookOf(c)
-	if err != nil || hook.Function == "" {
+	if err != nil {
 		return err
+	}
+	if hook.Function == "" {
+		return nil
 	}
 	return command.Reject(fault.ForbiddenOperation, "operation is not supported in collection %s, which has a hook", c.Name)
 }

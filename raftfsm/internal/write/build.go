@@ -276,8 +276,11 @@ func (w *Writer) isScanned(at entity.End) (bool, error) {
 // invalidate records that the copy of an entity is stale. If the entity remains, it also marks it.
 func (w *Writer) invalidate(at entity.End, remains bool) error {
 	scanned, err := w.isScanned(at)
-	if err != nil || !scanned {
+	if err != nil {
 		return err
+	}
+	if !scanned {
+		return nil
 	}
 	b, err := w.Build()
 	if err != nil {

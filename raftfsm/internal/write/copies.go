@@ -166,8 +166,11 @@ func (b *Build) RemoveStale(at entity.End) error {
 func (b *Build) remove(at entity.End, original *entity.StaleCopy) error {
 	tx, cp := b.w.tx, b.Copy(at.Collection)
 	e, copied, err := b.entityAt(cp, at.Seq)
-	if err != nil || !copied {
+	if err != nil {
 		return err
+	}
+	if !copied {
+		return nil
 	}
 	c, err := b.Collection(cp)
 	if err != nil {

@@ -264,8 +264,11 @@ func (w *Writer) unlink(p Policy, ends []entity.End) error {
 		left, err = w.edges.DropDeleted(ends, quota, setActor)
 		return err
 	})
-	if err != nil || len(left) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(left) == 0 {
+		return nil
 	}
 	return tx.PutTask(&entity.Task{
 		ID:       entity.EdgeTaskID(entity.TaskDropEdges, tx.App, left[0], 0),

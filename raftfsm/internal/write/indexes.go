@@ -94,8 +94,11 @@ func (w *Writer) buildBothVersions(d *Draft) error {
 		uses := c.Uses()
 		changes := new(index.Changes)
 		done, err := w.buildChanges(d, changes)
-		if err != nil || done {
+		if err != nil {
 			return err
+		}
+		if done {
+			return nil
 		}
 		// The discarded builds are free, because the limit for users reserves the budget for only two.
 		w.tx.Budget.RefundTo(used + changes.Overhead())

@@ -141,7 +141,10 @@ func (w *Writer) sourceOf(p Policy, c *catalog.Collection) (revision.Source, err
 // but it has no batches and no settings that compare values.
 func (w *Writer) isPlain(c *catalog.Collection) bool {
 	s := &c.Settings
-	if w.strict || w.batch != nil || s.Schema != "" || s.HasRules() || len(s.Referrers) > 0 {
+	if w.strict || w.batch != nil {
+		return false
+	}
+	if s.Schema != "" || s.HasRules() || len(s.Referrers) > 0 {
 		return false
 	}
 	declared := s.Model
@@ -193,8 +196,11 @@ func (h *host) RunHook(r *revision.Writer, former, next *entity.Entity) (changed
 	h.write.Former = former
 	h.write.Next = next
 	patch, err := h.w.verdicts.CheckHook(&h.write)
-	if err != nil || patch == nil {
+	if err != nil {
 		return false, err
+	}
+	if patch == nil {
+		return false, nil
 	}
 	if err := r.ApplyHookPatch(next, patch, former != nil); err != nil {
 		return false, err

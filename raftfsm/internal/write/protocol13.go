@@ -15,8 +15,11 @@ import (
 // trackChange13 implements [Writer.trackChange] for an update or a deletion.
 func (w *Writer) trackChange13(c *catalog.Collection, old, next *entity.Entity) error {
 	pending, err := w.tx.Build(w.tx.App)
-	if err != nil || pending.ID == 0 {
+	if err != nil {
 		return err
+	}
+	if pending.ID == 0 {
+		return nil
 	}
 	if err := w.invalidate13(entity.End{Collection: c.ID, Seq: old.Seq}, next != nil); err != nil {
 		return err
@@ -34,8 +37,11 @@ func (w *Writer) invalidate13(at entity.End, remains bool) error {
 		return err
 	}
 	scanned, err := w.isScanned(at)
-	if err != nil || !scanned {
+	if err != nil {
 		return err
+	}
+	if !scanned {
+		return nil
 	}
 	return w.uncounted(func() error {
 		b, err := w.Build()
@@ -46,8 +52,11 @@ func (w *Writer) invalidate13(at entity.End, remains bool) error {
 		b.setMark(cp, at.Seq, remains)
 		// A command of protocol 14 may have changed the entity before, and has then described it.
 		stale, err := b.isStale(at)
-		if err != nil || stale || cp.Storage == 0 {
+		if err != nil {
 			return err
+		}
+		if stale || cp.Storage == 0 {
+			return nil
 		}
 		original, found, err := b.describe(at)
 		if err != nil || !found {

@@ -27,8 +27,11 @@ func (w *Writer) triggerOf(p Policy, c *catalog.Collection) (string, error) {
 // version may be nil.
 func (w *Writer) admitTrigger(p Policy, c *catalog.Collection, former, next *entity.Entity) error {
 	function, err := w.triggerOf(p, c)
-	if err != nil || function == "" {
+	if err != nil {
 		return err
+	}
+	if function == "" {
+		return nil
 	}
 	if p.Trigger == TriggerQueued {
 		if err := functions.AdmitCalls(w.tx); err != nil {
@@ -44,8 +47,11 @@ func (w *Writer) admitTrigger(p Policy, c *catalog.Collection, former, next *ent
 func (w *Writer) queueTrigger(p Policy, c *catalog.Collection, former, next *entity.Entity) error {
 	tx := w.tx
 	function, err := w.triggerOf(p, c)
-	if err != nil || function == "" {
+	if err != nil {
 		return err
+	}
+	if function == "" {
+		return nil
 	}
 	call := entity.Call{
 		ID:       entity.TriggerCallID(c.App, c.ID, cmp.Or(next, former).Rev, next == nil),

@@ -156,8 +156,11 @@ func (w *Writer) renameDuplicate(d *Draft) error {
 		return nil
 	}
 	taken, err := w.constraints.IsTaken(c, name)
-	if err != nil || !taken {
+	if err != nil {
 		return err
+	}
+	if !taken {
+		return nil
 	}
 	patch, err := w.constraints.RenamePatch(c, &d.next, "name")
 	if err != nil {

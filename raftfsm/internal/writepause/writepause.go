@@ -56,8 +56,11 @@ func (g *Guard) NoteWrite(subjects ...Subject) {
 		return
 	}
 	pause, err := g.tx.WritePause()
-	if err != nil || len(pause.Subjects) == 0 {
+	if err != nil {
 		g.err = err
+		return
+	}
+	if len(pause.Subjects) == 0 {
 		return
 	}
 	if g.owns(pause) || !g.isWithin(pause) {
@@ -76,8 +79,11 @@ func (g *Guard) NoteWrite(subjects ...Subject) {
 func (g *Guard) Request(op *command.Commit) (bool, error) {
 	tx := g.tx
 	last, err := tx.WritePause()
-	if err != nil || op.PauseMillis == 0 {
+	if err != nil {
 		return false, err
+	}
+	if op.PauseMillis == 0 {
+		return false, nil
 	}
 	next := entity.WritePause{Request: entity.ID(tx.Request), From: tx.Time, Until: tx.Time + min(op.PauseMillis, maxMillis)}
 	isGap := len(last.Subjects) == 0
