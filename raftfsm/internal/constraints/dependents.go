@@ -174,8 +174,9 @@ type restrictWalk struct {
 	queued   map[entity.End]bool
 	relevant map[entity.Referrer]bool       // results of leadsToRestrict
 	children map[string]map[entity.Seq]bool // entities that cascade directly from root, by collection
-	// lostAdmins counts the visited admins of each team. It is nil if teams may lose all admins.
-	lostAdmins map[entity.ID]entity.Counter
+
+	protectsAdmins bool                         // whether each team must keep an admin
+	lostAdmins     map[entity.ID]entity.Counter // number of visited admins, by team
 }
 
 type descendant struct {
@@ -197,6 +198,7 @@ func (k *Checker) checkDescendants(c *catalog.Collection, e *entity.Entity) erro
 		return err
 	}
 	if k.tx.By.SubjectToRules && app.Teams.Enabled() {
+		w.protectsAdmins = true
 		w.lostAdmins = map[entity.ID]entity.Counter{}
 	}
 	if err := w.visit(c, e); err != nil {
@@ -252,7 +254,7 @@ func (w *restrictWalk) enqueue(c *catalog.Collection, seq entity.Seq) {
 
 // checkTeams rejects the command if deleting e leaves a team without an admin.
 func (w *restrictWalk) checkTeams(c *catalog.Collection, e *entity.Entity) error {
-	if w.lostAdmins == nil {
+	if !w.protectsAdmins {
 		return nil
 	}
 	roles, err := w.finder.TeamRolesOf(c, e)
@@ -347,7 +349,7 @@ func (w *restrictWalk) leadsToRestrict(c *catalog.Collection, via *model.Referen
 
 // canBlock reports whether the deletion of an entity of c can be restricted.
 func (w *restrictWalk) canBlock(c *catalog.Collection) (bool, error) {
-	blocks := c.Name == txn.Users && w.lostAdmins != nil
+	blocks := c.Name == txn.Users && w.protectsAdmins
 	err := w.finder.EachReferrer(c, func(_ *catalog.Collection, r *model.Reference) error {
 		blocks = blocks || r.OnDelete == entity.Restrict
 		return nil
