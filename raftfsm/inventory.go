@@ -216,11 +216,11 @@ func (c Copy) reconcile(state *storage.State, app entity.AppID, kept Copy, orpha
 
 // purge deletes all data of an application without the log.
 func (r *Replayer) purge(app entity.AppID) error {
-	r.m.tx.Begin(&command.Command{App: app, Op: command.PurgeApplication{}})
-	if _, err := dispatch(r.m.tx, command.PurgeApplication{}); err != nil {
+	r.machine.tx.Begin(&command.Command{App: app, Op: command.PurgeApplication{}})
+	if _, err := dispatch(r.machine.tx, command.PurgeApplication{}); err != nil {
 		return err
 	}
-	return r.m.commit()
+	return r.machine.commit()
 }
 
 func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID]tables.Route, latest map[entity.AppID]entity.Move, chosen map[entity.AppID]Copy) error {
@@ -236,7 +236,7 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 			}
 		}
 	}
-	b := system.m.tx.Unmetered
+	b := system.machine.tx.Unmetered
 	for app, m := range latest {
 		if m.IsFinished() {
 			continue
@@ -251,7 +251,7 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 		}
 		tables.Moves.Put(b, m.ID, m)
 	}
-	next, err := registry.NextApp(system.m.tx)
+	next, err := registry.NextApp(system.machine.tx)
 	attempt, _, readErr := tables.LastAttempt.Get(b)
 	if err = cmp.Or(err, readErr); err != nil {
 		return err
@@ -262,14 +262,14 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 	if inv.lastAttempt > attempt {
 		tables.LastAttempt.Put(b, inv.lastAttempt)
 	}
-	return system.m.commit()
+	return system.machine.commit()
 }
 
 // SetRoute routes an application to a copy without the log. r must belong to the system partition.
 func (r *Replayer) SetRoute(app entity.AppID, to Copy) error {
-	r.m.tx.Begin(&command.Command{App: entity.Management, Time: time.Now().UnixMilli(), Op: command.SetMove{}})
-	if err := moves.SetRoute(r.m.tx, app, to.Partition, to.Activated); err != nil {
+	r.machine.tx.Begin(&command.Command{App: entity.Management, Time: time.Now().UnixMilli(), Op: command.SetMove{}})
+	if err := moves.SetRoute(r.machine.tx, app, to.Partition, to.Activated); err != nil {
 		return fmt.Errorf("route application %d to partition %d: %w", app, to.Partition, err)
 	}
-	return r.m.commit()
+	return r.machine.commit()
 }

@@ -69,21 +69,21 @@ func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
 	if r.Applied() >= index {
 		return nil
 	}
-	view, b := state.View(p), r.m.tx.Unmetered
+	view, b := state.View(p), r.machine.tx.Unmetered
 	journals, err := storage.Journals(view)
 	if err == nil {
-		err = r.m.window.Shift(view, b, r.Applied(), index)
+		err = r.machine.window.Shift(view, b, r.Applied(), index)
 	}
 	if err = errors.Join(err, view.Close()); err != nil {
 		return fmt.Errorf("partition %d: skip to log index %d: %w", p, index, err)
 	}
-	r.m.tx.StartEntry(index)
+	r.machine.tx.StartEntry(index)
 	for _, j := range slices.CompactFunc(journals, func(a, b storage.CollectionJournal) bool { return a.App == b.App }) {
-		if r.m.Residences()[j.App].State == entity.ResidenceIncoming {
+		if r.machine.Residences()[j.App].State == entity.ResidenceIncoming {
 			continue // Its journals have the indexes of the source.
 		}
-		r.m.tx.Begin(&command.Command{App: j.App, Op: command.CutChanges{}})
-		if err := moves.ResetJournals(r.m.tx.Tx); err != nil {
+		r.machine.tx.Begin(&command.Command{App: j.App, Op: command.CutChanges{}})
+		if err := moves.ResetJournals(r.machine.tx.Tx); err != nil {
 			return err
 		}
 	}
@@ -93,8 +93,8 @@ func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
 
 // Replayer applies log entries to the state of a partition while Raft is stopped.
 type Replayer struct {
-	m      *Machine
-	halted error
+	machine *Machine
+	halted  error
 }
 
 // OpenReplayer returns a Replayer for partition p. The caller must close it.
@@ -105,7 +105,7 @@ func OpenReplayer(state *storage.State, p entity.Partition) (*Replayer, error) {
 func openReplayer(cfg Config) (r *Replayer, err error) {
 	r = new(Replayer)
 	cfg.Halt = func(err error) { r.halted = err }
-	if r.m, err = Open(cfg); err != nil {
+	if r.machine, err = Open(cfg); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -113,11 +113,11 @@ func openReplayer(cfg Config) (r *Replayer, err error) {
 
 // Close releases the Replayer's resources. It does not flush the state.
 func (r *Replayer) Close() {
-	_ = r.m.tx.Batch.Close() // The batch is empty, so a close error cannot lose data.
+	_ = r.machine.tx.Batch.Close() // The batch is empty, so a close error cannot lose data.
 }
 
 // Applied returns the index of the last entry that was applied.
-func (r *Replayer) Applied() uint64 { return r.m.Applied() }
+func (r *Replayer) Applied() uint64 { return r.machine.Applied() }
 
 // Apply applies committed entries in order. Like Raft, it passes only commands and configurations
 // to the state machine, so that the result is a state that the partition's replicas had.
@@ -134,9 +134,9 @@ func (r *Replayer) Apply(entries []*raft.Log) error {
 }
 
 func (r *Replayer) applyBatch(entries []*raft.Log) error {
-	r.m.ApplyBatch(entries)
+	r.machine.ApplyBatch(entries)
 	if r.halted != nil {
-		return errors.Join(fmt.Errorf("partition %d: failed to replay log from entry %d", r.m.cfg.Partition, entries[0].Index), r.halted)
+		return errors.Join(fmt.Errorf("partition %d: failed to replay log from entry %d", r.machine.cfg.Partition, entries[0].Index), r.halted)
 	}
 	return nil
 }

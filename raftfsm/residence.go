@@ -63,11 +63,11 @@ func (m *Machine) applyToCopy(cmd *command.Command) (command.Outcome, error) {
 // PutResidence replaces an application's residence without the log. For the states incoming and
 // gone, it deletes the partition's copy. The caller must flush the state afterward.
 func (r *Replayer) PutResidence(app entity.AppID, residence entity.Residence) error {
-	r.m.tx.Begin(&command.Command{App: app, Op: command.SetResidence{}})
-	if err := moves.Put(r.m.tx.Tx, residence); err != nil {
+	r.machine.tx.Begin(&command.Command{App: app, Op: command.SetResidence{}})
+	if err := moves.Put(r.machine.tx.Tx, residence); err != nil {
 		return err
 	}
-	return r.m.commit()
+	return r.machine.commit()
 }
 
 // Locations describes where the applications that have been part of a move belong, according to the
@@ -101,7 +101,7 @@ func ReconcileResidences(state *storage.State, p entity.Partition, l Locations) 
 	}
 	defer r.Close()
 	for app := range l.Routes {
-		for _, step := range l.corrections(p, app, r.m.Residences()[app], r.Applied()) {
+		for _, step := range l.corrections(p, app, r.machine.Residences()[app], r.Applied()) {
 			if err := r.PutResidence(app, step); err != nil {
 				return err
 			}

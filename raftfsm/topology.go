@@ -99,13 +99,13 @@ func RepairSystem(state *storage.State, placement entity.Placement, lost []entit
 			if m.To != a.To || a.Sequence == 0 { // The record of a later move was lost, so this one has ended.
 				m.State = entity.MoveDone
 			}
-			tables.Moves.Put(r.m.tx.Unmetered, m.ID, m)
+			tables.Moves.Put(r.machine.tx.Unmetered, m.ID, m)
 		}
 		if err := r.SetRoute(a.App, Copy{Partition: a.To, Residence: entity.Residence{Activated: a.Attempt}}); err != nil {
 			return err
 		}
 	}
-	b := r.m.tx.Unmetered
+	b := r.machine.tx.Unmetered
 	err = tables.Each(view, tables.Members, func(id entity.NodeID, m entity.Member) {
 		if slices.Contains(lost, id) {
 			m.State = entity.Removed
@@ -122,5 +122,5 @@ func RepairSystem(state *storage.State, placement entity.Placement, lost []entit
 	tables.Placements.Put(b, entity.System, placement)
 	tables.NextApp.Put(b, next+numberGap)
 	tables.LastAttempt.Put(b, attempt+numberGap)
-	return r.m.commit()
+	return r.machine.commit()
 }

@@ -70,11 +70,11 @@ func DecodeEntry(b []byte) ([]Command, error) {
 
 // Decoder decodes log entries and caches the [Rules] that they contain. The zero value is ready to
 // use. A Decoder is not safe for concurrent use.
-type Decoder struct{ c codec }
+type Decoder struct{ codec codec }
 
 // Decode is like [DecodeEntry] but appends the commands to dst.
 func (d *Decoder) Decode(dst []Command, b []byte) ([]Command, error) {
-	c := &d.c
+	c := &d.codec
 	c.Codec = record.Reader(b)
 	defer func() { c.Codec = record.Codec{} }() // Do not retain a reference to b.
 	c.Version(entryVersion)

@@ -558,8 +558,8 @@ func TestDecoderCachesIdenticalRules(t *testing.T) {
 			t.Fatal(diff)
 		}
 	}
-	if len(d.c.known) != 1 {
-		t.Errorf("decoder cached %d rules, want 1", len(d.c.known))
+	if len(d.codec.known) != 1 {
+		t.Errorf("decoder cached %d rules, want 1", len(d.codec.known))
 	}
 	for i := range 2 * maxRules {
 		c := Command{Op: CreateEntities{Rules: Rules{Collection: strings.Repeat("x", i)}}}
@@ -567,8 +567,8 @@ func TestDecoderCachesIdenticalRules(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(d.c.known) > maxRules {
-		t.Errorf("the decoder remembers %d rules, want at most %d", len(d.c.known), maxRules)
+	if len(d.codec.known) > maxRules {
+		t.Errorf("the decoder remembers %d rules, want at most %d", len(d.codec.known), maxRules)
 	}
 }
 

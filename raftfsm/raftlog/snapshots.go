@@ -227,12 +227,12 @@ func (s *stream) Close() error {
 // Sink implements [raft.SnapshotSink]. It stores either a marker for the local state or a snapshot
 // received from the leader. It is not safe for concurrent use.
 type Sink struct {
-	snaps  *Snapshots
-	name   string
-	marker storage.Marker
-	local  bool
-	in     *storage.Incoming
-	closed bool
+	snaps    *Snapshots
+	name     string
+	marker   storage.Marker
+	local    bool
+	incoming *storage.Incoming
+	closed   bool
 }
 
 // ID implements [raft.SnapshotSink].
@@ -251,13 +251,13 @@ func (s *Sink) Write(b []byte) (int, error) {
 	if s.local || s.closed {
 		return 0, errors.New("cannot write to a snapshot sink that is closed or marked as local")
 	}
-	if s.in == nil {
+	if s.incoming == nil {
 		var err error
-		if s.in, err = s.snaps.store.store.Receive(s.snaps.store.partition, s.name); err != nil {
+		if s.incoming, err = s.snaps.store.store.Receive(s.snaps.store.partition, s.name); err != nil {
 			return 0, err
 		}
 	}
-	return s.in.Write(b)
+	return s.incoming.Write(b)
 }
 
 // Cancel implements [raft.SnapshotSink].
@@ -266,8 +266,8 @@ func (s *Sink) Cancel() error {
 		return nil
 	}
 	s.closed = true
-	if s.in != nil {
-		return s.in.Abort()
+	if s.incoming != nil {
+		return s.incoming.Abort()
 	}
 	return nil
 }
@@ -290,10 +290,10 @@ func (s *Sink) Close() error {
 		}
 		return err
 	}
-	if s.in == nil {
+	if s.incoming == nil {
 		return fmt.Errorf("partition %d: received an empty snapshot", p)
 	}
-	if err := s.in.Commit(context.Background()); err != nil {
+	if err := s.incoming.Commit(context.Background()); err != nil {
 		return err
 	}
 	replacement, err := s.replacement()

@@ -71,7 +71,7 @@ func (c *Collection) SwitchTo(cp *Collection) {
 func (cat *Catalog) Opened() iter.Seq2[*Collection, *Collection] {
 	return func(yield func(before, after *Collection) bool) {
 		for i := range cat.save.collections {
-			if s := &cat.save.collections[i]; !yield(&s.was, s.c) {
+			if s := &cat.save.collections[i]; !yield(&s.was, s.collection) {
 				return
 			}
 		}

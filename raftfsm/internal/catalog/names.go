@@ -11,8 +11,8 @@ import (
 
 // propertyName identifies a property of a cached collection.
 type propertyName struct {
-	c    *Collection
-	path string
+	collection *Collection
+	path       string
 }
 
 // FreeNames deletes the property names that the current command has used and that have no value,
@@ -20,7 +20,7 @@ type propertyName struct {
 // after the last write of an entity. It ignores the budget, because deletions must succeed.
 func (cat *Catalog) FreeNames() error {
 	for _, used := range cat.freeable {
-		c, p := used.c, used.c.properties[used.path]
+		c, p := used.collection, used.collection.properties[used.path]
 		if p == nil || p.id > c.last {
 			continue
 		}

@@ -24,14 +24,14 @@ type savepoint struct {
 }
 
 type savedCollection struct {
-	c   *Collection
-	was Collection
+	collection *Collection
+	was        Collection
 }
 
 type savedProperty struct {
-	p       *property
-	was     property
-	present storage.Presence // copy of *was.present, if that pointer is not nil
+	property *property
+	was      property
+	present  storage.Presence // copy of *was.present, if that pointer is not nil
 }
 
 // Save creates a savepoint, which must be paired with a savepoint of the batch. The caller must end
@@ -86,14 +86,14 @@ func (cat *Catalog) Rollback() {
 	s.freed = nil
 	for i := range s.properties {
 		old := &s.properties[i]
-		*old.p = old.was
+		*old.property = old.was
 		if old.was.present != nil {
 			present := old.present
-			old.p.present = &present
+			old.property.present = &present
 		}
 	}
 	for i := range s.collections {
-		cat.restore(s.collections[i].c, &s.collections[i].was)
+		cat.restore(s.collections[i].collection, &s.collections[i].was)
 	}
 	clear(cat.changed[s.changed:])
 	cat.changed = cat.changed[:s.changed]
@@ -139,7 +139,7 @@ func (s *savepoint) saveProperty(p *property) {
 		return
 	}
 	p.saved = s.number
-	old := savedProperty{p: p, was: *p}
+	old := savedProperty{property: p, was: *p}
 	if p.present != nil {
 		old.present = *p.present
 	}

@@ -79,7 +79,7 @@ func (n *Counters) Count(app entity.AppID, t *command.CounterDelta) error {
 func (n *Counters) add(app entity.AppID, c *storage.Counter, d *entity.Dimensions, at, by int64) error {
 	sums := n.sums[:0]
 	for r := range entity.Resolution(entity.Resolutions) {
-		s := bucketSum{r: r, at: r.Bucket(at), Sum: storage.Sum{Value: by}}
+		s := bucketSum{resolution: r, at: r.Bucket(at), Sum: storage.Sum{Value: by}}
 		if c.Resets > 0 {
 			var err error
 			if s.Reset, err = storage.ReadReset(n.batch, app, c.ID, r, s.at); err != nil {
@@ -103,8 +103,8 @@ func (n *Counters) add(app entity.AppID, c *storage.Counter, d *entity.Dimension
 
 // bucketSum is an amount to be added to one bucket.
 type bucketSum struct {
-	r  entity.Resolution
-	at int64
+	resolution entity.Resolution
+	at         int64
 	storage.Sum
 }
 
@@ -114,7 +114,7 @@ func (n *Counters) merge(app entity.AppID, c *storage.Counter, d *entity.Dimensi
 	n.key = keys.AppendCounterSeries(n.key[:0], n.partition, app, c.ID, d)
 	prefix := len(n.key)
 	for i := range sums {
-		n.key = keys.AppendBucket(n.key[:prefix], sums[i].r, sums[i].at)
+		n.key = keys.AppendBucket(n.key[:prefix], sums[i].resolution, sums[i].at)
 		n.value = storage.AppendSum(n.value[:0], sums[i].Sum)
 		n.batch.Merge(n.key, n.value)
 	}
@@ -139,7 +139,7 @@ func (n *Counters) reset(app entity.AppID, counterName string, at int64) error {
 	n.value = binary.AppendUvarint(n.value[:0], c.Resets)
 	prefix := len(n.key)
 	for r := range entity.Resolution(entity.Resolutions) {
-		s := bucketSum{r: r, at: r.Bucket(at), Sum: storage.Sum{Reset: c.Resets}}
+		s := bucketSum{resolution: r, at: r.Bucket(at), Sum: storage.Sum{Reset: c.Resets}}
 		sums = append(sums, s)
 		n.key = keys.AppendBucket(n.key[:prefix], r, s.at)
 		n.batch.Set(n.key, n.value)

@@ -20,8 +20,8 @@ const shards = command.IdempotencyShards
 
 // shard identifies one shard of an application's idempotency records.
 type shard struct {
-	app entity.AppID
-	n   byte
+	app    entity.AppID
+	number byte
 }
 
 // RecordKey identifies the location at which an idempotency record is stored.
@@ -80,7 +80,7 @@ func (a *IdempotencyStore) Reset() { a.totals = make(map[entity.AppID]*total) }
 // KeyReused if the idempotency key belongs to a different request.
 func (a *IdempotencyStore) Find(app entity.AppID, request command.RequestID, keyed *command.Idempotent) (rec command.Record, known bool, recordKey RecordKey, err error) {
 	l := shard{app, command.ShardOf(keyed.Key)}
-	recordKey.shard = l.n
+	recordKey.shard = l.number
 	for _, recordKey.id = range [...]command.RequestID{keyed.Key, request} {
 		stored, found, err := a.read(l, recordKey.id)
 		switch {
@@ -101,7 +101,7 @@ func (a *IdempotencyStore) Find(app entity.AppID, request command.RequestID, key
 }
 
 func (a *IdempotencyStore) read(l shard, recordKey command.RequestID) (command.IdempotencyRecord, bool, error) {
-	raw, ok, err := tables.Responses.In(l.app).Of(l.n).Get(a.batch, recordKey)
+	raw, ok, err := tables.Responses.In(l.app).Of(l.number).Get(a.batch, recordKey)
 	if err != nil || !ok {
 		return command.IdempotencyRecord{}, false, err
 	}
@@ -132,11 +132,11 @@ func (a *IdempotencyStore) Remember(recordKey RecordKey, stored *command.Idempot
 	stored.Number = head.Next
 	a.value = record.Append(a.value[:0], stored)
 	size := uint64(len(a.value))
-	tables.Responses.In(l.app).Of(l.n).Put(a.batch, recordKey.id, a.value)
+	tables.Responses.In(l.app).Of(l.number).Put(a.batch, recordKey.id, a.value)
 	if cap(a.value) > maxArena {
 		a.value = nil
 	}
-	tables.ResponseRefs.In(l.app).Of(l.n).Put(a.batch, head.Next, entity.ResponseRef{Request: recordKey.id, Time: time, Bytes: size})
+	tables.ResponseRefs.In(l.app).Of(l.number).Put(a.batch, head.Next, entity.ResponseRef{Request: recordKey.id, Time: time, Bytes: size})
 	head.Next++
 	head.Bytes += size
 	a.putHead(l, &head)
@@ -244,17 +244,17 @@ func (a *IdempotencyStore) Forget(app entity.AppID, before int64, most int) erro
 }
 
 func (a *IdempotencyStore) head(l shard) (entity.ResponseTable, error) {
-	head, _, err := tables.ResponseShards.In(l.app).Get(a.batch, l.n)
+	head, _, err := tables.ResponseShards.In(l.app).Get(a.batch, l.number)
 	return head, err
 }
 
 func (a *IdempotencyStore) putHead(l shard, head *entity.ResponseTable) {
-	tables.ResponseShards.In(l.app).Put(a.batch, l.n, *head)
+	tables.ResponseShards.In(l.app).Put(a.batch, l.number, *head)
 }
 
 // oldest returns a reference to the oldest record in a non-empty shard.
 func (a *IdempotencyStore) oldest(l shard, head *entity.ResponseTable) (entity.ResponseRef, error) {
-	expiry, ok, err := tables.ResponseRefs.In(l.app).Of(l.n).Get(a.batch, head.First)
+	expiry, ok, err := tables.ResponseRefs.In(l.app).Of(l.number).Get(a.batch, head.First)
 	if err == nil && !ok {
 		err = fault.New(fault.Corrupt, "idempotency record %d of application %d has no expiry entry", head.First, l.app)
 	}
@@ -263,8 +263,8 @@ func (a *IdempotencyStore) oldest(l shard, head *entity.ResponseTable) (entity.R
 
 // drop removes the oldest record of a shard, given the result of [IdempotencyStore.oldest].
 func (a *IdempotencyStore) drop(l shard, head *entity.ResponseTable, expiry *entity.ResponseRef, all *total) {
-	tables.ResponseRefs.In(l.app).Of(l.n).Delete(a.batch, head.First)
-	tables.Responses.In(l.app).Of(l.n).Delete(a.batch, expiry.Request)
+	tables.ResponseRefs.In(l.app).Of(l.number).Delete(a.batch, head.First)
+	tables.Responses.In(l.app).Of(l.number).Delete(a.batch, expiry.Request)
 	head.First++
 	head.Bytes -= expiry.Bytes
 	all.records--

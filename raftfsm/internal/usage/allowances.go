@@ -206,7 +206,7 @@ func (l *Ledger) ReplaceNames(app entity.AppID, former, next entity.StorageID, m
 	}
 	measure := func(s entity.StorageID) (size int64) {
 		remaining := maxBytes
-		lower, upper := keys.NameRange(l.p, app, s)
+		lower, upper := keys.NameRange(l.partition, app, s)
 		l.failed(l.batch.Scan(lower, upper, func(key, value []byte) bool {
 			name := string(key[len(lower):])
 			if number, ok := storage.DecodeNumber(value); ok && name != "" {

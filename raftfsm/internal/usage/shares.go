@@ -54,7 +54,7 @@ func (l *Ledger) ChargeShare(v Level, user entity.ID, delta int64) {
 	excess := int64(v.Used - v.Limit) // #nosec G115 -- a small multiple of entity.MaxQuota at most
 	if delta >= excess {              // The reserve was unused, so all recorded shares are outdated.
 		l.meter.Add(priceReset)
-		l.batch.DeleteRange(shares.Range(l.p))
+		l.batch.DeleteRange(shares.Range(l.partition))
 	}
 	l.meter.Add(priceMeasuredKey)
 	taken, _, err := shares.Get(l.batch, user)

@@ -40,11 +40,11 @@ type Ledger struct {
 	// purpose of the command, because the server changes accounts on behalf of all callers.
 	accountCeiling Ceiling
 
-	meter *work.Meter // charged only for measuring allowances
-	batch *storage.Batch
-	p     entity.Partition
-	known map[entity.AppID]*entity.Usage // records as they are in batch; nil if counting is not enabled
-	err   error
+	meter     *work.Meter // charged only for measuring allowances
+	batch     *storage.Batch
+	partition entity.Partition
+	known     map[entity.AppID]*entity.Usage // records as they are in batch; nil if counting is not enabled
+	err       error
 
 	// The most recently used entry of known, which a command reads many times.
 	lastApp entity.AppID
@@ -63,7 +63,7 @@ type Ledger struct {
 
 // New returns a ledger that reads from and writes to batch.
 func New(batch *storage.Batch, meter *work.Meter) *Ledger {
-	return &Ledger{batch: batch, meter: meter, p: batch.Partition(), known: map[entity.AppID]*entity.Usage{}}
+	return &Ledger{batch: batch, meter: meter, partition: batch.Partition(), known: map[entity.AppID]*entity.Usage{}}
 }
 
 // Err returns the first storage failure that the ledger has encountered. The caller must check it
@@ -246,7 +246,7 @@ func (l *Ledger) ChangeEntity(c *EntityChange) {
 	if delta == 0 {
 		return
 	}
-	l.key = keys.AppendEntity(l.key[:0], l.p, c.App, c.Storage, c.Seq)
+	l.key = keys.AppendEntity(l.key[:0], l.partition, c.App, c.Storage, c.Seq)
 	if IsCounted(u, l.key) {
 		u.Bytes += delta
 	}
@@ -357,7 +357,7 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 	case old.State == entity.BlobOpen:
 		l.Charge(app, tables.JobBytes, next.Usage()-old.Usage())
 	}
-	counted := IsCounted(u, tables.Blobs.In(app).Key(l.p, id))
+	counted := IsCounted(u, tables.Blobs.In(app).Key(l.partition, id))
 	for _, version := range [...]struct {
 		blob *entity.Blob
 		size int64

@@ -24,7 +24,7 @@ import (
 type Build struct {
 	entity.Build
 
-	w      *Writer
+	writer *Writer
 	copies *catalog.Catalog
 	marked bool // whether the command has made a copy incomplete
 	// madeStale is the number of entities that the command has made stale. Waiting would not remove
@@ -46,7 +46,7 @@ func (w *Writer) Build() (*Build, error) {
 
 // StartBuild makes a copy of b the pending deployment.
 func (w *Writer) StartBuild(b *entity.Build) *Build {
-	w.build = &Build{Build: *b, w: w, copies: w.tx.Catalog.ForCopies()}
+	w.build = &Build{Build: *b, writer: w, copies: w.tx.Catalog.ForCopies()}
 	w.build.Copies = slices.Clone(b.Copies)
 	w.build.Examples = slices.Clip(b.Examples)
 	return w.build
@@ -72,7 +72,7 @@ func (w *Writer) StoreBuild() error {
 }
 
 func (b *Build) store() error {
-	tx := b.w.tx
+	tx := b.writer.tx
 	tables.Build.In(tx.App).Put(tx.Batch, b.Build)
 	tx.ForgetDeployed()
 	if err := b.copies.FreeNames(); err != nil {
@@ -86,13 +86,13 @@ func (b *Build) HasMarked() bool { return b.marked }
 
 // Marks returns the entities that have changed since the scan of a copy has passed them.
 func (b *Build) Marks(cp *entity.Copy) tables.Table[entity.Seq, struct{}] {
-	return tables.Marks.In(b.w.tx.App).Of(cp.ID)
+	return tables.Marks.In(b.writer.tx.App).Of(cp.ID)
 }
 
 // Collection returns a copy as a collection with the new settings.
 func (b *Build) Collection(cp *entity.Copy) (*catalog.Collection, error) {
-	c, err := b.copies.Copy(b.w.tx.App, cp)
-	if err == nil && b.w.tx.Protocol >= 14 {
+	c, err := b.copies.Copy(b.writer.tx.App, cp)
+	if err == nil && b.writer.tx.Protocol >= 14 {
 		c.ChargeLoad()
 	}
 	return c, err
@@ -123,7 +123,7 @@ const MaxSkippedStale = 256
 // findDependent returns an entity in a copy that refers to the given target. It skips the stale
 // ones and the one that is being written, because they are checked when they are copied again.
 func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity.ID, written entity.End) (id entity.ID, found bool, err error) {
-	tx := b.w.tx
+	tx := b.writer.tx
 	var seq entity.Seq
 	skipped := 0
 	lower, upper := keys.ConstraintRange(tx.Partition, tx.App, cp.Storage, r.Number, target[:])
@@ -154,7 +154,7 @@ func (b *Build) findDependent(cp *entity.Copy, r *model.Reference, target entity
 // isStale reports whether a copy may have an outdated version of an entity. The read is not
 // metered, because protocol 13 fixes the price of the commands that call it.
 func (b *Build) isStale(at entity.End) (bool, error) {
-	return tables.StaleCopies.In(b.w.tx.App).Has(b.w.tx.Unmetered, at)
+	return tables.StaleCopies.In(b.writer.tx.App).Has(b.writer.tx.Unmetered, at)
 }
 
 // targetEffects holds the effects of a write on the references of the copies to its entity.
@@ -307,16 +307,16 @@ func (w *Writer) invalidate(at entity.End, remains bool) error {
 
 func (b *Build) setMark(cp *entity.Copy, seq entity.Seq, marked bool) {
 	if !marked {
-		b.Marks(cp).Delete(b.w.tx.Batch, seq)
+		b.Marks(cp).Delete(b.writer.tx.Batch, seq)
 		return
 	}
-	b.Marks(cp).Put(b.w.tx.Batch, seq, struct{}{})
+	b.Marks(cp).Put(b.writer.tx.Batch, seq, struct{}{})
 	b.marked = true
 }
 
 // describe returns what the removal of an entity from a copy must know about its stored version.
 func (b *Build) describe(at entity.End) (original entity.StaleCopy, found bool, err error) {
-	e, found, err := b.w.finder.EntityAt(at.Collection, at.Seq)
+	e, found, err := b.writer.finder.EntityAt(at.Collection, at.Seq)
 	if err != nil || !found {
 		return original, false, err
 	}

@@ -22,7 +22,7 @@ import (
 // The proposer has already validated the entity against the new schema. No rule, hook or trigger
 // applies.
 func (b *Build) Store(cp *entity.Copy, active *catalog.Collection, original *entity.Entity, migrated []byte) error {
-	w := b.w
+	w := b.writer
 	c, err := b.prepareCollection(cp, active)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (w *Writer) migrate(d *Draft, cp *entity.Copy, active *catalog.Collection, 
 
 // growComposites estimates the growth of the composite indexes, which matters only under a quota.
 func (b *Build) growComposites(d *Draft, active *catalog.Collection) error {
-	tx := b.w.tx
+	tx := b.writer.tx
 	mayHaveEntries := len(active.Settings.Plan.Composites) > 0 || len(active.Settings.Older) > 0
 	if tx.Ledger.Quota(tx.App) == 0 || d.after.CompositeBytes() == 0 && !mayHaveEntries {
 		return nil
@@ -98,7 +98,7 @@ func (b *Build) growComposites(d *Draft, active *catalog.Collection) error {
 
 // commit stores a draft in a copy.
 func (b *Build) commit(d *Draft) error {
-	w := b.w
+	w := b.writer
 	c := d.collection
 	e := &d.next
 	if err := c.Register(); err != nil {
@@ -131,7 +131,7 @@ func isCopied(key []byte) bool { return keys.KindOf(key) != keys.KindUUID }
 // ListStale returns at most limit entities whose versions in the copies are stale. It is free if
 // there are none, because protocol 13 fixes the price of the commands that call it.
 func (b *Build) ListStale(limit int) ([]entity.End, error) {
-	tx := b.w.tx
+	tx := b.writer.tx
 	table := tables.StaleCopies.In(tx.App)
 	found, err := tx.Batch.PeekKeys(table.Range(tx.Partition))
 	if err != nil || !found {
@@ -148,7 +148,7 @@ func (b *Build) ListStale(limit int) ([]entity.End, error) {
 // RemoveStale removes the stale version of an entity from its copy. If it returns a rejection, it
 // has written nothing.
 func (b *Build) RemoveStale(at entity.End) error {
-	tx := b.w.tx
+	tx := b.writer.tx
 	table := tables.StaleCopies.In(tx.App)
 	original, _, err := table.Get(tx.Batch, at)
 	if err != nil {
@@ -164,7 +164,7 @@ func (b *Build) RemoveStale(at entity.End) error {
 // remove removes an entity from a copy, if it is there. original describes the version from which
 // it was copied.
 func (b *Build) remove(at entity.End, original *entity.StaleCopy) error {
-	tx, cp := b.w.tx, b.Copy(at.Collection)
+	tx, cp := b.writer.tx, b.Copy(at.Collection)
 	e, copied, err := b.entityAt(cp, at.Seq)
 	if err != nil {
 		return err
@@ -176,7 +176,7 @@ func (b *Build) remove(at entity.End, original *entity.StaleCopy) error {
 	if err != nil {
 		return err
 	}
-	entries := &b.w.copied
+	entries := &b.writer.copied
 	if err := entries.Build(&c.Collection, &c.Settings.Plan, &e); err != nil {
 		return txn.OverBudget(err)
 	}
@@ -199,7 +199,7 @@ func (b *Build) remove(at entity.End, original *entity.StaleCopy) error {
 
 // entityAt reads an entity from a copy.
 func (b *Build) entityAt(cp *entity.Copy, seq entity.Seq) (entity.Entity, bool, error) {
-	tx := b.w.tx
+	tx := b.writer.tx
 	raw, found, err := tx.Batch.Get(nil, keys.AppendEntity(nil, tx.Partition, tx.App, cp.Storage, seq))
 	if err != nil || !found {
 		return entity.Entity{}, false, err
@@ -210,7 +210,7 @@ func (b *Build) entityAt(cp *entity.Copy, seq entity.Seq) (entity.Entity, bool, 
 
 // creatorOf returns the user who is charged for an entity, or zero.
 func (b *Build) creatorOf(at entity.End) (entity.ID, error) {
-	tx := b.w.tx
+	tx := b.writer.tx
 	counted, _ := tx.Ledger.Get(tx.App)
 	if counted.Creators == 0 {
 		return entity.ID{}, nil
@@ -222,7 +222,7 @@ func (b *Build) creatorOf(at entity.End) (entity.ID, error) {
 // grow adds to the bytes with which the application and an entity's creator, if any, will be
 // charged.
 func (b *Build) grow(creator entity.ID, delta int64) error {
-	tx := b.w.tx
+	tx := b.writer.tx
 	b.Growth += delta
 	if delta == 0 || creator.IsZero() {
 		return nil

@@ -26,7 +26,7 @@ func (w *Writer) Delete(p Policy, c *catalog.Collection, e *entity.Entity) error
 // DeleteMany then removes the edges and the feed entries of these entities, or starts a task that
 // does.
 func (w *Writer) DeleteMany(p Policy, run func(*Deleter) error) error {
-	deleter := Deleter{w: w, policy: p}
+	deleter := Deleter{writer: w, policy: p}
 	if err := run(&deleter); err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (w *Writer) DeleteMany(p Policy, run func(*Deleter) error) error {
 
 // Deleter deletes entities during a call of [Writer.DeleteMany].
 type Deleter struct {
-	w      *Writer
+	writer *Writer
 	policy Policy
 	linked []entity.End // deleted entities that may have edges or feed entries
 }
@@ -43,7 +43,7 @@ type Deleter struct {
 // Delete runs the checks of the policy and deletes a stored entity. If it returns a rejection, it
 // has written nothing.
 func (x *Deleter) Delete(c *catalog.Collection, e *entity.Entity) error {
-	w := x.w
+	w := x.writer
 	d := w.newDraft(x.policy, c, e)
 	defer w.release(d)
 	if err := x.Authorize(c, e); err != nil {
@@ -74,10 +74,10 @@ func (x *Deleter) Authorize(c *catalog.Collection, e *entity.Entity) error {
 	if x.policy.SkipAuthorization {
 		return nil
 	}
-	if err := x.w.rules.CheckDelete(c, e); err != nil {
+	if err := x.writer.rules.CheckDelete(c, e); err != nil {
 		return err
 	}
-	_, err := x.w.checkAccountEvent(x.policy, c, e, nil)
+	_, err := x.writer.checkAccountEvent(x.policy, c, e, nil)
 	return err
 }
 

@@ -103,7 +103,7 @@ func (w *Writer) revisionWriter(p Policy, write verdicts.Write) (*revision.Write
 	if err != nil {
 		return nil, err
 	}
-	w.host = host{w: w, hook: p.Hook, skipSchema: p.SkipSchema, write: write}
+	w.host = host{writer: w, hook: p.Hook, skipSchema: p.SkipSchema, write: write}
 	w.revision = revision.Writer{
 		Host:        &w.host,
 		Meter:       w.tx.Meter,
@@ -172,7 +172,7 @@ func (w *Writer) requiredHook(p Policy, c *catalog.Collection) (string, error) {
 
 // host implements [revision.Host] for one write.
 type host struct {
-	w          *Writer
+	writer     *Writer
 	hook       HookMode
 	skipSchema bool
 	write      verdicts.Write
@@ -180,12 +180,12 @@ type host struct {
 
 // Stamp implements [revision.Host].
 func (h *host) Stamp(id entity.ID) (*rule.Stamp, error) {
-	return h.w.rules.Stamp(h.write.Collection, id)
+	return h.writer.rules.Stamp(h.write.Collection, id)
 }
 
 // CheckRule implements [revision.Host].
 func (h *host) CheckRule(which int, e *entity.Entity) error {
-	return h.w.rules.CheckWritten(h.write.Collection, e, which)
+	return h.writer.rules.CheckWritten(h.write.Collection, e, which)
 }
 
 // RunHook implements [revision.Host].
@@ -195,7 +195,7 @@ func (h *host) RunHook(r *revision.Writer, former, next *entity.Entity) (changed
 	}
 	h.write.Former = former
 	h.write.Next = next
-	patch, err := h.w.verdicts.CheckHook(&h.write)
+	patch, err := h.writer.verdicts.CheckHook(&h.write)
 	if err != nil {
 		return false, err
 	}
@@ -205,7 +205,7 @@ func (h *host) RunHook(r *revision.Writer, former, next *entity.Entity) (changed
 	if err := r.ApplyHookPatch(next, patch, former != nil); err != nil {
 		return false, err
 	}
-	h.w.verdicts.RecordPatch(next.ID, patch, h.w.finder.MaskOf(h.write.Collection, next.ID))
+	h.writer.verdicts.RecordPatch(next.ID, patch, h.writer.finder.MaskOf(h.write.Collection, next.ID))
 	return true, nil
 }
 
@@ -214,5 +214,5 @@ func (h *host) CheckSchema(properties []byte) error {
 	if h.skipSchema {
 		return nil
 	}
-	return h.w.verdicts.CheckSchema(h.write.Collection, properties)
+	return h.writer.verdicts.CheckSchema(h.write.Collection, properties)
 }
