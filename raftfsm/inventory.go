@@ -112,7 +112,11 @@ func (inv *Inventory) Choose(app entity.AppID, route tables.Route, latest entity
 	}
 	for _, c := range inv.copies[app] {
 		complete := c.IsActive() || c.State == entity.ResidenceFenced
-		if complete && (!found || c.recency() > best.recency() || c.recency() == best.recency() && c.Partition == route.Partition) {
+		if !complete {
+			continue
+		}
+		winsTie := c.recency() == best.recency() && c.Partition == route.Partition
+		if !found || c.recency() > best.recency() || winsTie {
 			best, found = c, true
 		}
 	}
@@ -143,7 +147,8 @@ func (inv *Inventory) Reconcile(state *storage.State) (orphans []Orphan, err err
 	view, routes := state.View(entity.System), map[entity.AppID]tables.Route{}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	l, err := ReadLocations(view)
-	if err = cmp.Or(err, tables.Each(view, tables.Routes, func(app entity.AppID, r tables.Route) { routes[app] = r })); err != nil {
+	routesErr := tables.Each(view, tables.Routes, func(app entity.AppID, r tables.Route) { routes[app] = r })
+	if err := cmp.Or(err, routesErr); err != nil {
 		return nil, err
 	}
 	chosen := map[entity.AppID]Copy{}
@@ -211,11 +216,11 @@ func (c Copy) reconcile(state *storage.State, app entity.AppID, kept Copy, orpha
 
 // purge deletes all data of an application without the log.
 func (r *Replayer) purge(app entity.AppID) error {
-	r.m.tx.Begin(&command.Command{App: app, Op: command.PurgeApplication{}})
-	if _, err := dispatch(r.m.tx, command.PurgeApplication{}); err != nil {
+	r.machine.tx.Begin(&command.Command{App: app, Op: command.PurgeApplication{}})
+	if _, err := dispatch(r.machine.tx, command.PurgeApplication{}); err != nil {
 		return err
 	}
-	return r.m.commit()
+	return r.machine.commit()
 }
 
 func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID]tables.Route, latest map[entity.AppID]entity.Move, chosen map[entity.AppID]Copy) error {
@@ -231,12 +236,14 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 			}
 		}
 	}
-	b := system.m.tx.Unmetered
+	b := system.machine.tx.Unmetered
 	for app, m := range latest {
 		if m.IsFinished() {
 			continue
 		}
-		m.State, m.Error, m.Changed = entity.MoveAborted, "the cluster was restored", time.Now().UnixMilli()
+		m.State = entity.MoveAborted
+		m.Error = "the cluster was restored"
+		m.Changed = time.Now().UnixMilli()
 		if chosen[app].Partition == m.To {
 			m.State = entity.MoveDone
 			m.Error = ""
@@ -244,7 +251,7 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 		}
 		tables.Moves.Put(b, m.ID, m)
 	}
-	next, err := registry.NextApp(system.m.tx)
+	next, err := registry.NextApp(system.machine.tx)
 	attempt, _, readErr := tables.LastAttempt.Get(b)
 	if err = cmp.Or(err, readErr); err != nil {
 		return err
@@ -255,14 +262,14 @@ func (inv *Inventory) updateSystem(state *storage.State, routes map[entity.AppID
 	if inv.lastAttempt > attempt {
 		tables.LastAttempt.Put(b, inv.lastAttempt)
 	}
-	return system.m.commit()
+	return system.machine.commit()
 }
 
 // SetRoute routes an application to a copy without the log. r must belong to the system partition.
 func (r *Replayer) SetRoute(app entity.AppID, to Copy) error {
-	r.m.tx.Begin(&command.Command{App: entity.Management, Time: time.Now().UnixMilli(), Op: command.SetMove{}})
-	if err := moves.SetRoute(r.m.tx, app, to.Partition, to.Activated); err != nil {
+	r.machine.tx.Begin(&command.Command{App: entity.Management, Time: time.Now().UnixMilli(), Op: command.SetMove{}})
+	if err := moves.SetRoute(r.machine.tx, app, to.Partition, to.Activated); err != nil {
 		return fmt.Errorf("route application %d to partition %d: %w", app, to.Partition, err)
 	}
-	return r.m.commit()
+	return r.machine.commit()
 }
