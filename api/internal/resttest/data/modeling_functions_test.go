@@ -19,13 +19,13 @@ import (
 
 const missingUUID = "11111111-2222-4333-8444-555555555555"
 
-// wantLogged checks that the log of a function contains text.
+// wantLogged waits until the log of a function contains text. A queued call is logged only after
+// its commit has removed it from the queue.
 func wantLogged(s *resttest.Shop, function, text string) {
 	s.T.Helper()
-	log := s.OK(s.Manage("GET", "/logs?function="+function)).Text
-	if !strings.Contains(log, text) {
-		s.T.Errorf("log of %s is %s, want %q", function, log, text)
-	}
+	waittest.Until(s.T, fmt.Sprintf("the log of %s contains %q", function, text), func() bool {
+		return strings.Contains(s.OK(s.Manage("GET", "/logs?function="+function)).Text, text)
+	})
 }
 
 func TestAddDoesNotRestoreADeletedEntity(t *testing.T) {
