@@ -26,8 +26,8 @@ var writeOps = map[string]hostOp{
 	"upsert":     onCollection("", (*transaction).upsert),
 	"delete":     onCollection("", (*transaction).delete),
 	"add":        onCollection("", (*transaction).add),
-	"connect":    onCollection("", link("POST")),
-	"disconnect": onCollection("", link("DELETE")),
+	"connect":    onCollection("", link(entities.Direct.Connect)),
+	"disconnect": onCollection("", link(entities.Direct.Disconnect)),
 	"createTeam": onCollection("groups", (*transaction).createTeam),
 	"setMember":  onCollection("groups", (*transaction).setMember),
 	"number":     opNumber,
@@ -127,7 +127,7 @@ func (tx *transaction) create(ctx context.Context, c *collection, in *request) (
 		if string(body) == "{}" { // A batch rejects an empty body.
 			body = []byte(`{"name":null}`)
 		}
-		op, err := tx.data.Build(c.Type, &entities.Operation{Method: "POST", Body: body})
+		op, err := tx.data.Create(c.Type, body)
 		if err != nil {
 			return nil, err
 		}
@@ -170,9 +170,7 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 
 // patch is like [transaction.change] for a checked body whose numbers have their stored digits.
 func (tx *transaction) patch(ctx context.Context, c *collection, former *version, body []byte) ([]byte, error) {
-	put := &entities.Operation{Method: "PUT", Segments: []string{former.ID.String()}, Body: body}
-	put.Exists = true
-	op, err := tx.data.Build(c.Type, put)
+	op, err := tx.data.Update(c.Type, former.ID, body)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +228,7 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
-	op, err := tx.data.Build(c.Type, &entities.Operation{Method: "PUT", Segments: []string{in.ID}, Body: body})
+	op, err := tx.data.Upsert(c.Type, in.ID, body)
 	if err != nil {
 		return nil, err
 	}
@@ -259,7 +257,7 @@ func (tx *transaction) delete(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
-	op, err := tx.data.Build(c.Type, &entities.Operation{Method: "DELETE", Segments: []string{former.ID.String()}})
+	op, err := tx.data.Delete(c.Type, former.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -279,12 +277,14 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 	if jsontext.First(in.Body) != '{' {
 		return nil, invalid("add requires an object with numeric values")
 	}
-	put := &entities.Operation{Method: "PUT", Segments: []string{in.ID}}
-	var err error
-	if put.Add, err = batches.ParseAdd(in.Body); err != nil || len(put.Add) == 0 {
-		return nil, cmp.Or(err, invalid("add requires at least one property"))
+	addends, err := batches.ParseAdd(in.Body)
+	if err != nil {
+		return nil, err
 	}
-	op, err := tx.data.Build(c.Type, put)
+	if len(addends) == 0 {
+		return nil, invalid("add requires at least one property")
+	}
+	op, err := tx.data.Add(c.Type, in.ID, addends)
 	if err != nil {
 		return nil, err
 	}
@@ -316,7 +316,7 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 		return nil, cmp.Or(tx.record(reads...), err)
 	}
 	w.next.unread = reads
-	for _, a := range put.Add {
+	for _, a := range addends {
 		tx.decoded += 96 + 32*len(a.Nested)
 	}
 	return nil, tx.bufferChecked(c, w)
@@ -353,7 +353,7 @@ func (tx *transaction) logSkippedSteps(steps []command.Step) {
 }
 
 // link returns the operation that connects or disconnects two entities. It reads neither of them.
-func link(method string) func(*transaction, context.Context, *collection, *request) ([]byte, error) {
+func link(build func(entities.Direct, entities.Link) (command.Op, error)) func(*transaction, context.Context, *collection, *request) ([]byte, error) {
 	return func(tx *transaction, _ context.Context, c *collection, in *request) ([]byte, error) {
 		to, err := tx.collection(in.ToCollection)
 		if err != nil {
@@ -362,7 +362,7 @@ func link(method string) func(*transaction, context.Context, *collection, *reque
 		if !tx.data.IsCustomVerb(c.Type, casefold.String(in.Verb)) {
 			return nil, invalid("%.100q is not a valid connection verb in a mutation", in.Verb)
 		}
-		op, err := tx.data.Build(c.Type, &entities.Operation{Method: method, Segments: []string{in.ID, in.Verb, to.Collection, in.To}})
+		op, err := build(tx.data, entities.Link{SourceType: c.Type, Source: in.ID, Verb: in.Verb, TargetType: to.Type, Target: in.To})
 		if err != nil {
 			return nil, err
 		}

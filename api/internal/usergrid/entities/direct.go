@@ -19,7 +19,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Direct resolves names and builds batch operations without an HTTP request. It has the rights of
+// Direct resolves names and builds write commands without an HTTP request. It has the rights of
 // an administrator and reads one view. Names are data: "me", "all" and matrix parameters have no
 // special meaning. It is not safe for concurrent use.
 type Direct struct{ call *Call }
@@ -123,8 +123,63 @@ func (d Direct) Call(typ *schema.Type, method string, names ...string) *Call {
 	return c
 }
 
-// Build returns the command of a batch operation. The segments of op exclude the collection.
-func (d Direct) Build(typ *schema.Type, op *Operation) (command.Op, error) {
+// Create returns the command that creates an entity from a JSON object.
+func (d Direct) Create(typ *schema.Type, body []byte) (command.Op, error) {
+	return d.build(typ, &Operation{Method: "POST", Body: body})
+}
+
+// Update returns the command that merges a JSON object into an existing entity.
+func (d Direct) Update(typ *schema.Type, id entity.ID, body []byte) (command.Op, error) {
+	op := &Operation{Method: "PUT", Segments: []string{id.String()}, Body: body}
+	op.Exists = true
+	return d.build(typ, op)
+}
+
+// Upsert returns the command that merges a JSON object into the entity with the given name or UUID.
+// The command creates a missing entity, unless the entity is a user.
+func (d Direct) Upsert(typ *schema.Type, name string, body []byte) (command.Op, error) {
+	return d.build(typ, &Operation{Method: "PUT", Segments: []string{name}, Body: body})
+}
+
+// Add returns the command that increments properties of the entity with the given name or UUID.
+// The command creates a missing entity that a name identifies, unless the entity is a user.
+func (d Direct) Add(typ *schema.Type, name string, addends []command.Addend) (command.Op, error) {
+	op := &Operation{Method: "PUT", Segments: []string{name}}
+	op.Add = addends
+	return d.build(typ, op)
+}
+
+// Delete returns the command that deletes an entity.
+func (d Direct) Delete(typ *schema.Type, id entity.ID) (command.Op, error) {
+	return d.build(typ, &Operation{Method: "DELETE", Segments: []string{id.String()}})
+}
+
+// Link identifies a connection by its verb and its two entities.
+type Link struct {
+	SourceType *schema.Type
+	Source     string // name or UUID
+	Verb       string
+	TargetType *schema.Type
+	Target     string // name or UUID
+}
+
+// segments returns the path of the connection, without the source's collection.
+func (l Link) segments() []string {
+	return []string{l.Source, l.Verb, l.TargetType.Collection, l.Target}
+}
+
+// Connect returns the command that creates a connection. It reads neither entity.
+func (d Direct) Connect(link Link) (command.Op, error) {
+	return d.build(link.SourceType, &Operation{Method: "POST", Segments: link.segments()})
+}
+
+// Disconnect returns the command that deletes a connection. It reads neither entity.
+func (d Direct) Disconnect(link Link) (command.Op, error) {
+	return d.build(link.SourceType, &Operation{Method: "DELETE", Segments: link.segments()})
+}
+
+// build returns the command of a batch operation. The segments of op exclude the collection.
+func (d Direct) build(typ *schema.Type, op *Operation) (command.Op, error) {
 	c := d.Call(typ, op.Method, op.Segments...)
 	if !isBatchable(c) {
 		return nil, fault.New(fault.IllegalArgument, "a mutation cannot make this change to the built-in collection %s; use an action%s", typ.Collection, typ.RenameHint())
