@@ -17,7 +17,7 @@ func Kinds() []entities.Kind {
 		{Word: "activities", Key: keys.Outbox, Collection: "activities", Post: postToOutbox},
 	}
 	return []entities.Kind{
-		{Collection: "activities", Hooks: hooks{}},
+		{Collection: "activities", WriteHooks: hooks{}, Orderer: hooks{}},
 		{Collection: "users", Lists: lists},
 		{Collection: "groups", Lists: lists},
 	}
@@ -25,11 +25,6 @@ func Kinds() []entities.Kind {
 
 // hooks implements the special behavior of the activities collection.
 type hooks struct{}
-
-var (
-	_ entities.WriteHooks = hooks{}
-	_ entities.Orderer    = hooks{}
-)
 
 func (hooks) BeforeCreate(_ *entities.Call, doc *document.Document, item *command.NewEntity) error {
 	return prepareNewActivity(doc, item.Created, nil)

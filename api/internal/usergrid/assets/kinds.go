@@ -14,18 +14,13 @@ import (
 func Kinds() []entities.Kind {
 	paths := &entities.PathSyntax{}
 	return []entities.Kind{
-		{Collection: "assets", Alias: "file", ServesData: true, Paths: paths, Hooks: hooks{}},
-		{Collection: "folders", Paths: paths, Hooks: hooks{}},
+		{Collection: "assets", Alias: "file", ServesData: true, Paths: paths, Namer: hooks{}, WriteHooks: hooks{}},
+		{Collection: "folders", Paths: paths, Namer: hooks{}, WriteHooks: hooks{}},
 	}
 }
 
 // hooks implements the special behavior of assets and folders.
 type hooks struct{}
-
-var (
-	_ entities.WriteHooks = hooks{}
-	_ entities.Namer      = hooks{}
-)
 
 func (hooks) BeforeCreate(c *entities.Call, doc *document.Document, _ *command.NewEntity) error {
 	return validateAsset(c, doc, nil)

@@ -18,16 +18,10 @@ type Config struct {
 func Kinds(requests *requests.Counter, cfg Config) []entities.Kind {
 	newCall := func(c *entities.Call) *call { return &call{Call: c, requests: requests, cfg: cfg} }
 	return []entities.Kind{
-		{Collection: "events", Hooks: eventHooks{newCall}},
-		{Collection: "counters", Hooks: counterHooks{newCall}},
+		{Collection: "events", Interceptor: eventHooks{newCall}, WriteGuard: eventHooks{newCall}},
+		{Collection: "counters", Interceptor: counterHooks{newCall}},
 	}
 }
-
-var (
-	_ entities.Interceptor = eventHooks{}
-	_ entities.WriteGuard  = eventHooks{}
-	_ entities.Interceptor = counterHooks{}
-)
 
 // eventHooks implements the special behavior of the events collection.
 type eventHooks struct{ newCall func(*entities.Call) *call }

@@ -27,12 +27,15 @@ func (c *Call) SelectMany(queryReq *query.Request) (*query.Page, error) {
 func (c *Call) QueryLatest(queryReq *query.Request) (page *query.Page, err error) {
 	err = c.ReadLatest(func(v *storage.View) error {
 		queryReq.From, err = c.Source(v, c.Type)
-		if hook, ok := c.Kind.Hooks.(Orderer); ok && err == nil {
-			err = hook.OrderQuery(c, v, queryReq)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			page, err = selectWithinBudget(c, v, queryReq, c.Path, func() (*query.Page, error) { return c.Run(v, queryReq) })
+		if c.Kind.Orderer != nil {
+			if err := c.Kind.Orderer.OrderQuery(c, v, queryReq); err != nil {
+				return err
+			}
 		}
+		page, err = selectWithinBudget(c, v, queryReq, c.Path, func() (*query.Page, error) { return c.Run(v, queryReq) })
 		return err
 	})
 	return page, err
@@ -128,8 +131,8 @@ func deleteMany(c *Call, p *Params) (*wire.Response, error) {
 }
 
 func deleteSelected(c *Call, rows []query.Row) ([]entity.Entity, error) {
-	if hook, ok := c.Kind.Hooks.(Deleter); ok {
-		return deleteEach(c, hook, IDsOf(rows))
+	if c.Kind.Deleter != nil {
+		return deleteEach(c, c.Kind.Deleter, IDsOf(rows))
 	}
 	if c.HasQueryCondition() {
 		written, err := c.WriteSelected(changesOf(c.Type, rows, nil))
@@ -182,8 +185,8 @@ func (c *Call) WriteEach(ids []entity.ID, write func(i int, step Step) ([]entity
 
 // ApplyFilter applies the [Filter] of the call's collection, if any, to a query.
 func (c *Call) ApplyFilter(queryReq *query.Request) error {
-	if hook, ok := c.Kind.Hooks.(Filter); ok {
-		return hook.FilterQuery(queryReq)
+	if c.Kind.Filter != nil {
+		return c.Kind.Filter.FilterQuery(queryReq)
 	}
 	return nil
 }

@@ -134,7 +134,7 @@ func (c *Call) NewArray(text []byte) (op *command.CreateEntities, err error) {
 	}
 	// Write hooks may block, so if there are any, do not hold a slot in the CPU queue for the whole
 	// array. A slot is acquired separately for each element instead.
-	if _, hooked := c.Kind.Hooks.(WriteHooks); hooked || c.BeforeCreate != nil {
+	if c.Kind.WriteHooks != nil || c.BeforeCreate != nil {
 		return newArray(c, elements, len(text))
 	}
 	err = c.Req.Compute(len(text), func() (err error) {
@@ -252,8 +252,8 @@ func createInChunks(c *Call, op *command.CreateEntities) (all []entity.Entity, e
 // proposed separately, together with its additional commands.
 func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err error) {
 	separately := false
-	if hook, ok := c.Kind.Hooks.(CreationEffects); ok && len(op.Items) > 0 {
-		if separately, err = hook.CreatesSeparately(c); err != nil {
+	if c.Kind.CreationEffects != nil && len(op.Items) > 0 {
+		if separately, err = c.Kind.CreationEffects.CreatesSeparately(c); err != nil {
 			return all, err
 		}
 	}
@@ -298,11 +298,11 @@ func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err 
 // requires for a new entity. The create argument describes the entity that op may create. If it is
 // nil, WithCreation returns op unchanged.
 func (c *Call) WithCreation(typ *schema.Type, create *command.NewEntity, op command.Op) (command.Op, error) {
-	hook, ok := c.h.kindOf(typ).Hooks.(CreationEffects)
-	if create == nil || !ok {
+	effects := c.h.kindOf(typ).CreationEffects
+	if create == nil || effects == nil {
 		return op, nil
 	}
-	then, undo, err := hook.CreationCommands(c, create)
+	then, undo, err := effects.CreationCommands(c, create)
 	if undo != nil {
 		c.undo = append(c.undo, undo)
 	}
@@ -355,11 +355,11 @@ func (c *Call) NewEntityAt(doc *document.Document, id entity.ID, t *command.Targ
 		}
 	}
 	var err error
-	switch hook, ok := c.Kind.Hooks.(WriteHooks); {
+	switch {
 	case c.BeforeCreate != nil:
 		err = c.BeforeCreate(doc, &item)
-	case ok:
-		err = hook.BeforeCreate(c, doc, &item)
+	case c.Kind.WriteHooks != nil:
+		err = c.Kind.WriteHooks.BeforeCreate(c, doc, &item)
 	}
 	if err != nil {
 		return item, err
@@ -413,8 +413,8 @@ func (c *Call) NewFromBody(text []byte, chosen entity.ID) (*command.NewEntity, e
 	if !c.h.offered(c.Type) {
 		return nil, NotImplemented(c.Type.Collection)
 	}
-	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
-		return nil, hook.DenyCreate()
+	if c.Kind.WriteGuard != nil {
+		return nil, c.Kind.WriteGuard.DenyCreate()
 	}
 	if err := authorizeChosenID(c, chosen); err != nil {
 		return nil, err

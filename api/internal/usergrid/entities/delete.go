@@ -8,8 +8,8 @@ import (
 
 // serveDelete handles a DELETE of one entity.
 func serveDelete(c *Call, t command.Target) (*wire.Response, error) {
-	if hook, ok := c.Kind.Hooks.(Deleter); ok {
-		deleted, err := hook.Delete(c, t, Step{})
+	if c.Kind.Deleter != nil {
+		deleted, err := c.Kind.Deleter.Delete(c, t, Step{})
 		if err != nil {
 			return nil, err
 		}

@@ -145,8 +145,8 @@ func serve(c *Call) (*wire.Response, error) {
 	if sub := c.resource.subresource; sub != nil && sub.AuthorizesItself {
 		return sub.Serve(c)
 	}
-	if hook, ok := c.Kind.Hooks.(SelfAuthorizer); ok && hook.AuthorizesItself(c) {
-		if resp, done, err := hook.Intercept(c); done || err != nil {
+	if c.Kind.SelfAuthorizer != nil && c.Kind.SelfAuthorizer.AuthorizesItself(c) {
+		if resp, done, err := c.Kind.SelfAuthorizer.Intercept(c); done || err != nil {
 			return resp, err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// This file defines the optional interfaces of [Kind.Hooks].
+// This file defines the interfaces of the hooks of a [Kind].
 
 // Interceptor lets a collection handle requests in place of the default handlers.
 type Interceptor interface {
@@ -65,13 +65,6 @@ type CreationEffects interface {
 	// CreatesSeparately reports whether each element of an array must be created by a separate
 	// command. If it returns false, CreationCommands is not called for array elements.
 	CreatesSeparately(c *Call) (bool, error)
-}
-
-// SlowCreator marks a collection whose [WriteHooks.BeforeCreate] hook is expensive. To avoid
-// calling the hook needlessly, a PUT to such a collection first checks whether the entity already
-// exists.
-type SlowCreator interface {
-	CreatesSlowly()
 }
 
 // Deriver is implemented by a collection whose [WriteHooks.BeforeUpdate] adds properties to a

@@ -42,11 +42,22 @@ type Kind struct {
 	Sets        []wire.Set
 	Collections []string
 
-	// Hooks implements any of [Interceptor], [SelfAuthorizer], [Namer], [WriteHooks], [WriteGuard],
-	// [CreationEffects], [SlowCreator], [Deriver], [Deleter], [Filter], [Orderer] and [Renderer].
-	// It may be nil. Implementations should assert the interfaces at compile time, because a method
-	// with the wrong signature is silently ignored.
-	Hooks any
+	// The following fields are the collection's hooks. Each of them may be nil.
+	Interceptor     Interceptor
+	SelfAuthorizer  SelfAuthorizer
+	Namer           Namer
+	WriteHooks      WriteHooks
+	WriteGuard      WriteGuard
+	CreationEffects CreationEffects
+	Deriver         Deriver
+	Deleter         Deleter
+	Filter          Filter
+	Orderer         Orderer
+	Renderer        Renderer
+
+	// CreatesSlowly specifies that [WriteHooks.BeforeCreate] is expensive. To avoid calling the hook
+	// needlessly, a PUT first checks whether the entity already exists.
+	CreatesSlowly bool
 
 	interceptors []Interceptor // interceptors of all kinds registered for the collection, in order of registration
 }
@@ -102,8 +113,8 @@ func (h *Handlers) register(k Kind) {
 		known.Lists = slices.Concat(known.Lists, k.Lists)
 		known.Listings = slices.Concat(known.Listings, k.Listings)
 	}
-	if hook, ok := k.Hooks.(Interceptor); ok {
-		known.interceptors = append(known.interceptors, hook)
+	if k.Interceptor != nil {
+		known.interceptors = append(known.interceptors, k.Interceptor)
 	}
 }
 

@@ -45,8 +45,8 @@ func ServeList(c *Call, p *Params) (*wire.Response, error) {
 				queryReq.Start = e.Seq
 			}
 		}
-		if hook, ok := c.Kind.Hooks.(Orderer); ok {
-			if err := hook.OrderQuery(c, v, &queryReq); err != nil {
+		if c.Kind.Orderer != nil {
+			if err := c.Kind.Orderer.OrderQuery(c, v, &queryReq); err != nil {
 				return err
 			}
 		}

@@ -53,8 +53,8 @@ func (c *Call) Target(segment string) (command.Target, error) {
 
 // targetNamed returns a target that looks up name in each alias property of the call's type.
 func targetNamed(c *Call, name string) (t command.Target) {
-	if hook, ok := c.Kind.Hooks.(Namer); ok {
-		return command.Target{Aliases: hook.Aliases(c, name)}
+	if c.Kind.Namer != nil {
+		return command.Target{Aliases: c.Kind.Namer.Aliases(c, name)}
 	}
 	for _, property := range c.Type.Aliases {
 		t.Aliases = append(t.Aliases, command.Alias{Property: property, Value: name})

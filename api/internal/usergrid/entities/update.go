@@ -55,8 +55,8 @@ func serveUpdate(c *Call, t command.Target) (*wire.Response, error) {
 // MergeCommand returns the command that merges a JSON object into an existing entity. The command
 // does not create a missing entity.
 func (c *Call) MergeCommand(t command.Target, text []byte) (op command.UpdateEntity, err error) {
-	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
-		return op, hook.DenyUpdate()
+	if c.Kind.WriteGuard != nil {
+		return op, c.Kind.WriteGuard.DenyUpdate()
 	}
 	doc, err := c.Normalize(text, document.ForUpdate, c.Now())
 	if err != nil {
@@ -77,15 +77,15 @@ func (c *Call) PreparePatch(doc *document.Document, t *command.Target) error {
 		return err
 	}
 	n := len(doc.Properties) // Count the caller's properties before the hook adds any.
-	if hook, ok := c.Kind.Hooks.(WriteHooks); ok {
-		if err := hook.BeforeUpdate(c, doc, t); err != nil {
+	if c.Kind.WriteHooks != nil {
+		if err := c.Kind.WriteHooks.BeforeUpdate(c, doc, t); err != nil {
 			return err
 		}
 	}
 	if !c.ReadsEverything() {
 		c.SetSentPatch(&document.Document{Properties: slices.Clone(doc.Properties[:n])})
-		if hook, ok := c.Kind.Hooks.(Deriver); ok {
-			for _, property := range hook.DerivedProperties() {
+		if c.Kind.Deriver != nil {
+			for _, property := range c.Kind.Deriver.DerivedProperties() {
 				c.sentPatch.Remove(property)
 			}
 		}
@@ -116,7 +116,7 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 			return nil, err
 		}
 	}
-	if _, slow := c.Kind.Hooks.(SlowCreator); slow {
+	if c.Kind.CreatesSlowly {
 		if _, found, err := c.Lookup(&t); err != nil || found {
 			return nil, err
 		}
@@ -137,9 +137,9 @@ func (c *Call) SetNameFromPath(doc *document.Document, t command.Target) error {
 		return c.MissingError()
 	}
 	alias := t.Aliases[len(t.Aliases)-1]
-	namer, hooked := c.Kind.Hooks.(Namer)
+	namer := c.Kind.Namer
 	sent, ok := doc.Text(alias.Property)
-	if ok && (strings.EqualFold(strings.TrimSpace(sent), alias.Value) || hooked && namer.KeepsName(sent, alias.Value)) {
+	if ok && (strings.EqualFold(strings.TrimSpace(sent), alias.Value) || namer != nil && namer.KeepsName(sent, alias.Value)) {
 		return nil
 	}
 	doc.Remove(alias.Property)
@@ -153,8 +153,8 @@ func (c *Call) Patch(t *command.Target) (patch []byte, unique string, err error)
 	if !c.h.offered(c.Type) {
 		return nil, "", NotImplemented(c.Type.Collection)
 	}
-	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
-		return nil, "", hook.DenyUpdate()
+	if c.Kind.WriteGuard != nil {
+		return nil, "", c.Kind.WriteGuard.DenyUpdate()
 	}
 	text, err := c.Req.JSON()
 	switch {

@@ -108,10 +108,9 @@ func (c *Call) visibleRow(v *storage.View, row *query.Row) (visible.Entity, erro
 
 // render applies the [Renderer] of a kind, if it has one, to a copy of row.
 func (c *Call) render(kind *Kind, row *query.Row) (*query.Row, error) {
-	hook, ok := kind.Hooks.(Renderer)
-	if !ok {
+	if kind.Renderer == nil {
 		return row, nil
 	}
 	rendered := *row
-	return &rendered, hook.Render(c, &rendered.Entity)
+	return &rendered, kind.Renderer.Render(c, &rendered.Entity)
 }

@@ -78,34 +78,27 @@ func Kinds(cfg Config) []entities.Kind {
 		{
 			Collection: notificationCollection, Listings: notifications.words(),
 			Unimplemented: []string{receiptCollection, queueWord}, Collections: []string{receiptCollection, queueWord}, AfterUUID: []string{receiptCollection, queueCollection},
-			Hooks: notificationHooks{guarded{notifications, notificationCollection}},
+			Interceptor: notifications, WriteGuard: writeGuard{notificationCollection}, Renderer: notificationHooks{},
 		},
 		{
 			Collection: deviceCollection, Listings: devices.words(),
 			Members:       []entities.Membership{{Word: userCollection, Verb: entity.VerbDevices, Direction: keys.Inbound, Collection: userCollection, Exclusive: true}},
 			Unimplemented: []string{receiptCollection}, Collections: []string{userCollection, receiptCollection}, AfterUUID: []string{receiptCollection},
-			Hooks: deviceHooks{devices},
+			Interceptor: devices, WriteHooks: deviceHooks{devices},
 		},
 		{
 			Collection: receiptCollection, Listings: receipts.words(), AfterUUID: []string{notificationCollection},
-			Hooks: guarded{receipts, receiptCollection},
+			Interceptor: receipts, WriteGuard: writeGuard{receiptCollection},
 		},
-		{Collection: notifierCollection, Audited: true, Hooks: guarded{route((*call).interceptNotifiers, nil), notifierCollection}},
+		{Collection: notifierCollection, Audited: true, Interceptor: route((*call).interceptNotifiers, nil), WriteGuard: writeGuard{notifierCollection}},
 		{
 			Collection: userCollection, Listings: owners.words(),
-			Members: []entities.Membership{{Word: deviceCollection, Verb: entity.VerbDevices, Direction: keys.Outbound, Collection: deviceCollection, Exclusive: true}},
-			Hooks:   owners,
+			Members:     []entities.Membership{{Word: deviceCollection, Verb: entity.VerbDevices, Direction: keys.Outbound, Collection: deviceCollection, Exclusive: true}},
+			Interceptor: owners,
 		},
-		{Collection: groupCollection, Listings: owners.words(), Hooks: owners},
+		{Collection: groupCollection, Listings: owners.words(), Interceptor: owners},
 	}
 }
-
-var (
-	_ entities.Interceptor = (*router)(nil)
-	_ entities.WriteGuard  = guarded{}
-	_ entities.Renderer    = notificationHooks{}
-	_ entities.WriteHooks  = deviceHooks{}
-)
 
 // handler serves a request, or returns false to leave it to the next handler.
 type handler func(*call) (resp *wire.Response, done bool, err error)
@@ -159,20 +152,17 @@ func readOnly(what string, list func(*call, entities.PathSelection) (*wire.Respo
 	}
 }
 
-// guarded is a router for a collection whose entities must be written through this package rather
-// than through the generic handlers.
-type guarded struct {
-	*router
-	collection string
-}
+// writeGuard is the [entities.WriteGuard] of a collection whose entities must be written through
+// this package rather than through the generic handlers.
+type writeGuard struct{ collection string }
 
-func (g guarded) DenyCreate() error {
+func (g writeGuard) DenyCreate() error {
 	return fault.New(fault.UnsupportedAction, "%s must be created and updated through their own collection", g.collection)
 }
 
-func (g guarded) DenyUpdate() error { return g.DenyCreate() }
+func (g writeGuard) DenyUpdate() error { return g.DenyCreate() }
 
-type notificationHooks struct{ guarded }
+type notificationHooks struct{}
 
 type deviceHooks struct{ *router }
 

@@ -24,7 +24,7 @@ func Kinds() []entities.Kind {
 				{Word: "roles", Verb: entity.VerbRoles, Direction: keys.Outbound, Collection: "roles", ScopedName: scopedName, Create: prepareNewRole},
 			},
 			Sets: sets, Collections: []string{"activities", "feed", "roles", "users"},
-			Hooks: groupHooks{},
+			WriteHooks: groupHooks{}, Deleter: groupHooks{},
 		},
 		{
 			Collection: "roles",
@@ -33,17 +33,10 @@ func Kinds() []entities.Kind {
 				{Word: "groups", Verb: entity.VerbRoles, Direction: keys.Inbound, Collection: "groups"},
 			},
 			Sets: sets[1:], Collections: []string{"groups", "users"},
-			Hooks: roleHooks{},
+			WriteHooks: roleHooks{}, Filter: roleHooks{},
 		},
 	}
 }
-
-var (
-	_ entities.WriteHooks = groupHooks{}
-	_ entities.Deleter    = groupHooks{}
-	_ entities.WriteHooks = roleHooks{}
-	_ entities.Filter     = roleHooks{}
-)
 
 type groupHooks struct{}
 

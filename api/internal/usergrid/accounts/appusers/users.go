@@ -24,6 +24,7 @@ import (
 
 // Kinds returns the definition of the users collection, including its hooks, for package entities.
 func Kinds(s *accounts.Accounts) []entities.Kind {
+	hooks := userHooks{s}
 	return []entities.Kind{{
 		Collection: accounts.UserRealm.Rules.Collection,
 		Members: []entities.Membership{
@@ -33,21 +34,19 @@ func Kinds(s *accounts.Accounts) []entities.Kind {
 		Commands:    []string{"password", "token", "revoketokens", "revoketoken", "sendpin", "setpin", "deactivate", "credentials"},
 		Sets:        []wire.Set{{Name: "rolenames", Segment: "roles"}, {Name: "permissions", Segment: "permissions"}},
 		Collections: []string{"activities", "devices", "feed", "groups", "roles", "following", "followers"},
-		Hooks:       userHooks{s},
+
+		Interceptor:     hooks,
+		SelfAuthorizer:  hooks,
+		Namer:           hooks,
+		WriteHooks:      hooks,
+		CreationEffects: hooks,
+		Deriver:         hooks,
+		CreatesSlowly:   true, // Passwords are hashed.
 	}}
 }
 
 // userHooks implements the special behavior of the users collection.
 type userHooks struct{ accounts *accounts.Accounts }
-
-var _ interface {
-	entities.SelfAuthorizer
-	entities.Namer
-	entities.WriteHooks
-	entities.CreationEffects
-	entities.SlowCreator
-	entities.Deriver
-} = userHooks{}
 
 // AuthorizesItself reports whether a request is exempt from path permissions. There are two such
 // cases: users may always read their own entity, and a password change is authorized by the old
@@ -101,9 +100,6 @@ func (h userHooks) CreationCommands(c *entities.Call, create *command.NewEntity)
 func (h userHooks) CreatesSeparately(c *entities.Call) (bool, error) {
 	return needsActivation(h.accounts, c)
 }
-
-// CreatesSlowly marks users as expensive to create, because their passwords are hashed.
-func (userHooks) CreatesSlowly() {}
 
 var derivedProperties = []string{"confirmed"}
 
