@@ -149,8 +149,11 @@ func (c *Call) RequireAdmin() error {
 // request's handler rejects such a path later.
 func (c *Call) PathElements(v *storage.View, path []string) ([]auth.PathElement, error) {
 	elements, rest, err := c.SourcePathElements(v, path)
-	if err != nil || len(rest) == 0 {
+	if err != nil {
 		return elements, err
+	}
+	if len(rest) == 0 {
+		return elements, nil
 	}
 	return c.h.parts.Connections.AppendPathElements(c, v, elements, path, rest)
 }
@@ -165,8 +168,11 @@ func (c *Call) SourcePathElements(v *storage.View, path []string) (elements []au
 		return append(elements, auth.Literal(path[1:2])...), segments[len(segments)-len(path)+2:], nil
 	}
 	t, n, _, err := c.FindNamed(v, segments[1:])
-	if err != nil || n == 0 {
+	if err != nil {
 		return append(elements, auth.Literal(path[1:])...), nil, ServerError(err)
+	}
+	if n == 0 {
+		return append(elements, auth.Literal(path[1:])...), nil, nil
 	}
 	element, err := c.TargetPathElement(v, c.Type, &t, path[1:1+n])
 	if err != nil {

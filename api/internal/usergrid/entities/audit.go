@@ -30,7 +30,9 @@ func auditCommand(req *wire.Request) {
 // auditAction returns the audit log's action for the call's path, or "" for ordinary requests. It
 // uses only the path, so that it also classifies requests that are then denied.
 func auditAction(c *Call) string {
-	r, method, grantee := &c.resource, c.Req.Method(), c.Type.Grantee
+	r := &c.resource
+	method := c.Req.Method()
+	grantee := c.Type.Grantee
 	if grantee == schema.User && len(r.segments) == 3 && casefold.Contains(c.Kind.Commands, r.segments[2]) {
 		return "user." + strings.ToLower(r.segments[2])
 	}
@@ -71,7 +73,8 @@ func relationAction(c *Call) (action string) {
 		}
 		for _, next := range []*schema.Type{schema.User.Type(), schema.Group.Type(), schema.Role.Type()} {
 			if word == next.Collection {
-				action, owner = cmp.Or(membershipAction(owner, next), membershipAction(next, owner), action), next
+				action = cmp.Or(membershipAction(owner, next), membershipAction(next, owner), action)
+				owner = next
 			}
 		}
 	}

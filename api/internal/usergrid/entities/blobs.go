@@ -108,8 +108,11 @@ func (c *Call) singleEntity(v *storage.View, rows []query.Row) (visible.Entity, 
 		return visible.Entity{}, fault.New(fault.NotAcceptable, "request must select exactly one entity to download a file (got %d)", len(rows))
 	}
 	typ, err := c.TypeOf(v, rows[0].Collection)
-	if err != nil || typ == nil {
+	if err != nil {
 		return visible.Entity{}, err
+	}
+	if typ == nil {
+		return visible.Entity{}, nil
 	}
 	return c.ForType(typ).visibleRow(v, &rows[0])
 }
@@ -120,7 +123,11 @@ func (c *Call) singleEntity(v *storage.View, rows []query.Row) (visible.Entity, 
 // with every request.
 func Negotiate(c *Call, handle Handler) (*wire.Response, error) {
 	resp, err := handle(c)
-	if !c.WantsData() || c.DataOnly() || !fault.Is(err, fault.EntityNotFound) && !fault.Is(err, fault.NotAcceptable) {
+	if !c.WantsData() || c.DataOnly() {
+		return resp, err
+	}
+	lacksFile := fault.Is(err, fault.EntityNotFound) || fault.Is(err, fault.NotAcceptable)
+	if !lacksFile {
 		return resp, err
 	}
 	if _, entity := c.h.parts.Blobs.Wanted(c.Req.Header("Accept")); !entity {

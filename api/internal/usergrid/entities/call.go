@@ -65,8 +65,11 @@ func (c *Call) derive(typ *schema.Type, req *wire.Request, segments []string, pa
 // TypeNamed returns the type of the collection with the given singular or plural name.
 func (c *Call) TypeNamed(name string) (*schema.Type, error) {
 	typ, err := c.h.types.Of(name)
-	if err != nil || entity.RenameOf(typ.Collection) == 0 {
+	if err != nil {
 		return typ, err
+	}
+	if entity.RenameOf(typ.Collection) == 0 {
+		return typ, nil
 	}
 	renames, err := c.Renames()
 	return typ.In(renames), err
@@ -180,8 +183,11 @@ func (c *Call) Now() int64 { return c.Req.Time().UnixMilli() }
 // is not a JSON object.
 func (c *Call) ObjectBody() ([]byte, error) {
 	text, err := c.Req.JSON()
-	if err != nil || text == nil {
+	if err != nil {
 		return nil, err
+	}
+	if text == nil {
+		return nil, nil
 	}
 	switch jsontext.First(text) {
 	case '{':

@@ -57,7 +57,8 @@ func validateConditional(c *Call) error {
 	if !c.Req.Conditional() {
 		return nil
 	}
-	if len(c.Segments()) != 2 || len(c.CollectionParams()) > 0 || c.DataOnly() || !c.namesOneEntity(c.Segments()[1]) {
+	hasEntityPath := len(c.Segments()) == 2 && len(c.CollectionParams()) == 0 && !c.DataOnly()
+	if !hasEntityPath || !c.namesOneEntity(c.Segments()[1]) {
 		return c.Req.RejectConditional()
 	}
 	cond, err := c.Req.Condition()
@@ -71,8 +72,11 @@ func validateConditional(c *Call) error {
 // read.
 func authorizeCondition(c *Call) error {
 	exists, err := conditionRequiresEntity(c)
-	if err != nil || !exists {
+	if err != nil {
 		return err
+	}
+	if !exists {
+		return nil
 	}
 	return requireReadable(c)
 }

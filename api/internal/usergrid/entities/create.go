@@ -101,8 +101,11 @@ func (c *Call) reportActivation(resp *wire.Response, created []entity.Entity) er
 func createCommand(c *Call, text []byte) (*command.CreateEntities, error) {
 	id, created := NewID()
 	doc, err := c.Normalize(text, document.ForCreate, created)
-	if err != nil || !doc.Sent() && !c.strict {
+	if err != nil {
 		return nil, err
+	}
+	if !doc.Sent() && !c.strict {
+		return nil, nil
 	}
 	item, err := c.NewEntity(doc, id)
 	if err != nil {
@@ -154,14 +157,17 @@ func newArray(c *Call, elements [][]byte, size int) (*command.CreateEntities, er
 		}
 		item, err := c.NewItem(element)
 		if err != nil {
-			err = c.RejectElement(i, err)
-		} else {
-			op.Items = append(op.Items, item)
-			grown += max(0, len(item.JSON)-len(element))
-			// The body's charge does not cover the command's copies of the added bytes.
-			err = cmp.Or(CheckGrowth(grown), c.Req.ReserveResponse(size+2*grown))
+			if err := c.RejectElement(i, err); err != nil {
+				return nil, err
+			}
+			continue
 		}
-		if err != nil {
+		op.Items = append(op.Items, item)
+		grown += max(0, len(item.JSON)-len(element))
+		growthErr := CheckGrowth(grown)
+		// The body's charge does not cover the command's copies of the added bytes.
+		reserveErr := c.Req.ReserveResponse(size + 2*grown)
+		if err := cmp.Or(growthErr, reserveErr); err != nil {
 			return nil, err
 		}
 	}
@@ -240,8 +246,11 @@ func createInChunks(c *Call, op *command.CreateEntities) (all []entity.Entity, e
 		} else {
 			out, err = c.ProposeStep(part, Nth(at))
 		}
-		if err != nil || n == len(op.Items) {
+		if err != nil {
 			return out.Entities, err
+		}
+		if n == len(op.Items) {
+			return out.Entities, nil
 		}
 		all = append(all, out.Entities...)
 	}
@@ -306,8 +315,11 @@ func (c *Call) WithCreation(typ *schema.Type, create *command.NewEntity, op comm
 	if undo != nil {
 		c.undo = append(c.undo, undo)
 	}
-	if err != nil || len(then) == 0 {
+	if err != nil {
 		return op, err
+	}
+	if len(then) == 0 {
+		return op, nil
 	}
 	return Together(op, then), nil
 }
@@ -364,7 +376,10 @@ func (c *Call) NewEntityAt(doc *document.Document, id entity.ID, t *command.Targ
 	if err != nil {
 		return item, err
 	}
-	if err := cmp.Or(doc.RequireAll(c.Type), c.CheckName(doc, t)); err != nil {
+	if err := doc.RequireAll(c.Type); err != nil {
+		return item, err
+	}
+	if err := c.CheckName(doc, t); err != nil {
 		return item, err
 	}
 	item.JSON, err = doc.JSON(document.ForCreate)
@@ -385,15 +400,25 @@ func (c *Call) SetTimes(item *command.NewEntity, doc *document.Document) error {
 	now := time.Now().UnixMilli()
 	item.Created, item.Modified = now, now
 	if !c.Req.Access.Everything() {
-		if owner, err := c.IsOwnerApplication(); err != nil || owner {
+		owner, err := c.IsOwnerApplication()
+		if err != nil {
 			return err
+		}
+		if owner {
+			return nil
 		}
 		settings, err := c.CurrentSettings()
-		if err != nil || settings.Rules != (entity.RowRules{}) || len(settings.Dependents) > 0 {
+		if err != nil {
 			return err
 		}
+		isReadByRules := settings.Rules != (entity.RowRules{}) || len(settings.Dependents) > 0
+		if isReadByRules {
+			return nil
+		}
 	}
-	if ms, ok := item.ID.Time(); ok && ms >= 0 && !c.strict && item.ID.Version() == 1 {
+	ms, ok := item.ID.Time()
+	hasVersion1Time := ok && ms >= 0 && item.ID.Version() == 1
+	if hasVersion1Time && !c.strict {
 		item.Created, item.Modified = ms, 0
 	}
 	if created, ok := doc.Time("created"); ok {
@@ -421,8 +446,11 @@ func (c *Call) NewFromBody(text []byte, chosen entity.ID) (*command.NewEntity, e
 	}
 	id, now := NewID()
 	doc, err := c.Normalize(text, document.ForCreate, now)
-	if err != nil || (!doc.Sent() && chosen.IsZero()) {
+	if err != nil {
 		return nil, err
+	}
+	if !doc.Sent() && chosen.IsZero() {
+		return nil, nil
 	}
 	var t *command.Target
 	if !chosen.IsZero() {

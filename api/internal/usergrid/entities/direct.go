@@ -1,7 +1,6 @@
 package entities
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -57,8 +56,14 @@ func (c *Call) IsHiddenOrphan(v *storage.View, e *entity.Entity) (bool, error) {
 		return false, err
 	}
 	end, stored, err := storage.LocateID(v, c.Req.App.Number, e.ID)
-	if err := cmp.Or(err, c.queryContext().Err()); err != nil || !stored {
+	if err != nil {
 		return false, err
+	}
+	if err := c.queryContext().Err(); err != nil {
+		return false, err
+	}
+	if !stored {
+		return false, nil
 	}
 	return query.IsOrphan(v, c.Req.App.Number, end.Collection, e)
 }
@@ -86,7 +91,8 @@ func (h *Handlers) ListCall(ctx context.Context, app *wire.Application, p *auth.
 
 // Type returns the type of the collection with the given singular or plural name.
 func (h *Handlers) Type(name string, renames entity.Renames) (*schema.Type, error) {
-	if schema.IsCommand(name) || strings.HasPrefix(strings.ToLower(name), "_function") && len(name) <= len("_functions") || strings.ContainsAny(name, ";/") {
+	isFunctionRoute := strings.HasPrefix(strings.ToLower(name), "_function") && len(name) <= len("_functions")
+	if schema.IsCommand(name) || isFunctionRoute || strings.ContainsAny(name, ";/") {
 		return nil, fault.New(fault.IllegalArgument, "%.100q is not a valid collection name", name)
 	}
 	if kind := h.aliased(name); kind != nil {
@@ -105,8 +111,11 @@ func (h *Handlers) Type(name string, renames entity.Renames) (*schema.Type, erro
 // Type is like [Handlers.Type] for the application of d.
 func (d Direct) Type(name string) (*schema.Type, error) {
 	typ, err := d.call.h.Type(name, 0)
-	if err != nil || entity.RenameOf(typ.Collection) == 0 {
+	if err != nil {
 		return typ, err
+	}
+	if entity.RenameOf(typ.Collection) == 0 {
+		return typ, nil
 	}
 	renames, err := d.call.Renames()
 	if err != nil {
@@ -189,10 +198,15 @@ func (d Direct) build(typ *schema.Type, op *Operation) (command.Op, error) {
 		c.extraOps = nil
 		return nil, fault.New(fault.IllegalArgument, "this change to %s also changes credentials, which a mutation cannot do; use an action", typ.Collection)
 	}
-	if update, ok := p.op.(command.UpdateEntity); ok && err == nil && update.Create == nil && !op.Exists && p.missing != nil {
-		err = p.missing // The body is not valid for a new entity.
+	if err != nil {
+		return p.op, err
 	}
-	return p.op, err
+	update, isUpdate := p.op.(command.UpdateEntity)
+	isUpsert := isUpdate && !op.Exists
+	if isUpsert && update.Create == nil && p.missing != nil {
+		return p.op, p.missing // The body is not valid for a new entity.
+	}
+	return p.op, nil
 }
 
 // IsCustomVerb reports whether a case-folded word can connect entities of a collection.

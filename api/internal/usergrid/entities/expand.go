@@ -141,9 +141,10 @@ func (x *expander) check(steps []*expandStep, source *schema.Type) error {
 func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
 	if step.kind == reverseStep && step.text != "" {
 		from, err := x.c.Source(x.v, target)
-		if err == nil {
-			_, _, err = x.c.dependencies(x.v, x.set, from, step.queryFor(entity.ID{}))
+		if err != nil {
+			return err
 		}
+		_, _, err = x.c.dependencies(x.v, x.set, from, step.queryFor(entity.ID{}))
 		if err != nil {
 			return err
 		}
@@ -155,9 +156,12 @@ func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
 	if step.kind == reverseStep {
 		return x.c.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings, target)
 	}
-	settings.Model.HasPublic = false                             // Selecting a private property of a profile omits it.
-	_, err = model.ResolveQuery(step.query, &settings, nil, nil) // A select list needs no other settings.
-	return cmp.Or(x.c.Viewer().CheckQuery(step.query, &settings, target), err)
+	settings.Model.HasPublic = false                                     // Selecting a private property of a profile omits it.
+	_, resolveErr := model.ResolveQuery(step.query, &settings, nil, nil) // A select list needs no other settings.
+	if err := x.c.Viewer().CheckQuery(step.query, &settings, target); err != nil {
+		return err
+	}
+	return resolveErr
 }
 
 // targetOf returns the type of the entities that a step reaches from entities of the source type.
@@ -269,7 +273,9 @@ func (x *expander) lookUp() error {
 	if x.keys > x.c.QueryEngine().MaxKeys() {
 		return fault.New(fault.QueryTooCostly, "expansions would examine too many keys; request fewer entities")
 	}
-	return cmp.Or(x.c.Req.Context().Err(), x.c.Req.Compute(lookupBytes, func() error { return nil }))
+	contextErr := x.c.Req.Context().Err()
+	computeErr := x.c.Req.Compute(lookupBytes, func() error { return nil })
+	return cmp.Or(contextErr, computeErr)
 }
 
 // expand returns the JSON object with the expansions of a row, whose entity must already be masked.
@@ -302,8 +308,11 @@ func (x *expander) expand(steps []*expandStep, typ *schema.Type, row *query.Row)
 // appendTargets appends the entity that a property refers to, or an array if it holds an array.
 func (x *expander) appendTargets(dst []byte, step *expandStep, source *schema.Type, e *entity.Entity) ([]byte, error) {
 	typ, err := x.targetOf(step, source)
-	if err != nil || typ == nil {
+	if err != nil {
 		return append(dst, "null"...), err
+	}
+	if typ == nil {
+		return append(dst, "null"...), nil
 	}
 	var values [][]byte
 	if err := x.c.Req.Compute(len(e.JSON), func() (err error) { values, err = index.Values(nil, e.JSON, step.property); return err }); err != nil {
@@ -344,7 +353,9 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err := x.lookUp(); err != nil {
 		return dst, false, err
 	}
-	key, t, capacity := encodingKey{step, recordedKey{typ.Collection, id}}, x.root.truncator, x.capacity()
+	key := encodingKey{step, recordedKey{typ.Collection, id}}
+	t := x.root.truncator
+	capacity := x.capacity()
 	known, ok := x.encodings[key]
 	if ok && (known.used <= capacity || known.capacity == capacity) {
 		t.used += known.used
@@ -356,7 +367,8 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	}
 	target, err := x.load(step, typ, id)
 	if err != nil || target == nil {
-		return dst, false, cmp.Or(err, x.root.collected.count(0, 0))
+		countErr := x.root.collected.count(0, 0)
+		return dst, false, cmp.Or(err, countErr)
 	}
 	entities := x.entities
 	bytes := x.bytes
@@ -411,8 +423,11 @@ func (x *expander) load(step *expandStep, typ *schema.Type, id entity.ID) (*expa
 // depend on the size of hidden properties.
 func (s *expandStep) filter(row query.Row, check Check) (*expandTarget, error) {
 	e, _, err := s.writer.filterRow(&row, check)
-	if err != nil || e.IsZero() {
+	if err != nil {
 		return nil, err
+	}
+	if e.IsZero() {
+		return nil, nil
 	}
 	row.Entity.JSON = nil
 	return &expandTarget{row, e}, nil
@@ -535,11 +550,19 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 	queryReq.Query = step.queryFor(row.Entity.ID)
 	if x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
 		queryReq.From, err = x.c.Source(x.v, typ)
-		if err == nil && queryReq.Cursor == "" {
-			err = x.recordList(step, queryReq.From, row.Entity.ID)
+		if err != nil {
+			return nil, err
+		}
+		if queryReq.Cursor == "" {
+			if err := x.recordList(step, queryReq.From, row.Entity.ID); err != nil {
+				return nil, err
+			}
 		}
 	}
-	if err = cmp.Or(err, x.c.Req.Access.Err(), x.c.ForType(typ).ApplyFilter(queryReq)); err != nil {
+	if err := x.c.Req.Access.Err(); err != nil {
+		return nil, err
+	}
+	if err := x.c.ForType(typ).ApplyFilter(queryReq); err != nil {
 		return nil, err
 	}
 	return x.c.Run(x.v, queryReq)

@@ -134,13 +134,16 @@ func (s *expandStep) parseName() error {
 		s.property = s.name[:at]
 		s.collection = s.name[at+1:]
 	} else if before, after, ok := strings.Cut(s.name, ":"); ok {
-		s.kind, s.collection, s.property = reverseStep, casefold.String(before), after
+		s.kind = reverseStep
+		s.collection = casefold.String(before)
+		s.property = after
 		if s.collection == "connections" || s.collection == "connecting" {
 			s.kind = connectionStep
 		}
 	}
 	s.property = casefold.String(s.property)
-	if s.property == "" || s.kind != declaredStep && s.collection == "" || strings.ContainsAny(s.name, ")\x00") {
+	lacksCollection := s.kind != declaredStep && s.collection == ""
+	if s.property == "" || lacksCollection || strings.ContainsAny(s.name, ")\x00") {
 		return errExpand("step %.100q must have the form author, labels@tags, comments:issue or connections:likes", s.name)
 	}
 	return nil

@@ -92,18 +92,23 @@ func (c *Call) Fetch(v *storage.View, r *Read) (_ Result, err error) {
 	}
 	for spent := req.Spent; ; {
 		page, err := c.nextPage(v, r)
-		if err == nil {
-			err = s.page(page)
-		}
-		if err != nil || s.collected == nil {
+		if err != nil {
 			return Result{}, err
+		}
+		if err := s.page(page); err != nil {
+			return Result{}, err
+		}
+		if s.collected == nil {
+			return Result{}, nil
 		}
 		req.Spent += c.examined(page)
 		if s.expander != nil {
 			req.Spent = s.expander.keys
 		}
 		result := &s.collected.Result
-		result.Cursor, result.Total, result.Examined = page.Cursor, cmp.Or(result.Total, page.Total), req.Spent-spent
+		result.Cursor = page.Cursor
+		result.Total = cmp.Or(result.Total, page.Total)
+		result.Examined = req.Spent - spent
 		if !r.Complete || !continueAfter(req, page) {
 			return *result, nil
 		}

@@ -24,7 +24,12 @@ func (c *Call) cutFileURL(segments []string) (path []string, name string, ok boo
 		return nil, "", false
 	}
 	if at > 2 { // Only some collections have names that span several segments.
-		if typ, err := c.TypeNamed(segments[0]); err != nil || cmp.Or(c.h.aliased(segments[0]), c.h.kindOf(typ)).Paths == nil {
+		typ, err := c.TypeNamed(segments[0])
+		if err != nil {
+			return nil, "", false
+		}
+		kind := cmp.Or(c.h.aliased(segments[0]), c.h.kindOf(typ))
+		if kind.Paths == nil {
 			return nil, "", false
 		}
 	}

@@ -159,7 +159,9 @@ func serve(c *Call) (*wire.Response, error) {
 	if err := authorizeCondition(c); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkSelection(c), checkStrictWrite(c)); err != nil {
+	selectionErr := checkSelection(c)
+	strictErr := checkStrictWrite(c)
+	if err := cmp.Or(selectionErr, strictErr); err != nil {
 		return nil, err
 	}
 	if err := resolveEntityPath(c); err != nil {
@@ -207,7 +209,11 @@ func checkStrictWrite(c *Call) error {
 			return err
 		}
 	}
-	if method != "GET" && (form == FormEntity || form == FormCollection && (method == "POST" || !c.Params().Selects())) {
+	if method == "GET" {
+		return nil
+	}
+	createsEntities := form == FormCollection && (method == "POST" || !c.Params().Selects())
+	if form == FormEntity || createsEntities {
 		return c.CheckStrictSingle()
 	}
 	return nil

@@ -95,7 +95,9 @@ func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.R
 // The page is charged to the request, and Run waits if memory is low, unless [Call.NewPageWriter]
 // has prepared the query. Pages add up, unless [query.Request.Transient] is set.
 func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
-	queryReq.For, queryReq.Owner, queryReq.Inner = c.Viewer(), c.Req.App, c.Reader().InnerSource
+	queryReq.For = c.Viewer()
+	queryReq.Owner = c.Req.App
+	queryReq.Inner = c.Reader().InnerSource
 	hide, err := c.mustHideOrphans(v)
 	if err != nil {
 		return nil, err

@@ -94,9 +94,13 @@ func truncate(c *Call, page *query.Page, n int, cause error) error {
 		return cause
 	}
 	return c.Req.Compute(len(page.Rows[n-1].Entity.JSON), func() error {
-		if ok, err := page.Truncate(n); err != nil || ok {
+		truncated, err := page.Truncate(n)
+		if err != nil {
 			return err
 		}
-		return cause
+		if !truncated {
+			return cause
+		}
+		return nil
 	})
 }

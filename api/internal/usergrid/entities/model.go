@@ -15,14 +15,20 @@ func (c *Call) checkKnown(v *storage.View) error {
 		return nil
 	}
 	col, exists, err := storage.ReadCollection(v, c.Req.App.Number, c.Type.Collection)
-	if err != nil || exists && !col.Dropped {
+	if err != nil {
 		return err
 	}
-	a, _, err := tables.AppModel.In(c.Req.App.Number).Get(v)
-	if err == nil && a.NoAutoCreate {
-		err = fault.New(fault.CollectionNotFound, "collection %s not found", c.Type.Collection)
+	if exists && !col.Dropped {
+		return nil
 	}
-	return err
+	a, _, err := tables.AppModel.In(c.Req.App.Number).Get(v)
+	if err != nil {
+		return err
+	}
+	if a.NoAutoCreate {
+		return fault.New(fault.CollectionNotFound, "collection %s not found", c.Type.Collection)
+	}
+	return nil
 }
 
 // explainMissing returns the error for a GET of an entity that was not found.

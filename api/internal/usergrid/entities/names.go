@@ -38,7 +38,8 @@ func (h *Handlers) isAddressable(t *schema.Type, name string) bool {
 		selects := word == "all" || word == "*" || strings.HasPrefix(segment, "{")
 		isRoute := i == 0 && (segment == schema.ChangesWord || h.subresource(segment) != nil || slices.Contains(t.Routes, segment))
 		// Clients and proxies resolve dot segments before the server sees them.
-		if selects || isRoute || segment == "." || segment == ".." || strings.ContainsRune(segment, wire.ParamMark) {
+		isDotSegment := segment == "." || segment == ".."
+		if selects || isRoute || isDotSegment || strings.ContainsRune(segment, wire.ParamMark) {
 			return false
 		}
 	}
@@ -57,8 +58,12 @@ func (c *Call) CheckName(doc *document.Document, t *command.Target) error {
 		return nil
 	}
 	if !c.Type.Default { // A name that is not part of a unique key never identifies an entity.
-		if ordinary, err := allowsEqualNames(c); err != nil || ordinary {
+		ordinary, err := allowsEqualNames(c)
+		if err != nil {
 			return err
+		}
+		if ordinary {
+			return nil
 		}
 	}
 	if t != nil {
@@ -103,8 +108,12 @@ func (c *Call) RejectAmbiguous(v *storage.View, segment string) error {
 // hasEntityNamed reports whether the caller can see an entity with the given name.
 func (c *Call) hasEntityNamed(v *storage.View, name string) (bool, error) {
 	t := targetNamed(c, name)
-	if _, found, err := c.Find(v, &t); err != nil || found || c.Type.Default {
+	_, found, err := c.Find(v, &t)
+	if err != nil {
 		return found, err
+	}
+	if found || c.Type.Default {
+		return found, nil
 	}
 	// If names are unique per owner, the lookup does not find the entities of other owners.
 	from, err := c.Source(v, c.Type)

@@ -349,8 +349,11 @@ func readableTarget(c *Call, t command.Target) (command.Target, error) {
 	}
 	if granted {
 		e, found, err := c.Lookup(&t)
-		if err != nil || found {
+		if err != nil {
 			return command.Target{ID: e.ID}, err
+		}
+		if found {
+			return command.Target{ID: e.ID}, nil
 		}
 	}
 	return t, NotFound()

@@ -62,7 +62,9 @@ func (c *Call) BuildListQuery(p *Params, defaultLimit int) (query.Request, error
 		return queryReq, err
 	}
 	if text := p.First("offset"); p.Has("offset") {
-		if queryReq.Offset, err = strconv.Atoi(text); err != nil || queryReq.Offset < 0 || queryReq.Offset > MaxOffset || len(slices.Compact(p.All("offset"))) > 1 {
+		queryReq.Offset, err = strconv.Atoi(text)
+		isValid := err == nil && queryReq.Offset >= 0 && queryReq.Offset <= MaxOffset
+		if !isValid || len(slices.Compact(p.All("offset"))) > 1 {
 			return queryReq, fault.New(fault.IllegalArgument, "offset must be one integer from 0 to %d (got %.40q); use a cursor to read further", MaxOffset, text)
 		}
 	}

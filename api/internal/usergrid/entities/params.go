@@ -203,9 +203,12 @@ func rejectConflict(p *Params) error {
 // probably meant as a filter, so ignoring it would modify unintended entities.
 func RejectIgnored(own, rest []Param) error {
 	p := &Params{Segment: slices.Concat(own, rest)}
-	err := rejectConflict(p)
-	if err != nil || strings.TrimSpace(p.Text()+p.First("filter")) != "" {
+	if err := rejectConflict(p); err != nil {
 		return err
+	}
+	hasQuery := strings.TrimSpace(p.Text()+p.First("filter")) != ""
+	if hasQuery {
+		return nil
 	}
 	for _, param := range p.Segment {
 		name := param.Name

@@ -235,7 +235,8 @@ func findCollection(c *Call) error {
 		return nil
 	}
 	id, isID := entity.ParseID(segments[0])
-	if !isID || len(segments) == 3 && segments[1] != "*" && segments[1] != "all" {
+	hasOtherSegment := len(segments) == 3 && segments[1] != "*" && segments[1] != "all"
+	if !isID || hasOtherSegment {
 		return nil
 	}
 	last, own := CutParams(segments[len(segments)-1])
@@ -302,7 +303,10 @@ func (c *Call) SelectFromPath() (p PathSelection, rest []string, err error) {
 // reorderRolePath rewrites /roles/users/{role}, which one known client sends to list a role's
 // users, to /roles/{role}/users. The path is left unchanged if a role named "users" exists.
 func reorderRolePath(c *Call) error {
-	if c.Type.Grantee != schema.Role || len(c.Segments()) != 3 || c.Req.Method() != "GET" || c.Kind.Membership(inflect.Collection(c.Segments()[2])) != nil {
+	if c.Type.Grantee != schema.Role || len(c.Segments()) != 3 || c.Req.Method() != "GET" {
+		return nil
+	}
+	if c.Kind.Membership(inflect.Collection(c.Segments()[2])) != nil {
 		return nil
 	}
 	if far := c.Kind.Membership(inflect.Collection(c.Segments()[1])); far == nil || far.Collection != schema.User.Type().Collection {

@@ -38,16 +38,24 @@ func (c *Call) PathNamed(v *storage.View, segments []string) (t command.Target, 
 		if t.Aliases[0].Value == "" {
 			continue
 		}
-		if _, found, err = c.Find(v, &t); err != nil || found {
+		_, found, err = c.Find(v, &t)
+		if err != nil {
 			return t, n, found, err
+		}
+		if found {
+			return t, n, true, nil
 		}
 	}
 	if run == 0 {
 		return t, 0, false, nil
 	}
 	if c.Kind.Paths.ByName {
-		if id, ok, err := groupByName(c, v, names[0]); err != nil || ok {
+		id, ok, err := groupByName(c, v, names[0])
+		if err != nil {
 			return command.Target{ID: id}, 1, ok, err
+		}
+		if ok {
+			return command.Target{ID: id}, 1, true, nil
 		}
 	}
 	return targetNamed(c, document.CleanPath(strings.Join(names, "/"))), run, false, nil
@@ -84,8 +92,12 @@ func groupByName(c *Call, v *storage.View, name string) (entity.ID, bool, error)
 			return entity.ID{}, false, err
 		}
 		for _, id := range IDsOf(page.Rows) {
-			if _, isTeam, err := tables.Teams.In(c.Req.App.Number).Get(v, id); err != nil || !isTeam {
-				return id, err == nil, err
+			_, isTeam, err := tables.Teams.In(c.Req.App.Number).Get(v, id)
+			if err != nil {
+				return id, false, err
+			}
+			if !isTeam {
+				return id, true, nil
 			}
 		}
 		if len(page.Rows) < limit {
@@ -98,8 +110,13 @@ func groupByName(c *Call, v *storage.View, name string) (entity.ID, bool, error)
 // JoinPath merges the path segments that form an entity's name into a single segment. The
 // collection must have a [PathSyntax], and the path must have at least two segments.
 func JoinPath(c *Call) error {
-	if every, _, err := c.Selection(c.Segments()[1]); every || err != nil || strings.HasPrefix(c.Segments()[1], "_") || casefold.Contains([]string{"indexes"}, c.Segments()[1]) {
+	segment := c.Segments()[1]
+	every, _, err := c.Selection(segment)
+	if err != nil {
 		return err
+	}
+	if every || strings.HasPrefix(segment, "_") || casefold.Contains([]string{"indexes"}, segment) {
+		return nil
 	}
 	return c.Read(func(v *storage.View) error {
 		t, n, _, err := c.PathNamed(v, c.Segments()[1:])

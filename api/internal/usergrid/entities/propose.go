@@ -148,8 +148,11 @@ func (c *Call) IsResumed() bool { return c.selected.resumed }
 // StepCompleted reports whether an earlier attempt of the request completed the given step.
 func (c *Call) StepCompleted(step Step) (bool, error) {
 	idem, ok, err := c.Req.IdempotencyKey(step.number())
-	if err != nil || !ok || !c.IsResumed() {
+	if err != nil {
 		return false, err
+	}
+	if !ok || !c.IsResumed() {
+		return false, nil
 	}
 	return cluster.Succeeded(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
 }
@@ -239,8 +242,9 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		auditOp(c, part)
 	}
 	cmd := command.Command{App: app, Op: op, Strict: c.strict, HideOrphans: !c.Req.ActionOf.IsZero()}
+	isApplicationUser := !by.User.IsZero() && app == c.Req.App.Number
 	// The command of an anonymous user would count as that of a full user after a concurrent upgrade.
-	if !by.User.IsZero() && app == c.Req.App.Number && (command.NeedsSession(op) || c.Req.Principal.AnonymousUser) {
+	if isApplicationUser && (command.NeedsSession(op) || c.Req.Principal.AnonymousUser) {
 		cmd.Session = SessionOf(c.Req)
 	}
 	idem, ok, err := c.Req.PrepareCommand(step.number())

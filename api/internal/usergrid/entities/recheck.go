@@ -140,8 +140,11 @@ func (c *Call) WriteSelected(changes []Change) (Written, error) {
 func (w *conditionalWriter) replay(step Step) (found bool, err error) {
 	c := w.c
 	idem, _, err := c.Req.IdempotencyKey(step.number())
-	if err != nil || !c.IsResumed() {
+	if err != nil {
 		return false, err
+	}
+	if !c.IsResumed() {
+		return false, nil
 	}
 	rec, found, err := cluster.Recorded(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
 	switch out := &rec.Outcome; {
@@ -159,8 +162,11 @@ func (w *conditionalWriter) replay(step Step) (found bool, err error) {
 // propose proposes one command for the first pending changes, and processes its outcome.
 func (w *conditionalWriter) propose(step Step) error {
 	if w.stale {
-		if err := w.c.ReadLatest(w.refresh); err != nil || len(w.pending) == 0 {
+		if err := w.c.ReadLatest(w.refresh); err != nil {
 			return err
+		}
+		if len(w.pending) == 0 {
+			return nil
 		}
 	}
 	n := 0
@@ -237,7 +243,8 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 	case !w.skips(rejection):
 		failure = rejection
 	case fault.Is(rejection, fault.Unauthorized):
-		if failure = w.c.ReadLatest(func(v *storage.View) error { return w.checkProtected(v, ch) }); failure == nil {
+		failure = w.c.ReadLatest(func(v *storage.View) error { return w.checkProtected(v, ch) })
+		if failure == nil {
 			w.Denied = rejection
 		}
 	}
@@ -256,11 +263,18 @@ func (w *conditionalWriter) skip(i int) { w.pending, w.conflicts = slices.Delete
 // machine reports both with the same code.
 func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
 	settings, err := storage.ReadSettings(v, w.c.Req.App.Number, ch.Collection)
-	if err != nil || ch.Patch == nil {
+	if err != nil {
 		return err
 	}
-	if allowed, err := w.ruleAllows(v, ch, ruleMatchers{}); err != nil || !allowed {
+	if ch.Patch == nil {
+		return nil
+	}
+	allowed, err := w.ruleAllows(v, ch, ruleMatchers{})
+	if err != nil {
 		return err
+	}
+	if !allowed {
+		return nil
 	}
 	return compiled.WithModel(w.c.Req, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
 		meter := work.NewMeter(command.DefaultBudget)
@@ -319,7 +333,8 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 			}
 		}
 		e, keep, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
-		if err == nil && keep && (!ch.matched || e.ETag() != ch.Entity.ETag()) {
+		needsRecheck := keep && (!ch.matched || e.ETag() != ch.Entity.ETag())
+		if err == nil && needsRecheck {
 			ch.Entity, ch.matched = e, true
 			err = w.c.ForType(ch.Type).Recheck(v, e.ID)
 		}
@@ -390,7 +405,11 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 // outcome that lacks the entity, as those of batches in release 0.2 do. The entity is truncated if
 // that version is no longer available.
 func (w *conditionalWriter) writtenVersion(v *storage.View, ch *Change, version entity.ETag) (entity.Entity, error) {
-	if ch.deletes() && ch.matched || !ch.deletes() && ch.Entity.ETag() == version {
+	hasVersion := ch.matched
+	if !ch.deletes() {
+		hasVersion = ch.Entity.ETag() == version
+	}
+	if hasVersion {
 		return ch.Entity, nil
 	}
 	e, found, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)

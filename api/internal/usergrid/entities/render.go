@@ -213,7 +213,8 @@ func (s *PageWriter) page(page *query.Page) error {
 			size = s.expander.bytes
 		}
 		size += len(page.Rows[i].Entity.JSON)
-		if size > actionPageBytes && i > 0 && s.collected == nil && !s.c.Req.ActionOf.IsZero() {
+		exceedsActionPage := size > actionPageBytes && s.collected == nil && !s.c.Req.ActionOf.IsZero()
+		if exceedsActionPage && i > 0 {
 			if err := truncate(s.c, page, i, nil); err != nil {
 				return err
 			}
@@ -269,8 +270,11 @@ func (s *PageWriter) filterRow(row *query.Row, check Check) (e visible.Entity, s
 // RowWith is like [PageWriter.Row], but applies the given check instead of [visible.Filter.Read].
 func (s *PageWriter) RowWith(row *query.Row, check Check) error {
 	e, shape, err := s.filterRow(row, check)
-	if err != nil || e.IsZero() {
+	if err != nil {
 		return err
+	}
+	if e.IsZero() {
+		return nil
 	}
 	if s.expander != nil {
 		s.expander.startRow(len(e.Content().JSON))
@@ -294,18 +298,25 @@ func (s *PageWriter) RowWith(row *query.Row, check Check) error {
 			}
 		}()
 		err = s.reduce(&e, shape.Type, &d, s.reserve)
+		if err != nil {
+			return err
+		}
 		listSize = s.project.Size()
 	}
-	if err == nil && s.collected != nil {
-		details, err = &d, s.fit(row.Collection, &e, &d, s.truncator.capacity())
+	if s.collected != nil {
+		details = &d
+		err = s.fit(row.Collection, &e, &d, s.truncator.capacity())
+		if err != nil {
+			return err
+		}
 	}
 	// A write reserves the memory for whole entities before it modifies any data, so that it cannot
 	// run out of memory afterward.
-	if err == nil && (s.collected != nil || s.project != nil || s.c.Req.Method() == "GET") {
+	if s.collected != nil || s.project != nil || s.c.Req.Method() == "GET" {
 		err = s.reserve(shape.Size(e.Content(), details) + listSize)
-	}
-	if err != nil {
-		return err
+		if err != nil {
+			return err
+		}
 	}
 	if s.collected != nil {
 		s.collected.add(&e, shape.Shape, details)

@@ -88,8 +88,12 @@ func (c *Call) locate(v *storage.View, typ *schema.Type, t *command.Target, view
 		return e, col, found, err
 	}
 	for _, a := range t.Aliases {
-		if e, found, err = viewer.FindByName(v, app, col, a.Property, a.Value); err != nil || found {
+		e, found, err = viewer.FindByName(v, app, col, a.Property, a.Value)
+		if err != nil {
 			return e, col, found, err
+		}
+		if found {
+			return e, col, true, nil
 		}
 	}
 	return e, col, false, nil
@@ -124,7 +128,8 @@ func NotFound() error {
 // MissingError returns the error to report when the entity named in the path does not exist.
 func (c *Call) MissingError() error {
 	_, isID := entity.ParseID(c.Segments()[1])
-	if c.Type.Grantee == schema.User || c.Req.Method() != "GET" || c.Type.Grantee == schema.Role && !isID {
+	namesRole := c.Type.Grantee == schema.Role && !isID
+	if c.Type.Grantee == schema.User || c.Req.Method() != "GET" || namesRole {
 		return NotFound()
 	}
 	return fault.New(fault.EntityNotFound, "Cannot find entity in collection %s: %s", c.Type.Collection, c.Segments()[1])
@@ -136,12 +141,20 @@ func (c *Call) MissingError() error {
 // the lookup, so the found result is meaningful only if n < len(segments).
 func (c *Call) FindNamed(v *storage.View, segments []string) (t command.Target, n int, found bool, err error) {
 	if c.Kind.Paths != nil {
-		if t, n, found, err = c.PathNamed(v, segments); n > 0 || err != nil {
+		t, n, found, err = c.PathNamed(v, segments)
+		if err != nil {
 			return t, n, found, err
 		}
+		if n > 0 {
+			return t, n, found, nil
+		}
 	}
-	if t, err = c.Target(segments[0]); err != nil || len(segments) == 1 {
-		return t, 1, false, err // A segment that ends the path must be an entity name, so there is no need to look it up.
+	t, err = c.Target(segments[0])
+	if err != nil {
+		return t, 1, false, err
+	}
+	if len(segments) == 1 {
+		return t, 1, false, nil // A segment that ends the path must be an entity name, so there is no need to look it up.
 	}
 	_, found, err = c.Find(v, &t)
 	return t, 1, found, err
@@ -151,8 +164,11 @@ func (c *Call) FindNamed(v *storage.View, segments []string) (t command.Target, 
 // nil, t must be a UUID, and the entity may be in any collection.
 func (c *Call) FindRow(v *storage.View, typ *schema.Type, t *command.Target) (row query.Row, found bool, err error) {
 	row, visible, _, err := c.LocateRow(v, typ, t)
-	if err != nil || !visible {
+	if err != nil {
 		return query.Row{}, false, err
+	}
+	if !visible {
+		return query.Row{}, false, nil
 	}
 	return row, true, nil
 }
@@ -170,12 +186,20 @@ func (c *Call) LocateRow(v *storage.View, typ *schema.Type, t *command.Target) (
 			return row, false, false, err
 		}
 	}
-	if row.Entity, row.Collection, found, err = c.locate(v, typ, t, c.Viewer()); err != nil || !found {
+	row.Entity, row.Collection, found, err = c.locate(v, typ, t, c.Viewer())
+	if err != nil {
 		return row, false, false, err
 	}
+	if !found {
+		return row, false, false, nil
+	}
 	if c.direct == nil { // A transaction checks this itself, because it must record the read.
-		if orphan, err := c.IsHiddenOrphan(v, &row.Entity); orphan || err != nil {
-			return row, false, err == nil, err
+		orphan, err := c.IsHiddenOrphan(v, &row.Entity)
+		if err != nil {
+			return row, false, false, err
+		}
+		if orphan {
+			return row, false, true, nil
 		}
 	}
 	visible, err = c.Reader().CanSee(v, typ, &row)

@@ -117,8 +117,12 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 		}
 	}
 	if c.Kind.CreatesSlowly {
-		if _, found, err := c.Lookup(&t); err != nil || found {
+		_, found, err := c.Lookup(&t)
+		if err != nil {
 			return nil, err
+		}
+		if found {
+			return nil, nil
 		}
 	}
 	if !t.ID.IsZero() {
@@ -137,10 +141,13 @@ func (c *Call) SetNameFromPath(doc *document.Document, t command.Target) error {
 		return c.MissingError()
 	}
 	alias := t.Aliases[len(t.Aliases)-1]
-	namer := c.Kind.Namer
-	sent, ok := doc.Text(alias.Property)
-	if ok && (strings.EqualFold(strings.TrimSpace(sent), alias.Value) || namer != nil && namer.KeepsName(sent, alias.Value)) {
-		return nil
+	if sent, ok := doc.Text(alias.Property); ok {
+		if strings.EqualFold(strings.TrimSpace(sent), alias.Value) {
+			return nil
+		}
+		if c.Kind.Namer != nil && c.Kind.Namer.KeepsName(sent, alias.Value) {
+			return nil
+		}
 	}
 	doc.Remove(alias.Property)
 	doc.SetString(alias.Property, alias.Value)
