@@ -256,12 +256,16 @@ func withoutNulls(object []byte) []byte {
 func orderByPublished(c *entities.Call, v *storage.View, request *query.Request) error {
 	request.Cursors = c.Req.Method() == "GET"
 	q := request.Query
-	if len(q.Order) > 0 || q.Direct != nil || len(q.Circles()) > 0 || q.HasNear() || request.Start != 0 || request.From.ID == 0 {
+	hasOwnOrder := len(q.Order) > 0 || q.Direct != nil || len(q.Circles()) > 0 || q.HasNear()
+	if hasOwnOrder || request.Start != 0 || request.From.ID == 0 {
 		return nil
 	}
 	settings, err := storage.ReadSettings(v, request.App, request.From.ID)
-	if err != nil || q.IndexedOnly && !settings.Plan.Covers("published") {
+	if err != nil {
 		return err
+	}
+	if q.IndexedOnly && !settings.Plan.Covers("published") {
+		return nil
 	}
 	q.Order = []ql.SortKey{{Property: "published", Desc: !request.OldestFirst}}
 	if request.OldestFirst { // Break ties by creation time.

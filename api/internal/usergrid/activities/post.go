@@ -140,14 +140,21 @@ func waitForTasks(c *entities.Call, tasks []entity.ID) error {
 		delay := backoff.Delay(minPollInterval, maxPollInterval, n)
 		err := c.ReadLatest(func(v *storage.View) error {
 			for ; len(tasks) > 0; tasks = tasks[1:] {
-				if t, found, err := tables.Tasks.Get(v, tasks[0]); err != nil || found && t.State == entity.TaskReady {
+				t, found, err := tables.Tasks.Get(v, tasks[0])
+				if err != nil {
 					return err
+				}
+				if found && t.State == entity.TaskReady {
+					return nil
 				}
 			}
 			return nil
 		})
-		if err != nil || len(tasks) == 0 || time.Now().Add(delay).After(end) {
+		if err != nil {
 			return err
+		}
+		if len(tasks) == 0 || time.Now().Add(delay).After(end) {
+			return nil
 		}
 		if !backoff.Sleep(c.Req.Context(), delay) {
 			return nil

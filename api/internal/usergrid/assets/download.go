@@ -111,11 +111,12 @@ func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile
 		return h, errNoFile(e)
 	}
 	var found bool
-	if h.blob, found, err = tables.Blobs.In(app).Get(v, e.Blob); err != nil || !found {
-		if err == nil {
-			err = errNoFile(e)
-		}
+	h.blob, found, err = tables.Blobs.In(app).Get(v, e.Blob)
+	if err != nil {
 		return h, err
+	}
+	if !found {
+		return h, errNoFile(e)
 	}
 	var m metadata
 	withMetadata := e.JSON
@@ -125,7 +126,10 @@ func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile
 		}
 	}
 	_ = json.Unmarshal(withMetadata, &m) // Malformed fields are ignored.
-	h.id, h.mediaType, h.etag, h.modified = e.Blob, m.Type, m.ETag, time.UnixMilli(m.Modified)
+	h.id = e.Blob
+	h.mediaType = m.Type
+	h.etag = m.ETag
+	h.modified = time.UnixMilli(m.Modified)
 	h.name = document.CleanFileName(m.Name)
 	if h.mediaType == "" {
 		h.mediaType = "application/octet-stream"

@@ -86,7 +86,10 @@ func (f *Form) read(part *multipart.Part, remaining *int, consume func(io.Reader
 	text := declared == "text/plain" || part.Header.Get("Content-Type") == "" && part.FileName() == ""
 	switch {
 	case name == filePart && !f.HasFile:
-		f.HasFile, f.FileName, f.FileType, f.FileIsText = true, part.FileName(), declared, text
+		f.HasFile = true
+		f.FileName = part.FileName()
+		f.FileType = declared
+		f.FileIsText = text
 		return wrapConsumeError(consume(part))
 	case name == "" || name == filePart || !text:
 		return nil

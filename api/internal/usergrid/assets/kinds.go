@@ -75,12 +75,19 @@ func validateAsset(c *entities.Call, doc *document.Document, t *command.Target) 
 // slash, because a lookup by path would match both entities.
 func checkAlternatePath(c *entities.Call, path string, t *command.Target) error {
 	id, taken, err := c.LookupUnique("path", path)
-	if err != nil || !taken {
+	if err != nil {
 		return err
 	}
+	if !taken {
+		return nil
+	}
 	if t != nil {
-		if self, known, err := c.Lookup(t); err != nil || known && self.ID == id {
+		self, known, err := c.Lookup(t)
+		if err != nil {
 			return err
+		}
+		if known && self.ID == id {
+			return nil
 		}
 	}
 	return fault.New(fault.Duplicate, "Entity %s requires that property named path be unique, value of %s exists", c.Type.Name, path).WithProperty("path")

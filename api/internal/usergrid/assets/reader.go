@@ -83,8 +83,11 @@ func (r *reader) read(p []byte) (n int, movedTo string, err error) {
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	n, _, err = view.CopyChunk(p, r.app, r.id, uint32(r.at/r.chunk), int(r.at%r.chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
-	if err != nil || n > 0 || len(p) == 0 {
+	if err != nil {
 		return n, "", err
+	}
+	if n > 0 || len(p) == 0 {
+		return n, "", nil
 	}
 	b, _, err := tables.Blobs.In(r.app).Get(view, r.id)
 	if err == nil && b.Object == "" {

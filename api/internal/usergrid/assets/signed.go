@@ -67,7 +67,10 @@ func (g *grant) sign(key *auth.Key) string {
 // authenticates the resulting grant.
 func (g *grant) verify(keys auth.SigningKeys, signature string) bool {
 	raw, err := base64.RawURLEncoding.DecodeString(signature)
-	if err != nil || len(raw) != signatureBytes {
+	if err != nil {
+		return false
+	}
+	if len(raw) != signatureBytes {
 		return false
 	}
 	g.expires, g.blob = int64(binary.BigEndian.Uint64(raw)), entity.ID(raw[expiryBytes:]) // #nosec G115 -- authenticated below

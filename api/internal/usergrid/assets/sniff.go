@@ -31,7 +31,10 @@ func TypeOf(head []byte, declared, filename string) string {
 // bareType returns the media type s without its parameters, or "" if s is not a valid media type.
 func bareType(s string) string {
 	t, _, err := mime.ParseMediaType(s)
-	if err != nil || len(t) > 127 || strings.Count(t, "/") != 1 {
+	if err != nil {
+		return ""
+	}
+	if len(t) > 127 || strings.Count(t, "/") != 1 {
 		return ""
 	}
 	return t

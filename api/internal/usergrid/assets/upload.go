@@ -56,8 +56,11 @@ func (f *Files) Attach(c *entities.Call, t command.Target) (*wire.Response, bool
 // handleUpload reports whether the request is an upload and, if so, passes it to the given handler.
 func (f *Files) handleUpload(c *entities.Call, expected wire.UploadMode, handle func(*call, *wire.Upload) (*wire.Response, error)) (*wire.Response, bool, error) {
 	up, err := c.Req.Upload(expected)
-	if up == nil || err != nil {
-		return nil, err != nil, err
+	if err != nil {
+		return nil, true, err
+	}
+	if up == nil {
+		return nil, false, nil
 	}
 	defer up.Close()
 	if err := c.Req.RejectConditional(); err != nil {
@@ -130,7 +133,8 @@ func (c *call) checkStrict(in *receivedUpload) error {
 	if form == nil {
 		return nil
 	}
-	if form.Parts != 2 || !form.HasFile || len(form.Properties) != 1 || form.Properties[0].Name != propertiesPart {
+	hasOnlyPropertiesPart := len(form.Properties) == 1 && form.Properties[0].Name == propertiesPart
+	if form.Parts != 2 || !form.HasFile || !hasOnlyPropertiesPart {
 		return fault.New(fault.IllegalArgument, "with strict=true, a form must consist of the part %q and the plain text part %q", filePart, propertiesPart)
 	}
 	text := in.propertiesJSON()
@@ -235,7 +239,8 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 	if in.form == nil {
 		return b.Finish(), nil
 	}
-	if !in.strict && in.form.FileIsText && in.file.Size > 0 && in.file.Size <= maxFileText {
+	isSmallText := in.form.FileIsText && in.file.Size > 0 && in.file.Size <= maxFileText
+	if isSmallText && !in.strict {
 		text := make([]byte, in.file.Size)
 		if _, err := in.file.ReadAt(text, 0); err != nil && !errors.Is(err, io.EOF) {
 			return nil, fmt.Errorf("read spooled file: %w", err)

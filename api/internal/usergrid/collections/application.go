@@ -107,8 +107,11 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 		return err
 	}
 	text, err := c.Req.JSON()
-	if err != nil || text == nil {
+	if err != nil {
 		return err
+	}
+	if text == nil {
+		return nil
 	}
 	if jsontext.First(text) != '{' {
 		return fault.New(fault.JSONMapping, "body must be a JSON object")
@@ -213,8 +216,11 @@ func (h *Handlers) tryUpdate(c *entities.Call, patch *document.Document, names [
 	// Propose the command even if there are no collections to create, so that the outcome of a
 	// request with an idempotency key is recorded in the application's partition.
 	if attempt == 0 {
-		if _, err := c.Propose(command.CreateCollections{Names: names}); err != nil || !patch.Sent() {
+		if _, err := c.Propose(command.CreateCollections{Names: names}); err != nil {
 			return false, err
+		}
+		if !patch.Sent() {
+			return false, nil
 		}
 	}
 	// The application's record is stored in the management application, where no row-level rules

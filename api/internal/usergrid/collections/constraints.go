@@ -102,8 +102,12 @@ func (c *referenceChecker) firstInvalid(references []entity.Reference, object []
 				continue
 			}
 			checked[target] = true
-			if valid, err := c.isValidTarget(r.Collection, target, names[1:], values[1:]); err != nil || !valid {
+			valid, err := c.isValidTarget(r.Collection, target, names[1:], values[1:])
+			if err != nil {
 				return r, err
+			}
+			if !valid {
+				return r, nil
 			}
 		}
 	}
@@ -133,8 +137,12 @@ func (c *referenceChecker) isValidTarget(collection string, id entity.ID, names 
 	c.bytes += len(target.JSON)
 	matched, _ := index.Values(nil, target.JSON, names...) // Without a meter, Values cannot fail.
 	for i, value := range values {
-		if same, err := model.Equal(nil, value, matched[i]); err != nil || !same || value == nil {
+		same, err := model.Equal(nil, value, matched[i])
+		if err != nil {
 			return false, err
+		}
+		if !same || value == nil {
+			return false, nil
 		}
 	}
 	return true, nil
@@ -149,8 +157,11 @@ type window struct {
 // scanWindow checks the next entities of a collection that are not known to be valid, oldest first.
 func scanWindow(v *storage.View, app entity.AppID, col entity.CollectionID, s *entity.Settings) (w window, err error) {
 	w.record, err = checkedRecords.Read(v, app, checkedKey(col))
-	if err != nil || w.record.Value.All {
+	if err != nil {
 		return w, err
+	}
+	if w.record.Value.All {
+		return w, nil
 	}
 	// A reverse scan copies an entity before it is charged, so reserve the maximum size first.
 	if err := v.Streaming().Keep(command.MaxEntity); err != nil {
@@ -162,7 +173,8 @@ func scanWindow(v *storage.View, app entity.AppID, col entity.CollectionID, s *e
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	references := referenceChecker{View: v.Transient(), App: app}
-	for n, bytes, more := 0, 0, it.Last(); more; n, more = n+1, it.Prev() {
+	bytes := 0
+	for n, more := 0, it.Last(); more; n, more = n+1, it.Prev() {
 		if n == windowEntities || bytes+references.bytes > windowBytes || len(w.invalid) == entity.MaxViolations {
 			return w, nil
 		}
@@ -206,8 +218,12 @@ func isBeingRestored(s *entity.Settings) bool {
 // checkOp returns the operation that starts the task for a collection, or nil if the task exists.
 func checkOp(v *storage.View, app entity.AppID, collection string) (command.Op, error) {
 	id := entity.HashID([]byte(taskCheckConstraints), []byte(strconv.FormatUint(uint64(app), 10)), []byte(collection))
-	if _, exists, err := tables.Tasks.Get(v, id); err != nil || exists {
+	_, exists, err := tables.Tasks.Get(v, id)
+	if err != nil {
 		return nil, err
+	}
+	if exists {
+		return nil, nil
 	}
 	return command.PutTask{Task: command.NewTask{ID: id, Kind: taskCheckConstraints, Priority: entity.Normal, Body: []byte(collection)}}, nil
 }
@@ -229,8 +245,11 @@ func checkStep(_ context.Context, task *entity.Task, host background.Host) (back
 			return err
 		}
 		s, err := storage.ReadSettings(v, task.App, col)
-		if err != nil || isBeingRestored(&s) {
+		if err != nil {
 			return err
+		}
+		if isBeingRestored(&s) {
+			return nil
 		}
 		w, err := scanWindow(v, task.App, col, &s)
 		if err != nil {

@@ -123,21 +123,24 @@ func (t *dryRun) parseDraft(c *entities.Call, text []byte) error {
 	op := &t.draft.Settings
 	err := c.ReadLatest(func(v *storage.View) error {
 		groups, err := groupFinder(c, v)
-		if err == nil {
-			*op, err = c.Type.ParseSettings(text, groups)
+		if err != nil {
+			return err
 		}
+		*op, err = c.Type.ParseSettings(text, groups)
 		return err
 	})
-	if err == nil {
-		t.draft.Model, _, err = c.Type.ParseModel(text)
-	}
-	if err == nil {
-		err = model.ValidateLimits(c.Type.Collection, &t.draft.Model)
-	}
 	if err != nil {
 		return err
 	}
-	op.Rules, op.Stamp = cmp.Or(op.Rules, new(entity.RowRules)), cmp.Or(op.Stamp, new(string))
+	t.draft.Model, _, err = c.Type.ParseModel(text)
+	if err != nil {
+		return err
+	}
+	if err := model.ValidateLimits(c.Type.Collection, &t.draft.Model); err != nil {
+		return err
+	}
+	op.Rules = cmp.Or(op.Rules, new(entity.RowRules))
+	op.Stamp = cmp.Or(op.Stamp, new(string))
 	_, err = completeRules(c, op.Rules)
 	return err
 }
@@ -145,8 +148,11 @@ func (t *dryRun) parseDraft(c *entities.Call, text []byte) error {
 // loadSettings reads the collection's settings and applies the draft to the copy, if there is one.
 func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 	t.settings, _, err = storage.SettingsByName(t.v, c.Req.App.Number, c.Type.Collection)
-	if err != nil || t.draft == nil {
+	if err != nil {
 		return err
+	}
+	if t.draft == nil {
+		return nil
 	}
 	if err := checkChange(c, t.v, t.draft); err != nil {
 		return err
@@ -186,13 +192,17 @@ func (t *dryRun) resolveDraft(c *entities.Call, former *model.RuleUses) error {
 			continue
 		}
 		r, err := rule.Decode(row.Tree)
-		if err == nil {
-			r, err = model.ResolveRule(r, &t.settings, lookup)
-		}
-		if err == nil {
-			err = cmp.Or(model.ValidateInner(&t.meter, i, r, lookup, app.Teams.Roles), former.CheckStillFollowed(c.Type.Collection, r))
-		}
 		if err != nil {
+			return err
+		}
+		r, err = model.ResolveRule(r, &t.settings, lookup)
+		if err != nil {
+			return err
+		}
+		if err := model.ValidateInner(&t.meter, i, r, lookup, app.Teams.Roles); err != nil {
+			return err
+		}
+		if err := former.CheckStillFollowed(c.Type.Collection, r); err != nil {
 			return err
 		}
 		t.settings.Rules[i].Tree = r.Tree()
@@ -268,8 +278,11 @@ func (t *dryRun) checkPermission() error {
 	t.Permission.Needed = method + ":/" + strings.Join(t.c.Segments(), "/")
 	op := auth.OpOf(method)
 	granted, err := t.c.Permitted(op)
-	if err != nil || !granted {
+	if err != nil {
 		return err
+	}
+	if !granted {
+		return nil
 	}
 	path, err := t.c.CheckedPath()
 	if err != nil {
@@ -418,13 +431,18 @@ func (t *dryRun) loadRule(which int) (*rule.Rule, error) {
 		return nil, nil
 	}
 	r, err := rule.Decode(t.settings.Rules[which].Tree)
-	if err == nil {
-		err = query.LoadVariables(t.v, t.c.Req.App.Number, &t.user, r)
+	if err != nil {
+		return r, err
 	}
-	if err == nil && r.UsesGroups() && t.user.Groups == nil && !t.user.User.IsZero() {
-		err = query.LoadGroups(t.v, t.c.Req.App.Number, &t.user)
+	if err := query.LoadVariables(t.v, t.c.Req.App.Number, &t.user, r); err != nil {
+		return r, err
 	}
-	if err == nil && r.UsesRoles() && t.user.Roles == nil {
+	if r.UsesGroups() && t.user.Groups == nil && !t.user.User.IsZero() {
+		if err := query.LoadGroups(t.v, t.c.Req.App.Number, &t.user); err != nil {
+			return r, err
+		}
+	}
+	if r.UsesRoles() && t.user.Roles == nil {
 		t.user.Roles, err = storage.RolesOf(t.v, t.c.Req.App.Number, t.user.User)
 	}
 	return r, err
@@ -434,12 +452,18 @@ func (t *dryRun) loadRule(which int) (*rule.Rule, error) {
 // failed.
 func (t *dryRun) checkRule(which int, e *entity.Entity, version rule.Version) error {
 	r, err := t.loadRule(which)
-	if err != nil || r == nil || t.Rule != nil {
+	if err != nil {
 		return err
 	}
+	if r == nil || t.Rule != nil {
+		return nil
+	}
 	part, err := r.FailedPart(&t.meter, &t.user, e, version)
-	if err != nil || part == "" {
+	if err != nil {
 		return err
+	}
+	if part == "" {
+		return nil
 	}
 	t.Rule = &ruleFailure{Name: entity.RuleNames[which], On: []string{rule.Stored: "stored", rule.Written: "new"}[version]}
 	// The long form of a path through a reference can exceed the length that Display accepts.
@@ -453,8 +477,11 @@ func (t *dryRun) checkRule(which int, e *entity.Entity, version rule.Version) er
 // recordListCondition records the condition that the read rule adds to queries.
 func (t *dryRun) recordListCondition() error {
 	r, err := t.loadRule(entity.RuleRead)
-	if err != nil || r == nil {
+	if err != nil {
 		return err
+	}
+	if r == nil {
+		return nil
 	}
 	if n := r.Condition(&t.user); n != nil {
 		t.Query = ql.Format(n)

@@ -131,8 +131,11 @@ func serveClear(c *entities.Call) (*wire.Response, error) {
 // reportRemaining adds the oldest entities that references have kept a failed task from deleting.
 func reportRemaining(c *entities.Call, task *entity.Task, resp *wire.Response) error {
 	walk, err := entity.DecodeWalk(task.Body)
-	if err != nil || !walk.IsRepeated() || walk.Collection != c.Type.Collection {
+	if err != nil {
 		return err
+	}
+	if !walk.IsRepeated() || walk.Collection != c.Type.Collection {
+		return nil
 	}
 	q := &ql.Query{}
 	if walk.Time != 0 {

@@ -32,14 +32,19 @@ func groupFinder(c *entities.Call, v *storage.View) (schema.GroupFinder, error) 
 			return id, nil
 		}
 		if hasGroups {
-			e, found, err := entity.Entity{}, false, error(nil)
+			var e entity.Entity
+			var found bool
+			var err error
 			if isID {
 				e, found, err = storage.ReadEntityByID(v, app, groups, id)
 			} else {
 				e, found, err = storage.ReadEntityByAlias(v, app, groups, "path", document.CleanPath(name))
 			}
-			if err != nil || found {
+			if err != nil {
 				return e.ID, err
+			}
+			if found {
+				return e.ID, nil
 			}
 		}
 		return entity.ID{}, fault.New(fault.IllegalArgument, "group %.100q does not exist", name)
@@ -91,8 +96,11 @@ func formatRules(c *entities.Call, v *storage.View, s *entity.Settings) (map[str
 func groupPaths(c *entities.Call, v *storage.View) func(entity.ID) (string, bool, error) {
 	return func(id entity.ID) (string, bool, error) {
 		groups, hasGroups, err := storage.ReadCollectionID(v, c.Req.App.Number, schema.Group.Type().Collection)
-		if err != nil || !hasGroups {
+		if err != nil {
 			return "", false, err
+		}
+		if !hasGroups {
+			return "", false, nil
 		}
 		e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, groups, id)
 		path, named := jsontext.FindText(e.JSON, "path")

@@ -74,7 +74,13 @@ func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 		}
 		for i := range stored {
 			typ, err := c.TypeNamed(stored[i].Name)
-			if err != nil || !typ.Supported || !req.Access.Everything() && !req.Access.May(auth.Get, []string{stored[i].Name}) {
+			if err != nil {
+				continue
+			}
+			if !typ.Supported {
+				continue
+			}
+			if !req.Access.Everything() && !req.Access.May(auth.Get, []string{stored[i].Name}) {
 				continue
 			}
 			if len(all) == maxDescribed {
@@ -82,10 +88,11 @@ func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 			}
 			before := remaining
 			described, err := describeCollection(c, v, &stored[i], typ, &remaining)
-			if err == nil {
-				err = req.Reserve(collectionBytes + declaredFactor*(before.declared-remaining.declared) + shapeBytes*(before.shapes-remaining.shapes))
-			}
 			if err != nil {
+				return err
+			}
+			size := collectionBytes + declaredFactor*(before.declared-remaining.declared) + shapeBytes*(before.shapes-remaining.shapes)
+			if err := req.Reserve(size); err != nil {
 				return err
 			}
 			all = append(all, described)
@@ -158,8 +165,11 @@ func (s *sample) count(bytes int) {
 }
 
 func (s *sample) read() error {
-	if err := s.addNewest(); err != nil || !s.mayRead(maxCollectionBytes) {
+	if err := s.addNewest(); err != nil {
 		return err
+	}
+	if !s.mayRead(maxCollectionBytes) {
+		return nil
 	}
 	names, _, err := storage.IndexedProperties(s.v, s.app, s.c, "", entities.MaxLimit)
 	if err != nil {
@@ -169,7 +179,8 @@ func (s *sample) read() error {
 	for _, name := range names {
 		s.count(len(name))
 		top, _, _ := strings.Cut(name, ".")
-		if s.names[top] || lookups == maxCollectionLookups || s.remaining.lookups <= 0 || !s.mayRead(maxCollectionBytes) {
+		mayLookUp := lookups != maxCollectionLookups && s.remaining.lookups > 0
+		if s.names[top] || !mayLookUp || !s.mayRead(maxCollectionBytes) {
 			continue
 		}
 		lookups++

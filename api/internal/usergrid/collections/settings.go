@@ -81,24 +81,36 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 	}()
 	err = c.ReadLatest(func(v *storage.View) error {
 		result, err := settingsResponse(c, v, owned)
-		if err == nil && result != nil {
+		if err != nil {
+			return err
+		}
+		var status *constraintStatus
+		if result != nil {
 			resp.Field("data", *result)
+			status = result.Status
 		}
-		if err == nil && result != nil && result.Status != nil && result.Status.needsCheck {
+		if status != nil && status.needsCheck {
 			check, err = checkOp(v, c.Req.App.Number, c.Type.Collection)
+			if err != nil {
+				return err
+			}
 		}
-		if err == nil && warnings != nil {
-			var more []string
-			more, err = ruleWarnings(c, v)
+		if warnings != nil {
+			more, err := ruleWarnings(c, v)
 			resp.Field("warnings", append(warnings, more...))
+			if err != nil {
+				return err
+			}
 		}
 		// A report after an update must not describe the schema that the update is about to replace.
-		pending := c.Req.Method() != "GET" && result != nil && result.Status != nil && result.Status.Deployment != 0
-		if err == nil && validate && !pending {
-			err = h.schemas.AddReport(c, v, resp)
+		pending := c.Req.Method() != "GET" && status != nil && status.Deployment != 0
+		if validate && !pending {
+			if err := h.schemas.AddReport(c, v, resp); err != nil {
+				return err
+			}
 		}
-		if err != nil || stamp == "" {
-			return err
+		if stamp == "" {
+			return nil
 		}
 		missing, err := countUnstamped(c, v, stamp)
 		if len(missing) > 0 {
@@ -171,32 +183,39 @@ func (h *Handlers) parseSettingsUpdate(c *entities.Call) (change command.Collect
 	c.Type = c.Type.In(schema.DeclaredRename(c.Type.Collection, text))
 	err = c.ReadLatest(func(v *storage.View) error {
 		groups, err := groupFinder(c, v)
-		if err == nil {
-			*op, err = c.Type.ParseSettings(text, groups)
+		if err != nil {
+			return err
 		}
+		*op, err = c.Type.ParseSettings(text, groups)
 		return err
 	})
-	if declared, ok := jsontext.Find(text, "schema"); err == nil && ok {
+	if err != nil {
+		return change, err
+	}
+	if declared, ok := jsontext.Find(text, "schema"); ok {
 		op.Schema, err = h.schemas.ParseSchema(c.Req.Context(), c.Type, declared.Value)
+		if err != nil {
+			return change, err
+		}
 	}
-	if err == nil {
-		err = h.schemas.CheckSatisfiable(c.Req.Context(), op.Schema)
+	if err := h.schemas.CheckSatisfiable(c.Req.Context(), op.Schema); err != nil {
+		return change, err
 	}
-	if err == nil {
-		err = h.directory.CheckGroupRules(c.Req.Context(), c.Req.App.Application, c.Req.App.Number, op.Rules)
+	if err := h.directory.CheckGroupRules(c.Req.Context(), c.Req.App.Application, c.Req.App.Number, op.Rules); err != nil {
+		return change, err
 	}
-	if err == nil {
-		err = keepImplicitFields(c, op.Fields)
+	if err := keepImplicitFields(c, op.Fields); err != nil {
+		return change, err
 	}
-	if err == nil {
-		change.Model, change.Changed, err = c.Type.ParseModel(text)
-	}
+	change.Model, change.Changed, err = c.Type.ParseModel(text)
 	if err != nil {
 		return change, err
 	}
 	// The state machine merges op into the stored settings, so concurrent requests that change
 	// different settings do not overwrite each other.
-	op.Task, op.By, op.Replace = entity.NewID(), CallerName(c.Req), strings.EqualFold(replace, "true")
+	op.Task = entity.NewID()
+	op.By = CallerName(c.Req)
+	op.Replace = strings.EqualFold(replace, "true")
 	return change, nil
 }
 
@@ -236,7 +255,8 @@ func keepImplicitFields(c *entities.Call, fields *command.Fields) error {
 		return err
 	}
 	plan := &current.Plan
-	if !plan.All && !plan.None && len(plan.Declared) <= entity.MaxFields && slices.EqualFunc(fields.List, plan.Fields, casefold.Equal) {
+	listsFields := !plan.All && !plan.None
+	if listsFields && len(plan.Declared) <= entity.MaxFields && slices.EqualFunc(fields.List, plan.Fields, casefold.Equal) {
 		fields.Declared = plan.Declared
 	}
 	return nil
@@ -260,8 +280,11 @@ func droppedStampWarnings(c *entities.Call, stamp *string) (warnings []string, e
 		return nil, nil
 	}
 	current, err := c.CurrentSettings()
-	if err != nil || current.Stamp == "" {
+	if err != nil {
 		return nil, err
+	}
+	if current.Stamp == "" {
+		return nil, nil
 	}
 	for m := range jsontext.Members([]byte(current.Stamp)) {
 		if _, kept := jsontext.Find([]byte(*stamp), m.Name()); !kept {
@@ -305,10 +328,14 @@ func settingsResponse(c *entities.Call, v *storage.View, owned bool) (*settingsO
 		return nil, err
 	}
 	status, err := statusOf(v, app, c.Type.Collection, col.ID, &s)
+	if err != nil {
+		return nil, err
+	}
 	allRules := schema.FailsClosed(c.Type.Default, owned, &s.Rules)
 	hasSettings := exists && !col.Dropped && (allRules || !s.Model.IsZero() || s.Declared || s.HasRules() || s.Schema != "")
-	if err != nil || !hasSettings && (status == nil || status.Deployment == 0) {
-		return nil, err
+	isDeploying := status != nil && status.Deployment != 0
+	if !hasSettings && !isDeploying {
+		return nil, nil
 	}
 	rules, err := formatRules(c, v, &s)
 	if err != nil {
@@ -432,14 +459,20 @@ func statusOf(v *storage.View, app entity.AppID, name string, col entity.Collect
 	}
 	for _, k := range s.Plan.Constraints {
 		ids, err := storage.Duplicates(v, app, col, k.Number, entity.MaxViolations)
-		if err != nil || len(ids) > 0 {
+		if err != nil {
 			return invalidStatus(ids), err
+		}
+		if len(ids) > 0 {
+			return invalidStatus(ids), nil
 		}
 	}
 	if col != 0 && len(s.Model.AllKeys())+len(s.Model.References) > 0 {
 		w, err := scanWindow(v, app, col, s)
-		if err != nil || len(w.invalid) > 0 {
+		if err != nil {
 			return invalidStatus(w.invalid), err
+		}
+		if len(w.invalid) > 0 {
+			return invalidStatus(w.invalid), nil
 		}
 		if !w.record.Value.All {
 			return &constraintStatus{State: "building", needsCheck: true}, nil

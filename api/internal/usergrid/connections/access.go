@@ -130,8 +130,11 @@ func mayAccessDeclared(c *entities.Call, v *storage.View, o *Owner, r *relation,
 // caller may not read is reported as not found.
 func checkAccess(c *entities.Call, v *storage.View, o *Owner, r *relation, op auth.Op, typ *schema.Type, row *query.Row) error {
 	may, err := mayAccess(c, v, o, r, op, typ, row)
-	if err != nil || may {
+	if err != nil {
 		return err
+	}
+	if may {
+		return nil
 	}
 	// A nil row means that the entity does not exist yet. A PUT still names a specific entity in
 	// that case, so its error must also depend on whether the caller has read access.
@@ -234,7 +237,8 @@ func authorizeNestedStep(c *entities.Call, v *storage.View, o *Owner, r *relatio
 	if r.last() {
 		op = auth.OpOf(c.Req.Method())
 	}
-	if c.Req.Access.Everything() || r.group != nil || !r.declared() && op == auth.Get {
+	readsConnections := !r.declared() && op == auth.Get
+	if c.Req.Access.Everything() || r.group != nil || readsConnections {
 		return nil
 	}
 	e, found, err := storage.ReadEntity(v.Transient(), c.Req.App.Number, o.end.Collection, o.end.Seq)
@@ -258,8 +262,11 @@ func authorizeNestedStep(c *entities.Call, v *storage.View, o *Owner, r *relatio
 	}
 	if op == auth.Get || !r.declared() {
 		open, err := grantsVerbLiterally(c, v, r, auth.OpOf(c.Req.Method()))
-		if err != nil || open {
+		if err != nil {
 			return err
+		}
+		if open {
+			return nil
 		}
 	}
 	return c.Req.Access.DenialError()

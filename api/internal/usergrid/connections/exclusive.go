@@ -51,8 +51,11 @@ func enforceExclusive(c *entities.Call, r *relation, link *command.Connect) erro
 			sources, err = sourcesOf(c, v, link)
 			return err
 		})
-		if err != nil || len(sources) < 2 {
+		if err != nil {
 			return err
+		}
+		if len(sources) < 2 {
+			return nil
 		}
 		newest, removals := unlink(link, sources[0]), []command.Op(nil)
 		for _, other := range sources[1:min(len(sources), 1+maxDisconnects)] {
@@ -86,8 +89,11 @@ func sourcesOf(c *entities.Call, v *storage.View, link *command.Connect) ([]enti
 		return nil, err
 	}
 	from, err := c.Source(v, typ)
-	if err != nil || from.ID == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if from.ID == 0 {
+		return nil, nil
 	}
 	verb, ok, err := storage.VerbID(v, app, link.Verb)
 	if err != nil || !ok {

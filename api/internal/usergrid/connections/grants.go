@@ -1,7 +1,6 @@
 package connections
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -25,8 +24,11 @@ import (
 // [authorizeBothDirections] must also allow the request. The row argument is the entity to add, or
 // nil if the request creates it.
 func mayJoin(c *entities.Call, v *storage.View, o *Owner, r *relation, row *query.Row) error {
-	if err := checkAccess(c, v, o, r, auth.Post, r.typ, row); err != nil || !needsGrantCheck(c, o, r) {
+	if err := checkAccess(c, v, o, r, auth.Post, r.typ, row); err != nil {
 		return err
+	}
+	if !needsGrantCheck(c, o, r) {
+		return nil
 	}
 	if c.Req.Principal.IsLimitedKey() { // Even without permissions, a membership can satisfy a rule.
 		return fault.New(fault.Unauthorized, "an API key needs full access to assign roles or groups")
@@ -125,7 +127,10 @@ func authorizeGrant(c *entities.Call, v *storage.View, grantor *Owner, self bool
 		for _, text := range granted {
 			// A permission that cannot be parsed grants nothing.
 			if p, err := auth.ParsePermission(text); err == nil && !c.Req.Access.CanGrant(p, self) {
-				return cmp.Or(c.Req.Access.Err(), error(fault.New(fault.Unauthorized, "caller must hold all permissions of %s in order to grant them", grantor.path)))
+				if err := c.Req.Access.Err(); err != nil {
+					return err
+				}
+				return fault.New(fault.Unauthorized, "caller must hold all permissions of %s in order to grant them", grantor.path)
 			}
 		}
 	}

@@ -28,7 +28,10 @@ func (*Handler) AppendPathElements(c *entities.Call, v *storage.View, elements [
 
 // IsCustomVerb implements [entities.Connections].
 func (*Handler) IsCustomVerb(c *entities.Call, word string) bool {
-	if word == "" || checkVerb(word) != nil || entities.HiddenVerb(word) || casefold.Contains([]string{"connections", "connected", "connecting"}, word) {
+	if word == "" || checkVerb(word) != nil {
+		return false
+	}
+	if entities.HiddenVerb(word) || casefold.Contains([]string{"connections", "connected", "connecting"}, word) {
 		return false
 	}
 	return !declares(c, word)
@@ -40,11 +43,13 @@ func (*Handler) Connected(c *entities.Call, v *storage.View, row *query.Row, que
 	if err != nil {
 		return nil, err
 	}
-	if r := &steps[0]; len(steps) > 1 || r.verb == "" || r.target != nil || r.indexes {
+	r := &steps[0]
+	listsByVerb := r.verb != "" && r.target == nil && !r.indexes
+	if len(steps) > 1 || !listsByVerb {
 		return nil, fault.New(fault.IllegalArgument, "expand: %.100q is not a connection verb", c.Segments()[3])
 	}
 	owner := ownerOf(row.Collection, &row.Entity, c.Type, c.Path)
-	return runEdges(c, v, &owner, &steps[0], queryReq)
+	return runEdges(c, v, &owner, r, queryReq)
 }
 
 // prepareDictionary passes a request to h.Dictionary. It returns an error unless the path selects
@@ -96,8 +101,11 @@ func (h *Handler) Serve(c *entities.Call) (resp *wire.Response, err error) {
 		return err
 	}
 	if c.Req.Method() == "GET" {
-		if err := c.Read(resolve); err != nil || change == nil {
+		if err := c.Read(resolve); err != nil {
 			return resp, err
+		}
+		if change == nil {
+			return resp, nil
 		}
 		return change()
 	}

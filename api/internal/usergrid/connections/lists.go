@@ -31,8 +31,12 @@ func parseListStep(c *entities.Call, r *relation, list *entities.List, segments 
 	r.displayPath = list.Word
 	r.itemPath = list.Word
 	r.typed = list.Word == list.Collection
-	if r.typ, err = c.BuiltInType(list.Collection); err != nil || len(segments) == 0 {
+	r.typ, err = c.BuiltInType(list.Collection)
+	if err != nil {
 		return nil, err
+	}
+	if len(segments) == 0 {
+		return nil, nil
 	}
 	if len(segments) == 1 && segments[0] == "indexes" {
 		r.indexes, r.typed = true, false
@@ -59,8 +63,14 @@ func runList(c *entities.Call, v *storage.View, o *Owner, r *relation, queryReq 
 // /groups/{group}/users/{user}/activities, which selects only the user's activities in that group.
 // The argument r is the last step of the path.
 func scopeOutboxToGroup(groups []Owner, before, r *relation) {
-	if r.list != nil && r.list.Key == keys.Outbox && len(groups) == 1 && groups[0].typ.Grantee == schema.Group && before.start == 0 &&
-		before.membership != nil && before.typ.Grantee == schema.User && before.target != nil {
+	if r.list == nil || r.list.Key != keys.Outbox {
+		return
+	}
+	if len(groups) != 1 || groups[0].typ.Grantee != schema.Group || before.start != 0 {
+		return
+	}
+	namesMember := before.membership != nil && before.typ.Grantee == schema.User && before.target != nil
+	if namesMember {
 		r.group = &groups[0]
 	}
 }

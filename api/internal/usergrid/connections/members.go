@@ -78,8 +78,12 @@ func findMember(c *entities.Call, v *storage.View, o *Owner, r *relation) (row q
 		return findConnected(c, v, o, r)
 	}
 	for _, named := range r.candidates(o) {
-		if row, found, err = c.FindRow(v, named.typ, named.target); err != nil || found {
+		row, found, err = c.FindRow(v, named.typ, named.target)
+		if err != nil {
 			return row, found, err
+		}
+		if found {
+			return row, true, nil
 		}
 	}
 	return row, false, nil

@@ -33,11 +33,18 @@ func findConnected(c *entities.Call, v *storage.View, o *Owner, r *relation) (ro
 			continue
 		}
 		joined, err := isLinked(c, v, o, r, &row)
-		if err == nil && joined {
-			joined, err = mayRead(c, v, o, r, &row)
-		}
-		if err != nil || joined {
+		if err != nil {
 			return row, joined, err
+		}
+		if !joined {
+			continue
+		}
+		readable, err := mayRead(c, v, o, r, &row)
+		if err != nil {
+			return row, readable, err
+		}
+		if readable {
+			return row, true, nil
 		}
 	}
 	return row, false, nil
@@ -134,11 +141,14 @@ func getConnections(c *entities.Call, v *storage.View, owners []Owner, r *relati
 		defaultLimit = entities.DefaultLimit
 	}
 	queryReq, err := c.BuildListQuery(p, defaultLimit)
-	if err == nil && (r.indexes || len(owners) != 1 || r.target != nil) {
-		err = entities.RejectExtended(p, &queryReq)
-	}
 	if err != nil {
 		return nil, err
+	}
+	listsOnePage := !r.indexes && len(owners) == 1 && r.target == nil
+	if !listsOnePage {
+		if err := entities.RejectExtended(p, &queryReq); err != nil {
+			return nil, err
+		}
 	}
 	if r.indexes {
 		return getIndexes(c, v, owners, r)
@@ -194,8 +204,11 @@ func writePage(c *entities.Call, v *storage.View, o *Owner, r *relation, queryRe
 func edgeSeq(c *entities.Call, v *storage.View, o *Owner, r *relation, row *query.Row) (newest entity.Seq, err error) {
 	if r.list != nil {
 		_, listed, err := storage.Listed(v, c.Req.App.Number, row.Entity.Seq, o.end, r.list.Key)
-		if err != nil || !listed {
+		if err != nil {
 			return 0, err
+		}
+		if !listed {
+			return 0, nil
 		}
 		return row.Entity.Seq, nil
 	}

@@ -268,7 +268,9 @@ func parseSelector(c *entities.Call, r *relation, segment string) (done bool, er
 	}
 	every, own, err := c.Selection(segment)
 	if every {
-		r.selectsMany, r.params, r.width = true, append(own, r.params...), 1
+		r.selectsMany = true
+		r.params = append(own, r.params...)
+		r.width = 1
 	}
 	return every, err
 }

@@ -82,8 +82,12 @@ func canReachTarget(c *entities.Call, v *storage.View, o *Owner, r *relation) (b
 	if !found {
 		return false, err
 	}
-	if linked, err := isLinked(c, v, o, r, &row); linked || err != nil {
+	linked, err := isLinked(c, v, o, r, &row)
+	if err != nil {
 		return linked, err
+	}
+	if linked {
+		return true, nil
 	}
 	return mayAccess(c, v, o, r, auth.Post, r.typ, &row)
 }
@@ -95,8 +99,12 @@ func hideUnreachable(c *entities.Call, v *storage.View, owners []Owner, r *relat
 		return nil
 	}
 	for i := range owners {
-		if reachable, err := canReachTarget(c, v, &owners[i], r); reachable || err != nil {
+		reachable, err := canReachTarget(c, v, &owners[i], r)
+		if err != nil {
 			return err
+		}
+		if reachable {
+			return nil
 		}
 	}
 	r.typ = r.otherType

@@ -127,14 +127,21 @@ func cachedPathGrantsRead(c *entities.Call, v *storage.View, o *Owner, r *relati
 			open, err = pathGrantsRead(c, v, o, r)
 			known = err == nil
 		}
-		if err != nil || !open {
+		if err != nil {
 			return false, err
+		}
+		if !open {
+			return false, nil
 		}
 		if c.Req.Method() == "DELETE" {
 			return !c.IsResumed(), nil
 		}
-		if _, keyed, err := c.Req.IdempotencyKey(0); err != nil || !keyed {
-			return err == nil, err
+		_, keyed, err := c.Req.IdempotencyKey(0)
+		if err != nil {
+			return false, err
+		}
+		if !keyed {
+			return true, nil
 		}
 		return isLinked(c, v, o, r, row)
 	}
@@ -262,8 +269,11 @@ func putSelected(c *entities.Call, v *storage.View, o *Owner, r *relation) (func
 		// preserve the order.
 		slices.Reverse(changes)
 		written, err := c.WriteSelected(changes)
-		if err != nil || len(written.Entities) == 0 {
-			return nil, cmp.Or(err, written.Denied, entities.NotFound())
+		if err != nil {
+			return nil, err
+		}
+		if len(written.Entities) == 0 {
+			return nil, cmp.Or(written.Denied, entities.NotFound())
 		}
 		slices.Reverse(written.Entities)
 		slices.Reverse(written.Collections)

@@ -288,8 +288,11 @@ func (c *call) appendSeries(dst []byte, v *storage.View, s *series, timeSpan *sp
 // or is hidden from the caller.
 func (c *call) buckets(v *storage.View, s *series, timeSpan *span, remaining *int) (list []storage.Bucket, known bool, err error) {
 	counter, known, err := storage.ReadCounter(v, c.Req.App.Number, s.name)
-	if err != nil || !known || s.unavailable {
+	if err != nil {
 		return nil, false, err
+	}
+	if !known || s.unavailable {
+		return nil, false, nil
 	}
 	if timeSpan.to < timeSpan.from {
 		return nil, true, nil

@@ -150,8 +150,11 @@ func (b *eventBatch) reset() {
 }
 
 func (b *eventBatch) add(item command.NewEntity, delta command.CounterDelta) error {
-	work, size, members := delta.Work(), len(item.JSON), command.Members(item.JSON)
-	if len(b.op.Deltas) > 0 && (b.work+work > command.MaxCounted || b.size+size > command.MaxManyBytes || b.members+members > command.MaxMembers) {
+	work := delta.Work()
+	size := len(item.JSON)
+	members := command.Members(item.JSON)
+	exceedsLimits := b.work+work > command.MaxCounted || b.size+size > command.MaxManyBytes || b.members+members > command.MaxMembers
+	if len(b.op.Deltas) > 0 && exceedsLimits {
 		if b.step == 0 {
 			b.ExpectMoreCommands()
 		}
@@ -159,9 +162,9 @@ func (b *eventBatch) add(item command.NewEntity, delta command.CounterDelta) err
 			return err
 		}
 	}
-	b.work = b.work + work
-	b.size = b.size + size
-	b.members = b.members + members
+	b.work += work
+	b.size += size
+	b.members += members
 	b.op.Create.Items, b.op.Deltas = append(b.op.Create.Items, item), append(b.op.Deltas, delta)
 	return nil
 }
@@ -399,8 +402,11 @@ func (c *call) position(v *storage.View, queryReq *query.Request, after entity.I
 		return 0, nil
 	}
 	e, found, err := storage.ReadEntityByID(v, queryReq.App, queryReq.From.ID, after)
-	if err != nil || found {
+	if err != nil {
 		return e.Seq + 1, err
+	}
+	if found {
+		return e.Seq + 1, nil
 	}
 	ms, ok := after.Time()
 	if !ok {

@@ -60,7 +60,10 @@ func applicationName(org *directory.Organization, name string) (string, error) {
 		return "", illegalArgument("The 'name' parameter is required and cannot be empty: {\"name\":\"new-application-name\"}")
 	}
 	for _, c := range []byte(name) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '_' && c != '-' && c != '.' {
+		isLetter := 'a' <= c && c <= 'z'
+		isDigit := '0' <= c && c <= '9'
+		isPunctuation := c == '_' || c == '-' || c == '.'
+		if !isLetter && !isDigit && !isPunctuation {
 			return "", illegalArgument("application name must contain only letters, digits, underscores, hyphens and periods")
 		}
 	}

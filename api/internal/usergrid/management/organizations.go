@@ -280,18 +280,25 @@ func (h *Handlers) newOrganization(c *route.Call, name string) (*pendingOrganiza
 // organizationProperties returns the "properties" object of a JSON request body, or nil if the body
 // has no such object.
 func organizationProperties(c *route.Call) (map[string]json.RawMessage, error) {
-	if kind, err := c.Req.Kind(); err != nil || kind != wire.JSONBody {
+	kind, err := c.Req.Kind()
+	if err != nil {
 		return nil, err
+	}
+	if kind != wire.JSONBody {
+		return nil, nil
 	}
 	text, err := c.Req.ObjectText()
 	if err != nil {
 		return nil, err
 	}
 	all, err := directory.Members(text)
+	if err != nil {
+		return nil, err
+	}
 	p := all["properties"]
 	switch {
-	case err != nil, len(p) == 0, string(p) == "null":
-		return nil, err
+	case len(p) == 0, string(p) == "null":
+		return nil, nil
 	case p[0] != '{':
 		return nil, fault.New(fault.JSONMapping, "properties must be a JSON object")
 	}
@@ -301,8 +308,12 @@ func organizationProperties(c *route.Call) (map[string]json.RawMessage, error) {
 // updateOrganization merges the request's properties into the organization's custom properties.
 func (h *Handlers) updateOrganization(c *route.Call) (*wire.Response, error) {
 	resp := wire.Management("put").RawField("params", c.Req.AppendParams(nil))
-	if kind, err := c.Req.Kind(); err != nil || kind == wire.NoBody {
+	kind, err := c.Req.Kind()
+	if err != nil {
 		return resp, err
+	}
+	if kind == wire.NoBody {
+		return resp, nil
 	}
 	if _, err := c.Req.ObjectText(); err != nil {
 		return nil, err
@@ -311,8 +322,11 @@ func (h *Handlers) updateOrganization(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	properties, err := organizationProperties(c)
-	if err != nil || len(properties) == 0 {
+	if err != nil {
 		return resp, err
+	}
+	if len(properties) == 0 {
+		return resp, nil
 	}
 	patch := directory.Fields{}
 	if err := patch.SetCustom(properties); err != nil {

@@ -63,8 +63,12 @@ func (h *Handlers) prepare(ctx context.Context, collection string, fields []stri
 		plan = s.Plan
 		return err
 	})
-	if err != nil || (plan.Generation != 0 && plan.None == (fields == nil) && !plan.All && slices.Equal(plan.Fields, fields)) {
+	if err != nil {
 		return err
+	}
+	hasFields := plan.None == (fields == nil) && !plan.All && slices.Equal(plan.Fields, fields)
+	if plan.Generation != 0 && hasFields {
+		return nil
 	}
 	_, err = cluster.Do(ctx, h.Cluster, command.Unrestricted(), entity.Management, command.PutSettings{
 		Collection: collection, Task: entity.NewID(), Fields: &command.Fields{None: fields == nil, List: fields},

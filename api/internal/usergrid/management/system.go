@@ -176,8 +176,11 @@ func liveApplication(c *route.Call, text string) (*directory.Application, error)
 // tasks are complete.
 func (j *job) addTaskProgress(v *storage.View, app entity.AppID, id entity.ID, kind string) error {
 	task, ok, err := tables.Tasks.Get(v, id)
-	if err != nil || !ok || task.Kind != kind || task.App != app {
+	if err != nil {
 		return err
+	}
+	if !ok || task.Kind != kind || task.App != app {
+		return nil
 	}
 	j.count += task.Done
 	switch {

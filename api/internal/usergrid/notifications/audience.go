@@ -87,8 +87,12 @@ func (c *call) authorizeQueries(target []pathToken) error {
 		if i == 0 {
 			return denied
 		}
-		if permitted, err := c.PermitsGet(len(c.Segments()) - 1); err != nil || !permitted {
-			return cmp.Or(err, denied)
+		permitted, err := c.PermitsGet(len(c.Segments()) - 1)
+		if err != nil {
+			return err
+		}
+		if !permitted {
+			return denied
 		}
 	}
 	return nil
@@ -127,13 +131,16 @@ func (c *call) validateQuery(token *pathToken, strict bool) error {
 	q.Order = nil
 	q.Columns = nil
 	of := c.forCollection(token.Collection)
-	return cmp.Or(checkQuerySize(token.Query), of.ReadLatest(func(v *storage.View) error {
+	sizeErr := checkQuerySize(token.Query)
+	resolveErr := of.ReadLatest(func(v *storage.View) error {
 		from, err := of.Source(v, of.Type)
-		if err == nil {
-			_, _, err = query.Dependencies(v, &query.Request{App: c.Req.App.Number, From: from, For: c.Viewer(), Query: q, Inner: c.Reader().InnerSource})
+		if err != nil {
+			return err
 		}
+		_, _, err = query.Dependencies(v, &query.Request{App: c.Req.App.Number, From: from, For: c.Viewer(), Query: q, Inner: c.Reader().InnerSource})
 		return err
-	}))
+	})
+	return cmp.Or(sizeErr, resolveErr)
 }
 
 // queryToken returns a pathToken that selects recipients with the query in the request parameters.
@@ -187,8 +194,11 @@ func (c *call) notifyPath() (*wire.Response, bool, error) {
 		target, path, ok, err = c.resolveTarget(v)
 		return err
 	})
-	if err != nil || !ok {
+	if err != nil {
 		return nil, ok, err
+	}
+	if !ok {
+		return nil, false, nil
 	}
 	if len(c.Segments()) == 2 && len(c.CollectionParams()) == 0 { // The path is /devices/notifications.
 		if err := c.authorizeBroadcast(); err != nil {
@@ -213,8 +223,11 @@ func (c *call) resolveTarget(v *storage.View) (target []pathToken, path string, 
 	for {
 		of := c.forCollection(collection)
 		token, after, named, err := of.parseTargetStep(rest, len(target) == 0)
-		if err != nil || token == nil {
+		if err != nil {
 			return nil, "", token != nil, err
+		}
+		if token == nil {
+			return nil, "", false, nil
 		}
 		if len(rest) > 1 {
 			if err := of.RejectAmbiguous(v, rest[1]); err != nil {

@@ -133,8 +133,11 @@ func (c *call) interceptDevices() (*wire.Response, bool, error) {
 		return nil, false, nil
 	}
 	picked, rest, err := c.SelectFromPath()
-	if err != nil || !picked.SelectAll || len(rest) > 0 {
-		return nil, false, nil // Fall through to the other handlers, which also report any error in the path.
+	if err != nil {
+		return nil, false, nil // Fall through to the other handlers, which report the error in the path.
+	}
+	if !picked.SelectAll || len(rest) > 0 {
+		return nil, false, nil
 	}
 	p := &entities.Params{Segment: picked.Params, URLQuery: c.Req}
 	if !p.HasQuery() {
@@ -149,8 +152,11 @@ func (c *call) interceptDevices() (*wire.Response, bool, error) {
 		notifies = containsNotification(text)
 		return nil
 	})
-	if err != nil || !notifies {
+	if err != nil {
 		return nil, false, err
+	}
+	if !notifies {
+		return nil, false, nil
 	}
 	if err := c.authorizeBroadcast(); err != nil {
 		return nil, true, err

@@ -16,8 +16,11 @@ import (
 // serve.
 func (c *call) interceptNotifications() (*wire.Response, bool, error) {
 	p, rest, err := c.SelectFromPath()
-	if err != nil || len(rest) > 0 {
+	if err != nil {
 		return nil, false, err
+	}
+	if len(rest) > 0 {
+		return nil, false, nil
 	}
 	return c.putNotifications(&p)
 }
@@ -123,9 +126,11 @@ func (c *call) applyUpdate(id entity.ID, text []byte, step entities.Step) (entit
 				return err
 			}
 			var f entity.NotificationProperties
-			if e, f, err = c.readNotification(v, id); err == nil {
-				r, err = c.planRevision(v, &e, f, text)
+			e, f, err = c.readNotification(v, id)
+			if err != nil {
+				return err
 			}
+			r, err = c.planRevision(v, &e, f, text)
 			return err
 		})
 		if err != nil {
@@ -137,8 +142,11 @@ func (c *call) applyUpdate(id entity.ID, text []byte, step entities.Step) (entit
 		if fault.Is(err, fault.Conflict) {
 			continue
 		}
-		if err != nil || len(out.Entities) == 0 {
+		if err != nil {
 			return e, err
+		}
+		if len(out.Entities) == 0 {
+			return e, nil
 		}
 		return out.Entities[0], nil
 	}
@@ -303,8 +311,11 @@ func (c *call) dropReceipts(id entity.ID, step entities.Step) error {
 		ids, err = c.Receipts(c.Req.Context(), v, c.Req.App.Number, id, entities.MaxLimit)
 		return err
 	})
-	if err != nil || len(ids) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(ids) == 0 {
+		return nil
 	}
 	step.Phase = entities.PhaseOwned
 	receipts, err := c.BuiltInType(receiptCollection)

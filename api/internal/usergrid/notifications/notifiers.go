@@ -24,7 +24,8 @@ const maxUpdateAttempts = 8
 // to the generic collection handlers.
 func (c *call) interceptNotifiers() (*wire.Response, bool, error) {
 	method := c.Req.Method()
-	if len(c.Segments()) > 2 || len(c.CollectionParams()) > 0 || method != "POST" && method != "PUT" {
+	isWrite := method == "POST" || method == "PUT"
+	if !isWrite || len(c.Segments()) > 2 || len(c.CollectionParams()) > 0 {
 		return nil, false, nil
 	}
 	p := &entities.Params{URLQuery: c.Req}
@@ -98,14 +99,21 @@ func (c *call) storedNotifier(t *command.Target, in *NotifierInput) (e entity.En
 	}
 	var sealed entity.Credential
 	err = c.ReadLatest(func(v *storage.View) error {
-		if e, found, err = c.Find(v, t); err != nil || !found {
+		e, found, err = c.Find(v, t)
+		if err != nil {
 			return err
+		}
+		if !found {
+			return nil
 		}
 		sealed, _, err = tables.Credentials.In(c.Req.App.Number).Of(e.ID).Get(v, entity.CredentialNotifier)
 		return err
 	})
-	if err != nil || !found {
+	if err != nil {
 		return e, false, err
+	}
+	if !found {
+		return e, false, nil
 	}
 	in.Stored, in.StoredSecrets = e.JSON, []byte("{}")
 	if len(sealed.Value) > 0 {
@@ -217,8 +225,12 @@ func (c *call) notifier(v *storage.View, name string) (entity.Entity, bool, erro
 		return entity.Entity{}, false, err
 	}
 	if id, isID := entity.ParseID(name); isID {
-		if e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, col, id); err != nil || found {
+		e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, col, id)
+		if err != nil {
 			return e, found, err
+		}
+		if found {
+			return e, true, nil
 		}
 	}
 	name = strings.TrimSpace(name)
@@ -231,8 +243,12 @@ func (c *call) notifier(v *storage.View, name string) (entity.Entity, bool, erro
 // briefNotifier is like notifier, but keeps only the properties that identify and interpret push
 // tokens. The cost of checking a token then does not depend on the size of the notifier.
 func (c *call) briefNotifier(v *storage.View, name string) (n entity.Entity, found bool, err error) {
-	if n, found, err = c.notifier(v.Transient(), name); err != nil || !found {
+	n, found, err = c.notifier(v.Transient(), name)
+	if err != nil {
 		return n, false, err
+	}
+	if !found {
+		return n, false, nil
 	}
 	err = c.Req.Compute(len(n.JSON), func() error {
 		var kept []jsontext.Member

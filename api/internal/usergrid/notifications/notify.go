@@ -264,7 +264,9 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 				return err
 			}
 			grown += max(0, len(n.item.JSON)-len(text))
-			if err := cmp.Or(entities.CheckGrowth(grown), c.Req.ReserveResponse(2*grown)); err != nil {
+			growthErr := entities.CheckGrowth(grown)
+			reserveErr := c.Req.ReserveResponse(2 * grown)
+			if err := cmp.Or(growthErr, reserveErr); err != nil {
 				return err
 			}
 			items = append(items, n)

@@ -21,18 +21,22 @@ const maxOwnedReads = 20
 func (c *call) serveOwnedDevices(word string, list func(v *storage.View, path string, devices []entity.ID) (*wire.Response, error)) (resp *wire.Response, done bool, err error) {
 	err = c.Read(func(v *storage.View) error {
 		target, path, ok, err := c.resolveTarget(v)
-		if err != nil || !ok || hops[target[len(target)-1].Collection].to != "" {
+		if err != nil {
 			return err
+		}
+		reachesDevices := ok && hops[target[len(target)-1].Collection].to == ""
+		if !reachesDevices {
+			return nil
 		}
 		done = true
 		if c.Req.Method() != "GET" {
 			return fault.New(fault.UnsupportedAction, "%s of devices are read-only", word)
 		}
 		ids, err := c.targetDevices(v, target)
-		if err == nil {
-			err = c.authorizeDeviceList(v, target[len(target)-1].Identifier != nil, ids, word)
-		}
 		if err != nil {
+			return err
+		}
+		if err := c.authorizeDeviceList(v, target[len(target)-1].Identifier != nil, ids, word); err != nil {
 			return err
 		}
 		resp, err = list(v, path+"/"+word, ids)

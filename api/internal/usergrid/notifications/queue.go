@@ -238,8 +238,11 @@ func (c *call) prospectiveDevices(v *storage.View, e *entity.Entity, position []
 		position = position[1:]
 	}
 	notifiers, err := c.payloadNotifiers(v, e)
-	if err != nil || len(notifiers) == 0 {
+	if err != nil {
 		return nil, nil, err
+	}
+	if len(notifiers) == 0 {
+		return nil, nil, nil
 	}
 	target, _ := jsontext.Find(e.JSON, "pathQuery")
 	filters, _ := jsontext.Find(e.JSON, "filters")

@@ -17,8 +17,13 @@ import (
 // interceptReceipts rejects POST and PUT requests for receipts, which only the server may write.
 func (c *call) interceptReceipts() (*wire.Response, bool, error) {
 	_, rest, err := c.SelectFromPath()
-	if method := c.Req.Method(); err != nil || len(rest) > 0 || c.Form() == entities.FormSubresource || method != "POST" && method != "PUT" {
+	if err != nil {
 		return nil, false, err
+	}
+	isWrite := c.Req.Method() == "POST" || c.Req.Method() == "PUT"
+	targetsReceipts := len(rest) == 0 && c.Form() != entities.FormSubresource
+	if !isWrite || !targetsReceipts {
+		return nil, false, nil
 	}
 	return nil, true, fault.New(fault.UnsupportedAction, "receipts cannot be created or updated by clients")
 }
@@ -158,8 +163,12 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 // done result is false if the path does not select recipients.
 func (c *call) notificationsOf() (resp *wire.Response, done bool, err error) {
 	p, rest, err := c.SelectFromPath()
-	if err != nil || len(rest) != 1 || p.SelectAll && len(c.Segments()) == 2 && len(c.CollectionParams()) == 0 {
+	if err != nil {
 		return nil, false, err
+	}
+	lacksSelector := p.SelectAll && len(c.Segments()) == 2 && len(c.CollectionParams()) == 0
+	if len(rest) != 1 || lacksSelector {
+		return nil, false, nil
 	}
 	err = c.Read(func(v *storage.View) error {
 		ids, path, all, err := c.selectedIDs(v, &p)

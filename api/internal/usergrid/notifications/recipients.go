@@ -161,8 +161,12 @@ func (r Recipients) Devices(
 	ctx context.Context, v *storage.View, app entity.AppID, pathQuery, filters []byte, useGraph bool, position []byte, limit int,
 ) (devices []entity.Entity, next []byte, err error) {
 	w := walk{Recipients: r, ctx: ctx, v: v, app: app, limit: max(limit, 1), left: maxWalkEntities}
-	if w.steps, w.by, err = parseTarget(pathQuery); err != nil || len(w.steps) == 0 {
+	w.steps, w.by, err = parseTarget(pathQuery)
+	if err != nil {
 		return nil, nil, err
+	}
+	if len(w.steps) == 0 {
+		return nil, nil, nil
 	}
 	if useGraph {
 		w.filters = filters
@@ -171,8 +175,14 @@ func (r Recipients) Devices(
 		return nil, nil, err
 	}
 	done, err := w.walkStep(0, entity.End{})
-	if err = cmp.Or(err, ctx.Err()); err != nil || done {
+	if err != nil {
 		return w.found, nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return w.found, nil, err
+	}
+	if done {
+		return w.found, nil, nil
 	}
 	return w.found, appendPositions(nil, w.positions), nil
 }
@@ -230,8 +240,11 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 	s := &w.steps[i]
 	typ := schema.Default(s.collection)
 	col, ok, err := storage.ReadCollectionID(w.v, w.app, typ.Collection)
-	if err != nil || !ok {
+	if err != nil {
 		return true, err
+	}
+	if !ok {
+		return true, nil
 	}
 	if s.query == nil {
 		return w.walkNamed(i, typ, col, owner)
@@ -254,8 +267,12 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 				}
 			}
 			p.at, p.past = at, false
-			if done, err := w.visit(i, col, owner, &rows[j]); err != nil || !done {
+			done, err := w.visit(i, col, owner, &rows[j])
+			if err != nil {
 				return false, err
+			}
+			if !done {
+				return false, nil
 			}
 			p.past = true
 			clear(w.positions[i+1:])
@@ -282,8 +299,12 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 		return true, nil
 	}
 	if i > 0 {
-		if revoked, err := storage.IsRevokedDevice(w.v, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq}); err != nil || revoked {
+		revoked, err := storage.IsRevokedDevice(w.v, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq})
+		if err != nil {
 			return true, err
+		}
+		if revoked {
+			return true, nil
 		}
 	}
 	w.bytes += len(row.Entity.JSON)
@@ -298,18 +319,29 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 // walkNamed is like walkStep, for a step that selects a single entity by ID.
 func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner entity.End) (done bool, err error) {
 	e, found, err := storage.ReadEntityByID(w.v, w.app, col, w.steps[i].id)
-	if err != nil || !found {
+	if err != nil {
 		return true, err
+	}
+	if !found {
+		return true, nil
 	}
 	row := &query.Row{Collection: col, Entity: e}
 	if w.by.User != e.ID || typ.Grantee != schema.User { // Users can always see their own entity.
-		if sees, err := w.by.Admit(w.v, w.app, row); err != nil || !sees {
+		sees, err := w.by.Admit(w.v, w.app, row)
+		if err != nil {
 			return true, err
+		}
+		if !sees {
+			return true, nil
 		}
 	}
 	if i > 0 {
-		if ok, err := hops[w.steps[i-1].collection].connects(w.v, w.app, owner, entity.End{Collection: col, Seq: e.Seq}); err != nil || !ok {
+		connected, err := hops[w.steps[i-1].collection].connects(w.v, w.app, owner, entity.End{Collection: col, Seq: e.Seq})
+		if err != nil {
 			return true, err
+		}
+		if !connected {
+			return true, nil
 		}
 	}
 	return w.visit(i, col, owner, row)

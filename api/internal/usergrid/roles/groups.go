@@ -21,10 +21,14 @@ func removeGroup(c *entities.Call, t command.Target, step entities.Step) ([]enti
 	var e entity.Entity
 	var found bool
 	err := c.ReadLatest(func(v *storage.View) (err error) {
-		if e, found, err = c.Find(v, &t); err == nil && found {
-			err = c.Recheck(v, e.ID)
+		e, found, err = c.Find(v, &t)
+		if err != nil {
+			return err
 		}
-		return err
+		if !found {
+			return nil
+		}
+		return c.Recheck(v, e.ID)
 	})
 	if err != nil {
 		return nil, err
@@ -48,13 +52,20 @@ func removeGroup(c *entities.Call, t command.Target, step entities.Step) ([]enti
 		op = command.When{Versions: []entity.ETag{e.ETag()}, Op: op}
 	}
 	out, err := c.ProposeStep(entities.Together(op, then), step)
-	if err != nil || !all {
+	if err != nil {
 		return out.Entities, err
+	}
+	if !all {
+		return out.Entities, nil
 	}
 	// Check whether any roles were added to the group while it was being deleted. No more can be
 	// added now that the group no longer exists.
-	if remaining, _, err := ownRoles(c, e.ID); err != nil || len(remaining) == 0 {
+	remaining, _, err := ownRoles(c, e.ID)
+	if err != nil {
 		return out.Entities, err
+	}
+	if len(remaining) == 0 {
+		return out.Entities, nil
 	}
 	_, err = c.ProposeInternal(command.ClearOrphanedRoles(entity.NewID()), entities.Step{Phase: entities.PhaseOwned, Item: step.Item})
 	return out.Entities, err
@@ -64,8 +75,11 @@ func removeGroup(c *entities.Call, t command.Target, step entities.Step) ([]enti
 // together with the deletion of the group.
 func OwnRoleRemovals(c *entities.Call, group entity.ID) ([]command.Op, error) {
 	own, _, err := ownRoles(c, group)
-	if err != nil || len(own) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(own) == 0 {
+		return nil, nil
 	}
 	return []command.Op{command.ClearOrphanedRoles(entity.NewID())}, nil
 }

@@ -1,7 +1,6 @@
 package roles
 
 import (
-	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -64,8 +63,11 @@ func (h *Handlers) changePermissions(c *entities.Call, o *connections.Owner, hel
 // named in the request.
 func visiblePermissions(c *entities.Call, held, named []string) ([]string, error) {
 	all, err := c.Permitted(auth.Get)
-	if err != nil || all {
+	if err != nil {
 		return held, err
+	}
+	if all {
+		return held, nil
 	}
 	byForm := groupByCanonicalForm(named)
 	return slices.DeleteFunc(held, func(text string) bool { return byForm[canonicalForm(text)] == nil }), nil
@@ -234,5 +236,8 @@ func mayGrant(c *entities.Call, o *connections.Owner, p *auth.Permission) error 
 	if c.Req.Access.CanGrant(p, c.Reader().IsCaller(o.Type(), o.ID())) {
 		return nil
 	}
-	return cmp.Or(c.Req.Access.Err(), error(fault.New(fault.Unauthorized, "caller must hold the permission %s in order to grant it", p)))
+	if err := c.Req.Access.Err(); err != nil {
+		return err
+	}
+	return fault.New(fault.Unauthorized, "caller must hold the permission %s in order to grant it", p)
 }

@@ -132,7 +132,9 @@ func Start(cfg Config, node Cluster, log *slog.Logger) (*Counter, error) {
 // counted only by the node that serves it.
 func (t *Counter) Counting(next wire.Handler) wire.Handler {
 	return func(req *wire.Request) (*wire.Response, error) {
-		app, at, method := req.App.Number, req.Time().UnixMilli(), methodIndex(req.Method())
+		app := req.App.Number
+		at := req.Time().UnixMilli()
+		method := methodIndex(req.Method())
 		t.count(app, at, method, 1)
 		resp, err := next(req)
 		if err != nil && fault.Is(err, fault.NoReplica) {
