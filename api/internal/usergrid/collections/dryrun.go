@@ -29,7 +29,7 @@ import (
 
 // dryRun holds the state and result of a request that is simulated on behalf of a user or guest.
 type dryRun struct {
-	c        *entities.Call // the simulated request, without a body
+	call     *entities.Call // the simulated request, without a body
 	user     rule.Caller
 	body     []byte
 	settings entity.Settings
@@ -42,7 +42,7 @@ type dryRun struct {
 	// Query is the condition that the read rule adds to every query. It is set only for list
 	// requests.
 	Query string `json:"query,omitempty"`
-	v     *storage.View
+	view  *storage.View
 }
 
 // permissionResult reports the permission that a request needs and the granted permission that
@@ -147,14 +147,14 @@ func (t *dryRun) parseDraft(c *entities.Call, text []byte) error {
 
 // loadSettings reads the collection's settings and applies the draft to the copy, if there is one.
 func (t *dryRun) loadSettings(c *entities.Call) (err error) {
-	t.settings, _, err = storage.SettingsByName(t.v, c.Req.App.Number, c.Type.Collection)
+	t.settings, _, err = storage.SettingsByName(t.view, c.Req.App.Number, c.Type.Collection)
 	if err != nil {
 		return err
 	}
 	if t.draft == nil {
 		return nil
 	}
-	if err := checkChange(c, t.v, t.draft); err != nil {
+	if err := checkChange(c, t.view, t.draft); err != nil {
 		return err
 	}
 	var former model.RuleUses
@@ -176,11 +176,11 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 
 // resolveDraft resolves the draft's rules, as the state machine does when they are saved.
 func (t *dryRun) resolveDraft(c *entities.Call, former *model.RuleUses) error {
-	app, _, err := tables.AppModel.In(c.Req.App.Number).Get(t.v)
+	app, _, err := tables.AppModel.In(c.Req.App.Number).Get(t.view)
 	if err != nil {
 		return err
 	}
-	stored := rule.ViewSource(t.v, c.Req.App.Number)
+	stored := rule.ViewSource(t.view, c.Req.App.Number)
 	lookup := func(name string) (*entity.Settings, error) {
 		if name == c.Type.Collection {
 			return &t.settings, nil
@@ -246,20 +246,20 @@ func (t *dryRun) run(c *entities.Call, dir Directory, principal *auth.Principal,
 	default:
 		segments = append(segments, name)
 	}
-	t.c = c.As(c.Req.As(principal, access, method, segments))
+	t.call = c.As(c.Req.As(principal, access, method, segments))
 	t.user.User = principal.ID
 	if err := t.checkPermission(); err != nil {
 		return err
 	}
 	if c.Kind.Paths != nil && len(segments) > 1 {
-		if err := entities.JoinPath(t.c); err != nil {
+		if err := entities.JoinPath(t.call); err != nil {
 			return err
 		}
 	}
 	err = c.ReadLatest(func(v *storage.View) error {
 		inner := rule.ViewSource(v, c.Req.App.Number)
 		inner.Draft = t.draft != nil
-		t.v = v
+		t.view = v
 		inner.Meter = &t.meter
 		t.user.Probe = inner.Probe
 		return t.checkRules(c)
@@ -274,32 +274,32 @@ func (t *dryRun) run(c *entities.Call, dir Directory, principal *auth.Principal,
 // checkPermission records the permission that the path requires and the granted permission that
 // matches it, if any.
 func (t *dryRun) checkPermission() error {
-	method := strings.ToLower(t.c.Req.Method())
-	t.Permission.Needed = method + ":/" + strings.Join(t.c.Segments(), "/")
+	method := strings.ToLower(t.call.Req.Method())
+	t.Permission.Needed = method + ":/" + strings.Join(t.call.Segments(), "/")
 	op := auth.OpOf(method)
-	granted, err := t.c.Permitted(op)
+	granted, err := t.call.Permitted(op)
 	if err != nil {
 		return err
 	}
 	if !granted {
 		return nil
 	}
-	path, err := t.c.CheckedPath()
+	path, err := t.call.CheckedPath()
 	if err != nil {
 		return err
 	}
 	elements := auth.Literal(path)
 	if len(path) > 1 {
-		if err = t.c.Read(func(v *storage.View) error {
-			elements, err = t.c.PathElements(v, path)
+		if err = t.call.Read(func(v *storage.View) error {
+			elements, err = t.call.PathElements(v, path)
 			return err
 		}); err != nil {
 			return err
 		}
 	}
-	text := method + ":" + t.c.Req.Access.GrantingPattern(op, path, elements)
+	text := method + ":" + t.call.Req.Access.GrantingPattern(op, path, elements)
 	t.Permission.Granted = &text
-	return t.c.Req.Access.Err()
+	return t.call.Req.Access.Err()
 }
 
 // checkRules evaluates the collection's row-level rules in the order that a real request would. The
@@ -309,24 +309,24 @@ func (t *dryRun) checkRules(c *entities.Call) error {
 	if err := t.loadSettings(c); err != nil {
 		return err
 	}
-	method := t.c.Req.Method()
-	if len(t.c.Segments()) == 1 {
+	method := t.call.Req.Method()
+	if len(t.call.Segments()) == 1 {
 		if method == "GET" {
 			return t.recordListCondition()
 		}
-		item, err := t.c.NewItem(t.body)
+		item, err := t.call.NewItem(t.body)
 		if err != nil {
 			return err
 		}
 		return t.checkCreate(&item)
 	}
-	target, err := t.c.Target(t.c.Segments()[1])
+	target, err := t.call.Target(t.call.Segments()[1])
 	if err != nil {
 		return err
 	}
-	stored, found, err := c.Find(t.v, &target)
+	stored, found, err := c.Find(t.view, &target)
 	if t.settings.Model.OrdinaryName && target.ID.IsZero() { // The name refers to the user's own entity.
-		stored, found, err = t.c.Find(t.v, &target)
+		stored, found, err = t.call.Find(t.view, &target)
 	}
 	switch {
 	case err != nil:
@@ -334,13 +334,13 @@ func (t *dryRun) checkRules(c *entities.Call) error {
 	case !found && method != "PUT":
 		return entities.NotFound()
 	case !found:
-		item, err := t.c.Upsert(target, t.body)
+		item, err := t.call.Upsert(target, t.body)
 		if err != nil {
 			return err
 		}
 		return t.checkCreate(item)
 	}
-	if !t.c.Reader().IsCaller(c.Type, stored.ID) {
+	if !t.call.Reader().IsCaller(c.Type, stored.ID) {
 		if err := t.checkRule(entity.RuleRead, &stored, rule.Stored); err != nil {
 			return err
 		}
@@ -358,9 +358,9 @@ func (t *dryRun) checkUpdate(target command.Target, stored *entity.Entity) error
 	if err := t.checkRule(entity.RuleUpdate, stored, rule.Stored); err != nil {
 		return err
 	}
-	doc, err := t.c.Normalize(t.body, document.ForUpdate, t.c.Now())
+	doc, err := t.call.Normalize(t.body, document.ForUpdate, t.call.Now())
 	if err == nil {
-		err = t.c.PreparePatch(doc, &target)
+		err = t.call.PreparePatch(doc, &target)
 	}
 	if err != nil {
 		return err
@@ -371,7 +371,7 @@ func (t *dryRun) checkUpdate(target command.Target, stored *entity.Entity) error
 	}
 	written := *stored
 	return t.write(len(stored.JSON)+len(patch), func(w *revision.Writer) error {
-		return w.Update(stored, &written, patch, t.c.Type.Required)
+		return w.Update(stored, &written, patch, t.call.Type.Required)
 	})
 }
 
@@ -383,7 +383,7 @@ func (t *dryRun) checkCreate(item *command.NewEntity) error {
 
 // write simulates a write that processes size bytes, and records its denial.
 func (t *dryRun) write(size int, apply func(*revision.Writer) error) error {
-	w, err := compiled.Writer(t.c.Req, t.v, t.c.Req.App.Number, t.c.Type.Collection, &t.settings)
+	w, err := compiled.Writer(t.call.Req, t.view, t.call.Req.App.Number, t.call.Type.Collection, &t.settings)
 	if err != nil {
 		return err
 	}
@@ -391,7 +391,7 @@ func (t *dryRun) write(size int, apply func(*revision.Writer) error) error {
 	w.Meter = &t.meter
 	w.By = command.Caller{SubjectToRules: true, User: t.user.User}
 	const decodedWeight = 70 // The writer decodes protected values in order to compare them.
-	return t.c.Req.Compute(decodedWeight*size, func() error { return t.recordDenial(apply(w)) })
+	return t.call.Req.Compute(decodedWeight*size, func() error { return t.recordDenial(apply(w)) })
 }
 
 // Stamp implements [revision.Host].
@@ -434,16 +434,16 @@ func (t *dryRun) loadRule(which int) (*rule.Rule, error) {
 	if err != nil {
 		return r, err
 	}
-	if err := query.LoadVariables(t.v, t.c.Req.App.Number, &t.user, r); err != nil {
+	if err := query.LoadVariables(t.view, t.call.Req.App.Number, &t.user, r); err != nil {
 		return r, err
 	}
 	if r.UsesGroups() && t.user.Groups == nil && !t.user.User.IsZero() {
-		if err := query.LoadGroups(t.v, t.c.Req.App.Number, &t.user); err != nil {
+		if err := query.LoadGroups(t.view, t.call.Req.App.Number, &t.user); err != nil {
 			return r, err
 		}
 	}
 	if r.UsesRoles() && t.user.Roles == nil {
-		t.user.Roles, err = storage.RolesOf(t.v, t.c.Req.App.Number, t.user.User)
+		t.user.Roles, err = storage.RolesOf(t.view, t.call.Req.App.Number, t.user.User)
 	}
 	return r, err
 }
@@ -469,7 +469,7 @@ func (t *dryRun) checkRule(which int, e *entity.Entity, version rule.Version) er
 	// The long form of a path through a reference can exceed the length that Display accepts.
 	t.Rule.Part = part
 	if len(part) <= ql.MaxRule {
-		t.Rule.Part, err = rule.Display(part, groupPaths(t.c, t.v))
+		t.Rule.Part, err = rule.Display(part, groupPaths(t.call, t.view))
 	}
 	return err
 }

@@ -133,7 +133,7 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 	if c.Viewer().RestrictedBy(&settings) || mask != nil {
 		return d, nil
 	}
-	s := sample{req: c.Req, v: v, app: c.Req.App.Number, c: col.ID, names: map[string]bool{}, remaining: remaining}
+	s := sample{req: c.Req, view: v, app: c.Req.App.Number, collection: col.ID, names: map[string]bool{}, remaining: remaining}
 	if err := s.read(); err != nil {
 		return d, err
 	}
@@ -143,14 +143,14 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 
 // sample accumulates the properties found in a sample of a collection's entities.
 type sample struct {
-	req       *wire.Request
-	v         *storage.View
-	app       entity.AppID
-	c         entity.CollectionID
-	shape     openapi.Shape
-	names     map[string]bool // case-folded names of the properties seen so far
-	remaining *samplingBudget
-	used      int // bytes counted for this collection
+	req        *wire.Request
+	view       *storage.View
+	app        entity.AppID
+	collection entity.CollectionID
+	shape      openapi.Shape
+	names      map[string]bool // case-folded names of the properties seen so far
+	remaining  *samplingBudget
+	used       int // bytes counted for this collection
 }
 
 // mayRead reports whether another entity may be sampled. It returns false once limit bytes have
@@ -171,7 +171,7 @@ func (s *sample) read() error {
 	if !s.mayRead(maxCollectionBytes) {
 		return nil
 	}
-	names, _, err := storage.IndexedProperties(s.v, s.app, s.c, "", entities.MaxLimit)
+	names, _, err := storage.IndexedProperties(s.view, s.app, s.collection, "", entities.MaxLimit)
 	if err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (s *sample) read() error {
 }
 
 func (s *sample) addNewest() (err error) {
-	it, err := storage.ScanEntities(s.v, s.app, s.c, 0, 0)
+	it, err := storage.ScanEntities(s.view, s.app, s.collection, 0, 0)
 	if err != nil {
 		return err
 	}
@@ -212,16 +212,16 @@ func (s *sample) addNewest() (err error) {
 
 // addByProperty samples the entities with the smallest and largest values of an indexed property.
 func (s *sample) addByProperty(name string) (err error) {
-	stored, err := s.v.StorageOf(s.app, s.c)
+	stored, err := s.view.StorageOf(s.app, s.collection)
 	if err != nil {
 		return err
 	}
-	id, ok, err := storage.PropertyID(s.v, s.app, stored, name)
+	id, ok, err := storage.PropertyID(s.view, s.app, stored, name)
 	if err != nil || !ok {
 		return err
 	}
-	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id)
-	it, err := s.v.Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id+1))
+	lower := keys.AppendOrdered(nil, s.view.Partition(), s.app, stored, id)
+	it, err := s.view.Scan(lower, keys.AppendOrdered(nil, s.view.Partition(), s.app, stored, id+1))
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (s *sample) addByProperty(name string) (err error) {
 		if !found() {
 			return it.Err()
 		}
-		e, ok, err := storage.ReadEntity(s.v, s.app, s.c, keys.Tail(it.Key()))
+		e, ok, err := storage.ReadEntity(s.view, s.app, s.collection, keys.Tail(it.Key()))
 		if err == nil && ok {
 			err = s.add(&e)
 		}

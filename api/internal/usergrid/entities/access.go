@@ -155,7 +155,7 @@ func (c *Call) PathElements(v *storage.View, path []string) ([]auth.PathElement,
 	if len(rest) == 0 {
 		return elements, nil
 	}
-	return c.h.parts.Connections.AppendPathElements(c, v, elements, path, rest)
+	return c.handlers.parts.Connections.AppendPathElements(c, v, elements, path, rest)
 }
 
 // SourcePathElements is like [Call.PathElements], but converts only the start of the path: the

@@ -47,7 +47,7 @@ func (c *Call) WantsData() bool {
 	if c.DataOnly() || c.noData || c.Req.Method() != "GET" {
 		return c.DataOnly()
 	}
-	data, _ := c.h.parts.Blobs.Wanted(c.Req.Header("Accept"))
+	data, _ := c.handlers.parts.Blobs.Wanted(c.Req.Header("Accept"))
 	return data
 }
 
@@ -57,7 +57,7 @@ func serveFile(c *Call, find func(v *storage.View) (visible.Entity, error)) (*wi
 	err := c.Read(func(v *storage.View) error {
 		e, err := find(v)
 		if err == nil {
-			send, err = c.h.parts.Blobs.Find(c, v, &e)
+			send, err = c.handlers.parts.Blobs.Find(c, v, &e)
 		}
 		return err
 	})
@@ -130,7 +130,7 @@ func Negotiate(c *Call, handle Handler) (*wire.Response, error) {
 	if !lacksFile {
 		return resp, err
 	}
-	if _, entity := c.h.parts.Blobs.Wanted(c.Req.Header("Accept")); !entity {
+	if _, entity := c.handlers.parts.Blobs.Wanted(c.Req.Header("Accept")); !entity {
 		return resp, err
 	}
 	c.noData = true
@@ -145,5 +145,5 @@ func (c *Call) PrepareData(v *storage.View, rows []query.Row) (send func() (*wir
 	if err != nil {
 		return nil, err
 	}
-	return c.h.parts.Blobs.Find(c, v, &e)
+	return c.handlers.parts.Blobs.Find(c, v, &e)
 }

@@ -29,7 +29,7 @@ type Call struct {
 	// request creates an entity that belongs to another entity, such as a role of a group.
 	BeforeCreate func(doc *document.Document, item *command.NewEntity) error
 
-	h        *Handlers
+	handlers *Handlers
 	resource resource
 	noData   bool // whether to respond with entities even though the client prefers a file
 	*requestState
@@ -38,14 +38,14 @@ type Call struct {
 // NewCall returns a Call that is not associated with a collection. It does not authorize the
 // caller.
 func (h *Handlers) NewCall(req *wire.Request) *Call {
-	return &Call{h: h, Req: req, requestState: &requestState{strict: req.Query("strict") == "true" || !req.ActionOf.IsZero()}}
+	return &Call{handlers: h, Req: req, requestState: &requestState{strict: req.Query("strict") == "true" || !req.ActionOf.IsZero()}}
 }
 
 // ForType returns a copy of the call that operates on the collection of type typ. The copy shares
 // the request and its path segments, but [Call.CollectionParams] is empty and [Call.DataOnly] is
 // false.
 func (c *Call) ForType(typ *schema.Type) *Call {
-	of := &Call{h: c.h, Req: c.Req, Type: typ, Kind: c.h.kindOf(typ), Path: "/" + typ.Collection, resource: c.resource, requestState: c.requestState}
+	of := &Call{handlers: c.handlers, Req: c.Req, Type: typ, Kind: c.handlers.kindOf(typ), Path: "/" + typ.Collection, resource: c.resource, requestState: c.requestState}
 	of.resource.params, of.resource.dataOnly = nil, false
 	return of
 }
@@ -64,7 +64,7 @@ func (c *Call) derive(typ *schema.Type, req *wire.Request, segments []string, pa
 
 // TypeNamed returns the type of the collection with the given singular or plural name.
 func (c *Call) TypeNamed(name string) (*schema.Type, error) {
-	typ, err := c.h.types.Of(name)
+	typ, err := c.handlers.types.Of(name)
 	if err != nil {
 		return typ, err
 	}
@@ -105,11 +105,11 @@ func (c *Call) Renames() (renames entity.Renames, err error) {
 
 // KindOf returns the [Kind] that defines the behavior of entities of the given type. The result is
 // never nil, and must not be modified.
-func (c *Call) KindOf(typ *schema.Type) *Kind { return c.h.kindOf(typ) }
+func (c *Call) KindOf(typ *schema.Type) *Kind { return c.handlers.kindOf(typ) }
 
 // QueryEngine returns the engine that runs queries and encodes cursors. Use [Call.Run] for queries
 // on behalf of the caller, because it applies the caller's read rules.
-func (c *Call) QueryEngine() *query.Engine { return c.h.parts.Engine }
+func (c *Call) QueryEngine() *query.Engine { return c.handlers.parts.Engine }
 
 // requestState is the state shared by all Calls that belong to one request.
 type requestState struct {
@@ -160,7 +160,7 @@ func (c *Call) Read(f func(*storage.View) error) error {
 	if !c.Req.Stale() {
 		return c.ReadLatest(f)
 	}
-	v, age, err := c.h.parts.Cluster.StaleView(c.Req.Context(), c.Req.App.Number)
+	v, age, err := c.handlers.parts.Cluster.StaleView(c.Req.Context(), c.Req.App.Number)
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func (c *Call) ReadLatest(f func(*storage.View) error) error {
 	if c.direct != nil {
 		return f(c.direct)
 	}
-	return cluster.Read(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, f)
+	return cluster.Read(c.Req.Context(), c.handlers.parts.Cluster, c.Req.App.Number, f)
 }
 
 // Now returns the time at which the request arrived, in milliseconds since the epoch.

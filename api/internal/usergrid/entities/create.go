@@ -17,7 +17,7 @@ import (
 // serveCreate handles a POST to a collection, and a PUT without an entity or a query. The body is
 // either JSON or a form with a file. It may be a JSON array only if allowArray is set.
 func serveCreate(c *Call, allowArray bool) (*wire.Response, error) {
-	if resp, done, err := c.h.parts.Blobs.Create(c); done {
+	if resp, done, err := c.handlers.parts.Blobs.Create(c); done {
 		return resp, err
 	}
 	return c.CreateFrom(allowArray, c.CreateOne, func(text []byte) (*wire.Response, error) { return createMany(c, text) })
@@ -307,7 +307,7 @@ func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err 
 // requires for a new entity. The create argument describes the entity that op may create. If it is
 // nil, WithCreation returns op unchanged.
 func (c *Call) WithCreation(typ *schema.Type, create *command.NewEntity, op command.Op) (command.Op, error) {
-	effects := c.h.kindOf(typ).CreationEffects
+	effects := c.handlers.kindOf(typ).CreationEffects
 	if create == nil || effects == nil {
 		return op, nil
 	}
@@ -435,7 +435,7 @@ func (c *Call) SetTimes(item *command.NewEntity, doc *document.Document) error {
 // argument is the UUID specified by the client, or zero. The result is nil if the body has no
 // properties and no UUID was specified.
 func (c *Call) NewFromBody(text []byte, chosen entity.ID) (*command.NewEntity, error) {
-	if !c.h.offered(c.Type) {
+	if !c.handlers.offered(c.Type) {
 		return nil, NotImplemented(c.Type.Collection)
 	}
 	if c.Kind.WriteGuard != nil {

@@ -110,7 +110,7 @@ func (h *Handlers) Type(name string, renames entity.Renames) (*schema.Type, erro
 
 // Type is like [Handlers.Type] for the application of d.
 func (d Direct) Type(name string) (*schema.Type, error) {
-	typ, err := d.call.h.Type(name, 0)
+	typ, err := d.call.handlers.Type(name, 0)
 	if err != nil {
 		return typ, err
 	}
@@ -121,7 +121,7 @@ func (d Direct) Type(name string) (*schema.Type, error) {
 	if err != nil {
 		return nil, err
 	}
-	return d.call.h.Type(name, renames)
+	return d.call.handlers.Type(name, renames)
 }
 
 // Call returns a call for a collection and the names that follow it in a path.
@@ -212,7 +212,7 @@ func (d Direct) build(typ *schema.Type, op *Operation) (command.Op, error) {
 // IsCustomVerb reports whether a case-folded word can connect entities of a collection.
 func (d Direct) IsCustomVerb(typ *schema.Type, verb string) bool {
 	c := d.Call(typ, "GET")
-	return c.isPlainSegment(verb) && c.h.parts.Connections.IsCustomVerb(c, verb)
+	return c.isPlainSegment(verb) && c.handlers.parts.Connections.IsCustomVerb(c, verb)
 }
 
 // HasAlias reports whether an alias would resolve to an entity with the given properties for an

@@ -47,8 +47,8 @@ func HasStoredForm(typ *schema.Type) bool {
 
 // expander loads and encodes the related entities of one response.
 type expander struct {
-	c    *Call
-	v    *storage.View
+	call *Call
+	view *storage.View
 	root *PageWriter // writer of the page itself
 
 	set        *ReadSet             // may be nil
@@ -97,7 +97,7 @@ func (s *PageWriter) prepareExpansions(r *Read) (err error) {
 	if s.steps, err = parseExpand(r.Expand); err != nil {
 		return err
 	}
-	s.expander = &expander{c: s.c, v: s.v, root: s, set: r.Set, keys: r.Request.Spent}
+	s.expander = &expander{call: s.call, view: s.view, root: s, set: r.Set, keys: r.Request.Spent}
 	s.expander.targets, s.expander.encodings = map[recordedKey]*expandTarget{}, map[encodingKey]expandEncoding{}
 	if r.Response != nil {
 		s.truncator = &Truncator{}
@@ -140,25 +140,25 @@ func (x *expander) check(steps []*expandStep, source *schema.Type) error {
 // subquery or a path that the caller cannot use.
 func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
 	if step.kind == reverseStep && step.text != "" {
-		from, err := x.c.Source(x.v, target)
+		from, err := x.call.Source(x.view, target)
 		if err != nil {
 			return err
 		}
-		_, _, err = x.c.dependencies(x.v, x.set, from, step.queryFor(entity.ID{}))
+		_, _, err = x.call.dependencies(x.view, x.set, from, step.queryFor(entity.ID{}))
 		if err != nil {
 			return err
 		}
 	}
-	settings, _, err := storage.SettingsByName(x.v, x.c.Req.App.Number, target.Collection)
+	settings, _, err := storage.SettingsByName(x.view, x.call.Req.App.Number, target.Collection)
 	if err != nil {
 		return err
 	}
 	if step.kind == reverseStep {
-		return x.c.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings, target)
+		return x.call.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings, target)
 	}
 	settings.Model.HasPublic = false                                     // Selecting a private property of a profile omits it.
 	_, resolveErr := model.ResolveQuery(step.query, &settings, nil, nil) // A select list needs no other settings.
-	if err := x.c.Viewer().CheckQuery(step.query, &settings, target); err != nil {
+	if err := x.call.Viewer().CheckQuery(step.query, &settings, target); err != nil {
 		return err
 	}
 	return resolveErr
@@ -180,7 +180,7 @@ func (x *expander) targetOf(step *expandStep, source *schema.Type) (*schema.Type
 			return nil, nil
 		}
 	}
-	typ, err := x.c.TypeNamed(name)
+	typ, err := x.call.TypeNamed(name)
 	if err == nil && !HasStoredForm(typ) {
 		err = errExpand("collection %s cannot be expanded%s", typ.Collection, typ.RenameHint())
 	}
@@ -193,7 +193,7 @@ func (x *expander) targetOf(step *expandStep, source *schema.Type) (*schema.Type
 // readTarget checks that the caller can read a step's property, and stores its target collection in
 // step.targets.
 func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
-	settings, _, err := storage.SettingsByName(x.v, x.c.Req.App.Number, source.Collection)
+	settings, _, err := storage.SettingsByName(x.view, x.call.Req.App.Number, source.Collection)
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
 		x.set.addSettings(source.Collection)
 	}
 	settings.Model.HasPublic = false // A step from a private property of a profile finds nothing.
-	if err := x.c.Viewer().Mask(&settings).Check(step.property); err != nil {
+	if err := x.call.Viewer().Mask(&settings).Check(step.property); err != nil {
 		return err
 	}
 	if step.targets == nil {
@@ -213,7 +213,7 @@ func (x *expander) readTarget(step *expandStep, source *schema.Type) error {
 
 // count adds the keys that a query has examined to the request's total.
 func (x *expander) count(page *query.Page) {
-	known := x.c.examined(page)
+	known := x.call.examined(page)
 	x.keys += known
 	x.restrictedKeys += page.Examined - known
 }
@@ -270,11 +270,11 @@ func (x *expander) reserve(n int) error {
 func (x *expander) lookUp() error {
 	const lookupBytes = 1 << 10 // the cost of a lookup, as a number of processed bytes
 	x.keys += lookupKeys
-	if x.keys > x.c.QueryEngine().MaxKeys() {
+	if x.keys > x.call.QueryEngine().MaxKeys() {
 		return fault.New(fault.QueryTooCostly, "expansions would examine too many keys; request fewer entities")
 	}
-	contextErr := x.c.Req.Context().Err()
-	computeErr := x.c.Req.Compute(lookupBytes, func() error { return nil })
+	contextErr := x.call.Req.Context().Err()
+	computeErr := x.call.Req.Compute(lookupBytes, func() error { return nil })
 	return cmp.Or(contextErr, computeErr)
 }
 
@@ -286,7 +286,7 @@ func (x *expander) expand(steps []*expandStep, typ *schema.Type, row *query.Row)
 			return nil, err
 		}
 		if step.writer == nil {
-			step.writer = x.c.NewPageWriter(x.v, &query.Request{Query: step.query}, nil, collectionPath)
+			step.writer = x.call.NewPageWriter(x.view, &query.Request{Query: step.query}, nil, collectionPath)
 			step.writer.expander = x
 			step.writer.steps = step.children
 			step.writer.collected = x.root.collected
@@ -315,7 +315,7 @@ func (x *expander) appendTargets(dst []byte, step *expandStep, source *schema.Ty
 		return append(dst, "null"...), nil
 	}
 	var values [][]byte
-	if err := x.c.Req.Compute(len(e.JSON), func() (err error) { values, err = index.Values(nil, e.JSON, step.property); return err }); err != nil {
+	if err := x.call.Req.Compute(len(e.JSON), func() (err error) { values, err = index.Values(nil, e.JSON, step.property); return err }); err != nil {
 		return nil, err
 	}
 	if step.property == "uuid" { // The property is not stored in the JSON.
@@ -391,16 +391,16 @@ func (x *expander) load(step *expandStep, typ *schema.Type, id entity.ID) (*expa
 	if known {
 		return target, nil
 	}
-	e, col, exists, err := x.c.locate(x.v.Transient(), typ, &command.Target{ID: id}, x.c.Viewer())
+	e, col, exists, err := x.call.locate(x.view.Transient(), typ, &command.Target{ID: id}, x.call.Viewer())
 	if err == nil && exists { // A hidden entity also takes time to load.
-		err = x.c.Req.Compute(len(e.JSON), func() error { return nil })
+		err = x.call.Req.Compute(len(e.JSON), func() error { return nil })
 	}
 	if err == nil && !slices.Contains(x.unreadable, typ.Collection) && x.isUnrecorded(typ, id) {
 		x.set.addLookup(typ.Collection, id, &e)
 	}
 	orphan := false
 	if err == nil && exists {
-		orphan, err = x.c.IsHiddenOrphan(x.v, &e)
+		orphan, err = x.call.IsHiddenOrphan(x.view, &e)
 	}
 	if err == nil && exists && !orphan {
 		target, err = step.filter(query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
@@ -470,7 +470,7 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 	held := x.held
 	defer func() { x.held = held }()
 	// The last entity only shows that there are more.
-	rest := query.Request{App: x.c.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups}
+	rest := query.Request{App: x.call.Req.App.Number, Query: step.query, Limit: step.limit + 1, MaxGroups: MaxGroups}
 	rest.HasCapacity = func(entities, bytes int) bool {
 		if bytes > maxListBytes && entities > 1 {
 			return false
@@ -535,21 +535,21 @@ func readListed(f *visible.Filter, row *query.Row) (visible.Entity, error) {
 func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row, queryReq *query.Request) (*query.Page, error) {
 	if step.kind == connectionStep {
 		segments := []string{source.Collection, row.Entity.ID.String(), step.collection, step.property}
-		get := x.c.derive(source, x.c.Req.As(x.c.Req.Principal, x.c.Req.Access, "GET", segments), segments, nil)
+		get := x.call.derive(source, x.call.Req.As(x.call.Req.Principal, x.call.Req.Access, "GET", segments), segments, nil)
 		if permitted, err := get.Permitted(auth.Get); err != nil {
 			return nil, err
 		} else if permitted {
-			return x.c.h.parts.Connections.Connected(get, x.v, row, queryReq)
+			return x.call.handlers.parts.Connections.Connected(get, x.view, row, queryReq)
 		}
-		return x.c.Run(x.v, queryReq)
+		return x.call.Run(x.view, queryReq)
 	}
 	typ, err := x.targetOf(step, nil)
 	if err != nil {
 		return nil, err
 	}
 	queryReq.Query = step.queryFor(row.Entity.ID)
-	if x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
-		queryReq.From, err = x.c.Source(x.v, typ)
+	if x.call.Req.Access.Everything() || x.call.Reader().MayList(typ) {
+		queryReq.From, err = x.call.Source(x.view, typ)
 		if err != nil {
 			return nil, err
 		}
@@ -559,13 +559,13 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 			}
 		}
 	}
-	if err := x.c.Req.Access.Err(); err != nil {
+	if err := x.call.Req.Access.Err(); err != nil {
 		return nil, err
 	}
-	if err := x.c.ForType(typ).ApplyFilter(queryReq); err != nil {
+	if err := x.call.ForType(typ).ApplyFilter(queryReq); err != nil {
 		return nil, err
 	}
-	return x.c.Run(x.v, queryReq)
+	return x.call.Run(x.view, queryReq)
 }
 
 func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) ([]byte, error) {
@@ -574,7 +574,7 @@ func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) 
 	if err := x.take(0, estimate); err != nil {
 		return nil, err
 	}
-	rows, more, err := x.c.aggregateRows(a, limit)
+	rows, more, err := x.call.aggregateRows(a, limit)
 	if err == nil {
 		err = x.take(0, len(rows)-estimate)
 	}

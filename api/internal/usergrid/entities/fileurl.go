@@ -28,7 +28,7 @@ func (c *Call) cutFileURL(segments []string) (path []string, name string, ok boo
 		if err != nil {
 			return nil, "", false
 		}
-		kind := cmp.Or(c.h.aliased(segments[0]), c.h.kindOf(typ))
+		kind := cmp.Or(c.handlers.aliased(segments[0]), c.handlers.kindOf(typ))
 		if kind.Paths == nil {
 			return nil, "", false
 		}
@@ -48,7 +48,7 @@ func serveFileURL(c *Call, path []string, name string) (*wire.Response, error) {
 	if c.Req.Method() != "GET" {
 		return nil, fault.New(fault.NotAllowed, "method for %s must be GET or HEAD; send uploads to the path of the entity", FileWord)
 	}
-	return c.h.parts.Blobs.ServeURL(c, name)
+	return c.handlers.parts.Blobs.ServeURL(c, name)
 }
 
 // ForEntity returns a call whose path is the named entity of c's collection. It does not authorize

@@ -177,7 +177,7 @@ func serve(c *Call) (*wire.Response, error) {
 			}
 		}
 	}
-	if !c.h.offered(c.Type) {
+	if !c.handlers.offered(c.Type) {
 		return nil, NotImplemented(c.Type.Collection)
 	}
 	return Negotiate(c, dispatch)
@@ -238,7 +238,7 @@ func dispatch(c *Call) (*wire.Response, error) {
 	case FormEntity:
 		return serveEntity(c, r.segments[1])
 	case FormRelation:
-		return c.h.parts.Connections.Serve(c)
+		return c.handlers.parts.Connections.Serve(c)
 	case FormSubresource:
 		return r.subresource.Serve(c)
 	}
@@ -271,11 +271,11 @@ func serveEntity(c *Call, segment string) (*wire.Response, error) {
 		return nil, err
 	}
 	if c.deletesFile() {
-		return c.h.parts.Blobs.Detach(c, t)
+		return c.handlers.parts.Blobs.Detach(c, t)
 	}
 	method := c.Req.Method()
 	if method == "PUT" || method == "POST" {
-		if resp, done, err := c.h.parts.Blobs.Attach(c, t); done {
+		if resp, done, err := c.handlers.parts.Blobs.Attach(c, t); done {
 			return resp, err
 		}
 	}
@@ -303,7 +303,7 @@ func serveCommand(c *Call) (*wire.Response, error) {
 		if word == "hello" && c.Req.Method() == "GET" {
 			return c.Req.Root().RawField("data", []byte(`{"say":"Hello!"}`)), nil
 		}
-		if handle := c.h.parts.Commands[word]; handle != nil {
+		if handle := c.handlers.parts.Commands[word]; handle != nil {
 			return handle(c)
 		}
 	}

@@ -22,13 +22,13 @@ func (c *Call) NamesAfter() (string, error) {
 	if text == "" {
 		return "", nil
 	}
-	position, err := c.h.parts.Engine.DecodeCursor(namesBinding(c), text)
+	position, err := c.handlers.parts.Engine.DecodeCursor(namesBinding(c), text)
 	return string(position), err
 }
 
 // NamesCursor returns the cursor for the page of names that follows the given name.
 func (c *Call) NamesCursor(last string) string {
-	return c.h.parts.Engine.EncodeCursor(namesBinding(c), []byte(last))
+	return c.handlers.parts.Engine.EncodeCursor(namesBinding(c), []byte(last))
 }
 
 func namesBinding(c *Call) []byte { return fmt.Appendf(nil, "names %q", c.Segments()) }

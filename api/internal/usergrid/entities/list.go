@@ -103,7 +103,7 @@ func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error
 		return nil, err
 	}
 	queryReq.HideOrphans = hide
-	return c.h.parts.Engine.Run(c.queryContext(), v, queryReq)
+	return c.handlers.parts.Engine.Run(c.queryContext(), v, queryReq)
 }
 
 func (c *Call) queryContext() context.Context {

@@ -54,7 +54,7 @@ func (c *Call) CheckName(doc *document.Document, t *command.Target) error {
 	}
 	property := c.Type.Aliases[0]
 	name, ok := doc.Text(property)
-	if !ok || c.h.isAddressable(c.Type, name) {
+	if !ok || c.handlers.isAddressable(c.Type, name) {
 		return nil
 	}
 	if !c.Type.Default { // A name that is not part of a unique key never identifies an entity.

@@ -47,7 +47,7 @@ func (h *Handlers) Operations(req *wire.Request) *Operations {
 func (o *Operations) Add(op *Operation) (created entity.ID, err error) {
 	parent := o.call
 	c := &Call{
-		h: parent.h, Req: parent.Req.As(parent.Req.Principal, parent.Req.Access, op.Method, op.Segments),
+		handlers: parent.handlers, Req: parent.Req.As(parent.Req.Principal, parent.Req.Access, op.Method, op.Segments),
 		requestState: parent.requestState,
 	}
 	if len(op.Segments) == 0 || schema.IsCommand(op.Segments[0]) {
@@ -295,7 +295,7 @@ func PathsOverlap(a, b string) bool {
 // in the batch may create the entities.
 func connectOperation(c *Call) (command.Op, error) {
 	verb := casefold.String(c.Segments()[2])
-	if !c.isPlainSegment(verb) || !c.h.parts.Connections.IsCustomVerb(c, verb) {
+	if !c.isPlainSegment(verb) || !c.handlers.parts.Connections.IsCustomVerb(c, verb) {
 		return nil, fault.New(fault.IllegalArgument, "%.100s is not a valid connection verb for a batch operation", c.Segments()[2])
 	}
 	typ, err := c.TypeNamed(c.Segments()[3])

@@ -225,7 +225,7 @@ func (s *PageWriter) aggregate(page *query.Page) error {
 	if err := s.reserve(a.Size() + a.RowsSize(s.limit)); err != nil {
 		return err
 	}
-	rows, more, err := s.c.aggregateRows(a, s.limit)
+	rows, more, err := s.call.aggregateRows(a, s.limit)
 	if err != nil {
 		return err
 	}

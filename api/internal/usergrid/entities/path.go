@@ -92,7 +92,7 @@ func parsePath(c *Call, segments []string) (err error) {
 		}
 		return err
 	}
-	c.Kind, c.Path = c.h.kindOf(c.Type), "/"+c.Type.Collection
+	c.Kind, c.Path = c.handlers.kindOf(c.Type), "/"+c.Type.Collection
 	c.setPath(segments, params, false)
 	return nil
 }
@@ -103,7 +103,7 @@ func (c *Call) setPath(segments []string, params []Param, dataOnly bool) {
 	r := resource{form: FormCollection, segments: segments, params: params, dataOnly: dataOnly}
 	if len(segments) > 1 {
 		r.selects, r.selection, r.err = parseSelection(segments[1], params)
-		switch sub := c.h.subresource(segments[1]); {
+		switch sub := c.handlers.subresource(segments[1]); {
 		// In a path such as /items;ql=…/likes, the first segment selects the entities, so the
 		// second segment names a connection.
 		case len(params) > 0:
@@ -203,9 +203,9 @@ func resolveEntityPath(c *Call) error {
 // is recognized in the first segment, and in the last segment if the path has at least three
 // segments.
 func (c *Call) canonical(segments []string) ([]string, error) {
-	at, kind := 0, c.h.aliased(segments[0])
+	at, kind := 0, c.handlers.aliased(segments[0])
 	if last := len(segments) - 1; kind == nil && last > 1 {
-		at, kind = last, c.h.aliased(segments[last])
+		at, kind = last, c.handlers.aliased(segments[last])
 	}
 	if kind == nil {
 		return segments, nil
@@ -241,7 +241,7 @@ func findCollection(c *Call) error {
 	}
 	last, own := CutParams(segments[len(segments)-1])
 	var candidates []string
-	for _, kind := range c.h.order {
+	for _, kind := range c.handlers.order {
 		if casefold.Contains(kind.AfterUUID, inflect.Collection(last)) {
 			candidates = append(candidates, kind.Collection)
 		}
@@ -346,7 +346,7 @@ func (c *Call) namesOneEntity(item string) bool { return c.direct != nil || c.is
 func (c *Call) isPlainSegment(item string) bool {
 	every, _, err := c.Selection(item)
 	_, own := CutParams(item)
-	return err == nil && !every && own == nil && !c.h.reserved(item)
+	return err == nil && !every && own == nil && !c.handlers.reserved(item)
 }
 
 // targetsCaller reports whether the call's path is /users/me.

@@ -73,7 +73,7 @@ func selectOnce(c *Call, queryReq *query.Request, run func() (*query.Page, error
 	if !ok {
 		return run()
 	}
-	all, err := cluster.SelectedBefore(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint)
+	all, err := cluster.SelectedBefore(c.Req.Context(), c.handlers.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (c *Call) StepCompleted(step Step) (bool, error) {
 	if !ok || !c.IsResumed() {
 		return false, nil
 	}
-	return cluster.Succeeded(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
+	return cluster.Succeeded(c.Req.Context(), c.handlers.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
 }
 
 // number packs a step into an integer, with the phase in the high bits followed by 20 bits each for
@@ -255,7 +255,7 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		cmd.Request, cmd.Idempotent = idem.Command, &command.Idempotent{Key: idem.Key, Fingerprint: idem.Fingerprint, Selected: c.selected.next}
 		c.selected.next = nil // Attach the list of selected entities only to the request's first command.
 	}
-	out, err := cluster.Run(c.Req.Context(), retainingProposer{c.h.parts.Cluster, c.Req}, by, cmd)
+	out, err := cluster.Run(c.Req.Context(), retainingProposer{c.handlers.parts.Cluster, c.Req}, by, cmd)
 	if out.Fault != nil {
 		runAll(c.undo)
 	}

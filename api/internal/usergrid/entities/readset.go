@@ -175,16 +175,16 @@ func (x *expander) recordCollection(typ *schema.Type) error {
 		return nil
 	}
 	// Profiles and teams are visible without a permission.
-	if typ.Grantee != schema.User && typ.Grantee != schema.Group && !x.c.Req.Access.MayReadIn(typ.Collection) {
+	if typ.Grantee != schema.User && typ.Grantee != schema.Group && !x.call.Req.Access.MayReadIn(typ.Collection) {
 		x.unreadable = append(x.unreadable, typ.Collection)
 		x.set.addSettings(typ.Collection)
 		return nil
 	}
-	from, err := x.c.Source(x.v, typ)
+	from, err := x.call.Source(x.view, typ)
 	if err != nil {
 		return err
 	}
-	return x.c.addQuery(x.v, x.set, Dependency{Kind: command.ReadSettings, Collection: typ.Collection}, from, wholeEntities)
+	return x.call.addQuery(x.view, x.set, Dependency{Kind: command.ReadSettings, Collection: typ.Collection}, from, wholeEntities)
 }
 
 // recordList adds a source entity to the one dependency of a reverseStep.
@@ -195,7 +195,7 @@ func (x *expander) recordList(step *expandStep, from query.Collection, source en
 	if step.dependency == nil {
 		step.dependency = new(len(x.set.Entries))
 		d := Dependency{Kind: command.ReadMatches, Collection: from.Name, Property: step.property}
-		if err := x.c.addQuery(x.v, x.set, d, from, step.query); err != nil {
+		if err := x.call.addQuery(x.view, x.set, d, from, step.query); err != nil {
 			return err
 		}
 	}

@@ -93,7 +93,7 @@ type Written struct {
 // conditionalWriter holds the state of [Call.WriteSelected].
 type conditionalWriter struct {
 	Written
-	c            *Call
+	call         *Call
 	pending      []Change
 	opsPerChange int
 	// size is the maximum number of changes in the next command. It shrinks after a rejection and
@@ -110,7 +110,7 @@ type conditionalWriter struct {
 // row-level rule protects, or whose deletion is restricted. If it fails, earlier changes remain,
 // and a retry with the same idempotency key resumes after them.
 func (c *Call) WriteSelected(changes []Change) (Written, error) {
-	w := conditionalWriter{c: c, pending: changes, opsPerChange: 1, stale: c.IsResumed()}
+	w := conditionalWriter{call: c, pending: changes, opsPerChange: 1, stale: c.IsResumed()}
 	for i := range changes {
 		changes[i].matched = !c.IsResumed()
 		if changes[i].Edge != nil {
@@ -138,7 +138,7 @@ func (c *Call) WriteSelected(changes []Change) (Written, error) {
 // is one. The command cannot be rebuilt, because it depended on the data at that time. A rejection
 // does not identify its entity, which therefore remains pending.
 func (w *conditionalWriter) replay(step Step) (found bool, err error) {
-	c := w.c
+	c := w.call
 	idem, _, err := c.Req.IdempotencyKey(step.number())
 	if err != nil {
 		return false, err
@@ -146,7 +146,7 @@ func (w *conditionalWriter) replay(step Step) (found bool, err error) {
 	if !c.IsResumed() {
 		return false, nil
 	}
-	rec, found, err := cluster.Recorded(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
+	rec, found, err := cluster.Recorded(c.Req.Context(), c.handlers.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
 	switch out := &rec.Outcome; {
 	case err != nil || !found:
 		return false, err
@@ -162,7 +162,7 @@ func (w *conditionalWriter) replay(step Step) (found bool, err error) {
 // propose proposes one command for the first pending changes, and processes its outcome.
 func (w *conditionalWriter) propose(step Step) error {
 	if w.stale {
-		if err := w.c.ReadLatest(w.refresh); err != nil {
+		if err := w.call.ReadLatest(w.refresh); err != nil {
 			return err
 		}
 		if len(w.pending) == 0 {
@@ -178,7 +178,7 @@ func (w *conditionalWriter) propose(step Step) error {
 		ch := &w.pending[i]
 		var when command.When
 		switch {
-		case !w.c.HasQueryCondition():
+		case !w.call.HasQueryCondition():
 		// A frequently updated entity might never keep its version for long enough, so let the
 		// state machine evaluate the condition. A batch of deletions compares versions instead.
 		case w.equivalent != "" && (n == 1 || !ch.deletes()):
@@ -192,7 +192,7 @@ func (w *conditionalWriter) propose(step Step) error {
 	if len(ops) > 1 {
 		op = command.Batch{Ops: ops, Returning: true}
 	}
-	out, err := w.c.ProposeStep(op, step)
+	out, err := w.call.ProposeStep(op, step)
 	switch {
 	case err == nil:
 		w.size = min(2*w.size, w.maxSize)
@@ -233,17 +233,17 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 	w.wasted += len(ch.Patch)
 	var failure error
 	switch {
-	case fault.Is(rejection, fault.PreconditionFailed) && w.c.HasQueryCondition():
+	case fault.Is(rejection, fault.PreconditionFailed) && w.call.HasQueryCondition():
 		w.conflicts++
 		if w.conflicts == maxConflicts {
 			return errContended()
 		}
-		w.equivalent = rule.Equivalent(w.c.selected.condition)
+		w.equivalent = rule.Equivalent(w.call.selected.condition)
 		return nil
 	case !w.skips(rejection):
 		failure = rejection
 	case fault.Is(rejection, fault.Unauthorized):
-		failure = w.c.ReadLatest(func(v *storage.View) error { return w.checkProtected(v, ch) })
+		failure = w.call.ReadLatest(func(v *storage.View) error { return w.checkProtected(v, ch) })
 		if failure == nil {
 			w.Denied = rejection
 		}
@@ -251,7 +251,7 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 	if failure != nil && i > 0 {
 		return nil // Apply the earlier changes before the request fails.
 	}
-	w.c.bulk.reject(ch.Entity.ID, cmp.Or(failure, rejection))
+	w.call.bulk.reject(ch.Entity.ID, cmp.Or(failure, rejection))
 	w.skip(i)
 	return failure
 }
@@ -262,7 +262,7 @@ func (w *conditionalWriter) skip(i int) { w.pending, w.conflicts = slices.Delete
 // the caller may otherwise update. Unlike a denial by a rule, this fails the request, but the state
 // machine reports both with the same code.
 func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
-	settings, err := storage.ReadSettings(v, w.c.Req.App.Number, ch.Collection)
+	settings, err := storage.ReadSettings(v, w.call.Req.App.Number, ch.Collection)
 	if err != nil {
 		return err
 	}
@@ -276,9 +276,9 @@ func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
 	if !allowed {
 		return nil
 	}
-	return compiled.WithModel(w.c.Req, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
+	return compiled.WithModel(w.call.Req, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
 		meter := work.NewMeter(command.DefaultBudget)
-		_, err := m.CheckPatch(meter, ch.Entity.JSON, ch.Patch, w.c.Viewer().Mask(&settings).For(ch.Entity.ID))
+		_, err := m.CheckPatch(meter, ch.Entity.JSON, ch.Patch, w.call.Viewer().Mask(&settings).For(ch.Entity.ID))
 		if meter.Exceeded() { // The state machine has the same limit, so this check did not cause the denial.
 			return nil
 		}
@@ -298,7 +298,7 @@ func (w *conditionalWriter) ruleAllows(v *storage.View, ch *Change, cache ruleMa
 		if len(cache) == maxRuleMatchers {
 			clear(cache)
 		}
-		settings, err := storage.ReadSettings(v, w.c.Req.App.Number, ch.Collection)
+		settings, err := storage.ReadSettings(v, w.call.Req.App.Number, ch.Collection)
 		if err != nil {
 			return false, err
 		}
@@ -306,11 +306,11 @@ func (w *conditionalWriter) ruleAllows(v *storage.View, ch *Change, cache ruleMa
 		if ch.deletes() {
 			row = settings.Rules[entity.RuleDelete]
 		}
-		if cache[ch.Collection], err = w.c.Viewer().RuleMatcher(v, w.c.Req.App.Number, row); err != nil {
+		if cache[ch.Collection], err = w.call.Viewer().RuleMatcher(v, w.call.Req.App.Number, row); err != nil {
 			return false, err
 		}
 	}
-	err = w.c.Req.Compute(len(ch.Entity.JSON), func() (err error) {
+	err = w.call.Req.Compute(len(ch.Entity.JSON), func() (err error) {
 		allowed, err = cache[ch.Collection](&ch.Entity)
 		return err
 	})
@@ -322,21 +322,21 @@ func (w *conditionalWriter) ruleAllows(v *storage.View, ch *Change, cache ruleMa
 func (w *conditionalWriter) refresh(v *storage.View) error {
 	rules := ruleMatchers{}
 	for n, bytes := 0, 0; w.hasCapacity(n, bytes); {
-		if err := w.c.Req.Context().Err(); err != nil {
+		if err := w.call.Req.Context().Err(); err != nil {
 			return fault.Wrap(err, fault.Timeout, "timed out while checking the selected entities; the request may have taken effect")
 		}
 		ch := &w.pending[n]
 		if w.equivalent != "" { // The state machine would not follow a reference.
-			settings, _, err := storage.SharedSettings(v, w.c.Req.App.Number, ch.Collection)
-			if err != nil || model.HasRelations(w.c.selected.condition, settings) {
+			settings, _, err := storage.SharedSettings(v, w.call.Req.App.Number, ch.Collection)
+			if err != nil || model.HasRelations(w.call.selected.condition, settings) {
 				w.equivalent = ""
 			}
 		}
-		e, keep, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
+		e, keep, err := storage.ReadEntityByID(v, w.call.Req.App.Number, ch.Collection, ch.Entity.ID)
 		needsRecheck := keep && (!ch.matched || e.ETag() != ch.Entity.ETag())
 		if err == nil && needsRecheck {
 			ch.Entity, ch.matched = e, true
-			err = w.c.ForType(ch.Type).Recheck(v, e.ID)
+			err = w.call.ForType(ch.Type).Recheck(v, e.ID)
 		}
 		reason := NotFound()
 		if err == nil && keep && w.Denied != nil {
@@ -347,7 +347,7 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 		case err == nil && keep:
 			n, bytes = n+1, bytes+len(ch.Entity.JSON)+len(ch.Patch)
 		case err == nil, fault.Is(err, fault.ServiceResourceNotFound):
-			w.c.bulk.reject(ch.Entity.ID, reason)
+			w.call.bulk.reject(ch.Entity.ID, reason)
 			w.skip(n)
 		default:
 			return err
@@ -366,8 +366,8 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 			written = append(written, entity.Entity{ID: step.ID, Rev: step.ETag.Rev, Modified: step.ETag.Modified})
 		}
 	}
-	w.c.RecordChanged(written...)
-	return w.c.ReadLatest(func(v *storage.View) (err error) {
+	w.call.RecordChanged(written...)
+	return w.call.ReadLatest(func(v *storage.View) (err error) {
 		for _, e := range written {
 			i := slices.IndexFunc(w.pending, func(ch Change) bool { return ch.Entity.ID == e.ID })
 			if i < 0 {
@@ -380,7 +380,7 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 				}
 			}
 			if replayed {
-				readable, err := w.c.Reader().CanSee(v, ch.Type, &query.Row{Collection: ch.Collection, Entity: e})
+				readable, err := w.call.Reader().CanSee(v, ch.Type, &query.Row{Collection: ch.Collection, Entity: e})
 				if err != nil {
 					return err
 				}
@@ -392,7 +392,7 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 			}
 			w.Entities, w.Collections = append(w.Entities, e), append(w.Collections, ch.Type.Collection)
 			for k := range i { // An earlier attempt has skipped these.
-				w.c.bulk.reject(w.pending[k].Entity.ID, errNoLongerMatches)
+				w.call.bulk.reject(w.pending[k].Entity.ID, errNoLongerMatches)
 			}
 			clear(w.pending[:i+1]) // Free the selected versions.
 			w.pending, w.conflicts = w.pending[i+1:], 0
@@ -412,7 +412,7 @@ func (w *conditionalWriter) writtenVersion(v *storage.View, ch *Change, version 
 	if hasVersion {
 		return ch.Entity, nil
 	}
-	e, found, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
+	e, found, err := storage.ReadEntityByID(v, w.call.Req.App.Number, ch.Collection, ch.Entity.ID)
 	if !found || e.ETag() != version {
 		e = entity.Entity{ID: ch.Entity.ID, Created: ch.Entity.Created, Modified: version.Modified, Rev: version.Rev}
 		e.Truncate()

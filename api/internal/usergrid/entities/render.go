@@ -15,7 +15,7 @@ import (
 )
 
 // Shape returns the response format of the entities of the call's collection.
-func (c *Call) Shape() *wire.Shape { return c.h.shapeOf(c.Type, c.Path) }
+func (c *Call) Shape() *wire.Shape { return c.handlers.shapeOf(c.Type, c.Path) }
 
 // shapeOf returns the response format for entities of type typ under the given path.
 func (h *Handlers) shapeOf(typ *schema.Type, path string) *wire.Shape {
@@ -63,8 +63,8 @@ func appendWithConnections(c *Call, v *storage.View, resp *wire.Response, entiti
 	if err != nil {
 		return err
 	}
-	s := PageWriter{c: c, v: v}
-	s.out, s.in = connectionDirections(c)
+	s := PageWriter{call: c, view: v}
+	s.outgoing, s.incoming = connectionDirections(c)
 	shape := c.Shape()
 	for i := range entities {
 		var d wire.Details
@@ -92,19 +92,19 @@ func respondOne(c *Call, entities []entity.Entity) (*wire.Response, error) {
 
 // PageWriter adds the results of a query to a response.
 type PageWriter struct {
-	c        *Call
-	v        *storage.View
-	resp     *wire.Response
-	path     func(*schema.Type) string // returns the path prefix for entities of a type
-	shapes   map[entity.CollectionID]collectionFormat
-	cached   int                    // total size of the filters in shapes, in bytes
-	project  *projection.Projection // nil if entities are returned in full
-	in, out  bool                   // whether to include incoming and outgoing connections
-	near     bool                   // whether to include distances
-	denied   bool                   // whether the last memory reservation failed
-	limit    int                    // maximum number of rows of an aggregate
-	expander *expander              // nil if the request has no expand parameter
-	steps    []*expandStep          // steps to apply to each entity
+	call               *Call
+	view               *storage.View
+	resp               *wire.Response
+	path               func(*schema.Type) string // returns the path prefix for entities of a type
+	shapes             map[entity.CollectionID]collectionFormat
+	cached             int                    // total size of the filters in shapes, in bytes
+	project            *projection.Projection // nil if entities are returned in full
+	incoming, outgoing bool                   // whether to include incoming and outgoing connections
+	near               bool                   // whether to include distances
+	denied             bool                   // whether the last memory reservation failed
+	limit              int                    // maximum number of rows of an aggregate
+	expander           *expander              // nil if the request has no expand parameter
+	steps              []*expandStep          // steps to apply to each entity
 
 	collected *collector // replaces resp for a [Read] without a Response
 	truncator *Truncator // nil for a response without expansions
@@ -115,8 +115,8 @@ type PageWriter struct {
 // as "/items". It makes later pages of the query end early with a cursor if resp lacks memory. A
 // direct query has no cursor, so it waits instead.
 func (c *Call) NewPageWriter(v *storage.View, queryReq *query.Request, resp *wire.Response, path func(*schema.Type) string) *PageWriter {
-	s := &PageWriter{c: c, v: v, resp: resp, path: path, shapes: map[entity.CollectionID]collectionFormat{}, project: projection.Of(queryReq.Query), limit: queryReq.Limit}
-	s.out, s.in = connectionDirections(c)
+	s := &PageWriter{call: c, view: v, resp: resp, path: path, shapes: map[entity.CollectionID]collectionFormat{}, project: projection.Of(queryReq.Query), limit: queryReq.Limit}
+	s.outgoing, s.incoming = connectionDirections(c)
 	s.near = len(queryReq.Query.Circles()) > 0 || queryReq.Query.HasNear()
 	if resp != nil && queryReq.Query.Direct == nil {
 		queryReq.HasCapacity = resp.HasCapacity
@@ -160,17 +160,17 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 	if shape, ok := s.shapes[id]; ok {
 		return shape, nil
 	}
-	typ := s.c.Type
-	if own, err := s.c.TypeOf(s.v, id); err != nil {
+	typ := s.call.Type
+	if own, err := s.call.TypeOf(s.view, id); err != nil {
 		return collectionFormat{}, err
 	} else if own != nil {
 		typ = own
 	}
-	filter, err := s.c.filter(s.v, typ, id)
+	filter, err := s.call.filter(s.view, typ, id)
 	if err != nil {
 		return collectionFormat{}, err
 	}
-	shape := collectionFormat{s.c.h.shapeOf(typ, s.path(typ)), typ, s.c.h.kindOf(typ), filter}
+	shape := collectionFormat{s.call.handlers.shapeOf(typ, s.path(typ)), typ, s.call.handlers.kindOf(typ), filter}
 	if s.collected != nil {
 		shape.Sets = nil
 		shape.Collections = nil
@@ -213,9 +213,9 @@ func (s *PageWriter) page(page *query.Page) error {
 			size = s.expander.bytes
 		}
 		size += len(page.Rows[i].Entity.JSON)
-		exceedsActionPage := size > actionPageBytes && s.collected == nil && !s.c.Req.ActionOf.IsZero()
+		exceedsActionPage := size > actionPageBytes && s.collected == nil && !s.call.Req.ActionOf.IsZero()
 		if exceedsActionPage && i > 0 {
-			if err := truncate(s.c, page, i, nil); err != nil {
+			if err := truncate(s.call, page, i, nil); err != nil {
 				return err
 			}
 			if len(page.Rows) == i { // A direct query cannot end early.
@@ -224,7 +224,7 @@ func (s *PageWriter) page(page *query.Page) error {
 		}
 		err := s.Row(&page.Rows[i])
 		if s.denied && s.collected == nil {
-			err = truncate(s.c, page, i, err)
+			err = truncate(s.call, page, i, err)
 		}
 		if err != nil {
 			return err
@@ -259,7 +259,7 @@ func (s *PageWriter) filterRow(row *query.Row, check Check) (e visible.Entity, s
 		return e, shape, err
 	}
 	if s.collected == nil { // Rendering depends on the time, which a read set cannot cover.
-		row, err = s.c.render(shape.kind, row)
+		row, err = s.call.render(shape.kind, row)
 	}
 	if err == nil {
 		e, err = check(shape.filter, row)
@@ -312,7 +312,7 @@ func (s *PageWriter) RowWith(row *query.Row, check Check) error {
 	}
 	// A write reserves the memory for whole entities before it modifies any data, so that it cannot
 	// run out of memory afterward.
-	if s.collected != nil || s.project != nil || s.c.Req.Method() == "GET" {
+	if s.collected != nil || s.project != nil || s.call.Req.Method() == "GET" {
 		err = s.reserve(shape.Size(e.Content(), details) + listSize)
 		if err != nil {
 			return err
@@ -346,7 +346,7 @@ func (s *PageWriter) describe(d *wire.Details, typ *schema.Type, row *query.Row,
 
 // reduce stores the properties that the query selects from an entity in d.
 func (s *PageWriter) reduce(e *visible.Entity, typ string, d *wire.Details, reserve func(n int) error) error {
-	return s.c.Req.Compute(len(e.Content().JSON), func() (err error) {
+	return s.call.Req.Compute(len(e.Content().JSON), func() (err error) {
 		d.Properties, err = s.project.Reduce(e, typ, reserve)
 		return err
 	})
@@ -359,12 +359,12 @@ func (s *PageWriter) verbs(d *wire.Details, c entity.CollectionID, e *entity.Ent
 		return false, nil
 	}
 	end := entity.End{Collection: c, Seq: e.Seq}
-	if s.out && e.HasOut {
+	if s.outgoing && e.HasOut {
 		if d.Out, err = s.verbNames(end, keys.Outbound); err != nil {
 			return false, err
 		}
 	}
-	if s.in && e.HasIn {
+	if s.incoming && e.HasIn {
 		if d.In, err = s.verbNames(end, keys.Inbound); err != nil {
 			return false, err
 		}
@@ -383,7 +383,7 @@ func HiddenVerb(verb string) bool {
 }
 
 func (s *PageWriter) verbNames(end entity.End, direction byte) ([]string, error) {
-	list, err := storage.Verbs(s.v, s.c.Req.App.Number, end, direction, maxMetadataVerbs)
+	list, err := storage.Verbs(s.view, s.call.Req.App.Number, end, direction, maxMetadataVerbs)
 	if err != nil {
 		return nil, err
 	}

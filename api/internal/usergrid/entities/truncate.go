@@ -123,7 +123,7 @@ func (s *PageWriter) fit(col entity.CollectionID, e *visible.Entity, d *wire.Det
 	t, loaded := s.truncator, len(e.Content().JSON)
 	t.apply(e, d, capacity)
 	if d.Truncated != 0 && t.ForScript {
-		t.sources = append(t.sources, truncatedSource{PageWriter{c: s.c, v: s.v, project: s.project}, entity.End{Collection: col, Seq: e.Content().Seq}})
+		t.sources = append(t.sources, truncatedSource{PageWriter{call: s.call, view: s.view, project: s.project}, entity.End{Collection: col, Seq: e.Content().Seq}})
 	}
 	return s.collected.count(loaded, len(propertiesOf(e, d)))
 }
@@ -136,7 +136,7 @@ func (t *Truncator) Properties(number int, reserve func(bytes int) error) ([]byt
 		return nil, fault.New(fault.IllegalArgument, "unknown truncated entity %d", number)
 	}
 	s, end := t.sources[number-1].writer, t.sources[number-1].end
-	stored, _, err := storage.ReadEntity(s.v.Transient(), s.c.Req.App.Number, end.Collection, end.Seq)
+	stored, _, err := storage.ReadEntity(s.view.Transient(), s.call.Req.App.Number, end.Collection, end.Seq)
 	if err != nil {
 		return nil, err
 	}

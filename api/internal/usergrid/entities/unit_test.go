@@ -90,7 +90,7 @@ func TestPageWriterKeepsFewLargeMasks(t *testing.T) {
 	}
 	v := state.View(1)
 	defer v.Close()
-	c := &Call{h: New(Parts{}), Type: schema.Group.Type(), Req: &wire.Request{App: &wire.Application{Number: app}, Principal: &auth.Principal{}}}
+	c := &Call{handlers: New(Parts{}), Type: schema.Group.Type(), Req: &wire.Request{App: &wire.Application{Number: app}, Principal: &auth.Principal{}}}
 	c.requestState = &requestState{}
 	s := c.NewPageWriter(v, &query.Request{Query: wholeEntities}, nil, func(*schema.Type) string { return "/" })
 	for id := range collections {
@@ -105,7 +105,7 @@ func TestWriteByQueryCachesFewRuleMatchers(t *testing.T) {
 	defer v.Close()
 	req, done := wire.Internal(t.Context(), &wire.Application{Number: entity.FirstApp}, &auth.Principal{}, auth.Access{})
 	defer done()
-	w, cache := conditionalWriter{c: &Call{Req: req}}, ruleMatchers{}
+	w, cache := conditionalWriter{call: &Call{Req: req}}, ruleMatchers{}
 	for id := range entity.CollectionID(3 * maxRuleMatchers) {
 		allowed, err := w.ruleAllows(v, &Change{Row: query.Row{Collection: id + 1}}, cache)
 		if err != nil || !allowed || len(cache) > maxRuleMatchers {

@@ -157,7 +157,7 @@ func (c *Call) SetNameFromPath(doc *document.Document, t command.Target) error {
 // Patch parses the body of a PUT request as a patch. The target t is the entity to update, or nil
 // for a bulk update. If the patch sets a unique property, Patch also returns that property's name.
 func (c *Call) Patch(t *command.Target) (patch []byte, unique string, err error) {
-	if !c.h.offered(c.Type) {
+	if !c.handlers.offered(c.Type) {
 		return nil, "", NotImplemented(c.Type.Collection)
 	}
 	if c.Kind.WriteGuard != nil {

@@ -50,7 +50,7 @@ func (c *Call) FilterAfterWrite(use func(*visible.Filter) error) error {
 	if c.Req.Access.Everything() {
 		return withView(nil)
 	}
-	v, _, err := c.h.parts.Cluster.StaleView(c.Req.Context(), c.Req.App.Number)
+	v, _, err := c.handlers.parts.Cluster.StaleView(c.Req.Context(), c.Req.App.Number)
 	if err != nil {
 		return err
 	}

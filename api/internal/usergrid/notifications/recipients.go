@@ -160,8 +160,8 @@ func targetQuery(text string) (*ql.Query, error) {
 func (r Recipients) Devices(
 	ctx context.Context, v *storage.View, app entity.AppID, pathQuery, filters []byte, useGraph bool, position []byte, limit int,
 ) (devices []entity.Entity, next []byte, err error) {
-	w := walk{Recipients: r, ctx: ctx, v: v, app: app, limit: max(limit, 1), left: maxWalkEntities}
-	w.steps, w.by, err = parseTarget(pathQuery)
+	w := walk{Recipients: r, ctx: ctx, view: v, app: app, limit: max(limit, 1), left: maxWalkEntities}
+	w.steps, w.sender, err = parseTarget(pathQuery)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -192,10 +192,10 @@ func (r Recipients) Devices(
 type walk struct {
 	Recipients
 	ctx       context.Context
-	v         *storage.View
+	view      *storage.View
 	app       entity.AppID
 	steps     []step
-	by        query.Viewer   // sender of the notification, whose read rules apply
+	sender    query.Viewer   // sender of the notification, whose read rules apply
 	positions []stepPosition // current position at each level of the recipient path
 	filters   []byte
 	limit     int
@@ -239,7 +239,7 @@ func (w *walk) stopped() bool {
 func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 	s := &w.steps[i]
 	typ := schema.Default(s.collection)
-	col, ok, err := storage.ReadCollectionID(w.v, w.app, typ.Collection)
+	col, ok, err := storage.ReadCollectionID(w.view, w.app, typ.Collection)
 	if err != nil {
 		return true, err
 	}
@@ -299,7 +299,7 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 		return true, nil
 	}
 	if i > 0 {
-		revoked, err := storage.IsRevokedDevice(w.v, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq})
+		revoked, err := storage.IsRevokedDevice(w.view, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq})
 		if err != nil {
 			return true, err
 		}
@@ -308,7 +308,7 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 		}
 	}
 	w.bytes += len(row.Entity.JSON)
-	if err := w.v.Keep(len(row.Entity.JSON)); err != nil {
+	if err := w.view.Keep(len(row.Entity.JSON)); err != nil {
 		return false, err
 	}
 	row.Entity.JSON = slices.Clone(row.Entity.JSON) // Small rows share blocks with rejected rows.
@@ -318,7 +318,7 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 
 // walkNamed is like walkStep, for a step that selects a single entity by ID.
 func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner entity.End) (done bool, err error) {
-	e, found, err := storage.ReadEntityByID(w.v, w.app, col, w.steps[i].id)
+	e, found, err := storage.ReadEntityByID(w.view, w.app, col, w.steps[i].id)
 	if err != nil {
 		return true, err
 	}
@@ -326,8 +326,8 @@ func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner
 		return true, nil
 	}
 	row := &query.Row{Collection: col, Entity: e}
-	if w.by.User != e.ID || typ.Grantee != schema.User { // Users can always see their own entity.
-		sees, err := w.by.Admit(w.v, w.app, row)
+	if w.sender.User != e.ID || typ.Grantee != schema.User { // Users can always see their own entity.
+		sees, err := w.sender.Admit(w.view, w.app, row)
 		if err != nil {
 			return true, err
 		}
@@ -336,7 +336,7 @@ func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner
 		}
 	}
 	if i > 0 {
-		connected, err := hops[w.steps[i-1].collection].connects(w.v, w.app, owner, entity.End{Collection: col, Seq: e.Seq})
+		connected, err := hops[w.steps[i-1].collection].connects(w.view, w.app, owner, entity.End{Collection: col, Seq: e.Seq})
 		if err != nil {
 			return true, err
 		}
@@ -352,7 +352,7 @@ func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner
 // must tolerate duplicate devices.
 func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner entity.End) ([]query.Row, string, error) {
 	s := &w.steps[i]
-	req := query.Request{App: w.app, For: w.by, From: entities.SourceOf(col, typ), Query: s.query, Limit: ownerPageSize, Cursor: w.positions[i].cursor}
+	req := query.Request{App: w.app, For: w.sender, From: entities.SourceOf(col, typ), Query: s.query, Limit: ownerPageSize, Cursor: w.positions[i].cursor}
 	req.Inner = entities.AnyInnerSource // See [call.validateQueries].
 	if i == len(w.steps)-1 {
 		req.Limit = min(w.limit-len(w.found), entities.MaxLimit)
@@ -366,7 +366,7 @@ func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner enti
 	}
 	if i > 0 {
 		sub := hops[w.steps[i-1].collection]
-		verb, ok, err := storage.VerbID(w.v, w.app, sub.verb)
+		verb, ok, err := storage.VerbID(w.view, w.app, sub.verb)
 		if err != nil || !ok {
 			return nil, "", err
 		}
@@ -376,11 +376,11 @@ func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner enti
 			Collection: func(id entity.CollectionID) (query.Collection, bool) { return from, id == col },
 		}
 	}
-	page, err := w.engine.Run(w.ctx, w.v, &req)
+	page, err := w.engine.Run(w.ctx, w.view, &req)
 	if fault.Is(err, fault.IllegalArgument) && req.Cursor != "" {
 		clear(w.positions[i:])
 		req.Cursor = ""
-		page, err = w.engine.Run(w.ctx, w.v, &req)
+		page, err = w.engine.Run(w.ctx, w.view, &req)
 	}
 	if err != nil {
 		return nil, "", err
