@@ -74,7 +74,13 @@ func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 		}
 		for i := range stored {
 			typ, err := c.TypeNamed(stored[i].Name)
-			if err != nil || !typ.Supported || !req.Access.Everything() && !req.Access.May(auth.Get, []string{stored[i].Name}) {
+			if err != nil {
+				continue
+			}
+			if !typ.Supported {
+				continue
+			}
+			if !req.Access.Everything() && !req.Access.May(auth.Get, []string{stored[i].Name}) {
 				continue
 			}
 			if len(all) == maxDescribed {
@@ -82,10 +88,11 @@ func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 			}
 			before := remaining
 			described, err := describeCollection(c, v, &stored[i], typ, &remaining)
-			if err == nil {
-				err = req.Reserve(collectionBytes + declaredFactor*(before.declared-remaining.declared) + shapeBytes*(before.shapes-remaining.shapes))
-			}
 			if err != nil {
+				return err
+			}
+			size := collectionBytes + declaredFactor*(before.declared-remaining.declared) + shapeBytes*(before.shapes-remaining.shapes)
+			if err := req.Reserve(size); err != nil {
 				return err
 			}
 			all = append(all, described)
@@ -126,7 +133,7 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 	if c.Viewer().RestrictedBy(&settings) || mask != nil {
 		return d, nil
 	}
-	s := sample{req: c.Req, v: v, app: c.Req.App.Number, c: col.ID, names: map[string]bool{}, remaining: remaining}
+	s := sample{req: c.Req, view: v, app: c.Req.App.Number, collection: col.ID, names: map[string]bool{}, remaining: remaining}
 	if err := s.read(); err != nil {
 		return d, err
 	}
@@ -136,14 +143,14 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 
 // sample accumulates the properties found in a sample of a collection's entities.
 type sample struct {
-	req       *wire.Request
-	v         *storage.View
-	app       entity.AppID
-	c         entity.CollectionID
-	shape     openapi.Shape
-	names     map[string]bool // case-folded names of the properties seen so far
-	remaining *samplingBudget
-	used      int // bytes counted for this collection
+	req        *wire.Request
+	view       *storage.View
+	app        entity.AppID
+	collection entity.CollectionID
+	shape      openapi.Shape
+	names      map[string]bool // case-folded names of the properties seen so far
+	remaining  *samplingBudget
+	used       int // bytes counted for this collection
 }
 
 // mayRead reports whether another entity may be sampled. It returns false once limit bytes have
@@ -158,10 +165,13 @@ func (s *sample) count(bytes int) {
 }
 
 func (s *sample) read() error {
-	if err := s.addNewest(); err != nil || !s.mayRead(maxCollectionBytes) {
+	if err := s.addNewest(); err != nil {
 		return err
 	}
-	names, _, err := storage.IndexedProperties(s.v, s.app, s.c, "", entities.MaxLimit)
+	if !s.mayRead(maxCollectionBytes) {
+		return nil
+	}
+	names, _, err := storage.IndexedProperties(s.view, s.app, s.collection, "", entities.MaxLimit)
 	if err != nil {
 		return err
 	}
@@ -169,7 +179,8 @@ func (s *sample) read() error {
 	for _, name := range names {
 		s.count(len(name))
 		top, _, _ := strings.Cut(name, ".")
-		if s.names[top] || lookups == maxCollectionLookups || s.remaining.lookups <= 0 || !s.mayRead(maxCollectionBytes) {
+		mayLookUp := lookups != maxCollectionLookups && s.remaining.lookups > 0
+		if s.names[top] || !mayLookUp || !s.mayRead(maxCollectionBytes) {
 			continue
 		}
 		lookups++
@@ -182,7 +193,7 @@ func (s *sample) read() error {
 }
 
 func (s *sample) addNewest() (err error) {
-	it, err := storage.ScanEntities(s.v, s.app, s.c, 0, 0)
+	it, err := storage.ScanEntities(s.view, s.app, s.collection, 0, 0)
 	if err != nil {
 		return err
 	}
@@ -201,16 +212,16 @@ func (s *sample) addNewest() (err error) {
 
 // addByProperty samples the entities with the smallest and largest values of an indexed property.
 func (s *sample) addByProperty(name string) (err error) {
-	stored, err := s.v.StorageOf(s.app, s.c)
+	stored, err := s.view.StorageOf(s.app, s.collection)
 	if err != nil {
 		return err
 	}
-	id, ok, err := storage.PropertyID(s.v, s.app, stored, name)
+	id, ok, err := storage.PropertyID(s.view, s.app, stored, name)
 	if err != nil || !ok {
 		return err
 	}
-	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id)
-	it, err := s.v.Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, stored, id+1))
+	lower := keys.AppendOrdered(nil, s.view.Partition(), s.app, stored, id)
+	it, err := s.view.Scan(lower, keys.AppendOrdered(nil, s.view.Partition(), s.app, stored, id+1))
 	if err != nil {
 		return err
 	}
@@ -219,7 +230,7 @@ func (s *sample) addByProperty(name string) (err error) {
 		if !found() {
 			return it.Err()
 		}
-		e, ok, err := storage.ReadEntity(s.v, s.app, s.c, keys.Tail(it.Key()))
+		e, ok, err := storage.ReadEntity(s.view, s.app, s.collection, keys.Tail(it.Key()))
 		if err == nil && ok {
 			err = s.add(&e)
 		}

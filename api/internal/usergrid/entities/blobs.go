@@ -47,7 +47,7 @@ func (c *Call) WantsData() bool {
 	if c.DataOnly() || c.noData || c.Req.Method() != "GET" {
 		return c.DataOnly()
 	}
-	data, _ := c.h.parts.Blobs.Wanted(c.Req.Header("Accept"))
+	data, _ := c.handlers.parts.Blobs.Wanted(c.Req.Header("Accept"))
 	return data
 }
 
@@ -57,7 +57,7 @@ func serveFile(c *Call, find func(v *storage.View) (visible.Entity, error)) (*wi
 	err := c.Read(func(v *storage.View) error {
 		e, err := find(v)
 		if err == nil {
-			send, err = c.h.parts.Blobs.Find(c, v, &e)
+			send, err = c.handlers.parts.Blobs.Find(c, v, &e)
 		}
 		return err
 	})
@@ -108,8 +108,11 @@ func (c *Call) singleEntity(v *storage.View, rows []query.Row) (visible.Entity, 
 		return visible.Entity{}, fault.New(fault.NotAcceptable, "request must select exactly one entity to download a file (got %d)", len(rows))
 	}
 	typ, err := c.TypeOf(v, rows[0].Collection)
-	if err != nil || typ == nil {
+	if err != nil {
 		return visible.Entity{}, err
+	}
+	if typ == nil {
+		return visible.Entity{}, nil
 	}
 	return c.ForType(typ).visibleRow(v, &rows[0])
 }
@@ -120,10 +123,14 @@ func (c *Call) singleEntity(v *storage.View, rows []query.Row) (visible.Entity, 
 // with every request.
 func Negotiate(c *Call, handle Handler) (*wire.Response, error) {
 	resp, err := handle(c)
-	if !c.WantsData() || c.DataOnly() || !fault.Is(err, fault.EntityNotFound) && !fault.Is(err, fault.NotAcceptable) {
+	if !c.WantsData() || c.DataOnly() {
 		return resp, err
 	}
-	if _, entity := c.h.parts.Blobs.Wanted(c.Req.Header("Accept")); !entity {
+	lacksFile := fault.Is(err, fault.EntityNotFound) || fault.Is(err, fault.NotAcceptable)
+	if !lacksFile {
+		return resp, err
+	}
+	if _, entity := c.handlers.parts.Blobs.Wanted(c.Req.Header("Accept")); !entity {
 		return resp, err
 	}
 	c.noData = true
@@ -138,5 +145,5 @@ func (c *Call) PrepareData(v *storage.View, rows []query.Row) (send func() (*wir
 	if err != nil {
 		return nil, err
 	}
-	return c.h.parts.Blobs.Find(c, v, &e)
+	return c.handlers.parts.Blobs.Find(c, v, &e)
 }

@@ -17,7 +17,7 @@ import (
 // serveCreate handles a POST to a collection, and a PUT without an entity or a query. The body is
 // either JSON or a form with a file. It may be a JSON array only if allowArray is set.
 func serveCreate(c *Call, allowArray bool) (*wire.Response, error) {
-	if resp, done, err := c.h.parts.Blobs.Create(c); done {
+	if resp, done, err := c.handlers.parts.Blobs.Create(c); done {
 		return resp, err
 	}
 	return c.CreateFrom(allowArray, c.CreateOne, func(text []byte) (*wire.Response, error) { return createMany(c, text) })
@@ -101,8 +101,11 @@ func (c *Call) reportActivation(resp *wire.Response, created []entity.Entity) er
 func createCommand(c *Call, text []byte) (*command.CreateEntities, error) {
 	id, created := NewID()
 	doc, err := c.Normalize(text, document.ForCreate, created)
-	if err != nil || !doc.Sent() && !c.strict {
+	if err != nil {
 		return nil, err
+	}
+	if !doc.Sent() && !c.strict {
+		return nil, nil
 	}
 	item, err := c.NewEntity(doc, id)
 	if err != nil {
@@ -134,7 +137,7 @@ func (c *Call) NewArray(text []byte) (op *command.CreateEntities, err error) {
 	}
 	// Write hooks may block, so if there are any, do not hold a slot in the CPU queue for the whole
 	// array. A slot is acquired separately for each element instead.
-	if _, hooked := c.Kind.Hooks.(WriteHooks); hooked || c.BeforeCreate != nil {
+	if c.Kind.WriteHooks != nil || c.BeforeCreate != nil {
 		return newArray(c, elements, len(text))
 	}
 	err = c.Req.Compute(len(text), func() (err error) {
@@ -154,14 +157,17 @@ func newArray(c *Call, elements [][]byte, size int) (*command.CreateEntities, er
 		}
 		item, err := c.NewItem(element)
 		if err != nil {
-			err = c.RejectElement(i, err)
-		} else {
-			op.Items = append(op.Items, item)
-			grown += max(0, len(item.JSON)-len(element))
-			// The body's charge does not cover the command's copies of the added bytes.
-			err = cmp.Or(CheckGrowth(grown), c.Req.ReserveResponse(size+2*grown))
+			if err := c.RejectElement(i, err); err != nil {
+				return nil, err
+			}
+			continue
 		}
-		if err != nil {
+		op.Items = append(op.Items, item)
+		grown += max(0, len(item.JSON)-len(element))
+		growthErr := CheckGrowth(grown)
+		// The body's charge does not cover the command's copies of the added bytes.
+		reserveErr := c.Req.ReserveResponse(size + 2*grown)
+		if err := cmp.Or(growthErr, reserveErr); err != nil {
 			return nil, err
 		}
 	}
@@ -240,8 +246,11 @@ func createInChunks(c *Call, op *command.CreateEntities) (all []entity.Entity, e
 		} else {
 			out, err = c.ProposeStep(part, Nth(at))
 		}
-		if err != nil || n == len(op.Items) {
+		if err != nil {
 			return out.Entities, err
+		}
+		if n == len(op.Items) {
+			return out.Entities, nil
 		}
 		all = append(all, out.Entities...)
 	}
@@ -252,8 +261,8 @@ func createInChunks(c *Call, op *command.CreateEntities) (all []entity.Entity, e
 // proposed separately, together with its additional commands.
 func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err error) {
 	separately := false
-	if hook, ok := c.Kind.Hooks.(CreationEffects); ok && len(op.Items) > 0 {
-		if separately, err = hook.CreatesSeparately(c); err != nil {
+	if c.Kind.CreationEffects != nil && len(op.Items) > 0 {
+		if separately, err = c.Kind.CreationEffects.CreatesSeparately(c); err != nil {
 			return all, err
 		}
 	}
@@ -298,16 +307,19 @@ func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err 
 // requires for a new entity. The create argument describes the entity that op may create. If it is
 // nil, WithCreation returns op unchanged.
 func (c *Call) WithCreation(typ *schema.Type, create *command.NewEntity, op command.Op) (command.Op, error) {
-	hook, ok := c.h.kindOf(typ).Hooks.(CreationEffects)
-	if create == nil || !ok {
+	effects := c.handlers.kindOf(typ).CreationEffects
+	if create == nil || effects == nil {
 		return op, nil
 	}
-	then, undo, err := hook.CreationCommands(c, create)
+	then, undo, err := effects.CreationCommands(c, create)
 	if undo != nil {
 		c.undo = append(c.undo, undo)
 	}
-	if err != nil || len(then) == 0 {
+	if err != nil {
 		return op, err
+	}
+	if len(then) == 0 {
+		return op, nil
 	}
 	return Together(op, then), nil
 }
@@ -355,16 +367,19 @@ func (c *Call) NewEntityAt(doc *document.Document, id entity.ID, t *command.Targ
 		}
 	}
 	var err error
-	switch hook, ok := c.Kind.Hooks.(WriteHooks); {
+	switch {
 	case c.BeforeCreate != nil:
 		err = c.BeforeCreate(doc, &item)
-	case ok:
-		err = hook.BeforeCreate(c, doc, &item)
+	case c.Kind.WriteHooks != nil:
+		err = c.Kind.WriteHooks.BeforeCreate(c, doc, &item)
 	}
 	if err != nil {
 		return item, err
 	}
-	if err := cmp.Or(doc.RequireAll(c.Type), c.CheckName(doc, t)); err != nil {
+	if err := doc.RequireAll(c.Type); err != nil {
+		return item, err
+	}
+	if err := c.CheckName(doc, t); err != nil {
 		return item, err
 	}
 	item.JSON, err = doc.JSON(document.ForCreate)
@@ -385,15 +400,25 @@ func (c *Call) SetTimes(item *command.NewEntity, doc *document.Document) error {
 	now := time.Now().UnixMilli()
 	item.Created, item.Modified = now, now
 	if !c.Req.Access.Everything() {
-		if owner, err := c.IsOwnerApplication(); err != nil || owner {
+		owner, err := c.IsOwnerApplication()
+		if err != nil {
 			return err
+		}
+		if owner {
+			return nil
 		}
 		settings, err := c.CurrentSettings()
-		if err != nil || settings.Rules != (entity.RowRules{}) || len(settings.Dependents) > 0 {
+		if err != nil {
 			return err
 		}
+		isReadByRules := settings.Rules != (entity.RowRules{}) || len(settings.Dependents) > 0
+		if isReadByRules {
+			return nil
+		}
 	}
-	if ms, ok := item.ID.Time(); ok && ms >= 0 && !c.strict && item.ID.Version() == 1 {
+	ms, ok := item.ID.Time()
+	hasVersion1Time := ok && ms >= 0 && item.ID.Version() == 1
+	if hasVersion1Time && !c.strict {
 		item.Created, item.Modified = ms, 0
 	}
 	if created, ok := doc.Time("created"); ok {
@@ -410,19 +435,22 @@ func (c *Call) SetTimes(item *command.NewEntity, doc *document.Document) error {
 // argument is the UUID specified by the client, or zero. The result is nil if the body has no
 // properties and no UUID was specified.
 func (c *Call) NewFromBody(text []byte, chosen entity.ID) (*command.NewEntity, error) {
-	if !c.h.offered(c.Type) {
+	if !c.handlers.offered(c.Type) {
 		return nil, NotImplemented(c.Type.Collection)
 	}
-	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
-		return nil, hook.DenyCreate()
+	if c.Kind.WriteGuard != nil {
+		return nil, c.Kind.WriteGuard.DenyCreate()
 	}
 	if err := authorizeChosenID(c, chosen); err != nil {
 		return nil, err
 	}
 	id, now := NewID()
 	doc, err := c.Normalize(text, document.ForCreate, now)
-	if err != nil || (!doc.Sent() && chosen.IsZero()) {
+	if err != nil {
 		return nil, err
+	}
+	if !doc.Sent() && chosen.IsZero() {
+		return nil, nil
 	}
 	var t *command.Target
 	if !chosen.IsZero() {

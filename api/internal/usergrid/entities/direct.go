@@ -1,7 +1,6 @@
 package entities
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -19,7 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Direct resolves names and builds batch operations without an HTTP request. It has the rights of
+// Direct resolves names and builds write commands without an HTTP request. It has the rights of
 // an administrator and reads one view. Names are data: "me", "all" and matrix parameters have no
 // special meaning. It is not safe for concurrent use.
 type Direct struct{ call *Call }
@@ -57,8 +56,14 @@ func (c *Call) IsHiddenOrphan(v *storage.View, e *entity.Entity) (bool, error) {
 		return false, err
 	}
 	end, stored, err := storage.LocateID(v, c.Req.App.Number, e.ID)
-	if err := cmp.Or(err, c.queryContext().Err()); err != nil || !stored {
+	if err != nil {
 		return false, err
+	}
+	if err := c.queryContext().Err(); err != nil {
+		return false, err
+	}
+	if !stored {
+		return false, nil
 	}
 	return query.IsOrphan(v, c.Req.App.Number, end.Collection, e)
 }
@@ -86,7 +91,8 @@ func (h *Handlers) ListCall(ctx context.Context, app *wire.Application, p *auth.
 
 // Type returns the type of the collection with the given singular or plural name.
 func (h *Handlers) Type(name string, renames entity.Renames) (*schema.Type, error) {
-	if schema.IsCommand(name) || strings.HasPrefix(strings.ToLower(name), "_function") && len(name) <= len("_functions") || strings.ContainsAny(name, ";/") {
+	isFunctionRoute := strings.HasPrefix(strings.ToLower(name), "_function") && len(name) <= len("_functions")
+	if schema.IsCommand(name) || isFunctionRoute || strings.ContainsAny(name, ";/") {
 		return nil, fault.New(fault.IllegalArgument, "%.100q is not a valid collection name", name)
 	}
 	if kind := h.aliased(name); kind != nil {
@@ -104,15 +110,18 @@ func (h *Handlers) Type(name string, renames entity.Renames) (*schema.Type, erro
 
 // Type is like [Handlers.Type] for the application of d.
 func (d Direct) Type(name string) (*schema.Type, error) {
-	typ, err := d.call.h.Type(name, 0)
-	if err != nil || entity.RenameOf(typ.Collection) == 0 {
+	typ, err := d.call.handlers.Type(name, 0)
+	if err != nil {
 		return typ, err
+	}
+	if entity.RenameOf(typ.Collection) == 0 {
+		return typ, nil
 	}
 	renames, err := d.call.Renames()
 	if err != nil {
 		return nil, err
 	}
-	return d.call.h.Type(name, renames)
+	return d.call.handlers.Type(name, renames)
 }
 
 // Call returns a call for a collection and the names that follow it in a path.
@@ -123,8 +132,63 @@ func (d Direct) Call(typ *schema.Type, method string, names ...string) *Call {
 	return c
 }
 
-// Build returns the command of a batch operation. The segments of op exclude the collection.
-func (d Direct) Build(typ *schema.Type, op *Operation) (command.Op, error) {
+// Create returns the command that creates an entity from a JSON object.
+func (d Direct) Create(typ *schema.Type, body []byte) (command.Op, error) {
+	return d.build(typ, &Operation{Method: "POST", Body: body})
+}
+
+// Update returns the command that merges a JSON object into an existing entity.
+func (d Direct) Update(typ *schema.Type, id entity.ID, body []byte) (command.Op, error) {
+	op := &Operation{Method: "PUT", Segments: []string{id.String()}, Body: body}
+	op.Exists = true
+	return d.build(typ, op)
+}
+
+// Upsert returns the command that merges a JSON object into the entity with the given name or UUID.
+// The command creates a missing entity, unless the entity is a user.
+func (d Direct) Upsert(typ *schema.Type, name string, body []byte) (command.Op, error) {
+	return d.build(typ, &Operation{Method: "PUT", Segments: []string{name}, Body: body})
+}
+
+// Add returns the command that increments properties of the entity with the given name or UUID.
+// The command creates a missing entity that a name identifies, unless the entity is a user.
+func (d Direct) Add(typ *schema.Type, name string, addends []command.Addend) (command.Op, error) {
+	op := &Operation{Method: "PUT", Segments: []string{name}}
+	op.Add = addends
+	return d.build(typ, op)
+}
+
+// Delete returns the command that deletes an entity.
+func (d Direct) Delete(typ *schema.Type, id entity.ID) (command.Op, error) {
+	return d.build(typ, &Operation{Method: "DELETE", Segments: []string{id.String()}})
+}
+
+// Link identifies a connection by its verb and its two entities.
+type Link struct {
+	SourceType *schema.Type
+	Source     string // name or UUID
+	Verb       string
+	TargetType *schema.Type
+	Target     string // name or UUID
+}
+
+// segments returns the path of the connection, without the source's collection.
+func (l Link) segments() []string {
+	return []string{l.Source, l.Verb, l.TargetType.Collection, l.Target}
+}
+
+// Connect returns the command that creates a connection. It reads neither entity.
+func (d Direct) Connect(link Link) (command.Op, error) {
+	return d.build(link.SourceType, &Operation{Method: "POST", Segments: link.segments()})
+}
+
+// Disconnect returns the command that deletes a connection. It reads neither entity.
+func (d Direct) Disconnect(link Link) (command.Op, error) {
+	return d.build(link.SourceType, &Operation{Method: "DELETE", Segments: link.segments()})
+}
+
+// build returns the command of a batch operation. The segments of op exclude the collection.
+func (d Direct) build(typ *schema.Type, op *Operation) (command.Op, error) {
 	c := d.Call(typ, op.Method, op.Segments...)
 	if !isBatchable(c) {
 		return nil, fault.New(fault.IllegalArgument, "a mutation cannot make this change to the built-in collection %s; use an action%s", typ.Collection, typ.RenameHint())
@@ -134,16 +198,21 @@ func (d Direct) Build(typ *schema.Type, op *Operation) (command.Op, error) {
 		c.extraOps = nil
 		return nil, fault.New(fault.IllegalArgument, "this change to %s also changes credentials, which a mutation cannot do; use an action", typ.Collection)
 	}
-	if update, ok := p.op.(command.UpdateEntity); ok && err == nil && update.Create == nil && !op.Exists && p.missing != nil {
-		err = p.missing // The body is not valid for a new entity.
+	if err != nil {
+		return p.op, err
 	}
-	return p.op, err
+	update, isUpdate := p.op.(command.UpdateEntity)
+	isUpsert := isUpdate && !op.Exists
+	if isUpsert && update.Create == nil && p.missing != nil {
+		return p.op, p.missing // The body is not valid for a new entity.
+	}
+	return p.op, nil
 }
 
 // IsCustomVerb reports whether a case-folded word can connect entities of a collection.
 func (d Direct) IsCustomVerb(typ *schema.Type, verb string) bool {
 	c := d.Call(typ, "GET")
-	return c.isPlainSegment(verb) && c.h.parts.Connections.IsCustomVerb(c, verb)
+	return c.isPlainSegment(verb) && c.handlers.parts.Connections.IsCustomVerb(c, verb)
 }
 
 // HasAlias reports whether an alias would resolve to an entity with the given properties for an

@@ -145,8 +145,8 @@ func serve(c *Call) (*wire.Response, error) {
 	if sub := c.resource.subresource; sub != nil && sub.AuthorizesItself {
 		return sub.Serve(c)
 	}
-	if hook, ok := c.Kind.Hooks.(SelfAuthorizer); ok && hook.AuthorizesItself(c) {
-		if resp, done, err := hook.Intercept(c); done || err != nil {
+	if c.Kind.SelfAuthorizer != nil && c.Kind.SelfAuthorizer.AuthorizesItself(c) {
+		if resp, done, err := c.Kind.SelfAuthorizer.Intercept(c); done || err != nil {
 			return resp, err
 		}
 	}
@@ -159,7 +159,9 @@ func serve(c *Call) (*wire.Response, error) {
 	if err := authorizeCondition(c); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkSelection(c), checkStrictWrite(c)); err != nil {
+	selectionErr := checkSelection(c)
+	strictErr := checkStrictWrite(c)
+	if err := cmp.Or(selectionErr, strictErr); err != nil {
 		return nil, err
 	}
 	if err := resolveEntityPath(c); err != nil {
@@ -175,7 +177,7 @@ func serve(c *Call) (*wire.Response, error) {
 			}
 		}
 	}
-	if !c.h.offered(c.Type) {
+	if !c.handlers.offered(c.Type) {
 		return nil, NotImplemented(c.Type.Collection)
 	}
 	return Negotiate(c, dispatch)
@@ -207,7 +209,11 @@ func checkStrictWrite(c *Call) error {
 			return err
 		}
 	}
-	if method != "GET" && (form == FormEntity || form == FormCollection && (method == "POST" || !c.Params().Selects())) {
+	if method == "GET" {
+		return nil
+	}
+	createsEntities := form == FormCollection && (method == "POST" || !c.Params().Selects())
+	if form == FormEntity || createsEntities {
 		return c.CheckStrictSingle()
 	}
 	return nil
@@ -232,7 +238,7 @@ func dispatch(c *Call) (*wire.Response, error) {
 	case FormEntity:
 		return serveEntity(c, r.segments[1])
 	case FormRelation:
-		return c.h.parts.Connections.Serve(c)
+		return c.handlers.parts.Connections.Serve(c)
 	case FormSubresource:
 		return r.subresource.Serve(c)
 	}
@@ -265,11 +271,11 @@ func serveEntity(c *Call, segment string) (*wire.Response, error) {
 		return nil, err
 	}
 	if c.deletesFile() {
-		return c.h.parts.Blobs.Detach(c, t)
+		return c.handlers.parts.Blobs.Detach(c, t)
 	}
 	method := c.Req.Method()
 	if method == "PUT" || method == "POST" {
-		if resp, done, err := c.h.parts.Blobs.Attach(c, t); done {
+		if resp, done, err := c.handlers.parts.Blobs.Attach(c, t); done {
 			return resp, err
 		}
 	}
@@ -297,7 +303,7 @@ func serveCommand(c *Call) (*wire.Response, error) {
 		if word == "hello" && c.Req.Method() == "GET" {
 			return c.Req.Root().RawField("data", []byte(`{"say":"Hello!"}`)), nil
 		}
-		if handle := c.h.parts.Commands[word]; handle != nil {
+		if handle := c.handlers.parts.Commands[word]; handle != nil {
 			return handle(c)
 		}
 	}

@@ -45,8 +45,8 @@ func ServeList(c *Call, p *Params) (*wire.Response, error) {
 				queryReq.Start = e.Seq
 			}
 		}
-		if hook, ok := c.Kind.Hooks.(Orderer); ok {
-			if err := hook.OrderQuery(c, v, &queryReq); err != nil {
+		if c.Kind.Orderer != nil {
+			if err := c.Kind.Orderer.OrderQuery(c, v, &queryReq); err != nil {
 				return err
 			}
 		}
@@ -95,13 +95,15 @@ func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.R
 // The page is charged to the request, and Run waits if memory is low, unless [Call.NewPageWriter]
 // has prepared the query. Pages add up, unless [query.Request.Transient] is set.
 func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
-	queryReq.For, queryReq.Owner, queryReq.Inner = c.Viewer(), c.Req.App, c.Reader().InnerSource
+	queryReq.For = c.Viewer()
+	queryReq.Owner = c.Req.App
+	queryReq.Inner = c.Reader().InnerSource
 	hide, err := c.mustHideOrphans(v)
 	if err != nil {
 		return nil, err
 	}
 	queryReq.HideOrphans = hide
-	return c.h.parts.Engine.Run(c.queryContext(), v, queryReq)
+	return c.handlers.parts.Engine.Run(c.queryContext(), v, queryReq)
 }
 
 func (c *Call) queryContext() context.Context {

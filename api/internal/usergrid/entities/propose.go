@@ -73,7 +73,7 @@ func selectOnce(c *Call, queryReq *query.Request, run func() (*query.Page, error
 	if !ok {
 		return run()
 	}
-	all, err := cluster.SelectedBefore(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint)
+	all, err := cluster.SelectedBefore(c.Req.Context(), c.handlers.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint)
 	if err != nil {
 		return nil, err
 	}
@@ -148,10 +148,13 @@ func (c *Call) IsResumed() bool { return c.selected.resumed }
 // StepCompleted reports whether an earlier attempt of the request completed the given step.
 func (c *Call) StepCompleted(step Step) (bool, error) {
 	idem, ok, err := c.Req.IdempotencyKey(step.number())
-	if err != nil || !ok || !c.IsResumed() {
+	if err != nil {
 		return false, err
 	}
-	return cluster.Succeeded(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
+	if !ok || !c.IsResumed() {
+		return false, nil
+	}
+	return cluster.Succeeded(c.Req.Context(), c.handlers.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
 }
 
 // number packs a step into an integer, with the phase in the high bits followed by 20 bits each for
@@ -239,8 +242,9 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		auditOp(c, part)
 	}
 	cmd := command.Command{App: app, Op: op, Strict: c.strict, HideOrphans: !c.Req.ActionOf.IsZero()}
+	isApplicationUser := !by.User.IsZero() && app == c.Req.App.Number
 	// The command of an anonymous user would count as that of a full user after a concurrent upgrade.
-	if !by.User.IsZero() && app == c.Req.App.Number && (command.NeedsSession(op) || c.Req.Principal.AnonymousUser) {
+	if isApplicationUser && (command.NeedsSession(op) || c.Req.Principal.AnonymousUser) {
 		cmd.Session = SessionOf(c.Req)
 	}
 	idem, ok, err := c.Req.PrepareCommand(step.number())
@@ -251,7 +255,7 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		cmd.Request, cmd.Idempotent = idem.Command, &command.Idempotent{Key: idem.Key, Fingerprint: idem.Fingerprint, Selected: c.selected.next}
 		c.selected.next = nil // Attach the list of selected entities only to the request's first command.
 	}
-	out, err := cluster.Run(c.Req.Context(), retainingProposer{c.h.parts.Cluster, c.Req}, by, cmd)
+	out, err := cluster.Run(c.Req.Context(), retainingProposer{c.handlers.parts.Cluster, c.Req}, by, cmd)
 	if out.Fault != nil {
 		runAll(c.undo)
 	}

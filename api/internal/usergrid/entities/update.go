@@ -55,8 +55,8 @@ func serveUpdate(c *Call, t command.Target) (*wire.Response, error) {
 // MergeCommand returns the command that merges a JSON object into an existing entity. The command
 // does not create a missing entity.
 func (c *Call) MergeCommand(t command.Target, text []byte) (op command.UpdateEntity, err error) {
-	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
-		return op, hook.DenyUpdate()
+	if c.Kind.WriteGuard != nil {
+		return op, c.Kind.WriteGuard.DenyUpdate()
 	}
 	doc, err := c.Normalize(text, document.ForUpdate, c.Now())
 	if err != nil {
@@ -77,15 +77,15 @@ func (c *Call) PreparePatch(doc *document.Document, t *command.Target) error {
 		return err
 	}
 	n := len(doc.Properties) // Count the caller's properties before the hook adds any.
-	if hook, ok := c.Kind.Hooks.(WriteHooks); ok {
-		if err := hook.BeforeUpdate(c, doc, t); err != nil {
+	if c.Kind.WriteHooks != nil {
+		if err := c.Kind.WriteHooks.BeforeUpdate(c, doc, t); err != nil {
 			return err
 		}
 	}
 	if !c.ReadsEverything() {
 		c.SetSentPatch(&document.Document{Properties: slices.Clone(doc.Properties[:n])})
-		if hook, ok := c.Kind.Hooks.(Deriver); ok {
-			for _, property := range hook.DerivedProperties() {
+		if c.Kind.Deriver != nil {
+			for _, property := range c.Kind.Deriver.DerivedProperties() {
 				c.sentPatch.Remove(property)
 			}
 		}
@@ -116,9 +116,13 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 			return nil, err
 		}
 	}
-	if _, slow := c.Kind.Hooks.(SlowCreator); slow {
-		if _, found, err := c.Lookup(&t); err != nil || found {
+	if c.Kind.CreatesSlowly {
+		_, found, err := c.Lookup(&t)
+		if err != nil {
 			return nil, err
+		}
+		if found {
+			return nil, nil
 		}
 	}
 	if !t.ID.IsZero() {
@@ -137,10 +141,13 @@ func (c *Call) SetNameFromPath(doc *document.Document, t command.Target) error {
 		return c.MissingError()
 	}
 	alias := t.Aliases[len(t.Aliases)-1]
-	namer, hooked := c.Kind.Hooks.(Namer)
-	sent, ok := doc.Text(alias.Property)
-	if ok && (strings.EqualFold(strings.TrimSpace(sent), alias.Value) || hooked && namer.KeepsName(sent, alias.Value)) {
-		return nil
+	if sent, ok := doc.Text(alias.Property); ok {
+		if strings.EqualFold(strings.TrimSpace(sent), alias.Value) {
+			return nil
+		}
+		if c.Kind.Namer != nil && c.Kind.Namer.KeepsName(sent, alias.Value) {
+			return nil
+		}
 	}
 	doc.Remove(alias.Property)
 	doc.SetString(alias.Property, alias.Value)
@@ -150,11 +157,11 @@ func (c *Call) SetNameFromPath(doc *document.Document, t command.Target) error {
 // Patch parses the body of a PUT request as a patch. The target t is the entity to update, or nil
 // for a bulk update. If the patch sets a unique property, Patch also returns that property's name.
 func (c *Call) Patch(t *command.Target) (patch []byte, unique string, err error) {
-	if !c.h.offered(c.Type) {
+	if !c.handlers.offered(c.Type) {
 		return nil, "", NotImplemented(c.Type.Collection)
 	}
-	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
-		return nil, "", hook.DenyUpdate()
+	if c.Kind.WriteGuard != nil {
+		return nil, "", c.Kind.WriteGuard.DenyUpdate()
 	}
 	text, err := c.Req.JSON()
 	switch {

@@ -160,9 +160,13 @@ func targetQuery(text string) (*ql.Query, error) {
 func (r Recipients) Devices(
 	ctx context.Context, v *storage.View, app entity.AppID, pathQuery, filters []byte, useGraph bool, position []byte, limit int,
 ) (devices []entity.Entity, next []byte, err error) {
-	w := walk{Recipients: r, ctx: ctx, v: v, app: app, limit: max(limit, 1), left: maxWalkEntities}
-	if w.steps, w.by, err = parseTarget(pathQuery); err != nil || len(w.steps) == 0 {
+	w := walk{Recipients: r, ctx: ctx, view: v, app: app, limit: max(limit, 1), left: maxWalkEntities}
+	w.steps, w.sender, err = parseTarget(pathQuery)
+	if err != nil {
 		return nil, nil, err
+	}
+	if len(w.steps) == 0 {
+		return nil, nil, nil
 	}
 	if useGraph {
 		w.filters = filters
@@ -171,8 +175,14 @@ func (r Recipients) Devices(
 		return nil, nil, err
 	}
 	done, err := w.walkStep(0, entity.End{})
-	if err = cmp.Or(err, ctx.Err()); err != nil || done {
+	if err != nil {
 		return w.found, nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return w.found, nil, err
+	}
+	if done {
+		return w.found, nil, nil
 	}
 	return w.found, appendPositions(nil, w.positions), nil
 }
@@ -182,10 +192,10 @@ func (r Recipients) Devices(
 type walk struct {
 	Recipients
 	ctx       context.Context
-	v         *storage.View
+	view      *storage.View
 	app       entity.AppID
 	steps     []step
-	by        query.Viewer   // sender of the notification, whose read rules apply
+	sender    query.Viewer   // sender of the notification, whose read rules apply
 	positions []stepPosition // current position at each level of the recipient path
 	filters   []byte
 	limit     int
@@ -229,9 +239,12 @@ func (w *walk) stopped() bool {
 func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 	s := &w.steps[i]
 	typ := schema.Default(s.collection)
-	col, ok, err := storage.ReadCollectionID(w.v, w.app, typ.Collection)
-	if err != nil || !ok {
+	col, ok, err := storage.ReadCollectionID(w.view, w.app, typ.Collection)
+	if err != nil {
 		return true, err
+	}
+	if !ok {
+		return true, nil
 	}
 	if s.query == nil {
 		return w.walkNamed(i, typ, col, owner)
@@ -254,8 +267,12 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 				}
 			}
 			p.at, p.past = at, false
-			if done, err := w.visit(i, col, owner, &rows[j]); err != nil || !done {
+			done, err := w.visit(i, col, owner, &rows[j])
+			if err != nil {
 				return false, err
+			}
+			if !done {
+				return false, nil
 			}
 			p.past = true
 			clear(w.positions[i+1:])
@@ -282,12 +299,16 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 		return true, nil
 	}
 	if i > 0 {
-		if revoked, err := storage.IsRevokedDevice(w.v, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq}); err != nil || revoked {
+		revoked, err := storage.IsRevokedDevice(w.view, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq})
+		if err != nil {
 			return true, err
+		}
+		if revoked {
+			return true, nil
 		}
 	}
 	w.bytes += len(row.Entity.JSON)
-	if err := w.v.Keep(len(row.Entity.JSON)); err != nil {
+	if err := w.view.Keep(len(row.Entity.JSON)); err != nil {
 		return false, err
 	}
 	row.Entity.JSON = slices.Clone(row.Entity.JSON) // Small rows share blocks with rejected rows.
@@ -297,19 +318,30 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 
 // walkNamed is like walkStep, for a step that selects a single entity by ID.
 func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner entity.End) (done bool, err error) {
-	e, found, err := storage.ReadEntityByID(w.v, w.app, col, w.steps[i].id)
-	if err != nil || !found {
+	e, found, err := storage.ReadEntityByID(w.view, w.app, col, w.steps[i].id)
+	if err != nil {
 		return true, err
 	}
+	if !found {
+		return true, nil
+	}
 	row := &query.Row{Collection: col, Entity: e}
-	if w.by.User != e.ID || typ.Grantee != schema.User { // Users can always see their own entity.
-		if sees, err := w.by.Admit(w.v, w.app, row); err != nil || !sees {
+	if w.sender.User != e.ID || typ.Grantee != schema.User { // Users can always see their own entity.
+		sees, err := w.sender.Admit(w.view, w.app, row)
+		if err != nil {
 			return true, err
+		}
+		if !sees {
+			return true, nil
 		}
 	}
 	if i > 0 {
-		if ok, err := hops[w.steps[i-1].collection].connects(w.v, w.app, owner, entity.End{Collection: col, Seq: e.Seq}); err != nil || !ok {
+		connected, err := hops[w.steps[i-1].collection].connects(w.view, w.app, owner, entity.End{Collection: col, Seq: e.Seq})
+		if err != nil {
 			return true, err
+		}
+		if !connected {
+			return true, nil
 		}
 	}
 	return w.visit(i, col, owner, row)
@@ -320,7 +352,7 @@ func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner
 // must tolerate duplicate devices.
 func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner entity.End) ([]query.Row, string, error) {
 	s := &w.steps[i]
-	req := query.Request{App: w.app, For: w.by, From: entities.SourceOf(col, typ), Query: s.query, Limit: ownerPageSize, Cursor: w.positions[i].cursor}
+	req := query.Request{App: w.app, For: w.sender, From: entities.SourceOf(col, typ), Query: s.query, Limit: ownerPageSize, Cursor: w.positions[i].cursor}
 	req.Inner = entities.AnyInnerSource // See [call.validateQueries].
 	if i == len(w.steps)-1 {
 		req.Limit = min(w.limit-len(w.found), entities.MaxLimit)
@@ -334,7 +366,7 @@ func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner enti
 	}
 	if i > 0 {
 		sub := hops[w.steps[i-1].collection]
-		verb, ok, err := storage.VerbID(w.v, w.app, sub.verb)
+		verb, ok, err := storage.VerbID(w.view, w.app, sub.verb)
 		if err != nil || !ok {
 			return nil, "", err
 		}
@@ -344,11 +376,11 @@ func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner enti
 			Collection: func(id entity.CollectionID) (query.Collection, bool) { return from, id == col },
 		}
 	}
-	page, err := w.engine.Run(w.ctx, w.v, &req)
+	page, err := w.engine.Run(w.ctx, w.view, &req)
 	if fault.Is(err, fault.IllegalArgument) && req.Cursor != "" {
 		clear(w.positions[i:])
 		req.Cursor = ""
-		page, err = w.engine.Run(w.ctx, w.v, &req)
+		page, err = w.engine.Run(w.ctx, w.view, &req)
 	}
 	if err != nil {
 		return nil, "", err
