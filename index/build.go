@@ -291,7 +291,8 @@ func (b *builder) setSortFlags() {
 	b.groups = b.groups[:0]
 	for i := 0; i < len(s.entries); {
 		kind, _, property, _, ok := keys.DecodeIndex(s.entries[i].Key)
-		if !ok || kind != keys.KindOrdered || property == keys.PropCreated || property == keys.PropModified {
+		isTimestamp := property == keys.PropCreated || property == keys.PropModified
+		if !ok || kind != keys.KindOrdered || isTimestamp {
 			i++
 			continue
 		}

@@ -175,8 +175,11 @@ func (s *Set) addKey(c *Collection, k *entity.Constraint, e *entity.Entity) erro
 	if state == KeyInvalid && k.ListsExempt {
 		return s.addConstraintEntry(c, k, e, ExemptValue())
 	}
-	if err != nil || state != KeyPresent {
+	if err != nil {
 		return err
+	}
+	if state != KeyPresent {
+		return nil
 	}
 	return s.addConstraintEntry(c, k, e, hash[:])
 }

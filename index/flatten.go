@@ -315,7 +315,10 @@ func (f *flattener) shouldVisit() bool { return f.validPath() && (f.skip == nil 
 
 // string passes a JSON string to the visitor. The argument includes the quotes.
 func (f *flattener) string(quoted []byte) {
-	if len(quoted) == 2 || !f.shouldVisit() || f.intercept != nil && f.intercept(f.path, quoted) {
+	if len(quoted) == 2 || !f.shouldVisit() {
+		return
+	}
+	if f.intercept != nil && f.intercept(f.path, quoted) {
 		return
 	}
 	if f.raw || isFolded(quoted) {
@@ -333,7 +336,10 @@ func (f *flattener) string(quoted []byte) {
 
 // literal passes a number or a boolean to the visitor.
 func (f *flattener) literal(b []byte) {
-	if !f.shouldVisit() || b[0] == 'n' || f.intercept != nil && f.intercept(f.path, b) {
+	if !f.shouldVisit() || b[0] == 'n' {
+		return
+	}
+	if f.intercept != nil && f.intercept(f.path, b) {
 		return
 	}
 	switch b[0] {
@@ -526,7 +532,11 @@ func coordinate(b []byte) (float64, bool) {
 	if b[0] == '"' {
 		b = b[1 : len(b)-1]
 	}
-	if len(b) == 0 || len(b) > maxCoordinate || b[0] != '-' && (b[0] < '0' || b[0] > '9') {
+	if len(b) == 0 || len(b) > maxCoordinate {
+		return 0, false
+	}
+	startsNumber := b[0] == '-' || '0' <= b[0] && b[0] <= '9'
+	if !startsNumber {
 		return 0, false
 	}
 	number, ok := parseNumber(b)

@@ -80,8 +80,11 @@ func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
 			for gram := range Grams(word.Text) {
 				c.add(gram)
 			}
-		} else if c.words[string(word.Text)] = struct{}{}; word.MayHaveVariants() {
-			word.EachVariant(true, c.add)
+		} else {
+			c.words[string(word.Text)] = struct{}{}
+			if word.MayHaveVariants() {
+				word.EachVariant(true, c.add)
+			}
 		}
 		if c.overflows() {
 			return

@@ -216,8 +216,12 @@ func main() {
 			}
 		}
 	}
-	replacements['™'], replacements['℠'], replacements['№'] = " tm ", " sm ", " no " // They touch other words.
-	replacements['゛'], replacements['゜'] = "゛", "゜"                                  // Their decompositions start with a space.
+	// These signs touch other words.
+	replacements['™'] = " tm "
+	replacements['℠'] = " sm "
+	replacements['№'] = " no "
+
+	replacements['゛'], replacements['゜'] = "゛", "゜" // Their decompositions start with a space.
 	for group := range strings.FieldsSeq(tailoring) {
 		for _, r := range group {
 			equate(r, first(group))

@@ -70,7 +70,8 @@ func (w *SearchWord) EachVariant(shortStems bool, visit func([]byte)) {
 // parts between joiners, the word without its article, or its spelling with anusvara. If there are
 // none, the result has one nil element.
 func (w *SearchWord) Alternatives() (list [][]byte) {
-	if w.eachPart(func(part []byte) { list = append(list, bytes.Clone(part)) }); list != nil {
+	w.eachPart(func(part []byte) { list = append(list, bytes.Clone(part)) })
+	if list != nil {
 		return list
 	}
 	for _, article := range []string{arabicArticle, hebrewArticle} {
@@ -101,7 +102,11 @@ func cutClitic(word []byte, letters string) ([]byte, bool) {
 func eachHebrewStem(word []byte, shortStems bool, visit func([]byte)) {
 	for _, letters := range hebrewClitics {
 		var ok bool
-		if word, ok = cutClitic(word, letters); ok && (shortStems || len(word) > 2*letterBytes || letters == hebrewArticle) {
+		word, ok = cutClitic(word, letters)
+		if !ok {
+			continue
+		}
+		if shortStems || len(word) > 2*letterBytes || letters == hebrewArticle {
 			visit(word)
 		}
 	}

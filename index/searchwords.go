@@ -202,7 +202,8 @@ func (s *wordScanner) joins(r rune) bool {
 // respell returns the character to add in place of r. It unifies pairs of characters that look like
 // another spelling, and may remove the first character of the pair.
 func (s *wordScanner) respell(r rune) rune {
-	if r != 'ւ' && r != 'ដ' && r != 'เ' && r != 'ເ' && r != '\u0d57' || s.cut {
+	canEndPair := r == 'ւ' || r == 'ដ' || r == 'เ' || r == 'ເ' || r == '\u0d57'
+	if !canEndPair || s.cut {
 		return r
 	}
 	last, size := utf8.DecodeLastRune(s.Text)

@@ -189,7 +189,10 @@ func (s *survey) choose(l *Limits) {
 	for i := range s.paths {
 		p := &s.paths[i]
 		p.members = s.members[p.object]
-		if int(p.members) > l.Paths && p.priority() == 0 || full && first(*p, best[l.Paths-1]) > 0 {
+		if int(p.members) > l.Paths && p.priority() == 0 {
+			continue
+		}
+		if full && first(*p, best[l.Paths-1]) > 0 {
 			continue
 		}
 		best = append(best, *p)

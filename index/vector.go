@@ -34,8 +34,11 @@ func (r *VectorReader) Read(meter *work.Meter, json []byte, path string) error {
 	found := vectorValues{path: path}
 	f := flattener{visitor: &found, only: []string{path}, below: true, meter: meter, intercept: found.add}
 	r.Vector, r.Invalid = r.Vector[:0], nil
-	if err := f.run(json); err != nil || found.count == 0 {
+	if err := f.run(json); err != nil {
 		return err
+	}
+	if found.count == 0 {
+		return nil
 	}
 	if found.count > 1 || jsontext.First(found.last) != '"' || len(found.last) > maxVectorJSON {
 		r.Invalid = errNotOneString
@@ -75,8 +78,11 @@ func (v *vectorValues) NestedArray(path []byte)         { v.add(path, nil) }
 // addVector adds the entry of a vector index, unless the entity has no vector.
 func (s *Set) addVector(c *Collection, k *entity.Constraint, e *entity.Entity) error {
 	var r VectorReader
-	if err := r.Read(c.Meter, e.JSON, k.Properties[0]); err != nil || len(r.Vector) == 0 {
+	if err := r.Read(c.Meter, e.JSON, k.Properties[0]); err != nil {
 		return err
+	}
+	if len(r.Vector) == 0 {
+		return nil
 	}
 	start := len(s.arena)
 	s.arena = keys.AppendTail(keys.AppendSearch(s.arena, c.Partition, c.App, c.Storage, k.Number), e.Seq)

@@ -100,7 +100,8 @@ func appendASCIIWords(dst []string, s string) []string {
 			case other:
 				now = other
 			default:
-				if i == start || !joinsWord(now, last) || i+1 == len(s) || classOf(s[i+1]) != last {
+				isInside := i > start && i+1 < len(s)
+				if !isInside || !joinsWord(now, last) || classOf(s[i+1]) != last {
 					now = other
 				}
 			}
