@@ -89,7 +89,10 @@ func (s *search) eachListed(resumed bool, visit func(published int64, e *entity.
 			return
 		}
 		e, found := s.getReadable(entity.End{Collection: s.req.From.ID, Seq: seq})
-		if s.err != nil || found && !visit(published, &e) {
+		if s.err != nil {
+			return
+		}
+		if found && !visit(published, &e) {
 			return
 		}
 		if s.order.oldest {

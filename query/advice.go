@@ -163,8 +163,11 @@ func (s *search) indexNeeds() *indexNeeds {
 
 // scan appends a key to n.Scanned, unless the property is empty or would be redundant.
 func (n *indexNeeds) scan(property string, desc bool) {
+	if property == "" || property == "type" {
+		return
+	}
 	repeated := slices.ContainsFunc(n.Scanned, func(k neededKey) bool { return k.Property == property })
-	if property != "" && property != "type" && !repeated && !slices.Contains(n.Fixed, property) {
+	if !repeated && !slices.Contains(n.Fixed, property) {
 		n.Scanned = append(n.Scanned, neededKey{property, desc})
 	}
 }
@@ -405,8 +408,13 @@ func (n *indexNeeds) adviseComposite(a *Advice, settings *entity.Settings, prefi
 // isServedBy reports whether an index starts with the fixed properties, in any order, and continues
 // with the scanned keys.
 func (n *indexNeeds) isServedBy(index []entity.CompositeKey, fixed []string, scanned []neededKey) bool {
+	extra := len(index) - len(fixed) - len(scanned)
+	if extra < 0 {
+		return false
+	}
 	// An index has the default order only if all of its properties are fixed.
-	if extra := len(index) - len(fixed) - len(scanned); extra < 0 || extra > 0 && len(scanned) == 0 && !n.Aggregate {
+	needsDefaultOrder := len(scanned) == 0 && !n.Aggregate
+	if needsDefaultOrder && extra > 0 {
 		return false
 	}
 	if slices.ContainsFunc(index[:len(fixed)], func(k entity.CompositeKey) bool { return !slices.Contains(fixed, k.Property) }) {

@@ -253,7 +253,8 @@ func (a *Aggregation) accumulate(to *accumulator, output int, age uint64) error 
 		return a.retain(to.sum.merge(&values.sum, 1), 0)
 	}
 	order := values.best.compare(&to.best, o.Func == ql.Max)
-	if values.best.Class == 0 || order > 0 || order == 0 && age < to.holder {
+	keepsBest := order > 0 || order == 0 && age < to.holder
+	if values.best.Class == 0 || keepsBest {
 		return nil
 	}
 	best := values.best
@@ -309,10 +310,16 @@ func (a *Aggregation) eachGroup(e *entity.Entity, typ string, visit func(*group)
 		for k, output := range a.grouping {
 			cells[k] = a.current.values[output].distinct[choice[k]]
 		}
-		g, err := a.groupOf(cells[:len(a.grouping)])
-		if err = cmp.Or(err, a.spend(1)); err == nil {
-			err = visit(g)
-			err = cmp.Or(err, a.current.err)
+		g, groupErr := a.groupOf(cells[:len(a.grouping)])
+		spendErr := a.spend(1)
+		if err := cmp.Or(groupErr, spendErr); err != nil {
+			return err
+		}
+		if err := visit(g); err != nil {
+			return err
+		}
+		if a.current.err != nil {
+			return a.current.err
 		}
 		k := 0
 		for ; k < len(a.grouping); k++ {
@@ -322,8 +329,8 @@ func (a *Aggregation) eachGroup(e *entity.Entity, typ string, visit func(*group)
 			}
 			choice[k] = 0
 		}
-		if err != nil || k == len(a.grouping) {
-			return err
+		if k == len(a.grouping) {
+			return nil
 		}
 		if err := a.meter.add(1 + len(a.computed) + sizeKeys(len(a.current.key))); err != nil {
 			return err

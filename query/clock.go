@@ -144,8 +144,11 @@ func (s Span) eachCandidate(v *storage.View, app entity.AppID, c entity.Collecti
 	if indexed {
 		err = scanIndex(id, keys.Tail)
 	}
-	if err != nil || !settings.HasPartialEntities {
+	if err != nil {
 		return err
+	}
+	if !settings.HasPartialEntities {
+		return nil
 	}
 	bucket, _ := omissionBucket(settings, s.Property)
 	omitted := keys.AppendLeftOut(nil, v.Partition(), app, store, bucket)

@@ -80,7 +80,8 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 			return nil
 		}
 		p.invalid = s.checkQuery(p)
-		if (s.req.Edges == nil || s.req.Edges.Only == c) && (s.fail(p.invalid) || s.fail(s.openSubqueries(p))) {
+		isOnlyCollection := s.req.Edges == nil || s.req.Edges.Only == c
+		if isOnlyCollection && (s.fail(p.invalid) || s.fail(s.openSubqueries(p))) {
 			return nil
 		}
 	}
@@ -98,27 +99,38 @@ func (s *search) loadReadRule(p *collectionState) error {
 		return nil
 	}
 	settings, err := s.settings(p)
-	reached := false
-	if err == nil && s.req.HideOrphans && s.req.orphans == nil {
-		reached, err = cascadeReaches(s.view, s.req.App, settings)
-	}
-	if err == nil && reached {
-		err = s.hideOrphans(p)
-	}
-	if err != nil || !s.req.For.RestrictedBy(settings) {
+	if err != nil {
 		return err
+	}
+	if s.req.HideOrphans && s.req.orphans == nil {
+		reached, err := cascadeReaches(s.view, s.req.App, settings)
+		if err != nil {
+			return err
+		}
+		if reached {
+			if err := s.hideOrphans(p); err != nil {
+				return err
+			}
+		}
+	}
+	if !s.req.For.RestrictedBy(settings) {
+		return nil
 	}
 	s.caller.viewer = s.req.For
 	r, err := s.caller.rule(s.view, s.req.App, settings)
 	if err != nil {
 		return err
 	}
-	p.rule, p.usesGroups, p.usesProperties = r.Condition(&s.caller.Caller), r.UsesGroups(), r.UsesCallerProperties()
+	p.rule = r.Condition(&s.caller.Caller)
+	p.usesGroups = r.UsesGroups()
+	p.usesProperties = r.UsesCallerProperties()
 	if r.DeniesOrphans(settings) {
-		err = s.hideOrphans(p)
+		if err := s.hideOrphans(p); err != nil {
+			return err
+		}
 	}
-	if p.rule == nil || err != nil {
-		return err
+	if p.rule == nil {
+		return nil
 	}
 	p.readRule = r
 	if s.readsProfiles() && !s.req.For.User.IsZero() { // Users can always see themselves.
@@ -156,7 +168,10 @@ func (s *search) cache(p *collectionState, bytes int) error {
 // error only for some entities, which may be hidden.
 func (s *search) checkReady(r *rule.Rule) (err error) {
 	if s.prober.it == nil { // A search that only builds a scope is never closed.
-		defer func() { err = cmp.Or(err, s.prober.closeIterator()) }()
+		defer func() {
+			closeErr := s.prober.closeIterator()
+			err = cmp.Or(err, closeErr)
+		}()
 	}
 	for _, n := range r.Subqueries() {
 		if err := s.prober.source.CheckReady(n); err != nil {
@@ -169,18 +184,21 @@ func (s *search) checkReady(r *rule.Rule) (err error) {
 // checkQuery resolves the query for the collection p, and calls [checkVisible] and [model.Check].
 func (s *search) checkQuery(p *collectionState) error {
 	q := s.req.Query
-	if q == nil || q.Where == nil && q.Order == nil && q.Columns == nil && q.Aggregate == nil {
+	if q == nil || !hasClauses(q) {
 		return nil
 	}
 	settings, err := s.settings(p)
 	if err != nil {
 		return err
 	}
-	if err = checkVisible(q, s.req.For.queryMask(settings, s.readsProfiles())); err == nil && s.subquery == nil {
-		q, err = s.req.resolve(s.view, settings)
-	}
-	if err != nil {
+	if err := checkVisible(q, s.req.For.queryMask(settings, s.readsProfiles())); err != nil {
 		return err
+	}
+	if s.subquery == nil {
+		q, err = s.req.resolve(s.view, settings)
+		if err != nil {
+			return err
+		}
 	}
 	if ql.HasSubquery(q.Where) || q.Joins != nil {
 		if s.req.Explain && !s.req.For.unrestricted {
@@ -191,9 +209,16 @@ func (s *search) checkQuery(p *collectionState) error {
 		p.condition = q.Where
 		p.hasSubqueries = true
 		p.joins = q.Joins
-		err = s.cache(p, conditionSize(q.Where))
+		if err := s.cache(p, conditionSize(q.Where)); err != nil {
+			return err
+		}
 	}
-	return cmp.Or(err, model.Check(model.InQuery, q, settings, p.from.Properties))
+	return model.Check(model.InQuery, q, settings, p.from.Properties)
+}
+
+// hasClauses reports whether q has a condition, a sort order, columns or an aggregate.
+func hasClauses(q *ql.Query) bool {
+	return q.Where != nil || q.Order != nil || q.Columns != nil || q.Aggregate != nil
 }
 
 // query returns the request's query, resolved for the request's collection. It may be nil.
@@ -264,7 +289,8 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 			return false
 		}
 	}
-	if readable && p.hidesOrphans && !isSelf && !s.admitsOrphans {
+	hidesOrphans := p.hidesOrphans && !s.admitsOrphans
+	if readable && hidesOrphans && !isSelf {
 		orphan, err := s.isOrphan(p, e)
 		readable = !s.fail(err) && !orphan
 	}

@@ -38,7 +38,8 @@ func (p *planner) compositeWalk(x *entity.Composite) *orderedWalk {
 	v := &valueWalk{s: s, index: w.index, prefix: r.prefix, bounds: r.keyRange}
 	for _, key := range s.order.keys {
 		i := at + w.values
-		if i == len(x.Keys) || key.kind == byDistance || key.kind == byType || key.kind == byCollation || key.property != x.Keys[i].Property {
+		isComputed := key.kind == byDistance || key.kind == byType || key.kind == byCollation
+		if isComputed || i == len(x.Keys) || key.property != x.Keys[i].Property {
 			break
 		}
 		back := key.desc != x.Keys[i].Desc

@@ -121,7 +121,8 @@ func (s *Scope) addDependencies(outer *search) {
 			d.Where = conjunction(d.Where, equalsID(n.Column, value))
 		}
 		d.Times = timePaths(conjunction(n.Where, part.rule))
-		if n.Stored && n.Every && withoutTrue(n.Where) == nil && n.Property != "uuid" && ql.Fixed(p.condition, n.Property) == nil {
+		testsOnlyExistence := n.Stored && n.Every && withoutTrue(n.Where) == nil
+		if testsOnlyExistence && n.Property != "uuid" && ql.Fixed(p.condition, n.Property) == nil {
 			d.Referrers = &Referrers{p.from.ID, n.Property, withoutSubqueries(conjunction(p.rule, p.condition))}
 		}
 		s.dependencies = append(s.dependencies, d)
@@ -163,8 +164,11 @@ func (s *Scope) newSearch(v *storage.View) *search {
 // [Scope.Contribution] changes. If there are subqueries, NewScope waits for the scheduler.
 func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*Scope, error) {
 	s, _, err := newScope(model.InLiveQuery, v, req)
-	if err != nil || s.dependencies == nil {
-		return s, err
+	if err != nil {
+		return nil, err
+	}
+	if s.dependencies == nil {
+		return s, nil
 	}
 	err = e.withMeter(ctx, req, func(m searchMeter) (int, error) {
 		x := s.newSearch(v)
@@ -176,7 +180,10 @@ func (e *Engine) NewScope(ctx context.Context, v *storage.View, req *Request) (*
 		p := x.parts[s.From.ID]
 		x.substitute(p)
 		s.setCandidates(p.rule, p.condition)
-		return x.meter.needed(), cmp.Or(x.clientError(), x.close())
+		needed := x.meter.needed()
+		searchErr := x.clientError()
+		closeErr := x.close()
+		return needed, cmp.Or(searchErr, closeErr)
 	})
 	if err != nil {
 		return nil, err
@@ -203,7 +210,9 @@ func (s *Scope) finishProbes() error {
 	if s.search == nil {
 		return nil
 	}
-	return cmp.Or(s.search.close(), s.search.meter.add(1))
+	closeErr := s.search.close()
+	meterErr := s.search.meter.add(1)
+	return cmp.Or(closeErr, meterErr)
 }
 
 // Confirm reports whether the scope contains an entity for which [ScopeMatcher.Match] has returned
@@ -216,8 +225,11 @@ func (s *Scope) Confirm(e *entity.Entity) (bool, error) {
 		return false, errCannotProbe
 	}
 	ok, err := s.search.accepts(e)
-	err = cmp.Or(err, s.finishProbes())
-	return ok && err == nil, err
+	finishErr := s.finishProbes()
+	if err := cmp.Or(err, finishErr); err != nil {
+		return false, err
+	}
+	return ok, nil
 }
 
 // Contribution encodes the values that a version of an inner entity adds to the set of dependency
@@ -254,8 +266,12 @@ func (s *Scope) Contribution(i int, e *entity.Entity) (string, error) {
 	if err == nil {
 		ok, err = inner.accepts(e)
 	}
-	if err = cmp.Or(err, s.finishProbes()); err != nil || !ok {
+	finishErr := s.finishProbes()
+	if err := cmp.Or(err, finishErr); err != nil {
 		return "", err
+	}
+	if !ok {
+		return "", nil
 	}
 	return string(values), nil
 }

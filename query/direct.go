@@ -45,7 +45,13 @@ func (s *search) direct() {
 		if s.fail(err) {
 			return
 		}
-		if !ok || !s.admit(s.req.From.ID, &e) || seen[e.Seq] || s.req.List != nil && !s.inList(e.Seq) || !s.matches(s.req.From.ID, &e) {
+		if !ok || !s.admit(s.req.From.ID, &e) || seen[e.Seq] {
+			continue
+		}
+		if s.req.List != nil && !s.inList(e.Seq) {
+			continue
+		}
+		if !s.matches(s.req.From.ID, &e) {
 			continue
 		}
 		seen[e.Seq] = true
@@ -113,7 +119,10 @@ func (s *search) directEdges(targets []string) {
 	})
 	seen := make(map[entity.End]bool)
 	for _, edge := range found {
-		if edge == nil || seen[edge.far] || s.err != nil {
+		if s.err != nil {
+			return
+		}
+		if edge == nil || seen[edge.far] {
 			continue
 		}
 		seen[edge.far] = true

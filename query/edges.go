@@ -75,7 +75,10 @@ func (s *search) eachTarget(from uint64, visit func(part *collectionState, edge 
 			continue
 		}
 		e, found := s.getReadable(edge.far)
-		if s.err != nil || found && !visit(part, edge, &e) {
+		if s.err != nil {
+			return
+		}
+		if found && !visit(part, edge, &e) {
 			return
 		}
 	}

@@ -84,8 +84,12 @@ func (e *Engine) MaxKeys() int { return e.cfg.MaxKeys }
 // a Timeout error if ctx is canceled. It also passes on errors from the [ResourceBudget].
 func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
 	page, err := e.run(ctx, v, req)
-	if err != nil || !req.Total || req.Limit == 0 || page.Total != nil {
+	if err != nil {
 		return page, err
+	}
+	needsCount := req.Total && req.Limit != 0 && page.Total == nil
+	if !needsCount {
+		return page, nil
 	}
 	counting := *req
 	counting.Query = &ql.Query{
@@ -466,7 +470,8 @@ func (s *search) page() (*Page, error) {
 		p.search = s
 	}
 	// If the search has seen every match, they need not be counted separately.
-	if s.req.Total && (isDirect || !s.full() && s.after == nil && s.req.Start == 0) {
+	isFirstPage := s.after == nil && s.req.Start == 0
+	if s.req.Total && (isDirect || isFirstPage && !s.full()) {
 		p.Total = new(int64(s.skipped + len(s.rows)))
 	}
 	for i := range s.rows {

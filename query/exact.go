@@ -19,7 +19,10 @@ type PropertyTypes = model.PropertyTypes
 // describes a collection that lacks one of the query's properties as if it had just been changed
 // to index everything. In all other cases it returns its argument.
 func settingsFor(q *ql.Query, settings *entity.Settings) *entity.Settings {
-	if q == nil || settings.Plan.All || q.IndexedOnly && model.JoinedPaths(q, settings) == nil {
+	if q == nil || settings.Plan.All {
+		return settings
+	}
+	if q.IndexedOnly && model.JoinedPaths(q, settings) == nil {
 		return settings
 	}
 	if !slices.ContainsFunc(q.Properties(), func(name string) bool { return !settings.Plan.Covers(name) }) {

@@ -19,11 +19,15 @@ const maxSortedExtremes = 4
 // that runs again; see [Aggregation.remove].
 func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool {
 	settings, err := s.settings(part)
-	if s.fail(err) || len(a.spec.Outputs) > maxSortedExtremes || s.order.circle != nil || part.joins != nil {
+	if s.fail(err) {
+		return false
+	}
+	if len(a.spec.Outputs) > maxSortedExtremes || s.order.circle != nil || part.joins != nil {
 		return false
 	}
 	for _, o := range a.spec.Outputs {
-		if o.Func != ql.Min && o.Func != ql.Max || o.Property == "type" || !settings.Usable(o.Property) {
+		isExtreme := o.Func == ql.Min || o.Func == ql.Max
+		if !isExtreme || o.Property == "type" || !settings.Usable(o.Property) {
 			return false
 		}
 	}
@@ -40,7 +44,11 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 				break
 			}
 		}
-		if s.err != nil || len(rows) == 0 || s.fail(a.add(&rows[0].Entity, s.req.From.Type, uint64(rows[0].Entity.Seq))) {
+		if s.err != nil || len(rows) == 0 {
+			break
+		}
+		first := &rows[0].Entity
+		if s.fail(a.add(first, s.req.From.Type, uint64(first.Seq))) {
 			break
 		}
 		// Sorting compares only a prefix of a long string, but an aggregate compares all of it.
@@ -60,7 +68,9 @@ func (s *search) firstBy(part *collectionState, key ql.SortKey) ([]Row, bool) {
 	original := s.order
 	separate := s.separate
 	defer func() {
-		*s.req, s.order, part.matcher = req, original, nil
+		*s.req = req
+		s.order = original
+		part.matcher = nil
 		s.rows = nil
 		s.bytes = 0
 		s.omissions = nil

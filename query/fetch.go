@@ -170,8 +170,10 @@ func (s *search) scanAdjacent(items []item, order []int) *scan {
 	if jumps > len(items)/2 {
 		return nil
 	}
-	p, app, id := s.view.Partition(), s.req.App, s.storageOf(c)
-	return s.scan(keys.AppendEntity(nil, p, app, id, newest), keys.Successor(keys.AppendEntity(nil, p, app, id, oldest)))
+	storageID := s.storageOf(c)
+	first := keys.AppendEntity(nil, s.view.Partition(), s.req.App, storageID, newest)
+	last := keys.AppendEntity(nil, s.view.Partition(), s.req.App, storageID, oldest)
+	return s.scan(first, keys.Successor(last))
 }
 
 // getFrom is like [search.get], but reads through the given iterator unless it is nil. It

@@ -65,7 +65,11 @@ var otherShapes = []string{"multipoint", "linestring", "multilinestring", "polyg
 // nothing if the error could reveal a hidden entity.
 func (c *catalog) checkShapes(name string) {
 	s := c.s
-	if s.req.Query == nil || !s.req.Query.Exact || s.meter.canHide || len(s.req.Pending.Entities) > 0 || !c.hasValues(name+index.TypeSuffix) {
+	isStrict := s.req.Query != nil && s.req.Query.Exact
+	if !isStrict || s.meter.canHide || len(s.req.Pending.Entities) > 0 {
+		return
+	}
+	if !c.hasValues(name + index.TypeSuffix) {
 		return
 	}
 	p := c.property(name)

@@ -88,7 +88,12 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 	if g == nil || stepsPerFetch*size < all {
 		return false
 	}
-	if g.measured != nil && (g.grouped != nil || !g.measured.hasID || !p.c.singleValued(g.measured)) || !p.isFullyIndexed() {
+	if g.measured != nil {
+		if g.grouped != nil || !g.measured.hasID || !p.c.singleValued(g.measured) {
+			return false
+		}
+	}
+	if !p.isFullyIndexed() {
 		return false
 	}
 	prop := cmp.Or(g.grouped, g.measured)
@@ -155,7 +160,8 @@ func (g *indexAggregator) sourceIn(p *planner, x *entity.Composite) (aggregateSo
 	if g.grouped != nil && src.trailing < len(x.Keys) {
 		src.inGroup = p.narrow(src.inGroup, x.Keys[src.trailing])
 	}
-	if len(src.inGroup.rest) > 0 || g.grouped != nil && groupedAt != src.fixed || src.measuredAt < src.trailing {
+	groupsAreAdjacent := g.grouped == nil || groupedAt == src.fixed
+	if len(src.inGroup.rest) > 0 || !groupsAreAdjacent || src.measuredAt < src.trailing {
 		return src, false
 	}
 	// Arrays multiply the entries, which could exceed the key limit. The plan of a restricted search
@@ -245,7 +251,13 @@ func (g *indexAggregator) scan() (complete bool) {
 				break
 			}
 			seq := keys.Tail(key)
-			if len(flags) == 0 || g.p.s.isSeparate(seq) || g.among != nil && !g.among.has(seq) || g.earlier != nil && g.earlier.has(seq) {
+			if len(flags) == 0 || g.p.s.isSeparate(seq) {
+				continue
+			}
+			if g.among != nil && !g.among.has(seq) {
+				continue
+			}
+			if g.earlier != nil && g.earlier.has(seq) {
 				continue
 			}
 			if flags[0]&perGroup == perGroup {
@@ -255,7 +267,10 @@ func (g *indexAggregator) scan() (complete bool) {
 					g.current.add(seq)
 				}
 			}
-			if g.measured != nil && flags[0]&perValue == perValue && (g.hasSums && len(flags) > 1 || !g.measure(&totals.sum, &extremes, rest, seq)) {
+			if g.measured == nil || flags[0]&perValue != perValue {
+				continue
+			}
+			if g.hasSums && len(flags) > 1 || !g.measure(&totals.sum, &extremes, rest, seq) {
 				return false
 			}
 		}

@@ -37,7 +37,9 @@ func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
 		} else {
 			r.prefix = keys.AppendValue(r.prefix, f.leaf.equal)
 		}
-		r.fixed, r.used, r.rest = r.fixed+1, r.used+1, slices.DeleteFunc(slices.Clone(r.rest), f.implies)
+		r.fixed++
+		r.used++
+		r.rest = slices.DeleteFunc(slices.Clone(r.rest), f.implies)
 	}
 	var next entity.CompositeKey
 	if r.fixed < len(x.Keys) {
@@ -61,7 +63,7 @@ func (p *planner) narrow(r indexRange, next entity.CompositeKey) indexRange {
 		return r
 	}
 	r.rest = slices.DeleteFunc(slices.Clone(r.rest), func(f *term) bool {
-		if f.leaf == nil || f.leaf.bounds == nil || f.leaf.property.name != next.Property || !p.c.singleValued(f.leaf.property) {
+		if !f.limitsRangeOf(next.Property) || !p.c.singleValued(f.leaf.property) {
 			return false
 		}
 		r.keyRange, r.used = r.intersect(f.leaf.bounds(r.prefix, next.Desc)), r.used+1
@@ -75,6 +77,11 @@ func (p *planner) narrow(r indexRange, next entity.CompositeKey) indexRange {
 
 // isEquality reports whether t compares a property with one value that indexes store completely.
 func (t *term) isEquality() bool { return t.kind == atRun && t.leaf.equal != nil && !t.leaf.inexact }
+
+// limitsRangeOf reports whether t is a comparison that can limit an index range of the property.
+func (t *term) limitsRangeOf(property string) bool {
+	return t.leaf != nil && t.leaf.bounds != nil && t.leaf.property.name == property
+}
 
 // implies reports whether t is an equality that o repeats, or has as one of its alternatives.
 func (t *term) implies(o *term) bool {
@@ -94,9 +101,13 @@ func (p *planner) withComposites() []*term {
 	var narrowest indexRange
 	var narrowed *entity.Composite
 	for _, x := range composites {
-		if r := remaining.compositeRange(x, len(x.Keys)); r.fixed == len(x.Keys) {
+		r := remaining.compositeRange(x, len(x.Keys))
+		if r.fixed == len(x.Keys) {
 			remaining.factors = append(slices.Clip(r.rest), &term{kind: atRun, leaf: &leaf{index: compositeName(x), run: r.prefix}})
-		} else if r.isNarrowed() && r.fixed > narrowest.fixed && !p.s.meter.restricted && !p.hasArrays(x.Keys[r.fixed+1:]) {
+			continue
+		}
+		isNarrowest := r.isNarrowed() && r.fixed > narrowest.fixed
+		if isNarrowest && !p.s.meter.restricted && !p.hasArrays(x.Keys[r.fixed+1:]) {
 			narrowest, narrowed = r, x
 		}
 	}

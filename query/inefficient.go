@@ -177,7 +177,8 @@ func (e *Engine) recordInefficient(s *search) {
 	if !advice.Building {
 		entry.Generation = settings.Plan.Generation
 	}
-	if entry.Needs, err = json.Marshal(needs); err != nil || len(entry.Needs) > maxNeedsBytes {
+	entry.Needs, err = json.Marshal(needs)
+	if err != nil || len(entry.Needs) > maxNeedsBytes {
 		entry.Needs = []byte("{}")
 	}
 	e.counts.inefficient.Inc()
@@ -203,9 +204,12 @@ func (e *Engine) ShapeRecords(app entity.AppID) (records []ShapeRecord) {
 func Advise(v *storage.View, app entity.AppID, records []ShapeRecord) ([]InefficientQuery, error) {
 	list := []InefficientQuery{}
 	for _, r := range records {
-		var needs indexNeeds
 		settings, err := storage.ReadSettings(v, app, r.CollectionID)
-		if err = cmp.Or(err, json.Unmarshal(r.Needs, &needs)); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		var needs indexNeeds
+		if err := json.Unmarshal(r.Needs, &needs); err != nil {
 			return nil, err
 		}
 		mayBeFixed := r.Generation != settings.Plan.Generation || len(needs.Inner) > 0
@@ -216,7 +220,9 @@ func Advise(v *storage.View, app entity.AppID, records []ShapeRecord) ([]Ineffic
 			if err != nil {
 				return nil, err
 			}
-			if !exists || c.Dropped || c.ID != r.CollectionID || !advice.lacksIndex && mayBeFixed {
+			isDeleted := !exists || c.Dropped || c.ID != r.CollectionID
+			isFixed := mayBeFixed && !advice.lacksIndex
+			if isDeleted || isFixed {
 				continue
 			}
 		}

@@ -130,8 +130,12 @@ func (r *LiveResult) match(e *entity.Entity) (bool, error) {
 		}
 		return true, r.matcher.read(e)
 	}
-	if hidden, err := r.scope.Hides(e); hidden || err != nil {
+	hidden, err := r.scope.Hides(e)
+	if err != nil {
 		return false, err
+	}
+	if hidden {
+		return false, nil
 	}
 	return r.matcher.match(e)
 }
@@ -215,9 +219,13 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 			r.stale = r.stale || o.Func != ql.Value || g.cells[k].Class == 0 || len(g.cells[k].String) > maxRespelledBytes
 			_ = req.Query.Restrict(&ql.Compare{Property: o.Property, Op: ql.Equal, Value: g.cells[k].Value, Literal: true}) // It fails only for direct queries.
 		}
-		// A search, a location or a vector would change the order of the lookup.
 		lookups++
-		if r.stale || lookups > maxRespelled || r.matcher.order.circle != nil || r.matcher.order.near != nil || r.matcher.ranked {
+		if r.stale || lookups > maxRespelled {
+			r.stale = true
+			return nil
+		}
+		// A search, a location or a vector would change the order of the lookup.
+		if r.matcher.order.circle != nil || r.matcher.order.near != nil || r.matcher.ranked {
 			r.stale = true
 			return nil
 		}

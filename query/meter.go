@@ -127,7 +127,8 @@ func (m *searchMeter) process(bytes int) error {
 	if m.budget == nil {
 		return nil
 	}
-	m.denied = cmp.Or(m.denied, m.budget.Compute(m.ctx, bytes, func() error { return nil }))
+	err := m.budget.Compute(m.ctx, bytes, func() error { return nil })
+	m.denied = cmp.Or(m.denied, err)
 	return m.denied
 }
 

@@ -99,7 +99,8 @@ func newOrder(q *ql.Query, oldestFirst, oneType bool) (*order, error) {
 				continue
 			}
 			o.keys = append(o.keys, key)
-			if oneType && (key.kind == byCreated || key.kind == byModified || key.kind == byUUID) {
+			isUnique := key.kind == byCreated || key.kind == byModified || key.kind == byUUID
+			if oneType && isUnique {
 				break // This key is unique within a collection, so later keys have no effect.
 			}
 		}
@@ -145,6 +146,10 @@ func newSortKey(k ql.SortKey, circles []*ql.Within) sortKey {
 	}
 	return key
 }
+
+// canMergeWalks reports whether the order has sort keys, and compares as much of a string as an
+// index stores. Index walks that are merged by their keys then yield entities in this order.
+func (o *order) canMergeWalks() bool { return !o.isDefault() && o.maxStringLen >= keys.MaxValue }
 
 // isDefault reports whether the order has no sort keys, so that entities are in the default order.
 func (o *order) isDefault() bool { return len(o.keys) == 0 }

@@ -39,7 +39,8 @@ func (p *planner) inOrder() {
 	if s.err != nil {
 		return
 	}
-	if w != nil && len(w.rest) == 0 && (p.readWalk(w, nil, unlimited) || s.err != nil) {
+	provesCondition := w != nil && len(w.rest) == 0
+	if provesCondition && (p.readWalk(w, nil, unlimited) || s.err != nil) {
 		return
 	}
 	factors := p.withComposites()
@@ -49,7 +50,10 @@ func (p *planner) inOrder() {
 			return
 		}
 	}
-	if s.err != nil || p.nearest() || p.rankByTiers() {
+	if s.err != nil {
+		return
+	}
+	if p.nearest() || p.rankByTiers() {
 		return
 	}
 	p.race(factors)
@@ -73,7 +77,12 @@ func (p *planner) race(factors []*term) {
 		}
 		done = true
 		w := p.bestWalk()
-		if w == nil || p.shouldFetchAll(found) || !p.readWalk(w, p.refine(found, factors, at), unlimited) && s.err == nil {
+		if w == nil || p.shouldFetchAll(found) {
+			p.sortSet(found)
+			return true
+		}
+		walked := p.readWalk(w, p.refine(found, factors, at), unlimited)
+		if !walked && s.err == nil {
 			p.sortSet(found)
 		}
 		return true

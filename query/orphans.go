@@ -90,8 +90,11 @@ func (l *orphanLister) restartSearch() {
 // run lists the orphans. It sets l.complete unless it is stopped, or a reference has no index yet.
 func (l *orphanLister) run() error {
 	indexed, err := l.loadEdges()
-	if err != nil || !indexed {
+	if err != nil {
 		return err
+	}
+	if !indexed {
+		return nil
 	}
 	more := true
 	for _, target := range l.targets {
@@ -100,8 +103,11 @@ func (l *orphanLister) run() error {
 			more, err = l.addDescendants(target, id)
 			return more, err
 		})
-		if err != nil || !more {
+		if err != nil {
 			return err
+		}
+		if !more {
+			return nil
 		}
 	}
 	l.complete = true
@@ -152,8 +158,11 @@ func (l *orphanLister) loadEdges() (indexed bool, err error) {
 func (l *orphanLister) addDescendants(c entity.CollectionID, id entity.ID) (more bool, err error) {
 	for {
 		more, err = l.addDependents(c, id)
-		if err != nil || !more || len(l.pending) == 0 {
+		if err != nil {
 			return more, err
+		}
+		if !more || len(l.pending) == 0 {
+			return more, nil
 		}
 		last := len(l.pending) - 1
 		at := l.pending[last]
@@ -184,8 +193,11 @@ func (l *orphanLister) addDependents(c entity.CollectionID, id entity.ID) (more 
 			more = l.yield(1)
 			return more, nil
 		})
-		if err != nil || !more || !l.yield(1) {
+		if err != nil {
 			return false, err
+		}
+		if !more || !l.yield(1) {
+			return false, nil
 		}
 	}
 	return true, nil

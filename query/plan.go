@@ -320,7 +320,13 @@ func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done 
 			break
 		}
 		matches, ok := s.evaluate(p.l, &e)
-		if !ok || matches && !s.emit(s.req.From.ID, &e, 0, p.l.distance) || at == ^uint64(0) {
+		if !ok {
+			break
+		}
+		if matches && !s.emit(s.req.From.ID, &e, 0, p.l.distance) {
+			break
+		}
+		if at == ^uint64(0) { // The next rank would overflow.
 			break
 		}
 	}

@@ -196,7 +196,10 @@ func (b *filterBuilder) comparison(property string, t *term, negated bool) super
 		set = b.indexed(t)
 		set.filter, set.finite = complementFilter{set.filter}, false
 	}
-	if cond.IsSystem(property) || negated || set.filter == nil || !b.catalog.settings.HasPartialEntities {
+	if negated || set.filter == nil {
+		return set
+	}
+	if cond.IsSystem(property) || !b.catalog.settings.HasPartialEntities {
 		return set
 	}
 	return unite(set, b.omitted([]string{property}, false))

@@ -41,18 +41,19 @@ func (p *planner) isFullyIndexed() bool {
 // sort order for every branch. No plan needs to compete in that case. Otherwise it returns false.
 func (p *planner) walkReadable(branches []branch) bool {
 	s := p.s
-	if len(branches) == 0 || len(branches) > s.tune.streams || s.order.isDefault() || s.order.maxStringLen < keys.MaxValue {
+	if len(branches) == 0 || len(branches) > s.tune.streams || !s.order.canMergeWalks() {
 		return false
 	}
 	// An array in a hidden entity keeps a comparison of the sort property from limiting the range. It
 	// must not also select a plan that needs more memory.
-	isUnserved := func(t *term) bool {
-		return t.leaf == nil || t.leaf.bounds == nil || t.leaf.property.name != s.order.keys[0].property
-	}
+	isUnserved := func(t *term) bool { return !t.limitsRangeOf(s.order.keys[0].property) }
 	var walks []*orderedWalk
 	for i := range branches {
 		w := p.branchWalk(&branches[i])
-		if w == nil || !branches[i].isProvenBy(&w.indexRange) || slices.ContainsFunc(w.rest, isUnserved) || w.values < len(s.order.keys) {
+		if w == nil || !branches[i].isProvenBy(&w.indexRange) {
+			return false
+		}
+		if slices.ContainsFunc(w.rest, isUnserved) || w.values < len(s.order.keys) {
 			return false
 		}
 		if i > 0 && (w.tieOrder != walks[0].tieOrder || !slices.Equal(w.rest, walks[0].rest)) {
@@ -176,13 +177,20 @@ func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term
 	if len(p.factors) == 0 {
 		return superset{}, nil
 	}
-	f, useful, unproven := &readableRanges{p: p}, false, map[*term]bool{}
+	f := &readableRanges{p: p}
+	useful := false
+	unproven := map[*term]bool{}
 	for i := range branches {
 		b, one := &branches[i], p.forBranch(&branches[i])
 		best, isRun := indexRange{used: len(b.terms)}, false
 		for _, x := range p.c.composites() {
+			r := one.compositeRange(x, len(x.Keys))
+			if !b.isProvenBy(&r) {
+				continue
+			}
 			// Among equal ranges, prefer one that [planner.compositeRuns] does not read already.
-			if r := one.compositeRange(x, len(x.Keys)); b.isProvenBy(&r) && (r.used > best.used || r.used == best.used && isRun && r.isNarrowed()) {
+			winsTie := r.used == best.used && isRun && r.isNarrowed()
+			if r.used > best.used || winsTie {
 				best, isRun = r, r.fixed == len(x.Keys)
 			}
 		}

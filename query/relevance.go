@@ -78,7 +78,9 @@ func (r *rival) readCandidates(t *term, from uint64) {
 // returns false for other queries, because another condition may be more selective.
 func (p *planner) rankByTiers() bool {
 	s, tiers := p.s, p.searchTiers()
-	if _, alone := conditionOf(s.req.Query).(*ql.Search); !alone || tiers == nil || len(p.factors) != 1 || s.req.Limit == 0 {
+	_, isSearch := conditionOf(s.req.Query).(*ql.Search)
+	isOnlyCondition := isSearch && len(p.factors) == 1
+	if !isOnlyCondition || tiers == nil || s.req.Limit == 0 {
 		return false
 	}
 	best := s.newTopK()
@@ -110,8 +112,11 @@ func (p *planner) rankByTiers() bool {
 // isOutranked reports whether an entity cannot enter a full page of ranked results. It decodes only
 // the searched properties that could give the entity a sufficient rank. seq breaks ties.
 func (l *matcher) isOutranked(best *topK, e *entity.Entity, seq entity.Seq) bool {
+	if !l.ranked || !best.full() || !l.order.isByRelevance() {
+		return false
+	}
 	// A large entity is left to the full evaluation, which can yield between any two values.
-	if !l.ranked || !best.full() || !l.order.isByRelevance() || len(e.JSON) > yieldBytes {
+	if len(e.JSON) > yieldBytes {
 		return false
 	}
 	needed := 1

@@ -151,7 +151,8 @@ func (p *Page) Truncate(n int) (bool, error) {
 	// The query has finished, so switch to a meter without a budget.
 	p.search.meter = searchMeter{ctx: p.search.meter.ctx, limit: math.MaxInt}
 	pos, err := p.search.positionOf(&p.Rows[n-1])
-	err = cmp.Or(err, p.search.close()) // A join can open iterators.
+	closeErr := p.search.close() // A join can open iterators.
+	err = cmp.Or(err, closeErr)
 	if err != nil {
 		return false, err
 	}

@@ -76,11 +76,14 @@ func (s *search) runRestricted(part *collectionState) {
 	if w := p.sortedWalk(part, branches); w != nil {
 		r := p.newRival("candidates")
 		r.run, r.delay = func() bool { r.offerAll(r.candidates()); return true }, s.tune.headStart
-		base, plan, rivals = func() { p.emitWalk(w) }, "walk", append(p.rivals(p.factors, from), r)
+		base = func() { p.emitWalk(w) }
+		plan = "walk"
+		rivals = append(p.rivals(p.factors, from), r)
 	} else {
 		ranges, rest := p.rangeCandidates(branches)
 		candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
-		base, rivals = func() { p.scanCandidates(&candidates, from, best) }, append(p.orderedRivals(branches), p.rivals(rest, from)...)
+		base = func() { p.scanCandidates(&candidates, from, best) }
+		rivals = append(p.orderedRivals(branches), p.rivals(rest, from)...)
 		if part.rule == nil {
 			plan = "candidates"
 		}
@@ -141,7 +144,8 @@ func (p *planner) selectedAlternative(rule ql.Node) ql.Node {
 		requires := func(f *term) bool {
 			return f.isEquality() && f.leaf.property.name == n.Property && *f.leaf.equal == n.Value
 		}
-		if n.Op == ql.Equal && !n.IsPattern() && n.IsProvable() && slices.ContainsFunc(p.factors, requires) {
+		isProvableEquality := n.Op == ql.Equal && !n.IsPattern() && n.IsProvable()
+		if isProvableEquality && slices.ContainsFunc(p.factors, requires) {
 			return n
 		}
 	}

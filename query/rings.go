@@ -59,8 +59,12 @@ func (p *planner) sortedCircle() (within *ql.Within) {
 		return nil
 	}
 	for _, f := range p.factors {
-		if f.kind == inRanges && f.leaf.circle != nil && f.leaf.circle.Property == key.property && f.leaf.circle.Lat == key.lat && f.leaf.circle.Lng == key.lng {
-			within = f.leaf.circle
+		if f.kind != inRanges || f.leaf.circle == nil {
+			continue
+		}
+		circle := f.leaf.circle
+		if circle.Property == key.property && circle.Lat == key.lat && circle.Lng == key.lng {
+			within = circle
 		}
 	}
 	return within

@@ -42,7 +42,11 @@ func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 	ranges := 0
 	for _, f := range factors {
 		source := rangeSource(f)
-		if source == nil || source.kind != nothing && !hasRange(source) || circle != nil && f.leaf != nil && f.leaf.circle == circle {
+		if source == nil || source.kind != nothing && !hasRange(source) {
+			continue
+		}
+		isReadByRings := circle != nil && f.leaf != nil && f.leaf.circle == circle
+		if isReadByRings {
 			continue
 		}
 		r := p.newRival("range")
@@ -163,7 +167,9 @@ func (r *rival) searchRings(within *ql.Within) {
 	r.s.eachRing(within, func(radius float64, inner, outer int64) bool {
 		for _, cells := range r.c.circle(property, within, radius).ranges {
 			r.eachEntry(cells, func(key, value []byte) {
-				if mm, ok := distanceOf(within, value); ok && mm > inner && mm <= outer && !r.best.tooFar(mm) {
+				mm, ok := distanceOf(within, value)
+				inRing := ok && inner < mm && mm <= outer
+				if inRing && !r.best.tooFar(mm) {
 					r.offerOnce(keys.Tail(key))
 				}
 			})

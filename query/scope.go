@@ -88,17 +88,20 @@ func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Que
 	q := req.Query
 	viewer := req.For
 	settings, err := storage.ReadSettings(v, app, from.ID)
-	if err == nil {
-		err = viewer.CheckQuery(q, &settings, from.Properties)
-	}
-	if err == nil {
-		q, err = req.resolve(v, &settings)
-	}
-	if err == nil && q != nil && !q.Literal { // A stored webhook must keep working.
-		err = model.Check(place, q, settingsFor(q, &settings), from.Properties)
-	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if err := viewer.CheckQuery(q, &settings, from.Properties); err != nil {
+		return nil, nil, err
+	}
+	q, err = req.resolve(v, &settings)
+	if err != nil {
+		return nil, nil, err
+	}
+	if q != nil && !q.Literal { // A stored webhook must keep working.
+		if err := model.Check(place, q, settingsFor(q, &settings), from.Properties); err != nil {
+			return nil, nil, err
+		}
 	}
 	s := &Scope{From: from, app: app, viewer: viewer, condition: conditionOf(q), basis: BasisOf(&settings)}
 	plan := &settingsFor(q, &settings).Plan
@@ -129,14 +132,16 @@ func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Que
 	}
 
 	if viewer.RestrictedBy(&settings) {
-		err = s.loadReadRule(v, &settings, plan)
+		if err := s.loadReadRule(v, &settings, plan); err != nil {
+			return nil, nil, err
+		}
 	}
-	if err == nil && (q != req.Query || ql.HasSubquery(s.rule) || timePaths(s.rule) != nil || s.hidesOrphans) {
+	hasSubqueries := q != req.Query || ql.HasSubquery(s.rule)
+	if hasSubqueries || timePaths(s.rule) != nil || s.hidesOrphans {
 		s.query, s.references = req.Query, settings.Model.References
-		err = s.findDependencies(v, req, q)
-	}
-	if err != nil {
-		return nil, nil, err
+		if err := s.findDependencies(v, req, q); err != nil {
+			return nil, nil, err
+		}
 	}
 	if s.hidesOrphans && place == model.InLiveQuery {
 		s.dependencies = append(s.dependencies, Dependency{From: from})
@@ -173,7 +178,9 @@ func (s *Scope) loadReadRule(v *storage.View, settings *entity.Settings, plan *e
 	if err != nil {
 		return err
 	}
-	s.groups, s.properties, s.caller = r.UsesGroups(), r.UsesCallerProperties(), caller.Caller
+	s.groups = r.UsesGroups()
+	s.properties = r.UsesCallerProperties()
+	s.caller = caller.Caller
 	s.rule, s.hidesOrphans = r.Condition(&caller.Caller), r.DeniesOrphans(settings)
 	if s.rule == nil && s.hidesOrphans { // The scope must differ from an administrator's.
 		s.rule = &ql.Exists{Property: "uuid", Stored: true}
@@ -232,7 +239,8 @@ func (s *Scope) Hides(e *entity.Entity) (bool, error) {
 		return false, nil
 	}
 	readable, err := s.readRule.Matches(&s.caller, e, rule.Stored)
-	return !readable, cmp.Or(err, s.finishProbes())
+	finishErr := s.finishProbes()
+	return !readable, cmp.Or(err, finishErr)
 }
 
 // Admit is like [Viewer.Admit], for the scope's viewer and read rule. It rejects the rows of other

@@ -99,7 +99,9 @@ func (s *search) enableProbes(cache *probeCache) {
 	}
 	p := &prober{View: s.view, meter: &s.meter, source: rule.ViewSource(s.view, s.req.App), cache: cache, searches: map[*ql.Subquery]*search{}}
 	p.source.MaxCandidates = 0 // The meter limits the work.
-	s.prober, p.source.Reader, s.caller.Probe = p, p, cache.ruleProbe(p.source)
+	s.caller.Probe = cache.ruleProbe(p.source)
+	p.source.Reader = p
+	s.prober = p
 }
 
 // charge counts examined keys. It yields only during an exceptionally long probe, because the
@@ -137,7 +139,9 @@ func (p *prober) While(lower, upper []byte, visit func(key, value []byte) (bool,
 		more, err = visit(p.it.Key(), p.it.Value())
 	}
 	skipped := min(p.it.Skipped()-before, maxSkipCharge)
-	return cmp.Or(err, p.it.Err(), p.charge(1+skipped*bit(skipped >= minSkipCharge)))
+	iteratorErr := p.it.Err()
+	chargeErr := p.charge(1 + skipped*bit(skipped >= minSkipCharge))
+	return cmp.Or(err, iteratorErr, chargeErr)
 }
 
 // closeIterator closes the iterator of [prober.While], if there is one.
@@ -154,7 +158,8 @@ func (p *prober) closeIterator() error {
 func (p *prober) close() error {
 	err := p.closeIterator()
 	for _, inner := range p.searches {
-		err = cmp.Or(err, inner.close())
+		closeErr := inner.close()
+		err = cmp.Or(err, closeErr)
 		inner.forgetFilters()
 	}
 	return err
@@ -281,7 +286,11 @@ const columnSamples = 16
 // the oldest entities, so that a later write cannot make the queries of all users fail.
 func (s *search) checkColumn() error {
 	n, from := s.subquery, s.req.From.ID
-	if n.Stored || n.Column == "uuid" || from == 0 || model.TargetOf(s.parts[from].settings, n.Column) != "" {
+	if n.Stored || from == 0 {
+		return nil
+	}
+	holdsIDs := n.Column == "uuid" || model.TargetOf(s.parts[from].settings, n.Column) != ""
+	if holdsIDs {
 		return nil
 	}
 	var hasValue, hasID bool

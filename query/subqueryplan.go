@@ -155,7 +155,10 @@ func (s *search) valuesOf(e *entity.Entity) []entity.ID {
 func (s *search) innerCandidates(yield func(end entity.End, proven bool) bool) {
 	part := s.collectionState(s.req.From.ID)
 	s.substitute(part)
-	if s.err != nil || part.from.ID == 0 || part.hidesAll() {
+	if s.err != nil {
+		return
+	}
+	if part.from.ID == 0 || part.hidesAll() {
 		return
 	}
 	p := s.newPlanner(part)
@@ -184,7 +187,9 @@ func (p *planner) yieldRange(yield func(entity.End, bool) bool) bool {
 	if source == nil {
 		return false
 	}
-	s, seen, more := p.s, p.s.newSeqSet(), true
+	s := p.s
+	seen := s.newSeqSet()
+	more := true
 	visit := func(seq entity.Seq) {
 		if !seen.has(seq) {
 			seen.add(seq)
@@ -304,7 +309,7 @@ func hasWalk(list []*orderedWalk, w *orderedWalk) bool {
 // nil if no such walk is likely to be the best plan for a query with subqueries.
 func (p *planner) sortedWalk(part *collectionState, branches []branch) walk {
 	s := p.s
-	if !part.hasSubqueries || s.order.isDefault() || s.order.maxStringLen < keys.MaxValue || len(branches) > s.tune.streams {
+	if !part.hasSubqueries || !s.order.canMergeWalks() || len(branches) > s.tune.streams {
 		return nil
 	}
 	var walks []*orderedWalk

@@ -55,7 +55,10 @@ func (s *search) findUnindexed(part *collectionState) {
 	var seqs []entity.Seq
 	cursor, distinct := &runCursor{s: s}, 0
 	for _, name := range names {
-		if name == "type" || !settings.Plan.Covers(name) || s.err != nil {
+		if s.err != nil {
+			break
+		}
+		if name == "type" || !settings.Plan.Covers(name) {
 			continue
 		}
 		bucket, mark := omissionBucket(settings, name)

@@ -61,8 +61,11 @@ func (w Viewer) Admit(v *storage.View, app entity.AppID, row *Row) (bool, error)
 // canRead evaluates the read rule of collection c for a stored entity.
 func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
 	settings, _, err := storage.SharedSettings(v, app, c)
-	if err != nil || !w.RestrictedBy(settings) {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if !w.RestrictedBy(settings) {
+		return true, nil
 	}
 	caller := caller{viewer: w}
 	r, err := caller.rule(v, app, settings)
@@ -71,8 +74,11 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	}
 	caller.probeOn(v, app, r)
 	ok, err := caller.matches(r, e)
-	if !ok || err != nil || !r.DeniesOrphans(settings) {
+	if err != nil {
 		return ok, err
+	}
+	if !ok || !r.DeniesOrphans(settings) {
+		return ok, nil
 	}
 	orphan, err := isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, true)
 	return !orphan, err
@@ -82,8 +88,11 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 // an entity with too many ancestors, because hiding a ban from a function would grant access.
 func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
 	settings, _, err := storage.SharedSettings(v, app, c)
-	if err != nil || !settings.Model.HasAction(entity.Cascade) {
+	if err != nil {
 		return false, err
+	}
+	if !settings.Model.HasAction(entity.Cascade) {
+		return false, nil
 	}
 	return isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, false)
 }
@@ -292,8 +301,12 @@ func (w Viewer) findByNameKey(v *storage.View, app entity.AppID, c entity.Collec
 	if e, found, err = storage.ReadEntityByAlias(v, app, c, "name", name); !found {
 		return e, false, err
 	}
-	if stored, state, err := index.KeyOf(nil, key, e.JSON); err != nil || state != index.KeyPresent || stored != hash {
+	stored, state, err := index.KeyOf(nil, key, e.JSON)
+	if err != nil {
 		return entity.Entity{}, false, err
+	}
+	if state != index.KeyPresent || stored != hash {
+		return entity.Entity{}, false, nil
 	}
 	return e, true, nil
 }
@@ -306,7 +319,10 @@ func (w Viewer) CheckQuery(q *ql.Query, settings *entity.Settings, types Propert
 		return nil
 	}
 	settings = settingsFor(q, settings)
-	if err := cmp.Or(validateProperties(q), checkVisible(q, w.Mask(settings))); err != nil {
+	if err := validateProperties(q); err != nil {
+		return err
+	}
+	if err := checkVisible(q, w.Mask(settings)); err != nil {
 		return err
 	}
 	if !q.Literal && model.HasRelations(q.Where, settings) {

@@ -241,8 +241,9 @@ func (m *Matcher) Scalar(path []byte, v *entity.Value) {
 		m.Observer.ObserveValue(tag, v)
 		m.steps++
 	}
+	isDecided := m.c.isRule && m.satisfied == m.c.comparisons
 	// Stopping early must not change a price.
-	if m.c.isRule && m.satisfied == m.c.comparisons && m.Price == nil && !m.Written {
+	if isDecided && m.Price == nil && !m.Written {
 		m.flat.Stop()
 	}
 }
@@ -363,7 +364,8 @@ func isUTCTime(s string) bool {
 		s = local
 	}
 	for i := range len(s) {
-		if s[i] != longest[i] && (longest[i] != '0' || s[i] < '0' || s[i] > '9') {
+		isExpectedDigit := longest[i] == '0' && '0' <= s[i] && s[i] <= '9'
+		if !isExpectedDigit && s[i] != longest[i] {
 			return false
 		}
 	}

@@ -106,7 +106,8 @@ func (b *Builder) addSearch(n *ql.Search, leaf int32) {
 
 // searchText records which words of the given searches occur in a case-folded string.
 func (m *Matcher) searchText(searches []searchedProperty, text string) {
-	if len(searches) == 1 && !searches[0].test.hasAlternatives && len(text) <= YieldBytes && isASCII(text) {
+	isSimpleSearch := len(searches) == 1 && !searches[0].test.hasAlternatives
+	if isSimpleSearch && len(text) <= YieldBytes && isASCII(text) {
 		m.searchASCII(searches[0], text)
 		return
 	}
@@ -126,8 +127,11 @@ func (m *Matcher) searchText(searches []searchedProperty, text string) {
 					clear(found.joined[:])
 				}
 				m.Spend(found.addRun(s.test.words, word.Text))
-			} else if found.addWord(s.test.words, word.Text); word.MayHaveVariants() {
-				m.Spend(found.addVariants(s.test.words, word))
+			} else {
+				found.addWord(s.test.words, word.Text)
+				if word.MayHaveVariants() {
+					m.Spend(found.addVariants(s.test.words, word))
+				}
 			}
 			final = final && found.count >= maxCountedWords && found.whole == 1<<len(s.test.words)-1
 		}

@@ -64,8 +64,11 @@ func (p *Paths) CheckUser(meter *work.Meter, object, stored []byte, mask *Mask) 
 			return err
 		}
 		same, err := Equal(meter, former[0], value)
-		if err != nil || same {
+		if err != nil {
 			return err
+		}
+		if same {
+			return nil
 		}
 		return violation
 	})

@@ -99,7 +99,9 @@ func checkTest(place Place, n ql.Node, s *entity.Settings, types PropertyTypes) 
 	switch n := n.(type) {
 	case *ql.Compare:
 		operand = n.Value.Class
-		if place == InRule && n.Op != ql.Greater && n.Op != ql.GreaterEqual && n.Value == (entity.Value{Class: entity.StringClass}) {
+		isEmptyString := n.Value == entity.Value{Class: entity.StringClass}
+		isLowerBound := n.Op == ql.Greater || n.Op == ql.GreaterEqual
+		if place == InRule && isEmptyString && !isLowerBound {
 			return errUnevaluable(property, "an empty string is not a value; write 'is null' or 'is not null'")
 		}
 	case *ql.Caller:
@@ -137,8 +139,11 @@ func errUnevaluable(path, reason string) error {
 // errors of [ResolveRule] to the state machine. lookup must include the collection itself.
 func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(collection string) PropertyTypes) error {
 	root, syntax, err := ql.ParseRuleSyntax(text)
-	if err != nil || syntax.Misleading != nil {
-		return cmp.Or(err, syntax.Misleading)
+	if err != nil {
+		return err
+	}
+	if syntax.Misleading != nil {
+		return syntax.Misleading
 	}
 	var check func(collection string, condition ql.Node) error
 	check = func(collection string, condition ql.Node) error {
@@ -154,7 +159,10 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 			}
 			return n
 		})
-		return cmp.Or(err, Check(InRule, &ql.Query{Where: condition, Exact: true}, s, typesOf(collection)))
+		ownErr := Check(InRule, &ql.Query{Where: condition, Exact: true}, s, typesOf(collection))
+		return cmp.Or(err, ownErr)
 	}
-	return cmp.Or(check(collection, root), CheckTrusted(rule.Compile(root).CallerProperties(), lookup))
+	conditionErr := check(collection, root)
+	trustErr := CheckTrusted(rule.Compile(root).CallerProperties(), lookup)
+	return cmp.Or(conditionErr, trustErr)
 }

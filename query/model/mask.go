@@ -41,7 +41,11 @@ func ProfileMask(s *entity.Settings) *Mask {
 // For returns the mask that applies to the entity with the given UUID. Users see more than the
 // profile of their own account.
 func (k *Mask) For(id entity.ID) *Mask {
-	if k == nil || !k.profile || k.self.IsZero() || id != k.self {
+	if k == nil || !k.profile {
+		return k
+	}
+	isSelf := !k.self.IsZero() && id == k.self
+	if !isSelf {
 		return k
 	}
 	return &Mask{hidden: k.hidden}

@@ -89,7 +89,9 @@ func Compile(s *entity.Settings) *Model {
 	}
 	for _, r := range s.Model.References {
 		compiled := Reference{Reference: r, Name: r.Property, Number: numberOf(referenceConstraint(&r))}
-		compiled.Property, compiled.MemberOf, compiled.Match = casefold.String(r.Property), casefold.String(r.MemberOf), foldAll(r.Match)
+		compiled.Property = casefold.String(r.Property)
+		compiled.MemberOf = casefold.String(r.MemberOf)
+		compiled.Match = foldAll(r.Match)
 		m.References = append(m.References, compiled)
 	}
 	for _, q := range s.Model.Sequences {
@@ -278,14 +280,18 @@ func (m *Model) check(meter *work.Meter, object, current []byte, level protectio
 		if err != nil {
 			return false, err
 		}
-		if upgrade && m.protected[name] == immutable && (values[0] == nil || IsAccountState(name)) {
+		upgradesImmutable := upgrade && m.protected[name] == immutable
+		if upgradesImmutable && (values[0] == nil || IsAccountState(name)) {
 			return true, nil
 		}
 		same, err := Equal(meter, values[0], member.Value)
-		if err == nil && !same {
-			err = errProtected(member.Name())
+		if err != nil {
+			return false, err
 		}
-		return false, err
+		if !same {
+			return false, errProtected(member.Name())
+		}
+		return false, nil
 	})
 }
 
@@ -417,7 +423,8 @@ func ForSchema(meter *work.Meter, s *entity.Settings, object []byte) ([]byte, er
 func NameKey(s *entity.Settings, name string, isAdmin bool, user entity.ID) (*entity.Constraint, keys.KeyHash, error) {
 	at := slices.IndexFunc(s.Plan.Constraints, func(c entity.Constraint) bool { return c.NameKey })
 	owner, _ := jsontext.FindText([]byte(s.Stamp), "owner")
-	if at < 0 || !isAdmin && (user.IsZero() || !casefold.Equal(owner, "${user}")) {
+	resolvesForCaller := isAdmin || !user.IsZero() && casefold.Equal(owner, "${user}")
+	if at < 0 || !resolvesForCaller {
 		return nil, keys.KeyHash{}, fault.Replicated(fault.ServiceResourceNotFound, "entities of this collection must be addressed by UUID, because its setting uniqueName is false")
 	}
 	object := With([]byte("{}"), "name", Quote(name))

@@ -204,7 +204,8 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 	}
 	// An existing schema that has two spellings must remain satisfiable, so both are allowed.
 	p.Size += len(n.names) / 4
-	if !slices.Contains(n.names, name) && (len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts) {
+	acceptsSpelling := len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts
+	if acceptsSpelling && !slices.Contains(n.names, name) {
 		n.names = append(n.names, name)
 	}
 	if len(n.names) > 1 && !casefold.Equal(n.names[0], name) {

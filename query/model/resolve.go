@@ -458,10 +458,14 @@ func requiredTarget(n *ql.Subquery, inner *entity.Settings) string {
 	if n.Column == "uuid" {
 		return n.Collection
 	}
-	if target := TargetOf(inner, n.Column); !n.Negated && n.Property != "uuid" && target != users && target != groups {
-		return target
+	if n.Negated || n.Property == "uuid" {
+		return ""
 	}
-	return ""
+	target := TargetOf(inner, n.Column)
+	if target == users || target == groups {
+		return ""
+	}
+	return target
 }
 
 func canHoldID(property string) bool {
@@ -473,7 +477,8 @@ func canHoldID(property string) bool {
 func (r *resolver) chooseKey(n *ql.Subquery, inner *entity.Settings) {
 	isFree := func(property string) bool { return property != n.Column && ql.Fixed(n.Where, property) == nil }
 	for _, k := range inner.Plan.Constraints {
-		if k.Kind == entity.KeyConstraint && !k.Exact && slices.Contains(k.Properties, n.Column) && !slices.ContainsFunc(k.Properties, isFree) {
+		isFoldedKey := k.Kind == entity.KeyConstraint && !k.Exact
+		if isFoldedKey && slices.Contains(k.Properties, n.Column) && !slices.ContainsFunc(k.Properties, isFree) {
 			n.Key = k.Properties
 			if _, err := rule.ReadyKey(n, inner); err == nil {
 				return
@@ -495,7 +500,10 @@ func (r *resolver) chooseKey(n *ql.Subquery, inner *entity.Settings) {
 func lookupProperties(n *ql.Subquery) []string {
 	var fixed []string
 	for _, path := range ql.AppendProperties(nil, n.Where) {
-		if !canHoldID(path) || path == "uuid" || path == n.Column || slices.Contains(fixed, path) {
+		if !canHoldID(path) || path == "uuid" {
+			continue
+		}
+		if path == n.Column || slices.Contains(fixed, path) {
 			continue
 		}
 		switch ql.Fixed(n.Where, path).(type) {

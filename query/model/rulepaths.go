@@ -126,7 +126,8 @@ type pathCollector struct {
 func (c *pathCollector) collect(condition ql.Node, enclosing []*ql.Subquery) {
 	ql.Walk(condition, func(n ql.Node) {
 		path := pathOf(n)
-		if path != "" && path != "uuid" && path != "created" && path != "modified" {
+		isServerAssigned := path == "uuid" || path == "created" || path == "modified"
+		if path != "" && !isServerAssigned {
 			p := c.entry(path, enclosing)
 			p.Single = p.Single || p.needsOneValue(n)
 		}
@@ -145,7 +146,9 @@ func (c *pathCollector) collect(condition ql.Node, enclosing []*ql.Subquery) {
 // entry returns the element of c.list for a case-folded path, and adds it if necessary.
 func (c *pathCollector) entry(path string, enclosing []*ql.Subquery) *RulePath {
 	p := c.base
-	p.Collection, p.Path, p.Inner = p.RuleCollection, c.spell(path, enclosing), len(enclosing) > 0
+	p.Collection = p.RuleCollection
+	p.Path = c.spell(path, enclosing)
+	p.Inner = len(enclosing) > 0
 	if p.Inner {
 		p.Collection = enclosing[len(enclosing)-1].Collection
 	}
@@ -186,7 +189,8 @@ func (c *pathCollector) find(collection, path string) string {
 		return found
 	}
 	for key, spelled := range c.spellings {
-		if key.collection == collection && strings.HasPrefix(key.path, path+".") && (found == "" || spelled < found) {
+		isBelow := key.collection == collection && strings.HasPrefix(key.path, path+".")
+		if isBelow && (found == "" || spelled < found) {
 			found = spelled
 		}
 	}

@@ -54,8 +54,11 @@ func LoadCallerValues(src *rule.Source, c *rule.Caller, r *rule.Rule) error {
 		return nil
 	}
 	id, s, err := src.Collection(users)
-	if err != nil || s == nil || rule.IsLocked(s) {
+	if err != nil {
 		return err
+	}
+	if s == nil || rule.IsLocked(s) {
+		return nil
 	}
 	account, found, err := storage.ReadEntityByID(src.Reader, src.App, id, c.User)
 	if !found {

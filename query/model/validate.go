@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -34,7 +33,13 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, app *ent
 	if err := validateNames(collection, &s.Model); err != nil {
 		return err
 	}
-	if err := cmp.Or(validateSearch(s), validateWords(s), validateVectors(s)); err != nil {
+	if err := validateSearch(s); err != nil {
+		return err
+	}
+	if err := validateWords(s); err != nil {
+		return err
+	}
+	if err := validateVectors(s); err != nil {
 		return err
 	}
 	if err := validateThumbnails(s.Model.Thumbnails); err != nil {
@@ -119,7 +124,8 @@ func validateWords(s *entity.Settings) error {
 // validateIndexed checks that the case-folded paths of a setting are distinct and indexed.
 func validateIndexed(setting string, paths []string, isIndexed func(string) bool) error {
 	for i, path := range paths {
-		if path == "" || len(path) > index.MaxPath || slices.Contains(paths[:i], path) || !isIndexed(path) {
+		isValid := path != "" && len(path) <= index.MaxPath
+		if !isValid || slices.Contains(paths[:i], path) || !isIndexed(path) {
 			return invalid("%s must list distinct properties that the setting fields includes (got %.100q)", setting, path)
 		}
 	}
@@ -269,7 +275,10 @@ func (m *Model) validateConstraints(s *entity.Settings, renames entity.Renames) 
 		if hasDefault || slices.Contains(m.stamped, q.Property) || m.referenceOn(q.Property) != nil {
 			return invalid("sequence %.100q must not also have a default value, a stamp or a reference", q.Name)
 		}
-		if per := m.referenceOn(q.Per); q.Per != "" && (per == nil || per.OnDelete == entity.Clear || m.protected[q.Per] == unprotected) {
+		if q.Per == "" {
+			continue
+		}
+		if per := m.referenceOn(q.Per); per == nil || per.OnDelete == entity.Clear || m.protected[q.Per] == unprotected {
 			return invalid("per of sequence %.100q must name an immutable reference whose onDelete is not clear", q.Name)
 		}
 	}
@@ -320,7 +329,10 @@ func (m *Model) validateReference(r *Reference, renames entity.Renames) error {
 	case r.MemberOf != "" && len(r.Match) > 0:
 		return invalid("reference %.100q must not use both match and memberOf", r.Name)
 	}
-	return cmp.Or(m.rejectLists("memberOf", r.MemberOf), m.validateMatched(r))
+	if err := m.rejectLists("memberOf", r.MemberOf); err != nil {
+		return err
+	}
+	return m.validateMatched(r)
 }
 
 // validateMatched checks the matched properties of r against the model of either the collection
@@ -437,7 +449,10 @@ func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.S
 // the key, and users can write the key. They cannot write a property that is stamped with the user.
 func KeyWarnings(s *entity.Settings) (warnings []string) {
 	read, err := rule.Decode(s.Rules[entity.RuleRead].Tree)
-	if err != nil || !read.UsesCaller() { // An empty tree does not decode.
+	if err != nil { // An empty tree does not decode.
+		return nil
+	}
+	if !read.UsesCaller() {
 		return nil
 	}
 	for _, key := range s.Model.AllKeys() {

@@ -121,7 +121,10 @@ func (p *parser) function() Func {
 // computed for each group.
 func (p *parser) startsAggregate() bool {
 	for ahead := *p; ahead.function().Groups(); {
-		if _, err := ahead.output(); err != nil || !ahead.accept(tokComma) {
+		if _, err := ahead.output(); err != nil {
+			return false
+		}
+		if !ahead.accept(tokComma) {
 			return false
 		}
 	}

@@ -137,7 +137,8 @@ func unicodeEscape(text string) (rune, int) {
 
 // codeUnit decodes a single \uXXXX sequence.
 func codeUnit(text string) (rune, bool) {
-	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' && text[1] != 'U' {
+	hasPrefix := strings.HasPrefix(text, `\u`) || strings.HasPrefix(text, `\U`)
+	if !hasPrefix || len(text) < 6 {
 		return 0, false
 	}
 	var r rune

@@ -319,8 +319,11 @@ func (p *parser) target() (string, error) {
 func (p *parser) disjunction() (Node, error) {
 	at := p.tok.at
 	n, err := p.conjunction()
-	if err != nil || p.tok.kind != tokOr {
+	if err != nil {
 		return n, err
+	}
+	if p.tok.kind != tokOr {
+		return n, nil
 	}
 	list := appendTerms(nil, n)
 	for p.accept(tokOr) {
@@ -339,8 +342,11 @@ func (p *parser) disjunction() (Node, error) {
 func (p *parser) conjunction() (Node, error) {
 	at := p.tok.at
 	n, err := p.negation()
-	if err != nil || p.tok.kind != tokAnd {
+	if err != nil {
 		return n, err
+	}
+	if p.tok.kind != tokAnd {
+		return n, nil
 	}
 	list := appendFactors(nil, n)
 	for p.accept(tokAnd) {
@@ -371,8 +377,11 @@ func (p *parser) negation() (Node, error) {
 	if _, isNot := n.(*Not); negated || isNot {
 		p.checkNegated(position)
 	}
-	if err != nil || !negated {
+	if err != nil {
 		return n, err
+	}
+	if !negated {
+		return n, nil
 	}
 	p.extended = p.extended || p.rule != nil && !IsSelfContained(n)
 	return negate(n, at), nil

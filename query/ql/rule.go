@@ -100,8 +100,11 @@ const ruleHint = ". Compare a property with a constant or, in a rule, write owne
 func (p *parser) path(at Position) (string, error) {
 	t := p.tok
 	property, err := p.property()
-	if err != nil || p.rule == nil {
+	if err != nil {
 		return property, err
+	}
+	if p.rule == nil {
+		return property, nil
 	}
 	if t.kind == tokQuoted {
 		t.text = unquote(t.text)

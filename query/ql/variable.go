@@ -1,7 +1,6 @@
 package ql
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -102,13 +101,11 @@ func parseVariable(t token) (n *Caller, err error) {
 		return &Caller{Variable: UserProperty, Name: name}, nil
 	}
 	if offset, ok := strings.CutPrefix(text, nowPrefix); ok {
-		offset = cmp.Or(strings.TrimSpace(offset), "+0")
-		n = &Caller{Variable: Now}
-		n.Offset, err = strconv.ParseInt(offset[:1]+strings.TrimSpace(offset[1:]), 10, 64)
-		if err != nil || offset[0] != '+' && offset[0] != '-' || n.Offset < -MaxOffset || n.Offset > MaxOffset {
+		millis, ok := parseOffset(offset)
+		if !ok {
 			return nil, tokenError(t, fault.QueryParse, "must have an offset in milliseconds of less than 980 years, as in ${now - 900000}")
 		}
-		return n, nil
+		return &Caller{Variable: Now, Offset: millis}, nil
 	}
 	switch {
 	case text+"}" == User.String():
@@ -119,6 +116,24 @@ func parseVariable(t token) (n *Caller, err error) {
 	n = &Caller{Variable: Groups}
 	n.Roles, err = parseRoles(t)
 	return n, err
+}
+
+// parseOffset parses the text that follows "now" in a variable. The text must be blank, or a sign
+// and a number of milliseconds of at most [MaxOffset].
+func parseOffset(text string) (millis int64, ok bool) {
+	text = strings.TrimSpace(text)
+	if text == "" {
+		return 0, true
+	}
+	sign, digits := text[:1], strings.TrimSpace(text[1:])
+	if sign != "+" && sign != "-" {
+		return 0, false
+	}
+	millis, err := strconv.ParseInt(sign+digits, 10, 64)
+	if err != nil {
+		return 0, false
+	}
+	return millis, -MaxOffset <= millis && millis <= MaxOffset
 }
 
 // parseRoles returns the sorted roles that a ${groups} token lists, or nil if it lists none.
@@ -217,7 +232,10 @@ func (p *parser) attribute(name string, variable token) (Node, error) {
 // member parses the operator and the group that follow ${groups}.
 func (p *parser) member(at Position) (Node, error) {
 	negated := p.accept(tokNotEqual)
-	if !negated && !p.accept(tokEqual) || p.tok.kind != tokString && p.tok.kind != tokUUID {
+	if !negated && !p.accept(tokEqual) {
+		return nil, unexpected(p.tok)
+	}
+	if p.tok.kind != tokString && p.tok.kind != tokUUID {
 		return nil, unexpected(p.tok)
 	}
 	to := p.rule.size - len(p.lex.rest)

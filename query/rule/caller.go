@@ -136,7 +136,9 @@ func (r *Rule) substitute(c *Caller) ql.Node {
 		case *ql.Subquery:
 			s, stored := r.subquery(n), *n
 			stored.Where = s.Inner.substitute(c)
-			if truth, constant := stored.Where.(*ql.Truth); constant && !truth.Value && !n.Negated || s.isUnknown(c) {
+			truth, constant := stored.Where.(*ql.Truth)
+			isEmpty := constant && !truth.Value
+			if isEmpty && !n.Negated || s.isUnknown(c) {
 				return &ql.Truth{}
 			}
 			return &stored

@@ -84,13 +84,20 @@ func (r *Rule) FailedPart(meter *work.Meter, c *Caller, e *entity.Entity, v Vers
 	}
 	if and, ok := r.root.(*ql.And); ok {
 		at, err := l.matcher.FirstFailed(e)
-		if at < 0 || err != nil {
+		if err != nil {
 			return "", err
+		}
+		if at < 0 {
+			return "", nil
 		}
 		return ql.Format(and.List[at]), nil
 	}
-	if ok, err := l.matcher.Result(e); ok || err != nil {
+	ok, err := l.matcher.Result(e)
+	if err != nil {
 		return "", err
+	}
+	if ok {
+		return "", nil
 	}
 	return r.String(), nil
 }

@@ -90,8 +90,11 @@ func (src *Source) HasQueuedAncestor(s *entity.Settings, e *entity.Entity) (bool
 	}
 	w := ancestorWalk{Source: src, match: src.IsQueued, seen: map[entity.ID]bool{}, known: src.ancestors}
 	found, err := w.visit(s, e.JSON)
-	if found || err != nil {
+	if err != nil {
 		return found, err
+	}
+	if found {
+		return true, nil
 	}
 	// References can form a cycle, so only a complete walk proves that an ancestor has no match.
 	for _, a := range w.visited {
@@ -121,11 +124,14 @@ func (w *ancestorWalk) visit(s *entity.Settings, object []byte) (found bool, err
 			return false, err
 		}
 		ids, _, err := index.Targets(w.Meter, values[0], r.List)
-		for i := 0; i < len(ids) && !found && err == nil; i++ {
-			found, err = w.visitTarget(r.Collection, ids[i])
+		if err != nil {
+			return false, err
 		}
-		if found || err != nil {
-			return found, err
+		for _, id := range ids {
+			found, err = w.visitTarget(r.Collection, id)
+			if found || err != nil {
+				return found, err
+			}
 		}
 	}
 	return false, nil
@@ -149,8 +155,11 @@ func (w *ancestorWalk) visitTarget(collection string, id entity.ID) (bool, error
 		return found, nil
 	}
 	found, err := w.match(c, id)
-	if found || err != nil || !s.Model.HasAction(entity.Cascade) {
+	if err != nil {
 		return found, err
+	}
+	if found || !s.Model.HasAction(entity.Cascade) {
+		return found, nil
 	}
 	target, exists, err := storage.ReadEntityByID(w.Reader, w.App, c, id)
 	if !exists {

@@ -75,7 +75,9 @@ func (r *Rule) addSubquery(n *ql.Subquery) *Subquery {
 	probed.Stored, probed.Origin = true, n
 	switch {
 	case n.Negated && n.Column == "uuid": // Each target must exist, and the condition must be false for it.
-		probed.Negated, probed.Every, probed.Where = false, true, ql.Negate(n.Where, ql.HasSubquery)
+		probed.Negated = false
+		probed.Every = true
+		probed.Where = ql.Negate(n.Where, ql.HasSubquery)
 	case n.Negated && n.Guarded: // An inner entity for which a nested subquery is unknown must count.
 		probed.Where = ql.MapTests(n.Where, true, func(test ql.Node, _ bool) ql.Node {
 			if ql.HasSubquery(test) {
@@ -328,7 +330,8 @@ func (src *Source) UnlistedKey(s *Subquery) (*entity.Constraint, error) {
 	}
 	for i := range settings.Plan.Constraints {
 		k := &settings.Plan.Constraints[i]
-		if k.Kind == entity.KeyConstraint && !k.Exact && !k.ListsExempt && slices.Equal(k.Properties, s.Key) {
+		isFoldedKey := k.Kind == entity.KeyConstraint && !k.Exact
+		if isFoldedKey && !k.ListsExempt && slices.Equal(k.Properties, s.Key) {
 			return k, nil
 		}
 	}
@@ -420,8 +423,11 @@ func (src *Source) hashes(key *entity.Constraint, values [][]byte) ([][]byte, er
 		return [][]byte{hash[:]}, err
 	}
 	hash, err := index.HashLookup(src.Meter, key, values)
-	if err != nil || len(values) == 1 {
+	if err != nil {
 		return [][]byte{hash}, err
+	}
+	if len(values) == 1 {
+		return [][]byte{hash}, nil
 	}
 	columnHash, err := index.HashLookup(src.Meter, key, values[:1])
 	return [][]byte{hash, columnHash}, err
@@ -444,10 +450,14 @@ func (src *Source) findInLookup(s *ql.Subquery, c entity.CollectionID, prefixes 
 			return false, err
 		}
 		ok, err := accept(e)
-		if !ok && err == nil && src.rejected != nil && len(e.JSON) >= minRejectedSize && len(src.rejected) < maxRejected {
+		if err != nil {
+			return ok, err
+		}
+		hasCapacity := src.rejected != nil && len(src.rejected) < maxRejected
+		if !ok && hasCapacity && len(e.JSON) >= minRejectedSize {
 			src.rejected[candidate{s, e.Seq}] = true
 		}
-		return ok, err
+		return ok, nil
 	}
 	for i := 0; i < len(prefixes) && !found && err == nil; i++ {
 		found, err = src.findInRange(s, c, prefixes[i], lookupPageSize, test)
@@ -478,8 +488,11 @@ func (src *Source) findInRange(s *ql.Subquery, c entity.CollectionID, lower []by
 			} else if err == nil {
 				err = fault.New(fault.Corrupt, "index of collection %d refers to missing entity %d", c, seq)
 			}
-			if ok || err != nil {
-				return err == nil, err
+			if err != nil {
+				return false, err
+			}
+			if ok {
+				return true, nil
 			}
 		}
 		if len(seqs) <= pageSize {

@@ -1,7 +1,6 @@
 package rule
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -132,8 +131,11 @@ func ParseStored(text string) (*Rule, error) {
 // ParseCondition parses and compiles the condition of a command. It does not resolve groups.
 func ParseCondition(text string) (*Rule, error) {
 	root, syntax, err := ql.ParseRuleSyntax(text)
-	if err != nil || syntax.Misleading != nil {
-		return nil, cmp.Or(err, syntax.Misleading)
+	if err != nil {
+		return nil, err
+	}
+	if syntax.Misleading != nil {
+		return nil, syntax.Misleading
 	}
 	return New(root)
 }

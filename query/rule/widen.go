@@ -70,7 +70,11 @@ func (w *widener) each(list []ql.Node) []ql.Node {
 
 // isExact reports whether rules and queries agree on the meaning of a comparison.
 func isExact(n *ql.Compare) bool {
-	if root, _, _ := strings.Cut(n.Property, "."); root == "type" || root == "metadata" || root == "uuid" && n.Op != ql.Equal {
+	root, _, _ := strings.Cut(n.Property, ".")
+	if root == "type" || root == "metadata" {
+		return false
+	}
+	if root == "uuid" && n.Op != ql.Equal {
 		return false
 	}
 	class := n.Value.Class
