@@ -12,11 +12,11 @@ import (
 
 // builder adds the index entries for an entity's values to a [Set].
 type builder struct {
-	set       *Set
-	c         *Collection
-	plan      *entity.IndexPlan
-	e         *entity.Entity
-	numberErr error
+	set        *Set
+	collection *Collection
+	plan       *entity.IndexPlan
+	entity     *entity.Entity
+	numberErr  error
 
 	flat       flattener
 	survey     survey
@@ -41,9 +41,9 @@ const dedupThreshold = 64
 // release drops the builder's references to the caller's data and frees unusually large buffers.
 func (b *builder) release() {
 	b.set = nil
-	b.c = nil
+	b.collection = nil
 	b.plan = nil
-	b.e = nil
+	b.entity = nil
 	b.numberErr = nil
 	b.flat.visitor = nil
 	b.flat.skip = nil
@@ -81,25 +81,25 @@ func (b *builder) build() error {
 		s.sortEntries()
 		return nil
 	}
-	p := b.c.Partition
-	app := b.c.App
-	c := b.c.Storage
+	p := b.collection.Partition
+	app := b.collection.App
+	c := b.collection.Storage
 	start := len(s.arena)
-	s.arena = keys.AppendCreated(s.arena, p, app, c, b.e.Created, b.e.Seq)
+	s.arena = keys.AppendCreated(s.arena, p, app, c, b.entity.Created, b.entity.Seq)
 	s.add(start, len(s.arena))
 	start = len(s.arena)
-	s.arena = keys.AppendModified(s.arena, p, app, c, b.e.Modified, b.e.Rev, b.e.Seq)
+	s.arena = keys.AppendModified(s.arena, p, app, c, b.entity.Modified, b.entity.Rev, b.entity.Seq)
 	s.add(start, len(s.arena))
 
-	limits := b.c.Limits
+	limits := b.collection.Limits
 	if limits == nil {
 		limits = &defaultLimits
 	}
 	b.omitted = b.omitted[:0]
-	b.flat.meter = b.c.Meter
+	b.flat.meter = b.collection.Meter
 	b.flat.stopped = false
 	b.flat.geoJSON = b.plan.GeoJSON
-	if len(b.e.JSON) > limits.SurveyThreshold && b.survey.run(&b.flat, b.plan, b.e.JSON, limits) {
+	if len(b.entity.JSON) > limits.SurveyThreshold && b.survey.run(&b.flat, b.plan, b.entity.JSON, limits) {
 		b.omitted = b.survey.appendOmitted(b.omitted)
 		b.markOmittedRequired()
 		b.flat.skip = b.survey.isOmitted
@@ -108,10 +108,10 @@ func (b *builder) build() error {
 		return work.ErrExceeded
 	}
 	b.flat.visitor = b
-	if b.c.Changes != nil {
+	if b.collection.Changes != nil {
 		b.flat.intercept = b.skipUnchanged
 	}
-	parseErr := b.flat.run(b.e.JSON)
+	parseErr := b.flat.run(b.entity.JSON)
 	if b.flat.stopped {
 		return work.ErrExceeded
 	}
@@ -147,7 +147,7 @@ func (b *builder) addOmissions() {
 	for i := 0; i < len(b.omitted); {
 		bucket := b.omitted[i].bucket()
 		start := len(s.arena)
-		s.arena = keys.AppendTail(keys.AppendLeftOut(s.arena, b.c.Partition, b.c.App, b.c.Storage, bucket), b.e.Seq)
+		s.arena = keys.AppendTail(keys.AppendLeftOut(s.arena, b.collection.Partition, b.collection.App, b.collection.Storage, bucket), b.entity.Seq)
 		middle := len(s.arena)
 		for ; i < len(b.omitted) && b.omitted[i].bucket() == bucket; i++ {
 			mark := b.omitted[i].mark()
@@ -187,7 +187,7 @@ func (b *builder) propertyID(path []byte) (entity.PropertyID, bool) {
 	if b.numberErr != nil || !b.flat.charge(coversCost(b.plan, path)) || !b.plan.HasEntries(unsafeString(path)) {
 		return 0, false
 	}
-	number, err := b.c.Properties.Number(path)
+	number, err := b.collection.Properties.Number(path)
 	if err != nil {
 		b.numberErr = err
 	}
@@ -209,8 +209,8 @@ func (b *builder) Scalar(path []byte, v *entity.Value) {
 	}
 	s := b.set
 	start := len(s.arena)
-	s.arena = keys.AppendOrdered(s.arena, b.c.Partition, b.c.App, b.c.Storage, number)
-	s.arena = keys.AppendTail(keys.AppendValue(s.arena, v), b.e.Seq)
+	s.arena = keys.AppendOrdered(s.arena, b.collection.Partition, b.collection.App, b.collection.Storage, number)
+	s.arena = keys.AppendTail(keys.AppendValue(s.arena, v), b.entity.Seq)
 	if !b.add(start, len(s.arena)) || v.Class != entity.StringClass {
 		return
 	}
@@ -234,8 +234,8 @@ func (b *builder) Point(path []byte, lat, lng float64) {
 	}
 	s := b.set
 	start := len(s.arena)
-	s.arena = keys.AppendCell(keys.AppendGeo(s.arena, b.c.Partition, b.c.App, b.c.Storage, number), cell)
-	s.arena = keys.AppendTail(s.arena, b.e.Seq)
+	s.arena = keys.AppendCell(keys.AppendGeo(s.arena, b.collection.Partition, b.collection.App, b.collection.Storage, number), cell)
+	s.arena = keys.AppendTail(s.arena, b.entity.Seq)
 	middle := len(s.arena)
 	s.arena = keys.AppendPoint(s.arena, lat, lng)
 	b.add(start, middle)
@@ -268,8 +268,8 @@ func (b *builder) addWords(number entity.PropertyID, text string) {
 		}
 		s := b.set
 		start := len(s.arena)
-		s.arena = keys.AppendWords(s.arena, b.c.Partition, b.c.App, b.c.Storage, number)
-		s.arena = keys.AppendTail(keys.AppendWord(s.arena, word), b.e.Seq)
+		s.arena = keys.AppendWords(s.arena, b.collection.Partition, b.collection.App, b.collection.Storage, number)
+		s.arena = keys.AppendTail(keys.AppendWord(s.arena, word), b.entity.Seq)
 		if !b.add(start, len(s.arena)) {
 			return
 		}
@@ -380,13 +380,13 @@ func (b *builder) components(dst []component, key *entity.CompositeKey) []compon
 	own := entity.Value{Class: entity.MissingClass}
 	switch key.Property {
 	case "created":
-		own = entity.Value{Class: entity.NumberClass, Number: entity.Int(b.e.Created)}
+		own = entity.Value{Class: entity.NumberClass, Number: entity.Int(b.entity.Created)}
 	case "modified":
-		own = entity.Value{Class: entity.NumberClass, Number: entity.Int(b.e.Modified)}
+		own = entity.Value{Class: entity.NumberClass, Number: entity.Int(b.entity.Modified)}
 	case "uuid":
-		own = entity.Value{Class: entity.StringClass, String: b.e.ID.String()}
+		own = entity.Value{Class: entity.StringClass, String: b.entity.ID.String()}
 	default:
-		if number, ok := b.c.Properties.Known(key.Property); ok {
+		if number, ok := b.collection.Properties.Known(key.Property); ok {
 			i, found := slices.BinarySearchFunc(b.groups, number, func(g group, n entity.PropertyID) int { return cmp.Compare(g.property, n) })
 			if found {
 				for _, e := range b.groups[i].entries {
@@ -425,7 +425,7 @@ func (b *builder) combine(c *entity.Composite) {
 	for {
 		s := b.set
 		start := len(s.arena)
-		s.arena = keys.AppendComposite(s.arena, b.c.Partition, b.c.App, b.c.Storage, c.Number)
+		s.arena = keys.AppendComposite(s.arena, b.collection.Partition, b.collection.App, b.collection.Storage, c.Number)
 		var flags byte
 		repeated := false
 		for k := range c.Keys {
@@ -434,7 +434,7 @@ func (b *builder) combine(c *entity.Composite) {
 			flags |= part.flags << (2 * k)
 			repeated = repeated || part.repeated
 		}
-		s.arena = keys.AppendTail(s.arena, b.e.Seq)
+		s.arena = keys.AppendTail(s.arena, b.entity.Seq)
 		middle := len(s.arena)
 		s.arena = append(s.arena, flags)
 		if repeated {

@@ -209,15 +209,15 @@ func decodeCost(value []byte) work.Units {
 // skipUnchanged reports whether a JSON scalar needs no entries, and records it if so. Properties
 // of composite indexes always need entries, because they are combined with changed values.
 func (b *builder) skipUnchanged(path, value []byte) bool {
-	if b.c.Changes.IsTooCostly() {
+	if b.collection.Changes.IsTooCostly() {
 		return true
 	}
-	cost := b.c.Changes.lookupCost(path) + work.Of(len(path), priceByte) + work.Of(len(b.plan.Composites), priceField)
-	b.c.Changes.overhead += cost
+	cost := b.collection.Changes.lookupCost(path) + work.Of(len(path), priceByte) + work.Of(len(b.plan.Composites), priceField)
+	b.collection.Changes.overhead += cost
 	if !b.flat.charge(cost) {
 		return true
 	}
-	if b.c.Changes.affects(path) || slices.ContainsFunc(b.plan.Composites, func(c entity.Composite) bool {
+	if b.collection.Changes.affects(path) || slices.ContainsFunc(b.plan.Composites, func(c entity.Composite) bool {
 		return slices.ContainsFunc(c.Keys, func(k entity.CompositeKey) bool { return k.Property == string(path) })
 	}) {
 		return false

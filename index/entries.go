@@ -159,9 +159,9 @@ func (s *Set) Build(c *Collection, plan *entity.IndexPlan, e *entity.Entity) err
 	}
 	b := &s.builder
 	b.set = s
-	b.c = c
+	b.collection = c
 	b.plan = plan
-	b.e = e
+	b.entity = e
 	err = b.build()
 	b.release()
 	s.skipped.valid = err == nil

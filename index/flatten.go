@@ -71,7 +71,7 @@ func FlattenPaths(json []byte, paths []string, v Visitor, meter *work.Meter) err
 
 // Flattener flattens many documents without allocating buffers for each. The zero value is ready to
 // use. It is not safe for concurrent use.
-type Flattener struct{ f flattener }
+type Flattener struct{ flattener flattener }
 
 // Selection limits a traversal. The zero value selects everything, and charges no meter.
 type Selection struct {
@@ -83,7 +83,7 @@ type Selection struct {
 // Flatten is like [FlattenPaths]. It recognizes GeoJSON points unless it has a meter, because the
 // conditions of commands cannot test locations, and their prices must not change.
 func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
-	f := &p.f
+	f := &p.flattener
 	f.visitor = v
 	f.only = s.Paths
 	f.below = s.Below
@@ -99,11 +99,11 @@ func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 
 // Stop lets the visitor end a traversal early if it has no meter. The rest of the document is not
 // validated.
-func (p *Flattener) Stop() { p.f.stopped = true }
+func (p *Flattener) Stop() { p.flattener.stopped = true }
 
 // Unfolded returns the string that the visitor is receiving, in its original case.
 func (p *Flattener) Unfolded() string {
-	rest := p.f.json[p.f.at:]
+	rest := p.flattener.json[p.flattener.at:]
 	return jsontext.Unquote(rest[:jsontext.StringEnd(rest)])
 }
 

@@ -184,7 +184,7 @@ func TestFlattenerDropsLargeBuffers(t *testing.T) {
 		if err := f.Flatten([]byte(object), Selection{}, new(recordingVisitor)); err != nil {
 			t.Fatal(err)
 		}
-		if kept := cap(f.f.path) + cap(f.f.text); kept >= len(long) {
+		if kept := cap(f.flattener.path) + cap(f.flattener.text); kept >= len(long) {
 			t.Errorf("%.10s: %d bytes are retained", object, kept)
 		}
 	}
