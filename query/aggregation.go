@@ -108,7 +108,7 @@ func (s *search) newAggregation() *Aggregation {
 	spec := s.req.Query.Aggregate
 	a := &Aggregation{spec: spec, maxGroups: s.req.MaxGroups, maxWork: aggregateKeyFactor * int64(s.cfg.MaxKeys), meter: &s.meter}
 	s.meter.limit += (aggregateKeyFactor - 1) * s.cfg.MaxKeys
-	a.current = entityValues{a: a, outputs: map[string][]int{}, values: make([]outputValues, len(spec.Outputs))}
+	a.current = entityValues{aggregation: a, outputs: map[string][]int{}, values: make([]outputValues, len(spec.Outputs))}
 	for i, o := range spec.Outputs {
 		zone, _ := o.Location()
 		a.zones = append(a.zones, zone)
@@ -456,9 +456,9 @@ func (c *cell) appendJSON(dst []byte) []byte {
 // entityValues holds the values that one entity contributes to an aggregation. It implements
 // [index.Visitor].
 type entityValues struct {
-	a       *Aggregation
-	outputs map[string][]int // indexes of the outputs that read each property
-	paths   []string         // keys of outputs, without the system properties
+	aggregation *Aggregation
+	outputs     map[string][]int // indexes of the outputs that read each property
+	paths       []string         // keys of outputs, without the system properties
 
 	entity    entity.Entity
 	typ       string
@@ -516,13 +516,13 @@ func (v *entityValues) read(e *entity.Entity, typ string) error {
 			return fault.Wrap(err, fault.Corrupt, "aggregate entity %s", e.ID)
 		}
 	}
-	for _, output := range v.a.grouping {
+	for _, output := range v.aggregation.grouping {
 		if values := &v.values[output]; len(values.distinct) == 0 {
 			values.distinct = append(values.distinct, cell{})
 		}
 	}
 	if v.err == nil {
-		v.err = v.a.meter.add(sizeKeys(len(e.JSON)))
+		v.err = v.aggregation.meter.add(sizeKeys(len(e.JSON)))
 	}
 	return v.err
 }
@@ -533,7 +533,7 @@ func (v *entityValues) keep(value *entity.Value) cell {
 	if v.kept == "" && value.String != "" {
 		if size := len(v.text) + len(value.String); size > cond.MaxKeptScratch {
 			// Finding the spelling takes a second copy.
-			v.err = v.a.meter.Scratch(2 * size)
+			v.err = v.aggregation.meter.Scratch(2 * size)
 			if v.err != nil {
 				return cell{}
 			}
@@ -551,14 +551,14 @@ func (v *entityValues) Scalar(path []byte, value *entity.Value) {
 	for _, output := range v.outputs[string(path)] {
 		v.visited++
 		if v.visited%checkEvery == 0 && v.err == nil {
-			v.err = v.a.meter.Pause(0)
+			v.err = v.aggregation.meter.Pause(0)
 		}
-		switch f, values := v.a.spec.Outputs[output].Func, &v.values[output]; {
+		switch f, values := v.aggregation.spec.Outputs[output].Func, &v.values[output]; {
 		case v.err != nil:
 		case f == ql.Value:
 			v.addDistinct(values, value)
 		case f.Groups():
-			if start, ok := periodStart(f, value, v.a.zones[output]); ok {
+			if start, ok := periodStart(f, value, v.aggregation.zones[output]); ok {
 				v.addDistinct(values, &entity.Value{Class: entity.NumberClass, Number: entity.Int(start)})
 			}
 		case f == ql.Min || f == ql.Max:
@@ -587,10 +587,10 @@ func (v *entityValues) addDistinct(values *outputValues, value *entity.Value) {
 		return
 	}
 	values.seen[c.Value] = true
-	if len(values.distinct) > v.a.maxGroups {
-		v.err = errTooManyGroups(v.a.maxGroups)
+	if len(values.distinct) > v.aggregation.maxGroups {
+		v.err = errTooManyGroups(v.aggregation.maxGroups)
 	} else {
-		v.err = v.a.meter.Scratch(len(v.text) + ql.MaxGrouping*2*cellSize*len(values.distinct))
+		v.err = v.aggregation.meter.Scratch(len(v.text) + ql.MaxGrouping*2*cellSize*len(values.distinct))
 	}
 }
 
@@ -605,7 +605,7 @@ func (v *entityValues) spelling(path string, c *cell) string {
 		v.spellings = map[[2]string][]byte{}
 		needed := map[string]bool{}
 		for i := range v.values {
-			property, values := v.a.spec.Outputs[i].Property, &v.values[i]
+			property, values := v.aggregation.spec.Outputs[i].Property, &v.values[i]
 			needed[property] = needed[property] || values.best.Class == entity.StringClass || len(values.distinct) > 0
 			v.spellings[[2]string{property, values.best.String}] = nil
 			for k := range values.distinct {
@@ -618,7 +618,7 @@ func (v *entityValues) spelling(path string, c *cell) string {
 				continue
 			}
 			if len(v.entity.JSON) > maxRespelledBytes {
-				v.err = v.a.meter.Pause(0)
+				v.err = v.aggregation.meter.Pause(0)
 			}
 			eachString(v.entity.JSON, path, func(text []byte) {
 				key := [2]string{path, casefold.String(jsontext.Unquote(text))}

@@ -11,14 +11,14 @@ import (
 
 // catalog gives the planner access to the indexes and statistics of a collection.
 type catalog struct {
-	s        *search
-	c        entity.CollectionID
-	storage  entity.StorageID
-	settings *entity.Settings
-	known    map[string]*property
-	counted  bool
-	size     uint64
-	scan     *scan // iterator for reading index key ranges into memory; reused for every range
+	search     *search
+	collection entity.CollectionID
+	storage    entity.StorageID
+	settings   *entity.Settings
+	known      map[string]*property
+	counted    bool
+	size       uint64
+	scan       *scan // iterator for reading index key ranges into memory; reused for every range
 }
 
 // property describes the indexes and statistics of one property.
@@ -35,7 +35,7 @@ type property struct {
 }
 
 func (s *search) newCatalog(settings *entity.Settings) *catalog {
-	return &catalog{s: s, c: s.req.From.ID, storage: s.storageOf(s.req.From.ID), settings: settings, known: make(map[string]*property)}
+	return &catalog{search: s, collection: s.req.From.ID, storage: s.storageOf(s.req.From.ID), settings: settings, known: make(map[string]*property)}
 }
 
 // indexed reports whether indexing is enabled for all entities in the collection, so that at least
@@ -61,15 +61,15 @@ func (c *catalog) property(name string) *property {
 	}
 	p := &property{name: name, covered: c.settings.Plan.Covers(name)}
 	c.known[name] = p
-	p.usable = c.settings.Usable(name) && !c.s.tooManyUnindexed(name) && !c.isJoined(name)
+	p.usable = c.settings.Usable(name) && !c.search.tooManyUnindexed(name) && !c.isJoined(name)
 	if p.usable {
 		var err error
-		p.id, p.hasID, err = storage.PropertyID(c.s.view, c.s.req.App, c.storage, name)
-		c.s.fail(err)
+		p.id, p.hasID, err = storage.PropertyID(c.search.view, c.search.req.App, c.storage, name)
+		c.search.fail(err)
 		// If no entity has the property and a read rule applies, behave as if the property had an
 		// empty index. Otherwise the choice of query plan would reveal whether an entity that is
 		// hidden from the viewer has the property.
-		if !p.hasID && c.s.meter.restricted {
+		if !p.hasID && c.search.meter.restricted {
 			p.id, p.hasID = emptyIndex, true
 		}
 	}
@@ -89,23 +89,23 @@ func (c *catalog) loadStats(p *property) {
 		return
 	}
 	var err error
-	p.stats, err = storage.ReadPropertyStats(c.s.view, c.s.req.App, c.storage, p.id)
+	p.stats, err = storage.ReadPropertyStats(c.search.view, c.search.req.App, c.storage, p.id)
 	p.counted = true
-	c.s.fail(err)
+	c.search.fail(err)
 }
 
 // singleValued reports whether every entity has at most one value for a property, except for the
 // entities that plans skip.
 func (c *catalog) singleValued(p *property) bool {
 	c.loadStats(p)
-	return p.stats.Several == 0 || slices.Contains(c.s.separate.arrays, p.name)
+	return p.stats.Several == 0 || slices.Contains(c.search.separate.arrays, p.name)
 }
 
 // entityCount returns the number of entities in the collection.
 func (c *catalog) entityCount() uint64 {
 	if !c.counted {
-		counters, _, err := storage.ReadCounters(c.s.view, c.s.req.App, c.c)
-		c.s.fail(err)
+		counters, _, err := storage.ReadCounters(c.search.view, c.search.req.App, c.collection)
+		c.search.fail(err)
 		c.counted, c.size = true, counters.Count
 	}
 	return c.size
@@ -115,7 +115,7 @@ func (c *catalog) entityCount() uint64 {
 func (c *catalog) composites() (list []*entity.Composite) {
 	for i := range c.settings.Plan.Composites {
 		x := &c.settings.Plan.Composites[i]
-		if c.settings.Ready(x) && !slices.ContainsFunc(x.Keys, func(k entity.CompositeKey) bool { return c.s.oftenOmitted(k.Property) || c.isJoined(k.Property) }) {
+		if c.settings.Ready(x) && !slices.ContainsFunc(x.Keys, func(k entity.CompositeKey) bool { return c.search.oftenOmitted(k.Property) || c.isJoined(k.Property) }) {
 			list = append(list, x)
 		}
 	}

@@ -21,7 +21,7 @@ func (c *rankSet) rows() rankIterator {
 
 // collector reads index ranges into in-memory sets.
 type collector struct {
-	c        *catalog
+	catalog  *catalog
 	maxKeys  int  // remaining number of keys that may be examined
 	reserved bool // whether the caller has already reserved memory for the set being collected
 	// into, if it is not nil, receives the entities that are read from indexes, instead of the result.
@@ -31,9 +31,9 @@ type collector struct {
 // collect returns the set of entities that match a term. It returns false if that would require
 // examining more than maxKeys keys.
 func (c *catalog) collect(t *term, maxKeys int) (*rankSet, bool) {
-	k := &collector{c: c, maxKeys: maxKeys}
+	k := &collector{catalog: c, maxKeys: maxKeys}
 	found, ok := k.collect(t)
-	return found, ok && c.s.err == nil
+	return found, ok && c.search.err == nil
 }
 
 func (k *collector) collect(t *term) (*rankSet, bool) {
@@ -82,7 +82,7 @@ func (k *collector) collectAny(t *term) (*rankSet, bool) {
 func (k *collector) collectOne(t *term) (*rankSet, bool) {
 	partLimit := k.maxKeys / len(t.parts)
 	for _, part := range t.parts {
-		one := &collector{c: k.c, maxKeys: partLimit, into: k.into}
+		one := &collector{catalog: k.catalog, maxKeys: partLimit, into: k.into}
 		found, ok := one.collect(part)
 		k.maxKeys -= partLimit - one.maxKeys
 		if ok {
@@ -96,7 +96,7 @@ func (k *collector) collectOne(t *term) (*rankSet, bool) {
 // read returns the entities that have an index entry in the given key ranges. It skips entries that
 // the function l.test rejects.
 func (k *collector) read(l *leaf, ranges []keyRange) (*rankSet, bool) {
-	s := k.c.s
+	s := k.catalog.search
 	found := &rankSet{index: l.index, inexact: l.inexact && l.test == nil}
 	for _, r := range ranges {
 		if r.empty() {
@@ -141,10 +141,10 @@ func (k *collector) read(l *leaf, ranges []keyRange) (*rankSet, bool) {
 
 // scan returns an iterator over a key range. All calls reuse the same iterator.
 func (k *collector) scan(r keyRange) *scan {
-	if k.c.scan == nil {
-		k.c.scan = k.c.s.scan(r.lower, r.upper)
+	if k.catalog.scan == nil {
+		k.catalog.scan = k.catalog.search.scan(r.lower, r.upper)
 	} else {
-		k.c.scan.setBounds(r.lower, r.upper)
+		k.catalog.scan.setBounds(r.lower, r.upper)
 	}
-	return k.c.scan
+	return k.catalog.scan
 }

@@ -167,7 +167,7 @@ func (s *search) cache(p *collectionState, bytes int) error {
 // checkReady calls [rule.Source.CheckReady] for each subquery of a rule. A probe would return the
 // error only for some entities, which may be hidden.
 func (s *search) checkReady(r *rule.Rule) (err error) {
-	if s.prober.it == nil { // A search that only builds a scope is never closed.
+	if s.prober.iterator == nil { // A search that only builds a scope is never closed.
 		defer func() {
 			closeErr := s.prober.closeIterator()
 			err = cmp.Or(err, closeErr)

@@ -28,14 +28,14 @@ func compositeName(x *entity.Composite) string {
 // for the value that the entity sorts by. If the index has further properties after the sort keys,
 // the iterator still visits each entity once, but ties are not in the correct order.
 func (p *planner) compositeWalk(x *entity.Composite) *orderedWalk {
-	s := p.s
+	s := p.search
 	r := p.compositeRange(x, len(x.Keys))
 	at := r.fixed
 	if at == len(x.Keys) || x.Keys[at].Property != s.order.keys[0].property {
 		return nil
 	}
 	w := &orderedWalk{indexRange: r, index: compositeName(x)}
-	v := &valueWalk{s: s, index: w.index, prefix: r.prefix, bounds: r.keyRange}
+	v := &valueWalk{search: s, index: w.index, prefix: r.prefix, bounds: r.keyRange}
 	for _, key := range s.order.keys {
 		i := at + w.values
 		isComputed := key.kind == byDistance || key.kind == byType || key.kind == byCollation

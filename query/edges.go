@@ -95,7 +95,7 @@ type edgeHead struct {
 // edgeStream merges an entity's edges for several verbs in sequence number order. It keeps the next
 // edge of each verb in a heap, and shares one iterator between all verbs.
 type edgeStream struct {
-	s       *search
+	search  *search
 	verbs   []entity.VerbID
 	heads   []edgeHead
 	last    edgeHead // edge most recently returned by next
@@ -106,7 +106,7 @@ type edgeStream struct {
 
 func (s *search) newEdgeStream(from uint64) *edgeStream {
 	r := s.req.Edges
-	st := &edgeStream{s: s, verbs: slices.Clone(r.Verbs)}
+	st := &edgeStream{search: s, verbs: slices.Clone(r.Verbs)}
 	slices.Sort(st.verbs)
 	st.verbs = slices.Compact(st.verbs)
 	if len(st.verbs) == 1 {
@@ -140,7 +140,7 @@ func (st *edgeStream) Pop() any {
 
 // seek returns the first edge that has the given verb and at least the given rank.
 func (st *edgeStream) seek(verb entity.VerbID, from uint64) (edgeHead, bool) {
-	s, r := st.s, st.s.req.Edges
+	s, r := st.search, st.search.req.Edges
 	eseq := s.order.seq(from)
 	st.at = 0
 	var ok bool
@@ -167,11 +167,11 @@ func (st *edgeStream) seek(verb entity.VerbID, from uint64) (edgeHead, bool) {
 func (st *edgeStream) head(verb entity.VerbID) (edgeHead, bool) {
 	_, _, at, eseq, far, ok := keys.DecodeEdge(st.scan.key())
 	if !ok {
-		st.s.fail(fault.New(fault.Corrupt, "partition %d: malformed edge key %x", st.s.view.Partition(), st.scan.key()))
+		st.search.fail(fault.New(fault.Corrupt, "partition %d: malformed edge key %x", st.search.view.Partition(), st.scan.key()))
 		return edgeHead{}, false
 	}
 	st.at = verb
-	return edgeHead{verb: verb, rank: st.s.order.rank(eseq), eseq: eseq, far: far}, at == verb
+	return edgeHead{verb: verb, rank: st.search.order.rank(eseq), eseq: eseq, far: far}, at == verb
 }
 
 // next returns the next edge, or nil after the last edge. The result is valid until the next call.
@@ -186,7 +186,7 @@ func (st *edgeStream) next() *edgeHead {
 		}
 	}
 	st.started = true
-	if len(st.heads) == 0 || st.s.err != nil {
+	if len(st.heads) == 0 || st.search.err != nil {
 		return nil
 	}
 	st.last = st.heads[0]
@@ -203,7 +203,7 @@ func (st *edgeStream) advance() (edgeHead, bool) {
 		return st.seek(root.verb, root.rank+1)
 	}
 	ok := false
-	if st.s.order.oldest {
+	if st.search.order.oldest {
 		ok = st.scan.prev()
 	} else {
 		ok = st.scan.next()
@@ -218,7 +218,7 @@ func (st *edgeStream) advance() (edgeHead, bool) {
 // requested verbs. Returning an entity only for its newest edge avoids duplicates without having to
 // track the entities on earlier pages.
 func (st *edgeStream) isNewest(edge *edgeHead) bool {
-	s, r := st.s, st.s.req.Edges
+	s, r := st.search, st.search.req.Edges
 	if len(st.verbs) == 1 {
 		return true
 	}

@@ -57,7 +57,7 @@ func (s *search) estimate(prefix []byte) (n int) {
 
 // explain implements [rankIterator].
 func (r *stream) explain() *Plan {
-	p := &Plan{Kind: r.kind, Index: r.index, Estimated: r.s.estimate(r.prefix)}
+	p := &Plan{Kind: r.kind, Index: r.index, Estimated: r.search.estimate(r.prefix)}
 	if r.scan != nil {
 		p.Examined = r.scan.keys
 	}
@@ -72,10 +72,10 @@ func (l *rankList) explain() *Plan {
 // explain implements [rankIterator].
 func (a *intersection) explain() *Plan {
 	var parts []*Plan
-	for _, r := range a.in {
+	for _, r := range a.included {
 		parts = append(parts, r.explain())
 	}
-	for _, r := range a.out {
+	for _, r := range a.excluded {
 		parts = append(parts, parentPlan("not", r.explain()))
 	}
 	return parentPlan("and", parts...)
@@ -84,7 +84,7 @@ func (a *intersection) explain() *Plan {
 // explain implements [rankIterator].
 func (u *union) explain() *Plan {
 	var parts []*Plan
-	for _, r := range u.in {
+	for _, r := range u.operands {
 		parts = append(parts, r.explain())
 	}
 	return parentPlan("or", parts...)
@@ -108,9 +108,9 @@ func (w *orderedWalk) plan(c *catalog) *Plan {
 
 // plan returns the plan node that describes an index walk and its filters.
 func (f *walkReader) plan() *Plan {
-	plan := f.w.plan(f.p.c)
-	if f.in != nil {
-		plan = parentPlan("look up", plan, f.in.rows().explain())
+	plan := f.ordered.plan(f.planner.catalog)
+	if f.candidates != nil {
+		plan = parentPlan("look up", plan, f.candidates.rows().explain())
 	}
 	return filtered(plan, f.filter)
 }

@@ -117,8 +117,8 @@ func (e *extremeEntry) offer(encoded []byte, seq entity.Seq, direction int) {
 // addExtremes updates the minimums and maximums of a group from the entities that have its first
 // and last value in the index. It returns false if such a value is truncated.
 func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) bool {
-	s := g.p.s
-	a := g.a
+	s := g.planner.search
+	a := g.aggregation
 	descending := g.columns[g.measuredAt].Desc
 	group, err := a.groupOf(cells)
 	for i, output := range a.computed {
@@ -134,7 +134,7 @@ func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) b
 		if isTruncated(encoded) {
 			return false
 		}
-		if e, found := s.getReadable(entity.End{Collection: g.p.c.c, Seq: holder.seq}); found {
+		if e, found := s.getReadable(entity.End{Collection: g.planner.catalog.collection, Seq: holder.seq}); found {
 			if !s.fail(a.current.read(&e, s.req.From.Type)) && !s.fail(a.accumulate(&group.accumulators[i], output, uint64(e.Seq))) {
 				s.fail(a.current.err)
 			}

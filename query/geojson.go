@@ -32,13 +32,13 @@ func (c *catalog) unindexedPoints(name string) *term {
 // hasShape reports whether the index of a property's GeoJSON type, which must have values, contains
 // a case-folded type.
 func (c *catalog) hasShape(name, shape string) bool {
-	types := keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, c.property(name+index.TypeSuffix).id)
+	types := keys.AppendOrdered(nil, c.search.view.Partition(), c.search.req.App, c.storage, c.property(name+index.TypeSuffix).id)
 	return c.hasKey(keys.AppendValue(types, &entity.Value{Class: entity.StringClass, String: shape}))
 }
 
 // hasKey reports whether any key starts with prefix.
 func (c *catalog) hasKey(prefix []byte) bool {
-	k := &collector{c: c}
+	k := &collector{catalog: c}
 	return k.scan(keyRange{lower: prefix, upper: keys.Successor(prefix)}).first()
 }
 
@@ -64,7 +64,7 @@ var otherShapes = []string{"multipoint", "linestring", "multilinestring", "polyg
 // It accepts a mixture, so that one entity cannot make the queries of all users fail. It does
 // nothing if the error could reveal a hidden entity.
 func (c *catalog) checkShapes(name string) {
-	s := c.s
+	s := c.search
 	isStrict := s.req.Query != nil && s.req.Query.Exact
 	if !isStrict || s.meter.canHide || len(s.req.Pending.Entities) > 0 {
 		return

@@ -17,8 +17,8 @@ import (
 // indexAggregator computes an aggregation from index entries. The aggregation groups by at most one
 // property, and computes sums and extremes of at most one property.
 type indexAggregator struct {
-	p                    *planner
-	a                    *Aggregation
+	planner              *planner
+	aggregation          *Aggregation
 	grouped              *property // nil if there are no groups
 	measured             *property // nil if the aggregation only counts
 	hasSums, hasExtremes bool
@@ -44,12 +44,12 @@ func (p *planner) newIndexAggregator(a *Aggregation) *indexAggregator {
 	if len(a.grouping) > 1 {
 		return nil
 	}
-	g := &indexAggregator{p: p, a: a}
+	g := &indexAggregator{planner: p, aggregation: a}
 	for _, i := range slices.Concat(a.grouping, a.computed) {
 		output := &a.spec.Outputs[i]
 		prop := &property{name: output.Property} // Only a composite index provides a system property.
 		if !cond.IsSystem(prop.name) {
-			prop = p.c.property(prop.name)
+			prop = p.catalog.property(prop.name)
 			if !prop.covered || !prop.usable || !prop.hasID {
 				return nil
 			}
@@ -63,7 +63,7 @@ func (p *planner) newIndexAggregator(a *Aggregation) *indexAggregator {
 			return nil
 		case output.Func == ql.Min || output.Func == ql.Max:
 			g.measured, g.hasExtremes = prop, true
-		case p.c.marksRepeats():
+		case p.catalog.marksRepeats():
 			g.measured, g.hasSums = prop, true
 		default:
 			return nil
@@ -75,13 +75,13 @@ func (p *planner) newIndexAggregator(a *Aggregation) *indexAggregator {
 // aggregateSet aggregates a set of matching entities, or all that plans do not skip if the set is
 // nil. It returns false and leaves a unchanged if the entities must be loaded instead.
 func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
-	all := int64(p.c.entityCount())
-	size := all - int64(len(p.s.separate.skipped))
+	all := int64(p.catalog.entityCount())
+	size := all - int64(len(p.search.separate.skipped))
 	if set != nil {
 		size = int64(set.size)
 	}
 	if a.countsOnly() && len(a.grouping) == 0 {
-		p.s.fail(a.addTotals(nil, &groupTotals{count: size}))
+		p.search.fail(a.addTotals(nil, &groupTotals{count: size}))
 		return true
 	}
 	g := p.newIndexAggregator(a)
@@ -89,7 +89,7 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 		return false
 	}
 	if g.measured != nil {
-		if g.grouped != nil || !g.measured.hasID || !p.c.singleValued(g.measured) {
+		if g.grouped != nil || !g.measured.hasID || !p.catalog.singleValued(g.measured) {
 			return false
 		}
 	}
@@ -97,8 +97,8 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 		return false
 	}
 	prop := cmp.Or(g.grouped, g.measured)
-	p.c.loadStats(prop)
-	if int64(prop.stats.With) > int64(p.s.meter.limit-p.s.meter.examined) {
+	p.catalog.loadStats(prop)
+	if int64(prop.stats.With) > int64(p.search.meter.limit-p.search.meter.examined) {
 		return false // The scan would exceed the key limit, but loading the set might not.
 	}
 	g.among = set
@@ -106,7 +106,7 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 		return false
 	}
 	if missing := size - g.entities; missing > 0 {
-		p.s.fail(a.addTotals(make([]cell, len(a.grouping)), &groupTotals{count: missing}))
+		p.search.fail(a.addTotals(make([]cell, len(a.grouping)), &groupTotals{count: missing}))
 	}
 	return g.finish(prop.name, size)
 }
@@ -122,7 +122,7 @@ func (p *planner) aggregateByComposite(a *Aggregation, part *collectionState) bo
 	if g == nil {
 		return false
 	}
-	composites := p.c.composites()
+	composites := p.catalog.composites()
 	slices.SortStableFunc(composites, func(x, y *entity.Composite) int { return len(x.Keys) - len(y.Keys) })
 	sources, chosen := make([]aggregateSource, len(branches)), 0
 	for i := range branches {
@@ -136,7 +136,7 @@ func (p *planner) aggregateByComposite(a *Aggregation, part *collectionState) bo
 		}
 	}
 	if !p.areDisjoint(branches) {
-		g.earlier, g.current = p.s.newSeqSet(), p.s.newSeqSet()
+		g.earlier, g.current = p.search.newSeqSet(), p.search.newSeqSet()
 	}
 	return p.isFullyIndexed() && g.scanAll(sources...) && g.finish(compositeName(composites[chosen]), g.entities)
 }
@@ -167,7 +167,7 @@ func (g *indexAggregator) sourceIn(p *planner, x *entity.Composite) (aggregateSo
 	// Arrays multiply the entries, which could exceed the key limit. The plan of a restricted search
 	// must not depend on the arrays of hidden entities.
 	multiplies := func(k entity.CompositeKey) bool {
-		return !p.s.meter.restricted && !p.c.singleValued(p.c.property(k.Property))
+		return !p.search.meter.restricted && !p.catalog.singleValued(p.catalog.property(k.Property))
 	}
 	// A query that uses an index for only one purpose is served better by an ordered index.
 	purposes := src.used + src.inGroup.used + bit(g.grouped != nil) + bit(g.measured != nil)
@@ -191,7 +191,7 @@ func (p *planner) areDisjoint(branches []branch) bool {
 	seen := map[string]bool{}
 	for _, b := range branches {
 		l := b.terms[0].leaf
-		if l.property != branches[0].terms[0].leaf.property || !p.c.singleValued(l.property) || seen[string(l.run)] {
+		if l.property != branches[0].terms[0].leaf.property || !p.catalog.singleValued(l.property) || seen[string(l.run)] {
 			return false
 		}
 		seen[string(l.run)] = true
@@ -202,7 +202,7 @@ func (p *planner) areDisjoint(branches []branch) bool {
 // scanAll adds the entries in the sources. If they lack information, because a string is
 // truncated or a number is repeated, it empties the aggregation and returns false.
 func (g *indexAggregator) scanAll(sources ...aggregateSource) bool {
-	m := &g.p.s.meter
+	m := &g.planner.search.meter
 	before := m.examined
 	for i := range sources {
 		if g.current != nil {
@@ -215,7 +215,7 @@ func (g *indexAggregator) scanAll(sources ...aggregateSource) bool {
 		if g.scan() {
 			continue
 		}
-		g.a.reset()
+		g.aggregation.reset()
 		if !m.restricted {
 			m.limit += m.examined - before // The attempt must not make the query exceed its limit.
 		}
@@ -225,12 +225,12 @@ func (g *indexAggregator) scanAll(sources ...aggregateSource) bool {
 }
 
 func (g *indexAggregator) scan() (complete bool) {
-	entries := (&collector{c: g.p.c}).scan(g.keyRange)
+	entries := (&collector{catalog: g.planner.catalog}).scan(g.keyRange)
 	perEntity, perGroup := g.smallestFlags(g.fixed), g.smallestFlags(g.trailing)
 	perValue := perGroup &^ (keys.FlagSmallest << (2 * g.measuredAt))
 	bounded := g.inGroup.isNarrowed()
 	var encoded []byte // value of the current group
-	for ok := entries.first(); ok && g.p.s.err == nil; {
+	for ok := entries.first(); ok && g.planner.search.err == nil; {
 		if g.grouped != nil {
 			rest := entries.key()[len(g.prefix):]
 			encoded = append(encoded[:0], rest[:max(0, keys.ValueEnd(rest, g.columns[g.fixed].Desc))]...)
@@ -240,7 +240,7 @@ func (g *indexAggregator) scan() (complete bool) {
 		}
 		var totals groupTotals
 		var extremes [2]extremeEntry
-		for ; ok && (totals.count <= g.a.maxWork || !g.p.s.meter.restricted); ok = entries.next() {
+		for ; ok && (totals.count <= g.aggregation.maxWork || !g.planner.search.meter.restricted); ok = entries.next() {
 			key, flags := entries.key(), entries.value()
 			rest, sameGroup := bytes.CutPrefix(key[len(g.prefix):], encoded)
 			if !sameGroup {
@@ -251,7 +251,7 @@ func (g *indexAggregator) scan() (complete bool) {
 				break
 			}
 			seq := keys.Tail(key)
-			if len(flags) == 0 || g.p.s.isSeparate(seq) {
+			if len(flags) == 0 || g.planner.search.isSeparate(seq) {
 				continue
 			}
 			if g.among != nil && !g.among.has(seq) {
@@ -322,19 +322,19 @@ func (g *indexAggregator) addGroup(encoded []byte, totals *groupTotals, extremes
 		}
 		cells = []cell{{Value: value}}
 	}
-	g.p.s.fail(g.a.addTotals(cells, totals))
+	g.planner.search.fail(g.aggregation.addTotals(cells, totals))
 	return extremes[0].seq == 0 || g.addExtremes(cells, extremes)
 }
 
 // finish records the index's name and the number of matching entities, and gives each group the
 // spelling of its newest entity. It always returns true.
 func (g *indexAggregator) finish(index string, matches int64) bool {
-	s := g.p.s
-	g.a.index, g.a.matches = index, matches
-	for _, group := range g.a.groups {
+	s := g.planner.search
+	g.aggregation.index, g.aggregation.matches = index, matches
+	for _, group := range g.aggregation.groups {
 		if g.grouped != nil && group.cells[0].Class == entity.StringClass && s.err == nil {
-			if e, found := s.getReadable(entity.End{Collection: g.p.c.c, Seq: entity.Seq(group.newest)}); found && !s.fail(s.meter.add(sizeKeys(len(e.JSON)))) {
-				s.fail(g.a.respell(group, &e, s.req.From.Type))
+			if e, found := s.getReadable(entity.End{Collection: g.planner.catalog.collection, Seq: entity.Seq(group.newest)}); found && !s.fail(s.meter.add(sizeKeys(len(e.JSON)))) {
+				s.fail(g.aggregation.respell(group, &e, s.req.From.Type))
 			}
 		}
 	}

@@ -25,7 +25,7 @@ func (r *indexRange) isNarrowed() bool { return r.used > r.fixed }
 // at most maxFixed leading properties, and comparisons limit the next one. Every plan that reads a
 // composite index gets its keys from this function.
 func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
-	r := indexRange{prefix: keys.AppendComposite(nil, p.s.view.Partition(), p.s.req.App, p.c.storage, x.Number), rest: p.factors}
+	r := indexRange{prefix: keys.AppendComposite(nil, p.search.view.Partition(), p.search.req.App, p.catalog.storage, x.Number), rest: p.factors}
 	for _, key := range x.Keys[:maxFixed] {
 		i := slices.IndexFunc(r.rest, func(f *term) bool { return (f.isEquality() || f.isNullTest()) && f.leaf.property.name == key.Property })
 		if i < 0 {
@@ -50,7 +50,7 @@ func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
 
 // propertyRange returns the range of a property's ordered index for the planner's condition.
 func (p *planner) propertyRange(name string, id entity.PropertyID) indexRange {
-	prefix := keys.AppendOrdered(nil, p.s.view.Partition(), p.s.req.App, p.c.storage, id)
+	prefix := keys.AppendOrdered(nil, p.search.view.Partition(), p.search.req.App, p.catalog.storage, id)
 	return p.narrow(indexRange{prefix: prefix, rest: p.factors}, entity.CompositeKey{Property: name})
 }
 
@@ -63,7 +63,7 @@ func (p *planner) narrow(r indexRange, next entity.CompositeKey) indexRange {
 		return r
 	}
 	r.rest = slices.DeleteFunc(slices.Clone(r.rest), func(f *term) bool {
-		if !f.limitsRangeOf(next.Property) || !p.c.singleValued(f.leaf.property) {
+		if !f.limitsRangeOf(next.Property) || !p.catalog.singleValued(f.leaf.property) {
 			return false
 		}
 		r.keyRange, r.used = r.intersect(f.leaf.bounds(r.prefix, next.Desc)), r.used+1
@@ -95,9 +95,9 @@ func (t *term) implies(o *term) bool {
 // new terms are last. Equalities that fix every property of an index become a single lookup, and a
 // comparison that follows fixed properties becomes a range of that index.
 func (p *planner) withComposites() []*term {
-	composites := p.c.composites()
+	composites := p.catalog.composites()
 	slices.SortStableFunc(composites, func(x, y *entity.Composite) int { return len(y.Keys) - len(x.Keys) })
-	remaining := planner{s: p.s, c: p.c, factors: p.factors}
+	remaining := planner{search: p.search, catalog: p.catalog, factors: p.factors}
 	var narrowest indexRange
 	var narrowed *entity.Composite
 	for _, x := range composites {
@@ -107,7 +107,7 @@ func (p *planner) withComposites() []*term {
 			continue
 		}
 		isNarrowest := r.isNarrowed() && r.fixed > narrowest.fixed
-		if isNarrowest && !p.s.meter.restricted && !p.hasArrays(x.Keys[r.fixed+1:]) {
+		if isNarrowest && !p.search.meter.restricted && !p.hasArrays(x.Keys[r.fixed+1:]) {
 			narrowest, narrowed = r, x
 		}
 	}
@@ -115,7 +115,7 @@ func (p *planner) withComposites() []*term {
 		return remaining.factors
 	}
 	// A page keeps the equalities, because it can stream them if the range is large.
-	readsAll := p.s.req.Query.Aggregate != nil && p.s.order.isDefault()
+	readsAll := p.search.req.Query.Aggregate != nil && p.search.order.isDefault()
 	factors := slices.DeleteFunc(slices.Clone(remaining.factors), func(f *term) bool {
 		return (f.kind == inRanges || readsAll && f.isEquality()) && !slices.Contains(narrowest.rest, f)
 	})
@@ -125,6 +125,6 @@ func (p *planner) withComposites() []*term {
 // hasArrays reports whether an entity can have several index entries for the given properties.
 func (p *planner) hasArrays(columns []entity.CompositeKey) bool {
 	return slices.ContainsFunc(columns, func(k entity.CompositeKey) bool {
-		return !cond.IsSystem(k.Property) && !p.c.singleValued(p.c.property(k.Property))
+		return !cond.IsSystem(k.Property) && !p.catalog.singleValued(p.catalog.property(k.Property))
 	})
 }

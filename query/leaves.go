@@ -54,7 +54,7 @@ func (c *catalog) compare(n *ql.Compare) *term {
 	if fallback != nil {
 		return fallback
 	}
-	prefix := keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id)
+	prefix := keys.AppendOrdered(nil, c.search.view.Partition(), c.search.req.App, c.storage, p.id)
 	if n.IsPattern() {
 		return c.patternTerm(p, prefix, n.Value.String)
 	}
@@ -163,7 +163,7 @@ func matches(pattern *ql.Pattern, encoded []byte) verdict {
 // matchesType evaluates a comparison with the "type" property, which is the same for all entities
 // in the collection.
 func (c *catalog) matchesType(n *ql.Compare) bool {
-	typ := entity.Value{Class: entity.StringClass, String: casefold.String(c.s.req.From.Type)}
+	typ := entity.Value{Class: entity.StringClass, String: casefold.String(c.search.req.From.Type)}
 	if n.IsPattern() {
 		pattern := ql.NewPattern(n.Value.String)
 		return pattern.Match(typ.String)
@@ -182,11 +182,11 @@ func (c *catalog) compareID(n *ql.Compare) *term {
 	if !ok {
 		return constant(false)
 	}
-	s := c.s
+	s := c.search
 	end, found, err := storage.LocateID(s.view, s.req.App, id)
 	switch {
 	case s.fail(err) || s.fail(s.meter.add(1)):
-	case found && end.Collection == c.c:
+	case found && end.Collection == c.collection:
 		return &term{kind: listed, leaf: &leaf{index: "uuid", ranks: []uint64{s.order.rank(end.Seq)}}}
 	// Return the same kind of term for an unknown UUID as for an existing one, so that the query
 	// plan does not reveal whether a hidden entity exists.
@@ -214,7 +214,7 @@ func (c *catalog) compareTime(n *ql.Compare, id entity.PropertyID) *term {
 	}
 	l := &leaf{index: p.name, property: p}
 	l.bounds = func(prefix []byte, descending bool) keyRange { return valueRange(prefix, n.Op, &n.Value, descending) }
-	l.ranges = []keyRange{l.bounds(keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, id), false)}
+	l.ranges = []keyRange{l.bounds(keys.AppendOrdered(nil, c.search.view.Partition(), c.search.req.App, c.storage, id), false)}
 	return &term{kind: inRanges, leaf: l}
 }
 
@@ -235,8 +235,8 @@ func (c *catalog) contains(n *ql.Contains) *term {
 	w := wordIndex{
 		property: p.name,
 		name:     p.name + " words",
-		words:    keys.AppendWords(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id),
-		values:   keys.AppendOrdered(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id),
+		words:    keys.AppendWords(nil, c.search.view.Partition(), c.search.req.App, c.storage, p.id),
+		values:   keys.AppendOrdered(nil, c.search.view.Partition(), c.search.req.App, c.storage, p.id),
 	}
 	if ql.HasWildcard(n.Text) {
 		return w.patternTerm(n.Text)
@@ -347,7 +347,7 @@ func (c *catalog) within(n *ql.Within) *term {
 		c.checkShapes(n.Property)
 		return indexed
 	}
-	c.s.lacksPoints = true
+	c.search.lacksPoints = true
 	switch {
 	case points.kind == opaque || indexed.kind == opaque:
 		return &term{kind: opaque}
@@ -365,7 +365,7 @@ func (c *catalog) withinIndex(n *ql.Within) *term {
 	}
 	// Yield to other queries, because computing the S2 cells for a circle is slow and a query can
 	// contain hundreds of circles.
-	if c.s.fail(c.s.meter.yield()) {
+	if c.search.fail(c.search.meter.yield()) {
 		return constant(false)
 	}
 	return &term{kind: inRanges, leaf: c.circle(p, n, n.Meters)}
@@ -374,7 +374,7 @@ func (c *catalog) withinIndex(n *ql.Within) *term {
 // circle returns the index lookup that finds the locations within the given number of meters of the
 // center specified by n.
 func (c *catalog) circle(p *property, n *ql.Within, meters float64) *leaf {
-	prefix := keys.AppendGeo(nil, c.s.view.Partition(), c.s.req.App, c.storage, p.id)
+	prefix := keys.AppendGeo(nil, c.search.view.Partition(), c.search.req.App, c.storage, p.id)
 	l := &leaf{index: p.name + " geo", circle: n}
 	for _, cells := range index.Cover(n.Lat, n.Lng, meters, coverCells) {
 		l.ranges = append(l.ranges, keyRange{

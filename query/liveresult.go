@@ -83,7 +83,7 @@ func (r *LiveResult) releaseScratch() {
 		a.meter = nil
 		v := &a.current
 		clear(v.values)
-		*v = entityValues{a: v.a, outputs: v.outputs, paths: v.paths, values: v.values}
+		*v = entityValues{aggregation: v.aggregation, outputs: v.outputs, paths: v.paths, values: v.values}
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 // seqSet is a set of entities of one collection, stored as a sparse bitmap.
 type seqSet struct {
-	s      *search
+	search *search
 	blocks map[entity.Seq]*storage.Bitmap
 	size   int
 
@@ -26,7 +26,9 @@ type seqSet struct {
 // blockSize is the memory that one block of a [seqSet] uses, in bytes.
 const blockSize = keys.PresentBlock/8 + 32
 
-func (s *search) newSeqSet() *seqSet { return &seqSet{s: s, blocks: map[entity.Seq]*storage.Bitmap{}} }
+func (s *search) newSeqSet() *seqSet {
+	return &seqSet{search: s, blocks: map[entity.Seq]*storage.Bitmap{}}
+}
 
 // block returns the block that covers seq, or nil if the set has none.
 func (set *seqSet) block(seq entity.Seq) *storage.Bitmap {
@@ -44,7 +46,7 @@ func (set *seqSet) has(seq entity.Seq) bool {
 func (set *seqSet) add(seq entity.Seq) {
 	b := set.block(seq)
 	if b == nil {
-		set.s.fail(set.s.meter.retain(blockSize))
+		set.search.fail(set.search.meter.retain(blockSize))
 		b = new(storage.Bitmap)
 		set.blocks[seq/keys.PresentBlock] = b
 	}
@@ -78,8 +80,8 @@ func (set *seqSet) all(yield func(entity.Seq) bool) {
 
 // addAll adds the entities that r yields.
 func (set *seqSet) addAll(r rankIterator) *seqSet {
-	for at, ok := r.seek(0); ok && at != endRank && set.s.err == nil; at, ok = r.seek(at + 1) {
-		set.add(set.s.order.seq(at))
+	for at, ok := r.seek(0); ok && at != endRank && set.search.err == nil; at, ok = r.seek(at + 1) {
+		set.add(set.search.order.seq(at))
 	}
 	return set
 }
@@ -97,26 +99,26 @@ const keysPerScannedEntity = 5
 
 // matchSet evaluates as much of the condition with indexes as is cheaper than loading entities.
 func (p *planner) matchSet() matchSet {
-	s, m := p.s, p.merge()
+	s, m := p.search, p.merge()
 	result := matchSet{exact: m.exact}
-	if len(m.in) == 0 && len(m.deferred) > 1 { // Start with the most selective conjunct.
+	if len(m.included) == 0 && len(m.deferred) > 1 { // Start with the most selective conjunct.
 		p.withGrowingLimits(func(maxKeys int) bool {
 			found, at := p.collectFirstSmall(m.deferred, maxKeys)
 			if found != nil {
-				m.in, result.exact = append(m.in, found.rows()), result.exact && !found.inexact
+				m.included, result.exact = append(m.included, found.rows()), result.exact && !found.inexact
 				m.deferred = slices.Delete(m.deferred, at, at+1)
 			}
 			return found != nil
 		})
 	}
-	if len(m.in) == 0 && (len(m.out) > 0 || len(m.deferred) == 0 && p.hasRareNulls()) {
-		m.in = append(m.in, s.all())
+	if len(m.included) == 0 && (len(m.excluded) > 0 || len(m.deferred) == 0 && p.hasRareNulls()) {
+		m.included = append(m.included, s.all())
 	}
-	if len(m.in) > 0 {
-		result.members = s.newSeqSet().addAll(within(&intersection{in: m.in, out: m.out}, p.nullCandidates()))
+	if len(m.included) > 0 {
+		result.members = s.newSeqSet().addAll(within(&intersection{included: m.included, excluded: m.excluded}, p.nullCandidates()))
 	}
 	for _, f := range m.deferred {
-		k := &collector{c: p.c, maxKeys: keysPerScannedEntity * int(p.c.entityCount()), into: s.newSeqSet()}
+		k := &collector{catalog: p.catalog, maxKeys: keysPerScannedEntity * int(p.catalog.entityCount()), into: s.newSeqSet()}
 		if result.members != nil {
 			k.maxKeys = min(k.maxKeys, stepsPerFetch*result.members.size)
 		}
@@ -145,8 +147,8 @@ func (s *search) newPlanner(part *collectionState) *planner {
 	if l == nil || l.neverMatches {
 		return nil
 	}
-	p := &planner{s: s, c: s.newCatalog(part.settings), l: l}
-	switch root := p.c.term(part.condition); root.kind {
+	p := &planner{search: s, catalog: s.newCatalog(part.settings), matcher: l}
+	switch root := p.catalog.term(part.condition); root.kind {
 	case everything:
 	case allOf:
 		p.factors = root.parts
@@ -206,7 +208,7 @@ func (s *search) aggregateCollection(a *Aggregation) {
 	case part.isRestricted():
 		rivals := p.valueRivals(part)
 		for _, r := range rivals {
-			r.matches = r.s.newSeqSet()
+			r.matches = r.search.newSeqSet()
 		}
 		if winner := s.race(rivals, func() { p.aggregateReadable(a, part) }); winner != nil {
 			a.reset()
@@ -222,18 +224,18 @@ func (s *search) aggregateCollection(a *Aggregation) {
 // addEntity adds an entity to the aggregation if it matches. If proven is set, it is known to
 // match. addEntity returns false if the search has failed.
 func (p *planner) addEntity(a *Aggregation, e *entity.Entity, proven bool) bool {
-	s := p.s
+	s := p.search
 	if !proven {
-		if matches, ok := s.evaluate(p.l, e); !ok || !matches {
+		if matches, ok := s.evaluate(p.matcher, e); !ok || !matches {
 			return ok
 		}
 	}
-	return s.addJoined(a, p.l.joins, e, s.req.From.Type)
+	return s.addJoined(a, p.matcher.joins, e, s.req.From.Type)
 }
 
 // aggregateAll aggregates the matches in a collection that hides nothing from the viewer.
 func (p *planner) aggregateAll(a *Aggregation) {
-	s, set := p.s, p.matchSet()
+	s, set := p.search, p.matchSet()
 	if set.members != nil {
 		for _, seq := range s.separate.skipped {
 			set.members.remove(seq)
@@ -242,7 +244,7 @@ func (p *planner) aggregateAll(a *Aggregation) {
 	switch {
 	case s.err != nil, set.exact && p.aggregateSet(a, set.members):
 	case set.members == nil:
-		all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, p.c.storage))
+		all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, p.catalog.storage))
 		for ok := all.first(); ok; ok = all.next() {
 			_, seq, _ := keys.DecodeEntity(all.key())
 			if s.isSeparate(seq) {
@@ -259,7 +261,7 @@ func (p *planner) aggregateAll(a *Aggregation) {
 
 func (p *planner) addEach(a *Aggregation, seqs func(func(entity.Seq) bool), proven bool) {
 	for seq := range seqs {
-		if e, ok := p.s.fetch(entity.End{Collection: p.c.c, Seq: seq}); !ok || !p.addEntity(a, &e, proven) {
+		if e, ok := p.search.fetch(entity.End{Collection: p.catalog.collection, Seq: seq}); !ok || !p.addEntity(a, &e, proven) {
 			return
 		}
 	}
@@ -268,7 +270,7 @@ func (p *planner) addEach(a *Aggregation, seqs func(func(entity.Seq) bool), prov
 // aggregateReadable aggregates the matches in a collection whose read rule can hide entities. It
 // visits the same candidates as the base plan in restricted.go.
 func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
-	s := p.s
+	s := p.search
 	branches := p.branches(part.rule)
 	ranges, _ := p.rangeCandidates(branches)
 	candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
@@ -292,7 +294,7 @@ func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 			proven.count++
 		} else if e, readable := s.fetchReadable(p.item(at).end); readable {
 			p.addEntity(a, &e, false)
-			p.mismatches += bit(!p.l.matched)
+			p.mismatches += bit(!p.matcher.matched)
 		}
 	}
 	if proven.count > 0 {
@@ -303,14 +305,14 @@ func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 // unprovenCandidates returns the entities that might be hidden, or might not match, even though
 // they are among [planner.candidates].
 func (p *planner) unprovenCandidates() superset {
-	part := p.s.collectionState(p.c.c)
+	part := p.search.collectionState(p.catalog.collection)
 	if !p.provenByRuns(part.rule) || !p.provenByRuns(part.condition) {
 		return superset{}
 	}
 	if part.readRule == nil {
 		return p.partiallyIndexed()
 	}
-	b := filterBuilder{catalog: p.c}
+	b := filterBuilder{catalog: p.catalog}
 	return unite(p.partiallyIndexed(), b.omitted(part.readRule.Properties(), false))
 }
 
@@ -322,7 +324,7 @@ func (p *planner) provenByRuns(n ql.Node) bool {
 		switch n := n.(type) {
 		case *ql.And, *ql.Or, *ql.Not, *ql.In:
 		case *ql.Compare:
-			t := p.c.compare(n)
+			t := p.catalog.compare(n)
 			proven = proven && (t.kind == atRun && !t.leaf.inexact || t.kind == listed)
 		default:
 			proven = false

@@ -16,7 +16,7 @@ func (c *catalog) nullTest(name string) *term {
 	if !p.covered || !p.usable {
 		return &term{kind: opaque}
 	}
-	if !c.s.meter.restricted {
+	if !c.search.meter.restricted {
 		c.loadStats(p)
 		if p.stats.With == c.entityCount() {
 			return constant(false)
@@ -30,7 +30,7 @@ func (t *term) isNullTest() bool { return t.kind == opaque && t.leaf != nil }
 // hasRareNulls reports whether a null test excludes so many entities that fetching the others is
 // cheaper than a scan. The search must not be restricted.
 func (p *planner) hasRareNulls() bool {
-	return slices.ContainsFunc(p.factors, func(f *term) bool { return f.isNullTest() && 8*f.leaf.property.stats.With > 7*p.c.entityCount() })
+	return slices.ContainsFunc(p.factors, func(f *term) bool { return f.isNullTest() && 8*f.leaf.property.stats.With > 7*p.catalog.entityCount() })
 }
 
 // maxAbsenceFilters is the maximum number of null tests in a query that read presence bitmaps.
@@ -42,7 +42,7 @@ func (p *planner) nullCandidates() superset {
 	var sets []superset
 	for _, f := range p.factors {
 		if f.isNullTest() && f.leaf.property.hasID && len(sets) < maxAbsenceFilters {
-			sets = append(sets, p.c.lacking(f.leaf.property))
+			sets = append(sets, p.catalog.lacking(f.leaf.property))
 		}
 	}
 	return intersect(sets...)
@@ -50,22 +50,22 @@ func (p *planner) nullCandidates() superset {
 
 // lacking returns the set of sequence numbers that have no entry in a property's ordered index.
 func (c *catalog) lacking(p *property) superset {
-	return superset{filter: &absenceFilter{c: c, property: p.id, block: ^entity.Seq(0)}}
+	return superset{filter: &absenceFilter{catalog: c, property: p.id, block: ^entity.Seq(0)}}
 }
 
 // absenceFilter is the complement of a property's presence bitmaps.
 type absenceFilter struct {
-	c        *catalog
+	catalog  *catalog
 	property entity.PropertyID
 	block    entity.Seq // number of the block that present covers
 	present  storage.Bitmap
 }
 
 func (f *absenceFilter) lowerBound(rank uint64) uint64 {
-	s := f.c.s
+	s := f.catalog.search
 	seq := s.order.seq(rank)
 	if seq/keys.PresentBlock != f.block {
-		present, err := storage.ReadPresent(s.view, s.req.App, f.c.storage, f.property, seq)
+		present, err := storage.ReadPresent(s.view, s.req.App, f.catalog.storage, f.property, seq)
 		if s.fail(err) || s.fail(s.meter.add(1)) {
 			return endRank
 		}

@@ -34,7 +34,7 @@ const (
 
 // inOrder executes a query that has sort keys.
 func (p *planner) inOrder() {
-	s := p.s
+	s := p.search
 	w := p.bestWalk()
 	if s.err != nil {
 		return
@@ -63,7 +63,7 @@ func (p *planner) inOrder() {
 // until one succeeds: walking an index in sort order while filtering the entities, and collecting a
 // small set of candidates in memory. The work limits of both strategies grow in each round.
 func (p *planner) race(factors []*term) {
-	s := p.s
+	s := p.search
 	tries, done := p.trialLimit(), false
 	p.withGrowingLimits(func(bound int) bool {
 		if w := p.bestWalk(); w != nil && p.readWalk(w, nil, tries) {
@@ -91,7 +91,7 @@ func (p *planner) race(factors []*term) {
 		return
 	}
 	if w := p.bestWalk(); w == nil || !p.readWalk(w, nil, p.maxWalkEvals()) && s.err == nil {
-		s.scanForTop(p.l)
+		s.scanForTop(p.matcher)
 	}
 }
 
@@ -100,11 +100,11 @@ func (p *planner) race(factors []*term) {
 // five times as much as evaluating it during a scan. If the collection is too large to scan, there
 // is no limit.
 func (p *planner) maxWalkEvals() int {
-	n := p.c.entityCount()
-	if n > uint64(p.s.cfg.MaxKeys-p.s.meter.examined) {
+	n := p.catalog.entityCount()
+	if n > uint64(p.search.cfg.MaxKeys-p.search.meter.examined) {
 		return unlimited
 	}
-	return int(n/10) * p.s.tune.walkFactor
+	return int(n/10) * p.search.tune.walkFactor
 }
 
 // stepsPerFetch is the approximate cost of fetching an entity, measured in index walk steps.
@@ -115,8 +115,8 @@ const stepsPerFetch = 20
 // members are spread evenly over the index. A wrong estimate does little harm, because a walk is
 // abandoned before it becomes expensive.
 func (p *planner) shouldFetchAll(found *rankSet) bool {
-	m, n := uint64(len(found.ranks)), p.c.entityCount()
-	return stepsPerFetch*m*m <= uint64(p.s.req.Limit+1)*n
+	m, n := uint64(len(found.ranks)), p.catalog.entityCount()
+	return stepsPerFetch*m*m <= uint64(p.search.req.Limit+1)*n
 }
 
 // refine narrows a set of candidate entities. The set holds the matches of one conjunct of the
@@ -124,19 +124,19 @@ func (p *planner) shouldFetchAll(found *rankSet) bool {
 // conjuncts.
 func (p *planner) refine(found *rankSet, factors []*term, which int) *rankSet {
 	p.streams = 0
-	and := &intersection{in: []rankIterator{&rankList{ranks: found.ranks}}}
+	and := &intersection{included: []rankIterator{&rankList{ranks: found.ranks}}}
 	exact := !found.inexact
 	for i, f := range factors {
 		if i == which {
 			continue
 		}
 		if r, partExact, ok := p.stream(f); ok {
-			and.in, exact = append(and.in, r), exact && partExact
+			and.included, exact = append(and.included, r), exact && partExact
 			continue
 		}
 		exact = false
 	}
-	if len(and.in) > 1 {
+	if len(and.included) > 1 {
 		var kept []uint64
 		for at, ok := and.seek(0); ok; at, ok = and.seek(at + 1) {
 			kept = append(kept, at)
@@ -149,7 +149,7 @@ func (p *planner) refine(found *rankSet, factors []*term, which int) *rankSet {
 
 // sortSet fetches every entity in a set and emits the first page of matches in sort order.
 func (p *planner) sortSet(found *rankSet) {
-	s := p.s
+	s := p.search
 	defer s.explain(func() *Plan { return parentPlan("sort", filtered(found.rows().explain(), true)) })
 	if s.req.Limit == 0 {
 		return
@@ -158,7 +158,7 @@ func (p *planner) sortSet(found *rankSet) {
 	for _, rank := range found.ranks {
 		end := p.item(rank).end
 		e, ok := s.fetch(end)
-		if !ok || !s.consider(best, p.l, &e, end, 0) {
+		if !ok || !s.consider(best, p.matcher, &e, end, 0) {
 			return
 		}
 	}
@@ -168,13 +168,13 @@ func (p *planner) sortSet(found *rankSet) {
 // bestWalk returns a traversal of the index that best serves both the query's condition and its
 // sort order, or nil if no index is suitable.
 func (p *planner) bestWalk() *orderedWalk {
-	if p.s.order.maxStringLen < keys.MaxValue {
+	if p.search.order.maxStringLen < keys.MaxValue {
 		// This query sorts strings by a shorter prefix than the indexes store, so no index is in
 		// the query's sort order.
 		return nil
 	}
 	best := p.propertyWalk()
-	for _, x := range p.c.composites() {
+	for _, x := range p.catalog.composites() {
 		if w := p.compositeWalk(x); w != nil && w.betterThan(best) {
 			best = w
 		}
@@ -195,7 +195,7 @@ func (w *orderedWalk) betterThan(o *orderedWalk) bool {
 // propertyWalk returns a walk over the index of the first sort key, or nil if there is no usable
 // index.
 func (p *planner) propertyWalk() *orderedWalk {
-	key := &p.s.order.keys[0]
+	key := &p.search.order.keys[0]
 	w := &orderedWalk{indexRange: indexRange{rest: p.factors}, values: 1, index: key.property}
 	switch key.kind {
 	case byCreated, byModified:
@@ -209,11 +209,11 @@ func (p *planner) propertyWalk() *orderedWalk {
 }
 
 func (p *planner) valueWalk(w *orderedWalk, key *sortKey) *orderedWalk {
-	s := p.s
+	s := p.search
 	if len(s.order.keys) > 1 {
 		w.tieOrder = byPosition
 	}
-	prop := p.c.property(key.property)
+	prop := p.catalog.property(key.property)
 	if prop.covered && !prop.usable {
 		return nil
 	}
@@ -222,11 +222,11 @@ func (p *planner) valueWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 		return w
 	}
 	w.indexRange = p.propertyRange(prop.name, prop.id)
-	v := &valueWalk{s: s, index: key.property, prefix: w.prefix, bounds: w.keyRange, desc: []bool{false}, back: key.desc, mask: flagOf(key)}
+	v := &valueWalk{search: s, index: key.property, prefix: w.prefix, bounds: w.keyRange, desc: []bool{false}, back: key.desc, mask: flagOf(key)}
 	if w.used == 0 {
-		p.c.loadStats(prop)
+		p.catalog.loadStats(prop)
 	}
-	if w.used > 0 || prop.stats.With == p.c.entityCount() {
+	if w.used > 0 || prop.stats.With == p.catalog.entityCount() {
 		w.missing = nil
 	}
 	w.walk = v
@@ -244,13 +244,13 @@ func flagOf(key *sortKey) byte {
 // resumeAt returns the position at which a walk resumes after the cursor, or nil for the first
 // page.
 func (p *planner) resumeAt(w *orderedWalk) *walkStart {
-	after := p.s.after
+	after := p.search.after
 	if after == nil {
 		return nil
 	}
 	at := &walkStart{rank: after.rank, afterRank: w.tieOrder == alreadySorted}
 	for i, encoded := range after.encodedKeys[:w.values] {
-		switch p.s.order.keys[i].kind {
+		switch p.search.order.keys[i].kind {
 		case byCreated, byModified:
 			encoded = encoded[:len(encoded)-8]
 		}
@@ -260,8 +260,8 @@ func (p *planner) resumeAt(w *orderedWalk) *walkStart {
 }
 
 func (p *planner) timeWalk(w *orderedWalk, key *sortKey) *orderedWalk {
-	s := p.s
-	if !p.c.indexed() {
+	s := p.search
+	if !p.catalog.indexed() {
 		return nil
 	}
 	id := keys.PropCreated
@@ -269,7 +269,7 @@ func (p *planner) timeWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 		id = keys.PropModified
 	}
 	w.indexRange = p.propertyRange(key.property, id)
-	v := &plainWalk{s: s, index: key.property, back: key.desc, bounds: w.keyRange}
+	v := &plainWalk{search: s, index: key.property, back: key.desc, bounds: w.keyRange}
 	v.seq = func(k, _ []byte) (entity.Seq, bool) { return keys.TimeTail(k), true }
 	if s.after != nil {
 		v.after = slices.Concat(w.prefix, s.after.encodedKeys[0])
@@ -287,18 +287,18 @@ func (p *planner) timeWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 // Neither shortcut is used if a read rule can hide entities, because both depend on the
 // collection's size, which would reveal hidden entities.
 func (p *planner) uuidWalk(w *orderedWalk, key *sortKey) *orderedWalk {
-	s, n := p.s, p.c.entityCount()
+	s, n := p.search, p.catalog.entityCount()
 	if n < s.tune.minUUIDWalk && !s.meter.restricted || p.uuidsScattered {
 		return nil
 	}
 	lower, upper := keys.UUIDRange(s.view.Partition(), s.req.App)
-	v := &plainWalk{s: s, index: "uuid", back: key.desc, bounds: keyRange{lower, upper}, maxSkips: unlimited}
+	v := &plainWalk{search: s, index: "uuid", back: key.desc, bounds: keyRange{lower, upper}, maxSkips: unlimited}
 	if left := s.cfg.MaxKeys - s.meter.examined; n < uint64(max(left, 0)) && !s.meter.restricted {
 		v.maxSkips = min(int(n), left-int(n))
 	}
 	v.seq = func(_, value []byte) (entity.Seq, bool) {
 		end, ok := keys.DecodeEnd(value)
-		if end.Collection != p.c.c {
+		if end.Collection != p.catalog.collection {
 			return 0, ok
 		}
 		return end.Seq, ok

@@ -40,7 +40,7 @@ type cascadeEdge struct {
 
 // orphanLister follows the cascading references from the queued entities to a request's collection.
 type orphanLister struct {
-	s       *search
+	search  *search
 	view    *storage.View
 	edges   map[entity.CollectionID][]cascadeEdge // by target collection
 	targets []entity.CollectionID                 // keys of edges
@@ -55,7 +55,7 @@ type orphanLister struct {
 // function fails the search with an [orphanList] as soon as the list is complete. The search must
 // also call stop.
 func (s *search) listOrphans() (advance, stop func()) {
-	l := &orphanLister{s: s, view: s.view.Streaming(), edges: map[entity.CollectionID][]cascadeEdge{}, found: map[entity.CollectionID]*seqSet{}}
+	l := &orphanLister{search: s, view: s.view.Streaming(), edges: map[entity.CollectionID][]cascadeEdge{}, found: map[entity.CollectionID]*seqSet{}}
 	next, stop := iter.Pull(func(yield func(int) bool) {
 		l.yield = yield
 		s.fail(l.run())
@@ -77,7 +77,7 @@ func (s *search) listOrphans() (advance, stop func()) {
 
 // restartSearch fails the search with the list, if that is complete.
 func (l *orphanLister) restartSearch() {
-	s := l.s
+	s := l.search
 	if !l.complete || s.err != nil {
 		return
 	}
@@ -98,7 +98,7 @@ func (l *orphanLister) run() error {
 	}
 	more := true
 	for _, target := range l.targets {
-		queue := tables.Cascades.In(l.s.req.App).Of(target)
+		queue := tables.Cascades.In(l.search.req.App).Of(target)
 		err := tables.Scan(l.view, queue, entity.ID{}, func(id entity.ID, _ entity.CascadePosition) (_ bool, err error) {
 			more, err = l.addDescendants(target, id)
 			return more, err
@@ -117,9 +117,9 @@ func (l *orphanLister) run() error {
 // loadEdges finds the references through which a cascade can reach the request's collection. It
 // reports whether all of their indexes are built.
 func (l *orphanLister) loadEdges() (indexed bool, err error) {
-	app, from := l.s.req.App, l.s.req.From.ID
+	app, from := l.search.req.App, l.search.req.From.ID
 	src := rule.ViewSource(l.view, app)
-	l.found[from] = l.s.newSeqSet()
+	l.found[from] = l.search.newSeqSet()
 	sources := []entity.CollectionID{from}
 	for i := 0; i < len(sources); i++ {
 		settings, _, err := storage.SharedSettings(l.view, app, sources[i])
@@ -145,7 +145,7 @@ func (l *orphanLister) loadEdges() (indexed bool, err error) {
 			}
 			l.edges[target] = append(l.edges[target], cascadeEdge{source: sources[i], number: r.Number})
 			if l.found[target] == nil {
-				l.found[target] = l.s.newSeqSet()
+				l.found[target] = l.search.newSeqSet()
 				sources = append(sources, target)
 			}
 		}
@@ -167,7 +167,7 @@ func (l *orphanLister) addDescendants(c entity.CollectionID, id entity.ID) (more
 		last := len(l.pending) - 1
 		at := l.pending[last]
 		l.pending = l.pending[:last]
-		e, _, err := storage.ReadEntity(l.view, l.s.req.App, at.Collection, at.Seq)
+		e, _, err := storage.ReadEntity(l.view, l.search.req.App, at.Collection, at.Seq)
 		if err != nil {
 			return false, err
 		}
@@ -180,7 +180,7 @@ func (l *orphanLister) addDescendants(c entity.CollectionID, id entity.ID) (more
 
 // addDependents is like [orphanLister.addDescendants] for the direct dependents.
 func (l *orphanLister) addDependents(c entity.CollectionID, id entity.ID) (more bool, err error) {
-	app := l.s.req.App
+	app := l.search.req.App
 	for _, edge := range l.edges[c] {
 		storageID, err := l.view.StorageOf(app, edge.source)
 		if err != nil {
@@ -210,7 +210,7 @@ func (l *orphanLister) add(orphan entity.End) {
 	}
 	set.add(orphan.Seq)
 	if l.edges[orphan.Collection] != nil {
-		l.s.fail(l.s.meter.retain(orphanSize))
+		l.search.fail(l.search.meter.retain(orphanSize))
 		l.pending = append(l.pending, orphan)
 	}
 }

@@ -50,9 +50,9 @@ func defaultTuning() tuning {
 // uses a filter therefore runs with a work limit until the planner has determined that the matches
 // are too numerous to collect.
 type planner struct {
-	s       *search
-	c       *catalog
-	l       *matcher
+	search  *search
+	catalog *catalog
+	matcher *matcher
 	factors []*term
 	streams int // number of index streams in use
 	probes  int // number of times that the planner has tested whether a conjunct has only a few matches
@@ -74,7 +74,7 @@ func (p *planner) probe(t *term) (*rankSet, bool) {
 	if p.probes > maxProbes {
 		return nil, false
 	}
-	return p.c.collect(t, p.s.tune.probe)
+	return p.catalog.collect(t, p.search.tune.probe)
 }
 
 // planAndRun plans and executes a query over a collection. It skips the entities that are
@@ -95,7 +95,7 @@ func (s *search) planAndRun(part *collectionState) {
 	}
 	c := s.newCatalog(l.settings)
 	root := c.term(condition)
-	p := &planner{s: s, c: c, l: l}
+	p := &planner{search: s, catalog: c, matcher: l}
 	switch root.kind {
 	case nothing:
 		s.explain(func() *Plan { return &Plan{Kind: "nothing"} })
@@ -128,12 +128,12 @@ const unlimited = int(^uint(0) >> 1)
 
 // trialLimit returns the number of entities that a plan may evaluate before other plans are
 // considered.
-func (p *planner) trialLimit() int { return p.s.tune.trial + 4*p.s.req.Limit }
+func (p *planner) trialLimit() int { return p.search.tune.trial + 4*p.search.req.Limit }
 
 // merge holds the index iterators that evaluate a condition. An entity is in the result if it is
 // yielded by every iterator in the "in" field and by no iterator in the "out" field.
 type merge struct {
-	in, out []rankIterator
+	included, excluded []rankIterator
 	// whether every entity in the result is known to satisfy all conjuncts other than those in the
 	// deferred field
 	exact    bool
@@ -149,7 +149,7 @@ func (p *planner) merge() *merge {
 	m := &merge{exact: true}
 	for _, f := range p.withComposites() {
 		if r, exact, ok := p.stream(f); ok {
-			m.in, m.exact = append(m.in, r), m.exact && exact
+			m.included, m.exact = append(m.included, r), m.exact && exact
 			continue
 		}
 		if f.kind == noneOf {
@@ -157,7 +157,7 @@ func (p *planner) merge() *merge {
 			continue
 		}
 		if found, ok := p.probe(f); ok {
-			m.in, m.exact = append(m.in, found.rows()), m.exact && !found.inexact
+			m.included, m.exact = append(m.included, found.rows()), m.exact && !found.inexact
 			continue
 		}
 		if f.kind == opaque {
@@ -173,11 +173,11 @@ func (p *planner) merge() *merge {
 // cannot identify exactly those entities.
 func (p *planner) exclude(m *merge, t *term) bool {
 	if r, exact, ok := p.stream(t); ok && exact {
-		m.out = append(m.out, r)
+		m.excluded = append(m.excluded, r)
 		return true
 	}
 	if found, ok := p.probe(t); ok && !found.inexact {
-		m.out = append(m.out, found.rows())
+		m.excluded = append(m.excluded, found.rows())
 		return true
 	}
 	return false
@@ -188,11 +188,11 @@ func (p *planner) exclude(m *merge, t *term) bool {
 func (p *planner) stream(t *term) (r rankIterator, exact, ok bool) {
 	switch t.kind {
 	case atRun:
-		if p.streams >= p.s.tune.streams {
+		if p.streams >= p.search.tune.streams {
 			return nil, false, false
 		}
 		p.streams++
-		return p.s.newStream("run", t.leaf.index, t.leaf.run), !t.leaf.inexact, true
+		return p.search.newStream("run", t.leaf.index, t.leaf.run), !t.leaf.inexact, true
 	case listed:
 		return &rankList{ranks: t.leaf.ranks, index: t.leaf.index, size: len(t.leaf.ranks)}, true, true
 	case anyOf:
@@ -214,24 +214,24 @@ func (p *planner) stream(t *term) (r rankIterator, exact, ok bool) {
 		for _, part := range t.parts {
 			if part.kind == noneOf {
 				if r, partExact, ok := p.stream(part.parts[0]); ok && partExact {
-					and.out = append(and.out, r)
+					and.excluded = append(and.excluded, r)
 					continue
 				}
 			}
 			r, partExact, ok := p.stream(part)
 			if ok {
-				and.in = append(and.in, r)
+				and.included = append(and.included, r)
 			}
 			exact = exact && ok && partExact
 		}
-		return and, exact, len(and.in) > 0
+		return and, exact, len(and.included) > 0
 	}
 	return nil, false, false
 }
 
 // inDefaultOrder executes a query that has no sort keys.
 func (p *planner) inDefaultOrder() {
-	s := p.s
+	s := p.search
 	from, ok := s.firstRank()
 	if !ok {
 		return
@@ -250,7 +250,7 @@ func (p *planner) inDefaultOrder() {
 	}
 	p.withGrowingLimits(func(maxKeys int) bool {
 		if found, at := p.collectFirstSmall(m.deferred, maxKeys); found != nil {
-			m.in, m.exact = append(m.in, found.rows()), m.exact && !found.inexact
+			m.included, m.exact = append(m.included, found.rows()), m.exact && !found.inexact
 			m.deferred = slices.Delete(m.deferred, at, at+1)
 			return true
 		}
@@ -292,15 +292,15 @@ func (a *attempt) exhausted(matched int) bool {
 // runMerge emits the matching entities, starting at rank from. If the attempt's limit is reached
 // before the page is complete, it returns the rank at which to resume.
 func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done bool) {
-	s := p.s
-	var r rankIterator = &intersection{in: m.in, out: m.out}
+	s := p.search
+	var r rankIterator = &intersection{included: m.included, excluded: m.excluded}
 	switch {
-	case len(m.in) == 0 && !p.hasRareNulls():
-		return s.scanInOrder(p.l, from, a)
-	case len(m.in) == 0:
+	case len(m.included) == 0 && !p.hasRareNulls():
+		return s.scanInOrder(p.matcher, from, a)
+	case len(m.included) == 0:
 		r = s.all()
-	case len(m.in) == 1 && len(m.out) == 0:
-		r = m.in[0]
+	case len(m.included) == 1 && len(m.excluded) == 0:
+		r = m.included[0]
 	}
 	r = within(r, p.nullCandidates())
 	defer s.explain(func() *Plan { return filtered(r.explain(), m.needsFilter()) })
@@ -319,11 +319,11 @@ func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done 
 		if !ok {
 			break
 		}
-		matches, ok := s.evaluate(p.l, &e)
+		matches, ok := s.evaluate(p.matcher, &e)
 		if !ok {
 			break
 		}
-		if matches && !s.emit(s.req.From.ID, &e, 0, p.l.distance) {
+		if matches && !s.emit(s.req.From.ID, &e, 0, p.matcher.distance) {
 			break
 		}
 		if at == ^uint64(0) { // The next rank would overflow.
@@ -336,7 +336,7 @@ func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done 
 // emitExact adds the entities that r yields to the page without evaluating the condition, because
 // they are known to match.
 func (p *planner) emitExact(r rankIterator, from uint64) {
-	s := p.s
+	s := p.search
 	items := make([]item, 0, min(s.req.Limit, maxFetchBatch))
 	for at, ok := r.seek(from); ok; at, ok = r.seek(at + 1) {
 		if it := p.item(at); !s.isSeparate(it.end.Seq) {
@@ -352,19 +352,19 @@ func (p *planner) emitExact(r rankIterator, from uint64) {
 }
 
 func (p *planner) item(rank uint64) item {
-	return item{end: entity.End{Collection: p.s.req.From.ID, Seq: p.s.order.seq(rank)}}
+	return item{end: entity.End{Collection: p.search.req.From.ID, Seq: p.search.order.seq(rank)}}
 }
 
 // collectFirstSmall finds the first conjunct in factors whose matches can be collected by reading
 // at most maxKeys keys. It returns the set of matches and the conjunct's index. The set is nil if
 // there is no such conjunct.
 func (p *planner) collectFirstSmall(factors []*term, maxKeys int) (*rankSet, int) {
-	until := p.s.meter.examined + 3*maxKeys // Limit the total number of keys read, in case the condition has many conjuncts.
+	until := p.search.meter.examined + 3*maxKeys // Limit the total number of keys read, in case the condition has many conjuncts.
 	for i, f := range factors {
-		if found, ok := p.c.collect(f, maxKeys); ok {
+		if found, ok := p.catalog.collect(f, maxKeys); ok {
 			return found, i
 		}
-		if p.s.err != nil || p.s.meter.examined > until {
+		if p.search.err != nil || p.search.meter.examined > until {
 			break
 		}
 	}
@@ -374,9 +374,9 @@ func (p *planner) collectFirstSmall(factors []*term, maxKeys int) (*rankSet, int
 // withGrowingLimits calls try with exponentially increasing key limits, up to Config.MaxSet, until
 // try returns true.
 func (p *planner) withGrowingLimits(try func(maxKeys int) bool) {
-	for maxKeys := 8 * p.s.tune.probe; ; maxKeys *= limitGrowth {
-		maxKeys = max(1, min(maxKeys, p.s.cfg.MaxSet))
-		if try(maxKeys) || p.s.err != nil || maxKeys >= p.s.cfg.MaxSet {
+	for maxKeys := 8 * p.search.tune.probe; ; maxKeys *= limitGrowth {
+		maxKeys = max(1, min(maxKeys, p.search.cfg.MaxSet))
+		if try(maxKeys) || p.search.err != nil || maxKeys >= p.search.cfg.MaxSet {
 			return
 		}
 	}

@@ -94,7 +94,7 @@ func unite(sets ...superset) superset {
 func (s *search) readable(p *collectionState) *superset {
 	if p.readable == nil {
 		b := filterBuilder{catalog: s.newCatalog(p.settings), ranges: true}
-		b.catalog.c, b.catalog.storage = p.from.ID, s.storageOf(p.from.ID)
+		b.catalog.collection, b.catalog.storage = p.from.ID, s.storageOf(p.from.ID)
 		r := b.build(p.rule, false)
 		p.readable = &r
 	}
@@ -166,7 +166,7 @@ func (b *filterBuilder) build(n ql.Node, negated bool) superset {
 	case *ql.Contains:
 		return b.comparison(n.Property, b.catalog.contains(n), negated)
 	case *ql.Search: // A search is never negated, and its index omits no entity.
-		return b.indexed(b.catalog.search(n))
+		return b.indexed(b.catalog.searchTerm(n))
 	}
 	return superset{}
 }
@@ -242,7 +242,7 @@ func (b *filterBuilder) omitted(properties []string, composite bool) superset {
 	}
 	var sets []superset
 	add := func(bucket uint32, mark index.Mark) {
-		sets = append(sets, superset{filter: c.s.nextCursor().newOmittedRun(c.c, bucket, mark), finite: true, runs: 1})
+		sets = append(sets, superset{filter: c.search.nextCursor().newOmittedRun(c.collection, bucket, mark), finite: true, runs: 1})
 	}
 	for _, name := range properties {
 		bucket, mark := omissionBucket(c.settings, name)
@@ -260,7 +260,7 @@ func (b *filterBuilder) run(prefix []byte) superset {
 	if ok {
 		return set
 	}
-	set = superset{filter: b.catalog.s.nextCursor().newRun(prefix), finite: true, runs: 1}
+	set = superset{filter: b.catalog.search.nextCursor().newRun(prefix), finite: true, runs: 1}
 	if b.among != nil {
 		set.filter = &restrictedFilter{both: superset{filter: intersectionFilter{set.filter, b.among}}, from: endRank, at: endRank}
 	}
@@ -276,7 +276,7 @@ func (b *filterBuilder) run(prefix []byte) superset {
 func (s *search) nextCursor() *runCursor {
 	s.runs++
 	if s.runs <= s.tune.streams+1 {
-		s.cursor = &runCursor{s: s}
+		s.cursor = &runCursor{search: s}
 	}
 	return s.cursor
 }
@@ -347,10 +347,10 @@ func (r *restrictedFilter) lowerBound(rank uint64) uint64 {
 	return r.at
 }
 
-type complementFilter struct{ of rankFilter }
+type complementFilter struct{ operand rankFilter }
 
 func (c complementFilter) lowerBound(rank uint64) uint64 {
-	if c.of.lowerBound(rank) == rank {
+	if c.operand.lowerBound(rank) == rank {
 		return rank + 1
 	}
 	return rank
@@ -370,12 +370,12 @@ type rangeFilter struct {
 }
 
 func (r *rangeFilter) lowerBound(rank uint64) uint64 {
-	s := r.catalog.s
+	s := r.catalog.search
 	limit := min(s.waste.total, s.cfg.MaxSet)
 	if r.collected == nil && limit > r.attempted && s.waste.total >= 2*r.attempted {
 		r.attempted = limit
 		if s.meter.borrow(limit * rankSize) {
-			k := &collector{c: r.catalog, maxKeys: limit, reserved: true}
+			k := &collector{catalog: r.catalog, maxKeys: limit, reserved: true}
 			r.collected, _ = k.collect(r.term)
 		}
 	}
@@ -394,10 +394,10 @@ func (r *rangeFilter) lowerBound(rank uint64) uint64 {
 // runCursor is an iterator that several [runFilter] values can share. Sharing bounds the number of
 // iterators, because a read rule can need one filter for each of the viewer's groups.
 type runCursor struct {
-	s     *search
-	scan  *scan
-	owner *runFilter // filter that most recently positioned the iterator
-	key   []byte
+	search *search
+	scan   *scan
+	owner  *runFilter // filter that most recently positioned the iterator
+	key    []byte
 }
 
 // runFilter is the set of entities whose index keys have a common prefix.
@@ -418,7 +418,7 @@ func (c *runCursor) newRun(prefix []byte) *runFilter {
 // newOmittedRun returns the set of entities in which a property was left unindexed. The bucket and
 // mark identify the property; see [keys.AppendLeftOut].
 func (c *runCursor) newOmittedRun(collection entity.CollectionID, bucket uint32, mark index.Mark) *runFilter {
-	r := c.newRun(keys.AppendLeftOut(nil, c.s.view.Partition(), c.s.req.App, c.s.storageOf(collection), bucket))
+	r := c.newRun(keys.AppendLeftOut(nil, c.search.view.Partition(), c.search.req.App, c.search.storageOf(collection), bucket))
 	r.mark = &mark
 	return r
 }
@@ -446,16 +446,16 @@ func (r *runFilter) marked() bool {
 	if c.owner != r {
 		r.move(r.at)
 	}
-	if r.at == endRank || c.s.err != nil {
+	if r.at == endRank || c.search.err != nil {
 		return false
 	}
 	value := c.scan.value()
-	return !c.s.fail(c.s.meter.add(sizeKeys(len(value)))) && r.mark.In(value)
+	return !c.search.fail(c.search.meter.add(sizeKeys(len(value)))) && r.mark.In(value)
 }
 
 // move positions the shared iterator at the filter's first key at or after rank.
 func (r *runFilter) move(rank uint64) {
-	c, s := r.cursor, r.cursor.s
+	c, s := r.cursor, r.cursor.search
 	adjacent := c.owner == r && r.at != endRank && rank == r.at+1
 	if c.scan == nil {
 		c.scan = s.scan(r.prefix, keys.Successor(r.prefix))

@@ -21,11 +21,11 @@ func (b *branch) isProvenBy(r *indexRange) bool {
 // isFullyIndexed reports whether every readable entity has all index entries that the query can
 // use. The result does not depend on hidden entities.
 func (p *planner) isFullyIndexed() bool {
-	s := p.s
-	if !p.c.settings.HasPartialEntities {
+	s := p.search
+	if !p.catalog.settings.HasPartialEntities {
 		return true
 	}
-	partial, part := p.partiallyIndexed(), s.collectionState(p.c.c)
+	partial, part := p.partiallyIndexed(), s.collectionState(p.catalog.collection)
 	if part.rule != nil {
 		partial = intersect(partial, *s.readable(part))
 	}
@@ -40,7 +40,7 @@ func (p *planner) isFullyIndexed() bool {
 // walkReadable builds the page from composite indexes if they serve the condition and the whole
 // sort order for every branch. No plan needs to compete in that case. Otherwise it returns false.
 func (p *planner) walkReadable(branches []branch) bool {
-	s := p.s
+	s := p.search
 	if len(branches) == 0 || len(branches) > s.tune.streams || !s.order.canMergeWalks() {
 		return false
 	}
@@ -67,7 +67,7 @@ func (p *planner) walkReadable(branches []branch) bool {
 	walks[0].walk = startMerged(walks)
 	p.readWalk(walks[0], nil, unlimited)
 	for i := range s.rows { // A corrupt index must not grant access to an entity.
-		if !s.admit(p.c.c, &s.rows[i].Entity) {
+		if !s.admit(p.catalog.collection, &s.rows[i].Entity) {
 			s.fail(fault.New(fault.Corrupt, "partition %d: index %s contradicts an entity", s.view.Partition(), walks[0].index))
 			break
 		}
@@ -163,7 +163,7 @@ const (
 // has collected them. It reads them in proportion to planner.mismatches, so a large range adds
 // little to a query whose candidates are few or mostly match.
 type readableRanges struct {
-	p         *planner
+	planner   *planner
 	unread    []keyRange
 	scan      *scan
 	inRange   bool // whether scan is positioned in unread[0]
@@ -177,13 +177,13 @@ func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term
 	if len(p.factors) == 0 {
 		return superset{}, nil
 	}
-	f := &readableRanges{p: p}
+	f := &readableRanges{planner: p}
 	useful := false
 	unproven := map[*term]bool{}
 	for i := range branches {
 		b, one := &branches[i], p.forBranch(&branches[i])
 		best, isRun := indexRange{used: len(b.terms)}, false
-		for _, x := range p.c.composites() {
+		for _, x := range p.catalog.composites() {
 			r := one.compositeRange(x, len(x.Keys))
 			if !b.isProvenBy(&r) {
 				continue
@@ -210,7 +210,7 @@ func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term
 
 func (f *readableRanges) lowerBound(rank uint64) uint64 {
 	for len(f.unread) > 0 {
-		if f.abandoned || len(f.ranks) >= keysPerMismatch*f.p.mismatches {
+		if f.abandoned || len(f.ranks) >= keysPerMismatch*f.planner.mismatches {
 			return rank
 		}
 		f.readEntry()
@@ -219,7 +219,7 @@ func (f *readableRanges) lowerBound(rank uint64) uint64 {
 }
 
 func (f *readableRanges) readEntry() {
-	s := f.p.s
+	s := f.planner.search
 	if f.inRange {
 		f.inRange = f.scan.next()
 	} else {

@@ -31,16 +31,16 @@ func (t *topK) excludesTier(tier int) bool {
 // tiers 0 to i. The result is nil unless the query is ranked by an indexed search whose last word
 // can be a prefix.
 func (p *planner) searchTiers() (tiers []*term) {
-	if !p.s.order.isByRelevance() || !p.l.ranked {
+	if !p.search.order.isByRelevance() || !p.matcher.ranked {
 		return nil
 	}
-	words := cond.SearchWords(p.s.order.search)
+	words := cond.SearchWords(p.search.order.search)
 	if len(words) == 0 || words[len(words)-1].IsRun {
 		return nil
 	}
 	last := words[len(words)-1]
-	for _, property := range p.s.order.search.Properties {
-		x, ok := p.c.searchIndex(property)
+	for _, property := range p.search.order.search.Properties {
+		x, ok := p.catalog.searchIndex(property)
 		if !ok {
 			return nil
 		}
@@ -68,7 +68,7 @@ func (r *rival) readCandidates(t *term, from uint64) {
 		r.readTerm(t, from)
 		return
 	}
-	r.evaluated = r.s.newSeqSet() // A prefix can match many words of one entity.
+	r.evaluated = r.search.newSeqSet() // A prefix can match many words of one entity.
 	for i := 0; i < len(tiers) && !r.best.excludesTier(i); i++ {
 		r.readTerm(tiers[i], from)
 	}
@@ -77,7 +77,7 @@ func (r *rival) readCandidates(t *term, from uint64) {
 // rankByTiers executes an unrestricted query whose only condition is a search for one word. It
 // returns false for other queries, because another condition may be more selective.
 func (p *planner) rankByTiers() bool {
-	s, tiers := p.s, p.searchTiers()
+	s, tiers := p.search, p.searchTiers()
 	_, isSearch := conditionOf(s.req.Query).(*ql.Search)
 	isOnlyCondition := isSearch && len(p.factors) == 1
 	if !isOnlyCondition || tiers == nil || s.req.Limit == 0 {
@@ -85,17 +85,17 @@ func (p *planner) rankByTiers() bool {
 	}
 	best := s.newTopK()
 	seen := s.newSeqSet()
-	k := collector{c: p.c, maxKeys: s.cfg.MaxSet}
+	k := collector{catalog: p.catalog, maxKeys: s.cfg.MaxSet}
 	for i := 0; i < len(tiers) && !best.excludesTier(i); i++ {
 		found, ok := k.collect(tiers[i])
 		if !ok {
-			s.scanRemaining(p.l, best, seen)
+			s.scanRemaining(p.matcher, best, seen)
 			return true
 		}
 		for _, rank := range found.ranks {
 			if end := p.item(rank).end; !seen.has(end.Seq) {
 				seen.add(end.Seq)
-				if e, ok := s.fetch(end); !ok || !s.consider(best, p.l, &e, end, 0) {
+				if e, ok := s.fetch(end); !ok || !s.consider(best, p.matcher, &e, end, 0) {
 					return true
 				}
 			}

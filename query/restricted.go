@@ -106,9 +106,9 @@ func (s *search) runRestricted(part *collectionState) {
 
 // candidates returns a finite superset of the readable entities that match the query.
 func (p *planner) candidates() superset {
-	s := p.s
-	part := s.collectionState(p.c.c)
-	b := filterBuilder{catalog: p.c}
+	s := p.search
+	part := s.collectionState(p.catalog.collection)
+	b := filterBuilder{catalog: p.catalog}
 	var readable superset
 	if n := p.selectedAlternative(part.rule); n != nil {
 		readable = b.build(n, false)
@@ -118,12 +118,12 @@ func (p *planner) candidates() superset {
 	set, nulls := b.build(part.condition, false), p.nullCandidates()
 	if set.runs > maxSharedRuns {
 		// Ignore null tests, because a hidden entity's missing value would cost a seek in each run.
-		b = filterBuilder{catalog: p.c, among: readable.filter}
+		b = filterBuilder{catalog: p.catalog, among: readable.filter}
 		set, nulls = b.build(part.condition, false), superset{}
 	}
 	set = intersect(readable, set, nulls, p.vectorEntries())
 	if !set.finite {
-		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.c.storage)
+		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.catalog.storage)
 		set = intersect(set, b.run(all))
 	}
 	return set
@@ -156,7 +156,7 @@ func (p *planner) selectedAlternative(rule ql.Node) ql.Node {
 // given rank. If the query uses the default order, it adds matches to the page until the page is
 // full. Otherwise it adds all matches to best, which keeps those that sort first.
 func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) {
-	s := p.s
+	s := p.search
 	var unproven superset
 	if (s.offset > 0 || len(p.factors) > 0) && s.order.isDefault() {
 		unproven = p.unprovenCandidates()
@@ -185,11 +185,11 @@ func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) 
 			continue
 		}
 		if !s.order.isDefault() {
-			s.consider(best, p.l, &e, end, 0)
-		} else if matches, _ := s.evaluate(p.l, &e); matches && !s.emit(end.Collection, &e, 0, p.l.distance) {
+			s.consider(best, p.matcher, &e, end, 0)
+		} else if matches, _ := s.evaluate(p.matcher, &e); matches && !s.emit(end.Collection, &e, 0, p.matcher.distance) {
 			return
 		}
-		p.mismatches += bit(!p.l.matched)
+		p.mismatches += bit(!p.matcher.matched)
 	}
 }
 
@@ -205,13 +205,13 @@ type branch struct {
 // one of them. Branches are needed only for composite indexes, so the result is empty if the
 // collection has none. Each value of a small subquery is also an alternative.
 func (p *planner) branches(rule ql.Node) (list []branch) {
-	if len(p.c.composites()) == 0 {
+	if len(p.catalog.composites()) == 0 {
 		return nil
 	}
 	terms := map[ql.Node]*term{}
 	exact := true
 	rule = cmp.Or(p.selectedAlternative(rule), rule)
-	if values := p.s.collectionState(p.c.c).values; values != nil {
+	if values := p.search.collectionState(p.catalog.collection).values; values != nil {
 		rule = &ql.And{List: append([]ql.Node{rule}, values...)}
 	}
 	all := alternatives(rule, &exact)
@@ -219,7 +219,7 @@ func (p *planner) branches(rule ql.Node) (list []branch) {
 		b := branch{equalities: equalities, sufficient: exact}
 		for _, n := range equalities {
 			if terms[n] == nil {
-				terms[n] = p.c.term(n)
+				terms[n] = p.catalog.term(n)
 			}
 			b.terms = append(b.terms, terms[n])
 			b.sufficient = b.sufficient && terms[n].isEquality()
@@ -275,8 +275,8 @@ func alternatives(n ql.Node, exact *bool) [][]ql.Node {
 
 // forBranch returns a planner that is limited to the entities matching one branch of the read rule.
 func (p *planner) forBranch(b *branch) *planner {
-	p.s.fail(p.s.meter.add(len(p.factors) / 8)) // Count the time spent planning this branch as work done by the search.
-	return &planner{s: p.s, c: p.c, l: p.l, factors: slices.Concat(b.terms, p.factors)}
+	p.search.fail(p.search.meter.add(len(p.factors) / 8)) // Count the time spent planning this branch as work done by the search.
+	return &planner{search: p.search, catalog: p.catalog, matcher: p.matcher, factors: slices.Concat(b.terms, p.factors)}
 }
 
 // compositeRuns uses composite indexes to compute a superset of the query result. It needs a
@@ -287,7 +287,7 @@ func (p *planner) compositeRuns(branches []branch) superset {
 	if len(branches) == 0 {
 		return superset{}
 	}
-	b := filterBuilder{catalog: p.c}
+	b := filterBuilder{catalog: p.catalog}
 	var sets []superset
 	for i := range branches {
 		one := p.forBranch(&branches[i])
@@ -299,7 +299,7 @@ func (p *planner) compositeRuns(branches []branch) superset {
 			}
 			runs = append(runs, b.indexed(f))
 		}
-		if len(runs) == 0 || p.s.err != nil {
+		if len(runs) == 0 || p.search.err != nil {
 			return superset{}
 		}
 		sets = append(sets, intersect(runs...))
@@ -310,15 +310,15 @@ func (p *planner) compositeRuns(branches []branch) superset {
 // partiallyIndexed returns the entities that a range scan, an index walk or a composite index could
 // miss because some of their index entries were omitted.
 func (p *planner) partiallyIndexed() superset {
-	if !p.c.settings.HasPartialEntities {
+	if !p.catalog.settings.HasPartialEntities {
 		return emptySet()
 	}
-	names, composite := p.s.queriedProperties(), len(p.c.composites()) > 0
-	if part := p.s.collectionState(p.c.c); (composite || part.hasSubqueries) && part.readRule != nil {
+	names, composite := p.search.queriedProperties(), len(p.catalog.composites()) > 0
+	if part := p.search.collectionState(p.catalog.collection); (composite || part.hasSubqueries) && part.readRule != nil {
 		names = append(names, part.readRule.Properties()...)
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return name == "type" || !p.c.settings.Plan.Covers(name) })
-	b := filterBuilder{catalog: p.c}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "type" || !p.catalog.settings.Plan.Covers(name) })
+	b := filterBuilder{catalog: p.catalog}
 	return b.omitted(names, composite)
 }
 
@@ -337,9 +337,9 @@ func (s *search) race(rivals []*rival, base func()) (winner *rival) {
 		}
 		for _, r := range rivals {
 			s.fail(r.close())
-			s.meter.examined += r.s.meter.examined
+			s.meter.examined += r.search.meter.examined
 			if s.err == nil { // The base plan has its own limit.
-				s.meter.limit += r.s.meter.examined
+				s.meter.limit += r.search.meter.examined
 			}
 		}
 	}()
@@ -354,7 +354,7 @@ func (s *search) race(rivals []*rival, base func()) (winner *rival) {
 	s.meter.switchPlan = func() error {
 		examined := 0
 		for _, r := range rivals {
-			examined += r.s.meter.examined
+			examined += r.search.meter.examined
 		}
 		if examined > s.meter.limit { // The competing plans share one limit.
 			return nil
@@ -400,8 +400,8 @@ type rival struct {
 // newRival returns a competing plan for the query of p. The caller must set the plan's run
 // function.
 func (p *planner) newRival(name string) *rival {
-	base := p.s
-	own := *base.collectionState(p.c.c)
+	base := p.search
+	own := *base.collectionState(p.catalog.collection)
 	own.matcher = nil
 	own.readable = nil
 	own.cached = 0
@@ -410,14 +410,14 @@ func (p *planner) newRival(name string) *rival {
 	if base.prober != nil {
 		s.enableProbes(base.prober.cache)
 	}
-	s.parts = map[entity.CollectionID]*collectionState{p.c.c: &own}
+	s.parts = map[entity.CollectionID]*collectionState{p.catalog.collection: &own}
 	s.meter = searchMeter{ctx: base.meter.ctx, budget: base.meter.budget, yieldTime: base.meter.yieldTime}
 	s.meter.restrict(base.meter.deadline, true)
 	s.meter.limit = math.MaxInt // [search.race] applies the key limit.
 	// Share the base plan's cache of property metadata, because the compiled condition holds
 	// pointers into that cache.
-	c := &catalog{s: s, c: p.c.c, storage: p.c.storage, settings: p.c.settings, known: p.c.known}
-	return &rival{planner: planner{s: s, c: c, factors: p.factors}, name: name}
+	c := &catalog{search: s, collection: p.catalog.collection, storage: p.catalog.storage, settings: p.catalog.settings, known: p.catalog.known}
+	return &rival{planner: planner{search: s, catalog: c, factors: p.factors}, name: name}
 }
 
 // step runs one time slice of the plan and reports whether r.best now contains the page. A
@@ -434,7 +434,7 @@ func (r *rival) step() (finished bool, err error) {
 	if _, suspended := r.resume(); suspended {
 		return false, nil
 	}
-	r.done, err = true, r.s.err
+	r.done, err = true, r.search.err
 	if errors.Is(err, errNoMemory) || errors.Is(err, errTooCostly) {
 		return false, r.close()
 	}
@@ -443,7 +443,7 @@ func (r *rival) step() (finished bool, err error) {
 
 // execute is the body of the competing plan's coroutine.
 func (r *rival) execute(yield func(struct{}) bool) {
-	s, stopped := r.s, false
+	s, stopped := r.search, false
 	s.meter.switchPlan = func() error {
 		stopped = stopped || !yield(struct{}{})
 		if stopped {
@@ -453,14 +453,14 @@ func (r *rival) execute(yield func(struct{}) bool) {
 	}
 	s.meter.slice = s.tune.rivalSlice
 	s.meter.startSlice()
-	r.l = s.matcher(r.c.c)
-	if r.l == nil {
+	r.matcher = s.matcher(r.catalog.collection)
+	if r.matcher == nil {
 		return
 	}
 	r.best, r.omitted = s.newTopK(), r.partiallyIndexed()
 	r.best.members = map[entity.Seq]bool{}
 	r.complete = r.run()
-	if r.complete && r.c.settings.HasPartialEntities {
+	if r.complete && r.catalog.settings.HasPartialEntities {
 		r.offerAll(intersect(r.omitted, r.candidates()))
 	}
 }
@@ -470,6 +470,6 @@ func (r *rival) close() error {
 	if r.stop != nil {
 		r.stop()
 	}
-	r.s.meter.release()
-	return r.s.close()
+	r.search.meter.release()
+	return r.search.close()
 }

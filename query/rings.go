@@ -25,20 +25,20 @@ const (
 
 // geoEntry is a geo index entry and its distance from the search center, in millimeters.
 type geoEntry struct {
-	seq entity.Seq
-	mm  int64
+	seq         entity.Seq
+	millimeters int64
 }
 
 // nearest executes a "within" query that is sorted by distance from the center of the circle. It
 // searches concentric rings of increasing radius until the page is full. It returns false if the
 // query does not have this form.
 func (p *planner) nearest() bool {
-	s := p.s
+	s := p.search
 	within := p.sortedCircle()
 	if within == nil {
 		return false
 	}
-	r := &ringSearch{p: p, within: within, best: s.newTopK(), seen: make(map[entity.Seq]bool)}
+	r := &ringSearch{planner: p, within: within, best: s.newTopK(), seen: make(map[entity.Seq]bool)}
 	if s.req.Limit > 0 {
 		r.run()
 	}
@@ -54,7 +54,7 @@ func (p *planner) nearest() bool {
 // sortedCircle returns the query's "within" condition if the results are sorted by ascending
 // distance from its center. Otherwise it returns nil.
 func (p *planner) sortedCircle() (within *ql.Within) {
-	key := &p.s.order.keys[0]
+	key := &p.search.order.keys[0]
 	if key.kind != byDistance || key.desc {
 		return nil
 	}
@@ -72,7 +72,7 @@ func (p *planner) sortedCircle() (within *ql.Within) {
 
 // ringSearch finds the entities that are nearest to a point.
 type ringSearch struct {
-	p        *planner
+	planner  *planner
 	within   *ql.Within
 	best     *topK
 	seen     map[entity.Seq]bool
@@ -80,9 +80,9 @@ type ringSearch struct {
 }
 
 func (r *ringSearch) run() {
-	r.p.s.eachRing(r.within, func(radius float64, inner, outer int64) bool {
+	r.planner.search.eachRing(r.within, func(radius float64, inner, outer int64) bool {
 		entries := r.ring(radius, inner, outer)
-		return r.p.s.err == nil && r.evaluate(entries)
+		return r.planner.search.err == nil && r.evaluate(entries)
 	})
 }
 
@@ -114,11 +114,11 @@ func (s *search) eachRing(within *ql.Within, visit func(radius float64, inner, o
 
 // ring returns the geo index entries whose distance is in (inner, outer], nearest first.
 func (r *ringSearch) ring(radius float64, inner, outer int64) []geoEntry {
-	s := r.p.s
+	s := r.planner.search
 	var entries []geoEntry
-	prop := r.p.c.property(r.within.Property)
-	k := &collector{c: r.p.c}
-	for _, cells := range r.p.c.circle(prop, r.within, radius).ranges {
+	prop := r.planner.catalog.property(r.within.Property)
+	k := &collector{catalog: r.planner.catalog}
+	for _, cells := range r.planner.catalog.circle(prop, r.within, radius).ranges {
 		scan := k.scan(cells)
 		for ok := scan.first(); ok; ok = scan.next() {
 			r.examined++
@@ -136,7 +136,9 @@ func (r *ringSearch) ring(radius float64, inner, outer int64) []geoEntry {
 			}
 		}
 	}
-	slices.SortFunc(entries, func(a, b geoEntry) int { return cmp.Or(cmp.Compare(a.mm, b.mm), cmp.Compare(a.seq, b.seq)) })
+	slices.SortFunc(entries, func(a, b geoEntry) int {
+		return cmp.Or(cmp.Compare(a.millimeters, b.millimeters), cmp.Compare(a.seq, b.seq))
+	})
 	return entries
 }
 
@@ -150,18 +152,18 @@ func distanceOf(within *ql.Within, value []byte) (mm int64, ok bool) {
 // evaluate tests the entities in one ring of the search area against the query, nearest first. It
 // returns false once the remaining entities are too far away to be on the page.
 func (r *ringSearch) evaluate(entries []geoEntry) bool {
-	s := r.p.s
+	s := r.planner.search
 	for _, at := range entries {
 		if r.seen[at.seq] {
 			continue
 		}
-		if r.best.tooFar(at.mm) {
+		if r.best.tooFar(at.millimeters) {
 			return false
 		}
 		r.seen[at.seq] = true
 		end := entity.End{Collection: s.req.From.ID, Seq: at.seq}
 		e, ok := s.fetch(end)
-		if !ok || !s.consider(r.best, r.p.l, &e, end, 0) {
+		if !ok || !s.consider(r.best, r.planner.matcher, &e, end, 0) {
 			return false
 		}
 	}

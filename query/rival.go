@@ -31,7 +31,7 @@ const (
 // are considered for range plans.
 func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 	var circle *ql.Within
-	if !p.s.order.isDefault() {
+	if !p.search.order.isDefault() {
 		circle = p.sortedCircle()
 		if circle != nil {
 			r := p.newRival("rings")
@@ -63,10 +63,10 @@ func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 // orderedRivals returns the candidate plans that read an index whose order matches the query's sort
 // order.
 func (p *planner) orderedRivals(branches []branch) (list []*rival) {
-	if p.s.order.isDefault() {
+	if p.search.order.isDefault() {
 		return nil
 	}
-	if p.s.order.maxStringLen < keys.MaxValue {
+	if p.search.order.maxStringLen < keys.MaxValue {
 		// The query compares fewer leading bytes of each string than the indexes store, so no index
 		// matches the query's sort order.
 		return nil
@@ -78,12 +78,12 @@ func (p *planner) orderedRivals(branches []branch) (list []*rival) {
 		for i := range branches {
 			if w := r.branchWalk(&branches[i]); w == nil {
 				others = append(others, ql.All(branches[i].equalities...))
-			} else if !p.s.collectionState(p.c.c).hasSubqueries || !hasWalk(walks, w) {
+			} else if !p.search.collectionState(p.catalog.collection).hasSubqueries || !hasWalk(walks, w) {
 				walks = append(walks, w)
 			}
 		}
-		p.s.fail(r.s.err)
-		p.s.fail(p.s.meter.retain(len(walks) * (nodeSize + 8*len(p.factors))))
+		p.search.fail(r.search.err)
+		p.search.fail(p.search.meter.retain(len(walks) * (nodeSize + 8*len(p.factors))))
 		r.run = func() bool { r.mergeBranches(walks, others); return true }
 		if len(others) == 0 {
 			r.first = true
@@ -109,7 +109,7 @@ func (p *planner) orderedRivals(branches []branch) (list []*rival) {
 // is nil if there is no such index. The caller must start the traversal.
 func (p *planner) branchWalk(b *branch) (best *orderedWalk) {
 	p = p.forBranch(b)
-	for _, x := range p.c.composites() {
+	for _, x := range p.catalog.composites() {
 		w := p.compositeWalk(x)
 		if w != nil && w.betterThan(best) && slices.ContainsFunc(b.terms, func(t *term) bool { return !slices.Contains(w.rest, t) }) {
 			best = w
@@ -126,12 +126,12 @@ func (r *rival) mergeBranches(walks []*orderedWalk, others []ql.Node) {
 	for _, w := range walks {
 		w.start()
 		r.walkInOrder(w)
-		if v, ok := w.walk.(*valueWalk); ok && r.s.fail(v.scan.close()) {
+		if v, ok := w.walk.(*valueWalk); ok && r.search.fail(v.scan.close()) {
 			return
 		}
 	}
 	if len(others) > 0 {
-		b := filterBuilder{catalog: r.c}
+		b := filterBuilder{catalog: r.catalog}
 		r.offerAll(intersect(b.build(ql.Any(others...), false), r.candidates()))
 	}
 }
@@ -145,7 +145,7 @@ func (r *rival) walkInOrder(w *orderedWalk) {
 		if pos := r.offerIndexed(seq); bytes.Compare(pos, last) > 0 {
 			last = append(last[:0], pos...)
 		}
-		return r.s.err == nil && (w.tieOrder != alreadySorted || !pageComplete())
+		return r.search.err == nil && (w.tieOrder != alreadySorted || !pageComplete())
 	}
 	if w.walk != nil {
 		for seq, newGroup, ok := w.walk.next(); ok; seq, newGroup, ok = w.walk.next() {
@@ -163,9 +163,9 @@ func (r *rival) walkInOrder(w *orderedWalk) {
 // searchRings collects candidates for the page from successively larger rings around the center of
 // within. It stops when the remaining entities are too far away to be on the page.
 func (r *rival) searchRings(within *ql.Within) {
-	property := r.c.property(within.Property)
-	r.s.eachRing(within, func(radius float64, inner, outer int64) bool {
-		for _, cells := range r.c.circle(property, within, radius).ranges {
+	property := r.catalog.property(within.Property)
+	r.search.eachRing(within, func(radius float64, inner, outer int64) bool {
+		for _, cells := range r.catalog.circle(property, within, radius).ranges {
 			r.eachEntry(cells, func(key, value []byte) {
 				mm, ok := distanceOf(within, value)
 				inRing := ok && inner < mm && mm <= outer
@@ -174,7 +174,7 @@ func (r *rival) searchRings(within *ql.Within) {
 				}
 			})
 		}
-		return r.s.err == nil && !r.best.tooFar(outer+1)
+		return r.search.err == nil && !r.best.tooFar(outer+1)
 	})
 }
 
@@ -213,7 +213,7 @@ func hasRange(t *term) bool { return t.kind == inRanges || slices.ContainsFunc(t
 // result of rangeSource. If the query uses the default sort order, readTerm skips entities that
 // fall outside the page. The from argument is the rank at which the page starts.
 func (r *rival) readTerm(t *term, from uint64) {
-	s := r.s
+	s := r.search
 	offer := func(seq entity.Seq) {
 		var pos [8]byte
 		rank := s.order.rank(seq)
@@ -291,7 +291,7 @@ func (r *rival) eachEntry(bounds keyRange, visit func(key, value []byte)) {
 	if bounds.empty() {
 		return
 	}
-	scan := (&collector{c: r.c}).scan(bounds)
+	scan := (&collector{catalog: r.catalog}).scan(bounds)
 	for ok := scan.first(); ok; ok = scan.next() {
 		visit(scan.key(), scan.value())
 	}
@@ -299,7 +299,7 @@ func (r *rival) eachEntry(bounds keyRange, visit func(key, value []byte)) {
 
 // offerAll calls r.offer for the entities in set, which must be finite.
 func (r *rival) offerAll(set superset) {
-	s, from := r.s, uint64(0)
+	s, from := r.search, uint64(0)
 	if s.order.isDefault() {
 		from, _ = s.firstRank()
 	}
@@ -323,8 +323,8 @@ func (r *rival) offerOnce(seq entity.Seq) {
 // that the viewer may not read. It also skips partially indexed entities, which [rival.execute]
 // evaluates last.
 func (r *rival) offerIndexed(seq entity.Seq) []byte {
-	s, rank := r.s, r.s.order.rank(seq)
-	if readable := s.readable(s.collectionState(r.c.c)); readable.runs <= maxCheckedRuns {
+	s, rank := r.search, r.search.order.rank(seq)
+	if readable := s.readable(s.collectionState(r.catalog.collection)); readable.runs <= maxCheckedRuns {
 		if !readable.contains(rank) {
 			return nil
 		}
@@ -341,12 +341,12 @@ func (r *rival) offerIndexed(seq entity.Seq) []byte {
 // match, it returns the sort position, which is valid until the next call. Otherwise it returns an
 // empty slice.
 func (r *rival) offer(seq entity.Seq) []byte {
-	s, end := r.s, entity.End{Collection: r.c.c, Seq: seq}
+	s, end := r.search, entity.End{Collection: r.catalog.collection, Seq: seq}
 	s.pos = s.pos[:0]
 	if e, ok := s.fetchReadable(end); ok {
 		if r.matches == nil {
-			s.consider(r.best, r.l, &e, end, 0)
-		} else if matches, _ := s.evaluate(r.l, &e); matches {
+			s.consider(r.best, r.matcher, &e, end, 0)
+		} else if matches, _ := s.evaluate(r.matcher, &e); matches {
 			r.matches.add(seq)
 		}
 		if r.evaluated != nil {

@@ -23,7 +23,7 @@ const nextBeforeSeek = 3
 // stream is a [rankIterator] over keys that share a prefix and end with a sequence number. The keys
 // are either the index entries for a single value or all entity records of a collection.
 type stream struct {
-	s      *search
+	search *search
 	scan   *scan
 	kind   string
 	index  string
@@ -43,7 +43,7 @@ const (
 )
 
 func (s *search) newStream(kind, index string, prefix []byte) *stream {
-	return &stream{s: s, kind: kind, index: index, prefix: prefix}
+	return &stream{search: s, kind: kind, index: index, prefix: prefix}
 }
 
 // all returns a stream of every entity in the collection.
@@ -57,11 +57,11 @@ func (r *stream) seek(rank uint64) (uint64, bool) {
 		return r.at, true
 	}
 	if r.state == unread {
-		r.scan = r.s.scan(r.prefix, keys.Successor(r.prefix))
+		r.scan = r.search.scan(r.prefix, keys.Successor(r.prefix))
 	}
 	for n := 0; r.state == positioned && n < nextBeforeSeek && r.isNear(rank); n++ {
 		before := r.at
-		if !r.moved(r.s.stepRank(r.scan)) {
+		if !r.moved(r.search.stepRank(r.scan)) {
 			return 0, false
 		}
 		r.updateGap(float64(r.at - before))
@@ -75,7 +75,7 @@ func (r *stream) seek(rank uint64) (uint64, bool) {
 	// Each key ends with the bitwise complement of the entity's sequence number. When results are
 	// sorted newest first, that complement is the entity's rank.
 	r.key = append(r.key[:0], r.prefix...)
-	if !r.s.order.oldest {
+	if !r.search.order.oldest {
 		r.key = binary.BigEndian.AppendUint64(r.key, rank)
 		return r.at, r.moved(r.scan.seek(r.key))
 	}
@@ -104,7 +104,7 @@ func (r *stream) moved(ok bool) bool {
 		return false
 	}
 	r.state = positioned
-	r.at = r.s.order.rank(keys.Tail(r.scan.key()))
+	r.at = r.search.order.rank(keys.Tail(r.scan.key()))
 	return true
 }
 
@@ -139,10 +139,10 @@ func (l *rankList) seek(rank uint64) (uint64, bool) {
 // the first iterator at the new rank. Iterators that skip the most are moved to the front to
 // minimize the number of seeks.
 type intersection struct {
-	in  []rankIterator
-	out []rankIterator
+	included []rankIterator
+	excluded []rankIterator
 
-	seekStats []seekStats // seek statistics, parallel to the in slice
+	seekStats []seekStats // seek statistics, parallel to included
 }
 
 // seekStats counts the seeks of an iterator and the ranks that those seeks skipped.
@@ -152,12 +152,12 @@ type seekStats struct{ seeks, skipped float64 }
 func (a seekStats) sparser(b seekStats) bool { return a.skipped*b.seeks > b.skipped*a.seeks }
 
 func (a *intersection) seek(rank uint64) (uint64, bool) {
-	if len(a.seekStats) != len(a.in) {
-		a.seekStats = make([]seekStats, len(a.in))
+	if len(a.seekStats) != len(a.included) {
+		a.seekStats = make([]seekStats, len(a.included))
 	}
 	for {
 		at, ok := a.nextCommon(rank)
-		if !ok || !a.excluded(at) {
+		if !ok || !a.isExcluded(at) {
 			return at, ok
 		}
 		rank = at + 1
@@ -167,10 +167,10 @@ func (a *intersection) seek(rank uint64) (uint64, bool) {
 	}
 }
 
-// nextCommon returns the first rank at or after the given rank that is in every iterator of a.in.
+// nextCommon returns the first rank at or after the given rank that is in every included iterator.
 func (a *intersection) nextCommon(rank uint64) (uint64, bool) {
-	for i := 0; i < len(a.in); i++ {
-		at, ok := a.in[i].seek(rank)
+	for i := 0; i < len(a.included); i++ {
+		at, ok := a.included[i].seek(rank)
 		if !ok {
 			return 0, false
 		}
@@ -184,7 +184,7 @@ func (a *intersection) nextCommon(rank uint64) (uint64, bool) {
 			continue
 		}
 		if a.seekStats[i].sparser(a.seekStats[i-1]) {
-			a.in[i], a.in[i-1] = a.in[i-1], a.in[i]
+			a.included[i], a.included[i-1] = a.included[i-1], a.included[i]
 			a.seekStats[i], a.seekStats[i-1] = a.seekStats[i-1], a.seekStats[i]
 		}
 		i = -1
@@ -192,8 +192,8 @@ func (a *intersection) nextCommon(rank uint64) (uint64, bool) {
 	return rank, true
 }
 
-func (a *intersection) excluded(rank uint64) bool {
-	for _, r := range a.out {
+func (a *intersection) isExcluded(rank uint64) bool {
+	for _, r := range a.excluded {
 		if at, ok := r.seek(rank); ok && at == rank {
 			return true
 		}
@@ -203,18 +203,18 @@ func (a *intersection) excluded(rank uint64) bool {
 
 // union yields the ranks that are in at least one of its iterators.
 type union struct {
-	in        []rankIterator
+	operands  []rankIterator
 	heads     []uint64
 	exhausted []bool
 }
 
 func newUnion(in []rankIterator) *union {
-	return &union{in: in, heads: make([]uint64, len(in)), exhausted: make([]bool, len(in))}
+	return &union{operands: in, heads: make([]uint64, len(in)), exhausted: make([]bool, len(in))}
 }
 
 func (u *union) seek(rank uint64) (uint64, bool) {
 	best, found := uint64(0), false
-	for i, r := range u.in {
+	for i, r := range u.operands {
 		if u.exhausted[i] {
 			continue
 		}

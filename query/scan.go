@@ -20,18 +20,18 @@ const (
 // scan is a storage iterator that charges the keys it examines to the search. A positioning method
 // returns false at the end of the range or on an error, which is recorded in the search.
 type scan struct {
-	s       *search
-	lower   []byte
-	it      *storage.Iterator
-	keys    int        // number of keys examined, including deleted keys
-	skipped int        // value of [storage.Iterator.Skipped] at the last charge
-	moves   int        // number of moves since then
-	seq     entity.Seq // entity that [search.getFrom] read last; 0 if none
+	search   *search
+	lower    []byte
+	iterator *storage.Iterator
+	keys     int        // number of keys examined, including deleted keys
+	skipped  int        // value of [storage.Iterator.Skipped] at the last charge
+	moves    int        // number of moves since then
+	seq      entity.Seq // entity that [search.getFrom] read last; 0 if none
 }
 
 // scan opens an iterator over [lower, upper). The iterator is closed when the search is closed.
 func (s *search) scan(lower, upper []byte) *scan {
-	c := &scan{s: s, lower: lower}
+	c := &scan{search: s, lower: lower}
 	if s.err != nil {
 		return c
 	}
@@ -40,15 +40,15 @@ func (s *search) scan(lower, upper []byte) *scan {
 		s.fail(err)
 		return c
 	}
-	c.it = it
+	c.iterator = it
 	s.open = append(s.open, c)
 	return c
 }
 
 // setBounds reuses the iterator for a different key range.
 func (c *scan) setBounds(lower, upper []byte) {
-	if c.it != nil {
-		c.it.SetBounds(lower, upper)
+	if c.iterator != nil {
+		c.iterator.SetBounds(lower, upper)
 	}
 }
 
@@ -60,22 +60,24 @@ func (c *scan) examined() int {
 	return c.keys
 }
 
-func (c *scan) first() bool { return c.s.err == nil && c.moved(c.it.First()) }
-func (c *scan) last() bool  { return c.s.err == nil && c.moved(c.it.Last()) }
-func (c *scan) next() bool  { return c.s.err == nil && c.moved(c.it.Next()) }
-func (c *scan) prev() bool  { return c.s.err == nil && c.moved(c.it.Prev()) }
+func (c *scan) first() bool { return c.search.err == nil && c.moved(c.iterator.First()) }
+func (c *scan) last() bool  { return c.search.err == nil && c.moved(c.iterator.Last()) }
+func (c *scan) next() bool  { return c.search.err == nil && c.moved(c.iterator.Next()) }
+func (c *scan) prev() bool  { return c.search.err == nil && c.moved(c.iterator.Prev()) }
 
 // seek moves to the first key at or after key.
-func (c *scan) seek(key []byte) bool { return c.s.err == nil && c.moved(c.it.SeekGE(key)) }
+func (c *scan) seek(key []byte) bool { return c.search.err == nil && c.moved(c.iterator.SeekGE(key)) }
 
 // seekBefore moves to the last key before key.
-func (c *scan) seekBefore(key []byte) bool { return c.s.err == nil && c.moved(c.it.SeekLT(key)) }
+func (c *scan) seekBefore(key []byte) bool {
+	return c.search.err == nil && c.moved(c.iterator.SeekLT(key))
+}
 
 // key returns the current key, which is valid until the iterator moves.
-func (c *scan) key() []byte { return c.it.Key() }
+func (c *scan) key() []byte { return c.iterator.Key() }
 
 // value returns the current value, which is valid until the iterator moves.
-func (c *scan) value() []byte { return c.it.Value() }
+func (c *scan) value() []byte { return c.iterator.Value() }
 
 // moved charges a move of the iterator and the deleted keys that it skipped. Any move can skip many
 // keys, even one that finds nothing.
@@ -83,7 +85,7 @@ func (c *scan) moved(ok bool) bool {
 	skipped := 0
 	c.moves++
 	if !ok || c.moves < denseMoves || c.moves%skipCheckInterval == 0 {
-		if total := c.it.Skipped(); total-c.skipped >= minSkipCharge {
+		if total := c.iterator.Skipped(); total-c.skipped >= minSkipCharge {
 			skipped = min(total-c.skipped, maxSkipCharge)
 			c.skipped = total
 			c.moves = 0
@@ -92,17 +94,17 @@ func (c *scan) moved(ok bool) bool {
 	c.keys += skipped
 	if ok {
 		c.keys++
-	} else if c.s.fail(c.it.Err()) {
+	} else if c.search.fail(c.iterator.Err()) {
 		return false
 	}
-	return !c.s.fail(c.s.meter.add(1+skipped)) && ok
+	return !c.search.fail(c.search.meter.add(1+skipped)) && ok
 }
 
 func (c *scan) close() error {
-	if c.it == nil {
+	if c.iterator == nil {
 		return nil
 	}
-	err := c.it.Close()
-	c.it = nil
+	err := c.iterator.Close()
+	c.iterator = nil
 	return err
 }

@@ -16,7 +16,7 @@ func TestAggregationChargesAndReleasesScratch(t *testing.T) {
 	}
 	m := &searchMeter{ctx: t.Context(), limit: size, check: size}
 	a := &Aggregation{spec: q.Aggregate, computed: []int{0, 1, 2}, maxGroups: 1, maxWork: size, meter: m}
-	a.current = entityValues{a: a, outputs: map[string][]int{"a": a.computed}, paths: []string{"a"}, values: make([]outputValues, 3)}
+	a.current = entityValues{aggregation: a, outputs: map[string][]int{"a": a.computed}, paths: []string{"a"}, values: make([]outputValues, 3)}
 	a.reset()
 	if err := a.add(&entity.Entity{JSON: []byte(`{"a":["` + strings.Repeat("z", size) + `","A"]}`)}, "item", 1); err != nil {
 		t.Fatal(err)

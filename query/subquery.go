@@ -86,7 +86,7 @@ type prober struct {
 	source   *rule.Source
 	cache    *probeCache // shared with competing plans
 	searches map[*ql.Subquery]*search
-	it       *storage.Iterator // iterator over keys and lookups; nil until first used
+	iterator *storage.Iterator // iterator over keys and lookups; nil until first used
 }
 
 // enableProbes prepares the search for subqueries. The cache may be nil.
@@ -129,28 +129,28 @@ func (p *prober) Get(dst, key []byte) ([]byte, bool, error) {
 
 // While implements [rule.Reader]. All calls share one iterator, so visit must not call While.
 func (p *prober) While(lower, upper []byte, visit func(key, value []byte) (bool, error)) (err error) {
-	if p.it != nil {
-		p.it.SetBounds(lower, upper)
-	} else if p.it, err = p.Scan(lower, upper); err != nil {
+	if p.iterator != nil {
+		p.iterator.SetBounds(lower, upper)
+	} else if p.iterator, err = p.Scan(lower, upper); err != nil {
 		return err
 	}
-	before := p.it.Skipped()
-	for more := p.it.First(); more; more = more && err == nil && p.it.Next() {
-		more, err = visit(p.it.Key(), p.it.Value())
+	before := p.iterator.Skipped()
+	for more := p.iterator.First(); more; more = more && err == nil && p.iterator.Next() {
+		more, err = visit(p.iterator.Key(), p.iterator.Value())
 	}
-	skipped := min(p.it.Skipped()-before, maxSkipCharge)
-	iteratorErr := p.it.Err()
+	skipped := min(p.iterator.Skipped()-before, maxSkipCharge)
+	iteratorErr := p.iterator.Err()
 	chargeErr := p.charge(1 + skipped*bit(skipped >= minSkipCharge))
 	return cmp.Or(err, iteratorErr, chargeErr)
 }
 
 // closeIterator closes the iterator of [prober.While], if there is one.
 func (p *prober) closeIterator() error {
-	if p.it == nil {
+	if p.iterator == nil {
 		return nil
 	}
-	err := p.it.Close()
-	p.it = nil
+	err := p.iterator.Close()
+	p.iterator = nil
 	return err
 }
 
@@ -372,7 +372,7 @@ type columnProbe struct {
 
 func (s *search) newColumnProbe(part *collectionState) *columnProbe {
 	b := filterBuilder{catalog: s.newCatalog(part.settings)}
-	p := &columnProbe{catalog: b.catalog, entries: runCursor{s: s}, omitted: b.omitted([]string{s.subquery.Column}, false)}
+	p := &columnProbe{catalog: b.catalog, entries: runCursor{search: s}, omitted: b.omitted([]string{s.subquery.Column}, false)}
 	for _, n := range slices.Concat([]ql.Node{part.rule}, conjunctsOf(part.condition)) {
 		// Many seeks would cost more than loading the entity.
 		if set := b.build(n, false); p.matches.runs+set.runs <= maxSharedRuns {
@@ -384,7 +384,7 @@ func (s *search) newColumnProbe(part *collectionState) *columnProbe {
 
 // candidates returns a finite superset of the matches whose column has a value.
 func (p *columnProbe) candidates(value entity.ID) superset {
-	s, set := p.catalog.s, emptySet()
+	s, set := p.catalog.search, emptySet()
 	switch t := p.catalog.compare(equalsID(s.subquery.Column, value)); t.kind {
 	case nothing:
 	case atRun:

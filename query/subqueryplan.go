@@ -187,19 +187,19 @@ func (p *planner) yieldRange(yield func(entity.End, bool) bool) bool {
 	if source == nil {
 		return false
 	}
-	s := p.s
+	s := p.search
 	seen := s.newSeqSet()
 	more := true
 	visit := func(seq entity.Seq) {
 		if !seen.has(seq) {
 			seen.add(seq)
-			more = yield(entity.End{Collection: p.c.c, Seq: seq}, false)
+			more = yield(entity.End{Collection: p.catalog.collection, Seq: seq}, false)
 		}
 	}
 	var u rangeUnion
 	u.add(source)
 	for _, seg := range u.disjoint() {
-		entries := (&collector{c: p.c}).scan(seg.keyRange)
+		entries := (&collector{catalog: p.catalog}).scan(seg.keyRange)
 		for ok := more && entries.first(); ok; ok = more && entries.next() {
 			visit(seg.leaf.seqOf(entries.key()))
 		}
@@ -221,7 +221,7 @@ func (p *planner) valueRivals(part *collectionState) (list []*rival) {
 	for _, conjunct := range conjunctsOf(conjunction(part.rule, part.condition)) {
 		var subqueries []*ql.Subquery
 		rest := ql.MapTests(conjunct, true, func(n ql.Node, _ bool) ql.Node {
-			if n, ok := n.(*ql.Subquery); ok && slices.Contains(part.large, n) && p.c.compare(equalsID(n.Property, entity.ID{})).kind != opaque {
+			if n, ok := n.(*ql.Subquery); ok && slices.Contains(part.large, n) && p.catalog.compare(equalsID(n.Property, entity.ID{})).kind != opaque {
 				subqueries = append(subqueries, n)
 				return &ql.Truth{}
 			}
@@ -229,7 +229,7 @@ func (p *planner) valueRivals(part *collectionState) (list []*rival) {
 		})
 		if subqueries != nil {
 			r := p.newRival("values")
-			r.run, r.delay = func() bool { return r.readValues(subqueries, rest) }, p.s.tune.headStart
+			r.run, r.delay = func() bool { return r.readValues(subqueries, rest) }, p.search.tune.headStart
 			list = append(list, r)
 		}
 	}
@@ -239,12 +239,12 @@ func (p *planner) valueRivals(part *collectionState) (list []*rival) {
 // readValues offers the entities that match one of the subqueries or the condition rest. It returns
 // false if no index serves rest.
 func (r *rival) readValues(subqueries []*ql.Subquery, rest ql.Node) bool {
-	s, others := r.s, (&filterBuilder{catalog: r.c}).build(rest, false)
+	s, others := r.search, (&filterBuilder{catalog: r.catalog}).build(rest, false)
 	if !others.finite {
 		return false
 	}
 	r.offerAll(intersect(others, r.candidates()))
-	entries := &runCursor{s: s}
+	entries := &runCursor{search: s}
 	for _, n := range subqueries {
 		inner, err := s.inner(n)
 		if s.fail(err) {
@@ -264,7 +264,7 @@ func (r *rival) readValues(subqueries []*ql.Subquery, rest ql.Node) bool {
 					seen[value] = true
 				}
 				s.prober.cache.put(cmp.Or(n.Origin, n), value, true)
-				r.readValue(r.c.compare(equalsID(n.Property, value)), entries)
+				r.readValue(r.catalog.compare(equalsID(n.Property, value)), entries)
 			}
 			if s.err != nil {
 				break
@@ -278,12 +278,12 @@ func (r *rival) readValues(subqueries []*ql.Subquery, rest ql.Node) bool {
 // readValue offers the entities that satisfy an equality and can be on the page. It ignores the
 // query's other index runs, because their hidden entries would cost a seek for every value.
 func (r *rival) readValue(t *term, entries *runCursor) {
-	s, from := r.s, uint64(0)
+	s, from := r.search, uint64(0)
 	if s.order.isDefault() {
 		from, _ = s.firstRank()
 	} else if w := r.branchWalk(&branch{terms: []*term{t}}); w != nil && s.order.maxStringLen == keys.MaxValue {
 		r.mergeBranches([]*orderedWalk{w}, nil)
-		s.open = slices.DeleteFunc(s.open, func(c *scan) bool { return c.it == nil })
+		s.open = slices.DeleteFunc(s.open, func(c *scan) bool { return c.iterator == nil })
 		return
 	}
 	if t.kind != atRun {
@@ -308,7 +308,7 @@ func hasWalk(list []*orderedWalk, w *orderedWalk) bool {
 // sortedWalk returns a started walk that yields every match in exactly the order of the result, or
 // nil if no such walk is likely to be the best plan for a query with subqueries.
 func (p *planner) sortedWalk(part *collectionState, branches []branch) walk {
-	s := p.s
+	s := p.search
 	if !part.hasSubqueries || !s.order.canMergeWalks() || len(branches) > s.tune.streams {
 		return nil
 	}
@@ -316,7 +316,7 @@ func (p *planner) sortedWalk(part *collectionState, branches []branch) walk {
 	for i := range branches {
 		var best *orderedWalk
 		one := p.forBranch(&branches[i])
-		for _, x := range p.c.composites() {
+		for _, x := range p.catalog.composites() {
 			if w := one.compositeWalk(x); w != nil && w.fixed > 0 && w.betterThan(best) {
 				best = w
 			}
@@ -342,13 +342,13 @@ func (p *planner) sortedWalk(part *collectionState, branches []branch) walk {
 
 // emitWalk is the base plan of a query that has a [planner.sortedWalk].
 func (p *planner) emitWalk(w walk) {
-	s, load := p.s, p.s.getReadable
+	s, load := p.search, p.search.getReadable
 	if _, sequential := w.(*plainWalk); sequential {
 		load = s.fetchReadable
 	}
 	for seq, _, ok := w.next(); ok; seq, _, ok = w.next() {
-		if e, readable := load(entity.End{Collection: p.c.c, Seq: seq}); readable {
-			if matches, _ := s.evaluate(p.l, &e); matches && !s.emit(p.c.c, &e, 0, p.l.distance) {
+		if e, readable := load(entity.End{Collection: p.catalog.collection, Seq: seq}); readable {
+			if matches, _ := s.evaluate(p.matcher, &e); matches && !s.emit(p.catalog.collection, &e, 0, p.matcher.distance) {
 				return
 			}
 		}

@@ -124,7 +124,7 @@ func (c *catalog) term(n ql.Node) *term {
 	case *ql.Exists:
 		return c.exists(n)
 	case *ql.Search:
-		return c.search(n)
+		return c.searchTerm(n)
 	}
 	return &term{kind: opaque}
 }

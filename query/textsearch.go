@@ -17,9 +17,9 @@ import (
 // maxGrams is the number of n-grams of a run that are looked up in an index.
 const maxGrams = 8
 
-// search returns the term for a search. It is opaque unless every property has a complete search
-// index.
-func (c *catalog) search(n *ql.Search) *term {
+// searchTerm returns the term for a search. It is opaque unless every property has a complete
+// search index.
+func (c *catalog) searchTerm(n *ql.Search) *term {
 	words := cond.SearchWords(n)
 	if len(words) == 0 {
 		return constant(false)
@@ -35,7 +35,7 @@ func (c *catalog) search(n *ql.Search) *term {
 		}
 		// The plan of a restricted search must not depend on whether a hidden entity is too large.
 		tooLarge := x.lookup("", true)
-		hasTooLarge := c.s.meter.restricted || c.s.estimate(tooLarge.leaf.run) > 0
+		hasTooLarge := c.search.meter.restricted || c.search.estimate(tooLarge.leaf.run) > 0
 		for i, word := range words {
 			all.parts[i].parts = append(all.parts[i].parts, x.word(word))
 			if hasTooLarge {
@@ -61,7 +61,7 @@ func (c *catalog) searchIndex(property string) (searchIndex, bool) {
 	if at < 0 || c.settings.HasOldSearch() || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
 		return searchIndex{}, false
 	}
-	return searchIndex{property + " search", keys.AppendSearch(nil, c.s.view.Partition(), c.s.req.App, c.storage, c.settings.Plan.Constraints[at].Number)}, true
+	return searchIndex{property + " search", keys.AppendSearch(nil, c.search.view.Partition(), c.search.req.App, c.storage, c.settings.Plan.Constraints[at].Number)}, true
 }
 
 func (x *searchIndex) lookup(word string, inexact bool) *term {

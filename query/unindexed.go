@@ -53,7 +53,7 @@ func (s *search) findUnindexed(part *collectionState) {
 	limit := max(s.tune.maxUnindexed, int(counters.Count/16))
 	names := s.queriedProperties()
 	var seqs []entity.Seq
-	cursor, distinct := &runCursor{s: s}, 0
+	cursor, distinct := &runCursor{search: s}, 0
 	for _, name := range names {
 		if s.err != nil {
 			break

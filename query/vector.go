@@ -20,11 +20,11 @@ const dimensionsPerKey = 1024
 // vectorEntries returns the entities that have an entry in the vector index of the query's "near"
 // condition. It returns the set of all entities if there is no such index or it is incomplete.
 func (p *planner) vectorEntries() superset {
-	s := p.s
+	s := p.search
 	if p.vectors == nil && s.order.near != nil {
-		k := p.c.settings.Plan.VectorIndex(s.order.near.Property)
-		if k != nil && !p.c.settings.Building(k.Number) {
-			p.vectors = (&runCursor{s: s}).newRun(keys.AppendSearch(nil, s.view.Partition(), s.req.App, p.c.storage, k.Number))
+		k := p.catalog.settings.Plan.VectorIndex(s.order.near.Property)
+		if k != nil && !p.catalog.settings.Building(k.Number) {
+			p.vectors = (&runCursor{search: s}).newRun(keys.AppendSearch(nil, s.view.Partition(), s.req.App, p.catalog.storage, k.Number))
 		}
 	}
 	if p.vectors == nil {
@@ -36,11 +36,11 @@ func (p *planner) vectorEntries() superset {
 // provenReadable returns a function that reports whether index keys prove that the viewer may read
 // one of [planner.candidates].
 func (p *planner) provenReadable() func(rank uint64) bool {
-	part := p.s.collectionState(p.c.c)
+	part := p.search.collectionState(p.catalog.collection)
 	if part.rule == nil {
 		return func(uint64) bool { return true }
 	}
-	b := filterBuilder{catalog: p.c}
+	b := filterBuilder{catalog: p.catalog}
 	var proven superset
 	rule := p.selectedAlternative(part.rule)
 	if rule == nil {
@@ -65,7 +65,7 @@ func (p *planner) provenReadable() func(rank uint64) bool {
 // isTooFar reports whether the index entry of a readable candidate shows that it cannot enter the
 // page. The candidate must be the last one that [planner.vectorEntries] has found.
 func (p *planner) isTooFar(best *topK, rank uint64) bool {
-	s := p.s
+	s := p.search
 	stored, wanted := entity.Vector(p.vectors.cursor.scan.value()), s.order.near.Vector
 	if len(stored) != len(wanted) || s.fail(s.meter.add(wanted.Dimensions()/dimensionsPerKey)) {
 		return true

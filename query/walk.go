@@ -29,7 +29,7 @@ var classes = [...]byte{keys.ClassNumber, keys.ClassString, keys.ClassBool, keys
 // and then reads that group forward from its first key. It scans each value class (number, string
 // and so on) separately, because descending order does not reverse the order of the classes.
 type valueWalk struct {
-	s      *search
+	search *search
 	index  string
 	scan   *scan
 	prefix []byte
@@ -61,8 +61,8 @@ type walkStart struct {
 
 // start positions the walk. If at is nil, the walk starts at its first entry.
 func (w *valueWalk) start(at *walkStart) {
-	w.scan = w.s.scan(w.bounds.lower, w.bounds.upper)
-	if at == nil || w.s.err != nil {
+	w.scan = w.search.scan(w.bounds.lower, w.bounds.upper)
+	if at == nil || w.search.err != nil {
 		return
 	}
 	w.started = true
@@ -89,7 +89,7 @@ func (w *valueWalk) start(at *walkStart) {
 
 // next implements [walk].
 func (w *valueWalk) next() (seq entity.Seq, newGroup, ok bool) {
-	for !w.done && w.s.err == nil {
+	for !w.done && w.search.err == nil {
 		var startsGroup bool
 		if w.back {
 			startsGroup = w.stepBack()
@@ -97,7 +97,7 @@ func (w *valueWalk) next() (seq entity.Seq, newGroup, ok bool) {
 			startsGroup = w.step()
 		}
 		newGroup = newGroup || startsGroup
-		if !w.done && w.s.err == nil && w.flags&w.mask == w.mask {
+		if !w.done && w.search.err == nil && w.flags&w.mask == w.mask {
 			return w.seq, newGroup, true
 		}
 	}
@@ -115,7 +115,7 @@ func (w *valueWalk) load() {
 }
 
 func (w *valueWalk) corrupt() {
-	w.s.fail(fault.New(fault.Corrupt, "partition %d: malformed entry %x in index %s", w.s.view.Partition(), w.scan.key(), w.index))
+	w.search.fail(fault.New(fault.Corrupt, "partition %d: malformed entry %x in index %s", w.search.view.Partition(), w.scan.key(), w.index))
 }
 
 // step advances the walk and reports whether the entry starts a new group.
@@ -174,7 +174,7 @@ func (w *valueWalk) stepBack() bool {
 		}
 		w.inRun, w.parked = false, false
 	}
-	if w.s.err != nil || !w.prevGroup() {
+	if w.search.err != nil || !w.prevGroup() {
 		w.done = true
 		return false
 	}
@@ -260,7 +260,7 @@ func (w *valueWalk) used() (back bool, examined int) { return w.back, w.scan.exa
 // plainWalk iterates over an index that has no ties and can therefore be scanned directly in either
 // direction. It is used for timestamps and UUIDs.
 type plainWalk struct {
-	s      *search
+	search *search
 	index  string
 	scan   *scan
 	back   bool
@@ -278,7 +278,7 @@ type plainWalk struct {
 func (w *plainWalk) next() (seq entity.Seq, newGroup, ok bool) {
 	for w.step() {
 		if seq, ok = w.seq(w.scan.key(), w.scan.value()); !ok {
-			w.s.fail(fault.New(fault.Corrupt, "partition %d: malformed entry %x in index %s", w.s.view.Partition(), w.scan.key(), w.index))
+			w.search.fail(fault.New(fault.Corrupt, "partition %d: malformed entry %x in index %s", w.search.view.Partition(), w.scan.key(), w.index))
 		}
 		if seq != 0 || !ok {
 			return seq, true, ok
@@ -297,7 +297,7 @@ func (w *plainWalk) step() bool {
 	switch {
 	case !w.started:
 		w.started = true
-		w.scan = w.s.scan(w.bounds.lower, w.bounds.upper)
+		w.scan = w.search.scan(w.bounds.lower, w.bounds.upper)
 		switch {
 		case w.after == nil && w.back:
 			return w.scan.last()

@@ -10,12 +10,12 @@ import (
 
 // walkReader builds a page from the entities that an ordered index walk yields.
 type walkReader struct {
-	p        *planner
-	w        *orderedWalk
-	in       *rankSet // candidate entities; nil means all entities
-	filter   bool
-	maxEvals int
-	misses   int // number of further entities outside the candidate set that the walk may skip before it is abandoned
+	planner    *planner
+	ordered    *orderedWalk
+	candidates *rankSet // candidate entities; nil means all entities
+	filter     bool
+	maxEvals   int
+	misses     int // number of further entities outside the candidate set that the walk may skip before it is abandoned
 
 	skipped   int          // number of matches before items that were dropped because of the offset
 	items     []item       // matches found so far, in result order
@@ -32,8 +32,8 @@ type walkReader struct {
 // The walk is abandoned once it has evaluated maxEvals entities or has cost more than fetching all
 // candidates directly. In that case, readWalk emits nothing and returns false.
 func (p *planner) readWalk(w *orderedWalk, in *rankSet, maxEvals int) bool {
-	s := p.s
-	f := &walkReader{p: p, w: w, in: in, filter: len(w.rest) > 0, maxEvals: maxEvals}
+	s := p.search
+	f := &walkReader{planner: p, ordered: w, candidates: in, filter: len(w.rest) > 0, maxEvals: maxEvals}
 	if in != nil {
 		f.filter, f.misses = in.inexact, stepsPerFetch*len(in.ranks)
 	}
@@ -54,8 +54,8 @@ func (p *planner) readWalk(w *orderedWalk, in *rankSet, maxEvals int) bool {
 }
 
 func (f *walkReader) run() {
-	if f.w.walk != nil {
-		for seq, newGroup, ok := f.w.walk.next(); ok; seq, newGroup, ok = f.w.walk.next() {
+	if f.ordered.walk != nil {
+		for seq, newGroup, ok := f.ordered.walk.next(); ok; seq, newGroup, ok = f.ordered.walk.next() {
 			if newGroup {
 				if !f.finishGroup() {
 					return
@@ -68,26 +68,26 @@ func (f *walkReader) run() {
 				return
 			}
 		}
-		if v, ok := f.w.walk.(*plainWalk); ok && v.abandoned {
-			f.abandoned, f.p.uuidsScattered = true, true
+		if v, ok := f.ordered.walk.(*plainWalk); ok && v.abandoned {
+			f.abandoned, f.planner.uuidsScattered = true, true
 		}
-		if f.abandoned || f.p.s.err != nil || !f.finishGroup() {
+		if f.abandoned || f.planner.search.err != nil || !f.finishGroup() {
 			return
 		}
 	}
-	if f.w.missing == nil || f.addMissing() {
+	if f.ordered.missing == nil || f.addMissing() {
 		_ = f.finishGroup() && f.flush()
 	}
 }
 
 // remaining returns the number of matches that the walk must still find.
-func (f *walkReader) remaining() int { return f.p.s.req.Limit - f.skipped - len(f.items) }
+func (f *walkReader) remaining() int { return f.planner.search.req.Limit - f.skipped - len(f.items) }
 
 func (f *walkReader) pageFull() bool { return f.remaining() <= 0 }
 
 // addMatch appends a match to the items, unless the offset skips it.
 func (f *walkReader) addMatch(it item) {
-	if f.skipped < f.p.s.offset {
+	if f.skipped < f.planner.search.offset {
 		f.skipped++
 	} else {
 		f.items = append(f.items, it)
@@ -96,24 +96,24 @@ func (f *walkReader) addMatch(it item) {
 
 // add processes the next entity of the walk. It returns false if the walk should stop.
 func (f *walkReader) add(seq entity.Seq) bool {
-	if f.p.s.isSeparate(seq) {
+	if f.planner.search.isSeparate(seq) {
 		return true
 	}
-	if f.in != nil {
-		if _, found := slices.BinarySearch(f.in.ranks, f.p.s.order.rank(seq)); !found {
+	if f.candidates != nil {
+		if _, found := slices.BinarySearch(f.candidates.ranks, f.planner.search.order.rank(seq)); !found {
 			f.misses--
 			f.abandoned = f.misses < 0
 			return !f.abandoned
 		}
 	}
-	if f.w.tieOrder != alreadySorted {
-		if s := f.p.s; len(f.group) > s.tune.ties && (s.meter.restricted || f.w.tieOrder == byPosition) {
+	if f.ordered.tieOrder != alreadySorted {
+		if s := f.planner.search; len(f.group) > s.tune.ties && (s.meter.restricted || f.ordered.tieOrder == byPosition) {
 			if !f.flush() || !f.selectBest(f.group) {
 				return false
 			}
 			f.group = f.group[:0]
 		}
-		if len(f.group) == cap(f.group) && f.p.s.fail(f.p.s.meter.retain(rankSize*len(f.group)/4)) {
+		if len(f.group) == cap(f.group) && f.planner.search.fail(f.planner.search.meter.retain(rankSize*len(f.group)/4)) {
 			return false
 		}
 		f.group = append(f.group, seq)
@@ -134,16 +134,16 @@ func (f *walkReader) batchSize() int {
 
 // flush evaluates the pending entities. It returns false if the walk should stop.
 func (f *walkReader) flush() bool {
-	p := f.p
+	p := f.planner
 	kept := f.pending
 	if f.filter {
 		kept = f.matching(f.pending)
-		if p.s.err != nil {
+		if p.search.err != nil {
 			return false
 		}
 	}
 	for _, seq := range kept {
-		f.addMatch(p.item(p.s.order.rank(seq)))
+		f.addMatch(p.item(p.search.order.rank(seq)))
 		if f.pageFull() {
 			return false
 		}
@@ -156,7 +156,7 @@ func (f *walkReader) flush() bool {
 // matching returns the entities in seqs that match the condition, preserving their order. It
 // fetches them in storage order, which is faster.
 func (f *walkReader) matching(seqs []entity.Seq) []entity.Seq {
-	s := f.p.s
+	s := f.planner.search
 	sorted := slices.Clone(seqs)
 	slices.SortFunc(sorted, func(a, b entity.Seq) int { return -cmp.Compare(a, b) })
 	matched := make(map[entity.Seq]bool, len(sorted))
@@ -166,7 +166,7 @@ func (f *walkReader) matching(seqs []entity.Seq) []entity.Seq {
 		if !ok {
 			return nil
 		}
-		if matched[seq], ok = s.evaluate(f.p.l, &e); !ok {
+		if matched[seq], ok = s.evaluate(f.planner.matcher, &e); !ok {
 			return nil
 		}
 	}
@@ -177,21 +177,21 @@ func (f *walkReader) matching(seqs []entity.Seq) []entity.Seq {
 // walk should stop.
 func (f *walkReader) finishGroup() bool {
 	group, resumed := f.group, f.resumed
-	if f.w.tieOrder == alreadySorted || len(group) == 0 {
+	if f.ordered.tieOrder == alreadySorted || len(group) == 0 {
 		return true
 	}
 	f.group, f.resumed = f.group[:0], false
-	o := f.p.s.order
+	o := f.planner.search.order
 	switch {
-	case f.best != nil, f.w.tieOrder == byPosition && (len(group) > 1 || resumed):
+	case f.best != nil, f.ordered.tieOrder == byPosition && (len(group) > 1 || resumed):
 		return f.flush() && f.sortGroup(group)
-	case f.w.tieOrder == newestFirst || f.w.tieOrder == oldestFirst:
+	case f.ordered.tieOrder == newestFirst || f.ordered.tieOrder == oldestFirst:
 		sign := 1
-		if f.w.tieOrder == newestFirst {
+		if f.ordered.tieOrder == newestFirst {
 			sign = -1
 		}
 		if resumed {
-			last := o.seq(f.p.s.after.rank)
+			last := o.seq(f.planner.search.after.rank)
 			group = slices.DeleteFunc(group, func(seq entity.Seq) bool { return sign*cmp.Compare(seq, last) <= 0 })
 		}
 		slices.SortFunc(group, func(a, b entity.Seq) int { return sign * cmp.Compare(a, b) })
@@ -207,19 +207,19 @@ func (f *walkReader) finishGroup() bool {
 
 // selectBest evaluates tied entities, and keeps in f.best only those that can be on the page.
 func (f *walkReader) selectBest(group []entity.Seq) bool {
-	p := f.p
+	p := f.planner
 	if f.best == nil {
-		f.best = p.s.newTopK()
+		f.best = p.search.newTopK()
 		f.best.limit, f.best.members = f.remaining(), map[entity.Seq]bool{}
 	}
 	slices.SortFunc(group, func(a, b entity.Seq) int { return -cmp.Compare(a, b) })
 	for _, seq := range slices.Compact(group) {
-		end := entity.End{Collection: p.s.req.From.ID, Seq: seq}
+		end := entity.End{Collection: p.search.req.From.ID, Seq: seq}
 		if f.filter {
 			f.maxEvals--
 		}
-		e, ok := p.s.fetch(end)
-		if !ok || !p.s.consider(f.best, p.l, &e, end, 0) {
+		e, ok := p.search.fetch(end)
+		if !ok || !p.search.consider(f.best, p.matcher, &e, end, 0) {
 			return false
 		}
 	}
@@ -245,21 +245,21 @@ func (f *walkReader) sortGroup(group []entity.Seq) bool {
 // addMissing adds the entities that have no value for the walk's property. It returns false if the
 // walk should stop or the search has failed.
 func (f *walkReader) addMissing() bool {
-	s := f.p.s
+	s := f.planner.search
 	if s.after == nil || s.after.encodedKeys[0][0] != keys.ClassMissing {
 		f.resumed = false
 	}
 	var source rankIterator = s.all()
-	if f.in != nil {
-		source = &rankList{ranks: f.in.ranks}
+	if f.candidates != nil {
+		source = &rankList{ranks: f.candidates.ranks}
 	}
-	return f.p.eachMissing(f.w, source, f.add)
+	return f.planner.eachMissing(f.ordered, source, f.add)
 }
 
 // eachMissing calls visit for each entity in source that has no value for the walk's property. It
 // returns false if visit returns false or the search has failed.
 func (p *planner) eachMissing(w *orderedWalk, source rankIterator, visit func(entity.Seq) bool) bool {
-	s := p.s
+	s := p.search
 	start := uint64(0)
 	if s.after != nil && s.after.encodedKeys[0][0] == keys.ClassMissing && w.tieOrder == alreadySorted {
 		start = s.after.rank + 1
@@ -268,7 +268,7 @@ func (p *planner) eachMissing(w *orderedWalk, source rankIterator, visit func(en
 		}
 	}
 	if !w.all {
-		source = within(source, p.c.lacking(w.missing))
+		source = within(source, p.catalog.lacking(w.missing))
 	}
 	for at, ok := source.seek(start); ok; at, ok = source.seek(at + 1) {
 		if !visit(s.order.seq(at)) {

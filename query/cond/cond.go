@@ -50,7 +50,7 @@ func IsSystem(property string) bool {
 
 // CompileRule compiles a condition that is within the limits of a rule and does not test the type.
 func CompileRule(n ql.Node) *Condition {
-	b := Builder{c: Condition{isRule: true}}
+	b := Builder{condition: Condition{isRule: true}}
 	b.Add(n)
 	return b.Build("")
 }
@@ -61,7 +61,7 @@ type Builder struct {
 	// the comparisons of rules. It may change between calls.
 	Plan *entity.IndexPlan
 
-	c Condition
+	condition Condition
 }
 
 // Add adds a condition, and returns its number for [Matcher.IsTrue]. [Matcher.Result] evaluates the
@@ -77,20 +77,20 @@ func (b *Builder) Observe(path string, tag int) {
 
 // Build returns the compiled condition for entities of a type. The builder must not be used again.
 func (b *Builder) Build(typ string) *Condition {
-	if w := b.c.system[propType]; w != nil { // The result is the same for every entity.
+	if w := b.condition.system[propType]; w != nil { // The result is the same for every entity.
 		var m Matcher
-		m.Use(&b.c)
+		m.Use(&b.condition)
 		m.testSystem(w, entity.Value{Class: entity.StringClass, String: casefold.String(typ)})
 		for i, count := range m.counts {
-			b.c.nodes[i].base += count
+			b.condition.nodes[i].base += count
 		}
 	}
-	return &b.c
+	return &b.condition
 }
 
 // testsFor returns the tests for a property, or nil if the property counts as missing.
 func (b *Builder) testsFor(property string, ignorePlan bool) *propertyTests {
-	c := &b.c
+	c := &b.condition
 	if !ignorePlan && b.Plan != nil && !b.Plan.Covers(property) {
 		return nil
 	}
@@ -114,11 +114,11 @@ func (b *Builder) testsFor(property string, ignorePlan bool) *propertyTests {
 
 // addComparison adds a comparison to the tests for the property that it refers to.
 func (b *Builder) addComparison(n ql.Node, leaf int32) {
-	b.c.comparisons++
+	b.condition.comparisons++
 	switch n := n.(type) {
 	case *ql.Compare:
 		if w := b.testsFor(n.Property, n.Stored); w != nil {
-			w.compare(n, leaf, b.c.isRule)
+			w.compare(n, leaf, b.condition.isRule)
 		}
 	case *ql.Caller:
 		w := b.testsFor(n.Property, true)
@@ -133,13 +133,13 @@ func (b *Builder) addComparison(n ql.Node, leaf int32) {
 		}
 	case *ql.Exists:
 		if IsSystem(n.Property) {
-			b.c.nodes[leaf].base = 1
+			b.condition.nodes[leaf].base = 1
 		} else if w := b.testsFor(n.Property, n.Stored); w != nil {
-			w.present, b.c.selection.Below = append(w.present, leaf), true
+			w.present, b.condition.selection.Below = append(w.present, leaf), true
 		}
 	case *ql.Search:
 		b.addSearch(n, leaf)
 	case *ql.Near:
-		b.c.vectors = append(b.c.vectors, vectorLeaf{n, leaf})
+		b.condition.vectors = append(b.condition.vectors, vectorLeaf{n, leaf})
 	}
 }

@@ -87,7 +87,7 @@ type Matcher struct {
 	// Stored has the last entity's vector, if the condition has one "near".
 	Stored index.VectorReader
 
-	c         *Condition
+	condition *Condition
 	counts    []int32      // for each node, the change in the number of its true children
 	changed   []int32      // nodes whose count has changed
 	foreign   []int32      // comparisons with ${groups} that a written value does not satisfy
@@ -107,7 +107,7 @@ type Matcher struct {
 // Use selects the condition that the matcher evaluates.
 func (m *Matcher) Use(c *Condition) {
 	m.reset()
-	m.c = c
+	m.condition = c
 	m.counts = slices.Grow(m.counts[:0], len(c.nodes))[:len(c.nodes)]
 	m.found = slices.Grow(m.found[:0], c.searched)[:c.searched]
 }
@@ -140,7 +140,7 @@ func (m *Matcher) Err() error { return m.err }
 func (m *Matcher) Read(e *entity.Entity) error {
 	m.reset()
 	m.Price.Add(priceTree)
-	c := m.c
+	c := m.condition
 	if w := c.system[propCreated]; w != nil {
 		m.testSystem(w, entity.Value{Class: entity.NumberClass, Number: entity.Int(e.Created)})
 	}
@@ -226,10 +226,10 @@ func (m *Matcher) pause() {
 // Scalar implements [index.Visitor].
 func (m *Matcher) Scalar(path []byte, v *entity.Value) {
 	if m.Price != nil {
-		m.Price.Add(work.Of(m.c.comparisons, comparisonPrice(path)))
+		m.Price.Add(work.Of(m.condition.comparisons, comparisonPrice(path)))
 	}
 	m.notePresent(path)
-	w := m.c.paths[string(path)]
+	w := m.condition.paths[string(path)]
 	if !m.Pace(1+(len(path)+len(v.String))/StepBytes) || w == nil {
 		return
 	}
@@ -241,7 +241,7 @@ func (m *Matcher) Scalar(path []byte, v *entity.Value) {
 		m.Observer.ObserveValue(tag, v)
 		m.steps++
 	}
-	isDecided := m.c.isRule && m.satisfied == m.c.comparisons
+	isDecided := m.condition.isRule && m.satisfied == m.condition.comparisons
 	// Stopping early must not change a price.
 	if isDecided && m.Price == nil && !m.Written {
 		m.flat.Stop()
@@ -253,14 +253,14 @@ func comparisonPrice(path []byte) work.Units { return priceComparison + work.Uni
 // Point implements [index.Visitor].
 func (m *Matcher) Point(path []byte, lat, lng float64) {
 	m.notePresent(path)
-	w := m.c.paths[string(path)]
+	w := m.condition.paths[string(path)]
 	if !m.Pace(1+len(path)/StepBytes) || w == nil || !index.InRange(lat, lng) {
 		return
 	}
 	m.steps += 2 * (len(w.circles) + len(w.observed))
 	for i := range w.circles {
 		p := &w.circles[i]
-		if float64(index.Distance(p.lat, p.lng, lat, lng)) <= p.mm {
+		if float64(index.Distance(p.lat, p.lng, lat, lng)) <= p.millimeters {
 			m.set(p.leaf)
 		}
 	}
@@ -279,10 +279,10 @@ func (m *Matcher) NestedArray(path []byte) {
 
 // notePresent records that there is a value at a path, and therefore below each of its prefixes.
 func (m *Matcher) notePresent(path []byte) {
-	for end := len(path); m.c.selection.Below && end > 0; end = bytes.LastIndexByte(path[:end], '.') {
+	for end := len(path); m.condition.selection.Below && end > 0; end = bytes.LastIndexByte(path[:end], '.') {
 		m.steps += 1 + end/StepBytes
 		m.Price.Add(2 * comparisonPrice(path[:end]))
-		if w := m.c.paths[string(path[:end])]; w != nil {
+		if w := m.condition.paths[string(path[:end])]; w != nil {
 			m.setLeaves(w.present)
 		}
 	}
@@ -316,7 +316,7 @@ func (m *Matcher) test(w *propertyTests, v *entity.Value) {
 	}
 	m.Spend(len(w.ranges))
 	for _, leaf := range w.variables {
-		n := m.c.nodes[leaf].deferred
+		n := m.condition.nodes[leaf].deferred
 		if m.Variables.Holds(n, v) {
 			m.set(leaf)
 		} else if m.Written && n.(*ql.Caller).Variable == ql.Groups && !slices.Contains(m.foreign, leaf) {

@@ -88,8 +88,8 @@ func (g *wordGlob) matchesRun(run *index.Part, m *Matcher) bool {
 
 // circleLeaf matches locations within mm millimeters of a point.
 type circleLeaf struct {
-	lat, lng, mm float64
-	leaf         int32
+	lat, lng, millimeters float64
+	leaf                  int32
 }
 
 // vectorLeaf tests the number of dimensions of a vector. It does not compare the elements.
@@ -142,7 +142,7 @@ func (w *propertyTests) contains(n *ql.Contains, leaf int32) {
 
 // within registers a location search on the property.
 func (w *propertyTests) within(n *ql.Within, leaf int32) {
-	w.circles = append(w.circles, circleLeaf{lat: n.Lat, lng: n.Lng, mm: Millimeters(n.Meters), leaf: leaf})
+	w.circles = append(w.circles, circleLeaf{lat: n.Lat, lng: n.Lng, millimeters: Millimeters(n.Meters), leaf: leaf})
 }
 
 // Millimeters converts meters to millimeters, the unit in which distances are compared.

@@ -93,10 +93,10 @@ type searchedProperty struct {
 }
 
 func (b *Builder) addSearch(n *ql.Search, leaf int32) {
-	t := &searchTest{words: SearchWords(n), leaf: leaf, properties: n.Properties, first: b.c.searched}
+	t := &searchTest{words: SearchWords(n), leaf: leaf, properties: n.Properties, first: b.condition.searched}
 	t.hasAlternatives = slices.ContainsFunc(t.words, func(w SearchWord) bool { return w.Alternative != nil })
-	b.c.searches = append(b.c.searches, t)
-	b.c.searched += len(n.Properties)
+	b.condition.searches = append(b.condition.searches, t)
+	b.condition.searched += len(n.Properties)
 	for position, property := range n.Properties {
 		if w := b.testsFor(property, false); w != nil {
 			w.searches = append(w.searches, searchedProperty{t, t.first + position})
@@ -251,18 +251,18 @@ func (m *Matcher) finishSearch(t *searchTest) bool {
 // properties. It sets m.Rank if it returns true. The caller must check [Matcher.Err].
 func (m *Matcher) SearchIn(e *entity.Entity, n int) bool {
 	m.reset()
-	t := m.c.searches[0]
+	t := m.condition.searches[0]
 	m.flatten(e, index.Selection{Paths: t.properties[:n]}, searchVisitor{m})
 	return m.err == nil && m.finishSearch(t)
 }
 
 // searchVisitor is an [index.Visitor] that evaluates only the search of a matcher.
-type searchVisitor struct{ m *Matcher }
+type searchVisitor struct{ matcher *Matcher }
 
 func (searchVisitor) Point([]byte, float64, float64) {}
 
 func (v searchVisitor) Scalar(path []byte, value *entity.Value) {
-	if w := v.m.c.paths[string(path)]; w != nil && w.searches != nil && value.Class == entity.StringClass {
-		v.m.searchText(w.searches, value.String)
+	if w := v.matcher.condition.paths[string(path)]; w != nil && w.searches != nil && value.Class == entity.StringClass {
+		v.matcher.searchText(w.searches, value.String)
 	}
 }

@@ -28,7 +28,7 @@ func (n *treeNode) isTrue(count int32) bool { return (n.base+count >= n.need) !=
 
 // addNode appends the tree nodes for n and its descendants, and returns the index of the first.
 func (b *Builder) addNode(n ql.Node, parent int32) int32 {
-	c := &b.c
+	c := &b.condition
 	self := int32(len(c.nodes))
 	c.nodes = append(c.nodes, treeNode{parent: parent, need: 1})
 	var operands []ql.Node
@@ -68,7 +68,7 @@ func (m *Matcher) set(leaf int32) {
 		return
 	}
 	m.satisfied++
-	for at, step := leaf, int32(1); at >= 0; at = m.c.nodes[at].parent {
+	for at, step := leaf, int32(1); at >= 0; at = m.condition.nodes[at].parent {
 		before := m.IsTrue(at)
 		m.counts[at] += step
 		m.changed = append(m.changed, at)
@@ -91,7 +91,9 @@ func (m *Matcher) setLeaves(leaves []int32) {
 
 // IsTrue reports whether a condition without variables and subqueries is true for the entity that
 // was read last.
-func (m *Matcher) IsTrue(number int32) bool { return m.c.nodes[number].isTrue(m.counts[number]) }
+func (m *Matcher) IsTrue(number int32) bool {
+	return m.condition.nodes[number].isTrue(m.counts[number])
+}
 
 // Changed returns the numbers of the subexpressions that the last entity has affected. The result
 // is valid until the next call of [Matcher.Read].
@@ -100,14 +102,14 @@ func (m *Matcher) Changed() []int32 { return m.changed }
 // Result reports whether the entity that was read last satisfies the condition. Without a
 // condition, every entity does. Result returns false with the error of a subquery.
 func (m *Matcher) Result(e *entity.Entity) (bool, error) {
-	ok := len(m.c.nodes) == 0 || m.decide(e, 0, true)
+	ok := len(m.condition.nodes) == 0 || m.decide(e, 0, true)
 	return ok && m.err == nil, m.err
 }
 
 // FirstFailed is like [Matcher.Result] for a conjunction, but returns the position of its first
 // operand that is not true, or -1.
 func (m *Matcher) FirstFailed(e *entity.Entity) (int, error) {
-	for i, at := 0, int32(1); at < m.c.nodes[0].end; i, at = i+1, m.c.nodes[at].end {
+	for i, at := 0, int32(1); at < m.condition.nodes[0].end; i, at = i+1, m.condition.nodes[at].end {
 		if !m.decide(e, at, true) || m.err != nil {
 			return i, m.err
 		}
@@ -118,7 +120,7 @@ func (m *Matcher) FirstFailed(e *entity.Entity) (int, error) {
 // decide evaluates a subexpression. positive is false below an odd number of negations. An unknown
 // test takes the value that cannot make the whole condition true.
 func (m *Matcher) decide(e *entity.Entity, at int32, positive bool) bool {
-	switch n := m.c.nodes[at].deferred.(type) {
+	switch n := m.condition.nodes[at].deferred.(type) {
 	case nil:
 		return m.IsTrue(at)
 	case *ql.Not:
@@ -146,7 +148,7 @@ func (m *Matcher) decide(e *entity.Entity, at int32, positive bool) bool {
 
 // hasOperand reports whether an operand of a subexpression has the given value.
 func (m *Matcher) hasOperand(e *entity.Entity, parent int32, positive, value bool) bool {
-	for at := parent + 1; at < m.c.nodes[parent].end; at = m.c.nodes[at].end {
+	for at := parent + 1; at < m.condition.nodes[parent].end; at = m.condition.nodes[at].end {
 		if m.decide(e, at, positive) == value {
 			return true
 		}
