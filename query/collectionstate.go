@@ -235,7 +235,7 @@ func (s *search) isUnderRule() bool {
 	return s.meter.restricted && (s.req.Edges != nil || p != nil && p.rule != nil)
 }
 
-// isRestricted reports whether the search has subqueries or "near", or can encounter hidden
+// isRestricted reports whether the search has subqueries, joins or "near", or can encounter hidden
 // entities. A query over connections can reach any collection, including collections that the
 // viewer has no permission to read.
 func (s *search) isRestricted() bool {

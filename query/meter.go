@@ -79,9 +79,9 @@ type searchMeter struct {
 	caller    EvaluationMeter
 	callerErr error // error with which caller.Pause has stopped the update
 
-	restricted bool // whether the search uses the plans in restricted.go, and has a deadline
-	// canHide is set if the search can encounter hidden entities. Errors must not reveal them, so such
-	// a search has a random key limit.
+	restricted bool // result of [search.isRestricted]; a restricted search has a deadline
+	// canHide is set if a restricted search can encounter hidden entities. Errors must not reveal
+	// them, so such a search has a random key limit.
 	canHide  bool
 	deadline time.Time
 	// switchPlan, if it is not nil, is called whenever the search yields, so that competing query

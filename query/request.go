@@ -136,7 +136,8 @@ type Page struct {
 	// Aggregation is the result of an aggregate query, whose page has no Rows. It is nil otherwise.
 	Aggregation *Aggregation
 	// Restricted reports whether the query could encounter hidden entities. Examined must then not
-	// affect the response.
+	// affect the response. The field is false for a search that is restricted only because it has
+	// subqueries, joins or "near".
 	Restricted bool
 }
 

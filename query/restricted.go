@@ -12,7 +12,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file executes queries on collections in which a read rule hides entities from the viewer.
+// This file executes restricted searches of collections. Its plans are designed for collections in
+// which a read rule hides entities from the viewer.
 //
 // The ordinary planner measures set sizes and switches plans at fixed thresholds. An attacker could
 // pad a set up to a threshold, so that the index key of a single hidden entity triggers a much
@@ -45,7 +46,7 @@ const maxBranches = 256
 const maxSharedRuns = 8
 
 // runRestricted executes a query on a collection whose read rule can hide entities from the viewer,
-// or a query with subqueries or "near".
+// or a query with subqueries, joins or "near".
 func (s *search) runRestricted(part *collectionState) {
 	if s.req.Limit == 0 {
 		s.explain(func() *Plan { return &Plan{Kind: "candidates"} })
