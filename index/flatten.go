@@ -71,7 +71,7 @@ func FlattenPaths(json []byte, paths []string, v Visitor, meter *work.Meter) err
 
 // Flattener flattens many documents without allocating buffers for each. The zero value is ready to
 // use. It is not safe for concurrent use.
-type Flattener struct{ f flattener }
+type Flattener struct{ flattener flattener }
 
 // Selection limits a traversal. The zero value selects everything, and charges no meter.
 type Selection struct {
@@ -83,7 +83,7 @@ type Selection struct {
 // Flatten is like [FlattenPaths]. It recognizes GeoJSON points unless it has a meter, because the
 // conditions of commands cannot test locations, and their prices must not change.
 func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
-	f := &p.f
+	f := &p.flattener
 	f.visitor = v
 	f.only = s.Paths
 	f.below = s.Below
@@ -99,11 +99,11 @@ func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 
 // Stop lets the visitor end a traversal early if it has no meter. The rest of the document is not
 // validated.
-func (p *Flattener) Stop() { p.f.stopped = true }
+func (p *Flattener) Stop() { p.flattener.stopped = true }
 
 // Unfolded returns the string that the visitor is receiving, in its original case.
 func (p *Flattener) Unfolded() string {
-	rest := p.f.json[p.f.at:]
+	rest := p.flattener.json[p.flattener.at:]
 	return jsontext.Unquote(rest[:jsontext.StringEnd(rest)])
 }
 
@@ -315,7 +315,10 @@ func (f *flattener) shouldVisit() bool { return f.validPath() && (f.skip == nil 
 
 // string passes a JSON string to the visitor. The argument includes the quotes.
 func (f *flattener) string(quoted []byte) {
-	if len(quoted) == 2 || !f.shouldVisit() || f.intercept != nil && f.intercept(f.path, quoted) {
+	if len(quoted) == 2 || !f.shouldVisit() {
+		return
+	}
+	if f.intercept != nil && f.intercept(f.path, quoted) {
 		return
 	}
 	if f.raw || isFolded(quoted) {
@@ -333,7 +336,10 @@ func (f *flattener) string(quoted []byte) {
 
 // literal passes a number or a boolean to the visitor.
 func (f *flattener) literal(b []byte) {
-	if !f.shouldVisit() || b[0] == 'n' || f.intercept != nil && f.intercept(f.path, b) {
+	if !f.shouldVisit() || b[0] == 'n' {
+		return
+	}
+	if f.intercept != nil && f.intercept(f.path, b) {
 		return
 	}
 	switch b[0] {
@@ -526,7 +532,11 @@ func coordinate(b []byte) (float64, bool) {
 	if b[0] == '"' {
 		b = b[1 : len(b)-1]
 	}
-	if len(b) == 0 || len(b) > maxCoordinate || b[0] != '-' && (b[0] < '0' || b[0] > '9') {
+	if len(b) == 0 || len(b) > maxCoordinate {
+		return 0, false
+	}
+	startsNumber := b[0] == '-' || '0' <= b[0] && b[0] <= '9'
+	if !startsNumber {
 		return 0, false
 	}
 	number, ok := parseNumber(b)

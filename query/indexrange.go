@@ -25,7 +25,7 @@ func (r *indexRange) isNarrowed() bool { return r.used > r.fixed }
 // at most maxFixed leading properties, and comparisons limit the next one. Every plan that reads a
 // composite index gets its keys from this function.
 func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
-	r := indexRange{prefix: keys.AppendComposite(nil, p.s.view.Partition(), p.s.req.App, p.c.storage, x.Number), rest: p.factors}
+	r := indexRange{prefix: keys.AppendComposite(nil, p.search.view.Partition(), p.search.req.App, p.catalog.storage, x.Number), rest: p.factors}
 	for _, key := range x.Keys[:maxFixed] {
 		i := slices.IndexFunc(r.rest, func(f *term) bool { return (f.isEquality() || f.isNullTest()) && f.leaf.property.name == key.Property })
 		if i < 0 {
@@ -37,7 +37,9 @@ func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
 		} else {
 			r.prefix = keys.AppendValue(r.prefix, f.leaf.equal)
 		}
-		r.fixed, r.used, r.rest = r.fixed+1, r.used+1, slices.DeleteFunc(slices.Clone(r.rest), f.implies)
+		r.fixed++
+		r.used++
+		r.rest = slices.DeleteFunc(slices.Clone(r.rest), f.implies)
 	}
 	var next entity.CompositeKey
 	if r.fixed < len(x.Keys) {
@@ -48,7 +50,7 @@ func (p *planner) compositeRange(x *entity.Composite, maxFixed int) indexRange {
 
 // propertyRange returns the range of a property's ordered index for the planner's condition.
 func (p *planner) propertyRange(name string, id entity.PropertyID) indexRange {
-	prefix := keys.AppendOrdered(nil, p.s.view.Partition(), p.s.req.App, p.c.storage, id)
+	prefix := keys.AppendOrdered(nil, p.search.view.Partition(), p.search.req.App, p.catalog.storage, id)
 	return p.narrow(indexRange{prefix: prefix, rest: p.factors}, entity.CompositeKey{Property: name})
 }
 
@@ -61,7 +63,7 @@ func (p *planner) narrow(r indexRange, next entity.CompositeKey) indexRange {
 		return r
 	}
 	r.rest = slices.DeleteFunc(slices.Clone(r.rest), func(f *term) bool {
-		if f.leaf == nil || f.leaf.bounds == nil || f.leaf.property.name != next.Property || !p.c.singleValued(f.leaf.property) {
+		if !f.limitsRangeOf(next.Property) || !p.catalog.singleValued(f.leaf.property) {
 			return false
 		}
 		r.keyRange, r.used = r.intersect(f.leaf.bounds(r.prefix, next.Desc)), r.used+1
@@ -76,6 +78,11 @@ func (p *planner) narrow(r indexRange, next entity.CompositeKey) indexRange {
 // isEquality reports whether t compares a property with one value that indexes store completely.
 func (t *term) isEquality() bool { return t.kind == atRun && t.leaf.equal != nil && !t.leaf.inexact }
 
+// limitsRangeOf reports whether t is a comparison that can limit an index range of the property.
+func (t *term) limitsRangeOf(property string) bool {
+	return t.leaf != nil && t.leaf.bounds != nil && t.leaf.property.name == property
+}
+
 // implies reports whether t is an equality that o repeats, or has as one of its alternatives.
 func (t *term) implies(o *term) bool {
 	if o.kind == anyOf {
@@ -88,15 +95,19 @@ func (t *term) implies(o *term) bool {
 // new terms are last. Equalities that fix every property of an index become a single lookup, and a
 // comparison that follows fixed properties becomes a range of that index.
 func (p *planner) withComposites() []*term {
-	composites := p.c.composites()
+	composites := p.catalog.composites()
 	slices.SortStableFunc(composites, func(x, y *entity.Composite) int { return len(y.Keys) - len(x.Keys) })
-	remaining := planner{s: p.s, c: p.c, factors: p.factors}
+	remaining := planner{search: p.search, catalog: p.catalog, factors: p.factors}
 	var narrowest indexRange
 	var narrowed *entity.Composite
 	for _, x := range composites {
-		if r := remaining.compositeRange(x, len(x.Keys)); r.fixed == len(x.Keys) {
+		r := remaining.compositeRange(x, len(x.Keys))
+		if r.fixed == len(x.Keys) {
 			remaining.factors = append(slices.Clip(r.rest), &term{kind: atRun, leaf: &leaf{index: compositeName(x), run: r.prefix}})
-		} else if r.isNarrowed() && r.fixed > narrowest.fixed && !p.s.meter.restricted && !p.hasArrays(x.Keys[r.fixed+1:]) {
+			continue
+		}
+		isNarrowest := r.isNarrowed() && r.fixed > narrowest.fixed
+		if isNarrowest && !p.search.meter.restricted && !p.hasArrays(x.Keys[r.fixed+1:]) {
 			narrowest, narrowed = r, x
 		}
 	}
@@ -104,7 +115,7 @@ func (p *planner) withComposites() []*term {
 		return remaining.factors
 	}
 	// A page keeps the equalities, because it can stream them if the range is large.
-	readsAll := p.s.req.Query.Aggregate != nil && p.s.order.isDefault()
+	readsAll := p.search.req.Query.Aggregate != nil && p.search.order.isDefault()
 	factors := slices.DeleteFunc(slices.Clone(remaining.factors), func(f *term) bool {
 		return (f.kind == inRanges || readsAll && f.isEquality()) && !slices.Contains(narrowest.rest, f)
 	})
@@ -114,6 +125,6 @@ func (p *planner) withComposites() []*term {
 // hasArrays reports whether an entity can have several index entries for the given properties.
 func (p *planner) hasArrays(columns []entity.CompositeKey) bool {
 	return slices.ContainsFunc(columns, func(k entity.CompositeKey) bool {
-		return !cond.IsSystem(k.Property) && !p.c.singleValued(p.c.property(k.Property))
+		return !cond.IsSystem(k.Property) && !p.catalog.singleValued(p.catalog.property(k.Property))
 	})
 }

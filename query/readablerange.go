@@ -21,11 +21,11 @@ func (b *branch) isProvenBy(r *indexRange) bool {
 // isFullyIndexed reports whether every readable entity has all index entries that the query can
 // use. The result does not depend on hidden entities.
 func (p *planner) isFullyIndexed() bool {
-	s := p.s
-	if !p.c.settings.HasPartialEntities {
+	s := p.search
+	if !p.catalog.settings.HasPartialEntities {
 		return true
 	}
-	partial, part := p.partiallyIndexed(), s.collectionState(p.c.c)
+	partial, part := p.partiallyIndexed(), s.collectionState(p.catalog.collection)
 	if part.rule != nil {
 		partial = intersect(partial, *s.readable(part))
 	}
@@ -40,19 +40,20 @@ func (p *planner) isFullyIndexed() bool {
 // walkReadable builds the page from composite indexes if they serve the condition and the whole
 // sort order for every branch. No plan needs to compete in that case. Otherwise it returns false.
 func (p *planner) walkReadable(branches []branch) bool {
-	s := p.s
-	if len(branches) == 0 || len(branches) > s.tune.streams || s.order.isDefault() || s.order.maxStringLen < keys.MaxValue {
+	s := p.search
+	if len(branches) == 0 || len(branches) > s.tune.streams || !s.order.canMergeWalks() {
 		return false
 	}
 	// An array in a hidden entity keeps a comparison of the sort property from limiting the range. It
 	// must not also select a plan that needs more memory.
-	isUnserved := func(t *term) bool {
-		return t.leaf == nil || t.leaf.bounds == nil || t.leaf.property.name != s.order.keys[0].property
-	}
+	isUnserved := func(t *term) bool { return !t.limitsRangeOf(s.order.keys[0].property) }
 	var walks []*orderedWalk
 	for i := range branches {
 		w := p.branchWalk(&branches[i])
-		if w == nil || !branches[i].isProvenBy(&w.indexRange) || slices.ContainsFunc(w.rest, isUnserved) || w.values < len(s.order.keys) {
+		if w == nil || !branches[i].isProvenBy(&w.indexRange) {
+			return false
+		}
+		if slices.ContainsFunc(w.rest, isUnserved) || w.values < len(s.order.keys) {
 			return false
 		}
 		if i > 0 && (w.tieOrder != walks[0].tieOrder || !slices.Equal(w.rest, walks[0].rest)) {
@@ -66,7 +67,7 @@ func (p *planner) walkReadable(branches []branch) bool {
 	walks[0].walk = startMerged(walks)
 	p.readWalk(walks[0], nil, unlimited)
 	for i := range s.rows { // A corrupt index must not grant access to an entity.
-		if !s.admit(p.c.c, &s.rows[i].Entity) {
+		if !s.admit(p.catalog.collection, &s.rows[i].Entity) {
 			s.fail(fault.New(fault.Corrupt, "partition %d: index %s contradicts an entity", s.view.Partition(), walks[0].index))
 			break
 		}
@@ -162,7 +163,7 @@ const (
 // has collected them. It reads them in proportion to planner.mismatches, so a large range adds
 // little to a query whose candidates are few or mostly match.
 type readableRanges struct {
-	p         *planner
+	planner   *planner
 	unread    []keyRange
 	scan      *scan
 	inRange   bool // whether scan is positioned in unread[0]
@@ -176,13 +177,20 @@ func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term
 	if len(p.factors) == 0 {
 		return superset{}, nil
 	}
-	f, useful, unproven := &readableRanges{p: p}, false, map[*term]bool{}
+	f := &readableRanges{planner: p}
+	useful := false
+	unproven := map[*term]bool{}
 	for i := range branches {
 		b, one := &branches[i], p.forBranch(&branches[i])
 		best, isRun := indexRange{used: len(b.terms)}, false
-		for _, x := range p.c.composites() {
+		for _, x := range p.catalog.composites() {
+			r := one.compositeRange(x, len(x.Keys))
+			if !b.isProvenBy(&r) {
+				continue
+			}
 			// Among equal ranges, prefer one that [planner.compositeRuns] does not read already.
-			if r := one.compositeRange(x, len(x.Keys)); b.isProvenBy(&r) && (r.used > best.used || r.used == best.used && isRun && r.isNarrowed()) {
+			winsTie := r.used == best.used && isRun && r.isNarrowed()
+			if r.used > best.used || winsTie {
 				best, isRun = r, r.fixed == len(x.Keys)
 			}
 		}
@@ -202,7 +210,7 @@ func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term
 
 func (f *readableRanges) lowerBound(rank uint64) uint64 {
 	for len(f.unread) > 0 {
-		if f.abandoned || len(f.ranks) >= keysPerMismatch*f.p.mismatches {
+		if f.abandoned || len(f.ranks) >= keysPerMismatch*f.planner.mismatches {
 			return rank
 		}
 		f.readEntry()
@@ -211,7 +219,7 @@ func (f *readableRanges) lowerBound(rank uint64) uint64 {
 }
 
 func (f *readableRanges) readEntry() {
-	s := f.p.s
+	s := f.planner.search
 	if f.inRange {
 		f.inRange = f.scan.next()
 	} else {

@@ -136,7 +136,8 @@ type Page struct {
 	// Aggregation is the result of an aggregate query, whose page has no Rows. It is nil otherwise.
 	Aggregation *Aggregation
 	// Restricted reports whether the query could encounter hidden entities. Examined must then not
-	// affect the response.
+	// affect the response. The field is false for a search that is restricted only because it has
+	// subqueries, joins or "near".
 	Restricted bool
 }
 
@@ -151,7 +152,8 @@ func (p *Page) Truncate(n int) (bool, error) {
 	// The query has finished, so switch to a meter without a budget.
 	p.search.meter = searchMeter{ctx: p.search.meter.ctx, limit: math.MaxInt}
 	pos, err := p.search.positionOf(&p.Rows[n-1])
-	err = cmp.Or(err, p.search.close()) // A join can open iterators.
+	closeErr := p.search.close() // A join can open iterators.
+	err = cmp.Or(err, closeErr)
 	if err != nil {
 		return false, err
 	}

@@ -53,9 +53,12 @@ func (s *search) findUnindexed(part *collectionState) {
 	limit := max(s.tune.maxUnindexed, int(counters.Count/16))
 	names := s.queriedProperties()
 	var seqs []entity.Seq
-	cursor, distinct := &runCursor{s: s}, 0
+	cursor, distinct := &runCursor{search: s}, 0
 	for _, name := range names {
-		if name == "type" || !settings.Plan.Covers(name) || s.err != nil {
+		if s.err != nil {
+			break
+		}
+		if name == "type" || !settings.Plan.Covers(name) {
 			continue
 		}
 		bucket, mark := omissionBucket(settings, name)

@@ -28,17 +28,18 @@ func compositeName(x *entity.Composite) string {
 // for the value that the entity sorts by. If the index has further properties after the sort keys,
 // the iterator still visits each entity once, but ties are not in the correct order.
 func (p *planner) compositeWalk(x *entity.Composite) *orderedWalk {
-	s := p.s
+	s := p.search
 	r := p.compositeRange(x, len(x.Keys))
 	at := r.fixed
 	if at == len(x.Keys) || x.Keys[at].Property != s.order.keys[0].property {
 		return nil
 	}
 	w := &orderedWalk{indexRange: r, index: compositeName(x)}
-	v := &valueWalk{s: s, index: w.index, prefix: r.prefix, bounds: r.keyRange}
+	v := &valueWalk{search: s, index: w.index, prefix: r.prefix, bounds: r.keyRange}
 	for _, key := range s.order.keys {
 		i := at + w.values
-		if i == len(x.Keys) || key.kind == byDistance || key.kind == byType || key.kind == byCollation || key.property != x.Keys[i].Property {
+		isComputed := key.kind == byDistance || key.kind == byType || key.kind == byCollation
+		if isComputed || i == len(x.Keys) || key.property != x.Keys[i].Property {
 			break
 		}
 		back := key.desc != x.Keys[i].Desc

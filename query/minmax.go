@@ -19,11 +19,15 @@ const maxSortedExtremes = 4
 // that runs again; see [Aggregation.remove].
 func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool {
 	settings, err := s.settings(part)
-	if s.fail(err) || len(a.spec.Outputs) > maxSortedExtremes || s.order.circle != nil || part.joins != nil {
+	if s.fail(err) {
+		return false
+	}
+	if len(a.spec.Outputs) > maxSortedExtremes || s.order.circle != nil || part.joins != nil {
 		return false
 	}
 	for _, o := range a.spec.Outputs {
-		if o.Func != ql.Min && o.Func != ql.Max || o.Property == "type" || !settings.Usable(o.Property) {
+		isExtreme := o.Func == ql.Min || o.Func == ql.Max
+		if !isExtreme || o.Property == "type" || !settings.Usable(o.Property) {
 			return false
 		}
 	}
@@ -40,7 +44,11 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 				break
 			}
 		}
-		if s.err != nil || len(rows) == 0 || s.fail(a.add(&rows[0].Entity, s.req.From.Type, uint64(rows[0].Entity.Seq))) {
+		if s.err != nil || len(rows) == 0 {
+			break
+		}
+		first := &rows[0].Entity
+		if s.fail(a.add(first, s.req.From.Type, uint64(first.Seq))) {
 			break
 		}
 		// Sorting compares only a prefix of a long string, but an aggregate compares all of it.
@@ -60,7 +68,9 @@ func (s *search) firstBy(part *collectionState, key ql.SortKey) ([]Row, bool) {
 	original := s.order
 	separate := s.separate
 	defer func() {
-		*s.req, s.order, part.matcher = req, original, nil
+		*s.req = req
+		s.order = original
+		part.matcher = nil
 		s.rows = nil
 		s.bytes = 0
 		s.omissions = nil
@@ -107,8 +117,8 @@ func (e *extremeEntry) offer(encoded []byte, seq entity.Seq, direction int) {
 // addExtremes updates the minimums and maximums of a group from the entities that have its first
 // and last value in the index. It returns false if such a value is truncated.
 func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) bool {
-	s := g.p.s
-	a := g.a
+	s := g.planner.search
+	a := g.aggregation
 	descending := g.columns[g.measuredAt].Desc
 	group, err := a.groupOf(cells)
 	for i, output := range a.computed {
@@ -124,7 +134,7 @@ func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) b
 		if isTruncated(encoded) {
 			return false
 		}
-		if e, found := s.getReadable(entity.End{Collection: g.p.c.c, Seq: holder.seq}); found {
+		if e, found := s.getReadable(entity.End{Collection: g.planner.catalog.collection, Seq: holder.seq}); found {
 			if !s.fail(a.current.read(&e, s.req.From.Type)) && !s.fail(a.accumulate(&group.accumulators[i], output, uint64(e.Seq))) {
 				s.fail(a.current.err)
 			}
