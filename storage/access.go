@@ -21,8 +21,11 @@ func restrictPermissions(fsys FS, dir string, log *slog.Logger) error {
 		return nil
 	}
 	info, err := os.Stat(dir)
-	if err != nil || isPrivate(info) {
+	if err != nil {
 		return err
+	}
+	if isPrivate(info) {
+		return nil
 	}
 	names, err := listContents(fsys, dir)
 	if err != nil {

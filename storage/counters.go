@@ -60,8 +60,11 @@ func ReadReset(r Reader, app entity.AppID, c entity.CounterID, res entity.Resolu
 	var val [10]byte
 	key := keys.AppendBucket(keys.AppendCounterResets(buf[:0], r.Partition(), app, c), res, bucket)
 	raw, ok, err := r.Get(val[:0], key)
-	if err != nil || !ok {
+	if err != nil {
 		return 0, err
+	}
+	if !ok {
+		return 0, nil
 	}
 	n, size := binary.Uvarint(raw)
 	if size <= 0 || size != len(raw) {
@@ -175,8 +178,11 @@ func errCorruptCounter(v *View, key []byte) error {
 // argument.
 func (b *Bucket) applyReset(v *View, app entity.AppID, query *BucketQuery, prefix []byte, sum Sum) error {
 	last, err := ReadReset(v, app, query.Counter.ID, query.Resolution, b.At)
-	if err != nil || last == 0 {
+	if err != nil {
 		return err
+	}
+	if last == 0 {
+		return nil // The bucket was never reset.
 	}
 	b.complete = true
 	if query.Resolution != query.Resolution.Base() {

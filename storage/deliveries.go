@@ -78,8 +78,12 @@ func dueDeliveries(v *View, app entity.AppID, from []byte, notifier, notificatio
 		if !valid {
 			return fault.New(fault.Corrupt, "partition %d: malformed open delivery key %x", v.Partition(), it.Key())
 		}
-		if more, err := f(d); err != nil || !more {
+		more, err := f(d)
+		if err != nil {
 			return err
+		}
+		if !more {
+			return nil
 		}
 	}
 	return it.Err()

@@ -3,6 +3,7 @@ package storage
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -53,7 +54,8 @@ func VerbNames(v *View, app entity.AppID, wanted map[entity.VerbID]bool) (list m
 	for ok := it.First(); ok; ok = it.Next() {
 		_, text, ok := keys.DecodeName(it.Key())
 		n, size := binary.Uvarint(it.Value())
-		if !ok || size != len(it.Value()) || n == 0 || n > 1<<32-1 {
+		inRange := n > 0 && n <= math.MaxUint32
+		if !ok || size != len(it.Value()) || !inRange {
 			return nil, fault.New(fault.Corrupt, "partition %d: malformed dictionary entry at key %x", v.Partition(), it.Key())
 		}
 		if text != "" && wanted[entity.VerbID(n)] {
@@ -106,8 +108,11 @@ func Edges(v *View, app entity.AppID, end entity.End, direction byte, verb entit
 func EdgeCount(r Reader, app entity.AppID, end entity.End, direction byte, verb entity.VerbID) (uint64, error) {
 	var buf, val [64]byte
 	raw, ok, err := r.Get(val[:0], keys.AppendVerb(buf[:0], r.Partition(), app, end, direction, verb))
-	if err != nil || !ok {
+	if err != nil {
 		return 0, err
+	}
+	if !ok {
+		return 0, nil
 	}
 	count, _, ok := DecodeVerbCount(raw)
 	if !ok {
@@ -136,8 +141,11 @@ func Connected(r Reader, app entity.AppID, source entity.End, verb entity.VerbID
 // although the link is still waiting for an [entity.TaskUnlinkDevices] task to remove it.
 func IsRevokedDevice(v *View, app entity.AppID, user, device entity.End) (bool, error) {
 	task, found, err := tables.Tasks.Get(v, entity.EdgeTaskID(entity.TaskUnlinkDevices, app, user, 0))
-	if err != nil || !found {
+	if err != nil {
 		return false, err
+	}
+	if !found {
+		return false, nil // No recovery is removing links.
 	}
 	links, err := entity.DecodeDeviceLinks(task.Body)
 	if err != nil {
@@ -161,8 +169,11 @@ func CollectionName(v *View, app entity.AppID, c entity.CollectionID) (string, b
 	lower, upper := keys.NameRange(v.Partition(), app, 0)
 	err := v.Each(lower, upper, func(key, value []byte) error {
 		text, id, err := decodeDictionaryEntry(v, key, value)
-		if err != nil || text == "" {
+		if err != nil {
 			return err
+		}
+		if text == "" {
+			return nil
 		}
 		at.id = entity.CollectionID(id)
 		v.state.names.putName(at, text)

@@ -52,8 +52,12 @@ func AudienceOf(r Reader, app entity.AppID, f *entity.FanOut) (AudienceEdges, er
 	edges := AudienceEdges{app: app, f: f}
 	var found bool
 	var err error
-	if edges.users, found, err = ReadCollectionID(r, app, users); err != nil || !found {
+	edges.users, found, err = ReadCollectionID(r, app, users)
+	if err != nil {
 		return edges, err
+	}
+	if !found {
+		return edges, nil // The application has no users.
 	}
 	follows, followed, err := inbound(r, app, f.User, following)
 	if err != nil {
@@ -100,8 +104,11 @@ func inbound(r Reader, app entity.AppID, end entity.End, verb string) (entity.Ve
 		return 0, 0, nil
 	}
 	id, found, err := VerbID(r, app, verb)
-	if err != nil || !found {
+	if err != nil {
 		return 0, 0, err
+	}
+	if !found {
+		return 0, 0, nil
 	}
 	n, err := EdgeCount(r, app, end, keys.Inbound, id)
 	return id, n, err

@@ -353,7 +353,8 @@ func (g *gapSkipper) backward(isAdjacent bool) bool {
 
 // record caches the empty range that a move has crossed, if crossing it was expensive.
 func (g *gapSkipper) record(lower, upper []byte, skipped, jumps int) {
-	if skipped < minCachedGap && jumps < 2 || g.it.Error() != nil || *g.recorded >= maxNewSpans {
+	wasCheap := skipped < minCachedGap && jumps < 2
+	if wasCheap || g.it.Error() != nil || *g.recorded >= maxNewSpans {
 		return
 	}
 	if from, to := max(string(lower), string(g.lower)), min(string(upper), string(g.upper)); from < to {

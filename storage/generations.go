@@ -61,7 +61,9 @@ func appendChecksumLine(line []byte) []byte {
 }
 
 func (g *Generations) load(s *Store) error {
-	g.store, g.run, g.mu.Peers = s, rand.Uint64(), map[entity.NodeID]Generation{}
+	g.store = s
+	g.run = rand.Uint64()
+	g.mu.Peers = map[entity.NodeID]Generation{}
 	b, err := readFile(s.fs, s.path(generationsName), maxGenerationsBytes)
 	if isNotExist(err) {
 		return nil

@@ -12,16 +12,25 @@ import (
 func GroupsOf(v *View, app entity.AppID, user entity.ID, limit int) ([]entity.ID, error) {
 	v = v.Transient()
 	users, ok, err := ReadCollectionID(v, app, "users")
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil // The application has no users.
 	}
 	e, ok, err := ReadEntityByID(v, app, users, user)
-	if err != nil || !ok || !e.HasOut {
+	if err != nil {
 		return nil, err
 	}
+	if !ok || !e.HasOut {
+		return nil, nil
+	}
 	verb, ok, err := VerbID(v, app, entity.VerbGroups)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil // No user has ever joined a group.
 	}
 	ends, err := Edges(v, app, entity.End{Collection: users, Seq: e.Seq}, keys.Outbound, verb)
 	if err != nil {

@@ -187,8 +187,11 @@ func (b *Batch) Hint(app entity.AppID, c entity.CollectionID, id entity.ID) (ent
 func (v *View) readByID(app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Entity, bool, error) {
 	if seq, ok := v.state.hints.get(app, c, id); ok {
 		e, found, err := ReadEntity(v, app, c, seq)
-		if err != nil || found && e.ID == id {
+		if err != nil {
 			return e, found, err
+		}
+		if found && e.ID == id {
+			return e, true, nil
 		}
 		v.state.hints.drop(app, id)
 	}

@@ -45,7 +45,8 @@ func DecodeIdentity(b []byte) (Identity, error) {
 		return id, fault.New(fault.Conflict, "data directory has format %q, but this version of Trellis requires %q; "+
 			"migrate the data by running \"trellis export\" with the version that wrote it", lines[0], identityVersion)
 	}
-	if len(lines) != 5 || lines[0] != identityVersion || !strings.HasPrefix(lines[1], "node ") || !strings.HasPrefix(lines[2], "cluster ") {
+	hasFields := len(lines) == 5 && strings.HasPrefix(lines[1], "node ") && strings.HasPrefix(lines[2], "cluster ")
+	if lines[0] != identityVersion || !hasFields {
 		return id, fault.New(fault.Corrupt, "identity file: malformed contents; expected format %q", identityVersion)
 	}
 	id.NodeID = entity.NodeID(lines[1][len("node "):])

@@ -129,8 +129,11 @@ func DecodePropertyStats(b []byte) (stats PropertyStats, ok bool) {
 func ReadPropertyStats(r Reader, app entity.AppID, c entity.StorageID, prop entity.PropertyID) (PropertyStats, error) {
 	var buf, val [32]byte
 	raw, ok, err := r.Get(val[:0], keys.AppendPropertyStats(buf[:0], r.Partition(), app, c, prop))
-	if err != nil || !ok {
+	if err != nil {
 		return PropertyStats{}, err
+	}
+	if !ok {
+		return PropertyStats{}, nil
 	}
 	stats, ok := DecodePropertyStats(raw)
 	if !ok {
@@ -145,8 +148,11 @@ func ReadPresent(r Reader, app entity.AppID, c entity.StorageID, prop entity.Pro
 	var buf [32]byte
 	var val [1 + keys.PresentBlock/8]byte
 	raw, ok, err := r.Get(val[:0], keys.AppendPresent(buf[:0], r.Partition(), app, c, prop, seq))
-	if err != nil || !ok {
+	if err != nil {
 		return Bitmap{}, err
+	}
+	if !ok {
+		return Bitmap{}, nil // No entity in the block has a value.
 	}
 	b, ok := DecodeBitmap(raw)
 	if !ok {

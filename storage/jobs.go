@@ -41,8 +41,11 @@ func EachJob(v *View, app entity.AppID, visit func(entity.Job)) (err error) {
 func JobFiles(v *View, app entity.AppID, job entity.ID, from uint32, limit int) (list []entity.JobFile, err error) {
 	for n := from; len(list) < limit; n++ {
 		f, ok, err := tables.JobFiles.In(app).Of(job).Get(v, n)
-		if err != nil || !ok {
+		if err != nil {
 			return list, err
+		}
+		if !ok {
+			break
 		}
 		list = append(list, f)
 	}

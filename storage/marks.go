@@ -42,8 +42,11 @@ func AppendMark(dst []byte, m Mark) []byte {
 
 // DecodeMark decodes a slot written by [AppendMark]. It returns false if b is malformed.
 func DecodeMark(b []byte) (m Mark, ok bool) {
-	if len(b) != markSize || binary.BigEndian.Uint32(b) != markMagic || binary.BigEndian.Uint32(b[24:]) != 0 ||
-		binary.BigEndian.Uint32(b[28:]) != crc32.Checksum(b[:28], castagnoli()) {
+	if len(b) != markSize || binary.BigEndian.Uint32(b) != markMagic {
+		return m, false
+	}
+	padding := binary.BigEndian.Uint32(b[24:])
+	if padding != 0 || binary.BigEndian.Uint32(b[28:]) != crc32.Checksum(b[:28], castagnoli()) {
 		return m, false
 	}
 	m.Partition = entity.Partition(binary.BigEndian.Uint32(b[4:]))

@@ -26,8 +26,11 @@ func InitialSettings(r Reader, app entity.AppID, collection string) (entity.Sett
 		s.Modeled = s.Model.Renamed
 	}
 	defaults, _, err := tables.CollectionDefaults.In(app).Get(r)
-	if err != nil || defaults.IsZero() {
+	if err != nil {
 		return s, err
+	}
+	if defaults.IsZero() {
+		return s, nil
 	}
 	defaults.ApplyTo(collection, &s)
 	a, _, err := tables.AppModel.In(app).Get(r)
@@ -163,8 +166,12 @@ func RoleIn(r Reader, app entity.AppID, user, group entity.ID) (string, error) {
 	if err != nil || !ok {
 		return "", err
 	}
-	if _, ok, err = Connected(r, app, source, verb, target); err != nil || !ok {
+	_, isMember, err := Connected(r, app, source, verb, target)
+	if err != nil {
 		return "", err
+	}
+	if !isMember {
+		return "", nil
 	}
 	role, ok, err := tables.TeamRoles.In(app).Of(source).Get(r, target)
 	if !ok {
@@ -177,8 +184,11 @@ func RoleIn(r Reader, app entity.AppID, user, group entity.ID) (string, error) {
 func RolesOf(v *View, app entity.AppID, user entity.ID) (map[entity.ID]string, error) {
 	roles := make(map[entity.ID]string)
 	end, ok, err := LocateID(v, app, user)
-	if err != nil || !ok {
+	if err != nil {
 		return roles, err
+	}
+	if !ok {
+		return roles, nil
 	}
 	return roles, tables.Each(cachingScanner{v}, tables.TeamRoles.In(app).Of(end), func(_ entity.End, role entity.TeamRole) {
 		roles[role.Team] = role.Role
@@ -208,14 +218,20 @@ func InvitationValid(r Reader, app entity.AppID, i *entity.Invitation, teams *en
 // with the given hash.
 func ReadInvitation(r Reader, app entity.AppID, address entity.AddressHash, id entity.ID) (i entity.Invitation, ok bool, err error) {
 	team, ok, err := tables.ReceivedInvitations.In(app).Of(address).Get(r, id)
-	if err != nil || !ok {
+	if err != nil {
 		return i, false, err
 	}
-	i, ok, err = tables.Invitations.In(app).Of(team).Get(r, address)
-	if err == nil && (!ok || i.ID != id) {
-		err = fault.New(fault.Corrupt, "partition %d: address index of application %d refers to missing invitation %s", r.Partition(), app, id)
+	if !ok {
+		return i, false, nil
 	}
-	return i, err == nil, err
+	i, ok, err = tables.Invitations.In(app).Of(team).Get(r, address)
+	if err != nil {
+		return i, false, err
+	}
+	if !ok || i.ID != id {
+		return i, false, fault.New(fault.Corrupt, "partition %d: address index of application %d refers to missing invitation %s", r.Partition(), app, id)
+	}
+	return i, true, nil
 }
 
 // HasVerified reports whether a user has verified the given email address.

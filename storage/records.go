@@ -96,7 +96,8 @@ func readNumber(r Reader, app entity.AppID, owner entity.StorageID, text string)
 	if !ok {
 		return 0, false, fault.New(fault.Corrupt, "partition %d: malformed ID for name %q in dictionary %d of application %d", r.Partition(), text, owner, app)
 	}
-	if cacheable && (owner == 0 || owner == keys.Verbs || IsPermanentName(text, n)) {
+	isCollectionOrVerb := owner == 0 || owner == keys.Verbs
+	if cacheable && (isCollectionOrVerb || IsPermanentName(text, n)) {
 		view.state.names.put(cacheKey, n)
 	}
 	return n, true, nil
@@ -123,8 +124,11 @@ func ReadCollection(r Reader, app entity.AppID, name string) (Collection, bool, 
 	var buf [32]byte
 	var val [3 * binary.MaxVarintLen64]byte
 	raw, ok, err := r.Get(val[:0], keys.AppendCollection(buf[:0], r.Partition(), app, c.ID))
-	if err != nil || !ok {
-		return c, err == nil, err
+	if err != nil {
+		return c, false, err
+	}
+	if !ok {
+		return c, true, nil // The counters still have their initial values.
 	}
 	if !c.decodeCounters(raw) {
 		return Collection{}, false, fault.New(fault.Corrupt, "partition %d: malformed counters for collection %d of application %d", r.Partition(), c.ID, app)
@@ -245,8 +249,11 @@ func ReadEntityByID(r Reader, app entity.AppID, c entity.CollectionID, id entity
 // readByUUIDIndex implements [ReadEntityByID] with two lookups.
 func readByUUIDIndex(r Reader, app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Entity, bool, error) {
 	end, found, err := LocateID(r, app, id)
-	if err != nil || !found || end.Collection != c {
+	if err != nil {
 		return entity.Entity{}, false, err
+	}
+	if !found || end.Collection != c {
+		return entity.Entity{}, false, nil
 	}
 	return readReferenced(r, app, c, end.Seq)
 }
@@ -280,8 +287,11 @@ func ReadEntityByAlias(r Reader, app entity.AppID, c entity.CollectionID, proper
 // not found. So is a token whose session does not belong to the account's [entity.SessionEpoch].
 func ReadSessionToken(r Reader, app entity.AppID, hash [32]byte) (entity.Token, bool, error) {
 	t, ok, err := tables.Tokens.In(app).Get(r, hash)
-	if err != nil || !ok || t.Purpose != entity.TokenAccess {
+	if err != nil {
 		return t, ok, err
+	}
+	if !ok || t.Purpose != entity.TokenAccess {
+		return t, ok, nil
 	}
 	if t.First != [32]byte{} {
 		_, ok, err = tables.Tokens.In(app).Get(r, t.First)
@@ -295,8 +305,11 @@ func ReadSessionToken(r Reader, app entity.AppID, hash [32]byte) (entity.Token, 
 // inCurrentEpoch reports whether a session is valid in the account's [entity.SessionEpoch].
 func inCurrentEpoch(r Reader, app entity.AppID, account entity.ID, first [32]byte) (bool, error) {
 	epoch, _, err := tables.SessionEpochs.In(app).Get(r, account)
-	if err != nil || epoch == 0 {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if epoch == 0 {
+		return true, nil
 	}
 	s, _, err := tables.Sessions.In(app).Of(account).Get(r, entity.SessionID(first))
 	return err == nil && s.Epoch == uint64(epoch), err
@@ -305,8 +318,11 @@ func inCurrentEpoch(r Reader, app entity.AppID, account entity.ID, first [32]byt
 // ReadDetails returns the details of a command's outcome, which are empty if none are stored.
 func ReadDetails(r tables.Reader, app entity.AppID, request [16]byte) (entity.Details, error) {
 	head, found, err := tables.DetailsHead.In(app).Get(r)
-	if err != nil || !found {
+	if err != nil {
 		return entity.Details{}, err
+	}
+	if !found {
+		return entity.Details{}, nil
 	}
 	details, found, err := tables.Details.In(app).Of(head.Generation).Get(r, request)
 	if err == nil && !found {

@@ -54,7 +54,8 @@ type cachingScanner struct{ *View }
 // While is like [View.While].
 func (s cachingScanner) While(lower, upper []byte, visit func(key, value []byte) (bool, error)) error {
 	isCurrent := func() bool { return s.part.isCommitted(s.snapshot) }
-	if !inPartition(lower, s.p) || len(cachedPrefix(lower)) != len(lower) || !bytes.Equal(upper, keys.Successor(lower)) || !isCurrent() {
+	isCacheableRange := inPartition(lower, s.p) && len(cachedPrefix(lower)) == len(lower) && bytes.Equal(upper, keys.Successor(lower))
+	if !isCacheableRange || !isCurrent() {
 		return s.View.While(lower, upper, visit)
 	}
 	if r, ok := s.state.rows.get(lower); ok && isCurrent() {
@@ -96,8 +97,12 @@ func (s cachingScanner) visitEntries(r row, visit func(key, value []byte) (bool,
 		if err := s.collect(len(key) + len(value)); err != nil {
 			return err
 		}
-		if more, err := visit(key, value); err != nil || !more {
+		more, err := visit(key, value)
+		if err != nil {
 			return err
+		}
+		if !more {
+			break
 		}
 	}
 	return nil

@@ -51,8 +51,11 @@ func TasksOf(v *View, app entity.AppID, limit int) (list []entity.Task, more boo
 			return nil, false, err
 		}
 		list, more, err = tasksOf(v, it, app, list, limit)
-		if err = errors.Join(err, it.Close()); err != nil || more {
+		if err := errors.Join(err, it.Close()); err != nil {
 			return list, more, err
+		}
+		if more {
+			return list, true, nil
 		}
 	}
 	return list, false, nil

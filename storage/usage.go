@@ -23,8 +23,11 @@ func EachUsage(v *View, from entity.AppID, visit func(app entity.AppID, u entity
 	for ok := it.First(); ok; {
 		app, _ := keys.AppOf(it.Key())
 		u, enabled, err := tables.Usage.In(app).Get(v)
-		if err != nil || !visit(app, u, enabled) {
+		if err != nil {
 			return err
+		}
+		if !visit(app, u, enabled) {
+			return nil
 		}
 		_, next := keys.AppRange(p, app)
 		ok = it.SeekGE(next)

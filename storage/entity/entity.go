@@ -102,7 +102,11 @@ func HashID(parts ...[]byte) ID {
 // any other format.
 func ParseID(s string) (ID, bool) {
 	var id ID
-	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
+	if len(s) != 36 {
+		return ID{}, false
+	}
+	hasDashes := s[8] == '-' && s[13] == '-' && s[18] == '-' && s[23] == '-'
+	if !hasDashes {
 		return ID{}, false
 	}
 	j := 0

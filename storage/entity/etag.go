@@ -50,12 +50,16 @@ func ParseETag(text string) (t ETag, ok bool) {
 		return ETag{}, false
 	}
 	r, err := strconv.ParseUint(rev, 36, 64)
-	if err == nil {
-		t.Rev = Seq(r)
-		t.Modified, err = strconv.ParseInt(modified, 36, 64)
-	}
-	if err != nil || !strings.EqualFold(t.String(), text) {
+	if err != nil {
 		return ETag{}, false
+	}
+	t.Rev = Seq(r)
+	t.Modified, err = strconv.ParseInt(modified, 36, 64)
+	if err != nil {
+		return ETag{}, false
+	}
+	if !strings.EqualFold(t.String(), text) {
+		return ETag{}, false // A number has a redundant sign or leading zeros.
 	}
 	return t, true
 }

@@ -52,8 +52,12 @@ func parseHardFloat(s string) (float64, bool) {
 	digits := strings.TrimLeft(whole+fraction, "0")
 	exponent -= len(fraction)
 	magnitude := max(exponent+len(digits), -exponent-len(digits))
-	if digits == "" || len(digits) > maxHardDigits || magnitude > maxHardMagnitude || strings.Trim(digits, "0123456789") != "" ||
-		len(digits) <= maxShortMantissa && magnitude <= maxEasyMagnitude {
+	isEasy := len(digits) <= maxShortMantissa && magnitude <= maxEasyMagnitude
+	exceedsLimits := len(digits) > maxHardDigits || magnitude > maxHardMagnitude
+	if isEasy || exceedsLimits {
+		return 0, false
+	}
+	if digits == "" || strings.Trim(digits, "0123456789") != "" {
 		return 0, false
 	}
 

@@ -60,7 +60,10 @@ func ParseServerID(s string) (Replica, bool) {
 		return Replica{}, false
 	}
 	n, err := strconv.ParseUint(number, 10, 32)
-	if err != nil || n == 0 {
+	if err != nil {
+		return Replica{}, false
+	}
+	if n == 0 {
 		return Replica{}, false
 	}
 	return Replica{Node: NodeID(node), Number: uint32(n)}, true

@@ -257,8 +257,11 @@ func (m *Model) HasAction(action DeleteAction) bool {
 // optional part, and Renamed); the string lists ReadOnly, Immutable, Hidden, Public and Search;
 // Defaults; the lists of keys, references and sequences; and the optional parts.
 func (m *Model) Fields(c *record.Codec) {
-	hasThumbnails, hasGuestBytes := len(m.Thumbnails) > 0, m.GuestBytes > 0
-	hasLists, hasExactKeys, hasTail := m.HasLists(), len(m.ExactKeys) > 0, m.hasTail()
+	hasThumbnails := len(m.Thumbnails) > 0
+	hasGuestBytes := m.GuestBytes > 0
+	hasLists := m.HasLists()
+	hasExactKeys := len(m.ExactKeys) > 0
+	hasTail := m.hasTail()
 	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes, &hasLists, &hasExactKeys, &m.Renamed, &hasTail)
 	c.TextList(&m.ReadOnly, &m.Immutable, &m.Hidden, &m.Public, &m.Search)
 	c.Text(&m.Defaults)

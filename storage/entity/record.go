@@ -87,7 +87,9 @@ func DecodeRecord(b []byte) (Entity, error) {
 		return Entity{}, fault.New(fault.Corrupt, "entity record %s has an invalid length", e.ID)
 	}
 	e.Modified = e.Created + age
-	e.Seq, e.Rev, e.Generation = Seq(seq), Seq(seq+delta), uint32(generation)
+	e.Seq = Seq(seq)
+	e.Rev = Seq(seq + delta)
+	e.Generation = uint32(generation)
 	e.JSON = b
 	return e, nil
 }

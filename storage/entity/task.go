@@ -114,11 +114,15 @@ func ValidTaskKind(kind string) bool {
 		return false
 	}
 	for _, c := range []byte(kind) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' {
+		if !isLowerOrDigit(c) && c != '-' {
 			return false
 		}
 	}
 	return true
+}
+
+func isLowerOrDigit(c byte) bool {
+	return 'a' <= c && c <= 'z' || '0' <= c && c <= '9'
 }
 
 // Fields encodes or decodes the task: a version byte; State and Priority (1 byte each); ID (16

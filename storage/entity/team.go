@@ -29,7 +29,7 @@ const (
 // digits, hyphens and underscores.
 func ValidTeamRole(name string) bool {
 	for _, c := range []byte(name) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' {
+		if !isLowerOrDigit(c) && c != '-' && c != '_' {
 			return false
 		}
 	}

@@ -38,7 +38,8 @@ func Int(i int64) Number {
 	if i >= -maxExact && i <= maxExact {
 		return Number{Float: f}
 	}
-	if i > 0 && (f >= 1<<63 || int64(f) > i) || i < 0 && int64(f) < i {
+	roundedAwayFromZero := i > 0 && (f >= 1<<63 || int64(f) > i) || i < 0 && int64(f) < i
+	if roundedAwayFromZero {
 		f = math.Nextafter(f, 0)
 	}
 	return Number{Float: f, Rest: int16(i - int64(f))}

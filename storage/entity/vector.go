@@ -36,7 +36,10 @@ func ParseVector(buffer Vector, text string) (Vector, error) {
 	}
 	v := slices.Grow(buffer[:0], vectorHeader+n)[:vectorHeader+n]
 	decoded, err := encoding.Decode(v[vectorHeader:], []byte(text))
-	if err != nil || encoding.EncodedLen(decoded) != len(text) { // The decoder skips line breaks.
+	if err != nil {
+		return nil, errVectorEncoding
+	}
+	if encoding.EncodedLen(decoded) != len(text) { // The decoder skips line breaks.
 		return nil, errVectorEncoding
 	}
 	squares := v.dot(v)

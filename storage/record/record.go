@@ -247,7 +247,10 @@ func (c *Codec) Bytes(list ...*[]byte) {
 		if !c.reading {
 			c.put(uint64(len(*v)))
 			c.b = append(c.b, *v...)
-		} else if *v = c.take(c.uvarint()); len(*v) == 0 {
+			continue
+		}
+		*v = c.take(c.uvarint())
+		if len(*v) == 0 {
 			*v = nil
 		}
 	}
@@ -279,7 +282,10 @@ func (c *Codec) TextList(lists ...*[]string) {
 func (c *Codec) Rest(v *[]byte) {
 	if !c.reading {
 		c.b = append(c.b, *v...)
-	} else if *v = c.take(uint64(len(c.b))); len(*v) == 0 {
+		return
+	}
+	*v = c.take(uint64(len(c.b)))
+	if len(*v) == 0 {
 		*v = nil
 	}
 }

@@ -355,7 +355,9 @@ func (rec *record) counter() (*Line, error) {
 	if c.Name == "" {
 		return nil, fault.New(fault.IllegalArgument, "counter name is missing")
 	}
-	if !ok || c.Resets == 0 && len(rec.Buckets)+len(rec.Cleared) > 0 || c.Resets > 0 && len(rec.Minutes) > 0 {
+	hasBucketsWithoutReset := c.Resets == 0 && len(rec.Buckets)+len(rec.Cleared) > 0
+	hasMinutesAfterReset := c.Resets > 0 && len(rec.Minutes) > 0
+	if !ok || hasBucketsWithoutReset || hasMinutesAfterReset {
 		return nil, fault.New(fault.IllegalArgument, "counter %.60q has an invalid bucket", c.Name)
 	}
 	return &Line{Kind: KindCounter, Counter: c}, nil

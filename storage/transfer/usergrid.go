@@ -47,16 +47,20 @@ func parseUsergrid(raw []byte, key, typ string) (*Line, error) {
 		return nil, fault.Wrap(err, fault.JSONParse, "invalid JSON: %.200s", err.Error())
 	}
 	owner, keyed := entity.ParseID(key)
-	var err error
 	if keyed {
-		err = checkLists(raw)
+		if err := checkLists(raw); err != nil {
+			return nil, err
+		}
 	} else if o["uuid"] == nil {
-		err = cmp.Or(checkLists(raw, "Metadata", "entity"), checkValueCount(countMembers(o["Metadata"])+countMembers(o["entity"])))
+		if err := checkLists(raw, "Metadata", "entity"); err != nil {
+			return nil, err
+		}
+		if err := checkValueCount(countMembers(o["Metadata"]) + countMembers(o["entity"])); err != nil {
+			return nil, err
+		}
 	}
-	if err != nil {
-		return nil, err
-	}
-	switch typ = cmp.Or(key, typ); {
+	typ = cmp.Or(key, typ)
+	switch {
 	case keyed:
 		return parseRelatedData(owner, o)
 	case len(o) == 0:
@@ -334,7 +338,8 @@ func (l *Line) addSubCollections(lists object) error {
 	return l.eachList(lists, func(name string, ids []entity.ID) error {
 		name = strings.ToLower(name)
 		typ := singular(l.Entity.Collection)
-		if (typ == "user" || typ == "group") && (name == ListFeed || name == ListOutbox) {
+		hasActivities := typ == "user" || typ == "group"
+		if hasActivities && (name == ListFeed || name == ListOutbox) {
 			for part := range slices.Chunk(ids, MaxActivities) {
 				l.ensureExtras().Feeds = append(l.ensureExtras().Feeds, Feed{Collection: l.Entity.Collection, ID: l.Entity.ID, List: name, Activities: part})
 			}
@@ -428,7 +433,11 @@ func (l *Line) addCredentials(raw json.RawMessage) error {
 	if err := json.Unmarshal(raw, &stored); err != nil {
 		return fault.New(fault.IllegalArgument, "credentials of entity %s are malformed", l.Entity.ID)
 	}
-	if stored.Password == nil || stored.Password.Secret == "" || singular(l.Entity.Collection) != "user" && l.Entity.Collection != "" {
+	if stored.Password == nil || stored.Password.Secret == "" {
+		return nil
+	}
+	mayBeUser := singular(l.Entity.Collection) == "user" || l.Entity.Collection == ""
+	if !mayBeUser {
 		return nil
 	}
 	hash, err := stored.Password.Hash()
