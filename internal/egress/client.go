@@ -35,7 +35,8 @@ const MaxValues = 8192
 // body, not counting the first value of the body.
 func CountValues(text []byte) (n int) {
 	for _, c := range text {
-		if c == ',' || c == '[' || c == '{' || c == '&' {
+		switch c {
+		case ',', '[', '{', '&':
 			n++
 		}
 	}

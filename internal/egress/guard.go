@@ -60,10 +60,16 @@ func (e Exceptions) allows(address string) bool {
 	return slices.ContainsFunc(e, func(entry string) bool { return entry == "true" || strings.EqualFold(entry, address) })
 }
 
+var errNotLoopback = errors.New("address is not a loopback address")
+
 // onlyLoopback is a net.Dialer Control function that rejects all addresses of other machines.
 func onlyLoopback(_, address string, _ syscall.RawConn) error {
-	if at, err := netip.ParseAddrPort(address); err != nil || !at.Addr().IsLoopback() {
-		return errors.New("address is not a loopback address")
+	at, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return errNotLoopback
+	}
+	if !at.Addr().IsLoopback() {
+		return errNotLoopback
 	}
 	return nil
 }

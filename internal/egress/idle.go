@@ -132,9 +132,12 @@ type DialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 func TrackDials(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
-		l, ok := ctx.Value(leaseKey{}).(*lease)
-		if err != nil || !ok {
+		if err != nil {
 			return conn, err
+		}
+		l, ok := ctx.Value(leaseKey{}).(*lease)
+		if !ok {
+			return conn, nil
 		}
 		c := &trackedConn{Conn: conn}
 		l.add(c)

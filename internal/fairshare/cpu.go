@@ -98,14 +98,24 @@ func (b *ResourceBudget) releaseSlot() bool {
 // Yield lets urgent work and waiting clients run, and then continues with a CPU slot. A long
 // computation must call it every few milliseconds. It returns [ErrNoCPU] if ctx is canceled.
 func (b *ResourceBudget) Yield(ctx context.Context) error {
-	var err error
-	if r := b.resources; r != nil && (r.CPU.hasWaiters() || r.Urgent != nil && r.Urgent()) {
-		err = b.Pause(ctx, func() { b.awaitUrgent(ctx) })
+	if b.shouldYield() {
+		if err := b.Pause(ctx, func() { b.awaitUrgent(ctx) }); err != nil {
+			return ErrNoCPU
+		}
 	}
-	if err != nil || ctx.Err() != nil {
+	if ctx.Err() != nil {
 		return ErrNoCPU
 	}
 	return b.Acquire(ctx)
+}
+
+// shouldYield reports whether another client or urgent work is waiting for the CPU.
+func (b *ResourceBudget) shouldYield() bool {
+	r := b.resources
+	if r == nil {
+		return false
+	}
+	return r.CPU.hasWaiters() || r.Urgent != nil && r.Urgent()
 }
 
 // Pause calls f, which may block, without the budget's CPU slot. If the budget had a slot, Pause

@@ -64,7 +64,11 @@ func (p *Pool) grant(c *claim, lowMemory bool) bool {
 	if c.isNew {
 		share = admitShare
 	}
-	if !p.fits(c.budget.client, c.bytes, share, lowMemory) && !p.mayFinish(c) && (lowMemory || !p.mayOverdraw(c)) {
+	allowed := p.fits(c.budget.client, c.bytes, share, lowMemory) || p.mayFinish(c)
+	if !allowed && !lowMemory {
+		allowed = p.mayOverdraw(c)
+	}
+	if !allowed {
 		return false
 	}
 	p.resize(c.budget, c.bytes)

@@ -130,7 +130,10 @@ func constantTimeEqual(a []byte, b string) bool { return subtle.ConstantTimeComp
 // splitHash returns no steps if the hash is malformed or exceeds a limit.
 func splitHash(hash string) (steps []string, salt, secret string) {
 	list := strings.SplitN(strings.TrimPrefix(hash, prefix), "$", 3)
-	if !Is(hash) || len(list) != 3 || len(hash) > maxHashBytes || strings.Count(list[0], ",") >= maxSteps {
+	if !Is(hash) || len(list) != 3 {
+		return nil, "", ""
+	}
+	if len(hash) > maxHashBytes || strings.Count(list[0], ",") >= maxSteps {
 		return nil, "", ""
 	}
 	return strings.Split(list[0], ","), decodeBase64(list[1]), list[2]

@@ -365,7 +365,9 @@ func validBucket(name string) bool {
 	for i := range len(name) {
 		c := name[i]
 		inner := i > 0 && i < len(name)-1
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && (!inner || c != '.' && c != '-') {
+		isAlphanumeric := 'a' <= c && c <= 'z' || '0' <= c && c <= '9'
+		isSeparator := inner && (c == '.' || c == '-')
+		if !isAlphanumeric && !isSeparator {
 			return false
 		}
 	}

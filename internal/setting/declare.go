@@ -84,7 +84,10 @@ func (s *Setting) declare(all List) (err error) {
 func (s *Setting) parseRange(bounds string) bool {
 	parseBound := func(text string) float64 {
 		value, err := s.parse(text)
-		if text == "" || err != nil || !reflect.ValueOf(value).CanConvert(reflect.TypeFor[float64]()) {
+		if err != nil {
+			return math.NaN()
+		}
+		if text == "" || !reflect.ValueOf(value).CanConvert(reflect.TypeFor[float64]()) {
 			return math.NaN()
 		}
 		return toFloat(value)

@@ -35,10 +35,19 @@ type Config struct {
 
 // Check returns an error if the URL or the sample ratio is invalid.
 func (c *Config) Check() error {
-	if at, err := url.Parse(c.URL); err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" {
+	if !isHTTPURL(c.URL) {
 		return fmt.Errorf("invalid collector URL %q: must be an HTTP or HTTPS URL, such as http://127.0.0.1:4318", c.URL)
 	}
 	return setting.Of(c).Check()
+}
+
+// isHTTPURL reports whether text is an HTTP or HTTPS URL with a host.
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	return u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }
 
 // Tracer creates spans for requests. It is safe for concurrent use. A nil Tracer records nothing.

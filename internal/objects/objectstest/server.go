@@ -134,7 +134,10 @@ func validSignature(r *http.Request) bool {
 		fields[name] = value
 	}
 	scope := strings.Split(fields["Credential"], "/")
-	if scheme != "AWS4-HMAC-SHA256" || len(scope) != 5 || scope[0] != AccessKey || scope[2] != Region || scope[3] != "s3" || scope[4] != "aws4_request" {
+	if scheme != "AWS4-HMAC-SHA256" || len(scope) != 5 {
+		return false
+	}
+	if !slices.Equal(scope, []string{AccessKey, scope[1], Region, "s3", "aws4_request"}) { // scope[1] is the date.
 		return false
 	}
 	names := strings.Split(fields["SignedHeaders"], ";")
@@ -144,7 +147,10 @@ func validSignature(r *http.Request) bool {
 	payload := r.Header.Get("X-Amz-Content-Sha256")
 	if !strings.HasPrefix(payload, "STREAMING-") && payload != "UNSIGNED-PAYLOAD" {
 		body, err := io.ReadAll(r.Body)
-		if err != nil || hexHash(body) != payload {
+		if err != nil {
+			return false
+		}
+		if hexHash(body) != payload {
 			return false
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
