@@ -45,8 +45,11 @@ func (e apiError) Error() string { return fmt.Sprintf("status %d: %s", e.status,
 
 // check converts an error response to an error.
 func check[R response](resp R, err error) (R, error) {
-	if err != nil || resp.StatusCode() == http.StatusOK {
+	if err != nil {
 		return resp, err
+	}
+	if resp.StatusCode() == http.StatusOK {
+		return resp, nil
 	}
 	failure := apiError{status: resp.StatusCode()}
 	if body := resp.GetJSONDefault(); body != nil {

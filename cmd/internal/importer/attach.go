@@ -117,8 +117,11 @@ func (a *attachment) putChunks(put LineFunc) error {
 		if _, err := io.ReadFull(r, d.Bytes); err != nil {
 			return errors.Join(errors.New("file changed during import"), err)
 		}
-		if err := put(a.at, transfer.MarshalLine(&transfer.Line{Kind: transfer.KindData, Data: &d})); err != nil || d.Last() {
+		if err := put(a.at, transfer.MarshalLine(&transfer.Line{Kind: transfer.KindData, Data: &d})); err != nil {
 			return err
+		}
+		if d.Last() {
+			return nil
 		}
 		d.Offset += chunkBytes
 	}

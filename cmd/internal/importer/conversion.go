@@ -80,8 +80,11 @@ func Convert(ctx context.Context, out io.Writer, from string, read func(*Spool) 
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := encoder.Encode(r); err != nil || r.Kind == kindLine {
+		if err := encoder.Encode(r); err != nil {
 			return err
+		}
+		if r.Kind == kindLine {
+			return nil
 		}
 		return buffered.Flush()
 	}

@@ -106,7 +106,10 @@ func (r Restriction) Settings(current *Settings) map[string]any {
 	}
 	if schema.IsData(r.Collection, 0) {
 		// In the source systems, name and owner are ordinary fields.
-		settings["stamp"], settings["uniqueName"], settings["unique"], settings["references"] = nil, false, m.Unique, m.References
+		settings["stamp"] = nil
+		settings["uniqueName"] = false
+		settings["unique"] = m.Unique
+		settings["references"] = m.References
 	}
 	return settings
 }
@@ -219,8 +222,10 @@ func (r Restriction) String() string {
 // Collections that cannot have rules are ignored; see [Spool.OwnerModeReason].
 func (s *Spool) Restrict(collection string, a Access) {
 	t, err := schema.Of(collection)
-	// An invalid collection needs no rules, because the server rejects all of its entities.
-	if err != nil || t.NoRowRules || !t.Supported {
+	if err != nil {
+		return // An invalid collection needs no rules, because the server rejects all of its entities.
+	}
+	if t.NoRowRules || !t.Supported {
 		return
 	}
 	reasons := slices.Clone(a.Reasons)

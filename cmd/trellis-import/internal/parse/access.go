@@ -50,7 +50,10 @@ func (c *class) convertACL(acl any, properties object) (isPublic bool) {
 				c.spool.Note("ACLs grant no access to the role %s, because it is missing from the input", name)
 				continue
 			}
-			read, write, value, c.acls.hasGroups = aclReadGroups, aclWriteGroups, group.String(), true
+			read = aclReadGroups
+			write = aclWriteGroups
+			value = group.String()
+			c.acls.hasGroups = true
 		} else if principal != "*" {
 			id := entityID(userClass, principal)
 			if _, exists := c.objects[id]; !exists {

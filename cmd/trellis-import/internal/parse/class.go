@@ -100,8 +100,10 @@ func (c *class) scan() error {
 	}
 	c.properties = importer.NewProperties(c.collection, added...)
 	for column := range c.columns {
-		if _, isRelation := c.relationTarget(column); !isRelation && !slices.Contains([]string{"createdAt", "updatedAt"}, column) &&
-			(c.name != userClass || !slices.Contains([]string{"password", "bcryptPassword", "authData", "sessionToken"}, column)) {
+		_, isRelation := c.relationTarget(column)
+		isTimestamp := column == "createdAt" || column == "updatedAt"
+		isCredential := c.name == userClass && slices.Contains([]string{"password", "bcryptPassword", "authData", "sessionToken"}, column)
+		if !isRelation && !isTimestamp && !isCredential {
 			c.properties.Observe(column, nil)
 		}
 	}

@@ -97,6 +97,8 @@ func (j *jsonReader) array() error {
 	return err
 }
 
+var errResultsNotArray = errors.New("results must be an array")
+
 // object reads the rest of a top-level object, which is either a Parse object or an API response.
 // It streams the results of a response, because they may not fit in memory.
 func (j *jsonReader) object() error {
@@ -115,8 +117,12 @@ func (j *jsonReader) object() error {
 			members[key] = value
 			continue
 		}
-		if token, err := j.Token(); err != nil || token != json.Delim('[') {
-			return errors.Join(errors.New("results must be an array"), err)
+		token, err = j.Token()
+		if err != nil {
+			return errors.Join(errResultsNotArray, err)
+		}
+		if token != json.Delim('[') {
+			return errResultsNotArray
 		}
 		if err := j.array(); err != nil {
 			return err

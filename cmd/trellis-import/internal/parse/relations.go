@@ -24,7 +24,10 @@ func (r *reader) relationOf(table string) (owner *class, column string) {
 	separator := rest[:1]
 	for _, name := range slices.Sorted(maps.Keys(r.classes)) {
 		key, ok := strings.CutSuffix(rest[1:], separator+name)
-		if _, known := r.classes[name].relationTarget(key); ok && key != "" && (known || owner == nil) {
+		if !ok || key == "" {
+			continue
+		}
+		if _, known := r.classes[name].relationTarget(key); known || owner == nil {
 			owner, column = r.classes[name], key
 		}
 	}

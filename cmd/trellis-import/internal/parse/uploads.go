@@ -54,7 +54,8 @@ func (r *reader) readGridFS() error {
 			}
 		}
 		delete(chunks, id)
-		if err != nil || missing != 0 || name == "" {
+		isComplete := err == nil && missing == 0
+		if !isComplete || name == "" {
 			return rejection(fmt.Sprintf("file %q is incomplete in %s", name, gridChunks))
 		}
 		contentType, _ := o["contentType"].(string)

@@ -78,7 +78,10 @@ func (r *reader) target(value any) (transfer.EdgeEnd, bool) {
 	v, _ := value.(object)
 	name, _ := v["className"].(string)
 	id, _ := v["objectId"].(string)
-	if t := typeOf(value); t != "Pointer" && t != "Object" || id == "" || name == "" || slices.Contains(serverClasses, name) {
+	if t := typeOf(value); t != "Pointer" && t != "Object" {
+		return transfer.EdgeEnd{}, false
+	}
+	if id == "" || name == "" || slices.Contains(serverClasses, name) {
 		return transfer.EdgeEnd{}, false
 	}
 	// If the class is not in the input, an earlier import may have created the entity. An empty

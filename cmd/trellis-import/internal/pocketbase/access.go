@@ -184,9 +184,12 @@ func isCaller(token fexpr.Token) bool {
 
 // compare converts one comparison. It returns nil if the comparison has no equivalent.
 func (t *translator) compare(e fexpr.Expr) importer.Condition {
-	left, right, operator := e.Left, e.Right, string(e.Op)
+	left, right := e.Left, e.Right
+	operator := string(e.Op)
 	if isCaller(left) {
-		if operator == "!=" && right.Type == fexpr.TokenText && right.Literal == "" || operator == "!=" && right.Type == fexpr.TokenIdentifier && right.Literal == "null" {
+		isEmpty := right.Type == fexpr.TokenText && right.Literal == ""
+		isNull := right.Type == fexpr.TokenIdentifier && right.Literal == "null"
+		if operator == "!=" && (isEmpty || isNull) {
 			return importer.SignedIn()
 		}
 		left, right = right, left

@@ -108,7 +108,10 @@ func collectionOf(row map[string]any) (*collection, error) {
 func (c *collection) addImplicitFields() {
 	implicit := map[string]string{"id": "text", "created": "autodate", "updated": "autodate"}
 	if c.isAuth() {
-		implicit["username"], implicit["email"], implicit["emailVisibility"], implicit["verified"] = "text", "email", "bool", "bool"
+		implicit["username"] = "text"
+		implicit["email"] = "email"
+		implicit["emailVisibility"] = "bool"
+		implicit["verified"] = "bool"
 	}
 	for name, typ := range implicit {
 		if _, listed := c.fields[name]; !listed {

@@ -70,8 +70,10 @@ func (c *collection) decode(row map[string]any) (*record, error) {
 	}
 	for _, column := range slices.Sorted(maps.Keys(row)) {
 		stored := row[column]
-		if hash, _ := stored.(string); c.isAuth() && hash != "" && (column == "password" || column == "passwordHash") {
-			rec.passwordHash = hash // The column was named passwordHash before PocketBase 0.23.
+		// The column was named passwordHash before PocketBase 0.23.
+		isPassword := c.isAuth() && (column == "password" || column == "passwordHash")
+		if hash, _ := stored.(string); isPassword && hash != "" {
+			rec.passwordHash = hash
 		}
 		if stored == nil || stored == "" || c.isSecret(column) {
 			continue
@@ -87,7 +89,8 @@ func (c *collection) decode(row map[string]any) (*record, error) {
 	// A value that cannot serve as the entity's timestamp remains a property.
 	takeTime := func(column string, earliest int64) int64 {
 		ms, ok := parseMillis(row[column])
-		if !ok || ms < earliest || ms > time.Now().Add(time.Hour).UnixMilli() || c.hides(column) {
+		isPlausible := ok && ms >= earliest && ms <= time.Now().Add(time.Hour).UnixMilli()
+		if !isPlausible || c.hides(column) {
 			return 0
 		}
 		if c.fields[column].Type == "autodate" {

@@ -32,6 +32,8 @@ type timeFlag struct {
 	relative bool // whether the time was given as a duration
 }
 
+var errInvalidTime = errors.New("must be an RFC 3339 time with a time zone, such as 2027-01-05T09:41:07Z, or a duration before now, such as 10m")
+
 // Set implements [pflag.Value].
 func (f *timeFlag) Set(text string) error {
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
@@ -39,8 +41,11 @@ func (f *timeFlag) Set(text string) error {
 		return nil
 	}
 	t, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil || t.Year() < 1970 {
-		return errors.New("must be an RFC 3339 time with a time zone, such as 2027-01-05T09:41:07Z, or a duration before now, such as 10m")
+	if err != nil {
+		return errInvalidTime
+	}
+	if t.Year() < 1970 {
+		return errInvalidTime
 	}
 	if now := time.Now(); t.After(now.Add(entity.MaxClockSkew)) {
 		return fmt.Errorf("must not be in the future; the time is now %s, so check the time zone", now.UTC().Format(time.RFC3339))
@@ -63,13 +68,17 @@ func (*timeFlag) Type() string { return "time" }
 // lastEntryFlag is a repeatable flag whose values have the form PARTITION:INDEX.
 type lastEntryFlag map[entity.Partition]uint64
 
+var errInvalidLastEntry = errors.New("must be a partition and a log index, such as 3:1207")
+
 // Set implements [pflag.Value].
 func (f *lastEntryFlag) Set(text string) error {
 	var p entity.Partition
 	var index uint64
-	_, err := fmt.Sscanf(text, "%d:%d", &p, &index)
-	if err != nil || fmt.Sprintf("%d:%d", p, index) != text {
-		return errors.New("must be a partition and a log index, such as 3:1207")
+	if _, err := fmt.Sscanf(text, "%d:%d", &p, &index); err != nil {
+		return errInvalidLastEntry
+	}
+	if fmt.Sprintf("%d:%d", p, index) != text { // Sscanf ignores trailing text.
+		return errInvalidLastEntry
 	}
 	if _, repeated := (*f)[p]; repeated {
 		return fmt.Errorf("must be given only once for partition %d", p)

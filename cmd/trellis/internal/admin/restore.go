@@ -24,10 +24,15 @@ import (
 // shareFlag is a flag whose value has the form K/N.
 type shareFlag struct{ recovery.Share }
 
+var errInvalidShare = errors.New("must be K/N, such as 2/5, where N is at least 2 and K is between 1 and N")
+
 // Set implements [pflag.Value].
 func (f *shareFlag) Set(text string) error {
-	if _, err := fmt.Sscanf(text, "%d/%d", &f.Number, &f.Count); err != nil || !f.IsValid() || f.String() != text {
-		return errors.New("must be K/N, such as 2/5, where N is at least 2 and K is between 1 and N")
+	if _, err := fmt.Sscanf(text, "%d/%d", &f.Number, &f.Count); err != nil {
+		return errInvalidShare
+	}
+	if !f.IsValid() || f.String() != text {
+		return errInvalidShare
 	}
 	return nil
 }

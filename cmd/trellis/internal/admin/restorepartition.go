@@ -2,7 +2,6 @@ package admin
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,8 +39,13 @@ func (r *partitionRestore) addFlags(cmd *cobra.Command) {
 	configureClient := cmd.PersistentPreRunE
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("partition") {
-			return cmp.Or(rejectFlags(cmd, "requires --partition", "url", "env", "superuser", "scratch", "lost", "accept-data-loss"),
-				client.CheckInput(cmd, args), defaultToNodeSettings("data-dir", "node-id")(cmd, args))
+			if err := rejectFlags(cmd, "requires --partition", "url", "env", "superuser", "scratch", "lost", "accept-data-loss"); err != nil {
+				return err
+			}
+			if err := client.CheckInput(cmd, args); err != nil {
+				return err
+			}
+			return defaultToNodeSettings("data-dir", "node-id")(cmd, args)
 		}
 		if r.partition == 0 {
 			return errors.New(`--partition must be at least 1; every node has partition 0, so run "trellis cluster repair 0" or restore the whole cluster`)
@@ -49,7 +53,10 @@ func (r *partitionRestore) addFlags(cmd *cobra.Command) {
 		if r.source.from == "-" {
 			return errors.New("with --partition, --from must be a store or the path of a backup file")
 		}
-		return cmp.Or(rejectFlags(cmd, "cannot be used with --partition", "data-dir", "node-id", "share", "cluster"), configureClient(cmd, args))
+		if err := rejectFlags(cmd, "cannot be used with --partition", "data-dir", "node-id", "share", "cluster"); err != nil {
+			return err
+		}
+		return configureClient(cmd, args)
 	}
 }
 

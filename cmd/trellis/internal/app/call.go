@@ -98,7 +98,8 @@ func (c *functionsClient) call(ctx context.Context, name string, arguments json.
 	for attempt := 1; ; attempt++ {
 		var response struct{ Data json.RawMessage }
 		err := caller.Exchange(ctx, callTimeout, http.MethodPost, app+"/_functions/"+url.PathEscape(name), arguments, &response)
-		if !isTransient(err) || errors.Is(err, context.DeadlineExceeded) || attempt == callAttempts || !waitFor(ctx, time.Second) {
+		mayRetry := isTransient(err) && !errors.Is(err, context.DeadlineExceeded) && attempt < callAttempts
+		if !mayRetry || !waitFor(ctx, time.Second) {
 			if user != "" {
 				err = c.explainUserError(ctx, name, err)
 			}

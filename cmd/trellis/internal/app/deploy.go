@@ -47,7 +47,9 @@ keys and symbolic links that leave DIR are rejected.`,
 	options := addDeployFlags(cmd)
 	return newFunctionsCommand(cmd, func(c *functionsClient, args []string) (err error) {
 		d := newDeployment(cmd, c)
-		d.deployOptions, d.hosts, d.confirm = *options, *hosts, confirmationPrompt(cmd)
+		d.deployOptions = *options
+		d.hosts = *hosts
+		d.confirm = confirmationPrompt(cmd)
 		switch {
 		case *cancel && (*options != deployOptions{} || *watch || *site || len(*hosts)+len(args) > 0):
 			return errors.New("--cancel can be combined only with the flags that select an application")

@@ -345,11 +345,14 @@ func (im *importCommand) sendPart(ctx context.Context, from lineSource) error {
 			}
 			return im.put(ctx, at, line)
 		})
-		if err == nil {
-			err = im.flush(ctx)
-		}
-		if err != nil || len(im.deferred) == 0 {
+		if err != nil {
 			return err
+		}
+		if err := im.flush(ctx); err != nil {
+			return err
+		}
+		if len(im.deferred) == 0 {
+			return nil
 		}
 		stalled := len(im.deferred) == len(pending)
 		if stalled && !sentMemberships {
@@ -497,7 +500,8 @@ type importResponse struct {
 func (im *importCommand) deferMissingTargets(got *transfer.Result) {
 	locations := im.batch.locations
 	got.Errors = slices.DeleteFunc(got.Errors, func(e transfer.LineError) bool {
-		if im.deferred == nil || e.Error != string(fault.InvalidReference) || e.Line == 0 || e.Line > uint64(len(locations)) {
+		inBatch := e.Line > 0 && e.Line <= uint64(len(locations))
+		if im.deferred == nil || e.Error != string(fault.InvalidReference) || !inBatch {
 			return false
 		}
 		im.deferred[locations[e.Line-1]] = true
@@ -512,8 +516,11 @@ func onlyCustomRolesFailed(batch []byte, got *transfer.Result) bool {
 	harmless := uint64(0)
 	for r := transfer.NewExcerptReader(bytes.NewReader(batch)); !r.Broken(); {
 		line, err := r.Next()
-		if err == nil && importer.IsRole(line) && importer.DefaultRole(line) == "" &&
-			slices.ContainsFunc(got.Errors, func(e transfer.LineError) bool { return e.Line == line.Number }) {
+		if err != nil {
+			continue
+		}
+		isCustomRole := importer.IsRole(line) && importer.DefaultRole(line) == ""
+		if isCustomRole && slices.ContainsFunc(got.Errors, func(e transfer.LineError) bool { return e.Line == line.Number }) {
 			harmless++
 		}
 	}
@@ -550,7 +557,10 @@ func (im *importCommand) retry(ctx context.Context, api *client.Client, method, 
 	deadline := time.Now().Add(retryTimeout)
 	for n := 0; ; n++ {
 		err := api.DoWithTimeout(ctx, batchTimeout, method, path, bytes.NewReader(body), got)
-		if err == nil || !isRetryable(err) || ctx.Err() != nil || time.Now().After(deadline) {
+		if err == nil {
+			return nil
+		}
+		if !isRetryable(err) || ctx.Err() != nil || time.Now().After(deadline) {
 			return err
 		}
 		if n == 0 {

@@ -133,11 +133,14 @@ func (im *importCommand) hasOnlyImported(ctx context.Context, spool *importer.Sp
 func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.Spool) error {
 	return spool.Guards(func(_ importer.Location, text []byte) error {
 		line, err := transfer.NewExcerptReader(bytes.NewReader(text)).Next()
+		if err != nil {
+			return nil //nolint:nilerr // The server reports an invalid line when it is imported.
+		}
 		var role struct {
 			Name string `json:"name"`
 		}
-		if err != nil || json.Unmarshal(line.Entity.JSON, &role) != nil {
-			return nil //nolint:nilerr // The server reports an invalid line when it is imported.
+		if err := json.Unmarshal(line.Entity.JSON, &role); err != nil {
+			return nil //nolint:nilerr // The server also reports an invalid role.
 		}
 		var page entityPage
 		// A failed lookup must not stop the import, because not every name is a valid path segment.
@@ -153,15 +156,21 @@ func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.
 func (im *importCommand) allowRepeatedNames(ctx context.Context, name string) error {
 	collection := url.PathEscape(name)
 	var page entityPage
-	if err := im.get(ctx, collection+"?limit=1", client.WholeBody{Value: &page}); err != nil || len(page.Entities) > 0 {
+	if err := im.get(ctx, collection+"?limit=1", client.WholeBody{Value: &page}); err != nil {
 		return err
+	}
+	if len(page.Entities) > 0 {
+		return nil
 	}
 	var current struct {
 		LastUpdated int64              `json:"lastUpdated"`
 		Unique      []schema.UniqueKey `json:"unique"`
 	}
-	if err := im.get(ctx, collection+"/_settings", &current); err != nil || current.LastUpdated != 0 {
+	if err := im.get(ctx, collection+"/_settings", &current); err != nil {
 		return err
+	}
+	if current.LastUpdated != 0 {
+		return nil
 	}
 	isNameKey := func(key schema.UniqueKey) bool {
 		return !key.Exact && slices.Equal(key.Properties, []string{"owner", "name"})

@@ -60,8 +60,11 @@ func (im *importCommand) deploySettings(ctx context.Context, collection string, 
 	org, app := url.PathEscape(im.Org), url.PathEscape(im.App)
 	path := fmt.Sprintf("/%s/%s/%s/_settings?replace_all=false", org, app, url.PathEscape(collection))
 	err = im.requestJSON(ctx, http.MethodPut, path, body, &stored)
-	if err != nil || stored.Status.Deployment == 0 {
+	if err != nil {
 		return err
+	}
+	if stored.Status.Deployment == 0 {
+		return nil
 	}
 	path = fmt.Sprintf("/management/orgs/%s/apps/%s/deployments/%d", org, app, stored.Status.Deployment)
 	for polls := 0; ; polls++ {

@@ -130,7 +130,9 @@ func (f *logFollower) poll(ctx context.Context) error {
 			if !f.seen[key] && !current[key] {
 				fresh = append(fresh, run)
 			}
-			current[key], nodes[run.Node], newest = true, true, max(newest, run.Time)
+			current[key] = true
+			nodes[run.Node] = true
+			newest = max(newest, run.Time)
 		}
 		if len(page.Data) < maxLogPage {
 			break

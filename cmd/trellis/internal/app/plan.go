@@ -72,27 +72,40 @@ func (d *deployment) addProject(p *client.Project, build bool) (err error) {
 		return cmp.Or(d.ProjectErr, client.ErrNoProject)
 	}
 	local := d.Env == client.LocalEnvironment && client.IsLoopbackURL(d.URL) // TRELLIS_URL can name any server.
-	d.isProject, d.create, d.secrets, d.site = true, d.create || local, p.Secrets, p.SiteDir()
+	d.isProject = true
+	d.create = d.create || local
+	d.secrets = p.Secrets
+	d.site = p.SiteDir()
 	d.settings, err = projectSettings(p, d.Env, local)
 	if err == nil {
 		err = writeAppTypes(p, d.settings)
 	}
 	if errors.Is(err, errNotGenerated) {
 		d.warn(err.Error())
-		err = nil
-	}
-	if err == nil && p.FunctionsDir() != "" {
-		err = d.addFunctions(p, p.FunctionsDir())
-	}
-	if err != nil || !build || p.Site.Build == "" {
+	} else if err != nil {
 		return err
 	}
+	if p.FunctionsDir() != "" {
+		if err := d.addFunctions(p, p.FunctionsDir()); err != nil {
+			return err
+		}
+	}
+	if !build || p.Site.Build == "" {
+		return nil
+	}
+	return d.runSiteBuild(p)
+}
+
+// runSiteBuild runs the build command of a project's site in a shell.
+func (d *deployment) runSiteBuild(p *client.Project) error {
 	shell, flag := "sh", "-c"
 	if runtime.GOOS == "windows" {
 		shell, flag = "cmd", "/C"
 	}
 	builder := exec.CommandContext(d.cmd.Context(), shell, flag, p.Site.Build)
-	builder.Dir, builder.Stdout, builder.Stderr = p.Dir, d.cmd.ErrOrStderr(), d.cmd.ErrOrStderr()
+	builder.Dir = p.Dir
+	builder.Stdout = d.cmd.ErrOrStderr()
+	builder.Stderr = d.cmd.ErrOrStderr()
 	// Build tools can copy variables into public files, so they get no credentials.
 	builder.Env = slices.DeleteFunc(builder.Environ(), func(v string) bool { return strings.HasPrefix(v, serve.EnvPrefix) })
 	if err := builder.Run(); err != nil {

@@ -112,8 +112,11 @@ func (d *deployment) submit(ctx context.Context, s submission) (*deploymentResul
 // fail even with confirmation.
 func (d *deployment) dryRun(ctx context.Context) (*deploymentResult, error) {
 	result, err := d.submit(ctx, submission{dryRun: true})
-	if err != nil || result.needsConfirmation() {
+	if err != nil {
 		return result, err
+	}
+	if result.needsConfirmation() {
+		return result, nil
 	}
 	return result, result.err()
 }

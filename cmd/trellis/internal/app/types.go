@@ -112,8 +112,11 @@ func (c *functionsClient) projectTypes(goPackage string) (string, error) {
 // appTypes returns the contents of a project's [appTypesFile].
 func appTypes(p *client.Project, settings *configFile) (string, error) {
 	text, err := openapi.ParseConfig(settings.json).TypeScript()
-	if err != nil || p.FunctionsDir() == "" {
+	if err != nil {
 		return text, err
+	}
+	if p.FunctionsDir() == "" {
+		return text, nil
 	}
 	dir, err := filepath.Rel(p.Dir, p.FunctionsDir())
 	const functions = "\n/** Usage with the client: new App<Collections, Functions>(address) */\nexport type Functions = typeof import(%q);\n"

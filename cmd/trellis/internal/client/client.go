@@ -176,7 +176,8 @@ func (o *Client) selectEnvironment(flags *pflag.FlagSet) (target Environment, er
 	app := flags.Lookup("app")
 	hasApp := app != nil && app.Annotations[environmentAnnotation] != nil
 	hasURL := flags.Changed("url") || os.Getenv(serve.EnvPrefix+"URL") != ""
-	switch o.Project, err = FindProject(); {
+	o.Project, err = FindProject()
+	switch {
 	case o.Project == nil && o.Env != LocalEnvironment:
 		return target, fmt.Errorf("select environment %q: %w", o.Env, cmp.Or(err, ErrNoProject))
 	case o.Project == nil && (!hasApp || flags.Changed("org")) && (hasURL || errors.Is(err, os.ErrPermission)):
@@ -185,8 +186,12 @@ func (o *Client) selectEnvironment(flags *pflag.FlagSet) (target Environment, er
 	case o.Project == nil:
 		return target, err
 	}
-	if target, err = o.Project.Environment(o.Env); err != nil || !hasApp {
+	target, err = o.Project.Environment(o.Env)
+	if err != nil {
 		return target, err
+	}
+	if !hasApp {
+		return target, nil
 	}
 	// If --app is optional, --org without --app selects the whole organization.
 	if !app.Changed && (!flags.Changed("org") || app.Annotations[cobra.BashCompOneRequiredFlag] != nil) {
@@ -308,8 +313,11 @@ func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) 
 	if errors.Is(err, io.EOF) && req.URL.Scheme == "http" {
 		return nil, fmt.Errorf("%w; if the node uses TLS, the URL must start with https://", err)
 	}
-	if err != nil || resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusAccepted {
+	if err != nil {
 		return resp, err
+	}
+	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusAccepted {
+		return resp, nil
 	}
 	defer resp.Body.Close()
 	if to := resp.Header.Get("Location"); to != "" && resp.StatusCode/100 == 3 {
@@ -327,12 +335,8 @@ func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) 
 	if err != nil || json.Unmarshal(text, &respBody) != nil {
 		return nil, &RequestError{Status: resp.StatusCode, Message: fmt.Sprintf("%s returned status %s: %.200q", o.URL, resp.Status, text)}
 	}
-	if resp.StatusCode == http.StatusUnauthorized && strings.HasPrefix(path, "/management/") && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer trellis_") {
-		respBody.Description += " (this command requires an API key that is valid and has full access)"
-	} else if resp.StatusCode == http.StatusUnauthorized && !o.anonymous && cmp.Or(o.UserToken, o.credentialVariable()) == "" && strings.HasPrefix(req.Header.Get("Authorization"), "Bearer ") {
-		respBody.Description += " (to sign in again, run " + o.loginCommand() + ")"
-	}
 	if resp.StatusCode == http.StatusUnauthorized {
+		respBody.Description += o.credentialHint(path, req.Header.Get("Authorization"))
 		respBody.Description += o.targetHint(path)
 	}
 	code := respBody.Error
@@ -346,6 +350,19 @@ func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) 
 		Status: resp.StatusCode, Message: fmt.Sprintf("%s returned status %s: %s: %s", o.URL, resp.Status, respBody.Error, respBody.Description),
 		Description: respBody.Description, Run: respBody.Run, Code: code, Data: respBody.Data,
 	}
+}
+
+// credentialHint returns advice to append to the description of a 401 response, or "" if there is
+// none. The arguments are the path and the Authorization header of the request.
+func (o *Client) credentialHint(path, authorization string) string {
+	if strings.HasPrefix(path, "/management/") && strings.HasPrefix(authorization, "Bearer trellis_") {
+		return " (this command requires an API key that is valid and has full access)"
+	}
+	usesStoredLogin := !o.anonymous && cmp.Or(o.UserToken, o.credentialVariable()) == ""
+	if usesStoredLogin && strings.HasPrefix(authorization, "Bearer ") {
+		return " (to sign in again, run " + o.loginCommand() + ")"
+	}
+	return ""
 }
 
 // WholeBody wraps the data argument of [Client.Do] or [Client.DoWithTimeout], so that Value

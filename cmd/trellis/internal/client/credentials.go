@@ -66,8 +66,11 @@ func loginFile(serverURL string) (string, error) {
 // own file, because a key may be valid for only one application.
 func (o *Client) keyFile() (string, error) {
 	path, err := loginFile(o.URL)
-	if err != nil || o.Project == nil {
+	if err != nil {
 		return path, err
+	}
+	if o.Project == nil {
+		return path, nil
 	}
 	e, err := o.Project.Environment(o.Env)
 	return fmt.Sprintf("%s-%.8x.json", strings.TrimSuffix(path, ".json"), sha256.Sum256([]byte(e.Org+"/"+e.App))), err
@@ -171,7 +174,9 @@ func (o *Client) requestToken(ctx context.Context, form url.Values) (string, err
 
 // SignIn obtains an access token with a password and the other parameters in form.
 func (o *Client) SignIn(ctx context.Context, username, password string, form url.Values) (string, error) {
-	form["grant_type"], form["username"], form["password"] = []string{"password"}, []string{username}, []string{password}
+	form.Set("grant_type", "password")
+	form.Set("username", username)
+	form.Set("password", password)
 	return o.withToken("").requestToken(ctx, form)
 }
 

@@ -38,7 +38,8 @@ func CheckInput(c *cobra.Command, args []string) error {
 	// settings.
 	exempt := []string{"serve", "version", "help", cobra.ShellCompRequestCmd}
 	isGroup := c.HasSubCommands() && c.Name() != "backup" // "trellis backup" is also a command.
-	if isGroup || slices.Contains(exempt, c.Name()) || c.HasParent() && c.Parent().Name() == "completion" {
+	isCompletion := c.HasParent() && c.Parent().Name() == "completion"
+	if isGroup || isCompletion || slices.Contains(exempt, c.Name()) {
 		return nil
 	}
 	errs := []error{serve.CheckVariables(os.Environ(), serve.Settings.Keys())}

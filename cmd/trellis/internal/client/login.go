@@ -63,8 +63,11 @@ sent only to this server. It expires after 30 days without use.`,
 			return fmt.Errorf("%s does not use TLS; use an https:// URL, or pass --allow-http if you trust the network", c.URL)
 		}
 		path, err := loginFile(c.URL)
-		keyPath, keyErr := c.keyFile()
-		if err := cmp.Or(err, keyErr); err != nil {
+		if err != nil {
+			return err
+		}
+		keyPath, err := c.keyFile()
+		if err != nil {
 			return err
 		}
 		ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
@@ -145,9 +148,12 @@ func (o *Client) promptForSession(ctx context.Context, in *prompter, username st
 // promptForKey reads an API key, and verifies that the server accepts it.
 func (o *Client) promptForKey(ctx context.Context, in *prompter) (string, error) {
 	key, err := in.read(ctx, "API key", true)
+	if err != nil {
+		return "", err
+	}
 	key = strings.TrimSpace(key)
-	if err != nil || !strings.HasPrefix(key, apiKeyPrefix) {
-		return "", cmp.Or(err, errors.New("API key must start with "+apiKeyPrefix))
+	if !strings.HasPrefix(key, apiKeyPrefix) {
+		return "", errors.New("API key must start with " + apiKeyPrefix)
 	}
 	// No key may use this route, but an invalid key fails earlier, with another error code.
 	err = o.withToken(key).Do(ctx, http.MethodGet, "/management/orgs", nil)
@@ -170,8 +176,11 @@ func newLogout() *cobra.Command {
 	cmd := &cobra.Command{Use: "logout", Short: "Revoke and delete the stored credential for a server"}
 	return newAccountCommand(cmd, func(c *Client) error {
 		sessionPath, err := loginFile(c.URL)
-		keyPath, keyErr := c.keyFile()
-		if err := cmp.Or(err, keyErr); err != nil {
+		if err != nil {
+			return err
+		}
+		keyPath, err := c.keyFile()
+		if err != nil {
 			return err
 		}
 		result := "Not signed in to"

@@ -70,9 +70,13 @@ type Environment struct {
 func FindProject() (*Project, error) {
 	var child fs.FileInfo
 	for dir := "."; ; dir = filepath.Join(dir, "..") {
-		// Stop below a shared directory such as /tmp, in which any user could create the file.
 		info, err := os.Stat(dir)
-		if err != nil || child != nil && (os.SameFile(info, child) || info.Mode()&fs.ModeSticky != 0) {
+		if err != nil {
+			return nil, nil // An inaccessible directory ends the search.
+		}
+		// Stop below a shared directory such as /tmp, in which any user could create the file.
+		isShared := info.Mode()&fs.ModeSticky != 0
+		if child != nil && (os.SameFile(info, child) || isShared) {
 			return nil, nil
 		}
 		if p, err := LoadProject(dir); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errServerConfig) {
@@ -104,9 +108,7 @@ func parseProject(dir string, text []byte) (*Project, error) {
 	// Only a project has a version. Skipping it because of one wrong key would hide the mistake.
 	hasVersion := slices.ContainsFunc(root.Content, func(n *yaml.Node) bool { return n.Value == "version" })
 	for i := 0; i+1 < len(root.Content); i += 2 {
-		// Both kinds of file have the key "functions", which is a Boolean for a server.
-		key := root.Content[i].Value
-		if !hasVersion && serve.Settings.Lookup(key) != nil && (key != "functions" || root.Content[i+1].ShortTag() == "!!bool") {
+		if !hasVersion && isServerSetting(root.Content[i].Value, root.Content[i+1]) {
 			return nil, fmt.Errorf("%s: %w", p.File(), errServerConfig)
 		}
 	}
@@ -114,6 +116,15 @@ func parseProject(dir string, text []byte) (*Project, error) {
 		return nil, err
 	}
 	return p, nil
+}
+
+// isServerSetting reports whether a key and its value belong in a server's configuration file.
+func isServerSetting(key string, value *yaml.Node) bool {
+	if serve.Settings.Lookup(key) == nil {
+		return false
+	}
+	// A project also has the key "functions", but it is a Boolean only for a server.
+	return key != "functions" || value.ShortTag() == "!!bool"
 }
 
 func (p *Project) errorAt(n *yaml.Node, format string, args ...any) error {
@@ -294,7 +305,8 @@ func parseSecrets(file, text string) (map[string]string, error) {
 			value, _, _ = strings.Cut(value, " #")
 			value = strings.TrimSpace(value)
 		}
-		if !ok || err != nil || !SecretName.MatchString(name) {
+		isWellFormed := ok && err == nil
+		if !isWellFormed || !SecretName.MatchString(name) {
 			return nil, fmt.Errorf(`%s:%d: line must have the form NAME=value or NAME="value"`, file, i+1)
 		}
 		secrets[name] = value
@@ -313,10 +325,19 @@ func (p *Project) DevServer() *Credential {
 	if c == nil || c.PID <= 0 || !IsLoopbackURL(c.URL) {
 		return nil
 	}
-	if process, err := os.FindProcess(c.PID); err != nil || process.Signal(syscall.Signal(0)) != nil {
+	if !isRunning(c.PID) {
 		return nil
 	}
 	return c
+}
+
+// isRunning reports whether a process exists and accepts signals from this one.
+func isRunning(pid int) bool {
+	process, err := os.FindProcess(pid)
+	if err != nil {
+		return false
+	}
+	return process.Signal(syscall.Signal(0)) == nil
 }
 
 // SecretName matches the valid names of secrets.

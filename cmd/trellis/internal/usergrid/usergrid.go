@@ -272,7 +272,10 @@ func (r *reader) inspect(at importer.Location, e *transfer.Entity) {
 	}
 	r.modified[e.ID] = e.Modified
 	t, err := schema.Of(e.Collection)
-	if err != nil || len(t.Sealed) == 0 && !bytes.Contains(e.JSON, []byte(`"file-metadata"`)) {
+	if err != nil {
+		return
+	}
+	if len(t.Sealed) == 0 && !bytes.Contains(e.JSON, []byte(`"file-metadata"`)) {
 		return
 	}
 	var properties map[string]any
@@ -289,8 +292,14 @@ func (r *reader) inspect(at importer.Location, e *transfer.Entity) {
 // the same name. Usergrid does not reliably keep names unique.
 func (r *reader) recordName(e *transfer.Entity) {
 	t, err := schema.Of(e.Collection)
+	if err != nil {
+		return
+	}
 	m, named := jsontext.Find(e.JSON, "name")
-	if err != nil || !named || jsontext.IsEmpty(m.Value) || !schema.IsData(t.Collection, 0) || slices.Contains(r.spool.RepeatedNames, t.Collection) {
+	if !named || jsontext.IsEmpty(m.Value) {
+		return
+	}
+	if !schema.IsData(t.Collection, 0) || slices.Contains(r.spool.RepeatedNames, t.Collection) {
 		return
 	}
 	name, isString := m.Text()
