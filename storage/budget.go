@@ -173,7 +173,7 @@ func (v *View) copyValue(dst, key, charged []byte, shared, paid bool) (_ []byte,
 		return dst, false, 0, nil
 	}
 	if err != nil {
-		return dst, false, 0, v.state.store.stateError(v.p, readError(key, err))
+		return dst, false, 0, v.state.store.stateError(v.partition, readError(key, err))
 	}
 	size := len(value)
 	if size > hugeValueBytes {
@@ -189,7 +189,7 @@ func (v *View) copyValue(dst, key, charged []byte, shared, paid bool) (_ []byte,
 		dst = append(dst, value...)
 	}
 	if err := closer.Close(); err != nil {
-		return dst, false, 0, v.state.store.stateError(v.p, err)
+		return dst, false, 0, v.state.store.stateError(v.partition, err)
 	}
 	if free {
 		err = v.collect(size)
@@ -202,7 +202,7 @@ func (v *View) copyValue(dst, key, charged []byte, shared, paid bool) (_ []byte,
 func (i *Iterator) collect(moved bool) bool {
 	i.releaseValue()
 	if !moved && i.valueErr == nil {
-		i.valueErr = i.it.Error()
+		i.valueErr = i.iter.Error()
 	}
 	i.moves++
 	if !i.collects {
@@ -212,15 +212,15 @@ func (i *Iterator) collect(moved bool) bool {
 		i.valueErr = i.budget.Err()
 	}
 	if moved && i.valueErr == nil {
-		lazy := pebbleIterator(i.it).LazyValue()
-		i.valueErr = i.budget.Collect(len(i.it.Key()) + lazy.Len() + itemBytes)
+		lazy := pebbleIterator(i.iter).LazyValue()
+		i.valueErr = i.budget.Collect(len(i.iter.Key()) + lazy.Len() + itemBytes)
 	}
 	return moved && i.valueErr == nil
 }
 
 // charge charges the iterator's current value before Pebble loads it from a blob file.
 func (i *Iterator) charge() error {
-	lazy := pebbleIterator(i.it).LazyValue()
+	lazy := pebbleIterator(i.iter).LazyValue()
 	switch size := lazy.Len(); {
 	case size <= FreeValueBytes:
 	case i.budget != nil:

@@ -46,13 +46,13 @@ func (v *View) Verify(ctx context.Context) (Digest, error) {
 	case <-ctx.Done():
 		return Digest{}, ctx.Err()
 	}
-	throttle, wasCorrupt := s.pacer.newThrottle(ctx), s.store.Corrupt()[v.p] != ""
+	throttle, wasCorrupt := s.pacer.newThrottle(ctx), s.store.Corrupt()[v.partition] != ""
 	d, err := v.digest(throttle)
 	if err == nil {
-		err = s.store.stateError(v.p, s.scrub(throttle, v.p))
+		err = s.store.stateError(v.partition, s.scrub(throttle, v.partition))
 	}
 	if err == nil && wasCorrupt {
-		s.store.setCorrupt(v.p, nil)
+		s.store.setCorrupt(v.partition, nil)
 	}
 	return d, err
 }

@@ -161,7 +161,7 @@ func IsRevokedDevice(v *View, app entity.AppID, user, device entity.End) (bool, 
 
 // CollectionName returns the case-folded name of the collection with the given ID.
 func CollectionName(v *View, app entity.AppID, c entity.CollectionID) (string, bool, error) {
-	at := number{p: v.p, epoch: v.snapshot.epoch, app: app, id: c}
+	at := number{partition: v.partition, epoch: v.snapshot.epoch, app: app, id: c}
 	if text, ok := v.state.names.name(at); ok {
 		return text, true, nil
 	}

@@ -37,10 +37,10 @@ type AudienceEdges struct {
 	Verb entity.VerbID
 	Size uint64 // number of edges to scan
 
-	app   entity.AppID
-	f     *entity.FanOut
-	users entity.CollectionID
-	other entity.VerbID // verb of a second edge that each recipient must have, if the audience is entity.Friends
+	app    entity.AppID
+	fanOut *entity.FanOut
+	users  entity.CollectionID
+	other  entity.VerbID // verb of a second edge that each recipient must have, if the audience is entity.Friends
 }
 
 // AudienceOf returns the edges that the fan-out task f must scan to find its recipients. The
@@ -49,7 +49,7 @@ type AudienceEdges struct {
 // If each recipient must be both a follower and a group member, either list can be scanned. Unless
 // the scan has already started, AudienceOf picks the shorter list and records the choice in f.
 func AudienceOf(r Reader, app entity.AppID, f *entity.FanOut) (AudienceEdges, error) {
-	edges := AudienceEdges{app: app, f: f}
+	edges := AudienceEdges{app: app, fanOut: f}
 	var found bool
 	var err error
 	edges.users, found, err = ReadCollectionID(r, app, users)
@@ -120,19 +120,19 @@ func (r *AudienceEdges) Includes(from Reader, eseq entity.Seq, far entity.End) (
 	switch {
 	case far.Collection != r.users:
 		return false, nil
-	case r.f.Audience == entity.Members:
-		return eseq < r.f.Until, nil
-	case r.f.Audience != entity.Friends:
+	case r.fanOut.Audience == entity.Members:
+		return eseq < r.fanOut.Until, nil
+	case r.fanOut.Audience != entity.Friends:
 		return true, nil
-	case r.f.ByMembers:
-		if eseq >= r.f.Until {
+	case r.fanOut.ByMembers:
+		if eseq >= r.fanOut.Until {
 			return false, nil
 		}
-		_, follows, err := Connected(from, r.app, far, r.other, r.f.User)
+		_, follows, err := Connected(from, r.app, far, r.other, r.fanOut.User)
 		return follows, err
 	}
-	joined, member, err := Connected(from, r.app, far, r.other, r.f.Group)
-	return member && joined < r.f.Until, err
+	joined, member, err := Connected(from, r.app, far, r.other, r.fanOut.Group)
+	return member && joined < r.fanOut.Until, err
 }
 
 // ActivityListRange returns the range of the keys that record an entity's involvement in activity

@@ -198,7 +198,7 @@ func (i *Iterator) loadGaps(lower, upper []byte) {
 	if gaps.isNewerThan(i.snapshot.commits) {
 		gaps = i.snapshot.gaps.overlapping(from, to)
 	}
-	i.skipper = &gapSkipper{it: i.it, part: i.part, recorded: &i.recorded, commits: i.snapshot.commits, gaps: gaps, lower: slices.Clone(lower), upper: slices.Clone(upper)}
+	i.skipper = &gapSkipper{iter: i.iter, part: i.part, recorded: &i.recorded, commits: i.snapshot.commits, gaps: gaps, lower: slices.Clone(lower), upper: slices.Clone(upper)}
 }
 
 // watchGaps makes later iterators search the current range for gaps if most of its keys were
@@ -229,12 +229,12 @@ func (i *Iterator) positioner() positioner {
 	if i.skipper != nil {
 		return i.skipper
 	}
-	return i.it
+	return i.iter
 }
 
 // gapSkipper moves a Pebble iterator past known gaps, and records the gaps that it finds.
 type gapSkipper struct {
-	it           iteratorHandle
+	iter         iteratorHandle
 	part         *statePart
 	recorded     *int   // points to Iterator.recorded
 	commits      uint64 // commit count of the iterator's snapshot
@@ -263,26 +263,26 @@ func (g *gapSkipper) SeekLT(key []byte) bool {
 
 // Next implements [positioner].
 func (g *gapSkipper) Next() bool {
-	if !pebbleIterator(g.it).Valid() {
-		return g.it.Next()
+	if !pebbleIterator(g.iter).Valid() {
+		return g.iter.Next()
 	}
-	g.start = append(append(g.start[:0], g.it.Key()...), 0)
+	g.start = append(append(g.start[:0], g.iter.Key()...), 0)
 	return g.forward(true)
 }
 
 // Prev implements [positioner].
 func (g *gapSkipper) Prev() bool {
-	if !pebbleIterator(g.it).Valid() {
-		return g.it.Prev()
+	if !pebbleIterator(g.iter).Valid() {
+		return g.iter.Prev()
 	}
-	g.start = append(g.start[:0], g.it.Key()...)
+	g.start = append(g.start[:0], g.iter.Key()...)
 	return g.backward(true)
 }
 
 // forward moves to the first key at or after g.start. isAdjacent specifies that the iterator is at
 // the preceding key. Pebble pauses at each gap, and a seek then continues behind it.
 func (g *gapSkipper) forward(isAdjacent bool) bool {
-	it, before := pebbleIterator(g.it), skippedKeys(g.it)
+	it, before := pebbleIterator(g.iter), skippedKeys(g.iter)
 	n := sort.Search(len(g.gaps), func(i int) bool { return g.gaps[i].upper > string(g.start) })
 	from := g.start
 	jumps := 0
@@ -311,13 +311,13 @@ func (g *gapSkipper) forward(isAdjacent bool) bool {
 	if state == pebble.IterValid {
 		end = it.Key()
 	}
-	g.record(g.start, end, skippedKeys(g.it)-before, jumps)
+	g.record(g.start, end, skippedKeys(g.iter)-before, jumps)
 	return state == pebble.IterValid
 }
 
 // backward is like forward, but moves to the last key before g.start.
 func (g *gapSkipper) backward(isAdjacent bool) bool {
-	it, before := pebbleIterator(g.it), skippedKeys(g.it)
+	it, before := pebbleIterator(g.iter), skippedKeys(g.iter)
 	n := sort.Search(len(g.gaps), func(i int) bool { return g.gaps[i].lower >= string(g.start) }) - 1
 	from := g.start
 	jumps := 0
@@ -347,14 +347,14 @@ func (g *gapSkipper) backward(isAdjacent bool) bool {
 		g.limit = append(append(g.limit[:0], it.Key()...), 0)
 		end = g.limit
 	}
-	g.record(end, g.start, skippedKeys(g.it)-before, jumps)
+	g.record(end, g.start, skippedKeys(g.iter)-before, jumps)
 	return state == pebble.IterValid
 }
 
 // record caches the empty range that a move has crossed, if crossing it was expensive.
 func (g *gapSkipper) record(lower, upper []byte, skipped, jumps int) {
 	wasCheap := skipped < minCachedGap && jumps < 2
-	if wasCheap || g.it.Error() != nil || *g.recorded >= maxNewSpans {
+	if wasCheap || g.iter.Error() != nil || *g.recorded >= maxNewSpans {
 		return
 	}
 	if from, to := max(string(lower), string(g.lower)), min(string(upper), string(g.upper)); from < to {

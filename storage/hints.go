@@ -171,7 +171,7 @@ func (v *View) AddHint(app entity.AppID, id entity.ID, at entity.End) bool {
 // creation can still be rolled back.
 func (b *Batch) AddHint(app entity.AppID, id entity.ID, at entity.End) {
 	var buf [32]byte
-	if b.table[b.slot(keys.AppendUUID(buf[:0], b.p, app, id))] == 0 {
+	if b.table[b.slot(keys.AppendUUID(buf[:0], b.partition, app, id))] == 0 {
 		b.state.hints.put(app, id, at)
 	}
 }

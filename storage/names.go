@@ -28,7 +28,7 @@ func IsPermanentName(text string, id uint32) bool {
 // name is the key for looking up an ID by name in a [nameCache]. If text is empty, the ID is the
 // storage that is in use for the collection of owner.
 type name struct {
-	p               entity.Partition
+	partition       entity.Partition
 	epoch, switches uint64 // see [statePart]
 	app             entity.AppID
 	owner           entity.StorageID
@@ -38,7 +38,7 @@ type name struct {
 // cacheKey returns the key of a name in the [nameCache], and reports whether v may use the cache.
 func (v *View) cacheKey(app entity.AppID, owner entity.StorageID, text string) (name, bool) {
 	s := v.snapshot
-	return name{p: v.p, epoch: s.epoch, switches: s.switches, app: app, owner: owner, text: text}, s.switches%2 == 0
+	return name{partition: v.partition, epoch: s.epoch, switches: s.switches, app: app, owner: owner, text: text}, s.switches%2 == 0
 }
 
 var allSwitched, _ = tables.Switched.In(0).Range(0)
@@ -76,12 +76,12 @@ func ScanEntities(v *View, app entity.AppID, c entity.CollectionID, after, befor
 	if err != nil {
 		return nil, err
 	}
-	lower, upper := keys.EntityRange(v.p, app, id)
+	lower, upper := keys.EntityRange(v.partition, app, id)
 	if before != 0 {
-		lower = append(keys.AppendEntity(nil, v.p, app, id, before), 0)
+		lower = append(keys.AppendEntity(nil, v.partition, app, id, before), 0)
 	}
 	if after != 0 {
-		upper = keys.AppendEntity(nil, v.p, app, id, after)
+		upper = keys.AppendEntity(nil, v.partition, app, id, after)
 	}
 	return v.Scan(lower, upper)
 }
@@ -100,10 +100,10 @@ type nameCache struct {
 // number is the key for looking up a collection's name by ID in the cache. It includes the
 // partition's epoch, a counter that changes when the partition is replaced or dropped.
 type number struct {
-	p     entity.Partition
-	epoch uint64
-	app   entity.AppID
-	id    entity.CollectionID
+	partition entity.Partition
+	epoch     uint64
+	app       entity.AppID
+	id        entity.CollectionID
 }
 
 func (c *nameCache) get(n name) (uint32, bool) {

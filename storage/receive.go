@@ -17,10 +17,10 @@ import (
 // Incoming writes a received snapshot stream to the spool directory. It is not safe for concurrent
 // use.
 type Incoming struct {
-	store *Store
-	p     entity.Partition
-	name  string
-	file  vfs.File
+	store     *Store
+	partition entity.Partition
+	name      string
+	file      vfs.File
 
 	applied uint64 // set by Commit
 
@@ -36,7 +36,7 @@ const receiveChunk = 64 << 10
 // Receive creates a spool file with the given name for a snapshot of partition p. A [Marker] may
 // refer to the name once [Incoming.Commit] has returned.
 func (s *Store) Receive(p entity.Partition, name string) (*Incoming, error) {
-	in := &Incoming{store: s, p: p, name: name}
+	in := &Incoming{store: s, partition: p, name: name}
 	s.received.add(name, p)
 	var err error
 	if in.file, err = s.fs.Create(in.tempPath(), vfs.WriteCategoryUnspecified); err != nil {
@@ -118,7 +118,7 @@ func (in *Incoming) Commit(ctx context.Context) error {
 		err = syncDir(in.store.fs, in.store.SpoolDir())
 	}
 	if err != nil {
-		return fmt.Errorf("partition %d: receive snapshot: %w", in.p, errors.Join(err, in.Abort()))
+		return fmt.Errorf("partition %d: receive snapshot: %w", in.partition, errors.Join(err, in.Abort()))
 	}
 	return nil
 }
@@ -133,8 +133,8 @@ func (in *Incoming) verify(ctx context.Context) error {
 		return err
 	})
 	in.applied = h.Applied
-	if err == nil && h.Partition != in.p {
-		err = fault.New(fault.Corrupt, "snapshot belongs to partition %d, not partition %d", h.Partition, in.p)
+	if err == nil && h.Partition != in.partition {
+		err = fault.New(fault.Corrupt, "snapshot belongs to partition %d, not partition %d", h.Partition, in.partition)
 	}
 	return errors.Join(err, f.Close())
 }

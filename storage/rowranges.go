@@ -54,7 +54,7 @@ type cachingScanner struct{ *View }
 // While is like [View.While].
 func (s cachingScanner) While(lower, upper []byte, visit func(key, value []byte) (bool, error)) error {
 	isCurrent := func() bool { return s.part.isCommitted(s.snapshot) }
-	isCacheableRange := inPartition(lower, s.p) && len(cachedPrefix(lower)) == len(lower) && bytes.Equal(upper, keys.Successor(lower))
+	isCacheableRange := inPartition(lower, s.partition) && len(cachedPrefix(lower)) == len(lower) && bytes.Equal(upper, keys.Successor(lower))
 	if !isCacheableRange || !isCurrent() {
 		return s.View.While(lower, upper, visit)
 	}

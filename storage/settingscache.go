@@ -24,7 +24,7 @@ type decodedSettings struct {
 // SharedSettings is like [ReadSettings], but the caller must not modify the result or its slices,
 // because other readers share them. It also returns the size of the stored record.
 func SharedSettings(v *View, app entity.AppID, c entity.CollectionID) (_ *entity.Settings, size int, err error) {
-	record, found, err := v.Shared(keys.AppendSettings(make([]byte, 0, 16), v.p, app, c))
+	record, found, err := v.Shared(keys.AppendSettings(make([]byte, 0, 16), v.partition, app, c))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -36,7 +36,7 @@ func SharedSettings(v *View, app entity.AppID, c entity.CollectionID) (_ *entity
 		return &d.settings, len(record), nil
 	}
 	d := new(decodedSettings)
-	if d.settings, err = decodeSettings(record, v.p, app, c); err != nil {
+	if d.settings, err = decodeSettings(record, v.partition, app, c); err != nil {
 		return nil, 0, err
 	}
 	if len(record) <= maxCachedSettings {

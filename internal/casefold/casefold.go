@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// foldRange describes a run of uppercase runes: lo, lo+stride, and so on up to hi. Adding delta to
-// one of them yields its lowercase form.
-type foldRange struct{ lo, hi, stride, delta rune }
+// foldRange describes a run of uppercase runes: first, first+stride, and so on up to last. Adding
+// delta to one of them yields its lowercase form.
+type foldRange struct{ first, last, stride, delta rune }
 
 // String returns s with every rune replaced by its simple lowercase mapping, using a table pinned
 // to one Unicode version. It returns s itself if nothing changes. Invalid UTF-8 bytes are left
@@ -76,9 +76,9 @@ func Append(dst []byte, s string) []byte {
 }
 
 func foldRune(r rune) rune {
-	i := sort.Search(len(foldTable), func(i int) bool { return foldTable[i].hi >= r })
+	i := sort.Search(len(foldTable), func(i int) bool { return foldTable[i].last >= r })
 	if i < len(foldTable) {
-		if f := &foldTable[i]; r >= f.lo && (r-f.lo)%f.stride == 0 {
+		if f := &foldTable[i]; r >= f.first && (r-f.first)%f.stride == 0 {
 			return r + f.delta
 		}
 	}

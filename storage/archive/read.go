@@ -21,18 +21,18 @@ const maxManifest = 4 << 10
 type Reader struct {
 	Manifest Manifest
 
-	r    io.Reader
-	tar  *tar.Reader // reads from r without buffering
-	sum  hash.Hash   // hash of all bytes that the tar reader has consumed
-	name string      // name of the current file
-	size int64       // size of the current file, in bytes
-	done uint32      // number of partitions that Next has returned
+	input io.Reader
+	tar   *tar.Reader // reads from r without buffering
+	sum   hash.Hash   // hash of all bytes that the tar reader has consumed
+	name  string      // name of the current file
+	size  int64       // size of the current file, in bytes
+	done  uint32      // number of partitions that Next has returned
 }
 
 // NewReader reads the manifest from r and returns a reader for the archive. It returns a Corrupt
 // error if the archive is malformed.
 func NewReader(r io.Reader) (*Reader, error) {
-	a := &Reader{r: r, sum: sha256.New()}
+	a := &Reader{input: r, sum: sha256.New()}
 	a.tar = tar.NewReader(io.TeeReader(r, a.sum))
 	if err := a.nextFile(manifestName); err != nil {
 		return a, err
@@ -100,7 +100,7 @@ func (a *Reader) verifyTrailer() error {
 		return corrupt("malformed manifest: %v", err)
 	}
 	want := slices.Concat(padding, rest)
-	got, err := io.ReadAll(io.LimitReader(a.r, int64(len(want))+1))
+	got, err := io.ReadAll(io.LimitReader(a.input, int64(len(want))+1))
 	switch {
 	case err != nil:
 		return a.readError(err)

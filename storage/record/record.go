@@ -27,7 +27,7 @@ import (
 // Codec encodes or decodes the fields of a record. A Codec created by [Writer] encodes, and one
 // created by [Reader] decodes.
 type Codec struct {
-	b       []byte // output so far when encoding, or remaining input when decoding
+	buf     []byte // output so far when encoding, or remaining input when decoding
 	reading bool
 	failed  bool
 	// minEnd is used while encoding to detect output that a decoder would reject. A decoder checks
@@ -38,22 +38,22 @@ type Codec struct {
 }
 
 // Writer returns a Codec that encodes by appending to dst.
-func Writer(dst []byte) Codec { return Codec{b: dst} }
+func Writer(dst []byte) Codec { return Codec{buf: dst} }
 
 // Reader returns a Codec that decodes b. Decoded byte slices alias b.
-func Reader(b []byte) Codec { return Codec{b: b, reading: true} }
+func Reader(b []byte) Codec { return Codec{buf: b, reading: true} }
 
 // Reading reports whether the Codec is decoding.
 func (c *Codec) Reading() bool { return c.reading }
 
 // Written returns the slice passed to [Writer], extended with the encoded fields.
-func (c *Codec) Written() []byte { return c.b }
+func (c *Codec) Written() []byte { return c.buf }
 
 // Done reports whether all input was decoded without error.
-func (c *Codec) Done() bool { return !c.failed && len(c.b) == 0 }
+func (c *Codec) Done() bool { return !c.failed && len(c.buf) == 0 }
 
 // Readable reports whether the data encoded so far would decode without error.
-func (c *Codec) Readable() bool { return !c.failed && len(c.b) >= c.minEnd }
+func (c *Codec) Readable() bool { return !c.failed && len(c.buf) >= c.minEnd }
 
 // Check marks the record as malformed if ok is false. When decoding, no further input is read. When
 // encoding, output continues and [Codec.Readable] reports the failure.
@@ -63,18 +63,18 @@ func (c *Codec) Check(ok bool) {
 	}
 	c.failed = true
 	if c.reading {
-		c.b = nil
+		c.buf = nil
 	}
 }
 
 // take consumes the next n bytes of the input and returns them without copying.
 func (c *Codec) take(n uint64) []byte {
-	if n > uint64(len(c.b)) {
+	if n > uint64(len(c.buf)) {
 		c.Check(false)
 		return nil
 	}
-	b := c.b[:n:n]
-	c.b = c.b[n:]
+	b := c.buf[:n:n]
+	c.buf = c.buf[n:]
 	return b
 }
 
@@ -89,7 +89,7 @@ func (c *Codec) Version(version byte) {
 func (c *Codec) Byte(list ...*byte) {
 	for _, v := range list {
 		if !c.reading {
-			c.b = append(c.b, *v)
+			c.buf = append(c.buf, *v)
 		} else if b := c.take(1); b != nil {
 			*v = b[0]
 		} else {
@@ -136,7 +136,7 @@ func (c *Codec) Fixed(list ...[]byte) {
 		if c.reading {
 			copy(v, c.take(uint64(len(v))))
 		} else {
-			c.b = append(c.b, v...)
+			c.buf = append(c.buf, v...)
 		}
 	}
 }
@@ -155,25 +155,25 @@ func (c *Codec) Uvarint(list ...*uint64) {
 // put appends v as a uvarint.
 func (c *Codec) put(v uint64) {
 	if v < 0x80 { // Most values need only one byte.
-		c.b = append(c.b, byte(v))
+		c.buf = append(c.buf, byte(v))
 		return
 	}
-	c.b = binary.AppendUvarint(c.b, v)
+	c.buf = binary.AppendUvarint(c.buf, v)
 }
 
 // uvarint decodes a uvarint and rejects encodings that are not minimal.
 func (c *Codec) uvarint() uint64 {
-	if len(c.b) > 0 && c.b[0] < 0x80 { // Most values need only one byte.
-		v := c.b[0]
-		c.b = c.b[1:]
+	if len(c.buf) > 0 && c.buf[0] < 0x80 { // Most values need only one byte.
+		v := c.buf[0]
+		c.buf = c.buf[1:]
 		return uint64(v)
 	}
-	v, n := binary.Uvarint(c.b)
-	if n <= 0 || c.b[n-1] == 0 {
+	v, n := binary.Uvarint(c.buf)
+	if n <= 0 || c.buf[n-1] == 0 {
 		c.Check(false)
 		return 0
 	}
-	c.b = c.b[n:]
+	c.buf = c.buf[n:]
 	return v
 }
 
@@ -196,7 +196,7 @@ func (c *Codec) Uvarint32(list ...*uint32) {
 // Uint32 encodes or decodes an integer as 4 big-endian bytes.
 func (c *Codec) Uint32(v *uint32) {
 	if !c.reading {
-		c.b = binary.BigEndian.AppendUint32(c.b, *v)
+		c.buf = binary.BigEndian.AppendUint32(c.buf, *v)
 	} else if b := c.take(4); b != nil {
 		*v = binary.BigEndian.Uint32(b)
 	} else {
@@ -207,7 +207,7 @@ func (c *Codec) Uint32(v *uint32) {
 // Uint64 encodes or decodes an integer as 8 big-endian bytes.
 func (c *Codec) Uint64(v *uint64) {
 	if !c.reading {
-		c.b = binary.BigEndian.AppendUint64(c.b, *v)
+		c.buf = binary.BigEndian.AppendUint64(c.buf, *v)
 	} else if b := c.take(8); b != nil {
 		*v = binary.BigEndian.Uint64(b)
 	} else {
@@ -246,7 +246,7 @@ func (c *Codec) Bytes(list ...*[]byte) {
 	for _, v := range list {
 		if !c.reading {
 			c.put(uint64(len(*v)))
-			c.b = append(c.b, *v...)
+			c.buf = append(c.buf, *v...)
 			continue
 		}
 		*v = c.take(c.uvarint())
@@ -263,7 +263,7 @@ func (c *Codec) Text(list ...*string) {
 			*v = string(c.take(c.uvarint()))
 		} else {
 			c.put(uint64(len(*v)))
-			c.b = append(c.b, *v...)
+			c.buf = append(c.buf, *v...)
 		}
 	}
 }
@@ -281,10 +281,10 @@ func (c *Codec) TextList(lists ...*[]string) {
 // decoded as nil.
 func (c *Codec) Rest(v *[]byte) {
 	if !c.reading {
-		c.b = append(c.b, *v...)
+		c.buf = append(c.buf, *v...)
 		return
 	}
-	*v = c.take(uint64(len(c.b)))
+	*v = c.take(uint64(len(c.buf)))
 	if len(*v) == 0 {
 		*v = nil
 	}
@@ -293,9 +293,9 @@ func (c *Codec) Rest(v *[]byte) {
 // RestText encodes or decodes a string that extends to the end of the record.
 func (c *Codec) RestText(v *string) {
 	if c.reading {
-		*v = string(c.take(uint64(len(c.b))))
+		*v = string(c.take(uint64(len(c.buf))))
 	} else {
-		c.b = append(c.b, *v...)
+		c.buf = append(c.buf, *v...)
 	}
 }
 
@@ -306,11 +306,11 @@ func (c *Codec) Nested(fields func()) {
 		c.readNested(c.uvarint(), fields)
 		return
 	}
-	start := len(c.b)
+	start := len(c.buf)
 	c.writeNested(fields)
 	var size [binary.MaxVarintLen64]byte
-	n := binary.PutUvarint(size[:], uint64(len(c.b)-start))
-	c.b = slices.Insert(c.b, start, size[:n]...)
+	n := binary.PutUvarint(size[:], uint64(len(c.buf)-start))
+	c.buf = slices.Insert(c.buf, start, size[:n]...)
 }
 
 // Sized is like [Codec.Nested] but uses a 4-byte length prefix. Because the prefix has a fixed
@@ -322,9 +322,9 @@ func (c *Codec) Sized(fields func()) {
 		c.readNested(uint64(size), fields)
 		return
 	}
-	start := len(c.b)
+	start := len(c.buf)
 	c.writeNested(fields)
-	binary.BigEndian.PutUint32(c.b[start-4:], uint32(len(c.b)-start))
+	binary.BigEndian.PutUint32(c.buf[start-4:], uint32(len(c.buf)-start))
 }
 
 // writeNested runs the callback to encode the contents of a nested byte string. It is the
@@ -333,7 +333,7 @@ func (c *Codec) writeNested(fields func()) {
 	outer := c.minEnd
 	c.minEnd = 0
 	fields()
-	c.Check(len(c.b) >= c.minEnd)
+	c.Check(len(c.buf) >= c.minEnd)
 	c.minEnd = outer
 }
 
@@ -341,12 +341,12 @@ func (c *Codec) writeNested(fields func()) {
 // the next size bytes.
 func (c *Codec) readNested(size uint64, fields func()) {
 	inner := c.take(size)
-	rest := c.b
-	c.b = inner
+	rest := c.buf
+	c.buf = inner
 	fields()
-	c.Check(len(c.b) == 0)
+	c.Check(len(c.buf) == 0)
 	if !c.failed {
-		c.b = rest
+		c.buf = rest
 	}
 }
 
@@ -367,11 +367,11 @@ func (c *Codec) Count(list ...*int) {
 func (c *Codec) Len(n, size int) int {
 	if !c.reading {
 		c.put(uint64(n))
-		c.minEnd = max(c.minEnd, len(c.b)+n*size)
+		c.minEnd = max(c.minEnd, len(c.buf)+n*size)
 		return n
 	}
 	read := c.uvarint()
-	if read > uint64(len(c.b)/size) {
+	if read > uint64(len(c.buf)/size) {
 		c.Check(false)
 		return 0
 	}
@@ -416,7 +416,7 @@ type Record interface {
 // Append appends the encoding of r to dst. Append can be inlined, so it avoids a heap allocation if
 // the concrete type of r is known at the call site.
 func Append(dst []byte, r Record) []byte {
-	c := Codec{b: dst}
+	c := Codec{buf: dst}
 	r.Fields(&c)
-	return c.b
+	return c.buf
 }

@@ -34,7 +34,7 @@ type Reader struct {
 	// listed under the name of a collection. If it is empty, such entities are rejected.
 	DefaultType string
 
-	s          *scanner
+	scanner    *scanner
 	source     source
 	started    bool // whether the first object has been read
 	header     *Header
@@ -48,19 +48,21 @@ type Reader struct {
 func NewReader(r io.Reader) *Reader {
 	s := newScanner(r)
 	s.sum = sha256.New()
-	return &Reader{s: s}
+	return &Reader{scanner: s}
 }
 
 // NewExcerptReader returns a Reader for any selection of lines in the format of a Trellis export.
 // It requires no header, and does not verify the counts or the checksum in a trailer.
-func NewExcerptReader(r io.Reader) *Reader { return &Reader{s: newScanner(r), source: trellisSource} }
+func NewExcerptReader(r io.Reader) *Reader {
+	return &Reader{scanner: newScanner(r), source: trellisSource}
+}
 
 // Position returns the position in the file just after the last line that was read.
-func (r *Reader) Position() Position { return Position{r.s.offset, r.s.number} }
+func (r *Reader) Position() Position { return Position{r.scanner.offset, r.scanner.number} }
 
 // Raw returns the unparsed JSON object of the last line that was read. The slice is valid until the
 // next call to [Reader.Next].
-func (r *Reader) Raw() []byte { return r.s.object }
+func (r *Reader) Raw() []byte { return r.scanner.object }
 
 // Broken reports whether r can return no more lines, because it has reached the end of the file or
 // encountered an unrecoverable error.
@@ -69,14 +71,14 @@ func (r *Reader) Broken() bool { return r.broken }
 // Next returns the next line, or io.EOF at the end of the file. The line is valid until the next
 // call to Next.
 func (r *Reader) Next() (*Line, error) {
-	raw, err := r.s.next()
+	raw, err := r.scanner.next()
 	if err != nil {
 		r.broken = true
 		return nil, err
 	}
 	if r.sawTrailer {
 		r.broken = true
-		return nil, malformed(r.s.number, "unexpected data after the trailer")
+		return nil, malformed(r.scanner.number, "unexpected data after the trailer")
 	}
 	if !r.started {
 		r.started = true
@@ -86,7 +88,7 @@ func (r *Reader) Next() (*Line, error) {
 	}
 	var line *Line
 	if r.source == usergridSource {
-		line, err = parseUsergrid(raw, r.s.key, r.DefaultType)
+		line, err = parseUsergrid(raw, r.scanner.key, r.DefaultType)
 	} else {
 		line, err = parseLine(raw)
 	}
@@ -97,11 +99,11 @@ func (r *Reader) Next() (*Line, error) {
 		}
 		var f *fault.Error
 		if errors.As(err, &f) {
-			err = &fault.Error{Code: f.Code, Message: linePrefix(r.s.number) + f.Message, Cause: f.Cause}
+			err = &fault.Error{Code: f.Code, Message: linePrefix(r.scanner.number) + f.Message, Cause: f.Cause}
 		}
 		return nil, err
 	}
-	line.Number = r.s.number
+	line.Number = r.scanner.number
 	return line, r.count(line)
 }
 
@@ -131,12 +133,12 @@ func (r *Reader) count(line *Line) error {
 		r.seen.Counters++
 	case KindEnd:
 		r.sawTrailer, r.missing = true, line.End.Missing
-		if r.s.sum == nil {
+		if r.scanner.sum == nil {
 			return nil // An excerpt lacks some of the lines that the trailer covers.
 		}
 		seen := r.seen
 		seen.Missing = line.End.Missing
-		seen.Kind, seen.SHA256 = line.End.Kind, hex.EncodeToString(r.s.sum.Sum(nil))
+		seen.Kind, seen.SHA256 = line.End.Kind, hex.EncodeToString(r.scanner.sum.Sum(nil))
 		if *line.End != seen {
 			r.broken = true
 			return malformed(line.Number, "file is corrupt: the trailer does not match the contents")
@@ -172,10 +174,10 @@ func (r *Reader) Verify() error {
 // checkEnd is called at the end of the input. It returns an error if the file is empty or
 // truncated.
 func (r *Reader) checkEnd() error {
-	if !r.started && !r.s.sawContainer {
+	if !r.started && !r.scanner.sawContainer {
 		return fault.New(fault.JSONParse, "file is empty")
 	}
-	if r.s.depth != 0 {
+	if r.scanner.depth != 0 {
 		return fault.New(fault.JSONParse, "file is truncated: unterminated array or object")
 	}
 	if r.source == trellisSource && !r.sawTrailer {

@@ -19,7 +19,7 @@ import (
 // entity or an array of a collection's entities. The scanner descends into the wrapper and returns
 // the objects inside it. It records the name of the enclosing field in scanner.key.
 type scanner struct {
-	r            *bufio.Reader
+	input        *bufio.Reader
 	sum          hash.Hash // hash of all bytes before the current object, or nil if no hash is needed
 	object       []byte
 	offset       uint64 // byte offset of the end of the current object
@@ -30,7 +30,7 @@ type scanner struct {
 	key          string // name of the wrapper object's field that holds the current object or its array
 }
 
-func newScanner(r io.Reader) *scanner { return &scanner{r: bufio.NewReaderSize(r, 64<<10)} }
+func newScanner(r io.Reader) *scanner { return &scanner{input: bufio.NewReaderSize(r, 64<<10)} }
 
 func malformed(number uint64, format string, args ...any) *fault.Error {
 	f := fault.New(fault.JSONParse, format, args...)
@@ -47,7 +47,7 @@ func (s *scanner) next() ([]byte, error) {
 		s.object = nil
 	}
 	for {
-		c, err := s.r.ReadByte()
+		c, err := s.input.ReadByte()
 		if err != nil {
 			if errors.Is(err, io.EOF) {
 				return nil, io.EOF
@@ -96,7 +96,7 @@ var wrapperPrefix = regexp.MustCompile(`^\s*"(?:(collections)"\s*:\s*\{|[0-9a-fA
 // whole export. If so, it makes the scanner return the objects inside the wrapper instead of the
 // wrapper itself.
 func (s *scanner) enterWrapper() bool {
-	head, _ := s.r.Peek(200) // Ignore the error, because fewer than 200 bytes may remain in the file.
+	head, _ := s.input.Peek(200) // Ignore the error, because fewer than 200 bytes may remain in the file.
 	found := wrapperPrefix.FindSubmatchIndex(head)
 	if found == nil {
 		return false
@@ -109,7 +109,7 @@ func (s *scanner) enterWrapper() bool {
 		s.depth++
 		s.hashBytes(head[:found[1]])
 		s.offset += uint64(found[1])
-		_, _ = s.r.Discard(found[1]) // Discard cannot fail, because the bytes are buffered.
+		_, _ = s.input.Discard(found[1]) // Discard cannot fail, because the bytes are buffered.
 	}
 	return true
 }
@@ -122,7 +122,7 @@ const maxKey = 4 << 10
 func (s *scanner) readKey() error {
 	text := []byte{'"'}
 	for escaped := false; len(text) < maxKey; {
-		c, err := s.r.ReadByte()
+		c, err := s.input.ReadByte()
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -145,7 +145,7 @@ func (s *scanner) readKey() error {
 
 func (s *scanner) readColon() error {
 	for {
-		c, err := s.r.ReadByte()
+		c, err := s.input.ReadByte()
 		if errors.Is(err, io.EOF) {
 			return malformed(s.number+1, "file is truncated after %.60q", s.key)
 		}
@@ -172,17 +172,17 @@ func (s *scanner) readObject() error {
 		if len(s.object) >= MaxObject {
 			return malformed(s.number, "object exceeds the maximum size of %d bytes", MaxObject)
 		}
-		if _, err := s.r.Peek(1); err != nil {
+		if _, err := s.input.Peek(1); err != nil {
 			if errors.Is(err, io.EOF) {
 				return malformed(s.number, "file is truncated: unterminated object")
 			}
 			return err
 		}
-		chunk, _ := s.r.Peek(min(s.r.Buffered(), MaxObject-len(s.object)))
+		chunk, _ := s.input.Peek(min(s.input.Buffered(), MaxObject-len(s.object)))
 		var n int
 		n, complete = object.Feed(chunk)
 		s.object = append(s.object, chunk[:n]...)
-		_, _ = s.r.Discard(n) // Discard cannot fail, because the bytes are buffered.
+		_, _ = s.input.Discard(n) // Discard cannot fail, because the bytes are buffered.
 		s.offset += uint64(n)
 	}
 	return nil

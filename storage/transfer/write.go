@@ -18,17 +18,17 @@ import (
 // entities (each followed by its file chunks), edges, feeds, counters and trailer. After an error,
 // the Writer discards all further lines, and [Writer.Err] returns the error.
 type Writer struct {
-	w    io.Writer
-	sum  hash.Hash
-	end  End
-	line []byte
-	err  error
+	output io.Writer
+	sum    hash.Hash
+	end    End
+	line   []byte
+	err    error
 
 	missingBytes int // total length of end.Missing.Entities
 }
 
 // NewWriter returns a Writer that calls w.Write once per line.
-func NewWriter(w io.Writer) *Writer { return &Writer{w: w, sum: sha256.New()} }
+func NewWriter(w io.Writer) *Writer { return &Writer{output: w, sum: sha256.New()} }
 
 // Err returns the first error that the Writer encountered.
 func (w *Writer) Err() error { return w.err }
@@ -156,7 +156,7 @@ func (w *Writer) Feed(collection []byte, f *Feed) {
 // MarshalLine returns the encoding of l in the export format, including the trailing newline.
 func MarshalLine(l *Line) []byte {
 	var b bytes.Buffer // The Writer's error is ignored, because writes to a bytes.Buffer never fail.
-	(&Writer{w: &b, sum: nopHash{}}).Line(l)
+	(&Writer{output: &b, sum: nopHash{}}).Line(l)
 	return b.Bytes()
 }
 
@@ -322,7 +322,7 @@ func (w *Writer) writeLine(line []byte) {
 		return
 	}
 	_, _ = w.sum.Write(line) // hash.Write never returns an error
-	_, w.err = w.w.Write(line)
+	_, w.err = w.output.Write(line)
 }
 
 // Model writes a team, a role or the counter of a sequence.

@@ -82,7 +82,7 @@ func (s *Spool) StoreChunk(data []byte) (*io.SectionReader, error) {
 	if _, _, err := s.chunks.add(Location{}, data); err != nil {
 		return nil, err
 	}
-	return io.NewSectionReader(s.chunks.file, s.chunks.size-int64(len(data)), int64(len(data))), s.chunks.w.Flush()
+	return io.NewSectionReader(s.chunks.file, s.chunks.size-int64(len(data)), int64(len(data))), s.chunks.writer.Flush()
 }
 
 // putChunks calls put with one import line for each chunk of the file. It reads the file twice,

@@ -345,7 +345,7 @@ func (s *Spool) eachEntity(guards bool, put LineFunc) error {
 // section is a temporary file of length-prefixed records. All writes must precede the first read.
 type section struct {
 	file      *os.File
-	w         *bufio.Writer
+	writer    *bufio.Writer
 	size      int64
 	count     uint64
 	fileNames []string // input file names, which records refer to by index
@@ -360,7 +360,7 @@ func newSection() (*section, error) {
 	if err := os.Remove(f.Name()); err != nil { // Unlink the file now, so that it is deleted even if the process is killed.
 		return nil, errors.Join(err, f.Close())
 	}
-	return &section{file: f, w: bufio.NewWriterSize(f, 1<<20)}, nil
+	return &section{file: f, writer: bufio.NewWriterSize(f, 1<<20)}, nil
 }
 
 // add appends a record that consists of its length, its source location and the line.
@@ -373,9 +373,9 @@ func (s *section) add(at Location, line []byte) (offset int64, size uint32, err 
 	h = append(binary.AppendUvarint(h, uint64(len(at.Name))), at.Name...)
 	s.head = h
 	total := uint32(4 + len(h) + len(line)) // #nosec G115 -- a line is far smaller than 4 GiB
-	_, _ = s.w.Write(binary.BigEndian.AppendUint32(nil, total))
-	_, _ = s.w.Write(h)
-	_, err = s.w.Write(line) // Errors in a bufio.Writer are sticky, so err also covers the two writes above.
+	_, _ = s.writer.Write(binary.BigEndian.AppendUint32(nil, total))
+	_, _ = s.writer.Write(h)
+	_, err = s.writer.Write(line) // Errors in a bufio.Writer are sticky, so err also covers the two writes above.
 	offset = s.size
 	s.size += int64(total)
 	s.count++
@@ -383,8 +383,8 @@ func (s *section) add(at Location, line []byte) (offset int64, size uint32, err 
 }
 
 func (s *section) read(b []byte, offset int64) error {
-	if s.w.Buffered() > 0 {
-		if err := s.w.Flush(); err != nil {
+	if s.writer.Buffered() > 0 {
+		if err := s.writer.Flush(); err != nil {
 			return err
 		}
 	}
@@ -430,7 +430,7 @@ func (s *section) putReversed(from, to int64, put LineFunc) error {
 
 // putAll calls put for every record, in the order in which the records were written.
 func (s *section) putAll(put LineFunc) error {
-	if err := s.w.Flush(); err != nil {
+	if err := s.writer.Flush(); err != nil {
 		return err
 	}
 	r := bufio.NewReader(io.NewSectionReader(s.file, 0, s.size))

@@ -47,7 +47,7 @@ func decode(raw []byte) (object, error) {
 // if the input is malformed or truncated.
 func readJSON(in io.Reader, fn func(raw []byte) error) (count int, err error) {
 	// Shells on Windows write a byte order mark, and may write UTF-16.
-	j := &jsonReader{Decoder: json.NewDecoder(transform.NewReader(in, unicode.BOMOverride(transform.Nop))), fn: fn}
+	j := &jsonReader{Decoder: json.NewDecoder(transform.NewReader(in, unicode.BOMOverride(transform.Nop))), visit: fn}
 	for {
 		token, err := j.Token()
 		switch {
@@ -72,13 +72,13 @@ func readJSON(in io.Reader, fn func(raw []byte) error) (count int, err error) {
 
 type jsonReader struct {
 	*json.Decoder
-	fn     func(raw []byte) error
-	failed error // error that fn returned
+	visit  func(raw []byte) error
+	failed error // error that visit returned
 	count  int
 }
 
 func (j *jsonReader) emit(raw []byte) error {
-	j.failed = j.fn(raw)
+	j.failed = j.visit(raw)
 	return j.failed
 }
 

@@ -65,7 +65,7 @@ func (c *collection) hasPublicFiles(f field) bool {
 
 // restrict records settings for a collection that grant no more access than PocketBase did.
 func (r *reader) restrict(c *collection) error {
-	t := &translator{reader: r, c: c}
+	t := &translator{reader: r, collection: c}
 	list, view := t.rule("listRule"), t.rule("viewRule")
 	a := importer.Access{Read: list.And(view), Create: t.rule("createRule"), Update: t.rule("updateRule"), Delete: t.rule("deleteRule")}
 	if t.err != nil {
@@ -122,16 +122,16 @@ func (c *collection) restrictUsers(a *importer.Access) {
 // translator converts the API rules of one collection.
 type translator struct {
 	*reader
-	c       *collection
-	name    string   // name of the current rule
-	lists   []string // see [importer.Access.Lists]
-	reasons []string
-	err     error // first database error
+	collection *collection
+	name       string   // name of the current rule
+	lists      []string // see [importer.Access.Lists]
+	reasons    []string
+	err        error // first database error
 }
 
 // rule converts the named API rule to a condition that is at least as restrictive.
 func (t *translator) rule(name string) importer.Condition {
-	text, unlocked := t.c.rules[name]
+	text, unlocked := t.collection.rules[name]
 	if !unlocked {
 		return nil
 	}
@@ -202,7 +202,7 @@ func (t *translator) compare(e fexpr.Expr) importer.Condition {
 		path = strings.TrimPrefix(strings.TrimPrefix(path, "@request.body."), "@request.data.")
 	}
 	column, joined := strings.CutSuffix(path, ".id")
-	f, property := t.c.fields[column], t.c.properties.Name(column)
+	f, property := t.collection.fields[column], t.collection.properties.Name(column)
 	operator, matchesAny := strings.CutPrefix(operator, "?")
 	switch {
 	case property == "" || f.Name == "":
@@ -210,7 +210,7 @@ func (t *translator) compare(e fexpr.Expr) importer.Condition {
 		to := t.collectionByID(f.CollectionID)
 		switch {
 		case operator != "=":
-		case t.c.isUsers && path == "id":
+		case t.collection.isUsers && path == "id":
 			return importer.Self()
 		case f.Type == "relation" && to != nil && to.isUsers && (f.isSingle() || joined && matchesAny):
 			// Before PocketBase 0.23, a list without a limit had no maxSelect.
@@ -239,7 +239,7 @@ func (t *translator) compare(e fexpr.Expr) importer.Condition {
 // hasOtherSpelling reports whether a column has a value that Trellis considers equal to word, but
 // PocketBase does not. Row-level rules ignore case.
 func (t *translator) hasOtherSpelling(column, word string) (found bool) {
-	err := t.forEachRow("SELECT DISTINCT "+quoteIdentifier(column)+" AS value FROM "+quoteIdentifier(t.c.name), func(row map[string]any) error {
+	err := t.forEachRow("SELECT DISTINCT "+quoteIdentifier(column)+" AS value FROM "+quoteIdentifier(t.collection.name), func(row map[string]any) error {
 		value, _ := row["value"].(string)
 		found = found || value != word && importer.Fold(value) == importer.Fold(word)
 		return nil

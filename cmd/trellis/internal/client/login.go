@@ -72,7 +72,7 @@ sent only to this server. It expires after 30 days without use.`,
 		}
 		ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
 		fmt.Fprintln(stderr, "Signing in to", c.URL)
-		in := &prompter{in: cmd.InOrStdin(), lines: bufio.NewScanner(cmd.InOrStdin()), out: stderr}
+		in := &prompter{input: cmd.InOrStdin(), lines: bufio.NewScanner(cmd.InOrStdin()), out: stderr}
 		login := Credential{URL: c.URL, Issued: time.Now()}
 		if cmd.Flags().Changed("superuser") {
 			*username = cmp.Or(*username, c.name)
@@ -238,7 +238,7 @@ or comes from TRELLIS_TOKEN, print it unchanged.
 
 // prompter reads values from a terminal, or from the lines of any other input.
 type prompter struct {
-	in    io.Reader
+	input io.Reader
 	lines *bufio.Scanner // reads in
 	out   io.Writer
 }
@@ -246,7 +246,7 @@ type prompter struct {
 // read returns a non-empty value. A terminal does not echo the value if secret is true.
 func (p *prompter) read(ctx context.Context, label string, secret bool) (string, error) {
 	readLine := func() string { p.lines.Scan(); return p.lines.Text() }
-	if f, ok := p.in.(*os.File); ok {
+	if f, ok := p.input.(*os.File); ok {
 		if state, err := term.GetState(int(f.Fd())); err == nil {
 			fmt.Fprint(p.out, label, ": ")
 			if secret {

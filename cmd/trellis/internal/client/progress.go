@@ -99,18 +99,18 @@ func (p *Progress) Clear() {
 // CountingReader counts the bytes read from Source.
 type CountingReader struct {
 	Source io.Reader
-	n      int64
+	count  int64
 }
 
 // Read implements [io.Reader].
 func (c *CountingReader) Read(b []byte) (int, error) {
 	n, err := c.Source.Read(b)
-	c.n += int64(n)
+	c.count += int64(n)
 	return n, err
 }
 
 // Throughput formats the number of bytes read and the average transfer rate since the given time.
 func (c *CountingReader) Throughput(since time.Time) string {
 	elapsed := time.Since(since)
-	return fmt.Sprintf("%d bytes in %s (%.1f MB/s)", c.n, elapsed.Round(time.Millisecond), float64(c.n)/1e6/elapsed.Seconds())
+	return fmt.Sprintf("%d bytes in %s (%.1f MB/s)", c.count, elapsed.Round(time.Millisecond), float64(c.count)/1e6/elapsed.Seconds())
 }
