@@ -31,8 +31,31 @@
 // write is never reported as successful: if Halt returns, the goroutine that encountered the error
 // blocks forever.
 //
-// Apart from the typed read helpers such as those in records.go, the package does not depend on
-// Raft or interpret keys and values. No other package imports Pebble.
+// Apart from the typed read helpers listed below, the package does not depend on Raft or interpret
+// keys and values. No other package imports Pebble.
+//
+// # Reading order
+//
+// The first four steps cover the path of a write and a read. The others can be read in any order.
+//
+//  1. store.go opens the data directory, and state.go opens and flushes the state DB.
+//  2. log.go stores the Raft logs. marker.go records how far a log may be truncated, and
+//     highwater.go detects a log that has lost writes.
+//  3. batch.go collects and commits the writes of the state machine. savepoint.go undoes some of
+//     them, and mergeoperator.go combines updates of bitmaps (bitmap.go) and sums (sum.go).
+//  4. view.go reads a partition from a Pebble snapshot (sharedsnapshot.go), within a memory budget
+//     (readbudget.go).
+//  5. The typed read helpers decode the data of one subject each. Start with collections.go,
+//     entities.go, settings.go, properties.go and edges.go. Packages keys, entity and tables define
+//     the formats.
+//  6. replica.go registers a replica, and drop.go removes it. A Raft snapshot is written by
+//     spool.go, received by receive.go and installed by restore.go.
+//  7. Caches shorten reads without changing their results: rowcache.go, rangecache.go,
+//     namecache.go, settingscache.go, uuidhints.go and gapcache.go.
+//  8. options.go configures Pebble. pacer.go, bulkwrites.go, bulkreads.go, rangedeletions.go and
+//     reclaim.go control its flushes, compactions and block cache.
+//  9. corruption.go, blobcheck.go and digest.go detect corrupt data, and diskmonitor.go detects a
+//     stalled disk.
 //
 // # Locks
 //

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -10,40 +9,6 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
 )
-
-// ReadSettings returns the settings of a collection, or [entity.DefaultSettings] if none are
-// stored.
-func ReadSettings(r Reader, app entity.AppID, c entity.CollectionID) (entity.Settings, error) {
-	var buf, val [64]byte
-	raw, ok, err := r.Get(val[:0], keys.AppendSettings(buf[:0], r.Partition(), app, c))
-	if err != nil {
-		return entity.Settings{}, err
-	}
-	if ok {
-		return decodeSettings(raw, r.Partition(), app, c)
-	}
-	return entity.DefaultSettings(), nil
-}
-
-func decodeSettings(raw []byte, p entity.Partition, app entity.AppID, c entity.CollectionID) (entity.Settings, error) {
-	s, err := entity.DecodeSettings(raw)
-	if err != nil {
-		err = fmt.Errorf("partition %d: decode settings of collection %d in application %d: %w", p, c, app, err)
-	}
-	return s, err
-}
-
-// ReadCounters returns the stored entity counts and next sequence number of the collection with the
-// given ID. The Name field of the result is empty. It returns false if these values are not stored.
-func ReadCounters(r Reader, app entity.AppID, id entity.CollectionID) (Collection, bool, error) {
-	c := Collection{ID: id, NextSeq: 1}
-	var buf, val [32]byte
-	raw, ok, err := r.Get(val[:0], keys.AppendCollection(buf[:0], r.Partition(), app, id))
-	if err == nil && ok && !c.decodeCounters(raw) {
-		err = fault.New(fault.Corrupt, "partition %d: malformed counters for collection %d of application %d", r.Partition(), id, app)
-	}
-	return c, ok && err == nil, err
-}
 
 // MaxListed is the maximum length of [PropertyStats.Listed]. It is part of the replication
 // protocol.
@@ -159,6 +124,15 @@ func ReadPresent(r Reader, app entity.AppID, c entity.StorageID, prop entity.Pro
 		err = fault.New(fault.Corrupt, "partition %d: malformed bitmap for property %d in collection %d of application %d at sequence number %d", r.Partition(), prop, c, app, seq)
 	}
 	return b, err
+}
+
+// PropertyID returns the ID of a collection's property, given its case-folded name.
+func PropertyID(r Reader, app entity.AppID, c entity.StorageID, name string) (entity.PropertyID, bool, error) {
+	if name == "" || c == 0 {
+		return 0, false, nil
+	}
+	number, ok, err := readNumber(r, app, c, name)
+	return entity.PropertyID(number), ok, err
 }
 
 // Property holds the name, ID and statistics of a property of a collection.

@@ -9,7 +9,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Collection holds the name, ID and counters of a collection.
@@ -113,6 +112,45 @@ func ReadCollectionID(r Reader, app entity.AppID, name string) (entity.Collectio
 	return entity.CollectionID(number), ok, err
 }
 
+// ReadBuiltInID is like [ReadCollectionID] for the built-in collection that has the given name in
+// Usergrid, whatever its current name is.
+func ReadBuiltInID(r Reader, app entity.AppID, name string) (entity.CollectionID, bool, error) {
+	if entity.RenameOf(name) == 0 {
+		return ReadCollectionID(r, app, name)
+	}
+	renames, err := r.Renames(app)
+	if err != nil {
+		return 0, false, err
+	}
+	return ReadCollectionID(r, app, renames.NameOf(name))
+}
+
+// CollectionName returns the case-folded name of the collection with the given ID.
+func CollectionName(v *View, app entity.AppID, c entity.CollectionID) (string, bool, error) {
+	at := number{partition: v.partition, epoch: v.snapshot.epoch, app: app, id: c}
+	if text, ok := v.state.names.name(at); ok {
+		return text, true, nil
+	}
+	found := ""
+	lower, upper := keys.NameRange(v.Partition(), app, 0)
+	err := v.Each(lower, upper, func(key, value []byte) error {
+		text, id, err := decodeDictionaryEntry(v, key, value)
+		if err != nil {
+			return err
+		}
+		if text == "" {
+			return nil
+		}
+		at.id = entity.CollectionID(id)
+		v.state.names.putName(at, text)
+		if at.id == c {
+			found = text
+		}
+		return nil
+	})
+	return found, err == nil && found != "", err
+}
+
 // ReadCollection returns the collection with the given case-folded name. A collection does not
 // exist until its first entity is created.
 func ReadCollection(r Reader, app entity.AppID, name string) (Collection, bool, error) {
@@ -134,6 +172,18 @@ func ReadCollection(r Reader, app entity.AppID, name string) (Collection, bool, 
 		return Collection{}, false, fault.New(fault.Corrupt, "partition %d: malformed counters for collection %d of application %d", r.Partition(), c.ID, app)
 	}
 	return c, true, nil
+}
+
+// ReadCounters returns the stored entity counts and next sequence number of the collection with the
+// given ID. The Name field of the result is empty. It returns false if these values are not stored.
+func ReadCounters(r Reader, app entity.AppID, id entity.CollectionID) (Collection, bool, error) {
+	c := Collection{ID: id, NextSeq: 1}
+	var buf, val [32]byte
+	raw, ok, err := r.Get(val[:0], keys.AppendCollection(buf[:0], r.Partition(), app, id))
+	if err == nil && ok && !c.decodeCounters(raw) {
+		err = fault.New(fault.Corrupt, "partition %d: malformed counters for collection %d of application %d", r.Partition(), id, app)
+	}
+	return c, ok && err == nil, err
 }
 
 // DroppedCollections returns the set of an application's collections that are stored as dropped.
@@ -186,147 +236,4 @@ func Collections(v *View, app entity.AppID) (list []Collection, err error) {
 		}
 	}
 	return list, it.Err()
-}
-
-// PropertyID returns the ID of a collection's property, given its case-folded name.
-func PropertyID(r Reader, app entity.AppID, c entity.StorageID, name string) (entity.PropertyID, bool, error) {
-	if name == "" || c == 0 {
-		return 0, false, nil
-	}
-	number, ok, err := readNumber(r, app, c, name)
-	return entity.PropertyID(number), ok, err
-}
-
-// ReadEntity returns the entity with the given sequence number. The caller may retain the entity's
-// JSON but must not modify it, because it is shared with other readers.
-func ReadEntity(r Reader, app entity.AppID, c entity.CollectionID, seq entity.Seq) (entity.Entity, bool, error) {
-	id, err := r.StorageOf(app, c)
-	if err != nil {
-		return entity.Entity{}, false, err
-	}
-	var buf [32]byte
-	raw, ok, err := getShared(r, keys.AppendEntity(buf[:0], r.Partition(), app, id, seq))
-	if err != nil || !ok {
-		return entity.Entity{}, false, err
-	}
-	e, err := entity.DecodeRecord(raw)
-	if err == nil && e.Seq != seq {
-		err = fault.New(fault.Corrupt, "entity %s is stored under sequence number %d, but its record contains %d", e.ID, seq, e.Seq)
-	}
-	if err != nil {
-		return entity.Entity{}, false, fault.Wrap(err, fault.Corrupt, "partition %d: invalid record for entity %d in collection %d of application %d", r.Partition(), seq, c, app)
-	}
-	return e, true, nil
-}
-
-// getShared returns the value of key, avoiding a copy if r is a view. The caller must not modify
-// the result.
-func getShared(r Reader, key []byte) ([]byte, bool, error) {
-	if v, ok := r.(*View); ok {
-		return v.Shared(key)
-	}
-	return r.Get(nil, key)
-}
-
-// readReferenced returns the entity that an index entry refers to. It returns a Corrupt error if
-// the entity does not exist.
-func readReferenced(r Reader, app entity.AppID, c entity.CollectionID, seq entity.Seq) (entity.Entity, bool, error) {
-	e, ok, err := ReadEntity(r, app, c, seq)
-	if err == nil && !ok {
-		err = fault.New(fault.Corrupt, "partition %d: index entry in collection %d of application %d refers to missing entity %d", r.Partition(), c, app, seq)
-	}
-	return e, err == nil, err
-}
-
-// ReadEntityByID returns the entity with the given UUID in collection c.
-func ReadEntityByID(r Reader, app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Entity, bool, error) {
-	if v, ok := r.(*View); ok {
-		return v.readByID(app, c, id)
-	}
-	return readByUUIDIndex(r, app, c, id)
-}
-
-// readByUUIDIndex implements [ReadEntityByID] with two lookups.
-func readByUUIDIndex(r Reader, app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Entity, bool, error) {
-	end, found, err := LocateID(r, app, id)
-	if err != nil {
-		return entity.Entity{}, false, err
-	}
-	if !found || end.Collection != c {
-		return entity.Entity{}, false, nil
-	}
-	return readReferenced(r, app, c, end.Seq)
-}
-
-// ReadEntityByAlias returns the entity whose unique property has the given value. The property name
-// must be case-folded; the value is matched case-insensitively.
-func ReadEntityByAlias(r Reader, app entity.AppID, c entity.CollectionID, property, value string) (entity.Entity, bool, error) {
-	id, err := r.StorageOf(app, c)
-	if err != nil {
-		return entity.Entity{}, false, err
-	}
-	prop, ok, err := PropertyID(r, app, id, property)
-	if err != nil || !ok {
-		return entity.Entity{}, false, err
-	}
-	var val [8]byte
-	raw, ok, err := r.Get(val[:0], keys.AppendUnique(nil, r.Partition(), app, id, prop, value))
-	if err != nil || !ok {
-		return entity.Entity{}, false, err
-	}
-	seq, ok := keys.DecodeSeq(raw)
-	if !ok {
-		return entity.Entity{}, false, fault.New(fault.Corrupt, "partition %d: malformed unique index entry for property %d in collection %d of application %d", r.Partition(), prop, c, app)
-	}
-	return readReferenced(r, app, c, seq)
-}
-
-// ReadSessionToken reads [tables.Tokens] and checks that the token's session is still valid, so
-// it should be used to authenticate clients. If an access token was obtained by refreshing an
-// earlier token, and the session's first token no longer exists, the access token is reported as
-// not found. So is a token whose session does not belong to the account's [entity.SessionEpoch].
-func ReadSessionToken(r Reader, app entity.AppID, hash [32]byte) (entity.Token, bool, error) {
-	t, ok, err := tables.Tokens.In(app).Get(r, hash)
-	if err != nil {
-		return t, ok, err
-	}
-	if !ok || t.Purpose != entity.TokenAccess {
-		return t, ok, nil
-	}
-	if t.First != [32]byte{} {
-		_, ok, err = tables.Tokens.In(app).Get(r, t.First)
-	}
-	if ok && t.HasSession() {
-		ok, err = inCurrentEpoch(r, app, t.Principal, t.SessionStart(hash))
-	}
-	return t, ok, err
-}
-
-// inCurrentEpoch reports whether a session is valid in the account's [entity.SessionEpoch].
-func inCurrentEpoch(r Reader, app entity.AppID, account entity.ID, first [32]byte) (bool, error) {
-	epoch, _, err := tables.SessionEpochs.In(app).Get(r, account)
-	if err != nil {
-		return false, err
-	}
-	if epoch == 0 {
-		return true, nil
-	}
-	s, _, err := tables.Sessions.In(app).Of(account).Get(r, entity.SessionID(first))
-	return err == nil && s.Epoch == uint64(epoch), err
-}
-
-// ReadDetails returns the details of a command's outcome, which are empty if none are stored.
-func ReadDetails(r tables.Reader, app entity.AppID, request [16]byte) (entity.Details, error) {
-	head, found, err := tables.DetailsHead.In(app).Get(r)
-	if err != nil {
-		return entity.Details{}, err
-	}
-	if !found {
-		return entity.Details{}, nil
-	}
-	details, found, err := tables.Details.In(app).Of(head.Generation).Get(r, request)
-	if err == nil && !found {
-		details, _, err = tables.Details.In(app).Of(head.Generation-1).Get(r, request)
-	}
-	return details, err
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // TestPebbleTypesAreHidden verifies that no exported declaration leads to a Pebble type; see
-// handles.go. The interfaces of package vfs are exempt, because they contain no generic types. The
-// test walks the source, because reflection cannot list unexported methods.
+// pebblehandles.go. The interfaces of package vfs are exempt, because they contain no generic
+// types. The test walks the source, because reflection cannot list unexported methods.
 func TestPebbleTypesAreHidden(t *testing.T) {
 	uses, forbidden := declaredTypeUses(t)
 	routes := map[string]string{} // how each reachable name is reached
