@@ -19,8 +19,31 @@ export class ApiError extends Error {
   }
 }
 
-// The current session, {key, expires, user}, or null. All tabs share it. The access token is
-// stored in an HttpOnly cookie that the server can decrypt only with the session key.
+/**
+ * The decoded body of a response. Its members depend on the route, and are not checked.
+ * @typedef {Record<string, any>} ResponseBody
+ */
+
+/**
+ * An entity. Its other properties are defined by the application.
+ * @typedef {{uuid: string, [property: string]: unknown}} StoredEntity
+ */
+
+/**
+ * The signed-in administrator.
+ * @typedef {object} Administrator
+ * @property {string} uuid
+ * @property {string} username
+ * @property {string} [name]
+ * @property {string} [email]
+ * @property {Record<string, {name: string, applications: Record<string, string>}>} [organizations]
+ */
+
+/**
+ * The current session, or null. All tabs share it. The access token is stored in an HttpOnly cookie
+ * that the server can decrypt only with the session key.
+ * @type {{key: string, expires: number, user: Administrator} | null}
+ */
 let session = loadSession()
 const watchers = { session: new Set(), requestLog: new Set(), write: new Set() }
 const notify = (event) => watchers[event].forEach((f) => f())
@@ -64,6 +87,7 @@ export function watch(event, f) {
 }
 
 // The mfa_token of a sign-in that is waiting for a second factor. It is never stored.
+/** @type {string | undefined} */
 let mfaToken
 
 /** Reports whether a sign-in is waiting for signInWithCode. */
@@ -160,6 +184,7 @@ const builtInCollections =
   /^(activities|assets|counters|devices|events|folders|groups|notifications|notifiers|queues|receipts|roles|users)$/
 
 // The current application's collections by name, as last passed to collectionsOf.
+/** @type {Record<string, {name: string, builtIn?: boolean, count?: number}>} */
 let listed = {}
 
 /** Reports whether the server defines the collection with the given name. */
@@ -172,7 +197,22 @@ export function collectionsOf(response) {
   return Object.values(listed).sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-/** The current page's requests, oldest first. The portal displays them as curl commands. */
+/**
+ * @typedef {object} LoggedRequest
+ * @property {string} method
+ * @property {string} url
+ * @property {string | Blob | FormData} [body]
+ * @property {Record<string, string>} [headers]
+ * @property {boolean} [file] whether the browser saves the response as a file
+ * @property {number} [startedAt]
+ * @property {number} [status] undefined while the request is in flight, and 0 if it got no response
+ * @property {number} [duration] in milliseconds
+ */
+
+/**
+ * The current page's requests, oldest first. The portal displays them as curl commands.
+ * @type {LoggedRequest[]}
+ */
 export let requestLog = []
 export function clearRequestLog() {
   requestLog = []
@@ -305,7 +345,10 @@ export function download(path, query, onError) {
   document.documentElement.append(frame)
 }
 
-/** Returns the curl command for a request log entry. */
+/**
+ * Returns the curl command for a request log entry.
+ * @param {LoggedRequest} entry
+ */
 export function curl({ method, url, body, headers = {}, file }) {
   const shellQuote = (text) => "'" + text.replaceAll("'", `'\\''`) + "'"
   const parts = ['curl', shellQuote(url), '-H "Authorization: Bearer $TOKEN"']

@@ -25,10 +25,12 @@ import { Connect } from './connect.js'
 import { DeploymentStat, RecentDeployments, useDeployments } from './deployments.js'
 import { FailedRequests, FunctionErrors, Traffic, periods } from './health.js'
 import { Choice, useResource } from './manage.js'
+/** @import { RequestState } from './ui.js' */
 
 const refreshInterval = 10_000
 
 /** Reports whether a result of useRequest has data or an error. */
+/** @type {(request: RequestState) => boolean} */
 const isSettled = ({ data, error }) => !!(data || error)
 
 export function Application({ path, org, app }) {

@@ -14,6 +14,24 @@ import {
   Time,
 } from './ui.js'
 import { splitWords, useDebounced, Choice, Details, PagedList } from './manage.js'
+/** @import { State } from './ui.js' */
+
+/**
+ * An event of the audit log.
+ * @typedef {object} AuditRecord
+ * @property {string} action
+ * @property {number} time
+ * @property {number} [count]
+ * @property {number} [lastTime]
+ * @property {{type: string}} [actor]
+ * @property {string} [address]
+ * @property {string} [application]
+ * @property {string} [target]
+ * @property {string} [detail]
+ * @property {string} [route]
+ * @property {string} [request]
+ * @property {string} [error]
+ */
 
 const tones = { success: 'good', denied: 'warn', failure: 'bad' }
 const results = {
@@ -51,7 +69,9 @@ const columns = [
 ]
 
 export function Audit({ org, app }) {
+  /** @type {State<Record<string, string>>} */
   const [filters, setFilters] = useState({ application: app })
+  /** @type {State<AuditRecord>} */
   const [selected, setSelected] = useState()
   const { hours, ...query } = useDebounced(filters)
   const since = useMemo(() => hours && Date.now() - hours * 3600_000, [hours])

@@ -19,6 +19,7 @@ import {
   Time,
   size,
 } from './ui.js'
+/** @import { State } from './ui.js' */
 
 /** The page does not poll, because listing an object store is slow and may be billed. */
 export function Backups() {
@@ -106,6 +107,7 @@ const quote = (word) => (/^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("
 /** Lets the user choose a time, and displays the command that restores it. */
 function Restore({ cluster, store, ranges }) {
   // The text is stored separately, because it may be incomplete and has no milliseconds.
+  /** @type {State<{text?: string, at?: number}>} */
   const [choice, choose] = useState({})
   const { at = ranges.at(-1).to, text = localInput(at) } = choice
   const [nearest] = ranges

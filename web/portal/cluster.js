@@ -17,10 +17,12 @@ import {
   count,
   size,
 } from './ui.js'
+/** @import { State } from './ui.js' */
 
 export function Cluster() {
   const loaded = useRequest('/system/cluster'),
     status = useRequest('/status')
+  /** @type {State<{application?: string, from?: number}>} */
   const [draft, setDraft] = useState()
   usePolling(3000, loaded.reload)
   usePolling(30_000, status.reload)
@@ -97,6 +99,7 @@ function lastVerified({ verification: v }) {
 }
 
 function Nodes({ nodes, partitions, reload }) {
+  /** @type {State<string>} */
   const [stuck, setStuck] = useState()
   const members = nodes.filter((n) => n.state !== 'removed')
   const nodeAction =
@@ -204,7 +207,10 @@ function Partitions({ nodes, partitions }) {
   ]} /><//>`
 }
 
-/** Returns the tone and text for a verification. Only digests at the same log index are comparable. */
+/**
+ * Returns the tone and text for a verification. Only digests at the same log index are comparable.
+ * @returns {[tone: string, text: string]}
+ */
 function verdictOf({ agree, replicas }, names) {
   if (agree) return ['good', 'consistent']
   const digests = replicas.filter((r) => !r.error)
@@ -219,6 +225,7 @@ function verdictOf({ agree, replicas }, names) {
 
 /** A button that checks whether the replicas of a partition are consistent. */
 function Verify({ partition, names }) {
+  /** @type {State<[tone?: string, text?: string]>} */
   const [[tone, text], setVerdict] = useState([])
   const verify = async () => {
     setVerdict([])

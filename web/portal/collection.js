@@ -29,6 +29,20 @@ import {
   PageHeader,
   Value,
 } from './ui.js'
+/** @import { StoredEntity, ResponseBody } from './api.js' */
+/** @import { Position } from './datapager.js' */
+/** @import { Ref, State } from './ui.js' */
+
+/**
+ * One loaded page of a query. key identifies the request that loaded it.
+ * @typedef {object} Page
+ * @property {StoredEntity[]} rows
+ * @property {string} [key]
+ * @property {ResponseBody} [data]
+ * @property {boolean} [isProjection]
+ * @property {number} [number]
+ * @property {ApiError} [error]
+ */
 
 /**
  * The page of a collection, with a drawer for the entity if one is given. The URL has either a query
@@ -46,7 +60,9 @@ export function Collection({ path, collection, entity, query: { search = '', ql:
   const { filter, limit, isAggregate, isProjection, isNewestFirst } = analyze(ql)
   const [explain, setExplain] = useState(false)
   const [live, setLive] = useState(false)
+  /** @type {State<string>} */
   const [dialog, setDialog] = useState()
+  /** @type {State<Set<string>>} */
   const [selected, select] = useState(new Set())
   const page = usePage(ready && url, ql, { explain, expand: !isAggregate && expansionOf(model) })
   const { data, rows, position } = page
@@ -154,6 +170,7 @@ export function Collection({ path, collection, entity, query: { search = '', ql:
  * belong to the previous page or query. The promise returned by reload resolves on completion.
  */
 function usePage(url, ql, parameters) {
+  /** @type {State<{ql?: string, position?: Position}>} */
   const [paging, setPaging] = useState({})
   useLayoutEffect(() => setPaging({}), [ql])
   const position = paging.ql === ql ? paging.position : firstPage
@@ -168,8 +185,11 @@ function usePage(url, ql, parameters) {
     ...parameters,
   }
   const key = JSON.stringify([url, query])
+  /** @type {State<Page>} */
   const [result, setResult] = useState({ rows: [] })
+  /** @type {Ref<AbortController>} */
   const inFlight = useRef()
+  /** @type {Ref<() => Promise<void>>} */
   const load = useRef()
   load.current = async () => {
     if (!url) return
@@ -252,6 +272,7 @@ function Rows({ of: { rows, more } }) {
  * six HTTP/1.1 connections.
  */
 function useChanges(collectionPath, ql, f) {
+  /** @type {Ref<() => unknown>} */
   const callback = useRef()
   callback.current = f
   useEffect(() => {
@@ -311,6 +332,7 @@ function LimitedBulkEdit({ close }) {
  * must have no sort order, because an update could move entities within it during pagination.
  */
 function BulkEdit({ collectionPath, ql, close }) {
+  /** @type {State<{found: number, counting?: boolean, failed?: Error}>} */
   const [{ found, counting, failed }, setCount] = useState({ found: 0, counting: true })
   const matching = counting || failed ? '…' : count(found)
   const ready = found > 0

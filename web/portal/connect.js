@@ -2,6 +2,7 @@
 
 import { serverURL } from './api.js'
 import { html, useState, Card, Snippet, Tabs } from './ui.js'
+/** @import { State } from './ui.js' */
 
 /** Reports whether one of the permissions allows the method on one of the path patterns. */
 const allows = (permissions, method, patterns) =>
@@ -99,6 +100,7 @@ export function Connect({ path, config, functions }) {
   const obstacle = findObstacle(config, functions, collection)
   const snippets = (obstacle ? serverSnippets : userSnippets)(serverURL + path, collection)
   const platforms = Object.keys(snippets)
+  /** @type {State<string>} */
   const [chosen, choose] = useState()
   const selected = platforms.includes(chosen) ? chosen : platforms[0]
   const description = obstacle

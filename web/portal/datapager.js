@@ -1,12 +1,23 @@
 // Totals and numbered pages.
-//
-// A position is {page, offset, limit, cursor, fromEnd, origin}: a page number and the parameters
-// that fetch that page. If a cursor leads to the page, origin is the position that supplied it.
 
 import { request } from './api.js'
 import { count, html, useEffect, useRef, useState, Icon } from './ui.js'
+/** @import { ApiError } from './api.js' */
+/** @import { Ref, State } from './ui.js' */
+
+/**
+ * A page number and the parameters that fetch that page.
+ * @typedef {object} Position
+ * @property {number} page
+ * @property {number} [offset]
+ * @property {number} [limit]
+ * @property {string} [cursor]
+ * @property {boolean} [fromEnd]
+ * @property {Position} [origin] the position that supplied the cursor, if there is one
+ */
 
 export const pageSize = 50
+/** @type {Position} */
 export const firstPage = { page: 1 }
 const maxOffset = 100_000
 
@@ -17,7 +28,9 @@ export const sleep = (milliseconds) => new Promise((done) => setTimeout(done, mi
  * flight, and a slow count is repeated less often. Nothing is counted if url is empty.
  */
 export function useTotal(url, ql) {
+  /** @type {State<{url?: string, ql?: string, total?: number, error?: ApiError}>} */
   const [result, setResult] = useState({})
+  /** @type {Ref<(value?: unknown) => void>} */
   const invalidate = useRef()
   useEffect(() => {
     if (!url) return

@@ -4,6 +4,8 @@ import { isBuiltIn, request, segment, serverURL, stringify } from './api.js'
 import { dataLink, flatten, isUUID, own, titleNames, typeOf, keyProperties } from './datamodel.js'
 import { EntityPicker } from './entitypicker.js'
 import { html, useEffect, useState, Dialog, Loaded, Snippet, Tabs } from './ui.js'
+/** @import { ApiError } from './api.js' */
+/** @import { State } from './ui.js' */
 
 // Placeholders that each language replaces with an expression, so that a snippet can run repeatedly
 // without violating a unique key. The first is as long as its replacement.
@@ -250,7 +252,9 @@ const tabs = { client: 'JavaScript', react: 'React', curl: 'curl' }
 /** A drawer with snippets that use a collection as a guest or as a selected user. */
 export function CollectionSnippets({ path, collection, model, close }) {
   const [tab, setTab] = useState('client')
+  /** @type {State<string>} */
   const [choice, setChoice] = useState()
+  /** @type {State<{data?: Awaited<ReturnType<typeof prepare>>, error?: ApiError}>} */
   const [prepared, setPrepared] = useState({})
   const user = isUUID(choice) ? choice : undefined
   useEffect(() => {

@@ -13,6 +13,7 @@ import {
 import { sortDirection, toggleSort } from './dataquery.js'
 import { dataURL } from './files.js'
 import { html, size, useEffect, useMemo, useRef, useState, Badge, Icon, Value } from './ui.js'
+/** @import { Ref, State } from './ui.js' */
 
 const defaultColumnCount = 8
 const maxColumnCount = 200
@@ -31,6 +32,7 @@ export const expansionOf = ({ fields }) =>
  */
 export function useColumns(url, { fields }, rows, isProjection) {
   const key = 'trellis-columns:' + url
+  /** @type {State<Record<string, boolean> | null>} */
   const [choices, setChoices] = useState(() => {
     try {
       return JSON.parse(localStorage.getItem(key))
@@ -40,6 +42,7 @@ export function useColumns(url, { fields }, rows, isProjection) {
     setChoices(choices)
     localStorage.setItem(key, JSON.stringify(choices))
   }
+  /** @type {Set<string>} */
   const seen = useRef(new Set()).current
   const present = useMemo(
     () => [...new Set(rows.flatMap((row) => Object.keys(editableProperties(row))))],
@@ -74,6 +77,7 @@ export function useColumns(url, { fields }, rows, isProjection) {
 
 /** A menu that shows and hides the columns returned by useColumns. */
 export function ColumnMenu({ columns: { all, visible, set, reset } }) {
+  /** @type {Ref<HTMLDetailsElement & {firstChild: HTMLElement}>} */
   const menu = useRef()
   useEffect(() => {
     const dismiss = (e) => menu.current.contains(e.target) || (menu.current.open = false)
@@ -210,6 +214,7 @@ const area = (size) => size.match(/\d+/g).reduce((width, height) => width * heig
 /** Displays the smallest thumbnail of an entity's file, or else a small original or an icon. */
 function Thumbnail({ view: { path, collection, model }, entity }) {
   const { 'content-type': type, 'content-length': bytes, filename } = entity['file-metadata']
+  /** @type {State<string>} */
   const [source, setSource] = useState()
   const isImage = /^image\/(jpeg|png|webp|gif)$/.test(type)
   const thumb = model.settings.thumbnails?.toSorted((a, b) => area(a) - area(b))[0]

@@ -56,6 +56,8 @@ import {
   planSave,
   revokeGuestRead,
 } from './designsave.js'
+/** @import { Design, Plan, Snapshot } from './designsave.js' */
+/** @import { State } from './ui.js' */
 
 /** The designer of the collection rest[0], or the form for a new collection. */
 export function Design({ rest: [collection], ...props }) {
@@ -88,6 +90,7 @@ function NewCollection({ path, query }) {
 
 function ExistingCollection(props) {
   const { path, collection } = props
+  /** @type {State<Snapshot>} */
   const [snapshot, setSnapshot] = useState()
   const reload = async () => setSnapshot(await loadSnapshot(path))
   const [load, , error] = useAction(reload)
@@ -104,8 +107,11 @@ function ExistingCollection(props) {
     }`
 }
 
+/** @typedef {{text: string, error?: Error}} EditedJSON */
+
 // Unsaved drafts by collection URL. They survive navigation within the portal, so that the user can
 // create the target of a reference and then continue.
+/** @type {Map<string, {base: Design, design: Design, json?: EditedJSON}>} */
 const drafts = new Map()
 addEventListener('beforeunload', (e) => {
   if (drafts.size) e.preventDefault()
@@ -118,6 +124,7 @@ watch('session', () => currentSession() || drafts.clear())
  */
 function useDraft(url, stored) {
   const [, rerender] = useState()
+  /** @type {State<EditedJSON>} */
   const [cleanJSON, setCleanJSON] = useState()
   const current = () => drafts.get(url) ?? { base: stored, design: stored, json: cleanJSON }
   const discard = () => {
@@ -182,6 +189,7 @@ function Designer({ path, org, app, query, collection, snapshot, reload }) {
   const select = (key) => location.replace(`#${path}/design/${segment(collection)}?tab=${key}`)
   const { settings } = draft.design
   const names = [...new Set([...propertyNames(settings), ...Object.keys(sample), 'name'])]
+  /** @type {State<{tab: string, at: string, message: string, design: Design}>} */
   const [rejected, setRejected] = useState()
   const problem = rejected?.design === draft.design && rejected.tab === tab ? rejected : undefined
   // Returns the plan for saving the draft, or undefined after displaying an error at its field.
@@ -205,6 +213,7 @@ function Designer({ path, org, app, query, collection, snapshot, reload }) {
   }
   // pending is the {id, design} that this page has submitted. The draft is kept until that
   // deployment is active, so that a failed build loses no edits.
+  /** @type {State<{id: number, design: Design}>} */
   const [pending, setPending] = useState()
   const { deployment, reload: reloadDeployment } = useDeployment(
     path,
@@ -249,6 +258,7 @@ function Designer({ path, org, app, query, collection, snapshot, reload }) {
 }
 
 function SaveBar({ collection, draft, validate, submitted, reload }) {
+  /** @type {State<Plan>} */
   const [plan, setPlan] = useState()
   const replan = async () => setPlan(await validate())
   return html`<div class="design-bar actions">

@@ -3,6 +3,7 @@
 import { parse, stringify } from './api.js'
 import { html, scrollIntoView, useLayoutEffect, useRef, useState, Field, Icon } from './ui.js'
 import { equal, unlessEmpty } from './designmodel.js'
+/** @import { Ref, State } from './ui.js' */
 
 /** Displays a result of locateProblem if it belongs to the given part of the current tab. */
 export const Problem = ({ of: problem, at }) =>
@@ -56,10 +57,13 @@ const codecs = {
  * input means undefined. Malformed JSON prevents the submission of the form.
  */
 export function Input({ kind = 'text', label, hint, value, change, ...input }) {
+  /** @type {State<{kind: string, text: string, value: unknown, error?: string}>} */
   const [typed, setTyped] = useState()
+  /** @type {Ref<HTMLInputElement>} */
   const element = useRef()
   const codec = codecs[kind]
   // Keep the user's spelling for as long as it represents the value.
+  /** @type {{text: string, error?: string}} */
   const shown =
     typed?.kind === kind && equal(typed.value, value)
       ? typed

@@ -6,6 +6,47 @@
 import { isBuiltIn, stringify } from './api.js'
 import { coordinateNames, fileProperty, keyProperties } from './datamodel.js'
 
+/**
+ * A JSON Schema. Only the keywords that the portal reads by name are listed.
+ * @typedef {object} Schema
+ * @property {Record<string, Schema>} [properties]
+ * @property {string[]} [required]
+ */
+
+/**
+ * @typedef {object} Reference
+ * @property {string} collection
+ * @property {boolean} [list]
+ * @property {string} [onDelete]
+ * @property {string[]} [match]
+ */
+
+/**
+ * The settings of a collection. Only those that typed code reads by name are listed.
+ * @typedef {object} Settings
+ * @property {Schema} [schema]
+ * @property {Record<string, string>} [rules]
+ * @property {Record<string, Reference>} [references]
+ * @property {Record<string, string>} [stamp]
+ */
+
+/**
+ * A property's name, schema and required flag, and its part of every other setting under that
+ * setting's key.
+ * @typedef {object} Property
+ * @property {string} name
+ * @property {Schema} [schema]
+ * @property {boolean} [required]
+ * @property {Reference} [references]
+ * @property {object} [sequences]
+ * @property {string} [stamp]
+ * @property {unknown} [defaults]
+ * @property {boolean} [hidden]
+ * @property {boolean} [readOnly]
+ * @property {boolean} [immutable]
+ * @property {boolean} [public]
+ */
+
 export const ruleNames = ['read', 'create', 'update', 'delete']
 export const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata']
 export const currentUser = '${user}'
@@ -147,9 +188,8 @@ export function propertyNames(settings = {}) {
 }
 
 /**
- * Returns a property's name, schema and required flag, and its part of every other setting under
- * that setting's key.
- * @returns {any}
+ * Collects the definition of a property from the settings of its collection.
+ * @returns {Property}
  */
 export const readProperty = (settings, name) => ({
   name,

@@ -18,9 +18,12 @@ import {
   usesOf,
   writeProperty,
 } from './designmodel.js'
+/** @import { Property } from './designmodel.js' */
+/** @import { State } from './ui.js' */
 
 /** Lists and edits the properties. sample maps the properties of stored entities to a value. */
 export function Properties({ collection, config, settings, stored, sample, change, problem }) {
+  /** @type {State<Property>} */
   const [editing, setEditing] = useState()
   const names = propertyNames(settings)
   const isUsers = collection === 'users'

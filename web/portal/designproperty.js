@@ -25,6 +25,8 @@ import {
   withType,
   writeProperty,
 } from './designmodel.js'
+/** @import { Property } from './designmodel.js' */
+/** @import { State } from './ui.js' */
 
 const protectionTitles = {
   '': 'None: users can set and change it',
@@ -38,6 +40,7 @@ const protectionTitles = {
  * be renamed, because that would not rename it in the stored entities.
  */
 export function PropertyForm({ collection, config, settings, initial, isSaved, change, close }) {
+  /** @type {State<Property>} */
   const [property, setProperty] = useState(initial)
   const set = (changes) => setProperty((old) => ({ ...old, ...changes }))
   const exists = hasName(propertyNames(settings), initial.name)

@@ -3,9 +3,10 @@
 import { keyProperties } from './datamodel.js'
 import { quoteName } from './dataquery.js'
 import { currentUser, innerCollection, keysOf, propertyNames } from './designmodel.js'
+/** @import { Settings } from './designmodel.js' */
 
 /** Returns a pair [property, collection] for each property that refers to an entity. */
-export function linksOf({ references, stamp } = /** @type {any} */ ({})) {
+export function linksOf({ references, stamp } = /** @type {Settings} */ ({})) {
   return keysOf(references, stamp)
     .map((name) => [
       name,

@@ -19,6 +19,7 @@ import {
   typeOf,
 } from './designmodel.js'
 import { relationCompletions, relationRules } from './designrelations.js'
+/** @import { State } from './ui.js' */
 
 /** Returns the rule that applies to an operation, even if the settings omit it. */
 export function effectiveRule(config, collection, rules, name) {
@@ -229,6 +230,7 @@ const operations = { list: 'List', GET: 'Read', POST: 'Create', PUT: 'Update', D
 export function AccessTester({ path, collection, draft, validate }) {
   const url = `${path}/${segment(collection)}`
   const [operation, setOperation] = useState('list')
+  /** @type {State<Parameters<typeof TestResult>[0] & {draft: unknown}>} */
   const [result, setResult] = useState()
   const needsEntity = operation !== 'list' && operation !== 'POST'
   const users = useRequest(path + '/users', { limit: 50 }, { quiet: true })

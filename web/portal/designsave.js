@@ -14,8 +14,37 @@ import {
   Violations,
 } from './deployments.js'
 import { equal, hasName, isObject, keysOf, merge, toggle } from './designmodel.js'
+/** @import { Settings } from './designmodel.js' */
+/** @import { State } from './ui.js' */
 
-/** Returns a snapshot of an application: its configuration, version and guest permissions. */
+/**
+ * An application's configuration, its version and the guest permissions.
+ * @typedef {object} Snapshot
+ * @property {string} path
+ * @property {{collections: Record<string, Settings>, teams?: object, roles?: object}} config
+ * @property {string} etag
+ * @property {string[]} guest
+ */
+
+/**
+ * Everything that the designer edits for one collection.
+ * @typedef {{settings?: Settings, teams?: object, guestRead: boolean}} Design
+ */
+
+/**
+ * The result of planSave. It also has the other properties of the dry run's deployment.
+ * @typedef {object} Plan
+ * @property {number} id
+ * @property {Snapshot} snapshot
+ * @property {Design} design
+ * @property {string[]} conflicts
+ * @property {boolean} merged
+ */
+
+/**
+ * Returns a snapshot of an application.
+ * @returns {Promise<Snapshot>}
+ */
 export async function loadSnapshot(path) {
   const { data: config, etag } = await request('GET', managementPath(path) + '/config')
   // The configuration omits a role that has its default permissions.
@@ -116,6 +145,7 @@ export function cancelDryRun(path, dryRun) {
 export function Review({ name, plan, replan, submitted, close }) {
   const { path } = plan.snapshot
   const [outdated, setOutdated] = useState(false)
+  /** @type {State<Plan | false>} */
   const [confirmedPlan, setConfirmedPlan] = useState()
   const polled = useDeployment(path, isBuilding(plan) && plan.id)
   const dryRun = polled.deployment ?? plan

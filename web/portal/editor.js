@@ -2,6 +2,7 @@
 
 import * as cm from 'codemirror'
 import { html, useLayoutEffect, useRef } from './ui.js'
+/** @import { Ref } from './ui.js' */
 
 /** Defines a language by patterns, keyed by token type. The first matching pattern applies. */
 function defineLanguage(patterns) {
@@ -41,8 +42,11 @@ const configuration = new cm.Compartment()
  * the text before the current word. The Tab key moves the focus.
  */
 export function CodeEditor({ value, onChange, label, language, completions, placeholder }) {
+  /** @type {Ref<HTMLDivElement>} */
   const parent = useRef()
+  /** @type {Ref<ReturnType<typeof createView>>} */
   const view = useRef()
+  /** @type {Ref<{onChange: (text: string) => void, completions: unknown}>} */
   const latest = useRef()
   latest.current = { onChange, completions }
   useLayoutEffect(() => {

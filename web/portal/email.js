@@ -16,6 +16,7 @@ import {
 } from './ui.js'
 import { useResource, withoutEmpty } from './manage.js'
 import { CodeEditor } from './editor.js'
+/** @import { State } from './ui.js' */
 
 // The emails that users receive. Each text starts a new template, and uses the email's variables.
 const emails = {
@@ -96,6 +97,7 @@ function sampleVariables(email, { displayName = '', returnUrl = '' }) {
 export function Email({ path }) {
   const url = managementPath(path) + '/branding'
   const loaded = useResource(url)
+  /** @type {State<string>} */
   const [edited, setEdited] = useState()
   // PUT replaces all settings, so each change starts from the latest version.
   const update = async ({ templates, ...changes }) => {
@@ -142,6 +144,7 @@ export function Email({ path }) {
 function Template({ name, branding, update, close }) {
   const email = emails[name]
   const stored = branding.templates?.[name]
+  /** @type {State<{subject: string, text: string, html?: string}>} */
   const [initial] = useState(stored ?? { subject: email.title, text: email.text })
   const [draft, setDraft] = useState(initial)
   const edit = (part) => (value) => setDraft((old) => ({ ...old, [part]: value }))

@@ -22,6 +22,8 @@ import {
   Tabs,
   Time,
 } from './ui.js'
+/** @import { StoredEntity } from './api.js' */
+/** @import { State } from './ui.js' */
 
 // Initial form fields for new entities in the built-in collections.
 const builtinFields = {
@@ -52,9 +54,11 @@ export function Entity({ path, collection, id, model, changed, close }) {
   const url = id && `${collectionURL}/${segment(id)}`
   const loaded = useRequest(url)
   const [tab, setTab] = useState('Form')
+  /** @type {State<Record<string, unknown>>} */
   const [newEntity] = useState(() => blankEntity(collection, model))
   const entity = id ? loaded.data?.entities[0] : newEntity
   // The version of the entity on which the unsaved changes are based.
+  /** @type {State<StoredEntity>} */
   const [edited, setEdited] = useState()
   const confirmClose = () =>
     (!edited || confirm('Close and discard your unsaved changes?')) && close()
@@ -137,6 +141,7 @@ function Account({ url, user, reload }) {
 
 /** Creates an access token for a user and displays it once. */
 function Token({ url }) {
+  /** @type {State<string>} */
   const [token, setToken] = useState()
   const createToken = async () =>
     setToken((await request('GET', url + '/token', { query: { ttl: 3600_000 } })).access_token)
@@ -169,6 +174,7 @@ function Members({ title, url }) {
 
 /** Lists and edits an entity's outgoing connections, and lists its incoming connections. */
 function Connections({ path, url }) {
+  /** @type {State<[direction: string, verb: string, cursor?: string]>} */
   const [[direction, verb, cursor], choose] = useState(['', ''])
   const found = useRequest(verb && `${url}${direction}/${segment(verb)}`, { limit: 100, cursor })
   const linkTo = (e) =>
@@ -223,7 +229,9 @@ function Connections({ path, url }) {
 /** Previews, downloads, replaces or removes an entity's file. */
 function File({ url, entity, reload }) {
   const fileMetadata = entity['file-metadata']
+  /** @type {State<string>} */
   const [imageURL, setImageURL] = useState()
+  /** @type {State<string>} */
   const [text, setText] = useState()
   const load = (headers) =>
     request('GET', url, {

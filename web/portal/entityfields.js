@@ -4,6 +4,7 @@ import { parse, stringify } from './api.js'
 import { coordinateNames, isDate, isUUID, own, typeOf } from './datamodel.js'
 import { EntityPicker } from './entitypicker.js'
 import { html, size, useState, Icon } from './ui.js'
+/** @import { State } from './ui.js' */
 
 /** Input that cannot be converted to a value. It stays in the draft, and prevents saving. */
 class InvalidInput {
@@ -20,6 +21,7 @@ export const isEmpty = (value) => value === undefined || value === null || value
 
 /** Returns the errors that can be found without the server, keyed by property name. */
 export function validate(draft, stored, fields) {
+  /** @type {Record<string, string>} */
   const errors = {}
   for (const { name, required, target, list, initial } of fields.values()) {
     const value = own(draft, name)
@@ -55,6 +57,7 @@ export function attribute({ status, message }, names) {
   if (status !== 400) return {}
   const mentioned = /(?:^property|property named) (\S+)|unique key \((.*)\)/.exec(message)
   const listed = (mentioned?.[1] ?? mentioned?.[2])?.split(', ') ?? []
+  /** @type {Record<string, string>} */
   const errors = {}
   for (const name of names) {
     if (message.startsWith(name + ': ')) {
@@ -72,6 +75,7 @@ export function attribute({ status, message }, names) {
  */
 export function Properties({ path, fields, example, draft, errors, closed, change }) {
   const inSchema = [...fields.keys()].filter((name) => fields.get(name).inSchema)
+  /** @type {State<string[]>} */
   const [names, setNames] = useState(() => [
     ...new Set([...inSchema, ...Object.keys(draft), ...fields.keys()]),
   ])
@@ -221,6 +225,7 @@ function Choice({ field, value, set, input }) {
 /** Edits a date, or a timestamp in local time. */
 function DateInput({ field, value, set, input }) {
   const hasTime = field.schema.format === 'date-time'
+  /** @type {State<string>} */
   const [initial] = useState(() => {
     if (!value || !hasTime) return value
     const time = new Date(value)
@@ -239,6 +244,7 @@ function DateInput({ field, value, set, input }) {
 
 /** Edits a latitude and a longitude. Either input also accepts a pasted pair, as maps copy it. */
 function LocationInput({ field, value, set, input }) {
+  /** @type {State<string[]>} */
   const [names] = useState(
     coordinateNames(value) ?? coordinateNames(field.schema.properties) ?? ['latitude', 'longitude'],
   )

@@ -29,6 +29,8 @@ import {
   ErrorMessage,
   Value,
 } from './ui.js'
+/** @import { StoredEntity } from './api.js' */
+/** @import { Ref, State } from './ui.js' */
 
 /** Returns the names of the editable properties that differ between two entities. */
 const changedProperties = (a, b) =>
@@ -89,15 +91,21 @@ async function update(url, before, draft, base, file) {
  * write, and saved when everything is stored.
  */
 export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) {
+  /** @type {Ref<HTMLFormElement>} */
   const form = useRef()
   const [draft, setDraft] = useState(() => editableProperties(entity))
   // The text of the JSON view, until the form is edited. Each revision resets the form's inputs.
+  /** @type {State<{revision: number, text?: string, error?: Error}>} */
   const [json, setJSON] = useState({ revision: 0 })
+  /** @type {State<File>} */
   const [file, setFile] = useState()
+  /** @type {State<Record<string, string>>} */
   const [errors, setErrors] = useState({})
   // The server's version of the entity, if another client has modified it since it was loaded.
+  /** @type {State<StoredEntity>} */
   const [conflicting, setConflicting] = useState()
   // The last successful write, which must not be repeated if only the upload has failed.
+  /** @type {State<{stored: StoredEntity, draft: Record<string, unknown>}>} */
   const [written, setWritten] = useState()
   const attached = latest[fileProperty]
   const fileField = fileFieldOf(model.settings)
@@ -143,7 +151,7 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
   const focusPending = useRef(false)
   useLayoutEffect(() => {
     const invalid = focusPending.current && form.current.querySelector('[aria-invalid=true]')
-    if (invalid) invalid.focus()
+    if (invalid) /** @type {HTMLElement} */ (invalid).focus()
   }, [errors])
   const submit = (e) => {
     e.preventDefault()

@@ -4,6 +4,8 @@ import { segment } from './api.js'
 import { isText, isUUID, titleOf, useModel } from './datamodel.js'
 import { searchCondition } from './dataquery.js'
 import { html, scrollIntoView, useEffect, useRequest, useState, ErrorMessage } from './ui.js'
+/** @import { StoredEntity } from './api.js' */
+/** @import { State } from './ui.js' */
 
 const maxOptions = 8
 
@@ -15,6 +17,7 @@ export function EntityPicker({ path, collection, value = '', set, id, ...input }
   const url = `${path}/${segment(collection)}`
   const [open, setOpen] = useState(false)
   const [active, setActive] = useState(0)
+  /** @type {State<StoredEntity>} */
   const [picked, setPicked] = useState()
   const { options, busy, error } = useOptions(url, open, isUUID(value) ? '' : value.trim())
   const lookup = isUUID(value) && picked?.uuid !== value && `${url}/${value}`
@@ -66,6 +69,7 @@ export function EntityPicker({ path, collection, value = '', set, id, ...input }
 /** Searches the collection at url for the words, debounced, while enabled is true. */
 function useOptions(url, enabled, words) {
   const model = useModel(enabled && url)
+  /** @type {State<string>} */
   const [debounced, setDebounced] = useState(words)
   useEffect(() => {
     const timer = setTimeout(() => setDebounced(words), 200)

@@ -5,6 +5,7 @@ import { dataLink, titleOf } from './datamodel.js'
 import { quoteName } from './dataquery.js'
 import { linksOf } from './designrelations.js'
 import { html, count, useRequest, useState, Badge, Loaded, Table, Time } from './ui.js'
+/** @import { State } from './ui.js' */
 
 const pageSize = 10
 
@@ -34,6 +35,7 @@ export function Referrers({ path, collection, uuid }) {
 
 function ReferrerList({ path, source, property, reference, uuid }) {
   // The cursors of all pages up to the current one, except the first page.
+  /** @type {State<string[]>} */
   const [cursors, setCursors] = useState([])
   const url = `${path}/${segment(source)}`
   const ql = `${quoteName(property)} = ${uuid}`

@@ -22,6 +22,7 @@ import {
 import { useResource, DeployCommand } from './manage.js'
 import { CodeEditor } from './editor.js'
 import { CallQueue, FunctionLog } from './runs.js'
+/** @import { State } from './ui.js' */
 
 const tabs = { deployment: 'Deployment', cron: 'Cron', logs: 'Logs', queue: 'Queue' }
 const isCallable = ({ kind }) => ['query', 'mutation', 'action'].includes(kind)
@@ -38,6 +39,7 @@ const cronExample = `export const nightly = mutation({ cron: '0 3 * * *' }, asyn
 export function Functions({ path, org, app, query }) {
   const url = managementPath(path) + '/functions'
   const loaded = useRequest(url)
+  /** @type {State<{name: string, kind: string, args?: object}>} */
   const [running, setRunning] = useState()
   const tab = Object.hasOwn(tabs, query.tab) ? query.tab : 'deployment'
   const showLogs = (name) => (location.hash = `#${path}/functions?tab=logs&function=${name}`)
@@ -138,6 +140,7 @@ function Schedules({ url, functions, actions }) {
 /** Calls a function and displays its result. */
 function RunDialog({ path, fn, close }) {
   const [args, setArgs] = useState('{}')
+  /** @type {State<string>} */
   const [result, setResult] = useState()
   const run = async () => {
     setResult()

@@ -5,6 +5,9 @@ import { MissingNodes, duration } from './operate.js'
 import { RequestDetails, RequestTable } from './requests.js'
 import { Run } from './runs.js'
 import { count, html, useState, Card, Empty, Loaded, Shortened, Table, Time } from './ui.js'
+/** @import { RequestRecord } from './requests.js' */
+/** @import { FunctionRun } from './runs.js' */
+/** @import { State } from './ui.js' */
 
 export const periods = { hour: 'Last hour', day: 'Last 24 hours' }
 
@@ -45,6 +48,7 @@ const charts = [
 
 /** Displays the result of useRequest for GET …/health. */
 export function Traffic({ health, period }) {
+  /** @type {State<number>} */
   const [pointed, point] = useState()
   const content = ({
     data,
@@ -136,6 +140,7 @@ function IntervalTable({ intervals }) {
 
 export function FailedRequests({ failures }) {
   const [lowest, setLowest] = useState('400')
+  /** @type {State<RequestRecord>} */
   const [selected, select] = useState()
   const options = Object.entries({ 400: 'All errors', 500: 'Server errors (5xx)' })
   const rows = failures.filter(({ status }) => status >= Number(lowest))
@@ -152,6 +157,7 @@ export function FailedRequests({ failures }) {
 
 /** Displays the result of useRequest for the failed runs in GET …/functions/logs. */
 export function FunctionErrors({ path, runs }) {
+  /** @type {State<FunctionRun>} */
   const [selected, select] = useState()
   const columns = [
     ['Function', (run) => html`<button class="plain row-title">${run.function}</button>`],

@@ -21,6 +21,7 @@ import {
   PageHeader,
 } from './ui.js'
 import { Welcome } from './welcome.js'
+/** @import { State } from './ui.js' */
 
 const applications = (organization) =>
   Object.keys(organization.applications ?? {})
@@ -131,6 +132,7 @@ export function Organization({ org }) {
   const loaded = useRequest(path)
   const feed = useRequest(path + '/feed')
   const deleted = useRequest(path + '/apps', { deleted: true })
+  /** @type {State<'app' | 'member' | 'delete'>} */
   const [dialog, setDialog] = useState()
   const close = () => {
     setDialog()
@@ -224,6 +226,7 @@ function NewApplication({ org, close }) {
 }
 
 function NewMember({ path, close }) {
+  /** @type {State<string>} */
   const [invited, setInvited] = useState()
   const add = async (member) => {
     const response = await request('POST', path + '/users', {

@@ -20,6 +20,8 @@ import {
   Time,
 } from './ui.js'
 import { withRetry } from './files.js'
+/** @import { StoredEntity } from './api.js' */
+/** @import { Ref } from './ui.js' */
 
 // Size of each upload request, in bytes.
 const chunkSize = 1 << 20
@@ -35,6 +37,7 @@ const isFinished = (job) => ['FINISHED', 'FAILED'].includes(job.state)
 function useJobs(path, kind, collection, quiet) {
   const loaded = useRequest(`${managementPath(path)}/${kind}`, undefined, { quiet })
   // Keep the last list when a request fails, for example while a node is down.
+  /** @type {Ref<StoredEntity[]>} */
   const cached = useRef([])
   if (loaded.data) {
     cached.current = loaded.data.entities

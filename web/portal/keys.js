@@ -23,6 +23,7 @@ import {
   DeleteButton,
   FormDialog,
 } from './manage.js'
+/** @import { State } from './ui.js' */
 
 const day = 86400_000
 
@@ -43,6 +44,7 @@ export function Keys({ path: appPath }) {
   const path = managementPath(appPath) + '/keys'
   const loaded = useResource(path)
   const [adding, setAdding] = useState(false)
+  /** @type {State<{name: string, key: string}>} */
   const [created, setCreated] = useState()
   const create = async (body) => setCreated((await request('POST', path, { body })).data)
   const columns = [

@@ -17,6 +17,7 @@ import {
   count,
   size,
 } from './ui.js'
+/** @import { State } from './ui.js' */
 
 const orders = Object.entries({
   used: 'Largest first',
@@ -33,6 +34,7 @@ export function ApplicationLoad() {
   const [sort, setSort] = useState('used')
   const [minutes, setMinutes] = useState('10')
   // The cursors of all pages up to the current one, except the first page.
+  /** @type {State<string[]>} */
   const [cursors, setCursors] = useState([])
   const loaded = useRequest('/system/applications', { sort, minutes, cursor: cursors.at(-1) })
   usePolling(5000, loaded.reload)

@@ -16,6 +16,7 @@ import {
   Snippet,
 } from './ui.js'
 import { awaitDeployment } from './deployments.js'
+/** @import { State } from './ui.js' */
 
 /** Splits a list that is separated by commas or white space. */
 export const splitWords = (text) => text.split(/[\s,]+/).filter(Boolean)
@@ -63,6 +64,7 @@ export function useDebounced(value) {
  */
 export function PagedList({ path, query, poll, children }) {
   const key = path + stringify(query)
+  /** @type {State<{key: string, cursors: string[]}>} */
   const [position, setPosition] = useState({ key, cursors: [] })
   const cursors = position.key === key ? position.cursors : []
   const go = (cursors) => setPosition({ key, cursors })

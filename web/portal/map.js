@@ -4,7 +4,10 @@ import { html } from './ui.js'
 import { titleOf } from './datamodel.js'
 import land from './lib/land.js'
 
-/** Returns an entity's location as [latitude, longitude], or undefined if it has none. */
+/**
+ * Returns an entity's location as [latitude, longitude], or undefined if it has none.
+ * @param {{uuid?: string, location?: Record<string, number>}} entity
+ */
 export function coordinatesOf({ location }) {
   const { lat, lng, lon = lng, latitude = lat, longitude = lon } = location ?? {}
   return Math.abs(latitude) <= 90 && Math.abs(longitude) <= 180

@@ -16,6 +16,7 @@ import {
   Time,
   size,
 } from './ui.js'
+/** @import { State } from './ui.js' */
 
 const path = '/system/cluster/moves'
 const tones = { moved: 'good', done: 'good', aborted: 'warn' }
@@ -61,6 +62,7 @@ export function Moves({ partitions, draft, setDraft }) {
 
 function MoveDialog({ application, from, partitions, started, close }) {
   // The options must not change while the user chooses one.
+  /** @type {State<{partition: number, utilization: number, dedicatedTo?: string}[]>} */
   const [targets] = useState(partitions.filter((p) => p.partition !== 0 && p.partition !== from))
   const describe = (p) =>
     `Partition ${p.partition} (${percent(p.utilization)} utilized${p.dedicatedTo ? `, dedicated to ${p.dedicatedTo}` : ''})`

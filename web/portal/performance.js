@@ -15,6 +15,7 @@ import {
   PageHeader,
   Table,
 } from './ui.js'
+/** @import { State } from './ui.js' */
 
 export function Performance() {
   const metrics = useRequest('/metrics')
@@ -45,6 +46,7 @@ const quantiles = { p50: 0.5, p95: 0.95, p99: 0.99 }
 
 /** Plots the latency percentiles of the requests between consecutive metrics samples. */
 function Latency({ text }) {
+  /** @type {State<Map<string, number>[]>} */
   const [samples, setSamples] = useState([])
   useEffect(() => {
     if (!text) return

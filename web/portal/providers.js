@@ -12,6 +12,7 @@ import {
   FormDialog,
   Toggle,
 } from './manage.js'
+/** @import { State } from './ui.js' */
 
 const fields = {
   issuer: { label: 'Issuer', type: 'url', required: true },
@@ -60,6 +61,7 @@ const kinds = {
 export function Providers({ path, management }) {
   const url = management + '/sia-provider'
   const loaded = useResource(url)
+  /** @type {State<{name?: string}>} */
   const [edited, setEdited] = useState()
   const actions = ([name]) => html`
     <button class="plain" onClick=${() => setEdited({ name })}>Edit</button>
@@ -89,6 +91,7 @@ export function Providers({ path, management }) {
 function ProviderDialog({ path, management, providers, name, close }) {
   const stored = name && providers[name]
   const storedKind = stored && (name === 'facebook' ? name : (stored.type ?? 'oidc'))
+  /** @type {State<string>} */
   const [kind, setKind] = useState(storedKind ?? 'google')
   const { names, initial } = kinds[kind]
   const apply = async ({ provider_key = name, allow, ...values }) => {

@@ -19,6 +19,8 @@ import {
   Time,
   Value,
 } from './ui.js'
+/** @import { StoredEntity } from './api.js' */
+/** @import { State } from './ui.js' */
 
 const isFinished = (n) => ['FINISHED', 'FAILED', 'CANCELED', 'EXPIRED'].includes(n.state)
 
@@ -35,6 +37,7 @@ export function Push({ path }) {
   const builtIn =
     path + (settings.data?.data?.builtIn === false ? '/_notifications' : '/notifications')
   const sent = useRequest(!settings.busy && builtIn, { limit: 20 })
+  /** @type {State<StoredEntity>} */
   const [selected, setSelected] = useState()
   usePolling(3000, () => sent.data?.entities.some((n) => !isFinished(n)) && sent.reload())
   const send = async ({ notifier, to, who, text }, form) => {

@@ -1,6 +1,7 @@
 // The query input, with autocompletion of property names, keywords and operators.
 
 import { html, useLayoutEffect, useRef, useState, Icon } from './ui.js'
+/** @import { Ref, State } from './ui.js' */
 
 const operators = ['=', '!=', '<', '<=', '>', '>=', 'contains', 'within', 'near', 'in', 'is null']
 const keywords = [
@@ -21,9 +22,12 @@ const keywords = [
 ]
 
 export function QueryBox({ ql, names, run }) {
+  /** @type {State<string>} */
   const [text, setText] = useState(ql)
+  /** @type {State<string[]>} */
   const [suggestions, setSuggestions] = useState([])
   const [activeIndex, setActiveIndex] = useState(0)
+  /** @type {Ref<HTMLInputElement>} */
   const input = useRef()
   useLayoutEffect(() => setText(ql), [ql])
   const currentWord = () => /[\w.\-]*$/.exec(text.slice(0, input.current.selectionStart))[0]

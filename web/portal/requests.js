@@ -19,6 +19,26 @@ import {
   count,
 } from './ui.js'
 import { useDebounced, Choice, Details } from './manage.js'
+/** @import { State } from './ui.js' */
+
+/**
+ * An entry of a node's request log.
+ * @typedef {object} RequestRecord
+ * @property {string} id
+ * @property {number} at
+ * @property {string} node
+ * @property {string} method
+ * @property {string} path
+ * @property {number} status
+ * @property {number} took
+ * @property {string} [route]
+ * @property {string} [application]
+ * @property {string} [callerType]
+ * @property {string} [caller]
+ * @property {string} [address]
+ * @property {string} [error]
+ * @property {string} [errorId]
+ */
 
 const defaultLimit = 100
 const maxLimit = 1000
@@ -36,8 +56,12 @@ const durations = [
   ['1000', 'At least 1 s'],
 ]
 
-/** Returns [filter, change]. The filter is kept in the URL, so that a search can be shared. */
+/**
+ * Returns [filter, change]. The filter is kept in the URL, so that a search can be shared.
+ * @returns {[filter: Record<string, string>, change: (fields: Record<string, string>) => void]}
+ */
 function useFilter(query) {
+  /** @type {State<Record<string, string>>} */
   const [filter, setFilter] = useState(query)
   useLayoutEffect(() => setFilter(query), [query])
   const change = (fields) => {
@@ -53,6 +77,7 @@ export function Requests({ query }) {
   const [filter, change] = useFilter(query)
   const [limit, setLimit] = useState(defaultLimit)
   const [live, setLive] = useState(true)
+  /** @type {State<RequestRecord>} */
   const [selected, select] = useState()
   const { q, status, application, min_ms } = filter
   const loaded = useRequest('/system/requests', {

@@ -16,6 +16,20 @@ import {
   Time,
 } from './ui.js'
 import { Choice, DeleteButton, Details, PagedList } from './manage.js'
+/** @import { State } from './ui.js' */
+
+/**
+ * The log of one run of a function.
+ * @typedef {object} FunctionRun
+ * @property {string} id
+ * @property {string} function
+ * @property {string} node
+ * @property {number} time
+ * @property {number} durationMs
+ * @property {string} outcome
+ * @property {string} [error]
+ * @property {string} [stack]
+ */
 
 const maxRuns = 200
 const tones = { ok: 'good', rejected: 'warn', retrying: 'warn', failed: 'bad', overloaded: 'bad' }
@@ -27,6 +41,7 @@ export function FunctionLog({ path, functions, name, select }) {
   const loaded = useRequest(path, { function: name, limit: maxRuns })
   const [text, setText] = useState('')
   const [live, setLive] = useState(true)
+  /** @type {State<FunctionRun>} */
   const [selected, setSelected] = useState()
   usePolling(3000, () => live && !selected && loaded.reload())
   const names = new Set(['', ...functions.map((fn) => fn.name), '_email', name])

@@ -3,10 +3,12 @@
 import { managementPath, request, segment } from './api.js'
 import { html, useState, Empty, Field, Loaded, PageHeader, Table } from './ui.js'
 import { useResource, AddButton, DeleteButton, FormDialog } from './manage.js'
+/** @import { State } from './ui.js' */
 
 export function Secrets({ path: appPath }) {
   const path = managementPath(appPath) + '/functions/secrets'
   const loaded = useResource(path)
+  /** @type {State<{name?: string}>} */
   const [edited, setEdited] = useState()
   const store = async ({ name, value }) => {
     if (!edited.name && loaded.data?.data.includes(name))

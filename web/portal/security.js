@@ -17,6 +17,7 @@ import {
   Time,
 } from './ui.js'
 import { requestPasskey, supportsPasskeys } from './passkeys.js'
+/** @import { State } from './ui.js' */
 
 const account = '/management/users/me'
 
@@ -38,6 +39,7 @@ export function Security({ withheld }) {
 
 /** Returns the names of the organizations that require a second factor which the user lacks. */
 export function useWithheld(session) {
+  /** @type {State<{id?: string, names?: string[]}>} */
   const [state, setState] = useState({})
   // The expiration time identifies the token, which enrollment replaces.
   const id = session?.expires
@@ -103,7 +105,9 @@ function SensitiveAction({ label, title, hasFactor, action, danger, class: class
 const focus = (element) => element && setTimeout(() => element.focus())
 
 function SecondFactor({ status, reload }) {
+  /** @type {State<{secret: string, qr_code: string}>} */
   const [setup, setSetup] = useState()
+  /** @type {State<string[]>} */
   const [codes, setCodes] = useState()
   const start = async (proof) => setSetup((await send('POST', '/_mfa', proof)).data)
   const enable = async ({ mfa_code }) => {

@@ -27,6 +27,7 @@ import {
   Time,
 } from './ui.js'
 import { requestPasskey, supportsPasskeys } from './passkeys.js'
+/** @import { State } from './ui.js' */
 
 export function SignIn() {
   const [byEmail, setByEmail] = useState(false)
@@ -76,6 +77,7 @@ function PasswordStep({ chooseEmail }) {
 }
 
 function EmailStep() {
+  /** @type {State<{email: string, token: string}>} */
   const [sent, setSent] = useState()
   useFirstField(sent)
   const send = async ({ email }) => {

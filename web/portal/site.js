@@ -18,10 +18,12 @@ import {
   Time,
 } from './ui.js'
 import { useResource, DeleteButton, DeployCommand } from './manage.js'
+/** @import { State } from './ui.js' */
 
 export function Site({ path, org, app }) {
   const url = managementPath(path) + '/site'
   const loaded = useResource(url)
+  /** @type {State<string[]>} */
   const [warnings, setWarnings] = useState([])
   const upload = async ({ archive }, form) => {
     setWarnings([])

@@ -18,9 +18,11 @@ import {
   Time,
   count,
 } from './ui.js'
+/** @import { State } from './ui.js' */
 
 export function SlowQueries() {
   const loaded = useRequest('/system/queries/slow', { scope: 'cluster' })
+  /** @type {State<{query: string, runs: number, total: number, slowest: number}>} */
   const [selected, select] = useState()
   usePolling(5000, () => !selected && loaded.reload())
   return html`<${Card} title="Slow queries"

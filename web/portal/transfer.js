@@ -17,6 +17,22 @@ import {
 } from './ui.js'
 import { lines, withRetry } from './files.js'
 import { Jobs } from './jobs.js'
+/** @import { State } from './ui.js' */
+
+/**
+ * The progress or result of an import.
+ * @typedef {object} ImportProgress
+ * @property {[number, string][]} errors
+ * @property {string[]} warnings
+ * @property {string} [status]
+ * @property {number} [done]
+ * @property {number} [total]
+ * @property {boolean} [finished]
+ * @property {number} [imported]
+ * @property {number} [existing]
+ * @property {number} [linked]
+ * @property {number} [failed]
+ */
 
 // Limits for each import request.
 const maxBatchLines = 1000, // A response lists at most this many failed lines.
@@ -59,6 +75,7 @@ function Export({ path }) {
 }
 
 function Import({ path }) {
+  /** @type {State<ImportProgress>} */
   const [state, setState] = useState()
   const stopped = useRef(false)
   useEffect(

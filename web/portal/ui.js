@@ -5,16 +5,30 @@ import * as hooks from 'preact/hooks'
 import htm from 'htm'
 import { ApiError, download, request, stringify, watch } from './api.js'
 import icons from './lib/icons.js'
+/** @import { ResponseBody } from './api.js' */
 
 export const html = htm.bind(h)
 export { render }
 export const { useCallback, useEffect, useLayoutEffect, useMemo } = hooks
 
-// State and refs are untyped because most of them start empty and later hold API responses.
-/** @type {(initial?: any) => [any, (next?: any) => void]} */
+/**
+ * A state variable and its setter. Calling the setter without an argument clears the variable.
+ * @template T
+ * @typedef {[T, (next?: T | ((previous: T) => T)) => void]} State
+ */
+
+/**
+ * @template T
+ * @typedef {{current: T}} Ref
+ */
+
+// State and refs take the type of their initial value. If they start empty, declare a State or Ref.
+/** @type {<T = unknown>(initial?: T | (() => T)) => State<T>} */
 export const useState = hooks.useState
-/** @type {(initial?: any) => {current: any}} */
+/** @type {<T = unknown>(initial?: T) => Ref<T>} */
 export const useRef = hooks.useRef
+
+/** @typedef {{busy: boolean, data?: ResponseBody, error?: ApiError}} RequestState */
 
 /**
  * Sends a GET request whenever path or query changes, and returns {data, error, busy, reload}. The
@@ -22,8 +36,10 @@ export const useRef = hooks.useRef
  * resolves when the request completes. No request is sent if path is empty.
  */
 export function useRequest(path, query, options) {
+  /** @type {State<RequestState>} */
   const [state, setState] = useState({ busy: true })
   const [reloadCount, setReloadCount] = useState(0)
+  /** @type {Ref<((value?: unknown) => void)[]>} */
   const pendingReloads = useRef([])
   const key = path && path + stringify(query ?? {})
   useEffect(() => {
@@ -56,6 +72,7 @@ export function useRequest(path, query, options) {
  * pending, because otherwise every request to a slow server would be aborted by the next.
  */
 export function usePolling(milliseconds, f) {
+  /** @type {Ref<() => unknown>} */
   const callback = useRef()
   callback.current = f
   useEffect(() => {
@@ -91,8 +108,11 @@ export function useWrites(f) {
 /**
  * Returns [run, busy, error, done]. The run function calls f unless a call is already in progress,
  * and stores any exception in error.
+ * @param {Function} f
+ * @returns {[run: (...args: unknown[]) => Promise<void>, busy: boolean, error: ApiError, done: boolean]}
  */
 export function useAction(f) {
+  /** @type {State<{busy?: boolean, error?: ApiError, done?: boolean}>} */
   const [state, setState] = useState({})
   const mounted = useRef(true)
   useEffect(
@@ -177,6 +197,7 @@ export function Tabs({ label, tabs, selected, select }) {
 
 /** Displays code with a button that copies it, if the browser allows that. */
 export function Snippet({ code }) {
+  /** @type {State<string>} */
   const [copied, setCopied] = useState()
   const copy = () => navigator.clipboard.writeText(code).then(() => setCopied(code))
   return html`<div class="snippet">
@@ -241,6 +262,7 @@ const FieldError = createContext(undefined)
 
 /** A form that calls action on submit, with the values keyed by field name and the form element. */
 export function Form({ action, button = 'Save', success = 'Done.', danger, children }) {
+  /** @type {Ref<HTMLFormElement>} */
   const form = useRef()
   const [run, busy, error, done] = useAction(async () =>
     action(Object.fromEntries(new FormData(form.current)), form.current),
@@ -263,6 +285,7 @@ export function Form({ action, button = 'Save', success = 'Done.', danger, child
 
 /** A labeled form control. Renders an input element unless children are given. */
 export function Field({ label, hint, children, ...input }) {
+  /** @type {Ref<HTMLLabelElement>} */
   const element = useRef()
   const error = hooks.useContext(FieldError)
   return html`<label class="field" ref=${element}><span>${label}</span>
@@ -283,6 +306,7 @@ export function CodeField() {
  * stays open if close returns false. A drawer is a full-height panel at the side of the window.
  */
 export function Dialog({ title, close, wide, drawer, children }) {
+  /** @type {Ref<HTMLDialogElement>} */
   const dialog = useRef()
   useLayoutEffect(() => {
     dialog.current.showModal()
@@ -307,6 +331,7 @@ export function Button({ action, confirm: confirmation, class: className, childr
 
 /** A button that downloads a file streamed by the server. */
 export function Download({ path, query, class: className, children }) {
+  /** @type {State<{started?: boolean, error?: ApiError}>} */
   const [state, setState] = useState({})
   const start = () => {
     setState({ started: true })
@@ -343,6 +368,7 @@ export function Shortened({ rows, children }) {
 /** Displays client credentials. A client secret is displayed only once, when it is generated. */
 export function Credentials({ path, of }) {
   const loaded = useRequest(path)
+  /** @type {State<{client_id: string, client_secret: string}>} */
   const [generated, setGenerated] = useState()
   const regenerate = async () => {
     setGenerated((await request('POST', path)).credentials)

@@ -19,6 +19,7 @@ import {
   Snippet,
   Time,
 } from './ui.js'
+/** @import { State } from './ui.js' */
 
 /** Parses custom headers, which are written as one "Name: value" per line. */
 function parseHeaders(text) {
@@ -64,7 +65,9 @@ function Endpoint({ hook, children }) {
 export function Webhooks({ path: appPath }) {
   const path = `${managementPath(appPath)}/webhooks`
   const loaded = useRequest(path)
+  /** @type {State<string>} */
   const [secret, setSecret] = useState()
+  /** @type {State<{uuid: string, url: string, maxChanges?: number, headerNames?: string[]}>} */
   const [edited, setEdited] = useState()
   usePolling(3000, loaded.reload)
   const act =

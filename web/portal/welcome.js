@@ -2,10 +2,12 @@
 
 import { refreshUser, request, segment } from './api.js'
 import { html, useState, Card, Field, Form, PageHeader } from './ui.js'
+/** @import { State } from './ui.js' */
 
 /** Creates the first administrator, organization and application, and closes the sandbox. */
 export function Welcome() {
   // The organization is remembered, so that the user can retry if a later request fails.
+  /** @type {State<{name: string}>} */
   const [created, setCreated] = useState()
   const create = async ({ email, password, organization, application }) => {
     let org = created
