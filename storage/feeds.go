@@ -37,10 +37,10 @@ type AudienceEdges struct {
 	Verb entity.VerbID
 	Size uint64 // number of edges to scan
 
-	app   entity.AppID
-	f     *entity.FanOut
-	users entity.CollectionID
-	other entity.VerbID // verb of a second edge that each recipient must have, if the audience is entity.Friends
+	app    entity.AppID
+	fanOut *entity.FanOut
+	users  entity.CollectionID
+	other  entity.VerbID // verb of a second edge that each recipient must have, if the audience is entity.Friends
 }
 
 // AudienceOf returns the edges that the fan-out task f must scan to find its recipients. The
@@ -49,11 +49,15 @@ type AudienceEdges struct {
 // If each recipient must be both a follower and a group member, either list can be scanned. Unless
 // the scan has already started, AudienceOf picks the shorter list and records the choice in f.
 func AudienceOf(r Reader, app entity.AppID, f *entity.FanOut) (AudienceEdges, error) {
-	edges := AudienceEdges{app: app, f: f}
+	edges := AudienceEdges{app: app, fanOut: f}
 	var found bool
 	var err error
-	if edges.users, found, err = ReadCollectionID(r, app, users); err != nil || !found {
+	edges.users, found, err = ReadCollectionID(r, app, users)
+	if err != nil {
 		return edges, err
+	}
+	if !found {
+		return edges, nil // The application has no users.
 	}
 	follows, followed, err := inbound(r, app, f.User, following)
 	if err != nil {
@@ -100,8 +104,11 @@ func inbound(r Reader, app entity.AppID, end entity.End, verb string) (entity.Ve
 		return 0, 0, nil
 	}
 	id, found, err := VerbID(r, app, verb)
-	if err != nil || !found {
+	if err != nil {
 		return 0, 0, err
+	}
+	if !found {
+		return 0, 0, nil
 	}
 	n, err := EdgeCount(r, app, end, keys.Inbound, id)
 	return id, n, err
@@ -113,19 +120,19 @@ func (r *AudienceEdges) Includes(from Reader, eseq entity.Seq, far entity.End) (
 	switch {
 	case far.Collection != r.users:
 		return false, nil
-	case r.f.Audience == entity.Members:
-		return eseq < r.f.Until, nil
-	case r.f.Audience != entity.Friends:
+	case r.fanOut.Audience == entity.Members:
+		return eseq < r.fanOut.Until, nil
+	case r.fanOut.Audience != entity.Friends:
 		return true, nil
-	case r.f.ByMembers:
-		if eseq >= r.f.Until {
+	case r.fanOut.ByMembers:
+		if eseq >= r.fanOut.Until {
 			return false, nil
 		}
-		_, follows, err := Connected(from, r.app, far, r.other, r.f.User)
+		_, follows, err := Connected(from, r.app, far, r.other, r.fanOut.User)
 		return follows, err
 	}
-	joined, member, err := Connected(from, r.app, far, r.other, r.f.Group)
-	return member && joined < r.f.Until, err
+	joined, member, err := Connected(from, r.app, far, r.other, r.fanOut.Group)
+	return member && joined < r.fanOut.Until, err
 }
 
 // ActivityListRange returns the range of the keys that record an entity's involvement in activity

@@ -171,7 +171,7 @@ func (v *View) AddHint(app entity.AppID, id entity.ID, at entity.End) bool {
 // creation can still be rolled back.
 func (b *Batch) AddHint(app entity.AppID, id entity.ID, at entity.End) {
 	var buf [32]byte
-	if b.table[b.slot(keys.AppendUUID(buf[:0], b.p, app, id))] == 0 {
+	if b.table[b.slot(keys.AppendUUID(buf[:0], b.partition, app, id))] == 0 {
 		b.state.hints.put(app, id, at)
 	}
 }
@@ -187,8 +187,11 @@ func (b *Batch) Hint(app entity.AppID, c entity.CollectionID, id entity.ID) (ent
 func (v *View) readByID(app entity.AppID, c entity.CollectionID, id entity.ID) (entity.Entity, bool, error) {
 	if seq, ok := v.state.hints.get(app, c, id); ok {
 		e, found, err := ReadEntity(v, app, c, seq)
-		if err != nil || found && e.ID == id {
+		if err != nil {
 			return e, found, err
+		}
+		if found && e.ID == id {
+			return e, true, nil
 		}
 		v.state.hints.drop(app, id)
 	}
