@@ -17,7 +17,7 @@
 //     execute a query without indexes. scan.go reads keys, and fetch.go loads entities.
 //  3. catalog.go describes a collection's indexes. term.go, termleaves.go and indexrange.go
 //     translate a condition into operations on those indexes.
-//  4. plan.go executes a query in the default order, with rankiterator.go and rankset.go.
+//  4. plan.go executes a query in the default order, with rankiterator.go and collector.go.
 //     sortplan.go executes a sorted query, with walk.go, walkreader.go and topk.go.
 //  5. Read rules: viewer.go, restricted.go, rival.go, rankfilter.go and readablerange.go.
 //  6. Subqueries and joins: subquery.go, subqueryplan.go and join.go.
@@ -49,7 +49,7 @@
 //     separately and merged into the result (separate.go).
 //   - Rank iterators (rankiterator.go) yield entities in the default order, and walks (walk.go)
 //     yield them in index order. An entity's rank is its position in the default order. Other index
-//     ranges are collected into sets of bounded size (rankset.go).
+//     ranges are collected into sets of bounded size (collector.go).
 //
 // # Limits
 //

@@ -69,7 +69,7 @@ const maxProbes = 16
 
 // probe returns the set of entities that match a term, or false if there are too many matches to
 // collect cheaply.
-func (p *planner) probe(t *term) (*rankSet, bool) {
+func (p *planner) probe(t *term) (*collectedSet, bool) {
 	p.probes++
 	if p.probes > maxProbes {
 		return nil, false
@@ -358,7 +358,7 @@ func (p *planner) item(rank uint64) item {
 // collectFirstSmall finds the first conjunct in factors whose matches can be collected by reading
 // at most maxKeys keys. It returns the set of matches and the conjunct's index. The set is nil if
 // there is no such conjunct.
-func (p *planner) collectFirstSmall(factors []*term, maxKeys int) (*rankSet, int) {
+func (p *planner) collectFirstSmall(factors []*term, maxKeys int) (*collectedSet, int) {
 	until := p.search.meter.examined + 3*maxKeys // Limit the total number of keys read, in case the condition has many conjuncts.
 	for i, f := range factors {
 		if found, ok := p.catalog.collect(f, maxKeys); ok {

@@ -366,7 +366,7 @@ type rangeFilter struct {
 	term      *term
 	negated   bool
 	attempted int // key limit of the most recent attempt to collect the entries
-	collected *rankSet
+	collected *collectedSet
 }
 
 func (r *rangeFilter) lowerBound(rank uint64) uint64 {

@@ -102,7 +102,7 @@ func (p *planner) rankByTiers() bool {
 		}
 	}
 	s.explain(func() *Plan {
-		read := rankSet{index: tiers[1].leaf.index, examined: s.cfg.MaxSet - k.maxKeys}
+		read := collectedSet{index: tiers[1].leaf.index, examined: s.cfg.MaxSet - k.maxKeys}
 		return parentPlan("sort", filtered(read.rows().explain(), true))
 	})
 	s.emitItems(best.sorted())

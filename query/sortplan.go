@@ -114,7 +114,7 @@ const stepsPerFetch = 20
 // index until enough of the set's members are found to fill a page. The estimate assumes that the
 // members are spread evenly over the index. A wrong estimate does little harm, because a walk is
 // abandoned before it becomes expensive.
-func (p *planner) shouldFetchAll(found *rankSet) bool {
+func (p *planner) shouldFetchAll(found *collectedSet) bool {
 	m, n := uint64(len(found.ranks)), p.catalog.entityCount()
 	return stepsPerFetch*m*m <= uint64(p.search.req.Limit+1)*n
 }
@@ -122,7 +122,7 @@ func (p *planner) shouldFetchAll(found *rankSet) bool {
 // refine narrows a set of candidate entities. The set holds the matches of one conjunct of the
 // condition, factors[which], and refine intersects it with the index entries of the other
 // conjuncts.
-func (p *planner) refine(found *rankSet, factors []*term, which int) *rankSet {
+func (p *planner) refine(found *collectedSet, factors []*term, which int) *collectedSet {
 	p.streams = 0
 	and := &intersection{included: []rankIterator{&rankList{ranks: found.ranks}}}
 	exact := !found.inexact
@@ -148,7 +148,7 @@ func (p *planner) refine(found *rankSet, factors []*term, which int) *rankSet {
 }
 
 // sortSet fetches every entity in a set and emits the first page of matches in sort order.
-func (p *planner) sortSet(found *rankSet) {
+func (p *planner) sortSet(found *collectedSet) {
 	s := p.search
 	defer s.explain(func() *Plan { return parentPlan("sort", filtered(found.rows().explain(), true)) })
 	if s.req.Limit == 0 {

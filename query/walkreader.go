@@ -12,7 +12,7 @@ import (
 type walkReader struct {
 	planner    *planner
 	ordered    *orderedWalk
-	candidates *rankSet // candidate entities; nil means all entities
+	candidates *collectedSet // candidate entities; nil means all entities
 	filter     bool
 	maxEvals   int
 	misses     int // number of further entities outside the candidate set that the walk may skip before it is abandoned
@@ -31,7 +31,7 @@ type walkReader struct {
 //
 // The walk is abandoned once it has evaluated maxEvals entities or has cost more than fetching all
 // candidates directly. In that case, readWalk emits nothing and returns false.
-func (p *planner) readWalk(w *orderedWalk, in *rankSet, maxEvals int) bool {
+func (p *planner) readWalk(w *orderedWalk, in *collectedSet, maxEvals int) bool {
 	s := p.search
 	f := &walkReader{planner: p, ordered: w, candidates: in, filter: len(w.rest) > 0, maxEvals: maxEvals}
 	if in != nil {

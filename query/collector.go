@@ -6,16 +6,17 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// rankSet is the set of entities that match part of a query's condition. Each entity is represented
-// by its rank, which is its position in the default order. The ranks are sorted and distinct.
-type rankSet struct {
+// collectedSet is the set of entities that match part of a query's condition. Each entity is
+// represented by its rank, which is its position in the default order. The ranks are sorted and
+// distinct.
+type collectedSet struct {
 	ranks    []uint64
 	inexact  bool // whether the set may include false positives
 	examined int
 	index    string
 }
 
-func (c *rankSet) rows() rankIterator {
+func (c *collectedSet) rows() rankIterator {
 	return &rankList{ranks: c.ranks, index: c.index, size: len(c.ranks), examined: c.examined}
 }
 
@@ -30,18 +31,18 @@ type collector struct {
 
 // collect returns the set of entities that match a term. It returns false if that would require
 // examining more than maxKeys keys.
-func (c *catalog) collect(t *term, maxKeys int) (*rankSet, bool) {
+func (c *catalog) collect(t *term, maxKeys int) (*collectedSet, bool) {
 	k := &collector{catalog: c, maxKeys: maxKeys}
 	found, ok := k.collect(t)
 	return found, ok && c.search.err == nil
 }
 
-func (k *collector) collect(t *term) (*rankSet, bool) {
+func (k *collector) collect(t *term) (*collectedSet, bool) {
 	switch t.kind {
 	case nothing:
-		return &rankSet{}, true
+		return &collectedSet{}, true
 	case listed:
-		return &rankSet{ranks: t.leaf.ranks, index: t.leaf.index}, true
+		return &collectedSet{ranks: t.leaf.ranks, index: t.leaf.index}, true
 	case atRun:
 		return k.read(t.leaf, []keyRange{{lower: t.leaf.run, upper: keys.Successor(t.leaf.run)}})
 	case inRanges:
@@ -55,8 +56,8 @@ func (k *collector) collect(t *term) (*rankSet, bool) {
 }
 
 // collectAny returns the union of the sets of a disjunction's operands.
-func (k *collector) collectAny(t *term) (*rankSet, bool) {
-	all := &rankSet{}
+func (k *collector) collectAny(t *term) (*collectedSet, bool) {
+	all := &collectedSet{}
 	for _, part := range t.parts {
 		found, ok := k.collect(part)
 		if !ok {
@@ -79,7 +80,7 @@ func (k *collector) collectAny(t *term) (*rankSet, bool) {
 // collectOne returns a superset of the entities that match the conjunction t. It tries each operand
 // in turn, and returns the matches of the first operand that can be evaluated without exceeding the
 // limit on examined keys.
-func (k *collector) collectOne(t *term) (*rankSet, bool) {
+func (k *collector) collectOne(t *term) (*collectedSet, bool) {
 	partLimit := k.maxKeys / len(t.parts)
 	for _, part := range t.parts {
 		one := &collector{catalog: k.catalog, maxKeys: partLimit, into: k.into}
@@ -95,9 +96,9 @@ func (k *collector) collectOne(t *term) (*rankSet, bool) {
 
 // read returns the entities that have an index entry in the given key ranges. It skips entries that
 // the function l.test rejects.
-func (k *collector) read(l *leaf, ranges []keyRange) (*rankSet, bool) {
+func (k *collector) read(l *leaf, ranges []keyRange) (*collectedSet, bool) {
 	s := k.catalog.search
-	found := &rankSet{index: l.index, inexact: l.inexact && l.test == nil}
+	found := &collectedSet{index: l.index, inexact: l.inexact && l.test == nil}
 	for _, r := range ranges {
 		if r.empty() {
 			continue
