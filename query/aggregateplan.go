@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -79,8 +80,8 @@ func (set *seqSet) all(yield func(entity.Seq) bool) {
 }
 
 // addAll adds the entities that r yields.
-func (set *seqSet) addAll(r rankIterator) *seqSet {
-	for at, ok := r.seek(0); ok && at != endRank && set.search.err == nil; at, ok = r.seek(at + 1) {
+func (set *seqSet) addAll(r rankset.Iterator) *seqSet {
+	for at, ok := r.Seek(0); ok && at != rankset.End && set.search.err == nil; at, ok = r.Seek(at + 1) {
 		set.add(set.search.order.seq(at))
 	}
 	return set
@@ -115,7 +116,7 @@ func (p *planner) matchSet() matchSet {
 		m.included = append(m.included, s.all())
 	}
 	if len(m.included) > 0 {
-		result.members = s.newSeqSet().addAll(within(&intersection{included: m.included, excluded: m.excluded}, p.nullCandidates()))
+		result.members = s.newSeqSet().addAll(rankset.Within(&intersection{included: m.included, excluded: m.excluded}, p.nullCandidates()))
 	}
 	for _, f := range m.deferred {
 		k := &collector{catalog: p.catalog, maxKeys: keysPerScannedEntity * int(p.catalog.entityCount()), into: s.newSeqSet()}
@@ -273,8 +274,8 @@ func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 	s := p.search
 	branches := p.branches(part.rule)
 	ranges, _ := p.rangeCandidates(branches)
-	candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
-	var unproven superset
+	candidates := rankset.Intersect(p.compositeRuns(branches), p.candidates(), ranges)
+	var unproven rankset.Superset
 	if a.countsOnly() && len(a.grouping) == 0 {
 		unproven = p.unprovenCandidates()
 	}
@@ -285,12 +286,12 @@ func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 		listOrphans = advance
 	}
 	var proven groupTotals
-	for at, ok := candidates.seek(0); ok && s.err == nil && proven.count <= a.maxWork; at, ok = candidates.seek(at + 1) {
+	for at, ok := candidates.Seek(0); ok && s.err == nil && proven.count <= a.maxWork; at, ok = candidates.Seek(at + 1) {
 		listOrphans()
 		if s.isSeparate(s.order.seq(at)) {
 			continue
 		}
-		if !unproven.contains(at) {
+		if !unproven.Contains(at) {
 			proven.count++
 		} else if e, readable := s.fetchReadable(p.item(at).end); readable {
 			p.addEntity(a, &e, false)
@@ -304,16 +305,16 @@ func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 
 // unprovenCandidates returns the entities that might be hidden, or might not match, even though
 // they are among [planner.candidates].
-func (p *planner) unprovenCandidates() superset {
+func (p *planner) unprovenCandidates() rankset.Superset {
 	part := p.search.collectionState(p.catalog.collection)
 	if !p.provenByRuns(part.rule) || !p.provenByRuns(part.condition) {
-		return superset{}
+		return rankset.Superset{}
 	}
 	if part.readRule == nil {
 		return p.partiallyIndexed()
 	}
 	b := filterBuilder{catalog: p.catalog}
-	return unite(p.partiallyIndexed(), b.omitted(part.readRule.Properties(), false))
+	return rankset.Unite(p.partiallyIndexed(), b.omitted(part.readRule.Properties(), false))
 }
 
 // provenByRuns reports whether a [filterBuilder] finds exactly the fully indexed entities that

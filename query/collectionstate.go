@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -33,8 +34,8 @@ type collectionState struct {
 
 	// The following fields are nil unless the read rule can hide entities from the viewer.
 	readRule *rule.Rule
-	rule     ql.Node   // readRule with the viewer's user ID and groups substituted
-	readable *superset // superset of the readable entities, computed from indexes; nil until first used
+	rule     ql.Node           // readRule with the viewer's user ID and groups substituted
+	readable *rankset.Superset // superset of the readable entities, computed from indexes; nil until first used
 
 	hidesOrphans   bool           // see [rule.Rule.DeniesOrphans]
 	usesProperties bool           // whether the read rule has a ${user.PROPERTY}

@@ -19,7 +19,8 @@
 //     translate a condition into operations on those indexes.
 //  4. plan.go executes a query in the default order, with rankiterator.go and collector.go.
 //     sortplan.go executes a sorted query, with walk.go, walkreader.go and topk.go.
-//  5. Read rules: viewer.go, restricted.go, rival.go, rankfilter.go and readablerange.go.
+//  5. Read rules: viewer.go, restricted.go, rival.go, rankfilter.go and readablerange.go. They
+//     combine sets of entities with package internal/rankset, as do the null tests in nulltest.go.
 //  6. Subqueries and joins: subquery.go, subqueryplan.go and join.go.
 //  7. Aggregates: aggregation.go, aggregateplan.go, indexaggregate.go and minmax.go.
 //  8. Text, locations and vectors: textsearch.go, relevance.go, georings.go and vector.go.
@@ -50,6 +51,8 @@
 //   - Rank iterators (rankiterator.go) yield entities in the default order, and walks (walk.go)
 //     yield them in index order. An entity's rank is its position in the default order. Other index
 //     ranges are collected into sets of bounded size (collector.go).
+//   - Rank filters (rankfilter.go) test ranks in any order. Package internal/rankset combines them
+//     without reordering them, so a restricted search merges filters instead of rank iterators.
 //
 // # Limits
 //

@@ -46,7 +46,7 @@ func (c *catalog) hasKey(prefix []byte) bool {
 func (c *catalog) omitsEntities(path string) bool {
 	b := filterBuilder{catalog: c}
 	omitted := b.omitted([]string{path}, false)
-	_, found := omitted.seek(0)
+	_, found := omitted.Seek(0)
 	return found
 }
 

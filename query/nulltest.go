@@ -3,6 +3,7 @@ package query
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -38,19 +39,19 @@ const maxAbsenceFilters = 4
 
 // nullCandidates returns a superset of the entities that satisfy the null tests among the
 // condition's conjuncts. The set is not finite.
-func (p *planner) nullCandidates() superset {
-	var sets []superset
+func (p *planner) nullCandidates() rankset.Superset {
+	var sets []rankset.Superset
 	for _, f := range p.factors {
 		if f.isNullTest() && f.leaf.property.hasID && len(sets) < maxAbsenceFilters {
 			sets = append(sets, p.catalog.lacking(f.leaf.property))
 		}
 	}
-	return intersect(sets...)
+	return rankset.Intersect(sets...)
 }
 
 // lacking returns the set of sequence numbers that have no entry in a property's ordered index.
-func (c *catalog) lacking(p *property) superset {
-	return superset{filter: &absenceFilter{catalog: c, property: p.id, block: ^entity.Seq(0)}}
+func (c *catalog) lacking(p *property) rankset.Superset {
+	return rankset.Superset{Filter: &absenceFilter{catalog: c, property: p.id, block: ^entity.Seq(0)}}
 }
 
 // absenceFilter is the complement of a property's presence bitmaps.
@@ -61,13 +62,13 @@ type absenceFilter struct {
 	present  storage.Bitmap
 }
 
-func (f *absenceFilter) lowerBound(rank uint64) uint64 {
+func (f *absenceFilter) LowerBound(rank uint64) uint64 {
 	s := f.catalog.search
 	seq := s.order.seq(rank)
 	if seq/keys.PresentBlock != f.block {
 		present, err := storage.ReadPresent(s.view, s.req.App, f.catalog.storage, f.property, seq)
 		if s.fail(err) || s.fail(s.meter.add(1)) {
-			return endRank
+			return rankset.End
 		}
 		f.present, f.block = present, seq/keys.PresentBlock
 	}
@@ -75,33 +76,4 @@ func (f *absenceFilter) lowerBound(rank uint64) uint64 {
 		rank++
 	}
 	return rank
-}
-
-// filteredRanks yields the entities of an iterator that belong to a set.
-type filteredRanks struct {
-	rankIterator
-	filter rankFilter
-}
-
-// within returns an iterator over the entities of r that belong to set.
-func within(r rankIterator, set superset) rankIterator {
-	if set.filter == nil {
-		return r
-	}
-	return &filteredRanks{r, set.filter}
-}
-
-// seek implements [rankIterator].
-func (r *filteredRanks) seek(rank uint64) (uint64, bool) {
-	for rank != endRank {
-		at, ok := r.rankIterator.seek(rank)
-		if !ok {
-			break
-		}
-		rank = r.filter.lowerBound(at)
-		if rank == at {
-			return at, true
-		}
-	}
-	return 0, false
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -302,16 +303,16 @@ func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done 
 	case len(m.included) == 1 && len(m.excluded) == 0:
 		r = m.included[0]
 	}
-	r = within(r, p.nullCandidates())
+	candidates := rankset.Within(r, p.nullCandidates())
 	defer s.explain(func() *Plan { return filtered(r.explain(), m.needsFilter()) })
 	if s.req.Limit == 0 {
 		return 0, true
 	}
 	if !m.needsFilter() {
-		p.emitExact(r, from)
+		p.emitExact(candidates, from)
 		return 0, true
 	}
-	for at, ok := r.seek(from); ok; at, ok = r.seek(at + 1) {
+	for at, ok := candidates.Seek(from); ok; at, ok = candidates.Seek(at + 1) {
 		if a.exhausted(s.skipped + len(s.rows)) {
 			return at, false
 		}
@@ -335,10 +336,10 @@ func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done 
 
 // emitExact adds the entities that r yields to the page without evaluating the condition, because
 // they are known to match.
-func (p *planner) emitExact(r rankIterator, from uint64) {
+func (p *planner) emitExact(r rankset.Iterator, from uint64) {
 	s := p.search
 	items := make([]item, 0, min(s.req.Limit, maxFetchBatch))
-	for at, ok := r.seek(from); ok; at, ok = r.seek(at + 1) {
+	for at, ok := r.Seek(from); ok; at, ok = r.Seek(at + 1) {
 		if it := p.item(at); !s.isSeparate(it.end.Seq) {
 			items = append(items, it)
 		}

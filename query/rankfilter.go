@@ -5,6 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/cond"
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -14,84 +15,9 @@ import (
 // superset of the matching entities, so it can exclude entities but never grants access.
 // [search.admit] and the matcher check every entity that is not excluded.
 
-// endRank is greater than the rank of every entity.
-const endRank = ^uint64(0)
-
-// rankFilter is a set of entities, identified by rank.
-type rankFilter interface {
-	// lowerBound returns a lower bound for the first member of the set at or after the given rank.
-	// The result equals the argument if that rank is a member, and is greater otherwise. Ranks may
-	// be requested in any order. The result is undefined if the search has failed.
-	lowerBound(rank uint64) uint64
-}
-
-// superset is a set that includes every entity of one collection that matches a condition, and
-// possibly other entities.
-type superset struct {
-	filter rankFilter // set of candidate ranks; nil if the indexes cannot exclude any entity
-	finite bool       // whether filter contains only existing entities, so that the set can be enumerated
-	runs   int        // number of index key ranges that filter reads
-}
-
-// contains reports whether the set contains a rank.
-func (r *superset) contains(rank uint64) bool {
-	return r.filter == nil || r.filter.lowerBound(rank) == rank
-}
-
-// seek implements [rankIterator], but accepts ranks in any order. The set must be finite.
-func (r *superset) seek(rank uint64) (uint64, bool) {
-	for rank != endRank {
-		next := r.filter.lowerBound(rank)
-		if next == rank {
-			return rank, true
-		}
-		rank = next
-	}
-	return 0, false
-}
-
-// explain implements [rankIterator]. The plan is never returned to a viewer that is subject to a
-// read rule.
-func (r *superset) explain() *Plan { return &Plan{Kind: "rule"} }
-
-// emptySet returns a superset that contains no entities.
-func emptySet() superset { return superset{filter: unionFilter{}, finite: true} }
-
-// intersect returns the intersection of sets. The earlier sets are consulted first.
-func intersect(sets ...superset) (all superset) {
-	var filters intersectionFilter
-	for _, set := range sets {
-		if set.filter != nil {
-			filters = append(filters, set.filter)
-			all.finite = all.finite || set.finite
-			all.runs = all.runs + set.runs
-		}
-	}
-	if len(filters) > 0 {
-		all.filter = filters
-	}
-	return all
-}
-
-// unite returns the union of sets.
-func unite(sets ...superset) superset {
-	filters := unionFilter{}
-	finite := true
-	runs := 0
-	for _, set := range sets {
-		if set.filter == nil {
-			return superset{}
-		}
-		filters = append(filters, set.filter)
-		finite = finite && set.finite
-		runs = runs + set.runs
-	}
-	return superset{filter: filters, finite: finite, runs: runs}
-}
-
 // readable returns a superset of the entities that the viewer may read in the collection described
 // by p. The collection must have a read rule.
-func (s *search) readable(p *collectionState) *superset {
+func (s *search) readable(p *collectionState) *rankset.Superset {
 	if p.readable == nil {
 		b := filterBuilder{catalog: s.newCatalog(p.settings), ranges: true}
 		b.catalog.collection, b.catalog.storage = p.from.ID, s.storageOf(p.from.ID)
@@ -125,12 +51,12 @@ func (s *search) excluded(end entity.End) bool {
 		return false
 	}
 	before := s.meter.examined
-	excluded := !s.readable(p).contains(s.order.rank(end.Seq))
+	excluded := !s.readable(p).Contains(s.order.rank(end.Seq))
 	s.waste.spent += s.meter.examined - before
 	return excluded
 }
 
-// filterBuilder translates a condition into a [superset].
+// filterBuilder translates a condition into a [rankset.Superset].
 type filterBuilder struct {
 	catalog *catalog
 	// ranges specifies whether range comparisons are evaluated with a [rangeFilter]. It is set only
@@ -139,17 +65,20 @@ type filterBuilder struct {
 	// by varying the range.
 	ranges bool
 	// among is an optional filter that limits the result. If it is not nil, each index key range is
-	// intersected with it before the ranges are combined; see [restrictedFilter].
-	among rankFilter
+	// intersected with it before the ranges are combined. The intersection is eager, so that it
+	// never returns the rank of an entity that the read rule's indexes show to be hidden. Such a
+	// rank would cause an extra seek in each of the query's other key ranges. With hundreds of
+	// ranges, an attacker could measure that delay and detect the hidden entity.
+	among rankset.Filter
 
 	// cache of the sets built so far, keyed by index key prefix, so that identical comparisons read
 	// the index only once
-	runs map[string]superset
+	runs map[string]rankset.Superset
 }
 
 // build returns a superset of the entities that match n, or that do not match n if negated is set.
 // n may be nil.
-func (b *filterBuilder) build(n ql.Node, negated bool) superset {
+func (b *filterBuilder) build(n ql.Node, negated bool) rankset.Superset {
 	switch n := n.(type) {
 	case *ql.And:
 		return b.combine(n.List, negated, !negated)
@@ -159,7 +88,7 @@ func (b *filterBuilder) build(n ql.Node, negated bool) superset {
 		return b.build(n.Of, !negated)
 	case *ql.Truth:
 		if n.Value == negated {
-			return emptySet()
+			return rankset.Empty()
 		}
 	case *ql.Compare:
 		return b.comparison(n.Property, b.catalog.compare(n), negated)
@@ -168,81 +97,80 @@ func (b *filterBuilder) build(n ql.Node, negated bool) superset {
 	case *ql.Search: // A search is never negated, and its index omits no entity.
 		return b.indexed(b.catalog.searchTerm(n))
 	}
-	return superset{}
+	return rankset.Superset{}
 }
 
 // combine returns the intersection or the union of the sets of the given conditions.
-func (b *filterBuilder) combine(list []ql.Node, negated, all bool) superset {
-	sets := make([]superset, len(list))
+func (b *filterBuilder) combine(list []ql.Node, negated, all bool) rankset.Superset {
+	sets := make([]rankset.Superset, len(list))
 	for i, n := range list {
 		sets[i] = b.build(n, negated)
 	}
 	if all {
-		return intersect(sets...)
+		return rankset.Intersect(sets...)
 	}
-	return unite(sets...)
+	return rankset.Unite(sets...)
 }
 
 // comparison returns the set for one comparison of a property. An entity in which the property is
 // not indexed might match, so it always belongs to the set.
-func (b *filterBuilder) comparison(property string, t *term, negated bool) superset {
-	var set superset
+func (b *filterBuilder) comparison(property string, t *term, negated bool) rankset.Superset {
+	var set rankset.Superset
 	switch {
 	case t.kind == inRanges && b.ranges:
-		set = superset{filter: &rangeFilter{catalog: b.catalog, term: t, negated: negated}}
+		set = rankset.Superset{Filter: &rangeFilter{catalog: b.catalog, term: t, negated: negated}}
 	case !negated:
 		set = b.indexed(t)
 	case t.kind == atRun && !t.leaf.inexact, t.kind == listed:
-		set = b.indexed(t)
-		set.filter, set.finite = complementFilter{set.filter}, false
+		set = rankset.Complement(b.indexed(t))
 	}
-	if negated || set.filter == nil {
+	if negated || set.Filter == nil {
 		return set
 	}
 	if cond.IsSystem(property) || !b.catalog.settings.HasPartialEntities {
 		return set
 	}
-	return unite(set, b.omitted([]string{property}, false))
+	return rankset.Unite(set, b.omitted([]string{property}, false))
 }
 
 // indexed returns a superset of the entities that match t, ignoring entities that are only
 // partially indexed. It uses only index lookups whose entries are stored in the default result
 // order.
-func (b *filterBuilder) indexed(t *term) superset {
+func (b *filterBuilder) indexed(t *term) rankset.Superset {
 	switch t.kind {
 	case nothing:
-		return emptySet()
+		return rankset.Empty()
 	case atRun:
 		return b.run(t.leaf.run)
 	case listed:
 		if b.among != nil {
-			ranks := slices.DeleteFunc(slices.Clone(t.leaf.ranks), func(rank uint64) bool { return b.among.lowerBound(rank) != rank })
-			return superset{filter: listFilter(ranks), finite: true}
+			ranks := slices.DeleteFunc(slices.Clone(t.leaf.ranks), func(rank uint64) bool { return b.among.LowerBound(rank) != rank })
+			return rankset.Superset{Filter: rankset.List(ranks), Finite: true}
 		}
-		return superset{filter: listFilter(t.leaf.ranks), finite: true}
+		return rankset.Superset{Filter: rankset.List(t.leaf.ranks), Finite: true}
 	case allOf, anyOf:
-		sets := make([]superset, len(t.parts))
+		sets := make([]rankset.Superset, len(t.parts))
 		for i, part := range t.parts {
 			sets[i] = b.indexed(part)
 		}
 		if t.kind == allOf {
-			return intersect(sets...)
+			return rankset.Intersect(sets...)
 		}
-		return unite(sets...)
+		return rankset.Unite(sets...)
 	}
-	return superset{}
+	return rankset.Superset{}
 }
 
 // omitted returns the entities that lack index entries for any of the properties. If composite is
 // set, the result also includes entities that are missing only from a composite index.
-func (b *filterBuilder) omitted(properties []string, composite bool) superset {
+func (b *filterBuilder) omitted(properties []string, composite bool) rankset.Superset {
 	c := b.catalog
 	if !c.settings.HasPartialEntities {
-		return emptySet()
+		return rankset.Empty()
 	}
-	var sets []superset
+	var sets []rankset.Superset
 	add := func(bucket uint32, mark index.Mark) {
-		sets = append(sets, superset{filter: c.search.nextCursor().newOmittedRun(c.collection, bucket, mark), finite: true, runs: 1})
+		sets = append(sets, rankset.Superset{Filter: c.search.nextCursor().newOmittedRun(c.collection, bucket, mark), Finite: true, Runs: 1})
 	}
 	for _, name := range properties {
 		bucket, mark := omissionBucket(c.settings, name)
@@ -251,21 +179,21 @@ func (b *filterBuilder) omitted(properties []string, composite bool) superset {
 			add(index.OmissionMark(name))
 		}
 	}
-	return unite(sets...)
+	return rankset.Unite(sets...)
 }
 
 // run returns the set of entities whose index keys start with prefix.
-func (b *filterBuilder) run(prefix []byte) superset {
+func (b *filterBuilder) run(prefix []byte) rankset.Superset {
 	set, ok := b.runs[string(prefix)]
 	if ok {
 		return set
 	}
-	set = superset{filter: b.catalog.search.nextCursor().newRun(prefix), finite: true, runs: 1}
+	set = rankset.Superset{Filter: b.catalog.search.nextCursor().newRun(prefix), Finite: true, Runs: 1}
 	if b.among != nil {
-		set.filter = &restrictedFilter{both: superset{filter: intersectionFilter{set.filter, b.among}}, from: endRank, at: endRank}
+		set.Filter = rankset.IntersectEagerly(set.Filter, b.among)
 	}
 	if b.runs == nil {
-		b.runs = map[string]superset{}
+		b.runs = map[string]rankset.Superset{}
 	}
 	b.runs[string(prefix)] = set
 	return set
@@ -292,70 +220,6 @@ func omissionBucket(settings *entity.Settings, property string) (uint32, index.M
 	return bucket, mark
 }
 
-type unionFilter []rankFilter
-
-func (u unionFilter) lowerBound(rank uint64) uint64 {
-	bound := endRank
-	for _, f := range u {
-		bound = min(bound, f.lowerBound(rank))
-		if bound == rank {
-			break
-		}
-	}
-	return bound
-}
-
-type intersectionFilter []rankFilter
-
-func (all intersectionFilter) lowerBound(rank uint64) uint64 {
-	for _, f := range all {
-		if bound := f.lowerBound(rank); bound != rank {
-			return bound
-		}
-	}
-	return rank
-}
-
-// listFilter is a set represented as a sorted slice of ranks.
-type listFilter []uint64
-
-func (l listFilter) lowerBound(rank uint64) uint64 {
-	if i, _ := slices.BinarySearch(l, rank); i < len(l) {
-		return l[i]
-	}
-	return endRank
-}
-
-// restrictedFilter is the set of entities in an index key range that may be readable according to
-// the read rule's indexes. Unlike an [intersectionFilter], it never returns the rank of an entity
-// that those indexes show to be hidden. Returning such a rank would cause an extra seek in each of
-// the query's other key ranges. With hundreds of ranges, an attacker could measure that delay and
-// detect the hidden entity.
-type restrictedFilter struct {
-	both     superset
-	from, at uint64 // most recently requested rank, and the first member of the set at or after that rank
-}
-
-func (r *restrictedFilter) lowerBound(rank uint64) uint64 {
-	if rank < r.from || rank > r.at {
-		at, ok := r.both.seek(rank)
-		r.from, r.at = rank, at
-		if !ok {
-			r.at = endRank
-		}
-	}
-	return r.at
-}
-
-type complementFilter struct{ operand rankFilter }
-
-func (c complementFilter) lowerBound(rank uint64) uint64 {
-	if c.operand.lowerBound(rank) == rank {
-		return rank + 1
-	}
-	return rank
-}
-
 // rangeFilter is the set of entities that match a range comparison. The index entries of a range
 // are not ordered by rank, so they must first be collected in memory. To bound that cost, the
 // filter examines no more keys than the search has already wasted on reading entities that turned
@@ -369,7 +233,7 @@ type rangeFilter struct {
 	collected *collectedSet
 }
 
-func (r *rangeFilter) lowerBound(rank uint64) uint64 {
+func (r *rangeFilter) LowerBound(rank uint64) uint64 {
 	s := r.catalog.search
 	limit := min(s.waste.total, s.cfg.MaxSet)
 	if r.collected == nil && limit > r.attempted && s.waste.total >= 2*r.attempted {
@@ -382,7 +246,7 @@ func (r *rangeFilter) lowerBound(rank uint64) uint64 {
 	if r.collected == nil {
 		return rank
 	}
-	switch bound := listFilter(r.collected.ranks).lowerBound(rank); {
+	switch bound := rankset.List(r.collected.ranks).LowerBound(rank); {
 	case !r.negated:
 		return bound
 	case bound == rank && !r.collected.inexact:
@@ -412,7 +276,7 @@ type runFilter struct {
 }
 
 func (c *runCursor) newRun(prefix []byte) *runFilter {
-	return &runFilter{cursor: c, prefix: prefix, from: endRank, at: endRank}
+	return &runFilter{cursor: c, prefix: prefix, from: rankset.End, at: rankset.End}
 }
 
 // newOmittedRun returns the set of entities in which a property was left unindexed. The bucket and
@@ -423,7 +287,7 @@ func (c *runCursor) newOmittedRun(collection entity.CollectionID, bucket uint32,
 	return r
 }
 
-func (r *runFilter) lowerBound(rank uint64) uint64 {
+func (r *runFilter) LowerBound(rank uint64) uint64 {
 	at := r.firstKey(rank)
 	if at != rank || r.mark == nil || r.marked() {
 		return at
@@ -446,7 +310,7 @@ func (r *runFilter) marked() bool {
 	if c.owner != r {
 		r.move(r.at)
 	}
-	if r.at == endRank || c.search.err != nil {
+	if r.at == rankset.End || c.search.err != nil {
 		return false
 	}
 	value := c.scan.value()
@@ -456,7 +320,7 @@ func (r *runFilter) marked() bool {
 // move positions the shared iterator at the filter's first key at or after rank.
 func (r *runFilter) move(rank uint64) {
 	c, s := r.cursor, r.cursor.search
-	adjacent := c.owner == r && r.at != endRank && rank == r.at+1
+	adjacent := c.owner == r && r.at != rankset.End && rank == r.at+1
 	if c.scan == nil {
 		c.scan = s.scan(r.prefix, keys.Successor(r.prefix))
 	} else if c.owner != r {
@@ -473,7 +337,7 @@ func (r *runFilter) move(rank uint64) {
 	default:
 		found = c.scan.seek(c.key)
 	}
-	r.from, r.at = rank, endRank
+	r.from, r.at = rank, rankset.End
 	if found {
 		r.at = s.order.rank(keys.Tail(c.scan.key()))
 	}

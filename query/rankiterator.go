@@ -4,15 +4,17 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// rankIterator yields the ranks of distinct entities in the default order.
+// This file contains the iterators of the ordinary planner. Unlike the filters of package rankset,
+// they move only forward and adapt to the keys that they have read. A restricted search must not
+// merge indexes with them, because hidden entities would then affect the order of the operands.
+
+// rankIterator yields the ranks of distinct entities in the default order, and describes its plan.
 type rankIterator interface {
-	// seek returns the smallest rank in the set that is greater than or equal to rank. The argument
-	// must not decrease between calls. seek returns false if there is no such rank or the search
-	// has failed.
-	seek(rank uint64) (uint64, bool)
+	rankset.Iterator
 	explain() *Plan
 }
 
@@ -52,7 +54,7 @@ func (s *search) all() *stream {
 	return s.newStream("scan", "", lower)
 }
 
-func (r *stream) seek(rank uint64) (uint64, bool) {
+func (r *stream) Seek(rank uint64) (uint64, bool) {
 	if r.state == positioned && r.at >= rank {
 		return r.at, true
 	}
@@ -116,7 +118,7 @@ type rankList struct {
 	examined int
 }
 
-func (l *rankList) seek(rank uint64) (uint64, bool) {
+func (l *rankList) Seek(rank uint64) (uint64, bool) {
 	n := 0
 	if len(l.ranks) > 8 && l.ranks[8] < rank {
 		n, _ = slices.BinarySearch(l.ranks, rank)
@@ -151,7 +153,7 @@ type seekStats struct{ seeks, skipped float64 }
 // sparser reports whether a has skipped more ranks per seek than b.
 func (a seekStats) sparser(b seekStats) bool { return a.skipped*b.seeks > b.skipped*a.seeks }
 
-func (a *intersection) seek(rank uint64) (uint64, bool) {
+func (a *intersection) Seek(rank uint64) (uint64, bool) {
 	if len(a.seekStats) != len(a.included) {
 		a.seekStats = make([]seekStats, len(a.included))
 	}
@@ -170,7 +172,7 @@ func (a *intersection) seek(rank uint64) (uint64, bool) {
 // nextCommon returns the first rank at or after the given rank that is in every included iterator.
 func (a *intersection) nextCommon(rank uint64) (uint64, bool) {
 	for i := 0; i < len(a.included); i++ {
-		at, ok := a.included[i].seek(rank)
+		at, ok := a.included[i].Seek(rank)
 		if !ok {
 			return 0, false
 		}
@@ -194,7 +196,7 @@ func (a *intersection) nextCommon(rank uint64) (uint64, bool) {
 
 func (a *intersection) isExcluded(rank uint64) bool {
 	for _, r := range a.excluded {
-		if at, ok := r.seek(rank); ok && at == rank {
+		if at, ok := r.Seek(rank); ok && at == rank {
 			return true
 		}
 	}
@@ -212,14 +214,14 @@ func newUnion(in []rankIterator) *union {
 	return &union{operands: in, heads: make([]uint64, len(in)), exhausted: make([]bool, len(in))}
 }
 
-func (u *union) seek(rank uint64) (uint64, bool) {
+func (u *union) Seek(rank uint64) (uint64, bool) {
 	best, found := uint64(0), false
 	for i, r := range u.operands {
 		if u.exhausted[i] {
 			continue
 		}
 		if u.heads[i] == 0 || u.heads[i] < rank {
-			at, ok := r.seek(rank)
+			at, ok := r.Seek(rank)
 			if !ok {
 				u.exhausted[i] = true
 				continue

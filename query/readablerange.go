@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -27,9 +28,9 @@ func (p *planner) isFullyIndexed() bool {
 	}
 	partial, part := p.partiallyIndexed(), s.collectionState(p.catalog.collection)
 	if part.rule != nil {
-		partial = intersect(partial, *s.readable(part))
+		partial = rankset.Intersect(partial, *s.readable(part))
 	}
-	for at, ok := partial.seek(0); ok && s.err == nil; at, ok = partial.seek(at + 1) {
+	for at, ok := partial.Seek(0); ok && s.err == nil; at, ok = partial.Seek(at + 1) {
 		if _, readable := s.fetchReadable(p.item(at).end); readable {
 			return false
 		}
@@ -168,14 +169,14 @@ type readableRanges struct {
 	scan      *scan
 	inRange   bool // whether scan is positioned in unread[0]
 	abandoned bool
-	ranks     listFilter
+	ranks     rankset.List
 }
 
 // rangeCandidates returns a superset of the matches that is not finite, and the conjuncts that the
 // set does not prove.
-func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term) {
+func (p *planner) rangeCandidates(branches []branch) (set rankset.Superset, rest []*term) {
 	if len(p.factors) == 0 {
-		return superset{}, nil
+		return rankset.Superset{}, nil
 	}
 	f := &readableRanges{planner: p}
 	useful := false
@@ -195,7 +196,7 @@ func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term
 			}
 		}
 		if best.prefix == nil {
-			return superset{}, p.factors
+			return rankset.Superset{}, p.factors
 		}
 		f.unread, useful = append(f.unread, best.keyRange), useful || !isRun
 		for _, t := range best.rest {
@@ -203,19 +204,19 @@ func (p *planner) rangeCandidates(branches []branch) (set superset, rest []*term
 		}
 	}
 	if !useful {
-		return superset{}, p.factors
+		return rankset.Superset{}, p.factors
 	}
-	return unite(superset{filter: f}, p.partiallyIndexed()), slices.DeleteFunc(slices.Clone(p.factors), func(t *term) bool { return !unproven[t] })
+	return rankset.Unite(rankset.Superset{Filter: f}, p.partiallyIndexed()), slices.DeleteFunc(slices.Clone(p.factors), func(t *term) bool { return !unproven[t] })
 }
 
-func (f *readableRanges) lowerBound(rank uint64) uint64 {
+func (f *readableRanges) LowerBound(rank uint64) uint64 {
 	for len(f.unread) > 0 {
 		if f.abandoned || len(f.ranks) >= keysPerMismatch*f.planner.mismatches {
 			return rank
 		}
 		f.readEntry()
 	}
-	return f.ranks.lowerBound(rank)
+	return f.ranks.LowerBound(rank)
 }
 
 func (f *readableRanges) readEntry() {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -82,7 +83,7 @@ func (s *search) runRestricted(part *collectionState) {
 		rivals = append(p.rivals(p.factors, from), r)
 	} else {
 		ranges, rest := p.rangeCandidates(branches)
-		candidates := intersect(p.compositeRuns(branches), p.candidates(), ranges)
+		candidates := rankset.Intersect(p.compositeRuns(branches), p.candidates(), ranges)
 		base = func() { p.scanCandidates(&candidates, from, best) }
 		rivals = append(p.orderedRivals(branches), p.rivals(rest, from)...)
 		if part.rule == nil {
@@ -106,26 +107,26 @@ func (s *search) runRestricted(part *collectionState) {
 }
 
 // candidates returns a finite superset of the readable entities that match the query.
-func (p *planner) candidates() superset {
+func (p *planner) candidates() rankset.Superset {
 	s := p.search
 	part := s.collectionState(p.catalog.collection)
 	b := filterBuilder{catalog: p.catalog}
-	var readable superset
+	var readable rankset.Superset
 	if n := p.selectedAlternative(part.rule); n != nil {
 		readable = b.build(n, false)
 	} else {
 		readable = *s.readable(part)
 	}
 	set, nulls := b.build(part.condition, false), p.nullCandidates()
-	if set.runs > maxSharedRuns {
+	if set.Runs > maxSharedRuns {
 		// Ignore null tests, because a hidden entity's missing value would cost a seek in each run.
-		b = filterBuilder{catalog: p.catalog, among: readable.filter}
-		set, nulls = b.build(part.condition, false), superset{}
+		b = filterBuilder{catalog: p.catalog, among: readable.Filter}
+		set, nulls = b.build(part.condition, false), rankset.Superset{}
 	}
-	set = intersect(readable, set, nulls, p.vectorEntries())
-	if !set.finite {
+	set = rankset.Intersect(readable, set, nulls, p.vectorEntries())
+	if !set.Finite {
 		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.catalog.storage)
-		set = intersect(set, b.run(all))
+		set = rankset.Intersect(set, b.run(all))
 	}
 	return set
 }
@@ -156,9 +157,9 @@ func (p *planner) selectedAlternative(rule ql.Node) ql.Node {
 // scanCandidates implements the base plan, which evaluates every candidate entity, starting at the
 // given rank. If the query uses the default order, it adds matches to the page until the page is
 // full. Otherwise it adds all matches to best, which keeps those that sort first.
-func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) {
+func (p *planner) scanCandidates(candidates *rankset.Superset, from uint64, best *topK) {
 	s := p.search
-	var unproven superset
+	var unproven rankset.Superset
 	if (s.offset > 0 || len(p.factors) > 0) && s.order.isDefault() {
 		unproven = p.unprovenCandidates()
 	}
@@ -166,11 +167,11 @@ func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) 
 	if p.vectors != nil {
 		canUseEntry = p.provenReadable()
 	}
-	for at, ok := candidates.seek(from); ok && s.err == nil; at, ok = candidates.seek(at + 1) {
+	for at, ok := candidates.Seek(from); ok && s.err == nil; at, ok = candidates.Seek(at + 1) {
 		if s.isSeparate(s.order.seq(at)) || canUseEntry(at) && p.isTooFar(best, at) {
 			continue
 		}
-		if s.skipped < s.offset && !unproven.contains(at) {
+		if s.skipped < s.offset && !unproven.Contains(at) {
 			s.skipped++
 			continue
 		}
@@ -179,7 +180,7 @@ func (p *planner) scanCandidates(candidates *superset, from uint64, best *topK) 
 		if !readable {
 			continue
 		}
-		if !unproven.contains(at) { // The indexes prove the condition.
+		if !unproven.Contains(at) { // The indexes prove the condition.
 			if !s.emit(end.Collection, &e, 0, NoDistance) {
 				return
 			}
@@ -284,15 +285,15 @@ func (p *planner) forBranch(b *branch) *planner {
 // suitable index for each "or" branch of the read rule. An index is suitable if every property in
 // it is constrained to a single value by either the branch or the query. If any branch has no
 // suitable index, the result includes every entity.
-func (p *planner) compositeRuns(branches []branch) superset {
+func (p *planner) compositeRuns(branches []branch) rankset.Superset {
 	if len(branches) == 0 {
-		return superset{}
+		return rankset.Superset{}
 	}
 	b := filterBuilder{catalog: p.catalog}
-	var sets []superset
+	var sets []rankset.Superset
 	for i := range branches {
 		one := p.forBranch(&branches[i])
-		var runs []superset
+		var runs []rankset.Superset
 		// Iterate backward, because withComposites puts the composite index lookups at the end.
 		for _, f := range slices.Backward(one.withComposites()) {
 			if slices.Contains(one.factors, f) {
@@ -301,18 +302,18 @@ func (p *planner) compositeRuns(branches []branch) superset {
 			runs = append(runs, b.indexed(f))
 		}
 		if len(runs) == 0 || p.search.err != nil {
-			return superset{}
+			return rankset.Superset{}
 		}
-		sets = append(sets, intersect(runs...))
+		sets = append(sets, rankset.Intersect(runs...))
 	}
-	return unite(append(sets, p.partiallyIndexed())...)
+	return rankset.Unite(append(sets, p.partiallyIndexed())...)
 }
 
 // partiallyIndexed returns the entities that a range scan, an index walk or a composite index could
 // miss because some of their index entries were omitted.
-func (p *planner) partiallyIndexed() superset {
+func (p *planner) partiallyIndexed() rankset.Superset {
 	if !p.catalog.settings.HasPartialEntities {
-		return emptySet()
+		return rankset.Empty()
 	}
 	names, composite := p.search.queriedProperties(), len(p.catalog.composites()) > 0
 	if part := p.search.collectionState(p.catalog.collection); (composite || part.hasSubqueries) && part.readRule != nil {
@@ -388,9 +389,9 @@ type rival struct {
 	run  func() bool
 	best *topK
 
-	omitted   superset // entities that lack some index entries; caches the result of partiallyIndexed
-	evaluated *seqSet  // readable entities that the plan has evaluated; nil if they are not tracked
-	matches   *seqSet  // if it is not nil, receives all matches instead of best
+	omitted   rankset.Superset // entities that lack some index entries; caches the result of partiallyIndexed
+	evaluated *seqSet          // readable entities that the plan has evaluated; nil if they are not tracked
+	matches   *seqSet          // if it is not nil, receives all matches instead of best
 
 	resume   func() (struct{}, bool) // resumes the coroutine; nil until the first time slice
 	stop     func()
@@ -462,7 +463,7 @@ func (r *rival) execute(yield func(struct{}) bool) {
 	r.best.members = map[entity.Seq]bool{}
 	r.complete = r.run()
 	if r.complete && r.catalog.settings.HasPartialEntities {
-		r.offerAll(intersect(r.omitted, r.candidates()))
+		r.offerAll(rankset.Intersect(r.omitted, r.candidates()))
 	}
 }
 

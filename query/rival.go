@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -132,7 +133,7 @@ func (r *rival) mergeBranches(walks []*orderedWalk, others []ql.Node) {
 	}
 	if len(others) > 0 {
 		b := filterBuilder{catalog: r.catalog}
-		r.offerAll(intersect(b.build(ql.Any(others...), false), r.candidates()))
+		r.offerAll(rankset.Intersect(b.build(ql.Any(others...), false), r.candidates()))
 	}
 }
 
@@ -298,12 +299,12 @@ func (r *rival) eachEntry(bounds keyRange, visit func(key, value []byte)) {
 }
 
 // offerAll calls r.offer for the entities in set, which must be finite.
-func (r *rival) offerAll(set superset) {
+func (r *rival) offerAll(set rankset.Superset) {
 	s, from := r.search, uint64(0)
 	if s.order.isDefault() {
 		from, _ = s.firstRank()
 	}
-	for at, ok := set.seek(from); ok && s.err == nil; at, ok = set.seek(at + 1) {
+	for at, ok := set.Seek(from); ok && s.err == nil; at, ok = set.Seek(at + 1) {
 		var pos [8]byte
 		if s.order.isDefault() && !r.best.wants(binary.BigEndian.AppendUint64(pos[:0], at)) {
 			return
@@ -324,14 +325,14 @@ func (r *rival) offerOnce(seq entity.Seq) {
 // evaluates last.
 func (r *rival) offerIndexed(seq entity.Seq) []byte {
 	s, rank := r.search, r.search.order.rank(seq)
-	if readable := s.readable(s.collectionState(r.catalog.collection)); readable.runs <= maxCheckedRuns {
-		if !readable.contains(rank) {
+	if readable := s.readable(s.collectionState(r.catalog.collection)); readable.Runs <= maxCheckedRuns {
+		if !readable.Contains(rank) {
 			return nil
 		}
 	} else if s.excluded(r.item(rank).end) {
 		return nil
 	}
-	if r.omitted.contains(rank) {
+	if r.omitted.Contains(rank) {
 		return nil
 	}
 	return r.offer(seq)

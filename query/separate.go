@@ -108,7 +108,7 @@ func (s *search) candidatesAmong(part *collectionState, seqs []entity.Seq) (foun
 	}
 	candidates := p.candidates()
 	for _, seq := range slices.Backward(seqs) {
-		if s.err == nil && candidates.contains(s.order.rank(seq)) {
+		if s.err == nil && candidates.Contains(s.order.rank(seq)) {
 			found = append(found, seq)
 		}
 	}

@@ -138,7 +138,7 @@ func (p *planner) refine(found *collectedSet, factors []*term, which int) *colle
 	}
 	if len(and.included) > 1 {
 		var kept []uint64
-		for at, ok := and.seek(0); ok; at, ok = and.seek(at + 1) {
+		for at, ok := and.Seek(0); ok; at, ok = and.Seek(at + 1) {
 			kept = append(kept, at)
 		}
 		found.ranks = kept

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/cond"
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -365,9 +366,9 @@ func needsSearch(n *ql.Subquery) bool { return n.Key == nil && n.Column != "uuid
 // columnProbe holds the index filters that all probes of an inner search share.
 type columnProbe struct {
 	catalog *catalog
-	entries runCursor // reads the entries of one value
-	omitted superset  // entities whose column is not indexed
-	matches superset  // entities that can be readable and match the condition
+	entries runCursor        // reads the entries of one value
+	omitted rankset.Superset // entities whose column is not indexed
+	matches rankset.Superset // entities that can be readable and match the condition
 }
 
 func (s *search) newColumnProbe(part *collectionState) *columnProbe {
@@ -375,25 +376,25 @@ func (s *search) newColumnProbe(part *collectionState) *columnProbe {
 	p := &columnProbe{catalog: b.catalog, entries: runCursor{search: s}, omitted: b.omitted([]string{s.subquery.Column}, false)}
 	for _, n := range slices.Concat([]ql.Node{part.rule}, conjunctsOf(part.condition)) {
 		// Many seeks would cost more than loading the entity.
-		if set := b.build(n, false); p.matches.runs+set.runs <= maxSharedRuns {
-			p.matches = intersect(p.matches, set)
+		if set := b.build(n, false); p.matches.Runs+set.Runs <= maxSharedRuns {
+			p.matches = rankset.Intersect(p.matches, set)
 		}
 	}
 	return p
 }
 
 // candidates returns a finite superset of the matches whose column has a value.
-func (p *columnProbe) candidates(value entity.ID) superset {
-	s, set := p.catalog.search, emptySet()
+func (p *columnProbe) candidates(value entity.ID) rankset.Superset {
+	s, set := p.catalog.search, rankset.Empty()
 	switch t := p.catalog.compare(equalsID(s.subquery.Column, value)); t.kind {
 	case nothing:
 	case atRun:
-		set.filter = p.entries.newRun(t.leaf.run)
+		set.Filter = p.entries.newRun(t.leaf.run)
 	default:
 		all, _ := keys.EntityRange(s.view.Partition(), s.req.App, p.catalog.storage)
-		set.filter = p.entries.newRun(all)
+		set.Filter = p.entries.newRun(all)
 	}
-	return intersect(unite(set, p.omitted), p.matches)
+	return rankset.Intersect(rankset.Unite(set, p.omitted), p.matches)
 }
 
 // forgetFilters must be called after the iterators of an inner search have failed or been closed.
@@ -411,7 +412,7 @@ func (s *search) hasValue(value entity.ID) (bool, error) {
 		s.column = s.newColumnProbe(part)
 	}
 	set := s.column.candidates(value)
-	for at, ok := set.seek(0); ok && s.err == nil; at, ok = set.seek(at + 1) {
+	for at, ok := set.Seek(0); ok && s.err == nil; at, ok = set.Seek(at + 1) {
 		e, exists := s.getUncharged(entity.End{Collection: part.from.ID, Seq: s.order.seq(at)})
 		if !exists || !s.admit(part.from.ID, &e) || s.fail(s.meter.add(sizeKeys(len(e.JSON)))) {
 			continue

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -166,8 +167,8 @@ func (s *search) innerCandidates(yield func(end entity.End, proven bool) bool) {
 		return
 	}
 	candidates, unproven := p.candidates(), p.unprovenCandidates()
-	for at, ok := candidates.seek(0); ok && s.err == nil; at, ok = candidates.seek(at + 1) {
-		if !yield(p.item(at).end, !unproven.contains(at)) {
+	for at, ok := candidates.Seek(0); ok && s.err == nil; at, ok = candidates.Seek(at + 1) {
+		if !yield(p.item(at).end, !unproven.Contains(at)) {
 			return
 		}
 	}
@@ -205,8 +206,8 @@ func (p *planner) yieldRange(yield func(entity.End, bool) bool) bool {
 		}
 	}
 	slices.Sort(u.ranks)
-	rest := unite(superset{filter: listFilter(u.ranks), finite: true}, p.partiallyIndexed())
-	for at, ok := rest.seek(0); ok && more && s.err == nil; at, ok = rest.seek(at + 1) {
+	rest := rankset.Unite(rankset.Superset{Filter: rankset.List(u.ranks), Finite: true}, p.partiallyIndexed())
+	for at, ok := rest.Seek(0); ok && more && s.err == nil; at, ok = rest.Seek(at + 1) {
 		visit(s.order.seq(at))
 	}
 	return true
@@ -240,10 +241,10 @@ func (p *planner) valueRivals(part *collectionState) (list []*rival) {
 // false if no index serves rest.
 func (r *rival) readValues(subqueries []*ql.Subquery, rest ql.Node) bool {
 	s, others := r.search, (&filterBuilder{catalog: r.catalog}).build(rest, false)
-	if !others.finite {
+	if !others.Finite {
 		return false
 	}
-	r.offerAll(intersect(others, r.candidates()))
+	r.offerAll(rankset.Intersect(others, r.candidates()))
 	entries := &runCursor{search: s}
 	for _, n := range subqueries {
 		inner, err := s.inner(n)
@@ -291,7 +292,7 @@ func (r *rival) readValue(t *term, entries *runCursor) {
 		return
 	}
 	run := entries.newRun(t.leaf.run)
-	for at := run.firstKey(from); at != endRank && s.err == nil; at = run.firstKey(at + 1) {
+	for at := run.firstKey(from); at != rankset.End && s.err == nil; at = run.firstKey(at + 1) {
 		var pos [8]byte
 		if s.order.isDefault() && !r.best.wants(binary.BigEndian.AppendUint64(pos[:0], at)) {
 			return

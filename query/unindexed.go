@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -101,7 +102,7 @@ func (s *search) queriedProperties() []string {
 // them, because a plan that avoids those indexes is then cheaper.
 func (s *search) collectUnindexed(seqs []entity.Seq, o omission, omitted *runFilter, limit int) []entity.Seq {
 	before := len(seqs)
-	for rank := omitted.firstKey(0); rank != endRank && !o.overLimit && s.err == nil; rank = omitted.firstKey(rank + 1) {
+	for rank := omitted.firstKey(0); rank != rankset.End && !o.overLimit && s.err == nil; rank = omitted.firstKey(rank + 1) {
 		if omitted.marked() {
 			o.overLimit = o.entities == limit
 			if !o.overLimit {

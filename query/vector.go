@@ -3,6 +3,7 @@ package query
 import (
 	"encoding/binary"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -19,7 +20,7 @@ const dimensionsPerKey = 1024
 
 // vectorEntries returns the entities that have an entry in the vector index of the query's "near"
 // condition. It returns the set of all entities if there is no such index or it is incomplete.
-func (p *planner) vectorEntries() superset {
+func (p *planner) vectorEntries() rankset.Superset {
 	s := p.search
 	if p.vectors == nil && s.order.near != nil {
 		k := p.catalog.settings.Plan.VectorIndex(s.order.near.Property)
@@ -28,9 +29,9 @@ func (p *planner) vectorEntries() superset {
 		}
 	}
 	if p.vectors == nil {
-		return superset{}
+		return rankset.Superset{}
 	}
-	return superset{filter: p.vectors, finite: true, runs: 1}
+	return rankset.Superset{Filter: p.vectors, Finite: true, Runs: 1}
 }
 
 // provenReadable returns a function that reports whether index keys prove that the viewer may read
@@ -41,7 +42,7 @@ func (p *planner) provenReadable() func(rank uint64) bool {
 		return func(uint64) bool { return true }
 	}
 	b := filterBuilder{catalog: p.catalog}
-	var proven superset
+	var proven rankset.Superset
 	rule := p.selectedAlternative(part.rule)
 	if rule == nil {
 		rule = part.rule
@@ -59,7 +60,7 @@ func (p *planner) provenReadable() func(rank uint64) bool {
 		proven = b.build(rule, false)
 	}
 	partial := b.omitted(ql.AppendProperties(nil, rule), false)
-	return func(rank uint64) bool { return proven.contains(rank) && !partial.contains(rank) }
+	return func(rank uint64) bool { return proven.Contains(rank) && !partial.Contains(rank) }
 }
 
 // isTooFar reports whether the index entry of a readable candidate shows that it cannot enter the

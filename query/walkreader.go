@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -249,7 +250,7 @@ func (f *walkReader) addMissing() bool {
 	if s.after == nil || s.after.encodedKeys[0][0] != keys.ClassMissing {
 		f.resumed = false
 	}
-	var source rankIterator = s.all()
+	var source rankset.Iterator = s.all()
 	if f.candidates != nil {
 		source = &rankList{ranks: f.candidates.ranks}
 	}
@@ -258,7 +259,7 @@ func (f *walkReader) addMissing() bool {
 
 // eachMissing calls visit for each entity in source that has no value for the walk's property. It
 // returns false if visit returns false or the search has failed.
-func (p *planner) eachMissing(w *orderedWalk, source rankIterator, visit func(entity.Seq) bool) bool {
+func (p *planner) eachMissing(w *orderedWalk, source rankset.Iterator, visit func(entity.Seq) bool) bool {
 	s := p.search
 	start := uint64(0)
 	if s.after != nil && s.after.encodedKeys[0][0] == keys.ClassMissing && w.tieOrder == alreadySorted {
@@ -268,9 +269,9 @@ func (p *planner) eachMissing(w *orderedWalk, source rankIterator, visit func(en
 		}
 	}
 	if !w.all {
-		source = within(source, p.catalog.lacking(w.missing))
+		source = rankset.Within(source, p.catalog.lacking(w.missing))
 	}
-	for at, ok := source.seek(start); ok; at, ok = source.seek(at + 1) {
+	for at, ok := source.Seek(start); ok; at, ok = source.Seek(at + 1) {
 		if !visit(s.order.seq(at)) {
 			return false
 		}
