@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -69,7 +70,7 @@ const maxProbes = 16
 
 // probe returns the set of entities that match a term, or false if there are too many matches to
 // collect cheaply.
-func (p *planner) probe(t *term) (*rankSet, bool) {
+func (p *planner) probe(t *term) (*collectedSet, bool) {
 	p.probes++
 	if p.probes > maxProbes {
 		return nil, false
@@ -302,16 +303,16 @@ func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done 
 	case len(m.included) == 1 && len(m.excluded) == 0:
 		r = m.included[0]
 	}
-	r = within(r, p.nullCandidates())
+	candidates := rankset.Within(r, p.nullCandidates())
 	defer s.explain(func() *Plan { return filtered(r.explain(), m.needsFilter()) })
 	if s.req.Limit == 0 {
 		return 0, true
 	}
 	if !m.needsFilter() {
-		p.emitExact(r, from)
+		p.emitExact(candidates, from)
 		return 0, true
 	}
-	for at, ok := r.seek(from); ok; at, ok = r.seek(at + 1) {
+	for at, ok := candidates.Seek(from); ok; at, ok = candidates.Seek(at + 1) {
 		if a.exhausted(s.skipped + len(s.rows)) {
 			return at, false
 		}
@@ -335,10 +336,10 @@ func (p *planner) runMerge(m *merge, from uint64, a attempt) (next uint64, done 
 
 // emitExact adds the entities that r yields to the page without evaluating the condition, because
 // they are known to match.
-func (p *planner) emitExact(r rankIterator, from uint64) {
+func (p *planner) emitExact(r rankset.Iterator, from uint64) {
 	s := p.search
 	items := make([]item, 0, min(s.req.Limit, maxFetchBatch))
-	for at, ok := r.seek(from); ok; at, ok = r.seek(at + 1) {
+	for at, ok := r.Seek(from); ok; at, ok = r.Seek(at + 1) {
 		if it := p.item(at); !s.isSeparate(it.end.Seq) {
 			items = append(items, it)
 		}
@@ -358,7 +359,7 @@ func (p *planner) item(rank uint64) item {
 // collectFirstSmall finds the first conjunct in factors whose matches can be collected by reading
 // at most maxKeys keys. It returns the set of matches and the conjunct's index. The set is nil if
 // there is no such conjunct.
-func (p *planner) collectFirstSmall(factors []*term, maxKeys int) (*rankSet, int) {
+func (p *planner) collectFirstSmall(factors []*term, maxKeys int) (*collectedSet, int) {
 	until := p.search.meter.examined + 3*maxKeys // Limit the total number of keys read, in case the condition has many conjuncts.
 	for i, f := range factors {
 		if found, ok := p.catalog.collect(f, maxKeys); ok {
