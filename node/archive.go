@@ -54,12 +54,6 @@ func (h archiveHost) Cluster() entity.ID { return h.n.store.Identity().Cluster }
 // Protocol implements [archiver.Host].
 func (h archiveHost) Protocol() uint32 { return h.n.Protocol() }
 
-// Replicas implements [archiver.Host].
-func (h archiveHost) Replicas() []*replica.Replica { return h.n.running() }
-
-// Replica implements [archiver.Host].
-func (h archiveHost) Replica(p entity.Partition) *replica.Replica { return h.n.hosted(p) }
-
 // WakeTask implements [archiver.Host].
 func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.n.WakeTask(p, id) }
 
@@ -70,7 +64,7 @@ func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.S
 // because the deletions with which an operator frees space cannot be undone without a timeline.
 func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
 	// A new timeline supersedes all others, so a lease on the membership does not suffice.
-	if err := h.n.hosted(entity.System).AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := h.n.replicas.System().AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now()); err != nil {
 		return nil, 0, err
 	}
 	if err := h.n.checkBackgroundWork(); err != nil {
@@ -143,7 +137,7 @@ func (n *Node) fetchLog(ctx context.Context, from entity.NodeID, q rpc.LogReques
 
 // serveLogEntries returns applied log entries to a leader that must archive them.
 func (n *Node) serveLogEntries(_ context.Context, q rpc.LogRequest) ([]rpc.LogEntry, error) {
-	r := n.hosted(q.Partition)
+	r := n.replicas.Running(q.Partition)
 	if r == nil {
 		return nil, replica.NotHere(q.Partition)
 	}
@@ -174,7 +168,7 @@ func (n *Node) archiveStatus() []ArchiveStatus {
 // time if no reachable replica has the entry. It implements [backup.Schedule.EntryTime].
 func (n *Node) EntryTime(ctx context.Context, p entity.Partition, index uint64) time.Time {
 	// Errors are ignored, because a backup is valid without the time.
-	if r := n.hosted(p); r != nil {
+	if r := n.replicas.Running(p); r != nil {
 		wait, cancel := context.WithTimeout(ctx, time.Second) // A snapshot can be slightly ahead of Applied.
 		defer cancel()
 		_ = r.Machine().WaitApplied(wait, index)

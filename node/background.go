@@ -91,7 +91,7 @@ func readOrganizationID(system *storage.View, app entity.AppID) (owner entity.ID
 
 // LedPartitions returns the partitions that this node currently believes it leads.
 func (n *Node) LedPartitions() (led []entity.Partition) {
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if r.IsLeader() {
 			led = append(led, r.Partition())
 		}
@@ -106,7 +106,7 @@ func (n *Node) Organization(app entity.AppID) entity.ID { return taskHost{n}.Org
 // Leads reports whether this node currently believes it is the leader of partition p. It does not
 // contact other nodes.
 func (n *Node) Leads(p entity.Partition) bool {
-	r := n.hosted(p)
+	r := n.replicas.Running(p)
 	return r != nil && r.IsLeader()
 }
 
@@ -114,7 +114,7 @@ func (n *Node) Leads(p entity.Partition) bool {
 // background work that runs repeatedly. The caller must close the view promptly. LocalView returns
 // a NotHere error if the node has no replica of p.
 func (n *Node) LocalView(p entity.Partition) (*storage.View, error) {
-	r := n.hosted(p)
+	r := n.replicas.Running(p)
 	if r == nil {
 		return nil, replica.NotHere(p)
 	}
@@ -164,7 +164,7 @@ func (n *Node) localTasks() (TaskList, error) { return n.readTasks(n.LedPartitio
 // leader. [Node.Tasks] omits a partition without a leader.
 func (n *Node) LeaderlessTasks() (TaskList, error) {
 	var partitions []entity.Partition
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if !r.Ready() {
 			partitions = append(partitions, r.Partition())
 		}

@@ -79,7 +79,7 @@ func (n *Node) readLayout(ctx context.Context) (cluster entity.Cluster, moves []
 // awaitLeaders waits until every partition has a leader. If ctx expires first, it returns a
 // NoQuorum error that names the partitions without one.
 func (n *Node) awaitLeaders(ctx context.Context) error {
-	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return err
 	}
 	members, _, err := n.readMembers()
@@ -185,7 +185,7 @@ func (b *backupReader) checkedSection(p entity.Partition) (archive.Section, erro
 // replica if possible, and a replica on another node otherwise.
 func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 	errs := []error{fault.New(fault.NoQuorum, "no reachable node has an up-to-date replica")}
-	if r := b.node.hosted(p); r != nil {
+	if r := b.node.replicas.Running(p); r != nil {
 		s, err := b.node.spool(b.ctx, r, b.startTime)
 		if err == nil || !(fault.Is(err, fault.NoReplica) || fault.Is(err, fault.NoQuorum)) {
 			return archive.Section(s), err
@@ -216,7 +216,7 @@ func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 // serveSpool returns the contents of this node's replica of partition p for a backup running on
 // another node.
 func (n *Node) serveSpool(ctx context.Context, p entity.Partition) (rpc.SpoolReader, error) {
-	r := n.hosted(p)
+	r := n.replicas.Running(p)
 	if r == nil {
 		return rpc.SpoolReader{}, replica.NotHere(p)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/outages"
 	"github.com/trellisdb/trellis/node/internal/repairer"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -24,16 +23,16 @@ const outageInterval = 5 * time.Second
 // goroutine.
 func (n *Node) createComponents() {
 	host := baseHost{n}
-	n.clock = clock.New(clock.Config{Store: n.store, Started: n.started, Offset: n.cfg.ClockOffset}, clockHost{host})
+	n.clock = clock.New(clock.Config{Replicas: n.replicas, Store: n.store, Started: n.started, Offset: n.cfg.ClockOffset}, clockHost{host})
 	n.disk = diskspace.New(diskspace.Config{
 		Store: n.store, Log: n.log, Reserve: n.cfg.MinFreeBytes, Interval: n.cfg.SpaceInterval, Rejections: n.counters.diskFull,
 	}, host)
-	n.outages = outages.New(outages.Config{Log: n.log, Started: n.started, LogInterval: n.cfg.interval(outageInterval)}, host)
-	n.load = load.New(load.Config{Store: n.store, Log: n.log}, host)
-	n.verifier = verifier.New(verifier.Config{Store: n.store, Log: n.log, Interval: n.cfg.VerifyEvery}, verifyHost{host})
-	n.integrity = integrity.New(integrity.Config{Store: n.store, Log: n.log}, verifyHost{host})
+	n.outages = outages.New(outages.Config{Replicas: n.replicas, Log: n.log, Started: n.started, LogInterval: n.cfg.interval(outageInterval)}, host)
+	n.load = load.New(load.Config{Replicas: n.replicas, Store: n.store, Log: n.log}, host)
+	n.verifier = verifier.New(verifier.Config{Replicas: n.replicas, Store: n.store, Log: n.log, Interval: n.cfg.VerifyEvery}, verifyHost{host})
+	n.integrity = integrity.New(integrity.Config{Replicas: n.replicas, Store: n.store, Log: n.log}, verifyHost{host})
 	n.repairer = repairer.New(repairer.Config{
-		Store: n.store, Dir: n.cfg.Storage.Dir, Log: n.log, Poll: n.cfg.interval(reconcileInterval),
+		Replicas: n.replicas, Store: n.store, Dir: n.cfg.Storage.Dir, Log: n.log, Poll: n.cfg.interval(reconcileInterval),
 		MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,
 	}, repairHost{host})
 }
@@ -47,12 +46,6 @@ func (h baseHost) ID() entity.NodeID { return h.n.ID() }
 func (h baseHost) Stopping() bool { return h.n.stopping.Load() }
 
 func (h baseHost) Partitions() uint32 { return h.n.Cluster().Partitions }
-
-func (h baseHost) Replicas() []*replica.Replica { return h.n.running() }
-
-func (h baseHost) Replica(p entity.Partition) *replica.Replica { return h.n.hosted(p) }
-
-func (h baseHost) LocalReplica(p entity.Partition) *replica.Replica { return h.n.local(p) }
 
 func (h baseHost) Alive(id entity.NodeID) bool { return h.n.alive(id) }
 

@@ -17,10 +17,10 @@ import (
 )
 
 // Raft returns the Raft instance of this node's replica of partition p.
-func (n *Node) Raft(p entity.Partition) *raft.Raft { return n.hosted(p).Raft() }
+func (n *Node) Raft(p entity.Partition) *raft.Raft { return n.replicas.Running(p).Raft() }
 
 // Machine returns the state machine of this node's replica of partition p.
-func (n *Node) Machine(p entity.Partition) *raftfsm.Machine { return n.hosted(p).Machine() }
+func (n *Node) Machine(p entity.Partition) *raftfsm.Machine { return n.replicas.Running(p).Machine() }
 
 // Reconcile applies one change to bring the Raft configuration of partition p closer to the
 // placement table. This node must be the partition's leader.
@@ -29,7 +29,7 @@ func (n *Node) Reconcile(ctx context.Context, p entity.Partition) error {
 	if err != nil {
 		return err
 	}
-	return n.hosted(p).Reconcile(ctx, &pl)
+	return n.replicas.Running(p).Reconcile(ctx, &pl)
 }
 
 // CopyStateFrom replaces the state of this node's replica of partition p with the state from
@@ -41,7 +41,7 @@ func (n *Node) CopyStateFrom(ctx context.Context, p entity.Partition, from *Node
 	}
 	r, err := spool.Open()
 	if err == nil {
-		err = n.hosted(p).Machine().Restore(r)
+		err = n.replicas.Running(p).Machine().Restore(r)
 	}
 	return errors.Join(err, spool.Remove())
 }
@@ -57,7 +57,7 @@ func (n *Node) FirstLogIndex(p entity.Partition) uint64 { return n.store.Log().F
 
 // ReadLog returns the entries of the local replica of partition p, starting at an index.
 func (n *Node) ReadLog(p entity.Partition, from uint64) ([]*raft.Log, error) {
-	return n.hosted(p).ReadLog(from, servedLogBytes)
+	return n.replicas.Running(p).ReadLog(from, servedLogBytes)
 }
 
 // ProposeUnpublished is like Propose, but does not wait for other nodes to observe the registry.
@@ -80,11 +80,11 @@ func (n *Node) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 }
 
 // Hosts reports whether the node runs a replica of partition p.
-func (n *Node) Hosts(p entity.Partition) bool { return n.hosted(p) != nil }
+func (n *Node) Hosts(p entity.Partition) bool { return n.replicas.Running(p) != nil }
 
 // RejectReplica stops the local replica of partition p as if it had a corrupt file.
 func (n *Node) RejectReplica(p entity.Partition) error {
-	return n.hosted(p).Fail(Failure{Cause: replica.CauseCorrupt})
+	return n.replicas.Running(p).Fail(Failure{Cause: replica.CauseCorrupt})
 }
 
 // CancelMove proposes a [MoveCancellation].
@@ -131,7 +131,7 @@ func (n *Node) Memory() *fairshare.Pool { return n.cfg.Memory }
 
 // FreezeSystem keeps the local replica of the system partition from receiving further log entries.
 func (n *Node) FreezeSystem(ctx context.Context) error {
-	number := n.hosted(entity.System).Number()
+	number := n.replicas.System().Number()
 	return repairHost{baseHost{n}}.ReopenSystem(ctx, number, func() error { return n.store.Renumber(entity.System, number+10) })
 }
 

@@ -113,7 +113,7 @@ func (n *Node) resume(ctx, alone context.Context, p entity.Partition, number uin
 // recordSlowApplies calls [replica.Replica.RecordSlowApply] periodically until ctx is canceled.
 func (n *Node) recordSlowApplies(ctx context.Context) {
 	for backoff.Sleep(ctx, watchdogInterval) {
-		for _, r := range n.running() {
+		for _, r := range n.replicas.AllRunning() {
 			if err := r.RecordSlowApply(); err != nil {
 				n.log.Warn("failed to remove the record of applied log entries", "partition", r.Partition(), "error", err)
 			}

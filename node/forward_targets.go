@@ -25,8 +25,8 @@ func (n *Node) CheckLocal(app entity.AppID) error {
 	if err != nil {
 		return nil
 	}
-	switch r := n.hosted(p); {
-	case r == nil || p != entity.System && (n.unavailable(r) || n.clock.Check() != nil):
+	switch r := n.replicas.Running(p); {
+	case r == nil || p != entity.System && (n.replicas.IsUnavailable(r) || n.clock.Check() != nil):
 		return forApplication(replica.NotHere(p), app)
 	case n.links.IsCutOff(r):
 		return forApplication(replica.LeaderUnreachable(p), app)
@@ -38,17 +38,11 @@ func (n *Node) CheckLocal(app entity.AppID) error {
 // and is believed to be able to serve requests.
 func (n *Node) CheckLeader(ctx context.Context, app entity.AppID) error {
 	if p, err := n.partitionOf(ctx, app); err == nil {
-		if leader := n.remoteLeader(n.hosted(p)); leader != "" && n.links.MayServe(leader, p) {
+		if leader := n.remoteLeader(n.replicas.Running(p)); leader != "" && n.links.MayServe(leader, p) {
 			return forApplication(replica.NotHere(p), app)
 		}
 	}
 	return nil
-}
-
-// unavailable reports whether a local replica of an application partition is lagging or being
-// moved, in which case new requests should be forwarded.
-func (n *Node) unavailable(r *replica.Replica) bool {
-	return r.Behind() || slices.Contains(*n.leaving.Load(), r.Partition())
 }
 
 // ForwardTargets returns the nodes to which a request that failed with a NotHere error can be
@@ -69,7 +63,7 @@ func (n *Node) ForwardTargets(err error) []string {
 	if err != nil {
 		return nil
 	}
-	leader := n.remoteLeader(n.hosted(a.Partition))
+	leader := n.remoteLeader(n.replicas.Running(a.Partition))
 	if guess, ok := n.leaderHints.Load(a.Partition); ok && leader == "" {
 		leader = guess.(entity.NodeID)
 	}

@@ -65,7 +65,7 @@ func (n *Node) health() health {
 // diskLatency returns the typical duration of a recent sync. It returns 0 on a node without peers,
 // which does not repeat the measurement.
 func (n *Node) diskLatency() time.Duration {
-	if system := n.hosted(entity.System); system == nil || system.Standalone() {
+	if system := n.replicas.System(); system == nil || system.Standalone() {
 		return 0
 	}
 	return n.store.DiskLatency()
@@ -108,7 +108,7 @@ func (n *Node) hasFastMajority(r *replica.Replica, limit time.Duration) bool {
 func (n *Node) mayLead(p entity.Partition, id entity.NodeID) bool {
 	own, _ := n.candidateHealth(n.ID())
 	peer, known := n.candidateHealth(id)
-	r := n.hosted(p)
+	r := n.replicas.Running(p)
 	return known && r != nil && n.links.MayServe(id, p) && peer.compare(own, p) <= 0 && n.hasFastMajority(r, slowLatency)
 }
 
@@ -158,7 +158,7 @@ func (n *Node) watchHealth(ctx context.Context) {
 			suspendedPolls = 0
 		}
 		own.Suspended = suspendedPolls >= lastingPolls
-		_ = forEachReplica(n.running(), func(r *replica.Replica) error {
+		_ = replica.ForEach(n.replicas.AllRunning(), func(r *replica.Replica) error {
 			if r.IsLeader() {
 				n.handOver(ctx, r, own)
 			}

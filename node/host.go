@@ -27,46 +27,6 @@ const (
 	hostResyncInterval = time.Second
 )
 
-// hosted returns this node's replica of partition p, or nil if there is none or it has failed.
-func (n *Node) hosted(p entity.Partition) *replica.Replica {
-	if r := n.local(p); r != nil && r.Failure() == nil {
-		return r
-	}
-	return nil
-}
-
-// local is like hosted, but also returns a failed replica.
-func (n *Node) local(p entity.Partition) *replica.Replica {
-	list := *n.replicas.Load()
-	if int(p) >= len(list) {
-		return nil
-	}
-	return list[p]
-}
-
-// running returns the replicas running on this node, ordered by partition.
-func (n *Node) running() []*replica.Replica {
-	return slices.DeleteFunc(n.localReplicas(), func(r *replica.Replica) bool { return r.Failure() != nil })
-}
-
-// localReplicas is like running, but includes failed replicas.
-func (n *Node) localReplicas() []*replica.Replica {
-	return slices.DeleteFunc(slices.Clone(*n.replicas.Load()), func(r *replica.Replica) bool { return r == nil })
-}
-
-// setHosted records r as this node's replica of partition p, or removes the entry if r is nil.
-// After startup, only hostLoop calls it for an application partition.
-func (n *Node) setHosted(p entity.Partition, r *replica.Replica) {
-	n.hosting.Lock()
-	defer n.hosting.Unlock()
-	list := slices.Clone(*n.replicas.Load())
-	for int(p) >= len(list) {
-		list = append(list, nil)
-	}
-	list[p] = r
-	n.replicas.Store(&list)
-}
-
 // openReplica starts a replica of partition p. See [replica.Open].
 func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []raft.Server) (*replica.Replica, error) {
 	fatal, err := recovery.FatalEntry(n.store, p, self.Number)
@@ -97,7 +57,7 @@ func (n *Node) hostLoop(ctx context.Context) {
 	var seen uint64
 	var last time.Time
 	for {
-		system := n.hosted(entity.System).Machine()
+		system := n.replicas.System().Machine()
 		applied := system.Applied()
 		version := system.Version(entity.Management).Principals
 		if version != seen || time.Since(last) >= hostResyncInterval {
@@ -140,11 +100,11 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 	}
 	var leaving []entity.Partition
 	for _, pl := range table {
-		if _, wanted := pl.Replica(n.ID()); !wanted && n.hosted(pl.Partition) != nil {
+		if _, wanted := pl.Replica(n.ID()); !wanted && n.replicas.Running(pl.Partition) != nil {
 			leaving = append(leaving, pl.Partition)
 		}
 	}
-	n.leaving.Store(&leaving)
+	n.replicas.SetLeaving(leaving)
 	var errs []error
 	var opening sync.WaitGroup
 	var mu sync.Mutex
@@ -177,7 +137,7 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 			errs = append(errs, n.rebuildReplica(ctx, &pl, has))
 		case has != 0 && (!wanted || want.Number != has):
 			errs = append(errs, n.removeReplica(ctx, &pl, has))
-		case wanted && n.local(pl.Partition) == nil:
+		case wanted && n.replicas.Get(pl.Partition) == nil:
 			opening.Go(func() {
 				r, err := n.openReplica(pl.Partition, want, initialServers(&pl))
 				mu.Lock()
@@ -192,7 +152,7 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 	}
 	opening.Wait()
 	for p, r := range opened {
-		n.setHosted(p, r)
+		n.replicas.Put(p, r)
 	}
 	return errors.Join(errs...)
 }
@@ -247,10 +207,10 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 
 // ensureOpen returns the local replica of partition p, and opens it first if necessary.
 func (n *Node) ensureOpen(p entity.Partition, number uint32) (r *replica.Replica, err error) {
-	r = n.local(p)
+	r = n.replicas.Get(p)
 	if r == nil {
 		if r, err = n.openReplica(p, entity.Replica{Node: n.ID(), Number: number}, nil); err == nil {
-			n.setHosted(p, r)
+			n.replicas.Put(p, r)
 		}
 	}
 	return r, err
@@ -265,8 +225,8 @@ func (n *Node) keepReplica(p entity.Partition, number uint32) error {
 
 // closeReplica closes the local replica of partition p, if it is open.
 func (n *Node) closeReplica(p entity.Partition, number uint32) error {
-	if r := n.local(p); r != nil {
-		n.setHosted(p, nil)
+	if r := n.replicas.Get(p); r != nil {
+		n.replicas.Put(p, nil)
 		// Notify clients that subscribe to changes, so that they reconnect to another node.
 		n.notifyListener(raftfsm.ChangeScope{})
 		if err := r.Close(); err != nil {
@@ -329,7 +289,7 @@ func (n *Node) refreshLoop(ctx context.Context) {
 		}
 		round, cancel := context.WithTimeout(ctx, replica.IndexTimeout)
 		var all sync.WaitGroup
-		for _, r := range n.running() {
+		for _, r := range n.replicas.AllRunning() {
 			if !r.Standalone() && (includeIdle || r.Partition() == entity.System || !r.IsIdle()) {
 				// Ignore the error. If the check fails, the replica's reported staleness keeps
 				// growing, which reveals the failure.

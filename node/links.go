@@ -1,14 +1,10 @@
 package node
 
 import (
-	"context"
 	"fmt"
-	"sync"
-	"time"
 
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/replica"
-	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -59,31 +55,6 @@ func (n *Node) addressOf(id entity.NodeID) (string, error) {
 	return m.ClusterAddr, nil
 }
 
-// heartbeatHandleTimeout limits how long a replica may take to handle a heartbeat in Raft's
-// main loop. The limit is needed because a slow replica delays the responses to all other
-// heartbeats in the same batch.
-const heartbeatHandleTimeout = 40 * time.Millisecond
-
-// serveHeartbeats delivers each heartbeat to its target replica and returns the responses.
-func (n *Node) serveHeartbeats(ctx context.Context, list []rpc.Heartbeat) []rpc.HeartbeatResponse {
-	ctx, cancel := context.WithTimeout(ctx, heartbeatHandleTimeout)
-	defer cancel()
-	responses := make([]rpc.HeartbeatResponse, len(list))
-	var slow sync.WaitGroup
-	for i := range list {
-		r := n.hosted(list[i].Partition)
-		if r == nil {
-			continue
-		}
-		var ok bool
-		if responses[i], ok = r.TryHeartbeat(&list[i]); !ok {
-			slow.Go(func() { responses[i] = r.HandleHeartbeat(ctx, &list[i]) })
-		}
-	}
-	slow.Wait()
-	return responses
-}
-
 // leaderlessTimes returns the local replicas that know no leader. A node with a wrong clock reports
 // the system partition, so that no request is forwarded to it.
 func (n *Node) leaderlessTimes() links.LeaderlessTimes {
@@ -94,7 +65,7 @@ func (n *Node) leaderlessTimes() links.LeaderlessTimes {
 		return links.LeaderlessTimes{entity.System: links.LeaderlessTimeout}
 	}
 	times := links.LeaderlessTimes{}
-	for _, r := range n.localReplicas() {
+	for _, r := range n.replicas.All() {
 		if d, ok := r.Leaderless(); r.Failure() != nil {
 			times[r.Partition()] = max(d, links.LeaderlessTimeout)
 		} else if ok {
@@ -110,7 +81,7 @@ func (n *Node) CheckForwarded() error {
 	if n.clock.Check() != nil {
 		return replica.NotHere(entity.System)
 	}
-	if d, _ := n.hosted(entity.System).Leaderless(); d >= links.LeaderlessTimeout {
+	if d, _ := n.replicas.System().Leaderless(); d >= links.LeaderlessTimeout {
 		return replica.LeaderUnreachable(entity.System)
 	}
 	return nil

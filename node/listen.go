@@ -44,7 +44,7 @@ func (n *Node) PollCommitIndex(ctx context.Context, app entity.AppID) (stop func
 	if err != nil {
 		return nil, err
 	}
-	r := n.hosted(p)
+	r := n.replicas.Running(p)
 	if r == nil {
 		return nil, forApplication(replica.NotHere(p), app)
 	}
@@ -54,7 +54,7 @@ func (n *Node) PollCommitIndex(ctx context.Context, app entity.AppID) (stop func
 // journalBytes returns the approximate disk space used by change journals on this node. It does not
 // wait for the state machine, so metrics remain available while a slow command is being applied.
 func (n *Node) journalBytes() (sum uint64, err error) {
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		v := n.store.State().View(r.Partition())
 		bytes, err := storage.JournalBytes(v)
 		if err = errors.Join(err, v.Close()); err != nil {

@@ -44,7 +44,7 @@ const removalGrace = 500 * time.Millisecond
 func (n *Node) manageLoop(ctx context.Context) {
 	for {
 		delay := n.cfg.interval(manageInterval)
-		system := n.hosted(entity.System)
+		system := n.replicas.System()
 		known := system.Leader()
 		if !system.IsLeader() {
 			n.outages.Reset()
@@ -72,7 +72,7 @@ func (n *Node) manageLoop(ctx context.Context) {
 func (n *Node) manageOnce(ctx context.Context) (placed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
 	defer cancel()
-	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return false, err
 	}
 	cluster, err := n.ensureCluster(ctx)
@@ -156,7 +156,7 @@ func (n *Node) createInitialPlacements(ctx context.Context, cluster entity.Clust
 		known[m.ID] = m.State != entity.Removed
 	}
 	var system []entity.Replica
-	for _, s := range n.hosted(entity.System).Servers() {
+	for _, s := range n.replicas.System().Servers() {
 		r, ok := entity.ParseServerID(string(s.ID))
 		if !ok || !known[r.Node] {
 			return nil // A bootstrap node has not registered as a member yet. manageLoop will retry shortly.
@@ -369,7 +369,7 @@ func (n *Node) reconcileLoop(ctx context.Context) {
 			if seen[pl.Partition].version != pl.Version {
 				seen[pl.Partition] = observation{pl.Version, time.Now()}
 			}
-			if r := n.hosted(pl.Partition); r != nil && r.IsLeader() {
+			if r := n.replicas.Running(pl.Partition); r != nil && r.IsLeader() {
 				if time.Since(seen[pl.Partition].first) < removalGrace && n.removesLiveReplica(r, &pl) {
 					continue
 				}
@@ -405,7 +405,7 @@ func (n *Node) removesLiveReplica(r *replica.Replica, pl *entity.Placement) bool
 func (n *Node) currentPlacements(ctx context.Context) ([]entity.Placement, error) {
 	ctx, cancel := context.WithTimeout(ctx, replica.IndexTimeout)
 	defer cancel()
-	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return nil, err
 	}
 	return n.placements()

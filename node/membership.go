@@ -341,7 +341,7 @@ func (n *Node) serveJoin(ctx context.Context, j rpc.Join) (rpc.JoinResponse, err
 
 // register adds m to the member table or updates its existing record.
 func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) error {
-	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return err
 	}
 	members, needed, err := n.readMembers()
@@ -425,7 +425,7 @@ func (n *Node) Removed() <-chan struct{} { return n.removed }
 func (n *Node) awaitHandOver(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	for len(n.running()) > 1 || n.hosted(entity.System).IsVoter() {
+	for len(n.replicas.AllRunning()) > 1 || n.replicas.System().IsVoter() {
 		select {
 		case <-time.After(n.cfg.interval(joinPollInterval)):
 		case <-ctx.Done():

@@ -10,7 +10,6 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/mover"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -32,7 +31,7 @@ type MoveStep = mover.Step
 
 func (n *Node) newMover() *mover.Mover {
 	return mover.New(mover.Config{
-		Log: n.log, Poll: n.cfg.interval(movePollInterval), CleanupDelay: n.cfg.interval(moveCleanupDelay),
+		Replicas: n.replicas, Log: n.log, Poll: n.cfg.interval(movePollInterval), CleanupDelay: n.cfg.interval(moveCleanupDelay),
 		BeforeStep: n.cfg.BeforeMoveStep, OnFence: n.counters.fences.Observe,
 	}, moveHost{taskHost{n}})
 }
@@ -81,9 +80,6 @@ var errCatchingUp = fault.New(fault.NoQuorum, "the application changes faster th
 // moveHost adapts a Node to the [mover.Host] interface.
 type moveHost struct{ taskHost }
 
-// Replicas implements [mover.Host].
-func (h moveHost) Replicas() []*replica.Replica { return h.n.running() }
-
 // Publish implements [mover.Host].
 func (h moveHost) Publish(ctx context.Context) { h.n.publish(ctx) }
 
@@ -111,7 +107,7 @@ func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, hig
 	}
 	indexes := make(chan uint64, len(pl.Replicas)) // 0 if the replica does not respond
 	for _, r := range pl.Replicas {
-		switch local := h.n.hosted(p); {
+		switch local := h.n.replicas.Running(p); {
 		case !h.n.alive(r.Node) || h.n.links.HasFailed(r.Node):
 			indexes <- 0
 		case h.n.disk.TierOf(r.Node) > command.TierOrdinary:

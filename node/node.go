@@ -56,14 +56,11 @@ type Node struct {
 	transfers    chan struct{} // see [replica.Config.Transfers]
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
-	replicas atomic.Pointer[[]*replica.Replica] // indexed by partition; nil for partitions without a local replica
-	hosting  sync.Mutex                         // held while replicas is replaced, and while a repair adds to work
 	// owners caches the organization that owns each application, for the task runner. It maps an
 	// entity.AppID to an entity.ID.
 	owners sync.Map
 	// routes maps an entity.AppID to its cachedRoute.
-	routes  sync.Map
-	leaving atomic.Pointer[[]entity.Partition] // partitions that the placement table no longer assigns to this node
+	routes sync.Map
 	// leaderHints stores the last known leader of each partition that has no local replica. It maps
 	// an entity.Partition to an entity.NodeID.
 	leaderHints sync.Map
@@ -104,6 +101,7 @@ type Node struct {
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
+	replicas  *replica.Set
 	tasks     *tasks.Runner
 	mover     *mover.Mover
 	archiver  *archiver.Archiver // nil if Config.Archive is nil
@@ -136,6 +134,7 @@ type Node struct {
 	workCtx  context.Context // context for background goroutines
 	stopWork context.CancelFunc
 	work     sync.WaitGroup
+	workMu   sync.Mutex // held while workCtx is canceled, and while a repair adds to work
 	// marking tracks the scheduleMarkers goroutine. Close waits for that goroutine separately from
 	// the others, because it can be blocked while the state machine applies a slow command.
 	marking   sync.WaitGroup
@@ -164,8 +163,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.mover = n.newMover()
 	n.transfers = make(chan struct{}, maxTransfers)
 	n.permits = replica.NewPermits(cfg.LargeSlots)
-	n.replicas.Store(&[]*replica.Replica{})
-	n.leaving.Store(&[]entity.Partition{})
+	n.replicas = replica.NewSet()
 	n.movedForWeight = map[entity.Partition]time.Time{}
 	n.replacedFailed = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
@@ -185,7 +183,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.store = store
 	n.createComponents()
 	if cfg.Archive != nil {
-		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
+		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.replicas, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
 	_ = n.disk.Measure() // n.disk.Run repeats the measurement and logs a failure.
 	n.workCtx, n.stopWork = context.WithCancel(context.Background())
@@ -233,7 +231,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		n.work.Go(func() { n.archiver.Run(n.workCtx, cfg.SpaceInterval) })
 	}
 	metrics.OnScrape(cfg.Metrics, n.collect)
-	n.log.Info("node started", "node", n.ID(), "replicas", len(n.running()), "took", time.Since(n.started))
+	n.log.Info("node started", "node", n.ID(), "replicas", len(n.replicas.AllRunning()), "took", time.Since(n.started))
 	return n, nil
 }
 
@@ -250,7 +248,7 @@ func (n *Node) connect(ctx context.Context) error {
 			return fmt.Errorf("listen on cluster port: %w", err)
 		}
 	}
-	n.links = links.New(links.Config{Network: n.network, Log: n.log, Failures: n.counters.linkFailures}, linksHost{baseHost{n}})
+	n.links = links.New(links.Config{Replicas: n.replicas, Network: n.network, Log: n.log, Failures: n.counters.linkFailures}, linksHost{baseHost{n}})
 	if n.network == nil {
 		return nil
 	}
@@ -319,7 +317,7 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.setHosted(entity.System, system)
+	n.replicas.Put(entity.System, system)
 	n.work.Go(func() { n.manageLoop(n.workCtx) })
 	if err := n.awaitCluster(ctx); err != nil {
 		return err
@@ -340,7 +338,7 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	n.protocol.Store(protocol)
 	n.work.Go(func() { n.hostLoop(n.workCtx) })
 	n.work.Go(func() { n.reconcileLoop(n.workCtx) })
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if !r.IsSoleVoter() {
 			continue
 		}
@@ -458,7 +456,7 @@ func (n *Node) awaitFresh(ctx context.Context, r *replica.Replica) error {
 		return replica.LeaderUnreachable(r.Partition())
 	}
 	err := r.AwaitWithin(ctx, n.cfg.ReadTimeout, f.Since)
-	if p := r.Partition(); err != nil && p != entity.System && (n.hosted(p) != r || n.unavailable(r) || !f.Wrote && n.links.IsCutOff(r)) {
+	if p := r.Partition(); err != nil && p != entity.System && (n.replicas.Running(p) != r || n.replicas.IsUnavailable(r) || !f.Wrote && n.links.IsCutOff(r)) {
 		return replica.NotHere(p)
 	}
 	return err
@@ -520,7 +518,7 @@ func (n *Node) StaleView(ctx context.Context, app entity.AppID) (*storage.View, 
 // acknowledged yet.
 func (n *Node) Version(ctx context.Context, app entity.AppID) (entity.Version, error) {
 	if app == entity.Management {
-		if r := n.hosted(entity.System); r != nil && r.Recent(entity.FreshnessOf(ctx).Since) {
+		if r := n.replicas.System(); r != nil && r.Recent(entity.FreshnessOf(ctx).Since) {
 			return r.Machine().Version(app), nil
 		}
 	}
@@ -545,7 +543,7 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			if version := n.hosted(entity.System).Machine().Version(entity.Management).Principals; version != flushed {
+			if version := n.replicas.System().Machine().Version(entity.Management).Principals; version != flushed {
 				if err := n.FlushRegistry(); err != nil {
 					n.log.Warn("failed to flush the registry; retrying", "error", err)
 				} else {
@@ -553,7 +551,7 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 				}
 			}
 			var due []*replica.Replica
-			for _, r := range n.running() {
+			for _, r := range n.replicas.AllRunning() {
 				if r.MarkerDue(now) || n.DiskFull() { // On a nearly full disk, keep the logs short.
 					due = append(due, r)
 				}
@@ -573,7 +571,7 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 
 // discardOldEntries calls [replica.Replica.DiscardOldEntries] for all replicas.
 func (n *Node) discardOldEntries(protocol uint32) {
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if err := r.DiscardOldEntries(protocol); err != nil {
 			n.log.Warn("failed to discard log entries of older protocols; retrying", "error", err)
 		}
@@ -585,25 +583,14 @@ func (n *Node) discardOldEntries(protocol uint32) {
 // until the restarted node replays its log, which requires a quorum. FlushRegistry does nothing on
 // a standalone node, which can always replay its log.
 func (n *Node) FlushRegistry() error {
-	system := n.hosted(entity.System)
+	system := n.replicas.System()
 	if system.Standalone() {
 		return nil
 	}
 	return n.store.State().FlushTo(entity.System, system.Machine().Applied())
 }
 
-func markAll(list []*replica.Replica) error { return forEachReplica(list, (*replica.Replica).Mark) }
-
-// forEachReplica calls f concurrently for each replica and returns the joined errors.
-func forEachReplica(list []*replica.Replica, f func(*replica.Replica) error) error {
-	errs := make([]error, len(list))
-	var wg sync.WaitGroup
-	for i, r := range list {
-		wg.Go(func() { errs[i] = f(r) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
+func markAll(list []*replica.Replica) error { return replica.ForEach(list, (*replica.Replica).Mark) }
 
 // halt stops the node because it is unsafe to continue. The node must not acknowledge any command
 // that was in progress.
@@ -623,16 +610,16 @@ func (n *Node) Close(ctx context.Context) error {
 		n.stopWorkers()
 		drain, cancel := context.WithTimeout(ctx, n.cfg.DrainTimeout)
 		defer cancel()
-		list := n.running()
-		_ = forEachReplica(list, func(r *replica.Replica) error { r.TransferLeadership(drain); return nil })
+		list := n.replicas.AllRunning()
+		_ = replica.ForEach(list, func(r *replica.Replica) error { r.TransferLeadership(drain); return nil })
 		n.stopping.Store(true)
-		errs := []error{forEachReplica(list, func(r *replica.Replica) error { return r.Drain(drain) })}
+		errs := []error{replica.ForEach(list, func(r *replica.Replica) error { return r.Drain(drain) })}
 		if n.archiver != nil && !n.Suspended() {
 			n.archiver.Flush(context.WithoutCancel(ctx))
 		}
 		errs = append(errs, n.disconnect(ctx))
 		n.marking.Wait()
-		errs = append(errs, markAll(n.running()), n.closeReplicas(), n.closeStore())
+		errs = append(errs, markAll(n.replicas.AllRunning()), n.closeReplicas(), n.closeStore())
 		n.closeErr = errors.Join(errs...)
 		if n.closeErr == nil {
 			n.log.Info("node stopped")
@@ -643,9 +630,9 @@ func (n *Node) Close(ctx context.Context) error {
 
 // stopWorkers cancels n.workCtx and waits for the goroutines in n.work.
 func (n *Node) stopWorkers() {
-	n.hosting.Lock()
+	n.workMu.Lock()
 	n.stopWork()
-	n.hosting.Unlock()
+	n.workMu.Unlock()
 	n.work.Wait()
 }
 
@@ -686,5 +673,5 @@ func (n *Node) closeStore() error {
 }
 
 func (n *Node) closeReplicas() error {
-	return forEachReplica(n.localReplicas(), (*replica.Replica).Close)
+	return replica.ForEach(n.replicas.All(), (*replica.Replica).Close)
 }

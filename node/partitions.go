@@ -29,7 +29,7 @@ func (n *Node) Cluster() entity.Cluster {
 
 // CountPartitions performs a linearizable read of the number of application partitions.
 func (n *Node) CountPartitions(ctx context.Context) (uint32, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := n.replicas.System().AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
 		return 0, err
 	}
 	cluster, _, err := n.readCluster()
@@ -59,7 +59,7 @@ func (n *Node) PlanPartitions(ctx context.Context, total uint32) (command.Op, er
 
 // statusForScaling returns an up-to-date status for adding partitions or moving applications.
 func (n *Node) statusForScaling(ctx context.Context) (ClusterStatus, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := n.replicas.System().AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
 		return ClusterStatus{}, err
 	}
 	return n.ClusterStatus(ctx)

@@ -45,7 +45,7 @@ func (n *Node) pollPeers(ctx context.Context) {
 	delays := make([]links.ResponseDelays, len(members))
 	var wg sync.WaitGroup
 	// Raft works without gossip, so the first comparison of clocks must not depend on it either.
-	pollsAll := !n.clock.HasCompared() && n.hosted(entity.System).Current()
+	pollsAll := !n.clock.HasCompared() && n.replicas.System().Current()
 	sent := time.Now()
 	for i, m := range members {
 		if m.State == entity.Removed {

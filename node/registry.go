@@ -35,7 +35,7 @@ func (n *Node) publish(ctx context.Context) {
 	// Ignore cancellation, because the change is committed even if the client has stopped waiting.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), publishTimeout)
 	defer cancel()
-	r := n.hosted(entity.System)
+	r := n.replicas.System()
 	if r.Await(ctx, time.Now()) != nil {
 		<-ctx.Done()
 		return
@@ -69,7 +69,7 @@ func (n *Node) publish(ctx context.Context) {
 // IsRegistryRecent reports whether this node's replica of the registry is known to contain every
 // acknowledged change. It does not block.
 func (n *Node) IsRegistryRecent() bool {
-	r := n.hosted(entity.System)
+	r := n.replicas.System()
 	return r != nil && (r.Standalone() || r.Recent(time.Now()))
 }
 
@@ -80,7 +80,7 @@ func changesRegistry(app entity.AppID, cmd *command.Command) bool {
 
 // serveSyncRegistry blocks until this node's replica of the registry is up to date.
 func (n *Node) serveSyncRegistry(ctx context.Context) error {
-	r := n.hosted(entity.System)
+	r := n.replicas.System()
 	if r == nil {
 		return replica.NotHere(entity.System)
 	}

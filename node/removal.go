@@ -25,7 +25,7 @@ func (n *Node) removeMember(ctx context.Context, id entity.NodeID, force bool) e
 	ctx, cancel := withMaxTimeout(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
 	for {
-		if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+		if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 			return err
 		}
 		members, _, err := n.readMembers()

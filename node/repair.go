@@ -31,7 +31,7 @@ func (n *Node) Repairer() *repairer.Repairer { return n.repairer }
 
 // currentPlacement performs a linearizable read of a partition's placement.
 func (n *Node) currentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := n.replicas.System().AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
 		return entity.Placement{}, err
 	}
 	return n.placement(p)
@@ -78,8 +78,8 @@ func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
 	if !succeeded {
 		return !running, nil
 	}
-	old := n.local(p)
-	n.setHosted(p, nil)
+	old := n.replicas.Get(p)
+	n.replicas.Put(p, nil)
 	return true, old.Close()
 }
 
@@ -135,8 +135,8 @@ func (h repairHost) Remove(ctx context.Context, id entity.NodeID) error {
 func (h repairHost) DiskFull() bool { return h.n.DiskFull() }
 
 func (h repairHost) Go(f func(context.Context)) {
-	h.n.hosting.Lock() // Keep stopWorkers from starting to wait concurrently.
-	defer h.n.hosting.Unlock()
+	h.n.workMu.Lock() // Keep stopWorkers from starting to wait concurrently.
+	defer h.n.workMu.Unlock()
 	if h.n.workCtx.Err() == nil {
 		h.n.work.Go(func() { f(h.n.workCtx) })
 	}
@@ -161,7 +161,7 @@ func (n *Node) reopenSystem(number uint32, change func() error) error {
 		return fault.New(fault.Conflict, "node %s is starting, or is part of another repair", n.ID())
 	}
 	defer n.reopening.Store(false)
-	old := n.hosted(entity.System)
+	old := n.replicas.System()
 	if old.Number() != number {
 		return fault.New(fault.Conflict, "another repair has changed the replica on node %s", n.ID())
 	}
@@ -178,7 +178,7 @@ func (n *Node) reopenSystem(number uint32, change func() error) error {
 		n.halt(fmt.Errorf("reopen replica of the system partition: %w", err))
 		return err
 	}
-	n.setHosted(entity.System, r)
+	n.replicas.Put(entity.System, r)
 	n.notifyListener(raftfsm.ChangeScope{})
 	return changeErr
 }

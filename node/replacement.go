@@ -34,7 +34,7 @@ func (n *Node) recordVoters(members []MemberStatus) {
 // last report or, if it has had no leader, to its placement. It returns nil if the partition has no
 // local replica and this node has not collected any reports yet.
 func (n *Node) knownVoters(pl *entity.Placement) (voters []entity.NodeID) {
-	if r := n.hosted(pl.Partition); r != nil {
+	if r := n.replicas.Running(pl.Partition); r != nil {
 		for _, voter := range r.Voters() {
 			voters = append(voters, voter.Node)
 		}

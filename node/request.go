@@ -54,7 +54,7 @@ func (n *Node) requestOf(ctx context.Context) Request {
 // proposeForRequest proposes cmd in partition p, unless the request should be forwarded instead.
 func (n *Node) proposeForRequest(ctx context.Context, p entity.Partition, route tables.Route, cmd command.Command) (command.Outcome, error) {
 	req := n.requestOf(ctx)
-	if route.Attempt != 0 && p == route.Partition && n.hosted(p) == nil && req.Retract(cmd.App) {
+	if route.Attempt != 0 && p == route.Partition && n.replicas.Running(p) == nil && req.Retract(cmd.App) {
 		return command.Outcome{}, forApplication(replica.NotHere(p), cmd.App)
 	}
 	req.AddEffects(1)
@@ -95,7 +95,7 @@ func (n *Node) readLeftBehind(ctx context.Context, app entity.AppID, route table
 	if !ok || route.Attempt == 0 || req.Retract(app) {
 		return replica.NotHere(route.Partition)
 	}
-	if r := n.hosted(p); r != nil && p != entity.System && (stale || entity.FreshnessOf(ctx).Stale || req.IsOriginFresh(ctx)) {
+	if r := n.replicas.Running(p); r != nil && p != entity.System && (stale || entity.FreshnessOf(ctx).Stale || req.IsOriginFresh(ctx)) {
 		wanted := wantedCopy{route, true}
 		served, err := read(r, wanted)
 		if !served && err == nil && r.AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()) == nil {
@@ -122,7 +122,7 @@ func (n *Node) SyncRoutes(ctx context.Context) {
 
 // Residences returns the immutable residence records of the local replica of p, if there is one.
 func (n *Node) Residences(p entity.Partition) map[entity.AppID]entity.Residence {
-	if r := n.hosted(p); r != nil {
+	if r := n.replicas.Running(p); r != nil {
 		return r.Machine().Residences()
 	}
 	return nil

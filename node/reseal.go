@@ -89,7 +89,7 @@ func (n *Node) VerifyKeys(ctx context.Context) {
 func (n *Node) scanKeys(ctx context.Context, skipped []*replica.Replica) (passed []*replica.Replica) {
 	missing := map[string]error{}
 	var failure error
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if slices.Contains(skipped, r) {
 			passed = append(passed, r)
 			continue
@@ -168,7 +168,7 @@ func (n *Node) refreshKeyReport() {
 	}
 	report := *previous
 	report.Results = map[entity.Partition]tasks.ResealResult{}
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		view, err := n.LocalView(r.Partition())
 		if err != nil {
 			continue

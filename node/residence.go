@@ -39,7 +39,7 @@ func (n *Node) routeOf(ctx context.Context, app entity.AppID) (tables.Route, err
 	if app <= entity.Management {
 		return tables.Route{Partition: entity.System}, nil
 	}
-	system := n.hosted(entity.System)
+	system := n.replicas.System()
 	version := system.Machine().Version(entity.Management).Principals
 	stored, _ := n.routes.Load(app)
 	cached, known := stored.(cachedRoute)
@@ -77,7 +77,7 @@ func (n *Node) readRoute(app entity.AppID) (tables.Route, bool, error) {
 // awaitMove waits before a retry, and brings the routes up to date. It reports whether ctx allows
 // the retry.
 func (n *Node) awaitMove(ctx context.Context, retries int) bool {
-	return backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) && n.hosted(entity.System).Await(ctx, time.Now()) == nil
+	return backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) && n.replicas.System().Await(ctx, time.Now()) == nil
 }
 
 func errMoving() error {
@@ -140,7 +140,7 @@ func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, 
 		if err != nil {
 			return err
 		}
-		r := n.hosted(route.Partition)
+		r := n.replicas.Running(route.Partition)
 		switch {
 		case r == nil:
 			return forApplication(n.readLeftBehind(ctx, app, route, stale, read), app)

@@ -166,7 +166,7 @@ func (n *Node) advanceGenerations(ctx context.Context) {
 		case <-n.rollback.newRun:
 		case <-ctx.Done():
 		}
-		if system := n.hosted(entity.System); system != nil && system.Standalone() {
+		if system := n.replicas.System(); system != nil && system.Standalone() {
 			continue
 		}
 		err := n.store.Generations().Advance()

@@ -154,7 +154,7 @@ func isRetryable(err error) bool {
 // may be nil, is closed when the leader changes.
 func (n *Node) proposeOnce(ctx context.Context, proposal rpc.Proposal, attempt int) (command.Outcome, <-chan struct{}, error) {
 	p, data := proposal.Partition, proposal.Data
-	r := n.hosted(p)
+	r := n.replicas.Running(p)
 	if r != nil && r.IsLeader() {
 		if full := n.disk.CheckProposal(r, data); full != nil {
 			return command.Outcome{}, nil, full
@@ -238,7 +238,7 @@ func (n *Node) leaderOf(p entity.Partition, r *replica.Replica, attempt int) (en
 
 // setLeaderHint records the probable leader of a partition that has no local replica.
 func (n *Node) setLeaderHint(p entity.Partition, at entity.NodeID) {
-	if n.hosted(p) == nil {
+	if n.replicas.Running(p) == nil {
 		n.leaderHints.Store(p, at)
 	}
 }
@@ -256,7 +256,7 @@ func (n *Node) services() rpc.Services {
 		Propose:      n.servePropose,
 		ReadIndex:    n.serveReadIndex,
 		Progress:     n.serveProgress,
-		Heartbeat:    n.serveHeartbeats,
+		Heartbeat:    n.replicas.ServeHeartbeats,
 		Rejects:      n.links.RejectsConn,
 		Join:         n.serveJoin,
 		Bootstrap:    n.serveBootstrap,
@@ -289,7 +289,7 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 		return nil
 	}
 	for i := range list {
-		r := n.hosted(list[i].Partition)
+		r := n.replicas.Running(list[i].Partition)
 		if r == nil || !r.IsLeader() {
 			results[i] = n.notLeaderResult(r)
 			continue
@@ -320,7 +320,7 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 		case err == nil:
 			results[i].Outcome = out
 		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-			results[i] = n.notLeaderResult(n.hosted(list[i].Partition))
+			results[i] = n.notLeaderResult(n.replicas.Running(list[i].Partition))
 		default:
 			results[i].Fault = toProposalError(err)
 		}
@@ -409,7 +409,7 @@ func (n *Node) serveReadIndex(ctx context.Context, list []rpc.ReadIndexRequest) 
 	indexes := make([]rpc.Index, len(list))
 	waits := make([]*replica.Confirmation, len(list))
 	for i := range list {
-		r := n.hosted(list[i].Partition)
+		r := n.replicas.Running(list[i].Partition)
 		if r == nil || !r.IsLeader() {
 			continue
 		}
@@ -423,7 +423,7 @@ func (n *Node) serveReadIndex(ctx context.Context, list []rpc.ReadIndexRequest) 
 			indexes[i], _ = c.Wait(ctx)
 		}
 		if !indexes[i].OK {
-			indexes[i].Leader = n.remoteLeader(n.hosted(list[i].Partition))
+			indexes[i].Leader = n.remoteLeader(n.replicas.Running(list[i].Partition))
 		}
 	}
 	return indexes
@@ -433,7 +433,7 @@ func (n *Node) serveReadIndex(ctx context.Context, list []rpc.ReadIndexRequest) 
 func (n *Node) serveProgress(list []rpc.Replica) []rpc.ReplicaProgress {
 	out := make([]rpc.ReplicaProgress, len(list))
 	for i, req := range list {
-		if r := n.hosted(req.Partition); r != nil {
+		if r := n.replicas.Running(req.Partition); r != nil {
 			out[i] = r.Progress(req.Server)
 		}
 		// Report no progress if this node may reject entries, so that leaders neither rely on its
@@ -447,7 +447,7 @@ func (n *Node) serveProgress(list []rpc.Replica) []rpc.ReplicaProgress {
 
 // serveHasReplica reports whether a replica is a member of a Raft group led by this node.
 func (n *Node) serveHasReplica(ctx context.Context, req rpc.Replica) (bool, error) {
-	r := n.hosted(req.Partition)
+	r := n.replicas.Running(req.Partition)
 	if r == nil {
 		return false, fault.New(fault.NoQuorum, "this node is not the leader of partition %d", req.Partition)
 	}

@@ -58,7 +58,7 @@ type Report struct {
 // Partitions returns the status of each local replica, starting with the system partition.
 func (n *Node) Partitions() []replica.Status {
 	var out []replica.Status
-	for _, r := range n.localReplicas() {
+	for _, r := range n.replicas.All() {
 		out = append(out, r.Status())
 	}
 	return out
@@ -267,7 +267,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 // FindMember returns the member with the given ID or name. It returns an EntityNotFound error if no
 // member matches, and a Conflict error if several members have the name.
 func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, error) {
-	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return entity.Member{}, err
 	}
 	members, _, err := n.readMembers()
@@ -323,7 +323,7 @@ func (n *Node) Members() ([]MemberStatus, error) {
 func (n *Node) Withdraw() bool {
 	serving := n.Serving(context.Background()) == nil
 	n.withdrawn.Store(true)
-	return serving && !n.hosted(entity.System).Standalone()
+	return serving && !n.replicas.System().Standalone()
 }
 
 // Serving returns nil if the node can serve or forward requests. The node must have an up-to-date
@@ -345,7 +345,7 @@ func (n *Node) Serving(context.Context) error {
 	if err := n.checkStalls(); err != nil {
 		return err
 	}
-	if !n.hosted(entity.System).Current() {
+	if !n.replicas.System().Current() {
 		return fault.New(fault.NoQuorum, "local replica of the system partition is not in sync with a leader")
 	}
 	if err := n.links.CheckReachable(); err != nil {
@@ -362,7 +362,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 	if err := n.Serving(ctx); err != nil {
 		return err
 	}
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if !r.Ready() {
 			return fault.New(fault.NoQuorum, "local replica of partition %d is not in sync with a leader", r.Partition())
 		}
@@ -373,7 +373,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 	}
 	for _, pl := range table {
 		planned, wanted := pl.Replica(n.ID())
-		r := n.hosted(pl.Partition)
+		r := n.replicas.Running(pl.Partition)
 		if wanted && r == nil {
 			return fault.New(fault.NoQuorum, "local replica of partition %d has failed or is not open yet", pl.Partition)
 		}

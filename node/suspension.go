@@ -27,7 +27,7 @@ var (
 // isConfirmedMember reports whether this node was a member at some time within membershipLease, and
 // is not known to have been removed since.
 func (n *Node) isConfirmedMember() bool {
-	system := n.hosted(entity.System)
+	system := n.replicas.System()
 	if system == nil {
 		return false
 	}

@@ -59,7 +59,7 @@ func (h verifyHost) RejectDirectory(cause string) {
 }
 
 func (h verifyHost) AwaitSystem(ctx context.Context) error {
-	return h.n.hosted(entity.System).AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now())
+	return h.n.replicas.System().AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now())
 }
 
 func (h verifyHost) ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {

@@ -35,7 +35,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 			return
 		}
 		hung := n.store.CheckDisk() >= limit
-		if hung && slices.ContainsFunc(n.running(), func(r *replica.Replica) bool { return !r.Standalone() }) {
+		if hung && slices.ContainsFunc(n.replicas.AllRunning(), func(r *replica.Replica) bool { return !r.Standalone() }) {
 			n.halt(fmt.Errorf("disk write has been blocked for %s; halting so that other nodes can take over", n.cfg.StallLimit))
 			return
 		}
@@ -61,7 +61,7 @@ func (n *Node) logSlowApplies(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for _, r := range n.running() {
+		for _, r := range n.replicas.AllRunning() {
 			p, elapsed := r.Partition(), r.SlowApply()
 			last, logged := lastLogged[p]
 			switch {
@@ -83,10 +83,10 @@ func (n *Node) checkStalls() error {
 	if n.diskHung.Load() {
 		return fault.New(fault.NoQuorum, "disk is not responding")
 	}
-	if !n.hosted(entity.System).Standalone() {
+	if !n.replicas.System().Standalone() {
 		return nil
 	}
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if r.SlowApply() > 0 {
 			return fault.New(fault.NoQuorum, "partition %d is stalled while applying a log entry", r.Partition())
 		}
@@ -107,10 +107,7 @@ const (
 // an entry blocks all reads and writes in its partition, so other CPU-intensive work should yield
 // to it.
 func (n *Node) LongApplyRunning() bool {
-	return slices.ContainsFunc(*n.replicas.Load(), func(r *replica.Replica) bool {
-		if r == nil || r.Failure() != nil {
-			return false
-		}
+	return n.replicas.AnyRunning(func(r *replica.Replica) bool {
 		elapsed := r.ApplyElapsed()
 		return elapsed > minLongApply && elapsed < maxLongApply
 	})

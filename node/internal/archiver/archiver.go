@@ -60,10 +60,6 @@ type Host interface {
 	Cluster() entity.ID
 	// Protocol returns the protocol that the cluster uses.
 	Protocol() uint32
-	// Replicas returns the node's replicas.
-	Replicas() []*replica.Replica
-	// Replica returns the node's replica of partition p, or nil if there is none.
-	Replica(p entity.Partition) *replica.Replica
 	// WakeTask runs an idle task of partition p, if the node leads p. It does not block.
 	WakeTask(p entity.Partition, id entity.ID)
 	// View returns a view of the local state of partition p. The caller must close it.
@@ -81,6 +77,7 @@ type Host interface {
 type Archiver struct {
 	cfg      Config
 	host     Host
+	replicas *replica.Set
 	guard    backup.SpaceGuard
 	log      *slog.Logger
 	counters counters
@@ -138,9 +135,9 @@ type partition struct {
 
 // New returns an archiver. The node must run its [Archiver.Task] and [Archiver.Run]. The registry
 // may be nil.
-func New(cfg Config, host Host, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
+func New(cfg Config, host Host, replicas *replica.Set, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
 	return &Archiver{
-		cfg: cfg, host: host, guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
+		cfg: cfg, host: host, replicas: replicas, guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
 		uploads: make(semaphore, maxUploads), snapshots: make(semaphore, 1),
 	}
 }
@@ -162,7 +159,7 @@ func (a *Archiver) Task() tasks.Kind {
 // changed. The schedule and failures are kept in memory and not in the task, so that a new leader
 // starts immediately and an unavailable store does not make the log grow.
 func (a *Archiver) step(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
-	r, p := a.host.Replica(job.Partition), a.partition(job.Partition)
+	r, p := a.replicas.Running(job.Partition), a.partition(job.Partition)
 	var term uint64
 	if r != nil {
 		term = r.LeaderTerm()
@@ -225,7 +222,7 @@ func (a *Archiver) Flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var flushes sync.WaitGroup
-	for _, r := range a.host.Replicas() {
+	for _, r := range a.replicas.AllRunning() {
 		term := r.LeaderTerm()
 		if term == 0 || !r.IsSoleVoter() {
 			continue

@@ -52,7 +52,7 @@ func (a *Archiver) Run(ctx context.Context, interval time.Duration) {
 		}
 		low := a.guard.Low()
 		var logs []heldLog
-		for _, r := range a.host.Replicas() {
+		for _, r := range a.replicas.AllRunning() {
 			held := heldLog{replica: r}
 			var err error
 			if held.stalled, err = a.observe(r, low); err != nil {

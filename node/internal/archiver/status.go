@@ -25,7 +25,7 @@ type Status struct {
 
 // Status returns the state of the partitions that this node leads.
 func (a *Archiver) Status() (list []Status) {
-	for _, r := range a.host.Replicas() {
+	for _, r := range a.replicas.AllRunning() {
 		if r.IsLeader() {
 			list = append(list, a.status(r))
 		}
@@ -84,7 +84,7 @@ func newCounters(reg prometheus.Registerer) counters {
 // Collect reports the metrics that are computed at each scrape.
 func (a *Archiver) Collect(out metrics.Scrape) {
 	var held uint64
-	for _, r := range a.host.Replicas() {
+	for _, r := range a.replicas.AllRunning() {
 		p := a.partition(r.Partition())
 		p.mu.Lock()
 		held += p.mu.heldBytes

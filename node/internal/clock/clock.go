@@ -80,17 +80,16 @@ func clocksAgree(a, b time.Time) bool { return a.Sub(b).Abs() <= entity.MaxClock
 
 // Host is the interface through which a [Monitor] accesses its node.
 type Host interface {
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
 	// IsConfirmedMember reports whether the node's membership has been confirmed recently.
 	IsConfirmedMember() bool
 }
 
 // Config configures a [Monitor].
 type Config struct {
-	Store   *storage.Store
-	Started time.Time            // time at which the node started, with a monotonic reading
-	Offset  func() time.Duration // if not nil, shifts the wall clock; tests use it to inject faults
+	Replicas *replica.Set
+	Store    *storage.Store
+	Started  time.Time            // time at which the node started, with a monotonic reading
+	Offset   func() time.Duration // if not nil, shifts the wall clock; tests use it to inject faults
 }
 
 // Monitor holds a node's knowledge of its own clock and of those of its peers. It is safe for
@@ -171,7 +170,7 @@ func (m *Monitor) HasCompared() bool {
 	if m.compared.Load() {
 		return true
 	}
-	voters := len(m.host.Replica(entity.System).Voters())
+	voters := len(m.cfg.Replicas.System().Voters())
 	if voters == 0 || len(*m.peers.Load()) < voters/2 {
 		return false
 	}

@@ -27,12 +27,6 @@ type Host interface {
 	ID() entity.NodeID
 	// Partitions returns the current number of application partitions.
 	Partitions() uint32
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
-	// LocalReplica is like Replica, but also returns a failed replica.
-	LocalReplica(p entity.Partition) *replica.Replica
 	// Verifications returns the local copies of the verification records.
 	Verifications() (map[entity.Partition]entity.Verification, error)
 	// Status collects the reports of all members.
@@ -45,8 +39,9 @@ type Host interface {
 
 // Config configures a [Guard].
 type Config struct {
-	Store *storage.Store
-	Log   *slog.Logger
+	Replicas *replica.Set
+	Store    *storage.Store
+	Log      *slog.Logger
 }
 
 // Guard protects a node from the bad data of its replicas. It is safe for concurrent use.
@@ -81,7 +76,7 @@ func (g *Guard) Run(ctx context.Context) {
 func (g *Guard) StopRejected() error {
 	all, err := g.host.Verifications()
 	for p, v := range all {
-		if r := g.host.LocalReplica(p); r != nil && !r.Failure().HasBadData() && slices.Contains(v.Rejected, g.serverID(r.Number())) {
+		if r := g.cfg.Replicas.Get(p); r != nil && !r.Failure().HasBadData() && slices.Contains(v.Rejected, g.serverID(r.Number())) {
 			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseMismatch, Index: v.Index, Error: "state differs from that of other replicas"}))
 		}
 	}
@@ -96,17 +91,17 @@ func (g *Guard) serverID(number uint32) string {
 // its own corruption before it reads the other reports, so two nodes cannot rely on each other.
 func (g *Guard) stopCorrupt(ctx context.Context) error {
 	corrupt := g.cfg.Store.Corrupt()
-	affected := slices.DeleteFunc(g.host.Replicas(), func(r *replica.Replica) bool { return corrupt[r.Partition()] == "" })
+	affected := slices.DeleteFunc(g.cfg.Replicas.AllRunning(), func(r *replica.Replica) bool { return corrupt[r.Partition()] == "" })
 	if len(affected) == 0 {
 		return nil
 	}
 	s, err := g.host.Status(ctx)
 	if fault.Is(err, fault.Corrupt) { // The node cannot work without its member and placement tables.
-		return g.stopBadReplica(g.host.Replica(entity.System), replica.Failure{Cause: replica.CauseCorrupt, Error: err.Error()})
+		return g.stopBadReplica(g.cfg.Replicas.System(), replica.Failure{Cause: replica.CauseCorrupt, Error: err.Error()})
 	}
 	isNeeded := func(r *replica.Replica) bool { return !hasMajorityWithout(&s, r.Partition(), g.serverID(r.Number())) }
 	for _, r := range affected {
-		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(g.host.Replicas(), isNeeded)) {
+		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(g.cfg.Replicas.AllRunning(), isNeeded)) {
 			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseCorrupt, Error: corrupt[p]}))
 		}
 	}

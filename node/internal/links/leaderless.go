@@ -63,7 +63,7 @@ func (s *Set) MayServe(id entity.NodeID, p entity.Partition) bool {
 
 // MayHaveLeader reports whether any replica of a partition is believed to know a leader.
 func (s *Set) MayHaveLeader(pl *entity.Placement) bool {
-	if r := s.host.Replica(pl.Partition); r != nil {
+	if r := s.cfg.Replicas.Running(pl.Partition); r != nil {
 		if d, _ := r.Leaderless(); d < LeaderlessTimeout {
 			return true
 		}

@@ -110,14 +110,13 @@ type Host interface {
 	Alive(entity.NodeID) bool
 	// WasRemoved reports whether the local member table lists a node as removed.
 	WasRemoved(entity.NodeID) bool
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
 	// Placements returns the local copy of the placement table.
 	Placements() ([]entity.Placement, error)
 }
 
 // Config configures a [Set].
 type Config struct {
+	Replicas *replica.Set
 	Network  *peer.Network // nil on a standalone node
 	Log      *slog.Logger
 	Failures prometheus.Counter // counts the links that stop responding

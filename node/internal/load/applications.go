@@ -98,7 +98,7 @@ func (t *Tracker) ListApplications(p entity.Partition) (list []ApplicationLoad, 
 // It skips a replica that is being replaced or removed.
 func (t *Tracker) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool) error {
 	for i := range list {
-		r := t.host.Replica(list[i].Partition)
+		r := t.cfg.Replicas.Running(list[i].Partition)
 		if r == nil || !use(r) || !r.Machine().Residences()[list[i].Number].IsActive() {
 			continue
 		}

@@ -34,10 +34,6 @@ type Host interface {
 	ID() entity.NodeID
 	// Partitions returns the current number of application partitions.
 	Partitions() uint32
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
 	// Members returns the local copy of the member table.
 	Members() ([]entity.Member, error)
 	// Alive reports whether gossip considers a node to be alive.
@@ -48,8 +44,9 @@ type Host interface {
 
 // Config configures a [Tracker].
 type Config struct {
-	Store *storage.Store
-	Log   *slog.Logger
+	Replicas *replica.Set
+	Store    *storage.Store
+	Log      *slog.Logger
 }
 
 // Tracker holds a node's measurements. It is safe for concurrent use. Callers must not modify the
@@ -124,7 +121,7 @@ func (h *applyHistory) add(s applySample) float64 {
 func (t *Tracker) Measure() {
 	histories, loads := map[*replica.Replica]*applyHistory{}, Loads{}
 	writeLoads, files := map[entity.Partition]WriteLoad{}, map[*replica.Replica]fileSize{}
-	for _, r := range t.host.Replicas() {
+	for _, r := range t.cfg.Replicas.AllRunning() {
 		histories[r] = t.histories[r]
 		if histories[r] == nil {
 			histories[r] = new(applyHistory)
@@ -156,7 +153,7 @@ func (t *Tracker) Collect(out metrics.Scrape) {
 
 func (t *Tracker) collectLoads(out metrics.Scrape) {
 	loads, weights := *t.loads.Load(), *t.weights.Load()
-	for _, r := range t.host.Replicas() {
+	for _, r := range t.cfg.Replicas.AllRunning() {
 		p := r.Partition()
 		label := fmt.Sprint(p)
 		out.Gauge("trellis_partition_bytes", "Estimated disk space used by the replica's state, in bytes. Recent writes are included after a delay.", float64(loads[p].Bytes), "partition", label)

@@ -35,7 +35,7 @@ func (t *Tracker) ApplicationSize(ctx context.Context, p entity.Partition, app e
 
 // localSize estimates the disk usage of app in the local replica of partition p.
 func (t *Tracker) localSize(p entity.Partition, app entity.AppID) (uint64, error) {
-	if t.host.Replica(p) == nil {
+	if t.cfg.Replicas.Running(p) == nil {
 		return 0, replica.NotHere(p)
 	}
 	view := t.cfg.Store.State().View(p)

@@ -22,8 +22,6 @@ import (
 
 // Host is the interface through which a Mover accesses its node.
 type Host interface {
-	// Replicas returns the node's running replicas, starting with that of the system partition.
-	Replicas() []*replica.Replica
 	// ProposeIn replicates cmd in partition p.
 	ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error)
 	// Publish makes all nodes apply the committed changes of routes.
@@ -53,6 +51,7 @@ const (
 
 // Config configures a [Mover].
 type Config struct {
+	Replicas     *replica.Set
 	Log          *slog.Logger
 	Poll         time.Duration // interval at which the moves and residences are checked
 	CleanupDelay time.Duration // minimum time for which the source keeps its copy
@@ -94,7 +93,7 @@ func New(cfg Config, host Host) *Mover { return &Mover{cfg: cfg, host: host, job
 func (m *Mover) Run(ctx context.Context) {
 	defer m.running.Wait()
 	for backoff.Sleep(ctx, m.cfg.Poll) {
-		replicas := m.host.Replicas()
+		replicas := m.cfg.Replicas.AllRunning()
 		if err := m.refresh(replicas[0]); err != nil {
 			m.cfg.Log.Debug("failed to read moves; retrying", "error", err)
 			continue
@@ -227,7 +226,7 @@ func (m *Mover) reconcile(ctx context.Context, r *replica.Replica) error {
 
 // readSystem performs a linearizable read of the system partition.
 func (m *Mover) readSystem(ctx context.Context, f func(*storage.View) error) error {
-	system := m.host.Replicas()[0]
+	system := m.cfg.Replicas.AllRunning()[0]
 	if err := system.Await(ctx, time.Now()); err != nil {
 		return err
 	}

@@ -22,8 +22,6 @@ const startupGrace = 30 * time.Second
 
 // Host is the interface through which a [Tracker] accesses its node.
 type Host interface {
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
 	// Members returns the local copy of the member table.
 	Members() ([]entity.Member, error)
 	// Alive reports whether gossip considers a node to be alive.
@@ -34,6 +32,7 @@ type Host interface {
 
 // Config configures a [Tracker].
 type Config struct {
+	Replicas    *replica.Set
 	Log         *slog.Logger
 	Started     time.Time     // time at which the node started
 	LogInterval time.Duration // interval at which [Tracker.Run] checks for outages
@@ -167,7 +166,7 @@ func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID
 // logLeaderless returns the partitions whose local replicas are out of date and have no leader. It
 // logs them if they differ from the previous list.
 func (t *Tracker) logLeaderless(previous []entity.Partition) (leaderless []entity.Partition) {
-	for _, r := range t.host.Replicas() {
+	for _, r := range t.cfg.Replicas.AllRunning() {
 		if !r.Current() && !r.Behind() {
 			leaderless = append(leaderless, r.Partition())
 		}

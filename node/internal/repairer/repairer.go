@@ -42,8 +42,6 @@ const (
 type Host interface {
 	// ID returns the node's ID.
 	ID() entity.NodeID
-	// LocalReplica returns the local replica of partition p, even if it has failed, or nil.
-	LocalReplica(p entity.Partition) *replica.Replica
 	// Members returns the local copy of the member table.
 	Members() ([]entity.Member, error)
 	// Alive reports whether gossip considers a node to be alive.
@@ -80,6 +78,7 @@ type Host interface {
 
 // Config configures a [Repairer].
 type Config struct {
+	Replicas      *replica.Set
 	Store         *storage.Store
 	Dir           string // the data directory
 	Log           *slog.Logger

@@ -66,7 +66,7 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 	if err != nil || s.Number == 0 {
 		return s, err
 	}
-	r := rp.host.LocalReplica(p)
+	r := rp.cfg.Replicas.Get(p)
 	if r == nil || r.Number() != s.Number {
 		return s, fault.New(fault.NoQuorum, "the replica of partition %d is being opened or deleted", p)
 	}

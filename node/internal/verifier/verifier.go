@@ -41,8 +41,6 @@ type Host interface {
 	ID() entity.NodeID
 	// Cluster returns the cluster record as it was at startup.
 	Cluster() entity.Cluster
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
 	// Alive reports whether gossip considers a node to be alive.
 	Alive(entity.NodeID) bool
 	// Client returns the RPC client for another node.
@@ -70,6 +68,7 @@ type Status struct {
 
 // Config configures a [Verifier].
 type Config struct {
+	Replicas *replica.Set
 	Store    *storage.Store
 	Log      *slog.Logger
 	Interval time.Duration // interval between the verifications of a partition; 0 disables the schedule
@@ -178,7 +177,7 @@ func (v *Verifier) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Di
 
 // ServeDigest returns the state hash of a local replica, or a zero value if it is not ready yet.
 func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, err error) {
-	r := v.host.Replica(q.Partition)
+	r := v.cfg.Replicas.Running(q.Partition)
 	if r == nil {
 		return ReplicaDigest{}, fault.New(fault.NoReplica, "replica of partition %d has stopped or is not open yet", q.Partition)
 	}
@@ -244,7 +243,7 @@ func (v *Verifier) Run(ctx context.Context) {
 }
 
 func (v *Verifier) verifyDue(ctx context.Context) error {
-	system := v.host.Replica(entity.System)
+	system := v.cfg.Replicas.System()
 	if !system.IsLeader() {
 		return nil
 	}
