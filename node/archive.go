@@ -51,9 +51,6 @@ type archiveHost struct{ n *Node }
 // Cluster implements [archiver.Host].
 func (h archiveHost) Cluster() entity.ID { return h.n.store.Identity().Cluster }
 
-// Protocol implements [archiver.Host].
-func (h archiveHost) Protocol() uint32 { return h.n.Protocol() }
-
 // WakeTask implements [archiver.Host].
 func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.n.WakeTask(p, id) }
 
@@ -64,7 +61,7 @@ func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.S
 // because the deletions with which an operator frees space cannot be undone without a timeline.
 func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
 	// A new timeline supersedes all others, so a lease on the membership does not suffice.
-	if err := h.n.replicas.System().AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := h.n.tables.AwaitCurrent(ctx); err != nil {
 		return nil, 0, err
 	}
 	if err := h.n.checkBackgroundWork(); err != nil {
@@ -176,7 +173,7 @@ func (n *Node) EntryTime(ctx context.Context, p entity.Partition, index uint64) 
 			return entries[0].AppendedAt
 		}
 	}
-	pl, _ := n.placement(p)
+	pl, _ := n.tables.Placement(p)
 	for _, r := range pl.Replicas {
 		if r.Node == n.ID() || !n.alive(r.Node) {
 			continue

@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // taskHost adapts a Node to the [tasks.Host] interface. While the node is [Node.Suspended], it has
@@ -52,42 +51,8 @@ func (h taskHost) Propose(ctx context.Context, app entity.AppID, cmd command.Com
 	return h.n.Propose(ctx, app, cmd)
 }
 
-// Organization returns the ID of the organization that owns app, according to the local replica of
-// the system partition. It returns the zero ID if the owner is unknown.
-func (h taskHost) Organization(app entity.AppID) entity.ID {
-	if known, ok := h.n.owners.Load(app); ok {
-		return known.(entity.ID)
-	}
-	view := h.n.store.State().View(entity.System)
-	defer func() { _ = view.Close() }() // A failure to close the view does not invalidate the result.
-	owner, err := readOrganizationID(view, app)
-	// Cache the owner only if it was found, so that a failed lookup is repeated next time. A read
-	// error need not be reported here, because other code that reads the system partition
-	// encounters and reports the same error.
-	if err == nil && !owner.IsZero() {
-		h.n.owners.Store(app, owner)
-	}
-	return owner
-}
-
-// readOrganizationID reads the ID of the organization that owns app from the system partition. It
-// returns the zero ID for built-in and deleted applications.
-func readOrganizationID(system *storage.View, app entity.AppID) (owner entity.ID, err error) {
-	route, found, err := tables.Routes.Get(system, app)
-	if err != nil || !found {
-		return owner, err
-	}
-	records, found, err := storage.ReadCollectionID(system, entity.Management, command.Applications().Collection)
-	if err != nil || !found {
-		return owner, err
-	}
-	record, found, err := storage.ReadEntityByID(system, entity.Management, records, route.ID)
-	if err != nil || !found {
-		return owner, err
-	}
-	a, err := command.ApplicationOf(&record)
-	return a.Organization, err
-}
+// Organization implements [tasks.Host].
+func (h taskHost) Organization(app entity.AppID) entity.ID { return h.n.tables.Organization(app) }
 
 // LedPartitions returns the partitions that this node currently believes it leads.
 func (n *Node) LedPartitions() (led []entity.Partition) {
@@ -101,7 +66,7 @@ func (n *Node) LedPartitions() (led []entity.Partition) {
 
 // Organization returns the ID of the organization that owns app, or the zero ID if the local
 // replica of the system partition does not contain the application.
-func (n *Node) Organization(app entity.AppID) entity.ID { return taskHost{n}.Organization(app) }
+func (n *Node) Organization(app entity.AppID) entity.ID { return n.tables.Organization(app) }
 
 // Leads reports whether this node currently believes it is the leader of partition p. It does not
 // contact other nodes.
@@ -207,7 +172,7 @@ func (n *Node) Tasks(ctx context.Context) (TaskList, error) {
 	if err != nil {
 		return TaskList{}, err
 	}
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		return TaskList{}, err
 	}

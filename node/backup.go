@@ -71,7 +71,7 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 // readLayout performs a linearizable read of the cluster record and the moves.
 func (n *Node) readLayout(ctx context.Context) (cluster entity.Cluster, moves []entity.Move, err error) {
 	if moves, err = n.Moves(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})); err == nil {
-		cluster, _, err = n.readCluster()
+		cluster, _, err = n.tables.ReadCluster()
 	}
 	return cluster, moves, err
 }
@@ -82,7 +82,7 @@ func (n *Node) awaitLeaders(ctx context.Context) error {
 	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return err
 	}
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 		}
 		errs = append(errs, err) // The local replica is being removed or is lagging, so try the other replicas.
 	}
-	pl, err := b.node.placement(p)
+	pl, err := b.node.tables.Placement(p)
 	if err != nil {
 		return archive.Section{}, err
 	}

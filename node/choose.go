@@ -15,7 +15,7 @@ import (
 // third criterion, because all sandboxes would otherwise be assigned to the same partition.
 func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
 	counts, countErr := n.load.CountApplications()
-	table, tableErr := n.placements() // Read it first, so that the restrictions cover all of its partitions.
+	table, tableErr := n.tables.Placements() // Read it first, so that the restrictions cover all of its partitions.
 	restricted, err := n.Restrictions()
 	if err = cmp.Or(countErr, tableErr, err); err != nil {
 		return 0, fmt.Errorf("choose a partition: %w", err)

@@ -25,7 +25,7 @@ func (n *Node) Machine(p entity.Partition) *raftfsm.Machine { return n.replicas.
 // Reconcile applies one change to bring the Raft configuration of partition p closer to the
 // placement table. This node must be the partition's leader.
 func (n *Node) Reconcile(ctx context.Context, p entity.Partition) error {
-	pl, err := n.placement(p)
+	pl, err := n.tables.Placement(p)
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (n *Node) FreezeSystem(ctx context.Context) error {
 
 // RewritePlacement writes the placement of partition p again, with a new version.
 func (n *Node) RewritePlacement(ctx context.Context, p entity.Partition) error {
-	pl, err := n.currentPlacement(ctx, p)
+	pl, err := n.tables.CurrentPlacement(ctx, p)
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func (n *Node) ForwardTargets(err error) []string {
 	if p, err := n.partitionOf(context.Background(), a.App); err == nil && a.App != entity.NoApp {
 		a.Partition, moved = p, p != a.Partition
 	}
-	pl, err := n.placement(a.Partition)
+	pl, err := n.tables.Placement(a.Partition)
 	if err != nil {
 		return nil
 	}

@@ -12,11 +12,10 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // hostPollInterval is the minimum interval between checks for placement table changes.
@@ -45,13 +44,6 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 	}, bootstrap)
 }
 
-// placements returns the local copy of the placement table. The caller must not modify it.
-func (n *Node) placements() ([]entity.Placement, error) {
-	return n.placementCache.get(n.store.State(), func(v *storage.View) ([]entity.Placement, error) {
-		return tables.Values(v, tables.Placements)
-	})
-}
-
 // hostLoop opens and removes replicas to match the placement table until ctx is canceled.
 func (n *Node) hostLoop(ctx context.Context) {
 	var seen uint64
@@ -62,9 +54,9 @@ func (n *Node) hostLoop(ctx context.Context) {
 		version := system.Version(entity.Management).Principals
 		if version != seen || time.Since(last) >= hostResyncInterval {
 			seen, last = version, time.Now()
-			if members, protocol, err := n.readMembers(); err == nil {
-				n.protocol.Store(protocol)
-				if isRemoved(members, n.ID()) {
+			if members, protocol, err := n.tables.Members(); err == nil {
+				n.tables.SetProtocol(protocol)
+				if systables.IsRemoved(members, n.ID()) {
 					select {
 					case n.removalSeen <- struct{}{}:
 					default:
@@ -94,7 +86,7 @@ func (n *Node) hostLoop(ctx context.Context) {
 // syncReplicas opens the replicas that the placement table assigns to this node and removes all
 // others.
 func (n *Node) syncReplicas(ctx context.Context) error {
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil {
 		return err
 	}
@@ -186,7 +178,7 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 	if slices.Contains(n.kept, p) {
 		return nil
 	}
-	if number < pl.Repair.Number && n.wasRemoved(n.ID()) {
+	if number < pl.Repair.Number && n.tables.WasRemoved(n.ID()) {
 		return n.keepReplica(p, number) // A repair has replaced its group.
 	}
 	// If the replica is not running, the node must have restarted after the replica was removed
@@ -199,7 +191,7 @@ func (n *Node) removeReplica(ctx context.Context, pl *entity.Placement, number u
 	if released, err := n.released(ctx, pl, old); err != nil || !released {
 		return err
 	}
-	if n.wasRemoved(n.ID()) {
+	if n.tables.WasRemoved(n.ID()) {
 		return n.keepReplica(p, number)
 	}
 	return n.dropReplica(ctx, p, number)

@@ -14,10 +14,6 @@ type linksHost struct{ baseHost }
 
 func (h linksHost) Address(id entity.NodeID) (string, error) { return h.n.addressOf(id) }
 
-func (h linksHost) WasRemoved(id entity.NodeID) bool { return h.n.wasRemoved(id) }
-
-func (h linksHost) Placements() ([]entity.Placement, error) { return h.n.placements() }
-
 // peers implements [replica.Peers] using the node's links.
 type peers struct {
 	*links.Set

@@ -2,15 +2,12 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // MaxTrafficMinutes is the longest period for which request rates are available.
@@ -104,20 +101,6 @@ func (r *Report) spareBytes() *uint64 {
 		return new(uint64(0))
 	}
 	return nil
-}
-
-// replication returns the number of replicas per application partition, according to the local
-// replica of the system partition.
-func (n *Node) replication() (int, error) {
-	view := n.store.State().View(entity.System)
-	replicas, _, err := tables.Replication.Get(view)
-	if err = errors.Join(err, view.Close()); err != nil {
-		return 0, fmt.Errorf("read replication factor: %w", err)
-	}
-	if replicas == 0 {
-		return n.cfg.Replication, nil
-	}
-	return int(replicas), nil
 }
 
 // SetReplication sets the number of replicas per application partition. The replicas are added or

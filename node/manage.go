@@ -17,7 +17,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // These constants configure cluster management: the intervals at which leaders check the placement
@@ -79,11 +78,11 @@ func (n *Node) manageOnce(ctx context.Context) (placed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	members, protocol, err := n.readMembers()
+	members, protocol, err := n.tables.Members()
 	if err != nil {
 		return false, err
 	}
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil {
 		return false, err
 	}
@@ -108,7 +107,7 @@ func (n *Node) manageOnce(ctx context.Context) (placed bool, err error) {
 
 // ensureCluster returns the cluster record, creating it if necessary.
 func (n *Node) ensureCluster(ctx context.Context) (entity.Cluster, error) {
-	cluster, found, err := n.readCluster()
+	cluster, found, err := n.tables.ReadCluster()
 	if err != nil || found {
 		return cluster, err
 	}
@@ -121,20 +120,11 @@ func (n *Node) ensureCluster(ctx context.Context) (entity.Cluster, error) {
 	}
 	// Read the stored record, which may differ from the proposed one. If a cluster record already
 	// existed, the state machine kept it and ignored the proposal.
-	cluster, found, err = n.readCluster()
+	cluster, found, err = n.tables.ReadCluster()
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "cluster record is missing after being written")
 	}
 	return cluster, err
-}
-
-func (n *Node) readCluster() (entity.Cluster, bool, error) {
-	view := n.store.State().View(entity.System)
-	cluster, found, err := tables.Cluster.Get(view)
-	if err = errors.Join(err, view.Close()); err != nil {
-		return cluster, found, fmt.Errorf("read cluster record: %w", err)
-	}
-	return cluster, found, nil
 }
 
 // proposeSystem proposes op in the system partition. If the state machine rejects the operation,
@@ -251,7 +241,7 @@ func (n *Node) newlyFormed(table []entity.Placement, reports []Report) []entity.
 
 // replan runs the placement planner and writes the resulting changes to the placement table.
 func (n *Node) replan(ctx context.Context, members []entity.Member, table []entity.Placement, reports []Report) error {
-	replication, err := n.replication()
+	replication, err := n.tables.Replication()
 	if err != nil {
 		return err
 	}
@@ -360,7 +350,7 @@ func (n *Node) reconcileLoop(ctx context.Context) {
 	}
 	seen := map[entity.Partition]observation{}
 	for {
-		table, err := n.currentPlacements(ctx)
+		table, err := n.tables.CurrentPlacements(ctx)
 		if err != nil && ctx.Err() == nil {
 			n.log.Debug("failed to read placement table", "error", err)
 		}
@@ -397,16 +387,4 @@ func (n *Node) removesLiveReplica(r *replica.Replica, pl *entity.Placement) bool
 		_, wanted := pl.Replica(other.Node)
 		return ok && !wanted && n.alive(other.Node)
 	})
-}
-
-// currentPlacements performs a linearizable read of the placement table. A stale read is not
-// sufficient, because two replicas with different versions of the table could transfer leadership
-// back and forth indefinitely.
-func (n *Node) currentPlacements(ctx context.Context) ([]entity.Placement, error) {
-	ctx, cancel := context.WithTimeout(ctx, replica.IndexTimeout)
-	defer cancel()
-	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
-		return nil, err
-	}
-	return n.placements()
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Retry intervals for operations that depend on other nodes.
@@ -326,12 +325,12 @@ func (n *Node) serveJoin(ctx context.Context, j rpc.Join) (rpc.JoinResponse, err
 		return rpc.JoinResponse{}, fault.New(fault.Conflict, "node %s belongs to cluster %s, not to cluster %s", j.Member.ID, j.Cluster, cluster)
 	}
 	if err := n.register(ctx, j.Member, j.Replaces); err != nil {
-		if j.ReportRemoval && n.wasRemoved(j.Member.ID) {
+		if j.ReportRemoval && n.tables.WasRemoved(j.Member.ID) {
 			return rpc.JoinResponse{Cluster: cluster, Removed: true}, nil
 		}
 		return rpc.JoinResponse{}, err
 	}
-	pl, err := n.placement(entity.System)
+	pl, err := n.tables.Placement(entity.System)
 	if err != nil {
 		return rpc.JoinResponse{}, err
 	}
@@ -344,7 +343,7 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return err
 	}
-	members, needed, err := n.readMembers()
+	members, needed, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
@@ -383,17 +382,6 @@ func sameMember(a, b entity.Member) bool {
 	return a == b
 }
 
-// readMembers returns the cluster's members and protocol version from the local replica of the
-// system partition.
-func (n *Node) readMembers() (members []entity.Member, protocol uint32, err error) {
-	view := n.store.State().View(entity.System)
-	members, err = tables.Values(view, tables.Members)
-	if err == nil {
-		protocol, _, err = tables.Protocol.Get(view)
-	}
-	return members, protocol, errors.Join(err, view.Close())
-}
-
 // alive reports whether gossip considers the node to be alive.
 func (n *Node) alive(id entity.NodeID) bool {
 	if id == n.ID() {
@@ -404,16 +392,6 @@ func (n *Node) alive(id entity.NodeID) bool {
 	}
 	_, ok := n.gossip.Peer(id)
 	return ok
-}
-
-func isRemoved(members []entity.Member, id entity.NodeID) bool {
-	return slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == id && m.State == entity.Removed })
-}
-
-// wasRemoved reports whether the local member table lists the node as removed.
-func (n *Node) wasRemoved(id entity.NodeID) bool {
-	members, _, err := n.readMembers()
-	return err == nil && isRemoved(members, id)
 }
 
 // Removed returns a channel that is closed after this node has been removed from the cluster and
@@ -442,7 +420,7 @@ func (n *Node) keepRegistered(ctx context.Context) {
 		err := n.registerSelf(ctx)
 		delay := 10 * registerRetryDelay
 		switch {
-		case n.wasRemoved(n.ID()):
+		case n.tables.WasRemoved(n.ID()):
 			n.log.Info("this node was removed; handing over its replicas before it stops")
 			n.awaitHandOver(ctx)
 			close(n.removed)

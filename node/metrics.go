@@ -135,7 +135,7 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 			}
 		}
 	}
-	if table, err := n.placements(); err == nil {
+	if table, err := n.tables.Placements(); err == nil {
 		for i := range table {
 			label := fmt.Sprint(table[i].Partition)
 			out.Gauge("trellis_partition_repairing", "1 while a repair of the partition is in progress, otherwise 0. Every node reports every partition.", toFloat(table[i].IsRepairing()), "partition", label)

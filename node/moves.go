@@ -101,7 +101,7 @@ func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {
 
 // Progress implements [mover.Host].
 func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, highest uint64, err error) {
-	pl, err := h.n.placement(p)
+	pl, err := h.n.tables.Placement(p)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/repairer"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -40,7 +41,6 @@ type Node struct {
 	cfg     Config
 	log     *slog.Logger
 	store   *storage.Store
-	cluster entity.Cluster // as read at startup; [Node.Cluster] has the current number of partitions
 	started time.Time
 
 	network    *peer.Network              // nil on a standalone node, which has no cluster secret
@@ -56,9 +56,6 @@ type Node struct {
 	transfers    chan struct{} // see [replica.Config.Transfers]
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
-	// owners caches the organization that owns each application, for the task runner. It maps an
-	// entity.AppID to an entity.ID.
-	owners sync.Map
 	// routes maps an entity.AppID to its cachedRoute.
 	routes sync.Map
 	// leaderHints stores the last known leader of each partition that has no local replica. It maps
@@ -70,11 +67,6 @@ type Node struct {
 	// entry cannot be interrupted.
 	replaying sync.WaitGroup
 
-	placementCache    tableCache[[]entity.Placement]
-	memberCache       tableCache[[]entity.Member]
-	verificationCache tableCache[map[entity.Partition]entity.Verification]
-
-	protocol atomic.Uint32 // last known protocol version of the cluster; 0 if not yet known
 	counters counters
 
 	bootstrapMu sync.Mutex  // held while this node bootstraps a cluster or accepts a bootstrap request
@@ -82,17 +74,15 @@ type Node struct {
 	opened      atomic.Bool // whether Start has opened the replicas
 	stopping    atomic.Bool
 	reopening   atomic.Bool // whether reopenSystem is running
-	resumed     atomic.Bool // whether Paused has found that the cluster is not paused
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
 	shares      shareAssembly
 	keys        keyState
 
-	peerHealth     sync.Map                  // maps the ID of each peer that responded to the last poll to its health
-	slowDisk       atomic.Bool               // see [health.SlowDisk]
-	partitionCount atomic.Uint32             // number of application partitions that Cluster has last read
-	lastConfirmed  atomic.Pointer[time.Time] // see isConfirmedMember
+	peerHealth    sync.Map                  // maps the ID of each peer that responded to the last poll to its health
+	slowDisk      atomic.Bool               // see [health.SlowDisk]
+	lastConfirmed atomic.Pointer[time.Time] // see isConfirmedMember
 
 	rollback   rollbackGuard
 	rejections rejections
@@ -102,6 +92,7 @@ type Node struct {
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
 	replicas  *replica.Set
+	tables    *systables.Reader
 	tasks     *tasks.Runner
 	mover     *mover.Mover
 	archiver  *archiver.Archiver // nil if Config.Archive is nil
@@ -183,7 +174,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.store = store
 	n.createComponents()
 	if cfg.Archive != nil {
-		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.replicas, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
+		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.replicas, n.tables, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
 	_ = n.disk.Measure() // n.disk.Run repeats the measurement and logs a failure.
 	n.workCtx, n.stopWork = context.WithCancel(context.Background())
@@ -248,7 +239,7 @@ func (n *Node) connect(ctx context.Context) error {
 			return fmt.Errorf("listen on cluster port: %w", err)
 		}
 	}
-	n.links = links.New(links.Config{Replicas: n.replicas, Network: n.network, Log: n.log, Failures: n.counters.linkFailures}, linksHost{baseHost{n}})
+	n.links = links.New(links.Config{Replicas: n.replicas, Tables: n.tables, Network: n.network, Log: n.log, Failures: n.counters.linkFailures}, linksHost{baseHost{n}})
 	if n.network == nil {
 		return nil
 	}
@@ -296,7 +287,7 @@ func advertisedAddr(configured string, addr net.Addr) string {
 
 // gossipAddresses returns the last known gossip addresses of other members.
 func (n *Node) gossipAddresses() []string {
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		n.log.Warn("failed to read member table", "error", err)
 		return nil
@@ -331,11 +322,11 @@ func (n *Node) startReplicas(ctx context.Context) error {
 		return err
 	}
 	// Callers may depend on Protocol as soon as the node has started, before hostLoop first runs.
-	_, protocol, err := n.readMembers()
+	_, protocol, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
-	n.protocol.Store(protocol)
+	n.tables.SetProtocol(protocol)
 	n.work.Go(func() { n.hostLoop(n.workCtx) })
 	n.work.Go(func() { n.reconcileLoop(n.workCtx) })
 	for _, r := range n.replicas.AllRunning() {
@@ -363,13 +354,14 @@ func (n *Node) waitUntil(ctx context.Context, condition string, ok func() bool) 
 }
 
 // awaitCluster waits until the leader of the system partition has written the cluster record, and
-// stores the record in n.cluster.
+// stores the record in n.tables.
 func (n *Node) awaitCluster(ctx context.Context) error {
 	var failed error
 	checked := time.Now()
 	err := n.waitUntil(ctx, "the cluster record exists", func() bool {
-		cluster, found, err := n.readCluster()
-		n.cluster, failed = cluster, ignoreNoQuorum(err)
+		cluster, found, err := n.tables.ReadCluster()
+		n.tables.SetStartupCluster(cluster)
+		failed = ignoreNoQuorum(err)
 		// No leader sends the record to a node that was removed before it had stored any state.
 		if !found && time.Since(checked) > rpc.CallTimeout {
 			if errors.Is(n.registerThroughPeer(ctx, nil), ErrRemoved) {
@@ -382,8 +374,9 @@ func (n *Node) awaitCluster(ctx context.Context) error {
 	if err = errors.Join(err, failed); err != nil {
 		return err
 	}
-	if known := n.store.Identity().Cluster; known != n.cluster.ID {
-		return fault.New(fault.Corrupt, "data directory belongs to cluster %s, but its replicated state belongs to cluster %s", known, n.cluster.ID)
+	known, replicated := n.store.Identity().Cluster, n.tables.StartupCluster().ID
+	if known != replicated {
+		return fault.New(fault.Corrupt, "data directory belongs to cluster %s, but its replicated state belongs to cluster %s", known, replicated)
 	}
 	n.formed.Store(true)
 	return nil
@@ -393,7 +386,7 @@ func (n *Node) awaitCluster(ctx context.Context) error {
 func (n *Node) awaitPlacements(ctx context.Context) error {
 	var failed error
 	err := n.waitUntil(ctx, "the placement table exists", func() bool {
-		table, err := n.placements()
+		table, err := n.tables.Placements()
 		failed = ignoreNoQuorum(err)
 		return (len(table) > 0 && err == nil) || failed != nil
 	})
@@ -412,6 +405,9 @@ func ignoreNoQuorum(err error) error {
 
 // ID returns the node's ID, which is stored in its data directory.
 func (n *Node) ID() entity.NodeID { return n.store.Identity().NodeID }
+
+// Protocol returns the protocol version that the cluster uses, as far as this node knows.
+func (n *Node) Protocol() uint32 { return n.tables.Protocol() }
 
 // Propose replicates cmd in the partition of app and returns the outcome, forwarding the command to
 // the leader if necessary. It sets cmd.Request and cmd.Time if they are zero. A change to the

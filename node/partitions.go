@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/placement"
@@ -15,24 +14,14 @@ import (
 
 // Cluster returns the cluster record from the local replica of the system partition. While that
 // replica cannot be read, the number of partitions is the last known one.
-func (n *Node) Cluster() entity.Cluster {
-	if !n.stopping.Load() {
-		if current, found, err := n.readCluster(); err == nil && found {
-			n.partitionCount.Store(current.Partitions)
-			return current
-		}
-	}
-	known := n.cluster
-	known.Partitions = max(known.Partitions, n.partitionCount.Load())
-	return known
-}
+func (n *Node) Cluster() entity.Cluster { return n.tables.Cluster() }
 
 // CountPartitions performs a linearizable read of the number of application partitions.
 func (n *Node) CountPartitions(ctx context.Context) (uint32, error) {
-	if err := n.replicas.System().AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := n.tables.AwaitCurrent(ctx); err != nil {
 		return 0, err
 	}
-	cluster, _, err := n.readCluster()
+	cluster, _, err := n.tables.ReadCluster()
 	return cluster.Partitions, err
 }
 
@@ -59,7 +48,7 @@ func (n *Node) PlanPartitions(ctx context.Context, total uint32) (command.Op, er
 
 // statusForScaling returns an up-to-date status for adding partitions or moving applications.
 func (n *Node) statusForScaling(ctx context.Context) (ClusterStatus, error) {
-	if err := n.replicas.System().AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := n.tables.AwaitCurrent(ctx); err != nil {
 		return ClusterStatus{}, err
 	}
 	return n.ClusterStatus(ctx)

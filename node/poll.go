@@ -35,7 +35,7 @@ func (n *Node) servePoll() pollResponse {
 // pollPeers updates the records of the other nodes' health, links, leaders and clocks. A live node
 // that does not respond keeps its previous disk space.
 func (n *Node) pollPeers(ctx context.Context) {
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		return
 	}

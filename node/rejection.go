@@ -115,7 +115,7 @@ func (n *Node) reject(r *rejection) {
 	timeout := time.AfterFunc(rejectTimeout, func() { n.halt(r) })
 	err := n.saveRejection(r)
 	if r.fault == Corrupt && n.network != nil { // A peer is involved in detecting all other faults.
-		members, _, _ := n.readMembers() // Without the table, gossip provides the addresses.
+		members, _, _ := n.tables.Members() // Without the table, gossip provides the addresses.
 		n.dialMembers(n.workCtx, members)
 	}
 	if timeout.Stop() {
@@ -127,7 +127,7 @@ func (n *Node) reject(r *rejection) {
 // rejected. It must run before the replicas open. Otherwise, a node that was rolled back could form
 // a majority with peers that have no evidence before it contacts one that has.
 func (n *Node) checkDirectory(ctx context.Context) error {
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
@@ -150,10 +150,10 @@ func (n *Node) checkDirectory(ctx context.Context) error {
 // mayHaveLostDisk reports whether this node has recently created its cluster empty, and no node has
 // joined it. That is also what a node without join addresses does after it has lost its disk.
 func (n *Node) mayHaveLostDisk() bool {
-	if n.network == nil || !n.store.Generations().IsBootstrapped() || time.Since(time.UnixMilli(n.cluster.Created)) >= newClusterAge {
+	if n.network == nil || !n.store.Generations().IsBootstrapped() || time.Since(time.UnixMilli(n.tables.StartupCluster().Created)) >= newClusterAge {
 		return false
 	}
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	return err == nil && len(members) <= 1
 }
 
@@ -180,7 +180,7 @@ func (n *Node) awaitFormerCluster(ctx context.Context) {
 // diskFaults returns the rejections of other nodes that this node has observed.
 func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
 	faults := map[entity.NodeID]DiskFault{}
-	members, _, _ := n.readMembers() // Other readers of the system partition report the error.
+	members, _, _ := n.tables.Members() // Other readers of the system partition report the error.
 	for _, m := range members {
 		stored, _ := n.rejections.peers.Load(m.ID)
 		f, _ := stored.(DiskFault)

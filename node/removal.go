@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -28,8 +29,8 @@ func (n *Node) removeMember(ctx context.Context, id entity.NodeID, force bool) e
 		if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 			return err
 		}
-		members, _, err := n.readMembers()
-		if err != nil || isRemoved(members, id) {
+		members, _, err := n.tables.Members()
+		if err != nil || systables.IsRemoved(members, id) {
 			return err
 		}
 		if err := n.checkRemoval(members, id, force); err != nil {
@@ -62,7 +63,7 @@ func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force boo
 	if force {
 		return nil
 	}
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force boo
 // checkMajorities returns a Conflict error if a partition needs the member's vote for a working
 // majority. A member that is down can always be removed, because its votes are already lost.
 func (n *Node) checkMajorities(ctx context.Context, members []entity.Member, id entity.NodeID) error {
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil || !n.alive(id) {
 		return err
 	}
@@ -154,8 +155,9 @@ func votersOf(servers []placement.Server) (voters []entity.NodeID) {
 // removalRequestID returns the request ID of the next removal. All releases must derive the same
 // ID. It depends on the cluster ID because a restored cluster starts with a new member table.
 func (n *Node) removalRequestID(members []entity.Member) (id command.RequestID) {
-	mac := hmac.New(sha256.New, n.cluster.Key[:])
-	fmt.Fprintln(mac, "member removal", n.cluster.ID)
+	cluster := n.tables.StartupCluster()
+	mac := hmac.New(sha256.New, cluster.Key[:])
+	fmt.Fprintln(mac, "member removal", cluster.ID)
 	for _, m := range members {
 		if m.State == entity.Removed {
 			fmt.Fprintln(mac, m.ID)

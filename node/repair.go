@@ -29,14 +29,6 @@ type RepairPlan = repairer.RepairPlan
 // Repairer returns the component that rebuilds partitions that cannot elect a leader.
 func (n *Node) Repairer() *repairer.Repairer { return n.repairer }
 
-// currentPlacement performs a linearizable read of a partition's placement.
-func (n *Node) currentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error) {
-	if err := n.replicas.System().AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
-		return entity.Placement{}, err
-	}
-	return n.placement(p)
-}
-
 // rebuildReplica starts the repair that pl assigns to this node. The store's replica of the
 // partition has the number has, which is 0 if there is none.
 func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uint32) error {
@@ -48,7 +40,7 @@ func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uin
 		return nil
 	}
 	// After a crash, the local table can show a repair that was completed long ago.
-	if now, err := n.currentPlacement(ctx, p); err != nil || now.Version != pl.Version {
+	if now, err := n.tables.CurrentPlacement(ctx, p); err != nil || now.Version != pl.Version {
 		return err
 	}
 	if has != 0 && has != pl.Repair.From {
@@ -88,12 +80,12 @@ func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
 // consider itself the cluster. The tables do not distinguish them, so from then on this applies to
 // every removed node that has left the placement of the system partition.
 func (n *Node) isFenced(id entity.NodeID) bool {
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil || len(table) == 0 || table[entity.System].Repair.Number == 0 {
 		return false
 	}
 	_, placed := table[entity.System].Replica(id)
-	return !placed && n.wasRemoved(id)
+	return !placed && n.tables.WasRemoved(id)
 }
 
 // fenceLoop dials the fenced nodes that are running, until ctx is canceled. A node that was only
@@ -111,10 +103,6 @@ func (n *Node) fenceLoop(ctx context.Context) {
 // repairHost adapts a Node to the [repairer.Host] interface.
 type repairHost struct{ baseHost }
 
-func (h repairHost) CurrentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error) {
-	return h.n.currentPlacement(ctx, p)
-}
-
 func (h repairHost) SetPlacements(ctx context.Context, list []entity.Placement) error {
 	return h.n.setPlacements(ctx, list)
 }
@@ -125,8 +113,6 @@ func (h repairHost) ApplyVerdicts(ctx context.Context, p entity.Partition) error
 	}
 	return h.n.integrity.StopRejected()
 }
-
-func (h repairHost) Placements() ([]entity.Placement, error) { return h.n.placements() }
 
 func (h repairHost) Remove(ctx context.Context, id entity.NodeID) error {
 	return h.n.removeMember(ctx, id, true)

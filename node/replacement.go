@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -58,7 +59,7 @@ func (n *Node) knownVoters(pl *entity.Placement) (voters []entity.NodeID) {
 // time, may drop the former member's replica first, and may choose another node. The check uses
 // only the current state of the cluster, so it also holds after a restart.
 func (n *Node) checkReplacement(table []entity.Placement) error {
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
@@ -83,7 +84,7 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 	if len(former) == 0 {
 		return nil
 	}
-	replication, err := n.replication()
+	replication, err := n.tables.Replication()
 	if err != nil {
 		return err
 	}
@@ -94,11 +95,11 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 			wanted = len(plannedVoters(pl))
 		}
 		for _, id := range former {
-			if slices.Contains(voters, id) && !isRemoved(members, id) {
+			if slices.Contains(voters, id) && !systables.IsRemoved(members, id) {
 				return fault.New(fault.NoQuorum, `node %s is down, but still votes in partition %d; if this node replaces it, run "trellis cluster remove --force %[1]s"`, id, pl.Partition)
 			}
 		}
-		hasRemovedVoter := slices.ContainsFunc(voters, func(id entity.NodeID) bool { return isRemoved(members, id) })
+		hasRemovedVoter := slices.ContainsFunc(voters, func(id entity.NodeID) bool { return systables.IsRemoved(members, id) })
 		hasCandidate := slices.ContainsFunc(members, func(m entity.Member) bool {
 			planned, _ := pl.Replica(m.ID)
 			isEligible := planned.Voter || pl.Partition != entity.System

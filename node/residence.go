@@ -46,7 +46,7 @@ func (n *Node) routeOf(ctx context.Context, app entity.AppID) (tables.Route, err
 	if known && cached.version == version {
 		return cached.Route, nil
 	}
-	route, found, err := n.readRoute(app)
+	route, found, err := n.tables.Route(app)
 	if known && !found { // The replica is installing a snapshot, or the application has been purged.
 		return cached.Route, nil
 	}
@@ -56,7 +56,7 @@ func (n *Node) routeOf(ctx context.Context, app entity.AppID) (tables.Route, err
 		if err := system.AwaitWithin(ctx, n.cfg.ReadTimeout, entity.FreshnessOf(ctx).Since); err != nil {
 			return route, err
 		}
-		route, found, err = n.readRoute(app)
+		route, found, err = n.tables.Route(app)
 	}
 	if err != nil {
 		return route, fmt.Errorf("find partition of application %d: %w", app, err)
@@ -66,12 +66,6 @@ func (n *Node) routeOf(ctx context.Context, app entity.AppID) (tables.Route, err
 	}
 	n.routes.Store(app, cachedRoute{route, version})
 	return route, nil
-}
-
-func (n *Node) readRoute(app entity.AppID) (tables.Route, bool, error) {
-	view := n.store.State().View(entity.System)
-	route, found, err := tables.Routes.Get(view, app)
-	return route, found, errors.Join(err, view.Close())
 }
 
 // awaitMove waits before a retry, and brings the routes up to date. It reports whether ctx allows

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -20,7 +19,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Minimum and maximum backoff delays for retrying a proposal when there is no leader. A leader
@@ -226,7 +224,7 @@ func (n *Node) leaderOf(p entity.Partition, r *replica.Replica, attempt int) (en
 	if at, ok := n.leaderHints.Load(p); ok && at != entity.NodeID("") && at != n.ID() {
 		return at.(entity.NodeID), nil, nil
 	}
-	pl, err := n.placement(p)
+	pl, err := n.tables.Placement(p)
 	if err != nil {
 		return "", nil, err
 	}
@@ -241,13 +239,6 @@ func (n *Node) setLeaderHint(p entity.Partition, at entity.NodeID) {
 	if n.replicas.Running(p) == nil {
 		n.leaderHints.Store(p, at)
 	}
-}
-
-// placement reads the placement of partition p from the local placement table.
-func (n *Node) placement(p entity.Partition) (entity.Placement, error) {
-	view := n.store.State().View(entity.System)
-	pl, _, err := tables.Placements.Get(view, p)
-	return pl, errors.Join(err, view.Close())
 }
 
 // services returns the handlers for RPCs from other nodes.
@@ -452,13 +443,10 @@ func (n *Node) serveHasReplica(ctx context.Context, req rpc.Replica) (bool, erro
 		return false, fault.New(fault.NoQuorum, "this node is not the leader of partition %d", req.Partition)
 	}
 	// A node that does not know of its removal yet must not delete the writes that a repair lost.
-	if old, ok := entity.ParseServerID(req.Server); ok && n.wasRemoved(old.Node) {
-		if pl, err := n.placement(req.Partition); err != nil || old.Number < pl.Repair.Number {
+	if old, ok := entity.ParseServerID(req.Server); ok && n.tables.WasRemoved(old.Node) {
+		if pl, err := n.tables.Placement(req.Partition); err != nil || old.Number < pl.Repair.Number {
 			return true, err
 		}
 	}
 	return r.HasServer(ctx, req.Server)
 }
-
-// Protocol returns the protocol version that the cluster uses, as far as this node knows.
-func (n *Node) Protocol() uint32 { return cmp.Or(n.protocol.Load(), entity.OldestProtocol) }

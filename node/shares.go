@@ -28,7 +28,7 @@ type shareAssembly struct {
 
 // loadShare initializes n.shares. It must run before the node accepts connections.
 func (n *Node) loadShare() error {
-	if table, err := n.placements(); err != nil || len(table) > 1 {
+	if table, err := n.tables.Placements(); err != nil || len(table) > 1 {
 		return err
 	}
 	s, err := recovery.ReadShare(n.store, n.cfg.Storage.Dir)
@@ -125,7 +125,7 @@ func (n *Node) checkLateShare(j rpc.Join) error {
 	if j.Share == nil {
 		return nil
 	}
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil || slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == j.Member.ID }) {
 		return err
 	}

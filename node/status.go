@@ -235,19 +235,19 @@ func (s *ClusterStatus) spareVoters(p entity.Partition, lostZone *string) (spare
 // ClusterStatus collects the status reports of all members. It does not require a quorum, so the
 // member and placement tables in the result may be stale.
 func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
-	members, protocol, err := n.readMembers()
+	members, protocol, err := n.tables.Members()
 	if err != nil {
 		return ClusterStatus{}, err
 	}
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil {
 		return ClusterStatus{}, err
 	}
 	s := ClusterStatus{Cluster: n.store.Identity().Cluster, Protocol: protocol, Placements: slices.Clone(table)}
-	if s.Replication, err = n.replication(); err != nil {
+	if s.Replication, err = n.tables.Replication(); err != nil {
 		return ClusterStatus{}, err
 	}
-	if s.Verifications, err = n.verifications(); err != nil {
+	if s.Verifications, err = n.tables.Verifications(); err != nil {
 		return ClusterStatus{}, err
 	}
 	fetched := n.fetchReports(ctx, members)
@@ -270,7 +270,7 @@ func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, 
 	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return entity.Member{}, err
 	}
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		return entity.Member{}, err
 	}
@@ -307,7 +307,7 @@ func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entit
 // Members returns the cluster members that have not been removed, according to the local member
 // table. It does not contact other nodes, so the Report field of each result is nil.
 func (n *Node) Members() ([]MemberStatus, error) {
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	var list []MemberStatus
 	for _, m := range members {
 		if m.State != entity.Removed {
@@ -367,7 +367,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 			return fault.New(fault.NoQuorum, "local replica of partition %d is not in sync with a leader", r.Partition())
 		}
 	}
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil {
 		return err
 	}

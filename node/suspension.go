@@ -7,9 +7,8 @@ import (
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/clock"
-	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Leading a partition does not suffice to run its background work. Removed nodes can still elect
@@ -41,10 +40,8 @@ func (n *Node) isConfirmedMember() bool {
 	if confirmed == nil || now.Sub(*confirmed) > membershipLease {
 		return false
 	}
-	members, err := n.memberCache.get(n.store.State(), func(v *storage.View) ([]entity.Member, error) {
-		return tables.Values(v, tables.Members)
-	})
-	return err == nil && !isRemoved(members, n.ID())
+	members, err := n.tables.CachedMembers()
+	return err == nil && !systables.IsRemoved(members, n.ID())
 }
 
 // checkBackgroundWork returns a NoQuorum error if this node must not run tasks, archive logs or

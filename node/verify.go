@@ -3,14 +3,11 @@ package node
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // VerifyTimeout is a timeout for a verification that is long enough to read a large partition.
@@ -22,19 +19,10 @@ type ReplicaDigest = verifier.ReplicaDigest
 // Verifier returns the component that compares the replicas of a partition.
 func (n *Node) Verifier() *verifier.Verifier { return n.verifier }
 
-// verifications returns the local copies of the verification records. The caller must not modify
-// the result.
-func (n *Node) verifications() (map[entity.Partition]entity.Verification, error) {
-	return n.verificationCache.get(n.store.State(), func(view *storage.View) (map[entity.Partition]entity.Verification, error) {
-		all := map[entity.Partition]entity.Verification{}
-		return all, tables.Each(view, tables.Verifications, func(p entity.Partition, v entity.Verification) { all[p] = v })
-	})
-}
-
 // holdDisputed keeps the planner from changing a partition whose replicas differ without a
 // majority. A change could delete the only correct replica, or copy a wrong one.
 func (n *Node) holdDisputed(in *placement.Cluster) error {
-	verifications, err := n.verifications()
+	verifications, err := n.tables.Verifications()
 	in.Placements = slices.Clone(in.Placements)
 	for i := range in.Placements {
 		if pl := &in.Placements[i]; pl.Partition != entity.System && verifications[pl.Partition].IsUnresolved(pl) {
@@ -47,8 +35,6 @@ func (n *Node) holdDisputed(in *placement.Cluster) error {
 // verifyHost adapts a Node to the [verifier.Host] and [integrity.Host] interfaces.
 type verifyHost struct{ baseHost }
 
-func (h verifyHost) Cluster() entity.Cluster { return h.n.cluster }
-
 func (h verifyHost) Status(ctx context.Context) (verifier.Status, error) {
 	s, err := h.n.ClusterStatus(ctx)
 	return verifier.Status{Placements: s.Placements, Verifications: s.Verifications, HealthyReplicas: s.healthyReplicas}, err
@@ -56,10 +42,6 @@ func (h verifyHost) Status(ctx context.Context) (verifier.Status, error) {
 
 func (h verifyHost) RejectDirectory(cause string) {
 	h.n.reject(newRejection(Corrupt, "its replica of the system partition has bad data (%s)", cause))
-}
-
-func (h verifyHost) AwaitSystem(ctx context.Context) error {
-	return h.n.replicas.System().AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now())
 }
 
 func (h verifyHost) ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {

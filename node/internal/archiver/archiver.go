@@ -29,6 +29,7 @@ import (
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -58,8 +59,6 @@ type Config struct {
 type Host interface {
 	// Cluster returns the ID of the cluster.
 	Cluster() entity.ID
-	// Protocol returns the protocol that the cluster uses.
-	Protocol() uint32
 	// WakeTask runs an idle task of partition p, if the node leads p. It does not block.
 	WakeTask(p entity.Partition, id entity.ID)
 	// View returns a view of the local state of partition p. The caller must close it.
@@ -78,6 +77,7 @@ type Archiver struct {
 	cfg      Config
 	host     Host
 	replicas *replica.Set
+	tables   *systables.Reader
 	guard    backup.SpaceGuard
 	log      *slog.Logger
 	counters counters
@@ -135,9 +135,9 @@ type partition struct {
 
 // New returns an archiver. The node must run its [Archiver.Task] and [Archiver.Run]. The registry
 // may be nil.
-func New(cfg Config, host Host, replicas *replica.Set, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
+func New(cfg Config, host Host, replicas *replica.Set, tables *systables.Reader, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
 	return &Archiver{
-		cfg: cfg, host: host, replicas: replicas, guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
+		cfg: cfg, host: host, replicas: replicas, tables: tables, guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
 		uploads: make(semaphore, maxUploads), snapshots: make(semaphore, 1),
 	}
 }

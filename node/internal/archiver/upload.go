@@ -117,7 +117,7 @@ func (u *upload) extend(ctx context.Context, checked bool, last, recorded positi
 		}
 		return &interruption{reason: fmt.Sprintf("no replica has log entry %d", end.Index+1), gapSince: u.gapSince(end, stored.Time)}, false, nil
 	}
-	size, err := u.store.Append(ctx, end.Timeline, &backup.Segment{Protocol: u.host.Protocol(), Previous: end.Hash, Entries: entries})
+	size, err := u.store.Append(ctx, end.Timeline, &backup.Segment{Protocol: u.tables.Protocol(), Previous: end.Hash, Entries: entries})
 	if err != nil {
 		return nil, false, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -25,10 +26,6 @@ const checkInterval = 500 * time.Millisecond
 type Host interface {
 	// ID returns the node's ID.
 	ID() entity.NodeID
-	// Partitions returns the current number of application partitions.
-	Partitions() uint32
-	// Verifications returns the local copies of the verification records.
-	Verifications() (map[entity.Partition]entity.Verification, error)
 	// Status collects the reports of all members.
 	Status(context.Context) (verifier.Status, error)
 	// RejectDirectory halts the node, and keeps it from starting on its data directory again.
@@ -40,6 +37,7 @@ type Host interface {
 // Config configures a [Guard].
 type Config struct {
 	Replicas *replica.Set
+	Tables   *systables.Reader
 	Store    *storage.Store
 	Log      *slog.Logger
 }
@@ -74,7 +72,7 @@ func (g *Guard) Run(ctx context.Context) {
 
 // StopRejected stops the local replicas that a verification has rejected.
 func (g *Guard) StopRejected() error {
-	all, err := g.host.Verifications()
+	all, err := g.cfg.Tables.Verifications()
 	for p, v := range all {
 		if r := g.cfg.Replicas.Get(p); r != nil && !r.Failure().HasBadData() && slices.Contains(v.Rejected, g.serverID(r.Number())) {
 			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseMismatch, Index: v.Index, Error: "state differs from that of other replicas"}))
@@ -143,11 +141,11 @@ func (g *Guard) stopBadReplica(r *replica.Replica, f replica.Failure) error {
 func (g *Guard) Collect(out metrics.Scrape) {
 	out.Gauge("trellis_corrupt_replicas", "Number of local replicas that have a file with a bad checksum.", float64(len(g.cfg.Store.Corrupt())))
 	out.Counter("trellis_corruptions_total", "Number of times that a local replica was found to have a corrupt file.", float64(g.cfg.Store.Corruptions()))
-	all, err := g.host.Verifications()
+	all, err := g.cfg.Tables.Verifications()
 	if err != nil {
 		return
 	}
-	for p := range entity.Partition(g.host.Partitions() + 1) {
+	for p := range entity.Partition(g.cfg.Tables.Cluster().Partitions + 1) {
 		v, label := all[p], fmt.Sprint(p)
 		noMajority := 0.0
 		if v.NoMajority {

@@ -89,7 +89,7 @@ func (s *Set) CheckReachable() error {
 	if len(own) == 0 || !hasConnectedPeer {
 		return nil
 	}
-	table, err := s.host.Placements()
+	table, err := s.cfg.Tables.Placements()
 	for _, pl := range table {
 		reachable := slices.DeleteFunc(slices.Clone(pl.Replicas), func(r entity.Replica) bool { return own[r.Node] >= linkTimeout })
 		if 2*len(reachable) < len(pl.Replicas) && !s.MayHaveLeader(&pl) {

@@ -124,7 +124,7 @@ func (s *Set) Run(ctx context.Context) {
 		for id, k := range s.all() {
 			probe, failed := k.health.check(s.host.Alive(id)), k.health.hasFailed()
 			switch {
-			case failed && !hadFailed[id] && !s.host.WasRemoved(id):
+			case failed && !hadFailed[id] && !s.cfg.Tables.WasRemoved(id):
 				k.closeIdle() // Otherwise, a probe would have to time out on each idle connection.
 				s.cfg.Failures.Inc()
 				address, _ := s.host.Address(id) // An unknown address is logged as empty.

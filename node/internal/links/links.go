@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -108,15 +109,12 @@ type Host interface {
 	Address(entity.NodeID) (string, error)
 	// Alive reports whether gossip considers a node to be alive.
 	Alive(entity.NodeID) bool
-	// WasRemoved reports whether the local member table lists a node as removed.
-	WasRemoved(entity.NodeID) bool
-	// Placements returns the local copy of the placement table.
-	Placements() ([]entity.Placement, error)
 }
 
 // Config configures a [Set].
 type Config struct {
 	Replicas *replica.Set
+	Tables   *systables.Reader
 	Network  *peer.Network // nil on a standalone node
 	Log      *slog.Logger
 	Failures prometheus.Counter // counts the links that stop responding

@@ -161,7 +161,7 @@ func (t *Tracker) ReportApplications(q rpc.Applications) (ApplicationReport, err
 //
 // It returns an IllegalArgument error if p does not exist.
 func (t *Tracker) Applications(ctx context.Context, p entity.Partition, minutes int) (list []ApplicationLoad, missing []entity.NodeID, err error) {
-	if total := t.host.Partitions(); uint32(p) > total {
+	if total := t.cfg.Tables.Cluster().Partitions; uint32(p) > total {
 		return nil, nil, fault.New(fault.IllegalArgument, "partition must be between 1 and %d (got %d)", total, p)
 	}
 	list, err = t.ListApplications(p)
@@ -174,7 +174,7 @@ func (t *Tracker) Applications(ctx context.Context, p entity.Partition, minutes 
 		return nil, nil, err
 	}
 	local.addTo(list)
-	members, err := t.host.Members()
+	members, _, err := t.cfg.Tables.Members()
 	if err != nil {
 		return nil, nil, err
 	}

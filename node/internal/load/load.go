@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -32,10 +33,6 @@ const (
 type Host interface {
 	// ID returns the node's ID.
 	ID() entity.NodeID
-	// Partitions returns the current number of application partitions.
-	Partitions() uint32
-	// Members returns the local copy of the member table.
-	Members() ([]entity.Member, error)
 	// Alive reports whether gossip considers a node to be alive.
 	Alive(entity.NodeID) bool
 	// Client returns the RPC client for another node.
@@ -45,6 +42,7 @@ type Host interface {
 // Config configures a [Tracker].
 type Config struct {
 	Replicas *replica.Set
+	Tables   *systables.Reader
 	Store    *storage.Store
 	Log      *slog.Logger
 }

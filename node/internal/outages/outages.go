@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -22,8 +23,6 @@ const startupGrace = 30 * time.Second
 
 // Host is the interface through which a [Tracker] accesses its node.
 type Host interface {
-	// Members returns the local copy of the member table.
-	Members() ([]entity.Member, error)
 	// Alive reports whether gossip considers a node to be alive.
 	Alive(entity.NodeID) bool
 	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
@@ -33,6 +32,7 @@ type Host interface {
 // Config configures a [Tracker].
 type Config struct {
 	Replicas    *replica.Set
+	Tables      *systables.Reader
 	Log         *slog.Logger
 	Started     time.Time     // time at which the node started
 	LogInterval time.Duration // interval at which [Tracker.Run] checks for outages
@@ -141,7 +141,7 @@ func (t *Tracker) Run(ctx context.Context) {
 
 // logDownMembers returns the unreachable members, and logs the differences from the previous list.
 func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID) {
-	members, err := t.host.Members()
+	members, _, err := t.cfg.Tables.Members()
 	if err != nil {
 		return previous // Other readers of the system partition report the error.
 	}

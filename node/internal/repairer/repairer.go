@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -42,18 +43,12 @@ const (
 type Host interface {
 	// ID returns the node's ID.
 	ID() entity.NodeID
-	// Members returns the local copy of the member table.
-	Members() ([]entity.Member, error)
 	// Alive reports whether gossip considers a node to be alive.
 	Alive(entity.NodeID) bool
 	// Client returns the RPC client for another node.
 	Client(entity.NodeID) (*rpc.Client, error)
-	// CurrentPlacement performs a linearizable read of the placement of partition p.
-	CurrentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error)
 	// SetPlacements writes placements to the placement table.
 	SetPlacements(context.Context, []entity.Placement) error
-	// Placements returns the local copy of the placement table.
-	Placements() ([]entity.Placement, error)
 	// Remove permanently removes a member that is down, although it still has replicas.
 	Remove(context.Context, entity.NodeID) error
 	// ReopenSystem closes the local replica of the system partition, calls change, and opens the
@@ -65,8 +60,6 @@ type Host interface {
 	// Go runs f in a goroutine, unless the node is stopping. The node cancels the context and waits
 	// for f before it closes its replicas.
 	Go(f func(context.Context))
-	// Verifications returns the local copies of the verification records.
-	Verifications() (map[entity.Partition]entity.Verification, error)
 	// ApplyVerdicts waits for the latest verification of partition p, and then stops the local
 	// replicas that have been rejected.
 	ApplyVerdicts(ctx context.Context, p entity.Partition) error
@@ -79,6 +72,7 @@ type Host interface {
 // Config configures a [Repairer].
 type Config struct {
 	Replicas      *replica.Set
+	Tables        *systables.Reader
 	Store         *storage.Store
 	Dir           string // the data directory
 	Log           *slog.Logger
@@ -290,7 +284,7 @@ func (rp *Repairer) awaitRepair(ctx context.Context, pl *entity.Placement) (stri
 		if s.Number < pl.Repair.Number {
 			continue
 		}
-		if now, err := rp.host.CurrentPlacement(ctx, p); err == nil && now.Formed && now.Repair.Number >= pl.Repair.Number {
+		if now, err := rp.cfg.Tables.CurrentPlacement(ctx, p); err == nil && now.Formed && now.Repair.Number >= pl.Repair.Number {
 			return s.Discarded, nil
 		}
 	}
@@ -352,11 +346,11 @@ func (rp *Repairer) survey(ctx context.Context, p entity.Partition, opts Options
 func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *survey, err error) {
 	s := &survey{responses: map[entity.NodeID]Survivor{}}
 	if p != entity.System {
-		if _, err := rp.host.CurrentPlacement(ctx, p); err != nil {
+		if _, err := rp.cfg.Tables.CurrentPlacement(ctx, p); err != nil {
 			return nil, err
 		}
 	}
-	s.table, err = rp.host.Placements()
+	s.table, err = rp.cfg.Tables.Placements()
 	if err != nil {
 		return nil, err
 	}
@@ -364,8 +358,8 @@ func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *surv
 		return nil, fault.New(fault.EntityNotFound, "partition %d does not exist", p)
 	}
 	s.placement = &s.table[p]
-	s.members, err = rp.host.Members()
-	verified, verifiedErr := rp.host.Verifications()
+	s.members, _, err = rp.cfg.Tables.Members()
+	verified, verifiedErr := rp.cfg.Tables.Verifications()
 	s.verification, s.isAlive = verified[p], rp.host.Alive
 	applications, appsErr := rp.host.ApplicationNames()
 	s.applications = applications

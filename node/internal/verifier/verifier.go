@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -39,18 +40,12 @@ const (
 type Host interface {
 	// ID returns the node's ID.
 	ID() entity.NodeID
-	// Cluster returns the cluster record as it was at startup.
-	Cluster() entity.Cluster
 	// Alive reports whether gossip considers a node to be alive.
 	Alive(entity.NodeID) bool
 	// Client returns the RPC client for another node.
 	Client(entity.NodeID) (*rpc.Client, error)
-	// Placement reads the placement of partition p from the local table.
-	Placement(p entity.Partition) (entity.Placement, error)
 	// Status collects the reports of all members.
 	Status(context.Context) (Status, error)
-	// AwaitSystem waits until the local replica of the system partition is up to date.
-	AwaitSystem(context.Context) error
 	// ProposeIn replicates cmd in partition p.
 	ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error)
 	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
@@ -69,6 +64,7 @@ type Status struct {
 // Config configures a [Verifier].
 type Config struct {
 	Replicas *replica.Set
+	Tables   *systables.Reader
 	Store    *storage.Store
 	Log      *slog.Logger
 	Interval time.Duration // interval between the verifications of a partition; 0 disables the schedule
@@ -119,7 +115,7 @@ func (v *Verifier) compare(ctx context.Context, p entity.Partition) (*comparison
 	if err != nil {
 		return nil, err
 	}
-	pl, err := v.host.Placement(p)
+	pl, err := v.cfg.Tables.Placement(p)
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +213,7 @@ func (v *Verifier) storeRecord(ctx context.Context, c *comparison) error {
 
 // CurrentRecord performs a linearizable read of a record. A missing record has version 0.
 func (v *Verifier) CurrentRecord(ctx context.Context, p entity.Partition) (entity.Verification, error) {
-	if err := v.host.AwaitSystem(ctx); err != nil {
+	if err := v.cfg.Tables.AwaitCurrent(ctx); err != nil {
 		return entity.Verification{}, err
 	}
 	view := v.cfg.Store.State().View(entity.System)
@@ -267,7 +263,7 @@ func (v *Verifier) verifyDue(ctx context.Context) error {
 func (v *Verifier) isDue(s *Status, pl *entity.Placement) bool {
 	record, verified := s.Verifications[pl.Partition]
 	// A time in the future results from a wrong clock, and must not suspend verification.
-	age := time.Since(time.UnixMilli(cmp.Or(record.Time, v.host.Cluster().Created))).Abs()
+	age := time.Since(time.UnixMilli(cmp.Or(record.Time, v.cfg.Tables.StartupCluster().Created))).Abs()
 	leader, healthy := s.HealthyReplicas(pl.Partition)
 	early := verified && !record.Complete && age >= retryDelay
 	all := len(healthy) == len(pl.Replicas)
