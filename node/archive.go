@@ -175,7 +175,7 @@ func (n *Node) EntryTime(ctx context.Context, p entity.Partition, index uint64) 
 	}
 	pl, _ := n.tables.Placement(p)
 	for _, r := range pl.Replicas {
-		if r.Node == n.ID() || !n.alive(r.Node) {
+		if r.Node == n.ID() || !n.members.Alive(r.Node) {
 			continue
 		}
 		if entries, _ := n.fetchLog(ctx, r.Node, rpc.LogRequest{Partition: p, From: index}); len(entries) > 0 {

@@ -181,7 +181,7 @@ func (n *Node) Tasks(ctx context.Context) (TaskList, error) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {
-		if m.ID == n.ID() || m.State == entity.Removed || !n.alive(m.ID) {
+		if m.ID == n.ID() || m.State == entity.Removed || !n.members.Alive(m.ID) {
 			continue
 		}
 		client, err := n.links.Client(m.ID)

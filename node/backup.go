@@ -197,7 +197,7 @@ func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 		return archive.Section{}, err
 	}
 	for _, r := range pl.Replicas {
-		if r.Node == b.node.ID() || !b.node.alive(r.Node) {
+		if r.Node == b.node.ID() || !b.node.members.Alive(r.Node) {
 			continue
 		}
 		client, err := b.node.links.Client(r.Node)

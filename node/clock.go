@@ -26,8 +26,3 @@ func (n *Node) correctTime(t time.Time) (time.Time, bool) {
 	status := n.clock.Status()
 	return n.clock.WallClock(t).Add(-status.Skew), isCompared && !status.NoMajority
 }
-
-// clockHost adapts a Node to the [clock.Host] interface.
-type clockHost struct{ baseHost }
-
-func (h clockHost) IsConfirmedMember() bool { return h.n.isConfirmedMember() }

@@ -73,7 +73,7 @@ func (n *Node) ForwardTargets(err error) []string {
 		case r.Node == n.ID() && moved:
 			up = append(up, string(r.Node))
 		case r.Node == n.ID():
-		case !n.alive(r.Node) || n.links.HasFailed(r.Node):
+		case !n.members.Alive(r.Node) || n.links.HasFailed(r.Node):
 			down = append(down, string(r.Node))
 		case !n.links.MayServe(r.Node, a.Partition) || n.hasSlowDisk(r.Node):
 			leaderless = append(leaderless, string(r.Node))
@@ -103,7 +103,7 @@ func (n *Node) LivePeers() []string {
 // DialAPI connects to another node's REST API through the cluster port. While that node's accept
 // queue is full, DialAPI retries until ctx is done.
 func (n *Node) DialAPI(ctx context.Context, node string) (net.Conn, error) {
-	address, err := n.addressOf(entity.NodeID(node))
+	address, err := n.members.Address(entity.NodeID(node))
 	if err != nil {
 		return nil, err
 	}

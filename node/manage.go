@@ -196,7 +196,7 @@ func (n *Node) fetchReports(ctx context.Context, members []entity.Member) []Repo
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {
-		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) {
+		if m.State == entity.Removed || m.ID == n.ID() || !n.members.Alive(m.ID) {
 			continue
 		}
 		client, err := n.links.Client(m.ID)
@@ -385,6 +385,6 @@ func (n *Node) removesLiveReplica(r *replica.Replica, pl *entity.Placement) bool
 	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool {
 		other, ok := entity.ParseServerID(string(s.ID))
 		_, wanted := pl.Replica(other.Node)
-		return ok && !wanted && n.alive(other.Node)
+		return ok && !wanted && n.members.Alive(other.Node)
 	})
 }

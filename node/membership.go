@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/gossip"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -27,7 +28,7 @@ const (
 const handOverTimeout = 20 * time.Second
 
 // ErrRemoved reports that this node was removed from its cluster.
-var ErrRemoved = errors.New("this node was removed from the cluster")
+var ErrRemoved = membership.ErrRemoved
 
 // openOrJoin returns this node's replica of the system partition. It opens the replica on disk if
 // there is one, and otherwise bootstraps or joins a cluster. It waits for other nodes until ctx is
@@ -359,7 +360,7 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 		if old.ID == m.ID && sameMember(old, m) {
 			return nil
 		}
-		if old.ID != m.ID && old.ID.Name() == m.ID.Name() && old.State != entity.Removed && replaces && !n.alive(old.ID) {
+		if old.ID != m.ID && old.ID.Name() == m.ID.Name() && old.State != entity.Removed && replaces && !n.members.Alive(old.ID) {
 			op.Replaces = old.ID
 		}
 	}
@@ -380,18 +381,6 @@ func sameMember(a, b entity.Member) bool {
 	b.Joined = a.Joined
 	b.DownSince = a.DownSince
 	return a == b
-}
-
-// alive reports whether gossip considers the node to be alive.
-func (n *Node) alive(id entity.NodeID) bool {
-	if id == n.ID() {
-		return true
-	}
-	if n.gossip == nil {
-		return false
-	}
-	_, ok := n.gossip.Peer(id)
-	return ok
 }
 
 // Removed returns a channel that is closed after this node has been removed from the cluster and

@@ -108,7 +108,7 @@ func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, hig
 	indexes := make(chan uint64, len(pl.Replicas)) // 0 if the replica does not respond
 	for _, r := range pl.Replicas {
 		switch local := h.n.replicas.Running(p); {
-		case !h.n.alive(r.Node) || h.n.links.HasFailed(r.Node):
+		case !h.n.members.Alive(r.Node) || h.n.links.HasFailed(r.Node):
 			indexes <- 0
 		case h.n.disk.TierOf(r.Node) > command.TierOrdinary:
 			// A majority could continue, but this node would soon reject even the deletion of the copy.

@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/outages"
 	"github.com/trellisdb/trellis/node/internal/peer"
@@ -48,7 +49,6 @@ type Node struct {
 	rpc        *rpc.Server                // nil on a standalone node
 	forwarded  net.Listener               // nil on a standalone node
 	apiHandler atomic.Pointer[APIHandler] // set by HandleAPICalls
-	links      *links.Set
 	advertised struct{ cluster, gossip string }
 
 	largeApplies chan struct{} // see [replica.Config.LargeApplies]
@@ -80,9 +80,8 @@ type Node struct {
 	shares      shareAssembly
 	keys        keyState
 
-	peerHealth    sync.Map                  // maps the ID of each peer that responded to the last poll to its health
-	slowDisk      atomic.Bool               // see [health.SlowDisk]
-	lastConfirmed atomic.Pointer[time.Time] // see isConfirmedMember
+	peerHealth sync.Map    // maps the ID of each peer that responded to the last poll to its health
+	slowDisk   atomic.Bool // see [health.SlowDisk]
 
 	rollback   rollbackGuard
 	rejections rejections
@@ -93,6 +92,8 @@ type Node struct {
 
 	replicas  *replica.Set
 	tables    *systables.Reader
+	members   *membership.Tracker
+	links     *links.Set
 	tasks     *tasks.Runner
 	mover     *mover.Mover
 	archiver  *archiver.Archiver // nil if Config.Archive is nil
@@ -239,7 +240,7 @@ func (n *Node) connect(ctx context.Context) error {
 			return fmt.Errorf("listen on cluster port: %w", err)
 		}
 	}
-	n.links = links.New(links.Config{Replicas: n.replicas, Tables: n.tables, Network: n.network, Log: n.log, Failures: n.counters.linkFailures}, linksHost{baseHost{n}})
+	n.links.SetNetwork(n.network)
 	if n.network == nil {
 		return nil
 	}
@@ -267,11 +268,12 @@ func (n *Node) connect(ctx context.Context) error {
 	}
 	n.gossip, err = gossip.Start(gossip.Config{
 		Bind: n.cfg.GossipAddr, Advertise: n.cfg.GossipAdvertise, Self: self, Secret: n.cfg.Secret, SecondarySecret: n.cfg.SecondarySecret,
-		Seeds: n.cfg.Join, Known: n.gossipAddresses, Speedup: n.cfg.Speedup, Sockets: n.cfg.Sockets, Log: n.cfg.Log,
+		Seeds: n.cfg.Join, Known: n.members.GossipAddresses, Speedup: n.cfg.Speedup, Sockets: n.cfg.Sockets, Log: n.cfg.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
+	n.members.SetGossip(n.gossip)
 	n.advertised.gossip = n.gossip.Addr()
 	n.work.Go(func() { n.links.Run(n.workCtx) })
 	return nil
@@ -283,22 +285,6 @@ func advertisedAddr(configured string, addr net.Addr) string {
 		return configured
 	}
 	return addr.String()
-}
-
-// gossipAddresses returns the last known gossip addresses of other members.
-func (n *Node) gossipAddresses() []string {
-	members, _, err := n.tables.Members()
-	if err != nil {
-		n.log.Warn("failed to read member table", "error", err)
-		return nil
-	}
-	var list []string
-	for _, m := range members {
-		if m.ID != n.ID() && m.State != entity.Removed && m.GossipAddr != "" {
-			list = append(list, m.GossipAddr)
-		}
-	}
-	return list
 }
 
 // startReplicas opens the system partition and the other replicas assigned to this node, and starts
@@ -648,9 +634,7 @@ func (n *Node) disconnect(ctx context.Context) error {
 	if n.rpc != nil {
 		errs = append(errs, n.rpc.Close(stop))
 	}
-	if n.links != nil {
-		n.links.Close()
-	}
+	n.links.Close()
 	if n.network != nil {
 		errs = append(errs, n.network.Close())
 	}

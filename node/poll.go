@@ -51,7 +51,7 @@ func (n *Node) pollPeers(ctx context.Context) {
 		if m.State == entity.Removed {
 			n.clock.ForgetPeer(m.ID)
 		}
-		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) && !pollsAll {
+		if m.State == entity.Removed || m.ID == n.ID() || !n.members.Alive(m.ID) && !pollsAll {
 			n.disk.ForgetPeer(m.ID)
 			n.links.ForgetLeaderless(m.ID)
 			n.peerHealth.Delete(m.ID)

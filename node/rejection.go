@@ -187,7 +187,7 @@ func (n *Node) diskFaults() map[entity.NodeID]DiskFault {
 		if n.links.ReachedOtherCluster(m.ID) {
 			f = cmp.Or(f, OtherCluster)
 		}
-		if f != "" && m.State != entity.Removed || f == RepairedSeparately && n.alive(m.ID) {
+		if f != "" && m.State != entity.Removed || f == RepairedSeparately && n.members.Alive(m.ID) {
 			faults[m.ID] = f
 		}
 	}

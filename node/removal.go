@@ -57,7 +57,7 @@ func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force boo
 	if !slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == id }) {
 		return fault.New(fault.EntityNotFound, "node %q is not a member of the cluster", id)
 	}
-	if !slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID != id && m.State == entity.Active && n.alive(m.ID) }) {
+	if !slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID != id && m.State == entity.Active && n.members.Alive(m.ID) }) {
 		return fault.New(fault.Conflict, "cannot remove node %s because no other node is active and alive; add, start or activate another node first", id)
 	}
 	if force {
@@ -79,7 +79,7 @@ func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force boo
 // majority. A member that is down can always be removed, because its votes are already lost.
 func (n *Node) checkMajorities(ctx context.Context, members []entity.Member, id entity.NodeID) error {
 	table, err := n.tables.Placements()
-	if err != nil || !n.alive(id) {
+	if err != nil || !n.members.Alive(id) {
 		return err
 	}
 	reports := n.fetchReports(ctx, members)

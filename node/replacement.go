@@ -74,7 +74,7 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 		}
 		// The address identifies only a node with a random name, because named nodes can exchange their
 		// addresses, as pods do. A standalone node has no address.
-		address, err := n.addressOf(m.ID)
+		address, err := n.members.Address(m.ID)
 		hasAddress := n.cfg.Name == "" && err == nil && address == n.advertised.cluster
 		wasDown := m.DownSince != 0 && m.DownSince <= joined
 		if m.ID.Name() == n.ID().Name() || hasAddress || wasDown {
@@ -103,7 +103,7 @@ func (n *Node) checkReplacement(table []entity.Placement) error {
 		hasCandidate := slices.ContainsFunc(members, func(m entity.Member) bool {
 			planned, _ := pl.Replica(m.ID)
 			isEligible := planned.Voter || pl.Partition != entity.System
-			return isEligible && m.State == entity.Active && n.alive(m.ID) && !slices.Contains(voters, m.ID)
+			return isEligible && m.State == entity.Active && n.members.Alive(m.ID) && !slices.Contains(voters, m.ID)
 		})
 		if hasRemovedVoter || len(voters) < wanted && hasCandidate {
 			return fault.New(fault.NoQuorum, "partition %d has lost a member, and has not regained all of its voters yet", pl.Partition)

@@ -79,7 +79,7 @@ func (n *Node) assembleShares(ctx context.Context) error {
 func (n *Node) offeredShares() (committed []entity.Member, missing []uint32) {
 	committed = append(committed, n.localMember())
 	for number := uint32(2); number <= n.shares.local.Count; number++ {
-		if j, ok := n.shares.mu.offers[number]; !ok || !n.alive(j.Member.ID) {
+		if j, ok := n.shares.mu.offers[number]; !ok || !n.members.Alive(j.Member.ID) {
 			missing = append(missing, number)
 		} else if j.Cluster == n.store.Identity().Cluster {
 			committed = append(committed, j.Member)
@@ -106,7 +106,7 @@ func (n *Node) collectShare(j rpc.Join) (collecting bool, err error) {
 		switch id := other.Member.ID; {
 		case id == j.Member.ID:
 		case number != offered.Number && id.Name() != j.Member.ID.Name():
-		case !n.alive(id):
+		case !n.members.Alive(id):
 			delete(a.mu.offers, number)
 		default:
 			return true, fault.New(fault.Conflict, "node %s already has share %d/%d; each node must have its own share and its own name", id, number, offered.Count)

@@ -259,7 +259,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		reports[r.Node] = &r
 	}
 	for _, m := range members {
-		s.Members = append(s.Members, MemberStatus{Member: m, Alive: n.alive(m.ID), Report: reports[m.ID]})
+		s.Members = append(s.Members, MemberStatus{Member: m, Alive: n.members.Alive(m.ID), Report: reports[m.ID]})
 	}
 	return s, nil
 }
@@ -311,7 +311,7 @@ func (n *Node) Members() ([]MemberStatus, error) {
 	var list []MemberStatus
 	for _, m := range members {
 		if m.State != entity.Removed {
-			list = append(list, MemberStatus{Member: m, Alive: n.alive(m.ID)})
+			list = append(list, MemberStatus{Member: m, Alive: n.members.Alive(m.ID)})
 		}
 	}
 	return list, err

@@ -7,47 +7,21 @@ import (
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/clock"
-	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Leading a partition does not suffice to run its background work. Removed nodes can still elect
 // a leader in a Raft group that a repair has replaced, and the leader's clock can be wrong.
 
-// membershipLease is the time for which a confirmation of this node's membership is valid. A repair
-// waits equally long after a partition has lost its leader.
-const membershipLease = 15 * time.Second
-
 var (
 	errUnconfirmedMember = fault.New(fault.NoQuorum, "the system partition has not recently confirmed that this node is a member")
 	errUncomparedClock   = fault.New(fault.NoQuorum, "this node has not compared its clock with a quorum yet")
 )
 
-// isConfirmedMember reports whether this node was a member at some time within membershipLease, and
-// is not known to have been removed since.
-func (n *Node) isConfirmedMember() bool {
-	system := n.replicas.System()
-	if system == nil {
-		return false
-	}
-	// Read the age first, so that the member table is at least that recent. The age is briefly
-	// unknown when a second node joins, so the last confirmation is stored.
-	now := time.Now()
-	if age := system.Age(); age >= 0 {
-		n.lastConfirmed.Store(new(now.Add(-age)))
-	}
-	confirmed := n.lastConfirmed.Load()
-	if confirmed == nil || now.Sub(*confirmed) > membershipLease {
-		return false
-	}
-	members, err := n.tables.CachedMembers()
-	return err == nil && !systables.IsRemoved(members, n.ID())
-}
-
 // checkBackgroundWork returns a NoQuorum error if this node must not run tasks, archive logs or
 // deliver anything. It does not block. A caller must read the clock before the call, not afterward.
 func (n *Node) checkBackgroundWork() error {
-	if !n.isConfirmedMember() {
+	if !n.members.IsConfirmed() {
 		return errUnconfirmedMember
 	}
 	if !n.clock.HasCompared() {

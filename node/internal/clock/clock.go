@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/tasks"
@@ -78,15 +79,10 @@ func (c peerClocks) majority(local time.Time) (origin time.Time, found bool) {
 
 func clocksAgree(a, b time.Time) bool { return a.Sub(b).Abs() <= entity.MaxClockSkew }
 
-// Host is the interface through which a [Monitor] accesses its node.
-type Host interface {
-	// IsConfirmedMember reports whether the node's membership has been confirmed recently.
-	IsConfirmedMember() bool
-}
-
 // Config configures a [Monitor].
 type Config struct {
 	Replicas *replica.Set
+	Members  *membership.Tracker
 	Store    *storage.Store
 	Started  time.Time            // time at which the node started, with a monotonic reading
 	Offset   func() time.Duration // if not nil, shifts the wall clock; tests use it to inject faults
@@ -95,8 +91,7 @@ type Config struct {
 // Monitor holds a node's knowledge of its own clock and of those of its peers. It is safe for
 // concurrent use.
 type Monitor struct {
-	cfg  Config
-	host Host
+	cfg Config
 
 	peers    atomic.Pointer[peerClocks] // never nil; replaced only while mu is held
 	compared atomic.Bool                // whether a quorum has responded to a poll since the start
@@ -113,8 +108,8 @@ type Monitor struct {
 }
 
 // New returns a Monitor that has no readings of other clocks yet.
-func New(cfg Config, host Host) *Monitor {
-	m := &Monitor{cfg: cfg, host: host}
+func New(cfg Config) *Monitor {
+	m := &Monitor{cfg: cfg}
 	m.peers.Store(&peerClocks{})
 	return m
 }
@@ -260,7 +255,7 @@ func (m *Monitor) DetectJump() (to time.Time, jumps int) {
 	defer c.Unlock()
 	now, origin := time.Now(), m.origin()
 	if c.origin.IsZero() {
-		if !m.host.IsConfirmedMember() {
+		if !m.cfg.Members.IsConfirmed() {
 			return time.Time{}, 0 // The local state may be old, although the cluster has been running.
 		}
 		c.origin = origin.Add(-m.apparentDowntime(m.WallClock(now)))

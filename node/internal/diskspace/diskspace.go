@@ -15,22 +15,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Host is the interface through which a [Monitor] accesses its node.
-type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-}
-
 // Config configures a [Monitor].
 type Config struct {
+	Members    *membership.Tracker
 	Store      *storage.Store
 	Log        *slog.Logger
 	Reserve    uint64             // free space, in bytes, below which most writes are rejected
@@ -41,8 +35,7 @@ type Config struct {
 // Monitor tracks the free disk space of a node and of its peers. It implements [replica.Space], and
 // is safe for concurrent use.
 type Monitor struct {
-	cfg  Config
-	host Host
+	cfg Config
 
 	space     atomic.Pointer[Space]     // latest measurement; nil until one has succeeded
 	fullPeers atomic.Pointer[fullPeers] // never nil
@@ -50,8 +43,8 @@ type Monitor struct {
 }
 
 // New returns a Monitor. Call [Monitor.Run] and [Monitor.Reclaim] to start it.
-func New(cfg Config, host Host) *Monitor {
-	m := &Monitor{cfg: cfg, host: host}
+func New(cfg Config) *Monitor {
+	m := &Monitor{cfg: cfg}
 	m.fullPeers.Store(&fullPeers{})
 	return m
 }
@@ -121,7 +114,7 @@ type fullPeers map[entity.NodeID]command.Tier
 // TierOf returns the lowest tier that a node accepts. It assumes that a node has enough space
 // unless the node has reported otherwise.
 func (m *Monitor) TierOf(id entity.NodeID) command.Tier {
-	if id == m.host.ID() {
+	if id == m.cfg.Members.Self() {
 		return m.Current().MinTier()
 	}
 	return max(command.TierOrdinary, (*m.fullPeers.Load())[id])
@@ -133,7 +126,7 @@ func (m *Monitor) majorityTier(r *replica.Replica) command.Tier {
 	var live []command.Tier
 	voters := r.Voters()
 	for _, voter := range voters {
-		if m.host.Alive(voter.Node) {
+		if m.cfg.Members.Alive(voter.Node) {
 			live = append(live, m.TierOf(voter.Node))
 		}
 	}

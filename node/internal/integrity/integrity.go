@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
@@ -24,8 +25,6 @@ const checkInterval = 500 * time.Millisecond
 
 // Host is the interface through which a [Guard] accesses its node.
 type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
 	// Status collects the reports of all members.
 	Status(context.Context) (verifier.Status, error)
 	// RejectDirectory halts the node, and keeps it from starting on its data directory again.
@@ -38,6 +37,7 @@ type Host interface {
 type Config struct {
 	Replicas *replica.Set
 	Tables   *systables.Reader
+	Members  *membership.Tracker
 	Store    *storage.Store
 	Log      *slog.Logger
 }
@@ -82,7 +82,7 @@ func (g *Guard) StopRejected() error {
 }
 
 func (g *Guard) serverID(number uint32) string {
-	return entity.Replica{Node: g.host.ID(), Number: number}.ServerID()
+	return entity.Replica{Node: g.cfg.Members.Self(), Number: number}.ServerID()
 }
 
 // stopCorrupt stops the local replicas that have a corrupt file and can be rebuilt. A node reports

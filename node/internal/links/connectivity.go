@@ -43,11 +43,11 @@ func (s *Set) Delays() ResponseDelays {
 func (s *Set) RecordDelays(members []entity.Member, delays []ResponseDelays) {
 	c := connectivity{}
 	for i, d := range delays {
-		if members[i].ID == s.host.ID() {
+		if members[i].ID == s.cfg.Members.Self() {
 			d = s.Delays()
 		}
 		if d != nil {
-			maps.DeleteFunc(d, func(id entity.NodeID, _ time.Duration) bool { return !s.host.Alive(id) })
+			maps.DeleteFunc(d, func(id entity.NodeID, _ time.Duration) bool { return !s.cfg.Members.Alive(id) })
 			c[members[i].ID] = d
 		}
 	}
@@ -82,7 +82,7 @@ func (s *Set) BrokenLinks(id entity.NodeID) (failed, suspected int) {
 // so that it never removes all nodes from a load balancer.
 func (s *Set) CheckReachable() error {
 	c := *s.connectivity.Load()
-	own, hasConnectedPeer := c[s.host.ID()], false
+	own, hasConnectedPeer := c[s.cfg.Members.Self()], false
 	for _, delays := range c {
 		hasConnectedPeer = hasConnectedPeer || len(delays) == 0
 	}

@@ -102,7 +102,7 @@ func (s *Set) RejectsConn(conn net.Conn) bool {
 // UnreachablePeers returns the sorted IDs of the live nodes whose links have failed.
 func (s *Set) UnreachablePeers() (ids []entity.NodeID) {
 	for id, k := range s.all() {
-		if k.health.hasFailed() && s.host.Alive(id) {
+		if k.health.hasFailed() && s.cfg.Members.Alive(id) {
 			ids = append(ids, id)
 		}
 	}
@@ -122,12 +122,12 @@ func (s *Set) Run(ctx context.Context) {
 			return
 		}
 		for id, k := range s.all() {
-			probe, failed := k.health.check(s.host.Alive(id)), k.health.hasFailed()
+			probe, failed := k.health.check(s.cfg.Members.Alive(id)), k.health.hasFailed()
 			switch {
 			case failed && !hadFailed[id] && !s.cfg.Tables.WasRemoved(id):
 				k.closeIdle() // Otherwise, a probe would have to time out on each idle connection.
 				s.cfg.Failures.Inc()
-				address, _ := s.host.Address(id) // An unknown address is logged as empty.
+				address, _ := s.cfg.Members.Address(id) // An unknown address is logged as empty.
 				s.cfg.Log.Warn("cluster port of node is not responding; rejecting its Raft messages", "node", id, "address", address)
 			case !failed && hadFailed[id]:
 				s.cfg.Log.Info("cluster port of node is responding again", "node", id)

@@ -55,7 +55,7 @@ func TestOverloadedPeerIsNotRejected(t *testing.T) {
 
 func TestFailedLinkIsProbedWhenThePeerReturns(t *testing.T) {
 	t.Parallel()
-	l := New(Config{}, nil)
+	l := New(Config{})
 	l.mu.to["a"] = &Link{}
 	h := &l.existing("a").health
 	for range failedAge {

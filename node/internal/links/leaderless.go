@@ -58,7 +58,7 @@ func (s *Set) MayServe(id entity.NodeID, p entity.Partition) bool {
 	stored, _ := s.peerLeaderless.Load(id)
 	times, _ := stored.(LeaderlessTimes)
 	d, _ := times.of(p)
-	return d < LeaderlessTimeout && s.host.Alive(id) && !s.HasFailed(id)
+	return d < LeaderlessTimeout && s.cfg.Members.Alive(id) && !s.HasFailed(id)
 }
 
 // MayHaveLeader reports whether any replica of a partition is believed to know a leader.
@@ -68,5 +68,5 @@ func (s *Set) MayHaveLeader(pl *entity.Placement) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(pl.Replicas, func(r entity.Replica) bool { return r.Node != s.host.ID() && s.MayServe(r.Node, pl.Partition) })
+	return slices.ContainsFunc(pl.Replicas, func(r entity.Replica) bool { return r.Node != s.cfg.Members.Self() && s.MayServe(r.Node, pl.Partition) })
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
@@ -101,21 +102,11 @@ func (l *Link) closeIdle() {
 	l.heartbeatClient.Close()
 }
 
-// Host is the interface through which a [Set] accesses its node.
-type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Address returns the current cluster address of a node.
-	Address(entity.NodeID) (string, error)
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-}
-
 // Config configures a [Set].
 type Config struct {
 	Replicas *replica.Set
 	Tables   *systables.Reader
-	Network  *peer.Network // nil on a standalone node
+	Members  *membership.Tracker
 	Log      *slog.Logger
 	Failures prometheus.Counter // counts the links that stop responding
 }
@@ -123,8 +114,8 @@ type Config struct {
 // Set holds one link per remote node. Links are created on first use. A Set is safe for concurrent
 // use.
 type Set struct {
-	cfg  Config
-	host Host
+	cfg     Config
+	network *peer.Network // nil on a standalone node
 
 	connectivity atomic.Pointer[connectivity] // never nil
 	// peerLeaderless maps the ID of each peer that responded to the last poll to its LeaderlessTimes.
@@ -138,12 +129,19 @@ type Set struct {
 }
 
 // New returns an empty Set. Call [Set.Run] to monitor its links, and [Set.Close] to close them.
-func New(cfg Config, host Host) *Set {
-	s := &Set{cfg: cfg, host: host}
+func New(cfg Config) *Set {
+	s := &Set{cfg: cfg}
 	s.connectivity.Store(&connectivity{})
 	s.mu.to = make(map[entity.NodeID]*Link)
 	return s
 }
+
+// SetNetwork provides the cluster port, without which no link can be created. It must be called at
+// most once, while the node starts.
+func (s *Set) SetNetwork(network *peer.Network) { s.network = network }
+
+// Network returns the cluster port, or nil if it is not open yet or the node is standalone.
+func (s *Set) Network() *peer.Network { return s.network }
 
 // existing returns the link to the given node, or nil if there is none.
 func (s *Set) existing(id entity.NodeID) *Link {
@@ -172,15 +170,15 @@ func (s *Set) To(id entity.NodeID) (*Link, error) {
 	if s.mu.closed {
 		return nil, replica.Stopping()
 	}
-	if s.cfg.Network == nil {
+	if s.network == nil {
 		return nil, fmt.Errorf("cannot connect to node %s: no cluster secret is configured", id)
 	}
 	k := newLink(func(ctx context.Context) (net.Conn, error) {
-		address, err := s.host.Address(id)
+		address, err := s.cfg.Members.Address(id)
 		if err != nil {
 			return nil, err
 		}
-		return s.cfg.Network.Dial(ctx, address, peer.StreamRPC)
+		return s.network.Dial(ctx, address, peer.StreamRPC)
 	})
 	s.mu.to[id] = k
 	return k, nil
@@ -205,11 +203,11 @@ func (s *Set) ReachedOtherCluster(id entity.NodeID) bool {
 // ClientAt returns a new RPC client for the node at address. It is used when the node's ID is not
 // known.
 func (s *Set) ClientAt(address string) (*rpc.Client, error) {
-	if s.cfg.Network == nil {
+	if s.network == nil {
 		return nil, fmt.Errorf("cannot connect to %s: no cluster secret is configured", address)
 	}
 	return rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
-		return s.cfg.Network.Dial(ctx, address, peer.StreamRPC)
+		return s.network.Dial(ctx, address, peer.StreamRPC)
 	}, DialTimeout), nil
 }
 

@@ -183,13 +183,13 @@ func (t *Tracker) Applications(ctx context.Context, p entity.Partition, minutes 
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {
-		if m.ID == t.host.ID() || m.State == entity.Removed {
+		if m.ID == t.cfg.Members.Self() || m.State == entity.Removed {
 			continue
 		}
 		wg.Go(func() {
 			var report ApplicationReport
-			client, err := t.host.Client(m.ID)
-			ok := err == nil && t.host.Alive(m.ID) && client.Applications(ctx, q, &report) == nil
+			client, err := t.cfg.Links.Client(m.ID)
+			ok := err == nil && t.cfg.Members.Alive(m.ID) && client.Applications(ctx, q, &report) == nil
 			mu.Lock()
 			defer mu.Unlock()
 			if ok {

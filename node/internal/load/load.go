@@ -10,9 +10,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
-	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -29,20 +30,12 @@ const (
 	minApplyWindow = 10 * time.Minute
 )
 
-// Host is the interface through which a [Tracker] accesses its node.
-type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-	// Client returns the RPC client for another node.
-	Client(entity.NodeID) (*rpc.Client, error)
-}
-
 // Config configures a [Tracker].
 type Config struct {
 	Replicas *replica.Set
 	Tables   *systables.Reader
+	Members  *membership.Tracker
+	Links    *links.Set
 	Store    *storage.Store
 	Log      *slog.Logger
 }
@@ -50,8 +43,7 @@ type Config struct {
 // Tracker holds a node's measurements. It is safe for concurrent use. Callers must not modify the
 // maps of measurements that it returns.
 type Tracker struct {
-	cfg  Config
-	host Host
+	cfg Config
 
 	histories  map[*replica.Replica]*applyHistory // used only by Measure
 	loads      atomic.Pointer[Loads]
@@ -69,8 +61,8 @@ type Tracker struct {
 
 // New returns a Tracker. Call [Tracker.Run] to start it, and [Tracker.Measure] at every
 // [MeasureInterval].
-func New(cfg Config, host Host) *Tracker {
-	t := &Tracker{cfg: cfg, host: host}
+func New(cfg Config) *Tracker {
+	t := &Tracker{cfg: cfg}
 	t.loads.Store(&Loads{})
 	t.writeLoads.Store(&map[entity.Partition]WriteLoad{})
 	t.weights.Store(&Weights{})

@@ -23,7 +23,7 @@ func (t *Tracker) ApplicationSize(ctx context.Context, p entity.Partition, app e
 	known := err == nil
 	for _, id := range others {
 		var report ApplicationReport
-		if client, err := t.host.Client(id); err == nil && client.Applications(ctx, rpc.Applications{Partition: p, SizeOf: app}, &report) == nil {
+		if client, err := t.cfg.Links.Client(id); err == nil && client.Applications(ctx, rpc.Applications{Partition: p, SizeOf: app}, &report) == nil {
 			size, known = max(size, report.Size), true
 		}
 	}

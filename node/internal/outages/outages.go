@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -23,8 +24,6 @@ const startupGrace = 30 * time.Second
 
 // Host is the interface through which a [Tracker] accesses its node.
 type Host interface {
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
 	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
 	ProposeSystem(ctx context.Context, op command.Op) error
 }
@@ -33,6 +32,7 @@ type Host interface {
 type Config struct {
 	Replicas    *replica.Set
 	Tables      *systables.Reader
+	Members     *membership.Tracker
 	Log         *slog.Logger
 	Started     time.Time     // time at which the node started
 	LogInterval time.Duration // interval at which [Tracker.Run] checks for outages
@@ -81,7 +81,7 @@ func (t *Tracker) newOutage(m *entity.Member) outage {
 func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReported func(entity.NodeID) bool) (err error) {
 	for _, m := range members {
 		op := command.SetMemberDown{ID: m.ID}
-		if hasReported(m.ID) || m.State == entity.Removed && t.host.Alive(m.ID) { // Removed members are not polled.
+		if hasReported(m.ID) || m.State == entity.Removed && t.cfg.Members.Alive(m.ID) { // Removed members are not polled.
 			delete(t.seenDown, m.ID)
 		} else {
 			if _, known := t.seenDown[m.ID]; !known {
@@ -149,7 +149,7 @@ func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID
 		if m.State == entity.Removed {
 			continue
 		}
-		alive := t.host.Alive(m.ID)
+		alive := t.cfg.Members.Alive(m.ID)
 		switch wasDown := slices.Contains(previous, m.ID); {
 		case !alive && !wasDown:
 			t.cfg.Log.Warn("node is unreachable", "node", m.ID, "address", m.GossipAddr)

@@ -20,7 +20,7 @@ type survey struct {
 	members      []entity.Member
 	applications map[entity.Partition][]string
 	verification entity.Verification
-	isAlive      func(entity.NodeID) bool   // see [Host.Alive]
+	isAlive      func(entity.NodeID) bool   // see [membership.Tracker.Alive]
 	responses    map[entity.NodeID]Survivor // includes the nodes without a replica
 	stopped      bool                       // whether the replicas were told to stop
 }

@@ -18,6 +18,8 @@ import (
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/systables"
@@ -41,12 +43,6 @@ const (
 
 // Host is the interface through which a [Repairer] accesses its node.
 type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-	// Client returns the RPC client for another node.
-	Client(entity.NodeID) (*rpc.Client, error)
 	// SetPlacements writes placements to the placement table.
 	SetPlacements(context.Context, []entity.Placement) error
 	// Remove permanently removes a member that is down, although it still has replicas.
@@ -73,6 +69,8 @@ type Host interface {
 type Config struct {
 	Replicas      *replica.Set
 	Tables        *systables.Reader
+	Members       *membership.Tracker
+	Links         *links.Set
 	Store         *storage.Store
 	Dir           string // the data directory
 	Log           *slog.Logger
@@ -195,7 +193,7 @@ func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairP
 			break
 		}
 		if snapshot != nil {
-			plan.Node = rp.host.ID()
+			plan.Node = rp.cfg.Members.Self()
 		}
 		next = s.repairedPlacement(plan, snapshot)
 		rp.cfg.Log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", s.opts.Empty, "index", next.Repair.Index)
@@ -242,7 +240,7 @@ func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPla
 			return nil, err
 		}
 		if slices.ContainsFunc(plan.Replicas, func(r Survivor) bool { return next.responses[r.Node].Node == "" }) {
-			return nil, fault.New(fault.Conflict, "failed to stop all replicas of partition %d; see the log of node %s, and repeat the repair", p, rp.host.ID())
+			return nil, fault.New(fault.Conflict, "failed to stop all replicas of partition %d; see the log of node %s, and repeat the repair", p, rp.cfg.Members.Self())
 		}
 		next.stopped, s = true, next
 	}
@@ -302,7 +300,7 @@ func (rp *Repairer) survey(ctx context.Context, p entity.Partition, opts Options
 	s.opts = opts
 	var pending, queried []entity.NodeID
 	for _, m := range s.members {
-		if m.State != entity.Removed || rp.host.Alive(m.ID) {
+		if m.State != entity.Removed || rp.cfg.Members.Alive(m.ID) {
 			pending = append(pending, m.ID)
 		}
 		queried = append(queried, m.ID)
@@ -360,7 +358,7 @@ func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *surv
 	s.placement = &s.table[p]
 	s.members, _, err = rp.cfg.Tables.Members()
 	verified, verifiedErr := rp.cfg.Tables.Verifications()
-	s.verification, s.isAlive = verified[p], rp.host.Alive
+	s.verification, s.isAlive = verified[p], rp.cfg.Members.Alive
 	applications, appsErr := rp.host.ApplicationNames()
 	s.applications = applications
 	return s, errors.Join(err, verifiedErr, appsErr)
@@ -369,10 +367,10 @@ func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *surv
 func (rp *Repairer) surveyNode(ctx context.Context, id entity.NodeID, q rpc.Survey) (s Survivor, err error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	if id == rp.host.ID() {
+	if id == rp.cfg.Members.Self() {
 		return rp.ServeSurvey(ctx, q)
 	}
-	client, err := rp.host.Client(id)
+	client, err := rp.cfg.Links.Client(id)
 	if err == nil {
 		err = client.Survey(ctx, q, &s)
 	}

@@ -52,7 +52,7 @@ func (s Survivor) hasBadData() bool { return s.Corrupt || s.Failure.HasBadData()
 // requests.
 func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
 	p := q.Partition
-	s.Node, s.SupportsOptions = rp.host.ID(), true
+	s.Node, s.SupportsOptions = rp.cfg.Members.Self(), true
 	if q.Activations {
 		s.Activations, err = rp.activations()
 		return s, err
@@ -227,7 +227,7 @@ func (rp *Repairer) confirmDiscard(ctx context.Context, failed *raftfsm.ApplyErr
 	if err != nil {
 		return err
 	}
-	if reason := s.reasonToKeep(rp.host.ID(), failed.Index); reason != "" {
+	if reason := s.reasonToKeep(rp.cfg.Members.Self(), failed.Index); reason != "" {
 		return fmt.Errorf("%w; the entry was not discarded, because %s", failed, reason)
 	}
 	return nil

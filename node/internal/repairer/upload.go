@@ -34,7 +34,7 @@ func (rp *Repairer) receive(ctx context.Context, p entity.Partition, snapshot io
 	for err == nil {
 		_, err = io.CopyN(in, snapshot, uploadChunkBytes)
 		if rp.host.DiskFull() {
-			err = fault.New(fault.DiskFull, "node %s lacks the disk space for the partition; send the request to another node", rp.host.ID())
+			err = fault.New(fault.DiskFull, "node %s lacks the disk space for the partition; send the request to another node", rp.cfg.Members.Self())
 		}
 	}
 	if err != io.EOF { //nolint:errorlint // A wrapped EOF means that the body is incomplete.
@@ -74,6 +74,6 @@ func (rp *Repairer) installUpload(ctx context.Context, p entity.Partition, repai
 	if u == nil || u.repair.Load() != repair.Number || !u.claimed.CompareAndSwap(false, true) {
 		return errors.New("the restore was interrupted; repeat it")
 	}
-	server := entity.Replica{Node: rp.host.ID(), Number: repair.Number}.ServerID()
+	server := entity.Replica{Node: rp.cfg.Members.Self(), Number: repair.Number}.ServerID()
 	return raftlog.Install(ctx, rp.cfg.Store, p, server, u.name, u.applied)
 }

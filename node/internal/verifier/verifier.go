@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/systables"
@@ -38,12 +40,6 @@ const (
 
 // Host is the interface through which a [Verifier] accesses its node.
 type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-	// Client returns the RPC client for another node.
-	Client(entity.NodeID) (*rpc.Client, error)
 	// Status collects the reports of all members.
 	Status(context.Context) (Status, error)
 	// ProposeIn replicates cmd in partition p.
@@ -65,6 +61,8 @@ type Status struct {
 type Config struct {
 	Replicas *replica.Set
 	Tables   *systables.Reader
+	Members  *membership.Tracker
+	Links    *links.Set
 	Store    *storage.Store
 	Log      *slog.Logger
 	Interval time.Duration // interval between the verifications of a partition; 0 disables the schedule
@@ -151,7 +149,7 @@ func (v *Verifier) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Dige
 		transient := fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Uncaught)
 		if err == nil && d.Sum == "" {
 			failures = 0
-		} else if failures++; !transient || failures == digestAttempts || !v.host.Alive(r.Node) {
+		} else if failures++; !transient || failures == digestAttempts || !v.cfg.Members.Alive(r.Node) {
 			return d, err
 		}
 	}
@@ -161,10 +159,10 @@ func (v *Verifier) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Dige
 func (v *Verifier) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Digest) (d ReplicaDigest, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
-	if from == v.host.ID() {
+	if from == v.cfg.Members.Self() {
 		return v.ServeDigest(ctx, q)
 	}
-	client, err := v.host.Client(from)
+	client, err := v.cfg.Links.Client(from)
 	if err == nil {
 		err = client.Digest(ctx, q, &d)
 	}
@@ -186,7 +184,7 @@ func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDige
 	if err != nil || !done {
 		return ReplicaDigest{}, err
 	}
-	return ReplicaDigest{Node: v.host.ID(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
+	return ReplicaDigest{Node: v.cfg.Members.Self(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
 }
 
 // storeRecord stores the result of [comparison.judge], unless a later comparison has
