@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -40,7 +39,7 @@ func (h taskHost) ProposeIn(ctx context.Context, p entity.Partition, cmd command
 	if err := h.n.checkBackgroundWork(); err != nil {
 		return command.Outcome{}, err
 	}
-	return h.n.proposeIn(ctx, p, cmd)
+	return h.n.router.ProposeIn(ctx, p, cmd)
 }
 
 // Propose implements [tasks.Host] by delegating to [Node.Propose].
@@ -73,17 +72,6 @@ func (n *Node) Organization(app entity.AppID) entity.ID { return n.tables.Organi
 func (n *Node) Leads(p entity.Partition) bool {
 	r := n.replicas.Running(p)
 	return r != nil && r.IsLeader()
-}
-
-// LocalView returns a possibly stale view of this node's replica of partition p. It is intended for
-// background work that runs repeatedly. The caller must close the view promptly. LocalView returns
-// a NotHere error if the node has no replica of p.
-func (n *Node) LocalView(p entity.Partition) (*storage.View, error) {
-	r := n.replicas.Running(p)
-	if r == nil {
-		return nil, replica.NotHere(p)
-	}
-	return n.taskView(r.View())
 }
 
 // RunTasks starts running background tasks of the given kinds in the partitions led by the node. It
@@ -231,7 +219,7 @@ func (n *Node) StartTask(ctx context.Context, p entity.Partition, t command.NewT
 }
 
 func (n *Node) proposeTaskOp(ctx context.Context, p entity.Partition, op command.Op) error {
-	out, err := n.proposeIn(ctx, p, command.Command{App: entity.NoApp, Op: op})
+	out, err := n.router.ProposeIn(ctx, p, command.Command{App: entity.NoApp, Op: op})
 	if err == nil && out.Fault != nil {
 		err = out.Fault
 	}

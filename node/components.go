@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/clock"
@@ -10,11 +9,12 @@ import (
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/membership"
+	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/outages"
 	"github.com/trellisdb/trellis/node/internal/repairer"
+	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
-	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
 // outageInterval is the interval at which a node checks for outages in order to log them.
@@ -34,13 +34,23 @@ func (n *Node) createComponents() {
 		Store: n.store, Members: n.members, Log: n.log,
 		Reserve: n.cfg.MinFreeBytes, Interval: n.cfg.SpaceInterval, Rejections: n.counters.diskFull,
 	})
+	n.mover = mover.New(mover.Config{
+		Replicas: n.replicas, Log: n.log, Poll: n.cfg.interval(movePollInterval), CleanupDelay: n.cfg.interval(moveCleanupDelay),
+		BeforeStep: n.cfg.BeforeMoveStep, OnFence: n.counters.fences.Observe,
+	}, moveHost{taskHost{n}})
+	n.router = router.New(router.Config{
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Clock: n.clock, Disk: n.disk, Mover: n.mover, Log: n.log,
+		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, Memory: n.cfg.Memory, ReadBudgets: n.cfg.ReadBudgets,
+		Forwarded: n.counters.forwarded, Retried: n.counters.retried,
+		Stopping: n.stopping.Load, HasSlowDisk: n.hasSlowDisk, RequestOf: n.cfg.RequestOf, SourceOf: n.cfg.SourceOf,
+	})
 	n.outages = outages.New(outages.Config{
-		Replicas: n.replicas, Tables: n.tables, Members: n.members, Log: n.log,
+		Replicas: n.replicas, Tables: n.tables, Members: n.members, Router: n.router, Log: n.log,
 		Started: n.started, LogInterval: n.cfg.interval(outageInterval),
-	}, host)
+	})
 	n.load = load.New(load.Config{Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Log: n.log})
 	n.verifier = verifier.New(verifier.Config{
-		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Log: n.log,
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Router: n.router, Log: n.log,
 		Interval: n.cfg.VerifyEvery,
 	}, verifyHost{host})
 	n.integrity = integrity.New(integrity.Config{
@@ -57,7 +67,3 @@ func (n *Node) createComponents() {
 type baseHost struct{ n *Node }
 
 func (h baseHost) Stopping() bool { return h.n.stopping.Load() }
-
-func (h baseHost) ProposeSystem(ctx context.Context, op command.Op) error {
-	return h.n.proposeSystem(ctx, op)
-}

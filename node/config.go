@@ -128,14 +128,6 @@ type Sockets interface {
 	gossip.Sockets
 }
 
-// ReadBudgets creates the budget of each view. Implementations must be safe for concurrent use.
-type ReadBudgets interface {
-	// ForContext returns a budget that charges the reader to which ctx belongs.
-	ForContext(ctx context.Context, app entity.AppID) storage.ReadBudget
-	// ForTask returns a budget that never denies a read, for background tasks and long scans.
-	ForTask() storage.ReadBudget
-}
-
 // defaultMemoryBytes is the size of the pool that replaces a nil [Config.Memory].
 const defaultMemoryBytes = 256 << 20
 

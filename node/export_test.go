@@ -63,7 +63,7 @@ func (n *Node) ReadLog(p entity.Partition, from uint64) ([]*raft.Log, error) {
 // ProposeUnpublished is like Propose, but does not wait for other nodes to observe the registry.
 func (n *Node) ProposeUnpublished(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	cmd.App = app
-	return n.proposeToResidence(ctx, cmd)
+	return n.router.ProposeUnpublished(ctx, cmd)
 }
 
 // PartitionOf returns the partition of an application after bringing the routes up to date.
@@ -71,12 +71,12 @@ func (n *Node) PartitionOf(ctx context.Context, app entity.AppID) (entity.Partit
 	if _, err := n.Version(ctx, entity.Management); err != nil {
 		return 0, err
 	}
-	return n.partitionOf(ctx, app)
+	return n.router.PartitionOf(ctx, app)
 }
 
 // ServePropose handles proposals as if another node had forwarded them.
 func (n *Node) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.ProposalResult {
-	return n.servePropose(ctx, list)
+	return n.router.ServePropose(ctx, list)
 }
 
 // Hosts reports whether the node runs a replica of partition p.
@@ -89,7 +89,7 @@ func (n *Node) RejectReplica(p entity.Partition) error {
 
 // CancelMove proposes a [MoveCancellation].
 func (n *Node) CancelMove(ctx context.Context, id uint32) error {
-	return n.proposeSystem(ctx, MoveCancellation(id))
+	return n.router.ProposeSystem(ctx, MoveCancellation(id))
 }
 
 // SetPartitions proposes the result of [Node.PlanPartitions].
@@ -98,8 +98,8 @@ func (n *Node) SetPartitions(ctx context.Context, total uint32) error {
 	if op == nil {
 		return err
 	}
-	defer n.publish(ctx)
-	return n.proposeSystem(ctx, op)
+	defer n.router.Publish(ctx)
+	return n.router.ProposeSystem(ctx, op)
 }
 
 // StartMove proposes the result of [Node.PlanMove], and returns the ID of the move.

@@ -2,89 +2,15 @@ package node
 
 import (
 	"context"
-	"errors"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/peer"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/entity"
 )
-
-// CheckLocal returns a NotHere error if another node should handle requests for app. That is the
-// case if this node has a wrong clock or no replica of the application's partition, or if the
-// replica is catching up, is about to be moved or cannot reach its leader. In the last case, the
-// error wraps [entity.ErrLeaderUnreachable]. CheckLocal ignores other errors, because the next
-// operation on the application reports them.
-func (n *Node) CheckLocal(app entity.AppID) error {
-	p, err := n.partitionOf(context.Background(), app)
-	if err != nil {
-		return nil
-	}
-	switch r := n.replicas.Running(p); {
-	case r == nil || p != entity.System && (n.replicas.IsUnavailable(r) || n.clock.Check() != nil):
-		return forApplication(replica.NotHere(p), app)
-	case n.links.IsCutOff(r):
-		return forApplication(replica.LeaderUnreachable(p), app)
-	}
-	return nil
-}
-
-// CheckLeader returns a NotHere error if another node is known to lead an application's partition
-// and is believed to be able to serve requests.
-func (n *Node) CheckLeader(ctx context.Context, app entity.AppID) error {
-	if p, err := n.partitionOf(ctx, app); err == nil {
-		if leader := n.remoteLeader(n.replicas.Running(p)); leader != "" && n.links.MayServe(leader, p) {
-			return forApplication(replica.NotHere(p), app)
-		}
-	}
-	return nil
-}
-
-// ForwardTargets returns the nodes to which a request that failed with a NotHere error can be
-// forwarded, in order of preference. These are the other nodes that have a replica of the
-// partition. The probable leader comes first. Nodes that lack a leader, have a slow disk, are
-// unreachable or are down come last instead of being omitted, because that information may be out
-// of date. If the application has moved since the error, the result can include this node.
-func (n *Node) ForwardTargets(err error) []string {
-	var a replica.NotHereError
-	if !errors.As(err, &a) {
-		return nil
-	}
-	moved := false
-	if p, err := n.partitionOf(context.Background(), a.App); err == nil && a.App != entity.NoApp {
-		a.Partition, moved = p, p != a.Partition
-	}
-	pl, err := n.tables.Placement(a.Partition)
-	if err != nil {
-		return nil
-	}
-	leader := n.remoteLeader(n.replicas.Running(a.Partition))
-	if guess, ok := n.leaderHints.Load(a.Partition); ok && leader == "" {
-		leader = guess.(entity.NodeID)
-	}
-	var up, leaderless, down []string
-	for _, r := range pl.Replicas {
-		switch {
-		case r.Node == n.ID() && moved:
-			up = append(up, string(r.Node))
-		case r.Node == n.ID():
-		case !n.members.Alive(r.Node) || n.links.HasFailed(r.Node):
-			down = append(down, string(r.Node))
-		case !n.links.MayServe(r.Node, a.Partition) || n.hasSlowDisk(r.Node):
-			leaderless = append(leaderless, string(r.Node))
-		case r.Node == leader:
-			up = slices.Insert(up, 0, string(r.Node))
-		default:
-			up = append(up, string(r.Node))
-		}
-	}
-	return slices.Concat(up, leaderless, down)
-}
 
 // LivePeers returns the IDs of the other nodes that are alive according to the gossip protocol.
 func (n *Node) LivePeers() []string {

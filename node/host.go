@@ -118,12 +118,7 @@ func (n *Node) syncReplicas(ctx context.Context) error {
 			errs = append(errs, err)
 			continue
 		}
-		// A removed node that runs again could still accept writes for a group that a repair replaced.
-		if hint, ok := n.leaderHints.Load(pl.Partition); ok {
-			if _, placed := pl.Replica(hint.(entity.NodeID)); !placed && pl.Repair.Number != 0 {
-				n.leaderHints.Delete(pl.Partition)
-			}
-		}
+		n.router.ForgetReplacedLeader(&pl)
 		switch {
 		case wanted && pl.IsRepairing() && has < want.Number:
 			errs = append(errs, n.rebuildReplica(ctx, &pl, has))

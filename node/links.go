@@ -2,7 +2,6 @@ package node
 
 import (
 	"github.com/trellisdb/trellis/node/internal/links"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -39,16 +38,4 @@ func (n *Node) leaderlessTimes() links.LeaderlessTimes {
 		}
 	}
 	return times
-}
-
-// CheckForwarded returns a NotHere error if this node should decline forwarded requests because it
-// cannot reach the leader of the system partition, or because its clock is wrong.
-func (n *Node) CheckForwarded() error {
-	if n.clock.Check() != nil {
-		return replica.NotHere(entity.System)
-	}
-	if d, _ := n.replicas.System().Leaderless(); d >= links.LeaderlessTimeout {
-		return replica.LeaderUnreachable(entity.System)
-	}
-	return nil
 }

@@ -1,10 +1,8 @@
 package node
 
 import (
-	"context"
 	"errors"
 
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -36,21 +34,6 @@ func (n *Node) notifyListener(a raftfsm.ChangeScope) {
 	}
 }
 
-// PollCommitIndex causes the local replica of the application's partition to poll its leader, so
-// that the replica applies committed entries with minimal delay. Polling continues until stop is
-// called. PollCommitIndex returns a NotHere error if the node has no replica of the partition.
-func (n *Node) PollCommitIndex(ctx context.Context, app entity.AppID) (stop func(), err error) {
-	p, err := n.partitionOf(ctx, app)
-	if err != nil {
-		return nil, err
-	}
-	r := n.replicas.Running(p)
-	if r == nil {
-		return nil, forApplication(replica.NotHere(p), app)
-	}
-	return r.PollCommitIndex(), nil
-}
-
 // journalBytes returns the approximate disk space used by change journals on this node. It does not
 // wait for the state machine, so metrics remain available while a slow command is being applied.
 func (n *Node) journalBytes() (sum uint64, err error) {
@@ -63,18 +46,4 @@ func (n *Node) journalBytes() (sum uint64, err error) {
 		sum += bytes
 	}
 	return sum, nil
-}
-
-// WaitApplied blocks until the local replica of the application's partition has reached an
-// application index (see [storage.AppIndex]) and [Node.Version] reflects the changes up to it. It
-// returns the same errors as [Node.StaleView].
-func (n *Node) WaitApplied(ctx context.Context, app entity.AppID, index uint64) error {
-	return n.withResidence(ctx, app, true, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
-		residence := r.Machine().Residences()[app]
-		if !wanted.matches(residence) {
-			return false, nil
-		}
-		// An index from before the activation has no counterpart in this partition's log.
-		return true, r.Machine().WaitApplied(ctx, max(index, residence.Index+residence.Offset)-residence.Offset)
-	})
 }

@@ -115,7 +115,7 @@ func (n *Node) ensureCluster(ctx context.Context) (entity.Cluster, error) {
 	if _, err := rand.Read(cluster.Key[:]); err != nil {
 		return cluster, fmt.Errorf("generate cluster key: %w", err)
 	}
-	if err := n.proposeSystem(ctx, command.InitCluster{Cluster: cluster}); err != nil {
+	if err := n.router.ProposeSystem(ctx, command.InitCluster{Cluster: cluster}); err != nil {
 		return cluster, fmt.Errorf("write cluster record: %w", err)
 	}
 	// Read the stored record, which may differ from the proposed one. If a cluster record already
@@ -125,16 +125,6 @@ func (n *Node) ensureCluster(ctx context.Context) (entity.Cluster, error) {
 		err = fault.New(fault.Corrupt, "cluster record is missing after being written")
 	}
 	return cluster, err
-}
-
-// proposeSystem proposes op in the system partition. If the state machine rejects the operation,
-// the rejection is returned as an error.
-func (n *Node) proposeSystem(ctx context.Context, op command.Op) error {
-	out, err := n.proposeIn(ctx, entity.System, command.Command{App: entity.Management, Op: op})
-	if err == nil && out.Fault != nil {
-		return out.Fault
-	}
-	return err
 }
 
 // createInitialPlacements creates the placement table of a new cluster once all bootstrap nodes
@@ -165,7 +155,7 @@ func (n *Node) setPlacements(ctx context.Context, list []entity.Placement) error
 	const batchSize = 128
 	for len(list) > 0 {
 		head := list[:min(batchSize, len(list))]
-		if err := n.proposeSystem(ctx, command.SetPlacements{Placements: head}); err != nil {
+		if err := n.router.ProposeSystem(ctx, command.SetPlacements{Placements: head}); err != nil {
 			return fmt.Errorf("write replica placements: %w", err)
 		}
 		list = list[len(head):]
@@ -185,7 +175,7 @@ func (n *Node) upgradeProtocol(ctx context.Context, members []entity.Member, now
 	if all <= now {
 		return nil
 	}
-	return n.proposeSystem(ctx, command.SetProtocol{Version: all})
+	return n.router.ProposeSystem(ctx, command.SetProtocol{Version: all})
 }
 
 // fetchReports returns the status reports of this node and of all live members that respond.

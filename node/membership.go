@@ -364,7 +364,7 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 			op.Replaces = old.ID
 		}
 	}
-	out, err := n.proposeIn(ctx, entity.System, command.Command{App: entity.Management, Op: op})
+	out, err := n.router.ProposeIn(ctx, entity.System, command.Command{App: entity.Management, Op: op})
 	if err == nil && out.Fault != nil {
 		return out.Fault
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -29,28 +28,10 @@ const (
 // MoveStep is "start", "copy", "fence", "switch", "activate" or "clean up".
 type MoveStep = mover.Step
 
-func (n *Node) newMover() *mover.Mover {
-	return mover.New(mover.Config{
-		Replicas: n.replicas, Log: n.log, Poll: n.cfg.interval(movePollInterval), CleanupDelay: n.cfg.interval(moveCleanupDelay),
-		BeforeStep: n.cfg.BeforeMoveStep, OnFence: n.counters.fences.Observe,
-	}, moveHost{taskHost{n}})
-}
-
 // MoveCancellation returns the operation with which an operator aborts a move. It is rejected with
 // Conflict unless the move is copying, and with EntityNotFound if the move does not exist.
 func MoveCancellation(id uint32) command.Op {
 	return command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: moveCanceled}}
-}
-
-// Moves returns the running and the most recent moves, oldest first. It meets the freshness
-// requirement in ctx.
-func (n *Node) Moves(ctx context.Context) ([]entity.Move, error) {
-	view, err := n.View(ctx, entity.Management)
-	if err != nil {
-		return nil, err
-	}
-	list, err := tables.Values(view, tables.Moves)
-	return list, errors.Join(err, view.Close())
 }
 
 // stopMoves aborts the move that is copying from or to partition p, and then returns the current
@@ -60,7 +41,7 @@ func (n *Node) stopMoves(ctx context.Context, p entity.Partition) (l raftfsm.Loc
 	for _, m := range list {
 		if m.State == entity.MoveCopying && (m.From == p || m.To == p) {
 			m.Error = fmt.Sprintf("partition %d was repaired", p)
-			err = n.proposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: m})
+			err = n.router.ProposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: m})
 		}
 	}
 	if err != nil && !fault.Is(err, fault.Conflict) {
@@ -74,14 +55,11 @@ func (n *Node) stopMoves(ctx context.Context, p entity.Partition) (l raftfsm.Loc
 	return l, errors.Join(err, view.Close())
 }
 
-// errCatchingUp makes a proposer retry with backoff; see [mover.Mover.Delays].
-var errCatchingUp = fault.New(fault.NoQuorum, "the application changes faster than it can be moved; try again")
-
 // moveHost adapts a Node to the [mover.Host] interface.
 type moveHost struct{ taskHost }
 
 // Publish implements [mover.Host].
-func (h moveHost) Publish(ctx context.Context) { h.n.publish(ctx) }
+func (h moveHost) Publish(ctx context.Context) { h.n.router.Publish(ctx) }
 
 // CheckTarget implements [mover.Host].
 func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {

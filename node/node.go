@@ -27,12 +27,12 @@ import (
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/repairer"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -56,11 +56,6 @@ type Node struct {
 	transfers    chan struct{} // see [replica.Config.Transfers]
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
-	// routes maps an entity.AppID to its cachedRoute.
-	routes sync.Map
-	// leaderHints stores the last known leader of each partition that has no local replica. It maps
-	// an entity.Partition to an entity.NodeID.
-	leaderHints sync.Map
 	// resuming contains the partitions whose replicas [Node.resume] is still preparing.
 	resuming sync.Map
 	// replaying tracks the goroutines of [Node.resumeApplies]. Close waits for them last, because an
@@ -94,8 +89,9 @@ type Node struct {
 	tables    *systables.Reader
 	members   *membership.Tracker
 	links     *links.Set
-	tasks     *tasks.Runner
+	router    *router.Router
 	mover     *mover.Mover
+	tasks     *tasks.Runner
 	archiver  *archiver.Archiver // nil if Config.Archive is nil
 	verifier  *verifier.Verifier
 	integrity *integrity.Guard
@@ -152,7 +148,6 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, 1)
-	n.mover = n.newMover()
 	n.transfers = make(chan struct{}, maxTransfers)
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas = replica.NewSet()
@@ -394,123 +389,6 @@ func (n *Node) ID() entity.NodeID { return n.store.Identity().NodeID }
 
 // Protocol returns the protocol version that the cluster uses, as far as this node knows.
 func (n *Node) Protocol() uint32 { return n.tables.Protocol() }
-
-// Propose replicates cmd in the partition of app and returns the outcome, forwarding the command to
-// the leader if necessary. It sets cmd.Request and cmd.Time if they are zero. A change to the
-// management application is visible on all nodes when Propose returns; see [Node.Version].
-//
-// If the state machine rejects the command, the rejection is reported in the outcome and the error
-// is nil. An Overloaded, DiskFull or Stopping error means that the command was not applied. After a
-// NoQuorum or Timeout error, the command may or may not have been applied.
-func (n *Node) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
-	if n.stopping.Load() {
-		return command.Outcome{}, replica.Stopping()
-	}
-	cmd.App = app
-	out, err := n.proposeToResidence(ctx, cmd)
-	if err == nil && changesRegistry(app, &cmd) {
-		n.publish(ctx)
-	}
-	return out, err
-}
-
-// withMaxTimeout is like [context.WithTimeout], but returns ctx unchanged if ctx already has an
-// earlier deadline.
-func withMaxTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= timeout {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, timeout)
-}
-
-// awaitFresh waits until r meets the freshness requirement in ctx. It returns a NotHere error if
-// the replica cannot reach its leader, or was moved or fell behind during the wait, so that the
-// request can be forwarded.
-func (n *Node) awaitFresh(ctx context.Context, r *replica.Replica) error {
-	if r.Standalone() {
-		return r.Await(ctx, time.Now())
-	}
-	f := entity.FreshnessOf(ctx)
-	if f.Stale || r.IsFreshAsOf(f.Since) {
-		return nil
-	}
-	if !f.Wrote && n.links.IsCutOff(r) {
-		return replica.LeaderUnreachable(r.Partition())
-	}
-	err := r.AwaitWithin(ctx, n.cfg.ReadTimeout, f.Since)
-	if p := r.Partition(); err != nil && p != entity.System && (n.replicas.Running(p) != r || n.replicas.IsUnavailable(r) || !f.Wrote && n.links.IsCutOff(r)) {
-		return replica.NotHere(p)
-	}
-	return err
-}
-
-// View returns a snapshot of the application's partition that meets the freshness requirement in
-// ctx. By default, the snapshot includes every write acknowledged before the call. The caller must
-// close the view promptly, because an open view delays compaction. Possible error codes are
-// NotFound, NotHere, NoQuorum and Stopping.
-func (n *Node) View(ctx context.Context, app entity.AppID) (*storage.View, error) {
-	return n.readerView(ctx, app, false, (*replica.Replica).View)
-}
-
-// readerView is like [Node.openView], but the view charges the reader to which ctx belongs.
-func (n *Node) readerView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (*storage.View, error) {
-	view, err := n.openView(ctx, app, stale, open)
-	if err == nil && n.cfg.ReadBudgets != nil {
-		view.SetBudget(n.cfg.ReadBudgets.ForContext(ctx, app))
-	}
-	return view, err
-}
-
-// taskView gives a newly opened view the budget of a task, unless err is not nil.
-func (n *Node) taskView(view *storage.View, err error) (*storage.View, error) {
-	if err == nil && n.cfg.ReadBudgets != nil {
-		view.SetBudget(n.cfg.ReadBudgets.ForTask())
-	}
-	return view, err
-}
-
-// LongView is like [Node.View], but is intended for scans that may take minutes. The returned view
-// can stay open for a long time without delaying compaction, but it is slower at looking up
-// individual keys.
-func (n *Node) LongView(ctx context.Context, app entity.AppID) (*storage.View, error) {
-	return n.taskView(n.openView(ctx, app, false, (*replica.Replica).LongView))
-}
-
-// StaleView returns a view of the local replica without contacting other nodes, together with an
-// upper bound on the age of the data. The age is 0 if the partition has no other replica, and
-// negative if it is unknown. It waits while a move has fenced the application. Possible error codes
-// are NotFound, NotHere and NoQuorum.
-func (n *Node) StaleView(ctx context.Context, app entity.AppID) (*storage.View, time.Duration, error) {
-	var age time.Duration
-	view, err := n.readerView(ctx, app, true, func(r *replica.Replica) (*storage.View, error) {
-		r.RecordStaleRead()
-		age = r.Age() // Read the age before opening the view, so that the view's data is never older than reported.
-		return r.View()
-	})
-	return view, age, err
-}
-
-// Version returns the version of app that a read with ctx would observe. Callers use it to validate
-// caches. Cached principals and management records remain valid while Version.Principals is
-// unchanged, and cached permissions remain valid while Version.Grants is unchanged. Version returns
-// the same errors as [Node.View].
-//
-// For the management application, Version does not contact other nodes if the local replica was
-// recently confirmed to be up to date. The result may therefore omit changes that have not been
-// acknowledged yet.
-func (n *Node) Version(ctx context.Context, app entity.AppID) (entity.Version, error) {
-	if app == entity.Management {
-		if r := n.replicas.System(); r != nil && r.Recent(entity.FreshnessOf(ctx).Since) {
-			return r.Machine().Version(app), nil
-		}
-	}
-	var version entity.Version
-	err := n.withResidence(ctx, app, false, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
-		version = r.Machine().Version(app)
-		return wanted.matches(r.Machine().Residences()[app]), nil
-	})
-	return version, err
-}
 
 // scheduleMarkers periodically creates a marker (a checkpoint that allows log truncation) for each
 // partition that needs one. The markers are created concurrently so that they share one flush of

@@ -98,7 +98,7 @@ func (n *Node) openPartitions(ctx context.Context, table []entity.Placement, rep
 	if len(list) == 0 {
 		return nil
 	}
-	return n.proposeSystem(ctx, command.OpenPartitions{Partitions: list})
+	return n.router.ProposeSystem(ctx, command.OpenPartitions{Partitions: list})
 }
 
 // Restriction specifies why a partition receives no new applications. The zero value means that it

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -23,7 +24,7 @@ import (
 // of removed members share a request ID. The state machine applies the first and ignores the others
 // as duplicates. Their callers find that their member still exists, and repeat the check.
 func (n *Node) removeMember(ctx context.Context, id entity.NodeID, force bool) error {
-	ctx, cancel := withMaxTimeout(ctx, n.cfg.ProposeTimeout)
+	ctx, cancel := router.WithMaxTimeout(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
 	for {
 		if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
@@ -39,7 +40,7 @@ func (n *Node) removeMember(ctx context.Context, id entity.NodeID, force bool) e
 		if err := n.checkMajorities(ctx, members, id); err != nil {
 			return err
 		}
-		out, err := n.proposeIn(ctx, entity.System, command.Command{
+		out, err := n.router.ProposeIn(ctx, entity.System, command.Command{
 			Request: n.removalRequestID(members), App: entity.Management, Op: command.SetMemberState{ID: id, State: entity.Removed},
 		})
 		if err != nil {

@@ -301,7 +301,7 @@ func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entit
 	if state == entity.Removed {
 		return n.removeMember(ctx, id, force)
 	}
-	return n.proposeSystem(ctx, command.SetMemberState{ID: id, State: state})
+	return n.router.ProposeSystem(ctx, command.SetMemberState{ID: id, State: state})
 }
 
 // Members returns the cluster members that have not been removed, according to the local member

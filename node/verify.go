@@ -6,7 +6,6 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/verifier"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -42,8 +41,4 @@ func (h verifyHost) Status(ctx context.Context) (verifier.Status, error) {
 
 func (h verifyHost) RejectDirectory(cause string) {
 	h.n.reject(newRejection(Corrupt, "its replica of the system partition has bad data (%s)", cause))
-}
-
-func (h verifyHost) ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
-	return h.n.proposeIn(ctx, p, cmd)
 }

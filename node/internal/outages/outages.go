@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -22,17 +23,12 @@ import (
 // cluster was stopped, they include that time, and the other members are probably starting as well.
 const startupGrace = 30 * time.Second
 
-// Host is the interface through which a [Tracker] accesses its node.
-type Host interface {
-	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
-	ProposeSystem(ctx context.Context, op command.Op) error
-}
-
 // Config configures a [Tracker].
 type Config struct {
 	Replicas    *replica.Set
 	Tables      *systables.Reader
 	Members     *membership.Tracker
+	Router      *router.Router
 	Log         *slog.Logger
 	Started     time.Time     // time at which the node started
 	LogInterval time.Duration // interval at which [Tracker.Run] checks for outages
@@ -42,15 +38,14 @@ type Config struct {
 // the goroutine that manages the cluster may call the other methods.
 type Tracker struct {
 	cfg           Config
-	host          Host
 	peerResponded sync.Map // maps the ID of each peer to the time of its last response to a poll
 	// seenDown holds the outages that this node observes as the leader of the system partition.
 	seenDown map[entity.NodeID]outage
 }
 
 // New returns a Tracker. Call [Tracker.Run] to start logging.
-func New(cfg Config, host Host) *Tracker {
-	return &Tracker{cfg: cfg, host: host, seenDown: map[entity.NodeID]outage{}}
+func New(cfg Config) *Tracker {
+	return &Tracker{cfg: cfg, seenDown: map[entity.NodeID]outage{}}
 }
 
 // RecordResponse records that a peer has just responded to a poll.
@@ -90,7 +85,7 @@ func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReport
 			op.Since = t.seenDown[m.ID].start.UnixMilli()
 		}
 		if (op.Since == 0) != (m.DownSince == 0) {
-			err = errors.Join(err, t.host.ProposeSystem(ctx, op))
+			err = errors.Join(err, t.cfg.Router.ProposeSystem(ctx, op))
 		}
 	}
 	return err

@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -42,10 +43,6 @@ const (
 type Host interface {
 	// Status collects the reports of all members.
 	Status(context.Context) (Status, error)
-	// ProposeIn replicates cmd in partition p.
-	ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error)
-	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
-	ProposeSystem(ctx context.Context, op command.Op) error
 }
 
 // Status describes the replicas of all partitions, according to the members' reports.
@@ -62,6 +59,7 @@ type Config struct {
 	Replicas *replica.Set
 	Tables   *systables.Reader
 	Members  *membership.Tracker
+	Router   *router.Router
 	Links    *links.Set
 	Store    *storage.Store
 	Log      *slog.Logger
@@ -122,7 +120,7 @@ func (v *Verifier) compare(ctx context.Context, p entity.Partition) (*comparison
 	}
 	c := &comparison{before: before, replicas: pl.Replicas, digests: make([]ReplicaDigest, len(pl.Replicas))}
 	q := rpc.Digest{Partition: p, Checksum: entity.NewID()}
-	_, err = v.host.ProposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
+	_, err = v.cfg.Router.ProposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +201,7 @@ func (v *Verifier) storeRecord(ctx context.Context, c *comparison) error {
 			v.cfg.Log.Error("replicas differ", "partition", record.Partition, "index", record.Index, "noMajority", record.NoMajority, "digests", c.digests)
 		}
 		record.Time = time.Now().UnixMilli()
-		if err := v.host.ProposeSystem(ctx, command.PutVerification{Record: record}); !fault.Is(err, fault.Conflict) {
+		if err := v.cfg.Router.ProposeSystem(ctx, command.PutVerification{Record: record}); !fault.Is(err, fault.Conflict) {
 			return err
 		}
 	}

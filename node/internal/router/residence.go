@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"cmp"
@@ -28,35 +28,35 @@ type cachedRoute struct {
 	version uint64
 }
 
-// partitionOf returns the partition that stores app. It returns a NotFound error if the application
+// PartitionOf returns the partition that stores app. It returns a NotFound error if the application
 // does not exist, and a NoQuorum error if the system partition is unavailable.
-func (n *Node) partitionOf(ctx context.Context, app entity.AppID) (entity.Partition, error) {
-	route, err := n.routeOf(ctx, app)
+func (rt *Router) PartitionOf(ctx context.Context, app entity.AppID) (entity.Partition, error) {
+	route, err := rt.routeOf(ctx, app)
 	return route.Partition, err
 }
 
-func (n *Node) routeOf(ctx context.Context, app entity.AppID) (tables.Route, error) {
+func (rt *Router) routeOf(ctx context.Context, app entity.AppID) (tables.Route, error) {
 	if app <= entity.Management {
 		return tables.Route{Partition: entity.System}, nil
 	}
-	system := n.replicas.System()
+	system := rt.cfg.Replicas.System()
 	version := system.Machine().Version(entity.Management).Principals
-	stored, _ := n.routes.Load(app)
+	stored, _ := rt.routes.Load(app)
 	cached, known := stored.(cachedRoute)
 	if known && cached.version == version {
 		return cached.Route, nil
 	}
-	route, found, err := n.tables.Route(app)
+	route, found, err := rt.cfg.Tables.Route(app)
 	if known && !found { // The replica is installing a snapshot, or the application has been purged.
 		return cached.Route, nil
 	}
 	// The application may have been created recently, so wait for the local replica of the system
 	// partition to catch up, and check again.
 	if err == nil && !found {
-		if err := system.AwaitWithin(ctx, n.cfg.ReadTimeout, entity.FreshnessOf(ctx).Since); err != nil {
+		if err := system.AwaitWithin(ctx, rt.cfg.ReadTimeout, entity.FreshnessOf(ctx).Since); err != nil {
 			return route, err
 		}
-		route, found, err = n.tables.Route(app)
+		route, found, err = rt.cfg.Tables.Route(app)
 	}
 	if err != nil {
 		return route, fmt.Errorf("find partition of application %d: %w", app, err)
@@ -64,45 +64,46 @@ func (n *Node) routeOf(ctx context.Context, app entity.AppID) (tables.Route, err
 	if !found {
 		return route, fault.New(fault.NotFound, "application %d does not exist", app)
 	}
-	n.routes.Store(app, cachedRoute{route, version})
+	rt.routes.Store(app, cachedRoute{route, version})
 	return route, nil
 }
 
 // awaitMove waits before a retry, and brings the routes up to date. It reports whether ctx allows
 // the retry.
-func (n *Node) awaitMove(ctx context.Context, retries int) bool {
-	return backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) && n.replicas.System().Await(ctx, time.Now()) == nil
+func (rt *Router) awaitMove(ctx context.Context, retries int) bool {
+	return backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) && rt.cfg.Replicas.System().Await(ctx, time.Now()) == nil
 }
 
 func errMoving() error {
 	return fault.New(fault.NoQuorum, "the application is being moved to another partition; try again")
 }
 
-// proposeToResidence proposes cmd in the partition that serves its application.
+// ProposeUnpublished proposes cmd in the partition that serves its application. Unlike
+// [Router.Propose], it does not wait for other nodes to observe a change to the registry.
 //
 // The deduplication window does not move. A command therefore changes partitions only if its
 // partition reports [command.ErrMoved] after the route has changed. The fence is permanent by then,
 // so no earlier try of the same request has been or will be applied there.
-func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (command.Outcome, error) {
-	route, err := n.routeOf(ctx, cmd.App)
+func (rt *Router) ProposeUnpublished(ctx context.Context, cmd command.Command) (command.Outcome, error) {
+	route, err := rt.routeOf(ctx, cmd.App)
 	if err != nil {
 		return command.Outcome{}, err
 	}
 	if cmd.Request == (command.RequestID{}) {
 		cmd.Request = command.RequestID(entity.NewID())
 	}
-	ctx, cancel := withMaxTimeout(ctx, n.cfg.ProposeTimeout)
+	ctx, cancel := WithMaxTimeout(ctx, rt.cfg.ProposeTimeout)
 	defer cancel()
 	p := cmp.Or(cmd.FirstPartition, route.Partition)
 	routed := p // The local route may be older than FirstPartition.
 	for {
-		out, err := n.proposeForRequest(ctx, p, route, cmd)
+		out, err := rt.proposeForRequest(ctx, p, route, cmd)
 		if err != nil || !out.IsMoved() {
 			return out, err
 		}
 		if routed != p {
 			p = routed
-		} else if route, err = n.awaitResidence(ctx, cmd.App, p); err != nil {
+		} else if route, err = rt.awaitResidence(ctx, cmd.App, p); err != nil {
 			return command.Outcome{}, err
 		}
 		routed = route.Partition
@@ -111,13 +112,13 @@ func (n *Node) proposeToResidence(ctx context.Context, cmd command.Command) (com
 
 // awaitResidence waits until an application is active in partition p or is routed elsewhere, and
 // returns its route. It polls with an empty command, because a rejected command is also replicated.
-func (n *Node) awaitResidence(ctx context.Context, app entity.AppID, p entity.Partition) (tables.Route, error) {
-	for retries := 0; n.awaitMove(ctx, retries); retries++ {
-		route, err := n.routeOf(ctx, app)
+func (rt *Router) awaitResidence(ctx context.Context, app entity.AppID, p entity.Partition) (tables.Route, error) {
+	for retries := 0; rt.awaitMove(ctx, retries); retries++ {
+		route, err := rt.routeOf(ctx, app)
 		if err != nil || route.Partition != p {
 			return route, err
 		}
-		if out, err := n.proposeIn(ctx, p, command.Command{App: app, Op: command.TermStart{}}); err != nil || !out.IsMoved() {
+		if out, err := rt.ProposeIn(ctx, p, command.Command{App: app, Op: command.TermStart{}}); err != nil || !out.IsMoved() {
 			return route, err
 		}
 	}
@@ -128,45 +129,45 @@ func (n *Node) awaitResidence(ctx context.Context, app entity.AppID, p entity.Pa
 // meets the freshness requirement in ctx. While read reports that the replica does not serve the
 // route, withResidence waits and repeats the call. Possible error codes are NotFound, NotHere,
 // NoQuorum and Stopping.
-func (n *Node) withResidence(ctx context.Context, app entity.AppID, stale bool, read readFunc) error {
+func (rt *Router) withResidence(ctx context.Context, app entity.AppID, stale bool, read readFunc) error {
 	for retries := 0; ; retries++ {
-		route, err := n.routeOf(ctx, app)
+		route, err := rt.routeOf(ctx, app)
 		if err != nil {
 			return err
 		}
-		r := n.replicas.Running(route.Partition)
+		r := rt.cfg.Replicas.Running(route.Partition)
 		switch {
 		case r == nil:
-			return forApplication(n.readLeftBehind(ctx, app, route, stale, read), app)
+			return forApplication(rt.readLeftBehind(ctx, app, route, stale, read), app)
 		case retries > 0: // The fence or the activation can be more recent than the request.
 			err = r.Await(ctx, time.Now())
 		case !stale:
-			err = n.awaitFresh(ctx, r)
+			err = rt.awaitFresh(ctx, r)
 		}
 		served := false
 		if err == nil {
 			served, err = read(r, wantedCopy{route: route})
 		}
 		if served && app > entity.Management {
-			n.requestOf(ctx).Served(app, route.Partition, !stale && !entity.FreshnessOf(ctx).Stale)
+			rt.requestOf(ctx).Served(app, route.Partition, !stale && !entity.FreshnessOf(ctx).Stale)
 		}
 		if served || err != nil {
 			return forApplication(err, app)
 		}
 		if retries == 0 {
 			var cancel context.CancelFunc
-			ctx, cancel = withMaxTimeout(ctx, n.cfg.ProposeTimeout)
+			ctx, cancel = WithMaxTimeout(ctx, rt.cfg.ProposeTimeout)
 			defer cancel()
 		}
-		if !n.awaitMove(ctx, retries) {
+		if !rt.awaitMove(ctx, retries) {
 			return errMoving()
 		}
 	}
 }
 
-// openView opens a view in which app is active; see also [Node.readLeftBehind].
-func (n *Node) openView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (view *storage.View, err error) {
-	err = n.withResidence(ctx, app, stale, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
+// openView opens a view in which app is active; see also [Router.readLeftBehind].
+func (rt *Router) openView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (view *storage.View, err error) {
+	err = rt.withResidence(ctx, app, stale, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
 		v, err := open(r)
 		if err != nil {
 			return false, err
@@ -180,8 +181,8 @@ func (n *Node) openView(ctx context.Context, app entity.AppID, stale bool, open 
 	return view, err
 }
 
-// forApplication adds an application to a NotHere error, so that [Node.ForwardTargets] follows its
-// moves. It returns other errors unchanged.
+// forApplication adds an application to a NotHere error, so that [Router.ForwardTargets] follows
+// its moves. It returns other errors unchanged.
 func forApplication(err error, app entity.AppID) error {
 	if notHere, ok := errors.AsType[replica.NotHereError](err); ok {
 		notHere.App = app

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -42,9 +42,9 @@ func (noRequest) IsOriginFresh(context.Context) bool           { return false }
 func (noRequest) Origin(entity.AppID) (entity.Partition, bool) { return entity.System, false }
 func (noRequest) Retract(entity.AppID) bool                    { return false }
 
-func (n *Node) requestOf(ctx context.Context) Request {
-	if n.cfg.RequestOf != nil {
-		if req := n.cfg.RequestOf(ctx); req != nil {
+func (rt *Router) requestOf(ctx context.Context) Request {
+	if rt.cfg.RequestOf != nil {
+		if req := rt.cfg.RequestOf(ctx); req != nil {
 			return req
 		}
 	}
@@ -52,13 +52,13 @@ func (n *Node) requestOf(ctx context.Context) Request {
 }
 
 // proposeForRequest proposes cmd in partition p, unless the request should be forwarded instead.
-func (n *Node) proposeForRequest(ctx context.Context, p entity.Partition, route tables.Route, cmd command.Command) (command.Outcome, error) {
-	req := n.requestOf(ctx)
-	if route.Attempt != 0 && p == route.Partition && n.replicas.Running(p) == nil && req.Retract(cmd.App) {
+func (rt *Router) proposeForRequest(ctx context.Context, p entity.Partition, route tables.Route, cmd command.Command) (command.Outcome, error) {
+	req := rt.requestOf(ctx)
+	if route.Attempt != 0 && p == route.Partition && rt.cfg.Replicas.Running(p) == nil && req.Retract(cmd.App) {
 		return command.Outcome{}, forApplication(replica.NotHere(p), cmd.App)
 	}
 	req.AddEffects(1)
-	out, err := n.proposeIn(ctx, p, cmd)
+	out, err := rt.ProposeIn(ctx, p, cmd)
 	unapplied := out.IsMoved() || len(out.Unvalidated)+len(out.Unhooked) > 0
 	// Extending the lifetime of a journal is harmless to repeat.
 	if unapplied || out.Conflict != nil || cmd.Kind() == command.KindKeepChanges {
@@ -89,16 +89,16 @@ type readFunc func(*replica.Replica, wantedCopy) (bool, error)
 // readLeftBehind handles a read of an application that has no local replica. It returns a NotHere
 // error unless the request must finish on this node. Such a request reads the fenced copy, or gets
 // a NoQuorum error, because NotHere would tell the client that the request has had no effect.
-func (n *Node) readLeftBehind(ctx context.Context, app entity.AppID, route tables.Route, stale bool, read readFunc) error {
-	req := n.requestOf(ctx)
+func (rt *Router) readLeftBehind(ctx context.Context, app entity.AppID, route tables.Route, stale bool, read readFunc) error {
+	req := rt.requestOf(ctx)
 	p, ok := req.Origin(app)
 	if !ok || route.Attempt == 0 || req.Retract(app) {
 		return replica.NotHere(route.Partition)
 	}
-	if r := n.replicas.Running(p); r != nil && p != entity.System && (stale || entity.FreshnessOf(ctx).Stale || req.IsOriginFresh(ctx)) {
+	if r := rt.cfg.Replicas.Running(p); r != nil && p != entity.System && (stale || entity.FreshnessOf(ctx).Stale || req.IsOriginFresh(ctx)) {
 		wanted := wantedCopy{route, true}
 		served, err := read(r, wanted)
-		if !served && err == nil && r.AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()) == nil {
+		if !served && err == nil && r.AwaitWithin(ctx, rt.cfg.ReadTimeout, time.Now()) == nil {
 			served, err = read(r, wanted) // The replica may not have applied the fence before.
 		}
 		if served || err != nil && !fault.Is(err, fault.NoReplica) {
@@ -106,24 +106,4 @@ func (n *Node) readLeftBehind(ctx context.Context, app entity.AppID, route table
 		}
 	}
 	return errMoving()
-}
-
-// FirstPartition returns the partition to which this node routes an application, or 0 if it is
-// unknown. It is meant for [command.Command.FirstPartition].
-func (n *Node) FirstPartition(ctx context.Context, app entity.AppID) entity.Partition {
-	p, _ := n.partitionOf(ctx, app) // The proposal reports the error.
-	return p
-}
-
-// SyncRoutes waits briefly for this node to learn of all moves that have switched.
-func (n *Node) SyncRoutes(ctx context.Context) {
-	_ = n.serveSyncRegistry(ctx) // Without a quorum, the known routes are the best guess.
-}
-
-// Residences returns the immutable residence records of the local replica of p, if there is one.
-func (n *Node) Residences(p entity.Partition) map[entity.AppID]entity.Residence {
-	if r := n.replicas.Running(p); r != nil {
-		return r.Machine().Residences()
-	}
-	return nil
 }
