@@ -267,8 +267,8 @@ func (n *Node) checkBackupSpace() error {
 // fails when half of the reserve is left.
 func (n *Node) spoolIntoReserve(ctx context.Context, r *replica.Replica, since time.Time) (rpc.SpoolReader, error) {
 	// The empty cluster of a node that lost its disk must not write to its former cluster's store.
-	if r := n.rejections.own.Load(); r != nil {
-		return rpc.SpoolReader{}, r
+	if err := n.guard.Err(); err != nil {
+		return rpc.SpoolReader{}, err
 	}
 	dir := fmt.Sprintf("backup-%d-%d", r.Partition(), n.backups.spools.Add(1))
 	return r.Spool(ctx, since, n.store.FS().PathJoin(n.store.SpoolDir(), dir))

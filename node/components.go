@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/clock"
+	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
@@ -29,6 +30,11 @@ func (n *Node) createComponents() {
 	})
 	n.members = membership.New(membership.Config{Store: n.store, Replicas: n.replicas, Tables: n.tables, Log: n.log})
 	n.links = links.New(links.Config{Replicas: n.replicas, Tables: n.tables, Members: n.members, Log: n.log, Failures: n.counters.linkFailures})
+	n.guard = datadir.New(datadir.Config{
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Log: n.log,
+		WorkCtx: n.workCtx, Work: &n.work,
+		Interval: n.cfg.interval, Formed: n.formed.Load, SetStopping: func() { n.stopping.Store(true) }, Halt: n.halt,
+	})
 	n.clock = clock.New(clock.Config{Store: n.store, Replicas: n.replicas, Members: n.members, Started: n.started, Offset: n.cfg.ClockOffset})
 	n.disk = diskspace.New(diskspace.Config{
 		Store: n.store, Members: n.members, Log: n.log,
@@ -54,7 +60,7 @@ func (n *Node) createComponents() {
 		Interval: n.cfg.VerifyEvery,
 	}, verifyHost{host})
 	n.integrity = integrity.New(integrity.Config{
-		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Log: n.log,
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, DataDir: n.guard, Log: n.log,
 	}, verifyHost{host})
 	n.repairer = repairer.New(repairer.Config{
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Log: n.log,

@@ -125,7 +125,7 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 	out.Gauge("trellis_cluster_zone_at_risk", "1 if zones are set and the loss of one zone would leave a partition without a majority, otherwise 0.", toFloat(n.zoneAtRisk.Load()))
 	out.Gauge("trellis_clock_disagrees", "1 while this node's clock does not agree with a majority of the nodes within a minute, otherwise 0.", toFloat(n.clock.Status().Problem() != ""))
 	out.Gauge("trellis_tasks_suspended", "1 while this node runs no background tasks, because of its clock or because its membership is not confirmed, otherwise 0.", toFloat(n.Suspended()))
-	faults := n.diskFaults()
+	faults := n.guard.PeerFaults()
 	if members, err := n.Members(); err == nil {
 		for _, m := range members {
 			out.Gauge("trellis_cluster_member_up", "1 if gossip reports the member as alive, otherwise 0.", toFloat(m.Alive), "node", string(m.ID))

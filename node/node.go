@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/clock"
+	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/internal/integrity"
@@ -78,8 +79,6 @@ type Node struct {
 	peerHealth sync.Map    // maps the ID of each peer that responded to the last poll to its health
 	slowDisk   atomic.Bool // see [health.SlowDisk]
 
-	rollback   rollbackGuard
-	rejections rejections
 	zoneAtRisk atomic.Bool // whether the loss of a zone would stop a partition; set by measureLoop
 
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
@@ -91,6 +90,7 @@ type Node struct {
 	links     *links.Set
 	router    *router.Router
 	mover     *mover.Mover
+	guard     *datadir.Guard
 	tasks     *tasks.Runner
 	archiver  *archiver.Archiver // nil if Config.Archive is nil
 	verifier  *verifier.Verifier
@@ -138,7 +138,7 @@ type Node struct {
 //
 // Start returns a Corrupt error if the data directory is rejected; see [DiskFault].
 func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
-	defer func() { err = asRejection(err) }()
+	defer func() { err = datadir.AsRejection(err) }()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -154,7 +154,6 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.movedForWeight = map[entity.Partition]time.Time{}
 	n.replacedFailed = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
-	n.rollback.newRun = make(chan struct{}, 1)
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
 	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
@@ -168,12 +167,12 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, errors.Join(fmt.Errorf("open data directory: %w", err), store.Close())
 	}
 	n.store = store
+	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	n.createComponents()
 	if cfg.Archive != nil {
 		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.replicas, n.tables, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
 	_ = n.disk.Measure() // n.disk.Run repeats the measurement and logs a failure.
-	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	// Start the watchdogs for a hung disk and for slow commands before opening the replicas,
 	// because replaying the log can be slow.
 	n.work.Go(func() { n.watchDisk(n.workCtx) })
@@ -186,7 +185,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	tc.Protocol = n.Protocol
 	tc.ClockJump = n.clock.Jump
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
-		err = errors.Join(n.loadRejection(), n.loadShare())
+		err = errors.Join(n.guard.LoadRejection(), n.loadShare())
 	}
 	if err == nil {
 		err = n.resumeApplies(ctx)
@@ -195,7 +194,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		err = n.connect(ctx)
 	}
 	if err == nil {
-		err = n.checkDirectory(ctx)
+		err = n.guard.Check(ctx)
 	}
 	if err == nil {
 		err = n.startReplicas(ctx)
@@ -204,12 +203,12 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		n.stopWorkers()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), n.closeStore())
 	}
-	n.awaitFormerCluster(ctx)
+	n.guard.AwaitFormerCluster(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	jobs := []func(context.Context){
 		n.watchHealth, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
-		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run, n.fenceLoop,
+		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run, n.guard.RunFence,
 	}
 	for _, job := range jobs {
 		n.work.Go(func() { job(n.workCtx) })
@@ -228,7 +227,7 @@ func (n *Node) connect(ctx context.Context) error {
 		var err error
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
-			Verify: n.compareGenerations, OnOtherCluster: n.onOtherCluster,
+			Verify: n.guard.CompareGenerations, OnOtherCluster: n.guard.OnOtherCluster,
 			Secret: n.cfg.Secret, SecondarySecret: n.cfg.SecondarySecret, TLS: n.cfg.tlsFiles(), Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
 		})
 		if err != nil {
@@ -525,7 +524,7 @@ func (n *Node) closeStore() error {
 	if n.rpc != nil {
 		n.rpc.Wait()
 	}
-	n.rollback.advancing.Wait()
+	n.guard.Wait()
 	n.replaying.Wait()
 	return n.store.Close()
 }

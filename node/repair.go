@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/repairer"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -73,31 +72,6 @@ func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
 	old := n.replicas.Get(p)
 	n.replicas.Put(p, nil)
 	return true, old.Close()
-}
-
-// isFenced reports whether a node must not connect, and must stop at its next handshake. After a
-// repair of the system partition, the lost nodes can be a majority of the old group, which would
-// consider itself the cluster. The tables do not distinguish them, so from then on this applies to
-// every removed node that has left the placement of the system partition.
-func (n *Node) isFenced(id entity.NodeID) bool {
-	table, err := n.tables.Placements()
-	if err != nil || len(table) == 0 || table[entity.System].Repair.Number == 0 {
-		return false
-	}
-	_, placed := table[entity.System].Replica(id)
-	return !placed && n.tables.WasRemoved(id)
-}
-
-// fenceLoop dials the fenced nodes that are running, until ctx is canceled. A node that was only
-// paused or disconnected still has its connections, so it may not start a handshake itself.
-func (n *Node) fenceLoop(ctx context.Context) {
-	for n.gossip != nil && backoff.Sleep(ctx, time.Second) {
-		for _, p := range n.gossip.Peers() {
-			if n.isFenced(p.ID) {
-				n.handshake(ctx, p.ClusterAddr)
-			}
-		}
-	}
 }
 
 // repairHost adapts a Node to the [repairer.Host] interface.

@@ -8,11 +8,23 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/clock"
+	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// DiskFault is the reason why a node has rejected its data directory.
+type DiskFault = datadir.DiskFault
+
+// These are the faults that a [Report] can contain; package datadir describes them.
+const (
+	RolledBack         = datadir.RolledBack
+	Corrupt            = datadir.Corrupt
+	OtherCluster       = datadir.OtherCluster
+	RepairedSeparately = datadir.RepairedSeparately
 )
 
 // Report describes the status of a node for operators and for the leader of the system partition.
@@ -75,7 +87,7 @@ func (n *Node) Report() Report {
 		Loads:       n.load.Loads(),
 		WriteLoads:  n.load.WriteLoads(),
 		Unreachable: n.links.UnreachablePeers(),
-		DiskFaults:  n.diskFaults(),
+		DiskFaults:  n.guard.PeerFaults(),
 		Corrupt:     n.store.Corrupt(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),

@@ -38,7 +38,3 @@ func (h verifyHost) Status(ctx context.Context) (verifier.Status, error) {
 	s, err := h.n.ClusterStatus(ctx)
 	return verifier.Status{Placements: s.Placements, Verifications: s.Verifications, HealthyReplicas: s.healthyReplicas}, err
 }
-
-func (h verifyHost) RejectDirectory(cause string) {
-	h.n.reject(newRejection(Corrupt, "its replica of the system partition has bad data (%s)", cause))
-}

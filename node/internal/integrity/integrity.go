@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/systables"
@@ -27,8 +28,6 @@ const checkInterval = 500 * time.Millisecond
 type Host interface {
 	// Status collects the reports of all members.
 	Status(context.Context) (verifier.Status, error)
-	// RejectDirectory halts the node, and keeps it from starting on its data directory again.
-	RejectDirectory(cause string)
 	// Stopping reports whether the node is shutting down or has halted.
 	Stopping() bool
 }
@@ -38,6 +37,7 @@ type Config struct {
 	Replicas *replica.Set
 	Tables   *systables.Reader
 	Members  *membership.Tracker
+	DataDir  *datadir.Guard
 	Store    *storage.Store
 	Log      *slog.Logger
 }
@@ -133,7 +133,7 @@ func (g *Guard) stopBadReplica(r *replica.Replica, f replica.Failure) error {
 	if r.Partition() != entity.System {
 		return r.Fail(f)
 	}
-	g.host.RejectDirectory(f.Error)
+	g.cfg.DataDir.RejectCorrupt(f.Error)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"context"
@@ -27,15 +27,8 @@ const generationInterval = time.Second
 var errRolledBack = newRejection(RolledBack, "it is an old copy, because another node has seen a later state of it")
 
 // fenceGeneration is the generation that a node claims to have seen of a fenced node; see
-// [Node.isFenced]. No history contains it, so a node of release 0.3 also stops.
+// [Guard.isFenced]. No history contains it, so a node of release 0.3 also stops.
 var fenceGeneration = storage.Generation{Count: math.MaxUint64}
-
-// rollbackGuard is the state of a node's rollback detection.
-type rollbackGuard struct {
-	newRun chan struct{} // signals that a peer has restarted; has a capacity of one
-	// advancing tracks advanceGenerations separately from Node.work, because a hung disk blocks it.
-	advancing sync.WaitGroup
-}
 
 // exchange sends a value of fixed size, and returns the value that the other end has sent.
 func exchange[T any](conn io.ReadWriter, sent T) (received T, err error) {
@@ -45,24 +38,24 @@ func exchange[T any](conn io.ReadWriter, sent T) (received T, err error) {
 	return received, err
 }
 
-// compareGenerations implements [peer.Config.Verify]. It fails if the data directory of either node
+// CompareGenerations implements [peer.Config.Verify]. It fails if the data directory of either node
 // is rejected. Each node checks its own history, because a copy of that history could be outdated
 // when it arrives.
-func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
-	g := n.store.Generations()
-	seen := g.Peer(id)
-	if n.isFenced(id) {
+func (g *Guard) CompareGenerations(conn io.ReadWriter, id entity.NodeID) error {
+	generations := g.cfg.Store.Generations()
+	seen := generations.Peer(id)
+	if g.isFenced(id) {
 		seen = fenceGeneration
 	}
-	remote, err := exchange(conn, struct{ Sender, Receiver storage.Generation }{g.Current(), seen})
+	remote, err := exchange(conn, struct{ Sender, Receiver storage.Generation }{generations.Current(), seen})
 	if err != nil {
 		return err
 	}
 	if remote.Receiver != fenceGeneration {
-		g.Check(remote.Receiver)
+		generations.Check(remote.Receiver)
 	}
-	own, code := n.rejections.own.Load(), 0
-	if own == nil && g.IsRolledBack() {
+	own, code := g.own.Load(), 0
+	if own == nil && generations.IsRolledBack() {
 		own = errRolledBack
 	}
 	if own != nil {
@@ -71,32 +64,32 @@ func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 	remoteCode, err := exchange(conn, byte(code))
 	switch {
 	case own != nil:
-		n.reject(own)
+		g.reject(own)
 		return own
 	case err != nil:
 		return err
 	case remoteCode != 0:
 		f := diskFaultCodes[min(int(remoteCode), len(diskFaultCodes)-1)]
-		if _, known := n.rejections.peers.Swap(id, f); !known {
-			n.log.Error("node has rejected its data directory", "node", id, "reason", f)
+		if _, known := g.peers.Swap(id, f); !known {
+			g.cfg.Log.Error("node has rejected its data directory", "node", id, "reason", f)
 		}
 		return fmt.Errorf("node %s has rejected its data directory", id)
 	case remote.Receiver == fenceGeneration && seen == fenceGeneration:
-		if _, known := n.rejections.peers.Swap(id, RepairedSeparately); !known {
-			n.log.Error("another part of this cluster was repaired separately; stop the nodes of one part", "node", id)
+		if _, known := g.peers.Swap(id, RepairedSeparately); !known {
+			g.cfg.Log.Error("another part of this cluster was repaired separately; stop the nodes of one part", "node", id)
 		}
 		return fmt.Errorf("node %s was repaired separately", id)
 	case remote.Receiver == fenceGeneration:
 		removed := newRejection(fencedOff, "node %s reports that this node was removed, and that the system partition was repaired", id)
-		n.reject(removed)
+		g.reject(removed)
 		return removed
 	case seen == fenceGeneration:
 		return fmt.Errorf("node %s was removed", id)
 	}
-	n.rejections.peers.Delete(id)
-	if g.Observe(id, remote.Sender) {
+	g.peers.Delete(id)
+	if generations.Observe(id, remote.Sender) {
 		select {
-		case n.rollback.newRun <- struct{}{}:
+		case g.newRun <- struct{}{}:
 		default:
 		}
 	}
@@ -104,18 +97,18 @@ func (n *Node) compareGenerations(conn io.ReadWriter, id entity.NodeID) error {
 }
 
 // handshake connects to the node at addr, only in order to compare generations.
-func (n *Node) handshake(ctx context.Context, addr string) {
+func (g *Guard) handshake(ctx context.Context, addr string) {
 	ctx, cancel := context.WithTimeout(ctx, links.DialTimeout)
 	defer cancel()
-	if conn, err := n.network.Dial(ctx, addr, peer.StreamRPC); err == nil {
+	if conn, err := g.cfg.Links.Network().Dial(ctx, addr, peer.StreamRPC); err == nil {
 		conn.Close()
 	}
 }
 
 // dialMembers attempts a handshake at the addresses in the member table and at those that gossip
 // discovers, because an old copy of the table lacks later members and address changes.
-func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
-	cluster := n.store.Identity().Cluster
+func (g *Guard) dialMembers(ctx context.Context, members []entity.Member) {
+	cluster := g.cfg.Store.Identity().Cluster
 	if cluster.IsZero() {
 		return
 	}
@@ -123,11 +116,11 @@ func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
 	defer dials.Wait()
 	dialed := map[string]bool{}
 	dial := func(id entity.NodeID, addr string) {
-		if id == n.ID() || dialed[addr] {
+		if id == g.cfg.Members.Self() || dialed[addr] {
 			return
 		}
 		dialed[addr] = true
-		dials.Go(func() { n.handshake(ctx, addr) })
+		dials.Go(func() { g.handshake(ctx, addr) })
 	}
 	for _, m := range members {
 		if m.State != entity.Removed {
@@ -135,11 +128,11 @@ func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
 		}
 	}
 	select {
-	case <-n.gossip.Seeded():
+	case <-g.cfg.Members.Gossip().Seeded():
 	case <-time.After(links.DialTimeout):
 	case <-ctx.Done():
 	}
-	for _, p := range n.gossip.Peers() {
+	for _, p := range g.cfg.Members.Gossip().Peers() {
 		if p.Cluster == cluster {
 			dial(p.ID, p.ClusterAddr)
 		}
@@ -149,29 +142,29 @@ func (n *Node) dialMembers(ctx context.Context, members []entity.Member) {
 // startGenerations starts a new generation and announces it. The node has announced the zero
 // generation until now, because a peer that recorded the run of a copy would reject the original
 // directory.
-func (n *Node) startGenerations(members []entity.Member) {
-	_ = n.store.Generations().Advance() // advanceGenerations retries, and logs a failure.
-	n.rollback.advancing.Go(func() { n.advanceGenerations(n.workCtx) })
-	n.work.Go(func() { n.dialMembers(n.workCtx, members) })
+func (g *Guard) startGenerations(members []entity.Member) {
+	_ = g.cfg.Store.Generations().Advance() // advanceGenerations retries, and logs a failure.
+	g.advancing.Go(func() { g.advanceGenerations(g.cfg.WorkCtx) })
+	g.cfg.Work.Go(func() { g.dialMembers(g.cfg.WorkCtx, members) })
 }
 
 // advanceGenerations advances this node's generation and saves those of its peers until ctx is
 // canceled. A failure is not fatal, because it only makes a rollback harder to detect.
-func (n *Node) advanceGenerations(ctx context.Context) {
+func (g *Guard) advanceGenerations(ctx context.Context) {
 	tick := time.NewTicker(generationInterval)
 	defer tick.Stop()
 	for failed := false; ctx.Err() == nil; {
 		select {
 		case <-tick.C:
-		case <-n.rollback.newRun:
+		case <-g.newRun:
 		case <-ctx.Done():
 		}
-		if system := n.replicas.System(); system != nil && system.Standalone() {
+		if system := g.cfg.Replicas.System(); system != nil && system.Standalone() {
 			continue
 		}
-		err := n.store.Generations().Advance()
+		err := g.cfg.Store.Generations().Advance()
 		if err != nil && !failed {
-			n.log.Warn("failed to advance the generation of the data directory; retrying", "error", err)
+			g.cfg.Log.Warn("failed to advance the generation of the data directory; retrying", "error", err)
 		}
 		failed = err != nil
 	}
