@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/archive"
@@ -88,7 +89,7 @@ func (n *Node) awaitLeaders(ctx context.Context) error {
 	}
 	led := map[entity.Partition]bool{}
 	for {
-		for _, report := range n.fetchReports(ctx, members) {
+		for _, report := range n.reports.Fetch(ctx, members) {
 			for _, s := range report.Partitions {
 				led[s.Partition] = led[s.Partition] || s.Ready && s.Leader != ""
 			}
@@ -102,7 +103,7 @@ func (n *Node) awaitLeaders(ctx context.Context) error {
 		if len(missing) == 0 {
 			return nil
 		}
-		if !backoff.Sleep(ctx, reconcileInterval) {
+		if !backoff.Sleep(ctx, manager.ReconcileInterval) {
 			return fault.New(fault.NoQuorum, `cannot start a backup without a leader for %s; see "trellis cluster status"`, strings.Join(missing, ", "))
 		}
 	}

@@ -9,11 +9,13 @@ import (
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
+	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/outages"
 	"github.com/trellisdb/trellis/node/internal/repairer"
 	"github.com/trellisdb/trellis/node/internal/router"
+	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 )
@@ -54,6 +56,13 @@ func (n *Node) createComponents() {
 		Replicas: n.replicas, Tables: n.tables, Members: n.members, Router: n.router, Log: n.log,
 		Started: n.started, LogInterval: n.cfg.interval(outageInterval),
 	})
+	n.reports = status.NewFetcher(status.Config{Members: n.members, Links: n.links, Local: n.Report})
+	n.manager = manager.New(manager.Config{
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Router: n.router, Outages: n.outages, Reports: n.reports, Log: n.log,
+		Partitions: n.cfg.Partitions, Replication: n.cfg.Replication, MaxProtocol: n.cfg.MaxProtocol, MinWeightBytes: n.cfg.MinWeightBytes,
+		ReplaceAfter: n.cfg.ReplaceAfter, RemoveAfter: n.cfg.RemoveAfter, ProposeTimeout: n.cfg.ProposeTimeout,
+		Started: n.started, ArchivesLogs: n.cfg.Archive != nil, HasRandomName: n.cfg.Name == "", Interval: n.cfg.interval,
+	})
 	n.load = load.New(load.Config{Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Log: n.log})
 	n.verifier = verifier.New(verifier.Config{
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Router: n.router, Log: n.log,
@@ -63,8 +72,8 @@ func (n *Node) createComponents() {
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, DataDir: n.guard, Log: n.log,
 	}, verifyHost{host})
 	n.repairer = repairer.New(repairer.Config{
-		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Log: n.log,
-		Dir: n.cfg.Storage.Dir, Poll: n.cfg.interval(reconcileInterval), MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Manager: n.manager, Log: n.log,
+		Dir: n.cfg.Storage.Dir, Poll: n.cfg.interval(manager.ReconcileInterval), MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,
 	}, repairHost{host})
 }
 

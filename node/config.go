@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/internal/seal"
 	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/node/internal/gossip"
+	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -170,16 +171,16 @@ func (c *Config) validate() error {
 		return fmt.Errorf("node: EntryBytes must be positive (got %d)", c.EntryBytes)
 	case c.LargeSlots < 1:
 		return fmt.Errorf("node: LargeSlots must be positive (got %d)", c.LargeSlots)
-	case c.Expect < 1 || c.Expect > systemVoters:
-		return fmt.Errorf("node: expected node count must be between 1 and %d (got %d)", systemVoters, c.Expect)
+	case c.Expect < 1 || c.Expect > manager.SystemVoters:
+		return fmt.Errorf("node: expected node count must be between 1 and %d (got %d)", manager.SystemVoters, c.Expect)
 	case (c.Expect > 1 || len(c.Join) > 0) && len(c.Secret) == 0:
 		return fmt.Errorf("node: a cluster secret is required to join other nodes")
 	case len(c.Secret) > 0 && len(c.Secret) < seal.MinKey:
 		return fmt.Errorf("node: cluster secret must be at least %d bytes long (got %d)", seal.MinKey, len(c.Secret))
 	case len(c.SecondarySecret) > 0 && len(c.SecondarySecret) < seal.MinKey:
 		return fmt.Errorf("node: secondary cluster secret must be at least %d bytes long (got %d)", seal.MinKey, len(c.SecondarySecret))
-	case c.Replication < 1 || c.Replication > systemVoters:
-		return fmt.Errorf("node: replication factor must be between 1 and %d (got %d)", systemVoters, c.Replication)
+	case c.Replication < 1 || c.Replication > manager.SystemVoters:
+		return fmt.Errorf("node: replication factor must be between 1 and %d (got %d)", manager.SystemVoters, c.Replication)
 	case c.ProposeTimeout <= 0:
 		return fmt.Errorf("node: ProposeTimeout must be positive (got %v)", c.ProposeTimeout)
 	case c.ReadTimeout <= 0:

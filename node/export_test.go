@@ -142,5 +142,5 @@ func (n *Node) RewritePlacement(ctx context.Context, p entity.Partition) error {
 		return err
 	}
 	pl.Version++
-	return n.setPlacements(ctx, []entity.Placement{pl})
+	return n.manager.SetPlacements(ctx, []entity.Placement{pl})
 }

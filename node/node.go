@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
+	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/outages"
@@ -30,6 +31,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/node/tasks"
@@ -37,6 +39,10 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
+
+// maxTransfers limits a node's concurrent leadership transfers to preferred replicas. Each one
+// needs several new connections, and causes an election if they are not ready in time.
+const maxTransfers = 2
 
 // Node hosts partition replicas. Its methods are safe for concurrent use.
 type Node struct {
@@ -91,6 +97,8 @@ type Node struct {
 	router    *router.Router
 	mover     *mover.Mover
 	guard     *datadir.Guard
+	reports   *status.Fetcher
+	manager   *manager.Manager
 	tasks     *tasks.Runner
 	archiver  *archiver.Archiver // nil if Config.Archive is nil
 	verifier  *verifier.Verifier
@@ -104,20 +112,9 @@ type Node struct {
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
 
-	// converged holds, for each partition, the latest placement version that the partition's Raft
-	// configuration is known to have matched. It is used only by manageLoop.
-	converged map[entity.Partition]uint64
-	// movedForWeight holds the time at which each partition was last moved for its weight. It is
-	// used only by manageLoop.
-	movedForWeight map[entity.Partition]time.Time
-	// replacedFailed holds the time at which each partition last had a failed replica replaced. It is
-	// used only by manageLoop.
-	replacedFailed map[entity.Partition]time.Time
-	dropping       []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
+	dropping []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
 	// kept lists the partitions that keepReplica has closed. Only syncReplicas uses it.
 	kept []entity.Partition
-
-	reportedVoters atomic.Pointer[voterTable] // nil until the first collection of reports
 
 	workCtx  context.Context // context for background goroutines
 	stopWork context.CancelFunc
@@ -145,14 +142,12 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if cfg.Memory == nil {
 		cfg.Memory = fairshare.NewPool(defaultMemoryBytes)
 	}
-	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), converged: map[entity.Partition]uint64{}}
+	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now()}
 	n.counters = newCounters(cfg.Metrics)
 	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, 1)
 	n.transfers = make(chan struct{}, maxTransfers)
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas = replica.NewSet()
-	n.movedForWeight = map[entity.Partition]time.Time{}
-	n.replacedFailed = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
@@ -289,7 +284,7 @@ func (n *Node) startReplicas(ctx context.Context) error {
 		return err
 	}
 	n.replicas.Put(entity.System, system)
-	n.work.Go(func() { n.manageLoop(n.workCtx) })
+	n.work.Go(func() { n.manager.Run(n.workCtx) })
 	if err := n.awaitCluster(ctx); err != nil {
 		return err
 	}
@@ -308,7 +303,7 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	}
 	n.tables.SetProtocol(protocol)
 	n.work.Go(func() { n.hostLoop(n.workCtx) })
-	n.work.Go(func() { n.reconcileLoop(n.workCtx) })
+	n.work.Go(func() { n.manager.RunReconciler(n.workCtx) })
 	for _, r := range n.replicas.AllRunning() {
 		if !r.IsSoleVoter() {
 			continue

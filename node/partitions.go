@@ -78,29 +78,6 @@ func (s *ClusterStatus) membersForNewPartitions() (active []entity.Member, err e
 	return active, nil
 }
 
-// openPartitions opens the pending partitions that are formed and, if logs are archived, have a
-// timeline. A point-in-time restore could not recover an application that was created earlier.
-func (n *Node) openPartitions(ctx context.Context, table []entity.Placement, reports []Report) error {
-	view := n.store.State().View(entity.System)
-	list, err := tables.Keys(view, tables.PendingPartitions)
-	if err = errors.Join(err, view.Close()); err != nil || len(list) == 0 {
-		return err
-	}
-	archived := map[entity.Partition]bool{}
-	for i := range reports {
-		for _, a := range reports[i].Archive {
-			archived[a.Partition] = a.Timeline != ""
-		}
-	}
-	list = slices.DeleteFunc(list, func(p entity.Partition) bool {
-		return int(p) >= len(table) || !table[p].Formed || n.archiver != nil && !n.Paused() && !archived[p]
-	})
-	if len(list) == 0 {
-		return nil
-	}
-	return n.router.ProposeSystem(ctx, command.OpenPartitions{Partitions: list})
-}
-
 // Restriction specifies why a partition receives no new applications. The zero value means that it
 // receives them.
 type Restriction struct {

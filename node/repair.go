@@ -77,19 +77,11 @@ func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
 // repairHost adapts a Node to the [repairer.Host] interface.
 type repairHost struct{ baseHost }
 
-func (h repairHost) SetPlacements(ctx context.Context, list []entity.Placement) error {
-	return h.n.setPlacements(ctx, list)
-}
-
 func (h repairHost) ApplyVerdicts(ctx context.Context, p entity.Partition) error {
 	if _, err := h.n.verifier.CurrentRecord(ctx, p); err != nil {
 		return err
 	}
 	return h.n.integrity.StopRejected()
-}
-
-func (h repairHost) Remove(ctx context.Context, id entity.NodeID) error {
-	return h.n.removeMember(ctx, id, true)
 }
 
 func (h repairHost) DiskFull() bool { return h.n.DiskFull() }

@@ -20,15 +20,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// KeyReport is the part of a [Report] that describes the encryption of stored secrets.
-type KeyReport struct {
-	KeyID   string                                  `json:"keyId"`   // ID of the key that encrypts new values
-	Process string                                  `json:"process"` // random ID that changes at every start
-	Results map[entity.Partition]tasks.ResealResult `json:"results"` // results stored in the local replicas
-	// SecretID is the key ID of the cluster secret. It differs from KeyID if the node has a key file.
-	SecretID string `json:"secretId,omitempty"`
-}
-
 // ResealStatus reports whether stored values may still need a key other than the first.
 type ResealStatus struct {
 	Resealed bool

@@ -82,7 +82,7 @@ func (n *Node) checkMoveSpace(ctx context.Context, s *ClusterStatus, app entity.
 		if _, isHost := target.Replica(m.ID); !isHost || m.Report == nil {
 			continue
 		}
-		if spare := m.Report.spareBytes(); spare != nil && !placement.Fits(size, *spare) {
+		if spare := m.Report.SpareBytes(); spare != nil && !placement.Fits(size, *spare) {
 			return fault.New(fault.Conflict, "node %s has %d MiB of disk space above its reserve, but needs twice the application's size of %d MiB", m.ID, *spare>>20, size>>20+1)
 		}
 	}

@@ -7,11 +7,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/node/internal/clock"
 	"github.com/trellisdb/trellis/node/internal/datadir"
-	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -27,45 +26,11 @@ const (
 	RepairedSeparately = datadir.RepairedSeparately
 )
 
-// Report describes the status of a node for operators and for the leader of the system partition.
-// Nodes exchange it as JSON.
-type Report struct {
-	Node    entity.NodeID `json:"node"`
-	Version string        `json:"version"`
-	Ready   bool          `json:"ready"` // whether every replica is a leader or has caught up with its leader
-	// Serving reports whether the node can serve requests; see [Node.Serving].
-	Serving    bool             `json:"serving"`
-	DiskFull   bool             `json:"diskFull"`
-	Partitions []replica.Status `json:"partitions"`
-	// Archive describes the log archives of the partitions that the node leads, if it archives logs.
-	Archive []ArchiveStatus `json:"archive,omitempty"`
-	// Keys is nil while the node is starting, and in releases before 0.3.
-	Keys *KeyReport `json:"keys,omitempty"`
-	// Space is nil if the node cannot measure its free disk space.
-	Space *DiskSpace `json:"space,omitempty"`
-	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas
-	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
-	// respond to this node. Releases before 0.2.1 omit it.
-	Unreachable []entity.NodeID `json:"unreachable,omitempty"`
-	// DiskFaults holds the rejections of other members that this node has observed.
-	DiskFaults map[entity.NodeID]DiskFault `json:"diskFaults,omitempty"`
-	// Corrupt holds the error of each local replica that has a corrupt file.
-	Corrupt   map[entity.Partition]string `json:"corrupt,omitempty"`
-	BackingUp bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
-	// WriteLoads describes the application partitions that the node led at its last measurement.
-	WriteLoads map[entity.Partition]load.WriteLoad `json:"writeLoads,omitempty"`
-	Clock      clock.Status                        `json:"clock,omitzero"`
-	// DiskLatency is the typical duration of the node's recent syncs, or 0 if it is unknown.
-	DiskLatency time.Duration `json:"diskLatency,omitempty"`
-	SlowDisk    bool          `json:"slowDisk,omitempty"` // whether DiskLatency counts as slow
+// Report describes the status of a node.
+type Report = status.Report
 
-	// Releases before 0.4 omit the following fields.
-	NotServing      string        `json:"notServing,omitempty"`      // reason why Serving is false
-	SchedulingDelay time.Duration `json:"schedulingDelay,omitempty"` // see [load.Tracker.SchedulingDelay]
-	Time            int64         `json:"time,omitempty"`            // wall clock, in Unix milliseconds
-
-	received time.Time // time at which this node created or received the report
-}
+// KeyReport is the part of a [Report] that describes the encryption of stored secrets.
+type KeyReport = status.KeyReport
 
 // Partitions returns the status of each local replica, starting with the system partition.
 func (n *Node) Partitions() []replica.Status {
@@ -98,8 +63,8 @@ func (n *Node) Report() Report {
 		r.NotServing = notServing.Error()
 	}
 	r.SchedulingDelay = n.load.SchedulingDelay()
-	r.received = time.Now()
-	r.Time = n.clock.WallClock(r.received).UnixMilli()
+	r.Received = time.Now()
+	r.Time = n.clock.WallClock(r.Received).UnixMilli()
 	return r
 }
 
@@ -124,6 +89,16 @@ type ClusterStatus struct {
 	Verifications map[entity.Partition]entity.Verification
 }
 
+// reports returns the reports of the members that have responded.
+func (s *ClusterStatus) reports() (reports []Report) {
+	for _, m := range s.Members {
+		if m.Report != nil {
+			reports = append(reports, *m.Report)
+		}
+	}
+	return reports
+}
+
 // ClockOffsets returns the time by which each member's clock is ahead of the median clock. It omits
 // the members that have not reported their time. The error is the latency of a report.
 func (s *ClusterStatus) ClockOffsets() map[entity.NodeID]time.Duration {
@@ -131,7 +106,7 @@ func (s *ClusterStatus) ClockOffsets() map[entity.NodeID]time.Duration {
 	offsets := map[entity.NodeID]time.Duration{}
 	for _, m := range s.Members {
 		if m.Report != nil && m.Report.Time != 0 {
-			offsets[m.ID] = time.UnixMilli(m.Report.Time).Add(now.Sub(m.Report.received)).Sub(now)
+			offsets[m.ID] = time.UnixMilli(m.Report.Time).Add(now.Sub(m.Report.Received)).Sub(now)
 		}
 	}
 	sorted := slices.Sorted(maps.Values(offsets))
@@ -171,7 +146,7 @@ func (s *ClusterStatus) StuckPartitions(from entity.NodeID) (stuck []entity.Part
 
 // hasSpace reports whether the node that sent r, which may be nil, can store a replica of p.
 func (s *ClusterStatus) hasSpace(r *Report, p entity.Partition) bool {
-	return r == nil || r.spareBytes() == nil || placement.Fits(s.Loads[p].Bytes, *r.spareBytes())
+	return r == nil || r.SpareBytes() == nil || placement.Fits(s.Loads[p].Bytes, *r.SpareBytes())
 }
 
 // FailureTolerance returns the number of node failures that partition p can currently tolerate
@@ -262,8 +237,8 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	if s.Verifications, err = n.tables.Verifications(); err != nil {
 		return ClusterStatus{}, err
 	}
-	fetched := n.fetchReports(ctx, members)
-	s.Loads = mergeLoads(fetched)
+	fetched := n.reports.Fetch(ctx, members)
+	s.Loads = status.MergeLoads(fetched)
 	s.Reseal = n.resealStatus(members, fetched)
 	s.Weights = placement.Weights(s.Loads, n.cfg.MinWeightBytes)
 	reports := map[entity.NodeID]*Report{}
@@ -311,7 +286,7 @@ func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, 
 // exist, and may return any error that [Node.Propose] returns.
 func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entity.MemberState, force bool) error {
 	if state == entity.Removed {
-		return n.removeMember(ctx, id, force)
+		return n.manager.RemoveMember(ctx, id, force)
 	}
 	return n.router.ProposeSystem(ctx, command.SetMemberState{ID: id, State: state})
 }
@@ -393,7 +368,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 			return fault.New(fault.NoQuorum, "local replica of partition %d is not a voter yet", pl.Partition)
 		}
 	}
-	return n.checkReplacement(table)
+	return n.manager.CheckReplacement(table, n.advertised.cluster)
 }
 
 // healthyReplicas returns the leader of partition p, which may be nil, and its replicas that are

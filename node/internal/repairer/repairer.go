@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
@@ -43,10 +44,6 @@ const (
 
 // Host is the interface through which a [Repairer] accesses its node.
 type Host interface {
-	// SetPlacements writes placements to the placement table.
-	SetPlacements(context.Context, []entity.Placement) error
-	// Remove permanently removes a member that is down, although it still has replicas.
-	Remove(context.Context, entity.NodeID) error
 	// ReopenSystem closes the local replica of the system partition, calls change, and opens the
 	// replica again under its stored number. It returns a Conflict error, and changes nothing, unless
 	// the replica has the given number.
@@ -71,6 +68,7 @@ type Config struct {
 	Tables        *systables.Reader
 	Members       *membership.Tracker
 	Links         *links.Set
+	Manager       *manager.Manager
 	Store         *storage.Store
 	Dir           string // the data directory
 	Log           *slog.Logger
@@ -158,7 +156,7 @@ func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options
 	}
 	if p != entity.System { // The rebuild of the system partition removes the lost nodes itself.
 		for _, id := range plan.Removes {
-			if err := rp.host.Remove(ctx, id); err != nil {
+			if err := rp.cfg.Manager.RemoveMember(ctx, id, true); err != nil {
 				return plan, err
 			}
 		}
@@ -200,7 +198,7 @@ func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairP
 		if p == entity.System {
 			return next, rp.requestSystemRebuild(ctx, plan, &next)
 		}
-		err = rp.host.SetPlacements(ctx, []entity.Placement{next})
+		err = rp.cfg.Manager.SetPlacements(ctx, []entity.Placement{next})
 		if !fault.Is(err, fault.Conflict) || !backoff.Sleep(ctx, placementDelay) {
 			return next, err
 		}

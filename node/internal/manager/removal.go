@@ -1,4 +1,4 @@
-package node
+package manager
 
 import (
 	"context"
@@ -12,36 +12,39 @@ import (
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/router"
+	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// removeMember removes a member permanently; see [Node.SetMemberState].
+// RemoveMember removes a member permanently. It returns a Conflict error if no other member is
+// active and alive, if a partition would lose its working majority or, unless force is set, if the
+// member still has a replica of an application partition.
 //
 // The state machine does not check that another member remains, so two concurrent removals could
 // each rely on the other's node. To prevent this, removals that were checked against the same set
 // of removed members share a request ID. The state machine applies the first and ignores the others
 // as duplicates. Their callers find that their member still exists, and repeat the check.
-func (n *Node) removeMember(ctx context.Context, id entity.NodeID, force bool) error {
-	ctx, cancel := router.WithMaxTimeout(ctx, n.cfg.ProposeTimeout)
+func (mg *Manager) RemoveMember(ctx context.Context, id entity.NodeID, force bool) error {
+	ctx, cancel := router.WithMaxTimeout(ctx, mg.cfg.ProposeTimeout)
 	defer cancel()
 	for {
-		if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
+		if err := mg.cfg.Replicas.System().Await(ctx, time.Now()); err != nil {
 			return err
 		}
-		members, _, err := n.tables.Members()
+		members, _, err := mg.cfg.Tables.Members()
 		if err != nil || systables.IsRemoved(members, id) {
 			return err
 		}
-		if err := n.checkRemoval(members, id, force); err != nil {
+		if err := mg.checkRemoval(members, id, force); err != nil {
 			return err
 		}
-		if err := n.checkMajorities(ctx, members, id); err != nil {
+		if err := mg.checkMajorities(ctx, members, id); err != nil {
 			return err
 		}
-		out, err := n.router.ProposeIn(ctx, entity.System, command.Command{
-			Request: n.removalRequestID(members), App: entity.Management, Op: command.SetMemberState{ID: id, State: entity.Removed},
+		out, err := mg.cfg.Router.ProposeIn(ctx, entity.System, command.Command{
+			Request: mg.removalRequestID(members), App: entity.Management, Op: command.SetMemberState{ID: id, State: entity.Removed},
 		})
 		if err != nil {
 			return err
@@ -54,17 +57,19 @@ func (n *Node) removeMember(ctx context.Context, id entity.NodeID, force bool) e
 
 // checkRemoval returns an error if a member must not be removed. It must cover every rejection of
 // the state machine, because a rejection would be replayed to all removals with that request ID.
-func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force bool) error {
+func (mg *Manager) checkRemoval(members []entity.Member, id entity.NodeID, force bool) error {
 	if !slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == id }) {
 		return fault.New(fault.EntityNotFound, "node %q is not a member of the cluster", id)
 	}
-	if !slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID != id && m.State == entity.Active && n.members.Alive(m.ID) }) {
+	if !slices.ContainsFunc(members, func(m entity.Member) bool {
+		return m.ID != id && m.State == entity.Active && mg.cfg.Members.Alive(m.ID)
+	}) {
 		return fault.New(fault.Conflict, "cannot remove node %s because no other node is active and alive; add, start or activate another node first", id)
 	}
 	if force {
 		return nil
 	}
-	table, err := n.tables.Placements()
+	table, err := mg.cfg.Tables.Placements()
 	if err != nil {
 		return err
 	}
@@ -78,13 +83,13 @@ func (n *Node) checkRemoval(members []entity.Member, id entity.NodeID, force boo
 
 // checkMajorities returns a Conflict error if a partition needs the member's vote for a working
 // majority. A member that is down can always be removed, because its votes are already lost.
-func (n *Node) checkMajorities(ctx context.Context, members []entity.Member, id entity.NodeID) error {
-	table, err := n.tables.Placements()
-	if err != nil || !n.members.Alive(id) {
+func (mg *Manager) checkMajorities(ctx context.Context, members []entity.Member, id entity.NodeID) error {
+	table, err := mg.cfg.Tables.Placements()
+	if err != nil || !mg.cfg.Members.Alive(id) {
 		return err
 	}
-	reports := n.fetchReports(ctx, members)
-	leaders := reportedLeaders(reports)
+	reports := mg.cfg.Reports.Fetch(ctx, members)
+	leaders := status.Leaders(reports)
 	var affected []entity.Partition
 	for i := range table {
 		if needsVote(&table[i], leaders[table[i].Partition], members, reports, id) {
@@ -100,7 +105,7 @@ func (n *Node) checkMajorities(ctx context.Context, members []entity.Member, id 
 
 // needsVote reports whether a partition would lack a working majority without the given node. The
 // leader is nil if no node has reported one.
-func needsVote(pl *entity.Placement, leader *replica.Status, members []entity.Member, reports []Report, id entity.NodeID) bool {
+func needsVote(pl *entity.Placement, leader *replica.Status, members []entity.Member, reports []status.Report, id entity.NodeID) bool {
 	voters := plannedVoters(pl)
 	if leader != nil {
 		voters = votersOf(leader.Servers)
@@ -126,7 +131,7 @@ func needsVote(pl *entity.Placement, leader *replica.Status, members []entity.Me
 		return false
 	}
 	// In a cluster of two nodes, the removed node hands over its vote before it exits. If another
-	// member exists, the group first waits for a new replica, which can outlast handOverTimeout.
+	// member exists, the group first waits for a new replica, which can outlast the hand-over.
 	if len(voters) == 2 && working == 1 {
 		return slices.ContainsFunc(members, func(m entity.Member) bool { return m.State != entity.Removed && !slices.Contains(voters, m.ID) })
 	}
@@ -155,8 +160,8 @@ func votersOf(servers []placement.Server) (voters []entity.NodeID) {
 
 // removalRequestID returns the request ID of the next removal. All releases must derive the same
 // ID. It depends on the cluster ID because a restored cluster starts with a new member table.
-func (n *Node) removalRequestID(members []entity.Member) (id command.RequestID) {
-	cluster := n.tables.StartupCluster()
+func (mg *Manager) removalRequestID(members []entity.Member) (id command.RequestID) {
+	cluster := mg.cfg.Tables.StartupCluster()
 	mac := hmac.New(sha256.New, cluster.Key[:])
 	fmt.Fprintln(mac, "member removal", cluster.ID)
 	for _, m := range members {
@@ -170,24 +175,24 @@ func (n *Node) removalRequestID(members []entity.Member) (id command.RequestID) 
 
 // removeExpired removes one member that has been down for [Config.RemoveAfter] and has no vote in
 // any partition. It does nothing unless every partition has a leader and matches its placement.
-func (n *Node) removeExpired(ctx context.Context, members []entity.Member, table []entity.Placement, reports []Report) error {
+func (mg *Manager) removeExpired(ctx context.Context, members []entity.Member, table []entity.Placement, reports []status.Report) error {
 	for _, m := range members {
 		// A removal is permanent, so this leader must also have observed the outage itself for a while.
 		// Otherwise, a jump of the clock could remove a node that is only restarting. The time before
 		// this process started does not count, because the whole cluster may have been stopped.
-		if n.cfg.RemoveAfter <= 0 || m.State == entity.Removed || min(n.outages.Downtime(&m), time.Since(n.started)) <= n.cfg.RemoveAfter ||
-			time.Since(n.outages.FirstSeen(m.ID)) <= min(n.cfg.ReplaceAfter, n.cfg.RemoveAfter) {
+		if mg.cfg.RemoveAfter <= 0 || m.State == entity.Removed || min(mg.cfg.Outages.Downtime(&m), time.Since(mg.cfg.Started)) <= mg.cfg.RemoveAfter ||
+			time.Since(mg.cfg.Outages.FirstSeen(m.ID)) <= min(mg.cfg.ReplaceAfter, mg.cfg.RemoveAfter) {
 			continue
 		}
-		leaders := reportedLeaders(reports)
+		leaders := status.Leaders(reports)
 		if slices.ContainsFunc(table, func(pl entity.Placement) bool {
 			r, _ := pl.Replica(m.ID)
-			return r.Voter || leaders[pl.Partition] == nil || n.converged[pl.Partition] != pl.Version
+			return r.Voter || leaders[pl.Partition] == nil || mg.converged[pl.Partition] != pl.Version
 		}) {
 			continue
 		}
-		n.log.Warn("removing node that has been down for longer than remove-after", "node", m.ID, "down", n.outages.Downtime(&m))
-		return n.removeMember(ctx, m.ID, false)
+		mg.cfg.Log.Warn("removing node that has been down for longer than remove-after", "node", m.ID, "down", mg.cfg.Outages.Downtime(&m))
+		return mg.RemoveMember(ctx, m.ID, false)
 	}
 	return nil
 }

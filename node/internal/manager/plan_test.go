@@ -1,21 +1,24 @@
-package node
+package manager
 
 import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/diskspace"
+	"github.com/trellisdb/trellis/node/internal/load"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestFailedReplicaIsNotIncoming(t *testing.T) {
 	leader, added := entity.Replica{Node: "a", Number: 1, Voter: true}, entity.Replica{Node: "b", Number: 2, Voter: true}
 	var table []entity.Placement
-	var reports []Report
+	var reports []status.Report
 	for p, failure := range map[entity.Partition]*replica.Failure{1: {}, 2: {}, 3: nil} {
 		table = append(table, entity.Placement{Partition: p, Replicas: []entity.Replica{leader, added}})
-		reports = append(reports, Report{Partitions: []replica.Status{
+		reports = append(reports, status.Report{Partitions: []replica.Status{
 			{Partition: p, Role: replica.RoleLeader, Servers: []placement.Server{{ID: leader.ServerID(), Voter: true}}},
 			{Partition: p, Server: added.ServerID(), Failure: failure},
 		}})
@@ -25,27 +28,18 @@ func TestFailedReplicaIsNotIncoming(t *testing.T) {
 	}
 }
 
-func TestKeyEpochRequiresOneClusterSecret(t *testing.T) {
-	for secret, want := range map[string]string{"new": "", "old": "nodes a and b use different cluster secrets"} {
-		reports := []Report{{Node: "a", Keys: &KeyReport{SecretID: "new"}}, {Node: "b", Keys: &KeyReport{SecretID: secret}}}
-		if _, reason := keyEpoch([]entity.Member{{ID: "a"}, {ID: "b"}}, reports); reason != want {
-			t.Errorf("got reason %q, want %q", reason, want)
-		}
-	}
-}
-
 func TestPlannerInputFromReports(t *testing.T) {
-	n := &Node{movedForWeight: map[entity.Partition]time.Time{1: time.Now(), 2: time.Now().Add(-2 * placement.MoveInterval)}}
-	reports := []Report{
-		{Node: "a", Loads: Loads{1: {Bytes: 300}, 2: {Bytes: 50}}, Space: &DiskSpace{Free: 700, Reserve: 500}},
-		{Node: "b", Loads: Loads{1: {Bytes: 1}, 2: {Bytes: 100}}, Space: &DiskSpace{Free: 400, Reserve: 500}},
+	mg := &Manager{movedForWeight: map[entity.Partition]time.Time{1: time.Now(), 2: time.Now().Add(-2 * placement.MoveInterval)}}
+	reports := []status.Report{
+		{Node: "a", Loads: load.Loads{1: {Bytes: 300}, 2: {Bytes: 50}}, Space: &diskspace.Space{Free: 700, Reserve: 500}},
+		{Node: "b", Loads: load.Loads{1: {Bytes: 1}, 2: {Bytes: 100}}, Space: &diskspace.Space{Free: 400, Reserve: 500}},
 	}
-	input := func(reports []Report) placement.Cluster {
+	input := func(reports []status.Report) placement.Cluster {
 		in := placement.Cluster{
 			Nodes:      []placement.Node{{Member: entity.Member{ID: "a"}}, {Member: entity.Member{ID: "b"}}, {Member: entity.Member{ID: "c"}, Dead: true}},
 			Placements: []entity.Placement{{Partition: 1}, {Partition: 2}},
 		}
-		n.addLoads(&in, reports)
+		mg.addLoads(&in, reports)
 		return in
 	}
 	in := input(reports)
@@ -55,7 +49,7 @@ func TestPlannerInputFromReports(t *testing.T) {
 	if a, b := *in.Nodes[0].SpareBytes, *in.Nodes[1].SpareBytes; a != 200 || b != 0 {
 		t.Errorf("spare space is %d and %d, want 200 and 0", a, b)
 	}
-	if !input(reports[:1]).Incomplete || !input([]Report{{Node: "a"}, {Node: "b"}}).Incomplete {
+	if !input(reports[:1]).Incomplete || !input([]status.Report{{Node: "a"}, {Node: "b"}}).Incomplete {
 		t.Error("the input is complete without a report or without measurements")
 	}
 }
