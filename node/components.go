@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/clock"
 	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/diskspace"
+	"github.com/trellisdb/trellis/node/internal/health"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
@@ -18,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // outageInterval is the interval at which a node checks for outages in order to log them.
@@ -50,11 +52,17 @@ func (n *Node) createComponents() {
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Clock: n.clock, Disk: n.disk, Mover: n.mover, Log: n.log,
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, Memory: n.cfg.Memory, ReadBudgets: n.cfg.ReadBudgets,
 		Forwarded: n.counters.forwarded, Retried: n.counters.retried,
-		Stopping: n.stopping.Load, HasSlowDisk: n.hasSlowDisk, RequestOf: n.cfg.RequestOf, SourceOf: n.cfg.SourceOf,
+		Stopping:    n.stopping.Load,
+		HasSlowDisk: func(id entity.NodeID) bool { return n.health.HasSlowDisk(id) }, // n.health is created later.
+		RequestOf:   n.cfg.RequestOf, SourceOf: n.cfg.SourceOf,
 	})
 	n.outages = outages.New(outages.Config{
 		Replicas: n.replicas, Tables: n.tables, Members: n.members, Router: n.router, Log: n.log,
 		Started: n.started, LogInterval: n.cfg.interval(outageInterval),
+	})
+	n.health = health.New(health.Config{
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Clock: n.clock, Disk: n.disk, Outages: n.outages, Log: n.log,
+		Interval: n.cfg.SpaceInterval, Opened: n.opened.Load, Suspended: n.Suspended,
 	})
 	n.reports = status.NewFetcher(status.Config{Members: n.members, Links: n.links, Local: n.Report})
 	n.manager = manager.New(manager.Config{

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/internal/testutil/goldentest"
+	"github.com/trellisdb/trellis/node/internal/health"
 	"github.com/trellisdb/trellis/node/internal/load"
 )
 
@@ -13,7 +14,7 @@ func TestJSONMessagesAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "json.golden", map[string]any{
 		"applications response": load.ApplicationReport{},
 		"report response":       Report{},
-		"space response":        pollResponse{},
+		"space response":        health.PollResponse{},
 		"tasks response":        TaskList{},
 		"digest response":       ReplicaDigest{},
 	})

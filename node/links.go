@@ -18,24 +18,4 @@ func (o peers) Address(id entity.NodeID) (string, error) { return o.n.members.Ad
 func (o peers) Alive(id entity.NodeID) bool { return o.n.members.Alive(id) }
 
 // MayLead implements [replica.Peers].
-func (o peers) MayLead(p entity.Partition, id entity.NodeID) bool { return o.n.mayLead(p, id) }
-
-// leaderlessTimes returns the local replicas that know no leader. A node with a wrong clock reports
-// the system partition, so that no request is forwarded to it.
-func (n *Node) leaderlessTimes() links.LeaderlessTimes {
-	if !n.opened.Load() {
-		return links.LeaderlessTimes{entity.System: 0}
-	}
-	if n.clock.Check() != nil {
-		return links.LeaderlessTimes{entity.System: links.LeaderlessTimeout}
-	}
-	times := links.LeaderlessTimes{}
-	for _, r := range n.replicas.All() {
-		if d, ok := r.Leaderless(); r.Failure() != nil {
-			times[r.Partition()] = max(d, links.LeaderlessTimeout)
-		} else if ok {
-			times[r.Partition()] = d
-		}
-	}
-	return times
-}
+func (o peers) MayLead(p entity.Partition, id entity.NodeID) bool { return o.n.health.MayLead(p, id) }

@@ -106,8 +106,8 @@ func (n *Node) collectStorage(out metrics.Scrape) {
 		out.Gauge("trellis_disk_free_bytes", "Free space on the data directory's file system, in bytes. The node rejects most writes below trellis_disk_reserve_bytes.", float64(free))
 	}
 	out.Gauge("trellis_disk_reserve_bytes", "The min-free-mb setting, in bytes.", float64(n.cfg.MinFreeBytes))
-	out.Gauge("trellis_disk_latency_seconds", "Typical duration of a recent sync, which a node with peers measures every second, or 0 if it is unknown.", n.diskLatency().Seconds())
-	out.Gauge("trellis_disk_slow", "1 while this node avoids leadership because its syncs take 200 ms or longer, otherwise 0.", toFloat(n.slowDisk.Load()))
+	out.Gauge("trellis_disk_latency_seconds", "Typical duration of a recent sync, which a node with peers measures every second, or 0 if it is unknown.", n.health.DiskLatency().Seconds())
+	out.Gauge("trellis_disk_slow", "1 while this node avoids leadership because its syncs take 200 ms or longer, otherwise 0.", toFloat(n.health.IsDiskSlow()))
 	s := n.store.Metrics()
 	out.Gauge("trellis_disk_bytes", "Disk space used by the log and state databases, in bytes.", float64(s.DiskBytes))
 	out.Gauge("trellis_state_disk_bytes", "Disk space used by the state database, in bytes.", float64(s.StateDiskBytes))

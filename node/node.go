@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/gossip"
+	"github.com/trellisdb/trellis/node/internal/health"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
@@ -82,9 +83,6 @@ type Node struct {
 	shares      shareAssembly
 	keys        keyState
 
-	peerHealth sync.Map    // maps the ID of each peer that responded to the last poll to its health
-	slowDisk   atomic.Bool // see [health.SlowDisk]
-
 	zoneAtRisk atomic.Bool // whether the loss of a zone would stop a partition; set by measureLoop
 
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
@@ -99,6 +97,7 @@ type Node struct {
 	guard     *datadir.Guard
 	reports   *status.Fetcher
 	manager   *manager.Manager
+	health    *health.Monitor
 	tasks     *tasks.Runner
 	archiver  *archiver.Archiver // nil if Config.Archive is nil
 	verifier  *verifier.Verifier
@@ -202,7 +201,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	jobs := []func(context.Context){
-		n.watchHealth, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
+		n.health.Run, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
 		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run, n.guard.RunFence,
 	}
 	for _, job := range jobs {

@@ -27,7 +27,7 @@ func (n *Node) services() rpc.Services {
 		API:          n.serveAPICall,
 		Report:       func() any { return n.Report() },
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.load.ReportApplications(q) },
-		Space:        func() any { return n.servePoll() },
+		Space:        func() any { return n.health.ServePoll() },
 		Tasks:        func() (any, error) { return n.localTasks() },
 		Survey:       func(ctx context.Context, q rpc.Survey) (any, error) { return n.repairer.ServeSurvey(ctx, q) },
 	}

@@ -56,8 +56,8 @@ func (n *Node) Report() Report {
 		Corrupt:     n.store.Corrupt(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),
-		DiskLatency: n.diskLatency(),
-		SlowDisk:    n.slowDisk.Load(),
+		DiskLatency: n.health.DiskLatency(),
+		SlowDisk:    n.health.IsDiskSlow(),
 	}
 	if notServing != nil {
 		r.NotServing = notServing.Error()

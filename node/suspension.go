@@ -52,7 +52,7 @@ func (n *Node) watchSuspension(ctx context.Context) {
 	var logged error // reason for the suspension, if it was logged
 	for {
 		if n.network != nil && !n.clock.HasCompared() {
-			n.pollPeers(ctx)
+			n.health.PollPeers(ctx)
 		}
 		err := n.checkBackgroundWork()
 		to, jumps := n.clock.DetectJump()
