@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/health"
+	"github.com/trellisdb/trellis/node/internal/hosting"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
@@ -83,6 +84,11 @@ func (n *Node) createComponents() {
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Manager: n.manager, Log: n.log,
 		Dir: n.cfg.Storage.Dir, Poll: n.cfg.interval(manager.ReconcileInterval), MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,
 	}, repairHost{host})
+	n.supervisor = hosting.New(hosting.Config{
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Router: n.router, Repairer: n.repairer, Log: n.log,
+		WorkCtx: n.workCtx, RemovalSeen: n.removalSeen, EntryRetries: n.cfg.EntryRetries, BeforeCommand: n.cfg.BeforeCommand,
+		Open: n.openReplica, Opened: n.opened.Load, Changed: n.notifyListener, Interval: n.cfg.interval, Halt: n.halt,
+	})
 }
 
 // baseHost implements the methods that the Host interfaces of several components share. Those

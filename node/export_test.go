@@ -120,7 +120,7 @@ func (n *Node) StoredReplica(p entity.Partition) (uint32, error) { return n.stor
 
 // ServeHasReplica responds to a node that asks whether it must keep a replica.
 func (n *Node) ServeHasReplica(ctx context.Context, p entity.Partition, r entity.Replica) (bool, error) {
-	return n.serveHasReplica(ctx, rpc.Replica{Partition: p, Server: r.ServerID()})
+	return n.supervisor.ServeHasReplica(ctx, rpc.Replica{Partition: p, Server: r.ServerID()})
 }
 
 // Store returns the node's store, so that tests can change it without a command.

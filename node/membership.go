@@ -109,17 +109,9 @@ func (n *Node) bootstrapStandalone() (*replica.Replica, error) {
 func servers(nodes []entity.NodeID) []raft.Server {
 	list := make([]raft.Server, len(nodes))
 	for i, id := range nodes {
-		list[i] = server(entity.Replica{Node: id, Number: uint32(i + 1), Voter: true})
+		list[i] = replica.RaftServer(entity.Replica{Node: id, Number: uint32(i + 1), Voter: true})
 	}
 	return list
-}
-
-func server(r entity.Replica) raft.Server {
-	s := raft.Server{ID: raft.ServerID(r.ServerID()), Address: raft.ServerAddress(r.ServerID()), Suffrage: raft.Nonvoter}
-	if r.Voter {
-		s.Suffrage = raft.Voter
-	}
-	return s
 }
 
 // setClusterID persists the ID of this node's cluster and announces it through gossip.

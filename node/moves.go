@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/rpc"
-	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -32,27 +30,6 @@ type MoveStep = mover.Step
 // Conflict unless the move is copying, and with EntityNotFound if the move does not exist.
 func MoveCancellation(id uint32) command.Op {
 	return command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: moveCanceled}}
-}
-
-// stopMoves aborts the move that is copying from or to partition p, and then returns the current
-// locations. Otherwise, a delayed switch could rely on log entries that a repair of p has lost.
-func (n *Node) stopMoves(ctx context.Context, p entity.Partition) (l raftfsm.Locations, err error) {
-	list, err := n.Moves(ctx)
-	for _, m := range list {
-		if m.State == entity.MoveCopying && (m.From == p || m.To == p) {
-			m.Error = fmt.Sprintf("partition %d was repaired", p)
-			err = n.router.ProposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: m})
-		}
-	}
-	if err != nil && !fault.Is(err, fault.Conflict) {
-		return l, err
-	}
-	view, err := n.LongView(ctx, entity.Management)
-	if err != nil {
-		return l, err
-	}
-	l, err = raftfsm.ReadLocations(view)
-	return l, errors.Join(err, view.Close())
 }
 
 // moveHost adapts a Node to the [mover.Host] interface.

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -20,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/internal/health"
+	"github.com/trellisdb/trellis/node/internal/hosting"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
@@ -35,6 +38,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
+	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
@@ -64,12 +68,6 @@ type Node struct {
 	transfers    chan struct{} // see [replica.Config.Transfers]
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
-	// resuming contains the partitions whose replicas [Node.resume] is still preparing.
-	resuming sync.Map
-	// replaying tracks the goroutines of [Node.resumeApplies]. Close waits for them last, because an
-	// entry cannot be interrupted.
-	replaying sync.WaitGroup
-
 	counters counters
 
 	bootstrapMu sync.Mutex  // held while this node bootstraps a cluster or accepts a bootstrap request
@@ -88,32 +86,29 @@ type Node struct {
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
-	replicas  *replica.Set
-	tables    *systables.Reader
-	members   *membership.Tracker
-	links     *links.Set
-	router    *router.Router
-	mover     *mover.Mover
-	guard     *datadir.Guard
-	reports   *status.Fetcher
-	manager   *manager.Manager
-	health    *health.Monitor
-	tasks     *tasks.Runner
-	archiver  *archiver.Archiver // nil if Config.Archive is nil
-	verifier  *verifier.Verifier
-	integrity *integrity.Guard
-	repairer  *repairer.Repairer
-	outages   *outages.Tracker
-	load      *load.Tracker
-	disk      *diskspace.Monitor
-	clock     *clock.Monitor
+	replicas   *replica.Set
+	tables     *systables.Reader
+	members    *membership.Tracker
+	links      *links.Set
+	router     *router.Router
+	mover      *mover.Mover
+	guard      *datadir.Guard
+	reports    *status.Fetcher
+	manager    *manager.Manager
+	health     *health.Monitor
+	supervisor *hosting.Supervisor
+	tasks      *tasks.Runner
+	archiver   *archiver.Archiver // nil if Config.Archive is nil
+	verifier   *verifier.Verifier
+	integrity  *integrity.Guard
+	repairer   *repairer.Repairer
+	outages    *outages.Tracker
+	load       *load.Tracker
+	disk       *diskspace.Monitor
+	clock      *clock.Monitor
 
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
-
-	dropping []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
-	// kept lists the partitions that keepReplica has closed. Only syncReplicas uses it.
-	kept []entity.Partition
 
 	workCtx  context.Context // context for background goroutines
 	stopWork context.CancelFunc
@@ -182,7 +177,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		err = errors.Join(n.guard.LoadRejection(), n.loadShare())
 	}
 	if err == nil {
-		err = n.resumeApplies(ctx)
+		err = n.supervisor.ResumeApplies(ctx)
 	}
 	if err == nil {
 		err = n.connect(ctx)
@@ -201,7 +196,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	jobs := []func(context.Context){
-		n.health.Run, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
+		n.health.Run, n.watchSuspension, n.disk.Reclaim, n.supervisor.RunRefresher, n.measureLoop,
 		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run, n.guard.RunFence,
 	}
 	for _, job := range jobs {
@@ -291,17 +286,18 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	if err := n.awaitPlacements(ctx); err != nil {
 		return err
 	}
-	// A NoQuorum error is not fatal, because hostLoop will retry.
-	if err := ignoreNoQuorum(n.syncReplicas(ctx)); err != nil {
+	// A NoQuorum error is not fatal, because the supervisor will retry.
+	if err := ignoreNoQuorum(n.supervisor.Sync(ctx)); err != nil {
 		return err
 	}
-	// Callers may depend on Protocol as soon as the node has started, before hostLoop first runs.
+	// Callers may depend on Protocol as soon as the node has started, before the supervisor first
+	// runs.
 	_, protocol, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
 	n.tables.SetProtocol(protocol)
-	n.work.Go(func() { n.hostLoop(n.workCtx) })
+	n.work.Go(func() { n.supervisor.Run(n.workCtx) })
 	n.work.Go(func() { n.manager.RunReconciler(n.workCtx) })
 	for _, r := range n.replicas.AllRunning() {
 		if !r.IsSoleVoter() {
@@ -312,6 +308,24 @@ func (n *Node) startReplicas(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// openReplica starts a replica of partition p. See [replica.Open].
+func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []raft.Server) (*replica.Replica, error) {
+	fatal, err := recovery.FatalEntry(n.store, p, self.Number)
+	if err != nil {
+		return nil, err
+	}
+	return replica.Open(replica.Config{
+		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n.links, n}, Space: n.disk, Metrics: n.counters.replicas,
+		EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
+		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
+		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
+		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.Rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
+		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
+		BeforeCommand: n.cfg.BeforeCommand, BeforeLogWrite: n.cfg.BeforeLogWrite, Transfers: n.transfers,
+		ApplicationName: n.ApplicationName, CorrectTime: n.correctTime, FatalEntry: fatal,
+	}, bootstrap)
 }
 
 // waitUntil calls ok repeatedly until it returns true or ctx is canceled. It polls less often as
@@ -519,7 +533,7 @@ func (n *Node) closeStore() error {
 		n.rpc.Wait()
 	}
 	n.guard.Wait()
-	n.replaying.Wait()
+	n.supervisor.Wait()
 	return n.store.Close()
 }
 

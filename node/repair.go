@@ -28,52 +28,6 @@ type RepairPlan = repairer.RepairPlan
 // Repairer returns the component that rebuilds partitions that cannot elect a leader.
 func (n *Node) Repairer() *repairer.Repairer { return n.repairer }
 
-// rebuildReplica starts the repair that pl assigns to this node. The store's replica of the
-// partition has the number has, which is 0 if there is none.
-func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uint32) error {
-	p := pl.Partition
-	if !n.opened.Load() {
-		return nil // A slow or failing repair must not keep the other partitions from starting.
-	}
-	if n.repairer.HasAttempted(p, pl.Repair) {
-		return nil
-	}
-	// After a crash, the local table can show a repair that was completed long ago.
-	if now, err := n.tables.CurrentPlacement(ctx, p); err != nil || now.Version != pl.Version {
-		return err
-	}
-	if has != 0 && has != pl.Repair.From {
-		if err := n.dropReplica(ctx, p, has); err != nil {
-			return err
-		}
-	}
-	old, err := n.ensureOpen(p, pl.Repair.From)
-	if err != nil {
-		return err
-	}
-	if err := repairer.StopReplica(ctx, old); err != nil {
-		return err
-	}
-	locations, err := n.stopMoves(ctx, p)
-	if err != nil {
-		return err
-	}
-	n.repairer.StartRebuild(old, pl.Repair, locations)
-	return nil
-}
-
-// finishRebuild reports whether no rebuild of partition p is running. After a successful one, it
-// closes the old replica, so that the new one can be opened.
-func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
-	running, succeeded := n.repairer.PollRebuild(p)
-	if !succeeded {
-		return !running, nil
-	}
-	old := n.replicas.Get(p)
-	n.replicas.Put(p, nil)
-	return true, old.Close()
-}
-
 // repairHost adapts a Node to the [repairer.Host] interface.
 type repairHost struct{ baseHost }
 

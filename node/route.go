@@ -3,10 +3,8 @@ package node
 import (
 	"context"
 
-	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // services returns the handlers for RPCs from other nodes.
@@ -19,7 +17,7 @@ func (n *Node) services() rpc.Services {
 		Rejects:      n.links.RejectsConn,
 		Join:         n.serveJoin,
 		Bootstrap:    n.serveBootstrap,
-		HasReplica:   n.serveHasReplica,
+		HasReplica:   n.supervisor.ServeHasReplica,
 		SyncRegistry: n.router.SyncRegistry,
 		Digest:       func(ctx context.Context, q rpc.Digest) (any, error) { return n.verifier.ServeDigest(ctx, q) },
 		Spool:        n.serveSpool,
@@ -47,19 +45,4 @@ func (n *Node) serveProgress(list []rpc.Replica) []rpc.ReplicaProgress {
 		}
 	}
 	return out
-}
-
-// serveHasReplica reports whether a replica is a member of a Raft group led by this node.
-func (n *Node) serveHasReplica(ctx context.Context, req rpc.Replica) (bool, error) {
-	r := n.replicas.Running(req.Partition)
-	if r == nil {
-		return false, fault.New(fault.NoQuorum, "this node is not the leader of partition %d", req.Partition)
-	}
-	// A node that does not know of its removal yet must not delete the writes that a repair lost.
-	if old, ok := entity.ParseServerID(req.Server); ok && n.tables.WasRemoved(old.Node) {
-		if pl, err := n.tables.Placement(req.Partition); err != nil || old.Number < pl.Repair.Number {
-			return true, err
-		}
-	}
-	return r.HasServer(ctx, req.Server)
 }

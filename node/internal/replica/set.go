@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -124,4 +126,13 @@ func ForEach(list []*Replica, f func(*Replica) error) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// RaftServer returns the entry for r in a Raft configuration.
+func RaftServer(r entity.Replica) raft.Server {
+	s := raft.Server{ID: raft.ServerID(r.ServerID()), Address: raft.ServerAddress(r.ServerID()), Suffrage: raft.Nonvoter}
+	if r.Voter {
+		s.Suffrage = raft.Voter
+	}
+	return s
 }
