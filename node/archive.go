@@ -15,7 +15,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -48,14 +47,8 @@ func (n *Node) keepLogFrom(p entity.Partition) func() uint64 {
 // archiveHost adapts a Node to the [archiver.Host] interface.
 type archiveHost struct{ n *Node }
 
-// Cluster implements [archiver.Host].
-func (h archiveHost) Cluster() entity.ID { return h.n.store.Identity().Cluster }
-
 // WakeTask implements [archiver.Host].
 func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.n.WakeTask(p, id) }
-
-// View implements [archiver.Host].
-func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.State().View(p) }
 
 // Snapshot implements [archiver.Host]. Unlike a backup, the snapshot may use half of the reserve,
 // because the deletions with which an operator frees space cannot be undone without a timeline.

@@ -29,7 +29,13 @@ const outageInterval = 5 * time.Second
 // createComponents creates the components, each after those that it uses. It starts no goroutine,
 // and does not open the cluster port.
 func (n *Node) createComponents() {
-	host := baseHost{n}
+	n.createStateComponents()
+	n.createRequestComponents()
+	n.createMaintenanceComponents()
+}
+
+// createStateComponents creates the components that know the state of the node and of its cluster.
+func (n *Node) createStateComponents() {
 	n.tables = systables.New(systables.Config{
 		Store: n.store, Replicas: n.replicas, Stopping: n.stopping.Load, ReadTimeout: n.cfg.ReadTimeout, DefaultReplication: n.cfg.Replication,
 	})
@@ -45,6 +51,10 @@ func (n *Node) createComponents() {
 		Store: n.store, Members: n.members, Log: n.log,
 		Reserve: n.cfg.MinFreeBytes, Interval: n.cfg.SpaceInterval, Rejections: n.counters.diskFull,
 	})
+}
+
+// createRequestComponents creates the router, and the mover that can delay the router's proposals.
+func (n *Node) createRequestComponents() {
 	n.mover = mover.New(mover.Config{
 		Replicas: n.replicas, Log: n.log, Poll: n.cfg.interval(movePollInterval), CleanupDelay: n.cfg.interval(moveCleanupDelay),
 		BeforeStep: n.cfg.BeforeMoveStep, OnFence: n.counters.fences.Observe,
@@ -53,10 +63,13 @@ func (n *Node) createComponents() {
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Clock: n.clock, Disk: n.disk, Mover: n.mover, Log: n.log,
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, Memory: n.cfg.Memory, ReadBudgets: n.cfg.ReadBudgets,
 		Forwarded: n.counters.forwarded, Retried: n.counters.retried,
-		Stopping:    n.stopping.Load,
+		Stopping: n.stopping.Load, RequestOf: n.cfg.RequestOf, SourceOf: n.cfg.SourceOf,
 		HasSlowDisk: func(id entity.NodeID) bool { return n.health.HasSlowDisk(id) }, // n.health is created later.
-		RequestOf:   n.cfg.RequestOf, SourceOf: n.cfg.SourceOf,
 	})
+}
+
+// createMaintenanceComponents creates the components that monitor and repair the cluster.
+func (n *Node) createMaintenanceComponents() {
 	n.outages = outages.New(outages.Config{
 		Replicas: n.replicas, Tables: n.tables, Members: n.members, Router: n.router, Log: n.log,
 		Started: n.started, LogInterval: n.cfg.interval(outageInterval),
@@ -76,23 +89,18 @@ func (n *Node) createComponents() {
 	n.verifier = verifier.New(verifier.Config{
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Router: n.router, Log: n.log,
 		Interval: n.cfg.VerifyEvery,
-	}, verifyHost{host})
+	}, verifyHost{n})
 	n.integrity = integrity.New(integrity.Config{
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, DataDir: n.guard, Log: n.log,
-	}, verifyHost{host})
+		Stopping: n.stopping.Load,
+	}, verifyHost{n})
 	n.repairer = repairer.New(repairer.Config{
-		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Manager: n.manager, Log: n.log,
-		Dir: n.cfg.Storage.Dir, Poll: n.cfg.interval(manager.ReconcileInterval), MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,
-	}, repairHost{host})
+		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Disk: n.disk, Manager: n.manager, Log: n.log,
+		Stopping: n.stopping.Load, Dir: n.cfg.Storage.Dir, Poll: n.cfg.interval(manager.ReconcileInterval), MinLeaderless: n.cfg.ProposeTimeout, BeforeCommand: n.cfg.BeforeCommand,
+	}, repairHost{n})
 	n.supervisor = hosting.New(hosting.Config{
 		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Router: n.router, Repairer: n.repairer, Log: n.log,
 		WorkCtx: n.workCtx, RemovalSeen: n.removalSeen, EntryRetries: n.cfg.EntryRetries, BeforeCommand: n.cfg.BeforeCommand,
 		Open: n.openReplica, Opened: n.opened.Load, Changed: n.notifyListener, Interval: n.cfg.interval, Halt: n.halt,
 	})
 }
-
-// baseHost implements the methods that the Host interfaces of several components share. Those
-// interfaces document the methods.
-type baseHost struct{ n *Node }
-
-func (h baseHost) Stopping() bool { return h.n.stopping.Load() }

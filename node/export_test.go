@@ -132,7 +132,7 @@ func (n *Node) Memory() *fairshare.Pool { return n.cfg.Memory }
 // FreezeSystem keeps the local replica of the system partition from receiving further log entries.
 func (n *Node) FreezeSystem(ctx context.Context) error {
 	number := n.replicas.System().Number()
-	return repairHost{baseHost{n}}.ReopenSystem(ctx, number, func() error { return n.store.Renumber(entity.System, number+10) })
+	return repairHost{n}.ReopenSystem(ctx, number, func() error { return n.store.Renumber(entity.System, number+10) })
 }
 
 // RewritePlacement writes the placement of partition p again, with a new version.

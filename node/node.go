@@ -86,26 +86,27 @@ type Node struct {
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
+	// The components, in the order of their creation. The package comment describes them.
 	replicas   *replica.Set
 	tables     *systables.Reader
 	members    *membership.Tracker
 	links      *links.Set
-	router     *router.Router
-	mover      *mover.Mover
 	guard      *datadir.Guard
+	clock      *clock.Monitor
+	disk       *diskspace.Monitor
+	mover      *mover.Mover
+	router     *router.Router
+	outages    *outages.Tracker
+	health     *health.Monitor
 	reports    *status.Fetcher
 	manager    *manager.Manager
-	health     *health.Monitor
-	supervisor *hosting.Supervisor
-	tasks      *tasks.Runner
-	archiver   *archiver.Archiver // nil if Config.Archive is nil
+	load       *load.Tracker
 	verifier   *verifier.Verifier
 	integrity  *integrity.Guard
 	repairer   *repairer.Repairer
-	outages    *outages.Tracker
-	load       *load.Tracker
-	disk       *diskspace.Monitor
-	clock      *clock.Monitor
+	supervisor *hosting.Supervisor
+	archiver   *archiver.Archiver // nil if Config.Archive is nil
+	tasks      *tasks.Runner
 
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
@@ -159,7 +160,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	n.createComponents()
 	if cfg.Archive != nil {
-		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.replicas, n.tables, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
+		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.store, n.replicas, n.tables, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
 	_ = n.disk.Measure() // n.disk.Run repeats the measurement and logs a failure.
 	// Start the watchdogs for a hung disk and for slow commands before opening the replicas,
@@ -317,7 +318,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 		return nil, err
 	}
 	return replica.Open(replica.Config{
-		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n.links, n}, Space: n.disk, Metrics: n.counters.replicas,
+		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n.links, n.members, n.health}, Space: n.disk, Metrics: n.counters.replicas,
 		EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,

@@ -29,7 +29,7 @@ type RepairPlan = repairer.RepairPlan
 func (n *Node) Repairer() *repairer.Repairer { return n.repairer }
 
 // repairHost adapts a Node to the [repairer.Host] interface.
-type repairHost struct{ baseHost }
+type repairHost struct{ n *Node }
 
 func (h repairHost) ApplyVerdicts(ctx context.Context, p entity.Partition) error {
 	if _, err := h.n.verifier.CurrentRecord(ctx, p); err != nil {
@@ -37,8 +37,6 @@ func (h repairHost) ApplyVerdicts(ctx context.Context, p entity.Partition) error
 	}
 	return h.n.integrity.StopRejected()
 }
-
-func (h repairHost) DiskFull() bool { return h.n.DiskFull() }
 
 func (h repairHost) Go(f func(context.Context)) {
 	h.n.workMu.Lock() // Keep stopWorkers from starting to wait concurrently.

@@ -16,7 +16,7 @@ type ReplicaDigest = verifier.ReplicaDigest
 func (n *Node) Verifier() *verifier.Verifier { return n.verifier }
 
 // verifyHost adapts a Node to the [verifier.Host] and [integrity.Host] interfaces.
-type verifyHost struct{ baseHost }
+type verifyHost struct{ n *Node }
 
 func (h verifyHost) Status(ctx context.Context) (verifier.Status, error) {
 	s, err := h.n.ClusterStatus(ctx)

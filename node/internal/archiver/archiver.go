@@ -57,12 +57,8 @@ type Config struct {
 
 // Host is the interface through which an [Archiver] accesses its node.
 type Host interface {
-	// Cluster returns the ID of the cluster.
-	Cluster() entity.ID
 	// WakeTask runs an idle task of partition p, if the node leads p. It does not block.
 	WakeTask(p entity.Partition, id entity.ID)
-	// View returns a view of the local state of partition p. The caller must close it.
-	View(p entity.Partition) *storage.View
 	// Snapshot returns a snapshot stream of the current state of r and its size. The caller must
 	// close the stream.
 	Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error)
@@ -76,6 +72,7 @@ type Host interface {
 type Archiver struct {
 	cfg      Config
 	host     Host
+	local    *storage.Store // the store of the node, as opposed to the backup store
 	replicas *replica.Set
 	tables   *systables.Reader
 	guard    backup.SpaceGuard
@@ -135,9 +132,10 @@ type partition struct {
 
 // New returns an archiver. The node must run its [Archiver.Task] and [Archiver.Run]. The registry
 // may be nil.
-func New(cfg Config, host Host, replicas *replica.Set, tables *systables.Reader, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
+func New(cfg Config, host Host, local *storage.Store, replicas *replica.Set, tables *systables.Reader, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
 	return &Archiver{
-		cfg: cfg, host: host, replicas: replicas, tables: tables, guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
+		cfg: cfg, host: host, local: local, replicas: replicas, tables: tables,
+		guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
 		uploads: make(semaphore, maxUploads), snapshots: make(semaphore, 1),
 	}
 }
@@ -242,7 +240,7 @@ func (a *Archiver) Flush(ctx context.Context) {
 
 // recorded returns the position in the local copy of a partition's task.
 func (a *Archiver) recorded(id entity.Partition) (position, error) {
-	view := a.host.View(id)
+	view := a.local.State().View(id)
 	task, _, err := tables.Tasks.Get(view, tasks.PeriodicTaskID(entity.TaskArchiveLog))
 	if err = errors.Join(err, view.Close()); err != nil {
 		return position{}, fmt.Errorf("read archive position: %w", err)
@@ -254,7 +252,7 @@ func (a *Archiver) recorded(id entity.Partition) (position, error) {
 // or was written by the cluster from which this one was restored.
 func (a *Archiver) decode(body []byte) position {
 	var pos position
-	if json.Unmarshal(body, &pos) != nil || pos.Cluster != a.host.Cluster().String() {
+	if json.Unmarshal(body, &pos) != nil || pos.Cluster != a.local.Identity().Cluster.String() {
 		return position{}
 	}
 	return pos

@@ -52,7 +52,7 @@ func (a *Archiver) archive(ctx context.Context, r *replica.Replica, term uint64,
 			return false, err
 		}
 	}
-	u := upload{Archiver: a, replica: r, term: term, state: p, store: backup.Log{Store: a.cfg.Store, Cluster: a.host.Cluster(), Partition: r.Partition()}}
+	u := upload{Archiver: a, replica: r, term: term, state: p, store: backup.Log{Store: a.cfg.Store, Cluster: a.local.Identity().Cluster, Partition: r.Partition()}}
 	broken, more, err := u.extend(ctx, checked, last, recorded)
 	if broken != nil {
 		p.setBroken(term, true)

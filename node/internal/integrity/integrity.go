@@ -28,8 +28,6 @@ const checkInterval = 500 * time.Millisecond
 type Host interface {
 	// Status collects the reports of all members.
 	Status(context.Context) (verifier.Status, error)
-	// Stopping reports whether the node is shutting down or has halted.
-	Stopping() bool
 }
 
 // Config configures a [Guard].
@@ -40,6 +38,7 @@ type Config struct {
 	DataDir  *datadir.Guard
 	Store    *storage.Store
 	Log      *slog.Logger
+	Stopping func() bool // reports whether the node is shutting down or has halted
 }
 
 // Guard protects a node from the bad data of its replicas. It is safe for concurrent use.
@@ -53,7 +52,7 @@ func New(cfg Config, host Host) *Guard { return &Guard{cfg: cfg, host: host} }
 
 // Run stops the local replicas that have bad data, until ctx is canceled.
 func (g *Guard) Run(ctx context.Context) {
-	for !g.host.Stopping() {
+	for !g.cfg.Stopping() {
 		err := g.StopRejected()
 		if fault.Is(err, fault.NoQuorum) { // The system partition is installing a snapshot.
 			err = nil

@@ -18,6 +18,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/membership"
@@ -48,8 +49,6 @@ type Host interface {
 	// replica again under its stored number. It returns a Conflict error, and changes nothing, unless
 	// the replica has the given number.
 	ReopenSystem(ctx context.Context, number uint32, change func() error) error
-	// DiskFull reports whether the node's free disk space is below its reserve.
-	DiskFull() bool
 	// Go runs f in a goroutine, unless the node is stopping. The node cancels the context and waits
 	// for f before it closes its replicas.
 	Go(f func(context.Context))
@@ -58,8 +57,6 @@ type Host interface {
 	ApplyVerdicts(ctx context.Context, p entity.Partition) error
 	// ApplicationNames returns the names of the applications in each partition.
 	ApplicationNames() (map[entity.Partition][]string, error)
-	// Stopping reports whether the node is shutting down or has halted.
-	Stopping() bool
 }
 
 // Config configures a [Repairer].
@@ -68,10 +65,12 @@ type Config struct {
 	Tables        *systables.Reader
 	Members       *membership.Tracker
 	Links         *links.Set
+	Disk          *diskspace.Monitor
 	Manager       *manager.Manager
 	Store         *storage.Store
 	Dir           string // the data directory
 	Log           *slog.Logger
+	Stopping      func() bool            // reports whether the node is shutting down or has halted
 	Poll          time.Duration          // interval at which the progress of a repair is checked
 	MinLeaderless time.Duration          // time for which a partition must have had no leader
 	BeforeCommand func(*command.Command) // see [recovery.Survivor.BeforeCommand]
@@ -266,7 +265,7 @@ func (rp *Repairer) makeLeader(ctx context.Context, s *survey, id entity.NodeID)
 // with the discarded entries, if any.
 func (rp *Repairer) awaitRepair(ctx context.Context, pl *entity.Placement) (string, error) {
 	p, target := pl.Partition, pl.Replicas[0].Node
-	for backoff.Sleep(ctx, rp.cfg.Poll) && !rp.host.Stopping() {
+	for backoff.Sleep(ctx, rp.cfg.Poll) && !rp.cfg.Stopping() {
 		s, err := rp.surveyNode(ctx, target, rpc.Survey{Partition: p})
 		if err != nil {
 			continue

@@ -33,7 +33,7 @@ func (rp *Repairer) receive(ctx context.Context, p entity.Partition, snapshot io
 	}
 	for err == nil {
 		_, err = io.CopyN(in, snapshot, uploadChunkBytes)
-		if rp.host.DiskFull() {
+		if rp.cfg.Disk.IsFull() {
 			err = fault.New(fault.DiskFull, "node %s lacks the disk space for the partition; send the request to another node", rp.cfg.Members.Self())
 		}
 	}
