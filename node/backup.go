@@ -71,9 +71,11 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 
 // readLayout performs a linearizable read of the cluster record and the moves.
 func (n *Node) readLayout(ctx context.Context) (cluster entity.Cluster, moves []entity.Move, err error) {
-	if moves, err = n.Moves(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})); err == nil {
-		cluster, _, err = n.tables.ReadCluster()
+	moves, err = n.Moves(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}))
+	if err != nil {
+		return cluster, moves, err
 	}
+	cluster, _, err = n.tables.ReadCluster()
 	return cluster, moves, err
 }
 
@@ -162,8 +164,11 @@ func (b *backupReader) Close() error {
 // checkedSection is like section, but fails at the last partition if the backup may be incomplete.
 func (b *backupReader) checkedSection(p entity.Partition) (archive.Section, error) {
 	s, err := b.section(p)
-	if err != nil || p != entity.System {
+	if err != nil {
 		return s, err
+	}
+	if p != entity.System {
+		return s, nil
 	}
 	cluster, moves, err := b.node.readLayout(b.ctx)
 	if err == nil && cluster.Partitions != b.cluster.Partitions {

@@ -128,8 +128,12 @@ func (n *Node) setClusterID(cluster entity.ID) error {
 // tryJoin attempts once to bootstrap or join a cluster. If it returns neither a replica nor an
 // error, the string result describes the condition that the node is waiting for.
 func (n *Node) tryJoin(ctx context.Context) (*replica.Replica, string, error) {
-	if r, err := n.openAssignedSystem(); err != nil || r != nil {
+	r, err := n.openAssignedSystem()
+	if err != nil {
 		return r, "", err
+	}
+	if r != nil {
+		return r, "", nil
 	}
 	peers := n.gossip.Peers()
 	clusterID := n.store.Identity().Cluster
@@ -151,8 +155,13 @@ func (n *Node) tryJoin(ctx context.Context) (*replica.Replica, string, error) {
 		}
 	}
 	if len(formed) > 0 {
-		if r, err := n.join(ctx, formed); err != nil || r != nil || clusterID.IsZero() {
-			return r, "a response from a cluster member", err
+		const reason = "a response from a cluster member"
+		r, err := n.join(ctx, formed)
+		if err != nil {
+			return r, reason, err
+		}
+		if r != nil || clusterID.IsZero() {
+			return r, reason, nil
 		}
 		// This node may have crashed while bootstrapping the cluster, after the other nodes had
 		// accepted its cluster ID. Those nodes now appear to be members of an existing cluster.
@@ -172,7 +181,7 @@ func (n *Node) tryJoin(ctx context.Context) (*replica.Replica, string, error) {
 		return nil, reason, nil
 	}
 	slices.Sort(candidates)
-	r, err := n.bootstrap(ctx, candidates)
+	r, err = n.bootstrap(ctx, candidates)
 	return r, reason, err
 }
 
@@ -247,8 +256,11 @@ func (n *Node) serveBootstrap(_ context.Context, a rpc.Bootstrap) error {
 // It returns nil if no replica has been assigned.
 func (n *Node) openAssignedSystem() (*replica.Replica, error) {
 	number, err := n.store.Replica(entity.System)
-	if err != nil || number == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if number == 0 {
+		return nil, nil
 	}
 	return n.openSystem(number, nil)
 }
@@ -352,15 +364,12 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 		if old.ID == m.ID && sameMember(old, m) {
 			return nil
 		}
-		if old.ID != m.ID && old.ID.Name() == m.ID.Name() && old.State != entity.Removed && replaces && !n.members.Alive(old.ID) {
+		holdsName := old.ID != m.ID && old.ID.Name() == m.ID.Name() && old.State != entity.Removed
+		if replaces && holdsName && !n.members.Alive(old.ID) {
 			op.Replaces = old.ID
 		}
 	}
-	out, err := n.router.ProposeIn(ctx, entity.System, command.Command{App: entity.Management, Op: op})
-	if err == nil && out.Fault != nil {
-		return out.Fault
-	}
-	return err
+	return n.router.ProposeSystem(ctx, op)
 }
 
 // sameMember reports whether the stored member record a equals b, ignoring the fields that the

@@ -139,11 +139,13 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now()}
 	n.counters = newCounters(cfg.Metrics)
-	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, 1)
+	n.largeApplies = make(chan struct{}, cfg.LargeSlots)
+	n.largeAppends = make(chan struct{}, 1)
 	n.transfers = make(chan struct{}, maxTransfers)
 	n.permits = replica.NewPermits(cfg.LargeSlots)
 	n.replicas = replica.NewSet()
-	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
+	n.removalSeen = make(chan struct{}, 1)
+	n.removed = make(chan struct{})
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
 	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
@@ -169,27 +171,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.work.Go(func() { n.logSlowApplies(n.workCtx) })
 	n.work.Go(func() { n.recordSlowApplies(n.workCtx) })
 	n.work.Go(func() { n.disk.Run(n.workCtx) })
-	tc := cfg.Tasks
-	tc.Log = cfg.Log
-	tc.Paused = n.Paused
-	tc.Protocol = n.Protocol
-	tc.ClockJump = n.clock.Jump
-	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
-		err = errors.Join(n.guard.LoadRejection(), n.loadShare())
-	}
-	if err == nil {
-		err = n.supervisor.ResumeApplies(ctx)
-	}
-	if err == nil {
-		err = n.connect(ctx)
-	}
-	if err == nil {
-		err = n.guard.Check(ctx)
-	}
-	if err == nil {
-		err = n.startReplicas(ctx)
-	}
-	if err != nil {
+	if err := n.open(ctx); err != nil {
 		n.stopWorkers()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), n.closeStore())
 	}
@@ -209,6 +191,33 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	metrics.OnScrape(cfg.Metrics, n.collect)
 	n.log.Info("node started", "node", n.ID(), "replicas", len(n.replicas.AllRunning()), "took", time.Since(n.started))
 	return n, nil
+}
+
+// open runs the steps of [Start] after whose failure the node must be shut down.
+func (n *Node) open(ctx context.Context) error {
+	taskConfig := n.cfg.Tasks
+	taskConfig.Log = n.cfg.Log
+	taskConfig.Paused = n.Paused
+	taskConfig.Protocol = n.Protocol
+	taskConfig.ClockJump = n.clock.Jump
+	var err error
+	n.tasks, err = tasks.New(taskConfig, taskHost{n})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(n.guard.LoadRejection(), n.loadShare()); err != nil {
+		return err
+	}
+	if err := n.supervisor.ResumeApplies(ctx); err != nil {
+		return err
+	}
+	if err := n.connect(ctx); err != nil {
+		return err
+	}
+	if err := n.guard.Check(ctx); err != nil {
+		return err
+	}
+	return n.startReplicas(ctx)
 }
 
 // connect opens the cluster port and starts gossip if a cluster secret is configured.

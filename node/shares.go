@@ -28,8 +28,12 @@ type shareAssembly struct {
 
 // loadShare initializes n.shares. It must run before the node accepts connections.
 func (n *Node) loadShare() error {
-	if table, err := n.tables.Placements(); err != nil || len(table) > 1 {
+	table, err := n.tables.Placements()
+	if err != nil {
 		return err
+	}
+	if len(table) > 1 {
+		return nil
 	}
 	s, err := recovery.ReadShare(n.store, n.cfg.Storage.Dir)
 	switch {
@@ -126,8 +130,11 @@ func (n *Node) checkLateShare(j rpc.Join) error {
 		return nil
 	}
 	members, _, err := n.tables.Members()
-	if err != nil || slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == j.Member.ID }) {
+	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == j.Member.ID }) {
+		return nil
 	}
 	return fault.New(fault.IllegalArgument, "node %s has share %d/%d of a restore, but cluster %s was formed without it; "+
 		"check that join names the restored nodes, and not the original cluster; only if this is the restored cluster, join it with an empty data directory",

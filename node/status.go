@@ -212,7 +212,11 @@ func (s *ClusterStatus) spareVoters(p entity.Partition, lostZone *string) (spare
 			continue
 		}
 		voters++
-		if r := replicas[server.ID]; r != nil && r.Ready && r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
+		r := replicas[server.ID]
+		if r == nil || !r.Ready {
+			continue
+		}
+		if r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
 			healthy++
 		}
 	}

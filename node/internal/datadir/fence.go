@@ -14,7 +14,11 @@ import (
 // every removed node that has left the placement of the system partition.
 func (g *Guard) isFenced(id entity.NodeID) bool {
 	table, err := g.cfg.Tables.Placements()
-	if err != nil || len(table) == 0 || table[entity.System].Repair.Number == 0 {
+	if err != nil {
+		return false
+	}
+	wasRepaired := len(table) > 0 && table[entity.System].Repair.Number != 0
+	if !wasRepaired {
 		return false
 	}
 	_, placed := table[entity.System].Replica(id)

@@ -175,7 +175,8 @@ func (g *Guard) PeerFaults() map[entity.NodeID]DiskFault {
 		if g.cfg.Links.ReachedOtherCluster(m.ID) {
 			f = cmp.Or(f, OtherCluster)
 		}
-		if f != "" && m.State != entity.Removed || f == RepairedSeparately && g.cfg.Members.Alive(m.ID) {
+		isFaultyMember := f != "" && m.State != entity.Removed
+		if isFaultyMember || f == RepairedSeparately && g.cfg.Members.Alive(m.ID) {
 			faults[m.ID] = f
 		}
 	}

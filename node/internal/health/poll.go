@@ -52,7 +52,9 @@ func (mon *Monitor) PollPeers(ctx context.Context) {
 		if m.State == entity.Removed {
 			mon.cfg.Clock.ForgetPeer(m.ID)
 		}
-		if m.State == entity.Removed || m.ID == mon.cfg.Members.Self() || !mon.cfg.Members.Alive(m.ID) && !pollsAll {
+		isPeer := m.State != entity.Removed && m.ID != mon.cfg.Members.Self()
+		isPolled := isPeer && (mon.cfg.Members.Alive(m.ID) || pollsAll)
+		if !isPolled {
 			mon.cfg.Disk.ForgetPeer(m.ID)
 			mon.cfg.Links.ForgetLeaderless(m.ID)
 			mon.peerHealth.Delete(m.ID)

@@ -141,8 +141,12 @@ func (sv *Supervisor) Sync(ctx context.Context) error {
 		if _, isResuming := sv.resuming.Load(pl.Partition); isResuming {
 			continue
 		}
-		if idle, err := sv.finishRebuild(pl.Partition); !idle || err != nil {
+		idle, err := sv.finishRebuild(pl.Partition)
+		if err != nil {
 			errs = append(errs, err)
+			continue
+		}
+		if !idle {
 			continue
 		}
 		want, wanted := pl.Replica(sv.cfg.Members.Self())

@@ -22,9 +22,13 @@ func (sv *Supervisor) rebuildReplica(ctx context.Context, pl *entity.Placement, 
 	if sv.cfg.Repairer.HasAttempted(p, pl.Repair) {
 		return nil
 	}
-	// After a crash, the local table can show a repair that was completed long ago.
-	if now, err := sv.cfg.Tables.CurrentPlacement(ctx, p); err != nil || now.Version != pl.Version {
+	now, err := sv.cfg.Tables.CurrentPlacement(ctx, p)
+	if err != nil {
 		return err
+	}
+	// After a crash, the local table can show a repair that was completed long ago.
+	if now.Version != pl.Version {
+		return nil
 	}
 	if has != 0 && has != pl.Repair.From {
 		if err := sv.dropReplica(ctx, p, has); err != nil {

@@ -31,7 +31,10 @@ func (sv *Supervisor) RunRefresher(ctx context.Context) {
 		round, cancel := context.WithTimeout(ctx, replica.IndexTimeout)
 		var all sync.WaitGroup
 		for _, r := range sv.cfg.Replicas.AllRunning() {
-			if !r.Standalone() && (includeIdle || r.Partition() == entity.System || !r.IsIdle()) {
+			if r.Standalone() {
+				continue
+			}
+			if includeIdle || r.Partition() == entity.System || !r.IsIdle() {
 				// Ignore the error. If the check fails, the replica's reported staleness keeps
 				// growing, which reveals the failure.
 				all.Go(func() { _ = r.Await(round, time.Now()) })

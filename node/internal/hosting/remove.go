@@ -32,8 +32,12 @@ func (sv *Supervisor) removeReplica(ctx context.Context, pl *entity.Placement, n
 			return err
 		}
 	}
-	if released, err := sv.released(ctx, pl, old); err != nil || !released {
+	released, err := sv.released(ctx, pl, old)
+	if err != nil {
 		return err
+	}
+	if !released {
+		return nil
 	}
 	if sv.cfg.Tables.WasRemoved(sv.cfg.Members.Self()) {
 		return sv.keepReplica(p, number)
@@ -42,14 +46,16 @@ func (sv *Supervisor) removeReplica(ctx context.Context, pl *entity.Placement, n
 }
 
 // ensureOpen returns the local replica of partition p, and opens it first if necessary.
-func (sv *Supervisor) ensureOpen(p entity.Partition, number uint32) (r *replica.Replica, err error) {
-	r = sv.cfg.Replicas.Get(p)
-	if r == nil {
-		if r, err = sv.cfg.Open(p, entity.Replica{Node: sv.cfg.Members.Self(), Number: number}, nil); err == nil {
-			sv.cfg.Replicas.Put(p, r)
-		}
+func (sv *Supervisor) ensureOpen(p entity.Partition, number uint32) (*replica.Replica, error) {
+	if r := sv.cfg.Replicas.Get(p); r != nil {
+		return r, nil
 	}
-	return r, err
+	r, err := sv.cfg.Open(p, entity.Replica{Node: sv.cfg.Members.Self(), Number: number}, nil)
+	if err != nil {
+		return r, err
+	}
+	sv.cfg.Replicas.Put(p, r)
+	return r, nil
 }
 
 // keepReplica closes the local replica of partition p permanently, and leaves its data on disk.
@@ -119,8 +125,12 @@ func (sv *Supervisor) ServeHasReplica(ctx context.Context, req rpc.Replica) (boo
 	}
 	// A node that does not know of its removal yet must not delete the writes that a repair lost.
 	if old, ok := entity.ParseServerID(req.Server); ok && sv.cfg.Tables.WasRemoved(old.Node) {
-		if pl, err := sv.cfg.Tables.Placement(req.Partition); err != nil || old.Number < pl.Repair.Number {
+		pl, err := sv.cfg.Tables.Placement(req.Partition)
+		if err != nil {
 			return true, err
+		}
+		if old.Number < pl.Repair.Number {
+			return true, nil
 		}
 	}
 	return r.HasServer(ctx, req.Server)

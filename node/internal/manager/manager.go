@@ -150,7 +150,7 @@ func (mg *Manager) manageOnce(ctx context.Context) (placed bool, err error) {
 		return false, err
 	}
 	reports := mg.cfg.Reports.Fetch(ctx, members)
-	if formed := mg.newlyFormed(table, reports); len(formed) > 0 {
+	if formed := newlyFormed(table, reports); len(formed) > 0 {
 		return true, mg.SetPlacements(ctx, formed)
 	}
 	hasReported := func(id entity.NodeID) bool {
@@ -165,8 +165,11 @@ func (mg *Manager) manageOnce(ctx context.Context) (placed bool, err error) {
 // ensureCluster returns the cluster record, creating it if necessary.
 func (mg *Manager) ensureCluster(ctx context.Context) (entity.Cluster, error) {
 	cluster, found, err := mg.cfg.Tables.ReadCluster()
-	if err != nil || found {
+	if err != nil {
 		return cluster, err
+	}
+	if found {
+		return cluster, nil
 	}
 	cluster = entity.Cluster{ID: mg.cfg.Store.Identity().Cluster, Partitions: uint32(mg.cfg.Partitions), Created: time.Now().UnixMilli()}
 	if _, err := rand.Read(cluster.Key[:]); err != nil {
@@ -237,7 +240,7 @@ func (mg *Manager) upgradeProtocol(ctx context.Context, members []entity.Member,
 
 // newlyFormed finds the partitions that have elected their first leader. It returns their
 // placements with the Formed field set to true.
-func (mg *Manager) newlyFormed(table []entity.Placement, reports []status.Report) []entity.Placement {
+func newlyFormed(table []entity.Placement, reports []status.Report) []entity.Placement {
 	led := map[entity.Partition]bool{}
 	for i := range reports {
 		for _, p := range reports[i].Partitions {
@@ -262,8 +265,11 @@ func (mg *Manager) newlyFormed(table []entity.Placement, reports []status.Report
 func (mg *Manager) openPartitions(ctx context.Context, table []entity.Placement, reports []status.Report) error {
 	view := mg.cfg.Store.State().View(entity.System)
 	list, err := tables.Keys(view, tables.PendingPartitions)
-	if err = errors.Join(err, view.Close()); err != nil || len(list) == 0 {
+	if err := errors.Join(err, view.Close()); err != nil {
 		return err
+	}
+	if len(list) == 0 {
+		return nil
 	}
 	archived := map[entity.Partition]bool{}
 	for i := range reports {
@@ -272,7 +278,11 @@ func (mg *Manager) openPartitions(ctx context.Context, table []entity.Placement,
 		}
 	}
 	list = slices.DeleteFunc(list, func(p entity.Partition) bool {
-		return int(p) >= len(table) || !table[p].Formed || mg.cfg.ArchivesLogs && !mg.cfg.Tables.Paused() && !archived[p]
+		if int(p) >= len(table) || !table[p].Formed {
+			return true
+		}
+		needsTimeline := mg.cfg.ArchivesLogs && !mg.cfg.Tables.Paused()
+		return needsTimeline && !archived[p]
 	})
 	if len(list) == 0 {
 		return nil

@@ -34,8 +34,11 @@ func (mg *Manager) RemoveMember(ctx context.Context, id entity.NodeID, force boo
 			return err
 		}
 		members, _, err := mg.cfg.Tables.Members()
-		if err != nil || systables.IsRemoved(members, id) {
+		if err != nil {
 			return err
+		}
+		if systables.IsRemoved(members, id) {
+			return nil
 		}
 		if err := mg.checkRemoval(members, id, force); err != nil {
 			return err
@@ -85,8 +88,11 @@ func (mg *Manager) checkRemoval(members []entity.Member, id entity.NodeID, force
 // majority. A member that is down can always be removed, because its votes are already lost.
 func (mg *Manager) checkMajorities(ctx context.Context, members []entity.Member, id entity.NodeID) error {
 	table, err := mg.cfg.Tables.Placements()
-	if err != nil || !mg.cfg.Members.Alive(id) {
+	if err != nil {
 		return err
+	}
+	if !mg.cfg.Members.Alive(id) {
+		return nil
 	}
 	reports := mg.cfg.Reports.Fetch(ctx, members)
 	leaders := status.Leaders(reports)
@@ -122,7 +128,8 @@ func needsVote(pl *entity.Placement, leader *replica.Status, members []entity.Me
 			}
 			followed, _ := entity.ParseServerID(r.Leader)
 			isRunning = isRunning || report.Node == id || followed.Node == id
-			if report.Node != id && r.Ready && r.Role != replica.RoleNonvoter && !report.DiskFull && slices.Contains(voters, report.Node) {
+			canVote := r.Ready && r.Role != replica.RoleNonvoter && !report.DiskFull
+			if report.Node != id && canVote && slices.Contains(voters, report.Node) {
 				working++
 			}
 		}
@@ -177,11 +184,7 @@ func (mg *Manager) removalRequestID(members []entity.Member) (id command.Request
 // any partition. It does nothing unless every partition has a leader and matches its placement.
 func (mg *Manager) removeExpired(ctx context.Context, members []entity.Member, table []entity.Placement, reports []status.Report) error {
 	for _, m := range members {
-		// A removal is permanent, so this leader must also have observed the outage itself for a while.
-		// Otherwise, a jump of the clock could remove a node that is only restarting. The time before
-		// this process started does not count, because the whole cluster may have been stopped.
-		if mg.cfg.RemoveAfter <= 0 || m.State == entity.Removed || min(mg.cfg.Outages.Downtime(&m), time.Since(mg.cfg.Started)) <= mg.cfg.RemoveAfter ||
-			time.Since(mg.cfg.Outages.FirstSeen(m.ID)) <= min(mg.cfg.ReplaceAfter, mg.cfg.RemoveAfter) {
+		if !mg.hasExpired(&m) {
 			continue
 		}
 		leaders := status.Leaders(reports)
@@ -195,4 +198,21 @@ func (mg *Manager) removeExpired(ctx context.Context, members []entity.Member, t
 		return mg.RemoveMember(ctx, m.ID, false)
 	}
 	return nil
+}
+
+// hasExpired reports whether a member has been down for long enough to be removed.
+func (mg *Manager) hasExpired(m *entity.Member) bool {
+	if mg.cfg.RemoveAfter <= 0 || m.State == entity.Removed {
+		return false
+	}
+	// The time before this process started does not count, because the whole cluster may have been
+	// stopped.
+	downtime := min(mg.cfg.Outages.Downtime(m), time.Since(mg.cfg.Started))
+	if downtime <= mg.cfg.RemoveAfter {
+		return false
+	}
+	// A removal is permanent, so this leader must also have observed the outage itself for a while.
+	// Otherwise, a jump of the clock could remove a node that is only restarting.
+	observed := time.Since(mg.cfg.Outages.FirstSeen(m.ID))
+	return observed > min(mg.cfg.ReplaceAfter, mg.cfg.RemoveAfter)
 }

@@ -69,8 +69,14 @@ func (rt *Router) ProposeIn(ctx context.Context, p entity.Partition, cmd command
 	}
 	for retries := 0; ; retries++ {
 		out, err := rt.encodeAndPropose(ctx, p, cmd)
-		if err != nil || !out.IsPaused() || !backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) {
+		if err != nil {
 			return out, err
+		}
+		if !out.IsPaused() {
+			return out, nil
+		}
+		if !backoff.Sleep(ctx, backoff.Delay(minRetryDelay, maxMoveDelay, retries)) {
+			return out, nil
 		}
 		cmd.Time = 0 // A pause expires by the times of the commands.
 	}

@@ -54,7 +54,8 @@ func (rt *Router) requestOf(ctx context.Context) Request {
 // proposeForRequest proposes cmd in partition p, unless the request should be forwarded instead.
 func (rt *Router) proposeForRequest(ctx context.Context, p entity.Partition, route tables.Route, cmd command.Command) (command.Outcome, error) {
 	req := rt.requestOf(ctx)
-	if route.Attempt != 0 && p == route.Partition && rt.cfg.Replicas.Running(p) == nil && req.Retract(cmd.App) {
+	movedAway := route.Attempt != 0 && p == route.Partition && rt.cfg.Replicas.Running(p) == nil
+	if movedAway && req.Retract(cmd.App) {
 		return command.Outcome{}, forApplication(replica.NotHere(p), cmd.App)
 	}
 	req.AddEffects(1)
@@ -95,15 +96,24 @@ func (rt *Router) readLeftBehind(ctx context.Context, app entity.AppID, route ta
 	if !ok || route.Attempt == 0 || req.Retract(app) {
 		return replica.NotHere(route.Partition)
 	}
-	if r := rt.cfg.Replicas.Running(p); r != nil && p != entity.System && (stale || entity.FreshnessOf(ctx).Stale || req.IsOriginFresh(ctx)) {
-		wanted := wantedCopy{route, true}
-		served, err := read(r, wanted)
-		if !served && err == nil && r.AwaitWithin(ctx, rt.cfg.ReadTimeout, time.Now()) == nil {
-			served, err = read(r, wanted) // The replica may not have applied the fence before.
-		}
-		if served || err != nil && !fault.Is(err, fault.NoReplica) {
-			return err
-		}
+	r := rt.cfg.Replicas.Running(p)
+	if r == nil || p == entity.System {
+		return errMoving()
+	}
+	isRecentEnough := stale || entity.FreshnessOf(ctx).Stale || req.IsOriginFresh(ctx)
+	if !isRecentEnough {
+		return errMoving()
+	}
+	wanted := wantedCopy{route: route, fenced: true}
+	served, err := read(r, wanted)
+	if !served && err == nil && r.AwaitWithin(ctx, rt.cfg.ReadTimeout, time.Now()) == nil {
+		served, err = read(r, wanted) // The replica may not have applied the fence before.
+	}
+	if served {
+		return err
+	}
+	if err != nil && !fault.Is(err, fault.NoReplica) {
+		return err
 	}
 	return errMoving()
 }

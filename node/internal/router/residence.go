@@ -98,8 +98,11 @@ func (rt *Router) ProposeUnpublished(ctx context.Context, cmd command.Command) (
 	routed := p // The local route may be older than FirstPartition.
 	for {
 		out, err := rt.proposeForRequest(ctx, p, route, cmd)
-		if err != nil || !out.IsMoved() {
+		if err != nil {
 			return out, err
+		}
+		if !out.IsMoved() {
+			return out, nil
 		}
 		if routed != p {
 			p = routed
@@ -115,11 +118,18 @@ func (rt *Router) ProposeUnpublished(ctx context.Context, cmd command.Command) (
 func (rt *Router) awaitResidence(ctx context.Context, app entity.AppID, p entity.Partition) (tables.Route, error) {
 	for retries := 0; rt.awaitMove(ctx, retries); retries++ {
 		route, err := rt.routeOf(ctx, app)
-		if err != nil || route.Partition != p {
+		if err != nil {
 			return route, err
 		}
-		if out, err := rt.ProposeIn(ctx, p, command.Command{App: app, Op: command.TermStart{}}); err != nil || !out.IsMoved() {
+		if route.Partition != p {
+			return route, nil
+		}
+		out, err := rt.ProposeIn(ctx, p, command.Command{App: app, Op: command.TermStart{}})
+		if err != nil {
 			return route, err
+		}
+		if !out.IsMoved() {
+			return route, nil
 		}
 	}
 	return tables.Route{}, errMoving()
@@ -151,8 +161,11 @@ func (rt *Router) withResidence(ctx context.Context, app entity.AppID, stale boo
 		if served && app > entity.Management {
 			rt.requestOf(ctx).Served(app, route.Partition, !stale && !entity.FreshnessOf(ctx).Stale)
 		}
-		if served || err != nil {
+		if err != nil {
 			return forApplication(err, app)
+		}
+		if served {
+			return nil
 		}
 		if retries == 0 {
 			var cancel context.CancelFunc
@@ -172,8 +185,12 @@ func (rt *Router) openView(ctx context.Context, app entity.AppID, stale bool, op
 		if err != nil {
 			return false, err
 		}
-		if residence, err := r.Machine().ResidenceIn(v, app); err != nil || !wanted.matches(residence) {
+		residence, err := r.Machine().ResidenceIn(v, app)
+		if err != nil {
 			return false, errors.Join(err, v.Close())
+		}
+		if !wanted.matches(residence) {
+			return false, v.Close()
 		}
 		view = v
 		return true, nil

@@ -91,7 +91,17 @@ func (rt *Router) awaitFresh(ctx context.Context, r *replica.Replica) error {
 		return replica.LeaderUnreachable(r.Partition())
 	}
 	err := r.AwaitWithin(ctx, rt.cfg.ReadTimeout, f.Since)
-	if p := r.Partition(); err != nil && p != entity.System && (rt.cfg.Replicas.Running(p) != r || rt.cfg.Replicas.IsUnavailable(r) || !f.Wrote && rt.cfg.Links.IsCutOff(r)) {
+	if err == nil {
+		return nil
+	}
+	p := r.Partition()
+	if p == entity.System {
+		return err
+	}
+	if rt.cfg.Replicas.Running(p) != r || rt.cfg.Replicas.IsUnavailable(r) {
+		return replica.NotHere(p)
+	}
+	if !f.Wrote && rt.cfg.Links.IsCutOff(r) {
 		return replica.NotHere(p)
 	}
 	return err
