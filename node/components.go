@@ -34,7 +34,7 @@ func (n *Node) createComponents() {
 	n.createMaintenanceComponents()
 }
 
-// createStateComponents creates the components that know the state of the node and of its cluster.
+// createStateComponents creates the components that track the state of the node and of its cluster.
 func (n *Node) createStateComponents() {
 	n.tables = systables.New(systables.Config{
 		Store: n.store, Replicas: n.replicas, Stopping: n.stopping.Load, ReadTimeout: n.cfg.ReadTimeout, DefaultReplication: n.cfg.Replication,

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/load"
-	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // MaxTrafficMinutes is the longest period for which request rates are available.
@@ -42,15 +40,4 @@ func (n *Node) measureLoop(ctx context.Context) {
 			n.manager.RecordVoters(s.reports())
 		}
 	}
-}
-
-// SetReplication sets the number of replicas per application partition. The replicas are added or
-// removed in the background. It returns an IllegalArgument error unless replicas is 3 or 5, and may
-// return any error that [Node.Propose] returns.
-func (n *Node) SetReplication(ctx context.Context, replicas uint32) error {
-	out, err := n.Propose(ctx, entity.Management, command.Command{Op: command.SetReplication{Replicas: replicas}})
-	if err == nil && out.Fault != nil {
-		return out.Fault
-	}
-	return err
 }

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -38,7 +36,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
-	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
@@ -320,24 +317,6 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	return nil
 }
 
-// openReplica starts a replica of partition p. See [replica.Open].
-func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []raft.Server) (*replica.Replica, error) {
-	fatal, err := recovery.FatalEntry(n.store, p, self.Number)
-	if err != nil {
-		return nil, err
-	}
-	return replica.Open(replica.Config{
-		Partition: p, Replica: self, Store: n.store, Network: n.network, Peers: peers{n.links, n.members, n.health}, Space: n.disk, Metrics: n.counters.replicas,
-		EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
-		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
-		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
-		EarlyElection: n.cfg.Speedup > 1, KeepLogFrom: n.keepLogFrom(p), Rejects: n.links.Rejects, LargeApplies: n.largeApplies, LargeAppends: n.largeAppends,
-		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.notifyListener, Organization: n.Organization, Permits: n.permits,
-		BeforeCommand: n.cfg.BeforeCommand, BeforeLogWrite: n.cfg.BeforeLogWrite, Transfers: n.transfers,
-		ApplicationName: n.ApplicationName, CorrectTime: n.correctTime, FatalEntry: fatal,
-	}, bootstrap)
-}
-
 // waitUntil calls ok repeatedly until it returns true or ctx is canceled. It polls less often as
 // the wait continues, to leave the CPU to the elections for which a starting node waits.
 func (n *Node) waitUntil(ctx context.Context, condition string, ok func() bool) error {
@@ -406,68 +385,6 @@ func (n *Node) ID() entity.NodeID { return n.store.Identity().NodeID }
 
 // Protocol returns the protocol version that the cluster uses, as far as this node knows.
 func (n *Node) Protocol() uint32 { return n.tables.Protocol() }
-
-// scheduleMarkers periodically creates a marker (a checkpoint that allows log truncation) for each
-// partition that needs one. The markers are created concurrently so that they share one flush of
-// the state database.
-func (n *Node) scheduleMarkers(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.MarkerInterval)
-	defer tick.Stop()
-	var flushed uint64 // version of the management application's data at the last flush to disk
-	protocol, protocolSince := n.Protocol(), time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			if version := n.replicas.System().Machine().Version(entity.Management).Principals; version != flushed {
-				if err := n.FlushRegistry(); err != nil {
-					n.log.Warn("failed to flush the registry; retrying", "error", err)
-				} else {
-					flushed = version
-				}
-			}
-			var due []*replica.Replica
-			for _, r := range n.replicas.AllRunning() {
-				if r.MarkerDue(now) || n.DiskFull() { // On a nearly full disk, keep the logs short.
-					due = append(due, r)
-				}
-			}
-			if err := markAll(due); err != nil {
-				n.log.Warn("failed to create marker; retrying", "error", err)
-			}
-			// Other nodes propose commands of the previous protocol until they learn of the new one.
-			if current := n.Protocol(); current != protocol {
-				protocol, protocolSince = current, now
-			} else if now.Sub(protocolSince) >= n.cfg.MarkerMaxAge {
-				n.discardOldEntries(protocol)
-			}
-		}
-	}
-}
-
-// discardOldEntries calls [replica.Replica.DiscardOldEntries] for all replicas.
-func (n *Node) discardOldEntries(protocol uint32) {
-	for _, r := range n.replicas.AllRunning() {
-		if err := r.DiscardOldEntries(protocol); err != nil {
-			n.log.Warn("failed to discard log entries of older protocols; retrying", "error", err)
-		}
-	}
-}
-
-// FlushRegistry writes the applied state of the system partition to disk, so that member and
-// account records can be read for diagnostics after a crash. Unflushed records would be unavailable
-// until the restarted node replays its log, which requires a quorum. FlushRegistry does nothing on
-// a standalone node, which can always replay its log.
-func (n *Node) FlushRegistry() error {
-	system := n.replicas.System()
-	if system.Standalone() {
-		return nil
-	}
-	return n.store.State().FlushTo(entity.System, system.Machine().Applied())
-}
-
-func markAll(list []*replica.Replica) error { return replica.ForEach(list, (*replica.Replica).Mark) }
 
 // halt stops the node because it is unsafe to continue. The node must not acknowledge any command
 // that was in progress.

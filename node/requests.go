@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/node/internal/links"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -113,18 +111,6 @@ func (n *Node) SyncRoutes(ctx context.Context) {
 func (n *Node) Residences(p entity.Partition) map[entity.AppID]entity.Residence {
 	if r := n.replicas.Running(p); r != nil {
 		return r.Machine().Residences()
-	}
-	return nil
-}
-
-// CheckForwarded returns a NotHere error if this node should decline forwarded requests because it
-// cannot reach the leader of the system partition, or because its clock is wrong.
-func (n *Node) CheckForwarded() error {
-	if n.clock.Check() != nil {
-		return replica.NotHere(entity.System)
-	}
-	if d, _ := n.replicas.System().Leaderless(); d >= links.LeaderlessTimeout {
-		return replica.LeaderUnreachable(entity.System)
 	}
 	return nil
 }

@@ -8,10 +8,10 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/datadir"
+	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/status"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -31,6 +31,9 @@ type Report = status.Report
 
 // KeyReport is the part of a [Report] that describes the encryption of stored secrets.
 type KeyReport = status.KeyReport
+
+// Failure describes why a replica has stopped.
+type Failure = replica.Failure
 
 // Partitions returns the status of each local replica, starting with the system partition.
 func (n *Node) Partitions() []replica.Status {
@@ -255,59 +258,6 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	return s, nil
 }
 
-// FindMember returns the member with the given ID or name. It returns an EntityNotFound error if no
-// member matches, and a Conflict error if several members have the name.
-func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, error) {
-	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
-		return entity.Member{}, err
-	}
-	members, _, err := n.tables.Members()
-	if err != nil {
-		return entity.Member{}, err
-	}
-	var found []entity.Member
-	for _, m := range members {
-		if string(m.ID) == nameOrID {
-			return m, nil
-		}
-		if m.ID.Name() == nameOrID && m.State != entity.Removed {
-			found = append(found, m)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return entity.Member{}, fault.New(fault.EntityNotFound, "node %q is not a member of the cluster", nameOrID)
-	case 1:
-		return found[0], nil
-	}
-	return entity.Member{}, fault.New(fault.Conflict, "multiple nodes are named %q; specify a node ID instead", nameOrID)
-}
-
-// SetMemberState drains a member, returns it to service or removes it permanently. A removal fails
-// with a Conflict error if no other member is active and alive, or if a partition would lose its
-// working majority. Unless force is set, it also fails if the node still has a replica of an
-// application partition. SetMemberState returns an EntityNotFound error if the member does not
-// exist, and may return any error that [Node.Propose] returns.
-func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entity.MemberState, force bool) error {
-	if state == entity.Removed {
-		return n.manager.RemoveMember(ctx, id, force)
-	}
-	return n.router.ProposeSystem(ctx, command.SetMemberState{ID: id, State: state})
-}
-
-// Members returns the cluster members that have not been removed, according to the local member
-// table. It does not contact other nodes, so the Report field of each result is nil.
-func (n *Node) Members() ([]MemberStatus, error) {
-	members, _, err := n.tables.Members()
-	var list []MemberStatus
-	for _, m := range members {
-		if m.State != entity.Removed {
-			list = append(list, MemberStatus{Member: m, Alive: n.members.Alive(m.ID)})
-		}
-	}
-	return list, err
-}
-
 // Withdraw marks the node as not ready, so that all later calls to [Node.Serving] fail. The node
 // continues to handle requests. Withdraw reports whether clients need time to move to other nodes,
 // which is the case if the node was serving and is not the cluster's only node.
@@ -398,3 +348,12 @@ func (s *ClusterStatus) healthyReplicas(p entity.Partition) (leader *replica.Sta
 	}
 	return leader, healthy
 }
+
+// DiskSpace describes the file system of a node's data directory.
+type DiskSpace = diskspace.Space
+
+// DiskSpace returns the latest measurement of free disk space; see [diskspace.Monitor.Current].
+func (n *Node) DiskSpace() DiskSpace { return n.disk.Current() }
+
+// DiskFull reports whether this node's free disk space is below its reserve.
+func (n *Node) DiskFull() bool { return n.disk.IsFull() }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -111,4 +112,15 @@ func (n *Node) LongApplyRunning() bool {
 		elapsed := r.ApplyElapsed()
 		return elapsed > minLongApply && elapsed < maxLongApply
 	})
+}
+
+// recordSlowApplies calls [replica.Replica.RecordSlowApply] periodically until ctx is canceled.
+func (n *Node) recordSlowApplies(ctx context.Context) {
+	for backoff.Sleep(ctx, watchdogInterval) {
+		for _, r := range n.replicas.AllRunning() {
+			if err := r.RecordSlowApply(); err != nil {
+				n.log.Warn("failed to remove the record of applied log entries", "partition", r.Partition(), "error", err)
+			}
+		}
+	}
 }

@@ -7,7 +7,9 @@ import (
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/peer"
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -71,4 +73,16 @@ func (n *Node) serveAPICall(_ context.Context, call rpc.APICall) ([]byte, error)
 		return nil, fault.New(fault.NoQuorum, "node %s is still starting", n.ID())
 	}
 	return (*handle)(call.Path, call.Body)
+}
+
+// CheckForwarded returns a NotHere error if this node should decline forwarded requests because it
+// cannot reach the leader of the system partition, or because its clock is wrong.
+func (n *Node) CheckForwarded() error {
+	if n.clock.Check() != nil {
+		return replica.NotHere(entity.System)
+	}
+	if d, _ := n.replicas.System().Leaderless(); d >= links.LeaderlessTimeout {
+		return replica.LeaderUnreachable(entity.System)
+	}
+	return nil
 }
