@@ -45,32 +45,32 @@ func (n *Node) keepLogFrom(p entity.Partition) func() uint64 {
 }
 
 // archiveHost adapts a Node to the [archiver.Host] interface.
-type archiveHost struct{ n *Node }
+type archiveHost struct{ node *Node }
 
 // WakeTask implements [archiver.Host].
-func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.n.WakeTask(p, id) }
+func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.node.WakeTask(p, id) }
 
 // Snapshot implements [archiver.Host]. Unlike a backup, the snapshot may use half of the reserve,
 // because the deletions with which an operator frees space cannot be undone without a timeline.
 func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
 	// A new timeline supersedes all others, so a lease on the membership does not suffice.
-	if err := h.n.tables.AwaitCurrent(ctx); err != nil {
+	if err := h.node.tables.AwaitCurrent(ctx); err != nil {
 		return nil, 0, err
 	}
-	if err := h.n.checkBackgroundWork(); err != nil {
+	if err := h.node.checkBackgroundWork(); err != nil {
 		return nil, 0, err
 	}
-	if h.n.DiskFull() {
+	if h.node.DiskFull() {
 		size, err := r.Size()
 		if err != nil {
 			return nil, 0, err
 		}
 		// Reject early, because each futile attempt would fill the disk to the limit for sign-ins.
-		if space := h.n.DiskSpace(); space.Free < size+space.Reserve/2 {
+		if space := h.node.DiskSpace(); space.Free < size+space.Reserve/2 {
 			return nil, 0, fault.New(fault.DiskFull, "disk is nearly full; a snapshot needs about %d MiB in addition to half of min-free-mb", size>>20+1)
 		}
 	}
-	s, err := h.n.spoolIntoReserve(ctx, r, time.Now())
+	s, err := h.node.spoolIntoReserve(ctx, r, time.Now())
 	return s.ReadCloser, s.Size, err
 }
 
@@ -79,17 +79,17 @@ func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadC
 func (h archiveHost) FetchLog(ctx context.Context, r *replica.Replica, from uint64) ([]*raft.Log, error) {
 	var members []string
 	for _, s := range r.Servers() {
-		if other, ok := entity.ParseServerID(string(s.ID)); ok && other.Node != h.n.ID() {
+		if other, ok := entity.ParseServerID(string(s.ID)); ok && other.Node != h.node.ID() {
 			members = append(members, string(other.Node))
 		}
 	}
-	others := slices.DeleteFunc(h.n.LivePeers(), func(id string) bool { return slices.Contains(members, id) })
+	others := slices.DeleteFunc(h.node.LivePeers(), func(id string) bool { return slices.Contains(members, id) })
 	var errs []error
 	for i, id := range slices.Concat(members, others) {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		entries, err := h.n.fetchLog(ctx, entity.NodeID(id), rpc.LogRequest{Partition: r.Partition(), From: from})
+		entries, err := h.node.fetchLog(ctx, entity.NodeID(id), rpc.LogRequest{Partition: r.Partition(), From: from})
 		if len(entries) > 0 {
 			return entries, nil
 		}

@@ -36,11 +36,11 @@ func MoveCancellation(id uint32) command.Op {
 type moveHost struct{ taskHost }
 
 // Publish implements [mover.Host].
-func (h moveHost) Publish(ctx context.Context) { h.n.router.Publish(ctx) }
+func (h moveHost) Publish(ctx context.Context) { h.node.router.Publish(ctx) }
 
 // CheckTarget implements [mover.Host].
 func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {
-	s, err := h.n.ClusterStatus(ctx)
+	s, err := h.node.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -56,20 +56,20 @@ func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {
 
 // Progress implements [mover.Host].
 func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, highest uint64, err error) {
-	pl, err := h.n.tables.Placement(p)
+	pl, err := h.node.tables.Placement(p)
 	if err != nil {
 		return 0, 0, err
 	}
 	indexes := make(chan uint64, len(pl.Replicas)) // 0 if the replica does not respond
 	for _, r := range pl.Replicas {
-		switch local := h.n.replicas.Running(p); {
-		case !h.n.members.Alive(r.Node) || h.n.links.HasFailed(r.Node):
+		switch local := h.node.replicas.Running(p); {
+		case !h.node.members.Alive(r.Node) || h.node.links.HasFailed(r.Node):
 			indexes <- 0
-		case h.n.disk.TierOf(r.Node) > command.TierOrdinary:
+		case h.node.disk.TierOf(r.Node) > command.TierOrdinary:
 			// A majority could continue, but this node would soon reject even the deletion of the copy.
 			return 0, 0, fault.New(fault.DiskFull, "disk of node %s is nearly full", r.Node)
-		case r.Node != h.n.ID():
-			h.n.links.Progress(p, r, func(s rpc.ReplicaProgress, _ error) { indexes <- s.Held })
+		case r.Node != h.node.ID():
+			h.node.links.Progress(p, r, func(s rpc.ReplicaProgress, _ error) { indexes <- s.Held })
 		case local != nil:
 			indexes <- local.Progress(r.ServerID()).Held
 		default:
@@ -92,7 +92,7 @@ func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, hig
 // CheckCleanup implements [mover.Host].
 func (h moveHost) CheckCleanup(ctx context.Context, p entity.Partition, committed time.Time) error {
 	age := time.Since(committed).Milliseconds()
-	s, err := h.n.ClusterStatus(ctx)
+	s, err := h.node.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (h moveHost) CheckCleanup(ctx context.Context, p entity.Partition, committe
 	return nil
 }
 
-func (h moveHost) archives() bool { return h.n.archiver != nil && !h.n.Paused() }
+func (h moveHost) archives() bool { return h.node.archiver != nil && !h.node.Paused() }
 
 // archiveOf returns the status of a partition's archive, or the zero value if no leader reports it.
 func (s *ClusterStatus) archiveOf(p entity.Partition) (status ArchiveStatus) {

@@ -29,26 +29,26 @@ type RepairPlan = repairer.RepairPlan
 func (n *Node) Repairer() *repairer.Repairer { return n.repairer }
 
 // repairHost adapts a Node to the [repairer.Host] interface.
-type repairHost struct{ n *Node }
+type repairHost struct{ node *Node }
 
 func (h repairHost) ApplyVerdicts(ctx context.Context, p entity.Partition) error {
-	if _, err := h.n.verifier.CurrentRecord(ctx, p); err != nil {
+	if _, err := h.node.verifier.CurrentRecord(ctx, p); err != nil {
 		return err
 	}
-	return h.n.integrity.StopRejected()
+	return h.node.integrity.StopRejected()
 }
 
 func (h repairHost) Go(f func(context.Context)) {
-	h.n.workMu.Lock() // Keep stopWorkers from starting to wait concurrently.
-	defer h.n.workMu.Unlock()
-	if h.n.workCtx.Err() == nil {
-		h.n.work.Go(func() { f(h.n.workCtx) })
+	h.node.workMu.Lock() // Keep stopWorkers from starting to wait concurrently.
+	defer h.node.workMu.Unlock()
+	if h.node.workCtx.Err() == nil {
+		h.node.work.Go(func() { f(h.node.workCtx) })
 	}
 }
 
 func (h repairHost) ReopenSystem(ctx context.Context, number uint32, change func() error) error {
 	done := make(chan error, 1)
-	h.Go(func(context.Context) { done <- h.n.reopenSystem(number, change) })
+	h.Go(func(context.Context) { done <- h.node.reopenSystem(number, change) })
 	select {
 	case err := <-done:
 		return err
@@ -88,7 +88,7 @@ func (n *Node) reopenSystem(number uint32, change func() error) error {
 }
 
 func (h repairHost) ApplicationNames() (map[entity.Partition][]string, error) {
-	apps, err := h.n.load.ListApplications(entity.System)
+	apps, err := h.node.load.ListApplications(entity.System)
 	names := map[entity.Partition][]string{}
 	for _, a := range apps {
 		names[a.Partition] = append(names[a.Partition], a.Name)

@@ -16,42 +16,42 @@ import (
 
 // taskHost adapts a Node to the [tasks.Host] interface. While the node is [Node.Suspended], it has
 // no partitions, and a step that is still running can neither read nor propose.
-type taskHost struct{ n *Node }
+type taskHost struct{ node *Node }
 
 // LedPartitions returns the partitions whose tasks this node must run.
 func (h taskHost) LedPartitions() []entity.Partition {
-	if h.n.Suspended() {
+	if h.node.Suspended() {
 		return nil
 	}
-	return h.n.LedPartitions()
+	return h.node.LedPartitions()
 }
 
 // View returns a view of this node's replica of partition p.
 func (h taskHost) View(p entity.Partition) (*storage.View, error) {
-	if err := h.n.checkBackgroundWork(); err != nil {
+	if err := h.node.checkBackgroundWork(); err != nil {
 		return nil, err
 	}
-	return h.n.LocalView(p)
+	return h.node.LocalView(p)
 }
 
 // ProposeIn is like [Node.Propose], but takes a partition instead of an application.
 func (h taskHost) ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
-	if err := h.n.checkBackgroundWork(); err != nil {
+	if err := h.node.checkBackgroundWork(); err != nil {
 		return command.Outcome{}, err
 	}
-	return h.n.router.ProposeIn(ctx, p, cmd)
+	return h.node.router.ProposeIn(ctx, p, cmd)
 }
 
 // Propose implements [tasks.Host] by delegating to [Node.Propose].
 func (h taskHost) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
-	if err := h.n.checkBackgroundWork(); err != nil {
+	if err := h.node.checkBackgroundWork(); err != nil {
 		return command.Outcome{}, err
 	}
-	return h.n.Propose(ctx, app, cmd)
+	return h.node.Propose(ctx, app, cmd)
 }
 
 // Organization implements [tasks.Host].
-func (h taskHost) Organization(app entity.AppID) entity.ID { return h.n.tables.Organization(app) }
+func (h taskHost) Organization(app entity.AppID) entity.ID { return h.node.tables.Organization(app) }
 
 // LedPartitions returns the partitions that this node currently believes it leads.
 func (n *Node) LedPartitions() (led []entity.Partition) {

@@ -16,9 +16,9 @@ type ReplicaDigest = verifier.ReplicaDigest
 func (n *Node) Verifier() *verifier.Verifier { return n.verifier }
 
 // verifyHost adapts a Node to the [verifier.Host] and [integrity.Host] interfaces.
-type verifyHost struct{ n *Node }
+type verifyHost struct{ node *Node }
 
 func (h verifyHost) Status(ctx context.Context) (verifier.Status, error) {
-	s, err := h.n.ClusterStatus(ctx)
+	s, err := h.node.ClusterStatus(ctx)
 	return verifier.Status{Placements: s.Placements, Verifications: s.Verifications, HealthyReplicas: s.healthyReplicas}, err
 }
