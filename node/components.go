@@ -60,7 +60,7 @@ func (n *Node) createRequestComponents() {
 		BeforeStep: n.cfg.BeforeMoveStep, OnFence: n.counters.fences.Observe,
 	}, moveHost{taskHost{n}})
 	n.router = router.New(router.Config{
-		Store: n.store, Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Clock: n.clock, Disk: n.disk, Mover: n.mover, Log: n.log,
+		Replicas: n.replicas, Tables: n.tables, Members: n.members, Links: n.links, Clock: n.clock, Disk: n.disk, Mover: n.mover, Log: n.log,
 		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, Memory: n.cfg.Memory, ReadBudgets: n.cfg.ReadBudgets,
 		Forwarded: n.counters.forwarded, Retried: n.counters.retried,
 		Stopping: n.stopping.Load, RequestOf: n.cfg.RequestOf, SourceOf: n.cfg.SourceOf,

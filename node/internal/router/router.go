@@ -27,13 +27,11 @@ import (
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/systables"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Config configures a [Router].
 type Config struct {
-	Store    *storage.Store
 	Replicas *replica.Set
 	Tables   *systables.Reader
 	Members  *membership.Tracker
