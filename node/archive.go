@@ -15,7 +15,6 @@ import (
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -46,47 +45,32 @@ func (n *Node) keepLogFrom(p entity.Partition) func() uint64 {
 }
 
 // archiveHost adapts a Node to the [archiver.Host] interface.
-type archiveHost struct{ n *Node }
-
-// Cluster implements [archiver.Host].
-func (h archiveHost) Cluster() entity.ID { return h.n.store.Identity().Cluster }
-
-// Protocol implements [archiver.Host].
-func (h archiveHost) Protocol() uint32 { return h.n.Protocol() }
-
-// Replicas implements [archiver.Host].
-func (h archiveHost) Replicas() []*replica.Replica { return h.n.running() }
-
-// Replica implements [archiver.Host].
-func (h archiveHost) Replica(p entity.Partition) *replica.Replica { return h.n.hosted(p) }
+type archiveHost struct{ node *Node }
 
 // WakeTask implements [archiver.Host].
-func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.n.WakeTask(p, id) }
-
-// View implements [archiver.Host].
-func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.State().View(p) }
+func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.node.WakeTask(p, id) }
 
 // Snapshot implements [archiver.Host]. Unlike a backup, the snapshot may use half of the reserve,
 // because the deletions with which an operator frees space cannot be undone without a timeline.
 func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
 	// A new timeline supersedes all others, so a lease on the membership does not suffice.
-	if err := h.n.hosted(entity.System).AwaitWithin(ctx, h.n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := h.node.tables.AwaitCurrent(ctx); err != nil {
 		return nil, 0, err
 	}
-	if err := h.n.checkBackgroundWork(); err != nil {
+	if err := h.node.checkBackgroundWork(); err != nil {
 		return nil, 0, err
 	}
-	if h.n.DiskFull() {
+	if h.node.DiskFull() {
 		size, err := r.Size()
 		if err != nil {
 			return nil, 0, err
 		}
 		// Reject early, because each futile attempt would fill the disk to the limit for sign-ins.
-		if space := h.n.DiskSpace(); space.Free < size+space.Reserve/2 {
+		if space := h.node.DiskSpace(); space.Free < size+space.Reserve/2 {
 			return nil, 0, fault.New(fault.DiskFull, "disk is nearly full; a snapshot needs about %d MiB in addition to half of min-free-mb", size>>20+1)
 		}
 	}
-	s, err := h.n.spoolIntoReserve(ctx, r, time.Now())
+	s, err := h.node.spoolIntoReserve(ctx, r, time.Now())
 	return s.ReadCloser, s.Size, err
 }
 
@@ -95,17 +79,17 @@ func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadC
 func (h archiveHost) FetchLog(ctx context.Context, r *replica.Replica, from uint64) ([]*raft.Log, error) {
 	var members []string
 	for _, s := range r.Servers() {
-		if other, ok := entity.ParseServerID(string(s.ID)); ok && other.Node != h.n.ID() {
+		if other, ok := entity.ParseServerID(string(s.ID)); ok && other.Node != h.node.ID() {
 			members = append(members, string(other.Node))
 		}
 	}
-	others := slices.DeleteFunc(h.n.LivePeers(), func(id string) bool { return slices.Contains(members, id) })
+	others := slices.DeleteFunc(h.node.LivePeers(), func(id string) bool { return slices.Contains(members, id) })
 	var errs []error
 	for i, id := range slices.Concat(members, others) {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		entries, err := h.n.fetchLog(ctx, entity.NodeID(id), rpc.LogRequest{Partition: r.Partition(), From: from})
+		entries, err := h.node.fetchLog(ctx, entity.NodeID(id), rpc.LogRequest{Partition: r.Partition(), From: from})
 		if len(entries) > 0 {
 			return entries, nil
 		}
@@ -143,7 +127,7 @@ func (n *Node) fetchLog(ctx context.Context, from entity.NodeID, q rpc.LogReques
 
 // serveLogEntries returns applied log entries to a leader that must archive them.
 func (n *Node) serveLogEntries(_ context.Context, q rpc.LogRequest) ([]rpc.LogEntry, error) {
-	r := n.hosted(q.Partition)
+	r := n.replicas.Running(q.Partition)
 	if r == nil {
 		return nil, replica.NotHere(q.Partition)
 	}
@@ -174,7 +158,7 @@ func (n *Node) archiveStatus() []ArchiveStatus {
 // time if no reachable replica has the entry. It implements [backup.Schedule.EntryTime].
 func (n *Node) EntryTime(ctx context.Context, p entity.Partition, index uint64) time.Time {
 	// Errors are ignored, because a backup is valid without the time.
-	if r := n.hosted(p); r != nil {
+	if r := n.replicas.Running(p); r != nil {
 		wait, cancel := context.WithTimeout(ctx, time.Second) // A snapshot can be slightly ahead of Applied.
 		defer cancel()
 		_ = r.Machine().WaitApplied(wait, index)
@@ -182,9 +166,9 @@ func (n *Node) EntryTime(ctx context.Context, p entity.Partition, index uint64) 
 			return entries[0].AppendedAt
 		}
 	}
-	pl, _ := n.placement(p)
+	pl, _ := n.tables.Placement(p)
 	for _, r := range pl.Replicas {
-		if r.Node == n.ID() || !n.alive(r.Node) {
+		if r.Node == n.ID() || !n.members.Alive(r.Node) {
 			continue
 		}
 		if entries, _ := n.fetchLog(ctx, r.Node, rpc.LogRequest{Partition: p, From: index}); len(entries) > 0 {

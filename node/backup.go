@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/archive"
@@ -70,25 +71,27 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 
 // readLayout performs a linearizable read of the cluster record and the moves.
 func (n *Node) readLayout(ctx context.Context) (cluster entity.Cluster, moves []entity.Move, err error) {
-	if moves, err = n.Moves(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})); err == nil {
-		cluster, _, err = n.readCluster()
+	moves, err = n.Moves(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}))
+	if err != nil {
+		return cluster, moves, err
 	}
+	cluster, _, err = n.tables.ReadCluster()
 	return cluster, moves, err
 }
 
 // awaitLeaders waits until every partition has a leader. If ctx expires first, it returns a
 // NoQuorum error that names the partitions without one.
 func (n *Node) awaitLeaders(ctx context.Context) error {
-	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
+	if err := n.replicas.System().Await(ctx, time.Now()); err != nil {
 		return err
 	}
-	members, _, err := n.readMembers()
+	members, _, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
 	led := map[entity.Partition]bool{}
 	for {
-		for _, report := range n.fetchReports(ctx, members) {
+		for _, report := range n.reports.Fetch(ctx, members) {
 			for _, s := range report.Partitions {
 				led[s.Partition] = led[s.Partition] || s.Ready && s.Leader != ""
 			}
@@ -102,7 +105,7 @@ func (n *Node) awaitLeaders(ctx context.Context) error {
 		if len(missing) == 0 {
 			return nil
 		}
-		if !backoff.Sleep(ctx, reconcileInterval) {
+		if !backoff.Sleep(ctx, manager.ReconcileInterval) {
 			return fault.New(fault.NoQuorum, `cannot start a backup without a leader for %s; see "trellis cluster status"`, strings.Join(missing, ", "))
 		}
 	}
@@ -161,8 +164,11 @@ func (b *backupReader) Close() error {
 // checkedSection is like section, but fails at the last partition if the backup may be incomplete.
 func (b *backupReader) checkedSection(p entity.Partition) (archive.Section, error) {
 	s, err := b.section(p)
-	if err != nil || p != entity.System {
+	if err != nil {
 		return s, err
+	}
+	if p != entity.System {
+		return s, nil
 	}
 	cluster, moves, err := b.node.readLayout(b.ctx)
 	if err == nil && cluster.Partitions != b.cluster.Partitions {
@@ -185,19 +191,19 @@ func (b *backupReader) checkedSection(p entity.Partition) (archive.Section, erro
 // replica if possible, and a replica on another node otherwise.
 func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 	errs := []error{fault.New(fault.NoQuorum, "no reachable node has an up-to-date replica")}
-	if r := b.node.hosted(p); r != nil {
+	if r := b.node.replicas.Running(p); r != nil {
 		s, err := b.node.spool(b.ctx, r, b.startTime)
 		if err == nil || !(fault.Is(err, fault.NoReplica) || fault.Is(err, fault.NoQuorum)) {
 			return archive.Section(s), err
 		}
 		errs = append(errs, err) // The local replica is being removed or is lagging, so try the other replicas.
 	}
-	pl, err := b.node.placement(p)
+	pl, err := b.node.tables.Placement(p)
 	if err != nil {
 		return archive.Section{}, err
 	}
 	for _, r := range pl.Replicas {
-		if r.Node == b.node.ID() || !b.node.alive(r.Node) {
+		if r.Node == b.node.ID() || !b.node.members.Alive(r.Node) {
 			continue
 		}
 		client, err := b.node.links.Client(r.Node)
@@ -216,7 +222,7 @@ func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 // serveSpool returns the contents of this node's replica of partition p for a backup running on
 // another node.
 func (n *Node) serveSpool(ctx context.Context, p entity.Partition) (rpc.SpoolReader, error) {
-	r := n.hosted(p)
+	r := n.replicas.Running(p)
 	if r == nil {
 		return rpc.SpoolReader{}, replica.NotHere(p)
 	}
@@ -267,8 +273,8 @@ func (n *Node) checkBackupSpace() error {
 // fails when half of the reserve is left.
 func (n *Node) spoolIntoReserve(ctx context.Context, r *replica.Replica, since time.Time) (rpc.SpoolReader, error) {
 	// The empty cluster of a node that lost its disk must not write to its former cluster's store.
-	if r := n.rejections.own.Load(); r != nil {
-		return rpc.SpoolReader{}, r
+	if err := n.guard.Err(); err != nil {
+		return rpc.SpoolReader{}, err
 	}
 	dir := fmt.Sprintf("backup-%d-%d", r.Partition(), n.backups.spools.Add(1))
 	return r.Spool(ctx, since, n.store.FS().PathJoin(n.store.SpoolDir(), dir))

@@ -17,19 +17,19 @@ import (
 )
 
 // Raft returns the Raft instance of this node's replica of partition p.
-func (n *Node) Raft(p entity.Partition) *raft.Raft { return n.hosted(p).Raft() }
+func (n *Node) Raft(p entity.Partition) *raft.Raft { return n.replicas.Running(p).Raft() }
 
 // Machine returns the state machine of this node's replica of partition p.
-func (n *Node) Machine(p entity.Partition) *raftfsm.Machine { return n.hosted(p).Machine() }
+func (n *Node) Machine(p entity.Partition) *raftfsm.Machine { return n.replicas.Running(p).Machine() }
 
 // Reconcile applies one change to bring the Raft configuration of partition p closer to the
 // placement table. This node must be the partition's leader.
 func (n *Node) Reconcile(ctx context.Context, p entity.Partition) error {
-	pl, err := n.placement(p)
+	pl, err := n.tables.Placement(p)
 	if err != nil {
 		return err
 	}
-	return n.hosted(p).Reconcile(ctx, &pl)
+	return n.replicas.Running(p).Reconcile(ctx, &pl)
 }
 
 // CopyStateFrom replaces the state of this node's replica of partition p with the state from
@@ -41,7 +41,7 @@ func (n *Node) CopyStateFrom(ctx context.Context, p entity.Partition, from *Node
 	}
 	r, err := spool.Open()
 	if err == nil {
-		err = n.hosted(p).Machine().Restore(r)
+		err = n.replicas.Running(p).Machine().Restore(r)
 	}
 	return errors.Join(err, spool.Remove())
 }
@@ -57,13 +57,13 @@ func (n *Node) FirstLogIndex(p entity.Partition) uint64 { return n.store.Log().F
 
 // ReadLog returns the entries of the local replica of partition p, starting at an index.
 func (n *Node) ReadLog(p entity.Partition, from uint64) ([]*raft.Log, error) {
-	return n.hosted(p).ReadLog(from, servedLogBytes)
+	return n.replicas.Running(p).ReadLog(from, servedLogBytes)
 }
 
 // ProposeUnpublished is like Propose, but does not wait for other nodes to observe the registry.
 func (n *Node) ProposeUnpublished(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	cmd.App = app
-	return n.proposeToResidence(ctx, cmd)
+	return n.router.ProposeUnpublished(ctx, cmd)
 }
 
 // PartitionOf returns the partition of an application after bringing the routes up to date.
@@ -71,25 +71,25 @@ func (n *Node) PartitionOf(ctx context.Context, app entity.AppID) (entity.Partit
 	if _, err := n.Version(ctx, entity.Management); err != nil {
 		return 0, err
 	}
-	return n.partitionOf(ctx, app)
+	return n.router.PartitionOf(ctx, app)
 }
 
 // ServePropose handles proposals as if another node had forwarded them.
 func (n *Node) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.ProposalResult {
-	return n.servePropose(ctx, list)
+	return n.router.ServePropose(ctx, list)
 }
 
 // Hosts reports whether the node runs a replica of partition p.
-func (n *Node) Hosts(p entity.Partition) bool { return n.hosted(p) != nil }
+func (n *Node) Hosts(p entity.Partition) bool { return n.replicas.Running(p) != nil }
 
 // RejectReplica stops the local replica of partition p as if it had a corrupt file.
 func (n *Node) RejectReplica(p entity.Partition) error {
-	return n.hosted(p).Fail(Failure{Cause: replica.CauseCorrupt})
+	return n.replicas.Running(p).Fail(Failure{Cause: replica.CauseCorrupt})
 }
 
 // CancelMove proposes a [MoveCancellation].
 func (n *Node) CancelMove(ctx context.Context, id uint32) error {
-	return n.proposeSystem(ctx, MoveCancellation(id))
+	return n.router.ProposeSystem(ctx, MoveCancellation(id))
 }
 
 // SetPartitions proposes the result of [Node.PlanPartitions].
@@ -98,8 +98,8 @@ func (n *Node) SetPartitions(ctx context.Context, total uint32) error {
 	if op == nil {
 		return err
 	}
-	defer n.publish(ctx)
-	return n.proposeSystem(ctx, op)
+	defer n.router.Publish(ctx)
+	return n.router.ProposeSystem(ctx, op)
 }
 
 // StartMove proposes the result of [Node.PlanMove], and returns the ID of the move.
@@ -120,7 +120,7 @@ func (n *Node) StoredReplica(p entity.Partition) (uint32, error) { return n.stor
 
 // ServeHasReplica responds to a node that asks whether it must keep a replica.
 func (n *Node) ServeHasReplica(ctx context.Context, p entity.Partition, r entity.Replica) (bool, error) {
-	return n.serveHasReplica(ctx, rpc.Replica{Partition: p, Server: r.ServerID()})
+	return n.supervisor.ServeHasReplica(ctx, rpc.Replica{Partition: p, Server: r.ServerID()})
 }
 
 // Store returns the node's store, so that tests can change it without a command.
@@ -131,16 +131,16 @@ func (n *Node) Memory() *fairshare.Pool { return n.cfg.Memory }
 
 // FreezeSystem keeps the local replica of the system partition from receiving further log entries.
 func (n *Node) FreezeSystem(ctx context.Context) error {
-	number := n.hosted(entity.System).Number()
-	return repairHost{baseHost{n}}.ReopenSystem(ctx, number, func() error { return n.store.Renumber(entity.System, number+10) })
+	number := n.replicas.System().Number()
+	return repairHost{n}.ReopenSystem(ctx, number, func() error { return n.store.Renumber(entity.System, number+10) })
 }
 
 // RewritePlacement writes the placement of partition p again, with a new version.
 func (n *Node) RewritePlacement(ctx context.Context, p entity.Partition) error {
-	pl, err := n.currentPlacement(ctx, p)
+	pl, err := n.tables.CurrentPlacement(ctx, p)
 	if err != nil {
 		return err
 	}
 	pl.Version++
-	return n.setPlacements(ctx, []entity.Placement{pl})
+	return n.manager.SetPlacements(ctx, []entity.Placement{pl})
 }

@@ -106,8 +106,8 @@ func (n *Node) collectStorage(out metrics.Scrape) {
 		out.Gauge("trellis_disk_free_bytes", "Free space on the data directory's file system, in bytes. The node rejects most writes below trellis_disk_reserve_bytes.", float64(free))
 	}
 	out.Gauge("trellis_disk_reserve_bytes", "The min-free-mb setting, in bytes.", float64(n.cfg.MinFreeBytes))
-	out.Gauge("trellis_disk_latency_seconds", "Typical duration of a recent sync, which a node with peers measures every second, or 0 if it is unknown.", n.diskLatency().Seconds())
-	out.Gauge("trellis_disk_slow", "1 while this node avoids leadership because its syncs take 200 ms or longer, otherwise 0.", toFloat(n.slowDisk.Load()))
+	out.Gauge("trellis_disk_latency_seconds", "Typical duration of a recent sync, which a node with peers measures every second, or 0 if it is unknown.", n.health.DiskLatency().Seconds())
+	out.Gauge("trellis_disk_slow", "1 while this node avoids leadership because its syncs take 200 ms or longer, otherwise 0.", toFloat(n.health.IsDiskSlow()))
 	s := n.store.Metrics()
 	out.Gauge("trellis_disk_bytes", "Disk space used by the log and state databases, in bytes.", float64(s.DiskBytes))
 	out.Gauge("trellis_state_disk_bytes", "Disk space used by the state database, in bytes.", float64(s.StateDiskBytes))
@@ -125,7 +125,7 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 	out.Gauge("trellis_cluster_zone_at_risk", "1 if zones are set and the loss of one zone would leave a partition without a majority, otherwise 0.", toFloat(n.zoneAtRisk.Load()))
 	out.Gauge("trellis_clock_disagrees", "1 while this node's clock does not agree with a majority of the nodes within a minute, otherwise 0.", toFloat(n.clock.Status().Problem() != ""))
 	out.Gauge("trellis_tasks_suspended", "1 while this node runs no background tasks, because of its clock or because its membership is not confirmed, otherwise 0.", toFloat(n.Suspended()))
-	faults := n.diskFaults()
+	faults := n.guard.PeerFaults()
 	if members, err := n.Members(); err == nil {
 		for _, m := range members {
 			out.Gauge("trellis_cluster_member_up", "1 if gossip reports the member as alive, otherwise 0.", toFloat(m.Alive), "node", string(m.ID))
@@ -135,7 +135,7 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 			}
 		}
 	}
-	if table, err := n.placements(); err == nil {
+	if table, err := n.tables.Placements(); err == nil {
 		for i := range table {
 			label := fmt.Sprint(table[i].Partition)
 			out.Gauge("trellis_partition_repairing", "1 while a repair of the partition is in progress, otherwise 0. Every node reports every partition.", toFloat(table[i].IsRepairing()), "partition", label)

@@ -3,19 +3,15 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/mover"
-	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
-	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -30,66 +26,21 @@ const (
 // MoveStep is "start", "copy", "fence", "switch", "activate" or "clean up".
 type MoveStep = mover.Step
 
-func (n *Node) newMover() *mover.Mover {
-	return mover.New(mover.Config{
-		Log: n.log, Poll: n.cfg.interval(movePollInterval), CleanupDelay: n.cfg.interval(moveCleanupDelay),
-		BeforeStep: n.cfg.BeforeMoveStep, OnFence: n.counters.fences.Observe,
-	}, moveHost{taskHost{n}})
-}
-
 // MoveCancellation returns the operation with which an operator aborts a move. It is rejected with
 // Conflict unless the move is copying, and with EntityNotFound if the move does not exist.
 func MoveCancellation(id uint32) command.Op {
 	return command.SetMove{Action: command.MoveCancel, Move: entity.Move{ID: id, Error: moveCanceled}}
 }
 
-// Moves returns the running and the most recent moves, oldest first. It meets the freshness
-// requirement in ctx.
-func (n *Node) Moves(ctx context.Context) ([]entity.Move, error) {
-	view, err := n.View(ctx, entity.Management)
-	if err != nil {
-		return nil, err
-	}
-	list, err := tables.Values(view, tables.Moves)
-	return list, errors.Join(err, view.Close())
-}
-
-// stopMoves aborts the move that is copying from or to partition p, and then returns the current
-// locations. Otherwise, a delayed switch could rely on log entries that a repair of p has lost.
-func (n *Node) stopMoves(ctx context.Context, p entity.Partition) (l raftfsm.Locations, err error) {
-	list, err := n.Moves(ctx)
-	for _, m := range list {
-		if m.State == entity.MoveCopying && (m.From == p || m.To == p) {
-			m.Error = fmt.Sprintf("partition %d was repaired", p)
-			err = n.proposeSystem(ctx, command.SetMove{Action: command.MoveCancel, Move: m})
-		}
-	}
-	if err != nil && !fault.Is(err, fault.Conflict) {
-		return l, err
-	}
-	view, err := n.LongView(ctx, entity.Management)
-	if err != nil {
-		return l, err
-	}
-	l, err = raftfsm.ReadLocations(view)
-	return l, errors.Join(err, view.Close())
-}
-
-// errCatchingUp makes a proposer retry with backoff; see [mover.Mover.Delays].
-var errCatchingUp = fault.New(fault.NoQuorum, "the application changes faster than it can be moved; try again")
-
 // moveHost adapts a Node to the [mover.Host] interface.
 type moveHost struct{ taskHost }
 
-// Replicas implements [mover.Host].
-func (h moveHost) Replicas() []*replica.Replica { return h.n.running() }
-
 // Publish implements [mover.Host].
-func (h moveHost) Publish(ctx context.Context) { h.n.publish(ctx) }
+func (h moveHost) Publish(ctx context.Context) { h.node.router.Publish(ctx) }
 
 // CheckTarget implements [mover.Host].
 func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {
-	s, err := h.n.ClusterStatus(ctx)
+	s, err := h.node.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -105,20 +56,20 @@ func (h moveHost) CheckTarget(ctx context.Context, p entity.Partition) error {
 
 // Progress implements [mover.Host].
 func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, highest uint64, err error) {
-	pl, err := h.n.placement(p)
+	pl, err := h.node.tables.Placement(p)
 	if err != nil {
 		return 0, 0, err
 	}
 	indexes := make(chan uint64, len(pl.Replicas)) // 0 if the replica does not respond
 	for _, r := range pl.Replicas {
-		switch local := h.n.hosted(p); {
-		case !h.n.alive(r.Node) || h.n.links.HasFailed(r.Node):
+		switch local := h.node.replicas.Running(p); {
+		case !h.node.members.Alive(r.Node) || h.node.links.HasFailed(r.Node):
 			indexes <- 0
-		case h.n.disk.TierOf(r.Node) > command.TierOrdinary:
+		case h.node.disk.TierOf(r.Node) > command.TierOrdinary:
 			// A majority could continue, but this node would soon reject even the deletion of the copy.
 			return 0, 0, fault.New(fault.DiskFull, "disk of node %s is nearly full", r.Node)
-		case r.Node != h.n.ID():
-			h.n.links.Progress(p, r, func(s rpc.ReplicaProgress, _ error) { indexes <- s.Held })
+		case r.Node != h.node.ID():
+			h.node.links.Progress(p, r, func(s rpc.ReplicaProgress, _ error) { indexes <- s.Held })
 		case local != nil:
 			indexes <- local.Progress(r.ServerID()).Held
 		default:
@@ -141,7 +92,7 @@ func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, hig
 // CheckCleanup implements [mover.Host].
 func (h moveHost) CheckCleanup(ctx context.Context, p entity.Partition, committed time.Time) error {
 	age := time.Since(committed).Milliseconds()
-	s, err := h.n.ClusterStatus(ctx)
+	s, err := h.node.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -165,7 +116,7 @@ func (h moveHost) CheckCleanup(ctx context.Context, p entity.Partition, committe
 	return nil
 }
 
-func (h moveHost) archives() bool { return h.n.archiver != nil && !h.n.Paused() }
+func (h moveHost) archives() bool { return h.node.archiver != nil && !h.node.Paused() }
 
 // archiveOf returns the status of a partition's archive, or the zero value if no leader reports it.
 func (s *ClusterStatus) archiveOf(p entity.Partition) (status ArchiveStatus) {

@@ -16,31 +16,41 @@ import (
 	"github.com/trellisdb/trellis/internal/metrics"
 	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/clock"
+	"github.com/trellisdb/trellis/node/internal/datadir"
 	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/gossip"
+	"github.com/trellisdb/trellis/node/internal/health"
+	"github.com/trellisdb/trellis/node/internal/hosting"
 	"github.com/trellisdb/trellis/node/internal/integrity"
 	"github.com/trellisdb/trellis/node/internal/links"
 	"github.com/trellisdb/trellis/node/internal/load"
+	"github.com/trellisdb/trellis/node/internal/manager"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/mover"
 	"github.com/trellisdb/trellis/node/internal/outages"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/repairer"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/status"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
+
+// maxTransfers limits a node's concurrent leadership transfers to preferred replicas. Each one
+// needs several new connections, and causes an election if they are not ready in time.
+const maxTransfers = 2
 
 // Node hosts partition replicas. Its methods are safe for concurrent use.
 type Node struct {
 	cfg     Config
 	log     *slog.Logger
 	store   *storage.Store
-	cluster entity.Cluster // as read at startup; [Node.Cluster] has the current number of partitions
 	started time.Time
 
 	network    *peer.Network              // nil on a standalone node, which has no cluster secret
@@ -48,7 +58,6 @@ type Node struct {
 	rpc        *rpc.Server                // nil on a standalone node
 	forwarded  net.Listener               // nil on a standalone node
 	apiHandler atomic.Pointer[APIHandler] // set by HandleAPICalls
-	links      *links.Set
 	advertised struct{ cluster, gossip string }
 
 	largeApplies chan struct{} // see [replica.Config.LargeApplies]
@@ -56,28 +65,6 @@ type Node struct {
 	transfers    chan struct{} // see [replica.Config.Transfers]
 	largeAppends chan struct{} // see [replica.Config.LargeAppends]
 
-	replicas atomic.Pointer[[]*replica.Replica] // indexed by partition; nil for partitions without a local replica
-	hosting  sync.Mutex                         // held while replicas is replaced, and while a repair adds to work
-	// owners caches the organization that owns each application, for the task runner. It maps an
-	// entity.AppID to an entity.ID.
-	owners sync.Map
-	// routes maps an entity.AppID to its cachedRoute.
-	routes  sync.Map
-	leaving atomic.Pointer[[]entity.Partition] // partitions that the placement table no longer assigns to this node
-	// leaderHints stores the last known leader of each partition that has no local replica. It maps
-	// an entity.Partition to an entity.NodeID.
-	leaderHints sync.Map
-	// resuming contains the partitions whose replicas [Node.resume] is still preparing.
-	resuming sync.Map
-	// replaying tracks the goroutines of [Node.resumeApplies]. Close waits for them last, because an
-	// entry cannot be interrupted.
-	replaying sync.WaitGroup
-
-	placementCache    tableCache[[]entity.Placement]
-	memberCache       tableCache[[]entity.Member]
-	verificationCache tableCache[map[entity.Partition]entity.Verification]
-
-	protocol atomic.Uint32 // last known protocol version of the cluster; 0 if not yet known
 	counters counters
 
 	bootstrapMu sync.Mutex  // held while this node bootstraps a cluster or accepts a bootstrap request
@@ -85,57 +72,46 @@ type Node struct {
 	opened      atomic.Bool // whether Start has opened the replicas
 	stopping    atomic.Bool
 	reopening   atomic.Bool // whether reopenSystem is running
-	resumed     atomic.Bool // whether Paused has found that the cluster is not paused
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
 	shares      shareAssembly
 	keys        keyState
 
-	peerHealth     sync.Map                  // maps the ID of each peer that responded to the last poll to its health
-	slowDisk       atomic.Bool               // see [health.SlowDisk]
-	partitionCount atomic.Uint32             // number of application partitions that Cluster has last read
-	lastConfirmed  atomic.Pointer[time.Time] // see isConfirmedMember
-
-	rollback   rollbackGuard
-	rejections rejections
 	zoneAtRisk atomic.Bool // whether the loss of a zone would stop a partition; set by measureLoop
 
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
-	tasks     *tasks.Runner
-	mover     *mover.Mover
-	archiver  *archiver.Archiver // nil if Config.Archive is nil
-	verifier  *verifier.Verifier
-	integrity *integrity.Guard
-	repairer  *repairer.Repairer
-	outages   *outages.Tracker
-	load      *load.Tracker
-	disk      *diskspace.Monitor
-	clock     *clock.Monitor
+	// The components, in the order of their creation. The package comment describes them.
+	replicas   *replica.Set
+	tables     *systables.Reader
+	members    *membership.Tracker
+	links      *links.Set
+	guard      *datadir.Guard
+	clock      *clock.Monitor
+	disk       *diskspace.Monitor
+	mover      *mover.Mover
+	router     *router.Router
+	outages    *outages.Tracker
+	health     *health.Monitor
+	reports    *status.Fetcher
+	manager    *manager.Manager
+	load       *load.Tracker
+	verifier   *verifier.Verifier
+	integrity  *integrity.Guard
+	repairer   *repairer.Repairer
+	supervisor *hosting.Supervisor
+	archiver   *archiver.Archiver // nil if Config.Archive is nil
+	tasks      *tasks.Runner
 
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
 
-	// converged holds, for each partition, the latest placement version that the partition's Raft
-	// configuration is known to have matched. It is used only by manageLoop.
-	converged map[entity.Partition]uint64
-	// movedForWeight holds the time at which each partition was last moved for its weight. It is
-	// used only by manageLoop.
-	movedForWeight map[entity.Partition]time.Time
-	// replacedFailed holds the time at which each partition last had a failed replica replaced. It is
-	// used only by manageLoop.
-	replacedFailed map[entity.Partition]time.Time
-	dropping       []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
-	// kept lists the partitions that keepReplica has closed. Only syncReplicas uses it.
-	kept []entity.Partition
-
-	reportedVoters atomic.Pointer[voterTable] // nil until the first collection of reports
-
 	workCtx  context.Context // context for background goroutines
 	stopWork context.CancelFunc
 	work     sync.WaitGroup
+	workMu   sync.Mutex // held while workCtx is canceled, and while a repair adds to work
 	// marking tracks the scheduleMarkers goroutine. Close waits for that goroutine separately from
 	// the others, because it can be blocked while the state machine applies a slow command.
 	marking   sync.WaitGroup
@@ -151,25 +127,22 @@ type Node struct {
 //
 // Start returns a Corrupt error if the data directory is rejected; see [DiskFault].
 func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
-	defer func() { err = asRejection(err) }()
+	defer func() { err = datadir.AsRejection(err) }()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	if cfg.Memory == nil {
 		cfg.Memory = fairshare.NewPool(defaultMemoryBytes)
 	}
-	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), converged: map[entity.Partition]uint64{}}
+	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now()}
 	n.counters = newCounters(cfg.Metrics)
-	n.largeApplies, n.largeAppends = make(chan struct{}, cfg.LargeSlots), make(chan struct{}, 1)
-	n.mover = n.newMover()
+	n.largeApplies = make(chan struct{}, cfg.LargeSlots)
+	n.largeAppends = make(chan struct{}, 1)
 	n.transfers = make(chan struct{}, maxTransfers)
 	n.permits = replica.NewPermits(cfg.LargeSlots)
-	n.replicas.Store(&[]*replica.Replica{})
-	n.leaving.Store(&[]entity.Partition{})
-	n.movedForWeight = map[entity.Partition]time.Time{}
-	n.replacedFailed = map[entity.Partition]time.Time{}
-	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
-	n.rollback.newRun = make(chan struct{}, 1)
+	n.replicas = replica.NewSet()
+	n.removalSeen = make(chan struct{}, 1)
+	n.removed = make(chan struct{})
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
 	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
@@ -183,48 +156,28 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, errors.Join(fmt.Errorf("open data directory: %w", err), store.Close())
 	}
 	n.store = store
+	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	n.createComponents()
 	if cfg.Archive != nil {
-		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
+		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.store, n.replicas, n.tables, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
 	_ = n.disk.Measure() // n.disk.Run repeats the measurement and logs a failure.
-	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	// Start the watchdogs for a hung disk and for slow commands before opening the replicas,
 	// because replaying the log can be slow.
 	n.work.Go(func() { n.watchDisk(n.workCtx) })
 	n.work.Go(func() { n.logSlowApplies(n.workCtx) })
 	n.work.Go(func() { n.recordSlowApplies(n.workCtx) })
 	n.work.Go(func() { n.disk.Run(n.workCtx) })
-	tc := cfg.Tasks
-	tc.Log = cfg.Log
-	tc.Paused = n.Paused
-	tc.Protocol = n.Protocol
-	tc.ClockJump = n.clock.Jump
-	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
-		err = errors.Join(n.loadRejection(), n.loadShare())
-	}
-	if err == nil {
-		err = n.resumeApplies(ctx)
-	}
-	if err == nil {
-		err = n.connect(ctx)
-	}
-	if err == nil {
-		err = n.checkDirectory(ctx)
-	}
-	if err == nil {
-		err = n.startReplicas(ctx)
-	}
-	if err != nil {
+	if err := n.open(ctx); err != nil {
 		n.stopWorkers()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), n.closeStore())
 	}
-	n.awaitFormerCluster(ctx)
+	n.guard.AwaitFormerCluster(ctx)
 	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	jobs := []func(context.Context){
-		n.watchHealth, n.watchSuspension, n.disk.Reclaim, n.refreshLoop, n.measureLoop,
-		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run, n.fenceLoop,
+		n.health.Run, n.watchSuspension, n.disk.Reclaim, n.supervisor.RunRefresher, n.measureLoop,
+		n.load.Run, n.outages.Run, n.verifier.Run, n.integrity.Run, n.mover.Run, n.guard.RunFence,
 	}
 	for _, job := range jobs {
 		n.work.Go(func() { job(n.workCtx) })
@@ -233,8 +186,35 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		n.work.Go(func() { n.archiver.Run(n.workCtx, cfg.SpaceInterval) })
 	}
 	metrics.OnScrape(cfg.Metrics, n.collect)
-	n.log.Info("node started", "node", n.ID(), "replicas", len(n.running()), "took", time.Since(n.started))
+	n.log.Info("node started", "node", n.ID(), "replicas", len(n.replicas.AllRunning()), "took", time.Since(n.started))
 	return n, nil
+}
+
+// open runs the steps of [Start] after whose failure the node must be shut down.
+func (n *Node) open(ctx context.Context) error {
+	taskConfig := n.cfg.Tasks
+	taskConfig.Log = n.cfg.Log
+	taskConfig.Paused = n.Paused
+	taskConfig.Protocol = n.Protocol
+	taskConfig.ClockJump = n.clock.Jump
+	var err error
+	n.tasks, err = tasks.New(taskConfig, taskHost{n})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(n.guard.LoadRejection(), n.loadShare()); err != nil {
+		return err
+	}
+	if err := n.supervisor.ResumeApplies(ctx); err != nil {
+		return err
+	}
+	if err := n.connect(ctx); err != nil {
+		return err
+	}
+	if err := n.guard.Check(ctx); err != nil {
+		return err
+	}
+	return n.startReplicas(ctx)
 }
 
 // connect opens the cluster port and starts gossip if a cluster secret is configured.
@@ -243,14 +223,14 @@ func (n *Node) connect(ctx context.Context) error {
 		var err error
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
-			Verify: n.compareGenerations, OnOtherCluster: n.onOtherCluster,
+			Verify: n.guard.CompareGenerations, OnOtherCluster: n.guard.OnOtherCluster,
 			Secret: n.cfg.Secret, SecondarySecret: n.cfg.SecondarySecret, TLS: n.cfg.tlsFiles(), Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
 		})
 		if err != nil {
 			return fmt.Errorf("listen on cluster port: %w", err)
 		}
 	}
-	n.links = links.New(links.Config{Network: n.network, Log: n.log, Failures: n.counters.linkFailures}, linksHost{baseHost{n}})
+	n.links.SetNetwork(n.network)
 	if n.network == nil {
 		return nil
 	}
@@ -278,11 +258,12 @@ func (n *Node) connect(ctx context.Context) error {
 	}
 	n.gossip, err = gossip.Start(gossip.Config{
 		Bind: n.cfg.GossipAddr, Advertise: n.cfg.GossipAdvertise, Self: self, Secret: n.cfg.Secret, SecondarySecret: n.cfg.SecondarySecret,
-		Seeds: n.cfg.Join, Known: n.gossipAddresses, Speedup: n.cfg.Speedup, Sockets: n.cfg.Sockets, Log: n.cfg.Log,
+		Seeds: n.cfg.Join, Known: n.members.GossipAddresses, Speedup: n.cfg.Speedup, Sockets: n.cfg.Sockets, Log: n.cfg.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
+	n.members.SetGossip(n.gossip)
 	n.advertised.gossip = n.gossip.Addr()
 	n.work.Go(func() { n.links.Run(n.workCtx) })
 	return nil
@@ -296,22 +277,6 @@ func advertisedAddr(configured string, addr net.Addr) string {
 	return addr.String()
 }
 
-// gossipAddresses returns the last known gossip addresses of other members.
-func (n *Node) gossipAddresses() []string {
-	members, _, err := n.readMembers()
-	if err != nil {
-		n.log.Warn("failed to read member table", "error", err)
-		return nil
-	}
-	var list []string
-	for _, m := range members {
-		if m.ID != n.ID() && m.State != entity.Removed && m.GossipAddr != "" {
-			list = append(list, m.GossipAddr)
-		}
-	}
-	return list
-}
-
 // startReplicas opens the system partition and the other replicas assigned to this node, and starts
 // the cluster management goroutines.
 func (n *Node) startReplicas(ctx context.Context) error {
@@ -319,8 +284,8 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.setHosted(entity.System, system)
-	n.work.Go(func() { n.manageLoop(n.workCtx) })
+	n.replicas.Put(entity.System, system)
+	n.work.Go(func() { n.manager.Run(n.workCtx) })
 	if err := n.awaitCluster(ctx); err != nil {
 		return err
 	}
@@ -328,19 +293,20 @@ func (n *Node) startReplicas(ctx context.Context) error {
 	if err := n.awaitPlacements(ctx); err != nil {
 		return err
 	}
-	// A NoQuorum error is not fatal, because hostLoop will retry.
-	if err := ignoreNoQuorum(n.syncReplicas(ctx)); err != nil {
+	// A NoQuorum error is not fatal, because the supervisor will retry.
+	if err := ignoreNoQuorum(n.supervisor.Sync(ctx)); err != nil {
 		return err
 	}
-	// Callers may depend on Protocol as soon as the node has started, before hostLoop first runs.
-	_, protocol, err := n.readMembers()
+	// Callers may depend on Protocol as soon as the node has started, before the supervisor first
+	// runs.
+	_, protocol, err := n.tables.Members()
 	if err != nil {
 		return err
 	}
-	n.protocol.Store(protocol)
-	n.work.Go(func() { n.hostLoop(n.workCtx) })
-	n.work.Go(func() { n.reconcileLoop(n.workCtx) })
-	for _, r := range n.running() {
+	n.tables.SetProtocol(protocol)
+	n.work.Go(func() { n.supervisor.Run(n.workCtx) })
+	n.work.Go(func() { n.manager.RunReconciler(n.workCtx) })
+	for _, r := range n.replicas.AllRunning() {
 		if !r.IsSoleVoter() {
 			continue
 		}
@@ -365,13 +331,14 @@ func (n *Node) waitUntil(ctx context.Context, condition string, ok func() bool) 
 }
 
 // awaitCluster waits until the leader of the system partition has written the cluster record, and
-// stores the record in n.cluster.
+// stores the record in n.tables.
 func (n *Node) awaitCluster(ctx context.Context) error {
 	var failed error
 	checked := time.Now()
 	err := n.waitUntil(ctx, "the cluster record exists", func() bool {
-		cluster, found, err := n.readCluster()
-		n.cluster, failed = cluster, ignoreNoQuorum(err)
+		cluster, found, err := n.tables.ReadCluster()
+		n.tables.SetStartupCluster(cluster)
+		failed = ignoreNoQuorum(err)
 		// No leader sends the record to a node that was removed before it had stored any state.
 		if !found && time.Since(checked) > rpc.CallTimeout {
 			if errors.Is(n.registerThroughPeer(ctx, nil), ErrRemoved) {
@@ -384,8 +351,9 @@ func (n *Node) awaitCluster(ctx context.Context) error {
 	if err = errors.Join(err, failed); err != nil {
 		return err
 	}
-	if known := n.store.Identity().Cluster; known != n.cluster.ID {
-		return fault.New(fault.Corrupt, "data directory belongs to cluster %s, but its replicated state belongs to cluster %s", known, n.cluster.ID)
+	known, replicated := n.store.Identity().Cluster, n.tables.StartupCluster().ID
+	if known != replicated {
+		return fault.New(fault.Corrupt, "data directory belongs to cluster %s, but its replicated state belongs to cluster %s", known, replicated)
 	}
 	n.formed.Store(true)
 	return nil
@@ -395,7 +363,7 @@ func (n *Node) awaitCluster(ctx context.Context) error {
 func (n *Node) awaitPlacements(ctx context.Context) error {
 	var failed error
 	err := n.waitUntil(ctx, "the placement table exists", func() bool {
-		table, err := n.placements()
+		table, err := n.tables.Placements()
 		failed = ignoreNoQuorum(err)
 		return (len(table) > 0 && err == nil) || failed != nil
 	})
@@ -415,195 +383,8 @@ func ignoreNoQuorum(err error) error {
 // ID returns the node's ID, which is stored in its data directory.
 func (n *Node) ID() entity.NodeID { return n.store.Identity().NodeID }
 
-// Propose replicates cmd in the partition of app and returns the outcome, forwarding the command to
-// the leader if necessary. It sets cmd.Request and cmd.Time if they are zero. A change to the
-// management application is visible on all nodes when Propose returns; see [Node.Version].
-//
-// If the state machine rejects the command, the rejection is reported in the outcome and the error
-// is nil. An Overloaded, DiskFull or Stopping error means that the command was not applied. After a
-// NoQuorum or Timeout error, the command may or may not have been applied.
-func (n *Node) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
-	if n.stopping.Load() {
-		return command.Outcome{}, replica.Stopping()
-	}
-	cmd.App = app
-	out, err := n.proposeToResidence(ctx, cmd)
-	if err == nil && changesRegistry(app, &cmd) {
-		n.publish(ctx)
-	}
-	return out, err
-}
-
-// withMaxTimeout is like [context.WithTimeout], but returns ctx unchanged if ctx already has an
-// earlier deadline.
-func withMaxTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= timeout {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, timeout)
-}
-
-// awaitFresh waits until r meets the freshness requirement in ctx. It returns a NotHere error if
-// the replica cannot reach its leader, or was moved or fell behind during the wait, so that the
-// request can be forwarded.
-func (n *Node) awaitFresh(ctx context.Context, r *replica.Replica) error {
-	if r.Standalone() {
-		return r.Await(ctx, time.Now())
-	}
-	f := entity.FreshnessOf(ctx)
-	if f.Stale || r.IsFreshAsOf(f.Since) {
-		return nil
-	}
-	if !f.Wrote && n.links.IsCutOff(r) {
-		return replica.LeaderUnreachable(r.Partition())
-	}
-	err := r.AwaitWithin(ctx, n.cfg.ReadTimeout, f.Since)
-	if p := r.Partition(); err != nil && p != entity.System && (n.hosted(p) != r || n.unavailable(r) || !f.Wrote && n.links.IsCutOff(r)) {
-		return replica.NotHere(p)
-	}
-	return err
-}
-
-// View returns a snapshot of the application's partition that meets the freshness requirement in
-// ctx. By default, the snapshot includes every write acknowledged before the call. The caller must
-// close the view promptly, because an open view delays compaction. Possible error codes are
-// NotFound, NotHere, NoQuorum and Stopping.
-func (n *Node) View(ctx context.Context, app entity.AppID) (*storage.View, error) {
-	return n.readerView(ctx, app, false, (*replica.Replica).View)
-}
-
-// readerView is like [Node.openView], but the view charges the reader to which ctx belongs.
-func (n *Node) readerView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (*storage.View, error) {
-	view, err := n.openView(ctx, app, stale, open)
-	if err == nil && n.cfg.ReadBudgets != nil {
-		view.SetBudget(n.cfg.ReadBudgets.ForContext(ctx, app))
-	}
-	return view, err
-}
-
-// taskView gives a newly opened view the budget of a task, unless err is not nil.
-func (n *Node) taskView(view *storage.View, err error) (*storage.View, error) {
-	if err == nil && n.cfg.ReadBudgets != nil {
-		view.SetBudget(n.cfg.ReadBudgets.ForTask())
-	}
-	return view, err
-}
-
-// LongView is like [Node.View], but is intended for scans that may take minutes. The returned view
-// can stay open for a long time without delaying compaction, but it is slower at looking up
-// individual keys.
-func (n *Node) LongView(ctx context.Context, app entity.AppID) (*storage.View, error) {
-	return n.taskView(n.openView(ctx, app, false, (*replica.Replica).LongView))
-}
-
-// StaleView returns a view of the local replica without contacting other nodes, together with an
-// upper bound on the age of the data. The age is 0 if the partition has no other replica, and
-// negative if it is unknown. It waits while a move has fenced the application. Possible error codes
-// are NotFound, NotHere and NoQuorum.
-func (n *Node) StaleView(ctx context.Context, app entity.AppID) (*storage.View, time.Duration, error) {
-	var age time.Duration
-	view, err := n.readerView(ctx, app, true, func(r *replica.Replica) (*storage.View, error) {
-		r.RecordStaleRead()
-		age = r.Age() // Read the age before opening the view, so that the view's data is never older than reported.
-		return r.View()
-	})
-	return view, age, err
-}
-
-// Version returns the version of app that a read with ctx would observe. Callers use it to validate
-// caches. Cached principals and management records remain valid while Version.Principals is
-// unchanged, and cached permissions remain valid while Version.Grants is unchanged. Version returns
-// the same errors as [Node.View].
-//
-// For the management application, Version does not contact other nodes if the local replica was
-// recently confirmed to be up to date. The result may therefore omit changes that have not been
-// acknowledged yet.
-func (n *Node) Version(ctx context.Context, app entity.AppID) (entity.Version, error) {
-	if app == entity.Management {
-		if r := n.hosted(entity.System); r != nil && r.Recent(entity.FreshnessOf(ctx).Since) {
-			return r.Machine().Version(app), nil
-		}
-	}
-	var version entity.Version
-	err := n.withResidence(ctx, app, false, func(r *replica.Replica, wanted wantedCopy) (bool, error) {
-		version = r.Machine().Version(app)
-		return wanted.matches(r.Machine().Residences()[app]), nil
-	})
-	return version, err
-}
-
-// scheduleMarkers periodically creates a marker (a checkpoint that allows log truncation) for each
-// partition that needs one. The markers are created concurrently so that they share one flush of
-// the state database.
-func (n *Node) scheduleMarkers(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.MarkerInterval)
-	defer tick.Stop()
-	var flushed uint64 // version of the management application's data at the last flush to disk
-	protocol, protocolSince := n.Protocol(), time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			if version := n.hosted(entity.System).Machine().Version(entity.Management).Principals; version != flushed {
-				if err := n.FlushRegistry(); err != nil {
-					n.log.Warn("failed to flush the registry; retrying", "error", err)
-				} else {
-					flushed = version
-				}
-			}
-			var due []*replica.Replica
-			for _, r := range n.running() {
-				if r.MarkerDue(now) || n.DiskFull() { // On a nearly full disk, keep the logs short.
-					due = append(due, r)
-				}
-			}
-			if err := markAll(due); err != nil {
-				n.log.Warn("failed to create marker; retrying", "error", err)
-			}
-			// Other nodes propose commands of the previous protocol until they learn of the new one.
-			if current := n.Protocol(); current != protocol {
-				protocol, protocolSince = current, now
-			} else if now.Sub(protocolSince) >= n.cfg.MarkerMaxAge {
-				n.discardOldEntries(protocol)
-			}
-		}
-	}
-}
-
-// discardOldEntries calls [replica.Replica.DiscardOldEntries] for all replicas.
-func (n *Node) discardOldEntries(protocol uint32) {
-	for _, r := range n.running() {
-		if err := r.DiscardOldEntries(protocol); err != nil {
-			n.log.Warn("failed to discard log entries of older protocols; retrying", "error", err)
-		}
-	}
-}
-
-// FlushRegistry writes the applied state of the system partition to disk, so that member and
-// account records can be read for diagnostics after a crash. Unflushed records would be unavailable
-// until the restarted node replays its log, which requires a quorum. FlushRegistry does nothing on
-// a standalone node, which can always replay its log.
-func (n *Node) FlushRegistry() error {
-	system := n.hosted(entity.System)
-	if system.Standalone() {
-		return nil
-	}
-	return n.store.State().FlushTo(entity.System, system.Machine().Applied())
-}
-
-func markAll(list []*replica.Replica) error { return forEachReplica(list, (*replica.Replica).Mark) }
-
-// forEachReplica calls f concurrently for each replica and returns the joined errors.
-func forEachReplica(list []*replica.Replica, f func(*replica.Replica) error) error {
-	errs := make([]error, len(list))
-	var wg sync.WaitGroup
-	for i, r := range list {
-		wg.Go(func() { errs[i] = f(r) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
+// Protocol returns the protocol version that the cluster uses, as far as this node knows.
+func (n *Node) Protocol() uint32 { return n.tables.Protocol() }
 
 // halt stops the node because it is unsafe to continue. The node must not acknowledge any command
 // that was in progress.
@@ -623,16 +404,16 @@ func (n *Node) Close(ctx context.Context) error {
 		n.stopWorkers()
 		drain, cancel := context.WithTimeout(ctx, n.cfg.DrainTimeout)
 		defer cancel()
-		list := n.running()
-		_ = forEachReplica(list, func(r *replica.Replica) error { r.TransferLeadership(drain); return nil })
+		list := n.replicas.AllRunning()
+		_ = replica.ForEach(list, func(r *replica.Replica) error { r.TransferLeadership(drain); return nil })
 		n.stopping.Store(true)
-		errs := []error{forEachReplica(list, func(r *replica.Replica) error { return r.Drain(drain) })}
+		errs := []error{replica.ForEach(list, func(r *replica.Replica) error { return r.Drain(drain) })}
 		if n.archiver != nil && !n.Suspended() {
 			n.archiver.Flush(context.WithoutCancel(ctx))
 		}
 		errs = append(errs, n.disconnect(ctx))
 		n.marking.Wait()
-		errs = append(errs, markAll(n.running()), n.closeReplicas(), n.closeStore())
+		errs = append(errs, markAll(n.replicas.AllRunning()), n.closeReplicas(), n.closeStore())
 		n.closeErr = errors.Join(errs...)
 		if n.closeErr == nil {
 			n.log.Info("node stopped")
@@ -643,9 +424,9 @@ func (n *Node) Close(ctx context.Context) error {
 
 // stopWorkers cancels n.workCtx and waits for the goroutines in n.work.
 func (n *Node) stopWorkers() {
-	n.hosting.Lock()
+	n.workMu.Lock()
 	n.stopWork()
-	n.hosting.Unlock()
+	n.workMu.Unlock()
 	n.work.Wait()
 }
 
@@ -665,9 +446,7 @@ func (n *Node) disconnect(ctx context.Context) error {
 	if n.rpc != nil {
 		errs = append(errs, n.rpc.Close(stop))
 	}
-	if n.links != nil {
-		n.links.Close()
-	}
+	n.links.Close()
 	if n.network != nil {
 		errs = append(errs, n.network.Close())
 	}
@@ -680,11 +459,11 @@ func (n *Node) closeStore() error {
 	if n.rpc != nil {
 		n.rpc.Wait()
 	}
-	n.rollback.advancing.Wait()
-	n.replaying.Wait()
+	n.guard.Wait()
+	n.supervisor.Wait()
 	return n.store.Close()
 }
 
 func (n *Node) closeReplicas() error {
-	return forEachReplica(n.localReplicas(), (*replica.Replica).Close)
+	return replica.ForEach(n.replicas.All(), (*replica.Replica).Close)
 }

@@ -1,10 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
-	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/placement"
@@ -15,24 +16,14 @@ import (
 
 // Cluster returns the cluster record from the local replica of the system partition. While that
 // replica cannot be read, the number of partitions is the last known one.
-func (n *Node) Cluster() entity.Cluster {
-	if !n.stopping.Load() {
-		if current, found, err := n.readCluster(); err == nil && found {
-			n.partitionCount.Store(current.Partitions)
-			return current
-		}
-	}
-	known := n.cluster
-	known.Partitions = max(known.Partitions, n.partitionCount.Load())
-	return known
-}
+func (n *Node) Cluster() entity.Cluster { return n.tables.Cluster() }
 
 // CountPartitions performs a linearizable read of the number of application partitions.
 func (n *Node) CountPartitions(ctx context.Context) (uint32, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := n.tables.AwaitCurrent(ctx); err != nil {
 		return 0, err
 	}
-	cluster, _, err := n.readCluster()
+	cluster, _, err := n.tables.ReadCluster()
 	return cluster.Partitions, err
 }
 
@@ -59,7 +50,7 @@ func (n *Node) PlanPartitions(ctx context.Context, total uint32) (command.Op, er
 
 // statusForScaling returns an up-to-date status for adding partitions or moving applications.
 func (n *Node) statusForScaling(ctx context.Context) (ClusterStatus, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
+	if err := n.tables.AwaitCurrent(ctx); err != nil {
 		return ClusterStatus{}, err
 	}
 	return n.ClusterStatus(ctx)
@@ -87,29 +78,6 @@ func (s *ClusterStatus) membersForNewPartitions() (active []entity.Member, err e
 		return nil, fault.New(fault.Conflict, "cannot add a partition while all nodes are draining")
 	}
 	return active, nil
-}
-
-// openPartitions opens the pending partitions that are formed and, if logs are archived, have a
-// timeline. A point-in-time restore could not recover an application that was created earlier.
-func (n *Node) openPartitions(ctx context.Context, table []entity.Placement, reports []Report) error {
-	view := n.store.State().View(entity.System)
-	list, err := tables.Keys(view, tables.PendingPartitions)
-	if err = errors.Join(err, view.Close()); err != nil || len(list) == 0 {
-		return err
-	}
-	archived := map[entity.Partition]bool{}
-	for i := range reports {
-		for _, a := range reports[i].Archive {
-			archived[a.Partition] = a.Timeline != ""
-		}
-	}
-	list = slices.DeleteFunc(list, func(p entity.Partition) bool {
-		return int(p) >= len(table) || !table[p].Formed || n.archiver != nil && !n.Paused() && !archived[p]
-	})
-	if len(list) == 0 {
-		return nil
-	}
-	return n.proposeSystem(ctx, command.OpenPartitions{Partitions: list})
 }
 
 // Restriction specifies why a partition receives no new applications. The zero value means that it
@@ -141,3 +109,37 @@ func (n *Node) Restrictions() (_ map[entity.Partition]Restriction, err error) {
 		return true, err
 	})
 }
+
+// ChoosePartition returns a partition without a [Restriction] for a new application. It prefers the
+// partitions that have a leader, then those whose weight is not above the mean, then the fewest
+// applications other than sandboxes, and then the fewest applications in total. A sandbox skips the
+// third criterion, because all sandboxes would otherwise be assigned to the same partition.
+func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
+	counts, countErr := n.load.CountApplications()
+	table, tableErr := n.tables.Placements() // Read it first, so that the restrictions cover all of its partitions.
+	restricted, err := n.Restrictions()
+	if err = cmp.Or(countErr, tableErr, err); err != nil {
+		return 0, fmt.Errorf("choose a partition: %w", err)
+	}
+	var candidates []entity.Partition // includes at least the cluster's initial partitions
+	var sum placement.Weight
+	known, led := n.load.Weights(), map[entity.Partition]bool{}
+	for i := range table {
+		if p := table[i].Partition; p != entity.System && restricted[p] == (Restriction{}) {
+			candidates, led[p] = append(candidates, p), n.links.MayHaveLeader(&table[i])
+			sum += known[p]
+		}
+	}
+	isLight := func(p entity.Partition) bool { return known[p]*placement.Weight(len(candidates)) <= sum }
+	return slices.MinFunc(candidates, func(a, b entity.Partition) int {
+		regular := counts.Regular(a) - counts.Regular(b)
+		total := regular + counts.Sandboxes(a) - counts.Sandboxes(b)
+		if sandbox {
+			regular = 0
+		}
+		return cmp.Or(trueFirst(led[a], led[b]), trueFirst(isLight(a), isLight(b)), regular, total)
+	}), nil
+}
+
+// trueFirst is a comparison function that orders true before false.
+func trueFirst(a, b bool) int { return cmp.Compare(toFloat(b), toFloat(a)) }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/repairer"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -29,122 +28,27 @@ type RepairPlan = repairer.RepairPlan
 // Repairer returns the component that rebuilds partitions that cannot elect a leader.
 func (n *Node) Repairer() *repairer.Repairer { return n.repairer }
 
-// currentPlacement performs a linearizable read of a partition's placement.
-func (n *Node) currentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error) {
-	if err := n.hosted(entity.System).AwaitWithin(ctx, n.cfg.ReadTimeout, time.Now()); err != nil {
-		return entity.Placement{}, err
-	}
-	return n.placement(p)
-}
-
-// rebuildReplica starts the repair that pl assigns to this node. The store's replica of the
-// partition has the number has, which is 0 if there is none.
-func (n *Node) rebuildReplica(ctx context.Context, pl *entity.Placement, has uint32) error {
-	p := pl.Partition
-	if !n.opened.Load() {
-		return nil // A slow or failing repair must not keep the other partitions from starting.
-	}
-	if n.repairer.HasAttempted(p, pl.Repair) {
-		return nil
-	}
-	// After a crash, the local table can show a repair that was completed long ago.
-	if now, err := n.currentPlacement(ctx, p); err != nil || now.Version != pl.Version {
-		return err
-	}
-	if has != 0 && has != pl.Repair.From {
-		if err := n.dropReplica(ctx, p, has); err != nil {
-			return err
-		}
-	}
-	old, err := n.ensureOpen(p, pl.Repair.From)
-	if err != nil {
-		return err
-	}
-	if err := repairer.StopReplica(ctx, old); err != nil {
-		return err
-	}
-	locations, err := n.stopMoves(ctx, p)
-	if err != nil {
-		return err
-	}
-	n.repairer.StartRebuild(old, pl.Repair, locations)
-	return nil
-}
-
-// finishRebuild reports whether no rebuild of partition p is running. After a successful one, it
-// closes the old replica, so that the new one can be opened.
-func (n *Node) finishRebuild(p entity.Partition) (bool, error) {
-	running, succeeded := n.repairer.PollRebuild(p)
-	if !succeeded {
-		return !running, nil
-	}
-	old := n.local(p)
-	n.setHosted(p, nil)
-	return true, old.Close()
-}
-
-// isFenced reports whether a node must not connect, and must stop at its next handshake. After a
-// repair of the system partition, the lost nodes can be a majority of the old group, which would
-// consider itself the cluster. The tables do not distinguish them, so from then on this applies to
-// every removed node that has left the placement of the system partition.
-func (n *Node) isFenced(id entity.NodeID) bool {
-	table, err := n.placements()
-	if err != nil || len(table) == 0 || table[entity.System].Repair.Number == 0 {
-		return false
-	}
-	_, placed := table[entity.System].Replica(id)
-	return !placed && n.wasRemoved(id)
-}
-
-// fenceLoop dials the fenced nodes that are running, until ctx is canceled. A node that was only
-// paused or disconnected still has its connections, so it may not start a handshake itself.
-func (n *Node) fenceLoop(ctx context.Context) {
-	for n.gossip != nil && backoff.Sleep(ctx, time.Second) {
-		for _, p := range n.gossip.Peers() {
-			if n.isFenced(p.ID) {
-				n.handshake(ctx, p.ClusterAddr)
-			}
-		}
-	}
-}
-
 // repairHost adapts a Node to the [repairer.Host] interface.
-type repairHost struct{ baseHost }
-
-func (h repairHost) CurrentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error) {
-	return h.n.currentPlacement(ctx, p)
-}
-
-func (h repairHost) SetPlacements(ctx context.Context, list []entity.Placement) error {
-	return h.n.setPlacements(ctx, list)
-}
+type repairHost struct{ node *Node }
 
 func (h repairHost) ApplyVerdicts(ctx context.Context, p entity.Partition) error {
-	if _, err := h.n.verifier.CurrentRecord(ctx, p); err != nil {
+	if _, err := h.node.verifier.CurrentRecord(ctx, p); err != nil {
 		return err
 	}
-	return h.n.integrity.StopRejected()
+	return h.node.integrity.StopRejected()
 }
-
-func (h repairHost) Placements() ([]entity.Placement, error) { return h.n.placements() }
-
-func (h repairHost) Remove(ctx context.Context, id entity.NodeID) error {
-	return h.n.removeMember(ctx, id, true)
-}
-
-func (h repairHost) DiskFull() bool { return h.n.DiskFull() }
 
 func (h repairHost) Go(f func(context.Context)) {
-	h.n.hosting.Lock() // Keep stopWorkers from starting to wait concurrently.
-	defer h.n.hosting.Unlock()
-	if h.n.workCtx.Err() == nil {
-		h.n.work.Go(func() { f(h.n.workCtx) })
+	h.node.workMu.Lock() // Keep stopWorkers from starting to wait concurrently.
+	defer h.node.workMu.Unlock()
+	if h.node.workCtx.Err() == nil {
+		h.node.work.Go(func() { f(h.node.workCtx) })
 	}
 }
 
 func (h repairHost) ReopenSystem(ctx context.Context, number uint32, change func() error) error {
 	done := make(chan error, 1)
-	h.Go(func(context.Context) { done <- h.n.reopenSystem(number, change) })
+	h.Go(func(context.Context) { done <- h.node.reopenSystem(number, change) })
 	select {
 	case err := <-done:
 		return err
@@ -161,7 +65,7 @@ func (n *Node) reopenSystem(number uint32, change func() error) error {
 		return fault.New(fault.Conflict, "node %s is starting, or is part of another repair", n.ID())
 	}
 	defer n.reopening.Store(false)
-	old := n.hosted(entity.System)
+	old := n.replicas.System()
 	if old.Number() != number {
 		return fault.New(fault.Conflict, "another repair has changed the replica on node %s", n.ID())
 	}
@@ -178,13 +82,13 @@ func (n *Node) reopenSystem(number uint32, change func() error) error {
 		n.halt(fmt.Errorf("reopen replica of the system partition: %w", err))
 		return err
 	}
-	n.setHosted(entity.System, r)
+	n.replicas.Put(entity.System, r)
 	n.notifyListener(raftfsm.ChangeScope{})
 	return changeErr
 }
 
 func (h repairHost) ApplicationNames() (map[entity.Partition][]string, error) {
-	apps, err := h.n.load.ListApplications(entity.System)
+	apps, err := h.node.load.ListApplications(entity.System)
 	names := map[entity.Partition][]string{}
 	for _, a := range apps {
 		names[a.Partition] = append(names[a.Partition], a.Name)

@@ -28,8 +28,12 @@ type shareAssembly struct {
 
 // loadShare initializes n.shares. It must run before the node accepts connections.
 func (n *Node) loadShare() error {
-	if table, err := n.placements(); err != nil || len(table) > 1 {
+	table, err := n.tables.Placements()
+	if err != nil {
 		return err
+	}
+	if len(table) > 1 {
+		return nil
 	}
 	s, err := recovery.ReadShare(n.store, n.cfg.Storage.Dir)
 	switch {
@@ -79,7 +83,7 @@ func (n *Node) assembleShares(ctx context.Context) error {
 func (n *Node) offeredShares() (committed []entity.Member, missing []uint32) {
 	committed = append(committed, n.localMember())
 	for number := uint32(2); number <= n.shares.local.Count; number++ {
-		if j, ok := n.shares.mu.offers[number]; !ok || !n.alive(j.Member.ID) {
+		if j, ok := n.shares.mu.offers[number]; !ok || !n.members.Alive(j.Member.ID) {
 			missing = append(missing, number)
 		} else if j.Cluster == n.store.Identity().Cluster {
 			committed = append(committed, j.Member)
@@ -106,7 +110,7 @@ func (n *Node) collectShare(j rpc.Join) (collecting bool, err error) {
 		switch id := other.Member.ID; {
 		case id == j.Member.ID:
 		case number != offered.Number && id.Name() != j.Member.ID.Name():
-		case !n.alive(id):
+		case !n.members.Alive(id):
 			delete(a.mu.offers, number)
 		default:
 			return true, fault.New(fault.Conflict, "node %s already has share %d/%d; each node must have its own share and its own name", id, number, offered.Count)
@@ -125,9 +129,12 @@ func (n *Node) checkLateShare(j rpc.Join) error {
 	if j.Share == nil {
 		return nil
 	}
-	members, _, err := n.readMembers()
-	if err != nil || slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == j.Member.ID }) {
+	members, _, err := n.tables.Members()
+	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == j.Member.ID }) {
+		return nil
 	}
 	return fault.New(fault.IllegalArgument, "node %s has share %d/%d of a restore, but cluster %s was formed without it; "+
 		"check that join names the restored nodes, and not the original cluster; only if this is the restored cluster, join it with an empty data directory",

@@ -7,58 +7,38 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/node/internal/clock"
-	"github.com/trellisdb/trellis/node/internal/load"
+	"github.com/trellisdb/trellis/node/internal/datadir"
+	"github.com/trellisdb/trellis/node/internal/diskspace"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
-	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Report describes the status of a node for operators and for the leader of the system partition.
-// Nodes exchange it as JSON.
-type Report struct {
-	Node    entity.NodeID `json:"node"`
-	Version string        `json:"version"`
-	Ready   bool          `json:"ready"` // whether every replica is a leader or has caught up with its leader
-	// Serving reports whether the node can serve requests; see [Node.Serving].
-	Serving    bool             `json:"serving"`
-	DiskFull   bool             `json:"diskFull"`
-	Partitions []replica.Status `json:"partitions"`
-	// Archive describes the log archives of the partitions that the node leads, if it archives logs.
-	Archive []ArchiveStatus `json:"archive,omitempty"`
-	// Keys is nil while the node is starting, and in releases before 0.3.
-	Keys *KeyReport `json:"keys,omitempty"`
-	// Space is nil if the node cannot measure its free disk space.
-	Space *DiskSpace `json:"space,omitempty"`
-	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas
-	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
-	// respond to this node. Releases before 0.2.1 omit it.
-	Unreachable []entity.NodeID `json:"unreachable,omitempty"`
-	// DiskFaults holds the rejections of other members that this node has observed.
-	DiskFaults map[entity.NodeID]DiskFault `json:"diskFaults,omitempty"`
-	// Corrupt holds the error of each local replica that has a corrupt file.
-	Corrupt   map[entity.Partition]string `json:"corrupt,omitempty"`
-	BackingUp bool                        `json:"backingUp,omitempty"` // whether the node is creating a backup
-	// WriteLoads describes the application partitions that the node led at its last measurement.
-	WriteLoads map[entity.Partition]load.WriteLoad `json:"writeLoads,omitempty"`
-	Clock      clock.Status                        `json:"clock,omitzero"`
-	// DiskLatency is the typical duration of the node's recent syncs, or 0 if it is unknown.
-	DiskLatency time.Duration `json:"diskLatency,omitempty"`
-	SlowDisk    bool          `json:"slowDisk,omitempty"` // whether DiskLatency counts as slow
+// DiskFault is the reason why a node has rejected its data directory.
+type DiskFault = datadir.DiskFault
 
-	// Releases before 0.4 omit the following fields.
-	NotServing      string        `json:"notServing,omitempty"`      // reason why Serving is false
-	SchedulingDelay time.Duration `json:"schedulingDelay,omitempty"` // see [load.Tracker.SchedulingDelay]
-	Time            int64         `json:"time,omitempty"`            // wall clock, in Unix milliseconds
+// These are the faults that a [Report] can contain; package datadir describes them.
+const (
+	RolledBack         = datadir.RolledBack
+	Corrupt            = datadir.Corrupt
+	OtherCluster       = datadir.OtherCluster
+	RepairedSeparately = datadir.RepairedSeparately
+)
 
-	received time.Time // time at which this node created or received the report
-}
+// Report describes the status of a node.
+type Report = status.Report
+
+// KeyReport is the part of a [Report] that describes the encryption of stored secrets.
+type KeyReport = status.KeyReport
+
+// Failure describes why a replica has stopped.
+type Failure = replica.Failure
 
 // Partitions returns the status of each local replica, starting with the system partition.
 func (n *Node) Partitions() []replica.Status {
 	var out []replica.Status
-	for _, r := range n.localReplicas() {
+	for _, r := range n.replicas.All() {
 		out = append(out, r.Status())
 	}
 	return out
@@ -75,19 +55,19 @@ func (n *Node) Report() Report {
 		Loads:       n.load.Loads(),
 		WriteLoads:  n.load.WriteLoads(),
 		Unreachable: n.links.UnreachablePeers(),
-		DiskFaults:  n.diskFaults(),
+		DiskFaults:  n.guard.PeerFaults(),
 		Corrupt:     n.store.Corrupt(),
 		BackingUp:   n.backups.creating.Load(),
 		Clock:       n.clock.Status(),
-		DiskLatency: n.diskLatency(),
-		SlowDisk:    n.slowDisk.Load(),
+		DiskLatency: n.health.DiskLatency(),
+		SlowDisk:    n.health.IsDiskSlow(),
 	}
 	if notServing != nil {
 		r.NotServing = notServing.Error()
 	}
 	r.SchedulingDelay = n.load.SchedulingDelay()
-	r.received = time.Now()
-	r.Time = n.clock.WallClock(r.received).UnixMilli()
+	r.Received = time.Now()
+	r.Time = n.clock.WallClock(r.Received).UnixMilli()
 	return r
 }
 
@@ -112,6 +92,16 @@ type ClusterStatus struct {
 	Verifications map[entity.Partition]entity.Verification
 }
 
+// reports returns the reports of the members that have responded.
+func (s *ClusterStatus) reports() (reports []Report) {
+	for _, m := range s.Members {
+		if m.Report != nil {
+			reports = append(reports, *m.Report)
+		}
+	}
+	return reports
+}
+
 // ClockOffsets returns the time by which each member's clock is ahead of the median clock. It omits
 // the members that have not reported their time. The error is the latency of a report.
 func (s *ClusterStatus) ClockOffsets() map[entity.NodeID]time.Duration {
@@ -119,7 +109,7 @@ func (s *ClusterStatus) ClockOffsets() map[entity.NodeID]time.Duration {
 	offsets := map[entity.NodeID]time.Duration{}
 	for _, m := range s.Members {
 		if m.Report != nil && m.Report.Time != 0 {
-			offsets[m.ID] = time.UnixMilli(m.Report.Time).Add(now.Sub(m.Report.received)).Sub(now)
+			offsets[m.ID] = time.UnixMilli(m.Report.Time).Add(now.Sub(m.Report.Received)).Sub(now)
 		}
 	}
 	sorted := slices.Sorted(maps.Values(offsets))
@@ -159,7 +149,7 @@ func (s *ClusterStatus) StuckPartitions(from entity.NodeID) (stuck []entity.Part
 
 // hasSpace reports whether the node that sent r, which may be nil, can store a replica of p.
 func (s *ClusterStatus) hasSpace(r *Report, p entity.Partition) bool {
-	return r == nil || r.spareBytes() == nil || placement.Fits(s.Loads[p].Bytes, *r.spareBytes())
+	return r == nil || r.SpareBytes() == nil || placement.Fits(s.Loads[p].Bytes, *r.SpareBytes())
 }
 
 // FailureTolerance returns the number of node failures that partition p can currently tolerate
@@ -225,7 +215,11 @@ func (s *ClusterStatus) spareVoters(p entity.Partition, lostZone *string) (spare
 			continue
 		}
 		voters++
-		if r := replicas[server.ID]; r != nil && r.Ready && r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
+		r := replicas[server.ID]
+		if r == nil || !r.Ready {
+			continue
+		}
+		if r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
 			healthy++
 		}
 	}
@@ -235,23 +229,23 @@ func (s *ClusterStatus) spareVoters(p entity.Partition, lostZone *string) (spare
 // ClusterStatus collects the status reports of all members. It does not require a quorum, so the
 // member and placement tables in the result may be stale.
 func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
-	members, protocol, err := n.readMembers()
+	members, protocol, err := n.tables.Members()
 	if err != nil {
 		return ClusterStatus{}, err
 	}
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil {
 		return ClusterStatus{}, err
 	}
 	s := ClusterStatus{Cluster: n.store.Identity().Cluster, Protocol: protocol, Placements: slices.Clone(table)}
-	if s.Replication, err = n.replication(); err != nil {
+	if s.Replication, err = n.tables.Replication(); err != nil {
 		return ClusterStatus{}, err
 	}
-	if s.Verifications, err = n.verifications(); err != nil {
+	if s.Verifications, err = n.tables.Verifications(); err != nil {
 		return ClusterStatus{}, err
 	}
-	fetched := n.fetchReports(ctx, members)
-	s.Loads = mergeLoads(fetched)
+	fetched := n.reports.Fetch(ctx, members)
+	s.Loads = status.MergeLoads(fetched)
 	s.Reseal = n.resealStatus(members, fetched)
 	s.Weights = placement.Weights(s.Loads, n.cfg.MinWeightBytes)
 	reports := map[entity.NodeID]*Report{}
@@ -259,62 +253,9 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		reports[r.Node] = &r
 	}
 	for _, m := range members {
-		s.Members = append(s.Members, MemberStatus{Member: m, Alive: n.alive(m.ID), Report: reports[m.ID]})
+		s.Members = append(s.Members, MemberStatus{Member: m, Alive: n.members.Alive(m.ID), Report: reports[m.ID]})
 	}
 	return s, nil
-}
-
-// FindMember returns the member with the given ID or name. It returns an EntityNotFound error if no
-// member matches, and a Conflict error if several members have the name.
-func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, error) {
-	if err := n.hosted(entity.System).Await(ctx, time.Now()); err != nil {
-		return entity.Member{}, err
-	}
-	members, _, err := n.readMembers()
-	if err != nil {
-		return entity.Member{}, err
-	}
-	var found []entity.Member
-	for _, m := range members {
-		if string(m.ID) == nameOrID {
-			return m, nil
-		}
-		if m.ID.Name() == nameOrID && m.State != entity.Removed {
-			found = append(found, m)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return entity.Member{}, fault.New(fault.EntityNotFound, "node %q is not a member of the cluster", nameOrID)
-	case 1:
-		return found[0], nil
-	}
-	return entity.Member{}, fault.New(fault.Conflict, "multiple nodes are named %q; specify a node ID instead", nameOrID)
-}
-
-// SetMemberState drains a member, returns it to service or removes it permanently. A removal fails
-// with a Conflict error if no other member is active and alive, or if a partition would lose its
-// working majority. Unless force is set, it also fails if the node still has a replica of an
-// application partition. SetMemberState returns an EntityNotFound error if the member does not
-// exist, and may return any error that [Node.Propose] returns.
-func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entity.MemberState, force bool) error {
-	if state == entity.Removed {
-		return n.removeMember(ctx, id, force)
-	}
-	return n.proposeSystem(ctx, command.SetMemberState{ID: id, State: state})
-}
-
-// Members returns the cluster members that have not been removed, according to the local member
-// table. It does not contact other nodes, so the Report field of each result is nil.
-func (n *Node) Members() ([]MemberStatus, error) {
-	members, _, err := n.readMembers()
-	var list []MemberStatus
-	for _, m := range members {
-		if m.State != entity.Removed {
-			list = append(list, MemberStatus{Member: m, Alive: n.alive(m.ID)})
-		}
-	}
-	return list, err
 }
 
 // Withdraw marks the node as not ready, so that all later calls to [Node.Serving] fail. The node
@@ -323,7 +264,7 @@ func (n *Node) Members() ([]MemberStatus, error) {
 func (n *Node) Withdraw() bool {
 	serving := n.Serving(context.Background()) == nil
 	n.withdrawn.Store(true)
-	return serving && !n.hosted(entity.System).Standalone()
+	return serving && !n.replicas.System().Standalone()
 }
 
 // Serving returns nil if the node can serve or forward requests. The node must have an up-to-date
@@ -345,7 +286,7 @@ func (n *Node) Serving(context.Context) error {
 	if err := n.checkStalls(); err != nil {
 		return err
 	}
-	if !n.hosted(entity.System).Current() {
+	if !n.replicas.System().Current() {
 		return fault.New(fault.NoQuorum, "local replica of the system partition is not in sync with a leader")
 	}
 	if err := n.links.CheckReachable(); err != nil {
@@ -362,18 +303,18 @@ func (n *Node) Healthy(ctx context.Context) error {
 	if err := n.Serving(ctx); err != nil {
 		return err
 	}
-	for _, r := range n.running() {
+	for _, r := range n.replicas.AllRunning() {
 		if !r.Ready() {
 			return fault.New(fault.NoQuorum, "local replica of partition %d is not in sync with a leader", r.Partition())
 		}
 	}
-	table, err := n.placements()
+	table, err := n.tables.Placements()
 	if err != nil {
 		return err
 	}
 	for _, pl := range table {
 		planned, wanted := pl.Replica(n.ID())
-		r := n.hosted(pl.Partition)
+		r := n.replicas.Running(pl.Partition)
 		if wanted && r == nil {
 			return fault.New(fault.NoQuorum, "local replica of partition %d has failed or is not open yet", pl.Partition)
 		}
@@ -381,7 +322,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 			return fault.New(fault.NoQuorum, "local replica of partition %d is not a voter yet", pl.Partition)
 		}
 	}
-	return n.checkReplacement(table)
+	return n.manager.CheckReplacement(table, n.advertised.cluster)
 }
 
 // healthyReplicas returns the leader of partition p, which may be nil, and its replicas that are
@@ -407,3 +348,12 @@ func (s *ClusterStatus) healthyReplicas(p entity.Partition) (leader *replica.Sta
 	}
 	return leader, healthy
 }
+
+// DiskSpace describes the file system of a node's data directory.
+type DiskSpace = diskspace.Space
+
+// DiskSpace returns the latest measurement of free disk space; see [diskspace.Monitor.Current].
+func (n *Node) DiskSpace() DiskSpace { return n.disk.Current() }
+
+// DiskFull reports whether this node's free disk space is below its reserve.
+func (n *Node) DiskFull() bool { return n.disk.IsFull() }

@@ -29,6 +29,7 @@ import (
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -56,18 +57,8 @@ type Config struct {
 
 // Host is the interface through which an [Archiver] accesses its node.
 type Host interface {
-	// Cluster returns the ID of the cluster.
-	Cluster() entity.ID
-	// Protocol returns the protocol that the cluster uses.
-	Protocol() uint32
-	// Replicas returns the node's replicas.
-	Replicas() []*replica.Replica
-	// Replica returns the node's replica of partition p, or nil if there is none.
-	Replica(p entity.Partition) *replica.Replica
 	// WakeTask runs an idle task of partition p, if the node leads p. It does not block.
 	WakeTask(p entity.Partition, id entity.ID)
-	// View returns a view of the local state of partition p. The caller must close it.
-	View(p entity.Partition) *storage.View
 	// Snapshot returns a snapshot stream of the current state of r and its size. The caller must
 	// close the stream.
 	Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error)
@@ -81,6 +72,9 @@ type Host interface {
 type Archiver struct {
 	cfg      Config
 	host     Host
+	local    *storage.Store // the store of the node, as opposed to the backup store
+	replicas *replica.Set
+	tables   *systables.Reader
 	guard    backup.SpaceGuard
 	log      *slog.Logger
 	counters counters
@@ -138,9 +132,10 @@ type partition struct {
 
 // New returns an archiver. The node must run its [Archiver.Task] and [Archiver.Run]. The registry
 // may be nil.
-func New(cfg Config, host Host, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
+func New(cfg Config, host Host, local *storage.Store, replicas *replica.Set, tables *systables.Reader, guard backup.SpaceGuard, log *slog.Logger, reg prometheus.Registerer) *Archiver {
 	return &Archiver{
-		cfg: cfg, host: host, guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
+		cfg: cfg, host: host, local: local, replicas: replicas, tables: tables,
+		guard: guard, log: log.With("part", "archive"), counters: newCounters(reg),
 		uploads: make(semaphore, maxUploads), snapshots: make(semaphore, 1),
 	}
 }
@@ -162,7 +157,7 @@ func (a *Archiver) Task() tasks.Kind {
 // changed. The schedule and failures are kept in memory and not in the task, so that a new leader
 // starts immediately and an unavailable store does not make the log grow.
 func (a *Archiver) step(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
-	r, p := a.host.Replica(job.Partition), a.partition(job.Partition)
+	r, p := a.replicas.Running(job.Partition), a.partition(job.Partition)
 	var term uint64
 	if r != nil {
 		term = r.LeaderTerm()
@@ -225,7 +220,7 @@ func (a *Archiver) Flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var flushes sync.WaitGroup
-	for _, r := range a.host.Replicas() {
+	for _, r := range a.replicas.AllRunning() {
 		term := r.LeaderTerm()
 		if term == 0 || !r.IsSoleVoter() {
 			continue
@@ -245,7 +240,7 @@ func (a *Archiver) Flush(ctx context.Context) {
 
 // recorded returns the position in the local copy of a partition's task.
 func (a *Archiver) recorded(id entity.Partition) (position, error) {
-	view := a.host.View(id)
+	view := a.local.State().View(id)
 	task, _, err := tables.Tasks.Get(view, tasks.PeriodicTaskID(entity.TaskArchiveLog))
 	if err = errors.Join(err, view.Close()); err != nil {
 		return position{}, fmt.Errorf("read archive position: %w", err)
@@ -257,7 +252,7 @@ func (a *Archiver) recorded(id entity.Partition) (position, error) {
 // or was written by the cluster from which this one was restored.
 func (a *Archiver) decode(body []byte) position {
 	var pos position
-	if json.Unmarshal(body, &pos) != nil || pos.Cluster != a.host.Cluster().String() {
+	if json.Unmarshal(body, &pos) != nil || pos.Cluster != a.local.Identity().Cluster.String() {
 		return position{}
 	}
 	return pos

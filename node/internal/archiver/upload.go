@@ -56,7 +56,7 @@ func (a *Archiver) archive(ctx context.Context, r *replica.Replica, term uint64,
 			return false, nil
 		}
 	}
-	u := upload{Archiver: a, replica: r, term: term, state: p, store: backup.Log{Store: a.cfg.Store, Cluster: a.host.Cluster(), Partition: r.Partition()}}
+	u := upload{Archiver: a, replica: r, term: term, state: p, store: backup.Log{Store: a.cfg.Store, Cluster: a.local.Identity().Cluster, Partition: r.Partition()}}
 	broken, more, err := u.extend(ctx, checked, last, recorded)
 	if broken != nil {
 		p.setBroken(term, true)
@@ -128,7 +128,7 @@ func (u *upload) extend(ctx context.Context, checked bool, last, recorded positi
 		}
 		return &interruption{reason: fmt.Sprintf("no replica has log entry %d", end.Index+1), gapSince: u.gapSince(end, stored.Time)}, false, nil
 	}
-	size, err := u.store.Append(ctx, end.Timeline, &backup.Segment{Protocol: u.host.Protocol(), Previous: end.Hash, Entries: entries})
+	size, err := u.store.Append(ctx, end.Timeline, &backup.Segment{Protocol: u.tables.Protocol(), Previous: end.Hash, Entries: entries})
 	if err != nil {
 		return nil, false, err
 	}

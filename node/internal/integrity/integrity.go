@@ -12,7 +12,10 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/node/internal/datadir"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/node/internal/verifier"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -23,30 +26,19 @@ const checkInterval = 500 * time.Millisecond
 
 // Host is the interface through which a [Guard] accesses its node.
 type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Partitions returns the current number of application partitions.
-	Partitions() uint32
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
-	// LocalReplica is like Replica, but also returns a failed replica.
-	LocalReplica(p entity.Partition) *replica.Replica
-	// Verifications returns the local copies of the verification records.
-	Verifications() (map[entity.Partition]entity.Verification, error)
 	// Status collects the reports of all members.
 	Status(context.Context) (verifier.Status, error)
-	// RejectDirectory halts the node, and keeps it from starting on its data directory again.
-	RejectDirectory(cause string)
-	// Stopping reports whether the node is shutting down or has halted.
-	Stopping() bool
 }
 
 // Config configures a [Guard].
 type Config struct {
-	Store *storage.Store
-	Log   *slog.Logger
+	Replicas *replica.Set
+	Tables   *systables.Reader
+	Members  *membership.Tracker
+	DataDir  *datadir.Guard
+	Store    *storage.Store
+	Log      *slog.Logger
+	Stopping func() bool // reports whether the node is shutting down or has halted
 }
 
 // Guard protects a node from the bad data of its replicas. It is safe for concurrent use.
@@ -60,7 +52,7 @@ func New(cfg Config, host Host) *Guard { return &Guard{cfg: cfg, host: host} }
 
 // Run stops the local replicas that have bad data, until ctx is canceled.
 func (g *Guard) Run(ctx context.Context) {
-	for !g.host.Stopping() {
+	for !g.cfg.Stopping() {
 		err := g.StopRejected()
 		if fault.Is(err, fault.NoQuorum) { // The system partition is installing a snapshot.
 			err = nil
@@ -79,9 +71,9 @@ func (g *Guard) Run(ctx context.Context) {
 
 // StopRejected stops the local replicas that a verification has rejected.
 func (g *Guard) StopRejected() error {
-	all, err := g.host.Verifications()
+	all, err := g.cfg.Tables.Verifications()
 	for p, v := range all {
-		if r := g.host.LocalReplica(p); r != nil && !r.Failure().HasBadData() && slices.Contains(v.Rejected, g.serverID(r.Number())) {
+		if r := g.cfg.Replicas.Get(p); r != nil && !r.Failure().HasBadData() && slices.Contains(v.Rejected, g.serverID(r.Number())) {
 			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseMismatch, Index: v.Index, Error: "state differs from that of other replicas"}))
 		}
 	}
@@ -89,24 +81,24 @@ func (g *Guard) StopRejected() error {
 }
 
 func (g *Guard) serverID(number uint32) string {
-	return entity.Replica{Node: g.host.ID(), Number: number}.ServerID()
+	return entity.Replica{Node: g.cfg.Members.Self(), Number: number}.ServerID()
 }
 
 // stopCorrupt stops the local replicas that have a corrupt file and can be rebuilt. A node reports
 // its own corruption before it reads the other reports, so two nodes cannot rely on each other.
 func (g *Guard) stopCorrupt(ctx context.Context) error {
 	corrupt := g.cfg.Store.Corrupt()
-	affected := slices.DeleteFunc(g.host.Replicas(), func(r *replica.Replica) bool { return corrupt[r.Partition()] == "" })
+	affected := slices.DeleteFunc(g.cfg.Replicas.AllRunning(), func(r *replica.Replica) bool { return corrupt[r.Partition()] == "" })
 	if len(affected) == 0 {
 		return nil
 	}
 	s, err := g.host.Status(ctx)
 	if fault.Is(err, fault.Corrupt) { // The node cannot work without its member and placement tables.
-		return g.stopBadReplica(g.host.Replica(entity.System), replica.Failure{Cause: replica.CauseCorrupt, Error: err.Error()})
+		return g.stopBadReplica(g.cfg.Replicas.System(), replica.Failure{Cause: replica.CauseCorrupt, Error: err.Error()})
 	}
 	isNeeded := func(r *replica.Replica) bool { return !hasMajorityWithout(&s, r.Partition(), g.serverID(r.Number())) }
 	for _, r := range affected {
-		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(g.host.Replicas(), isNeeded)) {
+		if p := r.Partition(); !isNeeded(r) && (p != entity.System || !slices.ContainsFunc(g.cfg.Replicas.AllRunning(), isNeeded)) {
 			err = errors.Join(err, g.stopBadReplica(r, replica.Failure{Cause: replica.CauseCorrupt, Error: corrupt[p]}))
 		}
 	}
@@ -140,7 +132,7 @@ func (g *Guard) stopBadReplica(r *replica.Replica, f replica.Failure) error {
 	if r.Partition() != entity.System {
 		return r.Fail(f)
 	}
-	g.host.RejectDirectory(f.Error)
+	g.cfg.DataDir.RejectCorrupt(f.Error)
 	return nil
 }
 
@@ -148,11 +140,11 @@ func (g *Guard) stopBadReplica(r *replica.Replica, f replica.Failure) error {
 func (g *Guard) Collect(out metrics.Scrape) {
 	out.Gauge("trellis_corrupt_replicas", "Number of local replicas that have a file with a bad checksum.", float64(len(g.cfg.Store.Corrupt())))
 	out.Counter("trellis_corruptions_total", "Number of times that a local replica was found to have a corrupt file.", float64(g.cfg.Store.Corruptions()))
-	all, err := g.host.Verifications()
+	all, err := g.cfg.Tables.Verifications()
 	if err != nil {
 		return
 	}
-	for p := range entity.Partition(g.host.Partitions() + 1) {
+	for p := range entity.Partition(g.cfg.Tables.Cluster().Partitions + 1) {
 		v, label := all[p], fmt.Sprint(p)
 		noMajority := 0.0
 		if v.NoMajority {

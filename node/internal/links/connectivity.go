@@ -43,11 +43,11 @@ func (s *Set) Delays() ResponseDelays {
 func (s *Set) RecordDelays(members []entity.Member, delays []ResponseDelays) {
 	c := connectivity{}
 	for i, d := range delays {
-		if members[i].ID == s.host.ID() {
+		if members[i].ID == s.cfg.Members.Self() {
 			d = s.Delays()
 		}
 		if d != nil {
-			maps.DeleteFunc(d, func(id entity.NodeID, _ time.Duration) bool { return !s.host.Alive(id) })
+			maps.DeleteFunc(d, func(id entity.NodeID, _ time.Duration) bool { return !s.cfg.Members.Alive(id) })
 			c[members[i].ID] = d
 		}
 	}
@@ -82,14 +82,14 @@ func (s *Set) BrokenLinks(id entity.NodeID) (failed, suspected int) {
 // so that it never removes all nodes from a load balancer.
 func (s *Set) CheckReachable() error {
 	c := *s.connectivity.Load()
-	own, hasConnectedPeer := c[s.host.ID()], false
+	own, hasConnectedPeer := c[s.cfg.Members.Self()], false
 	for _, delays := range c {
 		hasConnectedPeer = hasConnectedPeer || len(delays) == 0
 	}
 	if len(own) == 0 || !hasConnectedPeer {
 		return nil
 	}
-	table, err := s.host.Placements()
+	table, err := s.cfg.Tables.Placements()
 	for _, pl := range table {
 		reachable := slices.DeleteFunc(slices.Clone(pl.Replicas), func(r entity.Replica) bool { return own[r.Node] >= linkTimeout })
 		if 2*len(reachable) < len(pl.Replicas) && !s.MayHaveLeader(&pl) {

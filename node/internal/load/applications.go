@@ -101,7 +101,7 @@ func (t *Tracker) ListApplications(p entity.Partition) (list []ApplicationLoad, 
 // It skips a replica that is being replaced or removed.
 func (t *Tracker) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool) error {
 	for i := range list {
-		r := t.host.Replica(list[i].Partition)
+		r := t.cfg.Replicas.Running(list[i].Partition)
 		if r == nil || !use(r) || !r.Machine().Residences()[list[i].Number].IsActive() {
 			continue
 		}
@@ -168,7 +168,7 @@ func (t *Tracker) ReportApplications(q rpc.Applications) (ApplicationReport, err
 //
 // It returns an IllegalArgument error if p does not exist.
 func (t *Tracker) Applications(ctx context.Context, p entity.Partition, minutes int) (list []ApplicationLoad, missing []entity.NodeID, err error) {
-	if total := t.host.Partitions(); uint32(p) > total {
+	if total := t.cfg.Tables.Cluster().Partitions; uint32(p) > total {
 		return nil, nil, fault.New(fault.IllegalArgument, "partition must be between 1 and %d (got %d)", total, p)
 	}
 	list, err = t.ListApplications(p)
@@ -181,7 +181,7 @@ func (t *Tracker) Applications(ctx context.Context, p entity.Partition, minutes 
 		return nil, nil, err
 	}
 	local.addTo(list)
-	members, err := t.host.Members()
+	members, _, err := t.cfg.Tables.Members()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -190,13 +190,13 @@ func (t *Tracker) Applications(ctx context.Context, p entity.Partition, minutes 
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {
-		if m.ID == t.host.ID() || m.State == entity.Removed {
+		if m.ID == t.cfg.Members.Self() || m.State == entity.Removed {
 			continue
 		}
 		wg.Go(func() {
 			var report ApplicationReport
-			client, err := t.host.Client(m.ID)
-			ok := err == nil && t.host.Alive(m.ID) && client.Applications(ctx, q, &report) == nil
+			client, err := t.cfg.Links.Client(m.ID)
+			ok := err == nil && t.cfg.Members.Alive(m.ID) && client.Applications(ctx, q, &report) == nil
 			mu.Lock()
 			defer mu.Unlock()
 			if ok {

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
-	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -28,35 +30,20 @@ const (
 	minApplyWindow = 10 * time.Minute
 )
 
-// Host is the interface through which a [Tracker] accesses its node.
-type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Partitions returns the current number of application partitions.
-	Partitions() uint32
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
-	// Members returns the local copy of the member table.
-	Members() ([]entity.Member, error)
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-	// Client returns the RPC client for another node.
-	Client(entity.NodeID) (*rpc.Client, error)
-}
-
 // Config configures a [Tracker].
 type Config struct {
-	Store *storage.Store
-	Log   *slog.Logger
+	Replicas *replica.Set
+	Tables   *systables.Reader
+	Members  *membership.Tracker
+	Links    *links.Set
+	Store    *storage.Store
+	Log      *slog.Logger
 }
 
 // Tracker holds a node's measurements. It is safe for concurrent use. Callers must not modify the
 // maps of measurements that it returns.
 type Tracker struct {
-	cfg  Config
-	host Host
+	cfg Config
 
 	histories  map[*replica.Replica]*applyHistory // used only by Measure
 	loads      atomic.Pointer[Loads]
@@ -74,8 +61,8 @@ type Tracker struct {
 
 // New returns a Tracker. Call [Tracker.Run] to start it, and [Tracker.Measure] at every
 // [MeasureInterval].
-func New(cfg Config, host Host) *Tracker {
-	t := &Tracker{cfg: cfg, host: host}
+func New(cfg Config) *Tracker {
+	t := &Tracker{cfg: cfg}
 	t.loads.Store(&Loads{})
 	t.writeLoads.Store(&map[entity.Partition]WriteLoad{})
 	t.weights.Store(&Weights{})
@@ -124,7 +111,7 @@ func (h *applyHistory) add(s applySample) float64 {
 func (t *Tracker) Measure() {
 	histories, loads := map[*replica.Replica]*applyHistory{}, Loads{}
 	writeLoads, files := map[entity.Partition]WriteLoad{}, map[*replica.Replica]fileSize{}
-	for _, r := range t.host.Replicas() {
+	for _, r := range t.cfg.Replicas.AllRunning() {
 		histories[r] = t.histories[r]
 		if histories[r] == nil {
 			histories[r] = new(applyHistory)
@@ -156,7 +143,7 @@ func (t *Tracker) Collect(out metrics.Scrape) {
 
 func (t *Tracker) collectLoads(out metrics.Scrape) {
 	loads, weights := *t.loads.Load(), *t.weights.Load()
-	for _, r := range t.host.Replicas() {
+	for _, r := range t.cfg.Replicas.AllRunning() {
 		p := r.Partition()
 		label := fmt.Sprint(p)
 		out.Gauge("trellis_partition_bytes", "Estimated disk space used by the replica's state, in bytes. Recent writes are included after a delay.", float64(loads[p].Bytes), "partition", label)

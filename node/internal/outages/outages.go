@@ -11,7 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/router"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -20,20 +23,12 @@ import (
 // cluster was stopped, they include that time, and the other members are probably starting as well.
 const startupGrace = 30 * time.Second
 
-// Host is the interface through which a [Tracker] accesses its node.
-type Host interface {
-	// Replicas returns the node's running replicas.
-	Replicas() []*replica.Replica
-	// Members returns the local copy of the member table.
-	Members() ([]entity.Member, error)
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
-	ProposeSystem(ctx context.Context, op command.Op) error
-}
-
 // Config configures a [Tracker].
 type Config struct {
+	Replicas    *replica.Set
+	Tables      *systables.Reader
+	Members     *membership.Tracker
+	Router      *router.Router
 	Log         *slog.Logger
 	Started     time.Time     // time at which the node started
 	LogInterval time.Duration // interval at which [Tracker.Run] checks for outages
@@ -43,15 +38,14 @@ type Config struct {
 // the goroutine that manages the cluster may call the other methods.
 type Tracker struct {
 	cfg           Config
-	host          Host
 	peerResponded sync.Map // maps the ID of each peer to the time of its last response to a poll
 	// seenDown holds the outages that this node observes as the leader of the system partition.
 	seenDown map[entity.NodeID]outage
 }
 
 // New returns a Tracker. Call [Tracker.Run] to start logging.
-func New(cfg Config, host Host) *Tracker {
-	return &Tracker{cfg: cfg, host: host, seenDown: map[entity.NodeID]outage{}}
+func New(cfg Config) *Tracker {
+	return &Tracker{cfg: cfg, seenDown: map[entity.NodeID]outage{}}
 }
 
 // RecordResponse records that a peer has just responded to a poll.
@@ -82,7 +76,7 @@ func (t *Tracker) newOutage(m *entity.Member) outage {
 func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReported func(entity.NodeID) bool) (err error) {
 	for _, m := range members {
 		op := command.SetMemberDown{ID: m.ID}
-		if hasReported(m.ID) || m.State == entity.Removed && t.host.Alive(m.ID) { // Removed members are not polled.
+		if hasReported(m.ID) || m.State == entity.Removed && t.cfg.Members.Alive(m.ID) { // Removed members are not polled.
 			delete(t.seenDown, m.ID)
 		} else {
 			if _, known := t.seenDown[m.ID]; !known {
@@ -91,7 +85,7 @@ func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReport
 			op.Since = t.seenDown[m.ID].start.UnixMilli()
 		}
 		if (op.Since == 0) != (m.DownSince == 0) {
-			err = errors.Join(err, t.host.ProposeSystem(ctx, op))
+			err = errors.Join(err, t.cfg.Router.ProposeSystem(ctx, op))
 		}
 	}
 	return err
@@ -142,7 +136,7 @@ func (t *Tracker) Run(ctx context.Context) {
 
 // logDownMembers returns the unreachable members, and logs the differences from the previous list.
 func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID) {
-	members, err := t.host.Members()
+	members, _, err := t.cfg.Tables.Members()
 	if err != nil {
 		return previous // Other readers of the system partition report the error.
 	}
@@ -150,7 +144,7 @@ func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID
 		if m.State == entity.Removed {
 			continue
 		}
-		alive := t.host.Alive(m.ID)
+		alive := t.cfg.Members.Alive(m.ID)
 		switch wasDown := slices.Contains(previous, m.ID); {
 		case !alive && !wasDown:
 			t.cfg.Log.Warn("node is unreachable", "node", m.ID, "address", m.GossipAddr)
@@ -167,7 +161,7 @@ func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID
 // logLeaderless returns the partitions whose local replicas are out of date and have no leader. It
 // logs them if they differ from the previous list.
 func (t *Tracker) logLeaderless(previous []entity.Partition) (leaderless []entity.Partition) {
-	for _, r := range t.host.Replicas() {
+	for _, r := range t.cfg.Replicas.AllRunning() {
 		if !r.Current() && !r.Behind() {
 			leaderless = append(leaderless, r.Partition())
 		}

@@ -18,8 +18,13 @@ import (
 
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/diskspace"
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/manager"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -40,49 +45,32 @@ const (
 
 // Host is the interface through which a [Repairer] accesses its node.
 type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// LocalReplica returns the local replica of partition p, even if it has failed, or nil.
-	LocalReplica(p entity.Partition) *replica.Replica
-	// Members returns the local copy of the member table.
-	Members() ([]entity.Member, error)
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-	// Client returns the RPC client for another node.
-	Client(entity.NodeID) (*rpc.Client, error)
-	// CurrentPlacement performs a linearizable read of the placement of partition p.
-	CurrentPlacement(ctx context.Context, p entity.Partition) (entity.Placement, error)
-	// SetPlacements writes placements to the placement table.
-	SetPlacements(context.Context, []entity.Placement) error
-	// Placements returns the local copy of the placement table.
-	Placements() ([]entity.Placement, error)
-	// Remove permanently removes a member that is down, although it still has replicas.
-	Remove(context.Context, entity.NodeID) error
 	// ReopenSystem closes the local replica of the system partition, calls change, and opens the
 	// replica again under its stored number. It returns a Conflict error, and changes nothing, unless
 	// the replica has the given number.
 	ReopenSystem(ctx context.Context, number uint32, change func() error) error
-	// DiskFull reports whether the node's free disk space is below its reserve.
-	DiskFull() bool
 	// Go runs f in a goroutine, unless the node is stopping. The node cancels the context and waits
 	// for f before it closes its replicas.
 	Go(f func(context.Context))
-	// Verifications returns the local copies of the verification records.
-	Verifications() (map[entity.Partition]entity.Verification, error)
 	// ApplyVerdicts waits for the latest verification of partition p, and then stops the local
 	// replicas that have been rejected.
 	ApplyVerdicts(ctx context.Context, p entity.Partition) error
 	// ApplicationNames returns the names of the applications in each partition.
 	ApplicationNames() (map[entity.Partition][]string, error)
-	// Stopping reports whether the node is shutting down or has halted.
-	Stopping() bool
 }
 
 // Config configures a [Repairer].
 type Config struct {
+	Replicas      *replica.Set
+	Tables        *systables.Reader
+	Members       *membership.Tracker
+	Links         *links.Set
+	Disk          *diskspace.Monitor
+	Manager       *manager.Manager
 	Store         *storage.Store
 	Dir           string // the data directory
 	Log           *slog.Logger
+	Stopping      func() bool            // reports whether the node is shutting down or has halted
 	Poll          time.Duration          // interval at which the progress of a repair is checked
 	MinLeaderless time.Duration          // time for which a partition must have had no leader
 	BeforeCommand func(*command.Command) // see [recovery.Survivor.BeforeCommand]
@@ -167,7 +155,7 @@ func (rp *Repairer) Repair(ctx context.Context, p entity.Partition, opts Options
 	}
 	if p != entity.System { // The rebuild of the system partition removes the lost nodes itself.
 		for _, id := range plan.Removes {
-			if err := rp.host.Remove(ctx, id); err != nil {
+			if err := rp.cfg.Manager.RemoveMember(ctx, id, true); err != nil {
 				return plan, err
 			}
 		}
@@ -204,14 +192,14 @@ func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairP
 			break
 		}
 		if snapshot != nil {
-			plan.Node = rp.host.ID()
+			plan.Node = rp.cfg.Members.Self()
 		}
 		next = s.repairedPlacement(plan, snapshot)
 		rp.cfg.Log.Warn("repairing partition", "partition", p, "node", plan.Node, "empty", s.opts.Empty, "index", next.Repair.Index)
 		if p == entity.System {
 			return next, rp.requestSystemRebuild(ctx, plan, &next)
 		}
-		err = rp.host.SetPlacements(ctx, []entity.Placement{next})
+		err = rp.cfg.Manager.SetPlacements(ctx, []entity.Placement{next})
 		if !fault.Is(err, fault.Conflict) || !backoff.Sleep(ctx, placementDelay) {
 			return next, err
 		}
@@ -251,7 +239,7 @@ func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPla
 			return nil, err
 		}
 		if slices.ContainsFunc(plan.Replicas, func(r Survivor) bool { return next.responses[r.Node].Node == "" }) {
-			return nil, fault.New(fault.Conflict, "failed to stop all replicas of partition %d; see the log of node %s, and repeat the repair", p, rp.host.ID())
+			return nil, fault.New(fault.Conflict, "failed to stop all replicas of partition %d; see the log of node %s, and repeat the repair", p, rp.cfg.Members.Self())
 		}
 		next.stopped, s = true, next
 	}
@@ -279,7 +267,7 @@ func (rp *Repairer) makeLeader(ctx context.Context, s *survey, id entity.NodeID)
 // with the discarded entries, if any.
 func (rp *Repairer) awaitRepair(ctx context.Context, pl *entity.Placement) (string, error) {
 	p, target := pl.Partition, pl.Replicas[0].Node
-	for backoff.Sleep(ctx, rp.cfg.Poll) && !rp.host.Stopping() {
+	for backoff.Sleep(ctx, rp.cfg.Poll) && !rp.cfg.Stopping() {
 		s, err := rp.surveyNode(ctx, target, rpc.Survey{Partition: p})
 		if err != nil {
 			continue
@@ -293,7 +281,7 @@ func (rp *Repairer) awaitRepair(ctx context.Context, pl *entity.Placement) (stri
 		if s.Number < pl.Repair.Number {
 			continue
 		}
-		if now, err := rp.host.CurrentPlacement(ctx, p); err == nil && now.Formed && now.Repair.Number >= pl.Repair.Number {
+		if now, err := rp.cfg.Tables.CurrentPlacement(ctx, p); err == nil && now.Formed && now.Repair.Number >= pl.Repair.Number {
 			return s.Discarded, nil
 		}
 	}
@@ -311,7 +299,7 @@ func (rp *Repairer) survey(ctx context.Context, p entity.Partition, opts Options
 	s.opts = opts
 	var pending, queried []entity.NodeID
 	for _, m := range s.members {
-		if m.State != entity.Removed || rp.host.Alive(m.ID) {
+		if m.State != entity.Removed || rp.cfg.Members.Alive(m.ID) {
 			pending = append(pending, m.ID)
 		}
 		queried = append(queried, m.ID)
@@ -355,11 +343,11 @@ func (rp *Repairer) survey(ctx context.Context, p entity.Partition, opts Options
 func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *survey, err error) {
 	s := &survey{responses: map[entity.NodeID]Survivor{}}
 	if p != entity.System {
-		if _, err := rp.host.CurrentPlacement(ctx, p); err != nil {
+		if _, err := rp.cfg.Tables.CurrentPlacement(ctx, p); err != nil {
 			return nil, err
 		}
 	}
-	s.table, err = rp.host.Placements()
+	s.table, err = rp.cfg.Tables.Placements()
 	if err != nil {
 		return nil, err
 	}
@@ -367,9 +355,9 @@ func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *surv
 		return nil, fault.New(fault.EntityNotFound, "partition %d does not exist", p)
 	}
 	s.placement = &s.table[p]
-	s.members, err = rp.host.Members()
-	verified, verifiedErr := rp.host.Verifications()
-	s.verification, s.isAlive = verified[p], rp.host.Alive
+	s.members, _, err = rp.cfg.Tables.Members()
+	verified, verifiedErr := rp.cfg.Tables.Verifications()
+	s.verification, s.isAlive = verified[p], rp.cfg.Members.Alive
 	applications, appsErr := rp.host.ApplicationNames()
 	s.applications = applications
 	return s, errors.Join(err, verifiedErr, appsErr)
@@ -378,10 +366,10 @@ func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *surv
 func (rp *Repairer) surveyNode(ctx context.Context, id entity.NodeID, q rpc.Survey) (s Survivor, err error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	if id == rp.host.ID() {
+	if id == rp.cfg.Members.Self() {
 		return rp.ServeSurvey(ctx, q)
 	}
-	client, err := rp.host.Client(id)
+	client, err := rp.cfg.Links.Client(id)
 	if err == nil {
 		err = client.Survey(ctx, q, &s)
 	}

@@ -52,7 +52,7 @@ func (s Survivor) hasBadData() bool { return s.Corrupt || s.Failure.HasBadData()
 // requests.
 func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
 	p := q.Partition
-	s.Node, s.SupportsOptions = rp.host.ID(), true
+	s.Node, s.SupportsOptions = rp.cfg.Members.Self(), true
 	if q.Activations {
 		s.Activations, err = rp.activations()
 		return s, err
@@ -72,7 +72,7 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 	if s.Number == 0 {
 		return s, nil
 	}
-	r := rp.host.LocalReplica(p)
+	r := rp.cfg.Replicas.Get(p)
 	if r == nil || r.Number() != s.Number {
 		return s, fault.New(fault.NoQuorum, "the replica of partition %d is being opened or deleted", p)
 	}
@@ -236,7 +236,7 @@ func (rp *Repairer) confirmDiscard(ctx context.Context, failed *raftfsm.ApplyErr
 	if err != nil {
 		return err
 	}
-	if reason := s.reasonToKeep(rp.host.ID(), failed.Index); reason != "" {
+	if reason := s.reasonToKeep(rp.cfg.Members.Self(), failed.Index); reason != "" {
 		return fmt.Errorf("%w; the entry was not discarded, because %s", failed, reason)
 	}
 	return nil

@@ -15,8 +15,12 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/node/internal/links"
+	"github.com/trellisdb/trellis/node/internal/membership"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/router"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/systables"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -37,26 +41,8 @@ const (
 
 // Host is the interface through which a [Verifier] accesses its node.
 type Host interface {
-	// ID returns the node's ID.
-	ID() entity.NodeID
-	// Cluster returns the cluster record as it was at startup.
-	Cluster() entity.Cluster
-	// Replica returns the running local replica of partition p, or nil.
-	Replica(p entity.Partition) *replica.Replica
-	// Alive reports whether gossip considers a node to be alive.
-	Alive(entity.NodeID) bool
-	// Client returns the RPC client for another node.
-	Client(entity.NodeID) (*rpc.Client, error)
-	// Placement reads the placement of partition p from the local table.
-	Placement(p entity.Partition) (entity.Placement, error)
 	// Status collects the reports of all members.
 	Status(context.Context) (Status, error)
-	// AwaitSystem waits until the local replica of the system partition is up to date.
-	AwaitSystem(context.Context) error
-	// ProposeIn replicates cmd in partition p.
-	ProposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error)
-	// ProposeSystem replicates op in the system partition, and returns a rejection as an error.
-	ProposeSystem(ctx context.Context, op command.Op) error
 }
 
 // Status describes the replicas of all partitions, according to the members' reports.
@@ -70,6 +56,11 @@ type Status struct {
 
 // Config configures a [Verifier].
 type Config struct {
+	Replicas *replica.Set
+	Tables   *systables.Reader
+	Members  *membership.Tracker
+	Router   *router.Router
+	Links    *links.Set
 	Store    *storage.Store
 	Log      *slog.Logger
 	Interval time.Duration // interval between the verifications of a partition; 0 disables the schedule
@@ -120,7 +111,7 @@ func (v *Verifier) compare(ctx context.Context, p entity.Partition) (*comparison
 	if err != nil {
 		return nil, err
 	}
-	pl, err := v.host.Placement(p)
+	pl, err := v.cfg.Tables.Placement(p)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +120,7 @@ func (v *Verifier) compare(ctx context.Context, p entity.Partition) (*comparison
 	}
 	c := &comparison{before: before, replicas: pl.Replicas, digests: make([]ReplicaDigest, len(pl.Replicas))}
 	q := rpc.Digest{Partition: p, Checksum: entity.NewID()}
-	_, err = v.host.ProposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
+	_, err = v.cfg.Router.ProposeIn(ctx, p, command.Command{Op: command.Checksum{ID: q.Checksum}})
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +150,7 @@ func (v *Verifier) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Dige
 		}
 		failures++
 		transient := fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Uncaught)
-		if !transient || failures == digestAttempts || !v.host.Alive(r.Node) {
+		if !transient || failures == digestAttempts || !v.cfg.Members.Alive(r.Node) {
 			return d, err
 		}
 	}
@@ -169,10 +160,10 @@ func (v *Verifier) awaitDigest(ctx context.Context, r entity.Replica, q rpc.Dige
 func (v *Verifier) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Digest) (d ReplicaDigest, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
-	if from == v.host.ID() {
+	if from == v.cfg.Members.Self() {
 		return v.ServeDigest(ctx, q)
 	}
-	client, err := v.host.Client(from)
+	client, err := v.cfg.Links.Client(from)
 	if err == nil {
 		err = client.Digest(ctx, q, &d)
 	}
@@ -181,7 +172,7 @@ func (v *Verifier) fetchDigest(ctx context.Context, from entity.NodeID, q rpc.Di
 
 // ServeDigest returns the state hash of a local replica, or a zero value if it is not ready yet.
 func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDigest, err error) {
-	r := v.host.Replica(q.Partition)
+	r := v.cfg.Replicas.Running(q.Partition)
 	if r == nil {
 		return ReplicaDigest{}, fault.New(fault.NoReplica, "replica of partition %d has stopped or is not open yet", q.Partition)
 	}
@@ -197,7 +188,7 @@ func (v *Verifier) ServeDigest(ctx context.Context, q rpc.Digest) (_ ReplicaDige
 	if !done {
 		return ReplicaDigest{}, nil
 	}
-	return ReplicaDigest{Node: v.host.ID(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
+	return ReplicaDigest{Node: v.cfg.Members.Self(), Applied: d.Applied, Keys: d.Keys, Sum: hex.EncodeToString(d.Sum[:]), Copied: r.Status().Copied, Number: r.Number()}, nil
 }
 
 // storeRecord stores the result of [comparison.judge], unless a later comparison has
@@ -216,7 +207,7 @@ func (v *Verifier) storeRecord(ctx context.Context, c *comparison) error {
 			v.cfg.Log.Error("replicas differ", "partition", record.Partition, "index", record.Index, "noMajority", record.NoMajority, "digests", c.digests)
 		}
 		record.Time = time.Now().UnixMilli()
-		if err := v.host.ProposeSystem(ctx, command.PutVerification{Record: record}); !fault.Is(err, fault.Conflict) {
+		if err := v.cfg.Router.ProposeSystem(ctx, command.PutVerification{Record: record}); !fault.Is(err, fault.Conflict) {
 			return err
 		}
 	}
@@ -224,7 +215,7 @@ func (v *Verifier) storeRecord(ctx context.Context, c *comparison) error {
 
 // CurrentRecord performs a linearizable read of a record. A missing record has version 0.
 func (v *Verifier) CurrentRecord(ctx context.Context, p entity.Partition) (entity.Verification, error) {
-	if err := v.host.AwaitSystem(ctx); err != nil {
+	if err := v.cfg.Tables.AwaitCurrent(ctx); err != nil {
 		return entity.Verification{}, err
 	}
 	view := v.cfg.Store.State().View(entity.System)
@@ -250,7 +241,7 @@ func (v *Verifier) Run(ctx context.Context) {
 }
 
 func (v *Verifier) verifyDue(ctx context.Context) error {
-	system := v.host.Replica(entity.System)
+	system := v.cfg.Replicas.System()
 	if !system.IsLeader() {
 		return nil
 	}
@@ -274,7 +265,7 @@ func (v *Verifier) verifyDue(ctx context.Context) error {
 func (v *Verifier) isDue(s *Status, pl *entity.Placement) bool {
 	record, verified := s.Verifications[pl.Partition]
 	// A time in the future results from a wrong clock, and must not suspend verification.
-	age := time.Since(time.UnixMilli(cmp.Or(record.Time, v.host.Cluster().Created))).Abs()
+	age := time.Since(time.UnixMilli(cmp.Or(record.Time, v.cfg.Tables.StartupCluster().Created))).Abs()
 	leader, healthy := s.HealthyReplicas(pl.Partition)
 	early := verified && !record.Complete && age >= retryDelay
 	all := len(healthy) == len(pl.Replicas)
