@@ -90,8 +90,8 @@ func (b *streamBacklog) sent(data []byte) (urgent bool) {
 	for {
 		skipped := min(b.skip, len(data))
 		n := copy(b.header[b.filled:], data[skipped:])
-		b.skip = b.skip - skipped
-		b.filled = b.filled + n
+		b.skip -= skipped
+		b.filled += n
 		data = data[skipped+n:]
 		if b.filled < frameHeaderBytes {
 			return urgent

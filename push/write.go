@@ -87,7 +87,7 @@ func (g *verdictBatch) takeChunk() *verdictBatch {
 	clear(g.verdicts[:n]) // The array must not keep receipts alive after their memory is refunded.
 	g.deliveries = g.deliveries[n:]
 	g.verdicts = g.verdicts[n:]
-	g.bytes = g.bytes - bytes
+	g.bytes -= bytes
 	return first
 }
 

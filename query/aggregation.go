@@ -209,8 +209,8 @@ func (a *Aggregation) addTotals(cells []cell, t *groupTotals) error {
 	if err != nil {
 		return err
 	}
-	a.matches = a.matches + t.count
-	g.count = g.count + t.count
+	a.matches += t.count
+	g.count += t.count
 	g.newest = max(g.newest, t.newest)
 	for i := range g.accumulators {
 		if err := a.retain(g.accumulators[i].sum.merge(&t.sum, 1), 0); err != nil {

@@ -57,9 +57,9 @@ func Measure(meter *work.Meter, object []byte) (Cost, bool) {
 		if !meter.Charge(c.Scan) {
 			return Cost{}, false
 		}
-		total.Scan = total.Scan + c.Scan
-		total.Compare = total.Compare + c.Compare
-		total.members = total.members + 1
+		total.Scan += c.Scan
+		total.Compare += c.Compare
+		total.members++
 	}
 	return total, true
 }

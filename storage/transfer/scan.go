@@ -103,7 +103,7 @@ func (s *scanner) enterWrapper() bool {
 	}
 	s.inWrapper = true
 	s.sawContainer = true
-	s.depth = s.depth + 1
+	s.depth++
 	s.hashBytes([]byte{'{'})
 	if found[2] >= 0 { // The wrapper's first field is "collections", so descend into that nested object too.
 		s.depth++

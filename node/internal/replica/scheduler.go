@@ -119,7 +119,7 @@ func (f *flow) charge(used, minCost work.Units, now time.Time) {
 	cost := max(used, minCost)
 	f.finish = start + cost
 	f.lastWork = used
-	f.recentWork = f.recentWork + used
+	f.recentWork += used
 	// Virtual time advances by at least a fair share, so that a series of new flows cannot stop it.
 	parent.virtualTime = max(start, parent.virtualTime+cost/work.Units(parent.backlogged))
 	parent.served.record(f, now)

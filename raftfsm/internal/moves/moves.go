@@ -83,7 +83,7 @@ func startAttempt(tx *data.Tx, m *entity.Move) error {
 	}
 	last, _, err := tables.LastAttempt.Get(tx.Batch)
 	m.Attempt = last + 1
-	m.Attempts = m.Attempts + 1
+	m.Attempts++
 	m.Bytes = 0
 	m.Percent = 0
 	tables.LastAttempt.Put(tx.Batch, m.Attempt)

@@ -371,9 +371,9 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 		l.chargeCreator(app, u, version.blob.Owner, version.size, version.size)
 	}
 	if delta != 0 {
-		u.Bytes = u.Bytes + delta
-		u.FileBytes = u.FileBytes + delta
-		l.growth = l.growth + delta
+		u.Bytes += delta
+		u.FileBytes += delta
+		l.growth += delta
 		l.put(app, u)
 	}
 }

@@ -95,8 +95,9 @@ type DuplicateMode byte
 const (
 	// DuplicatesRejected rejects the write.
 	DuplicatesRejected DuplicateMode = iota
-	// DuplicatesRenamed checks no unique value, and is only for updates that set none. If a restore has
-	// made names unique since the entity was written, and its name is taken, the entity is renamed.
+	// DuplicatesRenamed checks no unique value, and is only for updates that set none. If a restore
+	// has made names unique since the entity was written, and its name is taken, the entity is
+	// renamed.
 	DuplicatesRenamed
 )
 

@@ -408,8 +408,8 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 		c.out = append(c.out, left...)
 		slices.Sort(c.out)
 	}
-	b.changes = b.changes + adds
-	b.bytes = b.bytes + size
+	b.changes += adds
+	b.bytes += size
 	b.retained = retained
 	b.last = journal.at
 	return true, nil

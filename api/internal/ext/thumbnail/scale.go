@@ -64,10 +64,10 @@ func narrow(dst []int64, src []byte) {
 		sb := int64(src[2])
 		sa := int64(src[3])
 		weight := min(to, missing)
-		r = r + sr*weight
-		g = g + sg*weight
-		b = b + sb*weight
-		a = a + sa*weight
+		r += sr * weight
+		g += sg * weight
+		b += sb * weight
+		a += sa * weight
 		missing -= weight
 		if missing == 0 {
 			dst[0] = r

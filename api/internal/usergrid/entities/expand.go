@@ -253,9 +253,9 @@ func (x *expander) take(entities, bytes int) error {
 		x.full = true
 		return fault.New(fault.QueryTooCostly, "expansions of one %s must have at most %d entities and %d bytes", unit, maxExpandedEntities, MaxResultBytes)
 	}
-	x.entities = x.entities + entities
-	x.bytes = x.bytes + bytes
-	x.rowBytes = x.rowBytes + bytes
+	x.entities += entities
+	x.bytes += bytes
+	x.rowBytes += bytes
 	return x.reserve(0)
 }
 

@@ -134,7 +134,7 @@ func continueAfter(req *query.Request, page *query.Page) bool {
 		return false
 	}
 	req.Cursor = page.Cursor
-	req.Limit = req.Limit - len(page.Rows)
+	req.Limit -= len(page.Rows)
 	req.Total = false
 	return true
 }

@@ -166,8 +166,8 @@ func (d *deployment) printInvalid(ctx context.Context, collection string) {
 			return
 		}
 		cursor = page.Cursor
-		compared = compared + page.Unfit.Compared
-		count = count + page.Unfit.Count
+		compared += page.Unfit.Compared
+		count += page.Unfit.Count
 		for _, e := range page.Unfit.First[:min(len(page.Unfit.First), maxListed-len(lines))] {
 			lines = append(lines, fmt.Sprintf("%s/%s: %s", collection, e.UUID, e.Reason))
 		}

@@ -103,10 +103,10 @@ func (m *sourceMap) locate(frames map[int][]*frame, check func() error) {
 			if n == 0 {
 				continue
 			}
-			generated = generated + fields[0]
-			source = source + fields[1]
-			line = line + fields[2]
-			column = column + fields[3]
+			generated += fields[0]
+			source += fields[1]
+			line += fields[2]
+			column += fields[3]
 			for _, f := range wanted {
 				if first || generated <= f.column {
 					f.found = n >= 4
@@ -132,7 +132,7 @@ func decodeSegment(segment string) (fields [5]int, n int) {
 		shift += 5
 		if digit < 32 {
 			fields[n] = (value >> 1) * (1 - 2*(value&1))
-			n = n + 1
+			n++
 			value = 0
 			shift = 0
 		}
