@@ -2,6 +2,7 @@ package signin_test
 
 import (
 	"bufio"
+	"context"
 	"crypto/aes"
 	"crypto/cipher"
 	"encoding/base64"
@@ -10,11 +11,15 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // portalTab sends requests to /portal/api as the portal does, and stores the session cookie.
@@ -223,5 +228,38 @@ func TestSessionOnEveryNode(t *testing.T) {
 		if me := p.want(200, "GET", "/management/me", ""); strings.Contains(me, p.token()) {
 			t.Errorf("node %d shows the token", i+1)
 		}
+	}
+}
+
+// unreadableFactor gives an account a second factor that cannot be decoded, together with the
+// account's next token after armed is set.
+type unreadableFactor struct {
+	cluster.Proposer
+	armed *atomic.Bool
+}
+
+func (p unreadableFactor) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	if op, ok := cmd.Op.(command.ChangeAccount); ok && p.armed.Swap(false) {
+		factor := command.RecordChange{
+			Name:   entity.SecondFactorRecordPrefix + op.ID.String(),
+			Record: &entity.NamedRecord{Owner: op.ID, Revision: op.ID, Value: []byte("{")},
+		}
+		op.Ops = append(op.Ops, command.ChangeRecords{Changes: []command.RecordChange{factor}})
+		cmd.Op = op
+	}
+	return p.Proposer.Propose(ctx, app, cmd)
+}
+
+func TestSignInSetsNoCookieIfItCannotRuleOutANewFactor(t *testing.T) {
+	t.Parallel()
+	armed := new(atomic.Bool)
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
+		c.AccountProposer = func(p cluster.Proposer) cluster.Proposer { return unreadableFactor{p, armed} }
+	}})
+	p := &portalTab{T: t, url: s.URL}
+	armed.Store(true)
+	p.want(500, "POST", "/management/token", asDana)
+	if p.cookie != nil && p.cookie.Value != "" {
+		t.Errorf("failed sign-in set the session cookie %s", p.cookie)
 	}
 }

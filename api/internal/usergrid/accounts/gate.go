@@ -80,14 +80,15 @@ func (c *Call) CompleteSignIn(a *directory.Account, to Destination) (*wire.Respo
 		}
 		// A factor that was enabled concurrently may have missed the new token when it revoked the
 		// account's sessions. In that case, never reveal the token.
-		if step, err = c.NextStep(a); err != nil {
-			return resp, err
-		}
-		if step == StepNone {
+		step, err = c.NextStep(a)
+		if err == nil && step == StepNone {
 			return resp, nil
 		}
 		if c.Req.InSession() {
 			c.Req.ClearSessionToken()
+		}
+		if err != nil {
+			return nil, err
 		}
 	case step == stepCode && code != "" && to.Page == nil:
 		c.Result = resultSecondFactor
