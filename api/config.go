@@ -127,6 +127,7 @@ func (c *Config) LimitToFiles(files uint64) bool {
 	if files == 0 || wanted <= available {
 		return false
 	}
-	c.Connections, c.Streams = max(1, c.Connections*available/wanted), max(1, c.Streams*available/wanted)
+	c.Connections = max(1, c.Connections*available/wanted)
+	c.Streams = max(1, c.Streams*available/wanted)
 	return true
 }

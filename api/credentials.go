@@ -26,7 +26,8 @@ func (p *Parts) identify(req *wire.Request) error {
 		e, _ := p.match(req.Context(), req.Method(), segments)
 		return e.has(req.Method(), flags)
 	}
-	management, kind := segments[0] == "management", wire.NoBody
+	management := segments[0] == "management"
+	kind := wire.NoBody
 	mayHaveBodyCredentials := req.Method() != "GET" && !req.Function && (management || mayBeForm(req))
 	if mayHaveBodyCredentials && !routeHas(route.OpaqueBody|route.Upload) {
 		if isApplicationPath(segments) { // The organization pays for the body's working memory.

@@ -283,7 +283,8 @@ func (p *Parts) resolve(ctx context.Context, segments []string) (*wire.Applicati
 	if len(segments) == 1 {
 		return nil, nil, fault.New(fault.NotAllowed, "path must name an application; use /management/orgs to access an organization")
 	}
-	organization, rest := segments[0], segments[1:]
+	organization := segments[0]
+	rest := segments[1:]
 	switch rest[0] {
 	case "apps", "applications", "a":
 		if len(rest) > 1 {

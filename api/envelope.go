@@ -85,7 +85,8 @@ func parseEnvelope(key auth.Key, h *fasthttp.RequestHeader) (e envelope, ok bool
 	if err != nil || len(raw) < sha256.Size {
 		return e, false
 	}
-	mac, fields := raw[:sha256.Size], raw[sha256.Size:]
+	mac := raw[:sha256.Size]
+	fields := raw[sha256.Size:]
 	if !hmac.Equal(mac, envelopeMAC(key, h.Method(), h.RequestURI(), fields)) {
 		return e, false
 	}

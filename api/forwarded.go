@@ -22,7 +22,8 @@ type hop struct {
 // kinds. If a proxy overwrites X-Forwarded-Proto or X-Forwarded-Host instead of appending to it,
 // that value applies to all hops.
 func parseHops(h *fasthttp.RequestHeader) []hop {
-	protos, hosts := splitHeader(h, "X-Forwarded-Proto"), splitHeader(h, "X-Forwarded-Host")
+	protos := splitHeader(h, "X-Forwarded-Proto")
+	hosts := splitHeader(h, "X-Forwarded-Host")
 	callers := splitHeader(h, "X-Forwarded-For")
 	if len(callers)+len(protos)+len(hosts) == 0 {
 		elements := splitQuoted(joinHeader(h, "Forwarded"), ',')
@@ -117,7 +118,8 @@ func splitQuoted(text string, at byte) (parts []string) {
 		case quoted && c == '\\':
 			i++
 		case !quoted && c == at:
-			parts, from = append(parts, text[from:i]), i+1
+			parts = append(parts, text[from:i])
+			from = i + 1
 		}
 	}
 	return append(parts, text[from:])

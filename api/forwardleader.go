@@ -98,7 +98,8 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 func doWhile(ctx context.Context, client *fasthttp.HostClient, out *fasthttp.Request, resp *peerResponse, wanted func() bool) error {
 	out.SetBodyRaw(slices.Clone(out.Body())) // Sending can outlive the client's request.
 	deadline, _ := ctx.Deadline()
-	done, abandoned := make(chan error), make(chan struct{})
+	done := make(chan error)
+	abandoned := make(chan struct{})
 	defer close(abandoned)
 	go func() { // fasthttp cannot cancel a request, so this goroutine may run until the deadline.
 		err := client.DoDeadline(out, resp.Response, deadline)

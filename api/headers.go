@@ -59,7 +59,8 @@ func releaseHeaders(fh *fasthttp.RequestCtx) {
 	size := 0
 	fields := 0
 	for name, value := range h.All() {
-		size, fields = size+len(name)+len(value), fields+1
+		size = size + len(name) + len(value)
+		fields = fields + 1
 	}
 	if size > maxReusedBytes || fields > maxReusedFields {
 		var compact fasthttp.ResponseHeader

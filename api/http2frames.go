@@ -163,7 +163,8 @@ func (g *frameGuard) startFrame() bool {
 	cost := int64(1 + g.skip/creditBytes)
 	switch kind, flags := h[3], h[4]; kind {
 	case frameHeaders, frameContinuation:
-		g.inBlock, g.endsBlock = true, flags&flagEndHeaders != 0
+		g.inBlock = true
+		g.endsBlock = flags&flagEndHeaders != 0
 		if kind == frameHeaders {
 			g.blockBytes = 0
 		}

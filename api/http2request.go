@@ -108,13 +108,15 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 
 // http2HeadCost returns the [headCost] of a request.
 func http2HeadCost(r *http.Request) int64 {
-	size, fields := len(r.Method)+len(r.Host)+len(r.RequestURI), len(r.Trailer)
+	size := len(r.Method) + len(r.Host) + len(r.RequestURI)
+	fields := len(r.Trailer)
 	if r.Trailer != nil {
 		size += 2 * maxFrameBytes // net/http then stores all trailers, including undeclared ones.
 	}
 	for name, values := range r.Header {
 		for _, value := range values {
-			size, fields = size+len(name)+len(value), fields+1
+			size = size + len(name) + len(value)
+			fields = fields + 1
 		}
 	}
 	return headCost(size, fields)
@@ -239,7 +241,8 @@ func convertRequest(dst *fasthttp.Request, r *http.Request, limit int) (int, err
 // separates the parts of a request and a header determines the length of the body.
 func checkHTTP2Request(r *http.Request) error {
 	invalid := func(problem string) error { return fault.New(fault.BadRequest, "malformed request: %s", problem) }
-	hosts, lengths := r.Header["Host"], r.Header["Content-Length"]
+	hosts := r.Header["Host"]
+	lengths := r.Header["Content-Length"]
 	switch {
 	case len(r.Trailer) > maxHeaderFields:
 		return errTooManyFields
@@ -291,7 +294,8 @@ func (st *http2Stream) copyHeader(from *fasthttp.ResponseHeader) {
 
 // writeResponse sends a response. It returns an error if the body is incomplete.
 func (st *http2Stream) writeResponse(resp *fasthttp.Response, isHead bool) error {
-	status, size := resp.StatusCode(), resp.Header.ContentLength()
+	status := resp.StatusCode()
+	size := resp.Header.ContentLength()
 	// The response to a forwarded HEAD request has a length but no body.
 	if !resp.IsBodyStream() && (!isHead || len(resp.Body()) > 0) {
 		size = len(resp.Body())

@@ -50,7 +50,8 @@ var _ wire.MultiplexedConn = (*http2Stream)(nil)
 func newHTTP2Stream(c *http2Conn, w http.ResponseWriter, r *http.Request) *http2Stream {
 	st := &http2Stream{conn: c, ctx: r.Context(), body: r.Body, writer: w}
 	control := http.NewResponseController(w)
-	st.reading.expire, st.writing.expire = control.SetReadDeadline, control.SetWriteDeadline
+	st.reading.expire = control.SetReadDeadline
+	st.writing.expire = control.SetWriteDeadline
 	return st
 }
 
@@ -59,7 +60,8 @@ func (st *http2Stream) Context() context.Context { return st.ctx }
 
 // TakeOver implements [wire.MultiplexedConn].
 func (st *http2Stream) TakeOver(serve func(net.Conn)) {
-	st.takeover, st.closed = serve, make(chan error, 1)
+	st.takeover = serve
+	st.closed = make(chan error, 1)
 }
 
 // runTakeover calls the function that took over the stream, and waits until either side closes the

@@ -117,7 +117,8 @@ func demote(req *wire.Request, err error) bool {
 	if !req.Function || err == nil || !isDefinitive(err) {
 		return false
 	}
-	req.Principal, req.Deferred = auth.Guest(), err
+	req.Principal = auth.Guest()
+	req.Deferred = err
 	return true
 }
 

@@ -47,7 +47,8 @@ func (p *Parts) checkRateLimits(req *wire.Request, app *wire.Application) error 
 	if len(applicable) == 0 {
 		return nil
 	}
-	limits, headerValues := make([]fairshare.Limit, len(applicable)), make([]string, len(applicable))
+	limits := make([]fairshare.Limit, len(applicable))
+	headerValues := make([]string, len(applicable))
 	for i, pol := range applicable {
 		limits[i], headerValues[i] = pol.Limit, fmt.Sprintf("%q;q=%d;w=1", pol.Name, pol.Rate)
 	}

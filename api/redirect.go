@@ -61,7 +61,8 @@ func (s *Server) serveRedirect(fh *fasthttp.RequestCtx) bool {
 	if !ok {
 		return false
 	}
-	host, target := hostName(string(fh.Host())), string(fh.Request.Header.RequestURI())
+	host := hostName(string(fh.Host()))
+	target := string(fh.Request.Header.RequestURI())
 	path, _, _ := strings.Cut(target, "?")
 	origin, isSite := conn.redirects.Origin(host)
 	isRead := fh.IsGet() || fh.IsHead()

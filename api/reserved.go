@@ -45,7 +45,8 @@ func newReservedWords() reservedWords {
 
 // add reserves the word that identifies a route.
 func (w *reservedWords) add(e *route.Entry) {
-	word, closed := strings.ToLower(e.Segments[0]), w.closedNested
+	word := strings.ToLower(e.Segments[0])
+	closed := w.closedNested
 	switch {
 	case e.Flags.Has(route.ReserveExact):
 		word, _ = lastWord(e)
@@ -131,7 +132,8 @@ func explainReserved(req *wire.Request, segments []string, isRoute bool, err err
 	}
 	// Usergrid defines the wording of some errors, so they change only in applications with the
 	// access mode "owner", which Usergrid does not have.
-	creates, explain := req.Method() == "POST", false
+	creates := req.Method() == "POST"
+	explain := false
 	switch f.Code {
 	case fault.NotFound, fault.EntityNotFound, fault.NotAllowed, fault.NotImplemented, fault.UnsupportedAction:
 		explain = creates

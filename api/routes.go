@@ -150,7 +150,8 @@ func newEndpoint() *endpoint { return &endpoint{routes: map[string]*instrumented
 // add registers a route. It panics if the route conflicts with another one, which is a programming
 // error.
 func (e *endpoint) add(r *instrumentedRoute) {
-	open, cacheable := r.Allow.Has(route.Unauthenticated|route.Operators), r.Flags.Has(route.Cacheable)
+	open := r.Allow.Has(route.Unauthenticated | route.Operators)
+	cacheable := r.Flags.Has(route.Cacheable)
 	switch {
 	case e.routes[r.Method] != nil:
 		panic("duplicate route: " + r.Method + " " + r.Path)

@@ -388,7 +388,8 @@ func (s *Server) recoverPanic(fh *fasthttp.RequestCtx) {
 // which would allow request smuggling (RFC 9112, sections 5.2 and 6.3). It detects a Content-Length
 // combined with chunked encoding, a transfer coding other than chunked, and obsolete line folding.
 func ambiguous(h *fasthttp.RequestHeader) bool {
-	raw, other := h.RawHeaders(), "Transfer-Encoding"
+	raw := h.RawHeaders()
+	other := "Transfer-Encoding"
 	if h.ContentLength() == -1 {
 		other = "Content-Length"
 	}

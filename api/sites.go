@@ -56,7 +56,8 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	t.parts = s.parts.Load()
 	switch conn := fh.Conn().(type) {
 	case *actionConn: // Neither an action nor the metrics port is the origin of a site.
-		t.address, t.actionOf = auth.AddressOf(conn.ctx), conn.app
+		t.address = auth.AddressOf(conn.ctx)
+		t.actionOf = conn.app
 		return t
 	case monitorConn:
 		t.address, t.secure = s.clientAddress(fh)

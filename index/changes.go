@@ -60,7 +60,8 @@ func (c *Changes) IsTooCostly() bool { return c.overhead > maxOverhead }
 
 // compareObjects pairs the members of two objects by key and compares their values.
 func (c *Changes) compareObjects(before, after []byte, depth int) bool {
-	a, b := jsontext.NewObject(before), jsontext.NewObject(after)
+	a := jsontext.NewObject(before)
+	b := jsontext.NewObject(after)
 	x, inA := a.Next()
 	y, inB := b.Next()
 	for inA && inB && bytes.Equal(x.Key, y.Key) {

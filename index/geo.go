@@ -41,7 +41,8 @@ func (v vector) length() float64 {
 // Distance returns the great-circle distance between two locations, rounded to millimeters. The
 // result is identical on all CPU architectures.
 func Distance(lat1, lng1, lat2, lng2 float64) int64 {
-	p, q := unitVector(lat1, lng1), unitVector(lat2, lng2)
+	p := unitVector(lat1, lng1)
+	q := unitVector(lat2, lng2)
 	apart := vector{p.x - q.x, p.y - q.y, p.z - q.z}.length()
 	along := vector{p.x + q.x, p.y + q.y, p.z + q.z}.length()
 	// Unlike the haversine formula and the law of cosines, this formula is accurate at all
@@ -135,7 +136,8 @@ func Cover(lat, lng, meters float64, maxCells int) []CellRange {
 	coverer := s2.RegionCoverer{MaxLevel: leafLevel, LevelMod: 1, MaxCells: maxCells}
 	var ranges []CellRange
 	for _, cell := range coverer.Covering(s2.CapFromCenterAngle(center, angle)) {
-		lo, hi := uint64(cell.RangeMin()), uint64(cell.RangeMax())
+		lo := uint64(cell.RangeMin())
+		hi := uint64(cell.RangeMax())
 		if n := len(ranges); n > 0 && ranges[n-1].Hi+2 >= lo {
 			ranges[n-1].Hi = max(ranges[n-1].Hi, hi)
 			continue

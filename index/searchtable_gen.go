@@ -111,8 +111,10 @@ func classify() {
 // addCollation equates the characters that have the same primary weights in the DUCET, and removes
 // most characters that have none.
 func addCollation() {
-	unspaced, spoken := property("LineBreak.txt", "SA"), property("IndicSyllabicCategory.txt", "Bindu|Visarga")
-	weights, byWeight := map[rune][]string{}, map[string]rune{}
+	unspaced := property("LineBreak.txt", "SA")
+	spoken := property("IndicSyllabicCategory.txt", "Bindu|Visarga")
+	weights := map[rune][]string{}
+	byWeight := map[string]rune{}
 	primary := regexp.MustCompile(`\[[.*](\w+)`)
 	for _, m := range matches("allkeys.txt", `^(\w+) +; (\S+)`) {
 		r := parse(m[1])[0]

@@ -147,7 +147,8 @@ func withAnusvara(word []byte) (respelled []byte) {
 		at = len(word) - len(after)
 		nasal, size := utf8.DecodeLastRune(before)
 		if next, _ := utf8.DecodeRune(after); strings.ContainsRune(nasalClusters[nasal], next) {
-			respelled, copied = append(append(respelled, word[copied:at-len(virama)-size]...), anusvara...), at
+			respelled = append(append(respelled, word[copied:at-len(virama)-size]...), anusvara...)
+			copied = at
 		}
 	}
 	if copied == 0 {

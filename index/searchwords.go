@@ -185,7 +185,8 @@ func (s *wordScanner) splitRun(t *searchTable) {
 		overlap = overlap[1:]
 	}
 	s.flush()
-	s.Text, s.IsRun = append(s.Text, overlap...), len(overlap) > 0
+	s.Text = append(s.Text, overlap...)
+	s.IsRun = len(overlap) > 0
 }
 
 // joins reports whether the joiner r continues the current word. A quotation mark or apostrophe

@@ -117,7 +117,8 @@ func (s *survey) objectOf(path []byte) int32 {
 		object = int32(len(s.members))
 		s.objects[parent], s.members = object, append(s.members, 0)
 	}
-	s.lastPrefix, s.lastObject = append(s.lastPrefix[:0], prefix...), object
+	s.lastPrefix = append(s.lastPrefix[:0], prefix...)
+	s.lastObject = object
 	return object
 }
 
@@ -128,7 +129,8 @@ func (s *survey) run(flat *flattener, plan *entity.IndexPlan, json []byte, l *Li
 	// Preallocate, because growing incrementally would dominate the running time. The number of
 	// JSON members is an upper bound on the number of paths.
 	if n := min(bytes.Count(json, []byte(`":`)), maxPresized); n > maxKeptPaths && flat.charge(work.Of(n, priceReservedPath)) {
-		s.paths, s.byHash = make([]pathStats, 0, n), make(map[uint64]int32, n)
+		s.paths = make([]pathStats, 0, n)
+		s.byHash = make(map[uint64]int32, n)
 	}
 	flat.visitor, flat.raw = s, true
 	_ = flat.run(json) // Ignore the error, because the JSON is traversed again for indexing, which reports it.
@@ -219,7 +221,8 @@ func (s *survey) choose(l *Limits) {
 // that the plan does not cover.
 func (s *survey) isOmitted(path []byte) bool {
 	if len(s.last) == 0 || !bytes.Equal(path, s.last) {
-		s.last, s.lastAt = append(s.last[:0], path...), 0
+		s.last = append(s.last[:0], path...)
+		s.lastAt = 0
 		if !s.flat.charge(hashCost(path)/2) || !s.kept[hashOf(path)] {
 			s.lastAt = -1
 		}

@@ -15,7 +15,8 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.MarkerInterval)
 	defer tick.Stop()
 	var flushed uint64 // version of the management application's data at the last flush to disk
-	protocol, protocolSince := n.Protocol(), time.Now()
+	protocol := n.Protocol()
+	protocolSince := time.Now()
 	for {
 		select {
 		case <-ctx.Done():

@@ -80,7 +80,8 @@ func (h moveHost) Progress(ctx context.Context, p entity.Partition) (lowest, hig
 		select {
 		case index := <-indexes:
 			if index != 0 {
-				lowest, highest = min(cmp.Or(lowest, index), index), max(highest, index)
+				lowest = min(cmp.Or(lowest, index), index)
+				highest = max(highest, index)
 			}
 		case <-ctx.Done():
 			return 0, 0, ctx.Err()

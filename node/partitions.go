@@ -123,7 +123,8 @@ func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
 	}
 	var candidates []entity.Partition // includes at least the cluster's initial partitions
 	var sum placement.Weight
-	known, led := n.load.Weights(), map[entity.Partition]bool{}
+	known := n.load.Weights()
+	led := map[entity.Partition]bool{}
 	for i := range table {
 		if p := table[i].Partition; p != entity.System && restricted[p] == (Restriction{}) {
 			candidates, led[p] = append(candidates, p), n.links.MayHaveLeader(&table[i])

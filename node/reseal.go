@@ -85,7 +85,8 @@ func (n *Node) scanKeys(ctx context.Context, skipped []*replica.Replica) (passed
 			passed = append(passed, r)
 			continue
 		}
-		isCurrent, found := r.Ready(), map[string]error{}
+		isCurrent := r.Ready()
+		found := map[string]error{}
 		view, err := n.LocalView(r.Partition())
 		if err == nil {
 			err = errors.Join(n.keys.resealer.FindMissingKeys(ctx, view, found), view.Close())

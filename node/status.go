@@ -168,7 +168,8 @@ func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 func (s *ClusterStatus) CriticalZones() (zones []string, zoned bool) {
 	for _, m := range s.Members {
 		if m.State != entity.Removed {
-			zones, zoned = append(zones, m.Zone), zoned || m.Zone != ""
+			zones = append(zones, m.Zone)
+			zoned = zoned || m.Zone != ""
 		}
 	}
 	if !zoned {

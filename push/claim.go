@@ -74,7 +74,8 @@ func (p *pool) claimDue(now time.Time) (err error) {
 		}
 	}
 	p.scans.trim(now.Add(time.Second).UnixMilli())
-	p.drained, p.next = p.scans.idle(), time.Time{}
+	p.drained = p.scans.idle()
+	p.next = time.Time{}
 	if p.drained {
 		p.giveUp = false
 		if next := p.scans.nextDue(); next != 0 {

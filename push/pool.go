@@ -122,7 +122,8 @@ func (p *pool) run() {
 		now := time.Now()
 		short := p.queue.shortOfMemory(now)
 		p.yielding = short && now.After(turnEnd)
-		done, isLeader := p.queue.ctx.Done(), p.queue.isLeader()
+		done := p.queue.ctx.Done()
+		isLeader := p.queue.isLeader()
 		until := now.Add(rescanInterval)
 		if isLeader {
 			until = earlier(until, p.work(now))
@@ -317,6 +318,7 @@ func (p *pool) releaseClaims(deliveries []deliveryKey) {
 
 // resetClaims replaces the maps that grow with the number of claims, because maps do not shrink.
 func (p *pool) resetClaims() {
-	p.claimed, p.load = map[deliveryKey]int{}, map[entity.Seq]int{}
+	p.claimed = map[deliveryKey]int{}
+	p.load = map[entity.Seq]int{}
 	p.batches, p.prepared = map[entity.Seq]*verdictBatch{}, map[entity.Seq]*preparedNotification{}
 }

@@ -53,7 +53,8 @@ func (p *pool) refreshSender(v *storage.View, r *route, properties []byte) error
 		return nil
 	}
 	if changed {
-		p.limit, p.throttledUntil = p.engine.cfg.inFlight(r.kind), time.Time{}
+		p.limit = p.engine.cfg.inFlight(r.kind)
+		p.throttledUntil = time.Time{}
 		p.prepared = map[entity.Seq]*preparedNotification{}
 	}
 	p.route = r

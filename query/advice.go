@@ -114,10 +114,12 @@ func (s *search) indexNeeds() *indexNeeds {
 	}
 	sortKeys := s.order.keys
 	if q.Joins != nil { // No index serves the order or the groups.
-		q, sortKeys = &ql.Query{Where: q.Where}, nil
+		q = &ql.Query{Where: q.Where}
+		sortKeys = nil
 	}
 	n.Properties = slices.Compact(slices.Sorted(slices.Values(q.Properties())))
-	n.IndexedOnly, n.Aggregate = q.IndexedOnly, q.Aggregate != nil
+	n.IndexedOnly = q.IndexedOnly
+	n.Aggregate = q.Aggregate != nil
 	ql.Walk(q.Where, func(c ql.Node) {
 		if c, ok := c.(*ql.Contains); ok && len(n.Words) < maxAdvisedFields && !cond.IsSystem(c.Property) {
 			n.Words = appendMissing(n.Words, c.Property)
@@ -336,7 +338,8 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 	if a.Building {
 		steps = append(steps, "an index for this query is still being built")
 	}
-	a.Message, a.lacksIndex = cmp.Or(strings.Join(steps, "; "), n.Hint, defaultHint), steps != nil
+	a.Message = cmp.Or(strings.Join(steps, "; "), n.Hint, defaultHint)
+	a.lacksIndex = steps != nil
 	return a
 }
 

@@ -34,7 +34,8 @@ func (s *search) newSeqSet() *seqSet {
 // block returns the block that covers seq, or nil if the set has none.
 func (set *seqSet) block(seq entity.Seq) *storage.Bitmap {
 	if number := seq / keys.PresentBlock; set.last == nil || number != set.lastNumber {
-		set.last, set.lastNumber = set.blocks[number], number
+		set.last = set.blocks[number]
+		set.lastNumber = number
 	}
 	return set.last
 }
@@ -106,7 +107,8 @@ func (p *planner) matchSet() matchSet {
 		p.withGrowingLimits(func(maxKeys int) bool {
 			found, at := p.collectFirstSmall(m.deferred, maxKeys)
 			if found != nil {
-				m.included, result.exact = append(m.included, found.rows()), result.exact && !found.inexact
+				m.included = append(m.included, found.rows())
+				result.exact = result.exact && !found.inexact
 				m.deferred = slices.Delete(m.deferred, at, at+1)
 			}
 			return found != nil

@@ -151,7 +151,8 @@ func errTooManyGroups(limit int) error {
 // retain accounts for more memory, or less if the arguments are negative. text is the part that
 // strings of the result use.
 func (a *Aggregation) retain(bytes, text int) error {
-	a.size, a.strings = a.size+bytes, a.strings+text
+	a.size = a.size + bytes
+	a.strings = a.strings + text
 	if a.strings > maxGroupBytes || a.maxSize > 0 && a.size > a.maxSize {
 		return errTooManyGroups(a.maxGroups)
 	}
@@ -247,7 +248,8 @@ func (a *Aggregation) add(e *entity.Entity, typ string, age uint64) error {
 
 // accumulate adds the current entity's values for an output.
 func (a *Aggregation) accumulate(to *accumulator, output int, age uint64) error {
-	o, values := &a.spec.Outputs[output], &a.current.values[output]
+	o := &a.spec.Outputs[output]
+	values := &a.current.values[output]
 	if o.Func == ql.Sum || o.Func == ql.Avg {
 		to.rounded = false
 		return a.retain(to.sum.merge(&values.sum, 1), 0)
@@ -282,7 +284,8 @@ func (a *Aggregation) remove(e *entity.Entity, typ string, age uint64) (valid bo
 		for i, output := range a.computed {
 			from := &g.accumulators[i]
 			a.size += from.sum.merge(&a.current.values[output].sum, -1)
-			valid, from.rounded = valid && from.holder != age, false
+			valid = valid && from.holder != age
+			from.rounded = false
 		}
 		g.count--
 		if g.count > 0 || len(g.cells) == 0 {
@@ -344,7 +347,8 @@ func (a *Aggregation) spell(g *group) error {
 	for k, output := range a.grouping {
 		c := &g.cells[k]
 		spelling := a.current.spelling(a.spec.Outputs[output].Property, c)
-		growth, c.spelling = growth+len(spelling)-len(c.spelling), spelling
+		growth = growth + len(spelling) - len(c.spelling)
+		c.spelling = spelling
 	}
 	return a.retain(growth, growth)
 }
@@ -409,7 +413,8 @@ func (a *Aggregation) Rows(limit int) (rows []byte, more bool) {
 	slices.SortFunc(all, func(x, y sortable) int {
 		result := x.first.compare(&y.first, order[0].Desc)
 		for i := 1; result == 0 && i < len(order); i++ {
-			left, right := a.cellOf(x.group, order[i].Output), a.cellOf(y.group, order[i].Output)
+			left := a.cellOf(x.group, order[i].Output)
+			right := a.cellOf(y.group, order[i].Output)
 			result = left.compare(&right, order[i].Desc)
 		}
 		return result
@@ -605,7 +610,8 @@ func (v *entityValues) spelling(path string, c *cell) string {
 		v.spellings = map[[2]string][]byte{}
 		needed := map[string]bool{}
 		for i := range v.values {
-			property, values := v.aggregation.spec.Outputs[i].Property, &v.values[i]
+			property := v.aggregation.spec.Outputs[i].Property
+			values := &v.values[i]
 			needed[property] = needed[property] || values.best.Class == entity.StringClass || len(values.distinct) > 0
 			v.spellings[[2]string{property, values.best.String}] = nil
 			for k := range values.distinct {

@@ -104,7 +104,8 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page,
 		return nil, err
 	}
 	page.Total = &counted.Aggregation.matches
-	page.Examined, page.Restricted = page.Examined+counted.Examined, page.Restricted || counted.Restricted
+	page.Examined = page.Examined + counted.Examined
+	page.Restricted = page.Restricted || counted.Restricted
 	return page, nil
 }
 
@@ -292,7 +293,8 @@ func (s *search) prepareSkipping() {
 	if s.req.Offset == 0 || s.after != nil || s.req.Limit == 0 {
 		return
 	}
-	s.offset, s.req.Limit = s.req.Offset, s.req.Limit+s.req.Offset
+	s.offset = s.req.Offset
+	s.req.Limit = s.req.Limit + s.req.Offset
 	s.fail(s.meter.retain(s.offset * itemSize))
 }
 

@@ -124,7 +124,8 @@ func (p *planner) aggregateByComposite(a *Aggregation, part *collectionState) bo
 	}
 	composites := p.catalog.composites()
 	slices.SortStableFunc(composites, func(x, y *entity.Composite) int { return len(x.Keys) - len(y.Keys) })
-	sources, chosen := make([]aggregateSource, len(branches)), 0
+	sources := make([]aggregateSource, len(branches))
+	chosen := 0
 	for i := range branches {
 		one := p.forBranch(&branches[i])
 		chosen = slices.IndexFunc(composites, func(x *entity.Composite) (ok bool) {
@@ -151,12 +152,14 @@ func (g *indexAggregator) sourceIn(p *planner, x *entity.Composite) (aggregateSo
 		}
 		return slices.IndexFunc(x.Keys, func(k entity.CompositeKey) bool { return k.Property == prop.name })
 	}
-	groupedAt, src := position(g.grouped), aggregateSource{columns: x.Keys, measuredAt: position(g.measured)}
+	groupedAt := position(g.grouped)
+	src := aggregateSource{columns: x.Keys, measuredAt: position(g.measured)}
 	if groupedAt < 0 || src.measuredAt < 0 {
 		return src, false
 	}
 	src.indexRange = p.compositeRange(x, min(groupedAt, src.measuredAt))
-	src.trailing, src.inGroup.rest = src.fixed+bit(g.grouped != nil), src.rest
+	src.trailing = src.fixed + bit(g.grouped != nil)
+	src.inGroup.rest = src.rest
 	if g.grouped != nil && src.trailing < len(x.Keys) {
 		src.inGroup = p.narrow(src.inGroup, x.Keys[src.trailing])
 	}
@@ -226,7 +229,8 @@ func (g *indexAggregator) scanAll(sources ...aggregateSource) bool {
 
 func (g *indexAggregator) scan() (complete bool) {
 	entries := (&collector{catalog: g.planner.catalog}).scan(g.keyRange)
-	perEntity, perGroup := g.smallestFlags(g.fixed), g.smallestFlags(g.trailing)
+	perEntity := g.smallestFlags(g.fixed)
+	perGroup := g.smallestFlags(g.trailing)
 	perValue := perGroup &^ (keys.FlagSmallest << (2 * g.measuredAt))
 	bounded := g.inGroup.isNarrowed()
 	var encoded []byte // value of the current group
@@ -241,7 +245,8 @@ func (g *indexAggregator) scan() (complete bool) {
 		var totals groupTotals
 		var extremes [2]extremeEntry
 		for ; ok && (totals.count <= g.aggregation.maxWork || !g.planner.search.meter.restricted); ok = entries.next() {
-			key, flags := entries.key(), entries.value()
+			key := entries.key()
+			flags := entries.value()
 			rest, sameGroup := bytes.CutPrefix(key[len(g.prefix):], encoded)
 			if !sameGroup {
 				break
@@ -261,7 +266,8 @@ func (g *indexAggregator) scan() (complete bool) {
 				continue
 			}
 			if flags[0]&perGroup == perGroup {
-				totals.count, totals.newest = totals.count+1, max(totals.newest, uint64(seq))
+				totals.count = totals.count + 1
+				totals.newest = max(totals.newest, uint64(seq))
 				g.entities += int64(bit(flags[0]&perEntity == perEntity))
 				if g.current != nil {
 					g.current.add(seq)

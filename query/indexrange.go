@@ -66,7 +66,8 @@ func (p *planner) narrow(r indexRange, next entity.CompositeKey) indexRange {
 		if !f.limitsRangeOf(next.Property) || !p.catalog.singleValued(f.leaf.property) {
 			return false
 		}
-		r.keyRange, r.used = r.intersect(f.leaf.bounds(r.prefix, next.Desc)), r.used+1
+		r.keyRange = r.intersect(f.leaf.bounds(r.prefix, next.Desc))
+		r.used = r.used + 1
 		return !f.leaf.inexact
 	})
 	if r.empty() {

@@ -172,7 +172,8 @@ func (e *Engine) recordInefficient(s *search) {
 	entry.Query, entry.UnderRule = truncateForLog(q.Shape()), s.isUnderRule()
 	entry.ShapeStats = ShapeStats{1, int64(s.meter.examined), int64(results), time.Now().UnixMilli()}
 	if s.req.Edges == nil {
-		entry.Collection, entry.CollectionID = strings.Clone(s.req.From.Name), s.req.From.ID
+		entry.Collection = strings.Clone(s.req.From.Name)
+		entry.CollectionID = s.req.From.ID
 	}
 	if !advice.Building {
 		entry.Generation = settings.Plan.Generation

@@ -147,7 +147,8 @@ func (r *LiveResult) applyMatch(e *entity.Entity, remove bool) {
 		r.stale = r.last == nil || bytes.Compare(r.matcher.appendPosition(nil, e, e.Seq), r.last) <= 0
 	case remove:
 		valid, err := a.remove(e, r.scope.From.Type, uint64(e.Seq))
-		r.changed, r.stale = true, !valid || err != nil
+		r.changed = true
+		r.stale = !valid || err != nil
 	default: // A limit may be exceeded only temporarily, so let the query report the error.
 		r.changed, r.stale = true, a.add(e, r.scope.From.Type, uint64(e.Seq)) != nil
 	}
@@ -167,7 +168,8 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 			return false, err
 		}
 	}
-	changed, r.changed = r.changed || r.stale, false
+	changed = r.changed || r.stale
+	r.changed = false
 	if !r.stale {
 		return changed, nil
 	}
@@ -211,7 +213,8 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 			continue
 		}
 		req := r.req
-		req.Query, req.Limit = &ql.Query{Where: req.Query.Where}, 1
+		req.Query = &ql.Query{Where: req.Query.Where}
+		req.Limit = 1
 		req.HasCapacity = func(int, int) bool { return true } // A large row is dropped immediately.
 		for k, output := range a.grouping {
 			o := &a.spec.Outputs[output]

@@ -111,7 +111,8 @@ func (e *extremeEntry) offer(encoded []byte, seq entity.Seq, direction int) {
 			return
 		}
 	}
-	e.encoded, e.seq = append(e.encoded[:0], encoded...), seq
+	e.encoded = append(e.encoded[:0], encoded...)
+	e.seq = seq
 }
 
 // addExtremes updates the minimums and maximums of a group from the entities that have its first

@@ -70,7 +70,8 @@ func (f *absenceFilter) LowerBound(rank uint64) uint64 {
 		if s.fail(err) || s.fail(s.meter.add(1)) {
 			return rankset.End
 		}
-		f.present, f.block = present, seq/keys.PresentBlock
+		f.present = present
+		f.block = seq / keys.PresentBlock
 	}
 	for ; seq/keys.PresentBlock == f.block && f.present.Has(seq); seq = s.order.seq(rank) {
 		rank++

@@ -88,7 +88,8 @@ func newOrder(q *ql.Query, oldestFirst, oneType bool) (*order, error) {
 	}
 	switch {
 	case o.near != nil:
-		o.keys, o.oldest = []sortKey{{kind: byVector}}, oldestFirst
+		o.keys = []sortKey{{kind: byVector}}
+		o.oldest = oldestFirst
 	case len(q.Order) > maxSortKeys:
 		return nil, fault.New(fault.IllegalArgument, "too many sort keys: %d (maximum %d)", len(q.Order), maxSortKeys)
 	case o.explicit:

@@ -150,7 +150,8 @@ func (p *planner) merge() *merge {
 	m := &merge{exact: true}
 	for _, f := range p.withComposites() {
 		if r, exact, ok := p.stream(f); ok {
-			m.included, m.exact = append(m.included, r), m.exact && exact
+			m.included = append(m.included, r)
+			m.exact = m.exact && exact
 			continue
 		}
 		if f.kind == noneOf {
@@ -158,7 +159,8 @@ func (p *planner) merge() *merge {
 			continue
 		}
 		if found, ok := p.probe(f); ok {
-			m.included, m.exact = append(m.included, found.rows()), m.exact && !found.inexact
+			m.included = append(m.included, found.rows())
+			m.exact = m.exact && !found.inexact
 			continue
 		}
 		if f.kind == opaque {
@@ -206,7 +208,8 @@ func (p *planner) stream(t *term) (r rankIterator, exact, ok bool) {
 				p.streams = before
 				return nil, false, false
 			}
-			in, exact = append(in, r), exact && partExact
+			in = append(in, r)
+			exact = exact && partExact
 		}
 		return newUnion(in), exact, true
 	case allOf:
@@ -251,7 +254,8 @@ func (p *planner) inDefaultOrder() {
 	}
 	p.withGrowingLimits(func(maxKeys int) bool {
 		if found, at := p.collectFirstSmall(m.deferred, maxKeys); found != nil {
-			m.included, m.exact = append(m.included, found.rows()), m.exact && !found.inexact
+			m.included = append(m.included, found.rows())
+			m.exact = m.exact && !found.inexact
 			m.deferred = slices.Delete(m.deferred, at, at+1)
 			return true
 		}

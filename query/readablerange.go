@@ -26,7 +26,8 @@ func (p *planner) isFullyIndexed() bool {
 	if !p.catalog.settings.HasPartialEntities {
 		return true
 	}
-	partial, part := p.partiallyIndexed(), s.collectionState(p.catalog.collection)
+	partial := p.partiallyIndexed()
+	part := s.collectionState(p.catalog.collection)
 	if part.rule != nil {
 		partial = rankset.Intersect(partial, *s.readable(part))
 	}
@@ -183,7 +184,8 @@ func (p *planner) rangeCandidates(branches []branch) (set rankset.Superset, rest
 	unproven := map[*term]bool{}
 	for i := range branches {
 		b, one := &branches[i], p.forBranch(&branches[i])
-		best, isRun := indexRange{used: len(b.terms)}, false
+		best := indexRange{used: len(b.terms)}
+		isRun := false
 		for _, x := range p.catalog.composites() {
 			r := one.compositeRange(x, len(x.Keys))
 			if !b.isProvenBy(&r) {
@@ -198,7 +200,8 @@ func (p *planner) rangeCandidates(branches []branch) (set rankset.Superset, rest
 		if best.prefix == nil {
 			return rankset.Superset{}, p.factors
 		}
-		f.unread, useful = append(f.unread, best.keyRange), useful || !isRun
+		f.unread = append(f.unread, best.keyRange)
+		useful = useful || !isRun
 		for _, t := range best.rest {
 			unproven[t] = true
 		}

@@ -44,7 +44,8 @@ func (p *planner) searchTiers() (tiers []*term) {
 		if !ok {
 			return nil
 		}
-		whole, longer := x.spelling(last.Text, false), x.spelling(last.Text, true)
+		whole := x.spelling(last.Text, false)
+		longer := x.spelling(last.Text, true)
 		longer.leaf.ranges[0].lower = keys.Successor(whole.leaf.run)
 		if last.Alternative != nil {
 			longer.leaf.ranges = append(longer.leaf.ranges, x.spelling(last.Alternative, true).leaf.ranges...)

@@ -199,7 +199,8 @@ type Plan struct {
 // dropJSON removes all references to the JSON of entities, including those in the search and in the
 // spare capacity of the rows.
 func (p *Page) dropJSON() {
-	p.Rows, p.search = slices.Clone(p.Rows), nil
+	p.Rows = slices.Clone(p.Rows)
+	p.search = nil
 	for i := range p.Rows {
 		p.Rows[i].Entity.JSON = nil
 	}

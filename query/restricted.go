@@ -77,7 +77,8 @@ func (s *search) runRestricted(part *collectionState) {
 	best, plan := s.newTopK(), "rule"
 	if w := p.sortedWalk(part, branches); w != nil {
 		r := p.newRival("candidates")
-		r.run, r.delay = func() bool { r.offerAll(r.candidates()); return true }, s.tune.headStart
+		r.run = func() bool { r.offerAll(r.candidates()); return true }
+		r.delay = s.tune.headStart
 		base = func() { p.emitWalk(w) }
 		plan = "walk"
 		rivals = append(p.rivals(p.factors, from), r)
@@ -117,11 +118,13 @@ func (p *planner) candidates() rankset.Superset {
 	} else {
 		readable = *s.readable(part)
 	}
-	set, nulls := b.build(part.condition, false), p.nullCandidates()
+	set := b.build(part.condition, false)
+	nulls := p.nullCandidates()
 	if set.Runs > maxSharedRuns {
 		// Ignore null tests, because a hidden entity's missing value would cost a seek in each run.
 		b = filterBuilder{catalog: p.catalog, among: readable.Filter}
-		set, nulls = b.build(part.condition, false), rankset.Superset{}
+		set = b.build(part.condition, false)
+		nulls = rankset.Superset{}
 	}
 	set = rankset.Intersect(readable, set, nulls, p.vectorEntries())
 	if !set.Finite {
@@ -315,7 +318,8 @@ func (p *planner) partiallyIndexed() rankset.Superset {
 	if !p.catalog.settings.HasPartialEntities {
 		return rankset.Empty()
 	}
-	names, composite := p.search.queriedProperties(), len(p.catalog.composites()) > 0
+	names := p.search.queriedProperties()
+	composite := len(p.catalog.composites()) > 0
 	if part := p.search.collectionState(p.catalog.collection); (composite || part.hasSubqueries) && part.readRule != nil {
 		names = append(names, part.readRule.Properties()...)
 	}

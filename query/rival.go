@@ -342,7 +342,8 @@ func (r *rival) offerIndexed(seq entity.Seq) []byte {
 // match, it returns the sort position, which is valid until the next call. Otherwise it returns an
 // empty slice.
 func (r *rival) offer(seq entity.Seq) []byte {
-	s, end := r.search, entity.End{Collection: r.catalog.collection, Seq: seq}
+	s := r.search
+	end := entity.End{Collection: r.catalog.collection, Seq: seq}
 	s.pos = s.pos[:0]
 	if e, ok := s.fetchReadable(end); ok {
 		if r.matches == nil {

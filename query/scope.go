@@ -138,7 +138,8 @@ func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Que
 	}
 	hasSubqueries := q != req.Query || ql.HasSubquery(s.rule)
 	if hasSubqueries || timePaths(s.rule) != nil || s.hidesOrphans {
-		s.query, s.references = req.Query, settings.Model.References
+		s.query = req.Query
+		s.references = settings.Model.References
 		if err := s.findDependencies(v, req, q); err != nil {
 			return nil, nil, err
 		}
@@ -253,7 +254,8 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 		return true, nil
 	}
 	hidden, err := s.Hides(&row.Entity)
-	row.admitted, row.viewer = !hidden && err == nil, s.viewer
+	row.admitted = !hidden && err == nil
+	row.viewer = s.viewer
 	return row.admitted, err
 }
 

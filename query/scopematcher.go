@@ -198,7 +198,8 @@ func (n *ScopeMatcher) triggers(t *scopeExpr) (triggerNodes []int32, cost int64,
 			if a {
 				return nil, 0, true
 			}
-			triggerNodes, cost = append(triggerNodes, g...), cost+c
+			triggerNodes = append(triggerNodes, g...)
+			cost = cost + c
 		}
 		return triggerNodes, cost, false
 	default:

@@ -202,7 +202,8 @@ func (s *search) collection() {
 	s.offset = max(0, s.offset-len(s.merged.items))
 	runPlan(part)
 	s.mergeUntil(nil)
-	s.offset, s.merged = s.merged.offset, mergedMatches{}
+	s.offset = s.merged.offset
+	s.merged = mergedMatches{}
 	s.explain(func() *Plan { return s.planWithSeparate(examined) })
 }
 

@@ -131,7 +131,8 @@ func (p *planner) refine(found *collectedSet, factors []*term, which int) *colle
 			continue
 		}
 		if r, partExact, ok := p.stream(f); ok {
-			and.included, exact = append(and.included, r), exact && partExact
+			and.included = append(and.included, r)
+			exact = exact && partExact
 			continue
 		}
 		exact = false
@@ -217,7 +218,8 @@ func (p *planner) valueWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 	if prop.covered && !prop.usable {
 		return nil
 	}
-	w.missing, w.all = prop, !prop.covered || !prop.hasID
+	w.missing = prop
+	w.all = !prop.covered || !prop.hasID
 	if w.all || s.after != nil && s.after.encodedKeys[0][0] == keys.ClassMissing {
 		return w
 	}

@@ -259,7 +259,8 @@ func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
 	q := innerQuery(n)
 	req := &Request{App: s.req.App, From: Collection{Name: n.Collection}, For: Unrestricted, Query: q, Inner: s.req.Inner, HideOrphans: s.req.HideOrphans}
 	if !n.Stored {
-		req.For, q.Exact = s.req.For, s.req.Query != nil && s.req.Query.Exact
+		req.For = s.req.For
+		q.Exact = s.req.Query != nil && s.req.Query.Exact
 		if req.From, err = s.req.innerCollection(n.Collection); err == nil {
 			err = validateProperties(q)
 		}

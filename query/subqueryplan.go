@@ -166,7 +166,8 @@ func (s *search) innerCandidates(yield func(end entity.End, proven bool) bool) {
 	if p == nil || part.rule == nil && p.yieldRange(yield) {
 		return
 	}
-	candidates, unproven := p.candidates(), p.unprovenCandidates()
+	candidates := p.candidates()
+	unproven := p.unprovenCandidates()
 	for at, ok := candidates.Seek(0); ok && s.err == nil; at, ok = candidates.Seek(at + 1) {
 		if !yield(p.item(at).end, !unproven.Contains(at)) {
 			return
@@ -230,7 +231,8 @@ func (p *planner) valueRivals(part *collectionState) (list []*rival) {
 		})
 		if subqueries != nil {
 			r := p.newRival("values")
-			r.run, r.delay = func() bool { return r.readValues(subqueries, rest) }, p.search.tune.headStart
+			r.run = func() bool { return r.readValues(subqueries, rest) }
+			r.delay = p.search.tune.headStart
 			list = append(list, r)
 		}
 	}

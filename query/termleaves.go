@@ -62,7 +62,8 @@ func (c *catalog) compare(n *ql.Compare) *term {
 	l := &leaf{index: p.name, property: p, inexact: isTruncated(encoded) || !n.IsProvable()}
 	l.bounds = func(prefix []byte, descending bool) keyRange { return valueRange(prefix, n.Op, &n.Value, descending) }
 	if n.Op == ql.Equal {
-		l.run, l.equal = slices.Concat(prefix, encoded), &n.Value
+		l.run = slices.Concat(prefix, encoded)
+		l.equal = &n.Value
 		return &term{kind: atRun, leaf: l}
 	}
 	l.ranges = []keyRange{l.bounds(prefix, false)}
@@ -241,7 +242,8 @@ func (c *catalog) contains(n *ql.Contains) *term {
 	if ql.HasWildcard(n.Text) {
 		return w.patternTerm(n.Text)
 	}
-	some, seen := &term{kind: anyOf}, map[string]bool{}
+	some := &term{kind: anyOf}
+	seen := map[string]bool{}
 	for _, part := range index.Parts(nil, n.Text) {
 		if !seen[part.Text] {
 			seen[part.Text], some.parts = true, append(some.parts, w.part(&part)...)
@@ -342,7 +344,8 @@ func (c *catalog) within(n *ql.Within) *term {
 	if cond.IsSystem(n.Property) {
 		return constant(false)
 	}
-	points, indexed := c.unindexedPoints(n.Property), c.withinIndex(n)
+	points := c.unindexedPoints(n.Property)
+	indexed := c.withinIndex(n)
 	if points == nil {
 		c.checkShapes(n.Property)
 		return indexed

@@ -54,7 +54,8 @@ func (s *search) findUnindexed(part *collectionState) {
 	limit := max(s.tune.maxUnindexed, int(counters.Count/16))
 	names := s.queriedProperties()
 	var seqs []entity.Seq
-	cursor, distinct := &runCursor{search: s}, 0
+	cursor := &runCursor{search: s}
+	distinct := 0
 	for _, name := range names {
 		if s.err != nil {
 			break

@@ -67,7 +67,8 @@ func (p *planner) provenReadable() func(rank uint64) bool {
 // page. The candidate must be the last one that [planner.vectorEntries] has found.
 func (p *planner) isTooFar(best *topK, rank uint64) bool {
 	s := p.search
-	stored, wanted := entity.Vector(p.vectors.cursor.scan.value()), s.order.near.Vector
+	stored := entity.Vector(p.vectors.cursor.scan.value())
+	wanted := s.order.near.Vector
 	if len(stored) != len(wanted) || s.fail(s.meter.add(wanted.Dimensions()/dimensionsPerKey)) {
 		return true
 	}

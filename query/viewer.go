@@ -54,7 +54,8 @@ func (w Viewer) Admit(v *storage.View, app entity.AppID, row *Row) (bool, error)
 		return true, nil
 	}
 	ok, err := w.canRead(v, app, row.Collection, &row.Entity)
-	row.admitted, row.viewer = ok && err == nil, w
+	row.admitted = ok && err == nil
+	row.viewer = w
 	return row.admitted, err
 }
 
@@ -105,7 +106,8 @@ func IsCascading(r storage.Reader, app entity.AppID) (bool, error) {
 
 // cascadeReaches reports whether a pending cascade can delete entities of a collection.
 func cascadeReaches(v *storage.View, app entity.AppID, settings *entity.Settings) (found bool, err error) {
-	src, seen := rule.ViewSource(v, app), map[string]bool{}
+	src := rule.ViewSource(v, app)
+	seen := map[string]bool{}
 	references := slices.Clone(settings.Model.References)
 	for i := 0; i < len(references) && !found && err == nil; i++ {
 		r := references[i]
@@ -204,7 +206,8 @@ func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.R
 		}
 		c.groupsLoaded = true
 		if c.viewer.Anonymous && c.Registered {
-			c.Groups, c.Registered = append(c.Groups, entity.AnonymousGroup), false
+			c.Groups = append(c.Groups, entity.AnonymousGroup)
+			c.Registered = false
 		}
 	}
 	if r.UsesRoles() && c.Roles == nil {

@@ -111,7 +111,8 @@ func (w *valueWalk) load() {
 		w.corrupt()
 		return
 	}
-	w.seq, w.flags = keys.Tail(w.scan.key()), value[0]
+	w.seq = keys.Tail(w.scan.key())
+	w.flags = value[0]
 }
 
 func (w *valueWalk) corrupt() {

@@ -36,7 +36,8 @@ func (p *planner) readWalk(w *orderedWalk, in *collectedSet, maxEvals int) bool 
 	s := p.search
 	f := &walkReader{planner: p, ordered: w, candidates: in, filter: len(w.rest) > 0, maxEvals: maxEvals}
 	if in != nil {
-		f.filter, f.misses = in.inexact, stepsPerFetch*len(in.ranks)
+		f.filter = in.inexact
+		f.misses = stepsPerFetch * len(in.ranks)
 	}
 	f.resumed = s.after != nil && w.tieOrder != alreadySorted
 	if s.req.Limit > 0 {
@@ -211,7 +212,8 @@ func (f *walkReader) selectBest(group []entity.Seq) bool {
 	p := f.planner
 	if f.best == nil {
 		f.best = p.search.newTopK()
-		f.best.limit, f.best.members = f.remaining(), map[entity.Seq]bool{}
+		f.best.limit = f.remaining()
+		f.best.members = map[entity.Seq]bool{}
 	}
 	slices.SortFunc(group, func(a, b entity.Seq) int { return -cmp.Compare(a, b) })
 	for _, seq := range slices.Compact(group) {

@@ -59,7 +59,8 @@ type Inventory struct {
 
 // Add lists the applications of an application partition, which the caller may then drop.
 func (inv *Inventory) Add(state *storage.State, p entity.Partition) error {
-	view, found := state.View(p), map[entity.AppID]Copy{}
+	view := state.View(p)
+	found := map[entity.AppID]Copy{}
 	err := errors.Join(
 		tables.Each(view, tables.Purged, func(app entity.AppID, _ struct{}) { inv.lastApp = max(inv.lastApp, app) }),
 		tables.Each(view, tables.Residences, func(app entity.AppID, r entity.Residence) { found[app] = Copy{r, p, false} }),
@@ -74,7 +75,8 @@ func (inv *Inventory) Add(state *storage.State, p entity.Partition) error {
 	}
 	for app, c := range found {
 		inv.copies[app] = append(inv.copies[app], c)
-		inv.lastApp, inv.lastAttempt = max(inv.lastApp, app), max(inv.lastAttempt, c.Attempt)
+		inv.lastApp = max(inv.lastApp, app)
+		inv.lastAttempt = max(inv.lastAttempt, c.Attempt)
 	}
 	return nil
 }
@@ -144,7 +146,8 @@ func (inv *Inventory) Lost(state *storage.State) (names []string, err error) {
 //
 // Like [ReplaceTopology], Reconcile bypasses the Raft log, and the caller must flush the state.
 func (inv *Inventory) Reconcile(state *storage.State) (orphans []Orphan, err error) {
-	view, routes := state.View(entity.System), map[entity.AppID]tables.Route{}
+	view := state.View(entity.System)
+	routes := map[entity.AppID]tables.Route{}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	l, err := ReadLocations(view)
 	routesErr := tables.Each(view, tables.Routes, func(app entity.AppID, r tables.Route) { routes[app] = r })

@@ -69,7 +69,8 @@ func SkipTo(state *storage.State, p entity.Partition, index uint64) error {
 	if r.Applied() >= index {
 		return nil
 	}
-	view, b := state.View(p), r.machine.tx.Unmetered
+	view := state.View(p)
+	b := r.machine.tx.Unmetered
 	journals, err := storage.Journals(view)
 	if err == nil {
 		err = r.machine.window.Shift(view, b, r.Applied(), index)

@@ -37,7 +37,8 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 	if !found {
 		return fault.New(fault.Corrupt, "system partition has no cluster record")
 	}
-	cluster.ID, cluster.Partitions = h.Cluster, max(cluster.Partitions, h.Partitions)
+	cluster.ID = h.Cluster
+	cluster.Partitions = max(cluster.Partitions, h.Partitions)
 	b := state.NewBatch(entity.System)
 	b.DeleteRange(tables.Members.Range(entity.System))
 	b.DeleteRange(tables.NodeNames.Range(entity.System))
@@ -118,7 +119,8 @@ func RepairSystem(state *storage.State, placement entity.Placement, lost []entit
 	if err := errors.Join(err, placementErr, appErr, attemptErr); err != nil {
 		return err
 	}
-	placement.Version, placement.Next = old.Version+1, max(placement.Next, old.Next)
+	placement.Version = old.Version + 1
+	placement.Next = max(placement.Next, old.Next)
 	tables.Placements.Put(b, entity.System, placement)
 	tables.NextApp.Put(b, next+numberGap)
 	tables.LastAttempt.Put(b, attempt+numberGap)

@@ -229,7 +229,8 @@ func Collections(v *View, app entity.AppID) (list []Collection, err error) {
 			return nil, err
 		}
 		if ok && !c.Dropped {
-			list, size = append(list, c), size+len(name)+entity.ListedCollectionBytes
+			list = append(list, c)
+			size = size + len(name) + entity.ListedCollectionBytes
 		}
 		if size > maxCollectionListBytes {
 			return nil, fault.New(fault.QueryTooCostly, "list of collections exceeds %d bytes; drop some collections, such as %q", maxCollectionListBytes, name)

@@ -126,7 +126,8 @@ type BucketQuery struct {
 // incremented at least once. It also returns the number of keys scanned. The boolean result is
 // false if ReadBuckets stopped early to avoid scanning more than limit keys.
 func ReadBuckets(v *View, app entity.AppID, query *BucketQuery, limit int) (list []Bucket, scanned int, all bool, err error) {
-	base, last := query.Resolution.Base(), query.To
+	base := query.Resolution.Base()
+	last := query.To
 	if base != query.Resolution {
 		last += query.Resolution.Interval() - base.Interval()
 	}

@@ -46,7 +46,8 @@ func (v *View) Verify(ctx context.Context) (Digest, error) {
 	case <-ctx.Done():
 		return Digest{}, ctx.Err()
 	}
-	throttle, wasCorrupt := s.pacer.newThrottle(ctx), s.store.Corrupt()[v.partition] != ""
+	throttle := s.pacer.newThrottle(ctx)
+	wasCorrupt := s.store.Corrupt()[v.partition] != ""
 	d, err := v.digest(throttle)
 	if err == nil {
 		err = s.store.stateError(v.partition, s.scrub(throttle, v.partition))

@@ -37,7 +37,8 @@ func (s *Store) DiskLatency() time.Duration {
 
 // writeFile calls [writeFile] and records its latency.
 func (p *diskProbe) writeFile(fs FS, path string, content []byte) error {
-	start, done := time.Now(), make(chan error, 1)
+	start := time.Now()
+	done := make(chan error, 1)
 	go func() { done <- writeFile(fs, path, content) }()
 	// A delay of the whole process also delays this loop, and so adds only one tick to the limit.
 	for limit := probeTick; ; limit += probeTick {

@@ -62,7 +62,8 @@ func (l spanList) with(s span) spanList {
 // merge is like with, but first extends s to the spans that it overlaps.
 func (l spanList) merge(s span) spanList {
 	for _, o := range l.overlapping(s.lower, s.upper) {
-		s.lower, s.upper = min(s.lower, o.lower), max(s.upper, o.upper)
+		s.lower = min(s.lower, o.lower)
+		s.upper = max(s.upper, o.upper)
 	}
 	return l.with(s)
 }
@@ -81,7 +82,8 @@ func evictSpans(l spanList) spanList {
 func (l spanList) without(b *Batch, commit uint64) spanList {
 	var result spanList // nil until a span changes
 	for i, s := range l {
-		set, expired := b.setKeysIn(s), commit > s.since+maxSpanAge
+		set := b.setKeysIn(s)
+		expired := commit > s.since+maxSpanAge
 		switch {
 		case len(set) > 0 || expired:
 			if result == nil {
@@ -282,7 +284,8 @@ func (g *gapSkipper) Prev() bool {
 // forward moves to the first key at or after g.start. isAdjacent specifies that the iterator is at
 // the preceding key. Pebble pauses at each gap, and a seek then continues behind it.
 func (g *gapSkipper) forward(isAdjacent bool) bool {
-	it, before := pebbleIterator(g.iter), skippedKeys(g.iter)
+	it := pebbleIterator(g.iter)
+	before := skippedKeys(g.iter)
 	n := sort.Search(len(g.gaps), func(i int) bool { return g.gaps[i].upper > string(g.start) })
 	from := g.start
 	jumps := 0
@@ -304,7 +307,8 @@ func (g *gapSkipper) forward(isAdjacent bool) bool {
 			state = it.SeekGEWithLimit(from, limit)
 		}
 		if state == pebble.IterAtLimit {
-			from, jumps = []byte(g.gaps[n].upper), jumps+1
+			from = []byte(g.gaps[n].upper)
+			jumps = jumps + 1
 		}
 	}
 	end := g.upper
@@ -317,7 +321,8 @@ func (g *gapSkipper) forward(isAdjacent bool) bool {
 
 // backward is like forward, but moves to the last key before g.start.
 func (g *gapSkipper) backward(isAdjacent bool) bool {
-	it, before := pebbleIterator(g.iter), skippedKeys(g.iter)
+	it := pebbleIterator(g.iter)
+	before := skippedKeys(g.iter)
 	n := sort.Search(len(g.gaps), func(i int) bool { return g.gaps[i].lower >= string(g.start) }) - 1
 	from := g.start
 	jumps := 0
@@ -339,7 +344,8 @@ func (g *gapSkipper) backward(isAdjacent bool) bool {
 			state = it.SeekLTWithLimit(from, limit)
 		}
 		if state == pebble.IterAtLimit {
-			from, jumps = []byte(g.gaps[n].lower), jumps+1
+			from = []byte(g.gaps[n].lower)
+			jumps = jumps + 1
 		}
 	}
 	end := g.lower

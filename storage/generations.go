@@ -85,7 +85,8 @@ func (g *Generations) Advance() error {
 	g.saving.Lock()
 	defer g.saving.Unlock()
 	g.mu.Lock()
-	f, next := &g.mu.generationsFile, Generation{Count: 1, Run: g.run}
+	f := &g.mu.generationsFile
+	next := Generation{Count: 1, Run: g.run}
 	if last := len(f.Runs) - 1; last >= 0 {
 		next.Count += f.Runs[last].Count
 		if f.Runs[last].Run == g.run {
@@ -94,7 +95,8 @@ func (g *Generations) Advance() error {
 	}
 	f.Runs = append(f.Runs, next)
 	if len(f.Runs) > maxRuns {
-		f.Forgotten, f.Runs = f.Runs[0].Count, f.Runs[1:]
+		f.Forgotten = f.Runs[0].Count
+		f.Runs = f.Runs[1:]
 	}
 	line, err := json.Marshal(f)
 	g.mu.Unlock()

@@ -23,7 +23,8 @@ type Metrics struct {
 
 // Metrics returns the current statistics of the store.
 func (s *Store) Metrics() Metrics {
-	state, log := pebbleDB(s.state.db).Metrics(), pebbleDB(s.logDB.db).Metrics()
+	state := pebbleDB(s.state.db).Metrics()
+	log := pebbleDB(s.logDB.db).Metrics()
 	return Metrics{
 		CacheBytes:     state.BlockCache.Size, // Both databases share one block cache, so this is the total for both.
 		CacheHits:      state.BlockCache.Hits,

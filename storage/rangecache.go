@@ -85,10 +85,12 @@ func (s cachingScanner) visitEntries(r row, visit func(key, value []byte) (bool,
 	if err := s.stopped(); err != nil {
 		return err
 	}
-	key, entries := append(make([]byte, 0, 64), r.key()...), r.value()
+	key := append(make([]byte, 0, 64), r.key()...)
+	entries := r.value()
 	next := func() (field []byte) {
 		size, n := binary.Uvarint(entries)
-		field, entries = entries[n:][:size:size], entries[n:][size:]
+		field = entries[n:][:size:size]
+		entries = entries[n:][size:]
 		return field
 	}
 	for len(entries) > 0 {

@@ -35,7 +35,8 @@ func (s *State) acquireSnapshot(part *statePart) *sharedSnapshot {
 	defer part.snapshots.Unlock()
 	// Read the partition's commit count and epoch before taking the snapshot, so that the snapshot
 	// includes at least the changes that these counters have recorded.
-	commits, epoch := part.commits.Load(), part.epoch.Load()
+	commits := part.commits.Load()
+	epoch := part.epoch.Load()
 	quiescent := part.started.Load() == commits
 	cur := part.snapshots.current
 	if cur == nil || cur.commits != commits || cur.epoch != epoch {

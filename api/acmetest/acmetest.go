@@ -76,7 +76,8 @@ func Start(tb testing.TB, o Options) *CA {
 	if o.Lifetime == 0 {
 		o.Lifetime = 90 * 24 * time.Hour
 	}
-	logger, store := log.New(io.Discard, "", 0), db.NewMemoryStore()
+	logger := log.New(io.Discard, "", 0)
+	store := db.NewMemoryStore()
 	issuer := ca.New(logger, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: uint64(o.Lifetime.Seconds())}})
 	validator := va.New(logger, startLoadBalancer(tb, &o, logger), 0, false, startDNS(tb), store)
 	frontEnd := wfe.New(logger, store, validator, issuer, []string{"pebble.letsencrypt.org"}, false, false, 0, 0)

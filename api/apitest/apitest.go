@@ -162,21 +162,25 @@ func config(dir string, mailbox *Mailbox) server.Config {
 		cfg.TLS, _ = testTLS()
 	}
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
-	cfg.Node.Partitions, cfg.Node.Storage.CacheBytes = 2, 16<<20
+	cfg.Node.Partitions = 2
+	cfg.Node.Storage.CacheBytes = 16 << 20
 	if !benchmarking() {
 		cfg.Node.Storage.FS = unsyncedFS{vfs.Default}
 	}
 	cfg.Node.Halt = func(err error) { panic(err) }
-	cfg.Node.StallLimit, cfg.CountTimeout = startStopTimeout, startStopTimeout
+	cfg.Node.StallLimit = startStopTimeout
+	cfg.CountTimeout = startStopTimeout
 	cfg.Node.Speedup = 10
 	cfg.Node.Tasks.Backoff = 10 * time.Millisecond
 	cfg.Accounts.BcryptCost = 4
-	cfg.Accounts.SuperuserName, cfg.SuperuserPassword = SuperuserName, SuperuserPassword
+	cfg.Accounts.SuperuserName = SuperuserName
+	cfg.SuperuserPassword = SuperuserPassword
 	cfg.Uploads.FileBytes = assets.MinFileBytes
 	cfg.Bucket.Keep, cfg.Query.SlowAfter = 0, 0
 	cfg.Identity.Services = []providers.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_"}}
 	cfg.Challenge = challenge.None{}
-	cfg.EmailSender, cfg.CheckPush = mailbox, Providers{}
+	cfg.EmailSender = mailbox
+	cfg.CheckPush = Providers{}
 	return cfg
 }
 

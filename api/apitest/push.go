@@ -18,7 +18,8 @@ type Providers struct{}
 
 // CheckNotifier implements notifications.Push.
 func (Providers) CheckNotifier(_ context.Context, in notifications.NotifierInput) (properties, secrets []byte, err error) {
-	all, hidden := map[string]json.RawMessage{}, map[string]string{}
+	all := map[string]json.RawMessage{}
+	hidden := map[string]string{}
 	if in.Stored != nil {
 		if err := json.Unmarshal(in.Stored, &all); err != nil {
 			return nil, nil, err

@@ -50,7 +50,8 @@ func StartSimulatedCluster(t *testing.T, size int, edit func(*server.Config)) *S
 func (c *SimulatedCluster) Start(i int, edit func(*server.Config)) (err error) {
 	w, ip := c.Nodes[i], fmt.Sprint("10.0.0.", i+1)
 	w.Server, err = OpenWith(c.disks[i].Dir, Options{Simulated: true, Empty: true, Log: w.Log, Config: func(cfg *server.Config) {
-		cfg.Addr, cfg.CountTimeout = ip+":8080", time.Second
+		cfg.Addr = ip + ":8080"
+		cfg.CountTimeout = time.Second
 		n := &cfg.Node
 		n.Name = fmt.Sprint("n", i+1)
 		n.Expect = len(c.Nodes)

@@ -169,7 +169,8 @@ func ModeledProperties(s *entity.Settings) map[string]Property {
 	for name, property := range all {
 		property.Target = model.TargetOf(s, name)
 		if model.IsList(s, name) {
-			property.Type, property.Items = "array", &Property{Type: "string"}
+			property.Type = "array"
+			property.Items = &Property{Type: "string"}
 		}
 		all[name] = property
 	}

@@ -77,7 +77,8 @@ type template struct {
 
 func newTemplate(routes []*route.Entry) template {
 	t := template{types: newReflector(), operations: map[*route.Entry]object{}, generic: map[*route.Entry]object{}, parameters: object{}}
-	envelopes, shared := map[string]string{}, map[string]string{}
+	envelopes := map[string]string{}
+	shared := map[string]string{}
 	for _, e := range routes {
 		if !e.InApp {
 			continue

@@ -90,7 +90,8 @@ func (r *reflector) content(body any) object {
 // requestBody describes the body of a request. A body is required if it cannot be JSON or has a
 // required field.
 func (r *reflector) requestBody(e *route.Entry) object {
-	content, required := r.content(e.Request), true
+	content := r.content(e.Request)
+	required := true
 	if media, ok := content[route.JSON].(object); ok {
 		s := media["schema"].(*jsonschema.Schema)
 		if name, ok := strings.CutPrefix(s.Ref, "#/components/schemas/"); ok {

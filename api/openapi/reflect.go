@@ -169,7 +169,8 @@ func applyTags(s *jsonschema.Schema, tag reflect.StructTag) {
 		}
 	}
 	if tag.Get("nullable") == "true" && s.Type != "" {
-		s.Types, s.Type = []string{s.Type, "null"}, ""
+		s.Types = []string{s.Type, "null"}
+		s.Type = ""
 	}
 }
 

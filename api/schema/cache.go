@@ -18,7 +18,8 @@ type Cache struct {
 // Of is like the package-level function [Of], but caches the result.
 func (t *Cache) Of(segment string) (*Type, error) {
 	t.mu.RLock()
-	typ, full := t.known[segment], len(t.known) >= maxTypes
+	typ := t.known[segment]
+	full := len(t.known) >= maxTypes
 	t.mu.RUnlock()
 	if typ != nil {
 		return typ, nil

@@ -140,7 +140,8 @@ func FormatModel(collection string, m *entity.Model) Model {
 	if m.OrdinaryName {
 		f.UniqueName = new(bool)
 	}
-	f.References, f.Sequences = map[string]Reference{}, map[string]Sequence{}
+	f.References = map[string]Reference{}
+	f.Sequences = map[string]Sequence{}
 	for _, r := range m.References {
 		f.References[r.Property] = Reference{r.Collection, entity.DeleteActionNames[r.OnDelete], r.Match, r.MemberOf, r.List}
 	}

@@ -87,7 +87,8 @@ func (s *Server) readBackupStore(ctx context.Context, list *backupList) (err err
 	for _, r := range ranges {
 		// Round so that both ends can be restored. An open range also accepts later times, so its end
 		// is rounded up to include the last write.
-		from, to := ceilMilli(r.From), r.To.UnixMilli()
+		from := ceilMilli(r.From)
+		to := r.To.UnixMilli()
 		if r.Open {
 			to = ceilMilli(r.To)
 		}

@@ -335,7 +335,8 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 	v.ResealError = s.Reseal.Error
 
 	if zones, zoned := s.CriticalZones(); zoned {
-		v.SurvivesZoneLoss, v.CriticalZones = new(len(zones) == 0), zones
+		v.SurvivesZoneLoss = new(len(zones) == 0)
+		v.CriticalZones = zones
 	}
 	offsets := s.ClockOffsets()
 	for _, m := range s.Members {
@@ -356,9 +357,11 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		}
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
-			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
+			nv.DiskFull = m.Report.DiskFull
+			nv.Replicas = len(m.Report.Partitions)
 			nv.ClockProblem = m.Report.Clock.Problem()
-			nv.clocksDisagree, nv.SlowDisk = m.Report.Clock.NoMajority, m.Report.SlowDisk
+			nv.clocksDisagree = m.Report.Clock.NoMajority
+			nv.SlowDisk = m.Report.SlowDisk
 			nv.DiskLatency, nv.SchedulingDelay = milliseconds(m.Report.DiskLatency), milliseconds(m.Report.SchedulingDelay)
 			if !nv.Ready {
 				nv.NotReady = cmp.Or(m.Report.NotServing, "the node reports no reason")

@@ -85,7 +85,8 @@ func (s *Server) localDebugFiles(requestlog.Filter) []nodeDebugFiles {
 func (s *Server) sendDebugBundle(c *route.Call) (*wire.Response, error) {
 	// Authentication may have used up the request's time while waiting for a quorum. Each of the
 	// following calls has its own timeout.
-	ctx, files := c.Req.StreamContext(), debugFiles{}
+	ctx := c.Req.StreamContext()
+	files := debugFiles{}
 	status, err := s.clusterView(ctx)
 	files.addJSON("cluster.json", status, err)
 	tasks, err := s.Node.Tasks(ctx)

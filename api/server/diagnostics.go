@@ -136,7 +136,8 @@ func gather[F, T any](ctx context.Context, s *Server, path string, filter F, loc
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
-	results, reasons := make([][]T, len(members)), make([]string, len(members))
+	results := make([][]T, len(members))
+	reasons := make([]string, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
@@ -174,7 +175,8 @@ func (s *Server) queryPeer(ctx context.Context, id, path string, q, result any) 
 
 // listRequests handles GET /system/requests.
 func (d diagnostics) listRequests(c *route.Call) (*wire.Response, error) {
-	words, application := c.Req.Query("q"), c.Req.Query("application")
+	words := c.Req.Query("q")
+	application := c.Req.Query("application")
 	if n := max(len(words), len(application)); n > maxFilterBytes {
 		return nil, fault.New(fault.IllegalArgument, "q and application must be at most %d bytes long (got %d)", maxFilterBytes, n)
 	}

@@ -59,7 +59,8 @@ type diagnosis struct {
 // configured with a second encryption key or cluster secret.
 func (v *ClusterView) diagnose(now time.Time, hasSpareKey bool) {
 	if len(v.Partitions) == 0 {
-		v.Verdict, v.Summary = "unavailable", "this node has not received the cluster's partitions yet"
+		v.Verdict = "unavailable"
+		v.Summary = "this node has not received the cluster's partitions yet"
 		return
 	}
 	d := &diagnosis{view: v, now: now}
@@ -409,7 +410,8 @@ func (d *diagnosis) checkLoad() {
 	for i := range d.view.Partitions {
 		p := &d.view.Partitions[i]
 		if p.Saturated {
-			text, separator := fmt.Sprintf("partition %d is %.0f%% utilized", p.Partition, 100*p.Utilization), " by"
+			text := fmt.Sprintf("partition %d is %.0f%% utilized", p.Partition, 100*p.Utilization)
+			separator := " by"
 			for _, a := range p.Heaviest {
 				text += fmt.Sprintf("%s %s (%.0f%%)", separator, a.Application, 100*a.Share)
 				separator = ","
@@ -528,7 +530,8 @@ func formatPartitions(numbers []uint32) string {
 		}
 		item := strconv.Itoa(int(numbers[i]))
 		if end-i >= 2 {
-			item, i = fmt.Sprint(item, " to ", numbers[end]), end
+			item = fmt.Sprint(item, " to ", numbers[end])
+			i = end
 		}
 		items = append(items, item)
 	}

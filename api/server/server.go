@@ -184,9 +184,12 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 		return explainListenError(err)
 	}
 
-	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
-	cfg.Node.ReadBudgets, cfg.Node.RequestOf = readbudget.Source{Resources: s.Resources}, requestOf
-	cfg.Node.SourceOf, cfg.Node.Memory = newSourceHash(), s.Resources.Memory
+	cfg.Node.HTTPAddr = s.Addr().String()
+	cfg.Node.Log = cfg.Log
+	cfg.Node.ReadBudgets = readbudget.Source{Resources: s.Resources}
+	cfg.Node.RequestOf = requestOf
+	cfg.Node.SourceOf = newSourceHash()
+	cfg.Node.Memory = s.Resources.Memory
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err
 	}

@@ -266,7 +266,8 @@ func (c *Config) resolveStores() (err error) {
 	c.Node.Archive = c.BackupStore.archive(c.Backups)
 	bucket, err := c.Bucket.Open()
 	if bucket != nil {
-		c.Objects, c.NewObjects = assets.Bucket{Client: bucket}, c.Bucket.Store == "s3"
+		c.Objects = assets.Bucket{Client: bucket}
+		c.NewObjects = c.Bucket.Store == "s3"
 	}
 	return err
 }

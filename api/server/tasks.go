@@ -42,7 +42,8 @@ func (s *Server) showTasks(c *route.Call) (*wire.Response, error) {
 func tasksOf(list node.TaskList) clusterTasks {
 	views := make([]taskView, 0, len(list.Tasks))
 	for i := range list.Tasks {
-		p, t := list.Tasks[i].Partition, &list.Tasks[i].Task
+		p := list.Tasks[i].Partition
+		t := &list.Tasks[i].Task
 		views = append(views, taskView{
 			ID: taskID(p, t.ID), Kind: t.Kind, State: t.State.String(), Partition: uint32(p), Application: uint32(t.App),
 			Priority: int(t.Priority), Created: t.Created, NotBefore: t.NotBefore, Steps: t.Step, Attempts: t.Attempts,

@@ -96,7 +96,8 @@ func rejectUnknownInput(root *cobra.Command) {
 				return nil
 			}
 		case !c.Runnable():
-			c.Args, c.RunE = cobra.ArbitraryArgs, client.RequireSubcommand
+			c.Args = cobra.ArbitraryArgs
+			c.RunE = client.RequireSubcommand
 		}
 	}
 	root.RunE = func(c *cobra.Command, args []string) error {

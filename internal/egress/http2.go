@@ -73,7 +73,8 @@ type errorClass struct {
 // errors only by their message. Unrecognized errors are not retried.
 func classifyError(err error) errorClass {
 	var stream http2.StreamError
-	isStream, text := errors.As(err, &stream), err.Error()
+	isStream := errors.As(err, &stream)
+	text := err.Error()
 	switch {
 	case isStream && stream.Code == http2.ErrCodeRefusedStream:
 		return errorClass{retryable: true, streamOnly: true}

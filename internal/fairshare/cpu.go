@@ -122,7 +122,8 @@ func (b *ResourceBudget) shouldYield() bool {
 // then waits for one again, and returns [ErrNoCPU] if ctx is canceled first.
 func (b *ResourceBudget) Pause(ctx context.Context, f func()) error {
 	b.cpu.Lock()
-	hadSlot, depth := b.releaseSlot(), b.cpu.depth
+	hadSlot := b.releaseSlot()
+	depth := b.cpu.depth
 	b.cpu.depth = 0 // A computation in f must release its slot when it ends.
 	b.cpu.Unlock()
 	func() {

@@ -99,7 +99,8 @@ func (l *Locks[K]) enqueue(t *Ticket[K]) {
 			lock = &keyLock[K]{last: map[Client]int{}}
 			l.mu.locks[key] = lock
 		}
-		current, t.round = max(current, lock.round), max(t.round, lock.round+1, lock.last[t.client]+1)
+		current = max(current, lock.round)
+		t.round = max(t.round, lock.round+1, lock.last[t.client]+1)
 	}
 	l.count.Store(int64(len(l.mu.locks)))
 	if t.sequence == 0 {
@@ -131,7 +132,8 @@ func (l *Locks[K]) grantIfFirst(t *Ticket[K]) {
 	for _, key := range t.keys {
 		lock := l.mu.locks[key]
 		lock.dequeue(t)
-		lock.owner, lock.round = t, max(lock.round, t.round)
+		lock.owner = t
+		lock.round = max(lock.round, t.round)
 	}
 	close(t.granted)
 }

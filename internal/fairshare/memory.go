@@ -137,7 +137,8 @@ func (b *ResourceBudget) Idle() {
 	}
 	p, _ := b.lock()
 	defer p.mu.Unlock()
-	t, held := b.client.tenant(), p.usage.heldBy(b.client)
+	t := b.client.tenant()
+	held := p.usage.heldBy(b.client)
 	fitsAlone := held*(growShare.client+growShare.origin+growShare.group) <= 8*(p.size-held)
 	if p.finishers[t].budget == b && fitsAlone && p.fits(b.client, p.size/16, finishShare, false) {
 		delete(p.finishers, t)
@@ -158,7 +159,8 @@ func (p *Pool) resize(b *ResourceBudget, n int64) {
 }
 
 func (p *Pool) enqueue(c *claim) {
-	c.queued, c.done = time.Now(), make(chan bool, 1)
+	c.queued = time.Now()
+	c.done = make(chan bool, 1)
 	i := sort.Search(len(p.claims), func(i int) bool {
 		other := p.claims[i]
 		if other.isNew != c.isNew {

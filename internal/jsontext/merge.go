@@ -48,7 +48,8 @@ func (m *Merger) MergeSpellings(stored, patch []byte, required []string, respell
 		return nil, err
 	}
 	merged := BuildObject(make([]byte, 0, len(stored)+len(patch)))
-	o, left := NewObject(stored), len(patch)+maxRepeated
+	o := NewObject(stored)
+	left := len(patch) + maxRepeated
 	for p, ok := o.Next(); ok; p, ok = o.Next() {
 		if c := m.find(p); c != nil {
 			c.done = true

@@ -227,7 +227,8 @@ func (c *contents) measure(ctx context.Context, s *span) error {
 		}
 		next = max(next, r.Last+1)
 	}
-	s.until, s.open = later(s.base.Time, h.end.Time), h == last
+	s.until = later(s.base.Time, h.end.Time)
+	s.open = h == last
 	for i := 1; i < len(c.histories); i++ {
 		if head(c.histories[:i]) != h {
 			continue

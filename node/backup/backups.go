@@ -88,7 +88,8 @@ func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context
 	if err = errors.Join(err, from.Close()); err != nil {
 		return nil, fmt.Errorf("back up to %s: %w", b.Name, err)
 	}
-	b.Finished, index.Bytes = time.Now().UnixMilli(), b.Bytes
+	b.Finished = time.Now().UnixMilli()
+	index.Bytes = b.Bytes
 	if err := putJSON(ctx, s.Store, indexName(b.Name), &index); err != nil {
 		return b, errors.Join(headsErr, err)
 	}

@@ -164,7 +164,8 @@ func (p *Plan) findStop(ctx context.Context, first stop) (stop, error) {
 			}
 			isAfter = false
 		case !isAfter:
-			current, isAfter = stop{index: e.Index, previous: previous, time: t, earliest: t}, true
+			current = stop{index: e.Index, previous: previous, time: t, earliest: t}
+			isAfter = true
 		case t.Before(current.earliest):
 			current.earliest = t
 		}

@@ -117,7 +117,8 @@ func (d Dir) writeFrom(name string, r io.Reader) error {
 // missing, the store has been emptied or is not mounted, and the segment would be useless.
 func (d Dir) Put(ctx context.Context, name string, data []byte) error {
 	return runIO(ctx, func() error {
-		dir, base := filepath.Dir(d.path(name)), path.Base(name)
+		dir := filepath.Dir(d.path(name))
+		base := path.Base(name)
 		if !strings.HasSuffix(name, segmentSuffix) {
 			if err := makeDir(dir); err != nil {
 				return err

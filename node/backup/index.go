@@ -130,7 +130,8 @@ func (l Log) histories(ctx context.Context) ([]history, error) {
 		var h history
 		h.Timeline, err = l.timeline(ctx, name)
 		if fault.Is(err, fault.Corrupt) {
-			h.Timeline, h.malformed = Timeline{Name: name}, err
+			h.Timeline = Timeline{Name: name}
+			h.malformed = err
 		}
 		incomplete := isUnreadable(err)
 		if err != nil && !incomplete {

@@ -260,7 +260,8 @@ func (l Log) readSegments(ctx context.Context, timeline string, ranges []Segment
 		var pending []chan segmentResult
 		for i := range ranges {
 			for len(pending) < min(readAhead, len(ranges)-i) {
-				r, result := ranges[i+len(pending)], make(chan segmentResult, 1)
+				r := ranges[i+len(pending)]
+				result := make(chan segmentResult, 1)
 				pending = append(pending, result)
 				wg.Go(func() {
 					s, err := l.ReadSegment(ctx, timeline, r)

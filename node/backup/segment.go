@@ -161,7 +161,8 @@ func decodeSegment(cluster entity.ID, p entity.Partition, file []byte) (*Segment
 		return corrupt("file belongs to another cluster or partition")
 	}
 	s := &Segment{Protocol: binary.BigEndian.Uint32(file[28:]), Previous: Hash(file[44:segmentHeaderSize])}
-	first, count := binary.BigEndian.Uint64(file[32:]), binary.BigEndian.Uint32(file[40:])
+	first := binary.BigEndian.Uint64(file[32:])
+	count := binary.BigEndian.Uint32(file[40:])
 	z, err := decompressor()
 	if err != nil {
 		return nil, err
@@ -201,6 +202,7 @@ func cutEntry(b []byte) (e *raft.Log, rest []byte) {
 	if end > uint64(len(b)) {
 		return nil, nil
 	}
-	e.Extensions, e.Data = b[:split:split], b[split:end:end]
+	e.Extensions = b[:split:split]
+	e.Data = b[split:end:end]
 	return e, b[end:]
 }

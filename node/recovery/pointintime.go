@@ -333,7 +333,8 @@ func (s *Scratch) search(ctx context.Context, app Application, in copySearch) (e
 	if err = errors.Join(err, readErr, view.Close()); err != nil {
 		return 0, err
 	}
-	route, move := cmp.Or(l.Routes[app.Number], tables.Route{Partition: app.Partition}), l.Moves[app.Number]
+	route := cmp.Or(l.Routes[app.Number], tables.Route{Partition: app.Partition})
+	move := l.Moves[app.Number]
 	order := []entity.Partition{route.Partition, move.To, move.From}
 	for p := range max(in.partitions, entity.Partition(cluster.Partitions)) {
 		order = append(order, p+1)

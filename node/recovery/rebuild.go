@@ -144,7 +144,8 @@ func Activations(store *storage.Store, p entity.Partition) (list []entity.Activa
 		}
 		a := entity.Activation{App: app, To: p, Attempt: r.Activated}
 		if r.Attempt == r.Activated {
-			a.Sequence, a.Index = r.Sequence, r.Index+r.Offset
+			a.Sequence = r.Sequence
+			a.Index = r.Index + r.Offset
 		}
 		list = append(list, a)
 	}), view.Close())

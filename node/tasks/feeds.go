@@ -145,7 +145,8 @@ func followOutbox(_ context.Context, job *Job) (s Step, err error) {
 	defer func() { err = errors.Join(err, it.Close()) }()
 	from := keys.AppendListed(nil, view.Partition(), job.Task.App, o.Followed, keys.Outbox, o.After.Published, o.After.Seq)
 	var list []entity.ActivityRef
-	scanned, limit := 0, job.BatchSize(fanOutEntries)
+	scanned := 0
+	limit := job.BatchSize(fanOutEntries)
 	for ok := it.SeekGE(append(from, 0)); ok && scanned < limit; ok = it.Next() {
 		_, _, published, seq, valid := keys.DecodeListed(it.Key())
 		if !valid {

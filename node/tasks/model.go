@@ -25,7 +25,8 @@ func dropCollection(ctx context.Context, job *Job, view *storage.View, c *storag
 	}
 	s = job.Keep()
 	s.Done += uint64(len(found.seqs))
-	s.Body, s.Effect = entity.AppendWalk(nil, w), command.ClearStep{Collection: w.Collection, Seqs: found.seqs}
+	s.Body = entity.AppendWalk(nil, w)
+	s.Effect = command.ClearStep{Collection: w.Collection, Seqs: found.seqs}
 	return s, nil
 }
 
@@ -69,7 +70,8 @@ func cascade(ctx context.Context, job *Job) (s Step, err error) {
 			return Step{}, err
 		}
 		if ok {
-			op.Parts, s.Done = append(op.Parts, part), s.Done+uint64(len(part.Seqs))
+			op.Parts = append(op.Parts, part)
+			s.Done = s.Done + uint64(len(part.Seqs))
 		}
 	}
 	s.Body = entries[len(entries)-1].key

@@ -135,7 +135,8 @@ func (r Resealer) advance(ctx context.Context, job *Job, state *resealState) (St
 	case !pass.InTasks:
 		pass.InTasks = true
 	default:
-		state.Complete, state.Error = !pass.FoundOld, pass.Error
+		state.Complete = !pass.FoundOld
+		state.Error = pass.Error
 		state.Pass = resealPass{}
 		step.NotBefore = job.Now.Add(resealPollInterval)
 		if state.Error != "" {
@@ -223,7 +224,8 @@ func (b *resealBatch) visitRecord(app entity.AppID, k, value []byte) error {
 		b.recordError(app, fmt.Sprintf("record %q", name), err)
 	} else if changed {
 		change := command.RecordChange{Name: name, Expect: record.Revision, Record: &record}
-		record.Revision, record.Sealed = entity.NewID(), after
+		record.Revision = entity.NewID()
+		record.Sealed = after
 		b.add(app, command.ChangeRecords{Changes: []command.RecordChange{change}})
 	}
 	return nil

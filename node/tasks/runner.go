@@ -219,7 +219,8 @@ func (r *Runner) refreshPartitions(ctx context.Context, all bool) {
 	r.mu.Lock()
 	woken := r.mu.woken
 	wokenTasks := r.mu.wokenTasks
-	r.mu.woken, r.mu.wokenTasks = map[entity.Partition]bool{}, map[taskKey]bool{}
+	r.mu.woken = map[entity.Partition]bool{}
+	r.mu.wokenTasks = map[taskKey]bool{}
 	r.mu.Unlock()
 	checkSchedules := r.checkSchedules.Swap(false)
 	led := map[entity.Partition]bool{}
@@ -419,7 +420,8 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 			delete(l.postponed, app)
 		}
 	}
-	paused, jumpedTo := r.cfg.Paused(), r.cfg.ClockJump()
+	paused := r.cfg.Paused()
+	jumpedTo := r.cfg.ClockJump()
 	for again := true; again && r.usableWorkers() > 0; {
 		again = false
 		overShare := false // whether an organization was skipped because it has reached its worker limit

@@ -72,7 +72,8 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 		return true // Leadership loss, cancellation and shutdown do not count as task failures.
 	}
 	if errors.Is(err, command.ErrMoved) {
-		s, err = Step{Idle: true, NotBefore: time.Now().Add(movePollInterval)}, nil
+		s = Step{Idle: true, NotBefore: time.Now().Add(movePollInterval)}
+		err = nil
 	}
 	if err == nil && s.Idle {
 		*idle = s.NotBefore

@@ -63,10 +63,12 @@ func (b *TokenSource) Get(ctx context.Context) (string, Result) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if failed.Outcome != Sent {
-		b.mu.failedAt, b.mu.failed = b.now(), failed
+		b.mu.failedAt = b.now()
+		b.mu.failed = failed
 		return "", failed
 	}
-	b.mu.grant, b.mu.failedAt = grant, time.Time{}
+	b.mu.grant = grant
+	b.mu.failedAt = time.Time{}
 	return grant.Token, Result{}
 }
 

@@ -231,7 +231,8 @@ var topicSuffixes = map[string]string{
 }
 
 func (a *APNs) validateTopic(r *http.Request) (int, string) {
-	topic, kind := r.Header.Get("apns-topic"), r.Header.Get("apns-push-type")
+	topic := r.Header.Get("apns-topic")
+	kind := r.Header.Get("apns-push-type")
 	suffix, known := topicSuffixes[kind]
 	a.keys.Lock()
 	allowed := a.keys.topics

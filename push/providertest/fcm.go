@@ -42,7 +42,8 @@ const OAuth = "oauth"
 func NewFCM(t testing.TB) *FCM {
 	t.Helper()
 	f := &FCM{}
-	f.accounts.byEmail, f.accounts.granted = map[string]fcmAccount{}, map[string]string{}
+	f.accounts.byEmail = map[string]fcmAccount{}
+	f.accounts.granted = map[string]string{}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /token", f.token)
 	mux.HandleFunc("POST /v1/projects/{project}/{verb}", f.send)

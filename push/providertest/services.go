@@ -32,7 +32,8 @@ func (s *Services) Config() provider.Config {
 	cfg := provider.DefaultConfig()
 	cfg.APNSProduction, cfg.APNSDevelopment = s.APNs.URL(), s.APNs.URL()
 	cfg.FCM, cfg.FCMToken = s.FCM.URL(), s.FCM.TokenURL()
-	cfg.WNSToken, cfg.WNSHosts = s.WNS.TokenURL(), []string{"127.0.0.1"}
+	cfg.WNSToken = s.WNS.TokenURL()
+	cfg.WNSHosts = []string{"127.0.0.1"}
 	cfg.AllowPrivate = true
 	cfg.RootCAs = s.APNs.RootCAs()
 	return cfg

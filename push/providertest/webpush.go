@@ -47,7 +47,8 @@ type browser struct {
 func NewWebPush(t testing.TB) *WebPush {
 	t.Helper()
 	s := &WebPush{}
-	s.browsers.byDevice, s.browsers.tokens = map[string]browser{}, map[string]bool{}
+	s.browsers.byDevice = map[string]browser{}
+	s.browsers.tokens = map[string]bool{}
 	s.start(t, http.HandlerFunc(s.serve), nil)
 	return s
 }
@@ -197,7 +198,8 @@ func decrypt(b browser, body []byte) ([]byte, error) {
 	if len(body) < 21+idLength || len(body)-21-idLength > int(size) {
 		return nil, fmt.Errorf("message length %d is inconsistent with record size %d", len(body), size)
 	}
-	sender, record := body[21:21+idLength], body[21+idLength:]
+	sender := body[21 : 21+idLength]
+	record := body[21+idLength:]
 	public, err := ecdh.P256().NewPublicKey(sender)
 	if err != nil {
 		return nil, err

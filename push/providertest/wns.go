@@ -33,7 +33,8 @@ type WNS struct {
 func NewWNS(t testing.TB) *WNS {
 	t.Helper()
 	s := &WNS{}
-	s.clients.secrets, s.clients.granted = map[string]string{}, map[string]bool{}
+	s.clients.secrets = map[string]string{}
+	s.clients.granted = map[string]bool{}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /accesstoken.srf", s.token)
 	mux.HandleFunc("POST /channel/{device}", s.send)

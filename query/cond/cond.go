@@ -135,7 +135,8 @@ func (b *Builder) addComparison(n ql.Node, leaf int32) {
 		if IsSystem(n.Property) {
 			b.condition.nodes[leaf].base = 1
 		} else if w := b.testsFor(n.Property, n.Stored); w != nil {
-			w.present, b.condition.selection.Below = append(w.present, leaf), true
+			w.present = append(w.present, leaf)
+			b.condition.selection.Below = true
 		}
 	case *ql.Search:
 		b.addSearch(n, leaf)

@@ -55,7 +55,8 @@ func (m *Matcher) word(w *propertyTests, word string) {
 // argument is true, it also tests each sequence of letters in a script that is written without
 // spaces, such as Thai; see [index.Parts].
 func (m *Matcher) segments(w *propertyTests, s string, runs bool) {
-	run, start := index.Part{Graphemes: m.words[:0]}, 0
+	run := index.Part{Graphemes: m.words[:0]}
+	start := 0
 	for seg := range index.Segments(s) {
 		if !m.Pace(1 + (seg.End-seg.Start)/8) {
 			break

@@ -95,7 +95,8 @@ func checkTest(place Place, n ql.Node, s *entity.Settings, types PropertyTypes) 
 			return illegal("condition of %s must not have variables; send their values instead", place.name)
 		}
 	}
-	property, operand := pathOf(n), entity.StringClass
+	property := pathOf(n)
+	operand := entity.StringClass
 	switch n := n.(type) {
 	case *ql.Compare:
 		operand = n.Value.Class

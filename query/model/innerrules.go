@@ -70,7 +70,8 @@ type RuleUses struct {
 // Add records the rule at the given position of the named collection.
 func (u *RuleUses) Add(collection string, which int, r *rule.Rule) {
 	if u.Required == nil {
-		u.Required, u.Lookups = map[string][]string{}, map[string][][]string{}
+		u.Required = map[string][]string{}
+		u.Lookups = map[string][][]string{}
 	}
 	if r.UsesCallerProperties() && u.Required[users] == nil {
 		u.Required[users] = nil // The rule depends on the protection of these properties.

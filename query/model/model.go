@@ -342,7 +342,8 @@ func equalDecoded(a, b any) bool {
 // callback receives each member and its case-folded name. If all members are kept, filter returns
 // object itself.
 func filter(meter *work.Meter, object []byte, keep func(m jsontext.Member, name string) (bool, error)) ([]byte, error) {
-	kept, removed := jsontext.BuildObject(make([]byte, 0, len(object)+1)), false
+	kept := jsontext.BuildObject(make([]byte, 0, len(object)+1))
+	removed := false
 	for m := range jsontext.Members(object) {
 		if !meter.Charge(memberCost(m)) {
 			return nil, work.ErrExceeded

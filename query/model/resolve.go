@@ -287,7 +287,8 @@ func (r *resolver) resolveAll(list []ql.Node, s *entity.Settings, join func([]ql
 // meaning is unchanged, because a single reference has at most one target. Paths through a list are
 // merged only under "or", because different targets can satisfy the operands of "and".
 func mergePaths(list []ql.Node, s *entity.Settings, join func([]ql.Node) ql.Node) (merged []ql.Node) {
-	groups, first := map[string][]ql.Node{}, map[string]int{}
+	groups := map[string][]ql.Node{}
+	first := map[string]int{}
 	_, isAnd := join(list).(*ql.And)
 	for _, n := range list {
 		reference := requiredReference(n, s)

@@ -117,7 +117,8 @@ func (w *schemaWalker) expand(n *pathNode) {
 	// A node that already has children is part of a name with dots, which key does not describe.
 	if len(naming) > 0 && n.parent != nil && n.children == nil {
 		if twin := w.expanded[key]; twin != nil {
-			n.shared, w.paths.Depth = twin.shared, max(w.paths.Depth, jsontext.MaxDepth)
+			n.shared = twin.shared
+			w.paths.Depth = max(w.paths.Depth, jsontext.MaxDepth)
 			return
 		}
 		w.expanded[key] = n

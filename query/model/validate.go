@@ -404,7 +404,8 @@ func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.S
 	if err != nil {
 		return err
 	}
-	mentioned, required := foldAll(outline.Mentioned), foldAll(outline.Required)
+	mentioned := foldAll(outline.Mentioned)
+	required := foldAll(outline.Required)
 	if err := m.rejectHidden(mentioned); err != nil {
 		return err
 	}

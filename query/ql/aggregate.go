@@ -303,12 +303,14 @@ func (a *Aggregate) appendClauses(dst []byte) []byte {
 	separator := " group by "
 	for _, o := range a.Outputs {
 		if o.Func.Groups() {
-			dst, separator = appendName(append(dst, separator...), o.Name), ", "
+			dst = appendName(append(dst, separator...), o.Name)
+			separator = ", "
 		}
 	}
 	separator = " order by "
 	for _, key := range a.Order {
-		dst, separator = appendName(append(dst, separator...), a.Outputs[key.Output].Name), ", "
+		dst = appendName(append(dst, separator...), a.Outputs[key.Output].Name)
+		separator = ", "
 		if key.Desc {
 			dst = append(dst, " desc"...)
 		}

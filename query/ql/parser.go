@@ -38,7 +38,8 @@ func (q *Query) AddFilter(text string) error {
 	if err != nil {
 		return err
 	}
-	q.Exact, q.IndexedOnly = filter.Exact, q.IndexedOnly && filter.IndexedOnly
+	q.Exact = filter.Exact
+	q.IndexedOnly = q.IndexedOnly && filter.IndexedOnly
 	q.Misleading = cmp.Or(q.Misleading, filter.Misleading)
 	return q.Restrict(filter.Where)
 }

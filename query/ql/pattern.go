@@ -150,7 +150,8 @@ func findParallel(part, s string, pacer Pacer) int {
 	}
 	// Bit i of state is set if the last i+1 characters read from s match the first i+1 characters
 	// of the pattern.
-	state, last := make([]uint64, words), uint64(1)<<((len(runes)-1)%64)
+	state := make([]uint64, words)
+	last := uint64(1) << ((len(runes) - 1) % 64)
 	const stride = 256 // number of characters to scan between calls to pacer.Pace
 	if pacer != nil && !pacer.Pace(len(runes)+len(masks)*words/8) {
 		return -1

@@ -80,7 +80,8 @@ func (l *lexer) scan() token {
 	if gap == len(l.rest) {
 		return token{kind: tokEnd, at: l.at}
 	}
-	at, text := l.at.after(l.rest[:gap]), l.rest[gap:]
+	at := l.at.after(l.rest[:gap])
+	text := l.rest[gap:]
 	k, n := firstToken(text)
 	l.at, l.rest = at.after(text[:n]), text[n:]
 	return token{kind: k, text: text[:n], at: at}

@@ -68,9 +68,11 @@ func (r *Rule) count(n ql.Node) {
 		r.extended = true
 	case *ql.Caller:
 		r.comparisons++
-		r.variables, r.extended = append(r.variables, n), r.extended || n.Variable > ql.Groups
+		r.variables = append(r.variables, n)
+		r.extended = r.extended || n.Variable > ql.Groups
 	case *ql.Attribute:
-		r.variables, r.extended = append(r.variables, n), true
+		r.variables = append(r.variables, n)
+		r.extended = true
 	case *ql.Member:
 		r.variables = append(r.variables, n)
 	case *ql.Subquery:

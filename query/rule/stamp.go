@@ -121,7 +121,8 @@ func (s *Stamp) Apply(object []byte, c *Caller) ([]byte, error) {
 func (s *Stamp) ValidateUpdate(stored, written []byte) error {
 	for i := range s.properties {
 		p := &s.properties[i]
-		before, after := valuesOf(stored, p.folded), valuesOf(written, p.folded)
+		before := valuesOf(stored, p.folded)
+		after := valuesOf(written, p.folded)
 		if len(before) != len(after) {
 			return p.immutableError()
 		}
@@ -179,7 +180,8 @@ func EqualValues(a, b []byte) bool {
 			// are unequal and need not be decoded.
 			return false
 		}
-		one, other := jsontext.Unquote(a), jsontext.Unquote(b)
+		one := jsontext.Unquote(a)
+		other := jsontext.Unquote(b)
 		id, isID := entity.ParseID(one)
 		otherID, otherIs := entity.ParseID(other)
 		return one == other || isID && otherIs && id == otherID

@@ -91,7 +91,8 @@ func (t *transition) apply() error {
 		n.Anonymous = t.Anonymous
 		n.SelfNamed = !t.assignsAddresses()
 		n.Activated = true
-		n.Assigned, n.Proven = !n.SelfNamed, t.Address != ""
+		n.Assigned = !n.SelfNamed
+		n.Proven = t.Address != ""
 		n.Confirmed = n.Proven || t.Evidence.Has(Issuer) && n.Address != ""
 	case Edit:
 		t.edit()
@@ -179,7 +180,8 @@ func evidenceIsCurrent(t *transition) error {
 // proofBindsMailbox lets an address become proven only if one request shows both the mailbox and a
 // credential, or if an administrator declares it. Only such an address can admit a provider.
 func proofBindsMailbox(t *transition) error {
-	mailbox, ok := t.Evidence.Has(Mailbox), true
+	mailbox := t.Evidence.Has(Mailbox)
+	ok := true
 	switch t.Kind {
 	case SignUp, Edit:
 		if t.Address != "" && t.next.Address == "" {
@@ -247,13 +249,15 @@ func onlyProofReserves(t *transition) error {
 			n.Username = t.Profile.Username
 		}
 		if Same(n.Email, t.Address) { // In an inactive account, Confirmed can express a suspension.
-			n.Email, n.Confirmed = "", n.Confirmed && !n.Activated
+			n.Email = ""
+			n.Confirmed = n.Confirmed && !n.Activated
 		}
 		if Same(n.Address, t.Address) {
 			n.Address = ""
 		}
 		if t.changesEmail() && !n.AddressTaken { // Cancel the pending change, if there is one.
-			n.Email, n.Confirmed = n.Address, n.Confirmed || n.Activated && n.Proven
+			n.Email = n.Address
+			n.Confirmed = n.Confirmed || n.Activated && n.Proven
 		}
 	default:
 	}
@@ -377,7 +381,8 @@ func signUpFollowsPolicy(t *transition) error {
 		return nil
 	}
 	p, n := t.policy, &t.next
-	unconfirmed, unapproved := p.Confirm && !n.Confirmed, p.Approve && (p.Confirm || !p.LegacyApproval)
+	unconfirmed := p.Confirm && !n.Confirmed
+	unapproved := p.Approve && (p.Confirm || !p.LegacyApproval)
 	n.Activated = !unconfirmed && !unapproved
 	if t.old.Anonymous && !n.Activated {
 		t.revoke(Sessions) // Their requests in flight would otherwise count as those of a full user.

@@ -118,7 +118,8 @@ func (o ReindexStep) only(from, to int) Op           { o.Seqs = o.Seqs[from:to];
 func (o ClearStep) only(from, to int) Op             { o.Seqs = o.Seqs[from:to]; return o }
 
 func (o CreateEvents) only(from, to int) Op {
-	o.Create.Items, o.Deltas = o.Create.Items[from:to], o.Deltas[from:to]
+	o.Create.Items = o.Create.Items[from:to]
+	o.Deltas = o.Deltas[from:to]
 	return o
 }
 
@@ -203,7 +204,8 @@ func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, err
 		if last < 1 {
 			return Outcome{}, fault.New(fault.Uncaught, "command of kind %d made no progress", cmd.Kind())
 		}
-		all.Entities, all.Handled = append(all.Entities, out.Entities...), all.Handled+out.Handled
+		all.Entities = append(all.Entities, out.Entities...)
+		all.Handled = all.Handled + out.Handled
 		for _, e := range out.Errors {
 			e.Index += done
 			all.Errors = append(all.Errors, e)

@@ -76,14 +76,16 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	if cmd.By.SubjectToRules {
 		first |= subjectToRulesBit
 	}
-	next, versioned := first, cmd.Protocol >= firstEncodedProtocol
+	next := first
+	versioned := cmd.Protocol >= firstEncodedProtocol
 	if cmd.Budget != 0 || versioned {
 		next = byte(KindMetered)
 	}
 	c.Byte(&next)
 	if Kind(next) == KindMetered {
 		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
-		strict, session := cmd.Strict && versioned, cmd.Session != [32]byte{} && versioned
+		strict := cmd.Strict && versioned
+		session := cmd.Session != [32]byte{} && versioned
 		source := cmd.Source != 0 && versioned
 		actor := cmd.OnBehalfOf.Kind != 0 && versioned
 		hideOrphans := cmd.HideOrphans && cmd.Protocol >= 14
@@ -120,7 +122,8 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		first = next
 	}
 	if c.Reading() {
-		kind, cmd.By.SubjectToRules = Kind(first&^subjectToRulesBit), first&subjectToRulesBit != 0
+		kind = Kind(first &^ subjectToRulesBit)
+		cmd.By.SubjectToRules = first&subjectToRulesBit != 0
 	}
 	if Kind(first&^subjectToRulesBit) == extendedKind {
 		c.Byte((*byte)(&kind))

@@ -33,7 +33,8 @@ const maxRecordedResult = 1 << 10
 func (r *Record) Reduce() (d entity.Details) {
 	o := &r.Outcome
 	if o.Function != nil && len(o.Function.JSON) > maxRecordedResult {
-		d.Result, o.Function = o.Function.JSON, &FunctionResult{}
+		d.Result = o.Function.JSON
+		o.Function = &FunctionResult{}
 	}
 	o.Errors = slices.Clone(o.Errors)
 	for i := range o.Errors {

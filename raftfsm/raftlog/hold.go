@@ -120,7 +120,8 @@ func (s *Store) TrimHeld() (size uint64, err error) {
 				h.spans = append(h.spans, span{})
 			}
 			sp := &h.spans[len(h.spans)-1]
-			sp.last, sp.bytes = index, sp.bytes+uint64(len(data))
+			sp.last = index
+			sp.bytes = sp.bytes + uint64(len(data))
 			return nil
 		})
 	}

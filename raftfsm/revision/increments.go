@@ -43,7 +43,8 @@ func (w *Writer) Sums(object []byte, add []command.Addend, found bool) (sums []s
 		a := &add[i]
 		path, top := []string{a.Property}, 2*i
 		if stored[top] == nil {
-			path, top = strings.Split(a.Property, "."), top+1
+			path = strings.Split(a.Property, ".")
+			top = top + 1
 		}
 		path = append(path, a.Nested...)
 		if len(path) > command.MaxAddendDepth {
@@ -115,7 +116,8 @@ func (w *Writer) increment(value []byte, path []string, a *command.Addend) (upda
 		return nil, "", err
 	}
 	// A nested object can have names that differ only in case, so prefer the exact spelling.
-	members, folded := slices.Collect(jsontext.Members(value)), casefold.String(path[0])
+	members := slices.Collect(jsontext.Members(value))
+	folded := casefold.String(path[0])
 	at := slices.IndexFunc(members, func(o jsontext.Member) bool { return o.IsExactly(path[0]) })
 	if at < 0 {
 		at = slices.IndexFunc(members, func(o jsontext.Member) bool { return o.Is(folded) })
@@ -163,7 +165,8 @@ func (w *Writer) WithSums(change command.UpdateEntity, sums []byte, found bool) 
 	into := &change.Patch
 	if !found {
 		created := *change.Create
-		change.Create, into = &created, &created.JSON
+		change.Create = &created
+		into = &created.JSON
 	}
 	if len(*into) == 0 {
 		*into = []byte("{}")

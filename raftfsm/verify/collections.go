@@ -84,7 +84,8 @@ func (c *checker) storageStats(app entity.AppID, stored entity.StorageID) (*coll
 		return nil, err
 	}
 	n.properties = list
-	n.named, n.positions = make(map[string]*storage.Property, len(list)), make(map[entity.PropertyID]int, len(list))
+	n.named = make(map[string]*storage.Property, len(list))
+	n.positions = make(map[entity.PropertyID]int, len(list))
 	for i := range list {
 		p := &list[i]
 		n.named[p.Name], n.positions[p.ID] = p, i

@@ -131,5 +131,6 @@ func (c *checker) endSeries() {
 			}
 		}
 	}
-	n.open, n.sums = false, [entity.Resolutions]int64{}
+	n.open = false
+	n.sums = [entity.Resolutions]int64{}
 }

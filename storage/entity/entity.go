@@ -142,7 +142,8 @@ func nibble(c byte) (byte, bool) {
 // AppendText appends the 36-byte lowercase string form of id to dst.
 func (id ID) AppendText(dst []byte) []byte {
 	order := binary.BigEndian
-	second, third := hexOf(id[4:]), hexOf(id[8:])
+	second := hexOf(id[4:])
+	third := hexOf(id[8:])
 	dst = append(order.AppendUint64(dst, hexOf(id[:])), '-')
 	dst = append(order.AppendUint32(dst, uint32(second>>32)), '-')
 	dst = append(order.AppendUint32(dst, uint32(second)), '-')

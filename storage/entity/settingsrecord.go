@@ -24,8 +24,10 @@ import (
 //     that flag and the list of paths.
 func (s *Settings) Fields(c *record.Codec) {
 	c.Version(2)
-	hasRules, schema := s.HasRules(), s.Schema != ""
-	modeled, hasDependents := s.hasModelFields(), len(s.Dependents) > 0
+	hasRules := s.HasRules()
+	schema := s.Schema != ""
+	modeled := s.hasModelFields()
+	hasDependents := len(s.Dependents) > 0
 	hasPaths := slices.ContainsFunc(s.Dependents, func(d Dependent) bool { return d.Listed })
 	c.Flags(&s.Declared, &hasRules, &s.HasPartialEntities, &schema, &modeled, &hasDependents, &hasPaths)
 	c.Uvarint32(&s.Composites)

@@ -90,7 +90,8 @@ func (n Number) Int() (int64, bool) {
 
 // Fields encodes or decodes the number as the bits of Float (uvarint) followed by Rest (varint).
 func (n *Number) Fields(c *record.Codec) {
-	bits, rest := math.Float64bits(n.Float), int64(n.Rest)
+	bits := math.Float64bits(n.Float)
+	rest := int64(n.Rest)
 	c.Uvarint(&bits)
 	c.Varint(&rest)
 	n.Float, n.Rest = math.Float64frombits(bits), int16(rest)

@@ -223,7 +223,8 @@ func DecodeValue(form []byte) (v entity.Value, truncated, ok bool) {
 func AppendUniqueString(dst []byte, s string) []byte {
 	folded := casefold.String(strings.TrimSpace(s))
 	dst = append(dst, ClassString)
-	head, truncated := folded, len(folded) > maxString
+	head := folded
+	truncated := len(folded) > maxString
 	if truncated {
 		n := maxString
 		for n > maxString-utf8.UTFMax && !utf8.RuneStart(folded[n]) {

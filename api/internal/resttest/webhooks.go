@@ -85,7 +85,8 @@ func (r *Receiver) Handle(w http.ResponseWriter, req *http.Request) {
 		r.Errorf("%s: %v", body, err)
 	}
 	if m.Reset {
-		r.Rows, r.Resets = map[string]any{}, r.Resets+1
+		r.Rows = map[string]any{}
+		r.Resets = r.Resets + 1
 	}
 	for _, c := range m.Changes {
 		if c.Set != nil {
@@ -138,7 +139,8 @@ func StartForReceiver(t *testing.T, r *Receiver) *apitest.Rest {
 		r.Configure(cfg)
 		cfg.Node.Tasks.Workers = 1
 		// Use long timeouts so that a blocked receiver stalls delivery for the whole test.
-		cfg.Webhooks.Timeout, cfg.Node.Tasks.StepTimeout = time.Hour, time.Hour
+		cfg.Webhooks.Timeout = time.Hour
+		cfg.Node.Tasks.StepTimeout = time.Hour
 	}})
 	return &apitest.Rest{T: t, Server: s}
 }

@@ -122,7 +122,8 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request) {
 	case !isDevice || r.Method != http.MethodPost || r.ProtoMajor != 2:
 		status, reason = http.StatusNotFound, "BadPath"
 	case !s.verifyToken(r.Header.Get("Authorization")):
-		status, reason = http.StatusForbidden, "InvalidProviderToken"
+		status = http.StatusForbidden
+		reason = "InvalidProviderToken"
 	case r.Header.Get("apns-topic") != Topic:
 		status, reason = http.StatusBadRequest, "BadTopic"
 	case token == probeToken:

@@ -68,7 +68,8 @@ func (c *Caller) Call(ctx context.Context, method, path string, in any, key stri
 		if closeErr := c.Close(); closeErr != nil {
 			return closeErr
 		}
-		c.conn, c.node = nil, (c.node+1)%len(c.app.Nodes)
+		c.conn = nil
+		c.node = (c.node + 1) % len(c.app.Nodes)
 		if err := Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}

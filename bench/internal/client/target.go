@@ -113,7 +113,8 @@ func (t Target) CallWith(c *Conn, method, path string, in, out any, headers ...s
 			Description string `json:"error_description"`
 		}
 		if json.Unmarshal(resp, &envelope) == nil {
-			e.Code, e.Description = envelope.Error, envelope.Description
+			e.Code = envelope.Error
+			e.Description = envelope.Description
 		} else {
 			e.Description = fmt.Sprintf("%.120q", resp)
 		}

@@ -22,7 +22,8 @@ func cgroupParent(membership, controller string) (dir string, version int) {
 		}
 		// In version 2, a cgroup with processes cannot limit its children, so use siblings.
 		if controllers == "" {
-			dir, version = filepath.Join(cgroupRoot, filepath.Dir(own)), 2
+			dir = filepath.Join(cgroupRoot, filepath.Dir(own))
+			version = 2
 		}
 	}
 	return dir, version

@@ -102,7 +102,8 @@ func BusiestPartition(before, after [][]Replica) (partition int, known bool) {
 		}
 		return applied
 	}
-	old, maxGrowth := highest(before), uint64(0)
+	old := highest(before)
+	maxGrowth := uint64(0)
 	for p, applied := range highest(after) {
 		if p == 0 || applied <= old[p] {
 			continue

@@ -269,7 +269,8 @@ func (a *attack) sumOfTerms(ctx context.Context) (sum uint64, err error) {
 // returns one report row per operation. Latency is measured from each request's scheduled start
 // time.
 func measureVictim(ctx context.Context, user client.Application, duration time.Duration, phase string) ([]report.Row, error) {
-	rows, errs := make([]report.Row, len(victimOperations)), make([]error, len(victimOperations))
+	rows := make([]report.Row, len(victimOperations))
+	errs := make([]error, len(victimOperations))
 	var running sync.WaitGroup
 	for i, op := range victimOperations {
 		running.Go(func() {

@@ -208,7 +208,8 @@ func (j *attackJob) start(ctx context.Context) (wait func() []attackResult) {
 		results[p] = attackResult{Connections: max(plan.Connections, len(clients)), Outcomes: map[string]int{}}
 		a := &attacker{attackPlan: plan, result: &results[p], handshakes: make(chan struct{}, maxHandshakes)}
 		for i := range results[p].Connections {
-			id, node := clients[i%len(clients)], j.Nodes[(p+i)%len(j.Nodes)]
+			id := clients[i%len(clients)]
+			node := j.Nodes[(p+i)%len(j.Nodes)]
 			if plan.Concentrated {
 				id, node = clients[0], j.Nodes[0]
 			}

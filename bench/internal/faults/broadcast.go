@@ -85,7 +85,8 @@ func (w *broadcastWork) run(ctx context.Context) error {
 			return fmt.Errorf("sent count decreased from %d to %d", seen, n.Statistics.Sent)
 		}
 		if n.Statistics.Sent > seen {
-			updates, seen = updates+1, n.Statistics.Sent
+			updates = updates + 1
+			seen = n.Statistics.Sent
 		}
 		if n.Finished > 0 {
 			took := time.Since(startTime)
@@ -131,7 +132,8 @@ func (w *broadcastWork) verify(ctx context.Context) error {
 
 // verifyReceipts reads all receipts and checks that each device has exactly one.
 func (w *broadcastWork) verifyReceipts(ctx context.Context, q *client.Caller) error {
-	hasReceipt, cursor := make(map[string]bool, w.devices), ""
+	hasReceipt := make(map[string]bool, w.devices)
+	cursor := ""
 	for {
 		var page struct {
 			Entities []struct {

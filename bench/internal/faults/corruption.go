@@ -187,7 +187,8 @@ func (d *corruptionTest) randomCorruption() (corruption, error) {
 // identical copy.
 func (d *corruptionTest) runTrial(ctx context.Context, w corruption) (outcome, detail string, err error) {
 	b := *d.TestCluster
-	b.Scratch, b.Clusters = filepath.Join(d.Scratch, "trial"), 0
+	b.Scratch = filepath.Join(d.Scratch, "trial")
+	b.Clusters = 0
 	if b.Cluster, err = cluster.New(ctx, b.Config()); err != nil {
 		return "", "", err
 	}

@@ -128,7 +128,8 @@ func (g gapTable) writeMarkdown(out io.Writer, nodes int) {
 func (g gapTable) checkGoals(nodes int) error {
 	var err error
 	for _, f := range append([]plan.Fault{noFault()}, plan.Faults()...) {
-		goal, samples := gapGoal(f, nodes), g[f.Name]
+		goal := gapGoal(f, nodes)
+		samples := g[f.Name]
 		hasSamples := samples != nil && len(samples.all) > 0
 		if goal > 0 && hasSamples && slices.Max(samples.all) > goal {
 			err = errors.Join(err, fmt.Errorf("%s: no write was acknowledged for %s, which exceeds the goal of %s", f, slices.Max(samples.all), goal))

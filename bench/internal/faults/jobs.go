@@ -334,7 +334,8 @@ func compareExports(before, after []byte) error {
 	lines := func(b []byte) [][]byte {
 		return slices.DeleteFunc(bytes.Split(blobIDPattern.ReplaceAll(bytes.TrimSpace(b), nil), []byte{'\n'}), func(line []byte) bool { return bytes.Contains(line, []byte(`"probes"`)) })
 	}
-	oldLines, newLines := lines(before), lines(after)
+	oldLines := lines(before)
+	newLines := lines(after)
 	if len(oldLines) != len(newLines) {
 		return fmt.Errorf("original export has %d lines, but the new export has %d", len(oldLines), len(newLines))
 	}

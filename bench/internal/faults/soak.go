@@ -382,7 +382,8 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 		w.healed = recorder.Now()
 		w.from = w.injected
 		if partition != cluster.AnyPartition {
-			w.Fault, w.description = faultDuringMove(), w.description+" during a move"
+			w.Fault = faultDuringMove()
+			w.description = w.description + " during a move"
 		}
 		if injection.FromEnd {
 			w.from = w.healed
@@ -525,7 +526,8 @@ func (s *soaker) checkHistories(h *history.History, others []sideWorkload, numbe
 		v.TimedOut = append(v.TimedOut, more.TimedOut...)
 		err = errors.Join(err, wrong)
 	}
-	s.keys, s.undecidedKeys = s.keys+v.Keys, s.undecidedKeys+len(v.TimedOut)
+	s.keys = s.keys + v.Keys
+	s.undecidedKeys = s.undecidedKeys + len(v.TimedOut)
 	for _, key := range v.TimedOut {
 		fmt.Fprintf(s.Out, "  checker timed out on %s after %s\n", key, s.checkTimeout)
 	}

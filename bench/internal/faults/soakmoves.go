@@ -82,7 +82,8 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 	if err := errors.Join(viewErr, listErr, err); err != nil {
 		return 0, err
 	}
-	rng, count := rand.New(rand.NewPCG(seed, 1)), len(view.Partitions)-1
+	rng := rand.New(rand.NewPCG(seed, 1))
+	count := len(view.Partitions) - 1
 	var involved []int
 	for i, app := range slices.Backward(s.Apps) { // The first has the most workloads, so it is closest to the fault.
 		from := routes[qualifiedName(app)]
@@ -113,7 +114,8 @@ func (s *soaker) startMoves(ctx context.Context, seed uint64, odds int) (int, er
 		} else if err != nil {
 			return 0, err
 		}
-		involved, count = append(involved, from, from, to, 0), max(count, to)
+		involved = append(involved, from, from, to, 0)
+		count = max(count, to)
 	}
 	if len(involved) == 0 {
 		return cluster.AnyPartition, nil

@@ -134,7 +134,8 @@ func (s *survivalTest) startFakeAPNs() (err error) {
 		return err
 	}
 	s.Cleanups = append(s.Cleanups, s.apple.Close)
-	ca, config := filepath.Join(s.Scratch, "ca.pem"), filepath.Join(s.Scratch, "trellis.yaml")
+	ca := filepath.Join(s.Scratch, "ca.pem")
+	config := filepath.Join(s.Scratch, "trellis.yaml")
 	text := fmt.Sprintf("push-apns-production: %s\npush-ca-file: %s\n", s.apple.URL(), ca)
 	if err := errors.Join(os.WriteFile(ca, s.apple.CA(), 0o600), os.WriteFile(config, []byte(text), 0o600)); err != nil {
 		return fmt.Errorf("configure push service: %w", err)

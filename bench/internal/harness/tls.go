@@ -17,7 +17,8 @@ import (
 // TLSArguments creates a certificate that this process and its children trust, and returns the
 // server arguments that use it. It must be called before the first TLS connection.
 func (b *TestCluster) TLSArguments() ([]string, error) {
-	cert, key := filepath.Join(b.Scratch, "cert.pem"), filepath.Join(b.Scratch, "key.pem")
+	cert := filepath.Join(b.Scratch, "cert.pem")
+	key := filepath.Join(b.Scratch, "key.pem")
 	if err := errors.Join(writeCertificate(cert, key), os.Setenv("SSL_CERT_FILE", cert)); err != nil {
 		return nil, fmt.Errorf("create certificate: %w", err)
 	}

@@ -19,7 +19,8 @@ func RunTool(ctx context.Context, binary, password, addr string, args ...string)
 func ToolOutput(ctx context.Context, binary string, env []string, args ...string) ([]byte, error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
+	cmd.Env = append(os.Environ(), env...)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("trellis %s: %w: %.1500s", args[0], err, stderr.Bytes())

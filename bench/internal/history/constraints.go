@@ -170,7 +170,8 @@ func (w *ConstraintWorkload) createDoctors(ctx context.Context, collection strin
 func (w *ConstraintWorkload) randomOperation(ctx context.Context, c *session, collection string) constraintOp {
 	actions := []constraintAction{actionListRoster, actionClaim, actionClaim, actionClaim, actionLeave, actionLeave, actionAssign, actionRelease, actionRelease, actionReturn}
 	o := constraintOp{action: actions[c.rng.IntN(len(actions))], slot: c.rng.IntN(slots), owner: 1 + c.rng.IntN(slotOwners), doctor: c.rng.IntN(doctors)}
-	slot, doctor := slotName(o.slot), doctorNames()[o.doctor]
+	slot := slotName(o.slot)
+	doctor := doctorNames()[o.doctor]
 	method := http.MethodGet
 	path := []string{collection} // All entities fit on one page of the default size.
 	var body any

@@ -87,7 +87,8 @@ func NewEffectWorkload(cfg Config) (*EffectWorkload, error) {
 // start sends the request of an operation as client c.
 func (w *EffectWorkload) start(ctx context.Context, c *session, collection string, action effectAction) effectOp {
 	o := effectOp{action: action, Op: Op{Key: fmt.Sprintf("c%d-%d", c.id, c.next), Outcome: Unknown}}
-	signal, properties := fmt.Sprint("signal", c.rng.IntN(signals)), map[string]any{"counters": collection, "counter": o.Key}
+	signal := fmt.Sprint("signal", c.rng.IntN(signals))
+	properties := map[string]any{"counters": collection, "counter": o.Key}
 	method := http.MethodPut
 	path := []string{signalCollection, signal}
 	body := properties

@@ -182,7 +182,8 @@ func NewRuleWorkload(ctx context.Context, cfg Config) (_ *RuleWorkload, err erro
 	}
 	cfg.Apps = []client.Target{admin.Target}
 	for i := range g.users {
-		name, password := fmt.Sprintf("%s-writer%d", cfg.Collection, i), fmt.Sprintf("%x-sunny-day", cfg.Seed)
+		name := fmt.Sprintf("%s-writer%d", cfg.Collection, i)
+		password := fmt.Sprintf("%x-sunny-day", cfg.Seed)
 		var created struct{ Entities []struct{ UUID string } }
 		if err := q.Call(ctx, http.MethodPost, admin.Path("users"), map[string]string{"username": name, "password": password}, name, &created); err != nil {
 			return nil, err
@@ -320,7 +321,8 @@ func (g *RuleWorkload) recordRead(c *session, o *ruleOp, resp response) {
 		o.Outcome = Unknown
 		return
 	}
-	o.Value, o.owner = page.Entities[0].Value, 0
+	o.Value = page.Entities[0].Value
+	o.owner = 0
 	if page.Entities[0].Owner == g.users[1] {
 		o.owner = 1
 	}

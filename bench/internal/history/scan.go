@@ -34,7 +34,8 @@ func (r *Recorder) pagePath(app int, cursor string) string {
 // proceeds from newest to oldest.
 func (l Listing) duplicates() []string {
 	var violations []string
-	names, ids := make(map[string]bool), make(map[string]bool)
+	names := make(map[string]bool)
+	ids := make(map[string]bool)
 	for _, e := range l {
 		if names[e.Name] {
 			violations = append(violations, fmt.Sprintf("scan returned the name %s twice", e.Name))
@@ -78,7 +79,8 @@ func (s *session) walk(ctx context.Context, app int) {
 			e, violations := parseEntity(raw)
 			err = errors.Join(err, violations)
 			if slices.Contains(names, e.Name) {
-				op.Key, op.Value = keyName(app, e.Name), e.Value
+				op.Key = keyName(app, e.Name)
+				op.Value = e.Value
 				s.ops = append(s.ops, op)
 			}
 			all = append(all, e)

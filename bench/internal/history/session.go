@@ -255,7 +255,8 @@ func (s *session) createBatch(ctx context.Context, first *key) {
 			keys = append(keys, k)
 		}
 	}
-	ops, bodies := make([]Op, len(keys)), make([][]byte, len(keys))
+	ops := make([]Op, len(keys))
+	bodies := make([][]byte, len(keys))
 	for i, k := range keys {
 		ops[i] = s.newWrite(k, Create)
 		bodies[i] = encodeEntity(k.name, ops[i].Value)
@@ -382,7 +383,8 @@ func (s *session) readStale(ctx context.Context, k *key) {
 		return
 	}
 	if ms, err := strconv.ParseInt(conn.Header("X-Trellis-Staleness-Ms"), 10, 64); err == nil {
-		r.Age, r.HasAge = time.Duration(ms)*time.Millisecond, true
+		r.Age = time.Duration(ms) * time.Millisecond
+		r.HasAge = true
 	}
 	s.stale = append(s.stale, r)
 }

@@ -52,7 +52,8 @@ type message struct {
 
 func (f *subscriber) apply(m *message) {
 	if m.Reset {
-		f.rows, f.resets = map[string]row{}, f.resets+1
+		f.rows = map[string]row{}
+		f.resets = f.resets + 1
 	}
 	for _, c := range m.Changes {
 		if c.Set != nil {
@@ -61,7 +62,8 @@ func (f *subscriber) apply(m *message) {
 			delete(f.rows, c.Out)
 		}
 	}
-	f.position, f.complete = m.Position, !m.More
+	f.position = m.Position
+	f.complete = !m.More
 }
 
 // readFeed resumes a client's change feed by polling or streaming, and calls onComplete whenever

@@ -203,7 +203,8 @@ func (t *TransferWorkload) randomOperation(ctx context.Context, c *session, coll
 		if version == "" || read.seen.balance[o.from] < o.amount {
 			return read
 		}
-		o.expectedWriter, condition = read.seen.lastWriter[o.from], map[string]any{"ifMatch": version}
+		o.expectedWriter = read.seen.lastWriter[o.from]
+		condition = map[string]any{"ifMatch": version}
 	}
 	o.Value = uint64(c.id+1)<<clientShift | (c.next + 1)
 	change := func(account int, by int64, more map[string]any) map[string]any {
@@ -238,10 +239,12 @@ func (t *TransferWorkload) callFunction(ctx context.Context, c *session, collect
 	for i := range names {
 		names[i] = accountName(i)
 	}
-	function, args := "readAll", map[string]any{"collection": collection, "names": names}
+	function := "readAll"
+	args := map[string]any{"collection": collection, "names": names}
 	if o.isWrite() {
 		o.Value = uint64(c.id+1)<<clientShift | (c.next + 1)
-		function, args = "transfer", map[string]any{"collection": collection, "from": names[o.from], "to": names[o.to], "amount": o.amount, "by": o.Value}
+		function = "transfer"
+		args = map[string]any{"collection": collection, "from": names[o.from], "to": names[o.to], "amount": o.amount, "by": o.Value}
 	}
 	resp, responded := t.send(ctx, c, &o.Op, http.MethodPost, functionPath(function), args)
 	var seen []account

@@ -77,7 +77,8 @@ func initialState() State {
 // changes returns the amounts that a writer's batch adds to the entities.
 func changes(writer, number int) State {
 	rng := rand.New(rand.NewPCG(uint64(writer), uint64(number)))
-	from, amount := rng.IntN(accounts), 1+rng.Int64N(initialBalance)
+	from := rng.IntN(accounts)
+	amount := 1 + rng.Int64N(initialBalance)
 	to := (from + 1 + rng.IntN(accounts-1)) % accounts
 	return State{accountName(from): -amount, accountName(to): amount, writerName(writer): 1}
 }

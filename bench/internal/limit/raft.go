@@ -144,10 +144,13 @@ func (m *member) start(id raft.ServerID, servers []raft.Server) error {
 	store := &logStore{raft.NewInmemStore(), m.log}
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = id
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout = 450*time.Millisecond, 450*time.Millisecond
-	cfg.LeaderLeaseTimeout, cfg.CommitTimeout = 300*time.Millisecond, 20*time.Millisecond
+	cfg.HeartbeatTimeout = 450 * time.Millisecond
+	cfg.ElectionTimeout = 450 * time.Millisecond
+	cfg.LeaderLeaseTimeout = 300 * time.Millisecond
+	cfg.CommitTimeout = 20 * time.Millisecond
 	cfg.MaxAppendEntries, cfg.BatchApplyCh = 64, true
-	cfg.SnapshotThreshold, cfg.NoSnapshotRestoreOnStart = math.MaxUint64, true
+	cfg.SnapshotThreshold = math.MaxUint64
+	cfg.NoSnapshotRestoreOnStart = true
 	cfg.LogOutput, cfg.LogLevel = io.Discard, "OFF"
 	snapshots := raft.NewDiscardSnapshotStore()
 	if err := raft.BootstrapCluster(cfg, store, store, snapshots, m.transport, raft.Configuration{Servers: servers}); err != nil {

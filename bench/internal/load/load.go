@@ -193,7 +193,8 @@ func runPhase(ctx context.Context, plan Plan, workers []Worker) *Result {
 	}
 	results := make([]*Result, len(workers))
 	var done sync.WaitGroup
-	line, start := newTimeline(plan), time.Now()
+	line := newTimeline(plan)
+	start := time.Now()
 	defer line.startWatching(plan.Watch)()
 	loop := closedLoop(ctx, plan, start, line)
 	if plan.Rate > 0 {

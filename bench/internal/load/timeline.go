@@ -41,7 +41,8 @@ type interval struct {
 }
 
 func newTimeline(plan Plan) *timeline {
-	length, width := plan.Duration, max(minInterval, plan.Duration/numIntervals)
+	length := plan.Duration
+	width := max(minInterval, plan.Duration/numIntervals)
 	if length == 0 {
 		length, width = maxTimelineLength, time.Second
 	}

@@ -66,7 +66,8 @@ func (f *failover) Run(ctx context.Context) error {
 	var warm, loads sync.WaitGroup
 	warm.Add(len(f.kinds))
 	start := sync.OnceFunc(func() { startTime = time.Now() })
-	rows, times := make([]report.Row, len(f.kinds)), make([]successLog, len(f.kinds))
+	rows := make([]report.Row, len(f.kinds))
+	times := make([]successLog, len(f.kinds))
 	for i, kind := range f.kinds {
 		p := f.plan(f.connections[0])
 		p.Rate = f.rate
@@ -189,7 +190,8 @@ func (s *successLog) gap(startTime time.Time, from, to time.Duration) time.Durat
 	last, longest := from, time.Duration(0)
 	for _, at := range s.all {
 		if after := at.Sub(startTime); after > last {
-			longest, last = max(longest, min(after, to)-last), after
+			longest = max(longest, min(after, to)-last)
+			last = after
 		}
 		if last >= to {
 			return longest

@@ -153,7 +153,8 @@ func orderByRole(replicas [][]cluster.Replica, partition, leader int) (nodes []i
 		node := (leader + i) % len(replicas)
 		hasReplica := slices.ContainsFunc(replicas[node], func(r cluster.Replica) bool { return r.Partition == partition })
 		if hasReplica && !found {
-			nodes, found = slices.Insert(nodes, 1, node), true
+			nodes = slices.Insert(nodes, 1, node)
+			found = true
 		} else {
 			nodes = append(nodes, node)
 		}

@@ -162,12 +162,14 @@ func (b *peerBench) openIssues(ctx context.Context) (map[string]peerWorkload, er
 		return nil, err
 	}
 	var visible []issue // newest first
-	newest, counts := (b.entities-1)/2*2, make([]float64, len(issueStatuses))
+	newest := (b.entities - 1) / 2 * 2
+	counts := make([]float64, len(issueStatuses))
 	for n := newest; n >= 0; n -= 2 {
 		visible = append(visible, t.issue(n))
 		counts[visible[len(visible)-1].status]++
 	}
-	limit, sqlLimit := fmt.Sprint("limit=", issuePage), fmt.Sprint(" limit ", issuePage)
+	limit := fmt.Sprint("limit=", issuePage)
+	sqlLimit := fmt.Sprint(" limit ", issuePage)
 	list := func(caller client.Target, ql string, want expectedValues) peerRequests {
 		return constantRequests(queryRequest(caller, "issues", ql, limit), want)
 	}
@@ -194,7 +196,8 @@ func (b *peerBench) openIssues(ctx context.Context) (map[string]peerWorkload, er
 		}
 		return func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
 			start := rng.IntN(len(stored) - len(stored)/issueWeeks)
-			from, to := stored[start].Created, stored[start+len(stored)/issueWeeks].Created+1
+			from := stored[start].Created
+			to := stored[start+len(stored)/issueWeeks].Created + 1
 			first, end := (position(from)+1)/2, (position(to)+1)/2
 			want := expectedValues{"total": {float64(end - first)}}
 			for i := end - 1; i >= max(first, end-issuePage); i-- {

@@ -48,7 +48,8 @@ func itemScore(n int) int { return n % itemScores * 79_193 % itemScores }
 
 // appendItem appends item n in the format itemJSON or itemCSV.
 func appendItem(dst []byte, format string, n int) []byte {
-	rng, note := rand.New(rand.NewPCG(1, uint64(n))), make([]byte, 0, 150)
+	rng := rand.New(rand.NewPCG(1, uint64(n)))
+	note := make([]byte, 0, 150)
 	for len(note) < 140 {
 		note = append(append(note, itemWords[rng.IntN(len(itemWords))]...), ' ')
 	}
@@ -150,7 +151,8 @@ func (b *peerBench) openItems(ctx context.Context) (map[string]peerWorkload, err
 // priceUpdates returns requests that set the price of a random entity.
 func priceUpdates(entities []storedEntity, build func(id string, body []byte) []byte) peerRequests {
 	return func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
-		n, price := rng.IntN(len(entities)), float64(rng.IntN(100_000))/100
+		n := rng.IntN(len(entities))
+		price := float64(rng.IntN(100_000)) / 100
 		return build(entities[n].UUID, fmt.Appendf(nil, `{"price":%.2f}`, price)), expectedValues{"seq": {float64(n)}, "price": {price}}
 	}
 }

@@ -102,7 +102,8 @@ func (b *peerBench) openBlog(ctx context.Context) (map[string]peerWorkload, erro
 			return nil, err
 		}
 	}
-	params, newest := fmt.Sprint("expand=author&limit=", issuePage), numbersFrom(b.entities-1, 1)
+	params := fmt.Sprint("expand=author&limit=", issuePage)
+	newest := numbersFrom(b.entities-1, 1)
 	feed := func(user, followed int) peerWorkload {
 		var numbers []float64
 		for n := b.entities - 1; n >= 0 && len(numbers) < issuePage; n-- {

@@ -89,7 +89,8 @@ type nearestChunks map[string][][]float64
 
 // findNearest compares every query with the first count chunks, after converting both.
 func findNearest(queries []embedding, count int, convert func(*embedding) embedding) nearestChunks {
-	converted, scores := make([]embedding, len(queries)), make([][]float64, len(queries))
+	converted := make([]embedding, len(queries))
+	scores := make([][]float64, len(queries))
 	for q := range queries {
 		converted[q] = convert(&queries[q])
 	}

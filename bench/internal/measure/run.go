@@ -206,7 +206,8 @@ func (r *runner) restart(ctx context.Context) error {
 // recordFootprint adds the duration of a phase, and the server's memory and disk usage after it, to
 // the report.
 func (r *runner) recordFootprint(what string, took time.Duration) error {
-	used, disk := r.FirstNodeUsage(), r.DiskBytes()
+	used := r.FirstNodeUsage()
+	disk := r.DiskBytes()
 	if len(used) == 0 || disk < 0 {
 		return nil
 	}

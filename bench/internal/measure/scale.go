@@ -125,7 +125,8 @@ func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage,
 		}
 	}
 	if usage := s.FirstNodeUsage(); usage != nil {
-		stage.ResidentBytes, stage.PeakBytes = usage[0].ResidentBytes, usage[0].PeakBytes
+		stage.ResidentBytes = usage[0].ResidentBytes
+		stage.PeakBytes = usage[0].PeakBytes
 	}
 	s.recordFailure("backup", s.measureBackup(ctx, stage))
 	if err := s.measureRestart(ctx, stage); err != nil {
@@ -195,7 +196,8 @@ func (s *scaleBench) measureSettledReads(ctx context.Context, reads *report.Scal
 func (s *scaleBench) measureBackup(ctx context.Context, stage *report.ScaleStage) error {
 	ctx, cancel := context.WithTimeout(ctx, s.stepTimeout)
 	defer cancel()
-	file, start := filepath.Join(s.Scratch, "backup.tar"), time.Now()
+	file := filepath.Join(s.Scratch, "backup.tar")
+	start := time.Now()
 	if err := harness.RunTool(ctx, s.Binary, s.Password, s.Cluster.Addr(0), "backup", "--out", file); err != nil {
 		return errors.Join(err, os.RemoveAll(file+".partial"))
 	}

@@ -62,7 +62,8 @@ func (s *scaleBench) replacementPlan() load.Plan {
 // replaceUnderLoad replaces a node while clients send requests to the other two, without retries.
 func (s *scaleBench) replaceUnderLoad(ctx context.Context, node int) error {
 	survivors := slices.Delete([]int{0, 1, 2}, node, node+1)
-	plan, addrs := s.replacementPlan(), s.Cluster.Addrs()
+	plan := s.replacementPlan()
+	addrs := s.Cluster.Addrs()
 	traffic, stop := context.WithCancel(ctx)
 	defer stop()
 	var replacing sync.WaitGroup
@@ -145,7 +146,8 @@ func (s *scaleBench) waitForVoters(ctx context.Context, nodes ...int) error {
 func (s *scaleBench) verifyReplacement(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.stepTimeout)
 	defer cancel()
-	addr, start := s.Cluster.Addr(replacementNode), time.Now()
+	addr := s.Cluster.Addr(replacementNode)
+	start := time.Now()
 	if err := errors.Join(s.items.checkCount(addr), harness.RunTool(ctx, s.Binary, s.Password, addr, "cluster", "verify")); err != nil {
 		return fmt.Errorf("verify the new node: %w", err)
 	}

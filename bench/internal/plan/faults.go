@@ -62,7 +62,8 @@ const (
 // without an acknowledged write.
 func Faults() []Fault {
 	const second = time.Second
-	cut, pass := mesh.Rule{Cut: true}, mesh.Rule{}
+	cut := mesh.Rule{Cut: true}
+	pass := mesh.Rule{}
 	onLeader := func(do func(c *cluster.Cluster, i int) error) func(*cluster.Cluster, Targets) error {
 		return func(c *cluster.Cluster, v Targets) error { return do(c, v.Leader) }
 	}

@@ -42,7 +42,8 @@ func (s Injection) ChooseTargets(replicas [][]cluster.Replica, partition int) Ta
 	var known bool
 	v.Leader, known = cluster.FindLeader(replicas, partition)
 	if !known {
-		v.Leader, v.guessed = int(s.Seed%uint64(n)), true
+		v.Leader = int(s.Seed % uint64(n))
+		v.guessed = true
 	}
 	v.Follower = v.Leader
 	if n > 1 {

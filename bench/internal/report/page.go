@@ -32,7 +32,8 @@ func WriteSVG(w io.Writer, r any) error {
 		fmt.Fprintf(&b, `<text x="%g" y="%g" font-size="14" font-weight="bold">%s</text>`, marginLeft, top-8, template.HTMLEscapeString(p.Title))
 		fmt.Fprintf(&b, `<svg y="%g" width="%g" height="%g">%s</svg>`, top, plotWidth, plotHeight, p.SVG())
 		for j, l := range p.Lines {
-			x, y := marginLeft+float64(j)*(plotWidth-marginLeft-marginRight)/float64(len(p.Lines)), top+plotHeight+12
+			x := marginLeft + float64(j)*(plotWidth-marginLeft-marginRight)/float64(len(p.Lines))
+			y := top + plotHeight + 12
 			fmt.Fprintf(&b, `<circle cx="%.1f" cy="%g" r="4" fill="%s"/><text x="%.1f" y="%g">%s</text>`, x, y, p.Color(j), x+8, y+4, template.HTMLEscapeString(l.Name))
 		}
 		b.WriteString("\n")

@@ -28,7 +28,8 @@ func (r *Peers) plots() []plot {
 		if slices.ContainsFunc(r.Pairs[i+1:], p.sameLoad) || len(p.This.Timeline) < 2 {
 			continue
 		}
-		title, seconds := fmt.Sprintf("%s, %d connections: ", p.This.Workload, p.This.Connections), linearTicks(math.Round(p.This.Seconds))
+		title := fmt.Sprintf("%s, %d connections: ", p.This.Workload, p.This.Connections)
+		seconds := linearTicks(math.Round(p.This.Seconds))
 		rate := plot{Title: title + "requests per second over time (s)", X: seconds}
 		p99 := plot{Title: title + "p99 latency (ms) over time (s)", X: seconds}
 		for _, row := range []Row{p.This, p.Against} {

@@ -99,12 +99,15 @@ func (p plot) SVG() template.HTML {
 	minValue, maxValue := math.Inf(1), 0.0
 	for _, l := range p.Lines {
 		for _, at := range l.Points {
-			minValue, maxValue = min(minValue, at.Y), max(maxValue, at.Y)
+			minValue = min(minValue, at.Y)
+			maxValue = max(maxValue, at.Y)
 		}
 	}
-	marks, scale := linearTicks(maxValue), func(v float64) float64 { return v }
+	marks := linearTicks(maxValue)
+	scale := func(v float64) float64 { return v }
 	if p.Log && maxValue > 0 {
-		marks, scale = logTicks(minValue, maxValue), math.Log10
+		marks = logTicks(minValue, maxValue)
+		scale = math.Log10
 	}
 	interpolate := func(v, from, to, low, high float64) float64 {
 		if from == to {

@@ -123,7 +123,8 @@ func findValue(text []byte, name string) float64 {
 // TreeCPUTime returns the CPU time of a process and all of its descendants, including those that
 // have exited.
 func TreeCPUTime(pid int) time.Duration {
-	children, ticks := map[string][]string{}, map[string]int{}
+	children := map[string][]string{}
+	ticks := map[string]int{}
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // The pattern is valid.
 	for _, file := range files {
 		stat, err := os.ReadFile(file)
@@ -134,7 +135,8 @@ func TreeCPUTime(pid int) time.Duration {
 		if len(fields) < 15 {
 			continue
 		}
-		id, parent := filepath.Base(filepath.Dir(file)), fields[1]
+		id := filepath.Base(filepath.Dir(file))
+		parent := fields[1]
 		children[parent] = append(children[parent], id)
 		for _, f := range fields[11:15] { // utime, stime, cutime and cstime
 			n, _ := strconv.Atoi(f)

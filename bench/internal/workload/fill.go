@@ -38,7 +38,8 @@ func (e Entities) Fill(ctx context.Context, a client.Application, n int, progres
 	runID := time.Now().UnixNano() // The timestamp makes the idempotency keys unique to this call.
 	var stored atomic.Int64
 	err := a.Each(ctx, (n+fillBatchSize-1)/fillBatchSize, func(ctx context.Context, c *client.Caller, i int) error {
-		first, last := i*fillBatchSize, min(n, (i+1)*fillBatchSize)
+		first := i * fillBatchSize
+		last := min(n, (i+1)*fillBatchSize)
 		body := e.AppendBatch(nil, uint64(first), uint64(last))
 		key := fmt.Sprintf("fill-%d-%d", runID, i)
 		var page client.Page

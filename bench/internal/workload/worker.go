@@ -50,7 +50,8 @@ func (s *Set) shapeOf(kind Kind) shape {
 	template := shape{stale: kind == GetIDStale}
 	switch kind {
 	case Mixed:
-		read, write := s.generator(GetID, s.zipf.Next, 0), s.generator(Update, s.zipf.Next, 0)
+		read := s.generator(GetID, s.zipf.Next, 0)
+		write := s.generator(Update, s.zipf.Next, 0)
 		template.generate = func(rng *rand.Rand) requestSpec {
 			if rng.Float64() < MixedReads {
 				return read(rng)

@@ -73,7 +73,8 @@ func Convert(ctx context.Context, out io.Writer, from string, read func(*Spool) 
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
 
-	sum, buffered := sha256.New(), bufio.NewWriterSize(out, 64<<10)
+	sum := sha256.New()
+	buffered := bufio.NewWriterSize(out, 64<<10)
 	encoder := json.NewEncoder(io.MultiWriter(sum, buffered))
 	encoder.SetEscapeHTML(false)
 	write := func(r record) error {
@@ -145,7 +146,8 @@ var ErrTruncated = errors.New("the output of trellis-import is truncated")
 // system. It returns an error unless the conversion is complete, intact and from this release. The
 // spool must not be imported after an error.
 func (s *Spool) Load(in io.Reader) (from string, err error) {
-	lines, sum := bufio.NewReaderSize(in, 64<<10), sha256.New()
+	lines := bufio.NewReaderSize(in, 64<<10)
+	sum := sha256.New()
 	for number := 1; ; number++ {
 		text, err := lines.ReadBytes('\n')
 		if errors.Is(err, io.EOF) {
@@ -221,7 +223,8 @@ func (s *Spool) loadLine(part transfer.Part, at Location, line []byte) error {
 }
 
 func (s *Spool) loadReport(r *report) {
-	s.ownerModeReason, s.passwords = r.OwnerModeReason, r.Passwords
+	s.ownerModeReason = r.OwnerModeReason
+	s.passwords = r.Passwords
 	maps.Copy(s.restrictions, r.Restrictions)
 	maps.Copy(s.skipped, r.Skipped)
 	maps.Copy(s.dropped, r.Dropped)

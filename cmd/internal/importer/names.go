@@ -102,7 +102,8 @@ func (p *Properties) Observe(field string, value any) {
 
 // converts reports whether the server would reject the value, change its type or replace it.
 func (p *Properties) converts(name string, value any) bool {
-	class, isTimestamp := p.typ.Class(name), casefold.Equal(name, "timestamp")
+	class := p.typ.Class(name)
+	isTimestamp := casefold.Equal(name, "timestamp")
 	if class == schema.Undeclared && !isTimestamp {
 		return false
 	}
@@ -146,7 +147,8 @@ func quoteIntegers(value any) (quoted json.RawMessage) {
 			start--
 		}
 		if text := string(raw[start:end]); entity.IsAmbiguousInteger(text) {
-			quoted, copied = strconv.AppendQuote(append(quoted, raw[copied:start]...), text), end
+			quoted = strconv.AppendQuote(append(quoted, raw[copied:start]...), text)
+			copied = end
 		}
 	}
 	if quoted == nil {

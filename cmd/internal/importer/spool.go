@@ -404,7 +404,8 @@ func (s *section) decodeRecord(b []byte) (at Location, line, rest []byte) {
 	at.File = s.fileNames[number()]
 	at.Line = number()
 	name := number()
-	at.Name, line = string(line[:name]), line[name:]
+	at.Name = string(line[:name])
+	line = line[name:]
 	return at, line, rest
 }
 

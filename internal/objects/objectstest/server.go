@@ -201,7 +201,8 @@ func unchunk(r *http.Request) error {
 		length, _, _ := strings.Cut(strings.TrimSpace(line), ";")
 		n, err := strconv.ParseUint(length, 16, 31)
 		if err != nil || n == 0 {
-			r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			r.ContentLength = int64(len(body))
 			r.Header.Set("X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")
 			r.Header.Set("Content-Length", strconv.Itoa(len(body)))
 			return err

@@ -58,7 +58,8 @@ func (s *sampler) fill(v reflect.Value) {
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		s.fill(v.Index(0))
 	case kind == reflect.Map:
-		key, element := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		element := reflect.New(v.Type().Elem()).Elem()
 		s.fill(key)
 		s.fill(element)
 		v.Set(reflect.MakeMap(v.Type()))

@@ -157,7 +157,8 @@ func (a *Archiver) Task() tasks.Kind {
 // changed. The schedule and failures are kept in memory and not in the task, so that a new leader
 // starts immediately and an unavailable store does not make the log grow.
 func (a *Archiver) step(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
-	r, p := a.replicas.Running(job.Partition), a.partition(job.Partition)
+	r := a.replicas.Running(job.Partition)
+	p := a.partition(job.Partition)
 	var term uint64
 	if r != nil {
 		term = r.LeaderTerm()

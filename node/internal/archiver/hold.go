@@ -79,7 +79,8 @@ type heldLog struct {
 // failing or disk space was low. In other periods, entries may just be waiting for the next
 // interval.
 func (a *Archiver) observe(r *replica.Replica, low bool) (stalled bool, err error) {
-	p, term := a.partition(r.Partition()), r.LeaderTerm()
+	p := a.partition(r.Partition())
+	term := r.LeaderTerm()
 	if term == 0 {
 		p.pinned.Store(0)
 	}
@@ -176,7 +177,8 @@ func (p *partition) backlog(r *replica.Replica, after uint64) (backlog, error) {
 	}
 	b = backlog{after: after, applied: applied}
 	if i := slices.IndexFunc(entries, func(e *raft.Log) bool { return !IsBookkeeping(e) }); i >= 0 && !entries[i].AppendedAt.IsZero() {
-		b.since, b.exact = entries[i].AppendedAt, true
+		b.since = entries[i].AppendedAt
+		b.exact = true
 	} else if i >= 0 || after+uint64(len(entries)) < applied {
 		b.since = time.Now()
 	}

@@ -34,7 +34,8 @@ func (a *Archiver) Status() (list []Status) {
 }
 
 func (a *Archiver) status(r *replica.Replica) Status {
-	p, term := a.partition(r.Partition()), r.LeaderTerm()
+	p := a.partition(r.Partition())
+	term := r.LeaderTerm()
 	recorded, err := a.recorded(r.Partition())
 	end := p.end(term, recorded)
 	var b backlog

@@ -162,7 +162,8 @@ func (m *Monitor) Measure() error {
 	if err != nil {
 		return err
 	}
-	before, now := m.Current().MinTier(), Space{Free: free, Reserve: m.cfg.Reserve}
+	before := m.Current().MinTier()
+	now := Space{Free: free, Reserve: m.cfg.Reserve}
 	m.space.Store(&now)
 	switch tier := now.MinTier(); {
 	case tier == before:
@@ -239,7 +240,8 @@ const reclaimIntervals = 30
 func (m *Monitor) Reclaim(ctx context.Context) {
 	var next time.Time
 	m.everyInterval(ctx, func() {
-		start, urgent := time.Now(), m.Current().Low()
+		start := time.Now()
+		urgent := m.Current().Low()
 		if !urgent && start.Before(next) {
 			return
 		}

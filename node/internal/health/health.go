@@ -213,7 +213,8 @@ func (mon *Monitor) Run(ctx context.Context) {
 // judgeDisk updates mon.slowDisk after a poll. It takes and returns a score, which is the number of
 // fast polls that are needed to forget the slow ones.
 func (mon *Monitor) judgeDisk(score int) int {
-	latency, wasSlow := mon.DiskLatency(), mon.slowDisk.Load()
+	latency := mon.DiskLatency()
+	wasSlow := mon.slowDisk.Load()
 	switch {
 	case wasSlow && latency >= slowLatency/2:
 		return recoveryPolls

@@ -82,7 +82,8 @@ func (s *Set) BrokenLinks(id entity.NodeID) (failed, suspected int) {
 // so that it never removes all nodes from a load balancer.
 func (s *Set) CheckReachable() error {
 	c := *s.connectivity.Load()
-	own, hasConnectedPeer := c[s.cfg.Members.Self()], false
+	own := c[s.cfg.Members.Self()]
+	hasConnectedPeer := false
 	for _, delays := range c {
 		hasConnectedPeer = hasConnectedPeer || len(delays) == 0
 	}

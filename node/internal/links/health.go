@@ -122,7 +122,8 @@ func (s *Set) Run(ctx context.Context) {
 			return
 		}
 		for id, k := range s.all() {
-			probe, failed := k.health.check(s.cfg.Members.Alive(id)), k.health.hasFailed()
+			probe := k.health.check(s.cfg.Members.Alive(id))
+			failed := k.health.hasFailed()
 			switch {
 			case failed && !hadFailed[id] && !s.cfg.Tables.WasRemoved(id):
 				k.closeIdle() // Otherwise, a probe would have to time out on each idle connection.

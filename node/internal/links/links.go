@@ -67,7 +67,8 @@ func (l *Link) newClient(dial func(context.Context) (net.Conn, error)) *rpc.Clie
 		}
 		return conn, err
 	}, DialTimeout)
-	c.OnCall, c.OnResponse = l.health.recordCall, l.health.recordResponse
+	c.OnCall = l.health.recordCall
+	c.OnResponse = l.health.recordResponse
 	return c
 }
 

@@ -68,7 +68,8 @@ func (c *appCounter) count(state *storage.State) (_ AppCounts, err error) {
 	}
 	lower, upper := keys.EntityRange(entity.System, entity.Management, records.FirstStorage())
 	if c.blocks == nil {
-		c.blocks, c.counts = []appBlock{{start: lower}}, AppCounts{}
+		c.blocks = []appBlock{{start: lower}}
+		c.counts = AppCounts{}
 	}
 	err = c.reread(view, 0, upper)
 	for i := 0; err == nil && i < min(2, len(c.blocks)-1); i++ {

@@ -257,7 +257,8 @@ func (t *Tracker) rankedApplications() ([]ApplicationLoad, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(list, func(a, b ApplicationLoad) int { return cmp.Compare(b.Used(), a.Used()) })
-	largest, others := list[:min(len(list), topApplications)], list[min(len(list), topApplications):]
+	largest := list[:min(len(list), topApplications)]
+	others := list[min(len(list), topApplications):]
 	counts, _ := t.traffic.recent(time.Now(), MaxTrafficMinutes)
 	others = slices.DeleteFunc(others, func(a ApplicationLoad) bool { return counts[a.Number].sum() == 0 })
 	slices.SortStableFunc(others, func(a, b ApplicationLoad) int { return cmp.Compare(counts[b.Number].sum(), counts[a.Number].sum()) })

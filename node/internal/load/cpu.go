@@ -21,7 +21,8 @@ func (t *Tracker) measureSchedulingDelay() {
 // percentile99 returns a lower bound of the 99th percentile of the durations that were added to h
 // since it had the given counts, which may be nil.
 func percentile99(h *metrics.Float64Histogram, before []uint64) time.Duration {
-	added, total := make([]uint64, len(h.Counts)), uint64(0)
+	added := make([]uint64, len(h.Counts))
+	total := uint64(0)
 	for i, count := range h.Counts {
 		added[i] = count
 		if before != nil {

@@ -109,7 +109,8 @@ func (h *applyHistory) add(s applySample) float64 {
 
 // Measure measures the running replicas and the scheduling delay. Calls must not be concurrent.
 func (t *Tracker) Measure() {
-	histories, loads := map[*replica.Replica]*applyHistory{}, Loads{}
+	histories := map[*replica.Replica]*applyHistory{}
+	loads := Loads{}
 	writeLoads, files := map[entity.Partition]WriteLoad{}, map[*replica.Replica]fileSize{}
 	for _, r := range t.cfg.Replicas.AllRunning() {
 		histories[r] = t.histories[r]

@@ -85,7 +85,8 @@ func (mg *Manager) CheckReplacement(table []entity.Placement, ownAddress string)
 	}
 	for i := range table {
 		pl := &table[i]
-		voters, wanted := mg.knownVoters(pl), replication
+		voters := mg.knownVoters(pl)
+		wanted := replication
 		if pl.Partition == entity.System {
 			wanted = len(plannedVoters(pl))
 		}

@@ -125,7 +125,8 @@ func (m *Mover) refresh(system *replica.Replica) error {
 	return read(system, func(v *storage.View) error {
 		list, err := tables.Values(v, tables.Moves)
 		if err == nil {
-			m.moves, m.applied = slices.DeleteFunc(list, func(move entity.Move) bool { return move.IsFinished() }), applied
+			m.moves = slices.DeleteFunc(list, func(move entity.Move) bool { return move.IsFinished() })
+			m.applied = applied
 		}
 		return err
 	})

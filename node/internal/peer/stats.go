@@ -81,7 +81,8 @@ func (c *counts) reject(r Reason, now time.Time) (total uint64, shouldLog bool) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.rejected == nil {
-		c.mu.rejected, c.mu.logged = make(map[Reason]uint64), make(map[Reason]time.Time)
+		c.mu.rejected = make(map[Reason]uint64)
+		c.mu.logged = make(map[Reason]time.Time)
 	}
 	c.mu.rejected[r]++
 	if last, ok := c.mu.logged[r]; !ok || now.Sub(last) >= rejectionLogInterval {

@@ -96,7 +96,8 @@ func (pl *planner) improvesBalance(s *replicaMove) bool {
 	if pl.meanWeight == 0 {
 		return s.countGap >= 2
 	}
-	weight, margin := pl.weights[s.placement.Partition], pl.meanWeight/10
+	weight := pl.weights[s.placement.Partition]
+	margin := pl.meanWeight / 10
 	return s.from.weight > pl.meanWeight+margin && s.to.weight+weight+margin < s.from.weight &&
 		(100*weight >= s.from.weight || s.countGap >= 2)
 }

@@ -112,7 +112,8 @@ func (pl *planner) unblockedReplicas(p *entity.Placement) []entity.Replica {
 		return nil
 	}
 	live, dead := pl.countVoters(others)
-	good, candidates := pl.countUsable(others), pl.candidates(p)
+	good := pl.countUsable(others)
+	candidates := pl.candidates(p)
 	switch {
 	case (blockingReplica < 0 || good < min(pl.replication, pl.usable)) && len(candidates) > 0:
 		return append(others, entity.Replica{Node: candidates[0].ID})

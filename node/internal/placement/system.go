@@ -97,7 +97,8 @@ func (pl *planner) chooseVoters(replicas []entity.Replica) bool {
 	zone := make(map[string]int)
 	// better reports whether replica i is a better choice of voter than replica j.
 	better := func(i, j int) bool {
-		a, b := pl.node(replicas[i]), pl.node(replicas[j])
+		a := pl.node(replicas[i])
+		b := pl.node(replicas[j])
 		switch {
 		case rank(a) != rank(b):
 			return rank(a) < rank(b)

@@ -148,7 +148,8 @@ func (s *survey) repairedPlacement(plan *RepairPlan, snapshot *upload) entity.Pl
 	repair := entity.Repair{From: unused, Number: unused + 1, Index: old.Repair.Index}
 	if !s.opts.Empty {
 		// A survivor that has crashed since an earlier attempt reports a lower applied index.
-		repair.From, repair.Keep = plan.Replicas[0].Number, old.Repair.Keep
+		repair.From = plan.Replicas[0].Number
+		repair.Keep = old.Repair.Keep
 	}
 	for _, r := range plan.Replicas {
 		repair.Index = max(repair.Index, r.LastIndex)
@@ -157,7 +158,8 @@ func (s *survey) repairedPlacement(plan *RepairPlan, snapshot *upload) entity.Pl
 		}
 	}
 	if snapshot != nil {
-		repair.Keep, repair.Index = snapshot.applied, max(repair.Index, snapshot.applied)
+		repair.Keep = snapshot.applied
+		repair.Index = max(repair.Index, snapshot.applied)
 		snapshot.repair.Store(repair.Number)
 	}
 	repair.Index += indexGap

@@ -210,7 +210,8 @@ func (rp *Repairer) requestRebuild(ctx context.Context, s *survey, plan *RepairP
 // stopReplicas durably stops the replicas that s has found, so that their group cannot commit
 // again, and returns a new survey.
 func (rp *Repairer) stopReplicas(ctx context.Context, s *survey, plan *RepairPlan) (*survey, error) {
-	p, keeps := plan.Partition, s.opts.Keep != ""
+	p := plan.Partition
+	keeps := s.opts.Keep != ""
 	// A later survey can read the placement of another repair, whose replica must keep running.
 	request := rpc.Survey{StopBelow: s.placement.Next, Force: keeps || s.opts.Empty}
 	stop := func(entity.NodeID) rpc.Survey { return request }
@@ -266,7 +267,8 @@ func (rp *Repairer) makeLeader(ctx context.Context, s *survey, id entity.NodeID)
 // awaitRepair waits until the repair that pl requests is complete, and returns the path of the file
 // with the discarded entries, if any.
 func (rp *Repairer) awaitRepair(ctx context.Context, pl *entity.Placement) (string, error) {
-	p, target := pl.Partition, pl.Replicas[0].Node
+	p := pl.Partition
+	target := pl.Replicas[0].Node
 	for backoff.Sleep(ctx, rp.cfg.Poll) && !rp.cfg.Stopping() {
 		s, err := rp.surveyNode(ctx, target, rpc.Survey{Partition: p})
 		if err != nil {
@@ -357,7 +359,8 @@ func (rp *Repairer) readTables(ctx context.Context, p entity.Partition) (_ *surv
 	s.placement = &s.table[p]
 	s.members, _, err = rp.cfg.Tables.Members()
 	verified, verifiedErr := rp.cfg.Tables.Verifications()
-	s.verification, s.isAlive = verified[p], rp.cfg.Members.Alive
+	s.verification = verified[p]
+	s.isAlive = rp.cfg.Members.Alive
 	applications, appsErr := rp.host.ApplicationNames()
 	s.applications = applications
 	return s, errors.Join(err, verifiedErr, appsErr)

@@ -52,7 +52,8 @@ func (s Survivor) hasBadData() bool { return s.Corrupt || s.Failure.HasBadData()
 // requests.
 func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, err error) {
 	p := q.Partition
-	s.Node, s.SupportsOptions = rp.cfg.Members.Self(), true
+	s.Node = rp.cfg.Members.Self()
+	s.SupportsOptions = true
 	if q.Activations {
 		s.Activations, err = rp.activations()
 		return s, err

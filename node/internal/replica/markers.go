@@ -26,7 +26,8 @@ const baseRetainedLogBytes = 1 << 30
 func (r *Replica) Mark() error { return r.snaps.Mark(r.markNow) }
 
 func (r *Replica) markNow() error {
-	index, appended := r.machine.Applied(), r.entries.appended.Load()
+	index := r.machine.Applied()
+	appended := r.entries.appended.Load()
 	if index == r.markedIndex.Load() {
 		return nil
 	}

@@ -152,7 +152,8 @@ func (r *Replica) watchSync(index uint64) (wait func() error) {
 	if l.DurableIndex(index) == index {
 		return func() error { return nil }
 	}
-	start, done := *l.start.Load(), make(chan error, 1)
+	start := *l.start.Load()
+	done := make(chan error, 1)
 	watch := func() {
 		err := l.WaitDurable(index)
 		l.recordSync(start)

@@ -63,7 +63,8 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 		return nil // No change is needed. This is the common case for a standalone replica or an idle partition.
 	}
 	step := placement.Reconcile(*want, have, r.fetchHealth(ctx, have), string(r.id))
-	id, at := raft.ServerID(step.Server), raft.ServerAddress(step.Server)
+	id := raft.ServerID(step.Server)
+	at := raft.ServerAddress(step.Server)
 	var change raft.Future
 	switch step.Kind {
 	case placement.None:
@@ -116,7 +117,8 @@ func (r *Replica) mayYieldTo(ctx context.Context, target entity.Replica) bool {
 func (r *Replica) appliesPromptly(ctx context.Context, target entity.Replica) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxApplyDelay)
 	defer cancel()
-	applied, held := r.heldIndex(), make(chan uint64, 1)
+	applied := r.heldIndex()
+	held := make(chan uint64, 1)
 	for {
 		r.cfg.Peers.Progress(r.cfg.Partition, target, func(p rpc.ReplicaProgress, _ error) { held <- p.Held })
 		if <-held >= applied {
@@ -160,7 +162,8 @@ func serversOf(list []raft.Server) []placement.Server {
 func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[string]placement.ServerHealth {
 	ctx, cancel := context.WithTimeout(ctx, ProgressTimeout)
 	defer cancel()
-	commit, term := r.raft.CommitIndex(), r.raft.CurrentTerm()
+	commit := r.raft.CommitIndex()
+	term := r.raft.CurrentTerm()
 	// While the progress of a live follower is unknown, assume that it has not changed. Otherwise, one
 	// late response could cause a truncation, and the follower would need another snapshot.
 	catchingUp, wasCatchingUp := r.snaps.Sending() > 0, r.followerCatchingUp.Load()

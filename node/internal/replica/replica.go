@@ -215,7 +215,8 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 		log: cfg.Log.With("partition", uint32(p)),
 	}
 	r.reads.epoch = time.Now()
-	r.commitPoller.appended, r.heartbeatAcked = make(chan struct{}, 1), make(chan struct{}, 1)
+	r.commitPoller.appended = make(chan struct{}, 1)
+	r.heartbeatAcked = make(chan struct{}, 1)
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.leader.Store(&Leader{since: time.Now(), changed: make(chan struct{})})
 	if err := cfg.Store.Adopt(p, cfg.Replica.Number); err != nil {

@@ -149,7 +149,8 @@ func (s *scheduler) add(p *Proposal) int {
 	slice := command.Slice(command.DefaultBudget)
 	part := func(n, limit int) work.Units { return slice * work.Units(n) / work.Units(limit) }
 	occupied := max(part(1, s.maxCommands), part(len(p.data), s.maxBytes), part(command.Members(p.data), command.MaxMembers))
-	p.minCost, p.large = min(occupied, command.DefaultBudget), len(p.data) > bytesPerIndex
+	p.minCost = min(occupied, command.DefaultBudget)
+	p.large = len(p.data) > bytesPerIndex
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

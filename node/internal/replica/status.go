@@ -93,7 +93,8 @@ func (r *Replica) Status() Status {
 	s.OverBudget = usage.Rejected
 	s.Deferred = usage.Deferred
 	s.Throttled = usage.Throttled
-	s.OverQuota, s.OverAllowance = usage.OverQuota, usage.OverAllowance
+	s.OverQuota = usage.OverQuota
+	s.OverAllowance = usage.OverAllowance
 	if age := r.Age(); age >= 0 {
 		s.Fresh = int64(age / time.Millisecond)
 	}

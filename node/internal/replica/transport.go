@@ -19,7 +19,8 @@ func (r *Replica) startTransport() error {
 	tc.OnDisk, tc.Entry = r.store.DurableIndex, r.store.GetLog
 	tc.AdmitEntries = r.admitAppend
 	if r.cfg.Space != nil {
-		tc.AdmitSnapshot, tc.Rejecting = r.admitSnapshot, r.isRejecting
+		tc.AdmitSnapshot = r.admitSnapshot
+		tc.Rejecting = r.isRejecting
 	}
 	if r.cfg.Network == nil {
 		tc.Stream = transport.NewStandalone(r.id)

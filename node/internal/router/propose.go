@@ -87,7 +87,8 @@ func (rt *Router) encodeAndPropose(ctx context.Context, p entity.Partition, cmd 
 	if rt.cfg.Stopping() {
 		return command.Outcome{}, replica.Stopping()
 	}
-	cmd.Protocol, cmd.Budget = rt.cfg.Tables.Protocol(), command.DefaultBudget
+	cmd.Protocol = rt.cfg.Tables.Protocol()
+	cmd.Budget = command.DefaultBudget
 	if cmd.MinProtocol() > cmd.Protocol {
 		return command.Outcome{}, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 	}

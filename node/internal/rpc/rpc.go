@@ -555,7 +555,8 @@ func (c *Client) callJSON(ctx context.Context, path string, q, a any) error {
 
 // call sends a request and returns a copy of the response body.
 func (c *Client) call(ctx context.Context, path string, body []byte) ([]byte, error) {
-	req, resp := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
+	req := fasthttp.AcquireRequest()
+	resp := fasthttp.AcquireResponse()
 	defer fasthttp.ReleaseRequest(req)
 	defer fasthttp.ReleaseResponse(resp)
 	req.Header.SetMethod(fasthttp.MethodPost)

@@ -164,7 +164,8 @@ func (l *link) read(dst []byte) ([]byte, error) {
 		if _, err := io.ReadFull(l.reader, dst[len(dst):len(dst)+n]); err != nil {
 			return dst, err
 		}
-		dst, remaining = dst[:len(dst)+n], remaining-n
+		dst = dst[:len(dst)+n]
+		remaining = remaining - n
 	}
 	return dst, nil
 }

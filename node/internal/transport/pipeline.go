@@ -62,7 +62,8 @@ type commitThrottle struct {
 // index.
 func (n *commitThrottle) apply(req *raft.AppendEntriesRequest) {
 	if now := time.Now(); len(req.Entries) == 0 || now.Sub(n.at) >= n.interval(now) {
-		n.lastSent, n.at = n.onDisk(req.LeaderCommitIndex), now
+		n.lastSent = n.onDisk(req.LeaderCommitIndex)
+		n.at = now
 	}
 	req.LeaderCommitIndex = n.lastSent
 }
@@ -196,7 +197,8 @@ func (p *pipeline) extendBatch(req *raft.AppendEntriesRequest) {
 		if p.cfg.Entry(next, e) != nil || e.Term != req.Term {
 			break
 		}
-		req.Entries, size = append(req.Entries, e), size+len(e.Data)
+		req.Entries = append(req.Entries, e)
+		size = size + len(e.Data)
 	}
 }
 

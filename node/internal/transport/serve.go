@@ -138,7 +138,8 @@ type position struct{ index, term uint64 }
 // m, because hashicorp/raft still caches the term of the old log's last entry. See
 // docs/design/replication.md#snapshots.
 func (t *Transport) afterSnapshot(m *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
-	last, s := t.installed.Load(), t.raftState.Load()
+	last := t.installed.Load()
+	s := t.raftState.Load()
 	followsSnapshot := last != nil && *last == position{m.PrevLogEntry, m.PrevLogTerm}
 	if !followsSnapshot || s == nil || (*s).LastIndex() != last.index {
 		return m
@@ -186,7 +187,8 @@ func (t *Transport) fastHeartbeat(m *raft.AppendEntriesRequest) (*raft.AppendEnt
 
 func (t *Transport) tryFastPath(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	raftState, handle := t.raftState.Load(), t.heartbeat.Load()
+	raftState := t.raftState.Load()
+	handle := t.heartbeat.Load()
 	if !ok || raftState == nil || handle == nil {
 		return false
 	}

@@ -36,7 +36,8 @@ func (c *comparison) judge(previous entity.Verification) entity.Verification {
 			v.Complete = false
 		}
 	}
-	correct, allVoted := c.majority(previous.Agreed), true
+	correct := c.majority(previous.Agreed)
+	allVoted := true
 	for i, r := range c.replicas {
 		d := &c.digests[i]
 		differs := correct != "" && d.Sum != "" && d.Sum != correct

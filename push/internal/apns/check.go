@@ -27,7 +27,8 @@ func (p *Provider) Check(in *provider.Input, n *provider.Notifier) error {
 	delete(n.Properties, "topic")
 	n.SetText("bundleId", firstNonEmpty(given, n.Text("bundleId")))
 
-	newKey, newCertificate := in.Has("authKey"), in.Has("p12Certificate")
+	newKey := in.Has("authKey")
+	newCertificate := in.Has("p12Certificate")
 	stored := provider.Secrets{}
 	if in.Stored != nil {
 		stored = in.Stored.Secrets

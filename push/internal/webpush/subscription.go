@@ -86,7 +86,8 @@ func (p *Provider) Token(value json.RawMessage) (provider.Token, bool) {
 	if len(text) > maxSubscription {
 		// Truncate an oversized subscription, but keep it one byte over the limit so that
 		// parseSubscription still rejects it.
-		t.Text, t.Display = strings.Clone(text[:maxSubscription+1]), ""
+		t.Text = strings.Clone(text[:maxSubscription+1])
+		t.Display = ""
 	} else if err := json.Unmarshal([]byte(text), &parsed); err == nil {
 		t.Display = parsed.Endpoint
 	}

@@ -132,7 +132,8 @@ func Load(r storage.Reader, app entity.AppID, e *entity.Entity) (a Account, err 
 		return a, err
 	}
 	if app == entity.Management { // Any member of an organization can create an admin user.
-		a.SelfNamed, a.Assigned = e.ID != entity.SuperuserID, e.ID == entity.SuperuserID
+		a.SelfNamed = e.ID != entity.SuperuserID
+		a.Assigned = e.ID == entity.SuperuserID
 		return a, nil
 	}
 	origin, _, err := credentials.Get(r, OriginKind)
@@ -140,7 +141,8 @@ func Load(r storage.Reader, app entity.AppID, e *entity.Entity) (a Account, err 
 		return a, err
 	}
 	if v := origin.Value; len(v) > 0 {
-		a.SelfNamed, a.Assigned = v[0]&SelfNamed != 0, v[0]&Assigned != 0
+		a.SelfNamed = v[0]&SelfNamed != 0
+		a.Assigned = v[0]&Assigned != 0
 	}
 	a.Anonymous, err = storage.IsAnonymous(r, app, e.ID)
 	return a, err

@@ -168,7 +168,8 @@ func (a *Account) indexAddress(r storage.RangeReader, w *Writes, next *account.S
 // IndexImported returns the writes that let [Addressee] find an imported user, whose credentials
 // are already stored. They also remove the record of the user's previous address, which may be "".
 func IndexImported(r storage.RangeReader, app entity.AppID, id entity.ID, previous, email string) (w Writes, err error) {
-	a, next := Account{App: app, ID: id}, account.State{Profile: account.Profile{Email: email}}
+	a := Account{App: app, ID: id}
+	next := account.State{Profile: account.Profile{Email: email}}
 	a.Address = previous
 	if err = readAddress(r, app, id, &next); err == nil {
 		err = a.indexAddress(r, &w, &next)

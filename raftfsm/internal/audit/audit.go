@@ -158,7 +158,8 @@ func removeEvent(tx *txn.Tx, seq uint64, e *entity.AuditEvent) error {
 		tables.AuditPools.Delete(tx.Batch, poolID)
 		return nil
 	}
-	pool.Events, pool.Oldest = pool.Events-1, seq+1
+	pool.Events = pool.Events - 1
+	pool.Oldest = seq + 1
 	tables.AuditPools.Put(tx.Batch, poolID, pool)
 	return nil
 }

@@ -183,7 +183,8 @@ func Remove(tx *txn.Tx, id entity.ID) error {
 		return err
 	}
 	if b.Object != "" {
-		b.State, b.Owner = entity.BlobDeleting, entity.End{}
+		b.State = entity.BlobDeleting
+		b.Owner = entity.End{}
 		Put(tx, id, &b)
 		return ScheduleDrop(tx, id, tx.Time)
 	}

@@ -86,7 +86,8 @@ func (cat *Catalog) Reset() {
 	cat.changed = nil
 	cat.paths = 0
 	cat.bytes = 0
-	cat.verbs, cat.names = make(map[name]entity.VerbID), make(map[collectionKey]string)
+	cat.verbs = make(map[name]entity.VerbID)
+	cat.names = make(map[collectionKey]string)
 }
 
 // Cached returns a collection from the cache, or nil if it is not cached.
@@ -137,7 +138,8 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	c.Next = stored.NextSeq
 	c.Count = stored.Count
 	c.Older = stored.Older
-	c.PartiallyIndexed, c.Dropped = stored.LeftOut, stored.Dropped
+	c.PartiallyIndexed = stored.LeftOut
+	c.Dropped = stored.Dropped
 	if c.Storage, err = view.StorageOf(app, c.ID); err != nil {
 		return nil, err
 	}
@@ -164,7 +166,8 @@ func (cat *Catalog) Flush() error {
 		c.flush()
 	}
 	clear(cat.changed)
-	cat.changed, cat.freeable = cat.changed[:0], nil
+	cat.changed = cat.changed[:0]
+	cat.freeable = nil
 	if cat.IsFull() {
 		cat.known = make(map[name]*Collection)
 		cat.paths = 0

@@ -200,7 +200,8 @@ func (c *Collection) initDefaults() error {
 	if err != nil {
 		return err
 	}
-	initial.Plan.Generation, initial.Unique = c.Settings.Plan.Generation, c.Settings.Unique
+	initial.Plan.Generation = c.Settings.Plan.Generation
+	initial.Unique = c.Settings.Unique
 	c.Settings = initial
 	stamp, err := rule.ParseStamp(c.Settings.Stamp)
 	if err != nil {
@@ -220,7 +221,8 @@ func (c *Collection) Register() error {
 		if err != nil {
 			return err
 		}
-		c.ID, c.Exists = entity.CollectionID(next), true
+		c.ID = entity.CollectionID(next)
+		c.Exists = true
 		c.Storage = c.ID.FirstStorage()
 		cat.putNumber(c.App, 0, c.Name, next)
 		cat.putNumber(c.App, 0, "", next+1)
@@ -242,7 +244,8 @@ func (c *Collection) Register() error {
 		c.last += entity.PropertyID(len(c.provisional))
 		cat.putNumber(c.App, c.Storage, "", uint32(c.last)+1)
 		clear(c.provisional)
-		c.provisional, c.kept = c.provisional[:0], 0
+		c.provisional = c.provisional[:0]
+		c.kept = 0
 	}
 	if len(c.Unique) > len(c.Settings.Unique) {
 		c.Settings.Unique = c.Unique
@@ -293,7 +296,8 @@ func (c *Collection) SetJournaled(has bool) { c.Journaled = has }
 // the catalog maintains itself. The older argument lists the number of entities that still use each
 // older index plan.
 func (c *Collection) SetSettings(s entity.Settings, older []storage.GenerationCount) {
-	s.Unique, s.HasPartialEntities = c.Settings.Unique, c.Settings.HasPartialEntities
+	s.Unique = c.Settings.Unique
+	s.HasPartialEntities = c.Settings.HasPartialEntities
 	c.Settings = s
 	c.Older = older
 	c.rules = nil
@@ -404,7 +408,8 @@ func (c *Collection) Drop() error {
 // droppedSettings returns the settings that are stored for the collection while it is dropped.
 func (c *Collection) droppedSettings() entity.Settings {
 	s := entity.DefaultSettings()
-	s.Plan.Generation, s.Unique = c.Settings.Plan.Generation, c.Settings.Unique
+	s.Plan.Generation = c.Settings.Plan.Generation
+	s.Unique = c.Settings.Unique
 	return s
 }
 

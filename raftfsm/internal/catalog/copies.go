@@ -54,7 +54,8 @@ func (c *Collection) SwitchTo(cp *Collection) {
 	}
 	s := c.Settings
 	s.Plan, s.Older = cp.Settings.Plan, nil
-	c.Settings.Unique, c.Settings.HasPartialEntities = cp.Settings.Unique, cp.Settings.HasPartialEntities
+	c.Settings.Unique = cp.Settings.Unique
+	c.Settings.HasPartialEntities = cp.Settings.HasPartialEntities
 	c.SetSettings(s, nil)
 	c.Storage = cp.Storage
 	c.Unique = cp.Settings.Unique

@@ -34,7 +34,8 @@ func (p *property) note(c *Collection, seq entity.Seq, has bool) {
 		p.merge(c)
 	}
 	if p.present == nil {
-		p.present, p.block = new(storage.Presence), seq
+		p.present = new(storage.Presence)
+		p.block = seq
 	}
 	p.present.Set(seq, has)
 	p.prune = !has

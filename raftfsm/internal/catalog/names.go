@@ -20,7 +20,8 @@ type propertyName struct {
 // after the last write of an entity. It ignores the budget, because deletions must succeed.
 func (cat *Catalog) FreeNames() error {
 	for _, used := range cat.freeable {
-		c, p := used.collection, used.collection.properties[used.path]
+		c := used.collection
+		p := used.collection.properties[used.path]
 		if p == nil || p.id > c.last {
 			continue
 		}

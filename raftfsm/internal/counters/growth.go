@@ -124,7 +124,8 @@ func (n *Counters) incrementGrowth(app entity.AppID, counterName string, t *comm
 		}
 		given := t.Dimensions.Mask()
 		for subset, more := given, true; more; subset, more = (subset-1)&given, subset != 0 {
-			d, missing := t.Dimensions.Only(subset), len(storedResolutions)
+			d := t.Dimensions.Only(subset)
+			missing := len(storedResolutions)
 			if exists {
 				if missing, err = n.missingBuckets(app, c.ID, &d, t.Time); err != nil {
 					return 0, err

@@ -172,11 +172,14 @@ func stepOf(op command.Op, res *txn.Result) command.Step {
 			s.Action = command.Created
 		}
 	case command.DeleteEntity:
-		s.Action, s.ETag = command.Deleted, entity.ETag{}
+		s.Action = command.Deleted
+		s.ETag = entity.ETag{}
 	case command.Connect:
-		s.Action, s.ETag = command.Connected, entity.ETag{}
+		s.Action = command.Connected
+		s.ETag = entity.ETag{}
 	case command.Disconnect, command.Unlist:
-		s.Action, s.ETag = command.Disconnected, entity.ETag{}
+		s.Action = command.Disconnected
+		s.ETag = entity.ETag{}
 	}
 	return s
 }

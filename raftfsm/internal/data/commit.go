@@ -92,7 +92,8 @@ func checkCommit(tx *Tx, op *command.Commit) error {
 			queries++
 		}
 	}
-	size, writes := len(op.Result.JSON)+len(op.Result.Reason)+len(op.Result.Message)+len(op.Result.Property), len(op.Ops)+len(op.Calls)
+	size := len(op.Result.JSON) + len(op.Result.Reason) + len(op.Result.Message) + len(op.Result.Property)
+	writes := len(op.Ops) + len(op.Calls)
 	switch {
 	case op.Progress != nil:
 		return command.Reject(fault.IllegalArgument, "migrations must run in a deployment")

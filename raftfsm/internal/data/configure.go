@@ -176,13 +176,15 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 		k := &next.Plan.Constraints[i]
 		k.ListsExempt = k.Kind == entity.KeyConstraint && tx.Protocol >= 14
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {
-			k.Number, k.AllScripts = c.Settings.Plan.Constraints[at].Number, c.Settings.Plan.Constraints[at].AllScripts
+			k.Number = c.Settings.Plan.Constraints[at].Number
+			k.AllScripts = c.Settings.Plan.Constraints[at].AllScripts
 			// The mark needs a reindex, which is justified only if a restore may store exempt entities.
 			k.ListsExempt = c.Settings.Plan.Constraints[at].ListsExempt || k.ListsExempt && origin == restored
 			continue
 		}
 		next.Composites++
-		k.Number, k.AllScripts = next.Composites, k.Kind == entity.SearchConstraint
+		k.Number = next.Composites
+		k.AllScripts = k.Kind == entity.SearchConstraint
 	}
 	for _, k := range c.Settings.Plan.Constraints {
 		if k.Kind == entity.LookupConstraint { // Only [linkLookups] changes these.
@@ -229,7 +231,8 @@ func linkReferrers(tx *Tx, source *catalog.Collection, before, after []entity.Co
 		if err := target.Register(); err != nil {
 			return err
 		}
-		s, referrer := target.Settings, entity.Referrer{Collection: source.Name, Number: k.Number}
+		s := target.Settings
+		referrer := entity.Referrer{Collection: source.Name, Number: k.Number}
 		s.Referrers = slices.DeleteFunc(slices.Clone(s.Referrers), func(r entity.Referrer) bool { return r == referrer })
 		if added {
 			s.Referrers = append(s.Referrers, referrer)
@@ -297,7 +300,8 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 	}
 	*saved = append(*saved, savedRules{collection: name, before: c.Settings.Rules})
 	s, never := c.Settings, rule.Never()
-	s.Dropping, s.Rules = true, entity.RowRules{never, never, never, never}
+	s.Dropping = true
+	s.Rules = entity.RowRules{never, never, never, never}
 	// Keep the hidden properties, because responses to earlier writes may still be pending.
 	s.Model = entity.Model{Hidden: s.Model.Hidden, Renamed: s.Model.Renamed}
 	s.Schema = ""

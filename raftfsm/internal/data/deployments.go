@@ -387,7 +387,8 @@ func setActivated(b *write.Build, t *trial) {
 	b.Bundle = t.bundle
 	b.Release = t.release
 	b.Scanned = b.Total
-	b.Locked, b.Parts = nil, b.Parts&entity.PartApplication
+	b.Locked = nil
+	b.Parts = b.Parts & entity.PartApplication
 	b.Copies = nil
 }
 

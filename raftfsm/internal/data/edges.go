@@ -90,7 +90,8 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 	}
 	returned.HasIn = true
 	returned.HasOut = returned.HasOut || e.Source == e.Target
-	res.Source, res.Collections = source.ID, []string{target.Collection.Name}
+	res.Source = source.ID
+	res.Collections = []string{target.Collection.Name}
 	return res, nil
 }
 
@@ -158,7 +159,8 @@ func Disconnect(tx *Tx, op *command.Disconnect) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	from, bytesLeft := source.End(), command.MaxManyBytes
+	from := source.End()
+	bytesLeft := command.MaxManyBytes
 	res := txn.NewResult(len(op.Targets))
 	res.Source = source.ID
 	unseen := false

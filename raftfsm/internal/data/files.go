@@ -43,7 +43,8 @@ func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
 
 // attachToEntity attaches a blob to the entity in res and removes the entity's previous blob.
 func attachToEntity(tx *Tx, op *command.AttachBlob, b *entity.Blob, res *txn.Result) error {
-	b.State, b.Owner = entity.BlobAttached, entity.End{Collection: res.Where[0], Seq: res.Entities[0].Seq}
+	b.State = entity.BlobAttached
+	b.Owner = entity.End{Collection: res.Where[0], Seq: res.Entities[0].Seq}
 	if err := tx.Writer.SetBlob(res.Where[0], &res.Entities[0], op.Blob); err != nil {
 		return err
 	}

@@ -48,7 +48,8 @@ func backfillFeed(tx *Tx, e *edges.Edge) error {
 		if err != nil {
 			return err
 		}
-		more, list = more || examined < len(list), list[:examined]
+		more = more || examined < len(list)
+		list = list[:examined]
 		return addToFeeds(tx, existing, []entity.End{e.Source})
 	})
 	if err != nil {

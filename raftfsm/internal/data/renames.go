@@ -16,7 +16,8 @@ import (
 // renameBuiltIn adds the rename that a change declares, if any, to the application's
 // [entity.Renames]. Both collections then exist and have their initial settings.
 func renameBuiltIn(tx *Tx, change *command.CollectionChange) error {
-	name, added := strings.TrimPrefix(change.Settings.Collection, "_"), change.Model.Renames(change.Settings.Collection)
+	name := strings.TrimPrefix(change.Settings.Collection, "_")
+	added := change.Model.Renames(change.Settings.Collection)
 	a, err := tx.Finder.AppModel()
 	switch {
 	case err != nil:

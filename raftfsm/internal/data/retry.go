@@ -43,7 +43,8 @@ func withoutFollowUps(op command.Op) command.Op {
 func copyEntities(tx *Tx, res *txn.Result) ([][]byte, error) {
 	tx.rules.Reset()
 	// Even a list without copies is stored, so that it replaces those of an expired use of the key.
-	copies, left := make([][]byte, len(res.Entities)), dedup.MaxCopiedBytes
+	copies := make([][]byte, len(res.Entities))
+	left := dedup.MaxCopiedBytes
 	for i, e := range res.Entities {
 		worthCopying := res.Copied || len(e.JSON) <= dedup.MaxOptionalCopy
 		if e.Truncated || len(e.JSON) > left || !worthCopying {

@@ -23,7 +23,8 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 	change, changes := op.Op.(command.UpdateEntity)
 	deletion, _ := op.Op.(command.DeleteEntity)
 	if !changes {
-		change.Rules, change.Target = command.Rules{Collection: deletion.Collection, Type: "entity"}, deletion.Target
+		change.Rules = command.Rules{Collection: deletion.Collection, Type: "entity"}
+		change.Target = deletion.Target
 	}
 	c, e, found, err := tx.Finder.LookUp(change.Rules.Collection, change.Rules.Unique, &change.Target)
 	if err == nil && found {
@@ -64,7 +65,8 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		res.Sums = added
 		// Record a copy, because a retry must return the sums even if the entity has changed.
 		updated := res.Entities[0]
-		res.Entities, res.Where = res.Entities[:0], res.Where[:0]
+		res.Entities = res.Entities[:0]
+		res.Where = res.Where[:0]
 		addCopy(tx, &res, c, updated)
 	}
 	return res, err

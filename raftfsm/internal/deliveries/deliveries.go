@@ -139,7 +139,8 @@ func RecordResults(tx *data.Tx, op *command.RecordDeliveryResults) (txn.Result, 
 		now := old
 		now.State = v.State
 		if v.State == entity.DeliveryOpen {
-			now.Due, now.Attempts = max(v.Due, 0), old.Attempts+1
+			now.Due = max(v.Due, 0)
+			now.Attempts = old.Attempts + 1
 		}
 		putDelivery(tx, &d, v.Device, &old, &now)
 		res.Handled++

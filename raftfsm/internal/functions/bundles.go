@@ -74,7 +74,8 @@ func checkDeployment(op *command.Deploy, manifestSize int) (bindings []entity.Bi
 	}
 	for i := range functions {
 		f := &functions[i]
-		bound, problem := f.Kind == entity.FunctionBefore || f.Kind == entity.FunctionAfter, ""
+		bound := f.Kind == entity.FunctionBefore || f.Kind == entity.FunctionAfter
+		problem := ""
 		migrates := f.Kind == entity.FunctionMigration
 		switch {
 		case f.Name == "" || len(f.Name) > entity.MaxFunctionName || op.Manifest.Function(f.Name) != f:

@@ -177,7 +177,8 @@ func evictFailed(tx *txn.Tx, q *entity.CallQueue) error {
 	})
 	failed.Delete(tx.Batch, oldest)
 	tables.Calls.In(tx.App).Delete(tx.Batch, oldest.ID)
-	q.Failed, q.Evicted = q.Failed-1, oldest.Order
+	q.Failed = q.Failed - 1
+	q.Evicted = oldest.Order
 	return err
 }
 

@@ -99,7 +99,8 @@ func Put(tx *txn.Tx, op *command.PutJob) (txn.Result, error) {
 	job := op.Job
 	job.Created, job.Modified = tx.Time, tx.Time
 	if known {
-		job.Created, job.Modified = old.Created, max(tx.Time, old.Modified)
+		job.Created = old.Created
+		job.Modified = max(tx.Time, old.Modified)
 	}
 	if op.DeriveState {
 		modified := job.Modified

@@ -45,7 +45,8 @@ func Set(tx *data.Tx, op *command.SetMove) (txn.Result, error) {
 }
 
 func advance(tx *data.Tx, m *entity.Move, op *command.SetMove) error {
-	copying, moved := m.State == entity.MoveCopying, m.State == entity.MoveMoved
+	copying := m.State == entity.MoveCopying
+	moved := m.State == entity.MoveMoved
 	switch action := op.Action; {
 	case action == command.MoveAttempt && copying:
 		return startAttempt(tx, m)

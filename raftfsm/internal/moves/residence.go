@@ -38,7 +38,8 @@ func SetResidence(tx *txn.Tx, op *command.SetResidence) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.Conflict, "the copy of the application in partition %d does not match attempt %d", tx.Partition, op.Attempt)
 	}
 	if r.State == entity.ResidenceIncoming && op.State == entity.ResidenceActive {
-		r.Activated, r.Offset = op.Attempt, op.Index-tx.Index
+		r.Activated = op.Attempt
+		r.Offset = op.Index - tx.Index
 	}
 	if op.Reset {
 		r.Offset += resetGap
@@ -56,7 +57,8 @@ func SetResidence(tx *txn.Tx, op *command.SetResidence) (txn.Result, error) {
 // allows reports whether op may change a residence. Only a fence and a new copy start an attempt,
 // so a delayed command cannot undo a later step. No command deletes an active copy.
 func allows(r entity.Residence, op *command.SetResidence) bool {
-	incoming, fenced := r.State == entity.ResidenceIncoming, r.State == entity.ResidenceFenced
+	incoming := r.State == entity.ResidenceIncoming
+	fenced := r.State == entity.ResidenceFenced
 	switch op.State {
 	case entity.ResidenceIncoming:
 		return op.Attempt > r.Attempt && !r.IsActive()

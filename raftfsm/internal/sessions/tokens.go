@@ -192,7 +192,8 @@ func TouchToken(tx *txn.Tx, op *command.TouchToken) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	next := t
-	next.Accessed, next.Inactive = max(t.Accessed, op.Accessed), max(t.Inactive, op.Inactive)
+	next.Accessed = max(t.Accessed, op.Accessed)
+	next.Inactive = max(t.Inactive, op.Inactive)
 	if next == t {
 		return txn.Result{}, nil
 	}

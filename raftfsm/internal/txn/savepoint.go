@@ -70,7 +70,8 @@ func (tx *Tx) rollback() {
 		t.delta = -t.delta
 		tx.adjustTaskCount(t)
 	}
-	tx.journaled, tx.Changed = tx.savepoint.journaled, tx.savepoint.changed
+	tx.journaled = tx.savepoint.journaled
+	tx.Changed = tx.savepoint.changed
 }
 
 // IsIrreversible reports whether op purges or moves an application or removes idempotency records,

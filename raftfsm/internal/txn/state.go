@@ -201,7 +201,8 @@ func (tx *Tx) deployedIn(app entity.AppID) (*deployed, error) {
 		return d, err
 	}
 	if tx.deployed == nil || tx.deployedItems >= maxDeployed {
-		tx.deployed, tx.deployedItems = make(map[entity.AppID]*deployed), 0
+		tx.deployed = make(map[entity.AppID]*deployed)
+		tx.deployedItems = 0
 	}
 	tx.deployedItems += 1 + len(bundle.Bindings) + len(build.Locked) + len(pause.Subjects)/8
 	tx.deployed[app] = d

@@ -197,7 +197,8 @@ const maxEvictedEmails = 64
 // the oldest emails that have failed permanently, because any guest can cause such failures.
 // Half of the queue is reserved for urgent emails.
 func (tx *Tx) admitEmail(priority entity.Priority) error {
-	limit, ceiling := entity.MaxTasks/2, usage.UserCeiling
+	limit := entity.MaxTasks / 2
+	ceiling := usage.UserCeiling
 	if priority == entity.Urgent {
 		limit, ceiling = 2*limit, 2*ceiling
 	}

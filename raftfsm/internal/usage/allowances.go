@@ -225,7 +225,8 @@ func (l *Ledger) ReplaceNames(app entity.AppID, former, next entity.StorageID, m
 // first collections are free, because ordinary writes create them.
 func (l *Ledger) ChargeSettings(app entity.AppID, c entity.CollectionID, before, after int) {
 	if c <= freeCollections {
-		before, after = max(before, freeSettings), max(after, freeSettings)
+		before = max(before, freeSettings)
+		after = max(after, freeSettings)
 	}
 	l.Charge(app, tables.SettingsBytes, int64(after-before))
 }

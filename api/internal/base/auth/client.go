@@ -91,6 +91,7 @@ func NewSecretRef(client entity.ID, secret string) SecretRef {
 // SecretsEqual reports whether two secrets are equal. It compares their hashes in constant time to
 // prevent timing attacks.
 func SecretsEqual(a, b string) bool {
-	x, y := sha256.Sum256([]byte(a)), sha256.Sum256([]byte(b))
+	x := sha256.Sum256([]byte(a))
+	y := sha256.Sum256([]byte(b))
 	return subtle.ConstantTimeCompare(x[:], y[:]) == 1
 }

@@ -86,7 +86,8 @@ func (p *PathElement) isCaller(user string) bool {
 func matchElements(pat []segment, elements []PathElement, user self, own bool) bool {
 	now := states(1).close(pat)
 	for i := range elements {
-		below, collection := own && i > 0 && elements[i-1].isCaller(user.name), ""
+		below := own && i > 0 && elements[i-1].isCaller(user.name)
+		collection := ""
 		if i > 0 && len(elements[i-1].Spellings[0]) == 1 {
 			collection = elements[i-1].Spellings[0][0]
 		}

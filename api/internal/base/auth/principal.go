@@ -190,7 +190,8 @@ func (p *Principal) Permissions(sets []*Set) Access {
 		a.AnonymousUser = p.AnonymousUser
 		a.grants = append(append(state.sets[:0], sets...), builtin)
 	case APIKey:
-		a.cannotGrant, a.denialMessage = true, "API key does not have permission to access this resource"
+		a.cannotGrant = true
+		a.denialMessage = "API key does not have permission to access this resource"
 		if p.Key.Permissions != nil {
 			a.grants = append(append(state.sets[:0], sets...), p.Key.Permissions)
 		}
@@ -272,7 +273,8 @@ type Role struct {
 
 // DefaultRoles returns the roles of a new application.
 func DefaultRoles(app Application) []Role {
-	guest, user := []string{GuestUsers, GuestDevices, GuestDevice}, []string{UserEverything}
+	guest := []string{GuestUsers, GuestDevices, GuestDevice}
+	user := []string{UserEverything}
 	switch {
 	case app.Owned:
 		user = []string{UserOwn, UserData, GuestDevices, GuestDevice}

@@ -89,7 +89,8 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 	if granteesOf.missing {
 		return auth.NoGuests(), nil
 	}
-	sets, size := make([]*auth.Set, 0, min(len(granteesOf.ids), 16)), 0
+	sets := make([]*auth.Set, 0, min(len(granteesOf.ids), 16))
+	size := 0
 	if p.Key != nil {
 		size = p.Key.Size
 		if err := holdSet(ctx, p.Key.Permissions, size, size); err != nil {

@@ -19,7 +19,8 @@ func (d *Directory) authenticateKey(ctx context.Context, text string, registry u
 	if err != nil {
 		return nil, err
 	}
-	s, size := session{app: entity.Management, registry: registry}, 0
+	s := session{app: entity.Management, registry: registry}
+	size := 0
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		k, found, err := tables.APIKeys.Of(owner).Get(v, entity.HashID(hash[:]))
 		switch {

@@ -161,7 +161,8 @@ func (d *Directory) AuthenticateToken(ctx context.Context, text string) (*auth.P
 				return nil
 			}
 			s, recorded, err := tables.Sessions.In(t.App).Of(p.ID).Get(v, p.Session)
-			use, p.SessionUnrecorded = newLastUse(s.LastUsed, entity.ID{}), !recorded
+			use = newLastUse(s.LastUsed, entity.ID{})
+			p.SessionUnrecorded = !recorded
 			return wrapRead("read session", err)
 		})
 	}

@@ -161,7 +161,8 @@ func joinPermission(app auth.Application, role string, held []*auth.Permission, 
 	}
 	// Use random user and group IDs, so that only permissions that apply to every user and group
 	// can match.
-	user, group := entity.NewID(), entity.NewID().String()
+	user := entity.NewID()
+	group := entity.NewID().String()
 	principal := auth.Guest()
 	if role != guestRole {
 		principal = &auth.Principal{Kind: auth.AppUser, App: app.ID, ID: user}

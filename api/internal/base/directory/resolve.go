@@ -423,7 +423,8 @@ func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, er
 	o.Settings = nil
 	if !reserveRecord(ctx, len(o.Properties)) {
 		history := o.HistorySize()
-		o.Properties, o.Truncated = []byte("{}"), true
+		o.Properties = []byte("{}")
+		o.Truncated = true
 		if history != 0 {
 			o.Properties = fmt.Appendf(nil, `{"passwordHistorySize":%d}`, history)
 		}

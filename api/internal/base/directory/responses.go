@@ -42,7 +42,8 @@ func NewAdminObject(a *Account) AdminObject {
 		Display: a.Email, HTMLDisplay: mailtoLink(a.Email), Properties: a.properties,
 	}
 	if a.properties == nil {
-		o.Properties, o.Truncated = []byte("{}"), true
+		o.Properties = []byte("{}")
+		o.Truncated = true
 	}
 	if strings.TrimSpace(a.Name) != "" {
 		o.Display = fmt.Sprintf("%s <%s>", a.Name, a.Email)
@@ -109,7 +110,8 @@ func OrganizationObjectsByName(list []Membership, shallow bool) map[string]Organ
 	for i := range list {
 		o := NewOrganizationObject(list[i].Organization, false)
 		if !shallow {
-			o.Applications, o.ListsTruncated = ApplicationIDsByName(list[i].Applications), list[i].Truncated
+			o.Applications = ApplicationIDsByName(list[i].Applications)
+			o.ListsTruncated = list[i].Truncated
 			if list[i].Members != nil {
 				o.Users = userMap(list[i].Members)
 			}

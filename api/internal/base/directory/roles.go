@@ -192,7 +192,8 @@ func proposeSeedRoles(propose func(command.Op) error, app auth.Application, op c
 
 // roleJSON returns the stored properties of a default role.
 func roleJSON(role auth.Role) []byte {
-	name, title := jsontext.AppendString(nil, role.Name), jsontext.AppendString(nil, role.Title)
+	name := jsontext.AppendString(nil, role.Name)
+	title := jsontext.AppendString(nil, role.Title)
 	return fmt.Appendf(nil, `{"name":%s,"roleName":%s,"title":%s,"inactivity":0}`, name, name, title)
 }
 

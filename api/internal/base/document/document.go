@@ -167,7 +167,8 @@ func (d *Document) presize(object []byte) {
 	}
 	if n > fewProperties {
 		const added = 8 // extra capacity for properties that the server adds later
-		d.Properties, d.byKey = make([]Property, 0, n+added), make(map[string]int, n+added)
+		d.Properties = make([]Property, 0, n+added)
+		d.byKey = make(map[string]int, n+added)
 	}
 }
 
@@ -373,7 +374,8 @@ func (d *Document) Secret(key string) (string, bool) {
 		}
 		switch c := s.Value[0]; {
 		case c == '"':
-			value, found = jsontext.Unquote(s.Value), true
+			value = jsontext.Unquote(s.Value)
+			found = true
 		case c == '-' || (c >= '0' && c <= '9'):
 			value, found = string(s.Value), true
 		}

@@ -67,7 +67,8 @@ func (n *normalizer) copy(size int) {
 	if size < 0 || size > len(n.src) {
 		size = len(n.src)
 	}
-	n.dst, n.src = append(n.dst, n.src[:size]...), n.src[size:]
+	n.dst = append(n.dst, n.src[:size]...)
+	n.src = n.src[size:]
 }
 
 // value copies the next value. The location argument is true if the value's key is "location".
@@ -160,7 +161,8 @@ func (n *normalizer) withoutRepeats(members []span) []span {
 }
 
 func (n *normalizer) sameKey(a, b span) bool {
-	x, y := n.dst[a.key:a.keyEnd], n.dst[b.key:b.keyEnd]
+	x := n.dst[a.key:a.keyEnd]
+	y := n.dst[b.key:b.keyEnd]
 	return a.hash == b.hash && (bytes.Equal(x, y) || bytes.Equal(n.name(x), n.name(y)))
 }
 
@@ -176,7 +178,8 @@ func (n *normalizer) rewrite(start int, members []span) {
 		b = append(b, ',')
 	}
 	b[len(b)-1] = '}'
-	n.dst, n.scratch = append(n.dst[:start+1], b...), b
+	n.dst = append(n.dst[:start+1], b...)
+	n.scratch = b
 }
 
 // geoPoint returns the canonical JSON for an object that consists of a latitude and a longitude. It

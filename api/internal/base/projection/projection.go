@@ -91,12 +91,14 @@ func Of(q *ql.Query) *Projection {
 // child returns the node for a JSON object member, or false if the member is not selected. The
 // member's name may contain dots.
 func (n node) child(key []byte) (node, bool) {
-	prefix, list := jsontext.Member{Key: key}.Folded()+".", n.children
+	prefix := jsontext.Member{Key: key}.Folded() + "."
+	list := n.children
 	list = list[sort.Search(len(list), func(i int) bool { return list[i].path[n.offset:] >= prefix }):]
 	list = list[:sort.Search(len(list), func(i int) bool { return !strings.HasPrefix(list[i].path[n.offset:], prefix) })]
 	child := node{children: list, offset: n.offset + len(prefix)}
 	if len(list) > 0 && len(list[0].path) == child.offset {
-		child.value, child.children = list[0], list[1:]
+		child.value = list[0]
+		child.children = list[1:]
 	}
 	return child, len(list) > 0
 }
@@ -129,7 +131,8 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 		for ; v.arrays > 0; v.arrays-- {
 			v.text = append(v.text, ']')
 		}
-		found, distinct = found || v.text != nil, distinct+len(v.text)
+		found = found || v.text != nil
+		distinct = distinct + len(v.text)
 	}
 	for _, c := range p.columns {
 		row += len(c.label) + max(len(c.value.text), len("null")) + 1
@@ -251,7 +254,8 @@ func (p *Projection) found(v *value, text []byte) {
 	if v == nil || p.err != nil {
 		return
 	}
-	arrays, shared := p.open[len(p.open)-1].arrays, 0
+	arrays := p.open[len(p.open)-1].arrays
+	shared := 0
 	if v.text == nil && arrays == 0 {
 		v.text, v.at = text, p.opened
 		return
@@ -284,7 +288,8 @@ func (p *Projection) found(v *value, text []byte) {
 	for ; v.arrays < arrays; v.arrays++ {
 		v.text = append(v.text, '[')
 	}
-	v.text, v.at = append(v.text, text...), p.opened
+	v.text = append(v.text, text...)
+	v.at = p.opened
 }
 
 // reduce appends to dst the parts of the JSON value at the start of text that match the selected

@@ -180,7 +180,8 @@ func Summarize(reports []Report, period Period) Health {
 	now := time.Now().UnixMilli()
 	start := now - now%period.Width - int64(period.Intervals-1)*period.Width
 	var total countSums
-	sums, failures := make([]countSums, period.Intervals), []Entry{}
+	sums := make([]countSums, period.Intervals)
+	failures := []Entry{}
 	for _, report := range reports {
 		for _, in := range report.Intervals {
 			if in.Start >= start {

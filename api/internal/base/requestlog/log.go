@@ -107,8 +107,10 @@ func (l *Log) Add(r *Record, status int, failure wire.Failure, fromFunction bool
 	case r.monitoring:
 		return
 	}
-	r.took, r.status = time.Since(r.started), status
-	r.code, r.errorID = string(failure.Code), failure.ID
+	r.took = time.Since(r.started)
+	r.status = status
+	r.code = string(failure.Code)
+	r.errorID = failure.ID
 	slot := &buffer.slots[buffer.next.Add(1)%Capacity]
 	slot.Lock()
 	slot.record = *r

@@ -79,7 +79,8 @@ func (c *Call) Run(by command.Caller, cmd command.Command) (command.Outcome, err
 	}
 	c.proposed++
 	if named {
-		cmd.Request, cmd.Idempotent = key.Command, &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}
+		cmd.Request = key.Command
+		cmd.Idempotent = &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}
 	}
 	out, err := cluster.Run(c.Req.Context(), c.Cluster, by, cmd)
 	if out.Conflict != nil { // The outcome is not recorded, so the next command takes its place.

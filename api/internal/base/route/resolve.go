@@ -16,7 +16,8 @@ import (
 // Resolve only to reload an object that it has changed.
 func (c *Call) Resolve() (err error) {
 	ctx := c.Req.Context()
-	org, user := c.Segment("org"), c.Segment("user")
+	org := c.Segment("org")
+	user := c.Segment("user")
 	mustBeMember := org != "" && !c.route.Flags.Has(UserMayBeOutsider)
 	purges := c.route.Flags.Has(MayPurge) && c.requestsPurge()
 	if org != "" {

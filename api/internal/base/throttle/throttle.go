@@ -125,7 +125,8 @@ func (t *Throttle) start(a account, from netip.Addr, now time.Time) (attempt, er
 	at := newAttempt(a, from)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	at.keys, at.after = []counterKey{{account: a}}, []int{t.after}
+	at.keys = []counterKey{{account: a}}
+	at.after = []int{t.after}
 	if at.from != (fairshare.Client{}) {
 		pair, address := counterKey{account: a, from: at.site}, counterKey{from: at.site, prefix: from.Unmap().Is6()}
 		if _, trusted := t.mu.trusted[counterKey{account: a, from: at.from}]; trusted {

@@ -50,7 +50,8 @@ func (w *Window) Check(ctx context.Context) error {
 // Count records one event for the client's IP address. Internal requests have no address and are
 // not counted.
 func (w *Window) Count(ctx context.Context) {
-	from, now := fairshare.Site(auth.AddressOf(ctx)), time.Now()
+	from := fairshare.Site(auth.AddressOf(ctx))
+	now := time.Now()
 	if from == (fairshare.Client{}) {
 		return
 	}

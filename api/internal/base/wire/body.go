@@ -134,7 +134,8 @@ func (r *Request) isStreamed() bool {
 // buffered. It returns an error if the body cannot be read or was already consumed as a stream.
 func (r *Request) Rewind(limit int) (repeatable bool, err error) {
 	b, out := &r.body, &r.fh.Request
-	length, raw := out.Header.ContentLength(), b.raw
+	length := out.Header.ContentLength()
+	raw := b.raw
 	switch {
 	case b.err != nil:
 		return false, b.err

@@ -53,7 +53,8 @@ type charges struct {
 
 // useBudget makes the request and its views charge b.
 func (r *Request) useBudget(b *fairshare.ResourceBudget) {
-	r.ctx.reads.Budget, r.budget = b, &r.ownBudget
+	r.ctx.reads.Budget = b
+	r.budget = &r.ownBudget
 	r.budget.body, r.budget.work = b.Reservation(freeWork), b.Reservation(freeWork)
 	r.budget.response = b.Reservation(responseCopies * smallResponseBytes)
 }

@@ -127,7 +127,8 @@ func (c *deadlineContext) Err() error {
 func (c *deadlineContext) reset(now time.Time, timeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.deadline, c.fresh.Since = now.Add(timeout), now
+	c.deadline = now.Add(timeout)
+	c.fresh.Since = now
 	c.locality.outdated.Store(true)
 	if c.mu.cancel != nil {
 		c.mu.cancel()

@@ -265,7 +265,8 @@ func toProblem(err error) problem {
 			return p
 		}
 	} else if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		p.code, p.description = fault.Timeout, "the request timed out; a write may or may not have been applied"
+		p.code = fault.Timeout
+		p.description = "the request timed out; a write may or may not have been applied"
 		p.errorMapping, _ = mappingFor(p.code)
 		return p
 	}

@@ -238,9 +238,11 @@ func (r *Request) sendLarge(p *Response) {
 	var at spliceOffsets
 	envelope := r.closeJSONP(r.appendResponse(r.openJSONP(nil), p, r.elapsed(), &at))
 	size := len(envelope) + len(p.entities)
-	parts, rest := net.Buffers{envelope[:at.entities], p.entities}, at.entities
+	parts := net.Buffers{envelope[:at.entities], p.entities}
+	rest := at.entities
 	if len(p.fields) > 0 {
-		parts, rest = append(parts, envelope[rest:at.fields], p.fields[2:]), at.fields
+		parts = append(parts, envelope[rest:at.fields], p.fields[2:])
+		rest = at.fields
 		size += len(p.fields) - 2
 	}
 	parts = append(parts, envelope[rest:])

@@ -102,7 +102,8 @@ func (r *Request) scopedKey(key []byte) [16]byte {
 	if r.App != nil {
 		app = r.App.ID[:]
 	}
-	id, caller := hashParts(app, r.caller(), key), hashParts(r.caller())
+	id := hashParts(app, r.caller(), key)
+	caller := hashParts(r.caller())
 	id[15] = caller[15]
 	return id
 }

@@ -493,7 +493,8 @@ func (r *Request) appendOrigin(dst []byte) []byte {
 
 func (r *Request) params() []param {
 	if !r.queryParsed {
-		r.query, r.queryParsed = parseParams(r.query[:0], r.rawQuery), true
+		r.query = parseParams(r.query[:0], r.rawQuery)
+		r.queryParsed = true
 	}
 	return r.query
 }

@@ -52,7 +52,8 @@ func OpenSession(fh *fasthttp.RequestCtx) *Session {
 	if !bytes.HasPrefix(h.RequestURI(), []byte(SessionPath)) {
 		return nil
 	}
-	target, key := string(h.RequestURI()[len(SessionPath)-1:]), string(h.Peek(keyHeader))
+	target := string(h.RequestURI()[len(SessionPath)-1:])
+	key := string(h.Peek(keyHeader))
 	if path, query, _ := strings.Cut(target, "?"); fh.IsGet() && strings.HasPrefix(query, keyParam+"=") {
 		key, query, _ = strings.Cut(query[len(keyParam)+1:], "&")
 		target = path + "?" + query

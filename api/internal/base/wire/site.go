@@ -23,7 +23,8 @@ func NewSiteRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Lim
 // The segments are those of the function's route in the API.
 func NewSiteEndpointRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits, segments []string) *Request {
 	r := NewSiteRequest(parent, fh, limits)
-	r.method, r.segments = cmp.Or(methodOf(fh.Method()), "POST"), segments
+	r.method = cmp.Or(methodOf(fh.Method()), "POST")
+	r.segments = segments
 	return r
 }
 

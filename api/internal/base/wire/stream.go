@@ -64,7 +64,8 @@ func (r *Request) RelayLive(ctx context.Context, body LiveBody) {
 // sendLive sends a [LiveBody], and interrupts it if the client disconnects or ctx is canceled.
 func (r *Request) sendLive(ctx context.Context, body *streamBody) {
 	interrupt := sync.OnceFunc(body.body.(LiveBody).Interrupt)
-	unwatchClient, unwatchContext := r.watchClient(interrupt), watchContext(ctx, interrupt)
+	unwatchClient := r.watchClient(interrupt)
+	unwatchContext := watchContext(ctx, interrupt)
 	body.unwatch = func() { unwatchClient(); unwatchContext() }
 	_, isMultiplexed := body.conn.(MultiplexedConn)
 	body.marksAbort = !isMultiplexed
@@ -103,7 +104,8 @@ func watchContext(ctx context.Context, f func()) (unwatch func()) {
 
 // watchClient is like [watchContext] for a disconnect of the client.
 func (r *Request) watchClient(interrupt func()) (unwatch func()) {
-	conn, done := r.fh.Conn(), make(chan struct{})
+	conn := r.fh.Conn()
+	done := make(chan struct{})
 	if c, ok := conn.(MultiplexedConn); ok {
 		return watchContext(c.Context(), interrupt)
 	}

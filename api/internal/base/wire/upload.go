@@ -157,7 +157,8 @@ func (u *Upload) open(encoding string) error {
 	default:
 		return fault.New(fault.NotSupported, "unsupported Content-Encoding: must be gzip or identity")
 	}
-	u.conn, u.timeout = r.fh.Conn(), r.limits.ChunkReadTimeout
+	u.conn = r.fh.Conn()
+	u.timeout = r.limits.ChunkReadTimeout
 	// Interrupt the read on shutdown instead of waiting for a slow client.
 	u.stopWatch = context.AfterFunc(r.ctx.Context, func() {
 		_ = u.conn.SetReadDeadline(time.Unix(1, 0))

@@ -49,7 +49,8 @@ func (d *Document) remainingSettings() map[string]any {
 
 // transitions returns the remaining settings that differ between two documents, by path.
 func transitions(stored, target *Document) map[string]transition {
-	from, to := stored.remainingSettings(), target.remainingSettings()
+	from := stored.remainingSettings()
+	to := target.remainingSettings()
 	changed := map[string]transition{}
 	for _, path := range slices.Concat(slices.Collect(maps.Keys(from)), slices.Collect(maps.Keys(to))) {
 		if !equal(from[path], to[path]) {

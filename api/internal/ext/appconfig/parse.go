@@ -239,7 +239,8 @@ func (s *Service) parseWebhooks(ctx context.Context, st *state, t *target) error
 		return at(invalid("must list at most %d webhooks", webhooks.MaxHooks), "webhooks")
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Webhooks)) {
-		w, err := t.Webhooks[name].canonical(), error(nil)
+		w := t.Webhooks[name].canonical()
+		err := error(nil)
 		t.Webhooks[name] = w
 		if stored, exists := st.Webhooks[name]; name == "" || w.URL == "" || w.Collection == "" {
 			err = invalid("webhook must have a name, a url and a collection")
@@ -305,7 +306,8 @@ func (t *target) parseCollections(st *state, v *storage.View, collections map[st
 
 // addGroup plans the creation of a group.
 func (t *target) addGroup(st *state, path string) error {
-	typ, id := schema.Group.Type(), entity.NewID()
+	typ := schema.Group.Type()
+	id := entity.NewID()
 	created, _ := id.Time()
 	doc, err := document.Normalize(typ, model.With([]byte("{}"), "path", model.Quote(path)), document.ForCreate, created)
 	if err == nil {

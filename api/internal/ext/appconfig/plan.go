@@ -53,7 +53,8 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 		if err == nil {
 			res.Changes, err = t.diff(st)
 		}
-		res.Changes, res.Warnings = append(res.Changes, resolved...), t.warnings
+		res.Changes = append(res.Changes, resolved...)
+		res.Warnings = t.warnings
 		return err
 	})
 	if err != nil {
@@ -68,7 +69,8 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	}
 	res.Empty, res.Remaining = sortedSet(t.empty), t.remaining(st)
 	if res.Remaining != nil || t.changesPartition(op, st) {
-		res.Configure, op.IfRevision = op, &st.revision
+		res.Configure = op
+		op.IfRevision = &st.revision
 	}
 	return res, nil
 }

@@ -274,7 +274,8 @@ func sortedSet(list []string) []string {
 }
 
 func (s *Service) readAuth(ctx context.Context, st *state) (err error) {
-	st.Auth.RequireEmailConfirmation, st.Auth.RequireApproval = st.app.ConfirmUsers, st.app.ApproveUsers
+	st.Auth.RequireEmailConfirmation = st.app.ConfirmUsers
+	st.Auth.RequireApproval = st.app.ApproveUsers
 	st.Auth.SignIn = st.app.SignIn
 	if st.app.HasTTL {
 		st.Auth.TokenTTL = &st.app.TokenTTL

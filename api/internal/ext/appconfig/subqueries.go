@@ -85,7 +85,8 @@ func (t *target) reviewRules(st *state) (changes []Change, err error) {
 			if err != nil {
 				return nil, err
 			}
-			expanded, problem := model.ExpandRule(r, &stored), "has a path that does not follow its reference"
+			expanded := model.ExpandRule(r, &stored)
+			problem := "has a path that does not follow its reference"
 			if !r.IsResolved() {
 				problem = "was imported with a subquery that cannot be evaluated"
 			} else if expanded == r {

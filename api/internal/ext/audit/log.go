@@ -83,7 +83,8 @@ func (q *queue) add(e entry) (grew, dropped bool) {
 		first.Add(&e.AuditEvent)
 		return false, false
 	}
-	own, all := q.perPool[pool], q.perClass[e.Pool]
+	own := q.perPool[pool]
+	all := q.perClass[e.Pool]
 	isFull := own >= maxQueuedPerPool || all >= maxQueued
 	exceedsReserve := own >= reservedPerPool && all >= maxQueued/2
 	if isFull || exceedsReserve {
@@ -204,7 +205,8 @@ func (l *Log) Wait(ctx context.Context) {
 
 func (l *Log) run(ctx context.Context) {
 	defer close(l.done)
-	flush, expire := time.NewTicker(flushInterval), time.NewTicker(expireInterval)
+	flush := time.NewTicker(flushInterval)
+	expire := time.NewTicker(expireInterval)
 	defer flush.Stop()
 	defer expire.Stop()
 	for {
@@ -313,7 +315,8 @@ func (l *Log) copiesOf(ctx context.Context, queued *entry) (copies []entity.Audi
 	if queued.account.IsZero() {
 		return []entity.AuditEvent{e}, nil
 	}
-	e.Organization, e.OrganizationName = entity.ID{}, ""
+	e.Organization = entity.ID{}
+	e.OrganizationName = ""
 	if queued.account == entity.SuperuserID {
 		return []entity.AuditEvent{e}, nil
 	}

@@ -39,7 +39,8 @@ func NewQuery() Query {
 // value is invalid.
 func (q *Query) Set(name, value string) error {
 	number, err := strconv.ParseInt(value, 10, 64)
-	valid, want := value != "", "a non-empty string"
+	valid := value != ""
+	want := "a non-empty string"
 	switch name {
 	case "action":
 		q.action = value
@@ -51,23 +52,27 @@ func (q *Query) Set(name, value string) error {
 		q.application = value
 	case "result":
 		q.result = value
-		valid, want = slices.Contains([]string{success, denied, failure, unknown}, value), "success, denied, failure or unknown"
+		valid = slices.Contains([]string{success, denied, failure, unknown}, value)
+		want = "success, denied, failure or unknown"
 	case "address":
 		address, err := netip.ParseAddr(value)
 		q.address = address.Unmap().WithZone("").String()
 		valid, want = err == nil, "an IP address"
 	case "since":
 		q.since = number
-		valid, want = err == nil && number >= 0, "a time in milliseconds since the Unix epoch"
+		valid = err == nil && number >= 0
+		want = "a time in milliseconds since the Unix epoch"
 	case "until":
 		q.until = number
-		valid, want = err == nil && number >= 0, "a time in milliseconds since the Unix epoch"
+		valid = err == nil && number >= 0
+		want = "a time in milliseconds since the Unix epoch"
 	case "limit":
 		q.limit = int(number)
 		valid, want = err == nil && number >= 1 && number <= maxLimit, "a number from 1 to "+strconv.Itoa(maxLimit)
 	case "cursor":
 		q.before = uint64(number)
-		valid, want = err == nil && number >= 1, "the cursor of an earlier response"
+		valid = err == nil && number >= 1
+		want = "the cursor of an earlier response"
 	default:
 		return fault.New(fault.IllegalArgument, "unknown parameter %.100q; must be action, actor, target, application, result, address, since, until, limit or cursor", name)
 	}

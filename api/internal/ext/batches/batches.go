@@ -45,9 +45,11 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, refs := h.data.Operations(c.Req), references{}
+	all := h.data.Operations(c.Req)
+	refs := references{}
 	grow := limitGrowth(c.Req.Reserve)
-	adds, addedBytes := make([][]command.Addend, len(list)), 0
+	adds := make([][]command.Addend, len(list))
+	addedBytes := 0
 	for i, element := range list {
 		o, err := parse(element)
 		for _, path := range o.addedPaths { // The command and the results repeat each parent name.

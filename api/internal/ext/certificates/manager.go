@@ -119,7 +119,8 @@ func New(cfg Config, log *slog.Logger) *Manager {
 		IdleConnTimeout:        requestTimeout,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
-	m.mu.busy, m.mu.errors = map[string]bool{}, map[string]error{}
+	m.mu.busy = map[string]bool{}
+	m.mu.errors = map[string]error{}
 	return m
 }
 

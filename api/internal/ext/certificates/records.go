@@ -161,7 +161,8 @@ func (m *Manager) readLocal(read func(*storage.View) error) error {
 
 // readRecords updates m.loaded from the local replica.
 func (m *Manager) readRecords() error {
-	loaded, hasNewCertificate := make(map[string]*nameRecord, len(m.loaded)), false
+	loaded := make(map[string]*nameRecord, len(m.loaded))
+	hasNewCertificate := false
 	err := m.readLocal(func(v *storage.View) error {
 		return nameRecords.Scan(v, entity.Management, records.Page{}, func(stored *records.Header) error {
 			previous := m.loaded[stored.Key]

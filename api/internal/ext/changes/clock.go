@@ -190,7 +190,8 @@ func (f *feed) addPassed(w *worker, v *storage.View, d *draft) error {
 			continue
 		}
 		req := f.request(i)
-		req.Query, req.Limit = new(*req.Query), len(ids)
+		req.Query = new(*req.Query)
+		req.Limit = len(ids)
 		req.HasCapacity = func(int, int) bool { return true }
 		w.inUse = messageCopies * d.bytes
 		restrictErr := req.Query.Restrict(ql.Any(ids...))

@@ -133,7 +133,8 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 	plain, known := f.plainQueries(), true
 	resend := func(queries querySet, reason resetReason) {
 		if queries&plain != 0 {
-			d.at, d.reason = feedPosition{Change: d.at.Change, pending: d.at.pending | queries&plain, clock: d.at.clock}, reason
+			d.at = feedPosition{Change: d.at.Change, pending: d.at.pending | queries&plain, clock: d.at.clock}
+			d.reason = reason
 		}
 	}
 	d.at, d.reason = f.at, noReset

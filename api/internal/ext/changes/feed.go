@@ -323,7 +323,8 @@ func (f *feed) add(collection string, q *ql.Query, limits []string) error {
 	case q.Direct != nil:
 		return fault.New(fault.IllegalArgument, "live queries must not list entities by name")
 	}
-	added, most := collectionQuery{typ: typ, query: q}, maxWindow
+	added := collectionQuery{typ: typ, query: q}
+	most := maxWindow
 	if q.Aggregate != nil {
 		added.limit, most = entities.MaxLimit, entities.MaxLimit
 	}
@@ -393,7 +394,8 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	}
 	before, outdated := f.viewer, f.watches != nil && !f.samePermissions(f.authVersions, now)
 	user, _ := f.principal.Identity().UserIn(f.app.ID)
-	f.viewer, f.authVersions = visible.ViewerOf(user, &access), now
+	f.viewer = visible.ViewerOf(user, &access)
+	f.authVersions = now
 	return before != f.viewer || outdated, err
 }
 

@@ -99,7 +99,8 @@ func (f *feed) admitRuns(queries querySet) error {
 	if q.collect(false) > 0 {
 		return errNoQuota
 	}
-	q.paid, q.needed = max(0, q.paid-q.needed), 0
+	q.paid = max(0, q.paid-q.needed)
+	q.needed = 0
 	return nil
 }
 
@@ -116,7 +117,8 @@ func (f *feed) addFunction(name, args string) error {
 
 // refreshFunction is like [feed.refresh], for a query function.
 func (f *feed) refreshFunction(w *worker, v *storage.View, i int, u *update) (*result, error) {
-	call, previous := f.queries[i].function, u.results[i]
+	call := f.queries[i].function
+	previous := u.results[i]
 	unchanged := previous != nil && !u.outdated.has(i)
 	if unchanged && f.samePermissions(previous.readAt, u.seen) {
 		return previous, nil

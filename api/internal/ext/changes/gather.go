@@ -245,7 +245,8 @@ func scanJournals(w *worker, v *storage.View, app entity.AppID, after keys.Chang
 			return g, err
 		} else if skipped {
 			if time.Now().After(skipUntil) {
-				g.truncated, g.completeIndex = true, g.last.Index-1
+				g.truncated = true
+				g.completeIndex = g.last.Index - 1
 				return g, nil
 			}
 			continue
@@ -259,7 +260,8 @@ func scanJournals(w *worker, v *storage.View, app entity.AppID, after keys.Chang
 			}
 		}
 		if !added {
-			g.truncated, g.completeIndex = true, next.at.Index-1
+			g.truncated = true
+			g.completeIndex = next.at.Index - 1
 			return g, nil
 		}
 		done++
@@ -377,7 +379,8 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 			return false, err
 		}
 		retained += c.memory + 2*changeBytes
-		adds, size = len(c.in), c.largest*max(1, min(len(c.in), maxQueries))
+		adds = len(c.in)
+		size = c.largest * max(1, min(len(c.in), maxQueries))
 	}
 	if !b.worker.shared && size > maxMessage {
 		return false, errTooLarge
@@ -454,7 +457,8 @@ func (s *source) encodeMatches(w *worker, c *changedEntity, row *query.Row) erro
 				return err
 			}
 			byMask[key] = e
-			c.largest, c.memory = max(c.largest, len(e.encoded)), c.memory+cap(e.encoded)
+			c.largest = max(c.largest, len(e.encoded))
+			c.memory = c.memory + cap(e.encoded)
 		}
 		if circle := s.circles[at]; circle != nil {
 			if e, err = e.withDistance(circle, row.Entity.JSON); err == nil {
@@ -490,7 +494,8 @@ func encodeEntity(w *worker, s *query.Scope, row *query.Row, shape *wire.Shape) 
 		if err != nil {
 			return nil, err
 		}
-		details, size = &wire.Details{Properties: selected}, len(selected)
+		details = &wire.Details{Properties: selected}
+		size = len(selected)
 	}
 	buffer := make([]byte, 0, size+entityOverhead(shape))
 	return &encodedEntity{id: row.Entity.ID, encoded: wire.AppendEntity(buffer, &e, shape, details)}, nil
@@ -546,7 +551,8 @@ func (p *changeSet) add(c *encodedEntity, set bool, on int) {
 
 // reset records that the client must discard the result of a query.
 func (p *changeSet) reset(on int) {
-	p.resets, p.bytes = append(p.resets, on), p.bytes+changeBytes
+	p.resets = append(p.resets, on)
+	p.bytes = p.bytes + changeBytes
 }
 
 func (p *changeSet) count() int { return len(p.resets) + len(p.removals) + len(p.sets) }

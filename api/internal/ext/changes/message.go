@@ -261,7 +261,8 @@ func (f *feed) isCurrent(ctx context.Context, applied uint64) bool {
 // settings, and reserves memory for the result. It sets f.rebound if the result differs from the
 // previous one.
 func (f *feed) bind(w *worker, v *storage.View) error {
-	scopes, size := make([]*query.Scope, len(f.queries)), 0
+	scopes := make([]*query.Scope, len(f.queries))
+	size := 0
 	for i := range f.queries {
 		var err error
 		if scopes[i], err = f.compile(w, v, i); err != nil {
@@ -439,7 +440,8 @@ func (f *feed) draftAll(w *worker, v *storage.View, applied, floor uint64, d *dr
 		d.reason = resetOld
 	}
 	// A JSON request for a window or an aggregate receives the whole result after any change.
-	skipped, polls := f.results.queries, f.results.queries != 0 && !f.streaming && !f.results.resetDue
+	skipped := f.results.queries
+	polls := f.results.queries != 0 && !f.streaming && !f.results.resetDue
 	if polls {
 		skipped = 0
 	}
@@ -517,7 +519,8 @@ func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) 
 		var page entities.Result
 		if s.From.ID != 0 {
 			req := f.request(at.queryIndex)
-			req.Limit, req.Cursor = limit.changes-p.count(), at.cursor
+			req.Limit = limit.changes - p.count()
+			req.Cursor = at.cursor
 			req.HasCapacity = func(rows, bytes int) bool {
 				return p.bytes+bytes < limit.bytes && w.Scratch(messageCopies*(bytes+rows*(entityOverhead(&shape)+changeBytes))) == nil
 			}
@@ -545,6 +548,7 @@ func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) 
 	if at.queryIndex == len(f.queries) {
 		at.queryIndex, at.listing = 0, false
 	}
-	d.from, d.more = math.MaxUint64, at.listing || at.Index != applied
+	d.from = math.MaxUint64
+	d.more = at.listing || at.Index != applied
 	return nil
 }

@@ -36,7 +36,8 @@ func (f *feed) fetch(w *worker, v *storage.View, i int, r *entities.Read) (entit
 	if err != nil {
 		return entities.Result{}, err
 	}
-	r.Type, r.Expand = f.queries[i].typ, f.queries[i].expand
+	r.Type = f.queries[i].typ
+	r.Expand = f.queries[i].expand
 	r.Reserve = func(bytes int) error { return w.Scratch(messageCopies * bytes) }
 	call, done, err := f.handlers.Data.ListCall(w.ctx, f.app, f.principal, access, v, r.Type)
 	if err != nil {
@@ -64,7 +65,8 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 	}
 	// A window can be kept both as stored and as encoded entities.
 	changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return w.Scratch(2 * bytes) })
-	previous, expands := u.results[i], f.queries[i].expand != nil
+	previous := u.results[i]
+	expands := f.queries[i].expand != nil
 	if err != nil {
 		return previous, err
 	}
@@ -93,7 +95,8 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, live *query.LiveResult
 		next = rowsResult(page.Rows, page.More)
 	}
 	if !expands { // Only new expansions need the stored entities again.
-		kept, live.Page.Rows = live.Size()+2*changeBytes*len(page.Entities), nil
+		kept = live.Size() + 2*changeBytes*len(page.Entities)
+		live.Page.Rows = nil
 	}
 	next.size += kept
 	for _, e := range page.Entities {
@@ -142,7 +145,8 @@ func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*mess
 	}
 	hash.Sum(f.fingerprint[:0])
 	_, unchanged := f.decodePosition(f.since)
-	p, reset := &changeSet{}, !unchanged && f.since != "now"
+	p := &changeSet{}
+	reset := !unchanged && f.since != "now"
 	if reset {
 		f.handlers.counts.resets[resetNew].Inc()
 		f.addDifference(p, 0, r)

@@ -41,7 +41,8 @@ func (s *watchScan) affectsReferrers(by query.Referrers, index uint64, former, c
 // findReferrer returns errReferenced if a version that was written up to the given log index may
 // refer to a target. It includes replaced versions, because a client can still have them.
 func (s *watchScan) findReferrer(by query.Referrers, target entity.ID, until uint64) error {
-	condition, newer := rule.Widen(by.Where), map[entity.Seq]bool{}
+	condition := rule.Widen(by.Where)
+	newer := map[entity.Seq]bool{}
 	check := func(e *entity.Entity) error {
 		refers := false
 		err := cond.EachID(nil, e, by.Property, func(id entity.ID, _ bool) bool {

@@ -28,7 +28,8 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 			return nil, fault.New(fault.IllegalArgument, "parameter \"wait\" must be an integer between 0 and %d seconds (got %.40q)", maxWait, text)
 		}
 	}
-	f.since, f.subscribes = c.Req.Query("since"), f.streaming || wait > 0
+	f.since = c.Req.Query("since")
+	f.subscribes = f.streaming || wait > 0
 	if last := c.Req.Header("Last-Event-ID"); last != "" {
 		f.since = last
 	}
@@ -90,7 +91,8 @@ func (f *feed) serveStream(req *wire.Request) (resp *wire.Response, err error) {
 
 // acquireSlot reserves one of the node's stream slots for the caller.
 func (f *feed) acquireSlot(req *wire.Request) (free func(), err error) {
-	pool, client := req.Streams(), f.budget.Client()
+	pool := req.Streams()
+	client := f.budget.Client()
 	if !pool.Take(client, 1) {
 		return nil, fault.New(fault.Overloaded, "too many streams and long-poll requests are open; retry later")
 	}

@@ -116,7 +116,8 @@ func (u *update) size() (bytes int) {
 
 // addResult charges a new result until the message has been built.
 func (w *worker) addResult(r *result) error {
-	w.base, w.inUse = w.base+r.size+r.readsSize, 0
+	w.base = w.base + r.size + r.readsSize
+	w.inUse = 0
 	return w.Scratch(0)
 }
 
@@ -254,7 +255,8 @@ func (f *feed) canUse(u *update) bool {
 func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, floors []uint64, d *draft, reset bool) (*message, error) {
 	r := &f.results
 	if reset {
-		r.sent, r.resetDue = [maxQueries]*summary{}, true
+		r.sent = [maxQueries]*summary{}
+		r.resetDue = true
 	}
 	holdsSharedResults := r.locked && r.shared.key == f.sharingKey
 	isListing := d.more || len(d.resets) > 0 || reset && d.count() > 0
@@ -281,7 +283,8 @@ func (f *feed) withoutResults(d *draft) *message {
 	r := &f.results
 	// Postpone the reset if there is nothing to send with it.
 	reset := r.resetDue && (d.count() > 0 || d.at.listing)
-	r.behind, r.resetDue = true, r.resetDue && !reset
+	r.behind = true
+	r.resetDue = r.resetDue && !reset
 	return f.newMessage(d.at, reset, d.more || f.streaming, &d.changeSet)
 }
 
@@ -380,7 +383,8 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 	shared, app := f.results.shared, f.app.Number
 	journal := &journalReader{from: &source{id: id}}
 	defer func() { err = errors.Join(err, journal.close()) }()
-	seen, start := map[entity.Seq]bool{}, w.read
+	seen := map[entity.Seq]bool{}
+	start := w.read
 	err = journal.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, id, positionAfter(after).Change), 0))
 	for ; err == nil && journal.more; err = journal.advance(v, app) {
 		if len(seen) > f.handlers.cfg.MaxRecords || w.read-start > maxReadBytes {

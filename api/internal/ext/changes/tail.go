@@ -276,7 +276,8 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w.acknowledge()
-	at, a := f.at.lastCompleteIndex(), t.mu.groups[f.sharingKey]
+	at := f.at.lastCompleteIndex()
+	a := t.mu.groups[f.sharingKey]
 	if f.at.listing || f.at.pending != 0 {
 		return false
 	}

@@ -34,7 +34,8 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 				return err
 			}
 			t.stopPolling()
-			t.polled, t.stopPolling = v.Partition(), stop
+			t.polled = v.Partition()
+			t.stopPolling = stop
 		}
 		applied, err := storage.AppIndex(v, t.app)
 		if err != nil {
@@ -81,7 +82,8 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 			applied = g.completeIndex
 			t.signal()
 		} else if g.truncated { // A single log entry has more changes than one journal scan may read.
-			stale, g.truncated = append(stale, t.indexed.groups...), false
+			stale = append(stale, t.indexed.groups...)
+			g.truncated = false
 		}
 		// A truncated round can end before a change of memberships. A feed from before that change
 		// can then still join, so the next round must also treat the memberships as changed.

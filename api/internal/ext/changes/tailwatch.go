@@ -89,7 +89,8 @@ func (t *tailer) skipUnaffected(w *waiter) {
 	case a.watches == nil:
 		w.from = max(w.from, t.mu.at)
 	case a.checked:
-		w.from, w.clock = max(w.from, t.mu.watching.at), max(w.clock, t.mu.watching.clock)
+		w.from = max(w.from, t.mu.watching.at)
+		w.clock = max(w.clock, t.mu.watching.clock)
 	}
 }
 

@@ -251,7 +251,8 @@ func (f *feed) watchReads(v *storage.View, i int, set *entities.ReadSet, r *resu
 // collections whose journals are needed, but are missing or expire soon.
 func (f *feed) resolveTargets(v *storage.View, list []*watch) (err error) {
 	var missing journalNeededError
-	targets, checked := map[string]watchTarget{}, map[string]bool{}
+	targets := map[string]watchTarget{}
+	checked := map[string]bool{}
 	for _, x := range list {
 		t, known := targets[x.target.name]
 		if !known {
@@ -295,7 +296,8 @@ func (f *feed) affectedQueries(w *worker, v *storage.View, list []*watch, since 
 	if len(list) == 0 {
 		return 0, nil
 	}
-	table, watchers := watchTable{}, make([]watcher, len(f.queries))
+	table := watchTable{}
+	watchers := make([]watcher, len(f.queries))
 	for _, x := range list {
 		watchers[x.queryIndex].passed = passed
 		table.file(&watchers[x.queryIndex], x)

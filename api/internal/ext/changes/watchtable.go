@@ -135,7 +135,8 @@ func (t watchTable) remove(owner *watcher) {
 // the operands of a conjunction, it chooses the one with the lowest cost, which is about the size
 // of its largest bucket. A value that many subscribers have in common thus attracts few of them.
 func (b watchBuckets) chooseKeys(n ql.Node) (list []watchKey, cost int) {
-	list, cost = []watchKey{everyEntity}, math.MaxInt
+	list = []watchKey{everyEntity}
+	cost = math.MaxInt
 	switch n := n.(type) {
 	case *ql.Truth:
 		if !n.Value {
@@ -160,7 +161,8 @@ func (b watchBuckets) chooseKeys(n ql.Node) (list []watchKey, cost int) {
 		list, cost = nil, -1
 		for _, part := range n.List {
 			partKeys, partCost := b.chooseKeys(part)
-			list, cost = append(list, partKeys...), max(cost, partCost)
+			list = append(list, partKeys...)
+			cost = max(cost, partCost)
 		}
 	}
 	return list, cost

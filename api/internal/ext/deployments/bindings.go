@@ -128,7 +128,8 @@ func protectedPaths(s *entity.Settings) map[string][]string {
 // checkProtections rejects a migration that renames a property if the resulting settings protect or
 // constrain it only under its old name.
 func checkProtections(bundle *functions.Plan, collection string, stored, next *entity.Settings) error {
-	before, settings := protectedPaths(stored), protectedPaths(next)
+	before := protectedPaths(stored)
+	settings := protectedPaths(next)
 	for _, setting := range slices.Sorted(maps.Keys(settings)) {
 		for _, path := range settings[setting] {
 			property, _, _ := strings.Cut(path, ".")

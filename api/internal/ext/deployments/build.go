@@ -246,7 +246,8 @@ func (b *builder) activate(ctx context.Context, pause bool) error {
 			return err
 		}
 	}
-	op, pausedAt := command.ActivateDeployment{Deployment: b.ID, Pause: pause}, b.PausedAt
+	op := command.ActivateDeployment{Deployment: b.ID, Pause: pause}
+	pausedAt := b.PausedAt
 	err := b.read(ctx, func(v *storage.View) error { return b.migrator.PrepareActivation(v, &b.Build, &op) })
 	if err == nil {
 		err = b.propose(ctx, op)
@@ -373,7 +374,8 @@ func (b *builder) reportFailure(ctx context.Context, op command.BuildStep, list 
 		op.Items = append(op.Items, command.BuildItem{Seq: list[i].Seq}) // Without a revision, the entity is only marked.
 	}
 	last := &op.Items[len(list)-1]
-	last.Rev, last.Violation = list[len(list)-1].Rev, failed.Message
+	last.Rev = list[len(list)-1].Rev
+	last.Violation = failed.Message
 	return cmp.Or[error](b.propose(ctx, op), failed)
 }
 
@@ -391,7 +393,8 @@ func readUnscanned(v *storage.View, app entity.AppID, cp *entity.Copy) (list []e
 		if err != nil {
 			return nil, err
 		}
-		list, size = append(list, e), size+len(e.JSON)
+		list = append(list, e)
+		size = size + len(e.JSON)
 	}
 	if !more && (len(list) == 0 || list[len(list)-1].Seq != cp.Last) {
 		list = append(list, entity.Entity{Seq: cp.Last})
@@ -406,7 +409,8 @@ func readListed(v *storage.View, app entity.AppID, c entity.CollectionID, seqs [
 		var e entity.Entity
 		e, _, err = storage.ReadEntity(v, app, c, seqs[len(list)])
 		e.Seq = seqs[len(list)]
-		list, size = append(list, e), size+len(e.JSON)
+		list = append(list, e)
+		size = size + len(e.JSON)
 	}
 	return list, err
 }
@@ -434,7 +438,8 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 	items := make([]command.BuildItem, len(results))
 	for i := range results {
 		item, text := &items[i], results[i].JSON
-		item.Seq, item.Rev = stored[i].Seq, stored[i].Rev
+		item.Seq = stored[i].Seq
+		item.Rev = stored[i].Rev
 		if !bytes.Equal(text, stored[i].JSON) {
 			item.JSON = text
 		} else if !cp.Validates {

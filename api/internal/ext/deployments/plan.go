@@ -364,7 +364,8 @@ func (p *plan) failure() error {
 			message += fmt.Sprintf(" (%.300s)", v.First[0].Reason)
 		}
 		if v.Tolerable == v.Count {
-			code, message = fault.ConfirmationRequired, message+"; migrate or repair them, or set allowDestructive=true to keep them as they are"
+			code = fault.ConfirmationRequired
+			message = message + "; migrate or repair them, or set allowDestructive=true to keep them as they are"
 		}
 	}
 	data, err := json.Marshal(p.result)

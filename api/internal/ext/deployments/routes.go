@@ -251,7 +251,8 @@ func (s *service) putSite(c *route.Call) (*wire.Response, error) {
 func (s *service) DeploySettings(c *entities.Call, change *command.CollectionChange, allowDestructive bool) (err error) {
 	p := &plan{service: s, req: c.Req, app: c.Req.App.Number, propose: c.Propose}
 	defer p.close()
-	p.op.By, p.op.AllowDestructive = change.Settings.By, allowDestructive
+	p.op.By = change.Settings.By
+	p.op.AllowDestructive = allowDestructive
 	if !allowDestructive {
 		owned, ownedErr := c.IsOwnerApplication()
 		p.result.Changes, err = s.Config.CompareSettings(c.Req, p.app, owned, change)
@@ -260,7 +261,8 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 		}
 	}
 	content := *change
-	content.Settings.Task, content.Settings.By = entity.ID{}, ""
+	content.Settings.Task = entity.ID{}
+	content.Settings.By = ""
 	p.add(command.Configure{Collections: []command.CollectionChange{*change}},
 		command.AppendCommand(nil, &command.Command{Op: command.Configure{Collections: []command.CollectionChange{content}}}))
 	return p.submit()

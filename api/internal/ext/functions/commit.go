@@ -147,7 +147,8 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		}
 		o.partition = cmp.Or(o.partition, tx.view.Partition())
 		commit := tx.commit
-		commit.Result, commit.Completes = *r.result, o.completes
+		commit.Result = *r.result
+		commit.Completes = o.completes
 		if r.result.Rejected {
 			commit.Ops = nil
 			commit.Calls = nil

@@ -116,7 +116,8 @@ func (e *edits) newName(property string) (name string, renamed bool) {
 // in advance, and removing it would lose data if the old name is misspelled.
 func (e *edits) patchFor(properties []byte) ([]byte, error) {
 	var patch jsontext.Builder
-	renamed, written := slices.Sorted(maps.Keys(e.Rename)), e.written()
+	renamed := slices.Sorted(maps.Keys(e.Rename))
+	written := e.written()
 	for _, name := range slices.Concat(renamed, e.Remove) {
 		if !casefold.Contains(written, name) {
 			patch.Name(name).Null()

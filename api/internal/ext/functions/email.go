@@ -79,7 +79,8 @@ func (s *Service) sendEmail(ctx context.Context, app *wire.Application, call *en
 		return command.ChangeCall{Change: command.PostponeCall, Due: due.UnixMilli()}
 	}
 	rec := logRecord{ID: entity.NewID().String(), Node: s.parts.Node, Function: emailFunction, Kind: "email", Caller: labelSchedule, Outcome: "ok", Attempts: 1}
-	change, outcome := command.ChangeCall{Change: command.FinishCall}, "sent"
+	change := command.ChangeCall{Change: command.FinishCall}
+	outcome := "sent"
 	m, err := parseEmail(call.ID, call.Args)
 	switch {
 	case err != nil:
@@ -98,7 +99,8 @@ func (s *Service) sendEmail(ctx context.Context, app *wire.Application, call *en
 		if ok && !undelivered.Failures[0].Permanent {
 			// The cause describes the operator's infrastructure, so the tenant does not see it.
 			s.parts.Log.Warn("failed to send a function's email; retrying", "app", app.String(), "call", call.ID, "error", err)
-			outcome, rec.Error = "failed", "the mail server is unavailable or has temporarily rejected the email"
+			outcome = "failed"
+			rec.Error = "the mail server is unavailable or has temporarily rejected the email"
 			change = s.failedAttempt(call, rec.Error)
 		} else {
 			if ok {

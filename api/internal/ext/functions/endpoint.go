@@ -157,7 +157,8 @@ func (c *endpointCall) parseResponse(payload string, stream func([]byte) wire.Li
 		limit = wire.MaxSiteHeaderBytes
 	}
 	for _, h := range in.Headers {
-		name, value := http.CanonicalHeaderKey(h[0]), h[1]
+		name := http.CanonicalHeaderKey(h[0])
+		value := h[1]
 		// fetch decompresses a body, but keeps the header.
 		decompressed := name == "Content-Encoding" && strings.EqualFold(value, "gzip") && !bytes.HasPrefix(in.Body, []byte{0x1f, 0x8b})
 		if decompressed || !c.maySend(name) {

@@ -81,7 +81,8 @@ type incoming struct {
 // request validates o and converts it. appPath is the path of the run's application.
 func (o *outgoing) request(appPath string) (*http.Request, error) {
 	asClient := slices.ContainsFunc(o.Headers, isNestedHeader)
-	header, size := http.Header{}, len(o.URL)+len(o.Method)
+	header := http.Header{}
+	size := len(o.URL) + len(o.Method)
 	for _, h := range o.Headers {
 		name := strings.ToLower(h[0])
 		allowed := !o.App || slices.Contains(appHeaders, name) || asClient && (name == "authorization" || isNestedHeader(h))
@@ -113,7 +114,8 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 		if !hasValidStart || strings.ContainsFunc(o.URL, needsEscape) {
 			return nil, invalid("path must start with a slash and be percent-encoded")
 		}
-		req.URL, req.Close = &url.URL{Opaque: appPath + o.URL}, true
+		req.URL = &url.URL{Opaque: appPath + o.URL}
+		req.Close = true
 		return req, nil
 	}
 	req.URL.RawPath = pathEscaper.Replace(req.URL.RawPath)
@@ -264,7 +266,8 @@ func (t *transfer) deliver(in *incoming, asText bool, err error) error {
 	case errors.Is(err, egress.ErrForbidden):
 		in.Error = egress.Describe(err) + "; to allow it, start the server with --functions-allow-private=HOST:PORT"
 	case err != nil:
-		in.Error, in.Network = egress.Describe(err), true
+		in.Error = egress.Describe(err)
+		in.Network = true
 	}
 	var text []byte
 	if asText {
@@ -335,7 +338,8 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	} else {
 		c := http.Client{Transport: t, CheckRedirect: func(next *http.Request, via []*http.Request) error { return checkRedirect(out.Redirect, next, via) }}
 		if resp, err = c.Do(req); err == nil {
-			in.URL, in.Redirected = resp.Request.URL.String(), resp.Request.Response != nil
+			in.URL = resp.Request.URL.String()
+			in.Redirected = resp.Request.Response != nil
 		}
 	}
 	if err != nil {

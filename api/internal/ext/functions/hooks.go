@@ -46,7 +46,8 @@ type hookRunner struct {
 func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
 	numbers := hookNumbers{offered: v.Numbers}
 	// The arguments, and the write that waits for the hook, each hold copies of the versions.
-	budget, size := fairshare.BudgetOf(ctx), len(v.Entity)+len(v.Former)
+	budget := fairshare.BudgetOf(ctx)
+	size := len(v.Entity) + len(v.Former)
 	memory := budget.Reservation(storage.FreeValueBytes)
 	defer memory.Release()
 	if err := memory.Grow(ctx, 3*size); err != nil {

@@ -41,7 +41,8 @@ func appendLazy(dst, text []byte) []byte {
 			starts = append(starts, len(names))
 		case c == '}':
 			last := len(starts) - 1
-			names, starts = names[:starts[last]], starts[:last]
+			names = names[:starts[last]]
+			starts = starts[:last]
 		case c == '"':
 			size = jsontext.StringEnd(text)
 			if text[size] == ':' {
@@ -64,10 +65,12 @@ func appendLazy(dst, text []byte) []byte {
 			if len(digits) > size { // The read limits have counted the stored size.
 				return dst
 			}
-			out, text = append(out, digits...), text[size:]
+			out = append(out, digits...)
+			text = text[size:]
 			continue
 		}
-		out, text = append(out, text[:size]...), text[size:]
+		out = append(out, text[:size]...)
+		text = text[size:]
 	}
 	return out
 }

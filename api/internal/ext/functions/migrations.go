@@ -135,7 +135,8 @@ func (s *Service) listMigrations(c *route.Call) (*wire.Response, error) {
 			p := &past[i].Value
 			m := Migration{Name: past[i].Key, Collection: p.Collection, State: stateFinished, Processed: p.Processed, Changed: p.Changed, Started: p.Started, Finished: p.Finished}
 			if p.Finished == 0 {
-				m.State, m.Error = stateFailed, "the migration "+halfDone
+				m.State = stateFailed
+				m.Error = "the migration " + halfDone
 			}
 			if p.HasEffect() {
 				list = append(list, m)

@@ -132,7 +132,8 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 // callFunction runs the function of a call. It returns the resulting change of the call, or the
 // zero value if the call needs none.
 func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *deployed, call *storedCall) (none command.ChangeCall, err error) {
-	by, kind := caller{Cause: call.Cause, label: labelSchedule}, "mutation or action"
+	by := caller{Cause: call.Cause, label: labelSchedule}
+	kind := "mutation or action"
 	if call.Kind == entity.CallTrigger {
 		by.label, kind = labelTrigger, "trigger"
 	} else if call.Cron != "" {
@@ -219,7 +220,8 @@ func canRun(f *entity.Function, kind entity.CallKind) bool {
 
 // hasMoved reports whether a trigger now belongs to another collection than its queued call.
 func (s *Service) hasMoved(ctx context.Context, app entity.AppID, call *entity.Call, trigger *entity.Function) (moved bool, err error) {
-	deleted, version := len(call.Entity) == 0, call.Entity
+	deleted := len(call.Entity) == 0
+	version := call.Entity
 	if deleted {
 		version = call.Former
 	}

@@ -102,7 +102,8 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 	if err != nil {
 		return nil, err
 	}
-	call, read := tx.data.Call(c.Type, "GET"), entities.Read{Request: req}
+	call := tx.data.Call(c.Type, "GET")
+	read := entities.Read{Request: req}
 	if in.Source == "connections" {
 		read.Run = func() (*query.Page, error) { return tx.runConnected(call, c, in, req) }
 	} else {
@@ -154,7 +155,8 @@ func (tx *transaction) addPending(c *collection, req *query.Request) error {
 			return err
 		}
 		e := v.Entity
-		e.Seq, e.Rev = cmp.Or(e.Seq, counters.NextSeq+v.firstWrite), counters.NextSeq+v.lastWrite
+		e.Seq = cmp.Or(e.Seq, counters.NextSeq+v.firstWrite)
+		e.Rev = counters.NextSeq + v.lastWrite
 		pending.Entities = append(pending.Entities, e)
 		if c.unnumbered[v.ID] != nil && pending.Unassigned == nil {
 			for _, sequence := range c.settings.Model.Sequences {
@@ -313,7 +315,8 @@ func (tx *transaction) runConnected(call *entities.Call, c *collection, in *requ
 	case tx.isMutation() && (!entities.IsFirstPage(req) || req.Query.Where != nil || req.Query.Order != nil):
 		return nil, invalid("a mutation cannot count, filter or skip connections; use first, take or all")
 	}
-	verb, edges := casefold.String(in.Verb), &query.Edges{Direction: keys.Outbound}
+	verb := casefold.String(in.Verb)
+	edges := &query.Edges{Direction: keys.Outbound}
 	if m := call.Kind.Membership(verb); m != nil && m.Verb == entity.VerbGroups {
 		verb, edges.Direction = m.Verb, m.Direction
 	} else if !tx.data.IsCustomVerb(c.Type, verb) {

@@ -169,7 +169,8 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 			return err
 		}
 		totals, _, err := tables.CallQueue.In(q.app).Get(v)
-		wait, needed = maxQueueIdle, header.Live || totals.Calls > 0
+		wait = maxQueueIdle
+		needed = header.Live || totals.Calls > 0
 		if err == nil && totals.Calls > 0 {
 			due, wait, err = q.scan(v, now)
 		}

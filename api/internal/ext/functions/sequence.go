@@ -79,7 +79,8 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 	switch {
 	case hook == nil:
 	case former != nil: // The commit validates the former version, so plain values can replace increments.
-		change.Patch, change.Create = difference(former.JSON, next.JSON), nil
+		change.Patch = difference(former.JSON, next.JSON)
+		change.Create = nil
 		w.ops[0] = change
 	default:
 		item := *change.Create

@@ -89,7 +89,8 @@ func (s *Service) serve(c *route.Call) (*wire.Response, error) {
 }
 
 func (s *Service) serveByKind(req *wire.Request, d *deployed) (*command.FunctionResult, error) {
-	ctx, name := req.Context(), req.Segments()[1]
+	ctx := req.Context()
+	name := req.Segments()[1]
 	// A retry gets the recorded outcome even if the function has since been changed or removed.
 	key, keyed, err := req.IdempotencyKey(0)
 	if err != nil {

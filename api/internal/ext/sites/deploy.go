@@ -35,7 +35,8 @@ type Release struct {
 
 // showSite returns the releases and host names of an application's site.
 func (s *Service) showSite(c *route.Call) (*wire.Response, error) {
-	ctx, app := c.Req.Context(), &c.App.Application
+	ctx := c.Req.Context()
+	app := &c.App.Application
 	t, err := s.table(ctx)
 	if err != nil {
 		return nil, err

@@ -261,7 +261,8 @@ func (s *Service) revokeHost(c *route.Call) (*wire.Response, error) {
 	}
 	op := command.ChangeSiteHost{Change: command.RevokeHost, Name: name}
 	if forget {
-		op.Change, c.Req.Audit.Detail = command.ForgetHost, "forget"
+		op.Change = command.ForgetHost
+		c.Req.Audit.Detail = "forget"
 	}
 	_, err = c.Propose(op)
 	return hostResponse("revoke host", name, err)

@@ -244,7 +244,8 @@ func (p *packer) startFile(h *tar.Header) error {
 	t, _ := typeOf(name)
 	p.expectsUTF8 = strings.HasSuffix(t.media, "charset=utf-8")
 	p.compressing = t.compress && h.Size >= minCompressBytes && h.Size <= maxCompressBytes
-	memory, capacity := 3*len(name)+2*fileOverhead, 0
+	memory := 3*len(name) + 2*fileOverhead
+	capacity := 0
 	if p.compressing {
 		// Incompressible input grows slightly.
 		capacity = int(h.Size + h.Size/64 + 1<<10)
@@ -330,7 +331,8 @@ func (p *packer) finish() error {
 	if !p.names[indexPage] && !p.names[fallbackPage] && p.rules.redirects == nil {
 		return fault.New(fault.IllegalArgument, "missing %s at the top level of the site; deploy the contents of the output directory, or add a rule for / to _redirects", indexPage)
 	}
-	p.pending, p.done = record.Append(nil, &p.files), true
+	p.pending = record.Append(nil, &p.files)
+	p.done = true
 	p.manifestSize = len(p.pending)
 	return p.budget.Compute(p.manifestSize+p.rules.size, p.checkRules)
 }

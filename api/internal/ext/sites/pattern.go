@@ -82,7 +82,8 @@ func (g glob) match(in segmented, values []string) ([]string, bool) {
 		if isWild {
 			values = append(values, text[len(prefix):len(text)-len(suffix)])
 		}
-		start, left = start+len(text)+1, left[count:]
+		start = start + len(text) + 1
+		left = left[count:]
 	}
 	return values, len(left) == 0
 }
@@ -144,7 +145,8 @@ func (p *pattern) parseGlob(text, destination string) (glob, error) {
 			return "", fmt.Errorf("segment %.80q must have at most one placeholder or *; match the whole segment with one of them", part)
 		}
 		start, end := found[0][0], found[0][1]
-		name, mark := part[start:end], placeholderMark
+		name := part[start:end]
+		mark := placeholderMark
 		if name == "*" {
 			name, mark = ":splat", splatMark
 		}

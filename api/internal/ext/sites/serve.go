@@ -251,7 +251,8 @@ func (s *Service) send(req *wire.Request, r *release, res *resolution) (*wire.Re
 		headers = append(headers, [2]string{"Vary", "Accept-Encoding"})
 	}
 	if compressed {
-		part, tag = assets.Range{Offset: f.offset + f.size, Size: f.gzipSize}, tag+"-gzip"
+		part = assets.Range{Offset: f.offset + f.size, Size: f.gzipSize}
+		tag = tag + "-gzip"
 	}
 	// There is no Last-Modified header, because a rollback would move it backward.
 	etag := `"` + tag + `"`
@@ -267,7 +268,8 @@ func (s *Service) send(req *wire.Request, r *release, res *resolution) (*wire.Re
 			return plain(http.StatusRequestedRangeNotSatisfiable).Header("Content-Range", fmt.Sprintf("bytes */%d", f.size)), nil
 		}
 		if !whole {
-			status, part = http.StatusPartialContent, assets.Range{Offset: f.offset + wanted.Offset, Size: wanted.Size}
+			status = http.StatusPartialContent
+			part = assets.Range{Offset: f.offset + wanted.Offset, Size: wanted.Size}
 			headers = append(headers, [2]string{"Content-Range", fmt.Sprintf("bytes %d-%d/%d", wanted.Offset, wanted.Offset+wanted.Size-1, f.size)})
 		}
 	}

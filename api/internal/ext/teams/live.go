@@ -46,7 +46,8 @@ func (l *LiveList) Read(v *storage.View, app entity.AppID, user entity.ID, charg
 	if user.IsZero() { // A reader without a user would be unrestricted.
 		return nil, fault.New(fault.Unauthorized, "live team lists require a signed-in user")
 	}
-	array, entries := jsonArray{text: []byte("[")}, 0
+	array := jsonArray{text: []byte("[")}
+	entries := 0
 	scan := func(v *storage.View, lower, upper []byte, visit visitor) error {
 		return v.While(lower, upper, func(key, value []byte) (bool, error) {
 			size, err := visit(key, value)

@@ -49,7 +49,8 @@ func (c *call) writePage(v *storage.View, resp *wire.Response, lower, upper []by
 	}
 	limit := entities.LimitOf(c.Req.Query("limit"), defaultLimit)
 	// The binding omits the partition, so that a cursor survives a move.
-	binding, prefix := fmt.Appendf(nil, "teams in %x", lower[4:]), len(lower)
+	binding := fmt.Appendf(nil, "teams in %x", lower[4:])
+	prefix := len(lower)
 	if text := c.Req.Query("cursor"); text != "" {
 		position, err := c.QueryEngine().DecodeCursor(binding, text)
 		if err != nil {

@@ -88,7 +88,8 @@ func toGray(m *image.RGBA) *image.Gray {
 // 16 bits of gray only in its header.
 func toGrayAlpha(m *image.RGBA) *image.Gray16 {
 	for i := range len(m.Pix) / 4 {
-		gray, alpha := int(m.Pix[4*i]), m.Pix[4*i+3]
+		gray := int(m.Pix[4*i])
+		alpha := m.Pix[4*i+3]
 		m.Pix[2*i], m.Pix[2*i+1] = byte(gray*255/max(1, int(alpha))), alpha // #nosec G115 -- gray is premultiplied
 	}
 	return &image.Gray16{Pix: m.Pix, Stride: m.Stride / 2, Rect: m.Rect}

@@ -44,7 +44,8 @@ func (s *Source) inspectJPEG(data []byte) error {
 	for at, segments := 2, 0; ; segments++ {
 		at = nextMarker(data, at)
 		if inScan {
-			s.parts, kept = append(s.parts, data[kept:at]), at
+			s.parts = append(s.parts, data[kept:at])
+			kept = at
 			imageParts = len(s.parts)
 		}
 		if hasScan && !continuesImage(data[at:]) {
@@ -74,7 +75,8 @@ func (s *Source) inspectJPEG(data []byte) error {
 		case marker > markerJFIF && marker <= markerComment:
 			isEXIF := marker == markerEXIF && hasPrefix(body, exifPrefix)
 			if isEXIF && !hasEXIF && !hasScan {
-				s.orientation, hasEXIF = parseOrientation(body), true
+				s.orientation = parseOrientation(body)
+				hasEXIF = true
 			}
 			isProfile := marker == markerProfile && hasPrefix(body, profilePrefix)
 			if isProfile && !hasScan && len(body) >= len(profilePrefix)+2 {
@@ -82,7 +84,8 @@ func (s *Source) inspectJPEG(data []byte) error {
 			}
 			// Leave an empty segment. Otherwise, a fill byte before the segment would combine with the
 			// byte after it, and the decoder would see a marker that has not been inspected.
-			s.parts, kept = append(s.parts, data[kept:at+2], []byte{0, 2}), end
+			s.parts = append(s.parts, data[kept:at+2], []byte{0, 2})
+			kept = end
 		}
 		at, inScan = end, marker == markerScan
 	}

@@ -21,7 +21,8 @@ var pngColorChunks = map[string]int{"cHRM": 32, "cICP": 4, "cLLI": 8, "gAMA": 4,
 // inspectPNG reads the chunks of a PNG image. The decoder skips ancillary chunks without buffering
 // or decompressing them, so their size does not matter.
 func (s *Source) inspectPNG(data []byte) error {
-	s.decode, s.pngColors = png.Decode, map[string][]byte{}
+	s.decode = png.Decode
+	s.pngColors = map[string][]byte{}
 	chunks := data[len(pngSignature):]
 	if len(chunks) < 21 || !hasPrefix(chunks, "\x00\x00\x00\x0dIHDR") {
 		return malformed("PNG has no header")
@@ -47,7 +48,8 @@ func (s *Source) inspectPNG(data []byte) error {
 		case len(body) > 0 && len(body) == pngColorChunks[kind] && s.pngColors[kind] == nil:
 			s.pngColors[string(chunks[4:8])] = body
 		case kind == "eXIf" && !hasEXIF:
-			s.orientation, hasEXIF = parseOrientation(body), true
+			s.orientation = parseOrientation(body)
+			hasEXIF = true
 		}
 		chunks = chunks[end+4:]
 	}

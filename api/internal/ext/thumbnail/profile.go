@@ -66,7 +66,8 @@ func (e embeddedProfile) load(p *pacer) (profile, error) {
 	if _, err := io.ReadFull(r, header); err != nil || !hasPrefix(header[36:], "acsp") {
 		return nil, p.err
 	}
-	size, tags := uint32At(header, 0), uint32At(header, 128)
+	size := uint32At(header, 0)
+	tags := uint32At(header, 128)
 	if e.compressed && size > maxInflatedProfile || tags > maxProfileTags {
 		return nil, unsupportedProfile("is too large")
 	}

@@ -18,7 +18,8 @@ func scale(src image.Image, area image.Rectangle, out image.Point, o orientation
 	}
 	dst := image.NewRGBA(image.Rectangle{Max: size})
 	row := image.NewRGBA(image.Rect(0, 0, area.Dx(), 1))
-	narrowed, sums := make([]int64, 4*out.X), make([]int64, 4*out.X)
+	narrowed := make([]int64, 4*out.X)
+	sums := make([]int64, 4*out.X)
 	total := int64(area.Dx()) * int64(area.Dy())
 
 	// To keep the weights integral, a source row is out.Y units high, and an output row area.Dy().
@@ -56,7 +57,8 @@ func scale(src image.Image, area image.Rectangle, out image.Point, o orientation
 // narrow sets each pixel of dst to the weighted sum of the RGBA pixels of src that it covers. The
 // weights of one sum add up to the number of pixels in src.
 func narrow(dst []int64, src []byte) {
-	from, to := int64(len(src)/4), int64(len(dst)/4)
+	from := int64(len(src) / 4)
+	to := int64(len(dst) / 4)
 	var r, g, b, a int64
 	for missing := from; len(src) >= 4; src = src[4:] {
 		sr := int64(src[0])

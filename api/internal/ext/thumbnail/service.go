@@ -76,7 +76,8 @@ func (t *thumbnailer) Thumbnail(req *wire.Request, file assets.Original, size en
 	key := thumbnailKey{app: req.App.ID, blob: file.ID, modified: file.Modified.UnixMilli(), size: size}
 	created := false
 	limit := int64(req.Budget().Limit())
-	maxFile, maxDecoding := min(t.memory/8, limit/5), min(t.memory/8*3, limit/4*3)
+	maxFile := min(t.memory/8, limit/5)
+	maxDecoding := min(t.memory/8*3, limit/4*3)
 	// The memory for decoding is unknown until the file has been loaded. If the requests of a gallery
 	// waited for it with their files in memory, none of them might get it, so they start over instead.
 	decoding := min(2*fixedBytes+photoExpansion*file.Size, maxDecoding/2)

@@ -127,7 +127,8 @@ func (s *Source) Memory(size entity.ThumbnailSize) int64 {
 // layout returns the area of the canvas that a thumbnail shows and the size to which that area is
 // reduced, both before the orientation is applied. It never enlarges the image.
 func (s *Source) layout(size entity.ThumbnailSize) (area image.Rectangle, out image.Point) {
-	canvas, box := image.Pt(s.width, s.height), image.Pt(size.Width, size.Height)
+	canvas := image.Pt(s.width, s.height)
+	box := image.Pt(size.Width, size.Height)
 	if s.orientation.transpose {
 		box.X, box.Y = box.Y, box.X
 	}
@@ -135,7 +136,8 @@ func (s *Source) layout(size entity.ThumbnailSize) (area image.Rectangle, out im
 	if size.Fit {
 		out = largestWithin(box, canvas)
 	} else {
-		shown, out = largestWithin(canvas, box), box
+		shown = largestWithin(canvas, box)
+		out = box
 	}
 	corner := canvas.Sub(shown).Div(2)
 	return image.Rectangle{Min: corner, Max: corner.Add(shown)}, image.Pt(min(out.X, shown.X), min(out.Y, shown.Y))

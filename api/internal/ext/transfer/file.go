@@ -62,7 +62,8 @@ func (h *Handlers) parseDialect(format rows.Format, body jsontext.Value) (d rows
 
 // parseRecords returns the [rows.Outline.Records] that a request body specifies or implies.
 func parseRecords(format rows.Format, body jsontext.Value) (string, error) {
-	field, extension := body.Get("records"), strings.ToLower(path.Ext(text(body, "fileName")))
+	field := body.Get("records")
+	extension := strings.ToLower(path.Ext(text(body, "fileName")))
 	records, _ := field.Text()
 	switch {
 	case field == nil && (extension == ".jsonl" || extension == ".ndjson"):

@@ -84,7 +84,8 @@ func (p *planner) skipSettings(b *batch, typ *schema.Type, c collectionState, im
 	if typ.Grantee == schema.Role { // Even a new application has roles.
 		c.hasEntities = keeps
 	}
-	current, reason := export.Settings(typ.Collection, &c.settings), "is in use and keeps its settings"
+	current := export.Settings(typ.Collection, &c.settings)
+	reason := "is in use and keeps its settings"
 	switch {
 	case p.options.keepsCollection(&c):
 	case c.isUnused() && owned && c.settings.HasRules() && p.lacksRules(imported, keeps):
@@ -161,7 +162,8 @@ func settingValues(s *transfer.Settings) map[string]string {
 
 // differingSettings returns the sorted names of the settings whose values differ.
 func differingSettings(a, b *transfer.Settings) (names []string) {
-	left, right := settingValues(a), settingValues(b)
+	left := settingValues(a)
+	right := settingValues(b)
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(left)), maps.Keys(right)) {
 		if left[name] != right[name] {
 			names = append(names, name)
@@ -174,7 +176,8 @@ func differingSettings(a, b *transfer.Settings) (names []string) {
 // missingProtection returns the sorted names of the imported settings that restrict who can read
 // data, and that the collection lacks.
 func missingProtection(current, imported *transfer.Settings) (names []string) {
-	has, wants := settingValues(current), settingValues(imported)
+	has := settingValues(current)
+	wants := settingValues(imported)
 	for _, name := range []string{"hidden", "public", "rules.read"} {
 		if has[name] == "" && wants[name] != "" && wants[name] != `"true"` {
 			names = append(names, name)

@@ -190,11 +190,13 @@ func currentStatus(v *storage.View, app entity.AppID, job *entity.Job) (JobStatu
 	switch {
 	case err != nil || job.State.IsTerminal():
 	case running && task.State == entity.TaskDead:
-		status.State, status.Message = entity.JobFailed.String(), task.LastError
+		status.State = entity.JobFailed.String()
+		status.Message = task.LastError
 	case running && task.LastError != "":
 		status.Message = "retrying after an error"
 	case !running && app != entity.Management: // An operator has canceled the job's task.
-		status.State, status.Message = entity.JobFailed.String(), canceledMessage
+		status.State = entity.JobFailed.String()
+		status.Message = canceledMessage
 	}
 	if err != nil {
 		return status, err

@@ -68,7 +68,8 @@ func readPreamble(body []byte) (p preamble) {
 			return p
 		case line.Kind == transfer.KindBlank:
 		case line.Kind == transfer.KindHeader && p.header == nil:
-			p.header, p.migrations = line.Header, line.Header.Migrations
+			p.header = line.Header
+			p.migrations = line.Header.Migrations
 		case line.Kind == transfer.KindApplication:
 			if p.migrations == nil { // Release 0.3 lists them here, and only if there are any.
 				p.migrations = line.Application.Migrations

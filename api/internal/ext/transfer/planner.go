@@ -244,7 +244,8 @@ func extendBatch[T any](b *batch, line uint64, size int, maxSize limit) (*T, err
 	if !same || isFull {
 		return nil, errFull
 	}
-	b.lines, b.size = append(b.lines, line), b.size+size
+	b.lines = append(b.lines, line)
+	b.size = b.size + size
 	return op, nil
 }
 
@@ -514,10 +515,12 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []command.Credential, err error) {
 	hasEmail := false
 	for _, c := range e.Credentials {
-		kind, ok := byte(0), len(c.Value) <= maxHash
+		kind := byte(0)
+		ok := len(c.Value) <= maxHash
 		switch c.Kind {
 		case transfer.Password:
-			kind, ok = entity.CredentialPassword, ok && c.Value != ""
+			kind = entity.CredentialPassword
+			ok = ok && c.Value != ""
 			if ok && !p.options.credentials {
 				continue
 			}
@@ -526,7 +529,8 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 				continue
 			}
 			c.Value = importedRecord(e.ID, c)
-			kind, ok = entity.ImportedRecord, c.Value != "" && len(e.Credentials) <= 2*entity.MaxLinks
+			kind = entity.ImportedRecord
+			ok = c.Value != "" && len(e.Credentials) <= 2*entity.MaxLinks
 		case transfer.SecondFactor:
 			continue
 		case transfer.UnverifiedEmail:

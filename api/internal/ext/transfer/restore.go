@@ -86,7 +86,8 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	if err != nil {
 		return err
 	}
-	isExport, isFirstPass := p.options.export != nil, p.options.part == transfer.Entities
+	isExport := p.options.export != nil
+	isFirstPass := p.options.part == transfer.Entities
 	if !isExport && line.Collection.Settings == nil { // The line only creates the collection.
 		ops, err := extendBatch[settings](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 		if err == nil {
@@ -193,7 +194,8 @@ func (p *planner) restoredEntity(typ *schema.Type, e *transfer.Entity) (item com
 	if compact.Len() > command.MaxEntity {
 		return item, fault.New(fault.EntityTooLarge, "entity exceeds the maximum size of %d bytes", command.MaxEntity)
 	}
-	b, seen := jsontext.BuildObject(make([]byte, 0, compact.Len())), map[string]bool{}
+	b := jsontext.BuildObject(make([]byte, 0, compact.Len()))
+	seen := map[string]bool{}
 	for m := range jsontext.Members(compact.Bytes()) {
 		if seen[m.Folded()] {
 			return item, document.DuplicateNameError(m.Name())

@@ -15,7 +15,8 @@ import (
 // call has a random seed, which keeps a client from preparing a collision.
 func EqualInJavaScript(a, b []byte) bool {
 	seed := maphash.MakeSeed()
-	x, y := valueHasher{seed, a}, valueHasher{seed, b}
+	x := valueHasher{seed, a}
+	y := valueHasher{seed, b}
 	return bytes.Equal(a, b) || x.next() == y.next()
 }
 

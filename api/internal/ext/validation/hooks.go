@@ -115,7 +115,8 @@ func (p *Proposer) requestHooksOf(ctx context.Context, app entity.AppID) *reques
 
 func (r *requestHooks) remember(c *checked) {
 	if r.cache == nil || r.bytes > 2*maxVerdictBytes {
-		r.cache, r.bytes = map[[32]byte]*checked{}, 0
+		r.cache = map[[32]byte]*checked{}
+		r.bytes = 0
 	}
 	r.cache[c.verdict.Sum] = c
 	r.bytes += c.size()
@@ -169,7 +170,8 @@ func (h *commandHooks) conflicts(missing []command.Unhooked) bool {
 // add adds a verdict and reports whether the command had space for it.
 func (h *commandHooks) add(u *command.Unhooked, v *command.HookVersion, c *checked) bool {
 	at, known := h.position[v.ID]
-	size, e := h.bytes+c.size(), entityVerdicts{deployment: u.Deployment, modified: v.Modified}
+	size := h.bytes + c.size()
+	e := entityVerdicts{deployment: u.Deployment, modified: v.Modified}
 	if known && h.list[at].precede(u, v) {
 		e = h.list[at]
 	} else if known {
@@ -261,7 +263,8 @@ func (p *Proposer) runHook(ctx context.Context, by command.Actor, h *commandHook
 	err = h.request.session.Run(ctx, &call, func(result HookResult) bool {
 		if !stopped {
 			verdict := verdictOf(&call.Versions[len(verdicts)], &result)
-			verdicts, size = append(verdicts, verdict), size+len(verdict.Patch)
+			verdicts = append(verdicts, verdict)
+			size = size + len(verdict.Patch)
 			denied = h.request.memory.Grow(ctx, h.request.bytes+2*size)
 			stopped = denied != nil || size > maxVerdictBytes || len(verdicts) == len(call.Versions)
 		}

@@ -183,7 +183,8 @@ func RestoreDigits(stored, patch []byte, received Integers) ([]byte, error) {
 	if !hasLongNumbers(patch, 0) {
 		return patch, nil
 	}
-	current, grown := PatchedMembers(stored, patch), 0
+	current := PatchedMembers(stored, patch)
+	grown := 0
 	var restored jsontext.Builder
 	for m := range jsontext.Members(patch) {
 		value := current[m.Folded()].Value
@@ -230,7 +231,8 @@ func isSameValue(stored, returned []byte) bool {
 // replaceNumbers returns a copy of a JSON value in which each number is replaced with the result of
 // replace, unless that result is empty.
 func replaceNumbers(value []byte, replace func(text []byte) string) []byte {
-	result, copied := make([]byte, 0, len(value)), 0
+	result := make([]byte, 0, len(value))
+	copied := 0
 	for at, text := range jsontext.Numbers(value) {
 		if replacement := replace(text); replacement != "" {
 			result = append(append(result, value[copied:at]...), replacement...)

@@ -87,7 +87,8 @@ func (c *compiled) prepareAll(session *Session) error {
 	total := 0
 	for s := range all.sizes {
 		size := limited.measure(s)
-		c.depth, total = max(c.depth, size.depth), total+size.parts
+		c.depth = max(c.depth, size.depth)
+		total = total + size.parts
 		switch {
 		case s.DynamicRef != nil, s.RecursiveRef != nil && (c.recursive || s.RecursiveRef.RecursiveAnchor):
 			return errDynamicRef
@@ -131,7 +132,8 @@ func (e *evaluator) checkReference(s *jsonschema.Schema, v value, seen marks) bo
 	if e.maxResults == 0 || e.quiet == 0 || seen != nil || v[0] < tagArray {
 		return e.check(s, v, seen)
 	}
-	key, before := application{s, &v[0]}, e.spent
+	key := application{s, &v[0]}
+	before := e.spent
 	if valid, known := e.results[key]; !e.charge(stepsPerVisit) || known {
 		return valid
 	}

@@ -20,13 +20,15 @@ func verdictOf(v *command.HookVersion, result *HookResult) command.HookVerdict {
 	verdict := command.HookVerdict{Sum: v.Sum, Action: command.HookAccept, Numbers: result.Numbers}
 	switch {
 	case result.Rejected:
-		verdict.Action, verdict.Property = command.HookReject, result.Property
+		verdict.Action = command.HookReject
+		verdict.Property = result.Property
 		verdict.Reason, verdict.Message = fault.Truncate(result.Reason, command.MaxHookReason), fault.Truncate(result.Message, command.MaxHookMessage)
 	case result.Invalid != nil:
 		verdict.Action, verdict.Message = command.HookInvalid, fault.Truncate(result.Invalid.Message, command.MaxHookMessage)
 		verdict.Property = result.Invalid.Property
 	case result.Patch != nil:
-		verdict.Action, verdict.Patch = command.HookReplace, result.Patch
+		verdict.Action = command.HookReplace
+		verdict.Patch = result.Patch
 	}
 	return verdict
 }
@@ -99,7 +101,8 @@ func MigrationPatch(t *schema.Type, offered *entity.Entity, numbers *NumberMap, 
 // replacement, or nil if there are none. A removed property is null. If strict is false, the result
 // keeps all spellings of a repeated name, and a new spelling counts as a change.
 func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byte, strict bool) ([]byte, error) {
-	current, spelled := map[string][]byte{}, map[string]bool{}
+	current := map[string][]byte{}
+	spelled := map[string]bool{}
 	for member := range jsontext.Members(v.Entity) {
 		current[member.Folded()], spelled[member.Name()] = member.Value, true
 	}

@@ -273,7 +273,8 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 	if !s.charge(100 + (schemaSize+len(entity))/bytesPerScanStep + x.memory()/bytesPerCopyStep) {
 		return ""
 	}
-	encoder, before := newEncoder(s, x), s.spent
+	encoder := newEncoder(s, x)
+	before := s.spent
 	_, encoder.withFile = c.paths.Spelling(command.FileMetadata)
 	if !encoder.encode(entity, 0) || s.stopped != nil {
 		return encoder.problem

@@ -67,7 +67,8 @@ func ParseHeaders(v jsontext.Value) (Headers, error) {
 
 // setHeaders encrypts headers and stores them in h, replacing the previous ones.
 func (s *Service) setHeaders(id entity.ID, h *hook, headers Headers) error {
-	h.HeaderNames, h.Headers = slices.Sorted(maps.Keys(headers)), nil
+	h.HeaderNames = slices.Sorted(maps.Keys(headers))
+	h.Headers = nil
 	if len(headers) == 0 {
 		return nil
 	}

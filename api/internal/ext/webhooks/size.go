@@ -42,7 +42,8 @@ func (h *hook) shrink(m *changes.Update, err error) (resend bool) {
 		return false
 	}
 	_, bytes := h.limits()
-	h.SizeLimit, h.FullMessages = max(1, min(bytes, len(m.Body))/2), 0
+	h.SizeLimit = max(1, min(bytes, len(m.Body))/2)
+	h.FullMessages = 0
 	return tooLarge
 }
 
@@ -56,7 +57,8 @@ func (h *hook) grow(m *changes.Update) {
 	if h.FullMessages < growAfterMessages {
 		return
 	}
-	h.SizeLimit, h.FullMessages = 2*h.SizeLimit, 0
+	h.SizeLimit = 2 * h.SizeLimit
+	h.FullMessages = 0
 	if h.SizeLimit >= changes.MaxMessageBytes {
 		h.SizeLimit = 0
 	}

@@ -35,7 +35,8 @@ func (c *Call) AuditLinkUse(action string) {
 		c.Req.Audit.Action = "user." + action
 		return
 	}
-	c.Req.Audit.Action, c.Req.Audit.Authorized = "admin."+action, true
+	c.Req.Audit.Action = "admin." + action
+	c.Req.Audit.Authorized = true
 }
 
 // AuditUser makes application user a the target of the request's event. It is needed if the caller

@@ -161,7 +161,8 @@ func (c *Call) Visit() pages.Visit {
 
 // IsHostedForm reports whether req submits a hosted form with a valid CSRF token.
 func (s *Accounts) IsHostedForm(req *wire.Request) bool {
-	c, form := s.CallFor(req), wire.Args{Req: req}
+	c := s.CallFor(req)
+	form := wire.Args{Req: req}
 	return req.Method() == "POST" && s.pages.HasValidToken(c.Visit(), form.Get(pages.FormField))
 }
 

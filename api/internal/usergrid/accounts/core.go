@@ -131,7 +131,8 @@ func (ch *Change) Prepare() (_ []command.Op, err error) {
 	if e := &op.Event; e.Kind == account.Edit { // The event has only the names, and relies on the session.
 		names := e.Profile
 		e.Profile, e.Revision = current.Profile, current.Revision
-		e.Profile.Username, e.Profile.Email = names.Username, names.Email
+		e.Profile.Username = names.Username
+		e.Profile.Email = names.Email
 	}
 	next, effects, err := account.Step(current.State, op.Policy, op.Event)
 	if errors.Is(err, account.ErrStale) {
@@ -226,7 +227,8 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 		}
 		ops = append(ops, more...)
 	}
-	cmd, by := command.Command{App: a.App, Time: ch.Now, Op: FollowedBy(ops[0], ops[1:])}, all[len(all)-1].by
+	cmd := command.Command{App: a.App, Time: ch.Now, Op: FollowedBy(ops[0], ops[1:])}
+	by := all[len(all)-1].by
 	var out command.Outcome
 	if ch.Keyed {
 		out, err = c.Run(by, cmd)

@@ -99,7 +99,8 @@ func (c *Call) CompleteSignIn(a *directory.Account, to Destination) (*wire.Respo
 		}
 		return c.FinishSignIn(a, to)
 	}
-	c.Req.Audit.SignIn.Failure, c.Result = fault.MFARequired, resultSecondFactor
+	c.Req.Audit.SignIn.Failure = fault.MFARequired
+	c.Result = resultSecondFactor
 	forms := c.Accounts.secondFactorForms
 	if to.Page != nil && forms == nil {
 		return nil, &wire.OAuthError{Status: 403, Code: fault.MFARequired, Description: "account requires a second factor, which the sign-in page does not support"}

@@ -154,7 +154,8 @@ func (c *Call) tokenResponse(a *directory.Account, g IssuedToken) (*wire.Respons
 	if err != nil {
 		return nil, err
 	}
-	object.Organizations, object.OrganizationsTruncated = directory.OrganizationObjectsByName(list, false), more
+	object.Organizations = directory.OrganizationObjectsByName(list, false)
+	object.OrganizationsTruncated = more
 	resp := grantResponse(g)
 	if c.Req.InSession() {
 		c.Req.SetSessionToken(g.Token, g.life)

@@ -55,7 +55,8 @@ func (c *Call) joinByEmail(a *directory.Account, link *entity.IdentityLink) erro
 			if err = ch.Commit(); errors.Is(err, ErrStaleEvidence) {
 				return OAuthError(invalidGrant())
 			}
-			c.Req.Audit.Action, c.Req.Audit.Authorized = "user.provider.link", true
+			c.Req.Audit.Action = "user.provider.link"
+			c.Req.Audit.Authorized = true
 		}
 		return err
 	})

@@ -145,7 +145,8 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 			continue
 		}
 		unverified++
-		b, factor := bucket{scope: scopeRecipient, class: class, mailbox: MailboxOf(to.Address)}, 1
+		b := bucket{scope: scopeRecipient, class: class, mailbox: MailboxOf(to.Address)}
+		factor := 1
 		if to.role == approver && !from.recovery {
 			b.class, factor = classNotice, noticeFactor
 		}
@@ -155,7 +156,8 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		byTemplate.tenant = from.organization
 		byTemplate.template = m.Key
 		byTemplate.mailbox = strings.ToLower(to.Address)
-		byTenant.tenant, byClient.client = from.organization, from.client
+		byTenant.tenant = from.organization
+		byClient.client = from.client
 		add(byTemplate, factor*mailsPerTemplate, 1)
 		if !from.organization.IsZero() {
 			add(byTenant, factor*mailsPerSender, 1)

@@ -162,7 +162,8 @@ func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, t SignUpR
 	if err != nil {
 		return nil, err
 	}
-	a.Activated, a.Confirmed = a.Activated && next.Activated, next.Confirmed || !t.Confirm
+	a.Activated = a.Activated && next.Activated
+	a.Confirmed = next.Confirmed || !t.Confirm
 	record := directory.Fields{}
 	for key, value := range map[string]any{
 		"username": a.Username, "name": a.Name, "email": a.Email, "activated": a.Activated, "confirmed": a.Confirmed, "disabled": false,
@@ -233,11 +234,13 @@ func (s *Accounts) MayUseOrganization(ctx context.Context, p *auth.Principal, id
 //   - An organization can create at most a tenth of it.
 //   - An organization can always create a thousandth of it, even if the cluster is full.
 func (c *Call) MayAddAdmin() error {
-	admins, limit := command.Admins().Collection, c.Accounts.Config.MaxAdmins
+	admins := command.Admins().Collection
+	limit := c.Accounts.Config.MaxAdmins
 	if c.Org == nil || c.Req.Principal.Kind == auth.Superuser {
 		return c.MayAddRecord(admins, limit-limit/5)
 	}
-	prefix, share := c.Org.ID.String()+"/", max(1, limit/10)
+	prefix := c.Org.ID.String() + "/"
+	share := max(1, limit/10)
 	list, err := createdAdmins.List(c.SignInRecords(), entity.Management, records.Page{After: prefix, Limit: share})
 	if err != nil {
 		return err

@@ -184,7 +184,8 @@ func (p *pinState) attempt(from, site string, known, right bool, now time.Time) 
 	case now.UnixMilli() < counter.LockedUntil:
 		return false
 	case right:
-		counter.Failures, p.Guessers = max(0, counter.Failures-2), otherGuessers
+		counter.Failures = max(0, counter.Failures-2)
+		p.Guessers = otherGuessers
 		if !slices.Contains(p.Addresses, from) {
 			p.Addresses = prepend(from, p.Addresses, maxPinAddresses)
 		}

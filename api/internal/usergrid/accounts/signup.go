@@ -128,7 +128,8 @@ func profileField(name string, property jsontext.Value) pages.ProfileField {
 
 // ReadProfileForm stores the submitted values in form, and returns them as properties.
 func (c *Call) ReadProfileForm(form []pages.ProfileField) (directory.Fields, error) {
-	args, fields := wire.Args{Req: c.Req}, directory.Fields{}
+	args := wire.Args{Req: c.Req}
+	fields := directory.Fields{}
 	for i := range form {
 		f := &form[i]
 		f.Value = args.Get("profile." + f.Name)

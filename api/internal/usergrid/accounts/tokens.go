@@ -60,7 +60,8 @@ func (s *Accounts) IssueToken(ctx context.Context, a *directory.Account, life in
 		return IssuedToken{}, err
 	}
 	record := newTokenRecord(a)
-	record.Created, record.Expires = max(created, record.Created), token.Expires
+	record.Created = max(created, record.Created)
+	record.Expires = token.Expires
 	err = s.startSession(ctx, a, token.Hash, command.PutToken{Hash: token.Hash, Token: record})
 	if fault.Is(err, fault.Conflict) || fault.Is(err, fault.ServiceResourceNotFound) {
 		err = invalidGrant()
@@ -90,7 +91,8 @@ func (s *Accounts) put(ctx context.Context, app entity.AppID, record entity.Toke
 	if err != nil {
 		return IssuedToken{}, err
 	}
-	record.Created, record.Expires = max(created, record.Created), token.Expires
+	record.Created = max(created, record.Created)
+	record.Expires = token.Expires
 	return g, s.storeToken(ctx, app, command.PutToken{Hash: token.Hash, Token: record})
 }
 

@@ -90,9 +90,11 @@ func saltedHash(owner entity.ID, code string) string {
 // attempt checks a normalized one-time code and updates the state. It returns an error, without
 // checking the code, during a lockout.
 func (f *FactorState) attempt(secret, code string, inSession bool, now time.Time) (bool, error) {
-	failures, lockedUntil := &f.Failures, &f.LockedUntil
+	failures := &f.Failures
+	lockedUntil := &f.LockedUntil
 	if inSession {
-		failures, lockedUntil = &f.SessionFailures, &f.SessionsLockedUntil
+		failures = &f.SessionFailures
+		lockedUntil = &f.SessionsLockedUntil
 	}
 	if wait := *lockedUntil - now.UnixMilli(); wait > 0 {
 		return false, fault.New(fault.TooManyRequests, "too many wrong codes; retry in %d seconds or use a recovery code", wait/1000+1)

@@ -50,7 +50,8 @@ func ReadForm(src io.Reader, boundary string, consume func(content io.Reader) er
 	}
 	headerLimiter := &headerLimiter{src: src}
 	reader := multipart.NewReader(headerLimiter, boundary)
-	form, remaining := &Form{}, MaxFormProperties
+	form := &Form{}
+	remaining := MaxFormProperties
 	for ; ; form.Parts++ {
 		headerLimiter.setLimit(maxPartHeaderBytes)
 		part, err := reader.NextPart()
@@ -82,7 +83,8 @@ func (f *Form) read(part *multipart.Part, remaining *int, consume func(io.Reader
 	if err := wire.CheckPartHeaders(part); err != nil {
 		return err
 	}
-	name, declared := part.FormName(), bareType(part.Header.Get("Content-Type"))
+	name := part.FormName()
+	declared := bareType(part.Header.Get("Content-Type"))
 	text := declared == "text/plain" || part.Header.Get("Content-Type") == "" && part.FileName() == ""
 	switch {
 	case name == filePart && !f.HasFile:

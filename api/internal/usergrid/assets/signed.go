@@ -162,7 +162,8 @@ func (f *Files) serveSign(c *entities.Call) (*wire.Response, error) {
 	}
 	base := req.BaseURL() + "/" + url.PathEscape(req.App.OrganizationName) + "/" + url.PathEscape(req.App.Name)
 	g := grant{app: req.App.ID, collection: c.Type.Collection, options: o, expires: expiryFor(req.Time(), lifetime)}
-	results, sizeChecked := make([]signedURL, len(names)), false
+	results := make([]signedURL, len(names))
+	sizeChecked := false
 	for i, name := range names {
 		loaded := 0
 		err := c.ForEntity(name).ReadAuthorized(func(v *storage.View, e *entity.Entity) error {

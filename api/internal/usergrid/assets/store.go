@@ -106,7 +106,8 @@ func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
 // WithObjects configures an object store from which existing files can be read, and returns s. If
 // remote is true, new files are also written to that store.
 func (s *Store) WithObjects(bucket Objects, remote bool) *Store {
-	s.objects, s.remote = bucket, remote && bucket != nil
+	s.objects = bucket
+	s.remote = remote && bucket != nil
 	return s
 }
 
@@ -133,7 +134,8 @@ func (s *Store) Put(ctx context.Context, b *fairshare.ResourceBudget, app entity
 	defer done()
 	switch {
 	case !s.remote && f.Size <= maxInlineBytes:
-		op.Whole, op.Data = true, make([]byte, f.Size)
+		op.Whole = true
+		op.Data = make([]byte, f.Size)
 		if _, err = f.ReadAt(op.Data, 0); errors.Is(err, io.EOF) {
 			err = nil
 		}

@@ -44,7 +44,8 @@ func (f *Files) sendThumbnail(req *wire.Request, original storedFile, size entit
 		return nil, fault.New(fault.NotSupported, "this server does not support thumbnails")
 	}
 	file := original
-	file.etag, file.mediaType = `"`+original.id.String()+"-"+size.String()+"-"+f.thumbnails.Revision()+`"`, ""
+	file.etag = `"` + original.id.String() + "-" + size.String() + "-" + f.thumbnails.Revision() + `"`
+	file.mediaType = ""
 	file.modified = time.Time{} // The original's date would validate thumbnails of other revisions.
 	if file.isCachedBy(req) {
 		file.name, file.attachment = "", false // The client keeps its Content-Disposition header.

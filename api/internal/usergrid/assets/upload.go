@@ -78,7 +78,8 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	if in.strict, err = c.Req.Strict(); err != nil {
 		return receivedUpload{}, err
 	}
-	ctx, spool := c.Req.StreamContext(), c.store.Spool()
+	ctx := c.Req.StreamContext()
+	spool := c.store.Spool()
 	take := func(src io.Reader) (err error) {
 		in.file, err = spool.Receive(ctx, src)
 		return err

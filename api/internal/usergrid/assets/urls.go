@@ -109,7 +109,8 @@ func (f *Files) findByURL(c *entities.Call, name string, o urlOptions) (file sto
 	} else {
 		err = c.ReadAuthorized(find)
 	}
-	file.attachment, file.cacheControl = o.download, cacheControl
+	file.attachment = o.download
+	file.cacheControl = cacheControl
 	return file, err
 }
 

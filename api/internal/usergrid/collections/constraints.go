@@ -256,7 +256,8 @@ func checkStep(_ context.Context, task *entity.Task, host background.Host) (back
 			return err
 		}
 		change, err := w.record.Put()
-		step.Effect, step.Finish = records.Change(change), w.record.Value.All || len(w.invalid) > 0
+		step.Effect = records.Change(change)
+		step.Finish = w.record.Value.All || len(w.invalid) > 0
 		return err
 	})
 	return step, err

@@ -66,7 +66,8 @@ func Describer(data *entities.Handlers) func(*wire.Request) ([]openapi.Collectio
 // entities that contain indexed properties missing from that sample.
 func describeAll(c *entities.Call) ([]openapi.Collection, error) {
 	req := c.Req
-	all, remaining := []openapi.Collection{}, samplingBudget{bytes: maxSampleBytes, declared: maxDeclaredBytes, lookups: maxLookups, shapes: maxShapes}
+	all := []openapi.Collection{}
+	remaining := samplingBudget{bytes: maxSampleBytes, declared: maxDeclaredBytes, lookups: maxLookups, shapes: maxShapes}
 	return all, c.Read(func(v *storage.View) error {
 		stored, err := storage.Collections(v, req.App.Number)
 		if err != nil {

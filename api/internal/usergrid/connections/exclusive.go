@@ -57,7 +57,8 @@ func enforceExclusive(c *entities.Call, r *relation, link *command.Connect) erro
 		if len(sources) < 2 {
 			return nil
 		}
-		newest, removals := unlink(link, sources[0]), []command.Op(nil)
+		newest := unlink(link, sources[0])
+		removals := []command.Op(nil)
 		for _, other := range sources[1:min(len(sources), 1+maxDisconnects)] {
 			removals = append(removals, unlink(link, other))
 		}

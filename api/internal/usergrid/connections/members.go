@@ -96,7 +96,8 @@ func (o *Owner) ref() command.Ref {
 // link returns the command that adds an entity to o's sub-collection. The command has no effect if
 // the entity is already a member.
 func (r *relation) link(o *Owner, id entity.ID) command.Connect {
-	near, far := o.ref(), command.Ref{Collection: r.membership.Collection, Target: command.Target{ID: id}}
+	near := o.ref()
+	far := command.Ref{Collection: r.membership.Collection, Target: command.Target{ID: id}}
 	if r.direction == keys.Inbound {
 		near, far = far, near
 	}

@@ -148,8 +148,10 @@ func parseRelation(c *entities.Call, v *storage.View, source *schema.Type, segme
 		return parseTargets(c, v, r, segments)
 	}
 	verb, own := entities.CutParams(segments[0])
-	r.verb, r.verbOffset = casefold.String(verb), 1
-	r.params, r.selectsMany = append(own, r.params...), r.selectsMany || own != nil
+	r.verb = casefold.String(verb)
+	r.verbOffset = 1
+	r.params = append(own, r.params...)
+	r.selectsMany = r.selectsMany || own != nil
 	r.displayPath += "/" + r.verb
 	if r.direction == keys.Outbound {
 		r.displayPath, r.itemPath = r.verb, r.verb
@@ -232,7 +234,8 @@ func parseTargets(c *entities.Call, v *storage.View, r relation, segments []stri
 		return r, segments, nil
 	}
 	name, own := entities.CutParams(segments[0])
-	r.params, r.selectsMany = append(own, r.params...), r.selectsMany || own != nil
+	r.params = append(own, r.params...)
+	r.selectsMany = r.selectsMany || own != nil
 	switch {
 	case strings.EqualFold(name, "indexes") && len(segments) == 1:
 		r.indexes = true
@@ -263,7 +266,8 @@ func parseTargets(c *entities.Call, v *storage.View, r relation, segments []stri
 // for any other segment.
 func parseSelector(c *entities.Call, r *relation, segment string) (done bool, err error) {
 	if id, ok := entity.ParseID(segment); ok {
-		r.target, r.width = &command.Target{ID: id}, 1
+		r.target = &command.Target{ID: id}
+		r.width = 1
 		return true, nil
 	}
 	every, own, err := c.Selection(segment)

@@ -255,7 +255,8 @@ func putSelected(c *entities.Call, v *storage.View, o *Owner, r *relation) (func
 		return nil, err
 	}
 	return func() (*wire.Response, error) {
-		changes, patches := make([]entities.Change, len(rows)), map[string][]byte{}
+		changes := make([]entities.Change, len(rows))
+		patches := map[string][]byte{}
 		for i, typ := range types {
 			if patches[typ.Collection] == nil {
 				if patches[typ.Collection], err = bulkPatch(c, typ, len(rows)); err != nil {
@@ -404,7 +405,8 @@ func disconnectMany(c *entities.Call, v *storage.View, o *Owner, r *relation) (f
 func disconnectMatching(c *entities.Call, o *Owner, r *relation, rows []query.Row, types []*schema.Type) (*wire.Response, error) {
 	changes := make([]entities.Change, len(rows))
 	for i, typ := range types {
-		source, target := o.ref(), command.Ref{Collection: typ.Collection, Target: command.Target{ID: rows[i].Entity.ID}}
+		source := o.ref()
+		target := command.Ref{Collection: typ.Collection, Target: command.Target{ID: rows[i].Entity.ID}}
 		if r.direction == keys.Inbound {
 			source, target = target, source
 		}

@@ -45,7 +45,8 @@ func (c *call) serveCounters() (*wire.Response, error) {
 	if len(list) == 0 {
 		return resp, nil
 	}
-	timeSpan, requested := c.counterSpan(), c.requestedSeries(list)
+	timeSpan := c.counterSpan()
+	requested := c.requestedSeries(list)
 	read := c.Read
 	if slices.ContainsFunc(requested, func(s *series) bool { return s.countsRequests() }) {
 		read = c.readAfterFlush
@@ -61,7 +62,8 @@ func (c *call) serveCounters() (*wire.Response, error) {
 			}
 			s.unavailable = s.unavailable || hidden[s.name]
 		}
-		unique, remaining := distinct(requested), maxBuckets
+		unique := distinct(requested)
+		remaining := maxBuckets
 		return resp.ListField("counters", len(unique), func(dst []byte, i int) ([]byte, error) {
 			return c.appendSeries(dst, v, unique[i], &timeSpan, &remaining)
 		})

@@ -314,7 +314,8 @@ func connectOperation(c *Call) (command.Op, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, to := command.Ref{Collection: c.Type.Collection, Target: source}, command.Ref{Collection: typ.Collection, Target: target}
+	from := command.Ref{Collection: c.Type.Collection, Target: source}
+	to := command.Ref{Collection: typ.Collection, Target: target}
 	if c.Req.Method() == "POST" {
 		to.Target, err = readableTarget(targetCall, target)
 		return command.Connect{Source: from, Verb: verb, Target: to}, err

@@ -345,7 +345,8 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 		}
 		switch {
 		case err == nil && keep:
-			n, bytes = n+1, bytes+len(ch.Entity.JSON)+len(ch.Patch)
+			n = n + 1
+			bytes = bytes + len(ch.Entity.JSON) + len(ch.Patch)
 		case err == nil, fault.Is(err, fault.ServiceResourceNotFound):
 			w.call.bulk.reject(ch.Entity.ID, reason)
 			w.skip(n)

@@ -184,7 +184,8 @@ func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c.bulk.isArray, c.bulk.items = true, make([]bulkItem, len(elements))
+	c.bulk.isArray = true
+	c.bulk.items = make([]bulkItem, len(elements))
 	return elements, nil
 }
 
@@ -274,7 +275,8 @@ func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err 
 	}
 	// Creating an entity can trigger an email, and emails are rate limited. Prepare all commands
 	// before proposing any, so that nothing is written if the limit would be exceeded.
-	ops, undo := make([]command.Op, len(op.Items)), make([][]func(), len(op.Items))
+	ops := make([]command.Op, len(op.Items))
+	undo := make([][]func(), len(op.Items))
 	// Preparing a command can have side effects. On return, undo them for every command that was
 	// not proposed.
 	defer func() { runAll(slices.Concat(undo...)) }()

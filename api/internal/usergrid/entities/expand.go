@@ -98,7 +98,8 @@ func (s *PageWriter) prepareExpansions(r *Read) (err error) {
 		return err
 	}
 	s.expander = &expander{call: s.call, view: s.view, root: s, set: r.Set, keys: r.Request.Spent}
-	s.expander.targets, s.expander.encodings = map[recordedKey]*expandTarget{}, map[encodingKey]expandEncoding{}
+	s.expander.targets = map[recordedKey]*expandTarget{}
+	s.expander.encodings = map[encodingKey]expandEncoding{}
 	if r.Response != nil {
 		s.truncator = &Truncator{}
 	}
@@ -230,7 +231,8 @@ func (x *expander) startRow(size int) {
 		clear(x.encodings)
 		x.encodingBytes = 0
 	}
-	x.bytes, x.root.truncator.used = x.bytes+size, 0
+	x.bytes = x.bytes + size
+	x.root.truncator.used = 0
 }
 
 // capacity returns the maximum size of the properties of the next expanded entity.
@@ -485,7 +487,8 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 			return nil, err
 		}
 		queryReq := rest
-		queryReq.Spent, queryReq.SpentRestricted = x.keys, x.restrictedKeys
+		queryReq.Spent = x.keys
+		queryReq.SpentRestricted = x.restrictedKeys
 		page, err := x.runList(step, source, row, &queryReq)
 		if err == nil && found+len(page.Rows) == 0 {
 			err = x.root.collected.count(0, 0)

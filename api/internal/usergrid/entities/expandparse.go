@@ -70,7 +70,8 @@ func splitOutside(text string, separator byte) (parts []string) {
 		case c == ')':
 			depth--
 		case c == separator && depth == 0:
-			parts, start = append(parts, text[start:i]), i+1
+			parts = append(parts, text[start:i])
+			start = i + 1
 		}
 	}
 	return append(parts, text[start:])

@@ -203,7 +203,8 @@ func checkSelection(c *Call) error {
 
 // checkStrictWrite calls [Call.CheckStrictSingle] for writes that create entities or name one.
 func checkStrictWrite(c *Call) error {
-	method, form := c.Req.Method(), c.resource.form
+	method := c.Req.Method()
+	form := c.resource.form
 	if method == "DELETE" && (form == FormEntity || form == FormCollection) {
 		if err := c.RejectStrictBody(); err != nil {
 			return err

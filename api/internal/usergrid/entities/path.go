@@ -92,7 +92,8 @@ func parsePath(c *Call, segments []string) (err error) {
 		}
 		return err
 	}
-	c.Kind, c.Path = c.handlers.kindOf(c.Type), "/"+c.Type.Collection
+	c.Kind = c.handlers.kindOf(c.Type)
+	c.Path = "/" + c.Type.Collection
 	c.setPath(segments, params, false)
 	return nil
 }
@@ -203,7 +204,8 @@ func resolveEntityPath(c *Call) error {
 // is recognized in the first segment, and in the last segment if the path has at least three
 // segments.
 func (c *Call) canonical(segments []string) ([]string, error) {
-	at, kind := 0, c.handlers.aliased(segments[0])
+	at := 0
+	kind := c.handlers.aliased(segments[0])
 	if last := len(segments) - 1; kind == nil && last > 1 {
 		at, kind = last, c.handlers.aliased(segments[last])
 	}

@@ -61,7 +61,8 @@ func selectOnce(c *Call, queryReq *query.Request, run func() (*query.Page, error
 		if err != nil {
 			return
 		}
-		c.bulk.cursor, c.selected.stoppedEarly = page.Cursor, len(page.Rows) < queryReq.Limit
+		c.bulk.cursor = page.Cursor
+		c.selected.stoppedEarly = len(page.Rows) < queryReq.Limit
 		for i := 0; i < len(page.Rows) && !c.IsResumed(); i++ {
 			c.bulk.items = append(c.bulk.items, bulkItem{id: page.Rows[i].Entity.ID})
 		}
@@ -252,7 +253,8 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		return command.Outcome{}, err
 	}
 	if ok {
-		cmd.Request, cmd.Idempotent = idem.Command, &command.Idempotent{Key: idem.Key, Fingerprint: idem.Fingerprint, Selected: c.selected.next}
+		cmd.Request = idem.Command
+		cmd.Idempotent = &command.Idempotent{Key: idem.Key, Fingerprint: idem.Fingerprint, Selected: c.selected.next}
 		c.selected.next = nil // Attach the list of selected entities only to the request's first command.
 	}
 	out, err := cluster.Run(c.Req.Context(), retainingProposer{c.handlers.parts.Cluster, c.Req}, by, cmd)

@@ -333,7 +333,8 @@ func (s *PageWriter) describe(d *wire.Details, typ *schema.Type, row *query.Row,
 		return false, err
 	}
 	if s.near && row.Distance != query.NoDistance {
-		d.Distance, detailed = new(row.Distance), true
+		d.Distance = new(row.Distance)
+		detailed = true
 	}
 	if row.Cursor != "" {
 		d.Cursor, detailed = row.Cursor, true

@@ -23,7 +23,8 @@ func (h *Handlers) Routes() []route.Route {
 		Doc:   "Serves the collections, entities and connections of an application.", Response: route.Entities{},
 	}
 	write := read
-	write.Pattern, write.BodyBytes = "POST,PUT "+route.Data, route.LargeBody
+	write.Pattern = "POST,PUT " + route.Data
+	write.BodyBytes = route.LargeBody
 	operations := entityOperations()
 	for _, k := range h.order {
 		if k.ServesData {

@@ -89,7 +89,8 @@ func (t *Truncator) apply(e *visible.Entity, d *wire.Details, capacity int) {
 		return
 	}
 	const maxExamined = 100 // An entity can have very many members.
-	left, examined := min(capacity, truncatedBytes), 0
+	left := min(capacity, truncatedBytes)
+	examined := 0
 	var kept jsontext.Builder
 	for m := range jsontext.Members(properties) {
 		size := len(m.Key) + scriptValueBytes + t.sizeOf(m.Value, left)
@@ -135,13 +136,15 @@ func (t *Truncator) Properties(number int, reserve func(bytes int) error) ([]byt
 	if number < 1 || number > len(t.sources) {
 		return nil, fault.New(fault.IllegalArgument, "unknown truncated entity %d", number)
 	}
-	s, end := t.sources[number-1].writer, t.sources[number-1].end
+	s := t.sources[number-1].writer
+	end := t.sources[number-1].end
 	stored, _, err := storage.ReadEntity(s.view.Transient(), s.call.Req.App.Number, end.Collection, end.Seq)
 	if err != nil {
 		return nil, err
 	}
 	s.collected = &collector{}
-	s.path, s.shapes = collectionPath, map[entity.CollectionID]collectionFormat{}
+	s.path = collectionPath
+	s.shapes = map[entity.CollectionID]collectionFormat{}
 	e, shape, err := s.filterRow(&query.Row{Collection: end.Collection, Entity: stored}, (*visible.Filter).Read)
 	var d wire.Details
 	if err == nil && s.project != nil {

@@ -77,7 +77,8 @@ func applicationName(org *directory.Organization, name string) (string, error) {
 
 func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	given, access := a.Get("name"), a.Get("access")
+	given := a.Get("name")
+	access := a.Get("access")
 	if a.Err != nil {
 		return nil, a.Err
 	}

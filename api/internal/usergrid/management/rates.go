@@ -48,9 +48,11 @@ func changeRates(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	rules, id := command.Organizations(), c.Org.ID
+	rules := command.Organizations()
+	id := c.Org.ID
 	if c.App != nil {
-		rules, id = command.Applications(), c.App.ID
+		rules = command.Applications()
+		id = c.App.ID
 	}
 	if len(patch) > 0 {
 		if _, err := c.Propose(command.UpdateEntity{Rules: rules, Target: command.Target{ID: id}, Patch: patch.JSON()}); err != nil {

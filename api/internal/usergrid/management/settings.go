@@ -49,7 +49,8 @@ func (h *Handlers) showSettings(c *route.Call) (*wire.Response, error) {
 		}
 		wanted = func(name string) bool { return slices.Contains(list, name) }
 	}
-	own, defaults := map[string]string{}, map[string]string{}
+	own := map[string]string{}
+	defaults := map[string]string{}
 	for name, value := range h.serverSettings(c) {
 		if wanted(name) {
 			defaults[name] = value

@@ -219,7 +219,8 @@ func clearApplication(c *route.Call) (*wire.Response, error) {
 		count += collections[i].Count
 	}
 	// A task waits for those that clear the referring collections, so all should exist when it starts.
-	id, due := entity.NewJobID(count), c.Now()+1000
+	id := entity.NewJobID(count)
+	due := c.Now() + 1000
 	for i := range collections {
 		col := &collections[i]
 		_, err := c.ProposeIn(app.Number, 0, command.PutTask{Task: command.NewTask{

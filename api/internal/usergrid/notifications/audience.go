@@ -246,7 +246,8 @@ func (c *call) resolveTarget(v *storage.View) (target []pathToken, path string, 
 		} else {
 			owner = nil
 		}
-		target, rest = append(target, *token), after
+		target = append(target, *token)
+		rest = after
 		if len(rest) == 0 {
 			return target, path, true, nil
 		}

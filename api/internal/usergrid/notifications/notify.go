@@ -429,13 +429,15 @@ func (c *call) store(items []newNotification, path string) (*wire.Response, erro
 			return nil, err
 		}
 		// A replayed outcome can have another size, if release 0.3 served the first attempt.
-		created, items = append(created, out.Entities...), items[min(len(out.Entities), len(items)):]
+		created = append(created, out.Entities...)
+		items = items[min(len(out.Entities), len(items)):]
 	}
 	list, err := c.Written(created)
 	if err != nil {
 		return nil, err
 	}
-	resp, shape := c.Req.Entities(path), c.Shape()
+	resp := c.Req.Entities(path)
+	shape := c.Shape()
 	for i := range list {
 		resp.Append(&list[i], shape, nil)
 	}

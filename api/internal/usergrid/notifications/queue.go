@@ -283,7 +283,8 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (map[string][
 	if !ok || payloads.Value[0] != '{' {
 		return nil, nil
 	}
-	notifiers, seen := map[string][][]byte{}, map[entity.Seq]bool{}
+	notifiers := map[string][][]byte{}
+	seen := map[entity.Seq]bool{}
 	for m := range jsontext.Members(payloads.Value) {
 		if m.Value[0] == 'n' {
 			continue

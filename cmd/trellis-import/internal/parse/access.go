@@ -72,7 +72,8 @@ func (c *class) convertACL(acl any, properties object) (isPublic bool) {
 	for name, list := range lists {
 		properties[name] = list
 	}
-	isPublic, c.acls.hasObjects = slices.Contains(lists[aclRead], everyone), true
+	isPublic = slices.Contains(lists[aclRead], everyone)
+	c.acls.hasObjects = true
 	c.acls.hasPrivate = c.acls.hasPrivate || !isPublic || !slices.Contains(lists[aclWrite], everyone)
 	return isPublic
 }
@@ -207,14 +208,16 @@ func (c *class) restrict() {
 	model := &schema.Model{Hidden: c.properties.Names(hidden...), ReadOnly: c.properties.Names("ACL", "objectId")}
 	switch {
 	case c.name == userClass:
-		a.Create, a.Model = c.permitted("create", "", &a), model
+		a.Create = c.permitted("create", "", &a)
+		a.Model = model
 		a.Update, a.Delete = c.permitted("update", "", &a).And(importer.Self()), c.permitted("delete", "", &a).And(importer.Self())
 		model.ReadOnly = append(model.ReadOnly, c.properties.Names("emailVerified")...)
 		a.Reasons = append(a.Reasons, "users can access only their own account")
 	case c.name == installationClass: // In Parse, only the master key can list or delete installations.
 		a.Create = c.permitted("create", "", &a)
 	case c.enforcesACLs():
-		find, get := c.permitted("find", "readUserFields", &a), c.permitted("get", "readUserFields", &a)
+		find := c.permitted("find", "readUserFields", &a)
+		get := c.permitted("get", "readUserFields", &a)
 		if !slices.EqualFunc(find, get, slices.Equal) {
 			a.Reasons = append(a.Reasons, "reading requires the permissions for both find and get")
 		}

@@ -92,7 +92,8 @@ func (c *class) scan() error {
 	var added []string
 	switch {
 	case c.name == installationClass:
-		added, c.deviceNames = []string{"name"}, map[string]bool{}
+		added = []string{"name"}
+		c.deviceNames = map[string]bool{}
 	case c.name == roleClass:
 		added = []string{"group", "inactivity", "roleName"} // These properties change how a role works.
 	case c.enforcesACLs():

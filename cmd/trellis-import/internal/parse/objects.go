@@ -102,7 +102,8 @@ var errResultsNotArray = errors.New("results must be an array")
 // object reads the rest of a top-level object, which is either a Parse object or an API response.
 // It streams the results of a response, because they may not fit in memory.
 func (j *jsonReader) object() error {
-	members, isResponse := map[string]json.RawMessage{}, false
+	members := map[string]json.RawMessage{}
+	isResponse := false
 	for j.More() {
 		token, err := j.Token()
 		if err != nil {

@@ -166,7 +166,8 @@ func (r *reader) addRoles() error {
 			if err != nil {
 				return err
 			}
-			line.Kind, line.Entity = transfer.KindEntity, &transfer.Entity{Collection: "groups", ID: group, Created: current.created, JSON: text}
+			line.Kind = transfer.KindEntity
+			line.Entity = &transfer.Entity{Collection: "groups", ID: group, Created: current.created, JSON: text}
 			targets = append(targets, transfer.EdgeEnd{Collection: "groups", ID: group})
 			r.spool.Restrict("groups", importer.Access{})
 		}

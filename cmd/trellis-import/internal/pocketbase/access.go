@@ -66,7 +66,8 @@ func (c *collection) hasPublicFiles(f field) bool {
 // restrict records settings for a collection that grant no more access than PocketBase did.
 func (r *reader) restrict(c *collection) error {
 	t := &translator{reader: r, collection: c}
-	list, view := t.rule("listRule"), t.rule("viewRule")
+	list := t.rule("listRule")
+	view := t.rule("viewRule")
 	a := importer.Access{Read: list.And(view), Create: t.rule("createRule"), Update: t.rule("updateRule"), Delete: t.rule("deleteRule")}
 	if t.err != nil {
 		return t.err

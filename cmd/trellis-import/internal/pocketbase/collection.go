@@ -88,12 +88,14 @@ func collectionOf(row map[string]any) (*collection, error) {
 		return nil, fmt.Errorf("invalid fields of collection %s: %w", c.name, err)
 	}
 	for _, f := range list {
-		f.CollectionID, f.Protected = cmp.Or(f.CollectionID, f.Options.CollectionID), f.Protected || f.Options.Protected
+		f.CollectionID = cmp.Or(f.CollectionID, f.Options.CollectionID)
+		f.Protected = f.Protected || f.Options.Protected
 		if f.Type == "user" { // Before PocketBase 0.8, relations to users had their own type.
 			f.Type, f.CollectionID = "relation", legacyUsers
 		}
 		if legacy {
-			f.CascadeDelete, f.MaxSelect = f.Options.CascadeDelete, f.Options.MaxSelect
+			f.CascadeDelete = f.Options.CascadeDelete
+			f.MaxSelect = f.Options.MaxSelect
 			if f.Type == "relation" { // A relation without this option could hold any number of values.
 				f.MaxSelect = cmp.Or(f.MaxSelect, new(math.MaxInt))
 			}

@@ -140,7 +140,8 @@ func (r *reader) forEachRow(query string, fn func(row map[string]any) error, arg
 	if err != nil {
 		return err
 	}
-	values, to := make([]any, len(names)), make([]any, len(names))
+	values := make([]any, len(names))
+	to := make([]any, len(names))
 	for i := range values {
 		to[i] = &values[i]
 	}

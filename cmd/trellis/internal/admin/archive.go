@@ -37,7 +37,8 @@ var errInvalidTime = errors.New("must be an RFC 3339 time with a time zone, such
 // Set implements [pflag.Value].
 func (f *timeFlag) Set(text string) error {
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		f.Time, f.relative = time.Now().Add(-d), true
+		f.Time = time.Now().Add(-d)
+		f.relative = true
 		return nil
 	}
 	t, err := time.Parse(time.RFC3339Nano, text)

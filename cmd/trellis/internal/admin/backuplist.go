@@ -28,7 +28,8 @@ func newStoreCommand(cmd *cobra.Command) *archiveSource {
 	source := &archiveSource{}
 	source.addFlags(cmd, "store to read")
 	_ = cmd.MarkFlagRequired("from") // cannot fail, because AddFlags defines the flag
-	cmd.Args, cmd.PersistentPreRunE = cobra.NoArgs, checkOfflineInput
+	cmd.Args = cobra.NoArgs
+	cmd.PersistentPreRunE = checkOfflineInput
 	return source
 }
 

@@ -63,7 +63,8 @@ func printCertificates(w io.Writer, statuses []server.CertificateStatus) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "NAME\tSTATE\tEXPIRES\tNEXT ORDER\tFAILURES\tLAST ERROR")
 	for _, s := range statuses {
-		next, lastError := format(max(s.Renews, s.NextAttempt)), s.LastError
+		next := format(max(s.Renews, s.NextAttempt))
+		lastError := s.LastError
 		if s.Ordering {
 			next = "in progress"
 		}

@@ -118,7 +118,8 @@ majority is stopped and replaced.`,
 			if err := o.Do(c.Context(), http.MethodGet, "/system/cluster", &all); err != nil {
 				return err
 			}
-			results, mismatches := []server.Verification{}, 0
+			results := []server.Verification{}
+			mismatches := 0
 			for _, p := range all.Partitions {
 				var v server.Verification
 				if err := o.DoWithTimeout(c.Context(), node.VerifyTimeout, http.MethodGet, fmt.Sprintf("/system/cluster/verify/%d", p.Partition), nil, &v); c.Context().Err() != nil {

@@ -57,7 +57,8 @@ requests as writes. Requests that a rate limit rejected are shown separately.`,
 // fetchApplications returns the first limit applications, or all of them if limit is 0. It omits an
 // application that appears again on a later page because its sort key has decreased.
 func (o *clusterCommand) fetchApplications(ctx context.Context, query url.Values, limit int) (*server.ApplicationPage, error) {
-	all, seen := &server.ApplicationPage{Applications: []server.ApplicationView{}}, map[string]bool{}
+	all := &server.ApplicationPage{Applications: []server.ApplicationView{}}
+	seen := map[string]bool{}
 	for {
 		size := server.MaxApplicationsLimit
 		if limit > 0 {

@@ -102,7 +102,8 @@ only prints its plan unless --accept-data-loss is given.
 			return errors.New(`required flag "data-dir" not set; to restore one partition of a running cluster, use --partition`)
 		}
 		cfg := recoveryConfig(*dir, "restore")
-		cfg.Storage.NodeName, cfg.Share = *name, share.Share
+		cfg.Storage.NodeName = *name
+		cfg.Share = share.Share
 		if !isFile {
 			return restoreArchive(cmd.Context(), source, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}

@@ -206,7 +206,8 @@ func (d *devCluster) password() (password, passwordFile string, err error) {
 // printReady prints how to sign in to the cluster. An empty passwordFile means that the password
 // comes from the environment.
 func (d *devCluster) printReady(passwordFile string) {
-	where, set := "in "+passwordFile, "TRELLIS_SUPERUSER_PASSWORD=$(cat "+passwordFile+") "
+	where := "in " + passwordFile
+	set := "TRELLIS_SUPERUSER_PASSWORD=$(cat " + passwordFile + ") "
 	if passwordFile == "" {
 		where, set = "in TRELLIS_SUPERUSER_PASSWORD", ""
 	}

@@ -361,7 +361,8 @@ func (im *importCommand) sendPart(ctx context.Context, from lineSource) error {
 			}
 			stalled, sentMemberships = false, true
 		}
-		pending, im.deferred = im.deferred, map[importer.Location]bool{}
+		pending = im.deferred
+		im.deferred = map[importer.Location]bool{}
 		im.progress.Total += uint64(len(pending))
 		if stalled || pass+1 == maxReferencePasses {
 			im.deferred = nil

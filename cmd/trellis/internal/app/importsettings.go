@@ -57,7 +57,8 @@ func (im *importCommand) deploySettings(ctx context.Context, collection string, 
 			Deployment uint64 `json:"deployment"`
 		} `json:"status"`
 	}
-	org, app := url.PathEscape(im.Org), url.PathEscape(im.App)
+	org := url.PathEscape(im.Org)
+	app := url.PathEscape(im.App)
 	path := fmt.Sprintf("/%s/%s/%s/_settings?replace_all=false", org, app, url.PathEscape(collection))
 	err = im.requestJSON(ctx, http.MethodPut, path, body, &stored)
 	if err != nil {

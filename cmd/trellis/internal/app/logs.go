@@ -143,7 +143,8 @@ func (f *logFollower) poll(ctx context.Context) error {
 		since = max(newest, since+1)
 	}
 	if f.seen == nil {
-		fresh, f.seen = fresh[max(0, len(fresh)-f.backlog):], map[runKey]bool{}
+		fresh = fresh[max(0, len(fresh)-f.backlog):]
+		f.seen = map[runKey]bool{}
 	}
 	if len(unreachable) == 0 { // Otherwise a node may still report runs from the time of its outage.
 		f.since = max(f.since, newest-logOverlap.Milliseconds())

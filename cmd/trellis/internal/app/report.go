@@ -114,7 +114,8 @@ func (d *deployment) printFunctionChange(change configChange) {
 	default:
 		options := func(f functionInfo) []any { return []any{f.Kind, f.Collection, f.Allow, f.Args, f.Cron, f.Paths} }
 		for i, name := range []string{"kind", "collection", "allow", "args", "cron", "path"} {
-			before, after := encodeValue(options(from)[i]), encodeValue(options(to)[i])
+			before := encodeValue(options(from)[i])
+			after := encodeValue(options(to)[i])
 			if !bytes.Equal(before, after) {
 				d.printf("%s", configChange{Path: change.Path + "." + name, From: before, To: after})
 			}

@@ -94,7 +94,8 @@ func (o *Client) configure(addFlags *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
-	token, id := os.Getenv(serve.EnvPrefix+"TOKEN"), os.Getenv(serve.EnvPrefix+"CLIENT_ID")
+	token := os.Getenv(serve.EnvPrefix + "TOKEN")
+	id := os.Getenv(serve.EnvPrefix + "CLIENT_ID")
 	switch {
 	case o.AllowTokenAuth && token == "" && (id == "") != (os.Getenv(serve.EnvPrefix+"CLIENT_SECRET") == ""):
 		return errors.New("TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET must be set together")

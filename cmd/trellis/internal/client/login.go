@@ -70,7 +70,8 @@ sent only to this server. It expires after 30 days without use.`,
 		if err != nil {
 			return err
 		}
-		ctx, stderr := cmd.Context(), cmd.ErrOrStderr()
+		ctx := cmd.Context()
+		stderr := cmd.ErrOrStderr()
 		fmt.Fprintln(stderr, "Signing in to", c.URL)
 		in := &prompter{input: cmd.InOrStdin(), lines: bufio.NewScanner(cmd.InOrStdin()), out: stderr}
 		login := Credential{URL: c.URL, Issued: time.Now()}
@@ -221,7 +222,8 @@ or comes from TRELLIS_TOKEN, print it unchanged.
 	return newAccountCommand(cmd, func(c *Client) error {
 		req := (&http.Request{Header: http.Header{}}).WithContext(cmd.Context())
 		err := c.authorize(req)
-		token, source := strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer "), c.credentialVariable()
+		token := strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer ")
+		source := c.credentialVariable()
 		if err == nil && !strings.HasPrefix(token, apiKeyPrefix) && source != serve.VariableOf("token") {
 			form := url.Values{"ttl": {fmt.Sprint((24 * time.Hour).Milliseconds())}}
 			if source == serve.VariableOf("client-id") {

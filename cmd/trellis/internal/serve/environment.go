@@ -112,7 +112,8 @@ func readSettingOrigins(path string, known []string) (settingOrigins, error) {
 	}
 	var errs []error
 	for i := 0; i+1 < len(root.Content); i += 2 {
-		key, value := root.Content[i], root.Content[i+1]
+		key := root.Content[i]
+		value := root.Content[i+1]
 		origin := fmt.Sprintf("%s:%d", path, key.Line)
 		removed := server.CheckNotRemoved(key.Value)
 		switch {

@@ -85,7 +85,8 @@ var (
 // has none.
 func applicationOf(name string) string {
 	name = filepath.ToSlash(name)
-	base, dir := path.Base(name), path.Dir(name)
+	base := path.Base(name)
+	dir := path.Dir(name)
 	if m := exportFile.FindStringSubmatch(base); m != nil {
 		return m[1]
 	}
@@ -199,7 +200,8 @@ type assetFile struct {
 
 func (r *reader) read(f importer.File) error {
 	name := filepath.ToSlash(f.Name)
-	base, dir := path.Base(name), path.Base(path.Dir(name))
+	base := path.Base(name)
+	dir := path.Base(path.Dir(name))
 	if m := assetsFile.FindStringSubmatch(base); m != nil && dir == "files" {
 		if id, ok := entity.ParseID(m[2]); ok {
 			r.assetFiles = append(r.assetFiles, assetFile{m[1], id, f})

@@ -26,11 +26,13 @@ func (s *Schedule) Next(after time.Time) (next time.Time, found bool) {
 			return next, found
 		}
 		// No zone changes its offset twice within two days.
-		old, changed := s.offset(wall.Add(-24*time.Hour)), s.offset(wall.Add(24*time.Hour))
+		old := s.offset(wall.Add(-24 * time.Hour))
+		changed := s.offset(wall.Add(24 * time.Hour))
 		if found && !wall.Add(-max(old, changed)).Before(next) {
 			return next, true
 		}
-		first, second := wall.Add(-old), wall.Add(-changed)
+		first := wall.Add(-old)
+		second := wall.Add(-changed)
 		occursBefore := s.offset(first) == old
 		if occursBefore {
 			consider(first)
@@ -57,7 +59,8 @@ func (s *Schedule) has(field, value int) bool { return s.values[field]&(1<<value
 // nextWall returns the first matching wall time that is not before t, or end if there is none.
 func (s *Schedule) nextWall(t, end time.Time) time.Time {
 	for t.Before(end) && s.values[minute] != 0 && s.values[hour] != 0 {
-		onDay, onWeekday := s.has(day, t.Day()), s.has(weekday, int(t.Weekday()))
+		onDay := s.has(day, t.Day())
+		onWeekday := s.has(weekday, int(t.Weekday()))
 		var unit time.Duration
 		switch onDate := onDay && onWeekday || s.eitherDay && (onDay || onWeekday); {
 		case !onDate || !s.has(month, int(t.Month())):

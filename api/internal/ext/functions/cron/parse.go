@@ -107,7 +107,8 @@ func Parse(text string) (*Schedule, error) {
 	isWildcard := func(i int) bool { return words[i][0] == '*' || words[i][0] == '?' }
 	s.fixed, s.eitherDay = !isWildcard(minute) && !isWildcard(hour), !isWildcard(day) && !isWildcard(weekday)
 	if !s.extended && s.eitherDay == hasPlainWildcard {
-		s.Ambiguous, s.eitherDay = true, !hasPlainWildcard
+		s.Ambiguous = true
+		s.eitherDay = !hasPlainWildcard
 	}
 	return s, nil
 }

@@ -58,7 +58,8 @@ func Finish(v *storage.View, app entity.AppID, migrations []entity.Function, bui
 			if err != nil {
 				return op, err
 			}
-			r.Value.Processed, r.Value.Changed = c.Count, build.Copies[at].Changed
+			r.Value.Processed = c.Count
+			r.Value.Changed = build.Copies[at].Changed
 		}
 		change, err := r.Put()
 		if err != nil {

@@ -102,7 +102,8 @@ func (r *Run) console(level, text string) (string, error) {
 		return "full", nil
 	}
 	const overhead = 16 // bounds the number of empty messages
-	remaining, tooLong := MaxConsoleBytes-r.logged, len(text) > MaxConsoleBytes
+	remaining := MaxConsoleBytes - r.logged
+	tooLong := len(text) > MaxConsoleBytes
 	text = r.MapStack(text)
 	r.logged += len(text) + overhead
 	if remaining > 0 {

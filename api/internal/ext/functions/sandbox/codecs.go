@@ -187,7 +187,8 @@ func (r *Run) transcode(parameter, payload string) (string, error) {
 		return "", fmt.Errorf("%w: malformed decoding request", ErrMisuse)
 	}
 	size := 3*len(src) + utf8.UTFMax
-	text, read := make([]byte, 0, size), len(src)
+	text := make([]byte, 0, size)
+	read := len(src)
 	if table, ok := encoding.(*charmap.Charmap); ok {
 		for _, b := range src {
 			c := table.DecodeByte(b)

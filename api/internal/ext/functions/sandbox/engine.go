@@ -94,7 +94,8 @@ func (e *Engine) cachedBytes() int64 {
 func (e *Engine) trimCache() {
 	for e.imageBytes+e.idleBytes > e.config.CacheBytes {
 		var victim *Program
-		sizes, onlyIdle := map[entity.ID]int64{}, e.idleBytes > e.config.CacheBytes/4
+		sizes := map[entity.ID]int64{}
+		onlyIdle := e.idleBytes > e.config.CacheBytes/4
 		for element := e.cached.Back(); element != nil; element = element.Prev() {
 			p := element.Value.(*Program)
 			sizes[p.source.Org] += p.image.footprint

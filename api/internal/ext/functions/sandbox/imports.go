@@ -175,7 +175,8 @@ func (r *Run) readName(address uint64) string {
 
 // resolveModule decides whether an import is allowed. Its arguments are (importer, specifier).
 func (r *Run) resolveModule(args []uint64) uint64 {
-	importer, name := r.readName(args[0]), r.readName(args[1])
+	importer := r.readName(args[0])
+	name := r.readName(args[1])
 	modules := r.program.source.Library.Modules
 	trusted := importer == preludeName || modules[importer] != ""
 	switch {
@@ -238,7 +239,8 @@ func (r *Run) trackRejection(args []uint64) uint64 {
 func (r *Run) reportRejections() {
 	for len(r.rejected) > 0 {
 		first := r.rejected[0]
-		r.rejected, r.unhandled = r.rejected[1:], true
+		r.rejected = r.rejected[1:]
+		r.unhandled = true
 		event := "unhandledrejection"
 		if first.handled {
 			event = "rejectionhandled"

@@ -141,7 +141,8 @@ func (p *Program) load(ctx context.Context) (*image, error) {
 	case <-ctx.Done():
 		return nil, waitError(ctx)
 	}
-	r, started := p.newRun(Options{Budget: p.newBudget(), CPU: loadCPU}), false
+	r := p.newRun(Options{Budget: p.newBudget(), CPU: loadCPU})
+	started := false
 	defer func() {
 		if !started {
 			r.Close()

@@ -237,8 +237,10 @@ func (r *Run) freeInstance() {
 	if reusable && p.image == r.image && len(p.idle) < 4*fairshare.NumCPU {
 		e.idleBytes += r.instance.footprint()
 		// Only Linux guarantees that returned pages read as zero.
-		r.instance.run, r.instance.stackIsZero = nil, r.parked && runtime.GOOS == "linux"
-		p.idle, r.instance = append(p.idle, r.instance), nil
+		r.instance.run = nil
+		r.instance.stackIsZero = r.parked && runtime.GOOS == "linux"
+		p.idle = append(p.idle, r.instance)
+		r.instance = nil
 		e.trimCache()
 	}
 	if r.image != nil {

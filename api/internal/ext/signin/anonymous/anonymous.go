@@ -66,7 +66,8 @@ func (cr *creator) serialize(ctx context.Context, app entity.AppID, f func() err
 
 // anonymousGrant creates an anonymous user and signs it in.
 func (cr *creator) anonymousGrant(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
-	ctx, args := c.Req.Context(), wire.Args{Req: c.Req}
+	ctx := c.Req.Context()
+	args := wire.Args{Req: c.Req}
 	settings, err := c.ApplicationSignIn()
 	if err != nil {
 		return nil, err
@@ -259,7 +260,8 @@ func upgrade(c *accounts.Call, a *directory.Account, e account.Event, properties
 func ProviderSignUp(link *entity.IdentityLink, username, email string) account.Event {
 	e := account.Event{Kind: account.SignUp, Evidence: account.Issuer, Profile: account.Profile{Username: username, Email: email}}
 	if link.Trusted && auth.IsPlausibleEmail(email) {
-		e.Evidence, e.Address = account.Issuer|account.Mailbox, email
+		e.Evidence = account.Issuer | account.Mailbox
+		e.Address = email
 	}
 	return e
 }

@@ -152,7 +152,8 @@ func badEmailCode() error { return fault.New(fault.InvalidGrant, "invalid or exp
 // signIn signs in with the request's email_token and code.
 func (s *service) signIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	args := wire.Args{Req: c.Req}
-	token, code := args.Get(tokenParam), args.Get("code")
+	token := args.Get(tokenParam)
+	code := args.Get("code")
 	enabledErr := checkEnabled(c)
 	if err := cmp.Or(args.Err, enabledErr); err != nil {
 		return nil, err
@@ -230,7 +231,8 @@ func (s *service) useEmailCode(c *accounts.Call, address, code string) (*directo
 // claim gives an account to the recipient of a code, which the command use marks as used. It
 // returns the updated account.
 func claim(c *accounts.Call, a *directory.Account, use command.Op) (*directory.Account, error) {
-	ctx, ops := c.Req.Context(), []command.Op{use}
+	ctx := c.Req.Context()
+	ops := []command.Op{use}
 	// Store a random password, because a recent session could otherwise take the password's place.
 	if len(a.Password.Value) > 0 {
 		hash, err := c.Accounts.Passwords.Hash(ctx, rand.Text())

@@ -9,7 +9,8 @@ import (
 // secondFactorGrant handles the mfa grant, which is the second step of a sign-in.
 func secondFactorGrant(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
 	args := wire.Args{Req: c.Req}
-	token, code := args.Get(accounts.MFATokenParam), args.Get(accounts.MFACodeParam)
+	token := args.Get(accounts.MFATokenParam)
+	code := args.Get(accounts.MFACodeParam)
 	if args.Err != nil {
 		return nil, args.Err
 	}

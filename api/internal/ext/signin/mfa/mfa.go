@@ -78,7 +78,8 @@ func serveConfirmMFA(c *accounts.Call) (*wire.Response, error) {
 		c.AuditUser(a)
 	}
 	args := wire.Args{Req: c.Req}
-	code, ttl := args.Get(accounts.MFACodeParam), args.Get("ttl")
+	code := args.Get(accounts.MFACodeParam)
+	ttl := args.Get("ttl")
 	if args.Err != nil {
 		return nil, args.Err
 	}

@@ -82,7 +82,8 @@ func parseCreation(text []byte) (*protocol.ParsedCredentialCreationData, error) 
 		return nil, errors.New("response.attestationObject or response.clientDataJSON is missing or malformed; send both unchanged, in base64url, or use another authenticator")
 	}
 	attestation := &parsed.Response.AttestationObject
-	attestation.Format, attestation.AttStatement = string(protocol.AttestationFormatNone), nil
+	attestation.Format = string(protocol.AttestationFormatNone)
+	attestation.AttStatement = nil
 	return parsed, nil
 }
 
@@ -93,7 +94,8 @@ func parseAssertion(text []byte) (*protocol.ParsedCredentialAssertionData, error
 		return nil, err
 	}
 	raw := protocol.CredentialAssertionResponse{PublicKeyCredential: r.credential()}
-	to, from := &raw.AssertionResponse, &r.Response
+	to := &raw.AssertionResponse
+	from := &r.Response
 	to.ClientDataJSON, to.AuthenticatorData = []byte(from.ClientData), []byte(from.AuthenticatorData)
 	to.Signature, to.UserHandle = []byte(from.Signature), []byte(from.UserHandle)
 	parsed, err := raw.Parse()

@@ -82,7 +82,8 @@ func relyingPartyOf(c *accounts.Call, to accounts.Destination) (*relyingParty, e
 	if own == nil {
 		return nil, fault.New(fault.ForbiddenOperation, "passkeys are not enabled; set passkeys in the application's sign_in_settings")
 	}
-	rp, base := &relyingParty{name: "Trellis", host: "localhost"}, c.Accounts.BaseURL
+	rp := &relyingParty{name: "Trellis", host: "localhost"}
+	base := c.Accounts.BaseURL
 	if app := c.Req.App; app != nil {
 		rp.name, base = cmp.Or(app.Branding.Name, app.Name), cmp.Or(app.BaseURL, base)
 	}
@@ -95,7 +96,8 @@ func relyingPartyOf(c *accounts.Call, to accounts.Destination) (*relyingParty, e
 		if err != nil {
 			return nil, fmt.Errorf("accounts: parse base URL: %w", err)
 		}
-		rp.host, rp.origins = u.Hostname(), []string{u.Scheme + "://" + u.Host}
+		rp.host = u.Hostname()
+		rp.origins = []string{u.Scheme + "://" + u.Host}
 	}
 	if _, err := netip.ParseAddr(rp.host); err == nil {
 		return nil, fault.New(fault.ForbiddenOperation, "passkeys require a base-url with a host name instead of an IP address")
@@ -198,7 +200,8 @@ func (rp *relyingParty) verifyCreation(text []byte) (p passkey, challenge string
 	if err != nil {
 		return p, "", accounts.BadRequest("invalid credential: %.300s", err.Error())
 	}
-	client, data := &r.Response.CollectedClientData, &r.Response.AttestationObject.AuthData
+	client := &r.Response.CollectedClientData
+	data := &r.Response.AttestationObject.AuthData
 	if len(data.AttData.CredentialPublicKey) > maxPublicKey {
 		return p, "", accounts.BadRequest("public key of the credential exceeds %d bytes", maxPublicKey)
 	}

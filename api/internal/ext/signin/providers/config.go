@@ -110,7 +110,8 @@ func tokenChecker(p idp.Provider, name string, log *slog.Logger) func(context.Co
 // application.
 func (c *Config) newClient(log *slog.Logger) (Client, error) {
 	cfg := idp.DefaultTenantsConfig()
-	cfg.Facebook, cfg.AllowPrivate = cmp.Or(c.FacebookURL, cfg.Facebook), c.OIDCAllowPrivate
+	cfg.Facebook = cmp.Or(c.FacebookURL, cfg.Facebook)
+	cfg.AllowPrivate = c.OIDCAllowPrivate
 	all, err := idp.NewTenants(cfg)
 	return NewClient(all, log), err
 }

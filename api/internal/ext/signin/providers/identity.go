@@ -47,7 +47,8 @@ func derivedID(p *ExternalIdentity, app entity.AppID) entity.ID {
 // another account has the address and cannot be joined, and an InvalidRequest error if the profile
 // is invalid.
 func findOrCreateExternalUser(c *accounts.Call, p *ExternalIdentity) (*directory.Account, *entity.IdentityLink, error) {
-	ctx, app := accounts.Latest(c.Req.Context()), c.AppNumber()
+	ctx := accounts.Latest(c.Req.Context())
+	app := c.AppNumber()
 	profile, err := normalizeProfile(p.Profile)
 	if err != nil {
 		return nil, nil, fault.Wrap(err, fault.InvalidRequest, "invalid user")

@@ -26,10 +26,12 @@ func checkTyped(p *Provider, sent map[string]json.RawMessage) error {
 	var required, optional []string
 	switch p.Type {
 	case providerGitHub:
-		required, optional = []string{"client_ids", "client_secret"}, []string{"base_url"}
+		required = []string{"client_ids", "client_secret"}
+		optional = []string{"base_url"}
 		p.Issuer = strings.ToLower(strings.TrimRight(cmp.Or(p.BaseURL, idp.GitHubURL), "/"))
 	case providerApple:
-		required, optional = []string{"client_ids", "team_id", "key_id", "private_key"}, []string{"issuer"}
+		required = []string{"client_ids", "team_id", "key_id", "private_key"}
+		optional = []string{"issuer"}
 		p.Issuer = cmp.Or(p.Issuer, idp.AppleIssuer)
 	default:
 		return fault.New(fault.IllegalArgument, "type must be github or apple, or be omitted for OpenID Connect (got %.100q)", p.Type)

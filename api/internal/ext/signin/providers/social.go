@@ -29,7 +29,8 @@ func (h *handlers) serveSocial(c *accounts.Call) (*wire.Response, error) {
 
 func socialGrant(c *accounts.Call, name string, s *Service) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	token, ttl := a.Get(s.Parameter), a.Get("ttl")
+	token := a.Get(s.Parameter)
+	ttl := a.Get("ttl")
 	if a.Err != nil {
 		return nil, a.Err
 	}

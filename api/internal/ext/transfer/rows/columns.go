@@ -128,7 +128,8 @@ func (r *Reader) typeColumns(cfg *Config) error {
 		}
 	}
 	for i, e := range cfg.Survey.Columns {
-		c, allowed := &r.columns[i], declared[i].Type
+		c := &r.columns[i]
+		allowed := declared[i].Type
 		mark, unambiguous := decimalMark(e, file, r.separator)
 		c.Name, c.decimal = declared[i].Name, cmp.Or(r.dialect.Decimal, mark)
 		switch {

@@ -184,7 +184,8 @@ func countSeparators(sample []byte) (lines [][len(separators)]int) {
 			continue
 		}
 		if !inLine {
-			lines, inLine = append(lines, [len(separators)]int{}), true
+			lines = append(lines, [len(separators)]int{})
+			inLine = true
 		}
 		switch i := strings.IndexByte(separators, c); {
 		case c == '"' && mayQuote:

@@ -127,7 +127,8 @@ func (o *Outline) scanString(r *Reader) error {
 			return err
 		}
 		r.text = append(r.text, c)
-		quoted, escaped = escaped || c != '"', !escaped && c == '\\'
+		quoted = escaped || c != '"'
+		escaped = !escaped && c == '\\'
 	}
 	if o.Depth > 0 {
 		return nil

@@ -159,7 +159,8 @@ func (r *Reader) readHeader(sample []byte) (err error) {
 	}
 	separator := r.dialect.Separator
 	if match := separatorLine.FindSubmatch(sample); match != nil {
-		separator, r.lines = cmp.Or(separator, string(match[1])), 1
+		separator = cmp.Or(separator, string(match[1]))
+		r.lines = 1
 		invalidErr := Dialect{Separator: separator}.Validate()
 		readErr := r.advance(len(match[0]))
 		if err := cmp.Or(invalidErr, readErr); err != nil {
@@ -289,7 +290,8 @@ func (r *Reader) element() (Row, error) {
 		case r.closed && strings.IndexByte(blank, c) < 0:
 			return Row{}, fault.New(fault.IllegalArgument, "unexpected data after the end of the array (%d elements)", r.lines)
 		case quoted:
-			quoted, escaped = escaped || c != '"', !escaped && c == '\\'
+			quoted = escaped || c != '"'
+			escaped = !escaped && c == '\\'
 		case c == '"':
 			quoted = true
 		case c == '{' || c == '[':

@@ -37,7 +37,8 @@ var (
 func complement(spans []span) (others []span) {
 	next := rune(0)
 	for _, s := range spans {
-		others, next = append(others, span{next, s.low - 1}), s.high+1
+		others = append(others, span{next, s.low - 1})
+		next = s.high + 1
 	}
 	return append(others, span{next, unicode.MaxRune})
 }

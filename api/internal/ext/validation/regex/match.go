@@ -155,7 +155,8 @@ func (m *Matcher) simulate(start, position int32, backward, anchored bool, ends 
 				m.visited[pc] = generation
 				switch i := &code[pc]; {
 				case !m.step(), i.op == opMatch && ends == nil:
-					m.active, m.advanced = m.active[:activeBase], m.advanced[:advancedBase]
+					m.active = m.active[:activeBase]
+					m.advanced = m.advanced[:advancedBase]
 					return !m.stopped
 				case i.op == opClass:
 					if ok = false; m.contains(i.class, r) {
@@ -175,7 +176,8 @@ func (m *Matcher) simulate(start, position int32, backward, anchored bool, ends 
 				}
 			}
 		}
-		m.active, m.advanced = append(m.active, m.advanced[advancedBase:]...), m.advanced[:advancedBase]
+		m.active = append(m.active, m.advanced[advancedBase:]...)
+		m.advanced = m.advanced[:advancedBase]
 		position = following
 		if !anchored && r != none {
 			m.active = append(m.active, start)
@@ -186,7 +188,8 @@ func (m *Matcher) simulate(start, position int32, backward, anchored bool, ends 
 
 // search attempts a backtracking match at each position.
 func (m *Matcher) search(anchored bool) bool {
-	m.frames, m.slots = m.frames[:0], m.slots[:0]
+	m.frames = m.frames[:0]
+	m.slots = m.slots[:0]
 	for range m.program.slots {
 		m.slots = append(m.slots, none)
 	}
@@ -259,7 +262,8 @@ func (m *Matcher) backtrack(pc, position int32, backward bool) bool {
 
 // consumeGroup evaluates a backreference. A group that has not matched counts as empty.
 func (m *Matcher) consumeGroup(i *instruction, position int32, backward bool) (int32, bool) {
-	from, to := m.slots[i.arg], m.slots[i.arg+1]
+	from := m.slots[i.arg]
+	to := m.slots[i.arg+1]
 	if to == none {
 		return position, true
 	}

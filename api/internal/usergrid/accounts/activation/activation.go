@@ -302,7 +302,8 @@ func restartActivation(c *accounts.Call, a *directory.Account) error {
 	if state.Suspended(c.Accounts.AccountPolicy(a.App, t)) {
 		return nil
 	}
-	o, p := c.Outbox(), c.MailSubject(a, entity.ID{})
+	o := c.Outbox()
+	p := c.MailSubject(a, entity.ID{})
 	// If the application does not require email confirmation, the user got no confirmation link at
 	// sign-up. Send a verification link now, because the user has no other way to verify the
 	// address.

@@ -31,7 +31,8 @@ func serveShowAdmin(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	object.Organizations, object.OrganizationsTruncated = directory.OrganizationObjectsByName(list, shallow), more
+	object.Organizations = directory.OrganizationObjectsByName(list, shallow)
+	object.OrganizationsTruncated = more
 	switch {
 	case c.Req.InSession(): // Omit the token, because the portal's session token must be sent only in its cookie.
 	case c.Req.Principal.Token != "":
@@ -60,7 +61,8 @@ func serveCreateAdmin(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	a := wire.Args{Req: c.Req}
-	email, password := a.Get("email"), a.Exact("password")
+	email := a.Get("email")
+	password := a.Exact("password")
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -82,7 +84,8 @@ func registerAdmin(c *accounts.Call, email, password string, addOps func(*accoun
 	if err != nil {
 		return nil, err
 	}
-	o, p := c.Outbox(), c.MailSubject(admin, c.Workflow())
+	o := c.Outbox()
+	p := c.MailSubject(admin, c.Workflow())
 	if err := o.CountAdmin(admin.ID); err != nil {
 		return nil, err
 	}
@@ -265,7 +268,8 @@ func adminPatch(c *accounts.Call, username, name, email string) (directory.Field
 // password authorizes the request; see [mayOmitOldPassword] for the superuser.
 func serveAdminPassword(c *accounts.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	old, next := a.Exact("oldpassword"), a.Exact("newpassword")
+	old := a.Exact("oldpassword")
+	next := a.Exact("newpassword")
 	if old == "" {
 		old = a.Exact("password")
 	}

@@ -53,7 +53,8 @@ func serveShowMember(c *accounts.Call) (*wire.Response, error) {
 // user who has the given email address.
 func serveInvite(c *accounts.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
-	email, password := a.Get("email"), a.Exact("password")
+	email := a.Get("email")
+	password := a.Exact("password")
 	existing := true
 	if text := a.Get("invite"); text != "" {
 		yes, err := strconv.ParseBool(text)

@@ -54,7 +54,8 @@ func serveUserCommand(s *accounts.Accounts, c *entities.Call) (resp *wire.Respon
 	if len(c.Segments()) != 3 || !casefold.Contains(c.Kind.Commands, c.Segments()[2]) {
 		return nil, false, nil
 	}
-	word, method := strings.ToLower(c.Segments()[2]), c.Req.Method()
+	word := strings.ToLower(c.Segments()[2])
+	method := c.Req.Method()
 	switch {
 	case word == "deactivate" && method == "POST":
 		resp, err = deactivate(s, c)
@@ -156,7 +157,8 @@ func deactivationEvidence(s *accounts.Accounts, c *entities.Call, id entity.ID) 
 // that user and supply the password.
 func setPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req, Err: c.CheckStrictFields("pin", "password")}
-	pin, password := a.Exact("pin"), a.Exact("password")
+	pin := a.Exact("pin")
+	password := a.Exact("password")
 	if a.Err != nil {
 		return nil, a.Err
 	}

@@ -59,7 +59,8 @@ func readsSelf(c *entities.Call) bool {
 }
 
 func setsPassword(c *entities.Call) bool {
-	segments, method := c.Segments(), c.Req.Method()
+	segments := c.Segments()
+	method := c.Req.Method()
 	return len(segments) == 3 && strings.EqualFold(segments[2], "password") && (method == "PUT" || method == "POST")
 }
 

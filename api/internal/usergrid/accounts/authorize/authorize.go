@@ -124,7 +124,8 @@ func serveAuthorize(c *accounts.Call) (*wire.Response, error) {
 		return rejection, err
 	}
 	a := wire.Args{Req: c.Req}
-	token, cancel := a.Get(pages.FormField), a.Get(pages.CancelField)
+	token := a.Get(pages.FormField)
+	cancel := a.Get(pages.CancelField)
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -152,7 +153,8 @@ func signInWithPassword(c *accounts.Call, w *accounts.Authorization) (*wire.Resp
 		return SignInForm(c, w, message)
 	}
 	if fault.Is(err, fault.TooManyRequests) && c.Req.App != nil && c.WantsPage() {
-		c.Result, w.Status = accounts.ResultThrottled, http.StatusTooManyRequests
+		c.Result = accounts.ResultThrottled
+		w.Status = http.StatusTooManyRequests
 		return SignInForm(c, w, "Too many sign-in attempts. Please try again later.")
 	}
 	if err != nil {

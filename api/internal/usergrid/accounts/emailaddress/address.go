@@ -219,7 +219,8 @@ func rejectStaleCopy(c *entities.Call, doc *document.Document, t *command.Target
 // PrepareDeletion adds the notice to the command of a request that deletes one user. If users
 // delete their own account, it also verifies the mfa_code parameter and adds that evidence.
 func PrepareDeletion(s *accounts.Accounts, c *entities.Call) error {
-	call, code := s.CallFor(c.Req), c.Req.Query(accounts.MFACodeParam)
+	call := s.CallFor(c.Req)
+	code := c.Req.Query(accounts.MFACodeParam)
 	if call.Administers() {
 		return nil
 	}

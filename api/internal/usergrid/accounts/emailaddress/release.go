@@ -113,7 +113,8 @@ func Release(c *accounts.Call, token, password string) (bool, error) {
 	if err != nil {
 		return true, err
 	}
-	id, e := entity.NewID(), account.Event{Evidence: account.Mailbox, Address: link.Address}
+	id := entity.NewID()
+	e := account.Event{Evidence: account.Mailbox, Address: link.Address}
 	e.Profile = account.Profile{Username: cmp.Or(username, "user-"+id.String()), Email: link.Address}
 	return retryRelease(c, token, true, func(ch *accounts.Change) error { return ch.Commit(c.NewSignUp(id, e, profile, hash)) })
 }

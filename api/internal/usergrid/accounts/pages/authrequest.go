@@ -44,7 +44,8 @@ func (s *Site) StartAuthRequest(v Visit, callbackURL string, payload []byte) (Au
 	if len(payload) > maxStatePayload {
 		return AuthRequest{}, Header{}, fault.New(fault.IllegalArgument, "redirect_uri and state are too long for sign-in with an identity provider (%d bytes, maximum %d)", len(payload), maxStatePayload)
 	}
-	name, value := v.cookieName("signin"), randomString(cookieBytes)
+	name := v.cookieName("signin")
+	value := randomString(cookieBytes)
 	if existing := v.cookies(name); len(existing) > 0 {
 		value = existing[0] // Reuse the cookie, because another tab may have a sign-in in progress.
 	}

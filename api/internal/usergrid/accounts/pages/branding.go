@@ -25,7 +25,8 @@ func (d templateData) ButtonText() string {
 	decoded, _ := hex.DecodeString(strings.TrimPrefix(d.Branding.Color, "#")) // The color has been validated.
 	copy(rgb[:], decoded)
 	luminance := 0.2126*linear(rgb[0]) + 0.7152*linear(rgb[1]) + 0.0722*linear(rgb[2])
-	onBlack, onWhite := (luminance+0.05)/0.05, 1.05/(luminance+0.05)
+	onBlack := (luminance + 0.05) / 0.05
+	onWhite := 1.05 / (luminance + 0.05)
 	if onBlack > onWhite {
 		return "#000000"
 	}

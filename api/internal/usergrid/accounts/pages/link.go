@@ -23,7 +23,8 @@ func (s *Site) LinkForm(v Visit, d LinkForm) Page {
 	button := "Activate"
 	switch {
 	case d.Subject == Organization:
-		title, text = "Activate Organization", "Activate the organization that is named in the email."
+		title = "Activate Organization"
+		text = "Activate the organization that is named in the email."
 	case d.Confirm:
 		title = "Confirm Email Address"
 		text = "An account was created with your email address. If you did not expect this, close this page."

@@ -76,7 +76,8 @@ func (s *Site) BadConfirmation(subject Subject) Page {
 }
 
 func (s *Site) badLink(subject Subject, what, message string) Page {
-	title, text := "Account "+what, "Please use the link in the most recent email, or request a new one."
+	title := "Account " + what
+	text := "Please use the link in the most recent email, or request a new one."
 	if subject == Organization {
 		title = "Organization " + what
 	}

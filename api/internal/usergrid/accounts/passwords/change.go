@@ -97,7 +97,8 @@ func changePassword(c *accounts.Call, a *directory.Account, password string, e a
 		// A password change revokes all tokens created before it. To keep the token that authorized
 		// this request valid, store it again with a later creation time.
 		if own.BelongsTo(a) {
-			own.Created, own.First = ch.Now+1, [32]byte{}
+			own.Created = ch.Now + 1
+			own.First = [32]byte{}
 			then = append(then, command.PutToken{Hash: own.Hash, Token: own.Token})
 			then = append(then, accounts.RecordSession(ctx, own.Hash))
 		}
@@ -158,7 +159,8 @@ func DecodeHistory(b []byte) (hashes [][]byte) {
 		if size <= 0 || n > uint64(len(b)-size) {
 			return hashes
 		}
-		hashes, b = append(hashes, b[size:size+int(n)]), b[size+int(n):]
+		hashes = append(hashes, b[size:size+int(n)])
+		b = b[size+int(n):]
 	}
 	return hashes
 }

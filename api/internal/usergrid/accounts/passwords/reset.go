@@ -210,7 +210,8 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 	current := a.Exact("password")
 	notMine := a.Get("stranger") == "true"
 	newPassword := a.Exact("newpassword")
-	code, keep := a.Get(accounts.MFACodeParam), a.Get("keep_credentials") == "true"
+	code := a.Get(accounts.MFACodeParam)
+	keep := a.Get("keep_credentials") == "true"
 	switch {
 	case a.Err != nil:
 		return nil, a.Err

@@ -90,7 +90,8 @@ func serveRevokeSession(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	op, action := command.RevokeSessions{Account: a.ID, Others: strings.EqualFold(id, "others")}, "revoked other sessions"
+	op := command.RevokeSessions{Account: a.ID, Others: strings.EqualFold(id, "others")}
+	action := "revoked other sessions"
 	if !op.Others {
 		var ok bool
 		if op.Session, ok = entity.ParseID(id); !ok {

@@ -70,7 +70,8 @@ func Rewrite(wasm []byte, tick string) ([]byte, error) {
 			if !hasTick || !hasExports {
 				return nil, fmt.Errorf("module must have globals, exports and the import %q", tick)
 			}
-			p, n := newProbes(tickIndex, globals), s.uint()
+			p := newProbes(tickIndex, globals)
+			n := s.uint()
 			body = binary.AppendUvarint(nil, n)
 			for ; n > 0 && s.err == nil; n-- {
 				f := &reader{data: s.vector()}

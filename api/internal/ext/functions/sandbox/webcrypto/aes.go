@@ -31,7 +31,8 @@ func (r *request) cryptAES(encrypt bool) ([]byte, error) {
 	case "AES-CTR":
 		return r.cryptCTR(block)
 	}
-	size, crypt := len(r.data), josecipher.KeyWrap
+	size := len(r.data)
+	crypt := josecipher.KeyWrap
 	if !encrypt {
 		size, crypt = size-8, josecipher.KeyUnwrap
 	}
@@ -108,7 +109,8 @@ func (r *request) cryptCTR(block cipher.Block) ([]byte, error) {
 		return nil, errors.New("the counter would repeat; increase length")
 	}
 	counter := new(big.Int).SetBytes(r.Counter)
-	low, split := new(big.Int).Mod(counter, period), len(r.data)
+	low := new(big.Int).Mod(counter, period)
+	split := len(r.data)
 	if remaining := period.Sub(period, low); remaining.Cmp(blocks) < 0 {
 		split = int(remaining.Int64()) * aes.BlockSize
 	}

@@ -101,12 +101,14 @@ func (r *request) generateRSA() (*rsa.PrivateKey, error) {
 	if r.ModulusLength < minBits || r.ModulusLength > maxPrivateBits || r.ModulusLength%16 != 0 {
 		return nil, fmt.Errorf("modulusLength must be a multiple of 16 from %d to %d (got %d)", minBits, maxPrivateBits, r.ModulusLength)
 	}
-	e, one := new(big.Int).SetBytes(r.PublicExponent), big.NewInt(1)
+	e := new(big.Int).SetBytes(r.PublicExponent)
+	one := big.NewInt(1)
 	if !e.IsInt64() || e.Int64() != 3 && e.Int64() != 65537 {
 		return nil, errors.New("publicExponent must be 3 or 65537; use new Uint8Array([1, 0, 1])")
 	}
 	p, q := r.randomPrime(e), r.randomPrime(e)
-	pOrder, qOrder := new(big.Int).Sub(p, one), new(big.Int).Sub(q, one)
+	pOrder := new(big.Int).Sub(p, one)
+	qOrder := new(big.Int).Sub(q, one)
 	order := new(big.Int).Mul(pOrder, qOrder)
 	order.Div(order, new(big.Int).GCD(nil, nil, pOrder, qOrder))
 	key := &rsa.PrivateKey{PublicKey: rsa.PublicKey{N: new(big.Int).Mul(p, q), E: int(e.Int64())}, D: new(big.Int).ModInverse(e, order), Primes: []*big.Int{p, q}}
