@@ -33,7 +33,7 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 		e, data := parts.match(ctx, method, segments)
 		inMemory := e.bodyLimit(method)
 		limit = min(limit, int64(inMemory))
-		if e.has(method, route.Upload) || inMemory == route.LargeBody && parts.tables.mayBeUpload(h.ContentType(), data) {
+		if e.has(method, route.Upload) || (inMemory == route.LargeBody && parts.tables.mayBeUpload(h.ContentType(), data)) {
 			limit = max(limit, parts.UploadBytes())
 		}
 	}

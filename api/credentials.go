@@ -40,7 +40,7 @@ func (p *Parts) identify(req *wire.Request) error {
 		// it parses the body.
 		kind, _ = req.Kind()
 	}
-	bodyMayHaveToken := kind == wire.FormBody || kind == wire.JSONBody && management
+	bodyMayHaveToken := kind == wire.FormBody || (kind == wire.JSONBody && management)
 	if c.AccessToken == "" && bodyMayHaveToken {
 		c.AccessToken, _ = req.Param("access_token")
 	}

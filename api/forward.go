@@ -251,7 +251,7 @@ func (s *Server) declines(req *wire.Request, err error) bool {
 		return errors.As(err, new(wire.PreferLeaderError))
 	}
 	parts := s.parts.Load()
-	return fault.Is(err, fault.NoReplica) || parts != nil && parts.Starting() && fault.Is(err, fault.NoQuorum)
+	return fault.Is(err, fault.NoReplica) || (parts != nil && parts.Starting() && fault.Is(err, fault.NoQuorum))
 }
 
 // forward sends a request that failed locally with a NoReplica error to another node. It returns
@@ -447,7 +447,7 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fast
 		release()
 		return s.forwardStream(fh, req, out, node, parts.DialAPI)
 	// Most reads of a site are for small files, which are not worth a new connection.
-	case req.Long() && (!req.IsSite() || req.Method() != "GET") || parts.tables.isBulk(fh, req):
+	case (req.Long() && (!req.IsSite() || req.Method() != "GET")) || parts.tables.isBulk(fh, req):
 		return s.forwardBulk(fh, req, out, node, parts.DialAPI, release)
 	}
 	return s.forwardPooled(fh, req, out, node, parts.DialAPI, release)
@@ -488,7 +488,7 @@ func (s *Server) relayPooled(fh *fasthttp.RequestCtx, req *wire.Request, node st
 		return nil
 	}
 	isBufferable := size >= 0 && size <= wire.MaxResponseBytes
-	if !isBufferable || size > slotBytes && !req.Budget().TryCharge(size) {
+	if !isBufferable || (size > slotBytes && !req.Budget().TryCharge(size)) {
 		// The response has an unknown size or does not fit in the memory budget, so stream it. The
 		// client must read it before the request's deadline. Do not wait or fail instead,
 		// because the other node may already have applied a write.

@@ -33,7 +33,7 @@ const (
 func (t *tables) isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 	size := fh.Request.Header.ContentLength()
 	mayBeLarge := size == -1 || size > bulkBytes
-	if mayBeLarge || size > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType()) {
+	if mayBeLarge || (size > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType())) {
 		return true
 	}
 	if req.IsSite() {

@@ -94,7 +94,7 @@ func (g *headGuard) scan(text []byte) error {
 }
 
 func (g *headGuard) endLine(line []byte) {
-	blank := len(line) == 1 || len(line) == 2 && line[0] == '\r'
+	blank := len(line) == 1 || (len(line) == 2 && line[0] == '\r')
 	switch {
 	case g.part == inRequestLine:
 		if !blank {

@@ -98,7 +98,7 @@ func (b *streamBacklog) sent(data []byte) (urgent bool) {
 		}
 		b.filled, b.skip = 0, payloadBytes(&b.header)
 		kind, flags := b.header[3], b.header[4]
-		urgent = urgent || kind != frameData && kind != frameHeaders || flags&flagEndStream != 0
+		urgent = urgent || (kind != frameData && kind != frameHeaders) || flags&flagEndStream != 0
 		switch {
 		case kind == frameReset, (kind == frameData || kind == frameHeaders) && flags&flagEndStream != 0:
 			delete(b.open, streamID(&b.header))

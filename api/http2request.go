@@ -231,7 +231,7 @@ func convertRequest(dst *fasthttp.Request, r *http.Request, limit int) (int, err
 		return 0, fault.New(fault.BadRequest, "malformed request")
 	}
 	limitHeaders(h)
-	if r.ContentLength != 0 || !h.IsGet() && !h.IsHead() {
+	if r.ContentLength != 0 || (!h.IsGet() && !h.IsHead()) {
 		h.SetContentLength(int(r.ContentLength))
 	}
 	return len(text), nil
@@ -253,7 +253,7 @@ func checkHTTP2Request(r *http.Request) error {
 		return invalid(":path must start with a slash, and must not contain spaces or control characters")
 	case r.Host == "" || !httpguts.ValidHostHeader(r.Host):
 		return invalid(":authority must be a host with an optional port")
-	case len(hosts) > 1 || len(hosts) == 1 && !strings.EqualFold(hosts[0], r.Host):
+	case len(hosts) > 1 || (len(hosts) == 1 && !strings.EqualFold(hosts[0], r.Host)):
 		return invalid("Host must equal :authority")
 	case len(lengths) > 1:
 		return invalid("Content-Length must not be repeated")
@@ -350,7 +350,7 @@ func (s *Server) relayToStream(st *http2Stream, from idleTimeoutConn) (err error
 		}
 	}
 	// An event stream has no length, so it may end when this node shuts down.
-	if errors.Is(err, io.EOF) || s.ctx.Err() != nil && st.isEventStream {
+	if errors.Is(err, io.EOF) || (s.ctx.Err() != nil && st.isEventStream) {
 		return nil
 	}
 	return err

@@ -75,7 +75,7 @@ func (st *http2Stream) runTakeover() error {
 	case err := <-st.closed:
 		st.mu.Lock()
 		defer st.mu.Unlock()
-		if !st.wroteHeader || st.isEventStream && string(st.tail[:]) != "\n\n" {
+		if !st.wroteHeader || (st.isEventStream && string(st.tail[:]) != "\n\n") {
 			return errIncomplete // The stream ends before the response or in the middle of an event.
 		}
 		return cmp.Or(err, st.err)

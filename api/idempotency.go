@@ -78,7 +78,7 @@ func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *
 // definitive.
 func isDefinitive(failure error) bool {
 	f := fault.ClientError(failure)
-	return failure == nil || f != nil && f.Code != fault.TooManyRequests && f.Code != fault.RequestTimeout
+	return failure == nil || (f != nil && f.Code != fault.TooManyRequests && f.Code != fault.RequestTimeout)
 }
 
 // outcomeApp returns the application in which to store a request's result for idempotent retries.
@@ -99,7 +99,7 @@ func (p *Parts) outcomeApp(req *wire.Request, segments []string, failure error) 
 			return app.Number, err == nil && access.Everything()
 		}
 	}
-	manages := caller.Kind == auth.Admin || caller.Kind == auth.OrgClient || caller.Kind == auth.Superuser || caller.Kind == auth.APIKey && caller.Key.FullAccess
+	manages := caller.Kind == auth.Admin || caller.Kind == auth.OrgClient || caller.Kind == auth.Superuser || (caller.Kind == auth.APIKey && caller.Key.FullAccess)
 	return entity.Management, manages && req.Route != "" && !fault.Is(failure, fault.Unauthorized)
 }
 

@@ -84,7 +84,7 @@ func (t *tables) checkAction(req *wire.Request) error {
 			word = word[:end]
 		}
 		isDotSegment := word == ".." || word == "."
-		if isDotSegment || !admitted && t.reserved.isClosedToActions(word, i, rest[0]) {
+		if isDotSegment || (!admitted && t.reserved.isClosedToActions(word, i, rest[0])) {
 			return fault.New(fault.ForbiddenOperation, "ctx.app must not use the path segment %q: credentials, tokens, exports and live queries are not available to functions", word)
 		}
 	}

@@ -123,7 +123,7 @@ func explainReserved(req *wire.Request, segments []string, isRoute bool, err err
 	if !ok || req.Renamed || len(segments) != 1 {
 		return err
 	}
-	if strings.HasPrefix(segments[0], "_") || !isRoute && schema.IsData(segments[0], 0) {
+	if strings.HasPrefix(segments[0], "_") || (!isRoute && schema.IsData(segments[0], 0)) {
 		return err
 	}
 	typ, invalid := schema.Of(segments[0])

@@ -202,7 +202,7 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 // is a script or a temporary error. The worker may belong to a previous owner of the host name.
 func retireMissingWorker(fh *fasthttp.RequestCtx) {
 	h, status := &fh.Response.Header, fh.Response.StatusCode()
-	isScript := status == fasthttp.StatusNotModified || status == fasthttp.StatusOK && bytes.Contains(h.ContentType(), []byte("script"))
+	isScript := status == fasthttp.StatusNotModified || (status == fasthttp.StatusOK && bytes.Contains(h.ContentType(), []byte("script")))
 	isTransient := status == fasthttp.StatusTooManyRequests || status >= 500
 	if string(fh.Request.Header.Peek("Service-Worker")) != "script" || isScript || isTransient {
 		return

@@ -155,7 +155,7 @@ func cutElement(b []byte) (element, rest []byte) {
 // contains reports whether path is a changed path or is below one.
 func (c *Changes) contains(path []byte) bool {
 	return slices.ContainsFunc(c.paths, func(p string) bool {
-		return (len(path) == len(p) || len(path) > len(p) && path[len(p)] == '.') && string(path[:len(p)]) == p
+		return (len(path) == len(p) || (len(path) > len(p) && path[len(p)] == '.')) && string(path[:len(p)]) == p
 	})
 }
 

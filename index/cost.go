@@ -65,7 +65,7 @@ func literalCost(b []byte) work.Units {
 	}
 	// Charge more for an unusually long number. An ordinary float64 needs at most 17 significant
 	// digits.
-	if len(b) > 19 && len(bytes.TrimLeft(b, "-0.")) > 19 || len(b) > 32 {
+	if (len(b) > 19 && len(bytes.TrimLeft(b, "-0.")) > 19) || len(b) > 32 {
 		return priceHardFloat + work.Of(len(b), priceDigit)
 	}
 	return cost

@@ -385,7 +385,7 @@ func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), l
 // isFolded reports whether a quoted string needs neither unescaping nor case folding.
 func isFolded(quoted []byte) bool {
 	for _, c := range quoted {
-		if c == '\\' || c >= utf8.RuneSelf || c >= 'A' && c <= 'Z' {
+		if c == '\\' || c >= utf8.RuneSelf || (c >= 'A' && c <= 'Z') {
 			return false
 		}
 	}
@@ -535,7 +535,7 @@ func coordinate(b []byte) (float64, bool) {
 	if len(b) == 0 || len(b) > maxCoordinate {
 		return 0, false
 	}
-	startsNumber := b[0] == '-' || '0' <= b[0] && b[0] <= '9'
+	startsNumber := b[0] == '-' || ('0' <= b[0] && b[0] <= '9')
 	if !startsNumber {
 		return 0, false
 	}

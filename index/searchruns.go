@@ -31,7 +31,7 @@ func (t *searchTable) startsUnit(run []byte) bool {
 	}
 	const khieukh, hieuh = 0x110f, 0x1112
 	next, _ := utf8.DecodeRune(run[size:])
-	return !isVowelJamo(r) && isVowelJamo(next) || r == next && (isVowelJamo(r) || r == khieukh || r == hieuh)
+	return (!isVowelJamo(r) && isVowelJamo(next)) || (r == next && (isVowelJamo(r) || r == khieukh || r == hieuh))
 }
 
 func isVowelJamo(r rune) bool { return r >= 0x1161 && r <= 0x11a7 }

@@ -31,7 +31,7 @@ const allah = "الله"
 // space: after "Abd" and "Abu" in a name, and before a number or a Latin word.
 func (w *SearchWord) addImpliedJoints() {
 	text := unsafeString(w.Text)
-	if strings.HasPrefix(text, "عبدال") || strings.HasPrefix(text, "ابو") && len(text) >= 6*letterBytes {
+	if strings.HasPrefix(text, "عبدال") || (strings.HasPrefix(text, "ابو") && len(text) >= 6*letterBytes) {
 		w.joints |= 1 << (3 * letterBytes)
 	}
 	if at := slices.IndexFunc(w.Text, func(b byte) bool { return b < utf8.RuneSelf }); at > 0 {

@@ -172,7 +172,7 @@ func (s *wordScanner) add(r rune, isRun bool) {
 		s.flush()
 		s.IsRun = isRun
 	}
-	s.cut = s.cut || !isRun && len(s.Text)+utf8.RuneLen(r) > keys.MaxWord
+	s.cut = s.cut || (!isRun && len(s.Text)+utf8.RuneLen(r) > keys.MaxWord)
 	if !s.cut {
 		s.Text = utf8.AppendRune(s.Text, r)
 	}
@@ -197,7 +197,7 @@ func (s *wordScanner) joins(r rune) bool {
 		return r == zwnj
 	}
 	n := len(s.Text)
-	return n > 0 && n < keys.MaxWord*3/4 && (s.Text[n-1] >= utf8.RuneSelf || r == zwnj || r >= firstModifier && r <= lastModifier)
+	return n > 0 && n < keys.MaxWord*3/4 && (s.Text[n-1] >= utf8.RuneSelf || r == zwnj || (r >= firstModifier && r <= lastModifier))
 }
 
 // respell returns the character to add in place of r. It unifies pairs of characters that look like
@@ -257,7 +257,7 @@ func (s *wordScanner) scan(folded string) {
 	var t *searchTable
 	for _, r := range folded {
 		switch {
-		case r >= 'a' && r <= 'z' || r >= '0' && r <= '9':
+		case (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9'):
 			if s.IsRun || len(s.Text) > keys.MaxWord-utf8.UTFMax {
 				s.add(r, false)
 			} else {

@@ -139,7 +139,7 @@ func (s *survey) run(flat *flattener, plan *entity.IndexPlan, json []byte, l *Li
 	for i := range s.paths {
 		weight += s.paths[i].weight
 	}
-	if flat.stopped || len(s.paths) <= l.Paths && weight <= l.Weight {
+	if flat.stopped || (len(s.paths) <= l.Paths && weight <= l.Weight) {
 		return false
 	}
 	s.choose(l)

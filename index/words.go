@@ -66,7 +66,7 @@ const (
 
 func classOf(c byte) class {
 	switch {
-	case c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z':
+	case (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'):
 		return letter
 	case c >= '0' && c <= '9':
 		return digit

@@ -93,7 +93,7 @@ func (n *Node) awaitLeaders(ctx context.Context) error {
 	for {
 		for _, report := range n.reports.Fetch(ctx, members) {
 			for _, s := range report.Partitions {
-				led[s.Partition] = led[s.Partition] || s.Ready && s.Leader != ""
+				led[s.Partition] = led[s.Partition] || (s.Ready && s.Leader != "")
 			}
 		}
 		var missing []string

@@ -22,7 +22,7 @@ func (n *Node) ClockSetback() time.Duration { return n.clock.Setback() }
 // correctTime implements [replica.Config.CorrectTime].
 func (n *Node) correctTime(t time.Time) (time.Time, bool) {
 	// A replica can be elected before the system partition is open.
-	isCompared := n.network == nil || n.replicas.System() != nil && n.clock.HasCompared()
+	isCompared := n.network == nil || (n.replicas.System() != nil && n.clock.HasCompared())
 	status := n.clock.Status()
 	return n.clock.WallClock(t).Add(-status.Skew), isCompared && !status.NoMajority
 }

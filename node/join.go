@@ -58,7 +58,7 @@ func (n *Node) openOrJoin(ctx context.Context) (*replica.Replica, error) {
 			return r, nil
 		case err == nil:
 			firstRejected = time.Time{}
-		case !fault.Is(err, fault.Conflict) || !firstRejected.IsZero() && time.Since(firstRejected) > n.cfg.NameWait:
+		case !fault.Is(err, fault.Conflict) || (!firstRejected.IsZero() && time.Since(firstRejected) > n.cfg.NameWait):
 			return nil, err
 		default:
 			// A node that lost its disk may restart under its old name while gossip still reports

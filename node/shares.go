@@ -39,7 +39,7 @@ func (n *Node) loadShare() error {
 	switch {
 	case s == nil:
 		return err
-	case len(n.cfg.Secret) == 0 || s.Number > 1 && len(n.cfg.Join) == 0:
+	case len(n.cfg.Secret) == 0 || (s.Number > 1 && len(n.cfg.Join) == 0):
 		return fmt.Errorf("data directory contains only share %s of a restore; every share must have cluster-secret, and the others must join share 1", s.Share)
 	}
 	n.shares.local, n.cfg.Expect = s, 1 // The node must not take part in the bootstrap of an empty cluster.

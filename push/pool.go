@@ -138,7 +138,7 @@ func (p *pool) run() {
 			// A pool that cannot claim anything exits, because pools could otherwise block each other.
 			starved := now.Before(p.memoryRetry)
 			timedOut := now.Sub(p.lastUsed) >= p.engine.cfg.IdleTimeout
-			mustFreeMemory := p.yielding || starved || short && finished
+			mustFreeMemory := p.yielding || starved || (short && finished)
 			shouldExit := stopped || timedOut || mustFreeMemory
 			if shouldExit && p.queue.remove(p) {
 				return
@@ -227,7 +227,7 @@ func (p *pool) logReadError(now time.Time, err error) time.Time {
 // refreshNotifier periodically reloads the notifier while deliveries are ready or the notifier is
 // paused. Changing or deleting the notifier cancels the pause.
 func (p *pool) refreshNotifier(now time.Time) error {
-	if len(p.ready) == 0 && !p.breaker.paused(now) || now.Sub(p.lastRefresh) < notifierRefreshInterval {
+	if (len(p.ready) == 0 && !p.breaker.paused(now)) || now.Sub(p.lastRefresh) < notifierRefreshInterval {
 		return nil
 	}
 	return p.queue.limitRead(p.queue.ctx, func(context.Context) (err error) {

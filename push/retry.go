@@ -32,7 +32,7 @@ func nextAttempt(r provider.Result, attempt int, limit time.Duration, now, queue
 	// Round up to a whole millisecond, so that storing the time in milliseconds does not shorten
 	// the delay.
 	at := now.Add(wait + time.Millisecond - 1).Truncate(time.Millisecond)
-	if at.After(queuedAt.Add(retryLifetime)) || !expires.IsZero() && !at.Before(expires) {
+	if at.After(queuedAt.Add(retryLifetime)) || (!expires.IsZero() && !at.Before(expires)) {
 		return time.Time{}, false
 	}
 	return at, true

@@ -47,7 +47,7 @@ func (r *route) label() string {
 
 // matchesKey reports whether a key in a notification's payloads refers to the notifier.
 func (r *route) matchesKey(key string) bool {
-	return key != "" && strings.EqualFold(key, r.name) || strings.EqualFold(key, r.id.String())
+	return (key != "" && strings.EqualFold(key, r.name)) || strings.EqualFold(key, r.id.String())
 }
 
 // deviceToken is a device's token and the name of the property that stores it.

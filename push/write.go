@@ -165,7 +165,7 @@ func (e *Engine) proposeWithRetry(l *appQueue, cmd command.Command) error {
 			return out.Fault
 		case err == nil:
 			return nil
-		case attempt >= maxProposeAttempts && !fault.Is(err, fault.DiskFull) || fault.Is(err, fault.NotFound) || e.sending.Err() != nil:
+		case (attempt >= maxProposeAttempts && !fault.Is(err, fault.DiskFull)) || fault.Is(err, fault.NotFound) || e.sending.Err() != nil:
 			return err
 		}
 		if !backoff.Sleep(e.sending, backoff.Delay(50*time.Millisecond, 5*time.Second, attempt-1)) {

@@ -284,7 +284,7 @@ func (n *indexNeeds) advise(settings *entity.Settings, underRule bool) (a Advice
 	for _, name := range n.Properties {
 		switch {
 		case plan.Covers(name):
-			a.Building = a.Building || plan.HasEntries(name) && !settings.Usable(name)
+			a.Building = a.Building || (plan.HasEntries(name) && !settings.Usable(name))
 		case n.IndexedOnly: // The property counts as missing, so an index would change the result.
 			return Advice{Message: cmp.Or(n.Hint, defaultHint)}
 		case len(a.Fields) < maxAdvisedFields:
@@ -425,7 +425,7 @@ func (n *indexNeeds) isServedBy(index []entity.CompositeKey, fixed []string, sca
 	}
 	index = index[len(fixed):]
 	for i, k := range scanned {
-		if k.Property != index[i].Property || n.Sorted && (k.Desc == index[i].Desc) != (scanned[0].Desc == index[0].Desc) {
+		if k.Property != index[i].Property || (n.Sorted && (k.Desc == index[i].Desc) != (scanned[0].Desc == index[0].Desc)) {
 			return false
 		}
 	}

@@ -114,7 +114,7 @@ func (p *planner) matchSet() matchSet {
 			return found != nil
 		})
 	}
-	if len(m.included) == 0 && (len(m.excluded) > 0 || len(m.deferred) == 0 && p.hasRareNulls()) {
+	if len(m.included) == 0 && (len(m.excluded) > 0 || (len(m.deferred) == 0 && p.hasRareNulls())) {
 		m.included = append(m.included, s.all())
 	}
 	if len(m.included) > 0 {
@@ -172,7 +172,7 @@ func (s *search) aggregate() {
 	})
 	addIfMatches := func(c entity.CollectionID, e *entity.Entity) bool {
 		part := s.collectionState(c)
-		return s.matches(c, e) && s.addJoined(a, part.joins, e, part.from.Type) || s.err == nil
+		return (s.matches(c, e) && s.addJoined(a, part.joins, e, part.from.Type)) || s.err == nil
 	}
 	switch {
 	case s.req.Limit == 0:
@@ -328,7 +328,7 @@ func (p *planner) provenByRuns(n ql.Node) bool {
 		case *ql.And, *ql.Or, *ql.Not, *ql.In:
 		case *ql.Compare:
 			t := p.catalog.compare(n)
-			proven = proven && (t.kind == atRun && !t.leaf.inexact || t.kind == listed)
+			proven = proven && ((t.kind == atRun && !t.leaf.inexact) || t.kind == listed)
 		default:
 			proven = false
 		}

@@ -153,7 +153,7 @@ func errTooManyGroups(limit int) error {
 func (a *Aggregation) retain(bytes, text int) error {
 	a.size = a.size + bytes
 	a.strings = a.strings + text
-	if a.strings > maxGroupBytes || a.maxSize > 0 && a.size > a.maxSize {
+	if a.strings > maxGroupBytes || (a.maxSize > 0 && a.size > a.maxSize) {
 		return errTooManyGroups(a.maxGroups)
 	}
 	return a.meter.retain(bytes)
@@ -231,7 +231,7 @@ func (a *Aggregation) add(e *entity.Entity, typ string, age uint64) error {
 	return a.eachGroup(e, typ, func(g *group) error {
 		// If the spelling entity was removed, a remaining entity may be newer than this one.
 		g.count++
-		if g.count == 1 || g.newest != 0 && age > g.newest {
+		if g.count == 1 || (g.newest != 0 && age > g.newest) {
 			g.newest = age
 			if err := a.spell(g); err != nil {
 				return err
@@ -255,7 +255,7 @@ func (a *Aggregation) accumulate(to *accumulator, output int, age uint64) error 
 		return a.retain(to.sum.merge(&values.sum, 1), 0)
 	}
 	order := values.best.compare(&to.best, o.Func == ql.Max)
-	keepsBest := order > 0 || order == 0 && age < to.holder
+	keepsBest := order > 0 || (order == 0 && age < to.holder)
 	if values.best.Class == 0 || keepsBest {
 		return nil
 	}
@@ -657,7 +657,7 @@ func eachString(text []byte, path string, visit func(text []byte)) int {
 	case text[0] == '{' && path != "":
 		return jsontext.Walk(text, func(key, value []byte) int {
 			rest, ok := strings.CutPrefix(path, jsontext.Member{Key: key}.Folded())
-			if !ok || rest != "" && rest[0] != '.' {
+			if !ok || (rest != "" && rest[0] != '.') {
 				return 0
 			}
 			return eachString(value, strings.TrimPrefix(rest, "."), visit)

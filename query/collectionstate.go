@@ -77,7 +77,7 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 	var p *collectionState
 	if from, ok := s.source(c); ok {
 		p = &collectionState{from: from, condition: conditionOf(s.req.Query), hasNear: s.order != nil && s.order.near != nil}
-		if s.req.Edges != nil && s.cache(p, collectionStateSize) != nil || s.fail(s.loadReadRule(p)) {
+		if (s.req.Edges != nil && s.cache(p, collectionStateSize) != nil) || s.fail(s.loadReadRule(p)) {
 			return nil
 		}
 		p.invalid = s.checkQuery(p)
@@ -233,7 +233,7 @@ func (s *search) query() *ql.Query {
 // isUnderRule reports whether a read rule can apply to the search.
 func (s *search) isUnderRule() bool {
 	p := s.parts[s.req.From.ID]
-	return s.meter.restricted && (s.req.Edges != nil || p != nil && p.rule != nil)
+	return s.meter.restricted && (s.req.Edges != nil || (p != nil && p.rule != nil))
 }
 
 // isRestricted reports whether the search has subqueries, joins or "near", or can encounter hidden

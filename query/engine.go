@@ -473,13 +473,13 @@ func (s *search) page() (*Page, error) {
 	}
 	// If the search has seen every match, they need not be counted separately.
 	isFirstPage := s.after == nil && s.req.Start == 0
-	if s.req.Total && (isDirect || isFirstPage && !s.full()) {
+	if s.req.Total && (isDirect || (isFirstPage && !s.full())) {
 		p.Total = new(int64(s.skipped + len(s.rows)))
 	}
 	for i := range s.rows {
 		s.rows[i].admitted, s.rows[i].viewer = true, s.req.For
 		last := i == len(s.rows)-1 && s.full()
-		if isDirect || !last && !s.req.Cursors {
+		if isDirect || (!last && !s.req.Cursors) {
 			continue
 		}
 		pos, err := s.positionOf(&s.rows[i])

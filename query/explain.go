@@ -20,7 +20,7 @@ func parentPlan(kind string, parts ...*Plan) *Plan {
 		switch {
 		case kind == "or":
 			p.Estimated += part.Estimated
-		case i == 0 || part.Kind != "not" && part.Estimated < p.Estimated:
+		case i == 0 || (part.Kind != "not" && part.Estimated < p.Estimated):
 			p.Estimated = part.Estimated
 		}
 	}

@@ -73,7 +73,7 @@ func (c *catalog) checkShapes(name string) {
 		return
 	}
 	p := c.property(name)
-	if !p.usable || p.hasID && c.hasKey(keys.AppendGeo(nil, s.view.Partition(), s.req.App, c.storage, p.id)) {
+	if !p.usable || (p.hasID && c.hasKey(keys.AppendGeo(nil, s.view.Partition(), s.req.App, c.storage, p.id))) {
 		return
 	}
 	for _, shape := range otherShapes {

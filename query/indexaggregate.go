@@ -276,7 +276,7 @@ func (g *indexAggregator) scan() (complete bool) {
 			if g.measured == nil || flags[0]&perValue != perValue {
 				continue
 			}
-			if g.hasSums && len(flags) > 1 || !g.measure(&totals.sum, &extremes, rest, seq) {
+			if (g.hasSums && len(flags) > 1) || !g.measure(&totals.sum, &extremes, rest, seq) {
 				return false
 			}
 		}

@@ -118,7 +118,7 @@ func (p *planner) withComposites() []*term {
 	// A page keeps the equalities, because it can stream them if the range is large.
 	readsAll := p.search.req.Query.Aggregate != nil && p.search.order.isDefault()
 	factors := slices.DeleteFunc(slices.Clone(remaining.factors), func(f *term) bool {
-		return (f.kind == inRanges || readsAll && f.isEquality()) && !slices.Contains(narrowest.rest, f)
+		return (f.kind == inRanges || (readsAll && f.isEquality())) && !slices.Contains(narrowest.rest, f)
 	})
 	return append(factors, &term{kind: inRanges, leaf: &leaf{index: compositeName(narrowed), ranges: []keyRange{narrowest.keyRange}}})
 }

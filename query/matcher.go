@@ -40,7 +40,7 @@ func (l *matcher) init(condition ql.Node, order *order, plan *entity.IndexPlan, 
 	l.typ = casefold.String(typ)
 	l.order = order
 	l.distance = NoDistance
-	l.neverMatches = plan.None && (order != nil && order.explicit || needsIndexes(condition))
+	l.neverMatches = plan.None && ((order != nil && order.explicit) || needsIndexes(condition))
 	b := cond.Builder{Plan: plan}
 	if condition != nil {
 		b.Add(cond.SubqueriesLast(condition))

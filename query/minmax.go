@@ -107,7 +107,7 @@ func (e *extremeEntry) offer(encoded []byte, seq entity.Seq, direction int) {
 		if encoded[0] != e.encoded[0] {
 			direction = -1
 		}
-		if order := direction * bytes.Compare(encoded, e.encoded); order < 0 || order == 0 && seq < e.seq {
+		if order := direction * bytes.Compare(encoded, e.encoded); order < 0 || (order == 0 && seq < e.seq) {
 			return
 		}
 	}
@@ -124,7 +124,7 @@ func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) b
 	group, err := a.groupOf(cells)
 	for i, output := range a.computed {
 		f := a.spec.Outputs[output].Func
-		if s.fail(err) || f != ql.Min && f != ql.Max {
+		if s.fail(err) || (f != ql.Min && f != ql.Max) {
 			continue
 		}
 		holder := &extremes[bit((f == ql.Max) != descending)]

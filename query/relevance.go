@@ -57,7 +57,7 @@ func (p *planner) searchTiers() (tiers []*term) {
 
 // readsSearchRange reports whether t reads a range of a search index.
 func readsSearchRange(t *term) bool {
-	return t.kind == inRanges && len(t.leaf.ranges) > 0 && keys.KindOf(t.leaf.ranges[0].lower) == keys.KindSearch ||
+	return (t.kind == inRanges && len(t.leaf.ranges) > 0 && keys.KindOf(t.leaf.ranges[0].lower) == keys.KindSearch) ||
 		slices.ContainsFunc(t.parts, readsSearchRange)
 }
 

@@ -171,7 +171,7 @@ func (p *planner) scanCandidates(candidates *rankset.Superset, from uint64, best
 		canUseEntry = p.provenReadable()
 	}
 	for at, ok := candidates.Seek(from); ok && s.err == nil; at, ok = candidates.Seek(at + 1) {
-		if s.isSeparate(s.order.seq(at)) || canUseEntry(at) && p.isTooFar(best, at) {
+		if s.isSeparate(s.order.seq(at)) || (canUseEntry(at) && p.isTooFar(best, at)) {
 			continue
 		}
 		if s.skipped < s.offset && !unproven.Contains(at) {

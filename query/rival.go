@@ -43,7 +43,7 @@ func (p *planner) rivals(factors []*term, from uint64) (list []*rival) {
 	ranges := 0
 	for _, f := range factors {
 		source := rangeSource(f)
-		if source == nil || source.kind != nothing && !hasRange(source) {
+		if source == nil || (source.kind != nothing && !hasRange(source)) {
 			continue
 		}
 		isReadByRings := circle != nil && f.leaf != nil && f.leaf.circle == circle
@@ -150,7 +150,7 @@ func (r *rival) walkInOrder(w *orderedWalk) {
 	}
 	if w.walk != nil {
 		for seq, newGroup, ok := w.walk.next(); ok; seq, newGroup, ok = w.walk.next() {
-			if newGroup && pageComplete() || !visit(seq) {
+			if (newGroup && pageComplete()) || !visit(seq) {
 				return
 			}
 		}
@@ -218,7 +218,7 @@ func (r *rival) readTerm(t *term, from uint64) {
 	offer := func(seq entity.Seq) {
 		var pos [8]byte
 		rank := s.order.rank(seq)
-		if !s.order.isDefault() || rank >= from && r.best.wants(binary.BigEndian.AppendUint64(pos[:0], rank)) {
+		if !s.order.isDefault() || (rank >= from && r.best.wants(binary.BigEndian.AppendUint64(pos[:0], rank))) {
 			r.offerOnce(seq)
 		}
 	}

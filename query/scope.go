@@ -250,7 +250,7 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 	if s.fingerprint == nil || row.Collection != s.From.ID {
 		return false, nil
 	}
-	if s.rule == nil || row.admitted && row.viewer == s.viewer {
+	if s.rule == nil || (row.admitted && row.viewer == s.viewer) {
 		return true, nil
 	}
 	hidden, err := s.Hides(&row.Entity)

@@ -82,7 +82,7 @@ func (s *search) findArrays(part *collectionState) (names []string, seqs []entit
 	var c *catalog
 	ql.Walk(part.condition, func(n ql.Node) {
 		compare, ok := n.(*ql.Compare)
-		if !ok || compare.Op == ql.Equal && !compare.IsPattern() {
+		if !ok || (compare.Op == ql.Equal && !compare.IsPattern()) {
 			return
 		}
 		if cond.IsSystem(compare.Property) || len(seqs) >= maxSeparateArrays || slices.Contains(names, compare.Property) {
@@ -247,7 +247,7 @@ func (s *search) mergeBefore(row *Row) bool {
 // nil.
 func (s *search) mergeUntil(pos []byte) bool {
 	for m := &s.merged; s.err == nil && !s.full(); m.next++ {
-		if m.next == len(m.items) || pos != nil && bytes.Compare(m.items[m.next].pos, pos) > 0 {
+		if m.next == len(m.items) || (pos != nil && bytes.Compare(m.items[m.next].pos, pos) > 0) {
 			return true
 		}
 		if row, ok := s.row(&m.items[m.next], nil); ok {

@@ -90,7 +90,7 @@ func (p *planner) race(factors []*term) {
 	if done || s.err != nil {
 		return
 	}
-	if w := p.bestWalk(); w == nil || !p.readWalk(w, nil, p.maxWalkEvals()) && s.err == nil {
+	if w := p.bestWalk(); w == nil || (!p.readWalk(w, nil, p.maxWalkEvals()) && s.err == nil) {
 		s.scanForTop(p.matcher)
 	}
 }
@@ -190,7 +190,7 @@ func (w *orderedWalk) betterThan(o *orderedWalk) bool {
 	if o == nil || w.used != o.used {
 		return o == nil || w.used > o.used
 	}
-	return w.values > o.values || w.values == o.values && w.tieOrder == alreadySorted && o.tieOrder != alreadySorted
+	return w.values > o.values || (w.values == o.values && w.tieOrder == alreadySorted && o.tieOrder != alreadySorted)
 }
 
 // propertyWalk returns a walk over the index of the first sort key, or nil if there is no usable
@@ -220,7 +220,7 @@ func (p *planner) valueWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 	}
 	w.missing = prop
 	w.all = !prop.covered || !prop.hasID
-	if w.all || s.after != nil && s.after.encodedKeys[0][0] == keys.ClassMissing {
+	if w.all || (s.after != nil && s.after.encodedKeys[0][0] == keys.ClassMissing) {
 		return w
 	}
 	w.indexRange = p.propertyRange(prop.name, prop.id)
@@ -290,7 +290,7 @@ func (p *planner) timeWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 // collection's size, which would reveal hidden entities.
 func (p *planner) uuidWalk(w *orderedWalk, key *sortKey) *orderedWalk {
 	s, n := p.search, p.catalog.entityCount()
-	if n < s.tune.minUUIDWalk && !s.meter.restricted || p.uuidsScattered {
+	if (n < s.tune.minUUIDWalk && !s.meter.restricted) || p.uuidsScattered {
 		return nil
 	}
 	lower, upper := keys.UUIDRange(s.view.Partition(), s.req.App)

@@ -163,7 +163,7 @@ func (s *search) innerCandidates(yield func(end entity.End, proven bool) bool) {
 		return
 	}
 	p := s.newPlanner(part)
-	if p == nil || part.rule == nil && p.yieldRange(yield) {
+	if p == nil || (part.rule == nil && p.yieldRange(yield)) {
 		return
 	}
 	candidates := p.candidates()

@@ -315,7 +315,7 @@ func (w *wordIndex) patternTerm(text string) *term {
 		word := key[len(w.words) : len(key)-8]
 		if keys.KindOf(key) == keys.KindOrdered {
 			word = word[1:] // Skip the leading byte, which identifies the value's type.
-			if text := word[:len(word)-2]; hasSeparator(text) || word[len(word)-1] != truncatedEnd && !index.IsWord(unsafeString(text)) {
+			if text := word[:len(word)-2]; hasSeparator(text) || (word[len(word)-1] != truncatedEnd && !index.IsWord(unsafeString(text))) {
 				// Skip a string that is not a single word, because its words have their own entries
 				// in the word index.
 				return no

@@ -118,7 +118,7 @@ func (s *search) collectUnindexed(seqs []entity.Seq, o omission, omitted *runFil
 	if o.overLimit {
 		seqs = seqs[:before]
 	}
-	if o.entities > 0 || o.overLimit && s.err == nil {
+	if o.entities > 0 || (o.overLimit && s.err == nil) {
 		s.omissions = append(s.omissions, o)
 	}
 	return seqs
@@ -137,7 +137,7 @@ func (s *search) mayUseComposite(settings *entity.Settings, property string, nam
 			_, named := slices.BinarySearch(names, key.Property)
 			leadingNamed = leadingNamed && (named || i >= 2)
 			contains = contains || key.Property == property
-			sorts = sorts || !s.order.isDefault() && key.Property == s.order.keys[0].property
+			sorts = sorts || (!s.order.isDefault() && key.Property == s.order.keys[0].property)
 		}
 		if contains && (sorts || leadingNamed) {
 			return true

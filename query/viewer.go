@@ -50,7 +50,7 @@ func (w Viewer) RestrictedIn(v *storage.View, app entity.AppID, c entity.Collect
 // the row. It does not evaluate the rule if it has already admitted the row, or if the row is the
 // result of a query for the same viewer.
 func (w Viewer) Admit(v *storage.View, app entity.AppID, row *Row) (bool, error) {
-	if w.unrestricted || row.admitted && row.viewer == w {
+	if w.unrestricted || (row.admitted && row.viewer == w) {
 		return true, nil
 	}
 	ok, err := w.canRead(v, app, row.Collection, &row.Entity)

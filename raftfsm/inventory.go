@@ -161,7 +161,7 @@ func (inv *Inventory) Reconcile(state *storage.State) (orphans []Orphan, err err
 	for _, app := range slices.Sorted(maps.Keys(inv.copies)) {
 		kept, routed := chosen[app]
 		for _, c := range inv.copies[app] {
-			orphaned := c.hasData && (!routed || c.Attempt == 0 && kept.Attempt == 0 && c.Partition != kept.Partition)
+			orphaned := c.hasData && (!routed || (c.Attempt == 0 && kept.Attempt == 0 && c.Partition != kept.Partition))
 			if orphaned {
 				orphans = append(orphans, Orphan{c.Partition, app})
 			}

@@ -370,7 +370,7 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 	for i := range cmds {
 		// Defer the remaining commands once this log entry has done enough work. An entry can
 		// contain hundreds of commands, so per-command budgets alone do not bound its cost.
-		if m.tx.EndsEntry || cmds[i].Budget != 0 && used >= sliceOf(&cmds[i]) {
+		if m.tx.EndsEntry || (cmds[i].Budget != 0 && used >= sliceOf(&cmds[i])) {
 			outcomes[i].Deferred = true
 			m.usage.deferred.Add(1)
 			continue

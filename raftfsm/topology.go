@@ -87,7 +87,7 @@ func RepairSystem(state *storage.State, placement entity.Placement, lost []entit
 	for _, a := range activations {
 		// An activation whose attempt has a recorded result is no news, and may have been rejected.
 		m, recorded := l.Moves[a.App]
-		hasResult := m.Attempt > a.Attempt || m.Attempt == a.Attempt && m.State != entity.MoveCopying
+		hasResult := m.Attempt > a.Attempt || (m.Attempt == a.Attempt && m.State != entity.MoveCopying)
 		if hasResult || !l.Exists[a.App] || a.Attempt <= l.Routes[a.App].Attempt {
 			continue
 		}

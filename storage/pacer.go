@@ -176,5 +176,5 @@ func (f *pacedFile) mayDelay() bool {
 	}
 	// Stop throttling a flush once the memtable that receives new writes is half full. If that
 	// memtable fills up before the flush completes, Pebble stalls all writes.
-	return !f.flush || p.urgent.Load() == 0 && p.filled.Load() < p.memtable/2
+	return !f.flush || (p.urgent.Load() == 0 && p.filled.Load() < p.memtable/2)
 }

@@ -149,7 +149,7 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 
 // peekSize returns the size of a value without loading it, or 0 if the view need not know it.
 func (v *View) peekSize(key []byte) int {
-	if v.budget == nil && v.onLarge == nil || v.now-v.part.hugeReadAt.Load() > hugeValueMillis {
+	if (v.budget == nil && v.onLarge == nil) || v.now-v.part.hugeReadAt.Load() > hugeValueMillis {
 		return 0
 	}
 	it, err := pebbleSnapshot(v.snapshot.snap).NewIter(nil)

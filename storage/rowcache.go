@@ -118,7 +118,7 @@ func (c *rowCache) put(key, value []byte, found bool, stillValid func() bool) {
 	s, hash := c.locate(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bytes+size > c.max && rand.IntN(admissionRatio) > 0 || !stillValid() {
+	if (s.bytes+size > c.max && rand.IntN(admissionRatio) > 0) || !stillValid() {
 		return
 	}
 	s.drop(hash)

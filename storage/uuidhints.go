@@ -143,7 +143,7 @@ func (b *hintBucket) slotFor(app entity.AppID) *hint {
 		if *h == (hint{}) {
 			return h
 		}
-		if n := b.count(h.app); n > most || n == most && h.app == app {
+		if n := b.count(h.app); n > most || (n == most && h.app == app) {
 			victim, most = h, n
 		}
 	}

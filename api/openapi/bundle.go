@@ -327,7 +327,7 @@ func (b *bundler) convert(s subschema, entity bool) object {
 	}
 	keywords := upgradeKeywords(s)
 	for _, key := range slices.Sorted(maps.Keys(keywords)) {
-		isOmitted := slices.Contains(reservedKeywords, key) || entity && slices.Contains(closingKeywords, key)
+		isOmitted := slices.Contains(reservedKeywords, key) || (entity && slices.Contains(closingKeywords, key))
 		if b.budget.exhausted() || isOmitted {
 			continue
 		}
@@ -399,7 +399,7 @@ func (b *bundler) spendOn(value any) bool {
 func upgradeKeywords(s subschema) object {
 	k := maps.Clone(s.keywords)
 	maps.DeleteFunc(k, func(key string, _ any) bool {
-		return firstDraft[key] > s.draft || s.onlyRef() && key != "description" && key != "title"
+		return firstDraft[key] > s.draft || (s.onlyRef() && key != "description" && key != "title")
 	})
 	if tuple, ok := k["items"].([]any); ok {
 		k["prefixItems"], k["items"] = tuple, cmp.Or(k["additionalItems"], any(true))
@@ -523,7 +523,7 @@ func removeRedundant(schema object) {
 	maps.DeleteFunc(schema, func(key string, _ any) bool {
 		forObjects := key == "required" || slices.Contains(mapKeywords, key) || slices.Contains(closingKeywords, key)
 		forArrays := key == "items" || key == "prefixItems" || key == "unevaluatedItems"
-		return forObjects && (listed || typed && !slices.Contains(kinds, "object")) || forArrays && (listed || typed && !slices.Contains(kinds, "array"))
+		return (forObjects && (listed || (typed && !slices.Contains(kinds, "object")))) || (forArrays && (listed || (typed && !slices.Contains(kinds, "array"))))
 	})
 	if !listed {
 		return

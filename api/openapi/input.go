@@ -28,7 +28,7 @@ func topLevel(root, defs object) (all object, required map[string]bool) {
 		}
 		properties, _ := part["properties"].(object)
 		for name, property := range properties {
-			if known, _ := all[name].(object); len(known) == 0 || !isTyped(known) && isTyped(property.(object)) {
+			if known, _ := all[name].(object); len(known) == 0 || (!isTyped(known) && isTyped(property.(object))) {
 				all[name] = maps.Clone(property.(object))
 				removeIgnoredKeywords(all[name])
 			}

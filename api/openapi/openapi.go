@@ -296,7 +296,7 @@ func unifyPlaceholders(paths object, path string) string {
 }
 
 func isAlphanumeric(r rune) bool {
-	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
+	return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9')
 }
 
 // nameSet assigns names that remain distinct after a generator has removed their punctuation and

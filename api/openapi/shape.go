@@ -57,8 +57,8 @@ func (s *Shape) add(value any, depth int, left *int) {
 			s.properties = map[string]*Shape{}
 		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			isFull := *left <= 0 || len(s.properties) == maxProperties && depth > 0
-			if depth >= maxDepth || s.properties[name] == nil && isFull {
+			isFull := *left <= 0 || (len(s.properties) == maxProperties && depth > 0)
+			if depth >= maxDepth || (s.properties[name] == nil && isFull) {
 				s.truncated = true
 				continue
 			}

@@ -305,7 +305,7 @@ func (d *collectionType) alternatives(value any, depth int) (types []string) {
 		}
 	}()
 	schema, _ := value.(object)
-	if excluded, ok := schema["not"].(object); value == false || ok && len(excluded) == 0 {
+	if excluded, ok := schema["not"].(object); value == false || (ok && len(excluded) == 0) {
 		return []string{"never"}
 	}
 	if !d.visit(schema) || schema == nil || depth > maxTypeDepth {
@@ -334,7 +334,7 @@ func (d *collectionType) alternatives(value any, depth int) (types []string) {
 	for _, kind := range kindsOf(schema) {
 		own = append(own, d.typeOfKind(schema, kind, depth))
 	}
-	if len(factors) == 0 || own != nil && !slices.Equal(own, []string{anyObjectType}) {
+	if len(factors) == 0 || (own != nil && !slices.Equal(own, []string{anyObjectType})) {
 		factors = append(factors, union(own))
 	}
 	factors = slices.CompactFunc(factors, slices.Equal)
@@ -597,7 +597,7 @@ func exportedName(text string) string {
 	var b strings.Builder
 	upper := true
 	for _, r := range text {
-		if r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) {
+		if r > unicode.MaxASCII || (!unicode.IsLetter(r) && !unicode.IsDigit(r)) {
 			upper = true
 			continue
 		}

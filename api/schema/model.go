@@ -341,7 +341,7 @@ func parseReferences(declared map[string]Reference) (list []entity.Reference, er
 			return nil, fault.New(fault.IllegalArgument, "onDelete of reference %.100q must be restrict, cascade or clear (got %.40q)", property, r.OnDelete)
 		}
 		target, err := Of(r.Collection)
-		if err != nil || !target.Default && !IsData(r.Collection, 0) {
+		if err != nil || (!target.Default && !IsData(r.Collection, 0)) {
 			return nil, fault.New(fault.IllegalArgument, "reference %.100q must name a valid collection (got %.100q)", property, r.Collection)
 		}
 		list = append(list, entity.Reference{Property: property, Collection: target.Collection, OnDelete: entity.DeleteAction(action), Match: r.Match, MemberOf: r.MemberOf, List: r.List})

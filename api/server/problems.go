@@ -281,7 +281,7 @@ func (d *diagnosis) checkAvailability(p *PartitionView) {
 	var missing, removed, failed, full, voters int
 	hasData := false
 	for _, r := range p.Replicas {
-		hasData = hasData || r.Applied != nil && *r.Applied > 0 && r.Corrupt == "" || r.Failure != nil && !r.Failure.HasBadData()
+		hasData = hasData || (r.Applied != nil && *r.Applied > 0 && r.Corrupt == "") || (r.Failure != nil && !r.Failure.HasBadData())
 		if r.isNonvoter {
 			continue
 		}

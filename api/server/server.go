@@ -171,7 +171,7 @@ func (s *Server) startNode(ctx context.Context) (err error) {
 	var overload fairshare.Overload
 	s.Resources.Urgent = func() bool {
 		n := started.Load()
-		return n != nil && n.LongApplyRunning() || overload.Active()
+		return (n != nil && n.LongApplyRunning()) || overload.Active()
 	}
 	cfg.Node.Tasks.LowMemory = cfg.API.LowMemory
 	cfg.Node.Tasks.Resources = s.Resources

@@ -24,5 +24,5 @@ func IsHidden(name string) bool {
 	if !strings.Contains(name, "/.") {
 		return false
 	}
-	return name[1] == '.' || neverPublic.MatchString(name) || !strings.HasSuffix(name, "/") && !builtAsset.MatchString(name)
+	return name[1] == '.' || neverPublic.MatchString(name) || (!strings.HasSuffix(name, "/") && !builtAsset.MatchString(name))
 }

@@ -153,7 +153,7 @@ func (r retrier) Do(req *http.Request) (*http.Response, error) {
 	replayable := req.Body == nil || req.GetBody != nil
 	for attempt := 1; ; attempt++ {
 		resp, err := r.next.Do(req)
-		temporary := err != nil || resp.StatusCode == 429 || resp.StatusCode >= 502 && resp.StatusCode <= 504
+		temporary := err != nil || resp.StatusCode == 429 || (resp.StatusCode >= 502 && resp.StatusCode <= 504)
 		if !temporary || !replayable || attempt == 6 {
 			return resp, err
 		}

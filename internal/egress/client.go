@@ -238,7 +238,7 @@ func (c *Client) Post(ctx context.Context, r Request) (Response, error) {
 func IsTimeout(err error) bool {
 	var netErr net.Error
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) ||
-		errors.As(err, &netErr) && netErr.Timeout()
+		(errors.As(err, &netErr) && netErr.Timeout())
 }
 
 // Describe returns a message for an error from [Client.Post] that is safe to show to a tenant.

@@ -213,7 +213,7 @@ func (b *ResourceBudget) Close() { b.Retain(0) }
 // Retain closes the budget, but keeps n bytes for the work's result until [ResourceBudget.Close].
 func (b *ResourceBudget) Retain(n int) {
 	b.closed.Store(true)
-	if b.resources == nil || n == 0 && !b.active.Load() {
+	if b.resources == nil || (n == 0 && !b.active.Load()) {
 		return
 	}
 	p, _ := b.lock()

@@ -115,7 +115,7 @@ func (b *ResourceBudget) shouldYield() bool {
 	if r == nil {
 		return false
 	}
-	return r.CPU.hasWaiters() || r.Urgent != nil && r.Urgent()
+	return r.CPU.hasWaiters() || (r.Urgent != nil && r.Urgent())
 }
 
 // Pause calls f, which may block, without the budget's CPU slot. If the budget had a slot, Pause

@@ -85,7 +85,7 @@ func (p *Pool) mayFinish(c *claim) bool {
 		// New work gets this share only if it might otherwise never start, and if it can then grow.
 		needed = min(c.bytes*3/2, int64(b.Limit()))
 		isStarved := (c.bytes > large || c.isOverdue()) && p.usage.heldBy(b.client) <= large
-		if !isStarved && p.usage.byTenant[t] > large/4 || p.usage.group(b.client)+needed > p.size*3/4 {
+		if (!isStarved && p.usage.byTenant[t] > large/4) || p.usage.group(b.client)+needed > p.size*3/4 {
 			return false
 		}
 	}
@@ -112,7 +112,7 @@ func (p *Pool) mayOverdraw(c *claim) bool {
 	b, own := c.budget, c.budget.used.Load()
 	isLight := p.usage.bySite[b.client.address().site()]-own <= p.size/32 && p.usage.byTenant[b.client.tenant()]-own <= p.size/2
 	isBlocked := p.usage.total-p.usage.byOrigin[b.client.origin()] > p.size/4
-	isAvailable := p.overdraft.budget == nil || p.overdraft.budget != b && p.usage.total <= p.size-p.size/16
+	isAvailable := p.overdraft.budget == nil || (p.overdraft.budget != b && p.usage.total <= p.size-p.size/16)
 	if isAvailable && isLight && isBlocked && c.isOverdue() {
 		p.overdraft = finisher{b, own}
 	}

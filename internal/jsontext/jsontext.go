@@ -146,7 +146,7 @@ func Elements(array []byte) iter.Seq[[]byte] {
 // stops the walk. Recursive code should use Walk, because [Members] and [Elements] scan each value
 // before they return it, and therefore scan nested data once for each level.
 func Walk(b []byte, visit func(key, rest []byte) int) int {
-	if len(b) == 0 || b[0] != '{' && b[0] != '[' {
+	if len(b) == 0 || (b[0] != '{' && b[0] != '[') {
 		return -1
 	}
 	rest := skipSpace(b[1:])

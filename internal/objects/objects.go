@@ -365,7 +365,7 @@ func validBucket(name string) bool {
 	for i := range len(name) {
 		c := name[i]
 		inner := i > 0 && i < len(name)-1
-		isAlphanumeric := 'a' <= c && c <= 'z' || '0' <= c && c <= '9'
+		isAlphanumeric := ('a' <= c && c <= 'z') || ('0' <= c && c <= '9')
 		isSeparator := inner && (c == '.' || c == '-')
 		if !isAlphanumeric && !isSeparator {
 			return false

@@ -90,7 +90,7 @@ func (s *Setting) parse(value any) (any, error) {
 
 // set stores an operator's value in the field, or the default if the value is unset.
 func (s *Setting) set(value any) error {
-	if value == nil || value == "" && s.isNumeric() {
+	if value == nil || (value == "" && s.isNumeric()) {
 		value = s.Default
 	}
 	value, err := s.parse(value)

@@ -403,7 +403,7 @@ func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (_
 		}
 		return c.planThrough(last, preferred)
 	}
-	if started := c.started(); started.IsZero() || !at.IsZero() && at.Before(started) {
+	if started := c.started(); started.IsZero() || (!at.IsZero() && at.Before(started)) {
 		defer func() { err = beforeFirstBase{err} }()
 	}
 	switch {
@@ -449,7 +449,7 @@ func (a *Archive) PlansSince(ctx context.Context, p entity.Partition, since time
 			plans = append(plans, c.plan(s, time.Time{}))
 		} else if !s.base.Time.After(since) {
 			plans[k] = c.plan(s, time.Time{})
-		} else if s.history == nil || s.missing == "" && c.spans[i-1].missing != "" {
+		} else if s.history == nil || (s.missing == "" && c.spans[i-1].missing != "") {
 			plans = append(plans, c.plan(s, time.Time{})) // No replay leads to this base.
 		}
 	}

@@ -208,7 +208,7 @@ func (p *Plan) checkOmitted(ctx context.Context, s stop) (warnings []string, err
 		}
 		suspect := c.isFuture(h.Started)
 		err := p.log.visitReadable(ctx, h, 0, func(e *raft.Log) bool {
-			suspect = suspect || !e.AppendedAt.IsZero() && !e.AppendedAt.After(p.at)
+			suspect = suspect || (!e.AppendedAt.IsZero() && !e.AppendedAt.After(p.at))
 			return !suspect
 		})
 		if err != nil {

@@ -173,7 +173,7 @@ func (l Log) continues(ctx context.Context, h *history, s Section) (bool, error)
 	case err != nil:
 		return false, err
 	}
-	return e.AppendedAt.Equal(s.Appended) || index < s.Applied && e.AppendedAt.Before(s.Appended), nil
+	return e.AppendedAt.Equal(s.Appended) || (index < s.Applied && e.AppendedAt.Before(s.Appended)), nil
 }
 
 // entry returns the entry of a timeline with the given index, or nil if no segment contains it.

@@ -127,7 +127,7 @@ type replay struct {
 // replay, applyUntil returns the first entry after it.
 func (r *replay) applyUntil(ctx context.Context, end uint64, at time.Time) (next *raft.Log, err error) {
 	err = r.log.scan(ctx, r.history, r.Base.Applied+r.done.Entries+1, func(entries []*raft.Log) error {
-		n := slices.IndexFunc(entries, func(e *raft.Log) bool { return e.Index == end || !at.IsZero() && e.AppendedAt.After(at) })
+		n := slices.IndexFunc(entries, func(e *raft.Log) bool { return e.Index == end || (!at.IsZero() && e.AppendedAt.After(at)) })
 		if n >= 0 {
 			entries, next = entries[:n], entries[n]
 		}

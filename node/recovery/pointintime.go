@@ -251,7 +251,7 @@ func (s *Scratch) LoadArchivedApplication(ctx context.Context, app Application, 
 	}
 	mayReplace := func(best raftfsm.Copy, p entity.Partition, isTarget bool) bool {
 		// A move first changes the source and the system partition, so either can rule it out.
-		isCurrent := !system.Exhausted || best.IsActive() && !all[best.Partition].Exhausted
+		isCurrent := !system.Exhausted || (best.IsActive() && !all[best.Partition].Exhausted)
 		if isCurrent && !isTarget {
 			return false
 		}

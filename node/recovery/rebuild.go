@@ -139,7 +139,7 @@ func Activations(store *storage.Store, p entity.Partition) (list []entity.Activa
 	view := store.State().View(p)
 	applied, err := view.Applied()
 	err = errors.Join(err, tables.Each(view, tables.Residences, func(app entity.AppID, r entity.Residence) {
-		if r.Activated == 0 || !r.IsActive() && r.State != entity.ResidenceFenced {
+		if r.Activated == 0 || (!r.IsActive() && r.State != entity.ResidenceFenced) {
 			return
 		}
 		a := entity.Activation{App: app, To: p, Attempt: r.Activated}

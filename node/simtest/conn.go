@@ -93,7 +93,7 @@ func hasPassed(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }
 
 // earlier returns the earlier of two times. The zero time means never.
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

@@ -437,11 +437,11 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 				return r.cfg.PerApp - l.apps[app]
 			},
 			func(q queuedTask) bool {
-				if paused && !runsWhilePaused(q.kind) || waitsAfterJump(q, jumpedTo) {
+				if (paused && !runsWhilePaused(q.kind)) || waitsAfterJump(q, jumpedTo) {
 					return true
 				}
 				i, isIdle := l.idle[q.ID]
-				return r.busy[taskKey{l.partition, q.ID}] || r.kinds[q.kind] == nil || isIdle && i.notBefore == q.NotBefore
+				return r.busy[taskKey{l.partition, q.ID}] || r.kinds[q.kind] == nil || (isIdle && i.notBefore == q.NotBefore)
 			})
 		if err != nil {
 			return err

@@ -55,7 +55,7 @@ type Kind struct {
 
 // isPeriodicIn reports whether partition p has a periodic task of this kind.
 func (k *Kind) isPeriodicIn(p entity.Partition) bool {
-	return k.EveryPartition || k.OncePerCluster && p == entity.System
+	return k.EveryPartition || (k.OncePerCluster && p == entity.System)
 }
 
 // Handler runs one step of a task and returns the step's effect and the task's new state. It must

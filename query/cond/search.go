@@ -64,7 +64,7 @@ func cutWord(text []byte, limit int) []byte {
 // accepts reports whether w matches a word or a variant that is not a run.
 func (w *SearchWord) accepts(text []byte) bool {
 	if w.IsPrefix {
-		return bytes.HasPrefix(text, w.Text) || w.Alternative != nil && bytes.HasPrefix(text, w.Alternative)
+		return bytes.HasPrefix(text, w.Text) || (w.Alternative != nil && bytes.HasPrefix(text, w.Alternative))
 	}
 	return bytes.Equal(text, w.Text) || bytes.Equal(text, w.Alternative)
 }

@@ -69,7 +69,7 @@ func (m *Matcher) segments(w *propertyTests, s string, runs bool) {
 			m.run(w, &run)
 			run.Graphemes = run.Graphemes[:0]
 		}
-		if !inRun || len(run.Graphemes) == cap(run.Graphemes) && !m.growRun(&run) {
+		if !inRun || (len(run.Graphemes) == cap(run.Graphemes) && !m.growRun(&run)) {
 			continue
 		}
 		if len(run.Graphemes) == 0 {

@@ -25,7 +25,7 @@ func IsAccountState(name string) bool {
 // and, if withIdentifiers is true, the username and the email address.
 func HasOnlyAccountState(object []byte, withIdentifiers bool) bool {
 	for m := range jsontext.Members(object) {
-		allowed := slices.ContainsFunc(accountStatus, m.IsExactly) || withIdentifiers && slices.ContainsFunc(accountIdentifiers, m.IsExactly)
+		allowed := slices.ContainsFunc(accountStatus, m.IsExactly) || (withIdentifiers && slices.ContainsFunc(accountIdentifiers, m.IsExactly))
 		if !allowed {
 			return false
 		}

@@ -58,7 +58,7 @@ func (k *Mask) Hides(path string) bool {
 		return false
 	}
 	name := topLevel(path)
-	return slices.Contains(k.hidden, name) || k.profile && name != "uuid" && name != "type" && !slices.Contains(k.public, name)
+	return slices.Contains(k.hidden, name) || (k.profile && name != "uuid" && name != "type" && !slices.Contains(k.public, name))
 }
 
 // Check returns an Unauthorized error if the mask hides any of the given case-folded paths.

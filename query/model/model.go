@@ -320,7 +320,7 @@ func EqualJSON(a, b []byte) bool {
 		return decoder.Decode(value) == nil
 	}
 	var x, y any
-	return bytes.Equal(a, b) || decode(a, &x) && decode(b, &y) && equalDecoded(x, y)
+	return bytes.Equal(a, b) || (decode(a, &x) && decode(b, &y) && equalDecoded(x, y))
 }
 
 func equalDecoded(a, b any) bool {
@@ -413,7 +413,7 @@ func ForSchema(meter *work.Meter, s *entity.Settings, object []byte) ([]byte, er
 		// Users can write a name such as "owner.x", so only a hidden property covers the paths below it.
 		top := topLevel(name)
 		_, found := slices.BinarySearch(s.Unvalidated, top)
-		return !found || top != name && !slices.Contains(hidden, top), nil
+		return !found || (top != name && !slices.Contains(hidden, top)), nil
 	})
 }
 
@@ -424,7 +424,7 @@ func ForSchema(meter *work.Meter, s *entity.Settings, object []byte) ([]byte, er
 func NameKey(s *entity.Settings, name string, isAdmin bool, user entity.ID) (*entity.Constraint, keys.KeyHash, error) {
 	at := slices.IndexFunc(s.Plan.Constraints, func(c entity.Constraint) bool { return c.NameKey })
 	owner, _ := jsontext.FindText([]byte(s.Stamp), "owner")
-	resolvesForCaller := isAdmin || !user.IsZero() && casefold.Equal(owner, "${user}")
+	resolvesForCaller := isAdmin || (!user.IsZero() && casefold.Equal(owner, "${user}"))
 	if at < 0 || !resolvesForCaller {
 		return nil, keys.KeyHash{}, fault.Replicated(fault.ServiceResourceNotFound, "entities of this collection must be addressed by UUID, because its setting uniqueName is false")
 	}

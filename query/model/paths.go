@@ -31,7 +31,7 @@ var builtInNames = map[string][]string{
 // IsAlwaysIndexed reports whether a collection's type declares a case-folded property, so that
 // every list of indexed fields includes it. builtIn is its [entity.Model.BuiltInName].
 func IsAlwaysIndexed(builtIn, property string) bool {
-	return property == "name" || property != "actor" && casefold.Contains(builtInNames[builtIn], property)
+	return property == "name" || (property != "actor" && casefold.Contains(builtInNames[builtIn], property))
 }
 
 // actorNames lists the members that the server adds to the actor of an activity. They are declared
@@ -177,7 +177,7 @@ func (p *Paths) conflict(description string) {
 // isExempt reports whether the server chooses the spelling of a case-folded path, or of a top-level
 // name. No client can write the metadata of a file, and devices have no schema and no hook.
 func (p *Paths) isExempt(path string) bool {
-	return topLevel(path) == fileMetadata || p.hasTokens && strings.Contains(path, ".notifier.")
+	return topLevel(path) == fileMetadata || (p.hasTokens && strings.Contains(path, ".notifier."))
 }
 
 // addPaths declares paths in dot notation. It skips empty and exempt paths.
@@ -204,7 +204,7 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 	}
 	// An existing schema that has two spellings must remain satisfiable, so both are allowed.
 	p.Size += len(n.names) / 4
-	acceptsSpelling := len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts
+	acceptsSpelling := len(n.names) == 0 || (source == schemaSource && len(n.names) < maxConflicts)
 	if acceptsSpelling && !slices.Contains(n.names, name) {
 		n.names = append(n.names, name)
 	}

@@ -328,7 +328,7 @@ func requiredReference(n ql.Node, s *entity.Settings) (reference string) {
 	}
 	for i, part := range list {
 		next := requiredReference(part, s)
-		if next == "" || i > 0 && next != reference {
+		if next == "" || (i > 0 && next != reference) {
 			return ""
 		}
 		reference = next

@@ -227,7 +227,7 @@ func isReserved(collection, setting, name string, m *entity.Model) bool {
 		return collection == groups && setting != "immutable"
 	case "name":
 		unique := !m.IsBuiltIn(collection) && !m.OrdinaryName
-		return setting == "sequences" || unique && (setting == "hidden" || setting == "defaults")
+		return setting == "sequences" || (unique && (setting == "hidden" || setting == "defaults"))
 	}
 	return false
 }
@@ -313,7 +313,7 @@ func (m *Model) validateHiddenKey(s *entity.Settings, names []string) error {
 		switch {
 		case m.protected[name] == unprotected && !stamped:
 			return invalid("property %.100q must be immutable, readOnly or stamped, because it shares a unique key with a hidden property", name)
-		case m.protected[name] == hidden && (hasDefault || stamped && TargetOf(s, name) != users):
+		case m.protected[name] == hidden && (hasDefault || (stamped && TargetOf(s, name) != users)):
 			return invalid("hidden property %.100q of a unique key must not have a default value or a constant stamp, because errors would reveal its value", name)
 		}
 	}
@@ -322,7 +322,7 @@ func (m *Model) validateHiddenKey(s *entity.Settings, names []string) error {
 
 func (m *Model) validateReference(r *Reference, renames entity.Renames) error {
 	switch group := m.referenceOn(r.MemberOf); {
-	case r.Collection == "" || renames.IsBuiltIn(r.Collection) && r.Collection != users && r.Collection != groups:
+	case r.Collection == "" || (renames.IsBuiltIn(r.Collection) && r.Collection != users && r.Collection != groups):
 		return invalid("reference %.100q must target a data collection, users or groups", r.Name)
 	case r.MemberOf != "" && (r.Collection != users || group == nil || group.Collection != groups):
 		return invalid("reference %.100q can use memberOf only if it targets users, and memberOf must name a reference to groups", r.Name)

@@ -152,7 +152,7 @@ func (p *parser) aggregate() (q *Query, err error) {
 			return nil, tokenError(first, fault.IllegalArgument, "exceeds the limit of 16 aggregate columns and 3 grouping columns")
 		}
 	}
-	if p.accept(tokWhere) || !p.atGroupBy() && p.startsCondition() {
+	if p.accept(tokWhere) || (!p.atGroupBy() && p.startsCondition()) {
 		if q.Where, err = p.disjunction(); err != nil {
 			return nil, err
 		}

@@ -196,7 +196,7 @@ func (p *parser) isBareCondition() bool {
 // startsCondition reports whether the current token starts a condition, as opposed to ignored
 // trailing tokens.
 func (p *parser) startsCondition() bool {
-	return p.tok.kind == tokOpen || p.tok.kind == tokNot || p.tok.kind == tokQuoted || isProperty(p.tok.kind) && !p.atLimit()
+	return p.tok.kind == tokOpen || p.tok.kind == tokNot || p.tok.kind == tokQuoted || (isProperty(p.tok.kind) && !p.atLimit())
 }
 
 // projection parses the following production:
@@ -384,7 +384,7 @@ func (p *parser) negation() (Node, error) {
 	if !negated {
 		return n, nil
 	}
-	p.extended = p.extended || p.rule != nil && !IsSelfContained(n)
+	p.extended = p.extended || (p.rule != nil && !IsSelfContained(n))
 	return negate(n, at), nil
 }
 

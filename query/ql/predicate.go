@@ -221,7 +221,7 @@ func (q *Query) HasNear() bool {
 // soleFactor returns the condition's only node of a type, which must be a conjunct, or nil.
 func soleFactor[T Node](condition Node, operator string) (none T, err error) {
 	found, count := findNodes[T](condition)
-	if count > 1 || count == 1 && !slices.Contains(appendFactors(nil, condition), Node(found)) {
+	if count > 1 || (count == 1 && !slices.Contains(appendFactors(nil, condition), Node(found))) {
 		return none, fault.New(fault.IllegalArgument, "query must have at most one %s, and not under or or not", operator)
 	}
 	return found, nil

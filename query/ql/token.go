@@ -174,7 +174,7 @@ func inWord(r rune, first bool) bool {
 	case r < utf8.RuneSelf:
 		return false
 	}
-	return unicode.IsLetter(r) || !first && unicode.IsDigit(r)
+	return unicode.IsLetter(r) || (!first && unicode.IsDigit(r))
 }
 
 // wordToken returns the kind and length of the token for the n-byte word at the start of text.
@@ -259,7 +259,7 @@ func numberLen(text string) int {
 }
 
 func exponentLen(text string) int {
-	if text == "" || text[0] != 'e' && text[0] != 'E' {
+	if text == "" || (text[0] != 'e' && text[0] != 'E') {
 		return 0
 	}
 	n := 1

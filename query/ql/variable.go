@@ -179,7 +179,7 @@ func (p *parser) variableTest() (Node, error) {
 	switch next := ahead.scan(); {
 	case err != nil:
 		return nil, err
-	case isOperator(p.tok.kind) && (isProperty(next.kind) && !next.is("null") || next.kind == tokQuoted):
+	case isOperator(p.tok.kind) && ((isProperty(next.kind) && !next.is("null")) || next.kind == tokQuoted):
 		return p.mirrored(first)
 	case variable.Variable == UserProperty:
 		return p.attribute(variable.Name, first)

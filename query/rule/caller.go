@@ -138,7 +138,7 @@ func (r *Rule) substitute(c *Caller) ql.Node {
 			stored.Where = s.Inner.substitute(c)
 			truth, constant := stored.Where.(*ql.Truth)
 			isEmpty := constant && !truth.Value
-			if isEmpty && !n.Negated || s.isUnknown(c) {
+			if (isEmpty && !n.Negated) || s.isUnknown(c) {
 				return &ql.Truth{}
 			}
 			return &stored

@@ -33,7 +33,7 @@ func testsAbsence(n ql.Node, positive, inSubquery bool) bool {
 		return testsAbsence(n.Of, !positive, inSubquery)
 	case *ql.Subquery:
 		positive = positive != n.Negated
-		return !positive && (inSubquery || n.Column != "uuid") || testsAbsence(n.Where, positive, true)
+		return (!positive && (inSubquery || n.Column != "uuid")) || testsAbsence(n.Where, positive, true)
 	case *ql.Member:
 		id, _ := entity.ParseID(n.Group)
 		return !positive && builtInGroups[id] == ""

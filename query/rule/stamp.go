@@ -184,7 +184,7 @@ func EqualValues(a, b []byte) bool {
 		other := jsontext.Unquote(b)
 		id, isID := entity.ParseID(one)
 		otherID, otherIs := entity.ParseID(other)
-		return one == other || isID && otherIs && id == otherID
+		return one == other || (isID && otherIs && id == otherID)
 	}
 	number, ok := entity.ParseNumber(string(a))
 	otherNumber, otherOK := entity.ParseNumber(string(b))

@@ -78,5 +78,5 @@ func isExact(n *ql.Compare) bool {
 		return false
 	}
 	class := n.Value.Class
-	return class == entity.NumberClass || class == entity.BoolClass || class == entity.StringClass && !ql.HasWildcard(n.Value.String)
+	return class == entity.NumberClass || class == entity.BoolClass || (class == entity.StringClass && !ql.HasWildcard(n.Value.String))
 }

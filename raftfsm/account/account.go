@@ -50,17 +50,17 @@ func (s State) Proves(address string) bool { return s.Proven && Same(s.Address, 
 // releases do not set Deactivated, so this is also true for an inactive application user who is
 // already confirmed and needs no approval.
 func (s State) Suspended(p Policy) bool {
-	return s.Deactivated || !p.Admins && !s.Activated && s.Confirmed && !p.Approve
+	return s.Deactivated || (!p.Admins && !s.Activated && s.Confirmed && !p.Approve)
 }
 
 // Releases reports whether the owner of a mailbox can remove its address from the account. An
 // account of unknown origin counts as self-named, unless an administrator has disabled it.
 func (s State) Releases(address string) bool {
-	selfNamed := s.SelfNamed || !s.Assigned && !s.Disabled
+	selfNamed := s.SelfNamed || (!s.Assigned && !s.Disabled)
 	if Same(s.Address, address) {
 		return selfNamed && !s.Proven
 	}
-	return Same(s.Email, address) || selfNamed && Same(s.Username, address)
+	return Same(s.Email, address) || (selfNamed && Same(s.Username, address))
 }
 
 // NeedsFactor reports whether proving an address also requires the account's second factor.

@@ -93,7 +93,7 @@ func (t *transition) apply() error {
 		n.Activated = true
 		n.Assigned = !n.SelfNamed
 		n.Proven = t.Address != ""
-		n.Confirmed = n.Proven || t.Evidence.Has(Issuer) && n.Address != ""
+		n.Confirmed = n.Proven || (t.Evidence.Has(Issuer) && n.Address != "")
 	case Edit:
 		t.edit()
 	case Confirm, Approve:
@@ -109,7 +109,7 @@ func (t *transition) apply() error {
 			}
 		}
 		// Only activate confirms a pending account, because it also requests the approval.
-		n.Confirmed = n.Confirmed || n.Activated && Same(n.Email, t.Address)
+		n.Confirmed = n.Confirmed || (n.Activated && Same(n.Email, t.Address))
 	case Add, Remove:
 		if t.Access == Factor {
 			n.HasFactor = t.Kind == Add
@@ -187,7 +187,7 @@ func proofBindsMailbox(t *transition) error {
 		if t.Address != "" && t.next.Address == "" {
 			return fault.Replicated(fault.IllegalArgument, "cannot mark the email address as verified: the account has no valid email address")
 		}
-		ok = t.Address == "" || Same(t.Address, t.next.Email) && (t.assignsAddresses() || mailbox && t.Kind == SignUp)
+		ok = t.Address == "" || (Same(t.Address, t.next.Email) && (t.assignsAddresses() || (mailbox && t.Kind == SignUp)))
 	case Confirm:
 		ok = mailbox && Same(t.Address, t.old.Email)
 	case Prove:
@@ -195,7 +195,7 @@ func proofBindsMailbox(t *transition) error {
 	case Recover:
 		ok = mailbox && Same(t.Address, t.old.Address)
 	case Add:
-		ok = !mailbox || t.Access == Link && t.old.Proves(t.Address)
+		ok = !mailbox || (t.Access == Link && t.old.Proves(t.Address))
 	default:
 	}
 	if !ok {
@@ -223,7 +223,7 @@ func onlyProofReserves(t *transition) error {
 			return errStatus
 		}
 	case Edit:
-		n.SelfNamed = n.SelfNamed || !t.assignsAddresses() && (t.takesAddressAsName() || n.Address != t.old.Address)
+		n.SelfNamed = n.SelfNamed || (!t.assignsAddresses() && (t.takesAddressAsName() || n.Address != t.old.Address))
 		n.Assigned = n.Assigned && !n.SelfNamed
 	case Recover:
 		if t.old.Releases(t.Address) {
@@ -234,7 +234,7 @@ func onlyProofReserves(t *transition) error {
 			// An admin user who needs no approval can only be waiting for the previous holder's
 			// organization, which must not keep the owner out.
 			p := t.policy
-			n.Activated = n.Activated || usable && p.Admins && !p.Confirm && !p.Approve
+			n.Activated = n.Activated || (usable && p.Admins && !p.Confirm && !p.Approve)
 		}
 		// The owner has shown the mailbox, which is all that the confirmation link requires.
 		pending := t.policy.Confirm && !n.Activated && !n.Confirmed
@@ -257,7 +257,7 @@ func onlyProofReserves(t *transition) error {
 		}
 		if t.changesEmail() && !n.AddressTaken { // Cancel the pending change, if there is one.
 			n.Email = n.Address
-			n.Confirmed = n.Confirmed || n.Activated && n.Proven
+			n.Confirmed = n.Confirmed || (n.Activated && n.Proven)
 		}
 	default:
 	}
@@ -293,7 +293,7 @@ func sessionIsNotEnough(t *transition) error {
 			return errReauth
 		}
 		// Usergrid's routes for passwords and PINs take no code. The session has passed the factor.
-		needsFactor = t.Access != Password && t.Access != PIN || !t.Evidence.Has(Session)
+		needsFactor = (t.Access != Password && t.Access != PIN) || !t.Evidence.Has(Session)
 	default:
 	}
 	if needsFactor && t.lacksFactor() {
@@ -338,12 +338,12 @@ func ownerIsNotified(t *transition) error {
 	var notify bool
 	switch t.Kind {
 	case Add, Remove:
-		notify = !t.byAdmin() || t.Access != Password && t.Access != PIN
+		notify = !t.byAdmin() || (t.Access != Password && t.Access != PIN)
 	case Edit, Prove:
 		notify = Differ(t.old.Address, t.next.Address) && (t.old.Proven || !t.byAdmin())
 	default:
 	}
-	notify = notify || t.old.Proven && !t.byAdmin() && (t.Kind == Delete || t.renames())
+	notify = notify || (t.old.Proven && !t.byAdmin() && (t.Kind == Delete || t.renames()))
 	if to := cmp.Or(t.old.Address, t.old.Retired); notify && to != "" {
 		t.effects = append(t.effects, Effect{Send: SecurityNotice, To: to})
 	}
@@ -357,11 +357,11 @@ func suspensionNeedsAdministrator(t *transition) error {
 	var denied bool
 	switch t.Kind {
 	case Edit:
-		raises := n.Activated && !old.Activated || n.Confirmed && !old.Confirmed || old.Deactivated && !n.Deactivated
+		raises := (n.Activated && !old.Activated) || (n.Confirmed && !old.Confirmed) || (old.Deactivated && !n.Deactivated)
 		becomesPending := !n.Activated && !n.Deactivated && old.Confirmed && !n.Confirmed
 		denied = !t.byAdmin() && (raises || becomesPending || n.Disabled != old.Disabled)
 	case Confirm: // An administrator can create a user who is confirmed but must follow the first link.
-		denied = old.Deactivated || old.Suspended(t.policy) && !t.FirstLink
+		denied = old.Deactivated || (old.Suspended(t.policy) && !t.FirstLink)
 	case Approve:
 		denied = old.Deactivated || !t.byAdmin()
 	case SignUp:

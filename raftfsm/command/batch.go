@@ -153,7 +153,7 @@ func (o Batch) kind() Kind {
 
 func (o Batch) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Ops, 2) {
-		c.nestedOp(&o.Ops[i], func(k Kind) bool { return k.MayBatch() || o.Returning && k == KindUnlist })
+		c.nestedOp(&o.Ops[i], func(k Kind) bool { return k.MayBatch() || (o.Returning && k == KindUnlist) })
 	}
 	return o
 }

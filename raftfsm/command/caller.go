@@ -90,7 +90,7 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		actor := cmd.OnBehalfOf.Kind != 0 && versioned
 		hideOrphans := cmd.HideOrphans && cmd.Protocol >= 14
 		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor, &hideOrphans)
-		c.Check(versioned || !strict && !session && !source && !actor)
+		c.Check(versioned || (!strict && !session && !source && !actor))
 		if c.Reading() {
 			cmd.Strict = strict
 			cmd.HideOrphans = hideOrphans

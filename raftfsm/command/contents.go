@@ -172,7 +172,7 @@ func (p *CounterPart) Valid() error {
 		switch {
 		case c.Resolution >= entity.Resolutions || c.Bucket < 0 || c.Resolution.Bucket(c.Bucket) != c.Bucket:
 			return bad("counter %.60q has an invalid bucket start time %d", p.Name, c.Bucket)
-		case c.Reset > p.Resets || c.Clears && c.Reset == 0:
+		case c.Reset > p.Resets || (c.Clears && c.Reset == 0):
 			return bad("counter %.60q has %d resets, but a bucket has the invalid reset number %d", p.Name, p.Resets, c.Reset)
 		case p.Resets == 0 && (c.Resolution != entity.Minute || entity.Day.Bucket(c.Bucket) != entity.Day.Bucket(p.Cells[0].Bucket)):
 			return bad("buckets of counter %.60q must be one-minute buckets within a single day", p.Name)

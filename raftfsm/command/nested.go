@@ -35,7 +35,7 @@ func All(op Op) iter.Seq[Op] {
 // walk calls yield for the elements of [All]. It returns false as soon as yield does.
 func walk(op Op, yield func(Op) bool) bool {
 	main, others := nested(op)
-	if !yield(op) || main != nil && !walk(main, yield) {
+	if !yield(op) || (main != nil && !walk(main, yield)) {
 		return false
 	}
 	for _, other := range others {

@@ -151,7 +151,7 @@ func (s *Store) ReadApplied(from, applied uint64, maxBytes int) (entries []*raft
 	size := 0
 	err = s.log.Scan(s.partition, from, applied, func(index uint64, data []byte) error {
 		size += len(data)
-		if index != from+uint64(len(entries)) || size > maxBytes && len(entries) > 0 {
+		if index != from+uint64(len(entries)) || (size > maxBytes && len(entries) > 0) {
 			return errStopScan
 		}
 		e := new(raft.Log)

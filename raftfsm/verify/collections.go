@@ -174,7 +174,7 @@ func (c *checker) compareCounters() {
 		if n.counters.Count != n.entities {
 			c.problem(key, "stored entity count is %d, but found %d", n.counters.Count, n.entities)
 		}
-		if n.counters.LeftOut != n.partiallyIndexed || n.partiallyIndexed > 0 && !n.settings.HasPartialEntities {
+		if n.counters.LeftOut != n.partiallyIndexed || (n.partiallyIndexed > 0 && !n.settings.HasPartialEntities) {
 			c.problem(key, "stored count of partially indexed entities is %d (settings flag: %v), but found %d", n.counters.LeftOut, n.settings.HasPartialEntities, n.partiallyIndexed)
 		}
 		if n.counters.NextSeq <= n.highest {

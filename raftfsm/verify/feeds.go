@@ -46,7 +46,7 @@ func (c *checker) listed(k, v []byte) error {
 	}
 	if owner != c.lists.last {
 		c.lists.last = owner
-		if owner.Collection == 0 || owner.Collection != c.lists.owners[0] && owner.Collection != c.lists.owners[1] {
+		if owner.Collection == 0 || (owner.Collection != c.lists.owners[0] && owner.Collection != c.lists.owners[1]) {
 			c.problem(k, "activity list belongs to entity %d of collection %d, which is not a user or group", owner.Seq, owner.Collection)
 		}
 		if err := c.existsOrPendingCleanup(k, owner); err != nil {

@@ -22,7 +22,7 @@ func (c *checker) deployment(k []byte, d *entity.Bundle) error {
 		if isBound {
 			bound++
 		}
-		if scheduled != (f.Cron != "") || isBound && d.Bound(f.Collection, f.Kind) != f.Name {
+		if scheduled != (f.Cron != "") || (isBound && d.Bound(f.Collection, f.Kind) != f.Name) {
 			c.problem(k, "schedule or binding of function %s does not match the manifest", f.Name)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 // namedRecord checks that a named record either expires or is listed under an existing owner.
 func (c *checker) namedRecord(k []byte, name string, r *entity.NamedRecord) error {
-	if r.Revision.IsZero() || r.Owner.IsZero() && r.Expires == 0 {
+	if r.Revision.IsZero() || (r.Owner.IsZero() && r.Expires == 0) {
 		c.problem(k, "malformed named record")
 	}
 	if r.Owner.IsZero() {

@@ -76,7 +76,7 @@ func (m *Manifest) Fields(c *record.Codec) {
 			c.TextList(&f.Paths)
 		}
 	}
-	c.Check(version == 1 || version == 2 && m.HasPaths())
+	c.Check(version == 1 || (version == 2 && m.HasPaths()))
 }
 
 // HasPaths reports whether any function has paths.

@@ -175,7 +175,7 @@ func (p *Placement) Fields(c *record.Codec) {
 		c.Uvarint32(&p.Repair.From, &p.Repair.Number)
 		c.Uvarint(&p.Repair.Keep, &p.Repair.Index)
 	}
-	c.Check(version == 1 || version == 2 && p.Repair.Number != 0)
+	c.Check(version == 1 || (version == 2 && p.Repair.Number != 0))
 	c.Bool(&p.Formed)
 	c.Uvarint32((*uint32)(&p.Partition))
 	c.Uvarint(&p.Version)

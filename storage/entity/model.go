@@ -420,7 +420,7 @@ func (p *CascadePosition) Fields(c *record.Codec) {
 	if version == 2 {
 		c.Uvarint32(&p.Depth)
 	}
-	c.Check(version == 1 || version == 2 && p.Depth > 0)
+	c.Check(version == 1 || (version == 2 && p.Depth > 0))
 	c.Text(&p.Referrer.Collection)
 	c.Uvarint32(&p.Referrer.Number)
 	c.Uvarint((*uint64)(&p.Seq))

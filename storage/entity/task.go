@@ -122,7 +122,7 @@ func ValidTaskKind(kind string) bool {
 }
 
 func isLowerOrDigit(c byte) bool {
-	return 'a' <= c && c <= 'z' || '0' <= c && c <= '9'
+	return ('a' <= c && c <= 'z') || ('0' <= c && c <= '9')
 }
 
 // Fields encodes or decodes the task: a version byte; State and Priority (1 byte each); ID (16

@@ -38,7 +38,7 @@ func Int(i int64) Number {
 	if i >= -maxExact && i <= maxExact {
 		return Number{Float: f}
 	}
-	roundedAwayFromZero := i > 0 && (f >= 1<<63 || int64(f) > i) || i < 0 && int64(f) < i
+	roundedAwayFromZero := (i > 0 && (f >= 1<<63 || int64(f) > i)) || (i < 0 && int64(f) < i)
 	if roundedAwayFromZero {
 		f = math.Nextafter(f, 0)
 	}

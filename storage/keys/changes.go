@@ -38,5 +38,5 @@ func ChangeRange(p entity.Partition, app entity.AppID, c entity.CollectionID) (l
 
 // Before reports whether change c was applied before o.
 func (c Change) Before(o Change) bool {
-	return c.Index < o.Index || c.Index == o.Index && c.Number < o.Number
+	return c.Index < o.Index || (c.Index == o.Index && c.Number < o.Number)
 }

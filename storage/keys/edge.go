@@ -75,7 +75,7 @@ func EndsRange(p entity.Partition, app entity.AppID, direction byte, near entity
 
 // DecodeEdge is the inverse of AppendEdge.
 func DecodeEdge(k []byte) (direction byte, near entity.End, verb entity.VerbID, eseq entity.Seq, far entity.End, ok bool) {
-	if len(k) != 9+12+4+8+12 || k[8] != Outbound && k[8] != Inbound {
+	if len(k) != 9+12+4+8+12 || (k[8] != Outbound && k[8] != Inbound) {
 		return 0, near, 0, 0, far, false
 	}
 	return k[8], decodeEnd(k[9:]), entity.VerbID(binary.BigEndian.Uint32(k[21:])),

@@ -46,7 +46,7 @@ func (r *Route) IsServedBy(residence entity.Residence) bool {
 func (r *Route) Fields(c *record.Codec) {
 	c.Uint32((*uint32)(&r.Partition))
 	c.Fixed(r.ID[:])
-	if r.Attempt != 0 || c.Reading() && !c.Done() {
+	if r.Attempt != 0 || (c.Reading() && !c.Done()) {
 		c.Uvarint32(&r.Attempt)
 		c.Check(r.Attempt != 0)
 	}

@@ -65,7 +65,7 @@ func (s *Schema) matches(key []byte) bool {
 	extra := len(rest) - len(s.prefix) - s.groupSize - s.keySize
 	fits := extra == 0
 	if s.key.Kind() == reflect.String { // Outside a group, the empty string is left to another table.
-		fits = extra > 0 || fits && s.groupSize > 0
+		fits = extra > 0 || (fits && s.groupSize > 0)
 	}
 	return fits && s.scope.includes(p, app) && string(rest[:len(s.prefix)]) == s.prefix
 }

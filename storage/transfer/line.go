@@ -91,7 +91,7 @@ func (l *Line) In(p Part) bool {
 		return p != Edges
 	case KindEntity, KindExtras:
 		// An entity line from a Usergrid export can also contain edges, so two passes may need it.
-		return p == Entities || p == Edges && len(l.Edges) > 0
+		return p == Entities || (p == Edges && len(l.Edges) > 0)
 	case KindEdge, KindData, KindFeed, KindCounter, KindModel:
 		return p == Edges
 	}

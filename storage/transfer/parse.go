@@ -327,7 +327,7 @@ func (rec *record) counter() (*Line, error) {
 		if d.text != "" {
 			*d.to, ok = entity.ParseID(d.text)
 		}
-		if !ok || d.text != "" && d.to.IsZero() {
+		if !ok || (d.text != "" && d.to.IsZero()) {
 			return nil, fault.New(fault.IllegalArgument, "counter %.60q has invalid user or group UUID %.60q", c.Name, d.text)
 		}
 	}

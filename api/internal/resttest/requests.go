@@ -35,7 +35,7 @@ func Field(a apitest.Response, path ...string) string {
 func WantResponse(r *apitest.Rest, method, path, body string, status int, code string) apitest.Response {
 	r.Helper()
 	a := r.Request(method, path, body)
-	if a.Status != status || code != "" && Field(a, "error") != code {
+	if a.Status != status || (code != "" && Field(a, "error") != code) {
 		r.Fatalf("%s %.60s: got %d %s, want %d %s", method, path, a.Status, a.Body, status, code)
 	}
 	return a

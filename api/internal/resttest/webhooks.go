@@ -59,7 +59,7 @@ func (r *Receiver) Handle(w http.ResponseWriter, req *http.Request) {
 	signed := false
 	for _, secret := range r.Secrets {
 		check, err := standard.NewWebhook(secret)
-		signed = signed || err == nil && check.Verify(body, req.Header) == nil
+		signed = signed || (err == nil && check.Verify(body, req.Header) == nil)
 	}
 	if !signed {
 		r.Errorf("no valid signature for %s in %v", body, req.Header)

@@ -72,7 +72,7 @@ func FindLeader(replicas [][]Replica, partition int) (node int, known bool) {
 	leaderOf := make(map[int]int)
 	for i, own := range replicas {
 		for _, r := range own {
-			if r.Role != leader || partition != AnyPartition && r.Partition != partition {
+			if r.Role != leader || (partition != AnyPartition && r.Partition != partition) {
 				continue
 			}
 			if other, taken := newest[r.Partition]; !taken || r.Term > other.Term {
@@ -108,7 +108,7 @@ func BusiestPartition(before, after [][]Replica) (partition int, known bool) {
 		if p == 0 || applied <= old[p] {
 			continue
 		}
-		if grown := applied - old[p]; grown > maxGrowth || grown == maxGrowth && p < partition {
+		if grown := applied - old[p]; grown > maxGrowth || (grown == maxGrowth && p < partition) {
 			partition = p
 			maxGrowth = grown
 			known = true

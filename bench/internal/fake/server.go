@@ -289,7 +289,7 @@ func (s *Server) visibleVersion(rc *fasthttp.RequestCtx, e *item) *item {
 	if stale {
 		rc.Response.Header.Set("X-Trellis-Staleness-Ms", "0")
 	}
-	inject := s.store.fault == StaleReads && !stale && s.reads%5 == 0 || s.store.fault == UnderstateAge && stale
+	inject := (s.store.fault == StaleReads && !stale && s.reads%5 == 0) || (s.store.fault == UnderstateAge && stale)
 	if inject && e.before != nil {
 		return &item{body: e.before}
 	}

@@ -142,7 +142,7 @@ func (w *feedWork) run(ctx context.Context) error {
 // delivered reports whether a feed contains the posted activity. It returns an error if the feed
 // contains anything else.
 func (w *feedWork) delivered(posts []activity) (bool, error) {
-	if len(posts) > 1 || len(posts) == 1 && posts[0].UUID != w.post {
+	if len(posts) > 1 || (len(posts) == 1 && posts[0].UUID != w.post) {
 		return false, fmt.Errorf("feed contains %v, want only the post %s", posts, w.post)
 	}
 	return len(posts) == 1, nil

@@ -69,7 +69,7 @@ func (w *pagesWork) churn(ctx context.Context, q *client.Caller, number, others 
 			}
 			inserted = append(inserted, name)
 		}
-		if len(inserted) > 50 || scansDone.Load() && len(inserted) > 0 {
+		if len(inserted) > 50 || (scansDone.Load() && len(inserted) > 0) {
 			if err := remove(inserted[0]); err != nil {
 				return err
 			}

@@ -195,7 +195,7 @@ func (p *plannedChanges) waitBalanced(ctx context.Context) error {
 		weighted := false
 		for _, partition := range view.Data.Partitions {
 			weighted = weighted || partition.Weight > 0
-			if partition.Survives == 0 || partition.Partition > 0 && len(partition.Replicas) != 3 {
+			if partition.Survives == 0 || (partition.Partition > 0 && len(partition.Replicas) != 3) {
 				return fmt.Errorf("partition %d is not yet fully replicated: %+v", partition.Partition, partition)
 			}
 			for _, r := range partition.Replicas {

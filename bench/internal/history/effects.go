@@ -120,7 +120,7 @@ func (w *EffectWorkload) start(ctx context.Context, c *session, collection strin
 // complete sets the outcome from a definite response.
 func (o *effectOp) complete(c *session, resp response) {
 	o.Outcome, o.request = Done, nil
-	if resp.status != http.StatusOK || o.action == actionIncrement && !resp.decodeResult(&o.Value) {
+	if resp.status != http.StatusOK || (o.action == actionIncrement && !resp.decodeResult(&o.Value)) {
 		c.addViolation("request for %s on counter %s returned status %d: %.200q", o, o.Key, resp.status, resp.body)
 		o.Outcome = Rejected
 	}

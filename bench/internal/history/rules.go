@@ -46,7 +46,7 @@ var testRules = [...]struct {
 
 // canWrite reports whether user may change the entity from its current state to next.
 func (g *ruleState) canWrite(user int, next *ruleState) bool {
-	return user == adminUser || g.canRead(user) && testRules[g.rule].matches(g, user) && testRules[g.rule].matches(next, user)
+	return user == adminUser || (g.canRead(user) && testRules[g.rule].matches(g, user) && testRules[g.rule].matches(next, user))
 }
 
 // canRead reports whether user may read the entity.

@@ -65,7 +65,7 @@ func existedBefore(writes []Op, limit time.Duration) bool {
 		if o.Kind == Delete {
 			return false
 		}
-		exists = exists || o.Outcome == Done && o.Return < limit
+		exists = exists || (o.Outcome == Done && o.Return < limit)
 	}
 	return exists
 }

@@ -74,7 +74,7 @@ func (p Plan) Validate() error {
 // scheduledOps returns the total number of operations in a fixed-rate (open loop) measurement.
 func (p Plan) scheduledOps() float64 {
 	n := p.Rate * p.Duration.Seconds()
-	if p.Duration == 0 || p.Operations > 0 && float64(p.Operations) < n {
+	if p.Duration == 0 || (p.Operations > 0 && float64(p.Operations) < n) {
 		n = float64(p.Operations)
 	}
 	return n

@@ -171,7 +171,7 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 	for _, set := range peerSets {
 		var workloads, others map[string]peerWorkload
 		for _, name := range set.workloads {
-			if ctx.Err() != nil || !slices.Contains(b.workloads, set.name) && !slices.Contains(b.workloads, name) {
+			if ctx.Err() != nil || (!slices.Contains(b.workloads, set.name) && !slices.Contains(b.workloads, name)) {
 				continue
 			}
 			if workloads == nil {

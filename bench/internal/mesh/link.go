@@ -28,7 +28,7 @@ const maxQueueDelay = 500 * time.Millisecond
 // is the time at which the link finishes transmitting earlier packets. The newIdleAt result is the
 // time at which it also finishes transmitting this packet.
 func (r Rule) arrivalTimes(rng *rand.Rand, now, idleAt time.Time, size int) (arrivals []time.Time, newIdleAt time.Time) {
-	if r.Cut || r.Loss > 0 && rng.Float64() < r.Loss {
+	if r.Cut || (r.Loss > 0 && rng.Float64() < r.Loss) {
 		return nil, idleAt
 	}
 	sent := now

@@ -30,7 +30,7 @@ type Config struct {
 func (c Config) possible() []Fault {
 	has := map[requirement]bool{requiresNothing: true, requiresNetwork: c.Network, requiresWipe: c.Wipe, requiresDisks: c.Disks, requiresClock: c.Clock}
 	return slices.DeleteFunc(Faults(), func(f Fault) bool {
-		return c.Nodes < f.minNodes || !has[f.requirement] || len(c.Only) > 0 && !slices.Contains(c.Only, f.Name)
+		return c.Nodes < f.minNodes || !has[f.requirement] || (len(c.Only) > 0 && !slices.Contains(c.Only, f.Name))
 	})
 }
 

@@ -126,7 +126,7 @@ func (f *Files) add(path string, isArgument bool) error {
 
 // isIgnored reports whether a file or directory belongs to the operating system or to a tool.
 func isIgnored(name string) bool {
-	return strings.HasPrefix(name, ".") && name != "." && name != ".." || name == "__MACOSX" || name == "lost+found"
+	return (strings.HasPrefix(name, ".") && name != "." && name != "..") || name == "__MACOSX" || name == "lost+found"
 }
 
 // Open opens the file for reading, and decompresses it if it is compressed with gzip.

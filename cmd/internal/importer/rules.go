@@ -301,7 +301,7 @@ func DefaultRole(l *transfer.Line) string {
 	var role struct {
 		Name string `json:"name"`
 	}
-	if json.Unmarshal(l.Entity.JSON, &role) != nil || Fold(role.Name) != "guest" && Fold(role.Name) != "default" {
+	if json.Unmarshal(l.Entity.JSON, &role) != nil || (Fold(role.Name) != "guest" && Fold(role.Name) != "default") {
 		return ""
 	}
 	return Fold(role.Name)

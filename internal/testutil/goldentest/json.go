@@ -77,7 +77,7 @@ func (s *sampler) fill(v reflect.Value) {
 func (s *sampler) fillStruct(v reflect.Value) {
 	for field, value := range v.Fields() {
 		tag := field.Tag.Get("json")
-		if !field.IsExported() && !field.Anonymous || tag == "-" {
+		if (!field.IsExported() && !field.Anonymous) || tag == "-" {
 			continue
 		}
 		if name, _, _ := strings.Cut(tag, ","); name == "" && !field.Anonymous {

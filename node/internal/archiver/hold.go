@@ -99,7 +99,7 @@ func (a *Archiver) observe(r *replica.Replica, low bool) (stalled bool, err erro
 	p.mu.Lock()
 	failing := term != 0 && term == p.mu.attemptTerm && p.mu.err != nil
 	p.mu.Unlock()
-	if b.since.IsZero() || !low && !failing {
+	if b.since.IsZero() || (!low && !failing) {
 		p.stallSince = time.Time{}
 		return false, nil
 	}

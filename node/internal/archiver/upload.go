@@ -183,7 +183,7 @@ func (u *upload) findEnd(ctx context.Context, last, recorded position) (position
 		}
 	}
 	broken := &interruption{reason: fmt.Sprintf("the log does not contain entry %d of timeline %s", end.Index, end.Timeline), gapSince: stored.Time}
-	if recorded.Timeline < end.Timeline || recorded.Timeline == end.Timeline && recorded.Index <= end.Index {
+	if recorded.Timeline < end.Timeline || (recorded.Timeline == end.Timeline && recorded.Index <= end.Index) {
 		broken.gapSince = u.gapSince(recorded, stored.Time) // The store has lost nothing.
 	}
 	return position{}, broken, nil

@@ -176,7 +176,7 @@ func (g *Guard) PeerFaults() map[entity.NodeID]DiskFault {
 			f = cmp.Or(f, OtherCluster)
 		}
 		isFaultyMember := f != "" && m.State != entity.Removed
-		if isFaultyMember || f == RepairedSeparately && g.cfg.Members.Alive(m.ID) {
+		if isFaultyMember || (f == RepairedSeparately && g.cfg.Members.Alive(m.ID)) {
 			faults[m.ID] = f
 		}
 	}

@@ -101,7 +101,7 @@ func (mg *Manager) CheckReplacement(table []entity.Placement, ownAddress string)
 			isEligible := planned.Voter || pl.Partition != entity.System
 			return isEligible && m.State == entity.Active && mg.cfg.Members.Alive(m.ID) && !slices.Contains(voters, m.ID)
 		})
-		if hasRemovedVoter || len(voters) < wanted && hasCandidate {
+		if hasRemovedVoter || (len(voters) < wanted && hasCandidate) {
 			return fault.New(fault.NoQuorum, "partition %d has lost a member, and has not regained all of its voters yet", pl.Partition)
 		}
 	}

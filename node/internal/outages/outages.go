@@ -76,7 +76,7 @@ func (t *Tracker) newOutage(m *entity.Member) outage {
 func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReported func(entity.NodeID) bool) (err error) {
 	for _, m := range members {
 		op := command.SetMemberDown{ID: m.ID}
-		if hasReported(m.ID) || m.State == entity.Removed && t.cfg.Members.Alive(m.ID) { // Removed members are not polled.
+		if hasReported(m.ID) || (m.State == entity.Removed && t.cfg.Members.Alive(m.ID)) { // Removed members are not polled.
 			delete(t.seenDown, m.ID)
 		} else {
 			if _, known := t.seenDown[m.ID]; !known {

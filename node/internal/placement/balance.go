@@ -50,7 +50,7 @@ func (pl *planner) planMove() (Change, bool) {
 				s := &replicaMove{placement: p, from: pl.node(r), to: to}
 				s.countGap = s.from.replicas - to.replicas
 				s.zoneOverlap = pl.zoneOverlap(p, s.from, to)
-				if s.zoneOverlap > 0 || s.zoneOverlap == 0 && !pl.improvesBalance(s) {
+				if s.zoneOverlap > 0 || (s.zoneOverlap == 0 && !pl.improvesBalance(s)) {
 					continue
 				}
 				weight := pl.weights[p.Partition]

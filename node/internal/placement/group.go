@@ -79,7 +79,7 @@ func (g *group) selfIsVoter() bool { return g.have[g.self].Voter }
 func (g *group) alive(id string) bool { return id == g.self || g.health[id].Alive }
 
 func (g *group) isHealthy(id string) bool {
-	return id == g.self || g.health[id].Alive && g.health[id].CaughtUp
+	return id == g.self || (g.health[id].Alive && g.health[id].CaughtUp)
 }
 
 // hasQuorumWithout reports whether a majority of the voters would be alive and caught up after

@@ -53,7 +53,7 @@ func (pl *planner) planSystem() (Change, bool) {
 func (pl *planner) mayBeInAppGroup(n *node) bool {
 	return slices.ContainsFunc(pl.table, func(p entity.Placement) bool {
 		_, hasReplica := p.Replica(n.ID)
-		return hasReplica || p.Formed && pl.unsettled[p.Partition]
+		return hasReplica || (p.Formed && pl.unsettled[p.Partition])
 	})
 }
 

@@ -94,7 +94,7 @@ func (s *survey) checkLeaderless(replicas []Survivor, minLeaderless time.Duratio
 	for id, r := range s.responses {
 		isRequested := s.placement.IsRepairing() && id == s.placement.Replicas[0].Node
 		isUnfinished := r.Number < s.placement.Repair.Number && r.FailedRepair != s.placement.Repair.Number
-		if r.Rebuilding || isRequested && isUnfinished {
+		if r.Rebuilding || (isRequested && isUnfinished) {
 			obstacles = append(obstacles, fmt.Sprintf("node %s is already repairing the partition; see its log", id))
 		}
 	}
@@ -283,7 +283,7 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) (list, lost []s
 		isAhead = isAhead && (source.LeaderlessMs > 0 || s.opts.Keep == "")
 		isObsolete := !s.isCurrent(r) && s.isCurrent(*source)
 		isMissing := r.LastIndex == 0 && slices.Contains(source.Group, id)
-		if isAhead && !isObsolete || isMissing {
+		if (isAhead && !isObsolete) || isMissing {
 			lost = append(lost, string(id))
 		}
 		at := r.failedIndex()

@@ -114,7 +114,7 @@ func (r *Replica) Fail(f Failure) error {
 	if r.failing.closed {
 		return NotHere(r.cfg.Partition)
 	}
-	if old := r.Failure(); old == nil || f.HasBadData() && !old.HasBadData() {
+	if old := r.Failure(); old == nil || (f.HasBadData() && !old.HasBadData()) {
 		f.Time, f.Error = time.Now().UnixMilli(), fault.Truncate(f.Error, maxFailureError)
 		if old == nil {
 			leaderless, _ := r.Leaderless()

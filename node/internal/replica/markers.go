@@ -31,7 +31,7 @@ func (r *Replica) markNow() error {
 	if index == r.markedIndex.Load() {
 		return nil
 	}
-	needed := r.snaps.Sending() > 0 || r.IsLeader() && r.followerCatchingUp.Load()
+	needed := r.snaps.Sending() > 0 || (r.IsLeader() && r.followerCatchingUp.Load())
 	if needed {
 		size, err := r.Size()
 		if err != nil {

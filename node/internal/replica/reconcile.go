@@ -192,10 +192,10 @@ func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[
 	for range sent {
 		select {
 		case a := <-results:
-			catchingUp = catchingUp || wasCatchingUp && (a.err != nil || a.progress.Held == 0)
+			catchingUp = catchingUp || (wasCatchingUp && (a.err != nil || a.progress.Held == 0))
 			if a.err == nil && a.progress.Term != 0 {
 				out[a.server] = placement.ServerHealth{Alive: true, CaughtUp: a.progress.Term == term && CaughtUp(a.progress.Held, commit)}
-				catchingUp = catchingUp || a.progress.Held != 0 && !CaughtUp(a.progress.Held, commit)
+				catchingUp = catchingUp || (a.progress.Held != 0 && !CaughtUp(a.progress.Held, commit))
 			} else if a.err == nil {
 				out[a.server] = placement.ServerHealth{}
 			}

@@ -239,7 +239,7 @@ func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.
 			}
 		}
 		isBusy := p.large || p.flows[levelSource].recentWork > work.Large
-		p.taken = p.abandoned || p.shared && isBusy && now.Sub(p.enqueuedAt) > maxSharedWait
+		p.taken = p.abandoned || (p.shared && isBusy && now.Sub(p.enqueuedAt) > maxSharedWait)
 		switch {
 		case p.taken:
 			p.leaveFlows()
@@ -317,7 +317,7 @@ func takeEntry(list []*Proposal) []*Proposal {
 	var occupied, estimate work.Units
 	for i, p := range list {
 		occupied, estimate = occupied+p.minCost, estimate+p.estimate()
-		if i > 0 && (max(occupied, estimate) > slice || p.throttled && estimate > command.ThrottledSlice(command.DefaultBudget)) {
+		if i > 0 && (max(occupied, estimate) > slice || (p.throttled && estimate > command.ThrottledSlice(command.DefaultBudget))) {
 			clear(list[i:]) // The entry must not keep withdrawn commands in memory.
 			return list[:i]
 		}

@@ -20,7 +20,7 @@ func (rt *Router) CheckLocal(app entity.AppID) error {
 		return nil
 	}
 	switch r := rt.cfg.Replicas.Running(p); {
-	case r == nil || p != entity.System && (rt.cfg.Replicas.IsUnavailable(r) || rt.cfg.Clock.Check() != nil):
+	case r == nil || (p != entity.System && (rt.cfg.Replicas.IsUnavailable(r) || rt.cfg.Clock.Check() != nil)):
 		return forApplication(replica.NotHere(p), app)
 	case rt.cfg.Links.IsCutOff(r):
 		return forApplication(replica.LeaderUnreachable(p), app)

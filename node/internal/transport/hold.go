@@ -55,7 +55,7 @@ func (t *Transport) hold(id raft.ServerID, term uint64, snapshotBytes int64) {
 	defer limit.Stop()
 	poll := time.NewTicker(holdPoll)
 	defer poll.Stop()
-	for due := false; !due || t.cfg.Rejecting != nil && t.cfg.Rejecting(id, snapshotBytes); {
+	for due := false; !due || (t.cfg.Rejecting != nil && t.cfg.Rejecting(id, snapshotBytes)); {
 		select {
 		case <-responded:
 			due, responded = true, nil

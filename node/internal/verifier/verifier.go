@@ -272,5 +272,5 @@ func (v *Verifier) isDue(s *Status, pl *entity.Placement) bool {
 	for _, status := range healthy {
 		early = early || status.Copied > record.Index
 	}
-	return leader != nil && (age >= v.cfg.Interval || all && early)
+	return leader != nil && (age >= v.cfg.Interval || (all && early))
 }

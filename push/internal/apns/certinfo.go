@@ -145,7 +145,7 @@ func pathLength(c *x509.Certificate) int {
 	switch {
 	case !c.BasicConstraintsValid || !c.IsCA:
 		return -1
-	case c.MaxPathLen < 0 || c.MaxPathLen == 0 && !c.MaxPathLenZero:
+	case c.MaxPathLen < 0 || (c.MaxPathLen == 0 && !c.MaxPathLenZero):
 		return 1<<31 - 1
 	}
 	return c.MaxPathLen

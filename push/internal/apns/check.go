@@ -33,8 +33,8 @@ func (p *Provider) Check(in *provider.Input, n *provider.Notifier) error {
 	if in.Stored != nil {
 		stored = in.Stored.Secrets
 	}
-	withKey := newKey || stored["authKey"] != "" && !newCertificate
-	withCertificate := newCertificate || stored["p12Certificate"] != "" && !newKey
+	withKey := newKey || (stored["authKey"] != "" && !newCertificate)
+	withCertificate := newCertificate || (stored["p12Certificate"] != "" && !newKey)
 	clear(n.Secrets)
 	if !withKey && !withCertificate {
 		return fault.New(fault.RequiredProperty, "apple notifier is missing p12Certificate or authKey")
@@ -160,7 +160,7 @@ func (p *Provider) checkCertificate(in *provider.Input, n *provider.Notifier, gi
 func password(in *provider.Input) (string, error) {
 	if value, ok := in.Members["certificatePassword"]; ok {
 		text, isText := provider.JSONString(value)
-		if !isText && string(value) != "null" || len(text) > 1024 {
+		if (!isText && string(value) != "null") || len(text) > 1024 {
 			return "", fault.New(fault.IllegalArgument, "certificatePassword must be a string of at most 1024 bytes")
 		}
 		if in.Form {

@@ -63,7 +63,7 @@ func parseError(body []byte) apiError {
 		}
 	}
 	text := strings.ToLower(f.message)
-	f.badToken = f.badToken || strings.Contains(text, "registration token") && strings.Contains(text, "valid")
+	f.badToken = f.badToken || (strings.Contains(text, "registration token") && strings.Contains(text, "valid"))
 	if len(f.code) > 64 {
 		f.code = ""
 	}

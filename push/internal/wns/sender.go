@@ -78,7 +78,7 @@ func (s *sender) isChannel(token string) bool {
 	}
 	host := strings.ToLower(u.Hostname())
 	for _, known := range s.cfg.WNSHosts {
-		if host == known || strings.HasPrefix(known, ".") && strings.HasSuffix(host, known) {
+		if host == known || (strings.HasPrefix(known, ".") && strings.HasSuffix(host, known)) {
 			return true
 		}
 	}

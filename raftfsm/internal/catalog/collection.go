@@ -373,7 +373,7 @@ type cachedPaths struct {
 // them. See [model.InnerPaths] for lookup.
 func (c *Collection) Paths(lookup model.SettingsLookup) (*model.Paths, error) {
 	p := c.paths
-	if p.Paths == nil || p.validFor != 0 && p.validFor != c.catalog.command {
+	if p.Paths == nil || (p.validFor != 0 && p.validFor != c.catalog.command) {
 		p.Paths = nil
 		paths := model.CompilePaths(c.Name, &c.Settings)
 		inner, err := model.InnerPaths(c.Name, &c.Settings, func(name string) (*entity.Settings, error) {

@@ -93,7 +93,7 @@ func (p *property) flush(c *Collection) {
 func (c *Collection) UpdateUses(seq entity.Seq, before, after []index.PropertyUse) {
 	for len(before) > 0 || len(after) > 0 {
 		switch {
-		case len(after) == 0 || len(before) > 0 && before[0].Property < after[0].Property:
+		case len(after) == 0 || (len(before) > 0 && before[0].Property < after[0].Property):
 			c.mark(seq, before[0], false)
 			before = before[1:]
 		case len(before) == 0 || before[0].Property > after[0].Property:

@@ -36,7 +36,7 @@ func (r *Rules) ReadHasSubqueries() bool {
 
 // compileRules returns nil if the collection has neither rules nor dependents.
 func (c *Collection) compileRules() (*Rules, error) {
-	if c.rules != nil || !c.Settings.HasRules() && len(c.Settings.Dependents) == 0 {
+	if c.rules != nil || (!c.Settings.HasRules() && len(c.Settings.Dependents) == 0) {
 		return c.rules, nil
 	}
 	compiled := new(Rules)

@@ -77,7 +77,7 @@ func (k *Checker) PlanDeletion(c *catalog.Collection, old Version) (Plan, error)
 func (k *Checker) claimKeys(plan *Plan, c *catalog.Collection, old, next Version) error {
 	for _, entry := range next.Entries.Entries() {
 		number, hash, isKey := keys.DecodeKeyEntry(entry.Key)
-		if !isKey || old.Entity != nil && old.Entries.Has(entry.Key) {
+		if !isKey || (old.Entity != nil && old.Entries.Has(entry.Key)) {
 			continue
 		}
 		others, err := k.finder.ListByValue(c, number, hash[:], next.Seq, 1)
@@ -115,7 +115,7 @@ func (k *Checker) hasHash(e *entity.Entity, key *entity.Constraint, hash keys.Ke
 func (k *Checker) releaseKeys(plan *Plan, c *catalog.Collection, old Version, kept *index.Set) error {
 	for _, entry := range old.Entries.Entries() {
 		number, hash, isKey := keys.DecodeKeyEntry(entry.Key)
-		if !isKey || kept != nil && kept.Has(entry.Key) {
+		if !isKey || (kept != nil && kept.Has(entry.Key)) {
 			continue
 		}
 		marker := markerKey(c, number, hash)

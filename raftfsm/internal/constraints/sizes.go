@@ -96,7 +96,7 @@ func (k *Checker) NoteNewCollection(c *catalog.Collection) {
 		return
 	}
 	// No rules apply to a mutation, but it uses the share of its caller.
-	if tx.By.SubjectToRules || tx.FromUser && tx.ShareUser() != nil {
+	if tx.By.SubjectToRules || (tx.FromUser && tx.ShareUser() != nil) {
 		k.addsCollection = true
 	}
 }

@@ -24,7 +24,7 @@ func (k *Checker) CheckUnique(c *catalog.Collection, rules *command.Rules, e *en
 	entries := set.Entries()
 	for i := range entries {
 		entry := &entries[i]
-		if entry.Unique == "" || owned != nil && owned.Has(entry.Key) {
+		if entry.Unique == "" || (owned != nil && owned.Has(entry.Key)) {
 			continue
 		}
 		used, err := k.isUsedByOther(c, e, entry, reserved)

@@ -210,7 +210,7 @@ func addressBeforeImport(tx *Tx, c *catalog.Collection, op *command.ImportEntiti
 // indexImportedAddress indexes the address of an imported user who has a pending address change.
 // The user is already written.
 func indexImportedAddress(tx *Tx, c *catalog.Collection, item *command.ImportItem, previous string) error {
-	if !constraints.HoldsAccounts(c) || len(item.Credentials) == 0 && previous == "" {
+	if !constraints.HoldsAccounts(c) || (len(item.Credentials) == 0 && previous == "") {
 		return nil
 	}
 	if err := tx.Budget.With(work.Completion, func() error { return tx.ChargeFind(item.JSON, 2) }); err != nil {

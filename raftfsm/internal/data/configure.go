@@ -102,7 +102,7 @@ func configureApplication(tx *Tx, op *command.Configure) error {
 		return err
 	}
 	a.Revision++
-	a.NameKeys = op.NameKeys || a.NameKeys && (!op.Restore || op.Teams == nil)
+	a.NameKeys = op.NameKeys || (a.NameKeys && (!op.Restore || op.Teams == nil))
 	if op.AutoCreate != nil {
 		a.NoAutoCreate = !*op.AutoCreate
 	}
@@ -179,7 +179,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 			k.Number = c.Settings.Plan.Constraints[at].Number
 			k.AllScripts = c.Settings.Plan.Constraints[at].AllScripts
 			// The mark needs a reindex, which is justified only if a restore may store exempt entities.
-			k.ListsExempt = c.Settings.Plan.Constraints[at].ListsExempt || k.ListsExempt && origin == restored
+			k.ListsExempt = c.Settings.Plan.Constraints[at].ListsExempt || (k.ListsExempt && origin == restored)
 			continue
 		}
 		next.Composites++

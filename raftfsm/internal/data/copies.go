@@ -32,7 +32,7 @@ func planCopy(tx *Tx, before, c *catalog.Collection, migrates, allowInvalid bool
 	}
 	s, former := c.Settings, &before.Settings
 	unindexed := slices.ContainsFunc(required, func(p string) bool {
-		return s.Plan.Indexes() && s.Plan.VectorIndex(p) == nil && (!s.Usable(p) || c.PartiallyIndexed > 0 && !s.Requires(p))
+		return s.Plan.Indexes() && s.Plan.VectorIndex(p) == nil && (!s.Usable(p) || (c.PartiallyIndexed > 0 && !s.Requires(p)))
 	})
 	unindexed = unindexed || slices.ContainsFunc(s.Plan.Constraints, func(k entity.Constraint) bool {
 		return k.Kind == entity.LookupConstraint && s.Building(k.Number)

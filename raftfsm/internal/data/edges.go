@@ -103,7 +103,7 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, lookup.Located, err
 		if err == nil && found {
 			err = tx.rules.CheckRead(p.Collection, &p.Entity)
 		}
-		if err == nil && !found || lookup.IsNotFound(err) {
+		if (err == nil && !found) || lookup.IsNotFound(err) {
 			err = errTargetNotFound()
 		}
 		if err != nil {

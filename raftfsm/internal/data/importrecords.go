@@ -20,7 +20,7 @@ import (
 func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
 	isRecord := func(c command.Credential) bool { return c.Kind == entity.ImportedRecord }
 	exact := op.Restore && op.Replace && op.WithCredentials
-	if c.Name != txn.Users || !exact && !slices.ContainsFunc(item.Credentials, isRecord) {
+	if c.Name != txn.Users || (!exact && !slices.ContainsFunc(item.Credentials, isRecord)) {
 		return importEntity(tx, c, op, item)
 	}
 	exists := false

@@ -23,7 +23,7 @@ func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) er
 	var targets []string
 	for _, r := range slices.Concat(before, after) {
 		same := func(o model.Reference) bool { return o.Number == r.Number && o.OnDelete == r.OnDelete }
-		if !slices.ContainsFunc(after, same) || tx.trial == nil && !slices.ContainsFunc(before, same) {
+		if !slices.ContainsFunc(after, same) || (tx.trial == nil && !slices.ContainsFunc(before, same)) {
 			targets = append(targets, r.Collection)
 		} else if !slices.ContainsFunc(before, same) && c.Count > 0 {
 			above, err := uncheckedParents(tx, c, &r)
@@ -53,7 +53,7 @@ func checkDeleteActions(tx *Tx, c *catalog.Collection, next *entity.Settings) er
 // uncheckedParents returns the collections whose pending deletions a new reference of c could have
 // restricted. A build cannot verify that, because the targets of the reference still exist.
 func uncheckedParents(tx *Tx, c *catalog.Collection, r *model.Reference) (names []string, err error) {
-	if r.OnDelete == entity.Clear || r.OnDelete == entity.Cascade && len(c.Settings.Referrers) == 0 {
+	if r.OnDelete == entity.Clear || (r.OnDelete == entity.Cascade && len(c.Settings.Referrers) == 0) {
 		return nil, nil
 	}
 	target, err := tx.Peek(r.Collection)

@@ -56,7 +56,7 @@ func changeRecord(tx *Tx, change *command.RecordChange) error {
 	isCode := kind == "pin" || kind == "email-code"
 	isFactor := kind == "mfa" || kind == "mfa-setup"
 	// These records count wrong guesses, which no quota may prevent. They are bounded per account.
-	if isCode || found && isFactor {
+	if isCode || (found && isFactor) {
 		defer tx.Ledger.Suspend(tables.AccountBytes)()
 	}
 	if found {
@@ -68,7 +68,7 @@ func changeRecord(tx *Tx, change *command.RecordChange) error {
 		return nil
 	case len(r.Value)+len(r.Sealed) > entity.MaxRecordSize:
 		return command.Reject(fault.IllegalArgument, "record exceeds %d bytes", entity.MaxRecordSize)
-	case r.Revision.IsZero() || r.Revision == change.Expect || r.Owner.IsZero() && r.Expires == 0:
+	case r.Revision.IsZero() || r.Revision == change.Expect || (r.Owner.IsZero() && r.Expires == 0):
 		return command.Reject(fault.IllegalArgument, "record must have a new revision, and an owner or an expiration time")
 	case !r.Owner.IsZero():
 		if err := checkRecordOwner(tx, r.Owner, change.OwnerSeq); err != nil {
@@ -88,7 +88,7 @@ func checkRecordOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 		if err != nil {
 			return err
 		}
-		exists = exists || found && (seq == 0 || e.Seq == seq)
+		exists = exists || (found && (seq == 0 || e.Seq == seq))
 	}
 	if !exists {
 		return command.Reject(fault.ServiceResourceNotFound, "owner of the record does not exist")

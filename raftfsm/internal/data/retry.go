@@ -68,7 +68,7 @@ func copyEntities(tx *Tx, res *txn.Result) ([][]byte, error) {
 // ReplayOutcome returns the recorded outcome of a command that is being retried. Each entity has
 // the version that the original command returned, or is [entity.Entity.Truncated].
 func ReplayOutcome(tx *Tx, cmd *command.Command, rec *command.Record) (command.Outcome, error) {
-	if rec.App != tx.App || rec.Kind != cmd.Kind() && rec.Kind != command.KindOf(withoutFollowUps(cmd.Op)) {
+	if rec.App != tx.App || (rec.Kind != cmd.Kind() && rec.Kind != command.KindOf(withoutFollowUps(cmd.Op))) {
 		return command.Outcome{Fault: errOtherRequest}, nil
 	}
 	tx.Meter.Add(txn.PriceOperation)

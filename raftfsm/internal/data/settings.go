@@ -254,7 +254,7 @@ func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task ent
 	older := c.Older
 	if changes {
 		if current > 0 {
-			if len(next.Older) >= entity.MaxPlans || len(next.Older) > 0 && c.SettingsSize() > maxReplannedBytes {
+			if len(next.Older) >= entity.MaxPlans || (len(next.Older) > 0 && c.SettingsSize() > maxReplannedBytes) {
 				return command.Reject(fault.Conflict, "%d earlier settings changes are still being indexed; retry later", len(next.Older))
 			}
 			next.Older = append(slices.Clip(next.Older), c.Settings.Plan)
@@ -299,7 +299,7 @@ func samePlan(a, b *entity.IndexPlan) bool {
 		return false
 	}
 	return a.None == b.None && a.All == b.All && a.GeoJSON == b.GeoJSON && slices.Equal(a.Stamped, b.Stamped) && slices.Equal(a.Required, b.Required) &&
-		(a.All || covers(a, b) && covers(b, a))
+		(a.All || (covers(a, b) && covers(b, a)))
 }
 
 // numberComposites assigns numbers to the composite indexes in s and reports whether the set of

@@ -143,7 +143,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			err = former.CheckStillFollowed(name, resolved)
 		}
 		if fault.Is(err, fault.IllegalArgument) {
-			if len(r.Subqueries()) == 0 || origin == declared && !mayDefer(r) {
+			if len(r.Subqueries()) == 0 || (origin == declared && !mayDefer(r)) {
 				return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", name, entity.RuleNames[i], fault.ClientError(err))
 			}
 			resolved, err = r.Unresolved(), nil

@@ -115,7 +115,7 @@ func displayName(change *command.UpdateEntity, e *entity.Entity) string {
 // the values as JSON numbers. It also writes them to change.Patch, or to change.Create if the
 // entity does not exist.
 func applyAddends(tx *Tx, c *catalog.Collection, change *command.UpdateEntity, op *command.When, e *entity.Entity, found bool) (sums []string, err error) {
-	if len(op.Add) == 0 || !found && change.Create == nil {
+	if len(op.Add) == 0 || (!found && change.Create == nil) {
 		return nil, nil
 	}
 	if !found {
@@ -161,7 +161,7 @@ func correctSums(tx *Tx, id entity.ID, op *command.When, sums []string) error {
 		for _, name := range path {
 			member, _ = jsontext.Find(member.Value, name)
 		}
-		if first := jsontext.First(member.Value); first == '-' || first >= '0' && first <= '9' {
+		if first := jsontext.First(member.Value); first == '-' || (first >= '0' && first <= '9') {
 			sums[i] = string(member.Value)
 		} else {
 			sums[i] = "null"

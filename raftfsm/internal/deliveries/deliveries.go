@@ -132,7 +132,7 @@ func RecordResults(tx *data.Tx, op *command.RecordDeliveryResults) (txn.Result, 
 			tx.Ledger.Waive(func() {
 				_, err = data.CreateEntities(tx, &command.CreateEntities{Rules: op.Receipts.In(d.renames), Items: []command.NewEntity{*v.Receipt}})
 			})
-			if err != nil && command.RejectionCause(err) == nil || tx.StopsAt(i, err) {
+			if (err != nil && command.RejectionCause(err) == nil) || tx.StopsAt(i, err) {
 				return err
 			}
 		}

@@ -80,9 +80,9 @@ func checkDeployment(op *command.Deploy, manifestSize int) (bindings []entity.Bi
 		switch {
 		case f.Name == "" || len(f.Name) > entity.MaxFunctionName || op.Manifest.Function(f.Name) != f:
 			problem = "must have a unique name of 1 to 128 bytes"
-		case f.Kind < entity.FunctionQuery || f.Kind > entity.FunctionAfter && !migrates:
+		case f.Kind < entity.FunctionQuery || (f.Kind > entity.FunctionAfter && !migrates):
 			problem = "has an unknown kind"
-		case f.Allow > entity.AllowRoles || f.Allow != entity.AllowRoles && len(f.Roles) > 0:
+		case f.Allow > entity.AllowRoles || (f.Allow != entity.AllowRoles && len(f.Roles) > 0):
 			problem = "has an invalid allow option"
 		case (bound || migrates) != (f.Collection != "") || len(f.Collection) > catalog.MaxName:
 			problem = "must name a valid collection if and only if it is a hook or a trigger"
@@ -112,7 +112,7 @@ func deploySchedules(tx *txn.Tx, op *command.Deploy) error {
 	previous := make(map[string]int64)
 	for i := range old.Functions {
 		f := &old.Functions[i]
-		if next := op.Manifest.Function(f.Name); f.Cron == "" || next != nil && next.Cron == f.Cron {
+		if next := op.Manifest.Function(f.Name); f.Cron == "" || (next != nil && next.Cron == f.Cron) {
 			continue
 		}
 		s, _, err := tables.Schedules.In(tx.App).Get(tx.Batch, f.Name)
@@ -131,7 +131,7 @@ func deploySchedules(tx *txn.Tx, op *command.Deploy) error {
 	}
 	for i := range op.Manifest.Functions {
 		f := &op.Manifest.Functions[i]
-		if former := old.Function(f.Name); f.Cron == "" || former != nil && former.Cron == f.Cron {
+		if former := old.Function(f.Name); f.Cron == "" || (former != nil && former.Cron == f.Cron) {
 			continue
 		}
 		if err := queueCron(tx, f.Name, f.Cron, previous[f.Name], op.FirstDue[i]); err != nil {

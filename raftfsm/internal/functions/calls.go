@@ -36,7 +36,7 @@ func AdmitCalls(tx *txn.Tx) error {
 	}
 	calls, bytes := queueLevels(tx, &q)
 	rejectsRequests := calls.ExceedsReserve(usage.UserCeiling) || bytes.ExceedsReserve(usage.UserCeiling)
-	if IsQueueFull(tx, &q) || !tx.Calls.Background && rejectsRequests {
+	if IsQueueFull(tx, &q) || (!tx.Calls.Background && rejectsRequests) {
 		return ErrQueueFull
 	}
 	tx.Calls.Admitted = true
@@ -151,7 +151,7 @@ func PutCall(tx *txn.Tx, call *entity.Call) error {
 		q.LastFailure++
 		q.Failed++
 		call.Failure = q.LastFailure
-		for err == nil && (q.Failed > entity.MaxFailedCalls || q.Failed > 1 && tx.Ledger.Exceeds(tx.App, tables.CallBytes)) {
+		for err == nil && (q.Failed > entity.MaxFailedCalls || (q.Failed > 1 && tx.Ledger.Exceeds(tx.App, tables.CallBytes))) {
 			err = evictFailed(tx, &q)
 		}
 	} else {

@@ -81,7 +81,7 @@ func Put(tx *txn.Tx, op *command.PutJob) (txn.Result, error) {
 		if jobs, _, err = tables.JobCount.In(tx.App).Get(tx.Batch); err != nil {
 			return txn.Result{}, err
 		}
-		if jobs >= entity.MaxAllJobs || jobs >= entity.MaxJobs && tx.App != entity.Management {
+		if jobs >= entity.MaxAllJobs || (jobs >= entity.MaxJobs && tx.App != entity.Management) {
 			return txn.Result{}, command.Reject(fault.TooManyRequests, "limit of %d stored imports and exports reached", jobs)
 		}
 	}

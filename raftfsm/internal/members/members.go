@@ -127,7 +127,7 @@ func SetPlacements(tx *txn.Tx, op *command.SetPlacements) (txn.Result, error) {
 		}
 		isRepair := p.Repair.Number > old.Repair.Number
 		losesFormed := old.Formed && !p.Formed
-		if p.Next < old.Next || losesFormed && !isRepair {
+		if p.Next < old.Next || (losesFormed && !isRepair) {
 			return txn.Result{}, command.Reject(fault.IllegalArgument, "new placement of partition %d is older than the current one", p.Partition)
 		}
 		for _, other := range op.Placements[:i] {

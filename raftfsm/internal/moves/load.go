@@ -54,7 +54,7 @@ func LoadKeys(tx *txn.Tx, op *command.LoadKeys) (txn.Result, error) {
 // relocate replaces the partition number in the keys of c, and reports whether they are in a span.
 func relocate(c command.KeyChange, p entity.Partition, spans []storage.KeySpan) bool {
 	isRange := c.Op == command.KeyDeleteRange
-	if len(c.Key) < 4 || isRange && len(c.Value) < 4 {
+	if len(c.Key) < 4 || (isRange && len(c.Value) < 4) {
 		return false
 	}
 	binary.BigEndian.PutUint32(c.Key, uint32(p))
@@ -62,7 +62,7 @@ func relocate(c command.KeyChange, p entity.Partition, spans []storage.KeySpan) 
 		binary.BigEndian.PutUint32(c.Value, uint32(p))
 	}
 	return slices.ContainsFunc(spans, func(s storage.KeySpan) bool {
-		return s.Contains(c.Key) && (!isRange || bytes.Compare(c.Key, c.Value) < 0 && bytes.Compare(c.Value, s.Upper) <= 0)
+		return s.Contains(c.Key) && (!isRange || (bytes.Compare(c.Key, c.Value) < 0 && bytes.Compare(c.Value, s.Upper) <= 0))
 	})
 }
 

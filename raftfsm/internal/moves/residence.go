@@ -65,7 +65,7 @@ func allows(r entity.Residence, op *command.SetResidence) bool {
 	case entity.ResidenceFenced:
 		return op.Attempt > r.Attempt && (r.IsActive() || fenced)
 	case entity.ResidenceActive:
-		return op.Attempt == r.Attempt && (fenced || incoming && op.Sequence != 0 && op.Sequence == r.Sequence)
+		return op.Attempt == r.Attempt && (fenced || (incoming && op.Sequence != 0 && op.Sequence == r.Sequence))
 	case entity.ResidenceGone:
 		return op.Attempt == r.Attempt && (incoming || fenced)
 	}

@@ -97,7 +97,7 @@ func countRecords(tx *txn.Tx, app entity.AppID, u *entity.Usage, limit uint32) e
 			lower = from
 		}
 		scanned := tx.Batch.Scan(lower, upper, func(key, value []byte) bool {
-			if counted == limit || counted > 0 && tx.Budget.IsSliceUsed() {
+			if counted == limit || (counted > 0 && tx.Budget.IsSliceUsed()) {
 				u.Cursor = string(key[keys.AppPrefixLen:])
 				return false
 			}

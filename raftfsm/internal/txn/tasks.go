@@ -180,7 +180,7 @@ func (tx *Tx) CheckTaskLimit() error {
 	if tx.ceiling() != usage.AdminCeiling {
 		limit -= reservedTasks
 	}
-	if n >= limit || tx.ShareUser() == nil && tx.Ledger.ExceedsCeiling(tx.App, tables.TaskBytes, tx.ceiling()) {
+	if n >= limit || (tx.ShareUser() == nil && tx.Ledger.ExceedsCeiling(tx.App, tables.TaskBytes, tx.ceiling())) {
 		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d background tasks", n)
 	}
 	if tx.ExceedsShare(tx.taskLevel(count)) || tx.ExceedsShare(tx.Ledger.Level(tx.App, tables.TaskBytes)) {

@@ -100,7 +100,7 @@ func StepAccount(a *stored.Account, op *command.ChangeAccount) (next account.Sta
 	isRename := kind == account.Edit && next.Address == a.Address
 	needsNoNotice := kind == account.Release || kind == account.Delete || isRename
 	for _, effect := range effects {
-		if effect.Send == 0 || effect.Send == account.SecurityNotice && needsNoNotice {
+		if effect.Send == 0 || (effect.Send == account.SecurityNotice && needsNoNotice) {
 			continue
 		}
 		if !slices.Contains(op.Emails, effect) {

@@ -86,7 +86,7 @@ func (w *Writer) migrate(d *Draft, cp *entity.Copy, active *catalog.Collection, 
 func (b *Build) growComposites(d *Draft, active *catalog.Collection) error {
 	tx := b.writer.tx
 	mayHaveEntries := len(active.Settings.Plan.Composites) > 0 || len(active.Settings.Older) > 0
-	if tx.Ledger.Quota(tx.App) == 0 || d.after.CompositeBytes() == 0 && !mayHaveEntries {
+	if tx.Ledger.Quota(tx.App) == 0 || (d.after.CompositeBytes() == 0 && !mayHaveEntries) {
 		return nil
 	}
 	if err := buildStoredEntries(&d.before, active, d.old); err != nil {

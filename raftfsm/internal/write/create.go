@@ -195,7 +195,7 @@ func (w *Writer) Precheck(p Policy, c *catalog.Collection, n int, item func(i in
 	if err != nil {
 		return n, err
 	}
-	if p.Properties == Exported || c.Settings.Schema == "" && hook == "" {
+	if p.Properties == Exported || (c.Settings.Schema == "" && hook == "") {
 		return n, nil
 	}
 	mayStop := partial && w.tx.MayStop

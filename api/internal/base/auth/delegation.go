@@ -42,7 +42,7 @@ func (a *Access) covers(op Op, given *pattern, self bool) bool {
 				return false
 			}
 			c := cover{budget: a.caller.budget, op: op, user: user, self: self, own: held.user && op&(Put|Post) != 0}
-			if held.user && a.caller.ID.IsZero() || !c.coversPath(held, given.segments) {
+			if (held.user && a.caller.ID.IsZero()) || !c.coversPath(held, given.segments) {
 				continue
 			}
 			// A pattern such as /cats/* also matches /cats. If such a pattern is being granted, the
@@ -118,7 +118,7 @@ func (c *cover) segments(held, given []segment) bool {
 
 // wildcardCovers reports whether a * or ** in the caller's pattern covers the given segment.
 func (c *cover) wildcardCovers(given *segment) bool {
-	return !c.own || given.literal != "" && !confersPermissions(given.literal)
+	return !c.own || (given.literal != "" && !confersPermissions(given.literal))
 }
 
 func (c *cover) segment(held, given *segment, first bool) bool {
@@ -126,7 +126,7 @@ func (c *cover) segment(held, given *segment, first bool) bool {
 	case given.deep:
 		return false
 	case held.data:
-		return first && (given.data || given.literal != "" && c.budget.isData(given.literal))
+		return first && (given.data || (given.literal != "" && c.budget.isData(given.literal)))
 	case held.literal != "" && first:
 		return held.canonical == given.canonical
 	case held.literal != "":
@@ -134,7 +134,7 @@ func (c *cover) segment(held, given *segment, first bool) bool {
 	case len(held.parts) == 1 && held.parts[0].kind == partRun:
 		return c.wildcardCovers(given)
 	case len(held.parts) == 1 && held.parts[0].kind == partUser:
-		return given.literal == c.user && !first || c.self && len(given.parts) == 1 && given.parts[0].kind == partUser
+		return (given.literal == c.user && !first) || (c.self && len(given.parts) == 1 && given.parts[0].kind == partUser)
 	}
 	return held.equal(given)
 }

@@ -98,7 +98,7 @@ func matchElements(pat []segment, elements []PathElement, user self, own bool) b
 				if !user.budget.charge(len(pat)/2 + segmentSteps(text, own)) {
 					return false
 				}
-				at = at.step(pat, &elements[i], before, text, i+j == 0, elements[i].LiteralOnly || below && j == 0 && confersPermissions(text), user)
+				at = at.step(pat, &elements[i], before, text, i+j == 0, elements[i].LiteralOnly || (below && j == 0 && confersPermissions(text)), user)
 				before = text
 			}
 			next |= at

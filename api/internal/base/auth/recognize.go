@@ -32,7 +32,7 @@ func HasForeignCredential(text string, app entity.AppID) bool {
 // Words iterates over the runs of base64url characters in text.
 func Words(text string) iter.Seq[string] {
 	return strings.FieldsFuncSeq(text, func(c rune) bool {
-		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_')
+		return !((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' || c == '_')
 	})
 }
 

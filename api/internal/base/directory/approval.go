@@ -25,7 +25,7 @@ func (d *Directory) IsApproved(ctx context.Context, listed []string, app *wire.A
 	isListed := slices.ContainsFunc(listed, func(org string) bool {
 		return org == "*" || casefold.Equal(org, app.OrganizationName) || strings.EqualFold(org, app.Organization.String())
 	})
-	if isListed || len(listed) > 0 && !d.cfg.Loopback {
+	if isListed || (len(listed) > 0 && !d.cfg.Loopback) {
 		return isListed, nil
 	}
 	first, err := d.firstOrganization(ctx)

@@ -39,7 +39,7 @@ func (p *PasskeySettings) Covers(host string) bool {
 
 // validate returns an IllegalArgument error if the settings are invalid. The receiver may be nil.
 func (p *PasskeySettings) validate() error {
-	if p == nil || p.RPID == "" && len(p.Origins) == 0 {
+	if p == nil || (p.RPID == "" && len(p.Origins) == 0) {
 		return nil
 	}
 	if !isDomainName(p.RPID) {
@@ -81,7 +81,7 @@ func (p *PasskeySettings) originProblem(origin string) string {
 // isOwnOrigin reports whether origin is a secure web origin within the relying party's domain.
 func (p *PasskeySettings) isOwnOrigin(origin string) bool {
 	u, err := url.Parse(origin)
-	return err == nil && origin == u.Scheme+"://"+u.Host && p.Covers(u.Hostname()) && (u.Scheme == "https" || u.Scheme == "http" && u.Hostname() == "localhost")
+	return err == nil && origin == u.Scheme+"://"+u.Host && p.Covers(u.Hostname()) && (u.Scheme == "https" || (u.Scheme == "http" && u.Hostname() == "localhost"))
 }
 
 // IsSameAndroidApp reports whether two origins name the same Android signing certificate.

@@ -143,7 +143,7 @@ func (d *Directory) AdmitPatch(ctx context.Context, collection string, id entity
 func customSize(collection string, object []byte) (size int) {
 	for m := range jsontext.Members(object) {
 		name := m.Name()
-		if strings.HasPrefix(name, customPrefix) || collection == applicationsName && !IsServerProperty(name) {
+		if strings.HasPrefix(name, customPrefix) || (collection == applicationsName && !IsServerProperty(name)) {
 			size += len(m.Key) + len(m.Value) + len(":,")
 		}
 	}

@@ -73,5 +73,5 @@ func (d *Directory) withoutReplacedSecrets(ctx context.Context, list []Session) 
 // revokedFor reports whether a token was issued before all of the account's tokens were revoked, or
 // to a deleted user with the same UUID.
 func revokedFor(a *Account, t *entity.Token) bool {
-	return t.Kind == entity.PrincipalAppUser && a.Seq != t.Seq || t.Created <= a.Password.RevokedBefore
+	return (t.Kind == entity.PrincipalAppUser && a.Seq != t.Seq) || t.Created <= a.Password.RevokedBefore
 }

@@ -85,7 +85,7 @@ func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (
 		if err := d.checkName(t, name, m.Value, strict); err != nil {
 			return nil, err
 		}
-		dropped := schema.Dropped(name) || p == ForUpdate && schema.DroppedOnUpdate(name)
+		dropped := schema.Dropped(name) || (p == ForUpdate && schema.DroppedOnUpdate(name))
 		if dropped {
 			d.Ignore(name, m.Value)
 		}
@@ -143,7 +143,7 @@ func (d *Document) checkName(t *schema.Type, name string, value []byte, strict b
 
 func isStringOrNumber(value []byte) bool {
 	c := value[0]
-	return c == '"' || c == '-' || c >= '0' && c <= '9'
+	return c == '"' || c == '-' || (c >= '0' && c <= '9')
 }
 
 // ErrDuplicateName is the cause of the errors that [DuplicateNameError] returns.

@@ -135,7 +135,7 @@ func (n *normalizer) name(quoted []byte) []byte {
 	if bytes.IndexByte(quoted, '\\') >= 0 {
 		name = []byte(jsontext.Unquote(quoted))
 	}
-	if n.strict && slices.ContainsFunc(name, func(c byte) bool { return c >= utf8.RuneSelf || c >= 'A' && c <= 'Z' }) {
+	if n.strict && slices.ContainsFunc(name, func(c byte) bool { return c >= utf8.RuneSelf || (c >= 'A' && c <= 'Z') }) {
 		return casefold.Append(nil, string(name))
 	}
 	return name
@@ -204,7 +204,7 @@ func (n *normalizer) geoPoint(members []span) ([]byte, bool) {
 // returns nil for other values.
 func coordinate(value []byte) []byte {
 	switch first := jsontext.First(value); {
-	case first == '-' || first >= '0' && first <= '9':
+	case first == '-' || (first >= '0' && first <= '9'):
 		return value
 	case first == '"' && len(value) > 1:
 		text := []byte(strings.TrimSpace(jsontext.Unquote(value)))

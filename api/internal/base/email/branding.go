@@ -80,7 +80,7 @@ func CheckReturnURL(address string) error {
 		ip, _ := netip.ParseAddr(u.Hostname()) // The zero address of a host name is not a loopback address.
 		// A development server hosts sites on subdomains of localhost (RFC 6761, section 6.3).
 		isLocal := strings.HasSuffix("."+u.Hostname(), ".localhost") || ip.IsLoopback()
-		if u.Scheme == "https" || u.Scheme == "http" && isLocal {
+		if u.Scheme == "https" || (u.Scheme == "http" && isLocal) {
 			return nil
 		}
 	}

@@ -80,7 +80,7 @@ type kind struct {
 
 // hasVariable reports whether name is a variable of this kind of email.
 func (k *kind) hasVariable(name string) bool {
-	return name == k.link && name != "" || slices.Contains(k.required, name) || slices.Contains(k.optional, name)
+	return (name == k.link && name != "") || slices.Contains(k.required, name) || slices.Contains(k.optional, name)
 }
 
 func kindOf(key Key) (kind, bool) {

@@ -184,7 +184,7 @@ func (m *Message) Fields(c *record.Codec) {
 		}
 		m.Variables[names[i]] = value
 	}
-	if b := &m.Branding; *b != (Branding{}) || c.Reading() && !c.Done() {
+	if b := &m.Branding; *b != (Branding{}) || (c.Reading() && !c.Done()) {
 		c.Text(&b.Name, &b.ReturnURL, &b.Template.Subject, &b.Template.Text, &b.Template.HTML)
 		c.Check(*b != Branding{})
 	}

@@ -196,4 +196,4 @@ func oneLine(s string) string {
 }
 
 // isBidi reports whether r is a Unicode bidirectional control character.
-func isBidi(r rune) bool { return r >= '\u202a' && r <= '\u202e' || r >= '\u2066' && r <= '\u2069' }
+func isBidi(r rune) bool { return (r >= '\u202a' && r <= '\u202e') || (r >= '\u2066' && r <= '\u2069') }

@@ -219,7 +219,7 @@ func (p *Projection) Finish(reply *wire.Response) {
 // collect scans the JSON value at the start of text, records the matches for all selected paths
 // below n, and returns the value's length.
 func (p *Projection) collect(text []byte, n node) int {
-	if len(n.children) == 0 || text[0] != '{' && text[0] != '[' {
+	if len(n.children) == 0 || (text[0] != '{' && text[0] != '[') {
 		return jsontext.ValueEnd(text)
 	}
 	p.opened++

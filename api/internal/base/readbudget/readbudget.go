@@ -177,7 +177,7 @@ func (r *reader) Collect(size int) error {
 
 // Compute implements [storage.ReadBudget].
 func (r *reader) Compute(size int, load func() error) error {
-	if r.task || r.account != nil && r.account.wrote.Load() {
+	if r.task || (r.account != nil && r.account.wrote.Load()) {
 		return load()
 	}
 	return r.budget.Compute(r.ctx, size, load)

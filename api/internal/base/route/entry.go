@@ -52,7 +52,7 @@ func (e *Entry) problem() string {
 		return "Example must be one JSON value"
 	case e.Params != nil && reflect.TypeOf(e.Params).Kind() != reflect.Struct:
 		return "Params must be a struct"
-	case slices.ContainsFunc(e.Parameters(), func(p Parameter) bool { return p.Name == "" || p.Required && p.Example == "" }):
+	case slices.ContainsFunc(e.Parameters(), func(p Parameter) bool { return p.Name == "" || (p.Required && p.Example == "") }):
 		return "each field of Params must have a json tag, and either omitempty or an example tag"
 	case e.operation && (e.Handle != nil || e.Allow != 0 || e.Audit != ""):
 		return "an operation of the data route must not have its own Handle, Allow or Audit"

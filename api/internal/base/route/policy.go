@@ -82,7 +82,7 @@ func (e *Entry) hasValidCallers() bool {
 	case Members, Invited:
 		return e.has("org")
 	case Self:
-		return e.InApp && e.has("who") || !e.InApp && e.has("user")
+		return (e.InApp && e.has("who")) || (!e.InApp && e.has("user"))
 	case FullAccess, Users, Permitted:
 		return e.InApp
 	}
@@ -146,7 +146,7 @@ func (c *Call) checkClass() error {
 // checkOwnUser returns an error unless the caller is the user {who} or has full access.
 func (c *Call) checkOwnUser() error {
 	who := c.Segment("who")
-	if c.Req.Access.Everything() || c.isAppUser() && strings.EqualFold(who, "me") {
+	if c.Req.Access.Everything() || (c.isAppUser() && strings.EqualFold(who, "me")) {
 		return nil
 	}
 	if c.isAppUser() {
@@ -167,7 +167,7 @@ func (c *Call) isAppUser() bool {
 }
 
 func (c *Call) managesOrg() bool {
-	return c.Req.Principal.Kind == auth.Superuser || c.Org != nil && c.Req.Principal.Manages(c.Org.ID)
+	return c.Req.Principal.Kind == auth.Superuser || (c.Org != nil && c.Req.Principal.Manages(c.Org.ID))
 }
 
 // isOwnApplicationKey reports whether the caller is a full-access key of {app} that the route
@@ -180,7 +180,7 @@ func (c *Call) isOwnApplicationKey() bool {
 // IsSelf reports whether the caller is the superuser or the administrator {user}.
 func (c *Call) IsSelf() bool {
 	p := c.Req.Principal
-	return p.Kind == auth.Superuser || c.Admin != nil && p.Identity() == auth.AdminIdentity(c.Admin.ID)
+	return p.Kind == auth.Superuser || (c.Admin != nil && p.Identity() == auth.AdminIdentity(c.Admin.ID))
 }
 
 // NoOrganizationAccess returns the error for an organization that does not exist or that the caller

@@ -172,7 +172,7 @@ func (t *Throttle) admit(at *attempt, now time.Time) error {
 		f, after := t.mu.failures[key], at.after[i]
 		// Expired failures must not count, or attempts that are never decided could prolong the limit.
 		oneAtATime := f.count >= after && now.Sub(f.last) <= resetAfter
-		tooManyPending := oneAtATime && f.pending > 0 || f.pending >= burstFactor*after
+		tooManyPending := (oneAtATime && f.pending > 0) || f.pending >= burstFactor*after
 		if now.Before(f.until) || tooManyPending {
 			return fault.New(fault.TooManyRequests, "too many failed sign-in attempts; try again later")
 		}

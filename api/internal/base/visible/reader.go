@@ -65,7 +65,7 @@ func (r Reader) InnerSource(name string) (query.Collection, bool, error) {
 
 // May reports whether the caller has the permission for an operation on an entity's own path.
 func (r Reader) May(op auth.Op, typ *schema.Type, e *entity.Entity) bool {
-	if r.Access.Everything() || op == auth.Get && r.IsCaller(typ, e.ID) {
+	if r.Access.Everything() || (op == auth.Get && r.IsCaller(typ, e.ID)) {
 		return true
 	}
 	return r.Access.MayAt(op, append(auth.Literal([]string{typ.Collection}), r.PathElementOf(typ, e)))

@@ -118,12 +118,12 @@ func (r *Request) bodyStream() *stream {
 // once it has prepared a command, unless [Locality.Retract] has succeeded since.
 func (r *Request) Wrote() bool {
 	l := &r.ctx.locality
-	return l.effects.Load() > 0 || r.method != "GET" && r.MayHaveWritten() && !l.retracted.Load()
+	return l.effects.Load() > 0 || (r.method != "GET" && r.MayHaveWritten() && !l.retracted.Load())
 }
 
 // isStreamed reports whether a handler has read part of the body without keeping it.
 func (r *Request) isStreamed() bool {
-	return r.body.digest != nil || !r.body.read && r.body.stream.src != nil
+	return r.body.digest != nil || (!r.body.read && r.body.stream.src != nil)
 }
 
 // Rewind prepares the underlying request to be forwarded to another node. If a handler has already
@@ -173,7 +173,7 @@ func (r *Request) LimitBody(limit int) error {
 // only by the request headers. It returns true for compressed bodies and bodies of unknown length.
 func (r *Request) MayExceedParameters() bool {
 	n := r.fh.Request.Header.ContentLength()
-	return n == -1 || n > MaxParameterBytes || n > 0 && len(peek(r.fh, "Content-Encoding")) > 0
+	return n == -1 || n > MaxParameterBytes || (n > 0 && len(peek(r.fh, "Content-Encoding")) > 0)
 }
 
 // Body returns the decompressed body, or nil if there is none. The first call reads the body and
@@ -633,7 +633,7 @@ func (r *Request) finishBody() {
 		return
 	}
 	n, err := io.Copy(io.Discard, io.LimitReader(stream, discard+1))
-	readFailed := err != nil || stream.err != nil && !errors.Is(stream.err, io.EOF)
+	readFailed := err != nil || (stream.err != nil && !errors.Is(stream.err, io.EOF))
 	if readFailed || n > discard {
 		CloseUnread(r.fh)
 	}

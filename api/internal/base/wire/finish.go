@@ -327,8 +327,8 @@ func validCallback(s string) bool {
 	}
 	for i := 0; i < len(s); i++ {
 		c := s[i]
-		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c == '_' || c == '$'
-		later := c >= '0' && c <= '9' || c == '.' || c == '[' || c == ']'
+		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_' || c == '$'
+		later := (c >= '0' && c <= '9') || c == '.' || c == '[' || c == ']'
 		if !letter && (i == 0 || !later) {
 			return false
 		}

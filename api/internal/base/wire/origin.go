@@ -20,7 +20,7 @@ func (r *Request) CheckBasicAuth() error {
 		return fault.New(fault.ForbiddenOperation, "JSONP is not allowed with Basic authentication; use an access token")
 	}
 	// A tenant chooses the URL of the logo on this server's hosted pages.
-	if r.isCrossOrigin() || r.Header("Sec-Fetch-Dest") == "image" && !r.isAllowedOrigin() {
+	if r.isCrossOrigin() || (r.Header("Sec-Fetch-Dest") == "image" && !r.isAllowedOrigin()) {
 		return fault.New(fault.ForbiddenOperation, "Basic authentication is not allowed from this origin; use an access token or add the origin to allowed-origins")
 	}
 	return nil
@@ -74,7 +74,7 @@ func (r *Request) HasForeignOrigin() bool {
 		return r.Header("Sec-Fetch-Site") != "same-origin"
 	}
 	u, err := url.Parse(string(origin))
-	return err != nil || !isLocalhost(u.Hostname()) && !net.ParseIP(u.Hostname()).IsLoopback()
+	return err != nil || (!isLocalhost(u.Hostname()) && !net.ParseIP(u.Hostname()).IsLoopback())
 }
 
 // mayBeCrossSite reports whether a browser may have sent the request for another site. Browsers
@@ -82,7 +82,7 @@ func (r *Request) HasForeignOrigin() bool {
 // machine.
 func (r *Request) mayBeCrossSite() bool {
 	site := r.Header("Sec-Fetch-Site")
-	return site == "cross-site" || site == "" && strings.HasPrefix(r.Header("User-Agent"), "Mozilla/")
+	return site == "cross-site" || (site == "" && strings.HasPrefix(r.Header("User-Agent"), "Mozilla/"))
 }
 
 // IsRebindable reports whether a Host header contains a name that is resolved by DNS. The owner of

@@ -241,7 +241,7 @@ func minEncodedSize(v reflect.Value, limit int) (size int) {
 	case kind == reflect.String:
 		for _, c := range []byte(v.String()) {
 			size++
-			if c < '\b' || c == '\v' || c > '\r' && c < ' ' {
+			if c < '\b' || c == '\v' || (c > '\r' && c < ' ') {
 				size += len("u0000")
 			}
 		}

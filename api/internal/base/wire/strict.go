@@ -95,7 +95,7 @@ func (r *Request) BoolQuery(name string) (bool, error) {
 		return false, nil
 	}
 	values := slices.Compact(r.QueryAll(name))
-	if len(values) != 1 || values[0] != "true" && values[0] != "false" {
+	if len(values) != 1 || (values[0] != "true" && values[0] != "false") {
 		return false, fault.New(fault.IllegalArgument, "parameter %s must be either true or false (got %.40q)", name, strings.Join(values, ","))
 	}
 	return values[0] == "true", nil

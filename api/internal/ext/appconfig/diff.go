@@ -66,7 +66,7 @@ func isContainer(path []string, exists bool) bool {
 	case path[0] == "branding":
 		return len(path) == 2 && path[1] == "templates"
 	case path[0] == "auth":
-		return path[1] == "signIn" && len(path) == 2 || path[1] == "providers" && (len(path) == 2 || len(path) == 3 && exists)
+		return (path[1] == "signIn" && len(path) == 2) || (path[1] == "providers" && (len(path) == 2 || (len(path) == 3 && exists)))
 	case path[0] == "collections" && len(path) >= 3 && path[2] == "schema":
 		return exists && len(path) < maxSchemaPath
 	case path[0] == "collections" && len(path) == 3:
@@ -87,7 +87,7 @@ func (d *differ) compare(path []string, from, to json.RawMessage) {
 	}
 	// In a schema, a keyword whose value is null differs from a missing keyword.
 	addsOrRemovesKeyword := len(path) >= 4 && path[2] == "schema" && (from == nil) != (to == nil)
-	if d.pathBytes > maxPathBytes || equal(from, to) && !addsOrRemovesKeyword {
+	if d.pathBytes > maxPathBytes || (equal(from, to) && !addsOrRemovesKeyword) {
 		return
 	}
 	change := Change{Path: strings.Join(path, "."), Destructive: d.isDestructive(path, from, to)}
@@ -173,5 +173,5 @@ func weakensReference(from, to map[string]json.RawMessage) bool {
 	if changed("onDelete") && string(to["onDelete"]) != `"`+entity.DeleteActionNames[entity.Restrict]+`"` {
 		return true
 	}
-	return len(from) > 0 && (changed("collection") || from["memberOf"] != nil && changed("memberOf") || lacksAny(to["match"], from["match"]))
+	return len(from) > 0 && (changed("collection") || (from["memberOf"] != nil && changed("memberOf")) || lacksAny(to["match"], from["match"]))
 }

@@ -337,7 +337,7 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 	switch {
 	case err != nil:
 		return err
-	case !typ.Supported || !typ.Default && !schema.IsData(name, t.renames) || strings.ContainsRune(name, 0):
+	case !typ.Supported || (!typ.Default && !schema.IsData(name, t.renames)) || strings.ContainsRune(name, 0):
 		return invalid("collection name is reserved")
 	case t.changes[typ.Collection] != nil:
 		return invalid("collection %s is listed twice", typ.Collection)

@@ -105,7 +105,7 @@ func (st *state) check(c wire.Condition) error {
 	if err != nil {
 		return err
 	}
-	if c.Absent || len(c.Versions) > 0 && !slices.Contains(c.Versions, etag) {
+	if c.Absent || (len(c.Versions) > 0 && !slices.Contains(c.Versions, etag)) {
 		return fault.New(fault.PreconditionFailed, "configuration is at version %s", etag)
 	}
 	return nil

@@ -176,7 +176,7 @@ func (l *Log) add(e entry) {
 	if large {
 		l.signal()
 	}
-	if grew || dropped && !e.Pool.Public() {
+	if grew || (dropped && !e.Pool.Public()) {
 		l.log.Info("audit event", "action", e.Action, "result", e.Result, "code", e.Error, "by", e.ActorType, "caller", e.Actor.String(), "username", e.ActorName, "address", e.Address,
 			"organization", e.OrganizationName, "application", e.Application, "route", e.Route, "target", e.Target, "detail", e.Detail, "request", e.Request)
 	}

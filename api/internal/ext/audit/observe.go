@@ -38,7 +38,7 @@ func (l *Log) Observe(req *wire.Request, err error) {
 		l.observeCredentials(req)
 	}
 	isFailedManagementRequest := err != nil && req.App == nil
-	if p == nil || a.Action == "" && !isFailedManagementRequest {
+	if p == nil || (a.Action == "" && !isFailedManagementRequest) {
 		return
 	}
 	result, code := resultOf(req, err)

@@ -123,7 +123,7 @@ func (o *operation) validate(has map[string]bool) error {
 		allowed bool
 	}{
 		{"id", o.Method == "POST" && len(o.Segments) == 1},
-		{"body", o.Method == "POST" && len(o.Segments) == 1 || o.Method == "PUT" && one},
+		{"body", (o.Method == "POST" && len(o.Segments) == 1) || (o.Method == "PUT" && one)},
 		{"ifMatch", one},
 		{"if", one},
 		{"ifNoneMatch", o.Method == "PUT" && one},
@@ -150,7 +150,7 @@ func stringValue(m *jsontext.Member) (string, error) {
 func isValidID(s string) bool {
 	for i := 0; i < len(s); i++ {
 		c := s[i]
-		isAlphanumeric := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
+		isAlphanumeric := (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9')
 		if !isAlphanumeric && c != '_' && c != '-' {
 			return false
 		}

@@ -41,7 +41,7 @@ func (r references) resolvePath(segments []string) error {
 // and all other strings are left unchanged. The input must be valid JSON. grow is called with the
 // number of bytes that each replacement adds, and its error is returned.
 func (r references) resolveBody(text []byte, grow func(n int) error) ([]byte, error) {
-	if len(r) == 0 || !bytes.Contains(text, []byte(`"{`)) && !bytes.Contains(text, []byte(`"\u007`)) {
+	if len(r) == 0 || (!bytes.Contains(text, []byte(`"{`)) && !bytes.Contains(text, []byte(`"\u007`))) {
 		return text, nil
 	}
 	var written []byte

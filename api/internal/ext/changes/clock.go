@@ -117,7 +117,7 @@ func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Enti
 		current = nil
 	}
 	// Without a reset, the journal would report the removal of an entity that was never visible.
-	return !was && !remains || !entry.owner.passed.add(x.queryIndex, former.ID, current), err
+	return (!was && !remains) || !entry.owner.passed.add(x.queryIndex, former.ID, current), err
 }
 
 // contains reports whether a bound scope contains a version of an entity, which may be nil.
@@ -166,7 +166,7 @@ func (f *feed) findPassed(w *worker, v *storage.View, queries querySet, d *draft
 
 // hasEntitiesOf reports whether the client may have entities of a query that no reset will discard.
 func (p *feedPosition) hasEntitiesOf(query int) bool {
-	return !p.pending.has(query) || p.listing && p.queryIndex == query && p.cursor != ""
+	return !p.pending.has(query) || (p.listing && p.queryIndex == query && p.cursor != "")
 }
 
 // addPassed adds a change for each entity in d.passed for which the draft has none.

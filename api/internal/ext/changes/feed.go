@@ -304,7 +304,7 @@ func (f *feed) addOn(text string) error {
 // inQuery attributes a client error or the failure of a function to the query with the given
 // index. The error may be nil.
 func (f *feed) inQuery(i int, err error) error {
-	if !f.multiQuery || fault.ClientError(err) == nil && !fault.Is(err, fault.FunctionFailed) {
+	if !f.multiQuery || (fault.ClientError(err) == nil && !fault.Is(err, fault.FunctionFailed)) {
 		return err
 	}
 	return wire.InQuery(i, err)
@@ -404,7 +404,7 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 // holds no permissions of users or guests.
 func (f *feed) samePermissions(a, b versions) bool {
 	kind := f.principal.Kind
-	return a == b || a.app == b.app && (kind == auth.AppUser || kind == auth.Anonymous)
+	return a == b || (a.app == b.app && (kind == auth.AppUser || kind == auth.Anonymous))
 }
 
 // authorized reports whether the caller was authorized at the given versions and the caller's

@@ -562,7 +562,7 @@ func (p *changeSet) split() []*changeSet {
 	last := &changeSet{}
 	parts := []*changeSet{last}
 	add := func(it item, set bool) {
-		if n := last.count(); n == messageLimit.changes || n > 0 && last.bytes+len(it.entity.encoded) > messageLimit.bytes {
+		if n := last.count(); n == messageLimit.changes || (n > 0 && last.bytes+len(it.entity.encoded) > messageLimit.bytes) {
 			last = &changeSet{}
 			parts = append(parts, last)
 		}

@@ -307,7 +307,7 @@ func (f *feed) compile(w *worker, v *storage.View, i int) (*query.Scope, error) 
 	from := entities.SourceOf(id, q.typ)
 	if f.scopes == nil || len(f.scopes[i].Dependencies()) == 0 {
 		// Keep the CPU slot if possible, so that the view does not become outdated.
-		if s, err := query.NewScope(v, f.app.Number, from, q.query, f.viewer); f.internal || err == nil && len(s.Dependencies()) == 0 {
+		if s, err := query.NewScope(v, f.app.Number, from, q.query, f.viewer); f.internal || (err == nil && len(s.Dependencies()) == 0) {
 			return s, err
 		}
 	}
@@ -509,7 +509,7 @@ func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) 
 	at := &d.at
 	limit := f.messageLimit()
 	for at.queryIndex < len(f.queries) && p.count() < limit.changes && p.bytes < limit.bytes {
-		if f.results.queries.has(at.queryIndex) || f.resetsEach() && !at.pending.has(at.queryIndex) {
+		if f.results.queries.has(at.queryIndex) || (f.resetsEach() && !at.pending.has(at.queryIndex)) {
 			at.queryIndex++
 			continue
 		}

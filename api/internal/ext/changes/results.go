@@ -246,7 +246,7 @@ func (f *feed) canUse(u *update) bool {
 	for i := range f.results.queries.all {
 		unsent = unsent || f.results.sent[i] != u.results[i].summary
 	}
-	isNewer := u.at > f.at.Index || u.at == f.at.Index && unsent
+	isNewer := u.at > f.at.Index || (u.at == f.at.Index && unsent)
 	return isNewer && (f.plainQueries() == 0 || u.from <= f.at.lastCompleteIndex())
 }
 
@@ -259,7 +259,7 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 		r.resetDue = true
 	}
 	holdsSharedResults := r.locked && r.shared.key == f.sharingKey
-	isListing := d.more || len(d.resets) > 0 || reset && d.count() > 0
+	isListing := d.more || len(d.resets) > 0 || (reset && d.count() > 0)
 	if !holdsSharedResults || isListing {
 		return f.withoutResults(d), nil
 	}

@@ -256,7 +256,7 @@ func (s *stream) receive() (*message, error) {
 		// Keep waiting if neither a keep-alive event nor a recheck is due, or if the tailer is
 		// already delivering a message.
 		due, rechecks := time.Until(s.keepAliveAt) <= 0, s.tail.rechecks.Load()
-		if !due && rechecks == s.rechecked || !s.tail.leave(s.feed) {
+		if (!due && rechecks == s.rechecked) || !s.tail.leave(s.feed) {
 			break
 		}
 		s.waiting, s.rechecked = false, rechecks

@@ -141,7 +141,7 @@ func (t *tailer) rebuildIndex(v *storage.View, at uint64, principals bool) (stal
 		valid := !(a.usesAccount && principals)
 		for _, s := range a.feed.scopes {
 			queryIndex := t.collections[s.From.Name]
-			valid = valid && s.From.ID == queryIndex.id && (queryIndex.id == 0 || queryIndex.hasJournal && queryIndex.floor <= at && queryIndex.basis == s.Basis())
+			valid = valid && s.From.ID == queryIndex.id && (queryIndex.id == 0 || (queryIndex.hasJournal && queryIndex.floor <= at && queryIndex.basis == s.Basis()))
 		}
 		if !valid {
 			stale = append(stale, a)

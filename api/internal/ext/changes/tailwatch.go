@@ -163,7 +163,7 @@ func (t *tailer) fileWatchers(v *storage.View, applied uint64, added []*watcher)
 	for _, o := range added {
 		o.affected = o.group.watches.usesAccount && o.since < x.principalsAt
 		missedTick := o.clock < x.clock && o.group.watches.usesTime()
-		if o.affected || o.since == applied && !missedTick {
+		if o.affected || (o.since == applied && !missedTick) {
 			continue
 		}
 		oldest.index = min(oldest.index, o.since)

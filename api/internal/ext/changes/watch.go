@@ -181,7 +181,7 @@ func (f *feed) watchScopes(v *storage.View) error {
 	for i, s := range f.scopes {
 		q := &f.queries[i]
 		// A stream notices new permissions for its expansions when it rechecks its access.
-		f.watches.usesAccount = f.watches.usesAccount || s.UsesAccount() || q.teamList != nil || q.hasReadSet() && !f.streaming
+		f.watches.usesAccount = f.watches.usesAccount || s.UsesAccount() || q.teamList != nil || (q.hasReadSet() && !f.streaming)
 		cost := compileCost(s.Size())
 		add := func(dependency int, collection string, conditions ...ql.Node) *watch {
 			x := newWatch(i, collection, conditions...)

@@ -202,7 +202,7 @@ func (t watchTable) scan(w *worker, v *storage.View, app entity.AppID, since sca
 	for target, buckets := range t {
 		s.buckets = buckets
 		complete, err := s.scanTarget(target)
-		isOverBudget := errors.Is(err, errTooCostly) || w.shared && errors.Is(err, errNoMemory)
+		isOverBudget := errors.Is(err, errTooCostly) || (w.shared && errors.Is(err, errNoMemory))
 		if err != nil && !isOverBudget {
 			return nil, err
 		}

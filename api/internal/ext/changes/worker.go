@@ -188,7 +188,7 @@ func (w *worker) spend(bytes int) error {
 
 // exhausted reports whether the worker has reached the work limit for one message.
 func (w *worker) exhausted() bool {
-	return !w.shared && w.pauses > maxPauses || w.read > maxReadBytes
+	return (!w.shared && w.pauses > maxPauses) || w.read > maxReadBytes
 }
 
 // skipDeadline returns the deadline for skipping changes that the client may not read, for a scan

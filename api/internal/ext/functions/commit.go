@@ -184,7 +184,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 			if conflicts < maxConflicts && out.Conflict.Cause == command.ConflictPaused {
 				continue // Join no queue, because its head may be waiting for the end of the pause.
 			}
-			if conflicts == maxConflicts || conflicts >= backoffAfter && !waitToRetry(ctx, conflicts) {
+			if conflicts == maxConflicts || (conflicts >= backoffAfter && !waitToRetry(ctx, conflicts)) {
 				return nil, contended()
 			}
 		} else { // Do not overtake the calls that are waiting.

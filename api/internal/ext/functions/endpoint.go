@@ -185,7 +185,7 @@ func (c *endpointCall) parseResponse(payload string, stream func([]byte) wire.Li
 	}
 	header.Del("Content-Type")
 	// A shared cache must not pass a challenge on to a browser; see maySend.
-	if header.Get("Cache-Control") == "" || !c.onSite && header["Www-Authenticate"] != nil {
+	if header.Get("Cache-Control") == "" || (!c.onSite && header["Www-Authenticate"] != nil) {
 		header.Set("Cache-Control", "no-store")
 	}
 	resp := wire.Raw(in.Status, contentType, in.Body)

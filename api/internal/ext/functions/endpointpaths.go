@@ -69,7 +69,7 @@ func matchRank(patterns []string, path string) (rank int) {
 	for _, p := range patterns {
 		prefix, wildcard := strings.CutSuffix(strings.TrimPrefix(p, "!"), "/*")
 		switch rest, ok := strings.CutPrefix(path, prefix); {
-		case !ok || rest != "" && (!wildcard || rest[0] != '/'):
+		case !ok || (rest != "" && (!wildcard || rest[0] != '/')):
 		case !isInclusion(p):
 			return 0
 		case wildcard:

@@ -98,7 +98,7 @@ func (f *requestFilter) header(name, value string) (_ string, visible bool) {
 	switch {
 	case slices.Contains(hiddenHeaders, name), strings.HasPrefix(name, "x-trellis-"), !f.call.onSite && (name == "cookie" || name == "referer"):
 		return "", false
-	case f.call.mayBeForged && (name == "cookie" || name == "authorization" && basicCredentials.MatchString(value)):
+	case f.call.mayBeForged && (name == "cookie" || (name == "authorization" && basicCredentials.MatchString(value))):
 		f.call.warn("withheld the header %s, because a page of another origin sent the request", name)
 		return "", false
 	// A browser repeats any password that it has cached for the portal's origin, such as a proxy's.
@@ -143,7 +143,7 @@ func (f *requestFilter) hasCredential(text string) bool {
 			raw, _ := base64.RawStdEncoding.DecodeString(strings.Trim(pair, `="`)) // Check the valid prefix.
 			pair = string(raw)
 		}
-		if auth.HasForeignCredential(pair, app) || strings.Contains(pair, ":") && f.mayBeAdmin(pair) {
+		if auth.HasForeignCredential(pair, app) || (strings.Contains(pair, ":") && f.mayBeAdmin(pair)) {
 			return true
 		}
 	}

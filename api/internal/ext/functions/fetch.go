@@ -85,7 +85,7 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 	size := len(o.URL) + len(o.Method)
 	for _, h := range o.Headers {
 		name := strings.ToLower(h[0])
-		allowed := !o.App || slices.Contains(appHeaders, name) || asClient && (name == "authorization" || isNestedHeader(h))
+		allowed := !o.App || slices.Contains(appHeaders, name) || (asClient && (name == "authorization" || isNestedHeader(h)))
 		isValid := httpguts.ValidHeaderFieldName(name) && httpguts.ValidHeaderFieldValue(h[1])
 		if !isValid || slices.Contains(connectionHeaders, name) || !allowed {
 			return nil, invalid("request header %.64q is invalid or not allowed", h[0])
@@ -104,7 +104,7 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 	switch {
 	case err != nil || strings.EqualFold(o.Method, "CONNECT") || strings.EqualFold(o.Method, "TRACE"):
 		return nil, invalid("invalid URL or method")
-	case req.URL.Scheme != "http" && req.URL.Scheme != "https" || req.URL.Hostname() == "" || req.URL.User != nil:
+	case (req.URL.Scheme != "http" && req.URL.Scheme != "https") || req.URL.Hostname() == "" || req.URL.User != nil:
 		return nil, invalid("URL must start with http:// or https://, and have a host and no credentials")
 	}
 	req.Header = header

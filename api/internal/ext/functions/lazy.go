@@ -82,7 +82,7 @@ func isPlainName(name []byte, earlier [][]byte) bool {
 	case "then", "toJSON", "metadata":
 		return false
 	}
-	if len(name) > 0 && isDigit(name[0]) || len(earlier) == maxLazyNames {
+	if (len(name) > 0 && isDigit(name[0])) || len(earlier) == maxLazyNames {
 		return false
 	}
 	return !slices.ContainsFunc(earlier, func(other []byte) bool { return bytes.Equal(other, name) })

@@ -139,7 +139,7 @@ type logFilter struct {
 // apply filters, sorts and truncates entries in place.
 func (f *logFilter) apply(list []logEntry) []logEntry {
 	list = slices.DeleteFunc(list, func(e logEntry) bool {
-		return e.Time < f.Since || f.Function != "" && e.Function != f.Function || f.Outcome != "" && e.Outcome != f.Outcome
+		return e.Time < f.Since || (f.Function != "" && e.Function != f.Function) || (f.Outcome != "" && e.Outcome != f.Outcome)
 	})
 	slices.SortStableFunc(list, func(a, b logEntry) int { return cmp.Compare(a.Time, b.Time) })
 	n := min(len(list), max(f.Limit, 0))

@@ -195,7 +195,7 @@ func (m *Migrator) runHandler(ctx context.Context, f *entity.Function, step *mig
 
 // isMigrationFault reports whether the code or the data of a migration caused an error.
 func isMigrationFault(err error) bool {
-	return guestFailure(err) != nil || errors.Is(err, sandbox.ErrInternal) || fault.ClientError(err) != nil && !fault.Is(err, fault.TooManyRequests)
+	return guestFailure(err) != nil || errors.Is(err, sandbox.ErrInternal) || (fault.ClientError(err) != nil && !fault.Is(err, fault.TooManyRequests))
 }
 
 // opNextEntity returns the next argument of the handler, or null at the end of the run. It encodes
@@ -207,7 +207,7 @@ func opNextEntity(_ context.Context, r *run, _ string) (string, error) {
 	if s.offered != nil {
 		return "", sandbox.ErrMisuse
 	}
-	if s.isDone() || s.done%cpuCheckInterval == 1 && r.guest.CPU() >= stepCPU {
+	if s.isDone() || (s.done%cpuCheckInterval == 1 && r.guest.CPU() >= stepCPU) {
 		return "null", nil
 	}
 	s.offered = new(s.entities[s.done])

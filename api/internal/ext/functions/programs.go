@@ -103,7 +103,7 @@ func (p *programs) manifest(v *storage.View, app *wire.Application) (*entity.Man
 // add caches a deployment. If the cache is full, it drops deployments of the organization that
 // occupies the most. The caller must hold p.mu.
 func (p *programs) add(d *deployed) {
-	for len(p.byApp) >= maxPrograms || len(p.byApp) > 0 && p.size+d.size > p.limit {
+	for len(p.byApp) >= maxPrograms || (len(p.byApp) > 0 && p.size+d.size > p.limit) {
 		var largest *deployed
 		sizes := map[entity.ID]int64{d.org: d.size}
 		for _, other := range p.byApp {

@@ -51,7 +51,7 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 	}
 	hook := tx.hookOf(c)
 	writer.Host = mutationHost{func(w *revision.Writer, former, next *entity.Entity) (bool, error) {
-		if hook == nil || skipUnchanged && bytes.Equal(former.JSON, next.JSON) {
+		if hook == nil || (skipUnchanged && bytes.Equal(former.JSON, next.JSON)) {
 			return false, nil
 		}
 		patch, err := tx.runNumberedHook(ctx, c, hook, former, next)

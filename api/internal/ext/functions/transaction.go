@@ -321,7 +321,7 @@ func (tx *transaction) resolve(c *collection, name string) (found *version, read
 			return nil, nil, nil
 		}
 		named := func(a command.Alias) bool { return entities.HasAlias(c.settings, a, v.JSON) }
-		if v.ID == target.ID || !v.deleted && slices.ContainsFunc(target.Aliases, named) {
+		if v.ID == target.ID || (!v.deleted && slices.ContainsFunc(target.Aliases, named)) {
 			return v, v.unread, nil
 		}
 	}

@@ -103,7 +103,7 @@ func checkBody(c *collection, body []byte, isUpdate bool) error {
 	}
 	for m := range jsontext.Members(body) {
 		name := m.Folded()
-		isDropped := schema.Dropped(name) || isUpdate && schema.DroppedOnUpdate(name)
+		isDropped := schema.Dropped(name) || (isUpdate && schema.DroppedOnUpdate(name))
 		if isDropped || c.Secret(name) {
 			return invalid("a mutation cannot write property %.100q in collection %s", m.Name(), c.Collection)
 		}

@@ -189,7 +189,7 @@ func (p *packer) nextFile() error {
 		return archiveError(err)
 	}
 	p.entries++
-	if p.entries > maxEntries || h.Typeflag == tar.TypeReg && len(p.files) == maxFiles {
+	if p.entries > maxEntries || (h.Typeflag == tar.TypeReg && len(p.files) == maxFiles) {
 		return fault.New(fault.RequestTooLarge, "site must have at most %d files and as many directories", maxFiles)
 	}
 	switch h.Typeflag {

@@ -112,7 +112,7 @@ func (d *redirect) parseDestination(text string) error {
 	switch {
 	case d.origin == "" && !strings.HasPrefix(d.path, "/"):
 		return fmt.Errorf("destination %.80q must start with / or https://", text)
-	case err != nil || d.from.isUsedIn(d.origin) || d.origin != "" && u.Host == "" && d.from.isUsedIn(text):
+	case err != nil || d.from.isUsedIn(d.origin) || (d.origin != "" && u.Host == "" && d.from.isUsedIn(text)):
 		return fmt.Errorf("destination %.80q must have a valid host name without placeholders, as in https://example.org/:splat", text)
 	case hasDotSegment(d.path):
 		return fmt.Errorf(`destination %.80q must not have "." or ".." segments`, text)
@@ -129,14 +129,14 @@ func hasDotSegment(path string) bool {
 // match is like [pattern.match], but also checks the scheme and the query parameters.
 func (d *redirect) match(r *siteRequest) ([]string, bool) {
 	values, ok := d.from.match(r)
-	if !ok || d.from.isHTTP && r.isSecure {
+	if !ok || (d.from.isHTTP && r.isSecure) {
 		return nil, false
 	}
 	if d.parameters != nil && r.parameters == nil {
 		r.parameters, _ = url.ParseQuery(r.query) // A malformed parameter matches no rule.
 	}
 	for _, p := range d.parameters {
-		if !r.parameters.Has(p[0]) || !strings.HasPrefix(p[1], ":") && r.parameters.Get(p[0]) != p[1] {
+		if !r.parameters.Has(p[0]) || (!strings.HasPrefix(p[1], ":") && r.parameters.Get(p[0]) != p[1]) {
 			return nil, false
 		}
 	}

@@ -116,12 +116,12 @@ func (m *manifest) route(r *siteRequest, previous *manifest) (resolution, error)
 				res.status = rule.status
 			}
 		}
-		res.isSubstitute = res.status != http.StatusOK || rule.isCatchAll() && isPage(res.file.path)
+		res.isSubstitute = res.status != http.StatusOK || (rule.isCatchAll() && isPage(res.file.path))
 		if !res.isSubstitute {
 			return res, nil
 		}
 	}
-	if previous == nil || rule != nil && !rule.yieldsTo(previous, r, to) {
+	if previous == nil || (rule != nil && !rule.yieldsTo(previous, r, to)) {
 		return res, nil
 	}
 	if old, err := previous.resolve(r, nil); err == nil && old.isAsset() {

@@ -72,7 +72,7 @@ func (rs *rules) parse(b resourceBudget, name, text string) error {
 	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
 		number++
 		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' && !strings.Contains(line, "\r") {
+		if line == "" || (line[0] == '#' && !strings.Contains(line, "\r")) {
 			continue
 		}
 		report := func(problem string) { problems = append(problems, fmt.Sprintf("%s:%d: %s", name[1:], number, problem)) }

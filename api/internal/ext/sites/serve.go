@@ -60,7 +60,7 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 		return nil, fault.New(fault.Conflict, "this host name is configured for the API, but has been approved for a site; the superuser must revoke and forget it through another name")
 	}
 	app, err := s.applicationOf(req, host)
-	if fault.Is(err, fault.OrganizationApplicationNotFound) || err == nil && app == nil {
+	if fault.Is(err, fault.OrganizationApplicationNotFound) || (err == nil && app == nil) {
 		return s.noSite(req, host), nil
 	}
 	if err != nil {
@@ -291,7 +291,7 @@ func acceptsGzip(header string) bool {
 	for item := range strings.SplitSeq(strings.ToLower(header), ",") {
 		if coding, weight, weighted := strings.Cut(item, ";"); strings.TrimSpace(coding) == "gzip" {
 			q, err := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64)
-			return !weighted || err == nil && q > 0
+			return !weighted || (err == nil && q > 0)
 		}
 	}
 	return false

@@ -214,7 +214,7 @@ func (c *call) withTeam(needAdmin bool, read func(v *storage.View, t *team, sett
 		switch {
 		case err != nil:
 			return err
-		case !ok || !c.user.IsZero() && t.role == "":
+		case !ok || (!c.user.IsZero() && t.role == ""):
 			return errNotFound("team")
 		case needAdmin && !c.user.IsZero() && t.role != entity.TeamAdmin:
 			return fault.New(fault.Unauthorized, "operation requires the team role admin")

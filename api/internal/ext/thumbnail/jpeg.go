@@ -71,7 +71,7 @@ func (s *Source) inspectJPEG(data []byte) error {
 			kept = at
 			hasScan = true
 		case marker == markerAdobe: // The decoder needs this segment and the JFIF segment for the color space.
-			isRGB = isRGB || len(body) >= 12 && body[11] == 0
+			isRGB = isRGB || (len(body) >= 12 && body[11] == 0)
 		case marker > markerJFIF && marker <= markerComment:
 			isEXIF := marker == markerEXIF && hasPrefix(body, exifPrefix)
 			if isEXIF && !hasEXIF && !hasScan {

@@ -60,7 +60,7 @@ func (s *Source) inspectPNG(data []byte) error {
 		s.space = spaceGray
 	}
 	s.decoderBytes = 4 * s.pixels()
-	if colorType == pngPaletted || colorType == pngGray && !hasTransparentColor {
+	if colorType == pngPaletted || (colorType == pngGray && !hasTransparentColor) {
 		s.decoderBytes = s.pixels()
 	}
 	if depth == 16 {

@@ -68,7 +68,7 @@ func (e embeddedProfile) load(p *pacer) (profile, error) {
 	}
 	size := uint32At(header, 0)
 	tags := uint32At(header, 128)
-	if e.compressed && size > maxInflatedProfile || tags > maxProfileTags {
+	if (e.compressed && size > maxInflatedProfile) || tags > maxProfileTags {
 		return nil, unsupportedProfile("is too large")
 	}
 	if size > e.maxBytes() || size < profileHeaderBytes+tags*profileEntryBytes {

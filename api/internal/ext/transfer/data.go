@@ -90,7 +90,7 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	o.keepsSettings = func() (keeps, owned bool, err error) {
 		keeps, owned, err = h.keepsSettings(ctx, app.Number, o.replace)()
 		// An application that imports its own export is not a new copy, even if it has been emptied.
-		return keeps || o.isOwnExport() && !o.replace, owned, err
+		return keeps || (o.isOwnExport() && !o.replace), owned, err
 	}
 	o.applySettings = func(a *transfer.Application, warn func(string)) error {
 		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)

@@ -16,7 +16,7 @@ func asLineError(err error) (*fault.Error, bool) {
 	if !errors.As(err, &f) || f.Code == fault.QuotaExceeded {
 		return nil, false
 	}
-	return f, f.Code == fault.NotImplemented || f.Code != fault.TooManyRequests && fault.ClientError(err) != nil
+	return f, f.Code == fault.NotImplemented || (f.Code != fault.TooManyRequests && fault.ClientError(err) != nil)
 }
 
 // maxStepAttempts is the number of failed attempts of a task step after which its job fails.
@@ -26,7 +26,7 @@ const maxStepAttempts = 8
 // invalid or because no attempts remain.
 func isPermanent(task *entity.Task, err error) bool {
 	code := fault.CodeOf(err)
-	return task.Attempts+1 >= maxStepAttempts || fault.ClientError(err) != nil && code != fault.TooManyRequests && code != fault.Conflict
+	return task.Attempts+1 >= maxStepAttempts || (fault.ClientError(err) != nil && code != fault.TooManyRequests && code != fault.Conflict)
 }
 
 // effectError returns an error if a quota or a failing hook rejected the effect of the task's last

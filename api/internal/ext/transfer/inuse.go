@@ -121,7 +121,7 @@ func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
 	}
 	// A restore stores exactly the exported rules, whereas [planner.prepareCollection] completes
 	// others.
-	return declared == 0 || p.options.export != nil && declared < len(entity.RuleNames)
+	return declared == 0 || (p.options.export != nil && declared < len(entity.RuleNames))
 }
 
 // continuesRestore reports whether a collection is locked by an unfinished restore that this import

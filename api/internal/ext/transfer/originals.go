@@ -32,7 +32,7 @@ func keepOriginals(object []byte, declared *model.Paths) (row []byte, renamed bo
 		if parent, _, dotted := strings.Cut(m.Name(), "."); dotted && casefold.Equal(parent, command.FileMetadata) {
 			return true
 		}
-		return !isExported && schema.Dropped(m.Name()) || hasMisspelled && isMisspelled(model.With([]byte("{}"), m.Name(), m.Value))
+		return (!isExported && schema.Dropped(m.Name())) || (hasMisspelled && isMisspelled(model.With([]byte("{}"), m.Name(), m.Value)))
 	}
 	taken := map[string]bool{}
 	for m := range jsontext.Members(object) {

@@ -141,7 +141,7 @@ func (p *planner) prepareCollection(b *batch, typ *schema.Type, put *command.Put
 		return p.protectGroups(put.Rules, keeps)
 	case typ.Grantee == schema.Role && !keeps:
 		err = p.options.target.resetRoles()
-	case p.options.export.Only != "" || keeps && !locked:
+	case p.options.export.Only != "" || (keeps && !locked):
 		err = p.protectGroups(put.Rules, keeps)
 	}
 	if err != nil {
@@ -222,7 +222,7 @@ func (p *planner) restoredEntity(typ *schema.Type, e *transfer.Entity) (item com
 	return item, nil
 }
 
-func isNumber(value []byte) bool { return value[0] == '-' || value[0] >= '0' && value[0] <= '9' }
+func isNumber(value []byte) bool { return value[0] == '-' || (value[0] >= '0' && value[0] <= '9') }
 
 // restoredMetadata returns the value of an exported entity's file metadata. The description of a
 // file is checked like that in a chunk, because it may be used for a file that the entity has kept.
@@ -304,7 +304,7 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 		err = p.lockUnprotected(b)
 	}
 	hasMembers := slices.Contains([]string{"users", "groups", "roles", "devices"}, op.Rules.Collection)
-	if !hasMembers || p.options.export.Only != "" && !p.options.export.Connections {
+	if !hasMembers || (p.options.export.Only != "" && !p.options.export.Connections) {
 		return err
 	}
 	if err == nil && op.Rules.Collection == schema.User.Type().Collection {

@@ -158,7 +158,7 @@ func (e *evaluator) matches(s *jsonschema.Schema, v value, seen marks) bool {
 	e.quiet--
 	e.scratch += len(own)
 	for i := range own {
-		seen[i] = seen[i] || ok && own[i]
+		seen[i] = seen[i] || (ok && own[i])
 	}
 	return ok
 }
@@ -472,7 +472,7 @@ func (e *evaluator) checkElements(s *jsonschema.Schema, v value, seen marks) boo
 			break
 		}
 		element, rest = split(rest)
-		if !e.charge(1) || sub != nil && !e.checkElement(sub, i, element) {
+		if !e.charge(1) || (sub != nil && !e.checkElement(sub, i, element)) {
 			return false
 		}
 		seen.set(i)

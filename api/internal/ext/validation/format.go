@@ -207,7 +207,7 @@ func (u uriSyntax) checkPart(s, delimiters string) error {
 
 // allows reports whether a character outside ASCII may appear without being encoded.
 func (u uriSyntax) allows(r rune) bool {
-	isSpecial := r >= 0xfff0 && r <= 0xffff || r >= 0xe0000 && r < 0xe1000
+	isSpecial := (r >= 0xfff0 && r <= 0xffff) || (r >= 0xe0000 && r < 0xe1000)
 	if !u.international || isSpecial || unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Noncharacter_Code_Point) {
 		return false
 	}

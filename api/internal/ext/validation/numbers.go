@@ -128,7 +128,7 @@ func NewNumberMap(documents ...[]byte) *NumberMap {
 // not turn into a client's 1.00000000000000000001.
 func parseLong(text []byte) (float64, bool) {
 	const minDigits = 15
-	if len(text) > maxNumberBytes || len(text) < minDigits && !bytes.ContainsAny(text, "eE") {
+	if len(text) > maxNumberBytes || (len(text) < minDigits && !bytes.ContainsAny(text, "eE")) {
 		return 0, false
 	}
 	f, err := strconv.ParseFloat(string(text), 64)

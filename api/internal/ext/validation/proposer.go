@@ -85,7 +85,7 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 			continue
 		}
 		p.locks.observe(time.Since(start))
-		conflict := attempt > 0 && len(out.Unvalidated) > 0 || hooks.conflicts(out.Unhooked)
+		conflict := (attempt > 0 && len(out.Unvalidated) > 0) || hooks.conflicts(out.Unhooked)
 		if conflict {
 			p.validator.conflicts.Inc()
 		}
@@ -99,7 +99,7 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 		}
 		// A hook sees the stored version, so it conflicts with every other write to the entity.
 		// A command whose lease has expired queues again, so that competing commands do not pile up.
-		if !held.isActive() && (conflict || len(out.Unhooked) > 0 && p.locks.isContended(app, op, out.Unhooked...)) {
+		if !held.isActive() && (conflict || (len(out.Unhooked) > 0 && p.locks.isContended(app, op, out.Unhooked...))) {
 			held.release()
 			lockedFrom = attempt + 1
 			if held, err = p.locks.acquire(ctx, app, op, out.Unhooked...); err != nil {

@@ -117,7 +117,7 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 		}
 	}
 	isFixed := func(name string) bool {
-		return schema.Dropped(name) || len(v.Former) > 0 && schema.DroppedOnUpdate(name) || t.Secret(name)
+		return schema.Dropped(name) || (len(v.Former) > 0 && schema.DroppedOnUpdate(name)) || t.Secret(name)
 	}
 	var changes jsontext.Builder
 	for member := range jsontext.Members(v.Entity) {

@@ -80,7 +80,7 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 	session := v.Start(ctx)
 	defer session.Close()
 	for more := it.First(); more; more = it.Next() {
-		if found.Compared >= maxValidated || found.Compared > 0 && time.Now().After(deadline) {
+		if found.Compared >= maxValidated || (found.Compared > 0 && time.Now().After(deadline)) {
 			return found, last, nil
 		}
 		if ctx.Err() != nil {

@@ -171,7 +171,7 @@ func (d *document) measure(v any, parent, name string, depth, pointer, base int)
 	d.pointerBytes += pointer
 	_, isObject := v.(map[string]any)
 	_, isBool := v.(bool)
-	inSchemaPosition := slices.Contains(schemaContainers, parent) || parent == "items" && name == ""
+	inSchemaPosition := slices.Contains(schemaContainers, parent) || (parent == "items" && name == "")
 	if isBool || isObject || inSchemaPosition {
 		d.subschemas++
 	}
@@ -372,7 +372,7 @@ func (c *compiled) prepare(session *Session, s *jsonschema.Schema) (err error) {
 	}
 	c.usesScratch = c.usesScratch || s.UniqueItems || s.UnevaluatedItems != nil || s.UnevaluatedProperties != nil
 	c.usesFormat = c.usesFormat || s.Format != nil
-	c.usesRegexFormat = c.usesRegexFormat || s.Format != nil && s.Format.Name == "regex"
+	c.usesRegexFormat = c.usesRegexFormat || (s.Format != nil && s.Format.Name == "regex")
 	if s.Const == nil && s.Enum == nil && !hasNumericKeyword(s) {
 		return nil
 	}

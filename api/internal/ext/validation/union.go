@@ -42,7 +42,7 @@ func (e *evaluator) selects(branch *jsonschema.Schema, v value) bool {
 			if sub == nil {
 				continue
 			}
-			isConstant := sub.Const != nil || sub.Enum != nil && len(sub.Enum.Values) == 1
+			isConstant := sub.Const != nil || (sub.Enum != nil && len(sub.Enum.Values) == 1)
 			if isConstant && !e.checkAnyType(sub, child) {
 				return false
 			}

@@ -151,7 +151,7 @@ func (e *encoder) encode(text []byte, depth int) bool {
 func (e *encoder) encodeNumber(text []byte) bool {
 	// ParseFloat falls back to slow decimal arithmetic for some long or extreme numbers.
 	exponent := bytes.IndexAny(text, "eE")
-	isSlow := len(text) > 30 || exponent >= 0 && len(text)-exponent > 4
+	isSlow := len(text) > 30 || (exponent >= 0 && len(text)-exponent > 4)
 	if isSlow && !e.session.charge(stepsPerBigNumber) {
 		return false
 	}

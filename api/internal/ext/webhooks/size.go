@@ -36,8 +36,8 @@ func (h *hook) shrink(m *changes.Update, err error) (resend bool) {
 	status := statusOf(err)
 	tooLarge := status == http.StatusRequestEntityTooLarge
 	suspect := errors.As(err, new(noResponseError)) ||
-		h.Failures+1 >= suspectAfterFailures && (status == http.StatusBadRequest || status == http.StatusForbidden || status >= 500 && status != http.StatusServiceUnavailable)
-	shouldShrink := tooLarge || suspect && len(m.Body) > minSuspectBytes
+		(h.Failures+1 >= suspectAfterFailures && (status == http.StatusBadRequest || status == http.StatusForbidden || (status >= 500 && status != http.StatusServiceUnavailable)))
+	shouldShrink := tooLarge || (suspect && len(m.Body) > minSuspectBytes)
 	if m.Changes <= 1 || !shouldShrink {
 		return false
 	}

@@ -80,7 +80,7 @@ func (v *Views) ParseList(entries []string) error {
 	for _, entry := range entries {
 		name, address, _ := strings.Cut(entry, "=")
 		name = strings.TrimPrefix(strings.TrimSpace(name), "usergrid.view.")
-		if name == "" || !strings.HasPrefix(address, "https://") && !strings.HasPrefix(address, "http://") {
+		if name == "" || (!strings.HasPrefix(address, "https://") && !strings.HasPrefix(address, "http://")) {
 			return fmt.Errorf("entries must have the form PAGE=URL (got %q)", entry)
 		}
 		(*v)[name] = address

@@ -116,7 +116,7 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string, r
 		return
 	}
 	if exceeded, wait := o.charge(&Mail{Key: key, To: to}); exceeded != nil {
-		if required || !exceeded.isShared() && exceeded.scope == scopeClient {
+		if required || (!exceeded.isShared() && exceeded.scope == scopeClient) {
 			o.Err = o.Call.limitError(exceeded, wait)
 		} else {
 			o.Call.Accounts.Log.Warn("email limit exceeded; skipping notification", "mail", key, "request", o.Call.Req.ID(), "limit", exceeded.scope)

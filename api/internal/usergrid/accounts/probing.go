@@ -17,7 +17,7 @@ import (
 // exempt. The account being renamed may be nil if it is unknown.
 func (s *Accounts) MayRename(req *wire.Request, app entity.AppID, a *directory.Account, names ...string) error {
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return name == "" || a != nil && (casefold.Equal(name, a.Username) || casefold.Equal(name, a.Email))
+		return name == "" || (a != nil && (casefold.Equal(name, a.Username) || casefold.Equal(name, a.Email)))
 	})
 	if len(names) == 0 {
 		return nil

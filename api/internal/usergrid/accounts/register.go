@@ -203,7 +203,7 @@ func (c *Call) MayRegister() error {
 // the unproven address at which the account receives its emails.
 func (s *Accounts) IsOwnerOf(a *directory.Account, name string) bool {
 	name = strings.TrimSpace(name)
-	return !auth.IsPlausibleEmail(name) || a.Proves(name) || !s.Config.Exposed && account.Same(a.DeliveryEmail, name)
+	return !auth.IsPlausibleEmail(name) || a.Proves(name) || (!s.Config.Exposed && account.Same(a.DeliveryEmail, name))
 }
 
 // RequireOwnerOf returns an IllegalArgument error unless [Accounts.IsOwnerOf] is true.

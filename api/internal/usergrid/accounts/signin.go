@@ -54,7 +54,7 @@ func (s *Accounts) SignIn(ctx context.Context, app entity.AppID, who string, kin
 // typo or may have been set by an attacker, and the user would otherwise be locked out.
 func (s *Accounts) CheckCanSignIn(a *directory.Account) error {
 	// A session clears Confirmed by requesting another address, even if it then cancels the request.
-	confirmed := a.Confirmed || a.Activated && a.Proven
+	confirmed := a.Confirmed || (a.Activated && a.Proven)
 	switch {
 	case s.Directory.CanAlwaysSignIn(a):
 	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !confirmed && (a.DeliveryEmail == "" || casefold.Equal(a.Email, a.DeliveryEmail)):

@@ -164,7 +164,7 @@ func (c *Call) ParseProfile(text []byte) (fields directory.Fields, username stri
 	}
 	for m := range jsontext.Members(text) {
 		name := m.Folded()
-		reserved := schema.Dropped(name) || schema.User.Type().Secret(name) || model.IsAccountState(name) && name != "username"
+		reserved := schema.Dropped(name) || schema.User.Type().Secret(name) || (model.IsAccountState(name) && name != "username")
 		if reserved && !jsontext.IsEmpty(m.Value) {
 			return nil, "", BadRequest("profile must not contain %q, because it is a system property, a credential or account state", name)
 		}

@@ -85,7 +85,7 @@ func (f *Form) read(part *multipart.Part, remaining *int, consume func(io.Reader
 	}
 	name := part.FormName()
 	declared := bareType(part.Header.Get("Content-Type"))
-	text := declared == "text/plain" || part.Header.Get("Content-Type") == "" && part.FileName() == ""
+	text := declared == "text/plain" || (part.Header.Get("Content-Type") == "" && part.FileName() == "")
 	switch {
 	case name == filePart && !f.HasFile:
 		f.HasFile = true

@@ -83,7 +83,7 @@ func ParseRange(header string, size int64) (r Range, whole, ok bool) {
 	}
 	first, last, found := strings.Cut(strings.TrimSpace(spec), "-")
 	first, last = strings.TrimSpace(first), strings.TrimSpace(last)
-	if !found || first == "" && last == "" {
+	if !found || (first == "" && last == "") {
 		return all, true, true
 	}
 	from, valid := parseBytePosition(first, 0)

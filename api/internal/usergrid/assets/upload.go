@@ -339,7 +339,7 @@ func (c *call) authorizePost(t command.Target, in *receivedUpload) error {
 	if err != nil || !found {
 		return errors.Join(err, c.missingUnless(found))
 	}
-	updates := !e.Blob.IsZero() || in.form != nil && len(in.form.Properties) > 0
+	updates := !e.Blob.IsZero() || (in.form != nil && len(in.form.Properties) > 0)
 	if updates && !c.Reader().May(auth.Put, c.Type, &e) {
 		return c.Req.Access.DenialError()
 	}

@@ -419,7 +419,7 @@ func (h *Handlers) deploySettings(c *entities.Call, change *command.CollectionCh
 		return err
 	}
 	if h.deployer != nil {
-		return h.deployer.DeploySettings(c, change, allowed || !strict && !c.Req.HasQuery("allowDestructive"))
+		return h.deployer.DeploySettings(c, change, allowed || (!strict && !c.Req.HasQuery("allowDestructive")))
 	}
 	_, err = c.Propose(command.Configure{Collections: []command.CollectionChange{*change}})
 	return err

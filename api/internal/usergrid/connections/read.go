@@ -283,7 +283,7 @@ func writeMerged(c *entities.Call, v *storage.View, owners []Owner, r *relation,
 		at = owners[i].path + "/" + r.itemPath
 		s.ResetPaths()
 		queryReq.Cursor = ""
-		for first := true; first || queryReq.Cursor != "" && len(seen) < end; first = false {
+		for first := true; first || (queryReq.Cursor != "" && len(seen) < end); first = false {
 			if resp.Len() > 0 && !resp.HasCapacity(1, 0) {
 				end = len(seen)
 				break

@@ -118,7 +118,7 @@ func hideUnreachable(c *entities.Call, v *storage.View, owners []Owner, r *relat
 // list. The result must not depend on whether the segment after the type is an existing name.
 func explainNotFound(c *entities.Call, r *relation, err error) error {
 	// The final segment of a path is never taken for a verb.
-	ambiguous := r != nil && (r.unmatched || r.target != nil && r.target.ID.IsZero() && (!r.last() || r.width > 1))
+	ambiguous := r != nil && (r.unmatched || (r.target != nil && r.target.ID.IsZero() && (!r.last() || r.width > 1)))
 	if !ambiguous || !fault.Is(err, fault.ServiceResourceNotFound) || c.Reader().MayList(r.typ) {
 		return err
 	}

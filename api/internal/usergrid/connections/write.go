@@ -34,7 +34,7 @@ func changeConnections(c *entities.Call, v *storage.View, owners []Owner, r *rel
 			return nil, err
 		}
 	}
-	if c.Req.Method() == "DELETE" || c.Req.Method() == "POST" && r.target != nil {
+	if c.Req.Method() == "DELETE" || (c.Req.Method() == "POST" && r.target != nil) {
 		if err := c.RejectStrictBody(); err != nil {
 			return nil, err
 		}

@@ -39,7 +39,7 @@ func (c *Call) Permitted(op auth.Op) (granted bool, err error) {
 	if whole == 0 || path[whole] != auth.Selected || op&(auth.Put|auth.Delete) == 0 {
 		whole = len(path)
 	}
-	if c.Req.Access.May(op, path) && c.Req.Access.May(op, path[:whole]) || c.Req.Access.Everything() {
+	if (c.Req.Access.May(op, path) && c.Req.Access.May(op, path[:whole])) || c.Req.Access.Everything() {
 		return true, nil
 	}
 	if len(path) == 1 {

@@ -146,7 +146,7 @@ func (b *bulkResult) attachTo(failure error, mayBeRetry bool) error {
 		return failure
 	}
 	undecided := errAborted
-	wasRejected := fault.Is(failure, fault.FunctionFailed) || fault.Is(failure, fault.DiskFull) && !mayBeRetry
+	wasRejected := fault.Is(failure, fault.FunctionFailed) || (fault.Is(failure, fault.DiskFull) && !mayBeRetry)
 	if fault.ClientError(failure) == nil && !wasRejected {
 		undecided = errUnknownResult
 	}

@@ -90,7 +90,7 @@ func (c *Call) WriteIndexNames(resp *wire.Response, v *storage.View, collections
 // pageOfNames returns the first page of the distinct names in the range (after, last], and the end
 // of the range that the page covers. An empty end means that the range is unbounded.
 func pageOfNames(names []string, after, last string) (page []string, end string) {
-	names = slices.DeleteFunc(names, func(name string) bool { return name <= after || last != "" && name > last })
+	names = slices.DeleteFunc(names, func(name string) bool { return name <= after || (last != "" && name > last) })
 	slices.Sort(names)
 	names = slices.Compact(names)
 	size := 0

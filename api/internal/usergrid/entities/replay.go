@@ -25,7 +25,7 @@ func (h *Handlers) Replay(req *wire.Request, rec *command.Record) (*wire.Respons
 				return err
 			}
 			// The response to a change of membership can contain the other end of the connection.
-			if typ == nil || !out.Source.IsZero() && len(h.kindOf(typ).Members) > 0 {
+			if typ == nil || (!out.Source.IsZero() && len(h.kindOf(typ).Members) > 0) {
 				continue
 			}
 			if err := page.Row(&query.Row{Collection: collection, Entity: out.Entities[i], Distance: query.NoDistance}); err != nil {

@@ -89,7 +89,7 @@ func isCopy(doc *document.Document) bool {
 	_, hasID := doc.UUID()
 	_, hasCreated := doc.Time("created")
 	_, hasModified := doc.Time("modified")
-	return hasID && hasCreated && hasModified ||
+	return (hasID && hasCreated && hasModified) ||
 		slices.ContainsFunc(doc.Ignored, func(p document.Property) bool { return p.Key == "metadata" && hasAnyMember(p.Value, "etag") })
 }
 
@@ -141,7 +141,7 @@ func (c *Call) requireUnchanged(doc *document.Document, ignored []document.Prope
 				stored, found := jsontext.Find(e.JSON, p.Key)
 				equal, tooLarge := model.Equal(meter, stored.Value, p.Value)
 				isUnsetFlag := !found && string(p.Value) == "false" && !schema.DroppedOnUpdate(p.Key)
-				same = e.JSON != nil && (equal && tooLarge == nil || isUnsetFlag)
+				same = e.JSON != nil && ((equal && tooLarge == nil) || isUnsetFlag)
 				return nil
 			})
 			if err != nil {

@@ -69,7 +69,7 @@ func (a *notificationInput) changesContent() bool {
 // only be canceled or given an earlier expiration time.
 func (c *call) reviseStarted(v *storage.View, e *entity.Entity, f entity.NotificationProperties, a *notificationInput, cancels bool) (revision, error) {
 	earlier := a.expire != nil && *a.expire != 0 && (f.Expire == 0 || *a.expire <= f.Expire)
-	stopsSooner := earlier || cancels && a.expire == nil
+	stopsSooner := earlier || (cancels && a.expire == nil)
 	if a.changesContent() || !stopsSooner {
 		return revision{}, stateError(entity.NotificationStarted, "can only be canceled or given an earlier expiration time")
 	}

@@ -350,7 +350,7 @@ func (notificationHooks) Render(c *entities.Call, e *entity.Entity) error {
 		return err
 	}
 	state := entity.NotificationState(f, c.Now())
-	if stored, ok := jsontext.FindText(e.JSON, "state"); state != entity.NotificationExpired || ok && stored == state {
+	if stored, ok := jsontext.FindText(e.JSON, "state"); state != entity.NotificationExpired || (ok && stored == state) {
 		return nil
 	}
 	rendered := jsontext.BuildObject(make([]byte, 0, len(e.JSON)+len(state)))

@@ -69,7 +69,7 @@ func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, 
 		case name == "canceled" || name == "cancelled":
 			a.canceled = m.Value
 		case name == "restart":
-			a.restart = m.Value[0] == 't' || m.Value[0] == '"' && strings.EqualFold(jsontext.Unquote(m.Value), "restart")
+			a.restart = m.Value[0] == 't' || (m.Value[0] == '"' && strings.EqualFold(jsontext.Unquote(m.Value), "restart"))
 			if !a.restart || p == document.ForCreate {
 				managed.Key(m.Key).Raw(m.Value)
 			}

@@ -162,7 +162,7 @@ func (c *call) filterDevices(v *storage.View, queryReq *query.Request, devices [
 		}
 	}
 	all := queryReq.Query.Where == nil && queryReq.Query.Direct == nil
-	if len(rows) == 0 || all && c.Viewer() == query.Unrestricted {
+	if len(rows) == 0 || (all && c.Viewer() == query.Unrestricted) {
 		return rows, nil
 	}
 	restricted := *queryReq.Query

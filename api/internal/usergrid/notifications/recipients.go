@@ -106,7 +106,7 @@ func parseTarget(pathQuery []byte) (steps []step, by query.Viewer, err error) {
 			return nil, by, fault.Wrap(err, fault.IllegalArgument, "notification target is malformed")
 		}
 		_, known := hops[t.Collection]
-		if n := len(steps); !known || n > 0 && hops[steps[n-1].collection].to != t.Collection {
+		if n := len(steps); !known || (n > 0 && hops[steps[n-1].collection].to != t.Collection) {
 			return nil, by, fault.New(fault.IllegalArgument, "unexpected collection %q in notification target path", fault.Ellipsize(t.Collection, 128))
 		}
 		s := step{collection: t.Collection}
@@ -258,7 +258,7 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 		for j := range rows {
 			at := w.rankOf(i, &rows[j])
 			if p.at != (rank{}) {
-				if c := at.compare(p.at); c > 0 || c == 0 && p.past {
+				if c := at.compare(p.at); c > 0 || (c == 0 && p.past) {
 					continue
 				} else if c < 0 {
 					// The group or user at the saved position has been deleted. The positions saved

@@ -225,7 +225,7 @@ func (c *banCheck) checkDeletion(collection string, targets []command.Target) er
 			return err
 		}
 		// Every member of a group that is not a team has the same role.
-		if negated.HasGroup(group) || !isTeam && negated.LosesRole(entity.TeamMember, "") {
+		if negated.HasGroup(group) || (!isTeam && negated.LosesRole(entity.TeamMember, "")) {
 			return errBan("delete this group")
 		}
 		if err := c.checkMember(c.caller, group, "", false); err != nil {
@@ -344,7 +344,7 @@ func (c *banCheck) checkUpdate(target command.Target, patch []byte) error {
 	if err != nil {
 		return err
 	}
-	if slices.Contains(negated.Groups, group.ID) || changesReference && negated.AnyGroup {
+	if slices.Contains(negated.Groups, group.ID) || (changesReference && negated.AnyGroup) {
 		return errBan("change the path or a cascading reference of this group")
 	}
 	return nil

@@ -105,7 +105,7 @@ func (r *reader) classify(files []importer.File) error {
 	for i, f := range files {
 		table, isBSON := tableOf(f)
 		dumps[table] = dumps[table] || isBSON
-		r.isDump = r.isDump || isBSON && strings.HasSuffix(table, schemaTable)
+		r.isDump = r.isDump || (isBSON && strings.HasSuffix(table, schemaTable))
 		if strings.HasPrefix(table, "_") {
 			classDirs[dirOf(f)] = true
 		}

@@ -110,7 +110,7 @@ func (c *collection) restrictUsers(a *importer.Access) {
 		a.Create, a.Reasons = nil, append(a.Reasons, "sign-up is disabled, because a password was not sufficient for a new user to sign in")
 	}
 	visible := slices.DeleteFunc(c.properties.Fields(), func(column string) bool {
-		return c.hides(column) || column == "email" || column == "username" && (c.usernameIsEmail || c.fields[column].Hidden)
+		return c.hides(column) || column == "email" || (column == "username" && (c.usernameIsEmail || c.fields[column].Hidden))
 	})
 	public := append([]string{}, c.properties.Names(visible...)...)
 	public = public[:min(len(public), entity.MaxProtected)]
@@ -213,9 +213,9 @@ func (t *translator) compare(e fexpr.Expr) importer.Condition {
 		case operator != "=":
 		case t.collection.isUsers && path == "id":
 			return importer.Self()
-		case f.Type == "relation" && to != nil && to.isUsers && (f.isSingle() || joined && matchesAny):
+		case f.Type == "relation" && to != nil && to.isUsers && (f.isSingle() || (joined && matchesAny)):
 			// Before PocketBase 0.23, a list without a limit had no maxSelect.
-			if !f.isSingle() || f.MaxSelect == nil && matchesAny {
+			if !f.isSingle() || (f.MaxSelect == nil && matchesAny) {
 				t.lists = append(t.lists, property)
 			}
 			return importer.Compare(property, "=", "${user}")
@@ -242,7 +242,7 @@ func (t *translator) compare(e fexpr.Expr) importer.Condition {
 func (t *translator) hasOtherSpelling(column, word string) (found bool) {
 	err := t.forEachRow("SELECT DISTINCT "+quoteIdentifier(column)+" AS value FROM "+quoteIdentifier(t.collection.name), func(row map[string]any) error {
 		value, _ := row["value"].(string)
-		found = found || value != word && importer.Fold(value) == importer.Fold(word)
+		found = found || (value != word && importer.Fold(value) == importer.Fold(word))
 		return nil
 	})
 	if t.err == nil {

@@ -135,5 +135,5 @@ func (c *collection) hides(column string) bool {
 		return false // These are needed to sign in. Profiles hide them from other users.
 	}
 	f, isField := c.fields[column]
-	return !isField || f.Hidden || f.Type == "password" || c.isAuth() && column == "email"
+	return !isField || f.Hidden || f.Type == "password" || (c.isAuth() && column == "email")
 }

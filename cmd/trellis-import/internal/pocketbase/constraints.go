@@ -74,7 +74,7 @@ func (r *reader) uniqueIndexes(c *collection) (keys [][]string, err error) {
 		}
 		switch m := omitsEmpty.FindStringSubmatch(fmt.Sprint(row["sql"])); {
 		case slices.ContainsFunc(columns, c.isSecret):
-		case row["partial"] == int64(0) || m != nil && slices.Contains(columns, m[1]):
+		case row["partial"] == int64(0) || (m != nil && slices.Contains(columns, m[1])):
 			keys = append(keys, columns)
 		default:
 			r.spool.Note("%s: the partial unique index %s is not enforced", c.target, row["name"])

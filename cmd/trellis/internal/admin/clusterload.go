@@ -77,7 +77,7 @@ func (o *clusterCommand) fetchApplications(ctx context.Context, query url.Values
 		if len(page.Missing) > 0 {
 			all.Missing = page.Missing
 		}
-		if page.Cursor == "" || limit > 0 && len(all.Applications) >= limit {
+		if page.Cursor == "" || (limit > 0 && len(all.Applications) >= limit) {
 			return all, nil
 		}
 		query.Set("cursor", page.Cursor)

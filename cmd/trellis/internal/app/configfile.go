@@ -44,7 +44,7 @@ func isCredentialVariable(name string) bool {
 	name = strings.ToUpper(name)
 	key := serve.KeyOf(name)
 	s := serve.Settings.Lookup(key)
-	return strings.HasPrefix(name, serve.EnvPrefix) && (key == "token" || key == "client-secret" || key == "mfa-code" || s != nil && !s.HasFlag)
+	return strings.HasPrefix(name, serve.EnvPrefix) && (key == "token" || key == "client-secret" || key == "mfa-code" || (s != nil && !s.HasFlag))
 }
 
 // parseConfigFile converts a configuration to JSON and expands ${env:NAME} in its string values,

@@ -40,7 +40,7 @@ func (d *devCluster) runProject(cmd *cobra.Command, p *client.Project) error {
 	if err != nil {
 		return err
 	}
-	if metrics := settings["metrics-addr"]; settings["base-url"]+settings["domain"]+settings["trusted-proxies"] != "" || metrics != "" && !server.IsLoopback(metrics) {
+	if metrics := settings["metrics-addr"]; settings["base-url"]+settings["domain"]+settings["trusted-proxies"] != "" || (metrics != "" && !server.IsLoopback(metrics)) {
 		return errors.New(`base-url, domain, trusted-proxies and a non-loopback metrics-addr must not be set, because this server lets functions and webhooks reach this machine; to expose a server, use "trellis serve" and "trellis deploy --watch"`)
 	}
 	if !cmd.Flags().Changed("data-dir") {

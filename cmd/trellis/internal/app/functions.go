@@ -47,7 +47,7 @@ func hasStatus(err error, status int) bool {
 
 // isUnavailable is like [isTransient], but is false for an error that no request has caused.
 func isUnavailable(err error) bool {
-	return errors.As(err, new(*url.Error)) || errors.As(err, new(*client.RequestError)) && isTransient(err)
+	return errors.As(err, new(*url.Error)) || (errors.As(err, new(*client.RequestError)) && isTransient(err))
 }
 
 // waitFor waits for the duration d. It returns false if ctx is canceled first.

@@ -32,7 +32,7 @@ type listedEntity struct {
 // get reads a path below the application. It leaves got unchanged if the path does not exist.
 func (im *importCommand) get(ctx context.Context, path string, got any) error {
 	err := im.requestJSON(ctx, http.MethodGet, fmt.Sprintf("/%s/%s/%s", url.PathEscape(im.Org), url.PathEscape(im.App), path), nil, got)
-	if r, ok := errors.AsType[*client.RequestError](err); err == nil || ok && r.Status == http.StatusNotFound {
+	if r, ok := errors.AsType[*client.RequestError](err); err == nil || (ok && r.Status == http.StatusNotFound) {
 		return nil
 	}
 	return fmt.Errorf("read %s: %w", path, err)

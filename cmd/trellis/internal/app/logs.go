@@ -151,7 +151,7 @@ func (f *logFollower) poll(ctx context.Context) error {
 	}
 	// Forget the runs that no later poll can return, including runs that their node has evicted.
 	maps.DeleteFunc(f.seen, func(key runKey, _ bool) bool {
-		return key.time < f.since || nodes[key.node] && !slices.Contains(unreachable, key.node)
+		return key.time < f.since || (nodes[key.node] && !slices.Contains(unreachable, key.node))
 	})
 	maps.Copy(f.seen, current)
 	return f.print(fresh, unreachable)

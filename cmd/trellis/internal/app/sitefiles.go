@@ -111,7 +111,7 @@ func (a *siteArchiver) resolve(name string) (string, fs.FileInfo, error) {
 	if err == nil {
 		source, err = filepath.Rel(a.root.Name(), source)
 	}
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !filepath.IsLocal(source) {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !filepath.IsLocal(source)) {
 		err = errSiteLink
 	}
 	if err != nil {

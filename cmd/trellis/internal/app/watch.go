@@ -48,7 +48,7 @@ func fingerprintFiles(root string) string {
 	root, _ = filepath.EvalSymlinks(root)
 	_ = filepath.WalkDir(root, func(path string, entry fs.DirEntry, _ error) error {
 		name := filepath.Base(path)
-		ignored := path != root && (name[0] == '.' && name != ".well-known" || name == "node_modules" || strings.HasSuffix(name, ".d.ts"))
+		ignored := path != root && ((name[0] == '.' && name != ".well-known") || name == "node_modules" || strings.HasSuffix(name, ".d.ts"))
 		if ignored && entry.IsDir() {
 			return fs.SkipDir
 		}

@@ -12,5 +12,5 @@ import (
 // than the current one and root.
 func isWritableByOthers(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	return info.Mode()&0o002 != 0 || ok && stat.Uid != 0 && int(stat.Uid) != os.Geteuid()
+	return info.Mode()&0o002 != 0 || (ok && stat.Uid != 0 && int(stat.Uid) != os.Geteuid())
 }

@@ -124,7 +124,7 @@ func keepNewest(files []importer.File, to *importer.Spool) []importer.File {
 		return f.Name, ""
 	}
 	for _, f := range files {
-		if name, time := parts(f); len(time) > len(last[name]) || len(time) == len(last[name]) && time > last[name] {
+		if name, time := parts(f); len(time) > len(last[name]) || (len(time) == len(last[name]) && time > last[name]) {
 			last[name] = time
 		}
 	}
@@ -234,7 +234,7 @@ func (r *reader) read(f importer.File) error {
 func (r *reader) readLines(in *transfer.Reader, file string) error {
 	for {
 		line, err := in.Next()
-		r.foundData = r.foundData || !in.Broken() && (err != nil || line.Kind != transfer.KindBlank)
+		r.foundData = r.foundData || (!in.Broken() && (err != nil || line.Kind != transfer.KindBlank))
 		switch {
 		case errors.Is(err, io.EOF):
 			if in.Position().Offset == 0 {

@@ -62,7 +62,7 @@ func (s *Schedule) nextWall(t, end time.Time) time.Time {
 		onDay := s.has(day, t.Day())
 		onWeekday := s.has(weekday, int(t.Weekday()))
 		var unit time.Duration
-		switch onDate := onDay && onWeekday || s.eitherDay && (onDay || onWeekday); {
+		switch onDate := (onDay && onWeekday) || (s.eitherDay && (onDay || onWeekday)); {
 		case !onDate || !s.has(month, int(t.Month())):
 			unit = 24 * time.Hour
 		case !s.has(hour, t.Hour()):

@@ -71,7 +71,7 @@ func Parse(text string) (*Schedule, error) {
 	words := strings.Fields(text)
 	if hasZone {
 		variable, words = strings.TrimSpace(variable), strings.Fields(rest)
-		if variable != "CRON_TZ" && variable != "TZ" || len(words) == 0 {
+		if (variable != "CRON_TZ" && variable != "TZ") || len(words) == 0 {
 			return nil, errors.New("only a time zone may be assigned, before the fields, as in CRON_TZ=Europe/Paris 0 9 * * *")
 		}
 		var known bool
@@ -99,7 +99,7 @@ func Parse(text string) (*Schedule, error) {
 			if err := s.addRange(i, item); err != nil {
 				return nil, fmt.Errorf("%s field: %w", fields[i].name, err)
 			}
-			hasPlainWildcard = hasPlainWildcard || (i == day || i == weekday) && isPlainWildcard(item)
+			hasPlainWildcard = hasPlainWildcard || ((i == day || i == weekday) && isPlainWildcard(item))
 		}
 	}
 	s.values[weekday] |= s.values[weekday] >> 7
@@ -177,7 +177,7 @@ func (s *Schedule) value(i int, text string) (int, error) {
 	n, err := strconv.Atoi(text)
 	switch {
 	case err == nil && n >= f.min && n <= f.max:
-		s.extended = s.extended || i == weekday && n == 7
+		s.extended = s.extended || (i == weekday && n == 7)
 		return n, nil
 	case err != nil && i >= day && strings.ContainsAny(text, "lw#"):
 		return 0, fmt.Errorf("invalid value %q; instead of L, W or #, schedule all candidate days and check the date in the function", text)

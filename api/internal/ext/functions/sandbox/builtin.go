@@ -74,7 +74,7 @@ func (r *Run) builtin(op, payload string) (string, error) {
 		return base64.StdEncoding.EncodeToString([]byte(payload)), nil
 	case "$decode":
 		b, err := base64.StdEncoding.DecodeString(payload)
-		if err != nil || parameter == "fatal" && !utf8.Valid(b) {
+		if err != nil || (parameter == "fatal" && !utf8.Valid(b)) {
 			return "", ThrowError("The encoded data was not valid for encoding utf-8")
 		}
 		return decodeUTF8(b), nil

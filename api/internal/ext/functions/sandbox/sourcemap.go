@@ -97,7 +97,7 @@ func (m *sourceMap) locate(frames map[int][]*frame, check func() error) {
 		for segment := range strings.SplitSeq(group, ",") {
 			fields, n := decodeSegment(segment)
 			segments++
-			if n < 0 || segments%checkInterval == 0 && check() != nil {
+			if n < 0 || (segments%checkInterval == 0 && check() != nil) {
 				return
 			}
 			if n == 0 {

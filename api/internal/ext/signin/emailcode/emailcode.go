@@ -61,7 +61,7 @@ func (s *service) matchesEmailCode(a *directory.Account, state *emailCodeState, 
 	for _, key := range s.keys {
 		for age := range time.Duration(emailCodeSteps) {
 			short, long := emailCodes(key, a, state.Generation, now.Add(-age*emailCodeStep))
-			right = right || auth.SecretsEqual(long, code) || len(state.Failures) < maxGuesses && auth.SecretsEqual(short, code)
+			right = right || auth.SecretsEqual(long, code) || (len(state.Failures) < maxGuesses && auth.SecretsEqual(short, code))
 		}
 	}
 	return right

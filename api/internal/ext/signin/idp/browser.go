@@ -91,7 +91,7 @@ func (t *Tenants) Exchange(ctx context.Context, c Client, e AuthRequest, code, i
 	case idClaims["azp"] != nil && idClaims.text("azp") != c.ID:
 		return Profile{}, rejected("ID token was issued to a different client")
 	}
-	if doc.value.userInfo == nil || profile.Name != "" && profile.Email != "" {
+	if doc.value.userInfo == nil || (profile.Name != "" && profile.Email != "") {
 		return profile, nil
 	}
 	// Many issuers return the name and email address only from the userinfo endpoint (OpenID

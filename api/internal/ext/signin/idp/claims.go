@@ -34,7 +34,7 @@ func (c claims) text(name string) string {
 	if raw[0] == '"' && json.Unmarshal(raw, &s) == nil {
 		return s
 	}
-	if raw[0] == '-' || raw[0] >= '0' && raw[0] <= '9' {
+	if raw[0] == '-' || (raw[0] >= '0' && raw[0] <= '9') {
 		return string(raw)
 	}
 	return ""

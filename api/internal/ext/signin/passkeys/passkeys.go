@@ -155,7 +155,7 @@ func openCreation(c *accounts.Call, challenge string, to accounts.Destination) (
 		return nil, use, err
 	}
 	isCurrent := a != nil && accounts.CredentialState(a) == payload.State
-	if !isCurrent || to.Page == nil && !c.IsOwner(a) {
+	if !isCurrent || (to.Page == nil && !c.IsOwner(a)) {
 		return nil, use, accounts.BadRequest("challenge of the credential is invalid, expired or already used")
 	}
 	c.Evidence |= accounts.Reauthenticated
@@ -343,5 +343,5 @@ func serveRemovePasskey(c *accounts.Call) (*wire.Response, error) {
 // the application accepts passkeys.
 func OtherMethods(c *accounts.Call, a *directory.Account) (passwordOrCode, passkeys bool, err error) {
 	settings, err := c.ApplicationSignIn()
-	return len(a.Password.Value) > 0 || settings.EmailCode && a.Proven, settings.Passkeys != nil, err
+	return len(a.Password.Value) > 0 || (settings.EmailCode && a.Proven), settings.Passkeys != nil, err
 }

@@ -23,7 +23,7 @@ func trustsEmail(p *ExternalIdentity, trustedIssuers []string) bool {
 		var claims struct {
 			Domain string `json:"hd"`
 		}
-		return strings.HasSuffix(strings.ToLower(p.Email), "@gmail.com") || json.Unmarshal(p.Profile, &claims) == nil && claims.Domain != ""
+		return strings.HasSuffix(strings.ToLower(p.Email), "@gmail.com") || (json.Unmarshal(p.Profile, &claims) == nil && claims.Domain != "")
 	}
 	return false
 }

@@ -133,7 +133,7 @@ func (h *handlers) linkableService(c *accounts.Call, name string) (*Service, err
 		return s, err
 	}
 	isConfigured := s != nil && s.Check != nil
-	if !isConfigured || s.Issuer == "" && s.Name != facebookName {
+	if !isConfigured || (s.Issuer == "" && s.Name != facebookName) {
 		return s, accounts.BadRequest("provider %.40q is not configured or cannot be linked", name)
 	}
 	return s, nil

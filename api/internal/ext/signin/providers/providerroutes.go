@@ -73,7 +73,7 @@ func providerFromBody(c *route.Call) (json.RawMessage, error) {
 		return nil, err
 	}
 	for key, value := range body.Members() {
-		if value.IsObject() || value.IsArray() && key != "client_ids" {
+		if value.IsObject() || (value.IsArray() && key != "client_ids") {
 			err = accounts.BadRequest("setting %q must be a string, a number or a boolean", fault.Ellipsize(key, 100))
 		}
 	}

@@ -301,7 +301,7 @@ func (h *handlers) applicationService(p *Provider) *Service {
 func ProviderName(name string) (string, error) {
 	name = strings.ToLower(name)
 	for _, c := range []byte(name) {
-		isAlphanumeric := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
+		isAlphanumeric := (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9')
 		if !isAlphanumeric && c != '_' && c != '-' {
 			name = ""
 			break

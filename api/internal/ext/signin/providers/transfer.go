@@ -185,8 +185,8 @@ func lacksSecret(name string, settings map[string]json.RawMessage) bool {
 		return name == facebookName && settings["app_id"] != nil && settings["app_secret"] == nil
 	}
 	typ := stringList(settings["type"])
-	return slices.Contains(typ, providerGitHub) && settings["client_secret"] == nil ||
-		slices.Contains(typ, providerApple) && settings["private_key"] == nil
+	return (slices.Contains(typ, providerGitHub) && settings["client_secret"] == nil) ||
+		(slices.Contains(typ, providerApple) && settings["private_key"] == nil)
 }
 
 // importedProvider validates and returns the settings of an imported identity provider. If the

@@ -13,7 +13,7 @@ import (
 // needsModel reports whether a collection would behave differently if it were imported without its
 // data modeling settings.
 func needsModel(s *entity.Settings) bool {
-	return !s.Model.IsZero() || len(s.Unvalidated) > 0 && s.Stamp != "" ||
+	return !s.Model.IsZero() || (len(s.Unvalidated) > 0 && s.Stamp != "") ||
 		slices.Contains(s.Unvalidated, "activated") || // The schema of users does not see the status.
 		slices.Contains(s.Unvalidated, "path") || slices.Contains(s.Unvalidated, "name") // The server sets these in groups.
 }

@@ -114,7 +114,7 @@ func parseNumber(cell string, mark byte) (n number) {
 	} else if cell[0] == '+' {
 		n.isCode, cell = true, cell[1:]
 	}
-	if cell == "" || cell[0] != mark && !isDigits(cell[:1]) {
+	if cell == "" || (cell[0] != mark && !isDigits(cell[:1])) {
 		return number{}
 	}
 	exponent := ""
@@ -130,9 +130,9 @@ func parseNumber(cell string, mark byte) (n number) {
 	}
 	if !hasFraction {
 		n.isSpaced = strings.Contains(grouped, " ")
-		n.isCode = n.isCode || len(whole) > exactDigits || isIPv4(grouped) || exponent != "" && !strings.ContainsAny(exponent, "+-")
+		n.isCode = n.isCode || len(whole) > exactDigits || isIPv4(grouped) || (exponent != "" && !strings.ContainsAny(exponent, "+-"))
 	}
-	n.isCode = n.isCode || len(whole) > 1 && whole[0] == '0'
+	n.isCode = n.isCode || (len(whole) > 1 && whole[0] == '0')
 	whole = strings.TrimLeft(whole, "0")
 	if whole == "" {
 		whole = "0"
@@ -213,7 +213,7 @@ func needsEscape(text string) bool {
 		return false
 	}
 	return strings.IndexByte("=+-@", text[0]) >= 0 || looksNumeric(text) || isStructured(text) ||
-		len(text) <= maxBoolean && parseBoolean(strings.ToUpper(text)) != ""
+		(len(text) <= maxBoolean && parseBoolean(strings.ToUpper(text)) != "")
 }
 
 // looksNumeric reports whether text consists of digits and the punctuation of numbers, amounts,

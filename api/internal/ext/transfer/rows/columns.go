@@ -162,7 +162,7 @@ func (r *Reader) typeColumns(cfg *Config) error {
 // appendValue appends the JSON value of a nonblank cell to dst.
 func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	text, escaped := unescape(cell)
-	if c.Type == String || escaped && c.Type&String != 0 {
+	if c.Type == String || (escaped && c.Type&String != 0) {
 		return appendText(dst, text)
 	}
 	trimmed := strings.TrimSpace(text)
@@ -202,7 +202,7 @@ func appendText(row []byte, text string) ([]byte, *fault.Error) {
 	size := len(row) + len(text)
 	for _, c := range []byte(text) {
 		hasShortEscape := c == '\n' || c == '\r' || c == '\t'
-		if c == '<' || c < ' ' && !hasShortEscape {
+		if c == '<' || (c < ' ' && !hasShortEscape) {
 			size += len(`\u0000`) - 1
 		}
 	}

@@ -90,7 +90,7 @@ func looksWestern(cell string) bool {
 		if !isLower(i - 1) {
 			continue
 		}
-		if strings.IndexByte(capitals, c) >= 0 || isLower(i+1) && strings.IndexByte(neverInWords, c) >= 0 {
+		if strings.IndexByte(capitals, c) >= 0 || (isLower(i+1) && strings.IndexByte(neverInWords, c) >= 0) {
 			return false
 		}
 	}

@@ -85,7 +85,7 @@ func (o *Outline) scan(r *Reader) error {
 	case err != nil:
 		return err
 	case strings.IndexByte(blank, c) >= 0:
-		o.IsMultiline = o.IsMultiline || c == '\n' && len(o.Path) > 0
+		o.IsMultiline = o.IsMultiline || (c == '\n' && len(o.Path) > 0)
 		return nil
 	case o.IsSingle, o.Last == 0 && c != '{', o.Last == '}' && c == '{':
 		o.IsSingle, o.Done = false, true
@@ -153,7 +153,7 @@ func (o *Outline) scanString(r *Reader) error {
 // duplicate of it.
 func (o *Outline) addArray() {
 	path := fault.Truncate(strings.Join(o.Path, "."), MaxPathBytes)
-	if len(o.Arrays) < maxArrays || len(o.Arrays) < maxArrays+2 && path == cmp.Or(o.Records, geoFeatures) {
+	if len(o.Arrays) < maxArrays || (len(o.Arrays) < maxArrays+2 && path == cmp.Or(o.Records, geoFeatures)) {
 		o.Arrays = append(o.Arrays, array{path, o.Open})
 	}
 	o.Open = 0

@@ -328,7 +328,7 @@ func (r *Reader) record() (Row, error) {
 		if invalid != nil {
 			return Row{Line: line, Fault: invalid}, nil
 		}
-		if cell == "" || c.Type&String == 0 && strings.TrimSpace(cell) == "" {
+		if cell == "" || (c.Type&String == 0 && strings.TrimSpace(cell) == "") {
 			continue
 		}
 		if len(r.text) > 1 {

@@ -82,7 +82,7 @@ func (s *source) readByte() (byte, error) {
 	}
 	if len(s.pending) == 0 {
 		units, err := s.input.Peek(4)
-		if len(units) == 0 || err != nil && !errors.Is(err, io.EOF) {
+		if len(units) == 0 || (err != nil && !errors.Is(err, io.EOF)) {
 			return 0, err
 		}
 		c, size := s.decodeUTF16(units)
@@ -127,7 +127,7 @@ func (s *source) skip(c byte) bool {
 	if err != nil {
 		return false
 	}
-	if size == 1 && next[0] != c || size == 2 && s.order.Uint16(next) != uint16(c) {
+	if (size == 1 && next[0] != c) || (size == 2 && s.order.Uint16(next) != uint16(c)) {
 		return false
 	}
 	s.discard(size)

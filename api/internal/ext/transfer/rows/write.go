@@ -89,7 +89,7 @@ func (w *Writer) Survey(e *entity.Entity) error {
 		l.Types[index] |= typeOf(m.Value)
 		if !l.Unicode {
 			text, isString := m.Text()
-			l.Unicode = !isASCII(text) || !isString && !isASCII(string(m.Value))
+			l.Unicode = !isASCII(text) || (!isString && !isASCII(string(m.Value)))
 		}
 	}
 	return nil
@@ -138,7 +138,7 @@ func headerCell(name string, types Type) string {
 	_, suffix := cutType(name)
 	padded := name == "" || name != strings.TrimSpace(name)
 	switch {
-	case suffix == 0 && !padded && (types == 0 || types == t && t != Mixed):
+	case suffix == 0 && !padded && (types == 0 || (types == t && t != Mixed)):
 		return escape(name)
 	case padded || needsEscape(name) || name[0] == '\'':
 		name = "'" + name

@@ -294,7 +294,7 @@ func (p *parser) atomEscape(c *class) *node {
 func (p *parser) brackets(c *class) {
 	c.negated = p.accept("^")
 	p.hasEmptyClass = p.hasEmptyClass || strings.HasPrefix(p.rest, "]")
-	p.prefersGo = p.prefersGo || strings.HasPrefix(p.rest, "][") || !c.negated && strings.HasPrefix(p.rest, "]")
+	p.prefersGo = p.prefersGo || strings.HasPrefix(p.rest, "][") || (!c.negated && strings.HasPrefix(p.rest, "]"))
 	member := func() (r rune, isCharacter bool) {
 		if strings.HasPrefix(p.rest, "[:") && p.token(posixToken) != nil {
 			p.fail("ECMAScript has no classes such as [:alpha:]; use a range")

@@ -50,7 +50,7 @@ func addOrInvite(c *accounts.Call, who string, hasConsent bool) (invited bool, e
 	if member {
 		return false, nil
 	}
-	if hasConsent || c.Req.Principal.Kind == auth.Superuser && c.Accounts.IsOwnerOf(c.Admin, who) {
+	if hasConsent || (c.Req.Principal.Kind == auth.Superuser && c.Accounts.IsOwnerOf(c.Admin, who)) {
 		return false, join(c, false)
 	}
 	who = strings.TrimSpace(who)

@@ -178,7 +178,7 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 			return err
 		}
 	}
-	if verifies || changes && a.Confirmed {
+	if verifies || (changes && a.Confirmed) {
 		// Overwrite "confirmed" even if the request body sets it, because clients often send back
 		// the whole entity that they read, including the old value.
 		doc.SetAs("confirmed", strconv.AppendBool(nil, verifies))
@@ -237,7 +237,7 @@ func PrepareDeletion(s *accounts.Accounts, c *entities.Call) error {
 			return err
 		}
 	}
-	if a == nil || code == "" && !a.Proven {
+	if a == nil || (code == "" && !a.Proven) {
 		return nil
 	}
 	ch := call.NewChange(a, account.Event{Kind: account.Delete})

@@ -215,7 +215,7 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 	switch {
 	case a.Err != nil:
 		return nil, a.Err
-	case one == "" && two == "" && (token == "" || current == "" && !notMine):
+	case one == "" && two == "" && (token == "" || (current == "" && !notMine)):
 		return resendReset(c, user, token, json)
 	case !json:
 		err = c.Pages.VerifyForm(c.Visit(), pages.ForPassword, a.Get(pages.FormField))

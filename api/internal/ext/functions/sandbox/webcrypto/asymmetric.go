@@ -103,7 +103,7 @@ func (r *request) generateRSA() (*rsa.PrivateKey, error) {
 	}
 	e := new(big.Int).SetBytes(r.PublicExponent)
 	one := big.NewInt(1)
-	if !e.IsInt64() || e.Int64() != 3 && e.Int64() != 65537 {
+	if !e.IsInt64() || (e.Int64() != 3 && e.Int64() != 65537) {
 		return nil, errors.New("publicExponent must be 3 or 65537; use new Uint8Array([1, 0, 1])")
 	}
 	p, q := r.randomPrime(e), r.randomPrime(e)
