@@ -60,7 +60,7 @@ func releaseHeaders(fh *fasthttp.RequestCtx) {
 	fields := 0
 	for name, value := range h.All() {
 		size = size + len(name) + len(value)
-		fields = fields + 1
+		fields++
 	}
 	if size > maxReusedBytes || fields > maxReusedFields {
 		var compact fasthttp.ResponseHeader

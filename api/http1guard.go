@@ -53,8 +53,8 @@ func (g *headGuard) Read(p []byte) (int, error) {
 	for at := 0; at < n; {
 		if g.skip > 0 {
 			skipped := min(g.skip, int64(n-at))
-			g.skip = g.skip - skipped
-			at = at + int(skipped)
+			g.skip -= skipped
+			at += int(skipped)
 			continue
 		}
 		text := p[at:n]

@@ -112,8 +112,8 @@ func (b *streamBacklog) sent(data []byte) (urgent bool) {
 func (b *streamBacklog) addHandlers(n, orphans int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.handlers = b.handlers + n
-	b.orphans = b.orphans + orphans
+	b.handlers += n
+	b.orphans += orphans
 	if b.handlers < busyHandlers {
 		b.queued = 0
 	} else if n > 0 {

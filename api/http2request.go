@@ -116,7 +116,7 @@ func http2HeadCost(r *http.Request) int64 {
 	for name, values := range r.Header {
 		for _, value := range values {
 			size = size + len(name) + len(value)
-			fields = fields + 1
+			fields++
 		}
 	}
 	return headCost(size, fields)

@@ -151,8 +151,8 @@ func errTooManyGroups(limit int) error {
 // retain accounts for more memory, or less if the arguments are negative. text is the part that
 // strings of the result use.
 func (a *Aggregation) retain(bytes, text int) error {
-	a.size = a.size + bytes
-	a.strings = a.strings + text
+	a.size += bytes
+	a.strings += text
 	if a.strings > maxGroupBytes || (a.maxSize > 0 && a.size > a.maxSize) {
 		return errTooManyGroups(a.maxGroups)
 	}

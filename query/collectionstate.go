@@ -357,7 +357,7 @@ func (s *search) matcher(c entity.CollectionID) *matcher {
 	if p.matcher == nil {
 		settings, err := s.settings(p)
 		size := p.cached + conditionSize(p.condition) + s.order.matcherSize()
-		s.meter.cached = s.meter.cached - p.cached
+		s.meter.cached -= p.cached
 		p.cached = 0
 		if s.fail(err) || s.fail(s.meter.retain(size)) || s.fail(s.openSubqueries(p)) {
 			return nil

@@ -104,7 +104,7 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page,
 		return nil, err
 	}
 	page.Total = &counted.Aggregation.matches
-	page.Examined = page.Examined + counted.Examined
+	page.Examined += counted.Examined
 	page.Restricted = page.Restricted || counted.Restricted
 	return page, nil
 }
@@ -294,7 +294,7 @@ func (s *search) prepareSkipping() {
 		return
 	}
 	s.offset = s.req.Offset
-	s.req.Limit = s.req.Limit + s.req.Offset
+	s.req.Limit += s.req.Offset
 	s.fail(s.meter.retain(s.offset * itemSize))
 }
 

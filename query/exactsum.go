@@ -77,8 +77,8 @@ func (s *exactSum) addLarge(x *big.Float, sign int64) {
 // bytes by which s has grown.
 func (s *exactSum) merge(o *exactSum, sign int64) (growth int) {
 	wasSmall := s.large == nil
-	s.count = s.count + sign*o.count
-	s.fractions = s.fractions + sign*o.fractions
+	s.count += sign * o.count
+	s.fractions += sign * o.fractions
 	for _, x := range o.pair {
 		s.addFloat(float64(sign) * x)
 	}

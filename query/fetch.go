@@ -80,7 +80,7 @@ func (s *search) decodeUncharged(raw []byte, seq entity.Seq) (entity.Entity, boo
 // entity must exist, because the items were read from the same storage view.
 func (s *search) emitItems(items []item) {
 	skip := min(max(s.offset-s.skipped, 0), len(items))
-	s.skipped = s.skipped + skip
+	s.skipped += skip
 	items = items[skip:]
 	for ; len(items) > 0 && s.isMerging(); items = items[1:] {
 		row, ok := s.row(&items[0], nil)

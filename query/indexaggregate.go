@@ -266,7 +266,7 @@ func (g *indexAggregator) scan() (complete bool) {
 				continue
 			}
 			if flags[0]&perGroup == perGroup {
-				totals.count = totals.count + 1
+				totals.count++
 				totals.newest = max(totals.newest, uint64(seq))
 				g.entities += int64(bit(flags[0]&perEntity == perEntity))
 				if g.current != nil {

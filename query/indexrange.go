@@ -67,7 +67,7 @@ func (p *planner) narrow(r indexRange, next entity.CompositeKey) indexRange {
 			return false
 		}
 		r.keyRange = r.intersect(f.leaf.bounds(r.prefix, next.Desc))
-		r.used = r.used + 1
+		r.used++
 		return !f.leaf.inexact
 	})
 	if r.empty() {

@@ -374,7 +374,7 @@ func (e *sizeEstimate) add(n ql.Node) {
 func (e *sizeEstimate) addLeaf(property string, operand int) {
 	e.bytes += 2*len(property) + operand
 	if property != e.property {
-		e.bytes = e.bytes + propertyTestsSize
+		e.bytes += propertyTestsSize
 		e.property = property
 	}
 }

@@ -199,7 +199,7 @@ func (n *ScopeMatcher) triggers(t *scopeExpr) (triggerNodes []int32, cost int64,
 				return nil, 0, true
 			}
 			triggerNodes = append(triggerNodes, g...)
-			cost = cost + c
+			cost += c
 		}
 		return triggerNodes, cost, false
 	default:

@@ -308,7 +308,7 @@ func (g *gapSkipper) forward(isAdjacent bool) bool {
 		}
 		if state == pebble.IterAtLimit {
 			from = []byte(g.gaps[n].upper)
-			jumps = jumps + 1
+			jumps++
 		}
 	}
 	end := g.upper
@@ -345,7 +345,7 @@ func (g *gapSkipper) backward(isAdjacent bool) bool {
 		}
 		if state == pebble.IterAtLimit {
 			from = []byte(g.gaps[n].lower)
-			jumps = jumps + 1
+			jumps++
 		}
 	}
 	end := g.lower

@@ -71,7 +71,7 @@ func cascade(ctx context.Context, job *Job) (s Step, err error) {
 		}
 		if ok {
 			op.Parts = append(op.Parts, part)
-			s.Done = s.Done + uint64(len(part.Seqs))
+			s.Done += uint64(len(part.Seqs))
 		}
 	}
 	s.Body = entries[len(entries)-1].key

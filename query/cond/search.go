@@ -238,8 +238,8 @@ func (m *Matcher) finishSearch(t *searchTest) bool {
 	all := uint32(1)<<len(t.words) - 1
 	var whole, prefix uint32
 	for k, found := range m.found[t.first:][:len(t.properties)] {
-		whole = whole | found.whole
-		prefix = prefix | found.prefix
+		whole |= found.whole
+		prefix |= found.prefix
 		if all != 0 && whole|prefix == all {
 			m.Rank = int64((2*k+bit(whole != all))*RanksPerTier + min(found.count, maxCountedWords))
 			return true

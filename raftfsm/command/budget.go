@@ -205,7 +205,7 @@ func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, err
 			return Outcome{}, fault.New(fault.Uncaught, "command of kind %d made no progress", cmd.Kind())
 		}
 		all.Entities = append(all.Entities, out.Entities...)
-		all.Handled = all.Handled + out.Handled
+		all.Handled += out.Handled
 		for _, e := range out.Errors {
 			e.Index += done
 			all.Errors = append(all.Errors, e)

@@ -121,7 +121,7 @@ func (s *Store) TrimHeld() (size uint64, err error) {
 			}
 			sp := &h.spans[len(h.spans)-1]
 			sp.last = index
-			sp.bytes = sp.bytes + uint64(len(data))
+			sp.bytes += uint64(len(data))
 			return nil
 		})
 	}

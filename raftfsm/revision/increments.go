@@ -44,7 +44,7 @@ func (w *Writer) Sums(object []byte, add []command.Addend, found bool) (sums []s
 		path, top := []string{a.Property}, 2*i
 		if stored[top] == nil {
 			path = strings.Split(a.Property, ".")
-			top = top + 1
+			top++
 		}
 		path = append(path, a.Nested...)
 		if len(path) > command.MaxAddendDepth {

@@ -86,7 +86,7 @@ func (r *Receiver) Handle(w http.ResponseWriter, req *http.Request) {
 	}
 	if m.Reset {
 		r.Rows = map[string]any{}
-		r.Resets = r.Resets + 1
+		r.Resets++
 	}
 	for _, c := range m.Changes {
 		if c.Set != nil {

@@ -85,7 +85,7 @@ func (w *broadcastWork) run(ctx context.Context) error {
 			return fmt.Errorf("sent count decreased from %d to %d", seen, n.Statistics.Sent)
 		}
 		if n.Statistics.Sent > seen {
-			updates = updates + 1
+			updates++
 			seen = n.Statistics.Sent
 		}
 		if n.Finished > 0 {

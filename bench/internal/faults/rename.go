@@ -150,8 +150,8 @@ func (w *renameWork) verify(ctx context.Context) error {
 		if want := w.views[*e.Amount].Load(); e.Stats.Views != want {
 			return fmt.Errorf("entity must have %d views: %s", want, raw)
 		}
-		count = count + 1
-		writes = writes + int(e.Stats.Views)
+		count++
+		writes += int(e.Stats.Views)
 		return nil
 	})
 	if err := errors.Join(err, q.Close()); err != nil {

@@ -526,8 +526,8 @@ func (s *soaker) checkHistories(h *history.History, others []sideWorkload, numbe
 		v.TimedOut = append(v.TimedOut, more.TimedOut...)
 		err = errors.Join(err, wrong)
 	}
-	s.keys = s.keys + v.Keys
-	s.undecidedKeys = s.undecidedKeys + len(v.TimedOut)
+	s.keys += v.Keys
+	s.undecidedKeys += len(v.TimedOut)
 	for _, key := range v.TimedOut {
 		fmt.Fprintf(s.Out, "  checker timed out on %s after %s\n", key, s.checkTimeout)
 	}

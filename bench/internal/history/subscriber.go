@@ -53,7 +53,7 @@ type message struct {
 func (f *subscriber) apply(m *message) {
 	if m.Reset {
 		f.rows = map[string]row{}
-		f.resets = f.resets + 1
+		f.resets++
 	}
 	for _, c := range m.Changes {
 		if c.Set != nil {

@@ -165,7 +165,7 @@ func (l *link) read(dst []byte) ([]byte, error) {
 			return dst, err
 		}
 		dst = dst[:len(dst)+n]
-		remaining = remaining - n
+		remaining -= n
 	}
 	return dst, nil
 }

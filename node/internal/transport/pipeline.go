@@ -198,7 +198,7 @@ func (p *pipeline) extendBatch(req *raft.AppendEntriesRequest) {
 			break
 		}
 		req.Entries = append(req.Entries, e)
-		size = size + len(e.Data)
+		size += len(e.Data)
 	}
 }
 

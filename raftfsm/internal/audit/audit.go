@@ -158,7 +158,7 @@ func removeEvent(tx *txn.Tx, seq uint64, e *entity.AuditEvent) error {
 		tables.AuditPools.Delete(tx.Batch, poolID)
 		return nil
 	}
-	pool.Events = pool.Events - 1
+	pool.Events--
 	pool.Oldest = seq + 1
 	tables.AuditPools.Put(tx.Batch, poolID, pool)
 	return nil

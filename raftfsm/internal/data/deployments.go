@@ -388,7 +388,7 @@ func setActivated(b *write.Build, t *trial) {
 	b.Release = t.release
 	b.Scanned = b.Total
 	b.Locked = nil
-	b.Parts = b.Parts & entity.PartApplication
+	b.Parts &= entity.PartApplication
 	b.Copies = nil
 }
 

@@ -177,7 +177,7 @@ func evictFailed(tx *txn.Tx, q *entity.CallQueue) error {
 	})
 	failed.Delete(tx.Batch, oldest)
 	tables.Calls.In(tx.App).Delete(tx.Batch, oldest.ID)
-	q.Failed = q.Failed - 1
+	q.Failed--
 	q.Evicted = oldest.Order
 	return err
 }

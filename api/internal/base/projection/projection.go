@@ -132,7 +132,7 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 			v.text = append(v.text, ']')
 		}
 		found = found || v.text != nil
-		distinct = distinct + len(v.text)
+		distinct += len(v.text)
 	}
 	for _, c := range p.columns {
 		row += len(c.label) + max(len(c.value.text), len("null")) + 1

@@ -458,7 +458,7 @@ func (s *source) encodeMatches(w *worker, c *changedEntity, row *query.Row) erro
 			}
 			byMask[key] = e
 			c.largest = max(c.largest, len(e.encoded))
-			c.memory = c.memory + cap(e.encoded)
+			c.memory += cap(e.encoded)
 		}
 		if circle := s.circles[at]; circle != nil {
 			if e, err = e.withDistance(circle, row.Entity.JSON); err == nil {
@@ -552,7 +552,7 @@ func (p *changeSet) add(c *encodedEntity, set bool, on int) {
 // reset records that the client must discard the result of a query.
 func (p *changeSet) reset(on int) {
 	p.resets = append(p.resets, on)
-	p.bytes = p.bytes + changeBytes
+	p.bytes += changeBytes
 }
 
 func (p *changeSet) count() int { return len(p.resets) + len(p.removals) + len(p.sets) }

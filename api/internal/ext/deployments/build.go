@@ -394,7 +394,7 @@ func readUnscanned(v *storage.View, app entity.AppID, cp *entity.Copy) (list []e
 			return nil, err
 		}
 		list = append(list, e)
-		size = size + len(e.JSON)
+		size += len(e.JSON)
 	}
 	if !more && (len(list) == 0 || list[len(list)-1].Seq != cp.Last) {
 		list = append(list, entity.Entity{Seq: cp.Last})
@@ -410,7 +410,7 @@ func readListed(v *storage.View, app entity.AppID, c entity.CollectionID, seqs [
 		e, _, err = storage.ReadEntity(v, app, c, seqs[len(list)])
 		e.Seq = seqs[len(list)]
 		list = append(list, e)
-		size = size + len(e.JSON)
+		size += len(e.JSON)
 	}
 	return list, err
 }

@@ -144,8 +144,8 @@ func (s *migrationStep) accept(patch []byte) error {
 			return err
 		}
 	}
-	s.done = s.done + 1
-	s.bytes = s.bytes + len(e.JSON)
+	s.done++
+	s.bytes += len(e.JSON)
 	return nil
 }
 

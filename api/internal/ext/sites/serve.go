@@ -252,7 +252,7 @@ func (s *Service) send(req *wire.Request, r *release, res *resolution) (*wire.Re
 	}
 	if compressed {
 		part = assets.Range{Offset: f.offset + f.size, Size: f.gzipSize}
-		tag = tag + "-gzip"
+		tag += "-gzip"
 	}
 	// There is no Last-Modified header, because a rollback would move it backward.
 	etag := `"` + tag + `"`

@@ -245,7 +245,7 @@ func extendBatch[T any](b *batch, line uint64, size int, maxSize limit) (*T, err
 		return nil, errFull
 	}
 	b.lines = append(b.lines, line)
-	b.size = b.size + size
+	b.size += size
 	return op, nil
 }
 

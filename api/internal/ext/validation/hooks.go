@@ -264,7 +264,7 @@ func (p *Proposer) runHook(ctx context.Context, by command.Actor, h *commandHook
 		if !stopped {
 			verdict := verdictOf(&call.Versions[len(verdicts)], &result)
 			verdicts = append(verdicts, verdict)
-			size = size + len(verdict.Patch)
+			size += len(verdict.Patch)
 			denied = h.request.memory.Grow(ctx, h.request.bytes+2*size)
 			stopped = denied != nil || size > maxVerdictBytes || len(verdicts) == len(call.Versions)
 		}

@@ -88,7 +88,7 @@ func (c *compiled) prepareAll(session *Session) error {
 	for s := range all.sizes {
 		size := limited.measure(s)
 		c.depth = max(c.depth, size.depth)
-		total = total + size.parts
+		total += size.parts
 		switch {
 		case s.DynamicRef != nil, s.RecursiveRef != nil && (c.recursive || s.RecursiveRef.RecursiveAnchor):
 			return errDynamicRef

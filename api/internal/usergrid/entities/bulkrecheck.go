@@ -345,7 +345,7 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 		}
 		switch {
 		case err == nil && keep:
-			n = n + 1
+			n++
 			bytes = bytes + len(ch.Entity.JSON) + len(ch.Patch)
 		case err == nil, fault.Is(err, fault.ServiceResourceNotFound):
 			w.call.bulk.reject(ch.Entity.ID, reason)

@@ -231,7 +231,7 @@ func (x *expander) startRow(size int) {
 		clear(x.encodings)
 		x.encodingBytes = 0
 	}
-	x.bytes = x.bytes + size
+	x.bytes += size
 	x.root.truncator.used = 0
 }
 
