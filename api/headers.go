@@ -59,7 +59,7 @@ func releaseHeaders(fh *fasthttp.RequestCtx) {
 	size := 0
 	fields := 0
 	for name, value := range h.All() {
-		size = size + len(name) + len(value)
+		size += len(name) + len(value)
 		fields++
 	}
 	if size > maxReusedBytes || fields > maxReusedFields {

@@ -115,7 +115,7 @@ func http2HeadCost(r *http.Request) int64 {
 	}
 	for name, values := range r.Header {
 		for _, value := range values {
-			size = size + len(name) + len(value)
+			size += len(name) + len(value)
 			fields++
 		}
 	}

@@ -347,7 +347,7 @@ func (a *Aggregation) spell(g *group) error {
 	for k, output := range a.grouping {
 		c := &g.cells[k]
 		spelling := a.current.spelling(a.spec.Outputs[output].Property, c)
-		growth = growth + len(spelling) - len(c.spelling)
+		growth += len(spelling) - len(c.spelling)
 		c.spelling = spelling
 	}
 	return a.retain(growth, growth)

@@ -230,7 +230,7 @@ func Collections(v *View, app entity.AppID) (list []Collection, err error) {
 		}
 		if ok && !c.Dropped {
 			list = append(list, c)
-			size = size + len(name) + entity.ListedCollectionBytes
+			size += len(name) + entity.ListedCollectionBytes
 		}
 		if size > maxCollectionListBytes {
 			return nil, fault.New(fault.QueryTooCostly, "list of collections exceeds %d bytes; drop some collections, such as %q", maxCollectionListBytes, name)

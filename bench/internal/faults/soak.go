@@ -383,7 +383,7 @@ func (s *soaker) injectFaults(ctx context.Context, recorder *history.Recorder, i
 		w.from = w.injected
 		if partition != cluster.AnyPartition {
 			w.Fault = faultDuringMove()
-			w.description = w.description + " during a move"
+			w.description += " during a move"
 		}
 		if injection.FromEnd {
 			w.from = w.healed

@@ -116,7 +116,7 @@ func (u *update) size() (bytes int) {
 
 // addResult charges a new result until the message has been built.
 func (w *worker) addResult(r *result) error {
-	w.base = w.base + r.size + r.readsSize
+	w.base += r.size + r.readsSize
 	w.inUse = 0
 	return w.Scratch(0)
 }

@@ -365,7 +365,7 @@ func (p *plan) failure() error {
 		}
 		if v.Tolerable == v.Count {
 			code = fault.ConfirmationRequired
-			message = message + "; migrate or repair them, or set allowDestructive=true to keep them as they are"
+			message += "; migrate or repair them, or set allowDestructive=true to keep them as they are"
 		}
 	}
 	data, err := json.Marshal(p.result)

@@ -82,7 +82,7 @@ func (g glob) match(in segmented, values []string) ([]string, bool) {
 		if isWild {
 			values = append(values, text[len(prefix):len(text)-len(suffix)])
 		}
-		start = start + len(text) + 1
+		start += len(text) + 1
 		left = left[count:]
 	}
 	return values, len(left) == 0

@@ -346,7 +346,7 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 		switch {
 		case err == nil && keep:
 			n++
-			bytes = bytes + len(ch.Entity.JSON) + len(ch.Patch)
+			bytes += len(ch.Entity.JSON) + len(ch.Patch)
 		case err == nil, fault.Is(err, fault.ServiceResourceNotFound):
 			w.call.bulk.reject(ch.Entity.ID, reason)
 			w.skip(n)
