@@ -12,7 +12,8 @@
 //  1. node.go has [Start] and [Node.Close], and components.go connects the components.
 //  2. requests.go lists the reads and writes. Follow them into the packages router and replica.
 //  3. join.go bootstraps or joins a cluster, and shares.go forms one from a restore.
-//  4. status.go decides whether the node is ready, and describes the cluster.
+//  4. status.go builds the node's [Report], decides whether the node is ready, and describes the
+//     cluster.
 //  5. tasks.go runs background tasks, unless suspension.go forbids it.
 //  6. services.go lists the calls that other nodes make.
 //

@@ -17,8 +17,9 @@
 //     execute a query without indexes. scan.go reads keys, and fetch.go loads entities.
 //  3. catalog.go describes a collection's indexes. term.go, termleaves.go and indexrange.go
 //     translate a condition into operations on those indexes.
-//  4. plan.go executes a query in the default order, with rankiterator.go and collector.go.
-//     sortplan.go executes a sorted query, with walk.go, walkreader.go and topk.go.
+//  4. plan.go executes a query in the default order, with collector.go and with rankiterator.go,
+//     which intersects and merges index runs. sortplan.go executes a sorted query, with walk.go,
+//     walkreader.go and topk.go.
 //  5. Read rules: viewer.go, restricted.go, rival.go, rankfilter.go and readablerange.go. They
 //     combine sets of entities with package internal/rankset, as do the null tests in nulltest.go.
 //  6. Subqueries and joins: subquery.go, subqueryplan.go and join.go.

@@ -32,7 +32,7 @@
 // blocks forever.
 //
 // Apart from the typed read helpers listed below, the package does not depend on Raft or interpret
-// keys and values. No other package imports Pebble.
+// keys and values. No other package of the server imports Pebble, except in tests.
 //
 // # Reading order
 //

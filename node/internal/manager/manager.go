@@ -3,8 +3,9 @@
 //
 // The leader of the system partition maintains the cluster record, the protocol version and the
 // placement table (manager.go and plan.go). The leader of each partition then adjusts its Raft
-// configuration to the table (reconcile.go). Any node can remove a member (removal.go), and check
-// whether it has finished replacing one (replacement.go).
+// configuration to the table (reconcile.go). Any node can remove a member, and the leader of the
+// system partition removes those that have been down for [Config.RemoveAfter] (removal.go). A new
+// node checks whether it has finished replacing a member (replacement.go).
 package manager
 
 import (

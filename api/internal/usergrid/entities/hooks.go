@@ -41,7 +41,8 @@ type Namer interface {
 // WriteHooks lets a collection validate and modify a document before the write is proposed to the
 // cluster.
 type WriteHooks interface {
-	// BeforeCreate is called for each new entity. It may modify doc and item.
+	// BeforeCreate is called for each new entity, unless [Call.BeforeCreate] is set. It may modify
+	// doc and item.
 	BeforeCreate(c *Call, doc *document.Document, item *command.NewEntity) error
 	// BeforeUpdate is called for each patch, which it may modify. The target t is nil if the patch
 	// applies to several entities.
