@@ -35,18 +35,18 @@ type Config struct {
 // Tracker combines gossip with the member table. It is safe for concurrent use.
 type Tracker struct {
 	cfg           Config
-	gossip        *gossip.Gossip            // nil on a standalone node
-	lastConfirmed atomic.Pointer[time.Time] // see IsConfirmed
+	gossip        atomic.Pointer[gossip.Gossip] // nil on a standalone node
+	lastConfirmed atomic.Pointer[time.Time]     // see IsConfirmed
 }
 
 // New returns a Tracker. Until [Tracker.SetGossip] is called, it considers no other node alive.
 func New(cfg Config) *Tracker { return &Tracker{cfg: cfg} }
 
 // SetGossip provides the gossip protocol. It must be called at most once, while the node starts.
-func (t *Tracker) SetGossip(g *gossip.Gossip) { t.gossip = g }
+func (t *Tracker) SetGossip(g *gossip.Gossip) { t.gossip.Store(g) }
 
 // Gossip returns the gossip protocol, or nil if it has not started or the node is standalone.
-func (t *Tracker) Gossip() *gossip.Gossip { return t.gossip }
+func (t *Tracker) Gossip() *gossip.Gossip { return t.gossip.Load() }
 
 // Self returns the ID of this node.
 func (t *Tracker) Self() entity.NodeID { return t.cfg.Store.Identity().NodeID }
@@ -56,18 +56,19 @@ func (t *Tracker) Alive(id entity.NodeID) bool {
 	if id == t.Self() {
 		return true
 	}
-	if t.gossip == nil {
+	g := t.Gossip()
+	if g == nil {
 		return false
 	}
-	_, ok := t.gossip.Peer(id)
+	_, ok := g.Peer(id)
 	return ok
 }
 
 // Address returns the cluster address of a node. It prefers the address from gossip, which is the
 // most recent, and falls back to the member table.
 func (t *Tracker) Address(id entity.NodeID) (string, error) {
-	if t.gossip != nil {
-		if p, ok := t.gossip.Peer(id); ok && p.ClusterAddr != "" {
+	if g := t.Gossip(); g != nil {
+		if p, ok := g.Peer(id); ok && p.ClusterAddr != "" {
 			return p.ClusterAddr, nil
 		}
 	}
