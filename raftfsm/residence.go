@@ -110,12 +110,18 @@ func ReconcileResidences(state *storage.State, p entity.Partition, l Locations) 
 	var stored []entity.AppID
 	view := state.View(p)
 	err = errors.Join(eachApplication(view, p, func(app entity.AppID) { stored = append(stored, app) }), view.Close())
+	if err != nil {
+		return err
+	}
 	for _, app := range stored {
-		if err == nil && !l.Exists[app] {
-			err = r.purge(app)
+		if l.Exists[app] {
+			continue
+		}
+		if err := r.purge(app); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // corrections returns the records that must replace an application's residence in p, in order.

@@ -65,9 +65,11 @@ func (r *Record) Restore(d *entity.Details, stored func(entity.End) (entity.Enti
 		if c == 0 {
 			continue
 		}
-		switch current, err := stored(entity.End{Collection: c, Seq: e.Seq}); {
-		case err != nil:
+		current, err := stored(entity.End{Collection: c, Seq: e.Seq})
+		if err != nil {
 			return err
+		}
+		switch {
 		case current.ID == e.ID && current.ETag() == e.ETag():
 			e.JSON = current.JSON
 		case i < len(d.Entities) && len(d.Entities[i]) > 0:

@@ -76,12 +76,14 @@ func (s *Store) TrimTrailing(trailing uint64, isObsolete func(*raft.Log) bool) e
 	}
 	for index := marker.Index; index > marker.Index-min(marker.Index, trailing); index-- {
 		var e raft.Log
-		switch err := s.GetLog(index, &e); {
-		case errors.Is(err, raft.ErrLogNotFound):
+		err := s.GetLog(index, &e)
+		if errors.Is(err, raft.ErrLogNotFound) {
 			return nil
-		case err != nil:
+		}
+		if err != nil {
 			return err
-		case isObsolete(&e):
+		}
+		if isObsolete(&e) {
 			return s.truncate(index - 1)
 		}
 	}

@@ -202,10 +202,13 @@ func (s *Store) markerAt(index uint64) (storage.Marker, error) {
 		}
 		return nil
 	})
-	if err == nil && m.Index != index {
-		err = fmt.Errorf("partition %d: applied index is %d, but the log ends at %d", s.partition, index, m.Index)
+	if err != nil {
+		return m, err
 	}
-	return m, err
+	if m.Index != index {
+		return m, fmt.Errorf("partition %d: applied index is %d, but the log ends at %d", s.partition, index, m.Index)
+	}
+	return m, nil
 }
 
 // stream is an io.ReadCloser that runs a cleanup function the first time it is closed.
@@ -284,11 +287,14 @@ func (s *Sink) Close() error {
 	p, log := s.snaps.store.partition, s.snaps.store.log
 	if s.local {
 		set, err := log.SetMarker(p, s.marker, nil)
-		if err == nil && !set {
-			s.snaps.superseded.Store(true)
-			err = fmt.Errorf("partition %d: snapshot marker at index %d is superseded by a later snapshot", p, s.marker.Index)
+		if err != nil {
+			return err
 		}
-		return err
+		if !set {
+			s.snaps.superseded.Store(true)
+			return fmt.Errorf("partition %d: snapshot marker at index %d is superseded by a later snapshot", p, s.marker.Index)
+		}
+		return nil
 	}
 	if s.incoming == nil {
 		return fmt.Errorf("partition %d: received an empty snapshot", p)

@@ -232,17 +232,21 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 		return err
 	}
 	changed, err := w.Host.RunHook(w, former, next)
-	if changed && err == nil {
-		err = CheckSize(next.JSON)
-	}
-	if err == nil {
-		err = w.checkIntegers(former, next)
-	}
-	if err == nil && !w.AnyVectors {
-		err = rejection(model.CheckVectors(w.Meter, w.Settings, cmp.Or(former, &entity.Entity{}).JSON, next.JSON))
-	}
 	if err != nil {
 		return err
+	}
+	if changed {
+		if err := CheckSize(next.JSON); err != nil {
+			return err
+		}
+	}
+	if err := w.checkIntegers(former, next); err != nil {
+		return err
+	}
+	if !w.AnyVectors {
+		if err := rejection(model.CheckVectors(w.Meter, w.Settings, cmp.Or(former, &entity.Entity{}).JSON, next.JSON)); err != nil {
+			return err
+		}
 	}
 	return w.Host.CheckSchema(next.JSON)
 }

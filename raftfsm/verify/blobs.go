@@ -67,10 +67,13 @@ func (c *checker) blob(k []byte, id entity.ID, b *entity.Blob) error {
 	}
 	if b.State != entity.BlobAttached {
 		_, known, err := tables.Tasks.Get(c.view, entity.DropBlobTask(c.app, id))
-		if err == nil && !known {
+		if err != nil {
+			return err
+		}
+		if !known {
 			c.problem(k, "blob %s is not attached to an entity and has no removal task", id)
 		}
-		return err
+		return nil
 	}
 	if b.Written != b.Chunks() {
 		c.problem(k, "attached blob has only %d of %d chunks", b.Written, b.Chunks())
@@ -79,10 +82,13 @@ func (c *checker) blob(k []byte, id entity.ID, b *entity.Blob) error {
 		return c.releaseBlob(k, id)
 	}
 	e, found, err := storage.ReadEntity(c.view, c.app, b.Owner.Collection, b.Owner.Seq)
-	if err == nil && (!found || e.Blob != id) {
+	if err != nil {
+		return err
+	}
+	if !found || e.Blob != id {
 		c.problem(k, "blob is not referenced by its owner, entity %d of collection %d", b.Owner.Seq, b.Owner.Collection)
 	}
-	return err
+	return nil
 }
 
 // hasBlob checks that the blob that an entity refers to exists and is attached to that entity.

@@ -10,10 +10,13 @@ import (
 // journal checks the header of a change journal.
 func (c *checker) journal(k []byte, app entity.AppID, id entity.CollectionID, _ *entity.Journal) error {
 	_, ok, err := storage.ReadCounters(c.view, app, id)
-	if err == nil && !ok && !c.isIncoming(app) {
+	if err != nil {
+		return err
+	}
+	if !ok && !c.isIncoming(app) {
 		c.problem(k, "journal belongs to collection %d of application %d, which does not exist", id, app)
 	}
-	return err
+	return nil
 }
 
 // change checks one journal entry.

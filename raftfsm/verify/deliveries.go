@@ -13,10 +13,13 @@ func (c *checker) delivery(_ []byte, notification, device entity.Seq, d *entity.
 	}
 	c.key = keys.AppendDue(c.key[:0], c.view.Partition(), c.app, keys.Due{Notifier: d.Notifier, Notification: notification, At: d.Due, Device: device})
 	_, found, err := c.get(c.key)
-	if err == nil && !found {
+	if err != nil {
+		return err
+	}
+	if !found {
 		c.problem(c.key, "missing queue entry for an open delivery of notification %d", notification)
 	}
-	return err
+	return nil
 }
 
 func (c *checker) deliveryStats(k []byte, notification entity.Seq, stored *entity.Deliveries) error {
@@ -24,10 +27,13 @@ func (c *checker) deliveryStats(k []byte, notification entity.Seq, stored *entit
 	err := tables.Each(c.view, tables.Deliveries.In(c.app).Of(notification), func(_ entity.Seq, d entity.Delivery) {
 		*actual.Of(d.State)++
 	})
-	if err == nil && actual != *stored {
+	if err != nil {
+		return err
+	}
+	if actual != *stored {
 		c.problem(k, "notification %d has stored statistics %+v, but its deliveries add up to %+v", notification, *stored, actual)
 	}
-	return err
+	return nil
 }
 
 // due checks that an entry in the push notification queue matches a pending delivery.

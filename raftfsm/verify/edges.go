@@ -119,10 +119,13 @@ func (c *checker) endRun() error {
 		return nil
 	}
 	n, err := storage.EdgeCount(c.view, r.app, r.near, r.direction, r.verb)
-	if err == nil && n != r.edges {
+	if err != nil {
+		return err
+	}
+	if n != r.edges {
 		c.problem(keys.AppendVerb(nil, c.view.Partition(), r.app, r.near, r.direction, r.verb), "stored edge count is %d, but found %d", n, r.edges)
 	}
-	return err
+	return nil
 }
 
 // connected checks a connection record, which maps a source, verb and target to their edge.
@@ -135,10 +138,13 @@ func (c *checker) connected(k, v []byte) error {
 	}
 	c.key = keys.AppendEdge(c.key[:0], c.view.Partition(), c.app, keys.Outbound, source, verb, eseq, target)
 	_, ok, err := c.get(c.key)
-	if err == nil && !ok {
+	if err != nil {
+		return err
+	}
+	if !ok {
 		c.problem(c.key, "missing outbound entry for edge %d at key %x", eseq, k)
 	}
-	return err
+	return nil
 }
 
 // verbCount checks a record that counts an entity's edges with one verb. The verb name in the
@@ -160,10 +166,13 @@ func (c *checker) verbCount(k, v []byte) error {
 		c.problem(k, "verb %q has ID %d, but the key uses ID %d", name, number, verb)
 	}
 	some, err := c.hasKeys(keys.EdgeRange(c.view.Partition(), c.app, direction, end, verb))
-	if err == nil && !some {
+	if err != nil {
+		return err
+	}
+	if !some {
 		c.problem(k, "edge count is stored for a verb that has no edges")
 	}
-	return err
+	return nil
 }
 
 // edgeFlags checks that an entity has outgoing edges if its HasOut flag is set, and incoming edges

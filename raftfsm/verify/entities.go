@@ -100,10 +100,13 @@ func (c *checker) where(k, v []byte) error {
 		return err
 	}
 	e, err := c.referencedEntity(k, stored, end.Seq)
-	if err == nil && e != nil && e.ID != id {
+	if err != nil {
+		return err
+	}
+	if e != nil && e.ID != id {
 		c.problem(k, "index entry refers to sequence number %d, which is not entity %s", end.Seq, id)
 	}
-	return err
+	return nil
 }
 
 // referencedEntity returns the entity that an index entry refers to. If the entity is missing or

@@ -63,10 +63,13 @@ func (c *checker) existsOrPendingCleanup(k []byte, end entity.End) error {
 		return nil
 	}
 	_, ok, err := storage.ReadEntity(c.view, c.app, end.Collection, end.Seq)
-	if err == nil && !ok {
+	if err != nil {
+		return err
+	}
+	if !ok {
 		c.problem(k, "activity list refers to nonexistent entity %d of collection %d", end.Seq, end.Collection)
 	}
-	return err
+	return nil
 }
 
 // listedIn checks a reverse entry, which maps an activity to a list that contains it.
@@ -79,8 +82,11 @@ func (c *checker) listedIn(k, v []byte) error {
 	}
 	c.key = keys.AppendListed(c.key[:0], c.view.Partition(), c.app, owner, list, published, seq)
 	_, ok, err := c.get(c.key)
-	if err == nil && !ok {
+	if err != nil {
+		return err
+	}
+	if !ok {
 		c.problem(c.key, "missing list entry for activity %d, which is referenced by key %x", seq, k)
 	}
-	return err
+	return nil
 }

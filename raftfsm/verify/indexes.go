@@ -218,12 +218,14 @@ func (c *checker) findMissing(n *collectionStats, kind byte, k, v []byte) error 
 func (c *checker) findSuperfluous(n *collectionStats, kind byte, k, v []byte) error {
 	if kind == keys.KindPresent {
 		return c.eachPresent(k, v, func(_ *collectionStats, property entity.PropertyID, seq entity.Seq) error {
-			err := c.entriesOf(n, seq)
-			_, has := slices.BinarySearchFunc(c.entries.Uses(), property, func(u index.PropertyUse, p entity.PropertyID) int { return cmp.Compare(u.Property, p) })
-			if err == nil && !has {
+			if err := c.entriesOf(n, seq); err != nil {
+				return err
+			}
+			_, hasProperty := slices.BinarySearchFunc(c.entries.Uses(), property, func(u index.PropertyUse, p entity.PropertyID) int { return cmp.Compare(u.Property, p) })
+			if !hasProperty {
 				c.problem(k, "superfluous bitmap bit: entity %d does not have property %d", seq, property)
 			}
-			return err
+			return nil
 		})
 	}
 	_, _, property, rest, ok := keys.DecodeIndex(k)
@@ -234,11 +236,13 @@ func (c *checker) findSuperfluous(n *collectionStats, kind byte, k, v []byte) er
 	if kind == keys.KindOrdered && (property == keys.PropCreated || property == keys.PropModified) {
 		seq = keys.TimeTail(k)
 	}
-	err := c.entriesOf(n, seq)
-	if err == nil && !c.entries.Has(k) {
+	if err := c.entriesOf(n, seq); err != nil {
+		return err
+	}
+	if !c.entries.Has(k) {
 		c.problem(k, "superfluous index entry for entity %d", seq)
 	}
-	return err
+	return nil
 }
 
 // entriesOf fills c.entries with the expected index entries of the entity with the given sequence

@@ -18,20 +18,26 @@ func (c *checker) duplicate(k []byte, key tables.Constraint, hash [32]byte, _ *s
 
 func (c *checker) sequence(k []byte, s tables.Constraint, _ entity.ID, _ *entity.Counter) error {
 	n, err := c.statsOf(c.app, s.Collection)
-	if err == nil && n.settings.Plan.Constraint(s.Number) == nil && c.pending.Copy(s.Collection) == nil {
+	if err != nil {
+		return err
+	}
+	if n.settings.Plan.Constraint(s.Number) == nil && c.pending.Copy(s.Collection) == nil {
 		c.problem(k, "counter belongs to a sequence that collection %d does not have", s.Collection)
 	}
-	return err
+	return nil
 }
 
 // appModel checks the counts in an application's data modeling record.
 func (c *checker) appModel(k []byte, a *entity.AppModel) error {
 	c.admins = make(map[entity.ID]uint64)
 	queued, err := tables.Cascades.In(c.app).Count(c.view)
-	if err == nil && uint64(queued) != a.Queued {
+	if err != nil {
+		return err
+	}
+	if uint64(queued) != a.Queued {
 		c.problem(k, "stored length of the cascade queue is %d, but found %d", a.Queued, queued)
 	}
-	return err
+	return nil
 }
 
 func (c *checker) receivedInvitation(_ []byte, address entity.AddressHash, id entity.ID, _ *entity.ID) error {
@@ -45,10 +51,13 @@ func (c *checker) invitation(k []byte, _ entity.ID, _ entity.AddressHash, i *ent
 		return err
 	}
 	_, indexed, err := storage.ReadInvitation(c.view, c.app, storage.HashAddress(i.Email), i.ID)
-	if err == nil && (!isTeam || !indexed) {
+	if err != nil {
+		return err
+	}
+	if !isTeam || !indexed {
 		c.problem(k, "invitation %s has no team or no entry in the address index", i.ID)
 	}
-	return err
+	return nil
 }
 
 // role checks that a role belongs to a membership, and counts it. Roles sort before teams, so the
@@ -76,10 +85,13 @@ func (c *checker) team(k []byte, id entity.ID, admins *entity.Counter) error {
 		c.problem(k, "stored number of admins of team %s is %d, but found %d", id, *admins, c.admins[id])
 	}
 	_, exists, err := storage.LocateID(c.view, c.app, id)
-	if err == nil && !exists {
+	if err != nil {
+		return err
+	}
+	if !exists {
 		c.problem(k, "team %s has no group", id)
 	}
-	return err
+	return nil
 }
 
 // constraints checks that each unique key that an entity violates is marked, and that no sequence
@@ -134,10 +146,13 @@ func (c *checker) number(k []byte, n *collectionStats, e *entity.Entity, s *enti
 		}
 	}
 	last, _, err := tables.Sequences.In(n.App).Of(tables.Constraint{Collection: n.ID, Number: s.Number}).Get(c.view, per)
-	if number, ok := model.ParseNumber(values[0]); err == nil && ok && number > uint64(last) {
+	if err != nil {
+		return err
+	}
+	if number, ok := model.ParseNumber(values[0]); ok && number > uint64(last) {
 		c.problem(k, "entity %s has the sequence number %d, but the counter is at %d", e.ID, number, last)
 	}
-	return err
+	return nil
 }
 
 // referrers checks that each reference of a collection is listed in the settings of its target.

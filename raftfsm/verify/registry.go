@@ -58,10 +58,13 @@ func (c *checker) record(rules command.Rules, id entity.ID) (entity.Entity, bool
 // It reports a problem if there is no such record.
 func (c *checker) exists(k []byte, rules command.Rules, id entity.ID) (entity.Entity, error) {
 	e, ok, err := c.record(rules, id)
-	if err == nil && !ok {
+	if err != nil {
+		return e, err
+	}
+	if !ok {
 		c.problem(k, "link refers to nonexistent %s %s", rules.Type, id)
 	}
-	return e, err
+	return e, nil
 }
 
 func (c *checker) orgAdmin(k []byte, organization, admin entity.ID, value *string) error {
@@ -146,10 +149,13 @@ func (c *checker) route(k []byte, number entity.AppID, route *tables.Route) erro
 			c.problem(k, "route does not match application %s, which has number %d in partition %d", id, record.Number, record.Partition)
 		}
 		linked, err := relation.Of(record.Organization).Has(c.view, id)
-		if err == nil && !linked {
+		if err != nil {
+			return err
+		}
+		if !linked {
 			c.problem(k, "application %s is not linked to its organization", id)
 		}
-		return err
+		return nil
 	}
 	c.problem(k, "route refers to nonexistent application %s", id)
 	return nil

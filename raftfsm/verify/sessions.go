@@ -31,8 +31,11 @@ func (c *checker) session(k []byte, account, id entity.ID, s *entity.Session) er
 		return nil
 	}
 	t, found, err := tables.Tokens.In(c.app).Get(c.view, s.First)
-	if err == nil && (!found || t.Principal != account) {
+	if err != nil {
+		return err
+	}
+	if !found || t.Principal != account {
 		c.problem(k, "session has no token")
 	}
-	return err
+	return nil
 }

@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -32,20 +31,29 @@ func (c *checker) site(k []byte, s *entity.Site) error {
 
 // releaseBlob checks that an attached blob without an owning entity belongs to a release.
 func (c *checker) releaseBlob(k []byte, id entity.ID) error {
-	s, _, err := tables.Site.In(c.app).Get(c.view)
-	staged, _, stagedErr := tables.StagedRelease.In(c.app).Get(c.view)
-	err = cmp.Or(err, stagedErr)
-	if err == nil && staged.Blob != id && !slices.ContainsFunc(s.Releases, func(r entity.SiteRelease) bool { return r.Blob == id }) {
+	site, _, err := tables.Site.In(c.app).Get(c.view)
+	if err != nil {
+		return err
+	}
+	staged, _, err := tables.StagedRelease.In(c.app).Get(c.view)
+	if err != nil {
+		return err
+	}
+	usesBlob := func(r entity.SiteRelease) bool { return r.Blob == id }
+	if staged.Blob != id && !slices.ContainsFunc(site.Releases, usesBlob) {
 		c.problem(k, "blob is not referenced by an entity or by a release of the site")
 	}
-	return err
+	return nil
 }
 
 // siteHostsHead checks the count of host names. A host name may outlive its application.
 func (c *checker) siteHostsHead(k []byte, head *entity.SiteHostsHead) error {
 	hosts, err := tables.Keys(c.view, tables.SiteHosts)
-	if err == nil && uint64(len(hosts)) != head.Count {
+	if err != nil {
+		return err
+	}
+	if uint64(len(hosts)) != head.Count {
 		c.problem(k, "stored host name count is %d, but found %d", head.Count, len(hosts))
 	}
-	return err
+	return nil
 }

@@ -30,10 +30,13 @@ func (c *checker) task(k []byte, id entity.ID, t *entity.Task) error {
 	c.body(k, t)
 	c.key = keys.AppendQueued(c.key[:0], c.view.Partition(), keys.QueuedOf(t))
 	_, ok, err := c.get(c.key)
-	if err == nil && !ok {
+	if err != nil {
+		return err
+	}
+	if !ok {
 		c.problem(c.key, "missing queue entry for task %s", id)
 	}
-	return err
+	return nil
 }
 
 // body checks that a task's body can be decoded.

@@ -140,8 +140,8 @@ func (c *checker) walk(ctx context.Context) error {
 	if err == nil {
 		err = it.Err()
 	}
-	if closed := it.Close(); err == nil {
-		err = closed
+	if closeErr := it.Close(); err == nil {
+		err = closeErr
 	}
 	if err == nil {
 		err = c.endRun()

@@ -41,10 +41,13 @@ func New(tx *txn.Tx, id entity.ID, size, chunk uint64, object string) (entity.Bl
 	}
 	tx.Ledger.RequireSpace(tables.TaskBytes) // Deleting the blob may need a task.
 	_, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
-	if err == nil && exists {
-		err = command.Reject(fault.Conflict, "file %s already exists", id)
+	if err != nil {
+		return b, err
 	}
-	return b, err
+	if exists {
+		return b, command.Reject(fault.Conflict, "file %s already exists", id)
+	}
+	return b, nil
 }
 
 // Begin applies a [command.BeginBlob].
@@ -176,11 +179,11 @@ func PutAttached(tx *txn.Tx, op *command.AttachBlob, b *entity.Blob) error {
 // that deletes the object.
 func Remove(tx *txn.Tx, id entity.ID) error {
 	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
-	if err == nil && !exists {
-		err = fault.New(fault.Corrupt, "partition %d: application %d: entity refers to missing blob %s", tx.Partition, tx.App, id)
-	}
 	if err != nil {
 		return err
+	}
+	if !exists {
+		return fault.New(fault.Corrupt, "partition %d: application %d: entity refers to missing blob %s", tx.Partition, tx.App, id)
 	}
 	if b.Object != "" {
 		b.State = entity.BlobDeleting
@@ -218,10 +221,13 @@ func eraseChunks(tx *txn.Tx, id entity.ID, b *entity.Blob) {
 // unattachedBlob reads a blob. It rejects the command if the blob is attached to an entity.
 func unattachedBlob(tx *txn.Tx, id entity.ID) (entity.Blob, bool, error) {
 	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
-	if err == nil && exists && b.State == entity.BlobAttached {
-		err = command.Reject(fault.Conflict, "cannot delete file %s: it is attached to an entity", id)
+	if err != nil {
+		return b, exists, err
 	}
-	return b, exists, err
+	if exists && b.State == entity.BlobAttached {
+		return b, exists, command.Reject(fault.Conflict, "cannot delete file %s: it is attached to an entity", id)
+	}
+	return b, exists, nil
 }
 
 // Drop removes a blob that is not attached to an entity. It also removes the blob's cleanup
@@ -238,11 +244,14 @@ func Drop(tx *txn.Tx, op *command.DropBlob) (txn.Result, error) {
 // MarkForDeletion applies a [command.MarkBlobForDeletion].
 func MarkForDeletion(tx *txn.Tx, op *command.MarkBlobForDeletion) (txn.Result, error) {
 	b, exists, err := unattachedBlob(tx, op.Blob)
-	if err == nil && exists {
+	if err != nil {
+		return txn.Result{}, err
+	}
+	if exists {
 		b.State = entity.BlobDeleting
 		Put(tx, op.Blob, &b)
 	}
-	return txn.Result{}, err
+	return txn.Result{}, nil
 }
 
 // Move applies a [command.MoveBlob].

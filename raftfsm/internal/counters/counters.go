@@ -120,10 +120,13 @@ func (n *Counters) put(app entity.AppID, counterName string, c storage.Counter) 
 // next returns the ID that an application's next counter will receive.
 func (n *Counters) next(app entity.AppID) (entity.CounterID, error) {
 	c, ok, err := storage.ReadCounter(n.batch, app, "")
-	if err == nil && !ok {
+	if err != nil {
+		return c.ID, err
+	}
+	if !ok {
 		c.ID = 1
 	}
-	return c.ID, err
+	return c.ID, nil
 }
 
 // getOrCreate returns a counter, creating it if necessary. The last argument is true if the counter

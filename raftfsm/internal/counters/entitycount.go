@@ -57,8 +57,8 @@ func (n *Counters) AddEntities(app entity.AppID, collection string, time, change
 		}
 	}
 	p := entityCountDelta{app: app, collection: collection, minute: minute, change: change}
-	for _, of := range p.counters() {
-		if _, err := n.getOrCreate(app, of.name, of.named); err != nil {
+	for _, counter := range p.counters() {
+		if _, err := n.getOrCreate(app, counter.name, counter.named); err != nil {
 			return err
 		}
 	}
@@ -75,12 +75,15 @@ func (n *Counters) entityCountGrowth(app entity.AppID, collection string, minute
 		}
 	}
 	c, exists, err := n.counter(app, command.CollectionCounter+"."+collection)
-	if err == nil && exists {
+	if err != nil {
+		return 2 * bucketBytes, err
+	}
+	if exists {
 		if missing, err := n.missingBuckets(app, c.ID, &entity.Dimensions{}, minute); missing == 0 {
 			return 0, err
 		}
 	}
-	return 2 * bucketBytes, err // Other collections share three of the four counters.
+	return 2 * bucketBytes, nil // Other collections share three of the four counters.
 }
 
 // Flush writes the pending changes from [Counters.AddEntities]. It must be called before every
@@ -89,12 +92,12 @@ func (n *Counters) Flush() error {
 	n.saveAll()
 	for i := range n.pending {
 		p := &n.pending[i]
-		for _, of := range p.counters() {
-			c, err := n.getOrCreate(p.app, of.name, of.named)
-			if err == nil {
-				err = n.add(p.app, &c, &entity.Dimensions{}, p.minute, of.multiplier*p.change)
-			}
+		for _, counter := range p.counters() {
+			c, err := n.getOrCreate(p.app, counter.name, counter.named)
 			if err != nil {
+				return err
+			}
+			if err := n.add(p.app, &c, &entity.Dimensions{}, p.minute, counter.multiplier*p.change); err != nil {
 				return err
 			}
 		}

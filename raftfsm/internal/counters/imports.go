@@ -133,13 +133,14 @@ func (n *Counters) clearDay(series []byte, day int64) (cleared int, err error) {
 
 func (n *Counters) sumAt(key []byte) (s storage.Sum, exists bool, err error) {
 	raw, exists, err := n.get(key)
-	if err == nil && exists {
-		var ok bool
-		if s, ok = storage.DecodeSum(raw); !ok {
-			err = fault.New(fault.Corrupt, "malformed counter sum at key %x", key)
-		}
+	if err != nil || !exists {
+		return s, exists, err
 	}
-	return s, exists, err
+	s, ok := storage.DecodeSum(raw)
+	if !ok {
+		return s, true, fault.New(fault.Corrupt, "malformed counter sum at key %x", key)
+	}
+	return s, true, nil
 }
 
 func (n *Counters) setSum(key []byte, s storage.Sum) {

@@ -255,11 +255,12 @@ func validateLinks(tx *Tx, name string, origin settingsOrigin) error {
 		if err := tx.CheckBudgetAfter(err); err != nil {
 			return err
 		}
-		switch n := len(target.Settings.Referrers); {
-		case origin == restored && n > maxRestoredReferrers:
+		referrers := len(target.Settings.Referrers)
+		if origin == restored && referrers > maxRestoredReferrers {
 			return command.Reject(fault.IllegalArgument, "restored collection %s must be the target of at most %d references; "+
 				"remove references to it from other collections and repeat the import", target.Name, maxRestoredReferrers)
-		case origin == declared && n > entity.MaxReferrers:
+		}
+		if origin == declared && referrers > entity.MaxReferrers {
 			return command.Reject(fault.IllegalArgument, "collection %s must be the target of at most %d references", target.Name, entity.MaxReferrers)
 		}
 		if err := model.ValidateLink(c.Name, r, target.Model()); err != nil && origin == declared {
@@ -320,13 +321,16 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 // dropped.
 func checkUnreferenced(tx *Tx, name string) error {
 	c, err := tx.Peek(name)
-	if err == nil && len(c.Settings.Referrers) > 0 {
-		err = command.Reject(fault.Conflict, "cannot drop collection %s, because collection %s has a reference to it", name, c.Settings.Referrers[0].Collection)
+	if err != nil {
+		return err
 	}
-	if err == nil && len(c.Settings.Dependents) > 0 {
-		err = command.Reject(fault.IllegalArgument, "cannot drop collection %s, because a rule of collection %s has a subquery on it", name, c.Settings.Dependents[0].Collection)
+	if len(c.Settings.Referrers) > 0 {
+		return command.Reject(fault.Conflict, "cannot drop collection %s, because collection %s has a reference to it", name, c.Settings.Referrers[0].Collection)
 	}
-	return err
+	if len(c.Settings.Dependents) > 0 {
+		return command.Reject(fault.IllegalArgument, "cannot drop collection %s, because a rule of collection %s has a subquery on it", name, c.Settings.Dependents[0].Collection)
+	}
+	return nil
 }
 
 // FinishDrop applies a [command.FinishDrop].

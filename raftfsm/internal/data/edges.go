@@ -113,12 +113,14 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, lookup.Located, err
 		return txn.ResultOf(p.Collection, p.Entity), p, nil
 	}
 	c, e, found, err := tx.Finder.LookUp(op.Rules.Collection, op.Rules.Unique, &op.Target.Target)
-	visible := found
-	if err == nil && found && len(op.Patch) == 0 {
-		visible, err = isUpsertTarget(tx, c, &e, op.Create)
-	}
 	if err != nil {
 		return txn.Result{}, lookup.Located{}, err
+	}
+	visible := found
+	if found && len(op.Patch) == 0 {
+		if visible, err = isUpsertTarget(tx, c, &e, op.Create); err != nil {
+			return txn.Result{}, lookup.Located{}, err
+		}
 	}
 	change := command.UpdateEntity{Rules: op.Rules, Target: op.Target.Target, Patch: op.Patch, Create: op.Create}
 	var res txn.Result

@@ -67,10 +67,13 @@ func checkPost(tx *Tx, op *command.Post) error {
 		return command.Reject(fault.IllegalArgument, "missing task ID")
 	}
 	_, known, err := tables.Tasks.Get(tx.Batch, op.Task)
-	if err == nil && known {
-		err = command.Reject(fault.Conflict, "task %s already exists", op.Task)
+	if err != nil {
+		return err
 	}
-	return err
+	if known {
+		return command.Reject(fault.Conflict, "task %s already exists", op.Task)
+	}
+	return nil
 }
 
 // publisher returns the user or group that the activities are posted to, and a description of the
@@ -124,14 +127,19 @@ func publisher(tx *Tx, by *command.Publisher) (own entity.End, to entity.FanOut,
 // checkGroupMember rejects the command if the user is not a member of the group.
 func checkGroupMember(tx *Tx, user, group entity.End) error {
 	verb, known, err := storage.VerbID(tx.Batch, tx.App, entity.VerbGroups)
+	if err != nil {
+		return err
+	}
 	member := false
-	if err == nil && known {
-		_, member, err = storage.Connected(tx.Batch, tx.App, user, verb, group)
+	if known {
+		if _, member, err = storage.Connected(tx.Batch, tx.App, user, verb, group); err != nil {
+			return err
+		}
 	}
-	if err == nil && !member {
-		err = command.Reject(fault.ServiceResourceNotFound, "user is not a member of the group")
+	if !member {
+		return command.Reject(fault.ServiceResourceNotFound, "user is not a member of the group")
 	}
-	return err
+	return nil
 }
 
 // postedActivities creates the activities of a Post operation, or finds the existing activity that
@@ -290,15 +298,17 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	owner, err := tx.Finder.ResolveExisting(&op.Owner)
-	if err == nil {
-		err = tx.rules.CheckRead(owner.Collection, &owner.Entity)
-	}
-	// Like posting, removing an entry from another user's list counts as an update of that user.
-	if err == nil && owner.Collection.Name == txn.Users && owner.ID != tx.By.User {
-		err = tx.rules.CheckUpdate(owner.Collection, &owner.Entity)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if err := tx.rules.CheckRead(owner.Collection, &owner.Entity); err != nil {
+		return txn.Result{}, err
+	}
+	// Like posting, removing an entry from another user's list counts as an update of that user.
+	if owner.Collection.Name == txn.Users && owner.ID != tx.By.User {
+		if err := tx.rules.CheckUpdate(owner.Collection, &owner.Entity); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	end := owner.End()
 	c, err := tx.Finder.OpenActivities()

@@ -5,6 +5,7 @@ import (
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -66,31 +67,44 @@ func DetachBlob(tx *Tx, op *command.DetachBlob) (txn.Result, error) {
 	change := op.Change
 	change.Create = nil
 	c, old, found, err := tx.Finder.LookUp(change.Rules.Collection, change.Rules.Unique, &change.Target)
-	if err == nil && found {
-		err = tx.rules.CheckUpdate(c, &old) // Check access first so that the error does not reveal whether the entity has a file.
-	}
-	if err == nil && found && old.Blob != op.Blob {
-		err = command.Reject(fault.Conflict, "file was replaced concurrently and was not deleted")
-	}
-	if err == nil && found && old.Blob.IsZero() {
-		err = tx.ChargeFind(old.JSON, 1)
-	}
-	if err == nil && found && old.Blob.IsZero() {
-		// An entity without a blob may still have file metadata that must be removed. This happens
-		// after an upload is rejected as too large, because the rejection is recorded in the file
-		// metadata.
-		if _, described := jsontext.Find(old.JSON, command.FileMetadata); !described {
-			err = command.Reject(fault.EntityNotFound, "entity %s has no file", old.ID)
-		}
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if found {
+		if err := checkDetach(tx, c, &old, op.Blob); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	res, err := UpdateEntity(tx, &change)
 	if err != nil {
 		return txn.Result{}, err
 	}
 	return res, tx.Writer.SetBlob(res.Where[0], &res.Entities[0], entity.ID{})
+}
+
+// checkDetach checks that the caller may update old, that blob is still attached to old, and that
+// old has a file or file metadata to remove.
+func checkDetach(tx *Tx, c *catalog.Collection, old *entity.Entity, blob entity.ID) error {
+	// Check access first so that the error does not reveal whether the entity has a file.
+	if err := tx.rules.CheckUpdate(c, old); err != nil {
+		return err
+	}
+	if old.Blob != blob {
+		return command.Reject(fault.Conflict, "file was replaced concurrently and was not deleted")
+	}
+	if !old.Blob.IsZero() {
+		return nil
+	}
+	if err := tx.ChargeFind(old.JSON, 1); err != nil {
+		return err
+	}
+	// An entity without a blob may still have file metadata that must be removed. This happens
+	// after an upload is rejected as too large, because the rejection is recorded in the file
+	// metadata.
+	if _, described := jsontext.Find(old.JSON, command.FileMetadata); !described {
+		return command.Reject(fault.EntityNotFound, "entity %s has no file", old.ID)
+	}
+	return nil
 }
 
 // recordRejectedUpload adds file metadata to the entity's patch to record that the upload was too
@@ -104,10 +118,12 @@ func recordRejectedUpload(tx *Tx, op *command.AttachBlob) error {
 	var old entity.Entity
 	found := false
 	if !change.Target.ID.IsZero() || len(change.Target.Aliases) > 0 {
-		if old, found, err = tx.Finder.Find(c, &change.Target); err == nil && found {
-			found, err = isUpsertTarget(tx, c, &old, change.Create)
+		if old, found, err = tx.Finder.Find(c, &change.Target); err != nil {
+			return err
 		}
-		if err != nil {
+	}
+	if found {
+		if found, err = isUpsertTarget(tx, c, &old, change.Create); err != nil {
 			return err
 		}
 	}

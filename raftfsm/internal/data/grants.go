@@ -78,12 +78,15 @@ func noteRegrant(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 // SeedRoles applies a [command.SeedRoles].
 func SeedRoles(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	res, err := seed(tx, op)
+	if err != nil {
+		return res, err
+	}
 	// seed skips any role that it cannot create, even if the cause is an exhausted work
 	// budget. Check the budget here so that the command fails in that case.
-	if err == nil && tx.Meter.Exceeded() {
-		err = txn.ErrOverBudget
+	if tx.Meter.Exceeded() {
+		return res, txn.ErrOverBudget
 	}
-	return res, err
+	return res, nil
 }
 
 func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
@@ -167,10 +170,13 @@ func checkDefaults(tx *Tx, f *entity.CollectionDefaults, setsDefaults bool) erro
 		return setRules(&initial, &f.Rules, &f.Stamp, false, false)
 	}
 	present, _, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch)
-	if err == nil && present.IsZero() != f.IsZero() {
-		err = command.Reject(fault.Conflict, "access mode of the application was modified concurrently")
+	if err != nil {
+		return err
 	}
-	return err
+	if present.IsZero() != f.IsZero() {
+		return command.Reject(fault.Conflict, "access mode of the application was modified concurrently")
+	}
+	return nil
 }
 
 // putDefaults stores the default settings for an application's new collections.

@@ -81,11 +81,14 @@ func importChunk(tx *Tx, op *command.ImportData, p *lookup.Located, b *entity.Bl
 	case !exists && op.Number > 0:
 		return false, command.Reject(fault.EntityNotFound, "first chunk of file %s is missing; restart the import", op.Blob)
 	case !exists:
-		if *b, err = blobs.New(tx.Tx, op.Blob, op.Size, op.Chunk, ""); err == nil && b.Chunks() > 1 {
-			err = tx.CheckTaskLimit() // A multi-chunk blob needs a task that removes it if the import is abandoned.
-		}
-		if err != nil {
+		if *b, err = blobs.New(tx.Tx, op.Blob, op.Size, op.Chunk, ""); err != nil {
 			return false, err
+		}
+		// A multi-chunk blob needs a task that removes it if the import is abandoned.
+		if b.Chunks() > 1 {
+			if err := tx.CheckTaskLimit(); err != nil {
+				return false, err
+			}
 		}
 	}
 	empty := b.Chunks() == 0 && op.Number == 0 && len(op.Bytes) == 0
@@ -110,13 +113,15 @@ func importChunk(tx *Tx, op *command.ImportData, p *lookup.Located, b *entity.Bl
 	} else {
 		blobs.Put(tx.Tx, op.Blob, &fresh)
 		if !exists {
-			err = blobs.ScheduleDrop(tx.Tx, op.Blob, op.Expires)
+			if err := blobs.ScheduleDrop(tx.Tx, op.Blob, op.Expires); err != nil {
+				return true, err
+			}
 		}
 	}
-	if !present && err == nil {
+	if !present {
 		tx.Batch.Set(key, op.Bytes)
 	}
-	return true, err
+	return true, nil
 }
 
 // attachImported attaches a completely imported blob to its entity and removes the entity's

@@ -50,10 +50,13 @@ func importCounter(tx *Tx, item *command.ModelItem) error {
 		}
 		counters := constraints.Counters(c, s.Number)
 		last, _, err := counters.Get(tx.Batch, item.Target)
-		if next := entity.Counter(min(item.Value, model.MaxNumber)); err == nil && next > last {
+		if err != nil {
+			return err
+		}
+		if next := entity.Counter(min(item.Value, model.MaxNumber)); next > last {
 			counters.Put(tx.Batch, item.Target, next)
 		}
-		return err
+		return nil
 	}
 	return command.Reject(fault.IllegalArgument, "collection %s has no matching sequence %s", c.Name, command.Excerpt(item.Property))
 }

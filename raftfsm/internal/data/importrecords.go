@@ -47,9 +47,11 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 			continue
 		}
 		delete(obsolete, name)
-		switch stored, found, err := tables.Records.In(c.App).Get(tx.Batch, name); {
-		case err != nil:
+		stored, found, err := tables.Records.In(c.App).Get(tx.Batch, name)
+		if err != nil {
 			return false, err
+		}
+		switch {
 		case !found:
 			missing = append(missing, string(cr.Value))
 		case exact && (stored.Owner != item.ID || string(stored.Value) != value):
@@ -86,10 +88,13 @@ func checkAddedRecords(tx *Tx, user entity.ID, n int) error {
 		return nil
 	}
 	count, err := tables.OwnedRecords.In(tx.App).Of(user).Count(tx.Batch)
-	if err == nil && count+n > entity.MaxOwnedRecords {
+	if err != nil {
+		return err
+	}
+	if count+n > entity.MaxOwnedRecords {
 		return command.Reject(fault.IllegalArgument, "owner must have at most %d records", entity.MaxOwnedRecords)
 	}
-	return err
+	return nil
 }
 
 // exportedRecords returns the owner, by name, of each record of a user that an export would

@@ -237,8 +237,8 @@ func (r *replacement) isStored(next *entity.Entity) (bool, error) {
 		return false, err
 	}
 	isNew := func(permission string) bool {
-		_, has := held[permission]
-		return !has
+		_, isHeld := held[permission]
+		return !isHeld
 	}
 	r.regrants = len(held) != len(r.item.Permissions) || slices.ContainsFunc(r.item.Permissions, isNew)
 

@@ -159,22 +159,24 @@ func RedeemTeamInvitation(tx *Tx, op *command.RedeemTeamInvitation) (txn.Result,
 	if valid && op.Token != i.Token {
 		valid, err = storage.HasVerified(tx.Batch, tx.App, user.ID, i.Email)
 	}
-	if err == nil && !valid {
-		err = errInvitationNotFound()
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if !valid {
+		return txn.Result{}, errInvitationNotFound()
 	}
 	tx.edges.RemoveInvitation(&i)
 	if !op.Accept {
 		return txn.Result{}, nil
 	}
 	current, err := storage.RoleIn(tx.Batch, tx.App, user.ID, i.Team)
-	if err == nil && current == "" {
-		err = setRole(tx, &user, i.Team, i.Role)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if current == "" {
+		if err := setRole(tx, &user, i.Team, i.Role); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	return teamResult(tx, i.Team)
 }

@@ -46,14 +46,17 @@ func keepRestoreLock(c *catalog.Collection, next *entity.Settings) {
 // These changes remain if the item is then rejected or left for a later command.
 func makeRoom(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) error {
 	end, found, err := tx.Finder.Locate(item.ID)
-	if err == nil && found && end.Collection != c.ID {
-		var other *catalog.Collection
-		if other, err = tx.Finder.OpenByID(end.Collection); err == nil {
-			_, err = DeleteEntity(tx, &command.DeleteEntity{Collection: other.Name, Target: command.Target{ID: item.ID}})
-		}
-	}
 	if err != nil {
 		return err
+	}
+	if found && end.Collection != c.ID {
+		other, err := tx.Finder.OpenByID(end.Collection)
+		if err != nil {
+			return err
+		}
+		if _, err := DeleteEntity(tx, &command.DeleteEntity{Collection: other.Name, Target: command.Target{ID: item.ID}}); err != nil {
+			return err
+		}
 	}
 	if !c.Exists || c.Settings.Plan.OrdinaryName {
 		return releaseOwnedName(tx, c, op, item)
@@ -80,11 +83,13 @@ func makeRoom(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 func releaseValue(tx *Tx, c *catalog.Collection, op *command.ImportEntities, keeper entity.ID, value string) error {
 	for _, property := range op.Rules.Unique {
 		old, found, err := tx.Finder.FindAlias(c, []command.Alias{{Property: property, Value: value}})
-		if err == nil && found && old.ID != keeper {
-			err = displace(tx, c, old, property)
-		}
 		if err != nil {
 			return err
+		}
+		if found && old.ID != keeper {
+			if err := displace(tx, c, old, property); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -144,12 +149,16 @@ func restoredFile(tx *Tx, op *command.ImportEntities, object []byte, old *entity
 		return object, entity.ID{}, nil
 	}
 	if !old.Blob.IsZero() {
-		err := tx.ChargeFind(old.JSON, 2)
-		stored, _ := jsontext.Find(old.JSON, command.FileMetadata)
-		if current, _ := jsontext.Find(orEmpty(stored.Value), "last-modified"); err == nil && !bytes.Equal(current.Value, uploaded.Value) {
-			object, err = withFileMetadata(tx, object, old)
+		if err := tx.ChargeFind(old.JSON, 2); err != nil {
+			return object, old.Blob, err
 		}
-		return object, old.Blob, err
+		stored, _ := jsontext.Find(old.JSON, command.FileMetadata)
+		current, _ := jsontext.Find(orEmpty(stored.Value), "last-modified")
+		if bytes.Equal(current.Value, uploaded.Value) {
+			return object, old.Blob, nil
+		}
+		updated, err := withFileMetadata(tx, object, old)
+		return updated, old.Blob, err
 	}
 	var b jsontext.Builder
 	for m := range jsontext.Members(object) {

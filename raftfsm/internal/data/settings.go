@@ -331,23 +331,23 @@ func planReindex(tx *Tx, c *catalog.Collection, generation uint32, id entity.ID,
 		return nil, err
 	}
 	_, known, err := tables.Tasks.Get(tx.Batch, id)
-	if err == nil && known {
-		err = command.Reject(fault.Conflict, "task %s already exists", id)
+	if err != nil {
+		return t, err
 	}
-	if err == nil {
-		err = tx.CheckTaskLimit()
+	if known {
+		return t, command.Reject(fault.Conflict, "task %s already exists", id)
 	}
-	return t, err
+	return t, tx.CheckTaskLimit()
 }
 
 // Reindex applies a [command.Reindex].
 func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 	c, err := tx.Finder.Open(op.Collection, nil)
-	if err == nil && !c.Live() {
-		err = command.Reject(fault.ServiceResourceNotFound, "collection %s not found", command.Excerpt(op.Collection))
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if !c.Live() {
+		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "collection %s not found", command.Excerpt(op.Collection))
 	}
 	if op.Task.IsZero() {
 		if c.Settings.Plan.HasOldSearch() && !c.Settings.Dropping {

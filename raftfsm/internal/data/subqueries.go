@@ -148,14 +148,15 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			}
 			resolved, err = r.Unresolved(), nil
 		}
-		if err == nil && resolved != r {
+		if err != nil {
+			return err
+		}
+		if resolved != r {
 			s.Rules[i].Tree = resolved.Tree()
 		}
-		if err == nil {
-			current.Add(name, i, resolved)
-			subqueries = append(subqueries, resolved.Subqueries()...)
-		}
-		return err
+		current.Add(name, i, resolved)
+		subqueries = append(subqueries, resolved.Subqueries()...)
+		return nil
 	})
 	if err != nil {
 		return err
@@ -280,10 +281,13 @@ func linkDependent(tx *Tx, collection string, d entity.Dependent, used bool) err
 	s.Dependents = list
 	c.SetSettings(s, c.Older)
 	required, err := c.ReadRuleProperties()
-	if err == nil && !s.Dropping && write.IsPlanOutdated(c, required) {
+	if err != nil {
+		return err
+	}
+	if !s.Dropping && write.IsPlanOutdated(c, required) {
 		tx.Writer.MarkOutdated(c)
 	}
-	return err
+	return nil
 }
 
 // sameUses reports whether two dependents use a collection in the same way.

@@ -165,11 +165,14 @@ func markTeam(tx *Tx, id entity.ID) error {
 // memberAccount returns the account of a user who is or becomes a member of a team.
 func memberAccount(tx *Tx, id entity.ID) (lookup.Located, error) {
 	user, found, err := tx.Finder.Resolve(&command.Ref{Collection: txn.Users, Target: command.Target{ID: id}})
-	if err == nil && !found {
-		err = command.Reject(fault.ServiceResourceNotFound, "team member not found")
-	}
 	user.JSON = bytes.Clone(user.JSON)
-	return user, err
+	if err != nil {
+		return user, err
+	}
+	if !found {
+		return user, command.Reject(fault.ServiceResourceNotFound, "team member not found")
+	}
+	return user, nil
 }
 
 // setRole gives a user a role in a team, and adds the user to the team if necessary. The caller
@@ -239,11 +242,11 @@ func addMember(tx *Tx, user *lookup.Located, team entity.ID) error {
 // teamResult returns a result that contains a team.
 func teamResult(tx *Tx, id entity.ID) (txn.Result, error) {
 	team, found, err := tx.Finder.Resolve(&command.Ref{Collection: txn.Groups, Target: command.Target{ID: id}})
-	if err == nil && !found {
-		err = fault.New(fault.Corrupt, "team %s of application %d has no group", id, tx.App)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if !found {
+		return txn.Result{}, fault.New(fault.Corrupt, "team %s of application %d has no group", id, tx.App)
 	}
 	team.JSON = bytes.Clone(team.JSON)
 	res := txn.NewResult(1)
@@ -260,24 +263,26 @@ func checkGroupRules(rules *command.Rules) error {
 
 // CreateTeam applies a [command.CreateTeam].
 func CreateTeam(tx *Tx, op *command.CreateTeam) (txn.Result, error) {
-	_, err := teamSettings(tx)
-	if err == nil {
-		err = checkGroupRules(&op.Rules)
-	}
-	if err == nil {
-		_, err = createEntities(tx, &command.CreateEntities{Rules: op.Rules, Items: []command.NewEntity{op.Team}}, nil)
-	}
-	if err == nil {
-		err = markTeam(tx, op.Team.ID)
-	}
-	if err == nil && tx.By.SubjectToRules {
-		var user lookup.Located
-		if user, err = memberAccount(tx, tx.By.User); err == nil {
-			err = setRole(tx, &user, op.Team.ID, entity.TeamAdmin)
-		}
-	}
-	if err != nil {
+	if _, err := teamSettings(tx); err != nil {
 		return txn.Result{}, err
+	}
+	if err := checkGroupRules(&op.Rules); err != nil {
+		return txn.Result{}, err
+	}
+	if _, err := createEntities(tx, &command.CreateEntities{Rules: op.Rules, Items: []command.NewEntity{op.Team}}, nil); err != nil {
+		return txn.Result{}, err
+	}
+	if err := markTeam(tx, op.Team.ID); err != nil {
+		return txn.Result{}, err
+	}
+	if tx.By.SubjectToRules {
+		user, err := memberAccount(tx, tx.By.User)
+		if err != nil {
+			return txn.Result{}, err
+		}
+		if err := setRole(tx, &user, op.Team.ID, entity.TeamAdmin); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	return teamResult(tx, op.Team.ID)
 }
@@ -372,11 +377,11 @@ func removeMember(tx *Tx, user, team entity.ID) error {
 // importTeam makes a group a team and restores the role of one member, if the item has a user.
 func importTeam(tx *Tx, item *command.ModelItem) error {
 	_, found, err := tx.Finder.Resolve(&command.Ref{Collection: txn.Groups, Target: command.Target{ID: item.Target}})
-	if err == nil && !found {
-		err = errTeamNotFound()
-	}
 	if err != nil {
 		return err
+	}
+	if !found {
+		return errTeamNotFound()
 	}
 	if item.User.IsZero() {
 		return markTeam(tx, item.Target)

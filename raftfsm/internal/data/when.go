@@ -27,19 +27,24 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		change.Target = deletion.Target
 	}
 	c, e, found, err := tx.Finder.LookUp(change.Rules.Collection, change.Rules.Unique, &change.Target)
-	if err == nil && found {
-		found, err = isUpsertTarget(tx, c, &e, change.Create)
-	}
-	if err == nil {
-		err = checkVisible(tx, c, op, &e, found)
-	}
-	if err == nil && found {
-		if err = tx.rules.CheckRead(c, &e); err == nil {
-			err = checkConditions(tx, op, &change, &e)
-		}
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if found {
+		if found, err = isUpsertTarget(tx, c, &e, change.Create); err != nil {
+			return txn.Result{}, err
+		}
+	}
+	if err := checkVisible(tx, c, op, &e, found); err != nil {
+		return txn.Result{}, err
+	}
+	if found {
+		if err := tx.rules.CheckRead(c, &e); err != nil {
+			return txn.Result{}, err
+		}
+		if err := checkConditions(tx, op, &change, &e); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	if !changes {
 		return DeleteEntity(tx, &deletion)
@@ -58,7 +63,10 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	res, err := UpdateEntity(tx, &change)
-	if err == nil && len(added) > 0 {
+	if err != nil {
+		return res, err
+	}
+	if len(added) > 0 {
 		if err := correctSums(tx, res.Entities[0].ID, op, added); err != nil {
 			return txn.Result{}, err
 		}
@@ -69,7 +77,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		res.Where = res.Where[:0]
 		addCopy(tx, &res, c, updated)
 	}
-	return res, err
+	return res, nil
 }
 
 // checkConditions rejects the command if an entity does not satisfy the conditions of op. The

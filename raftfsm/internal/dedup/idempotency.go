@@ -116,14 +116,18 @@ func (a *IdempotencyStore) read(l shard, recordKey command.RequestID) (command.I
 func (a *IdempotencyStore) Remember(recordKey RecordKey, stored *command.IdempotencyRecord, time, quota int64) error {
 	l := shard{stored.Record.App, recordKey.shard}
 	head, err := a.head(l)
-	// An empty shard may mean that the application was purged, in which case nothing may be stored.
-	if err == nil && head.Next == 0 {
-		if err = a.checkNotPurged(l.app); command.RejectionCause(err) != nil {
-			return nil
-		}
-	}
 	if err != nil {
 		return err
+	}
+	// An empty shard may mean that the application was purged, in which case nothing may be stored.
+	if head.Next == 0 {
+		err := a.checkNotPurged(l.app)
+		if command.RejectionCause(err) != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
 	}
 	all, err := a.total(l.app)
 	if err != nil {
@@ -255,10 +259,13 @@ func (a *IdempotencyStore) putHead(l shard, head *entity.ResponseTable) {
 // oldest returns a reference to the oldest record in a non-empty shard.
 func (a *IdempotencyStore) oldest(l shard, head *entity.ResponseTable) (entity.ResponseRef, error) {
 	expiry, ok, err := tables.ResponseRefs.In(l.app).Of(l.number).Get(a.batch, head.First)
-	if err == nil && !ok {
-		err = fault.New(fault.Corrupt, "idempotency record %d of application %d has no expiry entry", head.First, l.app)
+	if err != nil {
+		return expiry, err
 	}
-	return expiry, err
+	if !ok {
+		return expiry, fault.New(fault.Corrupt, "idempotency record %d of application %d has no expiry entry", head.First, l.app)
+	}
+	return expiry, nil
 }
 
 // drop removes the oldest record of a shard, given the result of [IdempotencyStore.oldest].

@@ -204,19 +204,25 @@ func CheckCallsDone(tx *txn.Tx, app entity.AppID) error {
 		return err
 	}
 	q, _, err := tables.CallQueue.In(app).Get(tx.Batch)
-	if err == nil && (d.Live || q.Calls > 0) {
-		err = command.Reject(fault.Conflict, "application still has a deployment or queued calls")
+	if err != nil {
+		return err
 	}
-	return err
+	if d.Live || q.Calls > 0 {
+		return command.Reject(fault.Conflict, "application still has a deployment or queued calls")
+	}
+	return nil
 }
 
 // readCall reads a call. It rejects the command if the call does not exist.
 func readCall(tx *txn.Tx, id entity.ID) (entity.Call, error) {
 	call, found, err := tables.Calls.In(tx.App).Get(tx.Batch, id)
-	if err == nil && !found {
-		err = command.Reject(fault.EntityNotFound, "call %s not found", id)
+	if err != nil {
+		return call, err
 	}
-	return call, err
+	if !found {
+		return call, command.Reject(fault.EntityNotFound, "call %s not found", id)
+	}
+	return call, nil
 }
 
 func removeCall(tx *txn.Tx, call *entity.Call) error {

@@ -49,10 +49,13 @@ func (f *Finder) LookUp(collection string, unique []string, t *command.Target) (
 // FindExisting is like [Finder.LookUp], but rejects the command unless an entity has the given ID.
 func (f *Finder) FindExisting(collection string, unique []string, id entity.ID) (*catalog.Collection, entity.Entity, error) {
 	c, e, found, err := f.LookUp(collection, unique, &command.Target{ID: id})
-	if err == nil && !found {
-		err = ErrNoSuchEntity(collection)
+	if err != nil {
+		return c, e, err
 	}
-	return c, e, err
+	if !found {
+		return c, e, ErrNoSuchEntity(collection)
+	}
+	return c, e, nil
 }
 
 // Find returns the entity that a target refers to. The entity's JSON is valid until the next call
@@ -317,8 +320,11 @@ func (f *Finder) Resolve(ref *command.Ref) (Located, bool, error) {
 // ResolveExisting is like [Finder.Resolve], but rejects the command if the entity does not exist.
 func (f *Finder) ResolveExisting(ref *command.Ref) (Located, error) {
 	target, found, err := f.Resolve(ref)
-	if err == nil && !found {
-		err = ErrNoSuchEntity(ref.Collection)
+	if err != nil {
+		return target, err
 	}
-	return target, err
+	if !found {
+		return target, ErrNoSuchEntity(ref.Collection)
+	}
+	return target, nil
 }

@@ -104,11 +104,14 @@ func SetState(tx *txn.Tx, op *command.SetMemberState) (txn.Result, error) {
 // SetDown applies a [command.SetMemberDown].
 func SetDown(tx *txn.Tx, op *command.SetMemberDown) (txn.Result, error) {
 	member, ok, err := readMember(tx, op.ID)
-	if err == nil && ok {
+	if err != nil {
+		return txn.Result{}, err
+	}
+	if ok {
 		member.DownSince = op.Since
 		writeMember(tx, &member)
 	}
-	return txn.Result{}, err
+	return txn.Result{}, nil
 }
 
 // SetPlacements applies a [command.SetPlacements].

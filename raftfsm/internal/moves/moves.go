@@ -123,23 +123,31 @@ func request(tx *data.Tx, app entity.AppID, to entity.Partition) (txn.Result, er
 // trim deletes the oldest finished move beyond the limit, but never the move keep.
 func trim(tx *data.Tx, keep uint32) error {
 	list, err := tables.Values(tx.Batch, tables.Moves)
+	if err != nil {
+		return err
+	}
 	list = slices.DeleteFunc(list, func(m entity.Move) bool { return !m.IsFinished() || m.ID == keep })
-	if err == nil && len(list) >= command.KeptMoves {
+	if len(list) >= command.KeptMoves {
 		tables.Moves.Delete(tx.Batch, list[0].ID)
 	}
-	return err
+	return nil
 }
 
 // liveRoute returns an application's route. It rejects the command if the application is deleted.
 func liveRoute(tx *data.Tx, app entity.AppID) (tables.Route, error) {
 	route, found, err := tables.Routes.Get(tx.Batch, app)
-	if err == nil && found {
-		found, err = hasRecord(tx, command.Applications(), route.ID)
+	if err != nil {
+		return route, err
 	}
-	if err == nil && !found {
-		err = command.Reject(fault.Conflict, "the application has been deleted")
+	if found {
+		if found, err = hasRecord(tx, command.Applications(), route.ID); err != nil {
+			return route, err
+		}
 	}
-	return route, err
+	if !found {
+		return route, command.Reject(fault.Conflict, "the application has been deleted")
+	}
+	return route, nil
 }
 
 func hasRecord(tx *data.Tx, rules command.Rules, id entity.ID) (bool, error) {

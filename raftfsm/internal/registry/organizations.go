@@ -136,11 +136,11 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "Deleted application ID %s not found", op.Application)
 	}
 	deletedApps, e, found, err := tx.Finder.LookUp(command.DeletedApplications().Collection, command.DeletedApplications().Unique, &command.Target{ID: op.Application})
-	if err == nil && !found {
-		err = fault.New(fault.Corrupt, "deleted application %s is linked to its organization but has no record", op.Application)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if !found {
+		return txn.Result{}, fault.New(fault.Corrupt, "deleted application %s is linked to its organization but has no record", op.Application)
 	}
 	e.JSON = bytes.Clone(e.JSON)
 	p, err := prepare(tx, write.RegistryMove, command.Applications(), &command.NewEntity{

@@ -91,11 +91,14 @@ func registryEntity(tx *data.Tx, rules command.Rules, id entity.ID) (entity.Enti
 		return entity.Entity{}, command.Reject(fault.ServiceResourceNotFound, "no such %s", rules.Type)
 	}
 	e, ok, err := tx.Finder.Find(c, &command.Target{ID: id})
-	if err == nil && !ok {
-		err = command.Reject(fault.ServiceResourceNotFound, "no such %s: %s", rules.Type, id)
-	}
 	e.JSON = bytes.Clone(e.JSON)
-	return e, err
+	if err != nil {
+		return e, err
+	}
+	if !ok {
+		return e, command.Reject(fault.ServiceResourceNotFound, "no such %s: %s", rules.Type, id)
+	}
+	return e, nil
 }
 
 // CreateApplication applies a [command.CreateApplication].
@@ -213,11 +216,11 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "application %s not found in the organization", op.Application)
 	}
 	live, e, found, err := tx.Finder.LookUp(command.Applications().Collection, command.Applications().Unique, &command.Target{ID: op.Application})
-	if err == nil && !found {
-		err = fault.New(fault.Corrupt, "application %s is linked to its organization but has no record", op.Application)
-	}
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if !found {
+		return txn.Result{}, fault.New(fault.Corrupt, "application %s is linked to its organization but has no record", op.Application)
 	}
 	e.JSON = bytes.Clone(e.JSON)
 	p, err := prepare(tx, write.RegistryMove, command.DeletedApplications(), &command.NewEntity{

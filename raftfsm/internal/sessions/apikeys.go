@@ -45,11 +45,14 @@ func recordKeyUse(tx *txn.Tx, use *command.Use) error {
 	}
 	id := entity.HashID(use.Hash[:])
 	k, found, err := tables.APIKeys.Of(use.KeyOwner).Get(tx.Batch, id)
-	if err == nil && found && k.LastUsed < tx.Time {
+	if err != nil {
+		return err
+	}
+	if found && k.LastUsed < tx.Time {
 		k.LastUsed = tx.Time
 		tables.APIKeys.Of(use.KeyOwner).Put(tx.Batch, id, k)
 	}
-	return err
+	return nil
 }
 
 // RemoveAPIKeys deletes the API keys of an organization or application.

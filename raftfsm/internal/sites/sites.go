@@ -16,10 +16,13 @@ import (
 // activeSite reads the application's site. It rejects the command if no release is active.
 func activeSite(tx *txn.Tx) (entity.Site, error) {
 	site, _, err := tables.Site.In(tx.App).Get(tx.Batch)
-	if err == nil && site.Active == 0 {
-		err = command.Reject(fault.EntityNotFound, "the application has no site")
+	if err != nil {
+		return site, err
 	}
-	return site, err
+	if site.Active == 0 {
+		return site, command.Reject(fault.EntityNotFound, "the application has no site")
+	}
+	return site, nil
 }
 
 // store writes a site and returns a result with the number of its active release.

@@ -13,21 +13,28 @@ import (
 // readTask reads a task. It rejects the command if the task does not exist.
 func readTask(tx *txn.Tx, id entity.ID) (entity.Task, error) {
 	t, ok, err := tables.Tasks.Get(tx.Batch, id)
-	if err == nil && !ok {
-		err = command.Reject(fault.EntityNotFound, "task %s not found", id)
-	} else if err == nil && !tx.IsActive(t.App) {
-		err = command.Reject(fault.Conflict, "task %s belongs to an application that is being moved", id)
+	if err != nil {
+		return t, err
 	}
-	return t, err
+	if !ok {
+		return t, command.Reject(fault.EntityNotFound, "task %s not found", id)
+	}
+	if !tx.IsActive(t.App) {
+		return t, command.Reject(fault.Conflict, "task %s belongs to an application that is being moved", id)
+	}
+	return t, nil
 }
 
 // taskAt reads a task. It rejects the command if the task is not at the given revision.
 func taskAt(tx *txn.Tx, id entity.ID, revision uint64) (entity.Task, error) {
 	t, err := readTask(tx, id)
-	if err == nil && t.Revision != revision {
-		err = command.Reject(fault.Conflict, "task %s is at revision %d (expected %d)", id, t.Revision, revision)
+	if err != nil {
+		return t, err
 	}
-	return t, err
+	if t.Revision != revision {
+		return t, command.Reject(fault.Conflict, "task %s is at revision %d (expected %d)", id, t.Revision, revision)
+	}
+	return t, nil
 }
 
 // Put applies a [command.PutTask].
@@ -103,10 +110,13 @@ func Step(tx *txn.Tx, op *command.StepTask) (txn.Result, error) {
 func runEffect(tx *txn.Tx, effect command.Op) (txn.Result, error) {
 	tx.MayStop = command.MayStop(effect)
 	res, err := tx.Apply(effect)
-	if err == nil && tx.MayStop && res.Remaining > 0 {
-		err = txn.ErrOverBudget
+	if err != nil {
+		return res, err
 	}
-	return res, err
+	if tx.MayStop && res.Remaining > 0 {
+		return res, txn.ErrOverBudget
+	}
+	return res, nil
 }
 
 // Fail applies a [command.FailTask].

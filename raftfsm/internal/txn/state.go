@@ -168,13 +168,15 @@ func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	tx.Meter.Add(PricePeek)
 	c = tx.Catalog.Cached(tx.App, name)
 	if c == nil {
-		c, err = tx.Catalog.Read(tx.App, name)
+		if c, err = tx.Catalog.Read(tx.App, name); err != nil {
+			return c, err
+		}
 	}
 	// The settings of a dropped collection depend on whether it is cached, so they are not charged.
-	if err == nil && c.Live() {
+	if c.Live() {
 		c.ChargeLoad()
 	}
-	return c, err
+	return c, nil
 }
 
 // maxDeployed limits the cached records of deployments. A list item counts as at most one.
@@ -255,10 +257,13 @@ func (s *State) ReleaseLargeValue() {
 // RequireEntity rejects the command unless the application has an entity with the given UUID.
 func (tx *Tx) RequireEntity(id entity.ID) error {
 	_, found, err := tx.Get(keys.AppendUUID(nil, tx.Partition, tx.App, id))
-	if err == nil && !found {
-		err = command.Reject(fault.EntityNotFound, "account, organization or application %s not found", id)
+	if err != nil {
+		return err
 	}
-	return err
+	if !found {
+		return command.Reject(fault.EntityNotFound, "account, organization or application %s not found", id)
+	}
+	return nil
 }
 
 // CheckNotPurged rejects a command for an application that has been purged from this partition,
@@ -270,8 +275,11 @@ func (tx *Tx) CheckNotPurged(app entity.AppID) error {
 	// This read is not charged to the work budget. It happens only on a cache miss, and a command's
 	// cost must be the same on all replicas regardless of their caches.
 	purged, err := tables.Purged.Has(tx.Unmetered, app)
-	if err == nil && purged {
-		err = command.Reject(fault.NotFound, "application has been deleted")
+	if err != nil {
+		return err
 	}
-	return err
+	if purged {
+		return command.Reject(fault.NotFound, "application has been deleted")
+	}
+	return nil
 }

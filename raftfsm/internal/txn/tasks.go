@@ -105,8 +105,10 @@ func (tx *Tx) taskLevel(count TaskCount) usage.Level {
 // groups or the receipts of a deleted notification.
 func (tx *Tx) admitTask(t *entity.Task) error {
 	rejection := tx.CheckTaskLimit()
+	if command.RejectionCause(rejection) == nil {
+		return rejection
+	}
 	switch {
-	case command.RejectionCause(rejection) == nil:
 	case t.Kind == entity.TaskClear:
 		if walk, err := entity.DecodeWalk(t.Body); err == nil && walk.Orphans() {
 			return nil
@@ -243,27 +245,32 @@ func (tx *Tx) RemoveTasks() error {
 	return tx.removeTasks(ids)
 }
 
-func (tx *Tx) removeTasks(ids []entity.ID) (err error) {
-	for i := 0; i < len(ids) && err == nil; i++ {
-		err = tx.RemoveTask(ids[i])
+func (tx *Tx) removeTasks(ids []entity.ID) error {
+	for _, id := range ids {
+		if err := tx.RemoveTask(id); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // eachQueued calls visit for each of the application's tasks in the given states, in queue order,
 // until visit returns false.
-func (tx *Tx) eachQueued(visit func(id entity.ID, isEmail bool) bool, states ...entity.TaskState) (err error) {
+func (tx *Tx) eachQueued(visit func(id entity.ID, isEmail bool) bool, states ...entity.TaskState) error {
 	more := true
 	for _, state := range states {
-		for priority := entity.Urgent; priority <= entity.Idle && more && err == nil; priority++ {
+		for priority := entity.Urgent; priority <= entity.Idle; priority++ {
 			lower, upper := keys.QueuedRange(tx.Partition, state, priority, tx.App)
-			err = tx.Unmetered.Scan(lower, upper, func(key, kind []byte) bool {
+			err := tx.Unmetered.Scan(lower, upper, func(key, kind []byte) bool {
 				more = visit(entity.ID(key[len(key)-len(entity.ID{}):]), string(kind) == entity.TaskEmail)
 				return more
 			})
+			if err != nil || !more {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 // CheckTask rejects a task with an invalid ID, kind, body or due time.

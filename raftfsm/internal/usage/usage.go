@@ -294,14 +294,16 @@ func (l *Ledger) chargeUser(app entity.AppID, user entity.ID, delta, growth int6
 // ChargeMigration adds the bytes by which a deployment has changed the size of entities to the
 // usage of a user, or of the application if user is zero. It never causes a rejection.
 func (l *Ledger) ChargeMigration(app entity.AppID, user entity.ID, delta int64) {
-	switch u := l.record(app); {
-	case u == nil:
-	case user.IsZero():
-		u.Bytes += delta
-		l.put(app, u)
-	default:
-		l.chargeUser(app, user, delta, 0)
+	u := l.record(app)
+	if u == nil {
+		return
 	}
+	if !user.IsZero() {
+		l.chargeUser(app, user, delta, 0)
+		return
+	}
+	u.Bytes += delta
+	l.put(app, u)
 }
 
 // putByteCount stores a number of bytes, or deletes it if it is 0.

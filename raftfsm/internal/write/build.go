@@ -92,10 +92,13 @@ func (b *Build) Marks(cp *entity.Copy) tables.Table[entity.Seq, struct{}] {
 // Collection returns a copy as a collection with the new settings.
 func (b *Build) Collection(cp *entity.Copy) (*catalog.Collection, error) {
 	c, err := b.copies.Copy(b.writer.tx.App, cp)
-	if err == nil && b.writer.tx.Protocol >= 14 {
+	if err != nil {
+		return c, err
+	}
+	if b.writer.tx.Protocol >= 14 {
 		c.ChargeLoad()
 	}
-	return c, err
+	return c, nil
 }
 
 // Violate records that an entity does not satisfy the deployment, which therefore fails.

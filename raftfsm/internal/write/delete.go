@@ -215,10 +215,11 @@ func (w *Writer) QueueCascade(c *catalog.Collection, id entity.ID) error {
 // removeAccessData implements [Policy.AccessData].
 func (w *Writer) removeAccessData(d *Draft) error {
 	c, e := d.collection, d.old
-	switch mode := d.policy.AccessData; {
-	case mode == AccessDataRemoved:
+	mode := d.policy.AccessData
+	if mode == AccessDataRemoved {
 		return access.RemoveAll(w.tx, c, e.ID)
-	case mode == AccessDataKept, !txn.HasPermissions(c.Name):
+	}
+	if mode == AccessDataKept || !txn.HasPermissions(c.Name) {
 		return nil
 	}
 	if err := access.RemoveAll(w.tx, c, e.ID); err != nil {
