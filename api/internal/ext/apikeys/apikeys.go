@@ -99,11 +99,13 @@ func createAPIKey(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	k, err := parseAPIKey(body, c.App != nil, c.Now())
-	if err == nil && len(k.Roles) > 0 {
-		err = c.Directory.RequireRoles(c.Req.Context(), c.App, k.Roles)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if len(k.Roles) > 0 {
+		if err := c.Directory.RequireRoles(c.Req.Context(), c.App, k.Roles); err != nil {
+			return nil, err
+		}
 	}
 	c.Req.Audit.Detail = k.Name + ": " + describeAccess(&k)
 	var entropy [auth.APIKeyEntropy]byte

@@ -387,11 +387,13 @@ func (s *Service) parseSchemas(ctx context.Context, st *state, t *target, collec
 		declared, _ := jsontext.Find(collections[name], "schema")
 		text, err := s.Schemas.ParseSchema(ctx, typ, declared.Value)
 		change.Settings.Schema = cmp.Or(text, new(string))
-		if err == nil && !equal(json.RawMessage(*change.Settings.Schema), json.RawMessage(st.settings[typ.Collection].Schema)) {
-			err = s.Schemas.CheckSatisfiable(ctx, text)
-		}
 		if err != nil {
 			return at(err, "collections", name, "schema")
+		}
+		if !equal(json.RawMessage(*change.Settings.Schema), json.RawMessage(st.settings[typ.Collection].Schema)) {
+			if err := s.Schemas.CheckSatisfiable(ctx, text); err != nil {
+				return at(err, "collections", name, "schema")
+			}
 		}
 		settings := settingsOf(change)
 		t.warn(typ.Collection, keyWarnings(&settings))

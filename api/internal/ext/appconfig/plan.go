@@ -79,13 +79,18 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 func (s *Service) RulePaths(req *wire.Request, app entity.AppID) (list []model.RulePath, err error) {
 	err = cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
 		all, err := storage.Collections(v, app)
-		for i := 0; i < len(all) && err == nil; i++ {
-			var settings entity.Settings
-			settings, err = storage.ReadSettings(v.Transient(), app, all[i].ID)
+		if err != nil {
+			return err
+		}
+		for i := range all {
+			settings, err := storage.ReadSettings(v.Transient(), app, all[i].ID)
 			list = append(list, model.RulePaths(all[i].Name, &settings, nil)...)
 			list = append(list, model.CallerPaths(all[i].Name, &settings)...)
+			if err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 	return list, err
 }
@@ -474,10 +479,13 @@ func (s *Service) Drop(ctx context.Context, app *directory.Application, typ *sch
 	}
 	err := cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
 		_, exists, err := storage.SettingsByName(v, app.Number, typ.Collection)
-		if err == nil && !exists {
-			err = fault.New(fault.CollectionNotFound, "collection %s not found", typ.Collection)
+		if err != nil {
+			return err
 		}
-		return err
+		if !exists {
+			return fault.New(fault.CollectionNotFound, "collection %s not found", typ.Collection)
+		}
+		return nil
 	})
 	if err != nil {
 		return err

@@ -123,11 +123,11 @@ func (st *state) readPartition(v *storage.View) (err error) {
 	if st.model, _, err = tables.AppModel.In(st.app.Number).Get(v); err != nil {
 		return err
 	}
-	ofRoles, _, err := tables.RoleRevision.In(st.app.Number).Get(v)
+	roleRevision, _, err := tables.RoleRevision.In(st.app.Number).Get(v)
 	if err != nil {
 		return err
 	}
-	st.revision = st.model.Revision + ofRoles
+	st.revision = st.model.Revision + roleRevision
 	autoCreate := !st.model.NoAutoCreate
 	st.AutoCreate, st.Teams = &autoCreate, schema.FormatTeams(&st.model.Teams)
 	defaults, _, err := tables.CollectionDefaults.In(st.app.Number).Get(v)
@@ -212,7 +212,10 @@ func (st *state) readUserProperties(v *storage.View, users entity.CollectionID) 
 // readGroupPaths adds the groups that rules refer to to st.groupPaths.
 func (st *state) readGroupPaths(v *storage.View, rules *entity.RowRules) error {
 	groups, _, err := storage.ReadCollectionID(v, st.app.Number, schema.Group.Type().Collection)
-	for i := 0; i < len(rules) && err == nil; i++ {
+	if err != nil {
+		return err
+	}
+	for i := range rules {
 		if rules[i].Tree == "" {
 			continue
 		}
@@ -231,7 +234,7 @@ func (st *state) readGroupPaths(v *storage.View, rules *entity.RowRules) error {
 			st.groupPaths[id] = displayedPath(&group)
 		}
 	}
-	return err
+	return nil
 }
 
 // displayedPath returns the path by which rules refer to a group, or "" if they use its UUID.

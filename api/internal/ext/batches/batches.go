@@ -90,10 +90,13 @@ func addOperation(all *entities.Operations, refs references, o *operation, grow 
 		return err
 	}
 	created, err := all.Add(&o.Operation)
-	if err == nil && o.id != "" {
+	if err != nil {
+		return err
+	}
+	if o.id != "" {
 		refs[o.id] = created
 	}
-	return err
+	return nil
 }
 
 // encodeResults returns the results of the operations as a JSON array.

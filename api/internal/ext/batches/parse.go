@@ -78,8 +78,12 @@ func parse(text []byte) (o operation, err error) {
 		case "body":
 			o.Body = m.Value
 		case "id":
-			if o.id, err = stringValue(&m); err == nil && !isValidID(o.id) {
-				err = fault.New(fault.IllegalArgument, "operation id must match [a-z0-9_-]{1,%d} (got %.100q)", maxIDLength, o.id)
+			o.id, err = stringValue(&m)
+			if err != nil {
+				return o, err
+			}
+			if !isValidID(o.id) {
+				return o, fault.New(fault.IllegalArgument, "operation id must match [a-z0-9_-]{1,%d} (got %.100q)", maxIDLength, o.id)
 			}
 		case "ifMatch":
 			err = o.parseIfMatch(m.Value)
@@ -117,17 +121,19 @@ func parse(text []byte) (o operation, err error) {
 // validate returns an error if the operation has conflicting conditions, or has a JSON field that
 // is not allowed for its method and path.
 func (o *operation) validate(has map[string]bool) error {
-	one := len(o.Segments) == 2
+	targetsEntity := len(o.Segments) == 2
+	isCreate := o.Method == "POST" && len(o.Segments) == 1
+	isUpdate := o.Method == "PUT" && targetsEntity
 	for _, rule := range []struct {
 		member  string
 		allowed bool
 	}{
-		{"id", o.Method == "POST" && len(o.Segments) == 1},
-		{"body", (o.Method == "POST" && len(o.Segments) == 1) || (o.Method == "PUT" && one)},
-		{"ifMatch", one},
-		{"if", one},
-		{"ifNoneMatch", o.Method == "PUT" && one},
-		{"add", o.Method == "PUT" && one},
+		{"id", isCreate},
+		{"body", isCreate || isUpdate},
+		{"ifMatch", targetsEntity},
+		{"if", targetsEntity},
+		{"ifNoneMatch", isUpdate},
+		{"add", isUpdate},
 	} {
 		if has[rule.member] && !rule.allowed {
 			return fault.New(fault.IllegalArgument, "%s cannot be used in a %.10s operation on this path", rule.member, o.Method)

@@ -78,10 +78,11 @@ const (
 func limitGrowth(reserve func(n int) error) func(n int) error {
 	total, covered := 0, growthStep
 	return func(n int) error {
-		switch total += n; {
-		case total > maxGrowth:
+		total += n
+		if total > maxGrowth {
 			return fault.New(fault.RequestTooLarge, "references would add more than %d bytes to the batch", maxGrowth)
-		case total > covered:
+		}
+		if total > covered {
 			covered += growthStep
 			return reserve(growthCopies * growthStep)
 		}

@@ -273,12 +273,11 @@ func (f *feed) addAll(req *wire.Request) (err error) {
 	}
 	f.multiQuery = true
 	for i, text := range on {
-		err := f.addOn(text)
-		if err == nil && f.queries[i].limit > 0 && !f.streaming {
-			err = fault.New(fault.IllegalArgument, "functions, team lists, windows and aggregates on /_changes require Accept: text/event-stream")
-		}
-		if err != nil {
+		if err := f.addOn(text); err != nil {
 			return f.inQuery(i, err)
+		}
+		if f.queries[i].limit > 0 && !f.streaming {
+			return f.inQuery(i, fault.New(fault.IllegalArgument, "functions, team lists, windows and aggregates on /_changes require Accept: text/event-stream"))
 		}
 		f.queries[i].text = text
 	}

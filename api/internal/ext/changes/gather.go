@@ -359,13 +359,15 @@ func (b *batch) skipHidden(journal *journalReader) (bool, error) {
 // occurs, add returns false and leaves the result unchanged.
 func (b *batch) add(journal *journalReader) (bool, error) {
 	r, hidden, err := b.record(journal)
-	if err == nil && hidden > 0 {
-		err = b.worker.skip(hidden)
-	}
-	if err == nil {
-		err = b.worker.count(recordBytes + len(r.Former))
-	}
 	if err != nil {
+		return false, err
+	}
+	if hidden > 0 {
+		if err := b.worker.skip(hidden); err != nil {
+			return false, err
+		}
+	}
+	if err := b.worker.count(recordBytes + len(r.Former)); err != nil {
 		return false, err
 	}
 	key := entityKey{journal.from.id, r.Seq}

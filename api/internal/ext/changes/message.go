@@ -387,14 +387,18 @@ func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*messag
 	} else {
 		err = f.draftAll(w, v, applied, slices.Max(floors), d)
 	}
-	if err == nil && d.at.listing {
-		err = f.addListing(w, v, applied, d)
-	}
-	if err == nil && d.passed.list != nil {
-		err = f.addPassed(w, v, d)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if d.at.listing {
+		if err := f.addListing(w, v, applied, d); err != nil {
+			return nil, err
+		}
+	}
+	if d.passed.list != nil {
+		if err := f.addPassed(w, v, d); err != nil {
+			return nil, err
+		}
 	}
 	d.at.clock = v.Now()
 	reset := d.reason != noReset && !f.resetsEach()

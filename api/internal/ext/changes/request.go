@@ -38,11 +38,14 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 	}
 	defer f.release()
 	m, err := f.next(c.Req.Context())
-	if err == nil && wait > 0 && m.isEmpty() {
-		m, err = f.longPoll(c.Req, time.Duration(wait)*time.Second, m)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if wait > 0 && m.isEmpty() {
+		m, err = f.longPoll(c.Req, time.Duration(wait)*time.Second, m)
+		if err != nil {
+			return nil, err
+		}
 	}
 	h.counts.messages.Inc()
 	if m.size <= chunkBytes {

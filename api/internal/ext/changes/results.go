@@ -320,11 +320,13 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		default:
 			u.results[i], err = f.refresh(w, v, i, shared.live[i], u)
 		}
-		if err == nil && u.results[i] != previous {
-			err = w.addResult(u.results[i])
-		}
 		if err != nil {
 			return f.inQuery(i, err)
+		}
+		if u.results[i] != previous {
+			if err := w.addResult(u.results[i]); err != nil {
+				return f.inQuery(i, err)
+			}
 		}
 		u.watches = u.watches.with(u.results[i].reads)
 	}
@@ -397,13 +399,17 @@ func (f *feed) applyJournal(w *worker, v *storage.View, id entity.CollectionID, 
 			return nil
 		}
 		r, err := entity.DecodeJournalEntry(journal.iterator.Value())
-		if err == nil {
-			err = w.count(recordBytes + len(r.Former))
-		}
-		if err == nil && !seen[r.Seq] {
-			seen[r.Seq], err = true, f.applyChange(w, v, id, &r, queries)
-		}
 		if err != nil {
+			return err
+		}
+		if err := w.count(recordBytes + len(r.Former)); err != nil {
+			return err
+		}
+		if seen[r.Seq] {
+			continue
+		}
+		seen[r.Seq] = true
+		if err := f.applyChange(w, v, id, &r, queries); err != nil {
 			return err
 		}
 	}

@@ -207,7 +207,8 @@ func (t *tailer) advance(applied uint64, seen versions, changeSets map[*subscrib
 	before := t.mu.at
 	send := func(a *subscriberGroup, m *message) {
 		for w := range a.waiting {
-			switch w.from = max(w.from, before); {
+			w.from = max(w.from, before)
+			switch {
 			case m == nil: // Wake the subscriber immediately, so that it builds its own message.
 				w.send(nil)
 			case w.from < applied: // Deliver only to subscribers that have not yet seen all of these changes.

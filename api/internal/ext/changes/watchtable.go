@@ -116,7 +116,8 @@ func (t watchTable) remove(owner *watcher) {
 		bucket := b[entry.key]
 		last := len(bucket) - 1
 		bucket[entry.index], bucket[last].index = bucket[last], entry.index
-		switch bucket[last] = nil; {
+		bucket[last] = nil
+		switch {
 		case last == 0:
 			delete(b, entry.key)
 		case last < cap(bucket)/4:
@@ -303,10 +304,10 @@ func (s *watchScan) eachChange(id entity.CollectionID, after uint64, visit func(
 	err = journal.open(v, s.app, append(keys.AppendChange(nil, v.Partition(), s.app, id, positionAfter(after).Change), 0))
 	for ; err == nil && journal.more; err = journal.advance(v, s.app) {
 		r, err := entity.DecodeJournalEntry(journal.iterator.Value())
-		if err == nil {
-			err = visit(journal.at.Index, &r)
-		}
 		if err != nil {
+			return false, err
+		}
+		if err := visit(journal.at.Index, &r); err != nil {
 			return false, err
 		}
 	}

@@ -210,11 +210,13 @@ func (b *builder) catchUp(ctx context.Context) error {
 				}
 			})
 		})
-		for err == nil && len(marked) > 0 {
-			err = b.step(ctx, cp, &marked)
-		}
 		if err != nil {
 			return err
+		}
+		for len(marked) > 0 {
+			if err := b.step(ctx, cp, &marked); err != nil {
+				return err
+			}
 		}
 	}
 	var stale int // The next attempt to activate removes a part of them.
@@ -447,15 +449,18 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		}
 		reason, err := session.ValidateStored(&check.next, check.nextPaths, text)
 		item.Violation = fault.Ellipsize(reason, entity.MaxViolationText)
-		if err == nil && reason != "" && item.JSON == nil { // An entity that is invalid already can stay so.
+		if err != nil {
+			return nil, err
+		}
+		if reason != "" && item.JSON == nil { // An entity that is invalid already can stay so.
 			reason, err = session.ValidateStored(&check.active, check.activePaths, text)
+			if err != nil {
+				return nil, err
+			}
 			item.Tolerable = reason == ""
 			if !item.Tolerable {
 				item.Violation = ""
 			}
-		}
-		if err != nil {
-			return nil, err
 		}
 	}
 	return items, nil

@@ -89,26 +89,35 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 	if in.config == nil && p.options.Prune {
 		return invalid("parameter prune requires config")
 	}
-	var err error
 	if in.config != nil {
-		err = p.addConfig(c, in.config)
+		if err := p.addConfig(c, in.config); err != nil {
+			return err
+		}
 	}
-	if err == nil && in.site != nil {
-		err = p.addSite(c, in.site)
+	if in.site != nil {
+		if err := p.addSite(c, in.site); err != nil {
+			return err
+		}
 	}
 	var unchanged *command.Configure
 	condition := p.options.Condition
 	isConditional := condition.Absent || len(condition.Versions) > 0
-	if err == nil && in.config == nil && isConditional {
+	if in.config == nil && isConditional {
+		var err error
 		unchanged, err = p.service.Config.Require(p.req, c.App, condition)
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil && in.functions != nil {
-		_, err = p.addFunctions(c, in.functions, false)
+	if in.functions != nil {
+		if _, err := p.addFunctions(c, in.functions, false); err != nil {
+			return err
+		}
 	}
-	if err == nil && unchanged != nil && len(p.op.Ops) > 0 {
+	if unchanged != nil && len(p.op.Ops) > 0 {
 		p.add(*unchanged)
 	}
-	return err
+	return nil
 }
 
 func (p *plan) addConfig(c *route.Call, text []byte) error {

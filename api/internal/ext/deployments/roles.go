@@ -223,8 +223,10 @@ func readRoleChanges(v *storage.View, app entity.AppID, op command.Op) (changes 
 		case command.DeleteEntity:
 			err = addStored(part.Collection, part.Target, roleChange{deleted: true})
 		case command.DeleteEntities:
-			for i := 0; i < len(part.IDs) && err == nil; i++ {
-				err = addStored(part.Collection, command.Target{ID: part.IDs[i]}, roleChange{deleted: true})
+			for _, id := range part.IDs {
+				if err := addStored(part.Collection, command.Target{ID: id}, roleChange{deleted: true}); err != nil {
+					return changes, err
+				}
 			}
 		}
 		if err != nil {

@@ -130,12 +130,15 @@ func (s *service) create(c *route.Call) (*wire.Response, error) {
 		in, err = parseParts(body)
 		return in, err
 	})
-	if err == nil && !strings.EqualFold(c.Req.Query("dryRun"), "true") {
+	if err != nil {
+		return resp, err
+	}
+	if !strings.EqualFold(c.Req.Query("dryRun"), "true") {
 		if err := s.markManaged(c, in); err != nil { // The deployment has succeeded nevertheless.
 			s.log.Warn("failed to record the parts that a project manages", "app", c.App.Number, "error", err)
 		}
 	}
-	return resp, err
+	return resp, nil
 }
 
 // managed has one record, with an empty key. It lets the portal warn before an edit that the
@@ -320,14 +323,18 @@ func (s *service) show(c *route.Call) (*wire.Response, error) {
 
 func (s *service) cancel(c *route.Call) (*wire.Response, error) {
 	d, err := s.named(c)
-	if err == nil && d.State == entity.DeploymentBuilding {
-		err = c.Apply(command.EndDeployment{Deployment: d.ID, Error: "canceled by " + collections.CallerName(c.Req)})
-		if err == nil || fault.Is(err, fault.EntityNotFound) { // The build may have ended by itself.
-			d, err = s.named(c)
-		}
-	}
 	if err != nil {
 		return nil, err
+	}
+	if d.State == entity.DeploymentBuilding {
+		err = c.Apply(command.EndDeployment{Deployment: d.ID, Error: "canceled by " + collections.CallerName(c.Req)})
+		if err != nil && !fault.Is(err, fault.EntityNotFound) { // The build may have ended by itself.
+			return nil, err
+		}
+		d, err = s.named(c)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if d.State == entity.DeploymentActive {
 		return nil, fault.New(fault.Conflict, "deployment %d has already been activated", d.ID)

@@ -108,10 +108,13 @@ func newSite(cfg Config) (*site, error) {
 	s.files[llmsURL] = s.serveLLMsIndex
 	s.files[rootURL+"/search.json"] = serveLazily("application/json", s.searchIndex)
 	err = fs.WalkDir(web.Files, "docs", func(name string, entry fs.DirEntry, err error) error {
-		if err == nil && !entry.IsDir() {
+		if err != nil {
+			return err
+		}
+		if !entry.IsDir() {
 			s.files[rootURL+"/web"+strings.TrimPrefix(name, "docs")] = serveFile(web.Files, name, assetTypes)
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return s, err

@@ -98,15 +98,16 @@ func (r *run) act(parent context.Context, client fairshare.Client, id string) (*
 		r.guest.Stop()
 	}
 	stop = l.stop
-	err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name)
-	for err == nil && r.result == nil {
+	if err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name); err != nil {
+		return nil, r.explainInterruption(err)
+	}
+	for r.result == nil {
 		if l.isIdle() {
 			return nil, r.stalled("the function returned a promise that never settles")
 		}
-		err = r.handleEvent(nil)
-	}
-	if err != nil {
-		return nil, r.explainInterruption(err)
+		if err := r.handleEvent(nil); err != nil {
+			return nil, r.explainInterruption(err)
+		}
 	}
 	if !r.result.Rejected {
 		r.stream = l.stream.Load()

@@ -104,10 +104,13 @@ func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	resp, err := EscapedResponse(req, "get function calls", calls, len(calls)*entity.MaxCallError)
-	if err == nil && cursor != "" {
+	if err != nil {
+		return resp, err
+	}
+	if cursor != "" {
 		resp.Field("cursor", cursor)
 	}
-	return resp, err
+	return resp, nil
 }
 
 // changeCall retries a call or, for a DELETE request, deletes it. Deleting the queued call of a

@@ -261,11 +261,11 @@ func (r *run) propose(ctx context.Context, request command.RequestID, commit *co
 }
 
 func resultOf(out *command.Outcome, err error) (*command.FunctionResult, error) {
-	if err == nil && out.Function == nil {
-		err = errors.New("the outcome of a commit has no result")
-	}
 	if err != nil {
 		return nil, err
+	}
+	if out.Function == nil {
+		return nil, errors.New("the outcome of a commit has no result")
 	}
 	return out.Function, nil
 }

@@ -98,12 +98,13 @@ func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte
 		return nil, err
 	}
 	var in Source
-	switch err := decode(source, &in); {
-	case err != nil:
+	if err := decode(source, &in); err != nil {
 		return nil, invalid("functions must be an object with the strings code and sourceMap: %.200s", err.Error())
-	case in.Code == "" || len(in.Code) > entity.MaxCode:
+	}
+	if in.Code == "" || len(in.Code) > entity.MaxCode {
 		return nil, invalid("code must be 1 to %d bytes long (got %d)", entity.MaxCode, len(in.Code))
-	case len(in.SourceMap) > entity.MaxSourceMap:
+	}
+	if len(in.SourceMap) > entity.MaxSourceMap {
 		return nil, invalid("sourceMap must be at most %d bytes long (got %d)", entity.MaxSourceMap, len(in.SourceMap))
 	}
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
@@ -120,15 +121,18 @@ func (s *Service) Plan(ctx context.Context, app *wire.Application, source []byte
 		}
 		p.Changed = active != sandbox.Bundle(in)
 		p.Previous, _, err = tables.Manifest.In(app.Number).Get(v)
-		if err == nil {
-			p.Migrations, err = pendingMigrations(v, app.Number, &p.Previous, &manifest)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			p.History, err = history.Finish(v, app.Number, p.Migrations, &entity.Build{})
+		p.Migrations, err = pendingMigrations(v, app.Number, &p.Previous, &manifest)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			p.Deploy.FirstDue, err = firstDue(v, app.Number, &manifest)
+		p.History, err = history.Finish(v, app.Number, p.Migrations, &entity.Build{})
+		if err != nil {
+			return err
 		}
+		p.Deploy.FirstDue, err = firstDue(v, app.Number, &manifest)
 		if err != nil {
 			return err
 		}

@@ -73,9 +73,12 @@ func (e *edits) written() []string {
 // all entities of a collection, or "" if there is none or if a later migration may restore it.
 func (p *Plan) Remover(collection, property string) (name string) {
 	for i := range p.Migrations {
+		f := &p.Migrations[i]
+		if f.Collection != collection {
+			continue
+		}
 		var e edits
-		switch f := &p.Migrations[i]; {
-		case f.Collection != collection:
+		switch {
 		case json.Unmarshal([]byte(f.Args), &e) != nil || casefold.Contains(e.written(), property): // A handler has no edits.
 			name = ""
 		case casefold.Contains(slices.AppendSeq(e.Remove, maps.Keys(e.Rename)), property):

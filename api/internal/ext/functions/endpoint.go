@@ -140,9 +140,10 @@ func (c *endpointCall) parseResponse(payload string, stream func([]byte) wire.Li
 		Body    []byte
 		More    bool // whether the rest of the body is streamed
 	}
-	switch err := decode([]byte(payload), &in); {
-	case err != nil:
+	if err := decode([]byte(payload), &in); err != nil {
 		return nil, false, sandbox.ErrMisuse
+	}
+	switch {
 	case in.Status < 200 || in.Status > 599:
 		return nil, false, exceeded("the status of a response must be from 200 to 599 (got %d)", in.Status)
 	case (len(in.Body) > 0 || in.More) && slices.Contains([]int{204, 205, 304}, in.Status):

@@ -50,15 +50,15 @@ func opAuthenticate(ctx context.Context, r *run, token string) (string, error) {
 	}
 	var p *auth.Principal
 	var err error
-	ended := r.guest.Block(func() {
+	blockErr := r.guest.Block(func() {
 		ctx, cancel := context.WithTimeout(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}), startTimeout)
 		defer cancel()
 		p, err = r.service.parts.Directory.AuthenticateToken(ctx, token)
 	})
 	if fault.ClientError(err) != nil {
-		return "null", ended
+		return "null", blockErr
 	}
-	if err := cmp.Or(ended, err); err != nil {
+	if err := cmp.Or(blockErr, err); err != nil {
 		return "", err
 	}
 	text, err := json.Marshal(map[string]any{"uuid": p.ID.String(), "username": p.Username, "anonymous": p.AnonymousUser})

@@ -95,14 +95,18 @@ func (s *responseStream) fill() error {
 		return err
 	}
 	s.pulling = true
-	err := r.guest.Call(r.loop.ctx, "pull", "")
-	for err == nil && s.pulling {
+	if err := r.guest.Call(r.loop.ctx, "pull", ""); err != nil {
+		return err
+	}
+	for s.pulling {
 		if r.loop.isIdle() {
 			return r.stalled("the stream of the response was not closed, and has no timer or request to wait for")
 		}
-		err = r.handleEvent(s.disconnected)
+		if err := r.handleEvent(s.disconnected); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // Interrupt implements [wire.LiveBody].
@@ -124,11 +128,15 @@ func (s *responseStream) cancel() error {
 	r := s.run
 	r.console("info", "the client disconnected before the end of the response")
 	s.startGrace()
-	err := r.guest.Call(r.loop.ctx, "disconnect", "")
-	for err == nil && !r.loop.isIdle() {
-		err = r.handleEvent(nil)
+	if err := r.guest.Call(r.loop.ctx, "disconnect", ""); err != nil {
+		return err
 	}
-	return err
+	for !r.loop.isIdle() {
+		if err := r.handleEvent(nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // finish stops the run and logs it.

@@ -137,11 +137,14 @@ func (o *outgoing) restoreIntegers(received validation.Integers) (err error) {
 		return nil
 	}
 	path, query, _ := strings.Cut(o.URL, "?")
-	if params, malformed := url.ParseQuery(query); malformed == nil && params.Has("ql") {
+	if params, parseErr := url.ParseQuery(query); parseErr == nil && params.Has("ql") {
 		params["ql"][0], err = received.RestoreInQuery(params.Get("ql"))
 		o.URL = path + "?" + params.Encode()
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil && json.Valid(o.Body) {
+	if json.Valid(o.Body) {
 		o.Body, err = received.Restore(o.Body)
 	}
 	return err
@@ -166,11 +169,13 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		return "", &failure{message: err.Error()} // The SDK would retry after an exception.
 	}
 	req, err := out.request("/apps/" + r.app.ID.String())
-	if err == nil && out.App && isClientRequest(req) {
-		err = r.prepareClientRequest(req)
-	}
 	if err != nil {
 		return "", err
+	}
+	if out.App && isClientRequest(req) {
+		if err := r.prepareClientRequest(req); err != nil {
+			return "", err
+		}
 	}
 	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
 	id := l.fetches + l.appRequests
@@ -292,16 +297,17 @@ func errResponseTooLarge() error {
 // RoundTrip implements [http.RoundTripper]. Each redirect is charged, because the request keeps its
 // headers and certificates.
 func (t *transfer) RoundTrip(req *http.Request) (*http.Response, error) {
-	switch err := t.charge(connectionBytes); {
-	case err != nil:
+	if err := t.charge(connectionBytes); err != nil {
 		return nil, err
-	case !t.toApp:
+	}
+	if !t.toApp {
 		resp, err := t.run.service.egress.RoundTrip(req)
 		if err == nil {
 			escapeLocation(resp)
 		}
 		return resp, err
-	case isClientRequest(req):
+	}
+	if isClientRequest(req) {
 		return t.run.service.parts.ServeAction(entity.ID{}, req)
 	}
 	return t.run.service.parts.ServeAction(t.run.app.ID, req)

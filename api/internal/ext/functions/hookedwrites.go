@@ -45,11 +45,13 @@ func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Fun
 	if err := r.guest.Block(func() { result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v) }); err != nil {
 		return result, err
 	}
-	switch failed := guestFailure(cause); {
-	case failed != nil:
+	if failed := guestFailure(cause); failed != nil {
 		return result, &failure{"hook " + f.Name + " failed: " + failed.message, failed.stack}
-	case cause != nil:
+	}
+	if cause != nil {
 		return result, cause
+	}
+	switch {
 	case result.Rejected:
 		return result, &hookRejection{result.Reason, result.Message, result.Property}
 	case result.Invalid != nil:

@@ -123,20 +123,24 @@ func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command
 	err = fairshare.BudgetOf(ctx).Compute(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() error {
 		patch, err := validation.HookPatch(collection, v, replacement)
 		patch = withoutNumbers(patch, read)
-		if err == nil && patch != nil {
-			err = model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			result.Patch = patch
+		if patch != nil {
+			if err := model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false); err != nil {
+				return err
+			}
 		}
-		return err
+		result.Patch = patch
+		return nil
 	})
-	switch f := fault.ClientError(err); {
+	clientErr := fault.ClientError(err)
+	switch {
 	case errors.Is(err, document.ErrDuplicateName):
-		result.Invalid, err = f, nil
-	case f != nil:
+		result.Invalid, err = clientErr, nil
+	case clientErr != nil:
 		const usage = "A hook must return nothing to accept the write, return an object such as { ...entity, text } to change it, or throw a Rejection"
-		err = &failure{message: fmt.Sprintf("the hook returned an invalid value: %s. %s", f.Message, usage)}
+		err = &failure{message: fmt.Sprintf("the hook returned an invalid value: %s. %s", clientErr.Message, usage)}
 	}
 	return result, err
 }
@@ -266,12 +270,19 @@ func (h *hookSession) deployment(ctx context.Context, number uint64) (d *deploye
 		d, err = s.programs.get(v, h.runner.app)
 		return err
 	}
-	if err = cluster.Read(ctx, s.parts.Cluster, h.number, read); err == nil && d.number < number {
+	err = cluster.Read(ctx, s.parts.Cluster, h.number, read)
+	if err != nil {
+		return d, err
+	}
+	if d.number < number {
 		// The deployment is newer than the request, and this replica has not applied it yet.
 		err = cluster.Read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}), s.parts.Cluster, h.number, read)
+		if err != nil {
+			return d, err
+		}
 	}
-	if err == nil && d.number != number {
-		err = validation.ErrDeploymentChanged
+	if d.number != number {
+		return d, validation.ErrDeploymentChanged
 	}
-	return d, err
+	return d, nil
 }

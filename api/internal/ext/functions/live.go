@@ -55,11 +55,13 @@ func (s *Service) liveFunction(ctx context.Context, v *storage.View, app *wire.A
 	f := d.manifest.Function(name)
 	enabledErr := s.checkEnabled(ctx, app)
 	accessErr := s.authorize(ctx, req, name, f)
-	err = cmp.Or(enabledErr, accessErr)
-	if err == nil && f.Kind != entity.FunctionQuery {
-		err = invalid("function %s must be a query to be live (got %s)", f.Name, kindNames[f.Kind])
+	if err := cmp.Or(enabledErr, accessErr); err != nil {
+		return d, f, callerOf(req), err
 	}
-	return d, f, callerOf(req), err
+	if f.Kind != entity.FunctionQuery {
+		return d, f, callerOf(req), invalid("function %s must be a query to be live (got %s)", f.Name, kindNames[f.Kind])
+	}
+	return d, f, callerOf(req), nil
 }
 
 // watch adds entries to the read set of a live function, within the limits of a mutation.

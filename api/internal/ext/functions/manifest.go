@@ -113,8 +113,11 @@ func (s *Service) parseExport(ctx context.Context, e *export, renames entity.Ren
 	}
 	if slices.Contains(kindOptions[f.Kind], "collection") {
 		f.Collection, err = s.parseCollection(f.Kind, e.Options["collection"], renames)
+		if err != nil {
+			return f, err
+		}
 	}
-	if err == nil && isMigration(&f) {
+	if isMigration(&f) {
 		f.Args, err = s.parseEdits(f.Collection, renames, e)
 	}
 	return f, err

@@ -51,14 +51,20 @@ func pendingMigrations(v *storage.View, app entity.AppID, current, next *entity.
 	for i := range all {
 		name, p := all[i].Key, &all[i].Value
 		done[name] = p.HasEffect()
-		switch f := next.Function(name); {
-		case !p.HasEffect():
-		case !isMigration(f) && isMigration(current.Function(name)):
-			removed[p.Collection] = name
-		case !isMigration(f):
-		case f.Collection != p.Collection:
+		if !p.HasEffect() {
+			continue
+		}
+		f := next.Function(name)
+		if !isMigration(f) {
+			if isMigration(current.Function(name)) {
+				removed[p.Collection] = name
+			}
+			continue
+		}
+		if f.Collection != p.Collection {
 			return nil, invalid("migration %s has already run on collection %s; a migration of %s needs another name", name, p.Collection, f.Collection)
-		case p.Finished == 0:
+		}
+		if p.Finished == 0 {
 			return nil, invalid("migration %s %s", name, halfDone)
 		}
 	}

@@ -204,11 +204,14 @@ func (tx *transaction) runNumberedHook(ctx context.Context, c *collection, f *en
 			recordErr := tx.recordCounter(&counters[slices.Index(v.Numbers, n)])
 			err = cmp.Or(recordErr, err)
 		}
-		if err == nil && len(result.Numbers) > 0 {
-			counters, err = tx.offerNumbers(c, v, result.Patch)
-		}
 		if err != nil {
 			return result.Patch, err
+		}
+		if len(result.Numbers) > 0 {
+			counters, err = tx.offerNumbers(c, v, result.Patch)
+			if err != nil {
+				return result.Patch, err
+			}
 		}
 		if command.HasNumbers(v.Numbers, result.Numbers) {
 			return result.Patch, nil

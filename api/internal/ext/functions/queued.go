@@ -191,7 +191,8 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 		result, err = r.mutate(ctx, commitOptions{completes: &ref})
 	}
 	completed, changed := err == nil, errors.Is(err, errCallChanged) // A Rejection also completes the call.
-	switch err = r.finish(result, err); {
+	err = r.finish(result, err)
+	switch {
 	case completed && f.Kind == entity.FunctionAction:
 		return command.ChangeCall{Change: command.FinishCall}, nil
 	case completed:

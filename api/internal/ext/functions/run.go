@@ -208,12 +208,13 @@ func (r *run) execute(ctx context.Context) error {
 		return err
 	}
 	defer r.guest.Stop()
-	switch err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name); {
-	case err != nil:
+	if err := r.guest.Call(ctx, kindNames[r.function.Kind], r.function.Name); err != nil {
 		return err
-	case r.result == nil:
+	}
+	if r.result == nil {
 		return r.stalled("the function returned a promise that never settles")
-	case r.guest.Unhandled() && !r.result.Rejected: // For example, a write that was not awaited has failed.
+	}
+	if r.guest.Unhandled() && !r.result.Rejected { // For example, a write that was not awaited has failed.
 		return r.withRejection("a promise was rejected without a handler; check for a missing await")
 	}
 	return nil
@@ -302,16 +303,19 @@ func (r *run) validateArgs(ctx context.Context, f *entity.Function, args []byte)
 		return nil
 	}
 	var reason, property string
-	ended := r.guest.BlockCounted(func() {
+	blockErr := r.guest.BlockCounted(func() {
 		session := r.service.parts.Validator.Start(ctx)
 		defer session.Close()
 		reason, err = session.Validate(f.Args, args)
 		property = session.InvalidProperty()
 	})
-	if err = cmp.Or(ended, err); err == nil && reason != "" {
-		err = fault.New(fault.IllegalArgument, "invalid arguments for function %s: %s", f.Name, reason).WithProperty(property)
+	if err := cmp.Or(blockErr, err); err != nil {
+		return err
 	}
-	return err
+	if reason != "" {
+		return fault.New(fault.IllegalArgument, "invalid arguments for function %s: %s", f.Name, reason).WithProperty(property)
+	}
+	return nil
 }
 
 // checkArgNames rejects top-level names that differ only in case. A function that removes one of

@@ -171,10 +171,16 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 		totals, _, err := tables.CallQueue.In(q.app).Get(v)
 		wait = maxQueueIdle
 		needed = header.Live || totals.Calls > 0
-		if err == nil && totals.Calls > 0 {
-			due, wait, err = q.scan(v, now)
+		if err != nil {
+			return err
 		}
-		if err == nil && q.lastFullScan.Equal(now) {
+		if totals.Calls > 0 {
+			due, wait, err = q.scan(v, now)
+			if err != nil {
+				return err
+			}
+		}
+		if q.lastFullScan.Equal(now) {
 			late, err = q.service.findLateCronCalls(v, q.app, now)
 		}
 		return err

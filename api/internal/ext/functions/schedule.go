@@ -28,7 +28,8 @@ func parseSchedule(payload string, m *entity.Manifest) (call command.NewCall, f 
 	if err := decode([]byte(payload), &in); err != nil {
 		return call, nil, invalid("invalid scheduled call: %.200s", err.Error())
 	}
-	switch f = m.Function(in.Name); {
+	f = m.Function(in.Name)
+	switch {
 	case f == nil || !isSchedulable(f):
 		return call, nil, invalid("cannot schedule %.128q: it must be an exported mutation or action", in.Name)
 	case len(in.Args) == 0 || len(in.Args) > entity.MaxCallArgs:
@@ -69,10 +70,10 @@ func (r *run) enqueue(ctx context.Context, call command.NewCall) error {
 	if r.tx == nil {
 		op := command.QueueCalls{Calls: []command.NewCall{call}, Cause: r.caller.Cause, Background: r.caller.label == labelSchedule || r.caller.label == labelCron}
 		var err error
-		ended := r.guest.BlockCounted(func() {
+		blockErr := r.guest.BlockCounted(func() {
 			_, err = cluster.Run(ctx, r.service.parts.Cluster, command.Unrestricted(), command.Command{App: r.app.Number, Request: command.RequestID(call.ID), Op: op})
 		})
-		return cmp.Or(ended, err)
+		return cmp.Or(blockErr, err)
 	}
 	if err := r.tx.countWrite(len(call.Function) + len(call.Args)); err != nil {
 		return err

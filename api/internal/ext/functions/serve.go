@@ -182,20 +182,23 @@ func (s *Service) authorize(ctx context.Context, req *wire.Request, name string,
 		allowed = isUser && !req.Principal.AnonymousUser
 	case f.Allow == entity.AllowRoles:
 		allowed, err = s.parts.Directory.HasRole(ctx, req.App.Number, req.Principal, f.Roles)
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil && !allowed {
-		err = fault.New(fault.Unauthorized, "function %.128q does not exist, or the caller may not call it", name)
+	if !allowed {
+		return fault.New(fault.Unauthorized, "function %.128q does not exist, or the caller may not call it", name)
 	}
-	return err
+	return nil
 }
 
 func callerOf(req *wire.Request) caller {
-	switch user, isUser := req.User(); {
-	case req.Access.Everything():
+	if req.Access.Everything() {
 		admin := adminCaller()
 		admin.action = !req.ActionOf.IsZero()
 		return admin
-	case isUser:
+	}
+	if user, isUser := req.User(); isUser {
 		return userCaller(user, req.Principal.Username)
 	}
 	return guestCaller()

@@ -372,10 +372,13 @@ func (tx *transaction) lookup(c *collection, name string) (*version, error) {
 // require is like lookup, but returns an error if the entity does not exist.
 func (tx *transaction) require(c *collection, name string) (*version, error) {
 	v, err := tx.lookup(c, name)
-	if err == nil && v == nil {
-		err = errNotFound(c, name)
+	if err != nil {
+		return v, err
 	}
-	return v, err
+	if v == nil {
+		return v, errNotFound(c, name)
+	}
+	return v, nil
 }
 
 func errNotFound(c *collection, name string) error {

@@ -383,8 +383,8 @@ func (tx *transaction) createTeam(ctx context.Context, c *collection, in *reques
 	if err := checkBody(c, in.Body, false); err != nil {
 		return nil, err
 	}
-	admin, ok := entity.ParseID(in.User)
-	if !ok && in.User != "" {
+	admin, hasAdmin := entity.ParseID(in.User)
+	if !hasAdmin && in.User != "" {
 		return nil, invalid("the admin of a team must be a user or a user's UUID (got %.100q)", in.User)
 	}
 	op, err := teams.CreateCommand(tx.data.Call(c.Type, "POST"), in.Body)
@@ -392,7 +392,10 @@ func (tx *transaction) createTeam(ctx context.Context, c *collection, in *reques
 		return nil, err
 	}
 	team, err := tx.write(ctx, c, op, nil, false)
-	if err == nil && ok {
+	if err != nil {
+		return team, err
+	}
+	if hasAdmin {
 		err = tx.buffer(command.SetTeamMember{Team: op.Team.ID, User: admin, Role: entity.TeamAdmin})
 	}
 	return team, err

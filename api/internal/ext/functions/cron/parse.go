@@ -140,13 +140,17 @@ func (s *Schedule) addRange(i int, item string) error {
 		first, last = cmp.Or(first, strconv.Itoa(low)), cmp.Or(last, strconv.Itoa(high))
 	}
 	if first != "*" && first != "?" {
-		if low, err = s.value(i, first); err == nil && isRange {
-			high, err = s.value(i, last)
-		} else if !hasStep || low > high {
-			high = low
-		}
+		low, err = s.value(i, first)
 		if err != nil {
 			return err
+		}
+		if isRange {
+			high, err = s.value(i, last)
+			if err != nil {
+				return err
+			}
+		} else if !hasStep || low > high {
+			high = low
 		}
 	}
 	if i == weekday && low > 0 && high == 0 { // as in fri-sun

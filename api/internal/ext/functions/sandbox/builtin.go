@@ -165,15 +165,18 @@ func parseURL(component, payload string) (string, error) {
 		return "", fmt.Errorf("%w: malformed URL request", ErrMisuse)
 	}
 	u, err := url.Parse(args[0])
-	if err == nil && len(args) > 1 {
+	if err != nil {
+		return "", ThrowError("Invalid URL")
+	}
+	if len(args) > 1 {
 		if set := urlSetters[component]; set != nil {
 			set(u, args[1])
 		} else {
 			u, err = u.Parse(args[1])
+			if err != nil {
+				return "", ThrowError("Invalid URL")
+			}
 		}
-	}
-	if err != nil {
-		return "", ThrowError("Invalid URL")
 	}
 	result, err := json.Marshal(map[string]string{
 		"href": u.Href(false), "protocol": u.Protocol(), "username": u.Username(), "password": u.Password(), "host": u.Host(),

@@ -77,8 +77,8 @@ func (r *Run) evalScript(name, prefix, pattern, suffix string) uint64 {
 	}))
 	var bytecode string
 	var err error
-	ended := r.Block(func() { bytecode, err = compile.(func() (string, error))() })
-	abortOn(cmp.Or(err, ended))
+	blockErr := r.Block(func() { bytecode, err = compile.(func() (string, error))() })
+	abortOn(cmp.Or(err, blockErr))
 	address := r.instance.cString(bytecode)
 	handle := r.instance.call("qjs_eval_bytecode", address, uint64(len(bytecode)))
 	r.instance.call("free", address)

@@ -208,10 +208,13 @@ func (r *request) parseJWK(data []byte) (any, error) {
 	default:
 		private, err = ecdh.X25519().NewPrivateKey(jwk.D)
 	}
-	if err == nil && !public.(interface{ Equal(crypto.PublicKey) bool }).Equal(private.Public()) {
-		err = errors.New("d does not match the public key")
+	if err != nil {
+		return private, err
 	}
-	return private, err
+	if !public.(interface{ Equal(crypto.PublicKey) bool }).Equal(private.Public()) {
+		return private, errors.New("d does not match the public key")
+	}
+	return private, nil
 }
 
 // describe returns the JSON from which the guest creates CryptoKey objects.
