@@ -90,8 +90,11 @@ func showQuota(c *route.Call) (*wire.Response, error) {
 	var quota quotaResponse
 	err := c.Read(c.App.Number, func(v *storage.View) error {
 		u, enabled, err := tables.Usage.In(c.App.Number).Get(v)
+		if err != nil {
+			return err
+		}
 		quota = quotaResponse{Bytes: u.Quota, UserBytes: u.UserQuota, Used: u.Bytes, UsedByFiles: u.FileBytes, Counting: !enabled || u.Counting()}
-		if err == nil && u.Quota != 0 {
+		if u.Quota != 0 {
 			quota.Allowances, err = readAllowances(v, c.App.Number, u.Quota)
 		}
 		return err

@@ -137,14 +137,14 @@ func (s *Service) Application(req *wire.Request, host Host) (*wire.Application, 
 	if _, valid := parseRequestPath(req.Path()); !valid {
 		return nil, nil
 	}
-	switch app, err := s.applicationOf(req, host); {
-	case fault.Is(err, fault.OrganizationApplicationNotFound):
+	app, err := s.applicationOf(req, host)
+	if fault.Is(err, fault.OrganizationApplicationNotFound) {
 		return nil, nil
-	case err != nil || app == nil:
-		return nil, err
-	default:
-		return app.Detached, nil
 	}
+	if err != nil || app == nil {
+		return nil, err
+	}
+	return app.Detached, nil
 }
 
 // IsAPIName reports whether the value of a Host header is one of [Config.APINames].
@@ -154,10 +154,13 @@ func (s *Service) IsAPIName(header []byte) bool { return s.apiNames[string(norma
 // appear in the base URL of the API.
 func (s *Service) CheckAPIName(ctx context.Context, host string) error {
 	h, err := s.Classify(ctx, []byte(host), func() bool { return false })
-	if err == nil && h.Kind != APIHost {
-		err = fault.New(fault.Conflict, "%.300s is the host name of a site, and cannot serve the API", host)
+	if err != nil {
+		return err
 	}
-	return err
+	if h.Kind != APIHost {
+		return fault.New(fault.Conflict, "%.300s is the host name of a site, and cannot serve the API", host)
+	}
+	return nil
 }
 
 // Hosts returns the approved and the revoked host names of all sites, in lowercase ASCII and in

@@ -60,11 +60,14 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 		return nil, fault.New(fault.Conflict, "this host name is configured for the API, but has been approved for a site; the superuser must revoke and forget it through another name")
 	}
 	app, err := s.applicationOf(req, host)
-	if fault.Is(err, fault.OrganizationApplicationNotFound) || (err == nil && app == nil) {
+	if fault.Is(err, fault.OrganizationApplicationNotFound) {
 		return s.noSite(req, host), nil
 	}
 	if err != nil {
 		return nil, err
+	}
+	if app == nil {
+		return s.noSite(req, host), nil
 	}
 	req.App = app.Detached
 	req.Identify()

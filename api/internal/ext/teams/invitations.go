@@ -162,10 +162,13 @@ func (c *call) verifiedAddress(v *storage.View) (string, error) {
 	}
 	email, _ := jsontext.FindText(user.JSON, "email")
 	verified, err := storage.HasVerified(v, c.app, c.user, email)
-	if err == nil && !verified {
-		err = fault.New(fault.Unauthorized, "to list invitations, the user must have proven their email address, for example with a password reset; the confirmation link after sign-up is not sufficient, so use the link in the invitation email")
+	if err != nil {
+		return email, err
 	}
-	return email, err
+	if !verified {
+		return email, fault.New(fault.Unauthorized, "to list invitations, the user must have proven their email address, for example with a password reset; the confirmation link after sign-up is not sufficient, so use the link in the invitation email")
+	}
+	return email, nil
 }
 
 func (c *call) listReceived() (*wire.Response, error) {

@@ -158,10 +158,13 @@ func (c *call) pathID(i int, what string) (entity.ID, error) {
 // settings returns the team settings, or a not-found error if teams are disabled.
 func (c *reader) settings(v *storage.View) (entity.TeamSettings, error) {
 	a, _, err := tables.AppModel.In(c.app).Get(v)
-	if err == nil && !a.Teams.Enabled() {
-		err = fault.New(fault.ServiceResourceNotFound, "teams are not enabled for this application")
+	if err != nil {
+		return a.Teams, err
 	}
-	return a.Teams, err
+	if !a.Teams.Enabled() {
+		return a.Teams, fault.New(fault.ServiceResourceNotFound, "teams are not enabled for this application")
+	}
+	return a.Teams, nil
 }
 
 // team is a team that the caller may see.

@@ -30,10 +30,13 @@ func pathOf(id entity.ID) string { return "team-" + strings.ReplaceAll(id.String
 // teamBody returns the body of a request that creates or updates a team.
 func (c *call) teamBody() ([]byte, error) {
 	text, err := c.ObjectBody()
-	if err == nil && text == nil {
-		err = fault.New(fault.JSONParse, "request body is required")
+	if err != nil {
+		return text, err
 	}
-	return text, err
+	if text == nil {
+		return text, fault.New(fault.JSONParse, "request body is required")
+	}
+	return text, nil
 }
 
 // parseTeam parses the properties of the team with the given ID.
@@ -140,11 +143,13 @@ func (c *call) respondTeams(list []entity.Entity, role string) (*wire.Response, 
 		role = ""
 	}
 	resp := c.Req.Entities("/_teams")
-	return resp, c.FilterAfterWrite(func(groups *visible.Filter) (err error) {
-		for i := 0; i < len(list) && err == nil; i++ {
-			err = addTeam(c.pageOf(resp), groups, &list[i], role)
+	return resp, c.FilterAfterWrite(func(groups *visible.Filter) error {
+		for i := range list {
+			if err := addTeam(c.pageOf(resp), groups, &list[i], role); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 }
 
@@ -271,11 +276,14 @@ func (c *call) removeMember() (*wire.Response, error) { return c.changeMember(""
 func (c *call) changeMember(role string) (*wire.Response, error) {
 	op := command.SetTeamMember{User: c.user, Role: role}
 	var err error
-	if op.Team, err = c.pathID(1, "team"); err == nil && !strings.EqualFold(c.Req.Segments()[3], "me") {
-		op.User, err = c.pathID(3, "team member")
-	}
+	op.Team, err = c.pathID(1, "team")
 	if err != nil {
 		return nil, err
+	}
+	if !strings.EqualFold(c.Req.Segments()[3], "me") {
+		if op.User, err = c.pathID(3, "team member"); err != nil {
+			return nil, err
+		}
 	}
 	out, err := c.Propose(op)
 	if err != nil {

@@ -85,7 +85,7 @@ func (h *Handlers) keepsSettings(ctx context.Context, app entity.AppID, replace 
 // installCallbacks sets the functions in o through which an import reads and updates the
 // application's state.
 func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
-	of := auth.Application{ID: app.ID}
+	authApp := auth.Application{ID: app.ID}
 	o.hasData = h.hasData(ctx, app.Number, o.replace)
 	o.keepsSettings = func() (keeps, owned bool, err error) {
 		keeps, owned, err = h.keepsSettings(ctx, app.Number, o.replace)()
@@ -97,7 +97,7 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	}
 	o.adoptMigrations = func() error { return nil }
 	o.target = &restoreTarget{ctx: ctx, handlers: h, app: app}
-	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
+	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, authApp, app.Number, rules) }
 	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) {
 		return h.schemas.ParseSchema(ctx, t, text)
 	}
@@ -109,9 +109,9 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 		})
 		return modeled, err
 	}
-	o.closeRoles = func() error { return h.dir.RestrictRoles(cluster.KeepRevision(ctx), of, app.Number) }
+	o.closeRoles = func() error { return h.dir.RestrictRoles(cluster.KeepRevision(ctx), authApp, app.Number) }
 	o.checkGrant = func(role string, permissions []string) error {
-		return h.dir.CheckRole(ctx, of, app.Number, role, permissions)
+		return h.dir.CheckRole(ctx, authApp, app.Number, role, permissions)
 	}
 }
 

@@ -148,17 +148,23 @@ func emptyFile(job entity.ID) command.BeginBlob {
 // not counting the file of the given job.
 func checkFileQuota(v *storage.View, app entity.AppID, job entity.ID) error {
 	jobs, err := storage.Jobs(v, app)
+	if err != nil {
+		return err
+	}
 	others := 0
-	for i := 0; i < len(jobs) && err == nil; i++ {
-		var has bool
-		if _, has, err = tables.Blobs.In(app).Get(v, jobs[i].ID); has && jobs[i].ID != job {
+	for i := range jobs {
+		_, hasFile, err := tables.Blobs.In(app).Get(v, jobs[i].ID)
+		if err != nil {
+			return err
+		}
+		if hasFile && jobs[i].ID != job {
 			others++
 		}
 	}
-	if err == nil && others >= maxFiles {
-		err = fault.New(fault.IllegalArgument, "too many import and export files (maximum %d); delete an export or cancel a task", maxFiles)
+	if others >= maxFiles {
+		return fault.New(fault.IllegalArgument, "too many import and export files (maximum %d); delete an export or cancel a task", maxFiles)
 	}
-	return err
+	return nil
 }
 
 // finishJobOp returns the command that ends a job whose file is stored in the cluster. The command
@@ -166,11 +172,11 @@ func checkFileQuota(v *storage.View, app entity.AppID, job entity.ID) error {
 // is true. The warnings of a finished job are stored as the message of its file, one per line.
 func finishJobOp(v *storage.View, task *entity.Task, cause error, keep bool, warnings ...string) (op command.Together, err error) {
 	job, ok, err := tables.Jobs.In(task.App).Get(v, task.ID)
-	if err == nil && !ok {
-		err = errJobNotFound()
-	}
 	if err != nil {
 		return op, err
+	}
+	if !ok {
+		return op, errJobNotFound()
 	}
 	f, _, err := tables.JobFiles.In(task.App).Of(task.ID).Get(v, 0)
 	job.State = entity.JobFinished
@@ -216,11 +222,11 @@ func (f *storedFile) ReadAt(p []byte, offset int64) (n int, err error) {
 			return n, io.EOF
 		}
 		copied, _, err := f.view.CopyChunk(p[n:], f.app, f.id, uint32(at/f.Chunk), int(at%f.Chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
-		if err == nil && copied == 0 {
-			err = fault.New(fault.Corrupt, "file of job %s has no data at offset %d", f.id, at)
-		}
 		if err != nil {
 			return n, err
+		}
+		if copied == 0 {
+			return n, fault.New(fault.Corrupt, "file of job %s has no data at offset %d", f.id, at)
 		}
 		n += copied
 	}

@@ -136,10 +136,13 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 // The file does not count as usage, so it could otherwise fill the disk regardless of the quota.
 func checkImportSize(v *storage.View, app entity.AppID, size uint64) error {
 	u, _, err := tables.Usage.In(app).Get(v)
-	if err == nil && u.Quota != 0 && size > uint64(u.Quota) { // #nosec G115 -- a quota is not negative
-		err = fault.New(fault.QuotaExceeded, "file of %d bytes exceeds the application's storage quota of %d bytes", size, u.Quota)
+	if err != nil {
+		return err
 	}
-	return err
+	if u.Quota != 0 && size > uint64(u.Quota) { // #nosec G115 -- a quota is not negative
+		return fault.New(fault.QuotaExceeded, "file of %d bytes exceeds the application's storage quota of %d bytes", size, u.Quota)
+	}
+	return nil
 }
 
 // Upload writes the request body to an import's file, at the position given by the "offset"
@@ -167,7 +170,7 @@ func (h *Handlers) Upload(req *wire.Request, app *wire.Application, job string) 
 	case at > u.stored:
 		return fault.New(fault.Conflict, "offset %d is beyond the uploaded data; resume the upload at offset %d", at, u.stored)
 	}
-	for u.stored < end && err == nil {
+	for u.stored < end {
 		next := min(end, u.stored+batchBytes)
 		op := command.Together{
 			First: command.AppendBlob{Blob: u.job, Offset: u.stored, Data: data[u.stored-at : next-at]},
@@ -178,17 +181,23 @@ func (h *Handlers) Upload(req *wire.Request, app *wire.Application, job string) 
 		}
 		offset := u.stored
 		u.stored = next
-		if _, err = h.do(req.Context(), app.Number, op); fault.Is(err, fault.Conflict) || fault.Is(err, fault.EntityNotFound) {
+		_, err = h.do(req.Context(), app.Number, op)
+		if fault.Is(err, fault.Conflict) || fault.Is(err, fault.EntityNotFound) {
 			// An earlier attempt of this request may already have stored these bytes, so reload the
 			// upload's state.
 			rejection := err
 			u, err = h.readUploadState(req.Context(), app, job)
-			if err == nil && u.stored == offset { // The task of the import has failed.
-				err = rejection
+			if err != nil {
+				return err
 			}
+			if u.stored == offset { // The task of the import has failed.
+				return rejection
+			}
+		} else if err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // uploadState holds the number of bytes received for a job's file and the file's declared size.
@@ -391,11 +400,13 @@ func rejectsName(v *storage.View, app entity.AppID, s *entity.Settings, op *comm
 func (h *Handlers) declareColumns(ctx context.Context, f *storedFile, typ *schema.Type, columns []rows.Column) error {
 	var settings entity.Settings
 	id, exists, err := storage.ReadCollectionID(f.view, f.app, typ.Collection)
-	if err == nil && exists {
-		settings, err = storage.ReadSettings(f.view, f.app, id)
-	}
 	if err != nil {
 		return err
+	}
+	if exists {
+		if settings, err = storage.ReadSettings(f.view, f.app, id); err != nil {
+			return err
+		}
 	}
 	session := h.schemas.Start(ctx)
 	defer session.Close()

@@ -79,23 +79,27 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 			return nil, err
 		}
 	}
-	err = im.runPass(body)
-	if err == nil {
-		err = im.options.adoptMigrations()
+	if err := im.runPass(body); err != nil {
+		return nil, err
 	}
-	if err == nil && im.options.part == transfer.Edges {
+	if err := im.options.adoptMigrations(); err != nil {
+		return nil, err
+	}
+	if im.options.part == transfer.Edges {
 		im.options.part = transfer.Rules
-		err = im.runPass(body)
+		if err := im.runPass(body); err != nil {
+			return nil, err
+		}
 	}
-	if err == nil && im.changedSettings {
+	if im.changedSettings {
 		err = cluster.Read(req.Context(), h.cluster, app.Number, func(v *storage.View) error {
 			warnings, err := unresolvedWarnings(v, app.Number)
 			im.sum.Add(&transfer.Result{Warnings: warnings}, maxErrors)
 			return err
 		})
-	}
-	if err != nil {
-		return nil, err
+		if err != nil {
+			return nil, err
+		}
 	}
 	return wire.Management("import").Field("status", "ok").Field("data", importSummary{im.sum, *im.options.lastMigration}), nil
 }
@@ -126,13 +130,16 @@ func (im *lineImport) runPass(body []byte) error {
 			return err
 		}
 		b, err := p.next()
-		if err == nil && im.options.isOwnExport() && !im.options.replace {
-			err = im.options.target.read(func(v *storage.View) error { return b.noteRegainedAccess(v, im.app.Number) })
-		}
-		if err == nil {
-			err = im.run(b)
-		}
 		if err != nil {
+			return err
+		}
+		if im.options.isOwnExport() && !im.options.replace {
+			err = im.options.target.read(func(v *storage.View) error { return b.noteRegainedAccess(v, im.app.Number) })
+			if err != nil {
+				return err
+			}
+		}
+		if err := im.run(b); err != nil {
 			return err
 		}
 		for _, line := range b.lines {
@@ -181,8 +188,8 @@ func (im *lineImport) run(b *batch) error {
 		return err
 	case *settings:
 		im.changedSettings = true
-		for _, one := range *op {
-			if _, err := im.handlers.do(im.req.Context(), im.app.Number, one); err != nil {
+		for _, settingsOp := range *op {
+			if _, err := im.handlers.do(im.req.Context(), im.app.Number, settingsOp); err != nil {
 				return err
 			}
 		}

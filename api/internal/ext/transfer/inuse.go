@@ -176,10 +176,10 @@ func differingSettings(a, b *transfer.Settings) (names []string) {
 // missingProtection returns the sorted names of the imported settings that restrict who can read
 // data, and that the collection lacks.
 func missingProtection(current, imported *transfer.Settings) (names []string) {
-	has := settingValues(current)
-	wants := settingValues(imported)
+	currentValues := settingValues(current)
+	importedValues := settingValues(imported)
 	for _, name := range []string{"hidden", "public", "rules.read"} {
-		if has[name] == "" && wants[name] != "" && wants[name] != `"true"` {
+		if currentValues[name] == "" && importedValues[name] != "" && importedValues[name] != `"true"` {
 			names = append(names, name)
 		}
 	}

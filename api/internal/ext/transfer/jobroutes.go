@@ -17,11 +17,11 @@ import (
 // object if the request has no body.
 func jobBody(c *route.Call) (jsontext.Value, error) {
 	v, err := c.Req.Value()
-	if err == nil && v == nil {
-		v = jsontext.Value("{}")
-	}
 	if err != nil {
 		return nil, err
+	}
+	if v == nil {
+		v = jsontext.Value("{}")
 	}
 	if !v.IsObject() {
 		return nil, fault.New(fault.JSONMapping, "body must be a JSON object")

@@ -159,14 +159,20 @@ func (h *Handlers) Jobs(ctx context.Context, app entity.AppID, kind entity.JobKi
 	status := []JobStatus{}
 	err := h.read(ctx, app, func(v *storage.View) error {
 		all, err := storage.Jobs(v, app)
-		for i := 0; i < len(all) && err == nil; i++ {
-			if all[i].Kind == kind {
-				var one JobStatus
-				one, err = currentStatus(v, app, &all[i])
-				status = append(status, one)
+		if err != nil {
+			return err
+		}
+		for i := range all {
+			if all[i].Kind != kind {
+				continue
+			}
+			jobStatus, err := currentStatus(v, app, &all[i])
+			status = append(status, jobStatus)
+			if err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	})
 	return status, err
 }

@@ -360,10 +360,13 @@ func supportedType(name string, renames entity.Renames) (*schema.Type, error) {
 		return nil, fault.New(fault.IllegalArgument, "collection name must not contain a NUL character")
 	}
 	typ, err := schema.Lookup(name, renames)
-	if err == nil && !typ.Supported {
-		err = fault.New(fault.NotImplemented, "collection %s is not supported by this version", typ.Collection)
+	if err != nil {
+		return typ, err
 	}
-	return typ, err
+	if !typ.Supported {
+		return typ, fault.New(fault.NotImplemented, "collection %s is not supported by this version", typ.Collection)
+	}
+	return typ, nil
 }
 
 func (p *planner) addEntity(b *batch, line *transfer.Line) error {
@@ -497,11 +500,13 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 		// is not sufficient until an administrator decides otherwise, unless it still has a factor.
 		if p.options.credentials && slices.ContainsFunc(e.Credentials, func(c transfer.Credential) bool { return c.Kind == transfer.SecondFactor }) {
 			enrolled, err := p.options.target.hasSecondFactor(e.ID)
-			if err == nil && !enrolled {
-				item.JSON, err = new(jsontext.Merger).Merge(item.JSON, []byte(`{"disabled":true}`), nil)
-			}
 			if err != nil {
 				return item, err
+			}
+			if !enrolled {
+				if item.JSON, err = new(jsontext.Merger).Merge(item.JSON, []byte(`{"disabled":true}`), nil); err != nil {
+					return item, err
+				}
 			}
 		}
 		item.Credentials, err = p.credentialsOf(e, item.JSON)
@@ -638,11 +643,11 @@ func (p *planner) refOf(end *transfer.EdgeEnd) (command.Ref, error) {
 
 // addData adds one chunk of an attached file. Each chunk is a separate batch.
 func (p *planner) addData(b *batch, line *transfer.Line) error {
-	has, err := p.options.hasData(line.Data)
+	hasData, err := p.options.hasData(line.Data)
 	if err != nil {
 		return err
 	}
-	if has {
+	if hasData {
 		if line.Data.Last() {
 			b.hadData++
 		}

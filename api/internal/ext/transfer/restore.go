@@ -114,11 +114,13 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		return nil
 	}
 	change, err := p.exportedSettings(typ, line.Collection.Settings)
-	if err == nil && isFirstPass {
-		err = p.prepareCollection(b, typ, &change.Settings, isLocked(&state.settings))
-	}
 	if err != nil {
 		return err
+	}
+	if isFirstPass {
+		if err := p.prepareCollection(b, typ, &change.Settings, isLocked(&state.settings)); err != nil {
+			return err
+		}
 	}
 	op, err := extendBatch[command.Configure](b, line.Number, p.lineBytes(), limit{items: batchSettings, size: settingsBytes})
 	if err == nil {
@@ -295,27 +297,43 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 	t := p.options.target
 	err := t.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, t.app.Number, op.Rules.Collection)
-		for i := 0; i < len(ids) && err == nil; i++ {
-			b.itemWarnings[op.Items[i].Line], err = t.conflictWarnings(v, &s, op, &op.Items[i], ids)
+		if err != nil {
+			return err
 		}
-		return err
+		for i := range ids {
+			b.itemWarnings[op.Items[i].Line], err = t.conflictWarnings(v, &s, op, &op.Items[i], ids)
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	})
-	if err == nil && op.Rules.Collection == schema.Role.Type().Collection && p.options.export.Only == "" {
-		err = p.lockUnprotected(b)
+	if err != nil {
+		return err
+	}
+	if op.Rules.Collection == schema.Role.Type().Collection && p.options.export.Only == "" {
+		if err := p.lockUnprotected(b); err != nil {
+			return err
+		}
 	}
 	hasMembers := slices.Contains([]string{"users", "groups", "roles", "devices"}, op.Rules.Collection)
 	if !hasMembers || (p.options.export.Only != "" && !p.options.export.Connections) {
-		return err
+		return nil
 	}
-	if err == nil && op.Rules.Collection == schema.User.Type().Collection {
+	if op.Rules.Collection == schema.User.Type().Collection {
 		err = t.read(func(v *storage.View) error { return t.warnOfLaterGroups(v, b, ids, op.Exported) })
+		if err != nil {
+			return err
+		}
 	}
-	for err == nil && len(ids) > 0 {
-		var out command.Outcome
-		out, err = t.handlers.do(t.ctx, t.app.Number, command.DropMemberships{IDs: ids})
+	for len(ids) > 0 {
+		out, err := t.handlers.do(t.ctx, t.app.Number, command.DropMemberships{IDs: ids})
+		if err != nil {
+			return err
+		}
 		ids = ids[out.Handled:]
 	}
-	return err
+	return nil
 }
 
 // lockUnprotected locks the data collections without rules if the restored access mode is "owner",
@@ -357,10 +375,15 @@ func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)
 		ops, err = plan(v)
 		return err
 	})
-	for i := 0; i < len(ops) && err == nil; i++ {
-		_, err = t.handlers.do(cluster.KeepRevision(t.ctx), t.app.Number, ops[i])
+	if err != nil {
+		return err
 	}
-	return err
+	for _, op := range ops {
+		if _, err := t.handlers.do(cluster.KeepRevision(t.ctx), t.app.Number, op); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // recheck makes the server check the constraints of a collection that has restored entities.
@@ -377,7 +400,10 @@ func (t *restoreTarget) awaitState(collection string, deletions bool) (s collect
 		var deleting bool
 		err = t.read(func(v *storage.View) (err error) {
 			s, err = readCollectionState(v, t.app.Number, collection)
-			if err == nil && deletions {
+			if err != nil {
+				return err
+			}
+			if deletions {
 				deleting, err = isDeleting(v, t.app.Number, collection)
 			}
 			return err
@@ -499,14 +525,16 @@ func (t *restoreTarget) warnOfLaterGroups(v *storage.View, b *batch, users []ent
 			team, seen := teams[group]
 			if !seen {
 				team, err = warnOfLaterGroup(v, b, app, group, exported)
+				if err != nil {
+					return err
+				}
 				teams[group] = team
 			}
 			var role string
-			if err == nil && !team.IsZero() {
-				role, err = storage.RoleIn(v, app, user, team)
-			}
-			if err != nil {
-				return err
+			if !team.IsZero() {
+				if role, err = storage.RoleIn(v, app, user, team); err != nil {
+					return err
+				}
 			}
 			if len(b.warnings) >= maxErrors {
 				return nil

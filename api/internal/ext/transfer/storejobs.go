@@ -42,7 +42,10 @@ func (h *Handlers) cancelStoreJob(ctx context.Context, task *entity.Task) error 
 		return err
 	}
 	app, op, err := h.failStoreJobOp(ctx, task)
-	if err == nil && op != nil {
+	if err != nil {
+		return err
+	}
+	if op != nil {
 		_, err = h.do(ctx, app, op)
 	}
 	return err

@@ -102,8 +102,8 @@ func (w *writeSet) add(op command.Op) {
 			w.add(command.Batch{Ops: op.Ops})
 		}
 	case command.Batch:
-		for _, one := range op.Ops {
-			w.add(one)
+		for _, nested := range op.Ops {
+			w.add(nested)
 		}
 	case command.When:
 		if !op.IsCheckOnly() {

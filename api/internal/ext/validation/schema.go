@@ -124,8 +124,11 @@ func roundNumbers(v any) (_ any, err error) {
 		}
 		return n.Float, nil
 	case []any:
-		for i := 0; i < len(v) && err == nil; i++ {
+		for i := range v {
 			v[i], err = roundNumbers(v[i])
+			if err != nil {
+				break
+			}
 		}
 	case map[string]any:
 		for name, member := range v {

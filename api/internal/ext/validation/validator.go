@@ -314,18 +314,17 @@ func (s *Session) load(text string) (*compiled, error) {
 	s.startWork(math.MaxInt32)
 	s.spent += 10 * len(text) // Count the cost of decoding the schema. It is small enough to run without yielding the CPU.
 	var c *compiled
-	switch d, err := decodeDocument(text); {
-	case err != nil:
+	d, err := decodeDocument(text)
+	if err != nil {
 		c = invalidSchema(err)
-	case s.charge(d.compileSteps()):
+	} else if s.charge(d.compileSteps()) {
 		s.startWork(maxCompileSteps)
 		c = s.compile(d)
 	}
-	switch {
-	case s.stopped == nil:
-	case !errors.Is(s.stopped, errTooCostly):
-		return nil, s.stopped
-	default:
+	if s.stopped != nil {
+		if !errors.Is(s.stopped, errTooCostly) {
+			return nil, s.stopped
+		}
 		c = invalidSchema(errors.New("regular expressions or constants are too complex to compile"))
 	}
 	v.schemas.Add(text, c, len(text)+c.memory)

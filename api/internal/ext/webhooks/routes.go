@@ -68,9 +68,9 @@ func parseWebhookChange(c *route.Call) (change Change, err error) {
 				err = fault.New(fault.IllegalArgument, "paused must be true or false")
 			}
 		case key == "maxChanges":
-			n, failed := strconv.Atoi(string(value))
+			n, parseErr := strconv.Atoi(string(value))
 			change.MaxChanges = &n
-			if failed != nil {
+			if parseErr != nil {
 				err = fault.New(fault.IllegalArgument, "maxChanges must be an integer between 1 and %d", DefaultMaxChanges)
 			}
 		case key == "headers":

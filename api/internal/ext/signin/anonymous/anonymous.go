@@ -184,10 +184,13 @@ func upgradeProfile(c *accounts.Call) (directory.Fields, string, error) {
 		}
 	}
 	text, err := c.Req.Param("profile")
-	if err == nil && text != "" {
-		err = accounts.BadRequest("profile must be an object in a JSON body")
+	if err != nil {
+		return directory.Fields{}, "", err
 	}
-	return directory.Fields{}, "", err
+	if text != "" {
+		return directory.Fields{}, "", accounts.BadRequest("profile must be an object in a JSON body")
+	}
+	return directory.Fields{}, "", nil
 }
 
 // UpgradeWithProvider turns an anonymous user into a full user and applies the changes of a link.

@@ -57,12 +57,12 @@ func Expire(ctx context.Context, s *accounts.Accounts, data cluster.Proposer, no
 	defer cancel()
 	names, err := s.Directory.AllApplications(ctx, false, math.MaxInt32)
 	for _, name := range names {
-		app, failed := s.Directory.ApplicationByID(ctx, name.ID)
-		if failed == nil {
-			failed = expireAnonymousIn(ctx, s, data, app, now.UnixMilli())
+		app, appErr := s.Directory.ApplicationByID(ctx, name.ID)
+		if appErr == nil {
+			appErr = expireAnonymousIn(ctx, s, data, app, now.UnixMilli())
 		}
-		if err == nil && !fault.Is(failed, fault.OrganizationApplicationNotFound) {
-			err = failed
+		if err == nil && !fault.Is(appErr, fault.OrganizationApplicationNotFound) {
+			err = appErr
 		}
 	}
 	return err

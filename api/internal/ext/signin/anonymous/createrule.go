@@ -45,10 +45,13 @@ func checkCreateRule(c *accounts.Call, a *directory.Account, patch []byte) error
 			return err
 		}
 		allowed, err := r.Matches(&rule.Caller{Now: v.Now(), Probe: rule.ViewSource(v, a.App).Probe}, user, rule.Written)
-		if err == nil && !allowed {
-			err = fault.New(fault.ForbiddenOperation, "create rule of the users collection does not allow this sign-up")
+		if err != nil {
+			return err
 		}
-		return err
+		if !allowed {
+			return fault.New(fault.ForbiddenOperation, "create rule of the users collection does not allow this sign-up")
+		}
+		return nil
 	}
 	if a.Seq == 0 {
 		return cluster.Read(c.Req.Context(), c.Cluster, a.App, func(v *storage.View) error {

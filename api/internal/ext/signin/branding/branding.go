@@ -45,12 +45,12 @@ func check(b *accounts.Branding) error {
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(b.Templates)) {
 		t := b.Templates[key]
-		err := (&email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}).Check(key)
-		if err == nil && t == (email.AppTemplate{}) {
-			err = fault.New(fault.IllegalArgument, "subject and text are required")
-		}
-		if err != nil {
+		branding := email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}
+		if err := branding.Check(key); err != nil {
 			return at("templates."+string(key), err)
+		}
+		if t == (email.AppTemplate{}) {
+			return at("templates."+string(key), fault.New(fault.IllegalArgument, "subject and text are required"))
 		}
 		size += len(t.Subject) + len(t.Text) + len(t.HTML)
 	}

@@ -70,10 +70,13 @@ func (s *service) matchesEmailCode(a *directory.Account, state *emailCodeState, 
 // checkEnabled returns an error unless the request may sign in with an emailed code.
 func checkEnabled(c *accounts.Call) error {
 	settings, err := c.SignInSettings()
-	if err == nil && !settings.EmailCode {
-		err = fault.New(fault.ForbiddenOperation, "sign-in by emailed code is not enabled; set emailCode in the application's sign_in_settings")
+	if err != nil {
+		return err
 	}
-	return err
+	if !settings.EmailCode {
+		return fault.New(fault.ForbiddenOperation, "sign-in by emailed code is not enabled; set emailCode in the application's sign_in_settings")
+	}
+	return nil
 }
 
 // readAddressee returns the account that can sign in with a code sent to address, or nil, and its

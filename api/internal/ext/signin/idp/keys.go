@@ -36,17 +36,22 @@ func (s *keySet) VerifySignature(ctx context.Context, token string) ([]byte, err
 		return nil, fmt.Errorf("typ header of ID token must be JWT (got %.40q)", kind)
 	}
 	known, err := s.keys.get(ctx)
-	if err == nil && !s.verify(signed, header, known.value) {
-		// None of the cached keys matches the signature. Fetch the keys again, because the issuer
-		// may have rotated them (OpenID Connect Core, section 10.1.1).
-		var later cacheEntry[[]jose.JSONWebKey]
-		if later, err = s.keys.after(ctx, known.version); err == nil && !s.verify(signed, header, later.value) {
-			return nil, errors.New("signature does not match any of the issuer's keys")
-		}
-	}
 	if err != nil {
 		s.unavailable = err
 		return nil, err
+	}
+	if s.verify(signed, header, known.value) {
+		return s.payload, nil
+	}
+	// None of the cached keys matches the signature. Fetch the keys again, because the issuer
+	// may have rotated them (OpenID Connect Core, section 10.1.1).
+	later, err := s.keys.after(ctx, known.version)
+	if err != nil {
+		s.unavailable = err
+		return nil, err
+	}
+	if !s.verify(signed, header, later.value) {
+		return nil, errors.New("signature does not match any of the issuer's keys")
 	}
 	return s.payload, nil
 }

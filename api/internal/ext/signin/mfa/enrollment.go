@@ -112,10 +112,14 @@ func confirmSetup(c *accounts.Call, a *directory.Account, code string) (updated 
 	if err != nil {
 		return nil, nil, err
 	}
-	if updated, err = c.Directory.Account(ctx, a.App, a.ID.String()); err == nil && (updated.Seq != a.Seq || !bytes.Equal(updated.Password.Value, a.Password.Value)) {
-		err = accounts.BadPending()
+	updated, err = c.Directory.Account(ctx, a.App, a.ID.String())
+	if err != nil {
+		return updated, codes, err
 	}
-	return updated, codes, err
+	if updated.Seq != a.Seq || !bytes.Equal(updated.Password.Value, a.Password.Value) {
+		return updated, codes, accounts.BadPending()
+	}
+	return updated, codes, nil
 }
 
 // failSetup counts a wrong code for an unconfirmed secret, and returns the error to report.

@@ -53,11 +53,13 @@ func enrollee(c *accounts.Call) (a *directory.Account, signingIn bool, err error
 // serveStartMFA starts to set up an authenticator app, and responds with its secret.
 func serveStartMFA(c *accounts.Call) (*wire.Response, error) {
 	a, signingIn, err := enrollee(c)
-	if err == nil && !signingIn {
-		err = c.RequireRecentAuth(a)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if !signingIn {
+		if err := c.RequireRecentAuth(a); err != nil {
+			return nil, err
+		}
 	}
 	setup, err := startSetup(c, a)
 	if err != nil {
@@ -139,10 +141,13 @@ func serveRemoveMFA(c *accounts.Call) (*wire.Response, error) {
 // enabledFactor is like ReadFactor, but returns an error if the account has no second factor.
 func enabledFactor(c *accounts.Call, a *directory.Account) (records.Record[accounts.FactorState], error) {
 	factor, err := c.ReadFactor(a)
-	if err == nil && !factor.Exists() {
-		err = accounts.BadRequest("account has no second factor")
+	if err != nil {
+		return factor, err
 	}
-	return factor, err
+	if !factor.Exists() {
+		return factor, accounts.BadRequest("account has no second factor")
+	}
+	return factor, nil
 }
 
 // serveReplaceRecoveryCodes replaces the caller's recovery codes, and responds with the new ones.

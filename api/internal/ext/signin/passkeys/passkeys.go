@@ -240,10 +240,13 @@ func ownedPasskey(c *accounts.Call, a *directory.Account, id string) (records.Re
 		return records.Record[passkey]{}, noPasskey()
 	}
 	r, err := readPasskey(c, id)
-	if err == nil && r.Owner != a.ID {
-		err = noPasskey()
+	if err != nil {
+		return r, err
 	}
-	return r, err
+	if r.Owner != a.ID {
+		return r, noPasskey()
+	}
+	return r, nil
 }
 
 // serveRenamePasskey changes the name of one of the caller's passkeys.
@@ -302,14 +305,17 @@ func checkNotOnlyPasskeys(c *accounts.Call, a *directory.Account) ([]command.Rec
 func serveRemovePasskey(c *accounts.Call) (*wire.Response, error) {
 	id := c.Segment("passkey")
 	a, err := c.CredentialOwner(true)
-	if err == nil {
-		_, err = ownedPasskey(c, a, id)
-	}
-	if err == nil && c.IsOwner(a) {
-		err = c.RequireRecentAuth(a)
-	}
 	if err != nil {
 		return nil, err
+	}
+	_, err = ownedPasskey(c, a, id)
+	if err != nil {
+		return nil, err
+	}
+	if c.IsOwner(a) {
+		if err := c.RequireRecentAuth(a); err != nil {
+			return nil, err
+		}
 	}
 	err = records.Retry(func() error {
 		index, err := ReadIndex(c, a.ID.String())

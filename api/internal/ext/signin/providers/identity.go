@@ -134,11 +134,13 @@ func newExternalName(c *accounts.Call, p *ExternalIdentity, collided bool) (enti
 	random := entity.NewID()
 	randomName := "user-" + random.String()
 	u, err := c.Directory.FindAccount(ctx, c.AppNumber(), id.String())
-	if err == nil && u != nil {
-		err = checkNotRecovered(c, u)
-	}
 	if err != nil {
 		return random, randomName, err
+	}
+	if u != nil {
+		if err := checkNotRecovered(c, u); err != nil {
+			return random, randomName, err
+		}
 	}
 	if u != nil || collided {
 		return random, randomName, nil
@@ -176,11 +178,14 @@ func checkNotRecovered(c *accounts.Call, u *directory.Account) error {
 // returns the unrelated user who has the same username, or nil. The boolean result reports whether
 // the returned user is linked to the identity.
 func findExternalUser(ctx context.Context, s *accounts.Accounts, app entity.AppID, p *ExternalIdentity) (u *directory.Account, matches bool, err error) {
-	if u, err = s.Directory.FindAccount(ctx, app, derivedID(p, app).String()); err == nil && u != nil {
-		matches, err = hasIdentity(ctx, s, app, u, p)
-	}
+	u, err = s.Directory.FindAccount(ctx, app, derivedID(p, app).String())
 	if err != nil {
-		return u, matches, err
+		return u, false, err
+	}
+	if u != nil {
+		if matches, err = hasIdentity(ctx, s, app, u, p); err != nil {
+			return u, matches, err
+		}
 	}
 	if matches {
 		return u, true, nil

@@ -147,11 +147,13 @@ func (h *handlers) serveLink(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	p, use, err := h.identityToLink(c)
-	if err == nil && !a.Anonymous {
-		err = c.RequireRecentAuth(a)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if !a.Anonymous {
+		if err := c.RequireRecentAuth(a); err != nil {
+			return nil, err
+		}
 	}
 	if u, err := linkedUser(c, p); err != nil {
 		return nil, err
@@ -159,10 +161,13 @@ func (h *handlers) serveLink(c *accounts.Call) (*wire.Response, error) {
 		return nil, accounts.IdentityInUse()
 	}
 	changes, err := c.LinkChanges(a, &p.Link)
+	if err != nil {
+		return nil, err
+	}
 	changes = append(changes, use...)
-	if err == nil && a.Anonymous {
+	if a.Anonymous {
 		err = anonymous.UpgradeWithProvider(c, a, &p.Link, changes)
-	} else if err == nil {
+	} else {
 		err = c.ChangeCredential(a, account.Add, account.Link, accounts.LinkNotice(&p.Link), records.Change(changes...))
 	}
 	if err != nil {
@@ -178,16 +183,18 @@ func serveUnlink(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	id, err := c.Req.Param("id")
-	if err == nil && id == "" {
-		err = accounts.BadRequest("id is required")
-	}
-	if err == nil && c.IsOwner(a) {
-		err = c.RequireRecentAuth(a)
-	}
-	if err == nil {
-		err = records.Retry(func() error { return unlink(c, a, id) })
-	}
 	if err != nil {
+		return nil, err
+	}
+	if id == "" {
+		return nil, accounts.BadRequest("id is required")
+	}
+	if c.IsOwner(a) {
+		if err := c.RequireRecentAuth(a); err != nil {
+			return nil, err
+		}
+	}
+	if err := records.Retry(func() error { return unlink(c, a, id) }); err != nil {
 		return nil, err
 	}
 	return wire.Management("unlink provider"), nil

@@ -60,10 +60,13 @@ func (h *handlers) setProvider(c *route.Call) (*wire.Response, error) {
 // register with the provider.
 func readProvider(c *route.Call, name string, settings []byte) (*Provider, error) {
 	p, err := ReadProvider(name, settings)
-	if err == nil && p.Issuer != "" {
+	if err != nil {
+		return nil, err
+	}
+	if p.Issuer != "" {
 		p.RedirectURI = returnAddress(cmp.Or(c.App.BaseURL, c.Req.BaseURL()), c.App.OrganizationName, c.App.Name, name)
 	}
-	return p, err
+	return p, nil
 }
 
 // providerFromBody reads a provider's settings from the request body.

@@ -164,12 +164,12 @@ func stringList(raw json.RawMessage) []string {
 		list = []json.RawMessage{raw}
 	}
 	all := make([]string, 0, len(list))
-	for _, one := range list {
+	for _, element := range list {
 		var text string
 		var number json.Number
 		switch {
-		case json.Unmarshal(one, &text) == nil && text != "":
-		case json.Unmarshal(one, &number) == nil && number != "":
+		case json.Unmarshal(element, &text) == nil && text != "":
+		case json.Unmarshal(element, &number) == nil && number != "":
 			text = number.String()
 		default:
 			return nil

@@ -124,7 +124,8 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 		}
 		patch[name] = document.AppendValue(nil, value, name)
 	}
-	switch done, err := s.Accounts.Directory.AdmitPatch(ctx, command.Applications().Collection, app, patch.JSON()); {
+	done, err := s.Accounts.Directory.AdmitPatch(ctx, command.Applications().Collection, app, patch.JSON())
+	switch {
 	case fault.Is(err, fault.EntityTooLarge):
 		errs = append(errs, err)
 		clear(patch)
@@ -156,7 +157,7 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 	if len(a.Providers)+len(former.Providers) == 0 {
 		return errors.Join(errs...)
 	}
-	err := ChangeProviders(ctx, s.Accounts, app, propose, func(all directory.Fields) error {
+	err = ChangeProviders(ctx, s.Accounts, app, propose, func(all directory.Fields) error {
 		maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { return exact && a.Providers[name] == nil })
 		for _, name := range slices.Sorted(maps.Keys(a.Providers)) {
 			settings, err := s.importedProvider(ctx, name, a.Providers[name], all[name])

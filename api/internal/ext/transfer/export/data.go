@@ -22,11 +22,11 @@ type Objects func(ctx context.Context, app entity.AppID, blob entity.ID, b *enti
 // data writes the chunks of an entity's attachment.
 func (e *exporter) data(c *storage.Collection, owner *entity.Entity) error {
 	b, found, err := tables.Blobs.In(e.App).Get(e.view, owner.Blob)
-	if err == nil && (!found || b.State != entity.BlobAttached) {
-		err = fault.New(fault.Corrupt, "entity %s in partition %d refers to missing blob %s", owner.ID, e.view.Partition(), owner.Blob)
-	}
 	if err != nil {
 		return err
+	}
+	if !found || b.State != entity.BlobAttached {
+		return fault.New(fault.Corrupt, "entity %s in partition %d refers to missing blob %s", owner.ID, e.view.Partition(), owner.Blob)
 	}
 	line := transfer.Data{ID: owner.ID, Blob: owner.Blob, Size: b.Size, Chunk: chunkBytes, Metadata: metadataOf(owner.JSON)}
 	r := &blobReader{exporter: e, id: owner.Blob, blob: &b}

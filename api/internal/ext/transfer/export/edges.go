@@ -88,18 +88,18 @@ func (e *exporter) oldestEdges(after entity.Seq) (list []edge, more bool, err er
 	err = e.scan(lower, upper, func(key, value []byte) error {
 		source, verb, target, known := keys.DecodeConnected(key)
 		eseq, valid := keys.DecodeSeq(value)
-		one := edge{eseq, source, target, verb}
+		candidate := edge{eseq, source, target, verb}
 		switch {
 		case !known || !valid:
 			return e.corrupt("edge", key)
 		case eseq <= after:
 		case e.omits(source, target):
 		case len(kept) < e.EdgeBatchSize:
-			heap.Push(&kept, one)
+			heap.Push(&kept, candidate)
 		default:
 			more = true
 			if eseq < kept[0].eseq {
-				kept[0] = one
+				kept[0] = candidate
 				heap.Fix(&kept, 0)
 			}
 		}
@@ -153,13 +153,13 @@ func (ids *entityIDs) of(end entity.End) (entity.ID, bool, error) {
 	if ids.exporter.names[end.Collection] == "" {
 		return entity.ID{}, false, nil
 	}
-	one, ok, err := storage.ReadEntity(ids.exporter.view, ids.exporter.App, end.Collection, end.Seq)
+	record, ok, err := storage.ReadEntity(ids.exporter.view, ids.exporter.App, end.Collection, end.Seq)
 	if err != nil || !ok {
 		return entity.ID{}, false, err
 	}
 	if len(ids.known) >= maxIDs {
 		clear(ids.known)
 	}
-	ids.known[end] = one.ID
-	return one.ID, true, nil
+	ids.known[end] = record.ID
+	return record.ID, true, nil
 }

@@ -290,25 +290,25 @@ func (e *exporter) entities(c *storage.Collection) (err error) {
 
 // entity writes an entity and its attached file.
 func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) error {
-	one, err := entity.DecodeRecord(it.Value())
+	record, err := entity.DecodeRecord(it.Value())
 	if err != nil {
 		return e.corrupt("entity", it.Key())
 	}
 	var permissions []string
 	var credentials []transfer.Credential
 	if grants != nil {
-		if permissions, err = e.permissions(grants, one.ID); err != nil {
+		if permissions, err = e.permissions(grants, record.ID); err != nil {
 			return err
 		}
-		if credentials, err = e.credentials(one.ID); err != nil {
+		if credentials, err = e.credentials(record.ID); err != nil {
 			return err
 		}
 	}
-	e.writer.Entity(e.quotedName(c.ID), &one, permissions, credentials)
-	if one.Blob.IsZero() || e.NoData {
+	e.writer.Entity(e.quotedName(c.ID), &record, permissions, credentials)
+	if record.Blob.IsZero() || e.NoData {
 		return nil
 	}
-	return e.data(c, &one)
+	return e.data(c, &record)
 }
 
 // permissions returns the permissions granted directly to owner.

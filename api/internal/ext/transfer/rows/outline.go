@@ -67,11 +67,10 @@ func (o *Outline) Advance(file io.ReaderAt, maxBytes int64) error {
 	r := &Reader{source: src}
 	r.resume(Position{Offset: o.Offset})
 	for start := r.offset; !o.Done && r.offset-start < maxBytes; o.Offset = r.offset {
-		switch err := o.scan(r); {
-		case err == nil:
-		case errors.Is(err, io.EOF), fault.Is(err, fault.IllegalArgument):
+		err := o.scan(r)
+		if errors.Is(err, io.EOF) || fault.Is(err, fault.IllegalArgument) {
 			o.Done = true
-		default:
+		} else if err != nil {
 			return err
 		}
 	}

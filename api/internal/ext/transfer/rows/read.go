@@ -91,11 +91,13 @@ type Config struct {
 // its header is invalid, or its separator, encoding or records cannot be determined.
 func NewReader(file io.ReaderAt, format Format, cfg *Config, at Position) (*Reader, error) {
 	r, err := open(file, format, cfg)
-	if err == nil && format == CSV {
-		err = r.configure(cfg)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if format == CSV {
+		if err := r.configure(cfg); err != nil {
+			return nil, err
+		}
 	}
 	r.resume(at)
 	return r, nil
@@ -172,9 +174,10 @@ func (r *Reader) readHeader(sample []byte) (err error) {
 	} else if r.separator, err = detectSeparator(sample); err != nil {
 		return err
 	}
-	switch _, err := r.split(); {
-	case err != nil && !errors.Is(err, io.EOF):
+	if _, err := r.split(); err != nil && !errors.Is(err, io.EOF) {
 		return err
+	}
+	switch {
 	case r.offset > maxHeaderBytes:
 		return fault.New(fault.IllegalArgument, "CSV header exceeds %d bytes", maxHeaderBytes)
 	case len(r.cells) > maxCells:

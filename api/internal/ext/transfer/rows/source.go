@@ -151,9 +151,11 @@ func (s *source) sample() (text []byte, err error) {
 }
 
 // advance consumes n bytes of text.
-func (s *source) advance(n int) (err error) {
-	for ; n > 0 && err == nil; n-- {
-		_, err = s.readByte()
+func (s *source) advance(n int) error {
+	for range n {
+		if _, err := s.readByte(); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }

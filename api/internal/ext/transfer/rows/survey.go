@@ -113,7 +113,8 @@ func (s *Survey) Advance(file io.ReaderAt, d Dialect, maxBytes int64) error {
 	r.resume(s.At)
 	for start := r.offset; !s.Done && r.offset-start < maxBytes; s.At = r.Position() {
 		r.rowStart = r.offset
-		switch _, err := r.split(); {
+		_, err := r.split()
+		switch {
 		// The second pass reports a malformed row after it has imported the rows before it.
 		case errors.Is(err, io.EOF), fault.Is(err, fault.IllegalArgument):
 			s.Done = true

@@ -327,11 +327,11 @@ func (p *parser) brackets(c *class) {
 // escape parses the text after a backslash. It either returns a character, or adds a set to c.
 func (p *parser) escape(c *class) (r rune, isCharacter bool) {
 	if m := p.token(propertyToken); m != nil {
-		has := property(`\` + m[0])
-		if has == nil {
+		hasProperty := property(`\` + m[0])
+		if hasProperty == nil {
 			p.fail(`unknown Unicode property \%s; use a name such as \p{Letter} or \p{Script=Greek}`, m[0])
 		}
-		c.properties = append(c.properties, has)
+		c.properties = append(c.properties, hasProperty)
 		return 0, false
 	}
 	if m := p.token(pairToken); m != nil {
