@@ -220,8 +220,8 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 		}
 	}()
 	var ops []command.Op
-	for _, one := range all {
-		more, err := one.Prepare()
+	for _, change := range all {
+		more, err := change.Prepare()
 		if err != nil {
 			return err
 		}

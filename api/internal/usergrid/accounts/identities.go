@@ -48,16 +48,20 @@ func (c *Call) joinByEmail(a *directory.Account, link *entity.IdentityLink) erro
 			return err
 		}
 		changes, err := c.LinkChanges(a, link)
-		if err == nil && len(changes) > 0 {
-			ch := c.NewChange(a, account.Event{Kind: account.Add, Access: account.Link, Evidence: account.Mailbox, Address: link.Email})
-			ch.Notice = LinkNotice(link)
-			ch.Add(records.Change(append(changes, unchanged)...))
-			if err = ch.Commit(); errors.Is(err, ErrStaleEvidence) {
-				return OAuthError(invalidGrant())
-			}
-			c.Req.Audit.Action = "user.provider.link"
-			c.Req.Audit.Authorized = true
+		if err != nil {
+			return err
 		}
+		if len(changes) == 0 {
+			return nil
+		}
+		ch := c.NewChange(a, account.Event{Kind: account.Add, Access: account.Link, Evidence: account.Mailbox, Address: link.Email})
+		ch.Notice = LinkNotice(link)
+		ch.Add(records.Change(append(changes, unchanged)...))
+		if err = ch.Commit(); errors.Is(err, ErrStaleEvidence) {
+			return OAuthError(invalidGrant())
+		}
+		c.Req.Audit.Action = "user.provider.link"
+		c.Req.Audit.Authorized = true
 		return err
 	})
 }

@@ -82,10 +82,13 @@ func (c *Call) RequireRecentAuth(a *directory.Account) error {
 	}
 	if len(a.Password.Value) == 0 {
 		recent, err := c.CheckRecentSignIn(a)
-		if err == nil && !recent {
-			err = fault.New(fault.ReauthRequired, "this change requires a recent sign-in; sign in again")
+		if err != nil {
+			return err
 		}
-		return err
+		if !recent {
+			return fault.New(fault.ReauthRequired, "this change requires a recent sign-in; sign in again")
+		}
+		return nil
 	}
 	password, err := c.Req.Param("password")
 	if err != nil {
@@ -95,10 +98,13 @@ func (c *Call) RequireRecentAuth(a *directory.Account) error {
 		return fault.New(fault.ReauthRequired, "this change requires the password parameter")
 	}
 	right, err := c.CheckPassword(a, password)
-	if err == nil && !right {
-		err = WrongPassword()
+	if err != nil {
+		return err
 	}
-	return err
+	if !right {
+		return WrongPassword()
+	}
+	return nil
 }
 
 // requireCode reports whether an account has a second factor. If so, it verifies and uses up the

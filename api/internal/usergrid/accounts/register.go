@@ -222,10 +222,13 @@ func (s *Accounts) MayUseOrganization(ctx context.Context, p *auth.Principal, id
 		return nil
 	}
 	org, err := s.Directory.Organization(ctx, id.String())
-	if err == nil && !org.Activated {
-		err = fault.New(fault.ForbiddenOperation, "organization %q must be activated before it can be used", org.Name)
+	if err != nil {
+		return err
 	}
-	return err
+	if !org.Activated {
+		return fault.New(fault.ForbiddenOperation, "organization %q must be activated before it can be used", org.Name)
+	}
+	return nil
 }
 
 // MayAddAdmin returns a QuotaExceeded error if the caller may not create another admin user. So
@@ -274,8 +277,11 @@ func (c *Call) MayAddRecord(collection string, limit int) error {
 		return nil
 	}
 	n, err := c.Directory.Count(c.Req.Context(), collection)
-	if err == nil && n >= uint64(max(0, limit)) {
-		err = fault.New(fault.QuotaExceeded, "server has reached its limit of %d %s; ask the operator to raise max-%[2]s", limit, collection)
+	if err != nil {
+		return err
 	}
-	return err
+	if n >= uint64(max(0, limit)) {
+		return fault.New(fault.QuotaExceeded, "server has reached its limit of %d %s; ask the operator to raise max-%[2]s", limit, collection)
+	}
+	return nil
 }

@@ -87,13 +87,16 @@ func (s *Accounts) VerifySecret(ctx context.Context, app entity.AppID, who strin
 	if !ok && secret != "" {
 		AuditAttempt(ctx, app, "password", a)
 	}
-	if ok && err == nil && legacyhash.Is(string(found.Password.Value)) {
-		err = s.upgradeHash(ctx, a, secret)
+	if err != nil || !ok {
+		return a, ok, err
 	}
-	if ok && err == nil {
-		s.Passwords.Trust(ctx, app, who, a.Password.Value) // verifyPin trusts the address until the password changes.
+	if legacyhash.Is(string(found.Password.Value)) {
+		if err := s.upgradeHash(ctx, a, secret); err != nil {
+			return a, true, err
+		}
 	}
-	return a, ok, err
+	s.Passwords.Trust(ctx, app, who, a.Password.Value) // verifyPin trusts the address until the password changes.
+	return a, true, nil
 }
 
 // upgradeHash replaces an imported legacy hash with a native one. password must be correct.

@@ -88,7 +88,7 @@ const maxActorValue = 512 << 10
 // copyString sets a missing member of actor to the first of the user's properties that is a string
 // within [maxActorValue]. It keeps the stored encoding, because escaping can multiply the size.
 func copyString(actor []byte, name string, user *entity.Entity, properties ...string) []byte {
-	if _, has := jsontext.Find(actor, name); has {
+	if _, exists := jsontext.Find(actor, name); exists {
 		return actor
 	}
 	for _, property := range properties {
@@ -110,7 +110,7 @@ func fillFromTopLevel(actor []byte, doc *document.Document) []byte {
 			continue
 		}
 		found = true
-		if _, has := jsontext.Find(actor, name); !has {
+		if _, exists := jsontext.Find(actor, name); !exists {
 			actor = withMember(actor, name, doc.Value(name))
 		}
 	}
@@ -121,7 +121,7 @@ func fillFromTopLevel(actor []byte, doc *document.Document) []byte {
 }
 
 func setDefaultString(object []byte, name, s string) []byte {
-	if _, has := jsontext.Find(object, name); has {
+	if _, exists := jsontext.Find(object, name); exists {
 		return object
 	}
 	return withMember(object, name, jsontext.AppendString(nil, s))
@@ -232,7 +232,7 @@ func firstValue(text []byte) []byte {
 func normalizeLink(value []byte) []byte {
 	link := withoutNulls(value)
 	for _, name := range []string{"duration", "height", "width"} {
-		if _, has := jsontext.Find(link, name); !has {
+		if _, exists := jsontext.Find(link, name); !exists {
 			link = withMember(link, name, []byte{'0'})
 		}
 	}

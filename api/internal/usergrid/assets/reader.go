@@ -90,10 +90,13 @@ func (r *reader) read(p []byte) (n int, movedTo string, err error) {
 		return n, "", nil
 	}
 	b, _, err := tables.Blobs.In(r.app).Get(view, r.id)
-	if err == nil && b.Object == "" {
-		err = fault.New(fault.EntityNotFound, "file %s was replaced or deleted during the download", r.id)
+	if err != nil {
+		return 0, b.Object, err
 	}
-	return 0, b.Object, err
+	if b.Object == "" {
+		return 0, b.Object, fault.New(fault.EntityNotFound, "file %s was replaced or deleted during the download", r.id)
+	}
+	return 0, b.Object, nil
 }
 
 // Close implements io.Closer.

@@ -118,11 +118,13 @@ func (f *Files) readSigned(c *entities.Call, name string, o urlOptions, read fun
 	return remaining, c.Read(func(v *storage.View) error {
 		var e entity.Entity
 		collection, found, err := storage.ReadCollectionID(v, c.Req.App.Number, g.collection)
-		if err == nil && found {
-			e, found, err = storage.ReadEntityByID(v, c.Req.App.Number, collection, id)
-		}
 		if err != nil {
 			return err
+		}
+		if found {
+			if e, found, err = storage.ReadEntityByID(v, c.Req.App.Number, collection, id); err != nil {
+				return err
+			}
 		}
 		if !found || e.Blob != g.blob {
 			return fault.New(fault.EntityNotFound, "file was replaced or deleted after the URL was signed")

@@ -307,13 +307,17 @@ func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blo
 		err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
 			b, _, err := tables.Blobs.In(app).Get(v, blob)
 			key = b.Object
-			if err == nil && (b.State != entity.BlobOpen || key == "") {
-				err = fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
-			} else if err == nil && b.Size != uint64(size) { // #nosec G115 -- not negative
-				// The quota counts the recorded size.
-				err = fault.New(fault.Conflict, "file %s was started with %d bytes (got %d)", blob, b.Size, size)
+			if err != nil {
+				return err
 			}
-			return err
+			if b.State != entity.BlobOpen || key == "" {
+				return fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
+			}
+			if b.Size != uint64(size) { // #nosec G115 -- not negative
+				// The quota counts the recorded size.
+				return fault.New(fault.Conflict, "file %s was started with %d bytes (got %d)", blob, b.Size, size)
+			}
+			return nil
 		})
 	}
 	if err != nil {

@@ -421,14 +421,17 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		var err error
 		if op.Change.Patch != nil {
 			op.Change.Patch, err = in.appendFileProperties(op.Change.Patch, c.Now(), false)
+			if err != nil {
+				return command.Outcome{}, err
+			}
 		}
-		if err == nil && change.Create != nil {
+		if change.Create != nil {
 			create := *change.Create
 			create.JSON, err = in.appendFileProperties(create.JSON, c.Now(), true)
+			if err != nil {
+				return command.Outcome{}, err
+			}
 			op.Change.Create = &create
-		}
-		if err != nil {
-			return command.Outcome{}, err
 		}
 		if metadata, ok := jsontext.Find(op.Change.Patch, command.FileMetadata); ok {
 			c.Echo(command.FileMetadata, metadata.Value)

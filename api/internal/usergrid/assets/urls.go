@@ -53,10 +53,13 @@ func (o *urlOptions) checkSize(c *entities.Call, v *storage.View) error {
 		return nil
 	}
 	s, _, err := storage.SettingsByName(v, c.Req.App.Number, c.Type.Collection)
-	if err == nil && !slices.Contains(s.Model.Thumbnails, o.thumb) {
-		err = fault.New(fault.IllegalArgument, "thumbnail size %s must be listed in the setting thumbnails of collection %s (allowed: %v)", o.thumb, c.Type.Collection, s.Model.Thumbnails)
+	if err != nil {
+		return err
 	}
-	return err
+	if !slices.Contains(s.Model.Thumbnails, o.thumb) {
+		return fault.New(fault.IllegalArgument, "thumbnail size %s must be listed in the setting thumbnails of collection %s (allowed: %v)", o.thumb, c.Type.Collection, s.Model.Thumbnails)
+	}
+	return nil
 }
 
 // ServeURL implements entities.Blobs.

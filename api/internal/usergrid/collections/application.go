@@ -60,13 +60,19 @@ func (h *Handlers) rootResponse(c *entities.Call) (*wire.Response, error) {
 	var uncounted []string // collections whose counts are omitted because they could reveal hidden entities
 	err = c.Read(func(v *storage.View) error {
 		collections, err = storage.Collections(v, c.Req.App.Number)
-		for i := 0; i < len(collections) && err == nil; i++ {
-			var restricted bool
-			if restricted, err = c.Viewer().RestrictedIn(v, c.Req.App.Number, collections[i].ID); restricted {
+		if err != nil {
+			return err
+		}
+		for i := range collections {
+			restricted, err := c.Viewer().RestrictedIn(v, c.Req.App.Number, collections[i].ID)
+			if err != nil {
+				return err
+			}
+			if restricted {
 				uncounted = append(uncounted, collections[i].Name)
 			}
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -86,13 +92,18 @@ func (h *Handlers) rootResponse(c *entities.Call) (*wire.Response, error) {
 func (h *Handlers) applicationRecord(c *entities.Call) (e entity.Entity, err error) {
 	err = cluster.Read(c.Req.Context(), h.cluster, entity.Management, func(v *storage.View) error {
 		col, ok, err := storage.ReadCollection(v, entity.Management, command.Applications().Collection)
-		if err == nil && ok {
-			e, ok, err = storage.ReadEntityByID(v, entity.Management, col.ID, c.Req.App.ID)
+		if err != nil {
+			return err
 		}
-		if err == nil && !ok {
-			err = fault.New(fault.OrganizationApplicationNotFound, "application %s no longer exists", c.Req.App.ID)
+		if ok {
+			if e, ok, err = storage.ReadEntityByID(v, entity.Management, col.ID, c.Req.App.ID); err != nil {
+				return err
+			}
 		}
-		return err
+		if !ok {
+			return fault.New(fault.OrganizationApplicationNotFound, "application %s no longer exists", c.Req.App.ID)
+		}
+		return nil
 	})
 	return e, err
 }

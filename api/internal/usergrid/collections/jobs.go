@@ -120,10 +120,13 @@ func serveClear(c *entities.Call) (*wire.Response, error) {
 		j := job{id: id}
 		err := c.Read(func(v *storage.View) error { return readProgress(c, v, &j, entity.TaskClear) })
 		resp := respond(j, "numberCheckedForDeletion")
-		if err == nil && j.failed != nil {
-			err = reportRemaining(c, j.failed, resp)
+		if err != nil {
+			return resp, err
 		}
-		return resp, err
+		if j.failed != nil {
+			return resp, reportRemaining(c, j.failed, resp)
+		}
+		return resp, nil
 	}
 	return nil, fault.New(fault.UnsupportedAction, "unsupported method; use POST _clear or GET _clear/{job}")
 }

@@ -139,7 +139,7 @@ func countUnstamped(c *entities.Call, v *storage.View, stamp string) (missing ma
 			return nil, err
 		}
 		for _, name := range names {
-			if _, has := jsontext.Find(e.JSON, name); !has {
+			if _, exists := jsontext.Find(e.JSON, name); !exists {
 				missing[name]++
 			}
 		}

@@ -232,11 +232,13 @@ func (s *sample) addByProperty(name string) (err error) {
 			return it.Err()
 		}
 		e, ok, err := storage.ReadEntity(s.view, s.app, s.collection, keys.Tail(it.Key()))
-		if err == nil && ok {
-			err = s.add(&e)
-		}
 		if err != nil {
 			return err
+		}
+		if ok {
+			if err = s.add(&e); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

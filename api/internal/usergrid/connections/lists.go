@@ -43,10 +43,13 @@ func parseListStep(c *entities.Call, r *relation, list *entities.List, segments 
 		return nil, nil
 	}
 	done, err := parseSelector(c, r, segments[0])
-	if err == nil && !done {
-		err = entities.NotFound() // List entries cannot be addressed by name.
+	if err != nil {
+		return segments[1:], err
 	}
-	return segments[1:], err
+	if !done {
+		return segments[1:], entities.NotFound() // List entries cannot be addressed by name.
+	}
+	return segments[1:], nil
 }
 
 // runList runs a query over one of the owner's lists.
@@ -113,11 +116,11 @@ func mayLink(c *entities.Call, v *storage.View, o *Owner, r *relation) error {
 		return nil
 	}
 	row, found, err := c.FindRow(v, r.typ, r.target)
-	if err == nil && !found {
-		err = entities.NotFound()
-	}
 	if err != nil {
 		return err
+	}
+	if !found {
+		return entities.NotFound()
 	}
 	return checkAccess(c, v, o, r, auth.Post, r.typ, &row)
 }
@@ -127,10 +130,13 @@ func mayLink(c *entities.Call, v *storage.View, o *Owner, r *relation) error {
 func selectListed(c *entities.Call, v *storage.View, o *Owner, r *relation, p *entities.Params) ([]query.Row, error) {
 	if r.target != nil {
 		row, found, err := findConnected(c, v, o, r)
-		if err == nil && !found {
-			err = entities.NotFound()
+		if err != nil {
+			return []query.Row{row}, err
 		}
-		return []query.Row{row}, err
+		if !found {
+			return []query.Row{row}, entities.NotFound()
+		}
+		return []query.Row{row}, nil
 	}
 	queryReq, err := c.BuildQuery(p, entities.DefaultLimit)
 	if c.Req.Method() == "PUT" {
@@ -151,8 +157,8 @@ func selectListed(c *entities.Call, v *storage.View, o *Owner, r *relation, p *e
 
 // putListed applies the request body as a patch to the given activities.
 func putListed(c *entities.Call, o *Owner, r *relation, rows []query.Row) (*wire.Response, error) {
-	of := c.ForType(r.typ)
-	patch, _, err := of.Patch(r.target)
+	targetCall := c.ForType(r.typ)
+	patch, _, err := targetCall.Patch(r.target)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +166,7 @@ func putListed(c *entities.Call, o *Owner, r *relation, rows []query.Row) (*wire
 		return patchTargets(c, o, r, rows, patch)
 	}
 	// A bulk update would skip the activity if a rule denied the change.
-	out, err := of.Propose(command.UpdateEntity{Rules: r.typ.Rules(), Target: command.Target{ID: rows[0].Entity.ID}, Patch: patch})
+	out, err := targetCall.Propose(command.UpdateEntity{Rules: r.typ.Rules(), Target: command.Target{ID: rows[0].Entity.ID}, Patch: patch})
 	if err != nil {
 		return nil, err
 	}

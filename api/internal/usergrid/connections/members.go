@@ -127,13 +127,13 @@ func joinNew(c *entities.Call, o *Owner, r *relation) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	of := c.ForType(r.typ)
+	memberCall := c.ForType(r.typ)
 	if r.membership.Create != nil {
-		of.BeforeCreate = func(doc *document.Document, _ *command.NewEntity) error { return r.membership.Create(o.id, doc) }
+		memberCall.BeforeCreate = func(doc *document.Document, _ *command.NewEntity) error { return r.membership.Create(o.id, doc) }
 	}
 	var create *command.NewEntity
 	if text != nil {
-		if create, err = of.NewFromBody(text, entity.ID{}); err != nil {
+		if create, err = memberCall.NewFromBody(text, entity.ID{}); err != nil {
 			return nil, err
 		}
 	}
@@ -179,12 +179,14 @@ func proposeOutbound(c *entities.Call, o *Owner, r *relation, op command.Connect
 		return nil, err
 	}
 	out, err := c.Propose(all)
-	if err == nil && len(out.Entities) > 0 {
-		link = r.link(o, out.Entities[0].ID)
-		err = enforceExclusive(c, r, &link)
-	}
 	if err != nil {
 		return nil, entities.HideOtherType(err)
+	}
+	if len(out.Entities) > 0 {
+		link = r.link(o, out.Entities[0].ID)
+		if err := enforceExclusive(c, r, &link); err != nil {
+			return nil, entities.HideOtherType(err)
+		}
 	}
 	return respondWithTargets(c, o, r, out.Entities, out.Collections)
 }
@@ -248,11 +250,11 @@ func putMember(c *entities.Call, v *storage.View, o *Owner, r *relation) (func()
 		case found && text == nil:
 			return join(c, o, r, &row)
 		}
-		of := c.ForType(r.typ)
+		memberCall := c.ForType(r.typ)
 		if !found {
-			return putNewMember(c, o, r, of, text)
+			return putNewMember(c, o, r, memberCall, text)
 		}
-		patch, _, err := of.Patch(&command.Target{ID: id})
+		patch, _, err := memberCall.Patch(&command.Target{ID: id})
 		if err != nil {
 			return nil, err
 		}

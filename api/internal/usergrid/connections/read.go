@@ -182,13 +182,14 @@ func writePage(c *entities.Call, v *storage.View, o *Owner, r *relation, queryRe
 			return err
 		}
 		if found {
-			found, err = mayRead(c, v, o, r, &row)
+			if found, err = mayRead(c, v, o, r, &row); err != nil {
+				return err
+			}
 		}
-		if err == nil && found {
-			queryReq.Start, err = edgeSeq(c, v, o, r, &row)
-		}
-		if err != nil {
-			return err
+		if found {
+			if queryReq.Start, err = edgeSeq(c, v, o, r, &row); err != nil {
+				return err
+			}
 		}
 	}
 	_, err := c.Fetch(v, &entities.Read{

@@ -305,8 +305,8 @@ func parseEntity(c *entities.Call, v *storage.View, r relation, segments []strin
 		// not, so leave the segment to be parsed as the verb of the next step.
 		return r, segments, nil
 	}
-	of := c.ForType(r.typ)
-	t, n, found, err := of.FindNamed(v, segments)
+	targetCall := c.ForType(r.typ)
+	t, n, found, err := targetCall.FindNamed(v, segments)
 	if err != nil {
 		return r, nil, err
 	}

@@ -74,11 +74,11 @@ func resolveTarget(c *entities.Call, v *storage.View, o *Owner, r *relation) (*r
 		return r, nil
 	}
 	row, found, err := c.FindRow(v, r.typ, r.target)
-	if err == nil && !found {
-		err = entities.NotFound()
-	}
 	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, entities.NotFound()
 	}
 	named := *r
 	named.target = &command.Target{ID: row.Entity.ID}
@@ -306,10 +306,13 @@ func selectForUpdate(c *entities.Call, v *storage.View, o *Owner, r *relation, n
 // would give several entities the same unique value.
 func bulkPatch(c *entities.Call, typ *schema.Type, n int) ([]byte, error) {
 	patch, unique, err := c.ForType(typ).Patch(nil)
-	if err == nil && unique != "" && n > 1 {
+	if err != nil {
+		return patch, err
+	}
+	if unique != "" && n > 1 {
 		return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, n)
 	}
-	return patch, err
+	return patch, nil
 }
 
 // selectConnected returns the connected entities that a PUT or DELETE by query applies to, and
@@ -374,10 +377,13 @@ func disconnectOne(c *entities.Call, v *storage.View, o *Owner, r *relation) (fu
 // o. It is used for entities that the caller may not read, to avoid revealing that they exist.
 func requireLinked(c *entities.Call, v *storage.View, o *Owner, r *relation, row *query.Row) error {
 	joined, err := isLinked(c, v, o, r, row)
-	if err == nil && !joined {
-		err = entities.NotFound()
+	if err != nil {
+		return err
 	}
-	return err
+	if !joined {
+		return entities.NotFound()
+	}
+	return nil
 }
 
 // disconnectMany prepares a DELETE that removes one page of the connections that match a query.

@@ -302,12 +302,15 @@ func (c *call) buckets(v *storage.View, s *series, timeSpan *span, remaining *in
 	list, scanned, all, err := storage.ReadBuckets(v, c.Req.App.Number, &storage.BucketQuery{
 		Counter: counter, Dimensions: s.dimensions, Resolution: timeSpan.resolution, From: timeSpan.from, To: timeSpan.to,
 	}, *remaining)
-	if err == nil && !all {
-		err = fault.New(fault.IllegalArgument,
+	*remaining -= scanned
+	if err != nil {
+		return list, true, err
+	}
+	if !all {
+		return list, true, fault.New(fault.IllegalArgument,
 			"counter query exceeds %d values; use a shorter time range or a coarser resolution", maxBuckets)
 	}
-	*remaining -= scanned
-	return list, true, err
+	return list, true, nil
 }
 
 // appendValues appends the buckets to dst as JSON, in chronological order. If the span is padded,

@@ -18,11 +18,15 @@ import (
 // its names. An unauthorized caller cannot learn whether an entity exists.
 func (c *Call) authorize() error {
 	granted, err := c.Permitted(auth.OpOf(c.Req.Method()))
-	if err == nil && !granted {
-		err = c.Req.Access.DenialError()
+	c.authorizedGet = false
+	if err != nil {
+		return err
 	}
-	c.authorizedGet = err == nil && c.Req.Method() == "GET"
-	return err
+	if !granted {
+		return c.Req.Access.DenialError()
+	}
+	c.authorizedGet = c.Req.Method() == "GET"
+	return nil
 }
 
 // Permitted reports whether the caller may perform op on the request path. An entity can have
@@ -47,11 +51,14 @@ func (c *Call) Permitted(op auth.Op) (granted bool, err error) {
 	}
 	err = c.Read(func(v *storage.View) error {
 		elements, err := c.PathElements(v, path)
-		granted = err == nil && c.MayAt(op, elements)
+		if err != nil {
+			return err
+		}
+		granted = c.MayAt(op, elements)
 		if granted {
 			pinEntity(c, &elements[1])
 		}
-		return err
+		return nil
 	})
 	return granted, cmp.Or(err, c.Req.Access.Err())
 }

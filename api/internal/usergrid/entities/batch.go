@@ -150,11 +150,11 @@ func createOperation(c *Call, body []byte) (command.Op, entity.ID, error) {
 		return nil, entity.ID{}, err
 	}
 	create, err := createCommand(c, body)
-	if err == nil && create == nil {
-		err = fault.New(fault.IllegalArgument, "body must contain at least one property to create an entity")
-	}
 	if err != nil {
 		return nil, entity.ID{}, err
+	}
+	if create == nil {
+		return nil, entity.ID{}, fault.New(fault.IllegalArgument, "body must contain at least one property to create an entity")
 	}
 	return *create, create.Items[0].ID, nil
 }
@@ -180,11 +180,13 @@ func conditionalOperation(c *Call, op *Operation) (p preparedOp, err error) {
 	// Check access before calling c.Target below, because the check may replace the entity's name
 	// in the path with its UUID.
 	if len(op.Add) > 0 {
-		if readable, err = mayReadTarget(c); err == nil && !readable {
-			err = authorizeBlindAdd(c, op.Add)
-		}
-		if err != nil {
+		if readable, err = mayReadTarget(c); err != nil {
 			return p, err
+		}
+		if !readable {
+			if err := authorizeBlindAdd(c, op.Add); err != nil {
+				return p, err
+			}
 		}
 	}
 	t, err := c.Target(c.Segments()[1])
@@ -325,11 +327,13 @@ func connectOperation(c *Call) (command.Op, error) {
 	strict := false
 	if !c.Req.Access.Everything() {
 		readable, err := targetCall.Permitted(auth.Get)
-		if err == nil && readable {
-			_, readable, err = targetCall.Lookup(&target)
-		}
 		if err != nil {
 			return nil, err
+		}
+		if readable {
+			if _, readable, err = targetCall.Lookup(&target); err != nil {
+				return nil, err
+			}
 		}
 		strict = !readable
 	}

@@ -76,11 +76,11 @@ func serveEntityFile(c *Call, t command.Target) (*wire.Response, error) {
 // caller. It returns a not-found error if the caller cannot see the entity.
 func (c *Call) findVisible(v *storage.View, t *command.Target) (visible.Entity, error) {
 	row, found, err := c.FindRow(v, c.Type, t)
-	if err == nil && !found {
-		err = c.MissingError()
-	}
 	if err != nil {
 		return visible.Entity{}, err
+	}
+	if !found {
+		return visible.Entity{}, c.MissingError()
 	}
 	return c.visibleRow(v, &row)
 }

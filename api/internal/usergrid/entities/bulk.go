@@ -95,10 +95,13 @@ func (c *Call) UpdateSelected(rows []query.Row, patch []byte) ([]entity.Entity, 
 		})
 	}
 	written, err := c.WriteSelected(changesOf(c.Type, rows, patch))
-	if err == nil && len(written.Entities) == 0 && written.Denied == nil {
-		err = NotFound()
+	if err != nil {
+		return written.Entities, err
 	}
-	return written.Entities, err
+	if len(written.Entities) == 0 && written.Denied == nil {
+		return written.Entities, NotFound()
+	}
+	return written.Entities, nil
 }
 
 // changesOf returns the changes that patch each row, or delete it if patch is nil.

@@ -46,10 +46,13 @@ func (c *Call) Recheck(v *storage.View, id entity.ID) error {
 	}
 	q := &ql.Query{Direct: []string{id.String()}, Where: c.selected.condition, Exact: true}
 	page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: q, Limit: 1, Transient: true})
-	if err == nil && len(page.Rows) == 0 {
-		err = NotFound()
+	if err != nil {
+		return err
 	}
-	return err
+	if len(page.Rows) == 0 {
+		return NotFound()
+	}
+	return nil
 }
 
 // Change is the write to one entity that a query has selected. If both Patch and Edge are nil, it
@@ -124,11 +127,13 @@ func (c *Call) WriteSelected(changes []Change) (Written, error) {
 			return Written{}, errWastedPatch(len(w.Entities))
 		}
 		replayed, err := w.replay(Nth(i))
-		if err == nil && !replayed {
-			err = w.propose(Nth(i))
-		}
 		if err != nil {
 			return Written{}, err
+		}
+		if !replayed {
+			if err = w.propose(Nth(i)); err != nil {
+				return Written{}, err
+			}
 		}
 	}
 	return w.Written, nil

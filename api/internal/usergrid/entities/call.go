@@ -45,9 +45,9 @@ func (h *Handlers) NewCall(req *wire.Request) *Call {
 // the request and its path segments, but [Call.CollectionParams] is empty and [Call.DataOnly] is
 // false.
 func (c *Call) ForType(typ *schema.Type) *Call {
-	of := &Call{handlers: c.handlers, Req: c.Req, Type: typ, Kind: c.handlers.kindOf(typ), Path: "/" + typ.Collection, resource: c.resource, requestState: c.requestState}
-	of.resource.params, of.resource.dataOnly = nil, false
-	return of
+	derived := &Call{handlers: c.handlers, Req: c.Req, Type: typ, Kind: c.handlers.kindOf(typ), Path: "/" + typ.Collection, resource: c.resource, requestState: c.requestState}
+	derived.resource.params, derived.resource.dataOnly = nil, false
+	return derived
 }
 
 // As returns a Call for req, which must be derived from c's request using [wire.Request.As]. The
@@ -56,10 +56,10 @@ func (c *Call) As(req *wire.Request) *Call { return c.derive(c.Type, req, req.Se
 
 // derive returns a call for another path that shares c's request state.
 func (c *Call) derive(typ *schema.Type, req *wire.Request, segments []string, params []Param) *Call {
-	of := c.ForType(typ)
-	of.Req = req
-	of.setPath(segments, params, false)
-	return of
+	derived := c.ForType(typ)
+	derived.Req = req
+	derived.setPath(segments, params, false)
+	return derived
 }
 
 // TypeNamed returns the type of the collection with the given singular or plural name.

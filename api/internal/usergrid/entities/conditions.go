@@ -62,10 +62,13 @@ func validateConditional(c *Call) error {
 		return c.Req.RejectConditional()
 	}
 	cond, err := c.Req.Condition()
-	if err == nil && cond.Absent && c.Req.Method() != "PUT" {
-		err = fault.New(fault.IllegalArgument, "If-None-Match is allowed only with PUT; nothing was changed")
+	if err != nil {
+		return err
 	}
-	return err
+	if cond.Absent && c.Req.Method() != "PUT" {
+		return fault.New(fault.IllegalArgument, "If-None-Match is allowed only with PUT; nothing was changed")
+	}
+	return nil
 }
 
 // authorizeCondition rejects a request whose condition depends on an entity that the caller may not
@@ -89,10 +92,13 @@ func requireReadable(c *Call) error {
 		return nil
 	}
 	granted, err := c.Permitted(auth.Get)
-	if err == nil && !granted {
-		err = NotFound()
+	if err != nil {
+		return err
 	}
-	return err
+	if !granted {
+		return NotFound()
+	}
+	return nil
 }
 
 // conditionRequiresEntity reports whether the request's condition requires the entity to exist,

@@ -74,10 +74,13 @@ func (c *Call) CreateOne(text []byte) (*wire.Response, error) {
 		return nil, err
 	}
 	resp, err := respondOne(c, out.Entities)
-	if err == nil && c.Type.Collection == schema.User.Type().Collection && len(out.Entities) == 1 {
-		err = c.reportActivation(resp, out.Entities)
+	if err != nil {
+		return resp, err
 	}
-	return resp, err
+	if c.Type.Collection == schema.User.Type().Collection && len(out.Entities) == 1 {
+		return resp, c.reportActivation(resp, out.Entities)
+	}
+	return resp, nil
 }
 
 // reportActivation adds the field "activationRequired" to the response for one new user, if that
@@ -287,9 +290,9 @@ func createItems(c *Call, op *command.CreateEntities) (all []entity.Entity, err 
 		}
 		undo[i], c.undo = c.undo, nil
 	}
-	for i, one := range ops {
+	for i, itemOp := range ops {
 		c.undo, undo[i] = undo[i], nil
-		out, err := c.ProposeStep(one, Nth(i))
+		out, err := c.ProposeStep(itemOp, Nth(i))
 		f := fault.ClientError(err)
 		switch {
 		// Report the error for this item only, except that a reused idempotency key fails the whole

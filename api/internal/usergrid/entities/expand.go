@@ -182,13 +182,13 @@ func (x *expander) targetOf(step *expandStep, source *schema.Type) (*schema.Type
 		}
 	}
 	typ, err := x.call.TypeNamed(name)
-	if err == nil && !HasStoredForm(typ) {
-		err = errExpand("collection %s cannot be expanded%s", typ.Collection, typ.RenameHint())
+	if err != nil {
+		return typ, err
 	}
-	if err == nil {
-		err = x.recordCollection(typ)
+	if !HasStoredForm(typ) {
+		return typ, errExpand("collection %s cannot be expanded%s", typ.Collection, typ.RenameHint())
 	}
-	return typ, err
+	return typ, x.recordCollection(typ)
 }
 
 // readTarget checks that the caller can read a step's property, and stores its target collection in
@@ -394,21 +394,28 @@ func (x *expander) load(step *expandStep, typ *schema.Type, id entity.ID) (*expa
 		return target, nil
 	}
 	e, col, exists, err := x.call.locate(x.view.Transient(), typ, &command.Target{ID: id}, x.call.Viewer())
-	if err == nil && exists { // A hidden entity also takes time to load.
-		err = x.call.Req.Compute(len(e.JSON), func() error { return nil })
-	}
-	if err == nil && !slices.Contains(x.unreadable, typ.Collection) && x.isUnrecorded(typ, id) {
-		x.set.addLookup(typ.Collection, id, &e)
-	}
-	orphan := false
-	if err == nil && exists {
-		orphan, err = x.call.IsHiddenOrphan(x.view, &e)
-	}
-	if err == nil && exists && !orphan {
-		target, err = step.filter(query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if exists { // A hidden entity also takes time to load.
+		if err = x.call.Req.Compute(len(e.JSON), func() error { return nil }); err != nil {
+			return nil, err
+		}
+	}
+	if !slices.Contains(x.unreadable, typ.Collection) && x.isUnrecorded(typ, id) {
+		x.set.addLookup(typ.Collection, id, &e)
+	}
+	if exists {
+		orphan, err := x.call.IsHiddenOrphan(x.view, &e)
+		if err != nil {
+			return nil, err
+		}
+		if !orphan {
+			target, err = step.filter(query.Row{Collection: col, Entity: e, Distance: query.NoDistance}, (*visible.Filter).Referenced)
+			if err != nil {
+				return nil, err
+			}
+		}
 	}
 	size := cacheEntryBytes
 	if target != nil {
@@ -442,16 +449,19 @@ func (x *expander) appendRow(dst []byte, step *expandStep, target *expandTarget)
 	x.held += size
 	defer func() { x.held -= size }()
 	shape, err := w.shape(target.row.Collection)
+	if err != nil {
+		return nil, err
+	}
 	var d wire.Details
-	if err == nil && w.project != nil {
+	if w.project != nil {
 		mark := w.project.Mark()
 		err = w.reduce(&e, shape.Type, &d, x.reserve)
 		w.project.Reset(mark)
+		if err != nil {
+			return nil, err
+		}
 	}
-	if err == nil {
-		err = w.fit(target.row.Collection, &e, &d, x.capacity())
-	}
-	if err != nil {
+	if err := w.fit(target.row.Collection, &e, &d, x.capacity()); err != nil {
 		return nil, err
 	}
 	estimate := shape.Size(e.Content(), &d)
@@ -490,11 +500,13 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 		queryReq.Spent = x.keys
 		queryReq.SpentRestricted = x.restrictedKeys
 		page, err := x.runList(step, source, row, &queryReq)
-		if err == nil && found+len(page.Rows) == 0 {
-			err = x.root.collected.count(0, 0)
-		}
 		if err != nil {
 			return nil, err
+		}
+		if found+len(page.Rows) == 0 {
+			if err = x.root.collected.count(0, 0); err != nil {
+				return nil, err
+			}
 		}
 		x.count(page)
 		if step.query.Aggregate != nil {

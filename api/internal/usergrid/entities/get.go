@@ -69,11 +69,11 @@ func ServeTouch(c *Call, t command.Target) (*wire.Response, error) {
 func (c *Call) TypeMismatchOr(id entity.ID, missing error) error {
 	return c.Read(func(v *storage.View) error {
 		_, found, err := c.FindRow(v, nil, &command.Target{ID: id})
-		if err == nil && found {
-			err = fault.New(fault.UnexpectedEntityType, "entity %s is not of type %s", id, c.Type.Name)
-		}
 		if err != nil {
 			return err
+		}
+		if found {
+			return fault.New(fault.UnexpectedEntityType, "entity %s is not of type %s", id, c.Type.Name)
 		}
 		return missing
 	})

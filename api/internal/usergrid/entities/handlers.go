@@ -224,10 +224,13 @@ func checkStrictWrite(c *Call) error {
 // Such a write ignores a query, which the client may have intended as a condition.
 func (c *Call) CheckStrictSingle() error {
 	strict, err := c.Req.Strict(c.forceParam()...)
-	if segments := c.Req.Segments(); strict && err == nil && strings.ContainsRune(segments[len(segments)-1], wire.ParamMark) {
-		err = fault.New(fault.IllegalArgument, "the last path segment must not have parameters, because this write does not select entities by a query")
+	if err != nil || !strict {
+		return err
 	}
-	return err
+	if segments := c.Req.Segments(); strings.ContainsRune(segments[len(segments)-1], wire.ParamMark) {
+		return fault.New(fault.IllegalArgument, "the last path segment must not have parameters, because this write does not select entities by a query")
+	}
+	return nil
 }
 
 // dispatch calls the default handler for a collection, entity, relation or subresource path.

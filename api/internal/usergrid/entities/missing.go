@@ -38,11 +38,13 @@ func (c *Call) explainMissing(v *storage.View, t *command.Target) error {
 	}
 	if len(t.Aliases) > 0 && !c.Type.Default {
 		settings, _, err := storage.SettingsByName(v, c.Req.App.Number, c.Type.Collection)
-		if err == nil && settings.Model.OrdinaryName {
-			_, _, err = model.NameKey(&settings, "", c.Req.Access.Everything(), c.Viewer().User)
-		}
 		if err != nil {
 			return err
+		}
+		if settings.Model.OrdinaryName {
+			if _, _, err = model.NameKey(&settings, "", c.Req.Access.Everything(), c.Viewer().User); err != nil {
+				return err
+			}
 		}
 	}
 	return c.MissingError()

@@ -330,10 +330,13 @@ func ParseStoredQuery(text string) (*ql.Query, error) {
 }
 
 func withoutAggregate(q *ql.Query, err error) (*ql.Query, error) {
-	if err == nil && q.Aggregate != nil {
+	if err != nil {
+		return q, err
+	}
+	if q.Aggregate != nil {
 		return nil, errNoAggregate()
 	}
-	return q, err
+	return q, nil
 }
 
 func errNoAggregate() error {
@@ -394,8 +397,8 @@ func warnings(q *ql.Query) []warning {
 func countOperands(n ql.Node) int {
 	sum := func(list []ql.Node) int {
 		total := max(len(list)-1, 0)
-		for _, of := range list {
-			total += countOperands(of)
+		for _, operand := range list {
+			total += countOperands(operand)
 		}
 		return total
 	}

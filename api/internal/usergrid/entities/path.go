@@ -269,8 +269,8 @@ func findCollection(c *Call) error {
 	if err != nil {
 		return err
 	}
-	of := c.derive(typ, c.Req, []string{typ.Collection, segments[0], last}, nil)
-	if err := of.authorize(); err != nil {
+	collectionCall := c.derive(typ, c.Req, []string{typ.Collection, segments[0], last}, nil)
+	if err := collectionCall.authorize(); err != nil {
 		return err
 	}
 	return NotFound()
@@ -319,10 +319,13 @@ func reorderRolePath(c *Call) error {
 		return err
 	}
 	_, found, err := c.Lookup(&t)
-	if err == nil && !found {
+	if err != nil {
+		return err
+	}
+	if !found {
 		c.rewritePath([]string{c.Segments()[0], c.Segments()[2], c.Segments()[1]})
 	}
-	return err
+	return nil
 }
 
 // cutData removes [DataWord] from the end of the path if the request refers to an entity's file.

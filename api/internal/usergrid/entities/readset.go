@@ -119,7 +119,10 @@ func (c *Call) runRecorded(v *storage.View, req *query.Request, set *ReadSet) (*
 		return nil, err
 	}
 	page, err := c.Run(v, req)
-	if err == nil && d.Kind == command.ReadQuery {
+	if err != nil {
+		return page, err
+	}
+	if d.Kind == command.ReadQuery {
 		for i := range page.Rows {
 			// The caller records the stored version from which it computed a pending one.
 			if e := &page.Rows[i].Entity; req.Pending.Find(e.Seq) == nil {
@@ -128,7 +131,7 @@ func (c *Call) runRecorded(v *storage.View, req *query.Request, set *ReadSet) (*
 			}
 		}
 	}
-	return page, err
+	return page, nil
 }
 
 // addQuery adds d to set with the resolved condition of q. It then adds an entry for each subquery
@@ -158,11 +161,14 @@ func (c *Call) dependencies(v *storage.View, set *ReadSet, from query.Collection
 	var added []string
 	source := func(name string) (query.Collection, bool, error) {
 		inner, mayList, err := c.Reader().InnerSource(name)
-		if err == nil && set != nil && !slices.Contains(added, inner.Name) {
+		if err != nil {
+			return inner, mayList, err
+		}
+		if set != nil && !slices.Contains(added, inner.Name) {
 			added = append(added, inner.Name)
 			set.addSettings(inner.Name)
 		}
-		return inner, mayList, err
+		return inner, mayList, nil
 	}
 	return query.Dependencies(v, &query.Request{App: c.Req.App.Number, From: from, For: c.Viewer(), Query: q, Inner: source})
 }

@@ -58,11 +58,11 @@ func (c *Call) CheckName(doc *document.Document, t *command.Target) error {
 		return nil
 	}
 	if !c.Type.Default { // A name that is not part of a unique key never identifies an entity.
-		ordinary, err := allowsEqualNames(c)
+		duplicatesAllowed, err := allowsEqualNames(c)
 		if err != nil {
 			return err
 		}
-		if ordinary {
+		if duplicatesAllowed {
 			return nil
 		}
 	}
@@ -99,10 +99,13 @@ func (c *Call) RejectAmbiguous(v *storage.View, segment string) error {
 	}
 	segment = strings.ReplaceAll(segment, string(wire.ParamMark), ";")
 	found, err := c.hasEntityNamed(v, segment)
-	if err == nil && found {
-		err = fault.New(fault.IllegalArgument, "%.100q is both a selection and the name of an entity in %s; use the entity's UUID, or select entities with ql (nothing was changed)", segment, c.Type.Collection)
+	if err != nil {
+		return err
 	}
-	return err
+	if found {
+		return fault.New(fault.IllegalArgument, "%.100q is both a selection and the name of an entity in %s; use the entity's UUID, or select entities with ql (nothing was changed)", segment, c.Type.Collection)
+	}
+	return nil
 }
 
 // hasEntityNamed reports whether the caller can see an entity with the given name.

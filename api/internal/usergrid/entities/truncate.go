@@ -147,7 +147,10 @@ func (t *Truncator) Properties(number int, reserve func(bytes int) error) ([]byt
 	s.shapes = map[entity.CollectionID]collectionFormat{}
 	e, shape, err := s.filterRow(&query.Row{Collection: end.Collection, Entity: stored}, (*visible.Filter).Read)
 	var d wire.Details
-	if err == nil && s.project != nil {
+	if err != nil {
+		return propertiesOf(&e, &d), err
+	}
+	if s.project != nil {
 		defer s.project.Reset(s.project.Mark())
 		err = s.reduce(&e, shape.Type, &d, reserve)
 	}

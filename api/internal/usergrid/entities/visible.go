@@ -27,10 +27,13 @@ func (c *Call) Viewer() query.Viewer {
 // selects only the targets that the caller may read.
 func (c *Call) filter(v *storage.View, typ *schema.Type, id entity.CollectionID) (*visible.Filter, error) {
 	f, err := c.Reader().FilterByID(v, typ, id)
-	if err == nil && c.authorizedGet {
+	if err != nil {
+		return f, err
+	}
+	if c.authorizedGet {
 		f.SetPathGrant(grantSelected)
 	}
-	return f, err
+	return f, nil
 }
 
 // grantSelected is the [visible.PathGrant] of a path that the caller may GET.

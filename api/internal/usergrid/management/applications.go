@@ -103,11 +103,13 @@ func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	app, err := h.newApplication(name, false)
-	if err == nil && access != "" {
-		app.Owned, err = parseAccessMode(access)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if access != "" {
+		if app.Owned, err = parseAccessMode(access); err != nil {
+			return nil, err
+		}
 	}
 	activity, err := h.activityOps(c, event{
 		verb: "create", sentence: "created a new application named", name: name,
@@ -240,10 +242,13 @@ func (h *Handlers) checkRestorePassword(c *route.Call, hash string) error {
 		return nil
 	}
 	ok, err := h.Passwords.Is(c.Req.Context(), []byte(hash), c.Req.Query(restorePassword))
-	if err == nil && !ok {
-		err = illegalArgument("restore_password is missing or incorrect")
+	if err != nil {
+		return err
 	}
-	return err
+	if !ok {
+		return illegalArgument("restore_password is missing or incorrect")
+	}
+	return nil
 }
 
 // restoreApplication restores a deleted application, which is identified by its UUID.

@@ -82,12 +82,14 @@ func (h *Handlers) pruneActivities(c *route.Call, org entity.ID) error {
 	}
 	for i, pruned := len(old)-1, 0; i >= 0 && pruned < maxPruned; i-- {
 		op := command.DeleteEntity{Collection: activitiesName, Target: command.Target{ID: old[i]}}
-		switch _, err := cluster.Do(c.Req.Context(), h.Cluster, command.Unrestricted(), entity.Management, op); {
-		case err == nil:
-			pruned++
-		case !fault.Is(err, fault.ServiceResourceNotFound): // Another request may have deleted it.
+		_, err := cluster.Do(c.Req.Context(), h.Cluster, command.Unrestricted(), entity.Management, op)
+		if fault.Is(err, fault.ServiceResourceNotFound) {
+			continue // Another request may have deleted the activity.
+		}
+		if err != nil {
 			return err
 		}
+		pruned++
 	}
 	return nil
 }

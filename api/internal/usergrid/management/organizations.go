@@ -156,11 +156,14 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 	}
 	var owner *directory.Account
 	if isSuperuser && strings.TrimSpace(password) == "" {
-		if owner, err = c.Directory.AccountBy(c.Req.Context(), entity.Management, "email", email); err == nil && owner == nil {
-			err = illegalArgument("password is required to create administrator %q", email)
-		} else if err == nil {
-			err = h.Accounts.RequireOwnerOf(owner, email)
+		owner, err = c.Directory.AccountBy(c.Req.Context(), entity.Management, "email", email)
+		if err != nil {
+			return nil, err
 		}
+		if owner == nil {
+			return nil, illegalArgument("password is required to create administrator %q", email)
+		}
+		err = h.Accounts.RequireOwnerOf(owner, email)
 	} else {
 		r := &h.Accounts.Config.Registration
 		n.op.Owner, owner, err = adminusers.Applicant(h.Accounts.NewCall(c), email, password, r.OrganizationsOpen(), "organization", "properties")

@@ -81,10 +81,13 @@ func readTask(c *route.Call, v *storage.View) (entity.Task, error) {
 		return entity.Task{}, missing
 	}
 	t, ok, err := tables.Tasks.Get(v, id)
-	if err == nil && (!ok || t.App != c.App.Number) {
-		err = missing
+	if err != nil {
+		return t, err
 	}
-	return t, err
+	if !ok || t.App != c.App.Number {
+		return t, missing
+	}
+	return t, nil
 }
 
 func applicationTask(c *route.Call) (*wire.Response, error) {
@@ -147,8 +150,12 @@ func organizationTasks(c *route.Call) (*wire.Response, error) {
 			}
 		})
 		for _, id := range jobs {
-			t, ok, failed := tables.Tasks.Get(v, id)
-			if err = errors.Join(err, failed); err == nil && ok && len(result) < maxTasks {
+			t, ok, getErr := tables.Tasks.Get(v, id)
+			err = errors.Join(err, getErr)
+			if err != nil {
+				continue
+			}
+			if ok && len(result) < maxTasks {
 				item := newTaskResponse(&t)
 				item.Cancellable = false
 				result = append(result, item)

@@ -58,40 +58,42 @@ func (h *Handlers) SetUpTestAccount(ctx context.Context, t TestAccount) error {
 	}
 	for {
 		err := h.trySetUpTestAccount(ctx, &t)
-		switch fault.CodeOf(err) {
-		case "":
+		if err == nil {
 			return nil
-		case fault.NoQuorum, fault.Timeout, fault.NoReplica, fault.Overloaded, fault.DiskFull:
-			select {
-			case <-time.After(100 * time.Millisecond):
-				continue
-			case <-ctx.Done():
-			}
 		}
-		return fmt.Errorf("create test account: %w", err)
+		if !isTemporarilyUnavailable(err) {
+			return fmt.Errorf("create test account: %w", err)
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("create test account: %w", err)
+		}
 	}
+}
+
+// isTemporarilyUnavailable reports whether err means that the cluster cannot serve a request now,
+// but may be able to later.
+func isTemporarilyUnavailable(err error) bool {
+	switch fault.CodeOf(err) {
+	case fault.NoQuorum, fault.Timeout, fault.NoReplica, fault.Overloaded, fault.DiskFull:
+		return true
+	}
+	return false
 }
 
 // trySetUpTestAccount makes a single attempt to create the test account.
 func (h *Handlers) trySetUpTestAccount(ctx context.Context, t *TestAccount) error {
 	org, err := h.Directory.AnyOrganization(ctx, t.Organization)
-	if err == nil && org.Deleted {
-		h.Log.Warn("skipping the test account because its organization is deleted", "organization", org.Name)
-		return nil
-	}
-	if fault.Is(err, fault.Management) {
-		// Another node may have created the organization concurrently.
-		if err = h.createTestOrganization(ctx, t); fault.Is(err, fault.Duplicate) {
-			if _, lookupErr := h.Directory.Organization(ctx, t.Organization); lookupErr == nil {
-				err = nil
-			}
-		}
-		if err == nil {
-			org, err = h.Directory.Organization(ctx, t.Organization)
-		}
+	if fault.Is(err, fault.Management) { // The organization does not exist.
+		org, err = h.ensureTestOrganization(ctx, t)
 	}
 	if err != nil {
 		return err
+	}
+	if org.Deleted {
+		h.Log.Warn("skipping the test account because its organization is deleted", "organization", org.Name)
+		return nil
 	}
 	name, err := applicationName(org, t.Application)
 	if err != nil {
@@ -109,6 +111,21 @@ func (h *Handlers) trySetUpTestAccount(ctx context.Context, t *TestAccount) erro
 		err = nil // Another node created the application concurrently.
 	}
 	return err
+}
+
+// ensureTestOrganization creates and returns the test organization. If another node has created it
+// concurrently, ensureTestOrganization returns that organization.
+func (h *Handlers) ensureTestOrganization(ctx context.Context, t *TestAccount) (*directory.Organization, error) {
+	err := h.createTestOrganization(ctx, t)
+	if fault.Is(err, fault.Duplicate) {
+		// If the organization is still missing, the duplicate is the owner's username or email address.
+		if _, lookupErr := h.Directory.Organization(ctx, t.Organization); lookupErr != nil {
+			return nil, err
+		}
+	} else if err != nil {
+		return nil, err
+	}
+	return h.Directory.Organization(ctx, t.Organization)
 }
 
 // createTestOrganization creates the test organization with its owner and sandbox.
@@ -135,13 +152,14 @@ func (h *Handlers) createTestOrganization(ctx context.Context, t *TestAccount) e
 	// Purging an organization does not delete its owner's account, so the account may already
 	// exist. Reuse it only if the password matches, which shows that it does not belong to a
 	// different person.
-	switch existing, err := h.Accounts.SignIn(ctx, entity.Management, t.Username, entity.CredentialPassword, t.Password); {
-	case err == nil:
+	existing, err := h.Accounts.SignIn(ctx, entity.Management, t.Username, entity.CredentialPassword, t.Password)
+	if err != nil && !fault.Is(err, fault.InvalidGrant) {
+		return err
+	}
+	if err == nil {
 		admin = existing
 		op.Owner = nil
 		op.OwnerID = existing.ID
-	case !fault.Is(err, fault.InvalidGrant):
-		return err
 	}
 	created := organizationEvent(&directory.Organization{ID: org.ID, Name: t.Organization})
 	return h.proposeAtStart(ctx, command.Together{

@@ -105,12 +105,15 @@ func (c *call) validateQueries(target []pathToken) error {
 	if err != nil {
 		return err
 	}
-	for i := 0; i < len(target) && err == nil; i++ {
-		if target[i].Query != "" {
-			err = c.validateQuery(&target[i], strict)
+	for i := range target {
+		if target[i].Query == "" {
+			continue
+		}
+		if err := c.validateQuery(&target[i], strict); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // validateQuery checks the query of one token, including the permissions for its subqueries.
@@ -130,10 +133,10 @@ func (c *call) validateQuery(token *pathToken, strict bool) error {
 	q.Exact = true
 	q.Order = nil
 	q.Columns = nil
-	of := c.forCollection(token.Collection)
+	collectionCall := c.forCollection(token.Collection)
 	sizeErr := checkQuerySize(token.Query)
-	resolveErr := of.ReadLatest(func(v *storage.View) error {
-		from, err := of.Source(v, of.Type)
+	resolveErr := collectionCall.ReadLatest(func(v *storage.View) error {
+		from, err := collectionCall.Source(v, collectionCall.Type)
 		if err != nil {
 			return err
 		}
@@ -221,8 +224,8 @@ func (c *call) resolveTarget(v *storage.View) (target []pathToken, path string, 
 	var owner *entity.End
 	var by hop
 	for {
-		of := c.forCollection(collection)
-		token, after, named, err := of.parseTargetStep(rest, len(target) == 0)
+		collectionCall := c.forCollection(collection)
+		token, after, named, err := collectionCall.parseTargetStep(rest, len(target) == 0)
 		if err != nil {
 			return nil, "", token != nil, err
 		}
@@ -230,13 +233,13 @@ func (c *call) resolveTarget(v *storage.View) (target []pathToken, path string, 
 			return nil, "", false, nil
 		}
 		if len(rest) > 1 {
-			if err := of.RejectAmbiguous(v, rest[1]); err != nil {
+			if err := collectionCall.RejectAmbiguous(v, rest[1]); err != nil {
 				return nil, "", true, err
 			}
 		}
 		path += "/" + collection
 		if named != "" {
-			e, end, err := of.findTargetEntity(v, named, owner, by)
+			e, end, err := collectionCall.findTargetEntity(v, named, owner, by)
 			if err != nil {
 				return nil, "", true, err
 			}
@@ -316,12 +319,14 @@ func (c *call) findTargetEntity(v *storage.View, segment string, owner *entity.E
 	}
 	end := &entity.End{Collection: col, Seq: e.Seq}
 	if found && owner != nil {
-		found, err = by.connects(v, c.Req.App.Number, *owner, *end)
+		if found, err = by.connects(v, c.Req.App.Number, *owner, *end); err != nil {
+			return e, end, err
+		}
 	}
-	if err == nil && !found {
-		err = entities.NotFound()
+	if !found {
+		return e, end, entities.NotFound()
 	}
-	return e, end, err
+	return e, end, nil
 }
 
 // anyDevice is a placeholder device name for permission checks. No device can have this name, so it

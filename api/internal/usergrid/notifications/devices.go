@@ -55,11 +55,13 @@ func (c *call) checkTokens(doc *document.Document) error {
 		for _, p := range tokens {
 			name, _ := notifierOfToken(p.Key)
 			n, found, err := c.briefNotifier(v, name)
-			if err == nil && found {
-				err = c.Push.CheckToken(n.JSON, p.Value)
-			}
 			if err != nil {
 				return err
+			}
+			if found {
+				if err = c.Push.CheckToken(n.JSON, p.Value); err != nil {
+					return err
+				}
 			}
 		}
 		return nil
@@ -75,10 +77,13 @@ func authorizeUpdateByName(c *entities.Call, t *command.Target) error {
 		return nil
 	}
 	_, found, err := c.Lookup(t)
-	if err == nil && found {
-		err = fault.New(fault.Unauthorized, "device with this name already exists; use its UUID to update it")
+	if err != nil {
+		return err
 	}
-	return err
+	if found {
+		return fault.New(fault.Unauthorized, "device with this name already exists; use its UUID to update it")
+	}
+	return nil
 }
 
 // Limits on the push tokens that one request may set on a device.

@@ -70,7 +70,7 @@ func (c *call) putNotification(t command.Target) (*wire.Response, error) {
 	case found:
 		return c.changeNotification(t.ID, text)
 	}
-	if _, has := jsontext.Find(text, "payloads"); !has {
+	if _, hasPayloads := jsontext.Find(text, "payloads"); !hasPayloads {
 		return nil, c.TypeMismatchOr(t.ID, entities.NotFound())
 	}
 	var n newNotification
@@ -90,12 +90,13 @@ func (c *call) putNotification(t command.Target) (*wire.Response, error) {
 // readNotification returns a notification and the properties that determine its state.
 func (c *call) readNotification(v *storage.View, id entity.ID) (e entity.Entity, f entity.NotificationProperties, err error) {
 	e, found, err := c.Find(v, &command.Target{ID: id})
-	if err == nil && !found {
-		err = entities.NotFound()
+	if err != nil {
+		return e, f, err
 	}
-	if err == nil {
-		f, err = entity.ReadNotificationProperties(e.JSON)
+	if !found {
+		return e, f, entities.NotFound()
 	}
+	f, err = entity.ReadNotificationProperties(e.JSON)
 	return e, f, err
 }
 

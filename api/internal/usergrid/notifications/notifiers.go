@@ -341,11 +341,11 @@ func anyOf(property string, ids []entity.ID) ql.Node {
 // the caller already knows that nothing can match, and listWhere responds with an empty list
 // without running the query.
 func (c *call) listWhere(v *storage.View, name, path string, cond ql.Node, none bool) (*wire.Response, error) {
-	of, err := c.forBuiltIn(name)
+	collectionCall, err := c.forBuiltIn(name)
 	if err != nil {
 		return nil, err
 	}
-	queryReq, err := of.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
+	queryReq, err := collectionCall.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -356,7 +356,7 @@ func (c *call) listWhere(v *storage.View, name, path string, cond ql.Node, none 
 	if err := queryReq.Query.Restrict(cond); err != nil {
 		return nil, err
 	}
-	if queryReq.From, err = of.Source(v, of.Type); err != nil {
+	if queryReq.From, err = collectionCall.Source(v, collectionCall.Type); err != nil {
 		return nil, err
 	}
 	queryReq.Binding = []byte(path)
@@ -364,5 +364,5 @@ func (c *call) listWhere(v *storage.View, name, path string, cond ql.Node, none 
 	if err != nil {
 		return nil, err
 	}
-	return resp, of.WritePage(v, resp, &queryReq, page)
+	return resp, collectionCall.WritePage(v, resp, &queryReq, page)
 }

@@ -216,17 +216,18 @@ func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 	}
 	for _, m := range list {
 		n, found, err := c.notifier(v, m.Name())
-		if err == nil && !found {
-			err = fault.New(fault.IllegalArgument, "notifier %q not found", fault.Ellipsize(m.Name(), 128))
+		if err != nil {
+			return nil, err
 		}
-		if err == nil {
-			err = c.Req.Compute(len(n.JSON), func() error {
-				if m.Value[0] == 'n' { // Reading the notifier must still be charged.
-					return nil
-				}
-				return c.Push.CheckPayload(n.JSON, m.Value)
-			})
+		if !found {
+			return nil, fault.New(fault.IllegalArgument, "notifier %q not found", fault.Ellipsize(m.Name(), 128))
 		}
+		err = c.Req.Compute(len(n.JSON), func() error {
+			if m.Value[0] == 'n' { // Reading the notifier must still be charged.
+				return nil
+			}
+			return c.Push.CheckPayload(n.JSON, m.Value)
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -246,11 +247,11 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 	if err := c.validateQueries(target); err != nil {
 		return nil, err
 	}
-	of, err := c.forBuiltIn(notificationCollection)
+	notificationCall, err := c.forBuiltIn(notificationCollection)
 	if err != nil {
 		return nil, err
 	}
-	bodies, err := of.notificationBodies()
+	bodies, err := notificationCall.notificationBodies()
 	if err != nil {
 		return nil, err
 	}
@@ -259,7 +260,7 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 		grown := 0
 		for _, text := range bodies {
 			id, _ := entities.NewID()
-			n, err := of.newNotification(v, text, id, target)
+			n, err := notificationCall.newNotification(v, text, id, target)
 			if err != nil {
 				return err
 			}
@@ -276,7 +277,7 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return of.store(items, path)
+	return notificationCall.store(items, path)
 }
 
 // notificationBodies returns the JSON objects in the request body, which is either a single object

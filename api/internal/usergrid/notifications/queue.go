@@ -93,8 +93,8 @@ func (c *call) selectNotifications(v *storage.View, p *entities.PathSelection) (
 // queueResponse returns one page of the devices that are waiting for the notifications in list. If
 // list has more than one notification, only the first page is available.
 func (c *call) queueResponse(v *storage.View, list []entity.Entity, path string) (*wire.Response, error) {
-	of := c.forCollection(deviceCollection)
-	queryReq, err := of.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
+	deviceCall := c.forCollection(deviceCollection)
+	queryReq, err := deviceCall.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (c *call) queueResponse(v *storage.View, list []entity.Entity, path string)
 				return nil, err
 			}
 			waiting = append(waiting, batch...)
-			if rows, err = of.filterDevices(v, &queryReq, waiting); err != nil {
+			if rows, err = deviceCall.filterDevices(v, &queryReq, waiting); err != nil {
 				return nil, err
 			}
 			next = rest
@@ -143,7 +143,7 @@ func (c *call) queueResponse(v *storage.View, list []entity.Entity, path string)
 	case len(rows) > 0 && len(rows) == limit:
 		page.Cursor = c.Engine.EncodeCursor(binding, []byte{positionAtEnd})
 	}
-	return resp, of.WritePage(v, resp, &queryReq, page)
+	return resp, deviceCall.WritePage(v, resp, &queryReq, page)
 }
 
 // filterDevices returns the given devices that match the query and that the caller may read,

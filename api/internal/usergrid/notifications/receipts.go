@@ -33,10 +33,14 @@ func (c *call) interceptReceipts() (*wire.Response, bool, error) {
 func (c *call) selectedIDs(v *storage.View, p *entities.PathSelection) (ids []entity.ID, path string, all bool, err error) {
 	if !p.SelectAll {
 		e, found, err := c.Find(v, &p.Target)
-		if err == nil && !found {
-			err = c.MissingError()
+		ids, path = []entity.ID{e.ID}, c.Path+"/"+e.ID.String()
+		if err != nil {
+			return ids, path, false, err
 		}
-		return []entity.ID{e.ID}, c.Path + "/" + e.ID.String(), false, err
+		if !found {
+			return ids, path, false, c.MissingError()
+		}
+		return ids, path, false, nil
 	}
 	selected := &entities.Params{Segment: p.Params}
 	if text := strings.TrimSpace(selected.Text()); (text == "" || text == "*") && len(selected.All("filter")) == 0 {
@@ -95,8 +99,8 @@ func (c *call) notificationsOfReceipts(p entities.PathSelection) (resp *wire.Res
 				return err
 			}
 			if text, ok := jsontext.FindText(e.JSON, "notificationuuid"); ok && found {
-				if of, isID := entity.ParseID(text); isID {
-					named = append(named, of)
+				if notificationID, isID := entity.ParseID(text); isID {
+					named = append(named, notificationID)
 				}
 			}
 		}
@@ -116,15 +120,15 @@ const maxScanBytes = 16 << 20
 // notificationsWithReceipts lists the notifications that have receipts. It may return a short page
 // even if more results follow.
 func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Response, error) {
-	of, err := c.forBuiltIn(notificationCollection)
+	notificationCall, err := c.forBuiltIn(notificationCollection)
 	if err != nil {
 		return nil, err
 	}
-	queryReq, err := of.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
+	queryReq, err := notificationCall.BuildQuery(&entities.Params{URLQuery: c.Req}, entities.DefaultLimit)
 	if err != nil {
 		return nil, err
 	}
-	if queryReq.From, err = of.Source(v, of.Type); err != nil {
+	if queryReq.From, err = notificationCall.Source(v, notificationCall.Type); err != nil {
 		return nil, err
 	}
 	queryReq.Binding = []byte(path)
@@ -139,11 +143,11 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 		scanned += len(page.Rows)
 		for i := range page.Rows {
 			size += len(page.Rows[i].Entity.JSON)
-			has, err := c.Receipts(c.Req.Context(), v, c.Req.App.Number, page.Rows[i].Entity.ID, 1)
+			receipts, err := c.Receipts(c.Req.Context(), v, c.Req.App.Number, page.Rows[i].Entity.ID, 1)
 			if err != nil {
 				return nil, err
 			}
-			if len(has) > 0 {
+			if len(receipts) > 0 {
 				found.Rows = append(found.Rows, page.Rows[i])
 				wanted--
 			}
@@ -155,7 +159,7 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 		}
 	}
 	resp := c.Req.Entities(path)
-	return resp, of.WritePage(v, resp, &queryReq, found)
+	return resp, notificationCall.WritePage(v, resp, &queryReq, found)
 }
 
 // notificationsOf handles a GET request for the notifications addressed to the entities in the
@@ -205,10 +209,13 @@ func (c *call) deviceTargetCondition(v *storage.View, ids []entity.ID) (ql.Node,
 		return cond, nil
 	}
 	received, err := c.notificationsReceivedBy(v, ids)
-	if err == nil && len(received) > 0 {
+	if err != nil {
+		return cond, err
+	}
+	if len(received) > 0 {
 		cond = flatten(&ql.Or{List: []ql.Node{cond, anyOf("uuid", received)}})
 	}
-	return cond, err
+	return cond, nil
 }
 
 // flatten merges the terms of directly nested Or nodes into their parent Or node.
@@ -250,8 +257,8 @@ func (c *call) notificationsReceivedBy(v *storage.View, devices []entity.ID) ([]
 // hasToken reports whether a device has a push token for any result of [call.payloadNotifiers].
 func (c *call) hasToken(device []byte, notifiers map[string][][]byte) bool {
 	for m := range jsontext.Members(device) {
-		of, ok := notifierOfToken(m.Name())
-		if ok && slices.ContainsFunc(notifiers[of], func(notifier []byte) bool { return c.Push.HasToken(notifier, m.Value) }) {
+		name, ok := notifierOfToken(m.Name())
+		if ok && slices.ContainsFunc(notifiers[name], func(notifier []byte) bool { return c.Push.HasToken(notifier, m.Value) }) {
 			return true
 		}
 	}

@@ -27,14 +27,17 @@ func prepareRoleNames(c *entities.Call, v *storage.View, o *connections.Owner, r
 	case method == "DELETE" && role != "":
 	case (method == "PUT" || method == "POST") && role == "":
 		fields := []string{"name", "roleName", "rolename"}
-		err := c.CheckStrictFields(fields...)
-		for _, name := range fields {
-			if role == "" && err == nil {
-				role, err = c.Req.Param(name)
-			}
-		}
-		if err != nil {
+		if err := c.CheckStrictFields(fields...); err != nil {
 			return nil, err
+		}
+		for _, name := range fields {
+			var err error
+			if role, err = c.Req.Param(name); err != nil {
+				return nil, err
+			}
+			if role != "" {
+				break
+			}
 		}
 		role = strings.TrimSpace(role)
 		if role == "" {
@@ -114,7 +117,7 @@ func roleInfoOf(e *entity.Entity) (info roleInfo) {
 
 // allRoles returns the application's roles, excluding the roles that belong to groups.
 func allRoles(c *entities.Call) (map[string]roleInfo, error) {
-	of := c.ForType(schema.Role.Type())
+	roleCall := c.ForType(schema.Role.Type())
 	all := map[string]roleInfo{}
 	collect := roleCollector(all)
 	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: entities.MaxLimit}
@@ -122,7 +125,7 @@ func allRoles(c *entities.Call) (map[string]roleInfo, error) {
 		return nil, err
 	}
 	err := c.ReadLatest(func(v *storage.View) (err error) {
-		if queryReq.From, err = of.Source(v, of.Type); err != nil {
+		if queryReq.From, err = roleCall.Source(v, roleCall.Type); err != nil {
 			return err
 		}
 		for page := 0; page == 0 || queryReq.Cursor != ""; page++ {

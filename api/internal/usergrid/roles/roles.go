@@ -101,8 +101,8 @@ func excludeGroupRoles(queryReq *query.Request) error {
 // currently assigned to it. The second result reports whether the list is complete and small enough
 // to delete in one command.
 func ownRoles(c *entities.Call, group entity.ID) (ids []entity.ID, all bool, err error) {
-	of := &ql.Compare{Property: "group", Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: group.String()}}
-	page, err := c.ForType(schema.Role.Type()).QueryLatest(&query.Request{App: c.Req.App.Number, Query: &ql.Query{Where: of}, Limit: command.MaxMany})
+	inGroup := &ql.Compare{Property: "group", Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: group.String()}}
+	page, err := c.ForType(schema.Role.Type()).QueryLatest(&query.Request{App: c.Req.App.Number, Query: &ql.Query{Where: inGroup}, Limit: command.MaxMany})
 	if err != nil {
 		return nil, false, err
 	}

@@ -211,9 +211,11 @@ func serveUpdateAdmin(c *accounts.Call) (*wire.Response, error) {
 	case password != "":
 		// A "password" field is allowed if it equals the current password, because clients may
 		// resend the whole object that they registered with.
-		if _, has, err := c.Accounts.VerifySecret(c.Req.Context(), entity.Management, c.Admin.ID.String(), entity.CredentialPassword, password); err != nil {
+		_, unchanged, err := c.Accounts.VerifySecret(c.Req.Context(), entity.Management, c.Admin.ID.String(), entity.CredentialPassword, password)
+		if err != nil {
 			return nil, err
-		} else if !has {
+		}
+		if !unchanged {
 			return nil, accounts.BadRequest("cannot change the password with this request; use PUT /management/users/{user}/password (nothing was changed)")
 		}
 	}

@@ -123,10 +123,13 @@ func requireInvitation(c *accounts.Call) error {
 		return route.NoOrganizationAccess()
 	}
 	invited, err := c.Directory.IsInvited(c.Req.Context(), c.Org.ID, c.Admin)
-	if err == nil && !invited {
-		err = route.NoOrganizationAccess()
+	if err != nil {
+		return err
 	}
-	return err
+	if !invited {
+		return route.NoOrganizationAccess()
+	}
+	return nil
 }
 
 // manages reports whether the caller may manage the members of the organization in the path.
@@ -185,13 +188,18 @@ func serveRemoveMember(c *accounts.Call) (*wire.Response, error) {
 		return adminResponse(c, action, c.Admin)
 	}
 	withdrawn, err := withdraw(c, func(i directory.Invitation) bool { return casefold.Equal(i.InvitedAs, c.Who) })
-	if err == nil && !withdrawn && c.Admin == nil {
-		_, err = c.Directory.Account(c.Req.Context(), entity.Management, c.Who)
+	resp := nonMemberResponse(action, c.Who, false)
+	if err != nil {
+		return resp, err
 	}
-	if err == nil { // The user may have accepted the invitation before it was withdrawn.
-		_, err = removeIfMember(c)
+	if !withdrawn && c.Admin == nil {
+		if _, err := c.Directory.Account(c.Req.Context(), entity.Management, c.Who); err != nil {
+			return resp, err
+		}
 	}
-	return nonMemberResponse(action, c.Who, false), err
+	// The user may have accepted the invitation before it was withdrawn.
+	_, err = removeIfMember(c)
+	return resp, err
 }
 
 // removeIfMember removes c.Admin, which may be nil, from the organization c.Org. It reports whether

@@ -94,17 +94,22 @@ func inviteAdmin(c *accounts.Call, admin *directory.Account, email, password str
 	const action = "create user"
 	c.Admin = admin
 	member, err := c.Directory.IsMember(c.Req.Context(), c.Org.ID, admin.ID)
-	hasConsent := false
-	if err == nil && !member && password != "" {
-		_, hasConsent, err = c.Accounts.VerifySecret(c.Req.Context(), entity.Management, admin.ID.String(), entity.CredentialPassword, password)
-	}
-	if err == nil && hasConsent {
-		var step accounts.SignInStep
-		step, err = c.NextStep(admin)
-		hasConsent = step == accounts.StepNone
-	}
 	if err != nil {
 		return nil, err
+	}
+	hasConsent := false
+	if !member && password != "" {
+		_, hasConsent, err = c.Accounts.VerifySecret(c.Req.Context(), entity.Management, admin.ID.String(), entity.CredentialPassword, password)
+		if err != nil {
+			return nil, err
+		}
+	}
+	if hasConsent {
+		step, err := c.NextStep(admin)
+		if err != nil {
+			return nil, err
+		}
+		hasConsent = step == accounts.StepNone
 	}
 	invited, err := addOrInvite(c, email, hasConsent)
 	if invited {

@@ -83,10 +83,13 @@ func userID(c *entities.Call) (entity.ID, error) {
 		e, found, err = c.Find(v.Transient(), &t) // The request must not keep a large profile.
 		return err
 	})
-	if err == nil && !found {
-		err = entities.NotFound()
+	if err != nil {
+		return e.ID, err
 	}
-	return e.ID, err
+	if !found {
+		return e.ID, entities.NotFound()
+	}
+	return e.ID, nil
 }
 
 // deactivate atomically deactivates a user and revokes all of the user's tokens.

@@ -158,10 +158,13 @@ func newUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, ite
 		return nil
 	}
 	settings, err := c.CurrentSettings()
-	if err == nil && !accounts.Declares(&settings.Model, "picture") {
+	if err != nil {
+		return err
+	}
+	if !accounts.Declares(&settings.Model, "picture") {
 		doc.SetString("picture", gravatar(email))
 	}
-	return err
+	return nil
 }
 
 // checkIdentifiers validates the username and the length of the email address in a user's document.
@@ -304,9 +307,11 @@ func rejectSecretChange(s *accounts.Accounts, c *entities.Call, doc *document.Do
 			if !found {
 				return nil
 			}
-			if _, has, err := s.VerifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), credential.kind, secret); err != nil {
+			_, unchanged, err := s.VerifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), credential.kind, secret)
+			if err != nil {
 				return err
-			} else if has {
+			}
+			if unchanged {
 				continue
 			}
 		}
@@ -350,11 +355,13 @@ func servePassword(s *accounts.Accounts, c *entities.Call, segment string) (*wir
 		return nil, err
 	}
 	old, sent, err := c.Req.LookupParam("oldpassword")
-	if err == nil && !sent {
-		old, sent, err = c.Req.LookupParam("password")
-	}
 	if err != nil {
 		return nil, err
+	}
+	if !sent {
+		if old, sent, err = c.Req.LookupParam("password"); err != nil {
+			return nil, err
+		}
 	}
 	password, err := c.Req.Param("newpassword")
 	if err != nil {

@@ -66,16 +66,18 @@ func submitSignUp(c *accounts.Call, w *accounts.Authorization, serveData wire.Ha
 		return nil, err
 	}
 	err = createUser(c, &form, w.Password, serveData)
-	switch f := fault.ClientError(err); {
-	case f != nil:
+	if f := fault.ClientError(err); f != nil {
 		form.Status, _ = wire.Describe(err)
 		form.Message = f.Message
 		if f.Code == fault.Duplicate && (f.Property == "username" || f.Property == "email") {
 			form.Message = "An account with this " + f.Property + " already exists."
 		}
 		return accounts.Page(c.Pages.SignUp(c.Visit(), form)), nil
-	case err != nil:
+	}
+	if err != nil {
 		return nil, err
+	}
+	switch {
 	case rules.Confirm && rules.Approve:
 		w.Notice = "Your account has been created. Open the link that we have emailed to you. You can sign in once an administrator has also approved the account."
 	case rules.Confirm:

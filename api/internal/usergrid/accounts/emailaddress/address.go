@@ -210,10 +210,13 @@ func rejectStaleCopy(c *entities.Call, doc *document.Document, t *command.Target
 		return nil
 	}
 	e, found, err := c.Lookup(t)
-	if err == nil && found && e.Modified != modified {
-		err = fault.New(fault.Conflict, `user was modified after it was read; to replace its email address, read it again or omit "modified"`)
+	if err != nil {
+		return err
 	}
-	return err
+	if found && e.Modified != modified {
+		return fault.New(fault.Conflict, `user was modified after it was read; to replace its email address, read it again or omit "modified"`)
+	}
+	return nil
 }
 
 // PrepareDeletion adds the notice to the command of a request that deletes one user. If users
@@ -276,11 +279,13 @@ type PasswordLink struct {
 // password.
 func OpenPasswordLink(c *accounts.Call, a *directory.Account, text string) (PasswordLink, bool, error) {
 	p, ok, err := c.Accounts.Redeem(c.Req.Context(), a, entity.TokenResetPassword, text)
-	if err == nil && !ok {
-		p, ok, err = c.Accounts.Redeem(c.Req.Context(), a, entity.TokenVerifyEmail, text)
-	}
 	if err != nil {
 		return PasswordLink{}, false, err
+	}
+	if !ok {
+		if p, ok, err = c.Accounts.Redeem(c.Req.Context(), a, entity.TokenVerifyEmail, text); err != nil {
+			return PasswordLink{}, false, err
+		}
 	}
 	if !ok || p.Address == "" {
 		return PasswordLink{}, false, nil

@@ -31,16 +31,20 @@ func SetPassword(c *accounts.Call, app entity.AppID, who string, p NewPassword) 
 	var err error
 	if p.Force {
 		a, err = c.Directory.FindAccount(ctx, app, who)
+		if err != nil {
+			return err
+		}
 	} else {
 		var ok bool
-		if a, ok, err = c.Accounts.VerifySecret(ctx, app, who, entity.CredentialPassword, p.Old); err == nil && !ok {
+		a, ok, err = c.Accounts.VerifySecret(ctx, app, who, entity.CredentialPassword, p.Old)
+		if err != nil {
+			return err
+		}
+		if !ok {
 			// Report an unknown user as a wrong password, so that an unauthenticated caller cannot
 			// tell which accounts exist.
-			err = accounts.WrongPassword()
+			return accounts.WrongPassword()
 		}
-	}
-	if err != nil {
-		return err
 	}
 	if a == nil {
 		return fault.New(fault.ServiceResourceNotFound, "Service resource not found")
@@ -120,12 +124,12 @@ func history(ctx context.Context, s *accounts.Accounts, a *directory.Account) (f
 	if a.App != entity.Management {
 		return nil, 0, nil
 	}
-	of, _, err := s.Directory.Memberships(ctx, a.ID, directory.WithoutLists, directory.MaxListedOrganizations)
+	memberships, _, err := s.Directory.Memberships(ctx, a.ID, directory.WithoutLists, directory.MaxListedOrganizations)
 	if err != nil {
 		return nil, 0, err
 	}
-	for i := range of {
-		historySize = max(historySize, int(min(of[i].Organization.HistorySize(), MaxHistory)))
+	for i := range memberships {
+		historySize = max(historySize, int(min(memberships[i].Organization.HistorySize(), MaxHistory)))
 	}
 	if historySize == 0 {
 		return nil, 0, nil

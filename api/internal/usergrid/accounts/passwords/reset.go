@@ -200,8 +200,8 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	a := wire.Args{Req: c.Req}
-	one := a.Exact("password1")
-	two := a.Exact("password2")
+	password1 := a.Exact("password1")
+	password2 := a.Exact("password2")
 	token := a.Get("token")
 	json, err := c.FormWantsJSON()
 	if err := errors.Join(a.Err, err); err != nil {
@@ -215,14 +215,14 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 	switch {
 	case a.Err != nil:
 		return nil, a.Err
-	case one == "" && two == "" && (token == "" || (current == "" && !notMine)):
+	case password1 == "" && password2 == "" && (token == "" || (current == "" && !notMine)):
 		return resendReset(c, user, token, json)
 	case !json:
 		err = c.Pages.VerifyForm(c.Visit(), pages.ForPassword, a.Get(pages.FormField))
 	}
-	passwordsMatch := one != "" && one == two
+	passwordsMatch := password1 != "" && password1 == password2
 	if err == nil && passwordsMatch && current == "" {
-		current, err = unchangedPassword(c, user, token, one)
+		current, err = unchangedPassword(c, user, token, password1)
 	}
 	var valid bool
 	action := "prove address"
@@ -242,7 +242,7 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 		action = actionReset
 		event = "password.reset"
 		done = func() pages.Page { return c.Pages.PasswordSet(c.Accounts.Config.LoginURL) }
-		valid, err = resetPassword(c, user, token, one, two, code, keep)
+		valid, err = resetPassword(c, user, token, password1, password2, code, keep)
 	}
 	switch {
 	case err != nil && !json:
