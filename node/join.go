@@ -240,8 +240,8 @@ func (n *Node) serveBootstrap(_ context.Context, a rpc.Bootstrap) error {
 	}
 	defer n.bootstrapMu.Unlock()
 	number := uint32(i + 1)
-	if has, err := n.store.Replica(entity.System); err != nil || (has != 0 && has != number) {
-		return errors.Join(err, fault.New(fault.Conflict, "node %s already has replica %d of the system partition", n.ID(), has))
+	if stored, err := n.store.Replica(entity.System); err != nil || (stored != 0 && stored != number) {
+		return errors.Join(err, fault.New(fault.Conflict, "node %s already has replica %d of the system partition", n.ID(), stored))
 	}
 	if err := n.setClusterID(a.Cluster); err != nil {
 		return fault.Wrap(err, fault.Conflict, "node %s belongs to another cluster", n.ID())
@@ -462,12 +462,16 @@ func (n *Node) registerThroughPeer(ctx context.Context, fallback error) error {
 		callCtx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 		joined, err := client.Join(callCtx, rpc.Join{Member: n.localMember(), Cluster: n.store.Identity().Cluster, ReportRemoval: true})
 		cancel()
-		if err == nil && joined.Removed {
-			return ErrRemoved
-		}
-		if err == nil || fault.Is(err, fault.Conflict) {
+		if fault.Is(err, fault.Conflict) {
 			return err
 		}
+		if err != nil {
+			continue
+		}
+		if joined.Removed {
+			return ErrRemoved
+		}
+		return nil
 	}
 	return fallback
 }

@@ -67,8 +67,11 @@ func (n *Node) Members() ([]MemberStatus, error) {
 // return any error that [Node.Propose] returns.
 func (n *Node) SetReplication(ctx context.Context, replicas uint32) error {
 	out, err := n.Propose(ctx, entity.Management, command.Command{Op: command.SetReplication{Replicas: replicas}})
-	if err == nil && out.Fault != nil {
+	if err != nil {
+		return err
+	}
+	if out.Fault != nil {
 		return out.Fault
 	}
-	return err
+	return nil
 }

@@ -35,10 +35,11 @@ func (n *Node) PlanPartitions(ctx context.Context, total uint32) (command.Op, er
 	if err != nil {
 		return nil, err
 	}
-	switch current := uint32(len(s.Placements) - 1); {
-	case total == current:
+	current := uint32(len(s.Placements) - 1)
+	if total == current {
 		return nil, nil
-	case total < current || total > command.MaxPartitions:
+	}
+	if total < current || total > command.MaxPartitions {
 		return nil, fault.New(fault.IllegalArgument, "partitions must be between the current number, %d, and %d (got %d)", current, command.MaxPartitions, total)
 	}
 	members, err := s.membersForNewPartitions()

@@ -107,14 +107,18 @@ func (n *Node) collectShare(j rpc.Join) (collecting bool, err error) {
 			"restore all shares with the same --from, --at and number of shares", offered, j.Share.Point, a.local.Share, a.local.Point)
 	}
 	for number, other := range a.mu.offers {
-		switch id := other.Member.ID; {
-		case id == j.Member.ID:
-		case number != offered.Number && id.Name() != j.Member.ID.Name():
-		case !n.members.Alive(id):
-			delete(a.mu.offers, number)
-		default:
+		id := other.Member.ID
+		if id == j.Member.ID {
+			continue
+		}
+		conflicts := number == offered.Number || id.Name() == j.Member.ID.Name()
+		if !conflicts {
+			continue
+		}
+		if n.members.Alive(id) {
 			return true, fault.New(fault.Conflict, "node %s already has share %d/%d; each node must have its own share and its own name", id, number, offered.Count)
 		}
+		delete(a.mu.offers, number)
 	}
 	a.mu.offers[offered.Number] = j
 	if _, missing := n.offeredShares(); len(missing) > 0 {

@@ -125,7 +125,7 @@ func (s *ClusterStatus) ClockOffsets() map[entity.NodeID]time.Duration {
 func (s *ClusterStatus) StuckPartitions(from entity.NodeID) (stuck []entity.Partition) {
 	for i := range s.Placements {
 		p := &s.Placements[i]
-		if _, has := p.Replica(from); !has || p.Partition == entity.System {
+		if _, hasReplica := p.Replica(from); !hasReplica || p.Partition == entity.System {
 			continue
 		}
 		others, free := 0, false
@@ -133,8 +133,8 @@ func (s *ClusterStatus) StuckPartitions(from entity.NodeID) (stuck []entity.Part
 			if m.ID == from || m.State != entity.Active || !m.Alive {
 				continue
 			}
-			_, has := p.Replica(m.ID)
-			if has {
+			_, hasReplica := p.Replica(m.ID)
+			if hasReplica {
 				others++
 			} else if s.hasSpace(m.Report, p.Partition) {
 				free = true

@@ -220,8 +220,11 @@ func (n *Node) StartTask(ctx context.Context, p entity.Partition, t command.NewT
 
 func (n *Node) proposeTaskOp(ctx context.Context, p entity.Partition, op command.Op) error {
 	out, err := n.router.ProposeIn(ctx, p, command.Command{App: entity.NoApp, Op: op})
-	if err == nil && out.Fault != nil {
-		err = out.Fault
+	if err != nil {
+		return err
 	}
-	return err
+	if out.Fault != nil {
+		return out.Fault
+	}
+	return nil
 }

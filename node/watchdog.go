@@ -40,10 +40,10 @@ func (n *Node) watchDisk(ctx context.Context) {
 			n.halt(fmt.Errorf("disk write has been blocked for %s; halting so that other nodes can take over", n.cfg.StallLimit))
 			return
 		}
-		switch wasHung := n.diskHung.Swap(hung); {
-		case hung && !wasHung:
+		wasHung := n.diskHung.Swap(hung)
+		if hung && !wasHung {
 			n.log.Error("disk is not responding", "limit", n.cfg.StallLimit)
-		case wasHung && !hung:
+		} else if wasHung && !hung {
 			n.log.Info("disk is responding again")
 		}
 	}

@@ -171,15 +171,15 @@ func (a *Archive) contents(ctx context.Context, p entity.Partition) (_ *contents
 	}
 	for _, b := range a.Backups {
 		if s, ok := b.Index.section(p); ok {
-			one := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}, captured: b.Index.captured(), appended: s.Appended}
+			backupSpan := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}, captured: b.Index.captured(), appended: s.Appended}
 			for i := range c.histories {
 				if ok, err := c.log.continues(ctx, &c.histories[i], s); err != nil {
 					return nil, err
 				} else if ok {
-					one.history = &c.histories[i]
+					backupSpan.history = &c.histories[i]
 				}
 			}
-			c.spans = append(c.spans, one)
+			c.spans = append(c.spans, backupSpan)
 		} else if b.Index != nil {
 			c.absent = b.Index.captured()
 		}

@@ -163,15 +163,24 @@ func verify(ctx context.Context, r io.Reader, before func(), after func(storage.
 			return in.Manifest, err
 		}
 		before()
-		h, err := storage.VerifyStream(ctx, in, discardTable)
-		if err == nil && h.Partition != p {
-			err = fault.New(fault.Corrupt, "archive section contains partition %d, want partition %d", h.Partition, p)
-		}
+		h, err := verifySection(ctx, in, p)
 		if err != nil {
 			return in.Manifest, fmt.Errorf("verify backup of partition %d: %w", p, err)
 		}
 		after(h)
 	}
+}
+
+// verifySection verifies the current section of an archive, which must contain partition p.
+func verifySection(ctx context.Context, in *archive.Reader, p entity.Partition) (storage.StreamHeader, error) {
+	h, err := storage.VerifyStream(ctx, in, discardTable)
+	if err != nil {
+		return h, err
+	}
+	if h.Partition != p {
+		return h, fault.New(fault.Corrupt, "archive section contains partition %d, want partition %d", h.Partition, p)
+	}
+	return h, nil
 }
 
 func discardTable(_ int, _ int64, table io.Reader) error {

@@ -66,12 +66,14 @@ func indexName(backup string) string { return strings.TrimSuffix(backup, backupS
 // index is malformed.
 func readIndex(ctx context.Context, s Store, backup string) (*Index, error) {
 	x := new(Index)
-	switch err := readJSON(ctx, s, indexName(backup), x, &x.Format); {
-	case errors.Is(err, fs.ErrNotExist):
+	err := readJSON(ctx, s, indexName(backup), x, &x.Format)
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
-	case err != nil:
+	}
+	if err != nil {
 		return nil, err
-	case len(x.Partitions) == 0 || slices.ContainsFunc(x.Partitions, func(s Section) bool { return s.Read.IsZero() }):
+	}
+	if len(x.Partitions) == 0 || slices.ContainsFunc(x.Partitions, func(s Section) bool { return s.Read.IsZero() }) {
 		return nil, fault.New(fault.Corrupt, "%s is malformed: the list of partitions is missing or incomplete", indexName(backup))
 	}
 	return x, nil
@@ -167,11 +169,14 @@ func (l Log) continues(ctx context.Context, h *history, s Section) (bool, error)
 	}
 	index := min(s.Applied, h.end.Index)
 	e, err := l.entry(ctx, h, index)
-	switch {
-	case fault.Is(err, fault.Corrupt), errors.Is(err, fs.ErrNotExist), err == nil && e == nil:
+	if fault.Is(err, fault.Corrupt) || errors.Is(err, fs.ErrNotExist) {
 		return true, nil // A replay reports the segment if it needs it.
-	case err != nil:
+	}
+	if err != nil {
 		return false, err
+	}
+	if e == nil {
+		return true, nil
 	}
 	return e.AppendedAt.Equal(s.Appended) || (index < s.Applied && e.AppendedAt.Before(s.Appended)), nil
 }

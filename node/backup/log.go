@@ -180,12 +180,14 @@ func (l Log) Timelines(ctx context.Context) ([]Timeline, error) {
 	}
 	var timelines []Timeline
 	for _, name := range names {
-		switch t, err := l.timeline(ctx, name); {
-		case err == nil:
-			timelines = append(timelines, t)
-		case !errors.Is(err, fs.ErrNotExist): // An incomplete timeline has no metadata.
+		t, err := l.timeline(ctx, name)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // The timeline is incomplete: its metadata file has not been written.
+		}
+		if err != nil {
 			return nil, err
 		}
+		timelines = append(timelines, t)
 	}
 	return timelines, nil
 }
@@ -264,9 +266,14 @@ const maxFollowed = 16
 // index. It avoids listing the whole timeline, which takes one request per 1,000 segments in an
 // object store. If first is 0 or no such segment exists, it is equivalent to End.
 func (l Log) EndAfter(ctx context.Context, timeline string, first uint64) (End, error) {
+	if first == 0 {
+		return l.End(ctx, timeline)
+	}
 	var segments []SegmentRange
-	// Each segment starts directly after another one, but segments can overlap, so follow them all.
-	for i, starts := 0, []uint64{first}; first != 0 && i < len(starts); i++ {
+	// Find the successors of a segment by listing the files that start at the index after its last
+	// entry. Segments can overlap, so several can start at one index, and each may have successors.
+	starts := []uint64{first} // first indexes to list; the loop appends to it
+	for i := 0; i < len(starts); i++ {
 		if i == maxFollowed {
 			return l.End(ctx, timeline)
 		}

@@ -86,13 +86,19 @@ func (l Log) prune(ctx context.Context, started time.Time, sections []Section) e
 	var obsolete []string
 	for i := range all {
 		h := &all[i]
-		switch continues, readErr := l.continues(ctx, h, oldest); {
-		case readErr != nil:
+		continues, readErr := l.continues(ctx, h, oldest)
+		if readErr != nil {
 			err = errors.Join(err, readErr)
-		case continues && h.Name == first.Timeline:
+			continue
+		}
+		if continues && h.Name == first.Timeline {
 			err = errors.Join(err, removeAll(ctx, l.Store, l.superseded(h, first.Applied)))
-		case first.Timeline != "" && h.Name >= first.Timeline:
-		case h != head(all) && i < len(all)-1 && h.end.Time.Before(started):
+			continue
+		}
+		if first.Timeline != "" && h.Name >= first.Timeline {
+			continue
+		}
+		if h != head(all) && i < len(all)-1 && h.end.Time.Before(started) {
 			obsolete = append(obsolete, h.Name)
 		}
 	}

@@ -96,12 +96,15 @@ func (p *Plan) Replay(ctx context.Context, apply func([]*raft.Log) error) (Repla
 	var end stop
 	if next != nil {
 		end, err = p.findStop(ctx, stop{index: next.Index, previous: r.done.Last, time: next.AppendedAt, earliest: next.AppendedAt})
-		if err == nil && end.index > next.Index {
-			_, err = r.applyUntil(ctx, end.index, time.Time{})
-			r.done.Exhausted = end.time.IsZero()
-		}
 		if err != nil {
 			return r.done, err
+		}
+		if end.index > next.Index {
+			_, err = r.applyUntil(ctx, end.index, time.Time{})
+			r.done.Exhausted = end.time.IsZero()
+			if err != nil {
+				return r.done, err
+			}
 		}
 	}
 	if r.step.size > maxSilentStep {

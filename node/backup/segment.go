@@ -152,7 +152,8 @@ func decodeSegment(cluster entity.ID, p entity.Partition, file []byte) (*Segment
 		return corrupt("file is truncated")
 	}
 	content := file[:len(file)-sha256.Size]
-	switch sum := sha256.Sum256(content); {
+	sum := sha256.Sum256(content)
+	switch {
 	case !bytes.Equal(sum[:], file[len(content):]):
 		return corrupt("checksum mismatch")
 	case string(file[:8]) != segmentMagic:

@@ -78,15 +78,20 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 		})
 		closeErr := view.Close()
 		sharesErr := r.setPartitions(max(count, last))
-		err = cmp.Or(err, readErr, closeErr, sharesErr)
+		if err := cmp.Or(err, readErr, closeErr, sharesErr); err != nil {
+			return err
+		}
 		for _, kept := range []bool{false, true} { // Read other shares while the disk is still empty.
-			for p := entity.Partition(1); p <= last && err == nil; p++ {
-				if plans[p] != nil && r.Share.has(p) == kept {
-					err = add(p)
+			for p := entity.Partition(1); p <= last; p++ {
+				if plans[p] == nil || r.Share.has(p) != kept {
+					continue
+				}
+				if err := add(p); err != nil {
+					return err
 				}
 			}
 		}
-		return err
+		return nil
 	})
 }
 

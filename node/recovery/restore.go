@@ -219,10 +219,13 @@ func (r *restorer) finish(ctx context.Context, self entity.Member) (err error) {
 // validateBackup checks that the restored system partition matches the manifest of a backup file.
 func validateBackup(store *storage.Store, m archive.Manifest) error {
 	count, err := validateSystem(store, m.Cluster)
-	if err == nil && uint32(count) != m.Partitions {
+	if err != nil {
+		return err
+	}
+	if uint32(count) != m.Partitions {
 		return fault.New(fault.Corrupt, "cluster has %d application partitions, but the backup has %d", count, m.Partitions)
 	}
-	return err
+	return nil
 }
 
 // validateSystem checks that the restored system partition belongs to the given cluster, and that
@@ -234,16 +237,17 @@ func validateSystem(store *storage.Store, id string) (entity.Partition, error) {
 	if err == nil {
 		protocol, _, err = tables.Protocol.Get(view)
 	}
-	switch err = errors.Join(err, view.Close()); {
-	case err != nil:
-	case !found || cluster.ID.String() != id:
-		err = fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
-	case protocol != 0 && protocol < entity.OldestProtocol:
-		err = oldProtocolError(protocol)
-	default:
-		err = entity.CheckProtocol(protocol)
+	count := entity.Partition(cluster.Partitions)
+	if err := errors.Join(err, view.Close()); err != nil {
+		return count, err
 	}
-	return entity.Partition(cluster.Partitions), err
+	if !found || cluster.ID.String() != id {
+		return count, fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
+	}
+	if protocol != 0 && protocol < entity.OldestProtocol {
+		return count, oldProtocolError(protocol)
+	}
+	return count, entity.CheckProtocol(protocol)
 }
 
 // localMember returns this node's record for the member table. The node adds its addresses when it

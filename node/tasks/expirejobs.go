@@ -52,21 +52,24 @@ func expireJobs(ctx context.Context, job *Job) (Step, error) {
 // findExpiredJobs returns jobs from a single application that finished before the given time, and
 // the key at which to resume the scan.
 func findExpiredJobs(ctx context.Context, view *storage.View, from []byte, before int64) (app entity.AppID, found []entity.ID, next []byte, err error) {
-	next, err = visitKeys(ctx, view, from, jobScanLimit, tables.Jobs.Schema, func(of entity.AppID, k, value []byte) (bool, error) {
+	next, err = visitKeys(ctx, view, from, jobScanLimit, tables.Jobs.Schema, func(owner entity.AppID, k, value []byte) (bool, error) {
 		if other := tables.Find(k); other != nil && other != tables.Jobs.Schema {
 			return true, nil
 		}
-		id, j, err := tables.Decode(tables.Jobs.In(of), k, value)
+		id, j, err := tables.Decode(tables.Jobs.In(owner), k, value)
 		if err != nil {
 			return false, err
 		}
 		if !j.State.IsTerminal() || j.Modified >= before {
 			return true, nil
 		}
-		app, found = of, append(found, id)
+		app, found = owner, append(found, id)
 		return false, nil
 	})
-	if err == nil && len(found) > 0 {
+	if err != nil {
+		return app, found, next, err
+	}
+	if len(found) > 0 {
 		found, err = appendExpiredJobs(view, app, before, found)
 	}
 	return app, found, next, err

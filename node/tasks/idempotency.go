@@ -36,10 +36,13 @@ func expireResponses(ctx context.Context, job *Job) (Step, error) {
 		app, next, err = findExpiredResponses(ctx, v, from, before)
 		return next, err
 	})
-	if err == nil && app != entity.NoApp {
+	if err != nil {
+		return step, err
+	}
+	if app != entity.NoApp {
 		step.Effect = command.ForgetAnswers{App: app, Before: before}
 	}
-	return step, err
+	return step, nil
 }
 
 // findExpiredResponses returns the next application that has a response stored before the given
@@ -50,10 +53,13 @@ func findExpiredResponses(ctx context.Context, v *storage.View, from []byte, bef
 	var at []byte
 	next, err = visitKeys(ctx, v, from, sweepScanLimit, tables.ResponseShards.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
 		oldest, err := oldestResponse(v, app, k, value)
-		if err == nil && oldest < before {
+		if err != nil {
+			return found == entity.NoApp, err
+		}
+		if oldest < before {
 			found, at = app, bytes.Clone(k[4:])
 		}
-		return found == entity.NoApp, err
+		return found == entity.NoApp, nil
 	}, tables.DetailsHead.Schema)
 	if found != entity.NoApp {
 		next = at
@@ -76,8 +82,11 @@ func oldestResponse(v *storage.View, app entity.AppID, k, value []byte) (int64, 
 		return math.MaxInt64, nil
 	}
 	oldest, ok, err := tables.ResponseRefs.In(app).Of(shard).Get(v, head.First)
-	if err == nil && !ok {
-		err = fault.New(fault.Corrupt, "partition %d: stored response %d of application %d has no position record", v.Partition(), head.First, app)
+	if err != nil {
+		return oldest.Time, err
 	}
-	return oldest.Time, err
+	if !ok {
+		return oldest.Time, fault.New(fault.Corrupt, "partition %d: stored response %d of application %d has no position record", v.Partition(), head.First, app)
+	}
+	return oldest.Time, nil
 }

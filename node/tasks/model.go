@@ -104,10 +104,13 @@ func nextQueued(v *storage.View, app entity.AppID, after []byte, limit int) (ent
 		entries = append(entries, queuedEntity{key: bytes.Clone(key), collection: collection, id: id, position: position})
 		return len(entries) < limit, err
 	})
-	if err == nil && len(entries) == 0 && resumed {
+	if err != nil {
+		return entries, err
+	}
+	if len(entries) == 0 && resumed {
 		return nextQueued(v, app, nil, limit)
 	}
-	return entries, err
+	return entries, nil
 }
 
 // cascadeReference is a reference whose dependents a cascade deletes or clears.

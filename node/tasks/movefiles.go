@@ -113,10 +113,13 @@ func (f *Files) followApplications(ctx context.Context, job *Job, resident resid
 			return err
 		}
 		route, routed, err := tables.Routes.Get(system, app)
-		if err = errors.Join(err, system.Close()); err == nil && routed {
-			err = job.proposeIn(ctx, route.Partition, entity.NoApp, command.PutTask{Task: MoveFilesTask()})
+		if err := errors.Join(err, system.Close()); err != nil {
+			return err
 		}
-		if err != nil {
+		if !routed {
+			continue
+		}
+		if err := job.proposeIn(ctx, route.Partition, entity.NoApp, command.PutTask{Task: MoveFilesTask()}); err != nil {
 			return err
 		}
 	}

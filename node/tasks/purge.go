@@ -31,11 +31,14 @@ func PurgeApplication(files *Files) Kind {
 			return purgeObjects(ctx, job, files)
 		}
 		step, err := purge(ctx, job)
-		if err == nil && files != nil && step.Finish {
+		if err != nil {
+			return step, err
+		}
+		if files != nil && step.Finish {
 			step = job.Keep()
 			step.NotBefore = job.Now.Add(objectPurgeDelay)
 		}
-		return step, err
+		return step, nil
 	}}
 }
 

@@ -86,10 +86,12 @@ func Reseal(r Resealer, epoch func() string) Kind {
 		if err != nil {
 			return Step{}, err
 		}
-		switch current, moved := epoch(), resident.lastChange(); {
-		case current == "", resident.hasInactiveCopy(), current == state.Epoch && moved == state.Moved && state.Complete:
+		current, moved := epoch(), resident.lastChange()
+		unchanged := current == state.Epoch && moved == state.Moved
+		switch {
+		case current == "", resident.hasInactiveCopy(), unchanged && state.Complete:
 			return Step{Idle: true, NotBefore: job.Now.Add(resealPollInterval)}, nil
-		case current != state.Epoch || moved != state.Moved:
+		case !unchanged:
 			state = resealState{ResealResult: ResealResult{Epoch: current}, Moved: moved}
 			step.NotBefore = job.Now.Add(resealStartDelay)
 		default:

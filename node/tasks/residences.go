@@ -60,11 +60,11 @@ func activeView(host Host, p entity.Partition, app entity.AppID) (*storage.View,
 		return v, nil
 	}
 	r, _, err := tables.Residences.Get(v, app)
-	if err == nil && !r.IsActive() {
-		err = command.ErrMoved
-	}
 	if err != nil {
 		return nil, errors.Join(err, v.Close())
+	}
+	if !r.IsActive() {
+		return nil, errors.Join(command.ErrMoved, v.Close())
 	}
 	return v, nil
 }

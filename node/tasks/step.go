@@ -75,14 +75,14 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 		s = Step{Idle: true, NotBefore: time.Now().Add(movePollInterval)}
 		err = nil
 	}
-	if err == nil && s.Idle {
+	if err != nil {
+		return r.fail(ctx, p, t, kind, err)
+	}
+	if s.Idle {
 		*idle = s.NotBefore
 		return true
 	}
-	if err == nil {
-		err = validateStep(&s)
-	}
-	if err != nil {
+	if err := validateStep(&s); err != nil {
 		return r.fail(ctx, p, t, kind, err)
 	}
 	op := command.StepTask{

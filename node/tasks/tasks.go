@@ -102,19 +102,25 @@ func (j *Job) Propose(ctx context.Context, app entity.AppID, op command.Op) erro
 	out, err := command.Complete(command.Command{Op: op}, func(part command.Command) (command.Outcome, error) {
 		return j.host.Propose(ctx, app, part)
 	})
-	if err == nil && out.Fault != nil {
-		err = out.Fault
+	if err != nil {
+		return err
 	}
-	return err
+	if out.Fault != nil {
+		return out.Fault
+	}
+	return nil
 }
 
 // proposeIn is like [Job.Propose] for an indivisible operation in partition p.
 func (j *Job) proposeIn(ctx context.Context, p entity.Partition, app entity.AppID, op command.Op) error {
 	out, err := j.host.ProposeIn(ctx, p, command.Command{App: app, Op: op})
-	if err == nil && out.Fault != nil {
-		err = out.Fault
+	if err != nil {
+		return err
 	}
-	return err
+	if out.Fault != nil {
+		return out.Fault
+	}
+	return nil
 }
 
 // Keep returns a [Step] that preserves the task's current Done, Total and Body fields.

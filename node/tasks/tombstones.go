@@ -282,10 +282,13 @@ func (f *Files) findApplication(ctx context.Context, id entity.ID) (a command.Ap
 	defer func() { err = errors.Join(err, view.Close()) }()
 	for use, rules := range [...]command.Rules{inUse: command.Applications(), beingDeleted: command.DeletedApplications()} {
 		collection, found, err := storage.ReadCollectionID(view, entity.Management, rules.Collection)
-		var record entity.Entity
-		if err == nil && found {
-			record, found, err = storage.ReadEntityByID(view, entity.Management, collection, id)
+		if err != nil {
+			return a, inUse, err
 		}
+		if !found {
+			continue
+		}
+		record, found, err := storage.ReadEntityByID(view, entity.Management, collection, id)
 		if err != nil {
 			return a, inUse, err
 		}

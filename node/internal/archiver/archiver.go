@@ -175,7 +175,8 @@ func (a *Archiver) step(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 			return tasks.Step{}, context.Cause(ctx)
 		}
 		a.report(job.Partition, term, err)
-		switch p.stepTerm = term; {
+		p.stepTerm = term
+		switch {
 		case err != nil:
 			p.due = time.Now().Add(backoff.Delay(min(time.Second, a.cfg.Interval), a.cfg.Interval, p.failures-1))
 		case more:

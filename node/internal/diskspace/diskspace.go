@@ -165,11 +165,13 @@ func (m *Monitor) Measure() error {
 	before := m.Current().MinTier()
 	now := Space{Free: free, Reserve: m.cfg.Reserve}
 	m.space.Store(&now)
-	switch tier := now.MinTier(); {
-	case tier == before:
-	case tier == command.TierOrdinary:
+	tier := now.MinTier()
+	if tier == before {
+		return nil
+	}
+	if tier == command.TierOrdinary {
 		m.cfg.Log.Info("disk space recovered; accepting writes", "free", free)
-	default:
+	} else {
 		m.cfg.Log.Error("disk is nearly full; rejecting writes", "free", free, "reserve", now.Reserve, "accepted", now.Accepts())
 	}
 	return nil

@@ -174,13 +174,14 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err == nil && t.mu.closed {
-		_ = conn.Close()
-		err = net.ErrClosed
-	}
 	if err != nil {
 		delete(t.mu.open, id)
 		return nil, err
+	}
+	if t.mu.closed {
+		_ = conn.Close()
+		delete(t.mu.open, id)
+		return nil, net.ErrClosed
 	}
 	t.mu.open[id] = func() { _ = conn.Close() }
 	return &stream{Conn: conn, remaining: maxStreamBytes, release: func() {

@@ -150,17 +150,17 @@ func (sv *Supervisor) Sync(ctx context.Context) error {
 			continue
 		}
 		want, wanted := pl.Replica(sv.cfg.Members.Self())
-		has, err := sv.cfg.Store.Replica(pl.Partition)
+		localNumber, err := sv.cfg.Store.Replica(pl.Partition)
 		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
 		sv.cfg.Router.ForgetReplacedLeader(&pl)
 		switch {
-		case wanted && pl.IsRepairing() && has < want.Number:
-			errs = append(errs, sv.rebuildReplica(ctx, &pl, has))
-		case has != 0 && (!wanted || want.Number != has):
-			errs = append(errs, sv.removeReplica(ctx, &pl, has))
+		case wanted && pl.IsRepairing() && localNumber < want.Number:
+			errs = append(errs, sv.rebuildReplica(ctx, &pl, localNumber))
+		case localNumber != 0 && (!wanted || want.Number != localNumber):
+			errs = append(errs, sv.removeReplica(ctx, &pl, localNumber))
 		case wanted && sv.cfg.Replicas.Get(pl.Partition) == nil:
 			opening.Go(func() {
 				r, err := sv.cfg.Open(pl.Partition, want, initialServers(&pl))

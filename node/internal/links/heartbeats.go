@@ -51,10 +51,13 @@ func (b *heartbeats) send(ctx context.Context, h rpc.Heartbeat) (rpc.HeartbeatRe
 	b.mu.Unlock()
 	select {
 	case r := <-done:
-		if r.err == nil && r.resp == (rpc.HeartbeatResponse{}) {
-			r.err = fmt.Errorf("heartbeat for partition %d was not handled by replica %s", h.Partition, h.To)
+		if r.err != nil {
+			return r.resp, r.err
 		}
-		return r.resp, r.err
+		if r.resp == (rpc.HeartbeatResponse{}) {
+			return r.resp, fmt.Errorf("heartbeat for partition %d was not handled by replica %s", h.Partition, h.To)
+		}
+		return r.resp, nil
 	case <-ctx.Done():
 		return rpc.HeartbeatResponse{}, context.Cause(ctx)
 	}

@@ -71,12 +71,16 @@ func (c *appCounter) count(state *storage.State) (_ AppCounts, err error) {
 		c.blocks = []appBlock{{start: lower}}
 		c.counts = AppCounts{}
 	}
-	err = c.reread(view, 0, upper)
-	for i := 0; err == nil && i < min(2, len(c.blocks)-1); i++ {
-		c.older = c.older%(len(c.blocks)-1) + 1
-		err = c.reread(view, c.older, upper)
+	if err := c.reread(view, 0, upper); err != nil {
+		return maps.Clone(c.counts), err
 	}
-	return maps.Clone(c.counts), err
+	for i := 0; i < min(2, len(c.blocks)-1); i++ {
+		c.older = c.older%(len(c.blocks)-1) + 1
+		if err := c.reread(view, c.older, upper); err != nil {
+			return maps.Clone(c.counts), err
+		}
+	}
+	return maps.Clone(c.counts), nil
 }
 
 // reread reads block i again, and splits it in half whenever it is full. upper is the upper bound

@@ -71,25 +71,29 @@ func (t *Tracker) ListApplications(p entity.Partition) (list []ApplicationLoad, 
 	defer func() { err = errors.Join(err, view.Close()) }()
 	for i, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
 		records, found, err := storage.ReadCollectionID(view, entity.Management, rules.Collection)
-		if err == nil && found {
-			lower, upper := keys.EntityRange(entity.System, entity.Management, records.FirstStorage())
-			err = view.Each(lower, upper, func(_, value []byte) error {
-				record, err := entity.DecodeRecord(value)
-				if err != nil {
-					return err
-				}
-				a, err := command.ApplicationOf(&record)
-				if err != nil {
-					return err
-				}
-				if p != entity.System && a.Partition != p {
-					return nil
-				}
-				name, _ := jsontext.FindText(record.JSON, "name")
-				list = append(list, ApplicationLoad{Application: a, ID: record.ID, Name: strings.Clone(name), Deleted: i > 0})
-				return nil
-			})
+		if err != nil {
+			return nil, fmt.Errorf("list applications: %w", err)
 		}
+		if !found {
+			continue
+		}
+		lower, upper := keys.EntityRange(entity.System, entity.Management, records.FirstStorage())
+		err = view.Each(lower, upper, func(_, value []byte) error {
+			record, err := entity.DecodeRecord(value)
+			if err != nil {
+				return err
+			}
+			a, err := command.ApplicationOf(&record)
+			if err != nil {
+				return err
+			}
+			if p != entity.System && a.Partition != p {
+				return nil
+			}
+			name, _ := jsontext.FindText(record.JSON, "name")
+			list = append(list, ApplicationLoad{Application: a, ID: record.ID, Name: strings.Clone(name), Deleted: i > 0})
+			return nil
+		})
 		if err != nil {
 			return nil, fmt.Errorf("list applications: %w", err)
 		}

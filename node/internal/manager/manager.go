@@ -181,10 +181,13 @@ func (mg *Manager) ensureCluster(ctx context.Context) (entity.Cluster, error) {
 	// Read the stored record, which may differ from the proposed one. If a cluster record already
 	// existed, the state machine kept it and ignored the proposal.
 	cluster, found, err = mg.cfg.Tables.ReadCluster()
-	if err == nil && !found {
-		err = fault.New(fault.Corrupt, "cluster record is missing after being written")
+	if err != nil {
+		return cluster, err
 	}
-	return cluster, err
+	if !found {
+		return cluster, fault.New(fault.Corrupt, "cluster record is missing after being written")
+	}
+	return cluster, nil
 }
 
 // createInitialPlacements creates the placement table of a new cluster once all bootstrap nodes

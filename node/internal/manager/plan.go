@@ -87,11 +87,13 @@ func reportedFailed(reports []status.Report, p entity.Partition, r entity.Replic
 func (mg *Manager) recordConverged(table []entity.Placement, reports []status.Report) {
 	leaders := status.Leaders(reports)
 	for _, pl := range table {
-		switch leader := leaders[pl.Partition]; {
-		case leader == nil:
-		case placement.Settled(pl, leader.Servers):
+		leader := leaders[pl.Partition]
+		if leader == nil {
+			continue
+		}
+		if placement.Settled(pl, leader.Servers) {
 			mg.converged[pl.Partition] = pl.Version
-		default:
+		} else {
 			delete(mg.converged, pl.Partition)
 		}
 	}

@@ -83,28 +83,42 @@ func (c *copier) sendChanges(ctx context.Context, cursor []byte) (uint64, error)
 	}
 	before, limit := c.move.Bytes, string(cursor)
 	changes, err := c.tracker.take()
-	for err == nil && len(changes) > 0 && changes[0].lower < limit {
+	if err != nil {
+		return c.move.Bytes - before, err
+	}
+	hasNext := func() bool { return len(changes) > 0 && changes[0].lower < limit }
+	for hasNext() {
 		if r := changes[0]; r.upper != "" {
 			changes = changes[1:]
 			err = c.replaceRange(ctx, []byte(r.lower), []byte(min(r.upper, limit)))
-			continue
+		} else {
+			err = c.fill(ctx, func(v *storage.View) error {
+				for hasNext() && changes[0].upper == "" && !c.isFull() {
+					key := []byte(changes[0].lower)
+					changes = changes[1:]
+					if err := c.addKey(v, key); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
 		}
-		err = c.fill(ctx, func(v *storage.View) (err error) {
-			for ; err == nil && len(changes) > 0 && changes[0].upper == "" && changes[0].lower < limit && !c.isFull(); changes = changes[1:] {
-				err = c.addKey(v, []byte(changes[0].lower))
-			}
-			return err
-		})
+		if err != nil {
+			return c.move.Bytes - before, err
+		}
 	}
-	return c.move.Bytes - before, err
+	return c.move.Bytes - before, nil
 }
 
 func (c *copier) replaceRange(ctx context.Context, lower, upper []byte) (err error) {
 	c.chunk.Add(command.KeyChange{Op: command.KeyDeleteRange, Key: lower, Value: upper})
-	for lower != nil && err == nil {
+	for lower != nil {
 		lower, err = c.sendRange(ctx, lower, upper)
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // sendRange adds the keys of a range until the chunk is full. It returns the lower bound of the

@@ -254,12 +254,16 @@ func (m *Mover) propose(ctx context.Context, p entity.Partition, app entity.AppI
 	cmd := command.Command{Request: command.RequestID(entity.NewID()), App: app, Op: op}
 	for {
 		out, err := m.host.ProposeIn(ctx, p, cmd)
-		if err == nil && out.Fault != nil {
-			return out, out.Fault
+		if fault.Is(err, fault.Overloaded) && backoff.Sleep(ctx, 10*time.Millisecond) {
+			continue
 		}
-		if !fault.Is(err, fault.Overloaded) || !backoff.Sleep(ctx, 10*time.Millisecond) {
+		if err != nil {
 			return out, err
 		}
+		if out.Fault != nil {
+			return out, out.Fault
+		}
+		return out, nil
 	}
 }
 

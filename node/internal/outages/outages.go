@@ -19,8 +19,10 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// startupGrace is the time after its start for which a node ignores recorded outages. If the whole
-// cluster was stopped, they include that time, and the other members are probably starting as well.
+// startupGrace is the period after a node starts during which [Tracker.Downtime] counts only the
+// downtime that this node has observed. After a restart of the whole cluster, an outage in the
+// member table includes the time for which the cluster was stopped. Counting that time could cause
+// the replacement of a member that is about to start.
 const startupGrace = 30 * time.Second
 
 // Config configures a [Tracker].
@@ -76,7 +78,9 @@ func (t *Tracker) newOutage(m *entity.Member) outage {
 func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReported func(entity.NodeID) bool) (err error) {
 	for _, m := range members {
 		op := command.SetMemberDown{ID: m.ID}
-		if hasReported(m.ID) || (m.State == entity.Removed && t.cfg.Members.Alive(m.ID)) { // Removed members are not polled.
+		// Removed members are not polled for reports, so gossip determines whether they are up.
+		isUp := hasReported(m.ID) || (m.State == entity.Removed && t.cfg.Members.Alive(m.ID))
+		if isUp {
 			delete(t.seenDown, m.ID)
 		} else {
 			if _, known := t.seenDown[m.ID]; !known {
@@ -84,7 +88,9 @@ func (t *Tracker) Update(ctx context.Context, members []entity.Member, hasReport
 			}
 			op.Since = t.seenDown[m.ID].start.UnixMilli()
 		}
-		if (op.Since == 0) != (m.DownSince == 0) {
+		isDown := op.Since != 0
+		isStoredAsDown := m.DownSince != 0
+		if isDown != isStoredAsDown {
 			err = errors.Join(err, t.cfg.Router.ProposeSystem(ctx, op))
 		}
 	}
@@ -145,10 +151,10 @@ func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID
 			continue
 		}
 		alive := t.cfg.Members.Alive(m.ID)
-		switch wasDown := slices.Contains(previous, m.ID); {
-		case !alive && !wasDown:
+		wasDown := slices.Contains(previous, m.ID)
+		if !alive && !wasDown {
 			t.cfg.Log.Warn("node is unreachable", "node", m.ID, "address", m.GossipAddr)
-		case alive && wasDown:
+		} else if alive && wasDown {
 			t.cfg.Log.Info("node is reachable again", "node", m.ID)
 		}
 		if !alive {
@@ -158,19 +164,22 @@ func (t *Tracker) logDownMembers(previous []entity.NodeID) (down []entity.NodeID
 	return down
 }
 
-// logLeaderless returns the partitions whose local replicas are out of date and have no leader. It
-// logs them if they differ from the previous list.
+// logLeaderless returns the partitions for which this node's replica knows no leader. It logs a
+// message if that list differs from previous, the result of the last call.
 func (t *Tracker) logLeaderless(previous []entity.Partition) (leaderless []entity.Partition) {
 	for _, r := range t.cfg.Replicas.AllRunning() {
+		// A replica that is behind follows a leader or has not joined its group yet. Any other
+		// replica that is out of date is waiting for an election.
 		if !r.Current() && !r.Behind() {
 			leaderless = append(leaderless, r.Partition())
 		}
 	}
-	switch {
-	case slices.Equal(leaderless, previous):
-	case len(leaderless) > 0:
+	if slices.Equal(leaderless, previous) {
+		return leaderless
+	}
+	if len(leaderless) > 0 {
 		t.cfg.Log.Warn("partitions have no reachable leader; waiting for a quorum", "partitions", leaderless)
-	default:
+	} else {
 		t.cfg.Log.Info("partitions have a leader again", "partitions", previous)
 	}
 	return leaderless

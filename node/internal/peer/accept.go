@@ -120,13 +120,14 @@ func (n *Network) serverHandshake(raw net.Conn) (*streamListener, *conn, error) 
 	}
 	response.subject = uint64(verdict)
 	_, err = tlsConn.Write(appendGreeting(nil, &response))
-	if err == nil && verdict == statusOK {
-		err = n.verify(tlsConn, h.id)
-	}
-	switch {
-	case verdict != statusOK:
+	if verdict != statusOK { // Report the rejection even if the response could not be sent.
 		return nil, nil, &rejectionError{status: verdict, dialer: h}
-	case err != nil:
+	}
+	if err != nil {
+		l.release()
+		return nil, nil, err
+	}
+	if err := n.verify(tlsConn, h.id); err != nil {
 		l.release()
 		return nil, nil, err
 	}

@@ -160,10 +160,13 @@ func newNetwork(cfg Config) (*Network, error) {
 	}
 	tlsConn, err := reload.Read(cfg.Log, func() (*tls.Config, error) {
 		c, err := newTLS(cfg.Secret, cfg.SecondarySecret, cfg.TLS)
-		if err == nil && cfg.Verify != nil {
+		if err != nil {
+			return c, err
+		}
+		if cfg.Verify != nil {
 			c.NextProtos = []string{verifyingProtocol, protocol}
 		}
-		return c, err
+		return c, nil
 	}, cfg.TLS.paths()...)
 	if err != nil {
 		return nil, err

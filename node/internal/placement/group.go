@@ -179,10 +179,12 @@ func (g *group) retireVoter() Step {
 			continue
 		}
 		wanted++
-		switch id := g.serverFor[r.ServerID()]; {
-		case !g.have[id].Voter && g.alive(id):
+		id := g.serverFor[r.ServerID()]
+		isVoter := g.have[id].Voter
+		if !isVoter && g.alive(id) {
 			return Step{}
-		case g.have[id].Voter && g.isHealthy(id):
+		}
+		if isVoter && g.isHealthy(id) {
 			ready++
 		}
 	}

@@ -27,7 +27,7 @@ func (pl *planner) planSystem() (Change, bool) {
 		}
 	}
 	for _, n := range pl.nodes {
-		if _, has := p.Replica(n.ID); !has && n.State != entity.Removed {
+		if _, hasReplica := p.Replica(n.ID); !hasReplica && n.State != entity.Removed {
 			replicas = append(replicas, entity.Replica{Node: n.ID, Number: next})
 			next++
 		}

@@ -254,14 +254,17 @@ func (rp *Repairer) makeLeader(ctx context.Context, s *survey, id entity.NodeID)
 		return nil
 	}
 	deadline := time.Now().Add(replica.ChangeTimeout)
-	for err == nil && !s.responses[id].Leads {
+	for !s.responses[id].Leads {
 		if !backoff.Sleep(ctx, rp.cfg.Poll) || time.Now().After(deadline) {
 			return fault.New(fault.Conflict, "node %s has not become the leader of partition %d, so it may lack writes; "+
 				"no replica was stopped; repeat the repair when the node has caught up", id, p)
 		}
 		s, err = rp.survey(ctx, p, s.opts, func(entity.NodeID) rpc.Survey { return rpc.Survey{TransferTo: id} })
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // awaitRepair waits until the repair that pl requests is complete, and returns the path of the file
@@ -373,11 +376,15 @@ func (rp *Repairer) surveyNode(ctx context.Context, id entity.NodeID, q rpc.Surv
 		return rp.ServeSurvey(ctx, q)
 	}
 	client, err := rp.cfg.Links.Client(id)
-	if err == nil {
-		err = client.Survey(ctx, q, &s)
+	if err != nil {
+		return s, err
 	}
-	if err == nil && s.Node != id {
-		err = fmt.Errorf("node %s has responded at the address of node %s", s.Node, id)
+	err = client.Survey(ctx, q, &s)
+	if err != nil {
+		return s, err
 	}
-	return s, err
+	if s.Node != id {
+		return s, fmt.Errorf("node %s has responded at the address of node %s", s.Node, id)
+	}
+	return s, nil
 }

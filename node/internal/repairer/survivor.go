@@ -195,12 +195,14 @@ func (rp *Repairer) lastRebuild(p entity.Partition) *rebuild {
 // PollRebuild reports whether a rebuild of partition p is running or has succeeded. It reports a
 // success only once, and the caller must then close the old replica.
 func (rp *Repairer) PollRebuild(p entity.Partition) (running, succeeded bool) {
-	switch attempt := rp.lastRebuild(p); {
-	case attempt == nil:
+	attempt := rp.lastRebuild(p)
+	if attempt == nil {
 		return false, false
-	case !attempt.done.Load():
+	}
+	if !attempt.done.Load() {
 		return true, false
-	case attempt.err != nil:
+	}
+	if attempt.err != nil {
 		return false, false
 	}
 	rp.rebuilds.Delete(p)

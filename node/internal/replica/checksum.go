@@ -128,8 +128,11 @@ func (r *Replica) loadCopied() error {
 	copied, _ := binary.Uvarint(value)
 	r.copied.Store(copied)
 	marker, _, err := r.cfg.Store.Log().Marker(r.cfg.Partition)
-	if err == nil && marker.Spool != "" && marker.Index > copied {
+	if err != nil {
+		return err
+	}
+	if marker.Spool != "" && marker.Index > copied {
 		return r.recordCopy()
 	}
-	return err
+	return nil
 }

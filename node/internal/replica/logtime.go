@@ -9,9 +9,12 @@ import (
 )
 
 // timedLog is a [raft.LogStore] that corrects the times of the entries that this replica appends as
-// the leader. A node with a wrong clock can win an election, and needs a moment to transfer its
-// leadership. A single entry with a time that is an hour behind would make a restore to any time
-// within that hour ambiguous.
+// the leader. A node with a wrong clock can win an election, and it appends entries until it has
+// transferred its leadership.
+//
+// A point-in-time restore replays the log up to the first entry that is later than the requested
+// time. If a single entry is an hour behind, the log passes every time within that hour twice,
+// before and after that entry, so the restore cannot determine where to stop.
 type timedLog struct {
 	*pacedLog
 	correct func(time.Time) (time.Time, bool) // see [Config.CorrectTime]
@@ -31,9 +34,12 @@ func (l timedLog) StoreLogs(entries []*raft.Log) error {
 	// Raft gives all entries of one call the same time.
 	at, isKnown := l.correct(entries[0].AppendedAt)
 	if !isKnown && len(entries) == 1 && startsTerm(entries[0]) {
-		// The entry changes no application data, so it can share the time of its predecessor.
+		// The correct time is unknown, so use the time of the previous entry. That is harmless
+		// for a restore, because this entry changes no application data. If the previous entry
+		// cannot be read or has no time, keep the uncertain time.
 		var previous raft.Log
-		if l.meteredLog.GetLog(entries[0].Index-1, &previous) == nil && !previous.AppendedAt.IsZero() {
+		err := l.meteredLog.GetLog(entries[0].Index-1, &previous)
+		if err == nil && !previous.AppendedAt.IsZero() {
 			at = previous.AppendedAt
 		}
 	}

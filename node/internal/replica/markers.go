@@ -45,12 +45,13 @@ func (r *Replica) markNow() error {
 			return nil
 		}
 	}
-	switch err := r.raft.Snapshot().Error(); {
-	case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
-	case errors.Is(err, raft.ErrLeadershipTransferInProgress),
-		strings.HasPrefix(err.Error(), "cannot take snapshot now"): // hashicorp/raft has no sentinel error for this.
-		return nil
-	default:
+	err := r.raft.Snapshot().Error()
+	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		// hashicorp/raft has no sentinel error for the second case.
+		isTemporary := errors.Is(err, raft.ErrLeadershipTransferInProgress) || strings.HasPrefix(err.Error(), "cannot take snapshot now")
+		if isTemporary {
+			return nil
+		}
 		return fmt.Errorf("partition %d: create snapshot marker at index %d: %w", r.cfg.Partition, index, err)
 	}
 	r.markedIndex.Store(index)

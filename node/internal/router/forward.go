@@ -19,10 +19,14 @@ func (rt *Router) CheckLocal(app entity.AppID) error {
 	if err != nil {
 		return nil
 	}
-	switch r := rt.cfg.Replicas.Running(p); {
-	case r == nil || (p != entity.System && (rt.cfg.Replicas.IsUnavailable(r) || rt.cfg.Clock.Check() != nil)):
+	r := rt.cfg.Replicas.Running(p)
+	if r == nil {
 		return forApplication(replica.NotHere(p), app)
-	case rt.cfg.Links.IsCutOff(r):
+	}
+	if p != entity.System && (rt.cfg.Replicas.IsUnavailable(r) || rt.cfg.Clock.Check() != nil) {
+		return forApplication(replica.NotHere(p), app)
+	}
+	if rt.cfg.Links.IsCutOff(r) {
 		return forApplication(replica.LeaderUnreachable(p), app)
 	}
 	return nil

@@ -31,20 +31,26 @@ func (rt *Router) Propose(ctx context.Context, app entity.AppID, cmd command.Com
 	}
 	cmd.App = app
 	out, err := rt.ProposeUnpublished(ctx, cmd)
-	if err == nil && changesRegistry(app, &cmd) {
+	if err != nil {
+		return out, err
+	}
+	if changesRegistry(app, &cmd) {
 		rt.Publish(ctx)
 	}
-	return out, err
+	return out, nil
 }
 
 // ProposeSystem proposes op in the system partition. If the state machine rejects the operation,
 // the rejection is returned as an error.
 func (rt *Router) ProposeSystem(ctx context.Context, op command.Op) error {
 	out, err := rt.ProposeIn(ctx, entity.System, command.Command{App: entity.Management, Op: op})
-	if err == nil && out.Fault != nil {
+	if err != nil {
+		return err
+	}
+	if out.Fault != nil {
 		return out.Fault
 	}
-	return err
+	return nil
 }
 
 // Minimum and maximum backoff delays for retrying a proposal when there is no leader. A leader

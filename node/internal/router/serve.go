@@ -60,7 +60,8 @@ func (rt *Router) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.P
 		if p == nil {
 			continue
 		}
-		switch out, err := p.Wait(ctx); {
+		out, err := p.Wait(ctx)
+		switch {
 		case err == nil:
 			results[i].Outcome = out
 		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):

@@ -62,18 +62,24 @@ func (rt *Router) LocalView(p entity.Partition) (*storage.View, error) {
 // readerView is like [Router.openView], but the view charges the reader to which ctx belongs.
 func (rt *Router) readerView(ctx context.Context, app entity.AppID, stale bool, open func(*replica.Replica) (*storage.View, error)) (*storage.View, error) {
 	view, err := rt.openView(ctx, app, stale, open)
-	if err == nil && rt.cfg.ReadBudgets != nil {
+	if err != nil {
+		return view, err
+	}
+	if rt.cfg.ReadBudgets != nil {
 		view.SetBudget(rt.cfg.ReadBudgets.ForContext(ctx, app))
 	}
-	return view, err
+	return view, nil
 }
 
 // taskView gives a newly opened view the budget of a task, unless err is not nil.
 func (rt *Router) taskView(view *storage.View, err error) (*storage.View, error) {
-	if err == nil && rt.cfg.ReadBudgets != nil {
+	if err != nil {
+		return view, err
+	}
+	if rt.cfg.ReadBudgets != nil {
 		view.SetBudget(rt.cfg.ReadBudgets.ForTask())
 	}
-	return view, err
+	return view, nil
 }
 
 // awaitFresh waits until r meets the freshness requirement in ctx. It returns a NotHere error if

@@ -590,11 +590,11 @@ func (c *Client) call(ctx context.Context, path string, body []byte) ([]byte, er
 // checkCount verifies that a batched call returned the expected number of responses, and returns
 // them. If err is not nil, checkCount returns that error instead.
 func checkCount[A any](responses []A, want int, err error) ([]A, error) {
-	if err == nil && len(responses) != want {
-		err = fault.New(fault.Corrupt, "RPC returned %d responses for %d requests", len(responses), want)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if len(responses) != want {
+		return nil, fault.New(fault.Corrupt, "RPC returned %d responses for %d requests", len(responses), want)
 	}
 	return responses, nil
 }

@@ -29,8 +29,11 @@ func (c *tableCache[T]) get(state *storage.State, read func(*storage.View) (T, e
 	view := state.View(entity.System)
 	applied, indexErr = view.Applied() // A shared snapshot can be older than the index above.
 	table, err := read(view)
-	if err = errors.Join(err, view.Close()); err == nil && indexErr == nil {
+	if err := errors.Join(err, view.Close()); err != nil {
+		return table, err
+	}
+	if indexErr == nil {
 		c.latest.Store(&cachedTable[T]{applied, table})
 	}
-	return table, err
+	return table, nil
 }

@@ -108,10 +108,13 @@ func (t *Transport) receive(message any, data io.Reader) (any, error) {
 			}
 		}
 		response, err := t.inject(context.Background(), m, data)
-		if resp, ok := response.(*raft.InstallSnapshotResponse); ok && err == nil && resp.Success {
+		if err != nil {
+			return response, err
+		}
+		if resp, ok := response.(*raft.InstallSnapshotResponse); ok && resp.Success {
 			t.installed.Store(&position{m.LastLogIndex, m.LastLogTerm})
 		}
-		return response, err
+		return response, nil
 	// A TimeoutNow request turns this follower into a candidate. Disable the heartbeat fast path,
 	// which is only safe on a follower, until Raft has handled the request.
 	case *raft.TimeoutNowRequest:
