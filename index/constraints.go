@@ -140,8 +140,9 @@ func (s *Set) InvalidKey() *entity.Constraint { return s.invalidKey }
 
 // addConstraints adds the entries for the plan's constraints. They are written regardless of the
 // plan's fields and of the entity's size.
-func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.Entity) (err error) {
-	for i := 0; i < len(plan.Constraints) && err == nil; i++ {
+func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.Entity) error {
+	for i := range plan.Constraints {
+		var err error
 		switch k := &plan.Constraints[i]; {
 		case k.Kind == entity.KeyConstraint:
 			err = s.addKey(c, k, e)
@@ -159,8 +160,11 @@ func (s *Set) addConstraints(c *Collection, plan *entity.IndexPlan, e *entity.En
 		default:
 			err = s.addSearch(c, k, e)
 		}
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // ExemptValue returns the value under which a key with [entity.Constraint.ListsExempt] lists the
@@ -190,10 +194,15 @@ func (s *Set) addReference(c *Collection, k *entity.Constraint, e *entity.Entity
 		return err
 	}
 	ids, _, err := Targets(c.Meter, values[0], k.List)
-	for i := 0; i < len(ids) && err == nil; i++ {
-		err = s.addConstraintEntry(c, k, e, ids[i][:])
+	if err != nil {
+		return err
 	}
-	return err
+	for i := range ids {
+		if err := s.addConstraintEntry(c, k, e, ids[i][:]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *Set) addConstraintEntry(c *Collection, k *entity.Constraint, e *entity.Entity, value []byte) error {

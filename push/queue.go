@@ -110,11 +110,11 @@ func (l *appQueue) view() (*storage.View, error) {
 		return nil, err
 	}
 	r, _, err := tables.Residences.Get(v, l.app)
-	if err == nil && !r.IsActive() {
-		err = command.ErrMoved
-	}
 	if err != nil {
 		return nil, errors.Join(err, v.Close())
+	}
+	if !r.IsActive() {
+		return nil, errors.Join(command.ErrMoved, v.Close())
 	}
 	return v, nil
 }

@@ -260,11 +260,11 @@ func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
 		}
 		return nil
 	})
-	if err == nil && len(next) > maxPosition {
-		err = fault.New(fault.IllegalArgument, "notification target is too long to resolve")
-	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if len(next) > maxPosition {
+		return nil, nil, fault.New(fault.IllegalArgument, "notification target is too long to resolve")
 	}
 	return items, next, nil
 }

@@ -160,12 +160,14 @@ func (e *Engine) proposeWithRetry(l *appQueue, cmd command.Command) error {
 		out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {
 			return e.host.Propose(e.sending, l.app, part)
 		})
-		switch {
-		case err == nil && out.Fault != nil:
-			return out.Fault
-		case err == nil:
+		if err == nil {
+			if out.Fault != nil {
+				return out.Fault
+			}
 			return nil
-		case (attempt >= maxProposeAttempts && !fault.Is(err, fault.DiskFull)) || fault.Is(err, fault.NotFound) || e.sending.Err() != nil:
+		}
+		outOfAttempts := attempt >= maxProposeAttempts && !fault.Is(err, fault.DiskFull)
+		if outOfAttempts || fault.Is(err, fault.NotFound) || e.sending.Err() != nil {
 			return err
 		}
 		if !backoff.Sleep(e.sending, backoff.Delay(50*time.Millisecond, 5*time.Second, attempt-1)) {

@@ -403,15 +403,18 @@ func (s *search) authorizeExplain() error {
 		return fault.New(fault.Unauthorized, "only administrators may explain queries over connections")
 	}
 	mask, err := s.req.For.MaskIn(s.view, s.req.App, s.req.From.ID)
-	if err == nil && mask != nil {
-		err = fault.New(fault.Unauthorized, "only administrators may explain queries over a collection that has hidden properties")
-	}
 	if err != nil {
 		return err
 	}
-	restricted, err := s.req.For.RestrictedIn(s.view, s.req.App, s.req.From.ID)
-	if err == nil && restricted {
-		err = fault.New(fault.Unauthorized, "only administrators may explain queries over a collection that has a read rule")
+	if mask != nil {
+		return fault.New(fault.Unauthorized, "only administrators may explain queries over a collection that has hidden properties")
 	}
-	return err
+	restricted, err := s.req.For.RestrictedIn(s.view, s.req.App, s.req.From.ID)
+	if err != nil {
+		return err
+	}
+	if restricted {
+		return fault.New(fault.Unauthorized, "only administrators may explain queries over a collection that has a read rule")
+	}
+	return nil
 }

@@ -83,9 +83,9 @@ func (k *collector) collectAny(t *term) (*collectedSet, bool) {
 func (k *collector) collectOne(t *term) (*collectedSet, bool) {
 	partLimit := k.maxKeys / len(t.parts)
 	for _, part := range t.parts {
-		one := &collector{catalog: k.catalog, maxKeys: partLimit, into: k.into}
-		found, ok := one.collect(part)
-		k.maxKeys -= partLimit - one.maxKeys
+		partCollector := &collector{catalog: k.catalog, maxKeys: partLimit, into: k.into}
+		found, ok := partCollector.collect(part)
+		k.maxKeys -= partLimit - partCollector.maxKeys
 		if ok {
 			found.inexact = true
 			return found, true

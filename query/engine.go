@@ -213,8 +213,8 @@ func (p *Page) keep(v *storage.View, req *Request) error {
 func (e *Engine) attempt(s *search) (page *Page, err error) {
 	s.started = time.Now()
 	defer func() {
-		if closed := s.close(); err == nil && closed != nil {
-			page, err = nil, closed
+		if closeErr := s.close(); err == nil && closeErr != nil {
+			page, err = nil, closeErr
 		}
 		if !errors.Is(err, errNoMemory) {
 			e.counts.count(s, errors.Is(s.err, errTooCostly))

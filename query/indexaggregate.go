@@ -127,9 +127,9 @@ func (p *planner) aggregateByComposite(a *Aggregation, part *collectionState) bo
 	sources := make([]aggregateSource, len(branches))
 	chosen := 0
 	for i := range branches {
-		one := p.forBranch(&branches[i])
+		branchPlanner := p.forBranch(&branches[i])
 		chosen = slices.IndexFunc(composites, func(x *entity.Composite) (ok bool) {
-			sources[i], ok = g.sourceIn(one, x)
+			sources[i], ok = g.sourceIn(branchPlanner, x)
 			return ok && branches[i].isProvenBy(&sources[i].indexRange)
 		})
 		if chosen < 0 {

@@ -125,8 +125,12 @@ func (r *LiveResult) Apply(former, current *entity.Entity, caller EvaluationMete
 // match reports whether the scope contains an entity. If so, the matcher has its sort values.
 func (r *LiveResult) match(e *entity.Entity) (bool, error) {
 	if r.scope.dependencies != nil {
-		if ok, err := cmp.Or(r.bound, r.scope).Confirm(e); !ok {
+		ok, err := cmp.Or(r.bound, r.scope).Confirm(e)
+		if err != nil {
 			return false, err
+		}
+		if !ok {
+			return false, nil
 		}
 		return true, r.matcher.read(e)
 	}
@@ -173,27 +177,28 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 	if !r.stale {
 		return changed, nil
 	}
-	var denied error
+	var reserveErr error
 	req := r.req
 	req.HasCapacity = func(rows, bytes int) bool {
-		if (bytes <= maxWindowBytes || rows == 1) && denied == nil { // A page always keeps its first row.
-			denied = reserve(bytes)
+		if (bytes <= maxWindowBytes || rows == 1) && reserveErr == nil { // A page always keeps its first row.
+			reserveErr = reserve(bytes)
 		}
-		return bytes <= maxWindowBytes && denied == nil
+		return bytes <= maxWindowBytes && reserveErr == nil
 	}
 	page, err := r.engine.Run(ctx, v, &req)
-	if err == nil {
-		err = denied
-	}
 	r.last = nil
-	if err == nil && len(page.Rows) == req.Limit {
+	if err != nil {
+		return true, err
+	}
+	if reserveErr != nil {
+		return true, reserveErr
+	}
+	if len(page.Rows) == req.Limit {
 		r.last = page.end
 	}
-	if err == nil {
-		page.search, page.end = nil, nil // Do not retain the view.
-		r.Page, r.stale = page, false
-	}
-	return true, err
+	page.search, page.end = nil, nil // Do not retain the view.
+	r.Page, r.stale = page, false
+	return true, nil
 }
 
 // maxRespelled is the number of groups above which running the query again is preferred to looking

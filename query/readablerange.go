@@ -183,11 +183,12 @@ func (p *planner) rangeCandidates(branches []branch) (set rankset.Superset, rest
 	useful := false
 	unproven := map[*term]bool{}
 	for i := range branches {
-		b, one := &branches[i], p.forBranch(&branches[i])
+		b := &branches[i]
+		branchPlanner := p.forBranch(b)
 		best := indexRange{used: len(b.terms)}
 		isRun := false
 		for _, x := range p.catalog.composites() {
-			r := one.compositeRange(x, len(x.Keys))
+			r := branchPlanner.compositeRange(x, len(x.Keys))
 			if !b.isProvenBy(&r) {
 				continue
 			}

@@ -295,11 +295,11 @@ func (p *planner) compositeRuns(branches []branch) rankset.Superset {
 	b := filterBuilder{catalog: p.catalog}
 	var sets []rankset.Superset
 	for i := range branches {
-		one := p.forBranch(&branches[i])
+		branchPlanner := p.forBranch(&branches[i])
 		var runs []rankset.Superset
 		// Iterate backward, because withComposites puts the composite index lookups at the end.
-		for _, f := range slices.Backward(one.withComposites()) {
-			if slices.Contains(one.factors, f) {
+		for _, f := range slices.Backward(branchPlanner.withComposites()) {
+			if slices.Contains(branchPlanner.factors, f) {
 				break
 			}
 			runs = append(runs, b.indexed(f))

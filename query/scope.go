@@ -254,9 +254,13 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 		return true, nil
 	}
 	hidden, err := s.Hides(&row.Entity)
-	row.admitted = !hidden && err == nil
 	row.viewer = s.viewer
-	return row.admitted, err
+	if err != nil {
+		row.admitted = false
+		return false, err
+	}
+	row.admitted = !hidden
+	return row.admitted, nil
 }
 
 // Fingerprint returns a key that identifies the scope. Two scopes have the same fingerprint if and

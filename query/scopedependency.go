@@ -279,16 +279,26 @@ func (s *Scope) Contribution(i int, e *entity.Entity) (string, error) {
 // orphanContribution returns the UUID of one of the scope's own entities if an ancestor is missing.
 // It does not consult the cascade queue, because the cascade may have finished.
 func (s *Scope) orphanContribution(e *entity.Entity) (string, error) {
-	if ok, err := s.Confirm(e); !ok {
+	ok, err := s.Confirm(e)
+	if err != nil {
 		return "", err
+	}
+	if !ok {
+		return "", nil
 	}
 	src := s.search.prober.source
 	orphan, err := src.HasAncestor(s.search.parts[s.From.ID].settings, e, func(_ entity.CollectionID, id entity.ID) (bool, error) {
 		_, exists, err := storage.LocateID(src.Reader, s.app, id)
 		return !exists, err
 	})
-	if !errors.Is(err, rule.ErrTooManyAncestors) && (!orphan || err != nil) {
+	if errors.Is(err, rule.ErrTooManyAncestors) { // The entity may be an orphan.
+		return e.ID.String(), nil
+	}
+	if err != nil {
 		return "", err
+	}
+	if !orphan {
+		return "", nil
 	}
 	return e.ID.String(), nil
 }

@@ -418,8 +418,8 @@ func (s *search) hasValue(value entity.ID) (bool, error) {
 		if !exists || !s.admit(part.from.ID, &e) || s.fail(s.meter.add(sizeKeys(len(e.JSON)))) {
 			continue
 		}
-		has, _ := cond.HasID(nil, &e, s.subquery.Column, value) // Without a meter, HasID cannot fail.
-		if has && s.matches(part.from.ID, &e) {
+		found, _ := cond.HasID(nil, &e, s.subquery.Column, value) // Without a meter, HasID cannot fail.
+		if found && s.matches(part.from.ID, &e) {
 			return true, nil
 		}
 	}

@@ -318,9 +318,9 @@ func (p *planner) sortedWalk(part *collectionState, branches []branch) walk {
 	var walks []*orderedWalk
 	for i := range branches {
 		var best *orderedWalk
-		one := p.forBranch(&branches[i])
+		branchPlanner := p.forBranch(&branches[i])
 		for _, x := range p.catalog.composites() {
-			if w := one.compositeWalk(x); w != nil && w.fixed > 0 && w.betterThan(best) {
+			if w := branchPlanner.compositeWalk(x); w != nil && w.fixed > 0 && w.betterThan(best) {
 				best = w
 			}
 		}

@@ -176,9 +176,9 @@ func (c *catalog) narrow(all *term) bool {
 		if first.ranges[0].empty() {
 			return false
 		}
-		one, other := first.bounds, part.leaf.bounds
+		firstBounds, partBounds := first.bounds, part.leaf.bounds
 		first.bounds = func(prefix []byte, descending bool) keyRange {
-			return one(prefix, descending).intersect(other(prefix, descending))
+			return firstBounds(prefix, descending).intersect(partBounds(prefix, descending))
 		}
 		first.inexact = first.inexact || part.leaf.inexact
 	}

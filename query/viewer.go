@@ -22,8 +22,10 @@ import (
 // rules hide from the viewer. The zero value is a guest, so forgetting to set a viewer cannot
 // expose data.
 type Viewer struct {
-	User         entity.ID // ID of the application user; zero for a guest
-	Anonymous    bool      // whether User counts as anonymous even in a view that follows an upgrade
+	User entity.ID // ID of the application user; zero for a guest
+	// Anonymous is true if the caller was authorized as an anonymous user. Rules then treat User as
+	// anonymous, even if the account has been upgraded to a registered one in the meantime.
+	Anonymous    bool
 	unrestricted bool
 }
 
@@ -43,20 +45,30 @@ func (w Viewer) RestrictedIn(v *storage.View, app entity.AppID, c entity.Collect
 		return false, nil
 	}
 	settings, _, err := storage.SharedSettings(v, app, c)
-	return err == nil && w.RestrictedBy(settings), err
+	if err != nil {
+		return false, err
+	}
+	return w.RestrictedBy(settings), nil
 }
 
 // Admit reports whether the read rule allows the viewer to read a row, and records the result in
 // the row. It does not evaluate the rule if it has already admitted the row, or if the row is the
 // result of a query for the same viewer.
 func (w Viewer) Admit(v *storage.View, app entity.AppID, row *Row) (bool, error) {
-	if w.unrestricted || (row.admitted && row.viewer == w) {
+	if w.unrestricted {
+		return true, nil
+	}
+	if row.admitted && row.viewer == w {
 		return true, nil
 	}
 	ok, err := w.canRead(v, app, row.Collection, &row.Entity)
-	row.admitted = ok && err == nil
 	row.viewer = w
-	return row.admitted, err
+	if err != nil {
+		row.admitted = false
+		return false, err
+	}
+	row.admitted = ok
+	return ok, nil
 }
 
 // canRead evaluates the read rule of collection c for a stored entity.
@@ -81,12 +93,16 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	if !ok || !r.DeniesOrphans(settings) {
 		return ok, nil
 	}
-	orphan, err := isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, true)
+	orphan, err := isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, assumeOrphan)
 	return !orphan, err
 }
 
-// IsOrphan reports whether a pending cascade will delete an entity of collection c. It is false for
-// an entity with too many ancestors, because hiding a ban from a function would grant access.
+// IsOrphan reports whether a pending cascade will delete an entity of collection c, because one of
+// its ancestors has been deleted.
+//
+// It returns false if the entity has too many ancestors to check. Orphans are hidden from
+// functions, and hiding an entity by mistake is unsafe: a function that does not find the entity
+// that bans a user, for example, would grant that user access.
 func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
 	settings, _, err := storage.SharedSettings(v, app, c)
 	if err != nil {
@@ -95,7 +111,7 @@ func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entit
 	if !settings.Model.HasAction(entity.Cascade) {
 		return false, nil
 	}
-	return isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, false)
+	return isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, assumeNotOrphan)
 }
 
 // IsCascading reports whether an application has a pending cascade.
@@ -104,31 +120,64 @@ func IsCascading(r storage.Reader, app entity.AppID) (bool, error) {
 	return a.Queued > 0, err
 }
 
-// cascadeReaches reports whether a pending cascade can delete entities of a collection.
-func cascadeReaches(v *storage.View, app entity.AppID, settings *entity.Settings) (found bool, err error) {
+// cascadeReaches reports whether a pending cascade can delete entities of a collection. It
+// follows the cascading references from collection to collection, and checks each target collection
+// for a queued cascade.
+func cascadeReaches(v *storage.View, app entity.AppID, settings *entity.Settings) (bool, error) {
 	src := rule.ViewSource(v, app)
 	seen := map[string]bool{}
 	references := slices.Clone(settings.Model.References)
-	for i := 0; i < len(references) && !found && err == nil; i++ {
+	for i := 0; i < len(references); i++ { // The loop appends to references.
 		r := references[i]
 		if r.OnDelete != entity.Cascade || seen[r.Collection] {
 			continue
 		}
 		seen[r.Collection] = true
-		var id entity.CollectionID
-		if id, settings, err = src.Collection(r.Collection); err == nil && settings != nil {
-			references = append(references, settings.Model.References...)
-			lower, upper := tables.Cascades.In(app).Of(id).Range(v.Partition())
-			err = v.While(lower, upper, func(_, _ []byte) (bool, error) { found = true; return false, nil })
+		id, target, err := src.Collection(r.Collection)
+		if err != nil {
+			return false, err
+		}
+		if target == nil {
+			continue
+		}
+		references = append(references, target.Model.References...)
+		queued, err := hasQueuedCascade(v, app, id)
+		if err != nil {
+			return queued, err
+		}
+		if queued {
+			return true, nil
 		}
 	}
+	return false, nil
+}
+
+// hasQueuedCascade reports whether a cascade is queued for a deleted entity of collection c.
+func hasQueuedCascade(v *storage.View, app entity.AppID, c entity.CollectionID) (bool, error) {
+	lower, upper := tables.Cascades.In(app).Of(c).Range(v.Partition())
+	found := false
+	err := v.While(lower, upper, func(_, _ []byte) (bool, error) {
+		found = true
+		return false, nil
+	})
 	return found, err
 }
 
-// isOrphan implements [IsOrphan]. It returns ifUnknown for an entity with too many ancestors.
+// Values for the ifUnknown argument of [isOrphan].
+const (
+	assumeOrphan    = true
+	assumeNotOrphan = false
+)
+
+// isOrphan implements [IsOrphan]. It returns ifUnknown if the entity has too many ancestors to
+// check.
 func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity, ifUnknown bool) (bool, error) {
-	if cascading, err := IsCascading(src.Reader, src.App); !cascading {
+	cascading, err := IsCascading(src.Reader, src.App)
+	if err != nil {
 		return false, err
+	}
+	if !cascading {
+		return false, nil
 	}
 	found, err := src.HasAncestor(settings, e, src.IsQueued)
 	if errors.Is(err, rule.ErrTooManyAncestors) { // One entity must not fail the queries of all users.
@@ -158,10 +207,12 @@ type caller struct {
 	rule.Caller
 	viewer       Viewer
 	groupsLoaded bool       // whether the group memberships have been loaded
-	probes       work.Meter // work of the probes for one entity, outside a search
+	probes       work.Meter // limits the subquery work of one call to [caller.matches]
 }
 
-// probeOn lets the caller evaluate the subqueries of a rule outside a search.
+// probeOn prepares c to evaluate the subqueries of a rule by reading v. Each evaluation is a probe,
+// which tests whether one value is in the result of a subquery. A search has its own prober, so
+// probeOn is needed only to check individual entities without running a query.
 func (c *caller) probeOn(v *storage.View, app entity.AppID, r *rule.Rule) {
 	if len(r.Subqueries()) > 0 {
 		source := rule.ViewSource(v.Streaming(), app)
@@ -170,8 +221,8 @@ func (c *caller) probeOn(v *storage.View, app entity.AppID, r *rule.Rule) {
 	}
 }
 
-// maxProbeWork limits the probes for one entity outside a search. It is twice the budget of a
-// write.
+// maxProbeWork limits the work that [caller.matches] spends on a rule's subqueries for one entity.
+// It is twice command.DefaultBudget, the work limit of a write.
 const maxProbeWork = 500 * work.Millisecond
 
 // matches evaluates the rule that was passed to probeOn.
@@ -206,6 +257,7 @@ func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.R
 		}
 		c.groupsLoaded = true
 		if c.viewer.Anonymous && c.Registered {
+			// The account was upgraded after the caller was authorized. See [Viewer.Anonymous].
 			c.Groups = append(c.Groups, entity.AnonymousGroup)
 			c.Registered = false
 		}
@@ -218,7 +270,8 @@ func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.R
 	return r, nil
 }
 
-// LoadVariables gives c the time of v, unless it has a time, and the properties that a rule needs.
+// LoadVariables loads the values of a rule's variables into c. It sets c.Now to the time of v
+// unless c.Now is already set, and reads the properties of the user's entity that the rule uses.
 func LoadVariables(v *storage.View, app entity.AppID, c *rule.Caller, r *rule.Rule) error {
 	c.Now = cmp.Or(c.Now, v.Now())
 	if !r.UsesCallerProperties() {
@@ -241,7 +294,9 @@ func LoadGroups(v *storage.View, app entity.AppID, c *rule.Caller) (err error) {
 		c.Groups = append(c.Groups, entity.AnonymousGroup)
 		return nil
 	}
-	_, c.Registered, err = v.Shared(keys.AppendUUID(nil, v.Partition(), app, c.User))
+	// A user who is not anonymous is registered, provided that the user's entity still exists.
+	userKey := keys.AppendUUID(nil, v.Partition(), app, c.User)
+	_, c.Registered, err = v.Shared(userKey)
 	return err
 }
 
@@ -278,31 +333,40 @@ func (w Viewer) FindByName(v *storage.View, app entity.AppID, c entity.Collectio
 		return w.findByNameKey(v, app, c, settings, name)
 	}
 	e, found, err := storage.ReadEntityByAlias(v, app, c, property, name)
-	if !found || w.Mask(settings).For(e.ID).Hides(property) {
+	if err != nil {
 		return entity.Entity{}, false, err
+	}
+	if !found || w.Mask(settings).For(e.ID).Hides(property) {
+		return entity.Entity{}, false, nil
 	}
 	return e, true, nil
 }
 
-// findByNameKey implements [Viewer.FindByName] for a collection whose names are not unique.
-func (w Viewer) findByNameKey(v *storage.View, app entity.AppID, c entity.CollectionID, settings *entity.Settings, name string) (e entity.Entity, found bool, err error) {
-	key, hash, unresolvable := model.NameKey(settings, name, w.unrestricted, w.User)
-	if unresolvable != nil {
-		return e, false, nil
+// findByNameKey implements [Viewer.FindByName] for a collection whose names are not unique. It
+// looks the name up in the unique key that [model.NameKey] selects.
+func (w Viewer) findByNameKey(v *storage.View, app entity.AppID, c entity.CollectionID, settings *entity.Settings, name string) (entity.Entity, bool, error) {
+	key, hash, err := model.NameKey(settings, name, w.unrestricted, w.User)
+	if err != nil { // This viewer cannot address the collection's entities by name.
+		return entity.Entity{}, false, nil
 	}
 	seqs, err := storage.Constrained(v, app, c, key.Number, hash[:], 0, 1)
 	if err != nil {
-		return e, false, err
+		return entity.Entity{}, false, err
 	}
 	if len(seqs) > 0 {
 		return storage.ReadEntity(v, app, c, seqs[0])
 	}
 	if !settings.Building(key.Number) {
-		return e, false, nil
+		return entity.Entity{}, false, nil
 	}
-	// An entity that has not been reindexed yet still has its entry in the index of unique names.
-	if e, found, err = storage.ReadEntityByAlias(v, app, c, "name", name); !found {
-		return e, false, err
+	// The key is still being built. An entity that has not been reindexed yet has its entry in the
+	// index of unique names instead. That index ignores the owner, so compare the entity's key.
+	e, found, err := storage.ReadEntityByAlias(v, app, c, "name", name)
+	if err != nil {
+		return entity.Entity{}, false, err
+	}
+	if !found {
+		return entity.Entity{}, false, nil
 	}
 	stored, state, err := index.KeyOf(nil, key, e.JSON)
 	if err != nil {

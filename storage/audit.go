@@ -13,10 +13,13 @@ import (
 // ReadAuditEvent returns the event with the given sequence number, which must exist.
 func ReadAuditEvent(r Reader, seq uint64) (e entity.AuditEvent, err error) {
 	e, found, err := tables.AuditEvents.Get(r, seq)
-	if err == nil && !found {
-		err = fault.New(fault.Corrupt, "audit event %d is listed but has no record", seq)
+	if err != nil {
+		return e, err
 	}
-	return e, err
+	if !found {
+		return e, fault.New(fault.Corrupt, "audit event %d is listed but has no record", seq)
+	}
+	return e, nil
 }
 
 // AuditSeqs returns at most limit sequence numbers of audit events that are less than before,

@@ -180,10 +180,13 @@ func ReadCounters(r Reader, app entity.AppID, id entity.CollectionID) (Collectio
 	c := Collection{ID: id, NextSeq: 1}
 	var buf, val [32]byte
 	raw, ok, err := r.Get(val[:0], keys.AppendCollection(buf[:0], r.Partition(), app, id))
-	if err == nil && ok && !c.decodeCounters(raw) {
-		err = fault.New(fault.Corrupt, "partition %d: malformed counters for collection %d of application %d", r.Partition(), id, app)
+	if err != nil {
+		return c, false, err
 	}
-	return c, ok && err == nil, err
+	if ok && !c.decodeCounters(raw) {
+		return c, false, fault.New(fault.Corrupt, "partition %d: malformed counters for collection %d of application %d", r.Partition(), id, app)
+	}
+	return c, ok, nil
 }
 
 // DroppedCollections returns the set of an application's collections that are stored as dropped.

@@ -49,13 +49,16 @@ func (v *View) Verify(ctx context.Context) (Digest, error) {
 	throttle := s.pacer.newThrottle(ctx)
 	wasCorrupt := s.store.Corrupt()[v.partition] != ""
 	d, err := v.digest(throttle)
-	if err == nil {
-		err = s.store.stateError(v.partition, s.scrub(throttle, v.partition))
+	if err != nil {
+		return d, err
 	}
-	if err == nil && wasCorrupt {
+	if err := s.store.stateError(v.partition, s.scrub(throttle, v.partition)); err != nil {
+		return d, err
+	}
+	if wasCorrupt {
 		s.store.setCorrupt(v.partition, nil)
 	}
-	return d, err
+	return d, nil
 }
 
 // digest hashes the view. It calls throttle about once per block, and stops if that fails.

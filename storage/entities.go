@@ -41,10 +41,13 @@ func getShared(r Reader, key []byte) ([]byte, bool, error) {
 // the entity does not exist.
 func readReferenced(r Reader, app entity.AppID, c entity.CollectionID, seq entity.Seq) (entity.Entity, bool, error) {
 	e, ok, err := ReadEntity(r, app, c, seq)
-	if err == nil && !ok {
-		err = fault.New(fault.Corrupt, "partition %d: index entry in collection %d of application %d refers to missing entity %d", r.Partition(), c, app, seq)
+	if err != nil {
+		return e, false, err
 	}
-	return e, err == nil, err
+	if !ok {
+		return e, false, fault.New(fault.Corrupt, "partition %d: index entry in collection %d of application %d refers to missing entity %d", r.Partition(), c, app, seq)
+	}
+	return e, true, nil
 }
 
 // ReadEntityByID returns the entity with the given UUID in collection c.

@@ -30,12 +30,17 @@ func Journals(v *View) (list []CollectionJournal, err error) {
 // JournalBytes returns the approximate disk usage of all journals in a partition, in bytes.
 func JournalBytes(v *View) (sum uint64, err error) {
 	list, err := Journals(v)
-	for i := 0; i < len(list) && err == nil; i++ {
-		var n uint64
-		n, err = v.Estimate(keys.ChangeRange(v.Partition(), list[i].App, list[i].Collection))
+	if err != nil {
+		return 0, err
+	}
+	for i := range list {
+		n, err := v.Estimate(keys.ChangeRange(v.Partition(), list[i].App, list[i].Collection))
+		if err != nil {
+			return sum, err
+		}
 		sum += n
 	}
-	return sum, err
+	return sum, nil
 }
 
 // Estimate returns the approximate disk usage, in bytes, of the keys in [lower, upper) and their

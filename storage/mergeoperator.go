@@ -14,11 +14,13 @@ func appendMerged(dst, key, value, change []byte, includesBase bool) ([]byte, er
 		return appendMergedSum(dst, key, value, change)
 	}
 	m, err := newMerge(key, change)
-	if err == nil && value != nil {
-		err = m.MergeOlder(value)
-	}
 	if err != nil {
 		return dst, err
+	}
+	if value != nil {
+		if err := m.MergeOlder(value); err != nil {
+			return dst, err
+		}
 	}
 	return m.(*bitmapMerge).change.append(dst, includesBase), nil
 }

@@ -50,10 +50,13 @@ func (v *View) StorageOf(app entity.AppID, c entity.CollectionID) (entity.Storag
 		return entity.StorageID(id), nil
 	}
 	id, err := readStorage(v, app, c)
-	if err == nil && cacheable {
+	if err != nil {
+		return id, err
+	}
+	if cacheable {
 		v.state.names.put(key, uint32(id))
 	}
-	return id, err
+	return id, nil
 }
 
 // StorageOf implements [Reader].

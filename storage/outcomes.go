@@ -15,7 +15,10 @@ func ReadDetails(r tables.Reader, app entity.AppID, request [16]byte) (entity.De
 		return entity.Details{}, nil
 	}
 	details, found, err := tables.Details.In(app).Of(head.Generation).Get(r, request)
-	if err == nil && !found {
+	if err != nil {
+		return details, err
+	}
+	if !found {
 		details, _, err = tables.Details.In(app).Of(head.Generation-1).Get(r, request)
 	}
 	return details, err

@@ -73,10 +73,13 @@ func (s cachingScanner) While(lower, upper []byte, visit func(key, value []byte)
 		}
 		return more, err
 	})
-	if err == nil && complete {
+	if err != nil {
+		return err
+	}
+	if complete {
 		s.state.rows.put(lower, entries, true, isCurrent)
 	}
-	return err
+	return nil
 }
 
 // visitEntries visits a cached range, whose value alternates length-prefixed key suffixes and

@@ -221,12 +221,12 @@ func (i *Iterator) collect(moved bool) bool {
 // charge charges the iterator's current value before Pebble loads it from a blob file.
 func (i *Iterator) charge() error {
 	lazy := pebbleIterator(i.iter).LazyValue()
-	switch size := lazy.Len(); {
-	case size <= FreeValueBytes:
-	case i.budget != nil:
-		return i.budget.Charge(nil, size)
-	default:
-		return i.onLarge(size)
+	size := lazy.Len()
+	if size <= FreeValueBytes {
+		return nil
 	}
-	return nil
+	if i.budget != nil {
+		return i.budget.Charge(nil, size)
+	}
+	return i.onLarge(size)
 }

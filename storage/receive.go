@@ -75,8 +75,8 @@ func (r *received) of(p entity.Partition) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var names []string
-	for name, of := range r.mu.names {
-		if of == p {
+	for name, partition := range r.mu.names {
+		if partition == p {
 			names = append(names, name)
 		}
 	}

@@ -46,11 +46,14 @@ func dialForRequest(dialer *net.Dialer) func(ctx context.Context, network, addre
 		defer cancel()
 		defer context.AfterFunc(o.ctx, cancel)()
 		conn, err := dialer.DialContext(ctx, network, address)
-		if err == nil && o.secure {
+		if err != nil {
+			return conn, err
+		}
+		if o.secure {
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			o.handshakes = append(o.handshakes, context.AfterFunc(o.ctx, func() { _ = conn.Close() }))
 		}
-		return conn, err
+		return conn, nil
 	}
 }

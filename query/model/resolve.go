@@ -263,11 +263,11 @@ func (r *resolver) negation(n *ql.Not, s *entity.Settings) (ql.Node, error) {
 	if r.isRule && HasRelations(n.Of, s) {
 		return r.resolve(ql.Negate(expandAll(n.Of, s), ql.HasSubquery), s)
 	}
-	of, err := r.resolve(n.Of, s)
-	if not, ok := of.(*ql.Not); ok {
+	operand, err := r.resolve(n.Of, s)
+	if not, ok := operand.(*ql.Not); ok {
 		return not.Of, err
 	}
-	return &ql.Not{Of: of, At: n.At}, err
+	return &ql.Not{Of: operand, At: n.At}, err
 }
 
 // resolveAll resolves the operands of "and" or "or", and combines them with join.

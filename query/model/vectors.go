@@ -16,12 +16,13 @@ func CheckVectors(meter *work.Meter, s *entity.Settings, former, next []byte) er
 	for _, path := range s.Model.Vectors {
 		folded := casefold.String(path)
 		before.Invalid = nil
-		err := after.Read(meter, next, folded)
-		if err == nil && after.Invalid != nil && former != nil {
-			err = before.Read(meter, former, folded)
-		}
-		if err != nil {
+		if err := after.Read(meter, next, folded); err != nil {
 			return err
+		}
+		if after.Invalid != nil && former != nil {
+			if err := before.Read(meter, former, folded); err != nil {
+				return err
+			}
 		}
 		if after.Invalid != nil && before.Invalid == nil {
 			return fault.Replicated(fault.IllegalArgument, "vector in property %.100q %s", path, after.Invalid.Error()).WithProperty(path)

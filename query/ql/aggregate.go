@@ -202,7 +202,10 @@ func (p *parser) output() (o Output, err error) {
 		o.Name = funcNames[o.Func]
 		err = p.arguments(&o)
 	}
-	if err == nil && p.acceptWord("as") {
+	if err != nil {
+		return o, err
+	}
+	if p.acceptWord("as") {
 		o.Name, err = p.name()
 	}
 	return o, err
@@ -217,15 +220,17 @@ func (p *parser) arguments(o *Output) (err error) {
 	} else if !p.accept(tokStar) {
 		err = tokenError(p.tok, fault.QueryParse, "cannot be parsed. Write count(*)")
 	}
-	if err == nil && o.Func.Groups() && p.accept(tokComma) {
-		var zone token
-		if zone, err = p.expect(tokString); err == nil {
-			o.Zone = unquote(zone.text)
+	if err != nil {
+		return err
+	}
+	if o.Func.Groups() && p.accept(tokComma) {
+		zone, err := p.expect(tokString)
+		if err != nil {
+			return err
 		}
+		o.Zone = unquote(zone.text)
 	}
-	if err == nil {
-		_, err = p.expect(tokClose)
-	}
+	_, err = p.expect(tokClose)
 	return err
 }
 
@@ -281,10 +286,11 @@ func (p *parser) outputName(a *Aggregate) (int, error) {
 // appendOutputs appends the select list.
 func (a *Aggregate) appendOutputs(dst []byte) []byte {
 	for i, o := range a.Outputs {
-		switch dst = appendSeparator(dst, i, ", "); {
-		case o.Func == Value:
+		dst = appendSeparator(dst, i, ", ")
+		switch o.Func {
+		case Value:
 			dst = appendName(dst, o.Property)
-		case o.Func == Count:
+		case Count:
 			dst = append(dst, "count(*)"...)
 		default:
 			dst = appendProperty(append(dst, funcNames[o.Func]+"("...), o.Property)

@@ -118,11 +118,11 @@ func appendList(dst []byte, list []Node, separator string, prec, outerPrec int) 
 }
 
 func (n *Not) appendTo(dst []byte, _ int) []byte {
-	of := n.Of
-	if or, ok := of.(*Or); ok && or.Written != nil {
-		of = or.Written
+	operand := n.Of
+	if or, ok := operand.(*Or); ok && or.Written != nil {
+		operand = or.Written
 	}
-	if c, ok := of.(*Compare); ok && c.Unequal {
+	if c, ok := operand.(*Compare); ok && c.Unequal {
 		return appendValue(append(appendProperty(dst, c.Property), " != "...), c.Value)
 	}
 	return n.Of.appendTo(append(dst, "not "...), precNot)

@@ -79,10 +79,13 @@ func (p *parser) filter() (*Query, error) {
 // wholeCondition parses a condition that must extend to the end of the input.
 func (p *parser) wholeCondition() (Node, error) {
 	n, err := p.disjunction()
-	if err == nil && p.tok.kind != tokEnd {
+	if err != nil {
+		return n, err
+	}
+	if p.tok.kind != tokEnd {
 		return nil, unexpected(p.tok)
 	}
-	return n, err
+	return n, nil
 }
 
 // parser is a recursive descent parser with one method for each production of the grammar. On entry
@@ -411,10 +414,13 @@ func (p *parser) primary() (Node, error) {
 		return &Truth{Value: first.kind == tokTrue, At: first.at}, nil
 	}
 	n, err := p.test()
-	if err == nil && p.rule != nil {
-		err = p.admit(first, n)
+	if err != nil {
+		return n, err
 	}
-	return n, err
+	if p.rule != nil {
+		return n, p.admit(first, n)
+	}
+	return n, nil
 }
 
 // test parses the following production:
@@ -490,15 +496,15 @@ func (p *parser) operand(c Compare) (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	of := func(value entity.Value) Node {
+	compareWith := func(value entity.Value) Node {
 		n := c
 		n.Value = value
 		return &n
 	}
 	if c.Op != Equal || value.Class != entity.StringClass {
-		return of(value), nil
+		return compareWith(value), nil
 	}
-	return p.withSpellings(value.String, c.At, func(text string) Node { return of(entity.Value{Class: entity.StringClass, String: text}) }), nil
+	return p.withSpellings(value.String, c.At, func(text string) Node { return compareWith(entity.Value{Class: entity.StringClass, String: text}) }), nil
 }
 
 // operator parses a comparison operator:
@@ -642,7 +648,10 @@ func (p *parser) sortKey() (SortKey, error) {
 	}
 	collation, err := p.collation()
 	key := SortKey{Property: property, Collation: collation, Desc: p.direction()}
-	if collation == "" && err == nil {
+	if err != nil {
+		return key, err
+	}
+	if collation == "" {
 		key.Collation, err = p.collation()
 	}
 	return key, err

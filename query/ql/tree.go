@@ -120,11 +120,11 @@ func MapTests(n Node, positive bool, replace func(n Node, positive bool) Node) N
 	case *Or:
 		return Any(mapAll(n.List)...)
 	case *Not:
-		of := MapTests(n.Of, !positive, replace)
-		if truth, ok := of.(*Truth); ok {
+		operand := MapTests(n.Of, !positive, replace)
+		if truth, ok := operand.(*Truth); ok {
 			return &Truth{Value: !truth.Value, At: n.At}
 		}
-		return &Not{Of: of, At: n.At}
+		return &Not{Of: operand, At: n.At}
 	}
 	return replace(n, positive)
 }

@@ -176,9 +176,11 @@ func (p *parser) variableTest() (Node, error) {
 	first := p.take()
 	variable, err := parseVariable(first)
 	ahead := p.lex
-	switch next := ahead.scan(); {
-	case err != nil:
+	next := ahead.scan()
+	if err != nil {
 		return nil, err
+	}
+	switch {
 	case isOperator(p.tok.kind) && ((isProperty(next.kind) && !next.is("null")) || next.kind == tokQuoted):
 		return p.mirrored(first)
 	case variable.Variable == UserProperty:

@@ -305,11 +305,14 @@ func (src *Source) checkKey(s *Subquery, settings *entity.Settings) error {
 		return false, fault.New(fault.Conflict, "rule needs the unique key [%.200s] of collection %.100s, in which an entity has an array or an object; "+
 			"an administrator must repair the entities that the collection's settings list as invalid", strings.Join(s.Key, ", "), s.Collection)
 	})
+	if err != nil {
+		return err
+	}
 	isView := src.rejected != nil
-	if err == nil && isView {
+	if isView {
 		src.complete = append(src.complete, s)
 	}
-	return err
+	return nil
 }
 
 // needsEveryEntity reports whether a probe that misses an inner entity can grant access.
@@ -398,12 +401,15 @@ func (src *Source) prefixes(s *ql.Subquery, c entity.CollectionID, settings *ent
 		all, _ := keys.EntityRange(src.Reader.Partition(), src.App, id)
 		return [][]byte{all}, err
 	}
-	values := make([][]byte, len(s.Key))
-	for i := 0; i < len(values) && err == nil; i++ {
-		values[i], err = keyValue(s, s.Key[i], user, value)
-	}
 	if err != nil {
 		return nil, err
+	}
+	values := make([][]byte, len(s.Key))
+	for i := range values {
+		values[i], err = keyValue(s, s.Key[i], user, value)
+		if err != nil {
+			return nil, err
+		}
 	}
 	list, err := src.hashes(key, values)
 	if err != nil {
@@ -445,9 +451,12 @@ func (src *Source) findInLookup(s *ql.Subquery, c entity.CollectionID, prefixes 
 			}
 			return false, fault.New(fault.QueryTooCostly, "subquery of a rule would examine more than %d entities of collection %.100s; %s", src.MaxCandidates, s.Collection, remedy)
 		}
-		has, err := cond.HasID(src.Meter, e, s.Column, value)
-		if !has {
+		hasValue, err := cond.HasID(src.Meter, e, s.Column, value)
+		if err != nil {
 			return false, err
+		}
+		if !hasValue {
+			return false, nil
 		}
 		ok, err := accept(e)
 		if err != nil {
@@ -459,10 +468,16 @@ func (src *Source) findInLookup(s *ql.Subquery, c entity.CollectionID, prefixes 
 		}
 		return ok, nil
 	}
-	for i := 0; i < len(prefixes) && !found && err == nil; i++ {
-		found, err = src.findInRange(s, c, prefixes[i], lookupPageSize, test)
+	for _, prefix := range prefixes {
+		found, err = src.findInRange(s, c, prefix, lookupPageSize, test)
+		if err != nil {
+			return found, err
+		}
+		if found {
+			return true, nil
+		}
 	}
-	return found, err
+	return false, nil
 }
 
 // findInRange reports whether accept returns true for an entity that is listed under the prefix

@@ -180,11 +180,11 @@ func EqualValues(a, b []byte) bool {
 			// are unequal and need not be decoded.
 			return false
 		}
-		one := jsontext.Unquote(a)
-		other := jsontext.Unquote(b)
-		id, isID := entity.ParseID(one)
-		otherID, otherIs := entity.ParseID(other)
-		return one == other || (isID && otherIs && id == otherID)
+		textA := jsontext.Unquote(a)
+		textB := jsontext.Unquote(b)
+		idA, aIsID := entity.ParseID(textA)
+		idB, bIsID := entity.ParseID(textB)
+		return textA == textB || (aIsID && bIsID && idA == idB)
 	}
 	number, ok := entity.ParseNumber(string(a))
 	otherNumber, otherOK := entity.ParseNumber(string(b))

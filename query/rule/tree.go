@@ -85,10 +85,13 @@ func Decode(tree string) (*Rule, error) {
 // DecodeCondition is like [Decode] for a condition in a command, which must not have subqueries.
 func DecodeCondition(tree string) (*Rule, error) {
 	r, err := Decode(tree)
-	if err == nil && len(r.subqueries) > 0 {
+	if err != nil {
+		return r, err
+	}
+	if len(r.subqueries) > 0 {
 		return nil, fault.New(fault.Corrupt, "unexpected test in encoded condition")
 	}
-	return r, err
+	return r, nil
 }
 
 func write(c *record.Codec, n ql.Node) {

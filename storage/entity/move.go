@@ -17,9 +17,12 @@ const (
 // value describes an application that has never moved. See
 // docs/design/cluster.md#moving-an-application.
 type Residence struct {
-	State     ResidenceState
-	Attempt   uint32 // latest attempt that has changed the record
-	Activated uint32 // attempt that has brought the copy to this partition, or 0
+	State ResidenceState
+	// Attempt is the [Move.Attempt] number of the latest attempt that has changed this record.
+	Attempt uint32
+	// Activated is the number of the attempt that moved the application to this partition, or 0 if no
+	// move has done so.
+	Activated uint32
 	// Offset converts the partition's log indexes to application indexes, which identify positions in
 	// change journals and keep increasing across moves. The addition wraps around.
 	Offset   uint64
@@ -54,23 +57,34 @@ const (
 func (s MoveState) String() string { return [...]string{"copying", "moved", "done", "aborted"}[s] }
 
 // Move is the system partition's record of a request to move an application.
+//
+// The leader of the source partition copies the application while the source still serves it. It
+// then fences the source's copy, which stops reads and writes, and sends the remaining changes.
+// Finally, the system partition switches the application's route to the target. If the copying is
+// interrupted, for example by a new leader, it starts again as a new attempt.
 type Move struct {
 	ID       uint32
 	App      AppID
 	From, To Partition
 	State    MoveState
-	// Attempt is the number of the latest attempt, or 0 before the first. The numbers increase across
-	// all moves of a cluster.
-	Attempt  uint32
-	Attempts uint32 // number of attempts so far
-	Previous uint32 // [Residence.Activated] of the source's copy
-	Sequence uint64 // number of chunks in the complete copy; 0 until the switch
-	Index    uint64 // application index of the fence; 0 until the switch
-	Bytes    uint64 // uncompressed size of the keys and values that the latest attempt has sent
-	Percent  uint32 // estimated share of the data that the latest attempt has sent
-	Started  int64  // time of the request, in milliseconds since the Unix epoch
-	Changed  int64  // time of the last change of State, in the same unit
-	Error    string // reason why the move was aborted or is waiting
+	// Attempt identifies the latest attempt, and is 0 before the first. It is not a count: the
+	// numbers increase across all moves of a cluster.
+	Attempt uint32
+	// Attempts counts the attempts that this move has started.
+	Attempts uint32
+	// Previous identifies the attempt of an earlier move that brought the application to the source
+	// (see [Residence.Activated]), or is 0. Reverting this move restores that number in the route.
+	Previous uint32
+	// Sequence is the number of chunks in the complete copy. It is 0 until the route is switched.
+	Sequence uint64
+	// Index is the application index (see [Residence.Offset]) at which the source's copy was fenced,
+	// and from which the target continues. It is 0 until the route is switched.
+	Index   uint64
+	Bytes   uint64 // uncompressed size of the keys and values that the latest attempt has sent
+	Percent uint32 // estimated share of the data that the latest attempt has sent
+	Started int64  // time of the request, in milliseconds since the Unix epoch
+	Changed int64  // time of the last change of State, in the same unit
+	Error   string // reason why the move was aborted or is waiting
 }
 
 // Fields implements [record.Record].

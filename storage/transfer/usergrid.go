@@ -275,16 +275,16 @@ func parseDictionary(o object) (*Line, error) {
 // sub-collections. The entity itself is stored in another file, so its type is inferred from the
 // names of the sub-collections.
 func parseRelatedData(id entity.ID, o object) (*Line, error) {
-	has := func(name string) bool { return o[name] != nil }
+	hasField := func(name string) bool { return o[name] != nil }
 	typ := ""
 	switch {
-	case has("devices"):
+	case hasField("devices"):
 		typ = "user"
-	case has("users") && has("groups"):
+	case hasField("users") && hasField("groups"):
 		typ = "role"
-	case has("users") && (has("roles") || has("feed") || has("activities")):
+	case hasField("users") && (hasField("roles") || hasField("feed") || hasField("activities")):
 		typ = "group"
-	case has("users"):
+	case hasField("users"):
 		typ = "device"
 	}
 	line := &Line{Kind: KindExtras, Entity: &Entity{ID: id, Collection: typ}}

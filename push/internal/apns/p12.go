@@ -336,8 +336,11 @@ func repeatToBlockSize(b []byte) []byte {
 // unmarshal parses a DER value and rejects trailing data.
 func unmarshal(der []byte, into any) error {
 	rest, err := asn1.Unmarshal(der, into)
-	if err == nil && len(rest) > 0 {
-		err = errors.New("trailing data after DER value")
+	if err != nil {
+		return err
 	}
-	return err
+	if len(rest) > 0 {
+		return errors.New("trailing data after DER value")
+	}
+	return nil
 }
