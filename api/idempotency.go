@@ -45,13 +45,14 @@ func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *
 		return p.replayNoOp(req, app, key.ForNoOp(), failure)
 	}
 	if known {
-		switch first := p.recordNoOp(req, app, key.ForNoOp(), failure); {
-		case fault.CodeOf(first) == fault.CodeOf(failure):
+		firstErr := p.recordNoOp(req, app, key.ForNoOp(), failure)
+		switch {
+		case fault.CodeOf(firstErr) == fault.CodeOf(failure):
 			return resp, failure
-		case first == nil:
+		case firstErr == nil:
 			return replayedSuccess(req), nil
-		case !fault.Is(first, fault.KeyReused):
-			return nil, first
+		case !fault.Is(firstErr, fault.KeyReused):
+			return nil, firstErr
 		}
 	}
 	if failure == nil {
@@ -59,19 +60,21 @@ func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *
 	}
 	// Check whether an earlier attempt of this request succeeded. The current attempt may have
 	// failed only because the earlier one already created or deleted the entity.
-	switch succeeded, err := cluster.Succeeded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{}); {
-	case err != nil:
+	succeeded, err := cluster.Succeeded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{})
+	if err != nil {
 		return nil, err
-	case succeeded && req.Route == route.Data && req.App != nil:
-		rec, _, err := cluster.Recorded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{})
-		if err != nil {
-			return nil, err
-		}
-		return p.Replay(req, &rec)
-	case succeeded:
+	}
+	if !succeeded {
+		return nil, failure
+	}
+	if req.Route != route.Data || req.App == nil {
 		return replayedSuccess(req), nil
 	}
-	return nil, failure
+	rec, _, err := cluster.Recorded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{})
+	if err != nil {
+		return nil, err
+	}
+	return p.Replay(req, &rec)
 }
 
 // isDefinitive reports whether failure is a final result that clients do not retry. A nil error is
@@ -123,12 +126,14 @@ func (p *Parts) recordNoOp(req *wire.Request, app entity.AppID, key wire.Idempot
 // earlier attempt of the same request, replayNoOp returns that attempt's result. Otherwise it
 // returns the KeyReused error that the caller passed in.
 func (p *Parts) replayNoOp(req *wire.Request, app entity.AppID, key wire.IdempotencyKey, reused error) (*wire.Response, error) {
-	switch rec, found, err := cluster.Recorded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{}); {
-	case err != nil:
+	rec, found, err := cluster.Recorded(req.Context(), p.Node, app, key.Key, key.Fingerprint, command.RequestID{})
+	if err != nil {
 		return nil, err
-	case !found:
+	}
+	if !found {
 		return nil, reused
-	case rec.Outcome.Fault != nil:
+	}
+	if rec.Outcome.Fault != nil {
 		return nil, rec.Outcome.Fault
 	}
 	return replayedSuccess(req), nil

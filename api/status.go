@@ -129,8 +129,8 @@ func megabytes(n uint64) string { return fmt.Sprintf("%.1f MB", float64(n)/(1<<2
 
 func (s *Server) health(c *route.Call) (*wire.Response, error) {
 	parts := s.parts.Load()
-	caughtUp, invalid := strconv.ParseBool(c.Req.Query("caught_up"))
-	if invalid != nil && c.Req.HasQuery("caught_up") {
+	caughtUp, parseErr := strconv.ParseBool(c.Req.Query("caught_up"))
+	if parseErr != nil && c.Req.HasQuery("caught_up") {
 		return nil, fault.New(fault.IllegalArgument, "caught_up must be true or false (got %.100q)", c.Req.Query("caught_up"))
 	}
 	err := parts.ready(c.Req)
@@ -140,7 +140,7 @@ func (s *Server) health(c *route.Call) (*wire.Response, error) {
 	color := "GREEN"
 	if err != nil {
 		color = "RED"
-		if ignore, bad := strconv.ParseBool(c.Req.Query("ignore_error")); bad == nil && !ignore {
+		if ignore, parseErr := strconv.ParseBool(c.Req.Query("ignore_error")); parseErr == nil && !ignore {
 			return nil, fmt.Errorf("check node health: %w", err)
 		}
 	}

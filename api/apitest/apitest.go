@@ -279,10 +279,13 @@ func (s *Server) Metrics() (string, error) {
 	}
 	req.SetBasicAuth(SuperuserName, SuperuserPassword)
 	a, err := s.Send(req)
-	if err == nil && a.Status != http.StatusOK {
-		err = fmt.Errorf("fetch metrics: unexpected status %d: %s", a.Status, a.Body)
+	if err != nil {
+		return a.Body, err
 	}
-	return a.Body, err
+	if a.Status != http.StatusOK {
+		return a.Body, fmt.Errorf("fetch metrics: unexpected status %d: %s", a.Status, a.Body)
+	}
+	return a.Body, nil
 }
 
 // Metric returns the sum of the samples whose names start with prefix. It reads them from the node

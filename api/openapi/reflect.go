@@ -73,8 +73,10 @@ func removeNull(s *jsonschema.Schema) {
 
 // register records the schemas of the structs that t is or contains.
 func (r *reflector) register(t reflect.Type) {
+	if r.known[t] != nil {
+		return
+	}
 	switch kind := t.Kind(); {
-	case r.known[t] != nil:
 	case kind != reflect.Pointer && t.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		r.known[t] = &jsonschema.Schema{Type: "string"}
 	case kind == reflect.Pointer, kind == reflect.Slice, kind == reflect.Array, kind == reflect.Map:

@@ -106,15 +106,17 @@ func CheckRules(collection string, stored *entity.RowRules, next *entity.Setting
 			continue
 		}
 		err := model.CheckRule(collection, row.Text, lookup, typesOf)
-		switch f := fault.ClientError(err); {
-		case err == nil:
-		case f == nil:
+		if err == nil {
+			continue
+		}
+		f := fault.ClientError(err)
+		if f == nil {
 			return nil, err
-		case row.Text == stored[i].Text:
-			warnings = append(warnings, fmt.Sprintf("the stored %s rule still applies, but should be corrected: %s", entity.RuleNames[i], f.Message))
-		default:
+		}
+		if row.Text != stored[i].Text {
 			return nil, fault.New(f.Code, "invalid %s rule: %s", entity.RuleNames[i], f.Message)
 		}
+		warnings = append(warnings, fmt.Sprintf("the stored %s rule still applies, but should be corrected: %s", entity.RuleNames[i], f.Message))
 	}
 	return warnings, nil
 }

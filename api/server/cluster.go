@@ -468,9 +468,9 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 			v.Replicas = append(v.Replicas, ReplicaView{Node: string(r.Node), Role: "missing", Wanted: true, isNonvoter: !r.Voter, Rejected: slices.Contains(verification.Rejected, r.ServerID())})
 		}
 	}
-	for i, through := range held {
+	for i, lastIndex := range held {
 		if v.Leader != "" && v.Replicas[i].Failure == nil {
-			v.Replicas[i].Lag = new(commit - min(commit, through))
+			v.Replicas[i].Lag = new(commit - min(commit, lastIndex))
 		}
 	}
 	return v

@@ -49,11 +49,15 @@ func detectMemory(goLimit int64, physical, cgroup memlimit.Provider) MemoryBudge
 	budget := MemoryBudget{Bytes: referenceBudget, source: "default"}
 	lowest := uint64(math.MaxInt64)
 	consider := func(source string, read memlimit.Provider) {
-		switch limit, err := read(); {
-		case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
-		case err != nil:
+		limit, err := read()
+		if errors.Is(err, memlimit.ErrNoLimit) || errors.Is(err, memlimit.ErrNoCgroup) || errors.Is(err, memlimit.ErrCgroupsNotSupported) {
+			return
+		}
+		if err != nil {
 			budget.err = errors.Join(budget.err, err)
-		case limit < lowest:
+			return
+		}
+		if limit < lowest {
 			lowest, budget.source = limit, source
 			budget.Bytes = int64(limit / 4 * 3) // #nosec G115 -- below math.MaxInt64
 		}

@@ -28,14 +28,14 @@ func StartBehindProxy(t *testing.T) *apitest.Server {
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
 		c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	}})
+	if err != nil {
+		t.Fatal(err)
+	}
 	apitest.Cleanup(t, func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return s
 }
 
@@ -51,7 +51,8 @@ func NewClusterOrganization(t *testing.T) *apitest.Server {
 	return s
 }
 
-// PanicOnPoisons configures one application partition, which panics at a create in "poisons".
+// PanicOnPoisons configures a single application partition and injects a bug: applying a command
+// that creates entities in the collection "poisons" panics.
 func PanicOnPoisons(c *server.Config) {
 	c.Node.Partitions = 1
 	c.Node.BeforeCommand = func(cmd *command.Command) {

@@ -230,16 +230,19 @@ func (d *Directory) granteesOf(ctx context.Context, app entity.AppID, p *auth.Pr
 		})
 	}
 	err := read(ctx)
-	if err == nil && h.missing {
+	if err != nil {
+		return h, err
+	}
+	if h.missing {
 		// The guest role was not found, but it may have been created very recently. Read again from
 		// an up-to-date view, so that the caller is not rejected just because this replica is
 		// behind.
-		err = read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}))
+		if err := read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})); err != nil {
+			return h, err
+		}
 	}
-	if err == nil {
-		d.grantees.putWeighted(key, h, version.Principals, weightOf(idBytes*cap(h.ids)))
-	}
-	return h, err
+	d.grantees.putWeighted(key, h, version.Principals, weightOf(idBytes*cap(h.ids)))
+	return h, nil
 }
 
 func guestGrantees(v *storage.View, app entity.AppID) (granteeList, error) {

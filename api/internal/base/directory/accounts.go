@@ -207,9 +207,13 @@ func (a *Account) readEmailAddresses(r storage.Reader) (err error) {
 func (d *Directory) Addressee(ctx context.Context, app entity.AppID, address string) (a *Account, err error) {
 	err = d.withView(ctx, app, func(v *storage.View) error {
 		id, _, err := stored.Addressee(v, app, address)
-		if err == nil && !id.IsZero() {
-			a, err = findAccount(v, app, id.String())
+		if err != nil {
+			return err
 		}
+		if id.IsZero() {
+			return nil
+		}
+		a, err = findAccount(v, app, id.String())
 		return err
 	})
 	return a, err

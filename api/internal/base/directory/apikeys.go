@@ -71,12 +71,13 @@ func keyPrincipal(v *storage.View, owner entity.ID, k *entity.APIKey) (*auth.Pri
 func (d *Directory) findRoles(ctx context.Context, app entity.AppID, names []string) (ids []entity.ID, missing []string, err error) {
 	err = d.withView(ctx, app, func(v *storage.View) error {
 		for _, name := range names {
-			switch e, ok, err := findBy(v, app, "roles", "name", name); {
-			case err != nil:
+			e, ok, err := findBy(v, app, "roles", "name", name)
+			if err != nil {
 				return err
-			case ok:
+			}
+			if ok {
 				ids = append(ids, e.ID)
-			default:
+			} else {
 				missing = append(missing, name)
 			}
 		}
@@ -91,10 +92,13 @@ func (d *Directory) RequireRoles(ctx context.Context, app *Application, names []
 		return err
 	}
 	_, missing, err := d.findRoles(ctx, app.Number, names)
-	if err == nil && len(missing) > 0 {
-		err = fault.New(fault.IllegalArgument, "unknown roles: %s", strings.Join(missing, ", "))
+	if err != nil {
+		return err
 	}
-	return err
+	if len(missing) > 0 {
+		return fault.New(fault.IllegalArgument, "unknown roles: %s", strings.Join(missing, ", "))
+	}
+	return nil
 }
 
 // APIKeys returns the API keys of an organization or application, including expired keys.

@@ -198,16 +198,20 @@ func (d *Directory) applicationIDByNumber(ctx context.Context, number entity.App
 	var id entity.ID
 	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
 		route, ok, err := tables.Routes.Get(v, number)
-		if err == nil && !ok {
-			err = fault.New(fault.NotFound, "application number %d not found", number)
-		}
 		id = route.ID
-		return err
+		if err != nil {
+			return err
+		}
+		if !ok {
+			return fault.New(fault.NotFound, "application number %d not found", number)
+		}
+		return nil
 	})
-	if err == nil {
-		d.numbers.put(number, id, 0)
+	if err != nil {
+		return id, err
 	}
-	return id, err
+	d.numbers.put(number, id, 0)
+	return id, nil
 }
 
 // principalOf reads a token's record and returns the token's principal.
@@ -313,14 +317,18 @@ func clientPrincipal(v *storage.View, owner auth.Owner, id entity.ID) (*auth.Pri
 		p = &auth.Principal{Kind: auth.AppClient, ID: id, App: id}
 	}
 	e, ok, err := find(v, entity.Management, collection, id)
-	if err == nil && ok && owner == auth.OwnerApplication {
-		var app command.Application
-		if app, err = command.ApplicationOf(&e); err == nil {
-			e, ok, err = find(v, entity.Management, organizationsName, app.Organization)
-		}
-	}
 	if err != nil {
 		return nil, err
+	}
+	if ok && owner == auth.OwnerApplication {
+		app, err := command.ApplicationOf(&e)
+		if err != nil {
+			return nil, err
+		}
+		e, ok, err = find(v, entity.Management, organizationsName, app.Organization)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if !ok || isDeleted(&e) {
 		return nil, principalDeletedError()

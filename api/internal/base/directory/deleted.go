@@ -69,10 +69,13 @@ func (d *Directory) AnyOrganization(ctx context.Context, segment string) (org *O
 		org, err = readAnyOrganization(v, segment)
 		return err
 	})
-	if err == nil && org == nil {
-		err = fault.New(fault.Management, "Could not find organization for ID: %s", clip(segment))
+	if err != nil {
+		return org, err
 	}
-	return org, err
+	if org == nil {
+		return nil, fault.New(fault.Management, "Could not find organization for ID: %s", clip(segment))
+	}
+	return org, nil
 }
 
 // DeletedOrganizationsOf returns the deleted organizations that an administrator belongs to. It

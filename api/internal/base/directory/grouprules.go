@@ -189,8 +189,11 @@ func CheckJoinable(app auth.Application, role string, permissions []string, coll
 		return nil
 	}
 	permission, err := joinPermission(app, role, nil, permissions)
-	if err == nil && permission != "" {
-		err = fault.New(fault.IllegalArgument, "rules of %s cannot use ${groups}: permission post:%s of role %s lets anyone join any group", collection, permission, role)
+	if err != nil {
+		return err
 	}
-	return err
+	if permission != "" {
+		return fault.New(fault.IllegalArgument, "rules of %s cannot use ${groups}: permission post:%s of role %s lets anyone join any group", collection, permission, role)
+	}
+	return nil
 }

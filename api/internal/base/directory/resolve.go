@@ -548,10 +548,13 @@ func (d *Directory) Describe(ctx context.Context, org entity.ID, detail Detail) 
 		m, err = readMembership(ctx, v, new(listing), org, detail)
 		return err
 	})
-	if err == nil && m == nil {
-		err = fault.New(fault.Management, "Could not find organization for ID: %s", org)
+	if err != nil {
+		return m, err
 	}
-	return m, err
+	if m == nil {
+		return nil, fault.New(fault.Management, "Could not find organization for ID: %s", org)
+	}
+	return m, nil
 }
 
 func readMembership(ctx context.Context, v *storage.View, rows *listing, id entity.ID, detail Detail) (*Membership, error) {

@@ -37,14 +37,17 @@ func (d *Directory) Initialize(ctx context.Context, app *auth.Application, numbe
 	if _, _, ok := d.seeded.get(number); ok {
 		return nil
 	}
-	has, err := d.hasRoles(ctx, number)
-	if err == nil && !has {
-		err = d.SeedRoles(ctx, *app, number)
+	hasRoles, err := d.hasRoles(ctx, number)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		d.seeded.put(number, struct{}{}, 0)
+	if !hasRoles {
+		if err := d.SeedRoles(ctx, *app, number); err != nil {
+			return err
+		}
 	}
-	return err
+	d.seeded.put(number, struct{}{}, 0)
+	return nil
 }
 
 // hasRoles reports whether an application's default roles have ever been created.
@@ -59,8 +62,8 @@ func (d *Directory) hasRoles(ctx context.Context, number entity.AppID) (has bool
 // setInitialQuota enables counting for an application that has no roles yet, and gives it the quota
 // of new applications.
 func (d *Directory) setInitialQuota(ctx context.Context, number entity.AppID) error {
-	has, err := d.hasRoles(ctx, number)
-	if err == nil && !has {
+	hasRoles, err := d.hasRoles(ctx, number)
+	if err == nil && !hasRoles {
 		_, err = d.propose(ctx, number, command.SetQuota{Bytes: &d.cfg.NewApplicationQuota, Initial: true})
 	}
 	if fault.Is(err, fault.NotFound) {

@@ -102,10 +102,13 @@ func (d *Directory) clientSecret(v *storage.View, id entity.ID) (string, entity.
 // replaced.
 func (d *Directory) checkSecret(v *storage.View, ref auth.SecretRef) error {
 	secret, _, err := d.clientSecret(v, ref.Client)
-	if err == nil && auth.NewSecretRef(ref.Client, secret) != ref {
-		err = secretReplaced()
+	if err != nil {
+		return err
 	}
-	return err
+	if auth.NewSecretRef(ref.Client, secret) != ref {
+		return secretReplaced()
+	}
+	return nil
 }
 
 // secretReplaced returns the error for a token whose client secret was replaced. The error is the

@@ -156,19 +156,25 @@ func checkEnrolled(v *storage.View, app *Application, p *auth.Principal) error {
 		return nil
 	}
 	enrolled, err := storage.HasSecondFactor(v, app.Number, p.ID)
-	if err == nil && !enrolled {
-		err = EnrollmentRequired()
+	if err != nil {
+		return err
 	}
-	return err
+	if !enrolled {
+		return EnrollmentRequired()
+	}
+	return nil
 }
 
 // checkNoSecondFactor rejects Basic authentication for an account that has a second factor.
 func checkNoSecondFactor(v *storage.View, a *Account) error {
 	enrolled, err := storage.HasSecondFactor(v, a.App, a.ID)
-	if err == nil && enrolled {
-		err = fault.New(fault.MFARequired, "account has a second factor, so Basic authentication is not allowed; use an access token (for the trellis command, set TRELLIS_MFA_CODE)")
+	if err != nil {
+		return err
 	}
-	return err
+	if enrolled {
+		return fault.New(fault.MFARequired, "account has a second factor, so Basic authentication is not allowed; use an access token (for the trellis command, set TRELLIS_MFA_CODE)")
+	}
+	return nil
 }
 
 // restrictOrganizations moves the organizations that require a second factor from p.Organizations
@@ -199,16 +205,24 @@ func restrictOrganizations(v *storage.View, p *auth.Principal) error {
 func (d *Directory) RequiresMFA(ctx context.Context, admin entity.ID) (required bool, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := organizationIDs(v, admin)
-		for i := 0; i < len(ids) && err == nil && !required; i++ {
-			var policy records.Record[records.Empty]
-			policy, err = MFAPolicies.Read(v, entity.Management, ids[i].String())
-			if err == nil && policy.Exists() {
-				var live []*Organization
-				live, err = namedOrganizations(v, ids[i:i+1], false)
-				required = len(live) > 0
-			}
+		if err != nil {
+			return err
 		}
-		return err
+		for i := 0; i < len(ids) && !required; i++ {
+			policy, err := MFAPolicies.Read(v, entity.Management, ids[i].String())
+			if err != nil {
+				return err
+			}
+			if !policy.Exists() {
+				continue
+			}
+			live, err := namedOrganizations(v, ids[i:i+1], false)
+			if err != nil {
+				return err
+			}
+			required = len(live) > 0
+		}
+		return nil
 	})
 	return required, err
 }

@@ -31,10 +31,10 @@ func Imported(typ *schema.Type, text []byte, now int64) ([]byte, error) {
 		}
 	}
 	doc.DropSealed(typ)
-	if err = doc.CheckNames(typ); err == nil {
-		err = doc.RequireAll(typ)
+	if err := doc.CheckNames(typ); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	if err := doc.RequireAll(typ); err != nil {
 		return nil, err
 	}
 	return doc.JSON(ForCreate)

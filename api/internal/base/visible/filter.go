@@ -111,10 +111,13 @@ func (f *Filter) Referenced(row *query.Row) (Entity, error) {
 	direct := *f
 	direct.grant = nil // The request path does not select the target.
 	e, err := direct.Read(row)
-	if err == nil && e.IsZero() && f.typ.Grantee == schema.Group {
+	if err != nil {
+		return e, err
+	}
+	if e.IsZero() && f.typ.Grantee == schema.Group {
 		return f.Team(&row.Entity)
 	}
-	return e, err
+	return e, nil
 }
 
 // Team returns a group if it is a team of the caller, or if the caller's command has returned it.

@@ -234,10 +234,13 @@ func (r *Request) Kind() (BodyKind, error) {
 // collection. It protects a route of that name that ignores its body and is destructive.
 func (r *Request) RejectEntityData(collection string) error {
 	hasData, err := r.hasEntityData()
-	if err == nil && hasData {
-		err = fault.New(fault.IllegalArgument, "collection name %q is reserved for an API route, whose request body must be empty (nothing was changed)", collection)
+	if err != nil {
+		return err
 	}
-	return err
+	if hasData {
+		return fault.New(fault.IllegalArgument, "collection name %q is reserved for an API route, whose request body must be empty (nothing was changed)", collection)
+	}
+	return nil
 }
 
 // hasEntityData reports whether the body contains anything other than the caller's credentials.
@@ -519,7 +522,10 @@ func (r *Request) gunzip(compressed []byte) (raw []byte, err error) {
 	if n := len(compressed); n >= 4 {
 		size = int(min(int64(binary.LittleEndian.Uint32(compressed[n-4:])), int64(maxDeflateRatio*n), int64(r.body.limit)))
 	}
-	if err = read(size, size); err == nil && len(raw) > size {
+	if err = read(size, size); err != nil {
+		return raw, err
+	}
+	if len(raw) > size {
 		err = read(firstChunk, r.body.limit)
 	}
 	return raw, err

@@ -20,16 +20,16 @@ func (a *Application) RatePolicies(caller *auth.Principal, address netip.Addr) (
 	if caller == nil {
 		caller = auth.Guest()
 	}
-	add := func(prefix string, of fairshare.Client, rates Rates) {
-		from := fairshare.Address(address)
-		if rates.Address > 0 && from != (fairshare.Client{}) {
-			all = append(all, RatePolicy{prefix + "address", fairshare.Limit{Owner: of, Client: from, Rate: rates.Address}})
+	add := func(prefix string, owner fairshare.Client, rates Rates) {
+		addressClient := fairshare.Address(address)
+		if rates.Address > 0 && addressClient != (fairshare.Client{}) {
+			all = append(all, RatePolicy{prefix + "address", fairshare.Limit{Owner: owner, Client: addressClient, Rate: rates.Address}})
 		}
 		if rates.User > 0 && caller.Kind != auth.Anonymous {
-			all = append(all, RatePolicy{prefix + "user", fairshare.Limit{Owner: of, Client: fairshare.ID(caller.Identity().Key()), Rate: rates.User}})
+			all = append(all, RatePolicy{prefix + "user", fairshare.Limit{Owner: owner, Client: fairshare.ID(caller.Identity().Key()), Rate: rates.User}})
 		}
 		if rates.All > 0 {
-			all = append(all, RatePolicy{prefix + "all", fairshare.Limit{Owner: of, Rate: rates.All}})
+			all = append(all, RatePolicy{prefix + "all", fairshare.Limit{Owner: owner, Rate: rates.All}})
 		}
 	}
 	if caller.Kind == auth.Anonymous || caller.Kind == auth.AppUser || caller.IsLimitedKey() {

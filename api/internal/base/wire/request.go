@@ -525,10 +525,11 @@ func (r *Request) Param(name string) (string, error) {
 
 // LookupParam is like [Request.Param], but also reports whether the parameter is present.
 func (r *Request) LookupParam(name string) (string, bool, error) {
-	switch kind, err := r.Kind(); {
-	case err != nil:
+	kind, err := r.Kind()
+	if err != nil {
 		return "", false, err
-	case kind == JSONBody:
+	}
+	if kind == JSONBody {
 		v, ok, err := r.field(name)
 		if err != nil {
 			return v, ok, err
@@ -536,7 +537,8 @@ func (r *Request) LookupParam(name string) (string, bool, error) {
 		if ok {
 			return v, true, nil
 		}
-	case kind == FormBody:
+	}
+	if kind == FormBody {
 		if v, ok := first(r.body.form, name); ok {
 			return v, true, nil
 		}

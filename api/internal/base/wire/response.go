@@ -214,11 +214,13 @@ func (p *Response) Status(status int) *Response { p.status = status; return p }
 // first, because a value that repeats a string can be far smaller than its encoding. A response
 // without a request can only be checked against [MaxResponseBytes].
 func (p *Response) Field(name string, value any) *Response {
-	switch size := minEncodedSize(reflect.ValueOf(value), MaxResponseBytes); {
-	case p.err != nil:
-	case p.req != nil:
+	if p.err != nil {
+		return p
+	}
+	size := minEncodedSize(reflect.ValueOf(value), MaxResponseBytes)
+	if p.req != nil {
 		p.err = p.Reserve(size)
-	case len(p.fields)+size > MaxResponseBytes:
+	} else if len(p.fields)+size > MaxResponseBytes {
 		p.err = errResponseSize()
 	}
 	if p.err != nil {

@@ -190,13 +190,15 @@ func (u *Upload) extend() error {
 	if u.timeout <= 0 || u.req.ctx.Context.Err() != nil {
 		return nil
 	}
-	err := u.conn.SetReadDeadline(time.Now().Add(u.timeout))
+	if err := u.conn.SetReadDeadline(time.Now().Add(u.timeout)); err != nil {
+		return err
+	}
 	// If the server started shutting down while the read deadline was being set, expire the
 	// deadline immediately.
-	if err == nil && u.req.ctx.Context.Err() != nil {
-		err = u.conn.SetReadDeadline(time.Unix(1, 0))
+	if u.req.ctx.Context.Err() != nil {
+		return u.conn.SetReadDeadline(time.Unix(1, 0))
 	}
-	return err
+	return nil
 }
 
 // Read implements io.Reader.
