@@ -38,20 +38,22 @@ func (n *node) createCgroups(cfg Config) error {
 	if len(n.cgroups) > 0 {
 		return nil
 	}
-	var err error
 	if cfg.MemoryBytes != 0 {
-		err = n.limit("memory",
+		err := n.limit("memory",
 			cgroupFiles{"memory.limit_in_bytes": cfg.MemoryBytes, "memory.swappiness": 0},
 			cgroupFiles{"memory.max": cfg.MemoryBytes, "memory.swap.max": 0})
+		if err != nil {
+			return err
+		}
 	}
-	if cfg.CPUs != 0 && err == nil {
+	if cfg.CPUs != 0 {
 		// The high weight prevents other processes from taking the node's CPU time.
 		quota := int64(cfg.CPUs * cpuPeriod)
-		err = n.limit("cpu",
+		return n.limit("cpu",
 			cgroupFiles{"cpu.cfs_quota_us": quota, "cpu.shares": 102400},
 			cgroupFiles{"cpu.max": quota, "cpu.weight": 10000})
 	}
-	return err
+	return nil
 }
 
 // cgroupFiles maps the names of a cgroup's files to their values.

@@ -50,11 +50,14 @@ func (p probe) check(addr string) error {
 	conn := client.NewConn(addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // no request is in flight
 	status, body, err := conn.Do(p.request)
-	if err == nil && (status != p.status || !bytes.Contains(body, []byte(p.text))) {
-		line, _, _ := bytes.Cut(p.request, []byte("\r\n"))
-		err = fmt.Errorf("%.100s: got status %d and %.400q, want %d and %q", line, status, body, p.status, p.text)
+	if err != nil {
+		return err
 	}
-	return err
+	if status != p.status || !bytes.Contains(body, []byte(p.text)) {
+		line, _, _ := bytes.Cut(p.request, []byte("\r\n"))
+		return fmt.Errorf("%.100s: got status %d and %.400q, want %d and %q", line, status, body, p.status, p.text)
+	}
+	return nil
 }
 
 // probing returns a plan that repeats the requests of the probes over the given number of
@@ -82,13 +85,16 @@ func managementPath(app client.Application, resource string) string {
 }
 
 // createSlabs stores entities of nearly the maximum size. Later calls do nothing.
-func (e *attackEnv) createSlabs(ctx context.Context) (err error) {
-	for len(e.slabs) < slabs && err == nil {
+func (e *attackEnv) createSlabs(ctx context.Context) error {
+	for len(e.slabs) < slabs {
 		var page struct{ Entities [1]struct{ UUID string } }
-		err = harness.Send(ctx, e.User, http.MethodPost, "slabs", largeEntity(fmt.Sprint("slab", len(e.slabs)), largeString), &page)
+		err := harness.Send(ctx, e.User, http.MethodPost, "slabs", largeEntity(fmt.Sprint("slab", len(e.slabs)), largeString), &page)
 		e.slabs = append(e.slabs, page.Entities[0].UUID)
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 func compressedUpdateAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {

@@ -103,11 +103,11 @@ func (w *broadcastWork) run(ctx context.Context) error {
 func (w *broadcastWork) fetchStatus(ctx context.Context, q *client.Caller) (notificationStatus, error) {
 	var page struct{ Entities []notificationStatus }
 	err := q.Call(ctx, "GET", w.Path("notifications", w.uuid), nil, "", &page)
-	if err == nil && len(page.Entities) != 1 {
-		err = fmt.Errorf("found %d entities for the notification, want 1", len(page.Entities))
-	}
 	if err != nil {
 		return notificationStatus{}, err
+	}
+	if len(page.Entities) != 1 {
+		return notificationStatus{}, fmt.Errorf("found %d entities for the notification, want 1", len(page.Entities))
 	}
 	return page.Entities[0], nil
 }

@@ -176,11 +176,11 @@ func uploadFile(app client.Target, path string, content []byte) error {
 	defer conn.Close() //nolint:errcheck // there are no pending writes
 	head := app.Request(http.MethodPut, path, nil, "Content-Type: application/octet-stream", fmt.Sprintf("Content-Length: %d", len(content)))
 	status, resp, err := conn.Do(append(head, content...))
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("unexpected status %d: %.300s", status, resp)
-	}
 	if err != nil {
 		return fmt.Errorf("upload file: %w", err)
+	}
+	if status != http.StatusOK {
+		return fmt.Errorf("upload file: unexpected status %d: %.300s", status, resp)
 	}
 	return nil
 }

@@ -50,10 +50,13 @@ func (s *upgradeFixture) addRelease03(ctx context.Context) error {
 			Data [1]struct{ State, Error string }
 		}
 		err := s.do(ctx, fixtureRequest{"root", "GET", fixtureMigrations, ""}, &list)
-		if err == nil && list.Data[0].State != "finished" {
-			err = fmt.Errorf("migration has not finished: %+v", list.Data[0])
+		if err != nil {
+			return err
 		}
-		return err
+		if list.Data[0].State != "finished" {
+			return fmt.Errorf("migration has not finished: %+v", list.Data[0])
+		}
+		return nil
 	})
 }
 
@@ -73,9 +76,12 @@ func (s *upgradeFixture) verifyMigration(ctx context.Context) error {
 			Entities []struct{ Runs, Migrated int }
 		}
 		err := s.do(ctx, fixtureRequest{"tia", "GET", "/{org}/closed/plans?ql=migrated = 1", ""}, &plans)
-		if err == nil && (len(plans.Entities) != 1 || plans.Entities[0].Runs != 0) {
-			err = fmt.Errorf("plans are %+v, want one that has passed through each migration once", plans.Entities)
+		if err != nil {
+			return err
 		}
-		return err
+		if len(plans.Entities) != 1 || plans.Entities[0].Runs != 0 {
+			return fmt.Errorf("plans are %+v, want one that has passed through each migration once", plans.Entities)
+		}
+		return nil
 	})
 }

@@ -242,10 +242,13 @@ func checkCount(t client.Target, collection string, found, want int) error {
 	conn := client.NewConn(t.Addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
 	counts, err := t.Counts(conn)
-	if err == nil && (found != want || counts[collection] != want) {
-		err = fmt.Errorf("collection %s has %d entities and a reported count of %d, want %d", collection, found, counts[collection], want)
+	if err != nil {
+		return err
 	}
-	return err
+	if found != want || counts[collection] != want {
+		return fmt.Errorf("collection %s has %d entities and a reported count of %d, want %d", collection, found, counts[collection], want)
+	}
+	return nil
 }
 
 // importWork imports an export of the city data set with the "trellis import" command, retrying

@@ -95,11 +95,11 @@ func (w *pagesWork) verify(ctx context.Context) error {
 			return err
 		}
 		after, err := w.scan(ctx, w.Caller(0), false)
-		if err == nil && after != before {
-			err = errors.New("page contents changed")
-		}
 		if err != nil {
 			return fmt.Errorf("scan collection after a restart: %w", err)
+		}
+		if after != before {
+			return errors.New("scan collection after a restart: page contents changed")
 		}
 	}
 	return nil

@@ -76,16 +76,19 @@ func waitForTimelines(ctx context.Context, b *harness.TestCluster) error {
 			return err
 		}
 		paths, err := storedTimelines(b)
+		if err != nil {
+			return err
+		}
 		started := map[string]bool{}
 		for _, path := range paths {
 			if filepath.Base(path) == timelineFile {
 				started[filepath.Dir(filepath.Dir(path))] = true
 			}
 		}
-		if err == nil && len(started) < len(view.Partitions) {
-			err = fmt.Errorf("only %d of %d partitions have a timeline in the store", len(started), len(view.Partitions))
+		if len(started) < len(view.Partitions) {
+			return fmt.Errorf("only %d of %d partitions have a timeline in the store", len(started), len(view.Partitions))
 		}
-		return err
+		return nil
 	})
 }
 

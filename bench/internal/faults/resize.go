@@ -20,12 +20,15 @@ const grownNodes = 5
 func (s *soaker) waitForRoles(ctx context.Context, description string, condition func(roles []string) bool) error {
 	return client.Retry(ctx, plannedStepTimeout, func() error {
 		view, err := s.ClusterView()
-		for node := s.Nodes; node < s.Cluster.Nodes() && err == nil; node++ {
+		if err != nil {
+			return err
+		}
+		for node := s.Nodes; node < s.Cluster.Nodes(); node++ {
 			if roles := view.Roles(node); !condition(roles) {
-				err = fmt.Errorf("node %d must have %s (got the roles %v)", node, description, roles)
+				return fmt.Errorf("node %d must have %s (got the roles %v)", node, description, roles)
 			}
 		}
-		return err
+		return nil
 	})
 }
 

@@ -115,7 +115,9 @@ func (s *soaker) Run(ctx context.Context) error {
 		if err == nil {
 			err = s.runSchedule(ctx, i)
 		}
-		if done := i + 1 - s.first; err == nil && (done%schedulesPerRound == 0 || done == s.schedules) {
+		done := i + 1 - s.first
+		endsRound := done%schedulesPerRound == 0 || done == s.schedules
+		if err == nil && endsRound {
 			err = s.finishRound(ctx, i)
 		}
 		if err == nil {

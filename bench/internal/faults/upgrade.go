@@ -203,22 +203,24 @@ func (u *upgrader) verifyDowngrade(ctx context.Context, oldProtocol uint32) erro
 		return err
 	}
 	if found := protocolInVersion.FindSubmatch(text); found != nil {
-		_, err = fmt.Sscan(string(found[1]), &now)
+		if _, err := fmt.Sscan(string(found[1]), &now); err != nil {
+			return fmt.Errorf("parse protocol version in %q: %w", text, err)
+		}
 	}
-	switch {
-	case err != nil:
-		return fmt.Errorf("parse protocol version in %q: %w", text, err)
-	case now < oldProtocol:
+	if now < oldProtocol {
 		return fmt.Errorf("version output must report protocol %d or later (got %q)", oldProtocol, text)
 	}
 	// Wait for the leader to raise the cluster's protocol version, which it does once all nodes
 	// support the new version.
 	if err := client.Retry(ctx, u.convergeTimeout, func() error {
-		is, err := u.protocol()
-		if err == nil && is != now {
-			err = fmt.Errorf("cluster uses protocol %d although all nodes support protocol %d", is, now)
+		active, err := u.protocol()
+		if err != nil {
+			return err
 		}
-		return err
+		if active != now {
+			return fmt.Errorf("cluster uses protocol %d although all nodes support protocol %d", active, now)
+		}
+		return nil
 	}); err != nil {
 		return err
 	}

@@ -60,10 +60,13 @@ func (u *upgrader) verifyPointInTimeRestore(ctx context.Context) error {
 	err = client.Retry(ctx, archiveTimeout, func() error {
 		export, err := offlineTool(ctx, u.TestCluster, u.to, "export", "--from", check.store, "--at", formatTime(check.checkpoints[0]),
 			"--org", fixture.app.Org, "--app", "closed", "--collection", "plans", "-o", "-")
-		if err == nil && !bytes.Contains(export, []byte(`"migrated"`)) {
-			err = errors.New("the archive lacks the migration")
+		if err != nil {
+			return err
 		}
-		return err
+		if !bytes.Contains(export, []byte(`"migrated"`)) {
+			return errors.New("the archive lacks the migration")
+		}
+		return nil
 	})
 	if err != nil {
 		return err

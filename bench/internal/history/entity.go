@@ -58,10 +58,13 @@ func parseSingleEntity(resp []byte, name string) (testEntity, error) {
 		return testEntity{}, fmt.Errorf("response has %d entities, want 1", len(page.Entities))
 	}
 	e, err := parseEntity(page.Entities[0])
-	if err == nil && e.Name != name {
-		err = fmt.Errorf("response contains entity %s, want %s", e.Name, name)
+	if err != nil {
+		return e, err
 	}
-	return e, err
+	if e.Name != name {
+		return e, fmt.Errorf("response contains entity %s, want %s", e.Name, name)
+	}
+	return e, nil
 }
 
 // errorCode returns the "error" field of a response body, or "" if there is none.

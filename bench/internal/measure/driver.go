@@ -65,10 +65,13 @@ func (d *driver) measure(ctx context.Context, m measurement) (report.Row, harnes
 // measureStrictly is like [driver.measure], but returns an error if any request fails.
 func (d *driver) measureStrictly(ctx context.Context, m measurement) (report.Row, error) {
 	row, _, err := d.measure(ctx, m)
-	if err == nil && len(row.Errors) > 0 {
-		err = fmt.Errorf("requests to %s failed: %v, for example: %s", m.label, row.Errors, row.FirstError)
+	if err != nil {
+		return row, err
 	}
-	return row, err
+	if len(row.Errors) > 0 {
+		return row, fmt.Errorf("requests to %s failed: %v, for example: %s", m.label, row.Errors, row.FirstError)
+	}
+	return row, nil
 }
 
 // measureNodes is like [driver.measure], but reports the resource usage of the given nodes of a

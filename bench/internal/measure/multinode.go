@@ -43,14 +43,15 @@ func (r *runner) startCluster(ctx context.Context) (*clusterBench, error) {
 // measureAll measures all selected workloads with the given number of connections. The map holds
 // each workload's baseline throughput from the single-node measurements.
 func (s *clusterBench) measureAll(ctx context.Context, connections int, limits map[workload.Kind]report.Limit) (err error) {
-	of := map[workload.Kind]report.Limit{workload.GetID: limits[workload.GetID], workload.GetIDStale: limits[workload.GetID]}
+	baselines := map[workload.Kind]report.Limit{workload.GetID: limits[workload.GetID], workload.GetIDStale: limits[workload.GetID]}
 	if s.parent.limits {
 		row, err := s.parent.measureCommitLimit(ctx, connections, s.Nodes)
 		if err != nil {
 			return err
 		}
 		limit := row.AsLimit(commitLimitName(s.Nodes))
-		of[workload.Create], of[workload.Update] = limit, limit
+		baselines[workload.Create] = limit
+		baselines[workload.Update] = limit
 		s.addRow(report.ClusterRow{Row: row}, fmt.Sprintf("limit: %s, %d bytes", commitLimitName(1), data.EntityBytes))
 	}
 	if err := s.Start(ctx); err != nil {
@@ -61,14 +62,14 @@ func (s *clusterBench) measureAll(ctx context.Context, connections int, limits m
 		if !s.isSelected(kind) {
 			continue
 		}
-		for _, through := range []string{report.Leader, report.Follower} {
-			m := measurement{name: string(kind), label: through, plan: s.parent.plan(connections), baseline: of[kind]}
+		for _, role := range []string{report.Leader, report.Follower} {
+			m := measurement{name: string(kind), label: role, plan: s.parent.plan(connections), baseline: baselines[kind]}
 			if err := s.parent.runLoops(ctx, m, func(ctx context.Context, m measurement) (report.Row, error) {
-				row, err := s.measure(ctx, kind, through, m)
+				row, err := s.measure(ctx, kind, role, m)
 				s.addRow(row, singleNodeWorkload(kind))
 				return row.Row, err
 			}); err != nil {
-				return fmt.Errorf("run workload %s through the %s: %w", kind, through, err)
+				return fmt.Errorf("run workload %s through the %s: %w", kind, role, err)
 			}
 		}
 	}
@@ -92,8 +93,8 @@ func singleNodeWorkload(kind workload.Kind) string {
 }
 
 // addRow compares a row with the named single-node row and adds it to the report.
-func (s *clusterBench) addRow(row report.ClusterRow, one string) {
-	if single, found := s.parent.table.FindClosedLoop(one, row.Connections); found {
+func (s *clusterBench) addRow(row report.ClusterRow, singleNodeName string) {
+	if single, found := s.parent.table.FindClosedLoop(singleNodeName, row.Connections); found {
 		row.Compare(single)
 	}
 	s.parent.table.Cluster.Rows = append(s.parent.table.Cluster.Rows, row)
@@ -101,7 +102,7 @@ func (s *clusterBench) addRow(row report.ClusterRow, one string) {
 
 // measure runs one workload. It repeats the measurement if the partition's leader changes in the
 // meantime, as happens when a new cluster rebalances its leaders.
-func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through string, m measurement) (report.ClusterRow, error) {
+func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, role string, m measurement) (report.ClusterRow, error) {
 	const maxAttempts = 4
 	for attempt := 1; ; attempt++ {
 		nodes, err := s.nodesByRole(ctx)
@@ -109,7 +110,7 @@ func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through 
 			return report.ClusterRow{}, err
 		}
 		addr := s.Cluster.Addr(nodes[0])
-		if through == report.Follower {
+		if role == report.Follower {
 			addr = s.Cluster.Addr(nodes[1])
 		}
 		m.worker = workers(s.set, kind, addr)
@@ -117,7 +118,7 @@ func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through 
 		if err != nil {
 			return row, err
 		}
-		row.Through = through
+		row.Through = role
 		after, err := s.nodesByRole(ctx)
 		if err != nil {
 			return row, err

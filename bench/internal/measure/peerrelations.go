@@ -58,13 +58,16 @@ func (b *peerBench) openCommunity(ctx context.Context) (c community, err error) 
 	}
 	c.admin = b.Application(0)
 	c.admin.Target, err = client.Prepare(client.Setup{Addr: c.admin.Addr, Org: org, App: "owned", Superuser: b.Superuser, Password: b.Password})
-	for i := 0; i < len(c.users) && err == nil; i++ {
+	if err != nil {
+		return c, err
+	}
+	for i := range len(c.users) {
 		var user client.Application
 		user, c.ids[i], err = harness.SignInAs(ctx, c.admin, fmt.Sprint("user", i))
 		c.users[i] = user.Target
-	}
-	if err != nil {
-		return c, err
+		if err != nil {
+			return c, err
+		}
 	}
 	b.community = &c
 	return c, nil

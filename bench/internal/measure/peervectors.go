@@ -146,11 +146,13 @@ func (b *peerBench) openVectors(ctx context.Context) (map[string]peerWorkload, e
 			team, text, e := chunk(n)
 			return fmt.Appendf(dst, `%s,%d,%s,"%s"`, team, n, text, e.sqlText())
 		}})
-	if err == nil && b.postgres != nil {
-		err = b.postgres.Prewarm(ctx, "chunks")
-	}
 	if err != nil {
 		return nil, err
+	}
+	if b.postgres != nil {
+		if err := b.postgres.Prewarm(ctx, "chunks"); err != nil {
+			return nil, err
+		}
 	}
 	queries := make([]embedding, nearQueries)
 	for q := range queries {

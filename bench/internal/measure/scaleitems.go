@@ -166,10 +166,13 @@ func (s *scaleItems) checkCount(addr string) error {
 	conn := client.NewConn(addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // no request is in flight
 	counts, err := s.target.At(addr).Counts(conn)
-	if err == nil && counts[scaleCollection] != s.count {
-		err = fmt.Errorf("collection has %d entities, want %d", counts[scaleCollection], s.count)
+	if err != nil {
+		return err
 	}
-	return err
+	if counts[scaleCollection] != s.count {
+		return fmt.Errorf("collection has %d entities, want %d", counts[scaleCollection], s.count)
+	}
+	return nil
 }
 
 // scaleRequest is a request whose response must contain the string match exactly rows times.

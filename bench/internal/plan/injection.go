@@ -47,7 +47,10 @@ func (s Injection) ChooseTargets(replicas [][]cluster.Replica, partition int) Ta
 	}
 	v.Follower = v.Leader
 	if n > 1 {
-		v.Follower = (v.Leader + 1 + int(s.Seed/uint64(n)%uint64(n-1))) % n
+		// Dividing by n discards the part of the seed that may have selected the leader.
+		followerSeed := s.Seed / uint64(n)
+		offset := 1 + int(followerSeed%uint64(n-1))
+		v.Follower = (v.Leader + offset) % n
 	}
 	return v
 }
@@ -73,17 +76,7 @@ func (s Injection) Describe(v Targets) string {
 // and disks, resumes paused nodes and starts stopped nodes. Run heals the cluster even if ctx is
 // canceled.
 func (s Injection) Run(ctx context.Context, c *cluster.Cluster, v Targets) error {
-	var err error
-	if s.start != nil {
-		err = s.start(c, v)
-	}
-	switch {
-	case err != nil:
-	case s.during != nil:
-		err = s.during(ctx, c, v, s)
-	default:
-		err = client.Sleep(ctx, s.For)
-	}
+	err := s.inject(ctx, c, v)
 	c.Heal()
 	err = errors.Join(err, c.HealDisks())
 	for i := range c.Nodes() {
@@ -94,4 +87,17 @@ func (s Injection) Run(ctx context.Context, c *cluster.Cluster, v Targets) error
 		err = errors.Join(err, s.finish(ctx, c, v))
 	}
 	return err
+}
+
+// inject starts the fault and waits until it is over.
+func (s Injection) inject(ctx context.Context, c *cluster.Cluster, v Targets) error {
+	if s.start != nil {
+		if err := s.start(c, v); err != nil {
+			return err
+		}
+	}
+	if s.during != nil {
+		return s.during(ctx, c, v, s)
+	}
+	return client.Sleep(ctx, s.For)
 }

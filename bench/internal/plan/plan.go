@@ -28,9 +28,11 @@ type Config struct {
 
 // possible returns the faults that the configuration allows.
 func (c Config) possible() []Fault {
-	has := map[requirement]bool{requiresNothing: true, requiresNetwork: c.Network, requiresWipe: c.Wipe, requiresDisks: c.Disks, requiresClock: c.Clock}
+	isMet := map[requirement]bool{requiresNothing: true, requiresNetwork: c.Network, requiresWipe: c.Wipe, requiresDisks: c.Disks, requiresClock: c.Clock}
 	return slices.DeleteFunc(Faults(), func(f Fault) bool {
-		return c.Nodes < f.minNodes || !has[f.requirement] || (len(c.Only) > 0 && !slices.Contains(c.Only, f.Name))
+		isSupported := c.Nodes >= f.minNodes && isMet[f.requirement]
+		isSelected := len(c.Only) == 0 || slices.Contains(c.Only, f.Name)
+		return !isSupported || !isSelected
 	})
 }
 
@@ -79,10 +81,12 @@ func Schedule(faults []string, duration time.Duration, c Config) ([]Injection, e
 	for i, text := range faults {
 		name, at, _ := strings.Cut(text, "@")
 		when, err := time.ParseDuration(at)
-		if err != nil || when < earliest || when >= c.Duration {
+		isInRange := earliest <= when && when < c.Duration
+		if err != nil || !isInRange {
 			return nil, fmt.Errorf("plan: invalid fault %q: must be NAME@TIME, with TIME between %s (the end of the previous fault) and %s", text, earliest, c.Duration)
 		}
-		if c.Only, err = Parse([]string{name}); err != nil {
+		c.Only, err = Parse([]string{name})
+		if err != nil {
 			return nil, err
 		}
 		possible := c.possible()

@@ -106,9 +106,9 @@ func (c *Cluster) markdown(b *strings.Builder) {
 	b.WriteString("| workload | through | connections | ops/s | × single | p50 µs | × single | p99 µs | × single | fraction of limit | server CPU s/1000 | resident MB | allocs/op | client CPU s/1000 | errors |\n")
 	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|---|\n")
 	for _, row := range c.Rows {
-		through := row.Through
-		if through == "" {
-			through = "–"
+		role := row.Through
+		if role == "" {
+			role = "–"
 		}
 		ratios := [3]string{"–", "–", "–"}
 		if a := row.AgainstOne; a != nil {
@@ -125,7 +125,7 @@ func (c *Cluster) markdown(b *strings.Builder) {
 			allocs = append(allocs, formatOptional("%.1f", n.Allocs))
 		}
 		fmt.Fprintf(b, "| %s | %s | %d | %.0f | %s | %.0f | %s | %.0f | %s | %s | %s | %s | %s | %s | %s |\n",
-			rowLabel(row.Row), through, row.Connections, row.Throughput, ratios[0], row.Latency.P50, ratios[1], row.Latency.P99, ratios[2], formatLimitRatio(row.Row),
+			rowLabel(row.Row), role, row.Connections, row.Throughput, ratios[0], row.Latency.P50, ratios[1], row.Latency.P99, ratios[2], formatLimitRatio(row.Row),
 			formatSum(formatOptional("%.4f", row.Usage.ServerCPU), cpu), formatSum(megabytes(row.Usage.ResidentBytes), resident), formatSum(formatOptional("%.1f", row.Usage.Allocs), allocs),
 			formatOptional("%.4f", row.Usage.ClientCPU), failed)
 	}

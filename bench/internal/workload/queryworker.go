@@ -135,11 +135,11 @@ func ResponseSize(t client.Target, path string) (int, error) {
 	c := client.NewConn(t.Addr, client.Timeout)
 	defer c.Close() //nolint:errcheck // there are no pending writes
 	status, body, err := c.Do(t.Request(http.MethodGet, path, nil))
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("unexpected status %d", status)
-	}
 	if err != nil {
 		return 0, fmt.Errorf("GET %s: %w", path, err)
+	}
+	if status != http.StatusOK {
+		return 0, fmt.Errorf("GET %s: unexpected status %d", path, status)
 	}
 	return len(body), nil
 }
