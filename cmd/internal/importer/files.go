@@ -47,11 +47,11 @@ func Find(args []string) (*Files, error) {
 	for _, arg := range args {
 		before := len(f.List)
 		err := f.walk(arg, nil)
-		if err == nil && len(f.List) == before {
-			err = fmt.Errorf("no files found in %s", arg)
-		}
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
+		}
+		if len(f.List) == before {
+			return nil, errors.Join(fmt.Errorf("no files found in %s", arg), f.Close())
 		}
 	}
 	return f, nil

@@ -152,8 +152,11 @@ func (c *class) permitted(operation, userFields string, a *importer.Access) (res
 	grants, _ := c.permissions[operation].(object)
 	pointers := append(toStrings(grants["pointerFields"]), toStrings(c.permissions[userFields])...)
 	for _, principal := range slices.Sorted(maps.Keys(grants)) {
-		switch name, isRole := strings.CutPrefix(principal, "role:"); {
-		case grants[principal] != true:
+		if grants[principal] != true {
+			continue
+		}
+		name, isRole := strings.CutPrefix(principal, "role:")
+		switch {
 		case principal == "*":
 			if grants["requiresAuthentication"] != true {
 				return importer.Anyone()

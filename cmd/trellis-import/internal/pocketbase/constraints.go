@@ -48,11 +48,13 @@ func (r *reader) addConstraints(c *collection, m *schema.Model) error {
 			key = append(key, c.properties.Name(column))
 		}
 		slices.Sort(key)
-		switch key = slices.Compact(key); {
-		case slices.ContainsFunc(m.Unique, func(other schema.UniqueKey) bool { return slices.Equal(other.Properties, key) }):
-		case enforceable && len(m.Unique) < entity.MaxKeys:
+		key = slices.Compact(key)
+		if slices.ContainsFunc(m.Unique, func(other schema.UniqueKey) bool { return slices.Equal(other.Properties, key) }) {
+			continue
+		}
+		if enforceable && len(m.Unique) < entity.MaxKeys {
 			m.Unique = append(m.Unique, schema.UniqueKey{Properties: key})
-		default:
+		} else {
 			r.spool.Note("%s: the unique index on %s is not enforced", c.target, strings.Join(columns, ", "))
 		}
 	}
@@ -72,11 +74,14 @@ func (r *reader) uniqueIndexes(c *collection) (keys [][]string, err error) {
 		if err := json.Unmarshal([]byte(fmt.Sprint(row["columns"])), &columns); err != nil {
 			return err
 		}
-		switch m := omitsEmpty.FindStringSubmatch(fmt.Sprint(row["sql"])); {
-		case slices.ContainsFunc(columns, c.isSecret):
-		case row["partial"] == int64(0) || (m != nil && slices.Contains(columns, m[1])):
+		if slices.ContainsFunc(columns, c.isSecret) {
+			return nil
+		}
+		m := omitsEmpty.FindStringSubmatch(fmt.Sprint(row["sql"]))
+		omitsOnlyEmpty := m != nil && slices.Contains(columns, m[1])
+		if row["partial"] == int64(0) || omitsOnlyEmpty {
 			keys = append(keys, columns)
-		default:
+		} else {
 			r.spool.Note("%s: the partial unique index %s is not enforced", c.target, row["name"])
 		}
 		return nil

@@ -65,11 +65,13 @@ func Read(files []importer.File, usersCollection string, to *importer.Spool) (er
 	// database modifies both files. The log is needed because it may hold the only copy of the
 	// latest transactions.
 	file := filepath.Join(dir, "data.db")
-	if err = extract(database, file); err == nil && wal != nil {
-		err = extract(wal, file+"-wal")
-	}
-	if err != nil {
+	if err := extract(database, file); err != nil {
 		return err
+	}
+	if wal != nil {
+		if err := extract(wal, file+"-wal"); err != nil {
+			return err
+		}
 	}
 	r.db, err = sql.Open("sqlite", (&url.URL{Scheme: "file", Path: file}).String())
 	if err != nil {

@@ -109,14 +109,17 @@ func (o *clusterCommand) awaitSwitch(ctx context.Context, progress io.Writer, m 
 			return ctx.Err()
 		}
 		var list []server.MoveView
-		err := o.Do(ctx, http.MethodGet, movesPath, &list)
-		if i := slices.IndexFunc(list, func(other server.MoveView) bool { return other.ID == m.ID }); err == nil && i >= 0 {
-			*m, responded = list[i], time.Now()
-		} else if err == nil {
-			return fmt.Errorf("the cluster does not list move %d", m.ID)
-		} else if time.Since(responded) > movePollTimeout {
-			return err
+		if err := o.Do(ctx, http.MethodGet, movesPath, &list); err != nil {
+			if time.Since(responded) > movePollTimeout {
+				return err
+			}
+			continue
 		}
+		i := slices.IndexFunc(list, func(other server.MoveView) bool { return other.ID == m.ID })
+		if i < 0 {
+			return fmt.Errorf("the cluster does not list move %d", m.ID)
+		}
+		*m, responded = list[i], time.Now()
 	}
 	return nil
 }

@@ -36,12 +36,13 @@ func newQuotaShow() *cobra.Command {
 	c := &client.AppClient{}
 	return c.Command(cmd, func([]string) error {
 		var quota, ofUser quotaState
-		err := c.Do(cmd.Context(), http.MethodGet, c.AppPath("/quota"), &quota)
-		if err == nil && *user != "" {
-			err = c.Do(cmd.Context(), http.MethodGet, c.AppPath("/quota/users/"+url.PathEscape(*user)), &ofUser)
-		}
-		if err != nil {
+		if err := c.Do(cmd.Context(), http.MethodGet, c.AppPath("/quota"), &quota); err != nil {
 			return err
+		}
+		if *user != "" {
+			if err := c.Do(cmd.Context(), http.MethodGet, c.AppPath("/quota/users/"+url.PathEscape(*user)), &ofUser); err != nil {
+				return err
+			}
 		}
 		printQuota(cmd, &quota)
 		if *user != "" {

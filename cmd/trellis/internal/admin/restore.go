@@ -85,8 +85,8 @@ only prints its plan unless --accept-data-loss is given.
 	var share shareFlag
 	cmd.Flags().Var(&share, "share", "keep only share K of N of the partitions, to restore onto N machines")
 	_ = cmd.MarkFlagRequired("from") // cannot fail, because the flag is defined above
-	one := &partitionRestore{source: source}
-	one.addFlags(cmd)
+	singlePartition := &partitionRestore{source: source}
+	singlePartition.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if share.IsValid() && source.at.relative {
 			return errors.New("--at must be an absolute time with --share, so that all shares have the same restore point")
@@ -95,8 +95,8 @@ only prints its plan unless --accept-data-loss is given.
 		if err != nil {
 			return err
 		}
-		if one.partition != 0 {
-			return one.run(cmd.Context(), isFile, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		if singlePartition.partition != 0 {
+			return singlePartition.run(cmd.Context(), isFile, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
 		if *dir == "" {
 			return errors.New(`required flag "data-dir" not set; to restore one partition of a running cluster, use --partition`)

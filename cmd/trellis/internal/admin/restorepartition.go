@@ -115,12 +115,15 @@ func (r *partitionRestore) load(ctx context.Context, scratch *recovery.Scratch, 
 		defer f.Close()
 		manifest, err := scratch.LoadBackup(ctx, bufio.NewReaderSize(f, 1<<20), p)
 		if errors.Is(err, io.EOF) {
-			err = errors.New("the backup is older than the partition")
+			return manifest.Created, errors.New("the backup is older than the partition")
 		}
-		if err == nil && manifest.Cluster != cluster {
-			err = fmt.Errorf("the backup belongs to cluster %s, but the running cluster is %s", manifest.Cluster, cluster)
+		if err != nil {
+			return manifest.Created, err
 		}
-		return manifest.Created, err
+		if manifest.Cluster != cluster {
+			return manifest.Created, fmt.Errorf("the backup belongs to cluster %s, but the running cluster is %s", manifest.Cluster, cluster)
+		}
+		return manifest.Created, nil
 	}
 	r.source.cluster = cluster
 	archive, err := r.source.open(ctx, stderr)

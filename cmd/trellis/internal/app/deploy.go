@@ -87,11 +87,11 @@ keys and symbolic links that leave DIR are rejected.`,
 
 // isFrontEnd reports whether dir contains a web page and no entry point of functions.
 func isFrontEnd(dir string) bool {
-	has := func(name string) bool {
+	hasFile := func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return err == nil
 	}
-	return has("index.html") && !has("index.ts") && !has("index.js")
+	return hasFile("index.html") && !hasFile("index.ts") && !hasFile("index.js")
 }
 
 func newUndeploy() *cobra.Command {

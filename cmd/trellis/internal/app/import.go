@@ -598,11 +598,11 @@ func readExports(files []importer.File) (*exportFiles, error) {
 			return nil, err
 		}
 		header, seen, err := transfer.Verify(in)
-		if err = errors.Join(err, in.Close()); err == nil && header == nil {
-			err = errors.New("not a Trellis export; use --from to specify the source system, or import CSV, JSON and GeoJSON files in the portal or with POST /imports")
-		}
-		if err != nil {
+		if err := errors.Join(err, in.Close()); err != nil {
 			return nil, fmt.Errorf("verify %s: %w", f.Name, err)
+		}
+		if header == nil {
+			return nil, fmt.Errorf("verify %s: not a Trellis export; use --from to specify the source system, or import CSV, JSON and GeoJSON files in the portal or with POST /imports", f.Name)
 		}
 		e.headers = append(e.headers, header)
 		e.counts[transfer.Entities] += seen.Collections + seen.Entities
@@ -673,10 +673,13 @@ func eachLine(f importer.File, matches func(*transfer.Line) bool, put importer.L
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		if err == nil && (matches(line) || line.Kind == transfer.KindHeader) {
-			err = put(importer.Location{File: f.Name, Line: r.Position().Number}, r.Raw())
-		}
 		if err != nil {
+			return err
+		}
+		if !matches(line) && line.Kind != transfer.KindHeader {
+			continue
+		}
+		if err := put(importer.Location{File: f.Name, Line: r.Position().Number}, r.Raw()); err != nil {
 			return err
 		}
 	}

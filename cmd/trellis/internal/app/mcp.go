@@ -136,11 +136,14 @@ func (a *mcpBridge) collections(ctx context.Context, arguments json.RawMessage) 
 		return "", err
 	}
 	text, err := openapi.TypeScript(document, only.Collection)
-	if err == nil && len(text) > maxToolResultBytes {
+	if err != nil {
+		return text, err
+	}
+	if len(text) > maxToolResultBytes {
 		truncated := text[:strings.LastIndexByte(text[:maxToolResultBytes], '\n')+1]
 		text = truncated + "// The output was truncated. Pass a collection to see its properties.\n"
 	}
-	return text, err
+	return text, nil
 }
 
 // queryResult holds the parts of an API response that are returned to the assistant. All other

@@ -141,46 +141,53 @@ func (d *deployment) diff(ctx context.Context) error {
 		return err
 	}
 	_, _, err = d.fetchConfig(ctx)
-	switch missing := hasStatus(err, http.StatusNotFound); {
-	case missing && d.create:
+	missing := hasStatus(err, http.StatusNotFound)
+	if missing && d.create {
 		d.printf("+ application %s/%s", d.Org, d.App)
 		d.warn("the server has not validated the project, because the application does not exist yet")
 		return client.ErrReported
-	case missing && d.isProject:
+	}
+	if missing && d.isProject {
 		return d.explainMissingApplication(err)
-	case err == nil:
-		err = d.checkSecrets(ctx)
-	}
-	if err == nil {
-		_, err = d.warnOfMissingMigrations(ctx)
-	}
-	if err == nil {
-		err = d.uploadSite(ctx, "/check")
 	}
 	if err != nil {
 		return err
 	}
+	if err := d.checkSecrets(ctx); err != nil {
+		return err
+	}
+	if _, err := d.warnOfMissingMigrations(ctx); err != nil {
+		return err
+	}
+	if err := d.uploadSite(ctx, "/check"); err != nil {
+		return err
+	}
 	result, err := d.dryRun(ctx)
-	if err == nil && (len(result.Changes)+len(result.Migrations) > 0 || d.upload.hasChanges()) {
+	if err != nil {
+		return err
+	}
+	if len(result.Changes)+len(result.Migrations) > 0 || d.upload.hasChanges() {
 		return client.ErrReported
 	}
-	return err
+	return nil
 }
 
 // run deploys the parts, and prints the result. It first waits for a conflicting deployment.
 func (d *deployment) run(ctx context.Context) error {
 	remove, err := d.archiveSite()
 	defer remove()
-	if err == nil && d.settings != nil {
-		err = d.ensureApplication(ctx)
-	}
-	if err == nil {
-		err = d.checkSecrets(ctx)
-	}
-	if err == nil {
-		err = d.confirmMissingMigrations(ctx)
-	}
 	if err != nil {
+		return err
+	}
+	if d.settings != nil {
+		if err := d.ensureApplication(ctx); err != nil {
+			return err
+		}
+	}
+	if err := d.checkSecrets(ctx); err != nil {
+		return err
+	}
+	if err := d.confirmMissingMigrations(ctx); err != nil {
 		return err
 	}
 	for attempt := 1; ; attempt++ {
@@ -200,11 +207,13 @@ func (d *deployment) run(ctx context.Context) error {
 // finish prints the result of an active deployment, and waits for its indexes.
 func (d *deployment) finish(ctx context.Context, result *deploymentResult) error {
 	d.printActivated(ctx, result)
-	err := d.finishCollections(ctx, result.Changes)
-	if err == nil && !d.isSiteOnly() {
+	if err := d.finishCollections(ctx, result.Changes); err != nil {
+		return err
+	}
+	if !d.isSiteOnly() {
 		d.printf("%s/%s is up to date", d.Org, d.App)
 	}
-	return err
+	return nil
 }
 
 func (d *deployment) isSiteOnly() bool { return d.settings == nil && d.functions == nil }

@@ -131,10 +131,11 @@ func writeAppTypes(p *client.Project, settings *configFile) error {
 		return fmt.Errorf("generate types: %w", err)
 	}
 	path := p.Path(appTypesFile)
-	switch old, _ := os.ReadFile(path); {
-	case string(old) == text:
+	old, _ := os.ReadFile(path)
+	if string(old) == text {
 		return nil
-	case len(old) > 0 && !isGenerated(old):
+	}
+	if len(old) > 0 && !isGenerated(old) {
 		return fmt.Errorf("%s: %w", path, errNotGenerated)
 	}
 	return os.WriteFile(path, []byte(text), 0o644)

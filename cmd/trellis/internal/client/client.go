@@ -159,7 +159,11 @@ func (o *Client) targetHint(path string) string {
 		return ""
 	}
 	target, err := o.Project.Environment(o.Env)
-	if name := target.Org + "/" + target.App; err == nil && strings.Contains(strings.Replace(path, "/apps/", "/", 1), "/"+name+"/") {
+	if err != nil {
+		return ""
+	}
+	name := target.Org + "/" + target.App
+	if strings.Contains(strings.Replace(path, "/apps/", "/", 1), "/"+name+"/") {
 		return fmt.Sprintf("; the target is %s of the environment %q, and --env selects another", name, o.Env)
 	}
 	return ""
@@ -250,9 +254,11 @@ func (o *Client) authorize(req *http.Request) error {
 }
 
 func (o *Client) authorizeWithStoredToken(req *http.Request) error {
-	switch token, err := o.storedToken(req.Context()); {
-	case err != nil:
+	token, err := o.storedToken(req.Context())
+	if err != nil {
 		return err
+	}
+	switch {
 	case token != "":
 		req.Header.Set("Authorization", "Bearer "+token)
 		return nil

@@ -166,10 +166,13 @@ func (o *Client) requestToken(ctx context.Context, form url.Values) (string, err
 		Token string `json:"access_token"`
 	}
 	err := o.postForm(ctx, "/management/token", form, &response)
-	if err == nil && response.Token == "" {
-		err = fmt.Errorf("%s returned no access token", o.URL)
+	if err != nil {
+		return response.Token, err
 	}
-	return response.Token, err
+	if response.Token == "" {
+		return "", fmt.Errorf("%s returned no access token", o.URL)
+	}
+	return response.Token, nil
 }
 
 // SignIn obtains an access token with a password and the other parameters in form.

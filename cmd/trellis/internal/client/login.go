@@ -186,9 +186,11 @@ func newLogout() *cobra.Command {
 		}
 		result := "Not signed in to"
 		for _, path := range []string{keyPath, sessionPath} {
-			switch login, err := readCredential(path); {
-			case err != nil:
+			login, err := readCredential(path)
+			if err != nil {
 				return err
+			}
+			switch {
 			case login == nil:
 				continue
 			case login.isAPIKey():
@@ -222,18 +224,22 @@ or comes from TRELLIS_TOKEN, print it unchanged.
 	return newAccountCommand(cmd, func(c *Client) error {
 		req := (&http.Request{Header: http.Header{}}).WithContext(cmd.Context())
 		err := c.authorize(req)
+		if err != nil {
+			return err
+		}
 		token := strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer ")
 		source := c.credentialVariable()
-		if err == nil && !strings.HasPrefix(token, apiKeyPrefix) && source != serve.VariableOf("token") {
+		if !strings.HasPrefix(token, apiKeyPrefix) && source != serve.VariableOf("token") {
 			form := url.Values{"ttl": {fmt.Sprint((24 * time.Hour).Milliseconds())}}
 			if source == serve.VariableOf("client-id") {
 				form.Set("grant_type", "client_credentials")
 			}
 			token, err = c.requestToken(cmd.Context(), form)
+			if err != nil {
+				return err
+			}
 		}
-		if err == nil {
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), EscapeLine(token))
-		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), EscapeLine(token))
 		return err
 	})
 }

@@ -199,9 +199,10 @@ func (p *Project) parseEnvironment(name string, n *yaml.Node) error {
 		return err
 	}
 	fields := map[string]*string{"url": &e.URL, "org": &e.Org, "app": &e.App}
-	switch err := p.parseFields(n, path, fields, map[string]func(*yaml.Node) error{"vars": parseVars}); {
-	case err != nil:
+	if err := p.parseFields(n, path, fields, map[string]func(*yaml.Node) error{"vars": parseVars}); err != nil {
 		return err
+	}
+	switch {
 	case name != LocalEnvironment && (e.URL == "" || e.Org == "" || e.App == ""):
 		return p.errorAt(n, "%s must have the keys url, org and app", path)
 	case e.URL != "" && (server.CheckHTTPURL(e.URL) != nil || strings.ContainsFunc(e.URL, func(r rune) bool { return r == '@' || r <= ' ' || r > '~' })):
