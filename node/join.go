@@ -240,8 +240,12 @@ func (n *Node) serveBootstrap(_ context.Context, a rpc.Bootstrap) error {
 	}
 	defer n.bootstrapMu.Unlock()
 	number := uint32(i + 1)
-	if stored, err := n.store.Replica(entity.System); err != nil || (stored != 0 && stored != number) {
-		return errors.Join(err, fault.New(fault.Conflict, "node %s already has replica %d of the system partition", n.ID(), stored))
+	stored, err := n.store.Replica(entity.System)
+	if err != nil {
+		return fault.Wrap(err, fault.Conflict, "node %s cannot read its replica of the system partition", n.ID())
+	}
+	if stored != 0 && stored != number {
+		return fault.New(fault.Conflict, "node %s already has replica %d of the system partition", n.ID(), stored)
 	}
 	if err := n.setClusterID(a.Cluster); err != nil {
 		return fault.Wrap(err, fault.Conflict, "node %s belongs to another cluster", n.ID())

@@ -89,10 +89,10 @@ func (e *attackEnv) createSlabs(ctx context.Context) error {
 	for len(e.slabs) < slabs {
 		var page struct{ Entities [1]struct{ UUID string } }
 		err := harness.Send(ctx, e.User, http.MethodPost, "slabs", largeEntity(fmt.Sprint("slab", len(e.slabs)), largeString), &page)
-		e.slabs = append(e.slabs, page.Entities[0].UUID)
 		if err != nil {
 			return err
 		}
+		e.slabs = append(e.slabs, page.Entities[0].UUID)
 	}
 	return nil
 }

@@ -108,13 +108,15 @@ func (tx *transaction) read(_ context.Context, c *collection, in *request) ([]by
 		read.Run = func() (*query.Page, error) { return tx.runConnected(call, c, in, req) }
 	} else {
 		read.Type = c.Type
-		req.From, err = call.Source(tx.view, c.Type)
-		pendingErr := tx.addPending(c, req)
-		filterErr := call.ApplyFilter(req)
-		err = cmp.Or(err, pendingErr, filterErr)
-	}
-	if err != nil {
-		return nil, err
+		if req.From, err = call.Source(tx.view, c.Type); err != nil {
+			return nil, err
+		}
+		if err := tx.addPending(c, req); err != nil {
+			return nil, err
+		}
+		if err := call.ApplyFilter(req); err != nil {
+			return nil, err
+		}
 	}
 	tx.queries++
 	if tx.queries > command.MaxQueries {
