@@ -242,12 +242,6 @@ func (n *Node) connect(ctx context.Context) error {
 	if n.forwarded, err = n.network.Register(peer.StreamAPI); err != nil {
 		return err
 	}
-	n.rpc = rpc.NewServer(n.services(), n.cfg.Log.With("part", "rpc"))
-	n.serving.Go(func() {
-		if err := n.rpc.Serve(calls); err != nil && !errors.Is(err, net.ErrClosed) {
-			n.log.Error("RPC server stopped unexpectedly", "error", err)
-		}
-	})
 	identity := n.store.Identity()
 	self := gossip.Peer{
 		ID: n.ID(), Cluster: identity.Cluster, ClusterAddr: n.advertised.cluster, HTTPAddr: n.cfg.HTTPAddr,
@@ -265,6 +259,13 @@ func (n *Node) connect(ctx context.Context) error {
 	}
 	n.members.SetGossip(n.gossip)
 	n.advertised.gossip = n.gossip.Addr()
+	// Calls from peers wait in the listener until now, because their handlers use gossip.
+	n.rpc = rpc.NewServer(n.services(), n.cfg.Log.With("part", "rpc"))
+	n.serving.Go(func() {
+		if err := n.rpc.Serve(calls); err != nil && !errors.Is(err, net.ErrClosed) {
+			n.log.Error("RPC server stopped unexpectedly", "error", err)
+		}
+	})
 	n.work.Go(func() { n.links.Run(n.workCtx) })
 	return nil
 }
