@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
@@ -36,4 +37,45 @@ export const flatten = before('nested', ({ entity: { name, args } }) => ({ ...ar
 	if a := s.AsAdmin("GET", "/items", nil); strings.Contains(a.Text, "true") {
 		t.Error(a.Text)
 	}
+}
+
+func TestRemovingANestedPathRemovesAllItsForms(t *testing.T) {
+	s := resttest.NewShop(t, `
+const strip = (input) => {
+  delete input.shop?.approved
+  for (const line of input.lines ?? []) delete line.price?.net
+  return input
+}
+const store = (ctx, args) => ctx.collection('items').create(strip(args))
+export const read = query((ctx, args) => strip(args)), mutate = mutation(store), act = action(store)
+export const hook = before('hooked', ({ entity }) => strip(entity))
+export const web = endpoint({ allow: 'anyone' }, async (ctx, request) => Response.json(strip(await request.json())))
+export const copy = query((ctx, args) => [structuredClone(args), Object.freeze(args.shop), { ...args.shop }, args.lines.concat(1).sort()])`)
+	for body, want := range map[string]string{
+		`{"shop":{"Approved":true,"Title":"a"}}`:      `"shop":{"Title":"a"}`,
+		`{"SHOP":{"APPROVED":true,"n":1}}`:            `:{"n":1}`,
+		`{"lines":[{"Price":{"NET":true,"n":1}}]}`:    `"lines":[{"price":{"n":1}}]`,
+		`{"shop":{"hosts":{"a":1,"a.example":2}}}`:    `"hosts":{"a":1,"a.example":2}`,
+		`{"Shop.approved":true}`:                      "use a nested object",
+		`{"shop":{"n":1},"shop.approved":true}`:       "use a nested object",
+		`{"lines":[{"price.net":true}]}`:              "use a nested object",
+		`{"shop":{"approved":false,"Approved":true}}`: "differ only in case",
+		`{"shop":[{"Approved":true}]}`:                "elements of an array",
+	} {
+		calls := []apitest.Call{resttest.ShopRequest(s.AdminToken, "POST", "/hooked", body)}
+		for _, function := range []string{"read", "mutate", "act"} {
+			calls = append(calls, resttest.FunctionCall(s.AdminToken, function, body))
+		}
+		results := map[string]apitest.Result{"web": rawResult(s, "POST", resttest.ShopPath+"/_functions/web", body)}
+		for _, call := range calls {
+			results[call.Path] = s.Request(call)
+		}
+		for path, a := range results {
+			if !strings.Contains(a.Text, want) || a.Status >= 500 {
+				t.Errorf("%s with %s: got %s, want %s", path, body, a.Text, want)
+			}
+		}
+	}
+	copied := s.OK(resttest.FunctionCall(s.AdminToken, "copy", `{"shop":{"a":{"b":1}},"lines":[{"n":1}]}`))
+	mentions(s, copied, `[{"shop":{"a":{"b":1}},"lines":[{"n":1}]},{"a":{"b":1}},{"a":{"b":1}},[1,{"n":1}]]`)
 }

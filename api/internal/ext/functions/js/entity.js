@@ -1,4 +1,4 @@
-import { entityStates, omitted, parseJSON, send } from 'trellis:core'
+import { Rejection, entityStates, omitted, parseJSON, send } from 'trellis:core'
 
 // Like keys.Fold in the server, which maps each letter to one letter regardless of its context.
 const fold = (name) =>
@@ -225,14 +225,100 @@ export function numbered(value) {
   return entity
 }
 
-// Returns the argument of a hook or a trigger.
-export const toChange = (change) => ({
+// Returns the argument of a hook or a trigger. convert returns the form of the new entity.
+export const toChange = (change, convert = toEntity) => ({
   ...change,
-  entity: toEntity(numbered(change.entity)),
+  entity: convert(numbered(change.entity)),
   former: toEntity(numbered(change.former)),
 })
 
-// Returns the arguments of a call, which can be any JSON value. An object ignores case like an
-// entity, because functions often store it.
-export const toArguments = (args) =>
-  typeof args === 'object' && !Array.isArray(args) ? toEntity(args) : args
+// The rest of this file concerns input, which a caller controls and a function often stores. Queries
+// ignore case at every depth, read "a.b" as a nested path, and look into arrays. Code that checks or
+// removes a path must not miss a value that they would find there.
+
+function rejectAmbiguous(name, problem) {
+  const property = name.slice(0, 100)
+  throw new Rejection('ambiguous_property', `Property "${property}" ${problem}`, { property })
+}
+
+// Maps each object of the input that the code has used to the problems of its folded names.
+const ambiguities = new WeakMap()
+
+// Returns the problems of an object's names. The first call also converts the object's values.
+function inspect(object) {
+  let problems = ambiguities.get(object)
+  if (problems) return problems
+  problems = new Map()
+  ambiguities.set(object, problems)
+  const seen = new Set()
+  for (const key of Object.keys(object)) {
+    const name = fold(key)
+    const dot = name.indexOf('.')
+    if (dot >= 0)
+      problems.set(name.slice(0, dot), 'must not start a name with dots; use a nested object')
+    if (seen.has(name))
+      problems.set(
+        name,
+        'is repeated: property names are case-insensitive, so they must not differ only in case',
+      )
+    seen.add(name)
+    if (typeof object[key] === 'object') object[key] = toNestedInput(object[key])
+  }
+  return problems
+}
+
+// Like ignoreCase, but applies to nested objects too, and rejects the use of an ambiguous name.
+const inputTraps = {}
+for (const [kind, operation] of Object.entries(ignoreCase))
+  inputTraps[kind] = (target, name, value, receiver) => {
+    if (typeof name === 'string' && name !== 'then' && name !== 'toJSON') {
+      const problems = inspect(target)
+      const problem = problems.size > 0 && problems.get(fold(name))
+      if (problem) rejectAmbiguous(name, problem)
+    }
+    return operation(target, name, value, receiver)
+  }
+
+// Encoding a nested object bypasses its traps, so that a function can pass on what it has not used.
+const nestedInputTraps = {
+  ...inputTraps,
+  get: (target, name) =>
+    name === 'toJSON' && !(name in target) ? () => target : inputTraps.get(target, name),
+}
+
+// Setting or deleting a name of an array would leave that name in its elements.
+function checkNotInElements(array, name) {
+  if (typeof name !== 'string' || name in array || /^\d+$/.test(name)) return
+  if (array.some((element) => typeof element === 'object' && element && name in element))
+    rejectAmbiguous(name, 'must be in an object, not in the elements of an array')
+}
+
+const inputArrayTraps = {
+  set(array, name, value) {
+    checkNotInElements(array, name)
+    return Reflect.set(array, name, value)
+  },
+  deleteProperty(array, name) {
+    checkNotInElements(array, name)
+    return Reflect.deleteProperty(array, name)
+  },
+}
+
+// Converts an object, an array or null within the input.
+function toNestedInput(value) {
+  if (!Array.isArray(value)) return value && new Proxy(value, nestedInputTraps)
+  let hasObjects = false
+  for (let i = 0; i < value.length; i++) {
+    if (typeof value[i] !== 'object') continue
+    value[i] = toNestedInput(value[i])
+    hasObjects = true
+  }
+  return hasObjects ? new Proxy(value, inputArrayTraps) : value
+}
+
+// Returns the form in which a function receives input, which can be any JSON value: the arguments
+// of a call, the new entity of a hook, or the JSON body of an endpoint's request.
+export function toInput(value) {
+  if (typeof value !== 'object') return value
+  return Array.isArray(value) ? toNestedInput(value) : toEntity(value, inputTraps)
+}
