@@ -20,7 +20,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -139,10 +138,9 @@ type Plan struct {
 	Warnings  []string
 	Empty     []string // collections whose changes would be destructive if they had entities
 	// Settings holds the resulting settings by collection.
-	Settings  map[string]*entity.Settings
-	RulePaths []model.RulePath // paths that the resulting rules read
-	Roles     []string         // names of the roles in the resulting configuration
-	Renames   entity.Renames   // renames of the resulting configuration
+	Settings map[string]*entity.Settings
+	Roles    []string       // names of the roles in the resulting configuration
+	Renames  entity.Renames // renames of the resulting configuration
 
 	Configure *command.Configure // nil if nothing changes
 	Remaining []byte             // argument of [Service.ApplyRemaining], or nil

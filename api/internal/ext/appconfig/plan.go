@@ -17,7 +17,6 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -44,7 +43,7 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	res := &Plan{Renames: t.renames, Digest: entity.HashID(mustMarshal(&t.Document), mustMarshal(o.Prune))}
 	res.Unmanaged = t.keepUnmanaged(st, o.Prune)
 	res.Roles, res.Settings = slices.Collect(maps.Keys(t.Roles)), t.nextSettings(st)
-	res.RulePaths, err = t.reviewPaths(req, st)
+	err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err
 	}
@@ -73,26 +72,6 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 		op.IfRevision = &st.revision
 	}
 	return res, nil
-}
-
-// RulePaths returns the paths that the stored rules of an application read.
-func (s *Service) RulePaths(req *wire.Request, app entity.AppID) (list []model.RulePath, err error) {
-	err = cluster.Read(req.Context(), s.Cluster, app, func(v *storage.View) error {
-		all, err := storage.Collections(v, app)
-		if err != nil {
-			return err
-		}
-		for i := range all {
-			settings, err := storage.ReadSettings(v.Transient(), app, all[i].ID)
-			list = append(list, model.RulePaths(all[i].Name, &settings, nil)...)
-			list = append(list, model.CallerPaths(all[i].Name, &settings)...)
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return list, err
 }
 
 // Require returns a PreconditionFailed error unless a condition holds for the stored configuration.

@@ -29,20 +29,18 @@ func (t *target) nextSettings(st *state) map[string]*entity.Settings {
 	return next
 }
 
-// reviewPaths adds the [model.Paths.Warnings] of all collections to t. It returns the paths that
-// the rules read.
-func (t *target) reviewPaths(b compiled.ResourceBudget, st *state) ([]model.RulePath, error) {
+// reviewPaths adds the [model.Paths.Warnings] of all collections to t.
+func (t *target) reviewPaths(b compiled.ResourceBudget, st *state) error {
 	next := t.nextSettings(st)
-	var list, ofCaller []model.RulePath
+	var list []model.RulePath
 	err := b.Compute(st.bytes+4*ql.MaxRule*len(next), func() error {
 		for _, name := range slices.Sorted(maps.Keys(next)) {
 			list = append(list, model.RulePaths(name, next[name], func(name string) (*entity.Settings, error) { return next[name], nil })...)
-			ofCaller = append(ofCaller, model.CallerPaths(name, next[name])...)
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	byCollection := map[string][]model.RulePath{}
 	for _, p := range list {
@@ -54,11 +52,11 @@ func (t *target) reviewPaths(b compiled.ResourceBudget, st *state) ([]model.Rule
 		s := cmp.Or(next[name], new(entity.DefaultSettings()))
 		warnings, err := compiled.SpellingWarnings(b, name, s, byCollection[name])
 		if err != nil {
-			return nil, err
+			return err
 		}
 		t.warn(name, warnings)
 	}
-	return append(list, ofCaller...), nil
+	return nil
 }
 
 // reviewRules checks the rules, and adds their warnings to t. It also finds the stored rules that

@@ -19,7 +19,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
-	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -61,6 +60,7 @@ type builder struct {
 	app       *directory.Application
 	migrator  *functions.Migrator
 	remaining []byte
+	rules     pendingRules
 
 	progressed time.Time // last time at which the scan has advanced or the backlog has shrunk
 	backlog    int       // smallest number of marks since the scan
@@ -190,6 +190,7 @@ func (b *builder) load(ctx context.Context) error {
 	}
 	if err == nil {
 		b.remaining = op.Remaining
+		b.rules = pendingRulesOf(&op)
 		b.migrator, err = b.service.Functions.NewMigrator(ctx, &b.app.Application, &op)
 	}
 	return err
@@ -358,13 +359,27 @@ func (b *builder) readStep(ctx context.Context, memory *fairshare.Reservation, c
 		if err != nil {
 			return err
 		}
-		size := 0
+		size, largest := 0, 0
 		for i := range stored {
 			size += len(stored[i].JSON)
+			largest = max(largest, len(stored[i].JSON))
 		}
 		memory.Shrink(size)
 		check, err = newSchemaCheck(compiled.InSlot(reserve), v, b.task.App, cp)
-		return err
+		if err != nil {
+			return err
+		}
+		if !cp.Migrates {
+			return nil
+		}
+		check.guards, err = readGuards(v, b.task.App, cp.Collection, &check.active, &check.next, b.rules)
+		if err != nil {
+			return err
+		}
+		if check.guards.isEmpty() {
+			return nil
+		}
+		return reserve(int64(comparisonBytes * largest))
 	})
 	return stored, check, err
 }
@@ -429,11 +444,15 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 	}
 	results := slices.Clone(stored[:n])
 	if cp.Migrates {
-		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes, check.checkHandler)
+		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes)
 		if err != nil {
 			return nil, err
 		}
 		results = results[:n]
+	}
+	weakened, err := b.compare(ctx, cp, check.guards, stored, results)
+	if err != nil {
+		return nil, err
 	}
 	session := b.service.Schemas.Start(ctx)
 	defer session.Close()
@@ -442,6 +461,10 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		item, text := &items[i], results[i].JSON
 		item.Seq = stored[i].Seq
 		item.Rev = stored[i].Rev
+		if weakened[i] != "" {
+			item.Violation = fault.Ellipsize(weakened[i], entity.MaxViolationText)
+			continue
+		}
 		if !bytes.Equal(text, stored[i].JSON) {
 			item.JSON = text
 		} else if !cp.Validates {
@@ -466,12 +489,29 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 	return items, nil
 }
 
+// compare returns the result of [guards.check] for each of the results. gs is nil unless cp
+// migrates.
+func (b *builder) compare(ctx context.Context, cp *entity.Copy, gs *guards, stored, results []entity.Entity) (reasons []string, err error) {
+	reasons = make([]string, len(results))
+	if !cp.Migrates {
+		return reasons, nil
+	}
+	for i := range results {
+		reasons[i], err = gs.check(stored[i].JSON, results[i].JSON, func(properties []byte) ([]byte, error) {
+			return b.migrator.Try(ctx, cp.Collection, stored[i], properties)
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return reasons, nil
+}
+
 // schemaCheck holds the settings against which a collection's entities are validated.
 type schemaCheck struct {
 	active, next           entity.Settings
 	activePaths, nextPaths *model.Paths
-	protected              map[string][]string // result of [protectedPaths] for next
-	rulePaths              []model.RulePath    // paths of the collection that the next rules read
+	guards                 *guards // nil unless the collection is migrated
 }
 
 func newSchemaCheck(budget compiled.ResourceBudget, v *storage.View, app entity.AppID, cp *entity.Copy) (*schemaCheck, error) {
@@ -482,7 +522,5 @@ func newSchemaCheck(budget compiled.ResourceBudget, v *storage.View, app entity.
 	}
 	activePaths, activeErr := compiled.Paths(budget, v, app, cp.Collection, &active)
 	nextPaths, err := compiled.Paths(budget, v, app, cp.Collection, &next)
-	inner, innerErr := model.InnerPaths(cp.Collection, &next, rule.ViewSource(v, app).Settings)
-	own := slices.DeleteFunc(model.RulePaths(cp.Collection, &next, nil), func(p model.RulePath) bool { return p.Inner })
-	return &schemaCheck{active, next, activePaths, nextPaths, protectedPaths(&next), append(own, inner...)}, cmp.Or(activeErr, err, innerErr)
+	return &schemaCheck{active: active, next: next, activePaths: activePaths, nextPaths: nextPaths}, cmp.Or(activeErr, err)
 }

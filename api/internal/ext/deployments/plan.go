@@ -208,9 +208,7 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		m := &bundle.Migrations[i]
 		p.op.Migrated, p.result.Migrations = append(p.op.Migrated, m.Collection), append(p.result.Migrations, migration{m.Name, m.Collection})
 	}
-	rulesErr := p.checkRules(bundle)
-	migratedErr := p.checkMigrated(c, bundle)
-	return manifest, cmp.Or(rulesErr, migratedErr)
+	return manifest, p.checkMigrated(c)
 }
 
 // markDestructiveFunctions marks the changes of a bundle that need confirmation.

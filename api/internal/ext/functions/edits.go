@@ -69,51 +69,6 @@ func (e *edits) written() []string {
 	return slices.AppendSeq(slices.Collect(maps.Values(e.Rename)), maps.Keys(e.Set))
 }
 
-// Remover returns the name of the declarative migration that takes a top-level property away from
-// all entities of a collection, or "" if there is none or if a later migration may restore it.
-func (p *Plan) Remover(collection, property string) (name string) {
-	for i := range p.Migrations {
-		f := &p.Migrations[i]
-		if f.Collection != collection {
-			continue
-		}
-		var e edits
-		switch {
-		case json.Unmarshal([]byte(f.Args), &e) != nil || casefold.Contains(e.written(), property): // A handler has no edits.
-			name = ""
-		case casefold.Contains(slices.AppendSeq(e.Remove, maps.Keys(e.Rename)), property):
-			name = f.Name
-		}
-	}
-	return name
-}
-
-// Renamed returns the name that the declarative migrations of a collection give to the value of a
-// top-level property, or "" if they remove it.
-func (p *Plan) Renamed(collection, property string) string {
-	for i := range p.Migrations {
-		var e edits
-		if f := &p.Migrations[i]; f.Collection != collection || json.Unmarshal([]byte(f.Args), &e) != nil {
-			continue
-		}
-		if to, renamed := e.newName(property); renamed {
-			property = to
-		} else if casefold.Contains(e.Remove, property) {
-			return ""
-		}
-	}
-	return property
-}
-
-func (e *edits) newName(property string) (name string, renamed bool) {
-	for from, to := range e.Rename {
-		if casefold.Equal(from, property) {
-			return to, true
-		}
-	}
-	return "", false
-}
-
 // patchFor returns the patch that applies the edits to an entity's properties. It returns an error
 // if the entity has only the new name of a rename. Keeping that value would let a client choose it
 // in advance, and removing it would lose data if the old name is misspelled.

@@ -93,32 +93,56 @@ func (m *Migrator) CountFinished() {
 // Migrate passes entities through the pending migrations of their collection, and replaces their
 // JSON with the results. It returns the number of leading entities that it has migrated, which is
 // less than all if their results exceed maxBytes or a handler is slow, but never 0. It returns a
-// [*MigrationError] if a retry would not help, or if check rejects the patch of a handler.
-func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int, check func(stored, patch []byte) error) (int, error) {
+// [*MigrationError] if a retry would not help.
+func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int) (int, error) {
+	n, err := m.runChain(ctx, collection, migrationStep{entities: list, maxBytes: maxBytes})
+	if errors.As(err, new(*MigrationError)) {
+		m.service.migrations.WithLabelValues(stateFailed).Inc()
+	}
+	m.service.migrated.Add(float64(n))
+	return n, err
+}
+
+// Try returns the result of the migrations for an entity as if it had the given properties, or nil
+// if a migration fails for them. It writes nothing to the log of functions.
+func (m *Migrator) Try(ctx context.Context, collection string, e entity.Entity, properties []byte) ([]byte, error) {
+	e.JSON = properties
+	list := []entity.Entity{e}
+	_, err := m.runChain(ctx, collection, migrationStep{entities: list, maxBytes: command.MaxEntity, isTrial: true})
+	if errors.As(err, new(*MigrationError)) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return list[0].JSON, nil
+}
+
+// runChain runs a copy of step for each migration of a collection, and returns the number of
+// leading entities that have passed through all of them.
+func (m *Migrator) runChain(ctx context.Context, collection string, step migrationStep) (int, error) {
 	typ, err := schema.Of(collection)
 	if err != nil {
 		return 0, err
 	}
-	typ = typ.AsData()
+	step.typ = typ.AsData()
 	for i := 0; i < len(m.migrations) && err == nil; i++ {
 		f := &m.migrations[i]
 		if f.Collection != collection {
 			continue
 		}
-		step := &migrationStep{typ: typ, entities: list, maxBytes: maxBytes, check: check}
+		current := step
 		if f.Args != "" {
-			err = step.edit(f.Args)
+			err = current.edit(f.Args)
 		} else {
-			err = m.runHandler(ctx, f, step)
+			err = m.runHandler(ctx, f, &current)
 		}
-		list = list[:step.done]
+		step.entities = step.entities[:current.done]
 		if failed, ok := errors.AsType[*MigrationError](err); ok {
-			m.service.migrations.WithLabelValues(stateFailed).Inc()
 			failed.Message = fmt.Sprintf("migration %s failed: %s", f.Name, failed.Message)
 		}
 	}
-	m.service.migrated.Add(float64(len(list)))
-	return len(list), err
+	return len(step.entities), err
 }
 
 // migrationStep passes consecutive entities through one migration.
@@ -127,7 +151,7 @@ type migrationStep struct {
 	entities    []entity.Entity
 	done, bytes int // number and size of the results
 	maxBytes    int
-	check       func(stored, patch []byte) error
+	isTrial     bool // whether the step belongs to [Migrator.Try]
 
 	offered      *entity.Entity // argument of the running handler, or nil
 	numbers      *validation.NumberMap
@@ -173,7 +197,7 @@ func (m *Migrator) runHandler(ctx context.Context, f *entity.Function, step *mig
 	r := m.service.newRun(m.app, m.bundle, f, caller{Cause: entity.Cause{Admin: true}, label: "migration"}, []byte("null"))
 	defer r.release()
 	r.step = step
-	r.omitRecord = func(rec *logRecord) bool { return rec.Outcome == "ok" && len(rec.Console) == 0 }
+	r.omitRecord = func(rec *logRecord) bool { return step.isTrial || (rec.Outcome == "ok" && len(rec.Console) == 0) }
 	ctx, cancel := context.WithTimeout(m.service.withBudget(ctx, m.app), r.runtime.elapsed)
 	defer cancel()
 	_, cause := r.attempt(ctx)
@@ -238,7 +262,6 @@ func opReplaceEntity(_ context.Context, r *run, payload string) (string, error) 
 	patch, err := validation.MigrationPatch(s.typ, s.offered, s.numbers, replacement)
 	if patch != nil {
 		patch, _ = r.integers.Restore(patch) // s.numbers has resolved the entity's own ambiguities.
-		err = s.check(s.entities[s.done].JSON, patch)
 	}
 	if err == nil {
 		err = s.accept(patch)

@@ -118,7 +118,7 @@ func TestVariablesInDeployments(t *testing.T) {
 	wantWarning(deploy(`"school"`, ""), false)
 	s.Rejected("400 illegal_argument", deploy("", ""))
 	const rename = `export const m = migration({collection: 'users', rename: {school: 'campus'}})`
-	if got := s.Rejected("400 illegal_argument", deploy(`"school","campus"`, rename)).Text; !strings.Contains(got, "read rule of collection exams") {
+	if got := s.Rejected("409 conflict", deploy(`"school","campus"`, rename)).Text; !strings.Contains(got, "read rule of collection exams") {
 		t.Errorf("got %s, want the name of the rule", got)
 	}
 }

@@ -193,8 +193,9 @@ func TestRuleAndRenamedPropertyChangeTogether(t *testing.T) {
 	s.AsAdmin("POST", "/rooms", "["+strings.Repeat(`{"closed": false},`, 600)+`{"closed": false}]`)
 	closed := s.AsAdmin("POST", "/rooms", `{"closed": true}`).Str("entities", 0, "uuid")
 	const rename = `export const m = migration({collection: 'rooms', rename: {closed: 'locked'}})`
-	s.Fails("400 illegal_argument", "create rule of collection posts", s.Deployment(rename))
-	s.Fails("400 illegal_argument", "create rule of collection posts", s.Deploys("", collections("closed"), rename))
+	s.Fails("409 conflict", "create rule of collection posts", resttest.Confirmed(s.Deployment(rename)))
+	const idle = `, idle = migration({collection: 'rooms'}, (ctx, e) => e)`
+	s.Fails("409 conflict", "create rule of collection posts", s.Deploys("allowDestructive=true", collections("closed"), rename+idle))
 	deployed := make(chan apitest.Result)
 	go func() {
 		a, _ := s.Try(s.Deploys("allowDestructive=true", collections("locked"), rename))
