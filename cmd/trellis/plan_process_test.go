@@ -199,7 +199,7 @@ func TestMigrationDryRunUsesNewSettings(t *testing.T) {
 	f.writeRename(0)
 	f.writeSchema("{type: object}", assignedProperties)
 	f.expect(`ok$`, "deploy")
-	f.request(200, "POST", f.App+"/listings", `{"owner":"ann","editor":"bob","cost":1,"p0":7}`)
+	f.request(200, "POST", f.App+"/listings", `{"owner":"ann","cost":1,"p0":7}`)
 	f.writeRename(1)
 	const closed = "{additionalProperties: false, properties: {p1: {}}}"
 	f.writeSchema(closed, strings.Replace(assignedProperties, "owner", "editor", 1))
