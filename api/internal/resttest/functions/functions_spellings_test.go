@@ -49,7 +49,6 @@ const strip = (input) => {
 const store = (ctx, args) => ctx.collection('items').create(strip(args))
 export const read = query((ctx, args) => strip(args)), mutate = mutation(store), act = action(store)
 export const hook = before('hooked', ({ entity }) => strip(entity))
-export const web = endpoint({ allow: 'anyone' }, async (ctx, request) => Response.json(strip(await request.json())))
 export const copy = query((ctx, args) => [structuredClone(args), Object.freeze(args.shop), { ...args.shop }, args.lines.concat(1).sort()])`)
 	for body, want := range map[string]string{
 		`{"shop":{"Approved":true,"Title":"a"}}`:      `"shop":{"Title":"a"}`,
@@ -66,13 +65,10 @@ export const copy = query((ctx, args) => [structuredClone(args), Object.freeze(a
 		for _, function := range []string{"read", "mutate", "act"} {
 			calls = append(calls, resttest.FunctionCall(s.AdminToken, function, body))
 		}
-		results := map[string]apitest.Result{"web": rawResult(s, "POST", resttest.ShopPath+"/_functions/web", body)}
 		for _, call := range calls {
-			results[call.Path] = s.Request(call)
-		}
-		for path, a := range results {
+			a := s.Request(call)
 			if !strings.Contains(a.Text, want) || a.Status >= 500 {
-				t.Errorf("%s with %s: got %s, want %s", path, body, a.Text, want)
+				t.Errorf("%s with %s: got %s, want %s", call.Path, body, a.Text, want)
 			}
 		}
 	}

@@ -3,7 +3,6 @@ import { host, require } from 'trellis:host'
 import { app, connectAs } from 'trellis:app'
 import * as client from 'trellis:client'
 import { Rejection, respond, send } from 'trellis:core'
-import { toInput } from 'trellis:entity'
 import { scheduling } from 'trellis:schedule'
 
 function context(caller) {
@@ -43,9 +42,6 @@ export const endpoint = (handler) =>
     Object.assign(caller, { client: connectAs, authenticate })
     const http = require('http')
     request = http.decodeRequest(fields)
-    const parse = request.json.bind(request)
-    const json = async () => toInput(await parse())
-    Object.defineProperty(request, 'json', { value: json, writable: true, configurable: true })
     const { rest, ...response } = await http.encodeResponse(await run(handler, caller, request))
     source = rest
     send('respond', { ...response, more: !!rest })

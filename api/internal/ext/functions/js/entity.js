@@ -317,7 +317,7 @@ function toNestedInput(value) {
 }
 
 // Returns the form in which a function receives input, which can be any JSON value: the arguments
-// of a call, the new entity of a hook, or the JSON body of an endpoint's request.
+// of a call, or the new entity of a hook.
 export function toInput(value) {
   if (typeof value !== 'object') return value
   return Array.isArray(value) ? toNestedInput(value) : toEntity(value, inputTraps)
