@@ -16,7 +16,7 @@ import (
 
 // seqSet is a set of entities of one collection, stored as a sparse bitmap.
 type seqSet struct {
-	search *search
+	search *search // pays for the memory; may be nil
 	blocks map[entity.Seq]*storage.Bitmap
 	size   int
 
@@ -40,6 +40,13 @@ func (set *seqSet) block(seq entity.Seq) *storage.Bitmap {
 	return set.last
 }
 
+// retain charges memory to the set's search, if it has one.
+func (set *seqSet) retain(size int) {
+	if set.search != nil {
+		set.search.fail(set.search.meter.retain(size))
+	}
+}
+
 func (set *seqSet) has(seq entity.Seq) bool {
 	b := set.block(seq)
 	return b != nil && b.Has(seq)
@@ -48,7 +55,7 @@ func (set *seqSet) has(seq entity.Seq) bool {
 func (set *seqSet) add(seq entity.Seq) {
 	b := set.block(seq)
 	if b == nil {
-		set.search.fail(set.search.meter.retain(blockSize))
+		set.retain(blockSize)
 		b = new(storage.Bitmap)
 		set.blocks[seq/keys.PresentBlock] = b
 	}

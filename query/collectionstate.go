@@ -31,6 +31,8 @@ type collectionState struct {
 	// readable entity, because an earlier error would reveal a connection to a hidden one.
 	invalid error
 	cached  int // the collection's part of meter.cached
+	// orphans holds all orphans of the collection. It is nil until an entity has too many ancestors.
+	orphans *seqSet
 
 	// The following fields are nil unless the read rule can hide entities from the viewer.
 	readRule *rule.Rule
@@ -314,13 +316,19 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 func (s *search) isOrphan(p *collectionState, e *entity.Entity) (bool, error) {
 	if !s.req.HideOrphans {
 		// A rule denies an entity with too many ancestors, which must not depend on a cache.
-		return isOrphan(s.prober.source, p.settings, e, true)
+		return mayBeOrphan(s.prober.source, p.settings, e)
 	}
-	found, err := s.prober.source.HasQueuedAncestor(p.settings, e)
-	if errors.Is(err, rule.ErrTooManyAncestors) {
-		return false, nil
+	if p.orphans == nil {
+		found, err := s.prober.source.HasQueuedAncestor(p.settings, e)
+		if !errors.Is(err, rule.ErrTooManyAncestors) {
+			return found, err
+		}
+		p.orphans, err = newOrphanLister(s, s.view, s.req.App, p.from.ID).listAll()
+		if err != nil {
+			return false, err
+		}
 	}
-	return found, err
+	return p.orphans.has(e.Seq), nil
 }
 
 // settings returns the result of [settingsFor] for p's collection, reading it on first use.

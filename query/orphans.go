@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
@@ -38,9 +39,11 @@ type cascadeEdge struct {
 	number uint32 // number of the reference's constraint
 }
 
-// orphanLister follows the cascading references from the queued entities to a request's collection.
+// orphanLister follows the cascading references from the queued entities to one collection.
 type orphanLister struct {
-	search  *search
+	search  *search // pays for the memory; may be nil
+	app     entity.AppID
+	from    entity.CollectionID
 	view    *storage.View
 	edges   map[entity.CollectionID][]cascadeEdge // by target collection
 	targets []entity.CollectionID                 // keys of edges
@@ -51,11 +54,38 @@ type orphanLister struct {
 	complete bool
 }
 
+func newOrphanLister(s *search, v *storage.View, app entity.AppID, from entity.CollectionID) *orphanLister {
+	return &orphanLister{
+		search: s, app: app, from: from, view: v.Streaming(),
+		edges: map[entity.CollectionID][]cascadeEdge{}, found: map[entity.CollectionID]*seqSet{},
+	}
+}
+
+// maxOrphanKeys is the number of keys that [orphanLister.listAll] examines at most.
+const maxOrphanKeys = 50_000
+
+// listAll returns all orphans, in order to decide on an entity that has too many ancestors to
+// check. It returns a Conflict error if the orphans are also too many.
+func (l *orphanLister) listAll() (*seqSet, error) {
+	examined := 0
+	l.yield = func(keys int) bool {
+		examined += keys
+		return examined <= maxOrphanKeys && (l.search == nil || l.search.err == nil)
+	}
+	if err := l.run(); err != nil {
+		return nil, err
+	}
+	if !l.complete {
+		return nil, fault.New(fault.Conflict, "entity depends on too many others through cascading references to be checked during a large deletion; retry later")
+	}
+	return l.found[l.from], nil
+}
+
 // listOrphans returns a function that the search must call for each of its candidates. That
 // function fails the search with an [orphanList] as soon as the list is complete. The search must
 // also call stop.
 func (s *search) listOrphans() (advance, stop func()) {
-	l := &orphanLister{search: s, view: s.view.Streaming(), edges: map[entity.CollectionID][]cascadeEdge{}, found: map[entity.CollectionID]*seqSet{}}
+	l := newOrphanLister(s, s.view, s.req.App, s.req.From.ID)
 	next, stop := iter.Pull(func(yield func(int) bool) {
 		l.yield = yield
 		s.fail(l.run())
@@ -81,7 +111,7 @@ func (l *orphanLister) restartSearch() {
 	if !l.complete || s.err != nil {
 		return
 	}
-	orphans := l.found[s.req.From.ID]
+	orphans := l.found[l.from]
 	if !s.fail(s.meter.retain(orphanSize * orphans.size)) {
 		s.fail(&orphanList{seqs: slices.Collect(orphans.all), examined: s.meter.examined})
 	}
@@ -98,7 +128,7 @@ func (l *orphanLister) run() error {
 	}
 	more := true
 	for _, target := range l.targets {
-		queue := tables.Cascades.In(l.search.req.App).Of(target)
+		queue := tables.Cascades.In(l.app).Of(target)
 		err := tables.Scan(l.view, queue, entity.ID{}, func(id entity.ID, _ entity.CascadePosition) (_ bool, err error) {
 			more, err = l.addDescendants(target, id)
 			return more, err
@@ -114,10 +144,10 @@ func (l *orphanLister) run() error {
 	return nil
 }
 
-// loadEdges finds the references through which a cascade can reach the request's collection. It
+// loadEdges finds the references through which a cascade can reach the lister's collection. It
 // reports whether all of their indexes are built.
 func (l *orphanLister) loadEdges() (indexed bool, err error) {
-	app, from := l.search.req.App, l.search.req.From.ID
+	app, from := l.app, l.from
 	src := rule.ViewSource(l.view, app)
 	l.found[from] = l.search.newSeqSet()
 	sources := []entity.CollectionID{from}
@@ -167,7 +197,7 @@ func (l *orphanLister) addDescendants(c entity.CollectionID, id entity.ID) (more
 		last := len(l.pending) - 1
 		at := l.pending[last]
 		l.pending = l.pending[:last]
-		e, _, err := storage.ReadEntity(l.view, l.search.req.App, at.Collection, at.Seq)
+		e, _, err := storage.ReadEntity(l.view, l.app, at.Collection, at.Seq)
 		if err != nil {
 			return false, err
 		}
@@ -180,7 +210,7 @@ func (l *orphanLister) addDescendants(c entity.CollectionID, id entity.ID) (more
 
 // addDependents is like [orphanLister.addDescendants] for the direct dependents.
 func (l *orphanLister) addDependents(c entity.CollectionID, id entity.ID) (more bool, err error) {
-	app := l.search.req.App
+	app := l.app
 	for _, edge := range l.edges[c] {
 		storageID, err := l.view.StorageOf(app, edge.source)
 		if err != nil {
@@ -210,7 +240,7 @@ func (l *orphanLister) add(orphan entity.End) {
 	}
 	set.add(orphan.Seq)
 	if l.edges[orphan.Collection] != nil {
-		l.search.fail(l.search.meter.retain(orphanSize))
+		set.retain(orphanSize)
 		l.pending = append(l.pending, orphan)
 	}
 }

@@ -93,16 +93,16 @@ func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	if !ok || !r.DeniesOrphans(settings) {
 		return ok, nil
 	}
-	orphan, err := isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, assumeOrphan)
+	orphan, err := mayBeOrphan(rule.ViewSource(v.Streaming(), app), settings, e)
 	return !orphan, err
 }
 
 // IsOrphan reports whether a pending cascade will delete an entity of collection c, because one of
 // its ancestors has been deleted.
 //
-// It returns false if the entity has too many ancestors to check. Orphans are hidden from
-// functions, and hiding an entity by mistake is unsafe: a function that does not find the entity
-// that bans a user, for example, would grant that user access.
+// It returns a Conflict error if both the entity's ancestors and the cascade are too large to
+// examine. Orphans are hidden from functions, for which neither guess is safe: a function that does
+// not find the entity that bans a user, for example, would grant that user access.
 func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
 	settings, _, err := storage.SharedSettings(v, app, c)
 	if err != nil {
@@ -111,7 +111,15 @@ func IsOrphan(v *storage.View, app entity.AppID, c entity.CollectionID, e *entit
 	if !settings.Model.HasAction(entity.Cascade) {
 		return false, nil
 	}
-	return isOrphan(rule.ViewSource(v.Streaming(), app), settings, e, assumeNotOrphan)
+	found, err := isOrphan(rule.ViewSource(v.Streaming(), app), settings, e)
+	if !errors.Is(err, rule.ErrTooManyAncestors) {
+		return found, err
+	}
+	orphans, err := newOrphanLister(nil, v, app, c).listAll()
+	if err != nil {
+		return false, err
+	}
+	return orphans.has(e.Seq), nil
 }
 
 // IsCascading reports whether an application has a pending cascade.
@@ -163,15 +171,19 @@ func hasQueuedCascade(v *storage.View, app entity.AppID, c entity.CollectionID) 
 	return found, err
 }
 
-// Values for the ifUnknown argument of [isOrphan].
-const (
-	assumeOrphan    = true
-	assumeNotOrphan = false
-)
+// mayBeOrphan is like [isOrphan] for a rule, which denies an entity with too many ancestors,
+// because one entity must not fail the queries of all users.
+func mayBeOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity) (bool, error) {
+	found, err := isOrphan(src, settings, e)
+	if errors.Is(err, rule.ErrTooManyAncestors) {
+		return true, nil
+	}
+	return found, err
+}
 
-// isOrphan implements [IsOrphan]. It returns ifUnknown if the entity has too many ancestors to
-// check.
-func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity, ifUnknown bool) (bool, error) {
+// isOrphan is like [IsOrphan], but only examines the ancestors, and can therefore return
+// [rule.ErrTooManyAncestors].
+func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity) (bool, error) {
 	cascading, err := IsCascading(src.Reader, src.App)
 	if err != nil {
 		return false, err
@@ -179,11 +191,7 @@ func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity, ifU
 	if !cascading {
 		return false, nil
 	}
-	found, err := src.HasAncestor(settings, e, src.IsQueued)
-	if errors.Is(err, rule.ErrTooManyAncestors) { // One entity must not fail the queries of all users.
-		return ifUnknown, nil
-	}
-	return found, err
+	return src.HasAncestor(settings, e, src.IsQueued)
 }
 
 // RuleMatcher returns a function that reports whether a stored entity satisfies a row-level rule

@@ -75,3 +75,28 @@ func TestKeyOfProtocol13ListsExemptEntitiesAfterUpgrade(t *testing.T) {
 	f.as(adminCaller, "", command.DeleteEntity{Collection: "seats", Target: command.Target{ID: idOf(exemptSeat)}})
 	f.as(1, "", f.post())
 }
+
+func TestNewRuleWaitsUntilAKeyOfProtocol13ListsExemptEntities(t *testing.T) {
+	for isNew, want := range map[bool]fault.Code{true: fault.Conflict, false: ""} {
+		f := newRoomFixture(t)
+		f.useProtocol(13)
+		negate := f.configure("posts", entity.Model{}, "", isNotSeated)
+		f.as(adminCaller, "", f.configure("seats", seatKey, "", ""), f.create("seats", `{"room":"$room","member":"$2"}`))
+		if !isNew {
+			f.as(adminCaller, "", negate)
+		}
+		f.useProtocol(14)
+		f.as(adminCaller, "", negate)
+		f.as(1, want, f.post())
+		f.as(adminCaller, "", command.ReindexStep{Collection: "seats", Seqs: []entity.Seq{1}})
+		f.as(1, "", f.post())
+	}
+}
+
+func TestProtocol13AcceptsAPaddedKey(t *testing.T) {
+	f := newRoomFixture(t)
+	f.as(adminCaller, "", f.configure("pages", entity.Model{Keys: [][]string{{"slug"}}}, "", "slug != 'admin'"))
+	f.as(1, fault.IllegalArgument, f.create("pages", `{"slug":"admin "}`))
+	f.useProtocol(13)
+	f.as(1, "", f.create("pages", `{"slug":"admin "}`))
+}

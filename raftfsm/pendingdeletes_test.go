@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -106,17 +107,67 @@ func TestCascadeDeletesAnOrphanInsteadOfClearingIt(t *testing.T) {
 	}
 }
 
-func TestCheckOfRestrictingReferencesIsBounded(t *testing.T) {
-	f := newChainFixture(t, entity.Cascade)
-	f.refer("", "notes", referenceTo("issues", entity.Restrict))
-	create := command.CreateEntities{Rules: command.Rules{Collection: "issues"}}
-	for i := range 200 {
-		create.Items = append(create.Items, command.NewEntity{ID: idOf(100 + i), JSON: fmt.Appendf(nil, `{"parent":"%s"}`, idOf(1))})
+// createChildren creates n entities, whose IDs start at first. parent returns the target of each.
+func (f chainFixture) createChildren(collection string, first, n int, parent func(i int) int) {
+	create := command.CreateEntities{Rules: command.Rules{Collection: collection}}
+	for i := range n {
+		create.Items = append(create.Items, command.NewEntity{ID: idOf(first + i), JSON: fmt.Appendf(nil, `{"parent":"%s"}`, idOf(parent(i)))})
 	}
 	f.do(create, "")
-	op := command.DeleteEntity{Collection: "projects", Target: command.Target{ID: idOf(1)}}
-	if out := f.apply(command.Command{App: 16, Budget: command.DefaultBudget / 100, Op: op})[0]; !fault.Is(out.Fault, fault.EntityReferenced) {
-		t.Errorf("got %v with a small budget, want entity_referenced", out.Fault)
+}
+
+// With a small budget, the project's 200 issues are too many to visit.
+func TestCheckOfRestrictingReferencesIsBounded(t *testing.T) {
+	const own, foreign, otherProject = 2000, 3000, 50
+	for _, c := range []struct {
+		name         string
+		protocol     uint32
+		notes, first int // number of notes, and the first of the issues that they restrict
+		want         string
+	}{
+		{"no notes", 14, 0, 0, ""},
+		{"protocol 13", 13, 0, 0, "too many dependents"},
+		{"few unrelated notes", 14, 10, foreign, ""},
+		{"note on a dependent", 14, 1, own, "refers to one of its dependents"},
+		{"many unrelated notes", 14, 200, foreign, "too many dependents"},
+	} {
+		f := newChainFixture(t, entity.Cascade)
+		f.refer("", "notes", referenceTo("issues", entity.Restrict))
+		f.do(newOne("projects", otherProject, `{}`), "")
+		f.createChildren("issues", own, 200, func(int) int { return 1 })
+		f.createChildren("issues", foreign, 200, func(int) int { return otherProject })
+		if c.notes > 0 {
+			f.createChildren("notes", 4000, c.notes, func(i int) int { return c.first + i })
+		}
+		f.protocol = c.protocol
+		op := command.DeleteEntity{Collection: "projects", Target: command.Target{ID: idOf(1)}}
+		out := f.apply(command.Command{App: 16, Budget: command.DefaultBudget / 100, Op: op})[0]
+		if (out.Fault == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(out.Fault), c.want) {
+			t.Errorf("%s: got %v, want %q", c.name, out.Fault, c.want)
+		}
+		if c.want == "too many dependents" {
+			f.deleteProject()
+		}
 	}
-	f.deleteProject()
+}
+
+func TestCreatorCannotDeleteAnAccountByCascade(t *testing.T) {
+	f := newRoomFixture(t)
+	creator := entity.Model{References: []entity.Reference{{Property: "creator", Collection: "users", OnDelete: entity.Cascade}}}
+	configure := f.configure("users", creator, "", "")
+	configure.Collections[0].Settings.Stamp = new(`{"creator":"${user}"}`)
+	f.as(adminCaller, fault.IllegalArgument, configure)
+
+	f.useProtocol(13)
+	f.as(adminCaller, "", configure)
+	f.as(adminCaller, "", command.ReindexStep{Collection: "users", Seqs: []entity.Seq{1, 2}})
+	f.as(1, "", f.create("users", `{}`))
+
+	f.useProtocol(14)
+	f.as(adminCaller, "", configure)
+	f.as(1, fault.Unauthorized, f.create("users", `{}`))
+	f.as(guestCaller, "", f.create("users", `{}`))
+	deleteCreator := command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(1)}}
+	f.as(1, fault.EntityReferenced, deleteCreator)
+	f.as(adminCaller, "", deleteCreator)
 }

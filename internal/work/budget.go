@@ -90,6 +90,9 @@ const (
 	// command fail. It leaves the later operations of the command their own work. It is granted only
 	// while the command has used less than a slice.
 	Account
+	// Restrictions is like Account for finding the references that restrict a cascade, which other
+	// users can make expensive. It needs protocol 14.
+	Restrictions
 
 	// Deletion ensures that one stored entity can always be deleted, which costs about as much as
 	// writing it did. Only the ceiling applies. It is granted like Account.
@@ -101,6 +104,9 @@ const (
 	// therefore must not be left for a later command. Only the ceiling applies.
 	Completion
 )
+
+// isSeparate reports whether the allowance leaves the rest of the command its own work.
+func (a Allowance) isSeparate() bool { return a == Account || a == Restrictions }
 
 // With calls run under the limit of an allowance, and then restores the previous limit.
 func (b *Budget) With(a Allowance, run func() error) error {
@@ -115,7 +121,7 @@ func (b *Budget) With(a Allowance, run func() error) error {
 	if a == Optional {
 		m.exceeded = before.exceeded
 	}
-	if a == Account && m.used >= SliceOf(b.amount) {
+	if a.isSeparate() && m.used >= SliceOf(b.amount) {
 		m.limit += m.used - before.used
 	}
 	return err
@@ -123,7 +129,7 @@ func (b *Budget) With(a Allowance, run func() error) error {
 
 // grants reports whether the command can use an allowance now.
 func (b *Budget) grants(a Allowance) bool {
-	if a != Account && a != Deletion {
+	if !a.isSeparate() && a != Deletion {
 		return true
 	}
 	hasAllowance := b.meter.limit != b.amount
@@ -140,7 +146,7 @@ func (b *Budget) limitOf(a Allowance) Units {
 		return b.meter.used + (b.amount-b.meter.used)/2
 	case LargeEntity:
 		return 2*b.amount + SliceOf(b.amount)
-	case Rewrite, Account:
+	case Rewrite, Account, Restrictions:
 		return 3 * b.amount
 	case Deletion, FirstDependent, Completion:
 		return 0

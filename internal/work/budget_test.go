@@ -31,6 +31,7 @@ func TestAllowances(t *testing.T) {
 		{Rewrite, 500, 2500, 2500},
 		{Account, 199, 2801, 2801},
 		{Account, 200, 800, 800},
+		{Restrictions, 199, 2801, 2801},
 		{Deletion, 199, 3801, 10_000},
 		{Deletion, 200, 800, 800},
 		{FirstDependent, 500, 3500, 10_000},

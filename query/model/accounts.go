@@ -3,7 +3,9 @@ package model
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // The properties of a user that hold account state. All others form the profile. The lists are part
@@ -31,6 +33,22 @@ func HasOnlyAccountState(object []byte, withIdentifiers bool) bool {
 		}
 	}
 	return true
+}
+
+// CreatorCascade returns the name of a cascading reference of users that is stamped with ${user},
+// or "" if the collection has none. The owner of an address can claim an account that another user
+// has created, and that user could then delete it by deleting their own account.
+func CreatorCascade(collection string, s *entity.Settings) string {
+	if collection != users {
+		return ""
+	}
+	for _, r := range s.Model.References {
+		stamp, _ := jsontext.FindText([]byte(s.Stamp), casefold.String(r.Property))
+		if r.OnDelete == entity.Cascade && casefold.Equal(stamp, "${user}") {
+			return r.Property
+		}
+	}
+	return ""
 }
 
 // HookSeesDeletions reports whether a collection's hook runs for deletions. A hook must not be able

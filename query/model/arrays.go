@@ -56,22 +56,28 @@ func (p *Paths) forbidArrays(r *RulePath) {
 func (p *Paths) CheckUser(meter *work.Meter, object, stored []byte, mask *Mask) ([]byte, error) {
 	return p.check(meter, object, func(name string, value []byte) error {
 		violation := p.arrays.checkMember(meter, name, value)
-		if violation == nil || stored == nil || mask.Hides(name) {
-			return violation
-		}
-		former, err := index.Values(meter, stored, name)
-		if err != nil {
-			return err
-		}
-		same, err := Equal(meter, former[0], value)
-		if err != nil {
-			return err
-		}
-		if same {
-			return nil
-		}
-		return violation
+		return unlessUnchanged(meter, violation, name, value, stored, mask)
 	})
+}
+
+// unlessUnchanged returns the violation of a top-level property, which may be nil, unless the
+// caller can read the same value in stored.
+func unlessUnchanged(meter *work.Meter, violation error, name string, value, stored []byte, mask *Mask) error {
+	if violation == nil || stored == nil || mask.Hides(name) {
+		return violation
+	}
+	former, err := index.Values(meter, stored, name)
+	if err != nil {
+		return err
+	}
+	same, err := Equal(meter, former[0], value)
+	if err != nil {
+		return err
+	}
+	if same {
+		return nil
+	}
+	return violation
 }
 
 // checkMember checks one member of the object at n. Its name is case-folded, and may contain dots.

@@ -146,24 +146,25 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 	if syntax.Misleading != nil {
 		return syntax.Misleading
 	}
-	var check func(collection string, condition ql.Node) error
-	check = func(collection string, condition ql.Node) error {
+	var check func(collection string, condition ql.Node, positive bool) error
+	check = func(collection string, condition ql.Node, positive bool) error {
 		s, err := lookup(collection)
 		if err != nil {
 			return err
 		}
 		s = cmp.Or(s, &entity.Settings{})
-		condition = ql.MapTests(condition, true, func(n ql.Node, _ bool) ql.Node {
+		condition = ql.MapTests(condition, positive, func(n ql.Node, positive bool) ql.Node {
 			n = expand(n, s)
+			err = cmp.Or(err, checkUnambiguousTest(collection, s, n, positive))
 			if sub, ok := n.(*ql.Subquery); ok && err == nil {
-				err = check(sub.Collection, sub.Where)
+				err = check(sub.Collection, sub.Where, positive != sub.Negated)
 			}
 			return n
 		})
 		ownErr := Check(InRule, &ql.Query{Where: condition, Exact: true}, s, typesOf(collection))
 		return cmp.Or(err, ownErr)
 	}
-	conditionErr := check(collection, root)
+	conditionErr := check(collection, root, true)
 	trustErr := CheckTrusted(rule.Compile(root).CallerProperties(), lookup)
 	return cmp.Or(conditionErr, trustErr)
 }

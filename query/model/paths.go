@@ -49,6 +49,8 @@ var actorNames = []string{"uuid", "email", "username", "displayName", "picture",
 type Paths struct {
 	root   pathNode
 	arrays arrayNode
+	// ambiguous holds the paths of [Paths.CheckUnambiguous], by case-folded top-level name.
+	ambiguous map[string][]ambiguousPath
 	// Warnings describes the paths that a subquery spells differently from an earlier declaration.
 	Warnings []string
 	// Conflicts describes the declarations that cannot be enforced, such as two spellings of one

@@ -163,7 +163,11 @@ func lookUpExactly(value []byte, path []string) []byte {
 func FuzzPaths(f *testing.F) {
 	f.Add(`{"review":{"isOk":[1,true]},"a.b":1}`, `{"$ref":"#/a","a":{"$ref":"#"},"required":["x.y"]}`)
 	f.Add(`{"review":[{"isO\u212a":1}],"":{"review.isok":1}}`, `{"$id":"a","$ref":"a#/items/0","items":[{}]}`)
+	f.Add(`{"name":"a ","at":[{"lat":1,"lng":"2"},{"type":"Point","coordinates":[1],"lat":{}}]}`, `{}`)
 	p := CompilePaths("items", withRule("review.isOk = true"))
+	for _, path := range []string{"name", "at.lat"} {
+		p.addAmbiguous(RulePath{RulePath: entity.RulePath{Path: path}, Collection: "items"}, &entity.Model{})
+	}
 	f.Fuzz(func(t *testing.T, text, schema string) {
 		var document bytes.Buffer
 		if json.Compact(&document, []byte(text)) != nil || document.Bytes()[0] != '{' {
@@ -174,6 +178,7 @@ func FuzzPaths(f *testing.F) {
 		if err != nil {
 			return
 		}
+		_ = p.CheckUnambiguous(nil, accepted, nil, nil)
 		var found [2]pathCounter
 		for i, object := range [][]byte{accepted, lookUpExactly(accepted, []string{"review", "isOk"})} {
 			if found[i].path = "review.isok"; index.FlattenPaths(object, []string{found[i].path}, &found[i], nil) != nil {

@@ -199,17 +199,21 @@ func (c *pathCollector) find(collection, path string) string {
 
 // AddRules declares the [InnerPaths] of a collection, and makes [Paths.CheckUser] reject the arrays
 // that could bypass those rules or its own. A path that is already declared keeps its spelling.
-// AddRules must be called before p is shared.
+// AddRules also prepares [Paths.CheckUnambiguous], and must be called before p is shared.
 func (p *Paths) AddRules(collection string, s *entity.Settings, inner []RulePath) {
 	for _, r := range RulePaths(collection, s, nil) { // Cost already includes these rules.
 		if r.Single && !r.Inner {
 			p.forbidArrays(&r)
+		}
+		if !r.Inner {
+			p.addAmbiguous(r, &s.Model)
 		}
 	}
 	size, conflicts := p.Size, p.Conflicts
 	p.Conflicts = nil
 	for _, r := range inner {
 		p.addPaths(r.source(), []string{r.Path})
+		p.addAmbiguous(r, &s.Model)
 		if r.Single {
 			p.forbidArrays(&r)
 		}

@@ -292,6 +292,9 @@ func (src *Source) checkKey(s *Subquery, settings *entity.Settings) error {
 	if !key.ListsExempt || !s.needsEveryEntity() || slices.Contains(src.complete, s) {
 		return nil
 	}
+	if settings.IsListingExempt(key) {
+		return fault.New(fault.Conflict, "rule needs the unique key [%.200s] of collection %.100s, which is being reindexed; retry later", strings.Join(s.Key, ", "), s.Collection)
+	}
 	c, _, err := src.Collection(s.Collection)
 	if err != nil {
 		return err

@@ -67,6 +67,8 @@ type Writer struct {
 	Model      *model.Model // compiled from Settings
 	Paths      *model.Paths // compiled from Settings
 
+	Protocol uint32 // protocol of the command
+
 	By     command.Caller
 	Source Source
 	Strict bool // see [command.Command.Strict]
@@ -87,6 +89,7 @@ func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Wr
 	return &Writer{
 		Host: host, Meter: work.NewMeter(command.DefaultBudget), Merger: &jsontext.Merger{Bounded: true},
 		App: app, Collection: collection, Settings: s, Model: model.Compile(s), Paths: model.CompilePaths(collection, s),
+		Protocol: entity.Protocol,
 	}
 }
 
@@ -115,6 +118,9 @@ func (w *Writer) Create(e *entity.Entity) (err error) {
 		}
 		if err := w.checkAccountCascades([]byte("{}"), e.JSON); err != nil {
 			return Denial{rejection(err), "protection"}
+		}
+		if err := w.checkCreatorCascade(); err != nil {
+			return Denial{rejection(err), "stamp"}
 		}
 	}
 	if e.JSON, err = w.checkPaths(e.JSON, nil, nil); err != nil {
@@ -226,6 +232,18 @@ func (w *Writer) checkAccountCascades(stored, properties []byte) error {
 	return nil
 }
 
+// checkCreatorCascade rejects a user's new account if the stamp would give it a
+// [model.CreatorCascade]. Only earlier releases and restores store such settings.
+func (w *Writer) checkCreatorCascade() error {
+	if w.Protocol < 14 || w.By.User.IsZero() {
+		return nil
+	}
+	if name := model.CreatorCascade(w.Collection, w.Settings); name != "" {
+		return fault.Replicated(fault.Unauthorized, "users cannot create an account while the stamp sets its cascading reference %s; an administrator must change onDelete to clear", name)
+	}
+	return nil
+}
+
 // approve runs the steps that creations and updates share: the rule, the hook and the schema.
 func (w *Writer) approve(which int, former, next *entity.Entity) error {
 	if err := w.Host.CheckRule(which, next); err != nil {
@@ -272,13 +290,19 @@ func (w *Writer) ApplyHookPatch(next *entity.Entity, patch []byte, isUpdate bool
 }
 
 // checkPaths checks the spelling of the caller's properties and, if the caller is a user or guest,
-// their arrays; see [model.Paths.CheckUser].
+// their values; see [model.Paths.CheckUser] and [model.Paths.CheckUnambiguous].
 func (w *Writer) checkPaths(properties, stored []byte, mask *model.Mask) ([]byte, error) {
 	if !w.By.SubjectToRules || w.Source == Final {
 		return w.checkSpelling(properties)
 	}
 	properties, err := w.Paths.CheckUser(w.Meter, properties, stored, mask)
-	return properties, rejection(err)
+	if err != nil {
+		return properties, rejection(err)
+	}
+	if w.Protocol < 14 {
+		return properties, nil
+	}
+	return properties, rejection(w.Paths.CheckUnambiguous(w.Meter, properties, stored, mask))
 }
 
 // checkSpelling applies [model.Paths.Check] to new properties.

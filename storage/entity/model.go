@@ -142,7 +142,11 @@ type Constraint struct {
 	// ListsExempt marks a key whose index also lists the entities that are exempt from it because they
 	// have an array or an object in one of its properties. It needs protocol 14.
 	ListsExempt bool
-	NeededBy    []string // collections whose rules probe a lookup
+	// AwaitsListing specifies that the rules that need ListsExempt fail until the reindex has listed
+	// all exempt entities. It is set if a new rule has caused that reindex. An upgrade does not set it,
+	// because the stored rules must remain available.
+	AwaitsListing bool
+	NeededBy      []string // collections whose rules probe a lookup
 }
 
 // ConstraintKind identifies the declaration that a [Constraint] supports.
@@ -158,8 +162,8 @@ const (
 	VectorConstraint // the vector index of one property
 )
 
-// Same reports whether two constraints are equal apart from Number, AllScripts, ListsExempt and
-// NeededBy.
+// Same reports whether two constraints are equal apart from Number, AllScripts, ListsExempt,
+// AwaitsListing and NeededBy.
 func (k *Constraint) Same(o *Constraint) bool {
 	return k.Kind == o.Kind && k.Target == o.Target && k.NameKey == o.NameKey && k.List == o.List && k.Exact == o.Exact && slices.Equal(k.Properties, o.Properties)
 }
@@ -203,6 +207,15 @@ func (s *Settings) Building(number uint32) bool {
 		}
 	}
 	return false
+}
+
+// IsListingExempt reports whether a key has [Constraint.AwaitsListing], and some entities have yet
+// to be reindexed with [Constraint.ListsExempt].
+func (s *Settings) IsListingExempt(key *Constraint) bool {
+	return key.AwaitsListing && slices.ContainsFunc(s.Older, func(p IndexPlan) bool {
+		older := p.Constraint(key.Number)
+		return older == nil || !older.ListsExempt
+	})
 }
 
 // HasOldSearch reports whether the plan has a search index without [Constraint.AllScripts].
@@ -323,11 +336,12 @@ func (s *Settings) modelFields(c *record.Codec) {
 func (s *Settings) hasModelFields() bool { return s.Modeled || s.Dropping || len(s.Referrers) > 0 }
 
 // fields encodes or decodes a constraint: Number, Kind (1 byte), a flags byte (NameKey,
-// AllScripts, List, Exact, ListsExempt), Properties, Target and, for a lookup, NeededBy.
+// AllScripts, List, Exact, ListsExempt, AwaitsListing), Properties, Target and, for a lookup,
+// NeededBy.
 func (k *Constraint) fields(c *record.Codec) {
 	c.Uvarint32(&k.Number)
 	c.Byte((*byte)(&k.Kind))
-	c.Flags(&k.NameKey, &k.AllScripts, &k.List, &k.Exact, &k.ListsExempt)
+	c.Flags(&k.NameKey, &k.AllScripts, &k.List, &k.Exact, &k.ListsExempt, &k.AwaitsListing)
 	c.TextList(&k.Properties)
 	c.Text(&k.Target)
 	if k.Kind == LookupConstraint {

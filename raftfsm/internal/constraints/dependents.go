@@ -135,6 +135,9 @@ func (k *Checker) CheckDependents(c *catalog.Collection, e *entity.Entity) (depe
 		if found && restricts && restricted == nil {
 			restricted = errReferenced(source)
 		}
+		if found && restricted == nil {
+			restricted = k.checkCreatedAccounts(source, r)
+		}
 		return k.tx.CheckBudgetAfter(err)
 	})
 	if err != nil {
@@ -144,6 +147,18 @@ func (k *Checker) CheckDependents(c *catalog.Collection, e *entity.Entity) (depe
 		return false, restricted
 	}
 	return true, k.checkDescendants(c, e)
+}
+
+// checkCreatedAccounts rejects a user's or guest's deletion of an account that other accounts refer
+// to with r, if that is a [model.CreatorCascade].
+func (k *Checker) checkCreatedAccounts(source *catalog.Collection, r *model.Reference) error {
+	if k.tx.Protocol < 14 || !k.tx.By.SubjectToRules {
+		return nil
+	}
+	if model.CreatorCascade(source.Name, &source.Settings) != r.Name {
+		return nil
+	}
+	return command.Reject(fault.EntityReferenced, "users cannot delete an account together with the accounts that it has created; an administrator must change onDelete of reference %s to clear", r.Name)
 }
 
 // IsRestricted reports whether err rejects the deletion of one particular entity, which a bulk
@@ -157,7 +172,9 @@ func errReferenced(source *catalog.Collection) error {
 	return command.Reject(fault.EntityReferenced, "cannot delete an entity that collection %s refers to", source.Name)
 }
 
-func errTooManyDependents(c *catalog.Collection) error {
+// giveUp marks the walk as exhausted, and returns its rejection.
+func (w *restrictWalk) giveUp(c *catalog.Collection) error {
+	w.exhausted = true
 	return command.Reject(fault.EntityReferenced, "entity has too many dependents to check for restricting references; first delete those in collection %s", c.Name)
 }
 
@@ -175,6 +192,9 @@ type restrictWalk struct {
 	relevant map[entity.Referrer]bool       // results of leadsToRestrict
 	children map[string]map[entity.Seq]bool // entities that cascade directly from root, by collection
 
+	exhausted       bool // whether the walk has failed because of its limits
+	ignoresRestrict bool // whether the restricting references have already been checked
+
 	protectsAdmins bool                         // whether each team must keep an admin
 	lostAdmins     map[entity.ID]entity.Counter // number of visited admins, by team
 }
@@ -184,20 +204,26 @@ type descendant struct {
 	seq        entity.Seq
 }
 
-func (k *Checker) checkDescendants(c *catalog.Collection, e *entity.Entity) error {
-	w := restrictWalk{
+// newRestrictWalk returns a walk for the deletion of e that does at most the given work.
+func (k *Checker) newRestrictWalk(e *entity.Entity, limit work.Units) *restrictWalk {
+	return &restrictWalk{
 		Checker:  k,
 		root:     e.ID,
-		maxWork:  k.tx.Meter.Used() + k.tx.Budget.Amount()*3/4,
-		queued:   map[entity.End]bool{{Collection: c.ID, Seq: e.Seq}: true},
+		maxWork:  k.tx.Meter.Used() + limit,
+		queued:   map[entity.End]bool{},
 		relevant: map[entity.Referrer]bool{},
 		children: map[string]map[entity.Seq]bool{},
 	}
-	app, err := k.finder.AppModel()
+}
+
+// walkDown visits the root e and its descendants.
+func (w *restrictWalk) walkDown(c *catalog.Collection, e *entity.Entity) error {
+	w.queued[entity.End{Collection: c.ID, Seq: e.Seq}] = true
+	app, err := w.finder.AppModel()
 	if err != nil {
 		return err
 	}
-	if k.tx.By.SubjectToRules && app.Teams.Enabled() {
+	if w.tx.By.SubjectToRules && app.Teams.Enabled() {
 		w.protectsAdmins = true
 		w.lostAdmins = map[entity.ID]entity.Counter{}
 	}
@@ -223,7 +249,7 @@ func (w *restrictWalk) visit(c *catalog.Collection, e *entity.Entity) error {
 		return err
 	}
 	return w.finder.EachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
-		if r.OnDelete == entity.Restrict {
+		if w.restricts(r) {
 			return w.checkDeleted(source, r, e.ID)
 		}
 		relevant, err := w.leadsToRestrict(source, r)
@@ -242,6 +268,11 @@ func (w *restrictWalk) visit(c *catalog.Collection, e *entity.Entity) error {
 		}
 		return nil
 	})
+}
+
+// restricts reports whether r is a restricting reference that the walk has yet to check.
+func (w *restrictWalk) restricts(r *model.Reference) bool {
+	return r.OnDelete == entity.Restrict && !w.ignoresRestrict
 }
 
 func (w *restrictWalk) enqueue(c *catalog.Collection, seq entity.Seq) {
@@ -303,7 +334,7 @@ func (w *restrictWalk) loseAdmin(id entity.ID) error {
 // bulk delete nor a task.
 func (w *restrictWalk) checkLimit(c *catalog.Collection) error {
 	if w.tx.Meter.Used() > w.maxWork {
-		return errTooManyDependents(c)
+		return w.giveUp(c)
 	}
 	return w.tx.CheckBudget()
 }
@@ -327,7 +358,7 @@ func (w *restrictWalk) dependents(source *catalog.Collection, r *model.Reference
 	}
 	seqs, err := w.finder.ListByValue(source, r.Number, target[:], 0, maxListedDependents+1)
 	if len(seqs) > maxListedDependents {
-		return nil, errTooManyDependents(source)
+		return nil, w.giveUp(source)
 	}
 	return seqs, err
 }
@@ -351,7 +382,7 @@ func (w *restrictWalk) leadsToRestrict(c *catalog.Collection, via *model.Referen
 func (w *restrictWalk) canBlock(c *catalog.Collection) (bool, error) {
 	blocks := c.Name == txn.Users && w.protectsAdmins
 	err := w.finder.EachReferrer(c, func(_ *catalog.Collection, r *model.Reference) error {
-		blocks = blocks || r.OnDelete == entity.Restrict
+		blocks = blocks || w.restricts(r)
 		return nil
 	})
 	return blocks, err
@@ -402,7 +433,7 @@ func (w *restrictWalk) checkDeleted(source *catalog.Collection, r *model.Referen
 		deleted, err := w.isDeleted(source, seq)
 		switch {
 		case lookup.HasTooManyAncestors(err):
-			return errTooManyDependents(source)
+			return w.giveUp(source)
 		case err != nil:
 			return err
 		case !deleted && target == w.root:

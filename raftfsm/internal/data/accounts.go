@@ -50,6 +50,9 @@ func ChangeAccount(tx *Tx, op *command.ChangeAccount) (txn.Result, error) {
 
 func changeAccount(tx *Tx, op *command.ChangeAccount) error {
 	if !isAppliedByWrite(&op.Event) {
+		if err := checkNotHiddenOrphan(tx, op.Rules.Collection, op.ID); err != nil {
+			return err
+		}
 		if err := tx.rules.AsServer(func() error { return applyEvent(tx, op) }); err != nil {
 			return err
 		}

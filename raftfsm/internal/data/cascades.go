@@ -214,3 +214,23 @@ func withoutTargets(value []byte, targets map[entity.ID]bool) []byte {
 	}
 	return slices.Concat([]byte("["), bytes.Join(kept, []byte(",")), []byte("]"))
 }
+
+// checkNotHiddenOrphan rejects a command from which a pending cascade hides an entity. It accepts
+// an entity that does not exist.
+func checkNotHiddenOrphan(tx *Tx, collection string, id entity.ID) error {
+	if !tx.HidesOrphans {
+		return nil
+	}
+	target, found, err := tx.Finder.Resolve(&command.Ref{Collection: collection, Target: command.Target{ID: id}})
+	if err != nil || !found {
+		return err
+	}
+	hidden, err := tx.Finder.IsHiddenOrphan(target.Collection, &target.Entity)
+	if err != nil {
+		return err
+	}
+	if hidden {
+		return lookup.ErrNoSuchEntity(collection)
+	}
+	return nil
+}

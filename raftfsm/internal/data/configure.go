@@ -178,6 +178,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {
 			k.Number = c.Settings.Plan.Constraints[at].Number
 			k.AllScripts = c.Settings.Plan.Constraints[at].AllScripts
+			k.AwaitsListing = c.Settings.Plan.Constraints[at].AwaitsListing
 			// The mark needs a reindex, which is justified only if a restore may store exempt entities.
 			k.ListsExempt = c.Settings.Plan.Constraints[at].ListsExempt || (k.ListsExempt && origin == restored)
 			continue
@@ -196,6 +197,9 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 	if err != nil {
 		return err
 	}
+	if err := checkCreatorCascade(tx, c, next, origin); err != nil {
+		return err
+	}
 	if origin == restored {
 		a.Teams.Roles = comparedRoles(&next.Rules)
 	}
@@ -204,6 +208,19 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 		return command.Reject(fault.IllegalArgument, "collections.%s: %s", c.Name, fault.ClientError(err))
 	}
 	return txn.RejectInvalid(err)
+}
+
+// checkCreatorCascade rejects declared settings that add a [model.CreatorCascade].
+func checkCreatorCascade(tx *Tx, c *catalog.Collection, next *entity.Settings, origin settingsOrigin) error {
+	if tx.Protocol < 14 || origin != declared {
+		return nil
+	}
+	name := model.CreatorCascade(c.Name, next)
+	if name == "" || name == model.CreatorCascade(c.Name, &c.Settings) {
+		return nil
+	}
+	return command.Reject(fault.IllegalArgument, "collections.%s: onDelete of reference %.100q must not be cascade, because it is stamped with ${user}, "+
+		"and the creator of an account could delete it after the owner of its address has claimed it; use clear", c.Name, name)
 }
 
 // linkReferrers updates the Referrers of the collections that source targets, after the constraints

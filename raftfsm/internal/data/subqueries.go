@@ -127,7 +127,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 	s := c.Settings
 	former := model.RuleUses{}
 	current := model.RuleUses{}
-	var subqueries []*rule.Subquery
+	var subqueries [len(s.Rules)][]*rule.Subquery
 	if err := eachRule(&before, func(i int, r *rule.Rule) error { former.Add(name, i, r); return nil }); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			s.Rules[i].Tree = resolved.Tree()
 		}
 		current.Add(name, i, resolved)
-		subqueries = append(subqueries, resolved.Subqueries()...)
+		subqueries[i] = resolved.Subqueries()
 		return nil
 	})
 	if err != nil {
@@ -186,17 +186,21 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			return err
 		}
 	}
-	for _, subquery := range subqueries {
-		if err := listExempt(tx, subquery); err != nil {
-			return err
+	for i, list := range subqueries {
+		isNew := s.Rules[i].Text != before[i].Text
+		for _, subquery := range list {
+			if err := listExempt(tx, subquery, isNew); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
 // listExempt starts a reindex of the inner collection if a subquery has a
-// [rule.Source.UnlistedKey].
-func listExempt(tx *Tx, subquery *rule.Subquery) error {
+// [rule.Source.UnlistedKey]. If its rule is new, the subquery fails until that reindex has
+// finished.
+func listExempt(tx *Tx, subquery *rule.Subquery, isNew bool) error {
 	if tx.Protocol < 14 {
 		return nil
 	}
@@ -211,6 +215,7 @@ func listExempt(tx *Tx, subquery *rule.Subquery) error {
 	s := c.Settings
 	s.Plan.Constraints = slices.Clone(s.Plan.Constraints)
 	s.Plan.Constraint(key.Number).ListsExempt = true
+	s.Plan.Constraint(key.Number).AwaitsListing = isNew
 	if err := tx.Charge(settingsCost(&command.PutSettings{}, &s)); err != nil {
 		return err
 	}

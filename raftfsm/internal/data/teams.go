@@ -89,21 +89,11 @@ func authorizeTeam(tx *Tx, id entity.ID, needAdmin bool) (entity.AppModel, error
 
 // checkTeamNotOrphan rejects a command from which a pending cascade hides the team.
 func checkTeamNotOrphan(tx *Tx, id entity.ID) error {
-	if !tx.HidesOrphans {
-		return nil
-	}
-	group, found, err := tx.Finder.Resolve(&command.Ref{Collection: txn.Groups, Target: command.Target{ID: id}})
-	if err != nil || !found {
-		return err
-	}
-	hidden, err := tx.Finder.IsHiddenOrphan(group.Collection, &group.Entity)
-	if err != nil {
-		return err
-	}
-	if hidden {
+	err := checkNotHiddenOrphan(tx, txn.Groups, id)
+	if lookup.IsNotFound(err) {
 		return errTeamNotFound()
 	}
-	return nil
+	return err
 }
 
 func checkTeamRole(teams *entity.TeamSettings, role string) error {
@@ -327,6 +317,9 @@ func SetTeamMember(tx *Tx, op *command.SetTeamMember) (txn.Result, error) {
 	}
 	if op.Role != "" {
 		if err := checkTeamRole(&a.Teams, op.Role); err != nil {
+			return txn.Result{}, err
+		}
+		if err := checkNotHiddenOrphan(tx, txn.Users, op.User); err != nil {
 			return txn.Result{}, err
 		}
 	}

@@ -46,8 +46,8 @@ func (f *Finder) IsOrphan(c *catalog.Collection, e *entity.Entity) (bool, error)
 }
 
 // IsHiddenOrphan reports whether [txn.Tx.HidesOrphans] hides an entity. The command's own deletions
-// hide nothing, so a batch can delete an entity and then its dependents. As in the reads of a
-// function, an entity with too many ancestors is not hidden.
+// hide nothing, so a batch can delete an entity and then its dependents. It rejects the command
+// if the entity has too many ancestors to check, and a pending deletion can reach its collection.
 func (f *Finder) IsHiddenOrphan(c *catalog.Collection, e *entity.Entity) (bool, error) {
 	if !f.tx.HidesOrphans {
 		return false, nil
@@ -66,10 +66,17 @@ func (f *Finder) IsHiddenOrphan(c *catalog.Collection, e *entity.Entity) (bool, 
 		}
 		return source.IsQueued(collection, id)
 	})
-	if HasTooManyAncestors(err) {
-		return false, nil
+	if !HasTooManyAncestors(err) {
+		return found, err
 	}
-	return found, err
+	pending, err := f.PendingDeletion(CascadeParents(c))
+	if err != nil {
+		return false, err
+	}
+	if pending != "" {
+		return false, errTooManyAncestors
+	}
+	return false, nil
 }
 
 // NoteCascade records that the command queues the cascade of an entity; see

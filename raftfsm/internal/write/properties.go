@@ -113,6 +113,7 @@ func (w *Writer) revisionWriter(p Policy, write verdicts.Write) (*revision.Write
 		Settings:    &c.Settings,
 		Model:       c.Model(),
 		Paths:       paths,
+		Protocol:    w.tx.Protocol,
 		By:          w.tx.By,
 		Source:      source,
 		Strict:      w.strict,

@@ -78,6 +78,7 @@ func (c *Call) Run(by command.Caller, cmd command.Command) (command.Outcome, err
 		return command.Outcome{}, err
 	}
 	c.proposed++
+	cmd.HideOrphans = !c.Req.ActionOf.IsZero()
 	if named {
 		cmd.Request = key.Command
 		cmd.Idempotent = &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}

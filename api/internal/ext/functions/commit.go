@@ -241,7 +241,7 @@ func (r *run) propose(ctx context.Context, request command.RequestID, commit *co
 			return out, err
 		}
 	}
-	cmd := command.Command{App: r.app.Number, Request: request, FirstPartition: o.partition, Op: *commit}
+	cmd := command.Command{App: r.app.Number, Request: request, FirstPartition: o.partition, Op: *commit, HideOrphans: r.hidesOrphans()}
 	if o.key != nil {
 		cmd.Idempotent = &command.Idempotent{Key: o.key.Key, Fingerprint: o.key.Fingerprint}
 	}

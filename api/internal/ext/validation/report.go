@@ -101,6 +101,9 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 			reason = pathReason(err)
 		}
 		if reason == "" {
+			reason = pathReason(paths.CheckUnambiguous(work.NewMeter(command.DefaultBudget), e.JSON, nil, nil))
+		}
+		if reason == "" {
 			reason = pathReason(model.CheckVectors(nil, settings, nil, e.JSON))
 		}
 		if reason != "" {

@@ -129,6 +129,47 @@ func TestArrayCannotSatisfyRuleInUpgradeOrTeam(t *testing.T) {
 	}
 }
 
+func TestPaddedStringCannotPassRuleAndTakeKey(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	admin.OK("POST", "/pages", `{"name":"old","slug":" old"}`)
+	admin.OK("PUT", "/pages/_settings", `{"unique":[["slug"]],"rules":{"create":"slug not in ('admin') and name != 'home'"}}`)
+	for _, path := range []string{"/pages/new", "/pages/old", "/pages?ql=name='old'"} {
+		wantRuleRejects(ana, "PUT", path, `{"slug":"admin "}`, `"property":"slug"`, "white space", "create rule of collection pages")
+	}
+	wantRuleRejects(ana, "POST", "/_batch", batchOf(`{"method":"POST","path":"/pages","body":{"slug":"\nadmin"}}`), "white space")
+	wantRuleRejects(admin, "POST", "/pages/_rules/try", `{"as":"ana","method":"POST","body":{"slug":"admin "}}`, "white space")
+	ana.Fails("POST", "/pages", `{"name":"home ","slug":"a"}`, 401, "unauthorized") // The API trims names.
+	ana.OK("PUT", "/pages/old", `{"slug":" old","title":" a "}`)
+	if a := admin.OK("GET", "/pages/_settings?unfit=true", ""); !strings.Contains(a.Body, "white space") {
+		t.Errorf("stored value is not reported: %s", a.Body)
+	}
+
+	admin.OK("PUT", "/users/_settings", `{"rules":{"create":"username != 'root'","update":"username != 'root'"}}`)
+	ana.As("").Request("POST", "/users", `{"username":"root ","password":"correct horse"}`)
+	ana.Request("PUT", "/users/me", `{"username":"root "}`)
+	admin.OK("POST", "/users", `{"username":"root"}`) // Neither request has taken the name.
+}
+
+func TestRuleThatAnIndexContradictsIsRejected(t *testing.T) {
+	admin, _ := newSignedIn(t)
+	admin.OK("PUT", "/pages/_settings", `{"unique":[["slug"]],"references":{"parent":{"collection":"pages"}}}`)
+	for rule, want := range map[string]string{
+		"not location.latitude > 50":  "coordinates of a location",
+		"parent.location.lng is null": "coordinates of a location",
+		"not slug == 'admin'":         "must not negate ==",
+		"not parent.name == 'admin'":  "must not negate ==",
+
+		"slug == 'a' and not title == 'a' and latitude < 50 and parent.latitude < 50": "",
+	} {
+		settings := fmt.Sprintf(`{"rules":{"create":%q}}`, rule)
+		if want == "" {
+			admin.OK("PUT", "/pages/_settings", settings)
+		} else {
+			wantRuleRejects(admin, "PUT", "/pages/_settings", settings, want)
+		}
+	}
+}
+
 func TestRulesAllowDeclaredArrays(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	admin.OK("PUT", "/posts/_settings", `{"rules":{"create":"tags = 'a' or lines.n = 1 or members = ${user} or members = 'all'","delete":"kind = 'x'"},

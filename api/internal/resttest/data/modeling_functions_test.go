@@ -182,6 +182,7 @@ func TestActionCannotWriteAnOrphan(t *testing.T) {
 			"return posts.upsert(orphan, {n: 1})":                                                             "409",
 			"return posts.delete(orphan)":                                                                     "404",
 			"return c('users').update(user, {n: 1})":                                                          "404",
+			"return ctx.app.request('PUT', `/users/${user}/password`, {newpassword: 's3same-pw'})":            "404",
 			"return posts.connect(orphan, 'cites', posts.ref(kept))":                                          "404",
 			"return posts.connect(kept, 'cites', posts.ref(orphan))":                                          "404",
 			"return ctx.app.request('PUT', `/posts/${kept}/likes/${orphan}`, {n: 1})":                         "404",
@@ -196,7 +197,15 @@ func TestActionCannotWriteAnOrphan(t *testing.T) {
 				t.Errorf("%s returns %s, want %s", code, got.Body, want)
 			}
 		}
+		eve := app.SignUp("eve")
+		for _, ends := range [][2]string{{orphan, kept}, {kept, orphan}} {
+			connect := fmt.Sprintf("await c('posts').connect(%q, 'cites', c('posts').ref(%q))", ends[0], ends[1])
+			eve.Fails("POST", "/_functions/write", strconv.Quote(connect), 404, "service_resource_not_found")
+		}
 		// Other administrators still find the orphan.
+		if got := app.Request("PUT", "/users/"+user+"/password", `{"newpassword":"s3same-pw"}`); got.Status != 200 {
+			t.Errorf("administrator cannot set the password: %s", got.Body)
+		}
 		stored := app.OK("PUT", "/posts/"+orphan, `{"k":1}`)
 		if strings.Contains(stored.Body, `"n":`) || strings.Contains(stored.Body, `"m":`) {
 			t.Errorf("action has changed the orphan: %s", stored.Body)
@@ -304,6 +313,36 @@ func TestActionListsDeepThreadsDuringACascade(t *testing.T) {
 		for _, code := range []string{"return c('posts').count()", "return (await c('posts').take(1000)).length"} {
 			if got := runAction(app, "%s", code); got != strconv.Itoa(depth) {
 				t.Errorf("%s returns %s, want %d", code, got, depth)
+			}
+		}
+	})
+}
+
+func TestFunctionsDoNotFindAnOrphanWithManyAncestors(t *testing.T) {
+	r, withoutTasks := startPausable(t)
+	app := startWithFunctions(r, fmt.Sprintf(`{"version":1,"access":"owner","collections":{"rooms":{},"labels":{},
+		"posts":{"references":{"labels":{"collection":"labels","list":true,"onDelete":"cascade"},"room":%s}}}}`, cascadeFrom("rooms")))
+	var labels []string
+	for range 5 {
+		for _, label := range app.OK("POST", "/labels", "["+strings.Repeat(`{"n":1},`, 829)+`{"n":1}]`).Entities() {
+			labels = append(labels, strconv.Quote(label["uuid"].(string)))
+		}
+	}
+	list := strings.Join(labels, ",")
+	room := resttest.UUIDOf(app.Rest, "POST", "/rooms", `{"n":1}`)
+	orphan := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"text":"secret","labels":[%s],"room":%q}`, list, room)
+	kept := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"text":"visible","labels":[%s]}`, list)
+	withoutTasks(func() {
+		app.OK("DELETE", "/rooms/"+room, "")
+		for code, want := range map[string]string{
+			"return (await posts.get(orphan))?.text ?? 404": "404",
+			"return (await posts.get(kept)).text":           "visible",
+			"return (await posts.all()).map(e => e.text)":   "[visible]",
+			"return posts.count()":                          "1",
+			"return posts.update(orphan, {n: 1})":           "409",
+		} {
+			if got := runAction(app, "const posts = c('posts'), orphan = %q, kept = %q; %s", orphan, kept, code); got != want {
+				t.Errorf("%s returns %s, want %s", code, got, want)
 			}
 		}
 	})

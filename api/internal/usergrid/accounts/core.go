@@ -227,7 +227,7 @@ func (ch *Change) Commit(others ...*Change) (err error) {
 		}
 		ops = append(ops, more...)
 	}
-	cmd := command.Command{App: a.App, Time: ch.Now, Op: FollowedBy(ops[0], ops[1:])}
+	cmd := command.Command{App: a.App, Time: ch.Now, Op: FollowedBy(ops[0], ops[1:]), HideOrphans: !c.Req.ActionOf.IsZero()}
 	by := all[len(all)-1].by
 	var out command.Outcome
 	if ch.Keyed {
