@@ -96,12 +96,16 @@ func (s *search) collectionState(c entity.CollectionID) *collectionState {
 // loadReadRule stores the collection's read rule in p if the rule can hide entities from the
 // viewer.
 func (s *search) loadReadRule(p *collectionState) error {
-	if s.req.For.unrestricted && !s.req.HideOrphans {
+	inheritsDenial := s.subquery != nil && s.subquery.DeniesOrphans
+	if s.req.For.unrestricted && !s.req.HideOrphans && !inheritsDenial {
 		return nil
 	}
 	settings, err := s.settings(p)
 	if err != nil {
 		return err
+	}
+	if inheritsDenial { // The subquery's condition already has the read rule.
+		return s.hideOrphans(p)
 	}
 	if s.req.HideOrphans && s.req.orphans == nil {
 		reached, err := cascadeReaches(s.view, s.req.App, settings)

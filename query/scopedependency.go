@@ -127,7 +127,7 @@ func (s *Scope) addDependencies(outer *search) {
 		}
 		s.dependencies = append(s.dependencies, d)
 		s.fingerprint = binary.BigEndian.AppendUint32(append(s.fingerprint, 3), uint32(d.From.ID))
-		if part.rule != nil {
+		if part.readRule != nil {
 			s.fingerprint = append(s.fingerprint, ruleFingerprint(part.readRule, part.rule)...)
 		}
 		s.addDependencies(inner)

@@ -55,7 +55,7 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 			return nil, err
 		}
 		for _, s := range r.Subqueries() {
-			if !isCollectionName(s.Collection) {
+			if !s.IsInherited() && !isCollectionName(s.Collection) {
 				return nil, fault.New(fault.IllegalArgument, "invalid %s rule: subquery must name a collection in the plural (got %.100q)", entity.RuleNames[at], s.Collection)
 			}
 		}

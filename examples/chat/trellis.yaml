@@ -28,12 +28,12 @@ collections:
 
   memberships:
     rules:
-      read: room in (select room from memberships where member = ${user})
+      read: readable(room)
       create: >-
-        room.owner = ${user} and lastRead = 0
+        updatable(room) and lastRead = 0
         and member not in (select blocker from blocks where blocked = ${user})
       update: member = ${user}
-      delete: member = ${user} or room.owner = ${user}
+      delete: member = ${user} or updatable(room)
     references:
       room: { collection: rooms, onDelete: cascade }
       member: { collection: users, onDelete: cascade }
@@ -51,9 +51,9 @@ collections:
   messages:
     rules:
       read: >-
-        room in (select room from memberships where member = ${user})
+        readable(room)
         and author not in (select blocked from blocks where blocker = ${user})
-      create: room in (select room from memberships where member = ${user})
+      create: readable(room)
       update: 'false'
       delete: 'false'
     stamp: { author: '${user}' }

@@ -57,8 +57,8 @@ collections:
 
   comments:
     rules:
-      read: team = ${groups}
-      create: team = ${groups}
+      read: readable(issue)
+      create: readable(issue)
       update: 'false'
       delete: author = ${user} or team = ${groups:admin}
     references:
@@ -78,10 +78,10 @@ collections:
 
   attachments:
     rules:
-      read: team = ${groups}
-      create: team = ${groups:admin,member}
-      update: team = ${groups:admin,member}
-      delete: team = ${groups:admin,member}
+      read: readable(issue)
+      create: updatable(issue)
+      update: updatable(issue)
+      delete: updatable(issue)
     references:
       team: { collection: groups, onDelete: cascade }
       issue: { collection: issues, onDelete: cascade, match: [team] }

@@ -155,7 +155,7 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 		s = cmp.Or(s, &entity.Settings{})
 		condition = ql.MapTests(condition, true, func(n ql.Node, _ bool) ql.Node {
 			n = expand(n, s)
-			if sub, ok := n.(*ql.Subquery); ok && err == nil {
+			if sub, ok := n.(*ql.Subquery); ok && err == nil && !sub.IsInherited() {
 				err = check(sub.Collection, sub.Where)
 			}
 			return n

@@ -50,7 +50,13 @@ func ValidateInner(meter *work.Meter, which int, r *rule.Rule, lookup SettingsLo
 		if !s.Inner.UsesRoles() {
 			continue
 		}
-		err = Compile(inner).validateRuleRoles(s.Collection, which, s.Inner, teamRoles)
+		known := teamRoles
+		if s.FromParent { // The names were checked when the parent's rule was saved.
+			for _, roles := range s.Inner.RoleComparisons() {
+				known = slices.Concat(known, roles)
+			}
+		}
+		err = Compile(inner).validateRuleRoles(s.Collection, which, s.Inner, known)
 		if err != nil {
 			return illegal("subquery on collection %s: %s", s.Collection, fault.ClientError(err))
 		}
@@ -78,7 +84,7 @@ func (u *RuleUses) Add(collection string, which int, r *rule.Rule) {
 	}
 	indexed := indexedSubqueries(which, r)
 	for _, s := range r.Subqueries() {
-		if s.Implied {
+		if s.Implied || s.Collection == "" { // The parent of an unresolved rule may be unknown.
 			continue
 		}
 		if s.Lookup {
@@ -155,6 +161,7 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 			r, err = ResolveRule(r, s, lookup)
 		}
 		if err == nil {
+			r = r.WithoutInherited() // The parents report their own warnings.
 			if which == entity.RuleRead {
 				warnings = append(warnings, scanWarnings(collection, r, lookup)...)
 			}

@@ -67,6 +67,9 @@ func (r *ruleReview) checkInnerRules(n ql.Node, restricted bool) {
 			r.checkInnerRules(part, restricted)
 		}
 	case *ql.Subquery: // Resolving has moved each negation into its subquery.
+		if n.IsInherited() {
+			return
+		}
 		_, isConstant := n.Where.(*ql.Truth)
 		if n.Negated && (isConstant || n.Column != "uuid") { // It does not follow a reference.
 			return
@@ -158,7 +161,7 @@ func testsCaller(n ql.Node) bool {
 	case *ql.Or:
 		return len(n.List) > 0 && every(n.List, testsCaller)
 	case *ql.Subquery:
-		return !n.Negated && testsCaller(n.Where)
+		return n.IsInherited() || (!n.Negated && testsCaller(n.Where))
 	case *ql.Caller:
 		return n.Variable != ql.Now
 	case *ql.Member:

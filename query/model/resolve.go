@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -52,13 +53,31 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 // ResolveRule is like [ResolveQuery] for a rule, which may already be resolved. Its subqueries can
 // need keys that are being built, and lookups that do not exist yet; see [RuleUses].
 func ResolveRule(r *rule.Rule, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
-	return ResolveStoredRule(r, "", outer, lookup)
+	return ResolveStoredRule(nil, r, "", outer, lookup)
 }
 
-// ResolveStoredRule is like [ResolveRule] for a rule with the given stored text. If the rule
-// follows a list, it resolves the text instead, unless that is empty. The tree may date from
+// ResolveStoredRule is like [ResolveRule] for a rule with the given stored text. It charges meter,
+// which may be nil, for the rules that r inherits.
+func ResolveStoredRule(meter *work.Meter, r *rule.Rule, text string, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
+	own, err := resolveOwn(r, text, outer, lookup)
+	if err != nil {
+		return nil, err
+	}
+	if !own.Inherits() {
+		return own, nil
+	}
+	x := expander{meter: meter, lookup: lookup}
+	root, err := x.expand(own.Root(), 0)
+	if err != nil {
+		return nil, err
+	}
+	return rule.New(root)
+}
+
+// resolveOwn resolves a rule, but leaves the conditions of its inherited subqueries true. If the
+// rule follows a list, it resolves the text instead, unless that is empty. The tree may date from
 // before the reference became a list, and then has paths that [mergePaths] must no longer merge.
-func ResolveStoredRule(r *rule.Rule, text string, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
+func resolveOwn(r *rule.Rule, text string, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
 	if findRelation(r.Root(), outer) == "" {
 		return r, nil
 	}
@@ -69,7 +88,7 @@ func ResolveStoredRule(r *rule.Rule, text string, outer *entity.Settings, lookup
 	}
 	if resolver.followsList && text != "" {
 		if written, err := rule.ParseStored(text); err == nil {
-			return ResolveRule(written, outer, lookup)
+			return resolveOwn(written, "", outer, lookup)
 		}
 	}
 	return rule.New(root)
@@ -396,6 +415,11 @@ func expandAll(n ql.Node, s *entity.Settings) ql.Node {
 }
 
 func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, error) {
+	if n.IsInherited() {
+		if err := bindParent(&n, outer); err != nil {
+			return nil, err
+		}
+	}
 	builtIn := entity.IsBuiltIn(n.Collection)
 	if entity.RenameOf(n.Collection) != 0 {
 		inner, err := r.lookup(n.Collection)

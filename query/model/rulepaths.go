@@ -132,7 +132,7 @@ func (c *pathCollector) collect(condition ql.Node, enclosing []*ql.Subquery) {
 			p.Single = p.Single || p.needsOneValue(n)
 		}
 		sub, ok := n.(*ql.Subquery)
-		if !ok {
+		if !ok || sub.IsInherited() { // The parent declares the paths of its rules, with its own spellings.
 			return
 		}
 		inside := append(slices.Clip(enclosing), sub)

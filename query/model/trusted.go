@@ -125,7 +125,7 @@ func CallerPaths(collection string, s *entity.Settings) (list []RulePath) {
 	for _, row := range s.Rules {
 		r, err := rule.Decode(row.Tree)
 		if err == nil { // An empty tree does not decode.
-			for _, name := range r.CallerProperties() {
+			for _, name := range r.WithoutInherited().CallerProperties() {
 				p.Path = name
 				list = append(list, p)
 			}

@@ -425,10 +425,13 @@ func (p *parser) primary() (Node, error) {
 
 // test parses the following production:
 //
-//	test = comparison | predicate | search | rankedSearch | proximity | variableTest .
+//	test = comparison | predicate | search | rankedSearch | proximity | variableTest | inheritance .
 func (p *parser) test() (Node, error) {
 	if p.atVariable() {
 		return p.variableTest()
+	}
+	if inherits := p.atInheritance(); inherits != 0 {
+		return p.inheritance(inherits)
 	}
 	at := p.tok.at
 	if p.atWord("search") && p.peek() == tokOpen {

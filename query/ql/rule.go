@@ -34,6 +34,7 @@ type ruleParser struct {
 // RuleSyntax describes the text of a rule.
 type RuleSyntax struct {
 	Extended   bool  // whether protocol 12 does not accept the syntax
+	Inherits   bool  // whether the text has "readable" or "updatable", which need protocol 14
 	Misleading error // see [Query.Misleading]
 }
 
@@ -83,6 +84,9 @@ func (r *ruleParser) parse(text string) (Node, error) {
 	p.exact = true
 	r.size = len(text)
 	n, err := p.wholeCondition()
+	if err == nil {
+		err = checkInheritance(n)
+	}
 	r.Extended, r.Misleading = p.extended, p.misleading
 	f := fault.ClientError(err)
 	if f != nil && (strings.HasSuffix(f.Message, "cannot be parsed") || strings.HasSuffix(f.Message, "is not allowed")) {
@@ -123,16 +127,23 @@ func (p *parser) admit(first token, test Node) error {
 	if _, ok := test.(*Search); ok {
 		return errNotInRule(first)
 	}
-	Walk(test, func(n Node) {
-		switch n.(type) {
-		case *Compare, *Exists, *Caller, *Member, *Attribute:
-			p.rule.comparisons++
-		}
-	})
+	p.rule.comparisons += Comparisons(test)
 	if p.rule.comparisons > MaxComparisons {
 		return tokenError(first, fault.IllegalArgument, "exceeds the limit of 16 comparisons per rule")
 	}
 	return nil
+}
+
+// Comparisons returns the number of tests in a condition that count toward [MaxComparisons], without
+// those in its subqueries.
+func Comparisons(condition Node) (count int) {
+	Walk(condition, func(n Node) {
+		switch n.(type) {
+		case *Compare, *Exists, *Caller, *Member, *Attribute:
+			count++
+		}
+	})
+	return count
 }
 
 func errNotInRule(t token) error {

@@ -22,6 +22,9 @@ type Subquery struct {
 	Where      Node // condition on the inner entity; never nil
 	At         Position
 	ColumnAt   Position
+	// Inherits is not zero if a rule has "readable" or "updatable". Resolving the rule then sets
+	// Collection to the target of Property, and Where to the rules of that collection.
+	Inherits Inheritance
 
 	Resolved bool
 	// Key lists the properties of the unique key or lookup that finds the inner entities, in the order
@@ -33,6 +36,9 @@ type Subquery struct {
 	// "not in" true. It is false if the rule was resolved under protocol 12.
 	Guarded bool
 	Target  string // collection that Property refers to; empty unless Guarded
+	// DeniesOrphans is true if the inherited rules deny the inner entities that a pending cascade will
+	// delete.
+	DeniesOrphans bool
 
 	// Stored is true if the subquery comes from a rule. It then ignores the inner collection's rules,
 	// and "not in" is also false unless Property holds one or more UUIDs and nothing else.
@@ -45,6 +51,9 @@ type Subquery struct {
 func (n *Subquery) Pos() Position { return n.At }
 
 func (n *Subquery) appendTo(dst []byte, _ int) []byte {
+	if n.IsInherited() && !n.Stored { // A substituted rule must show the condition that it applies.
+		return append(dst, n.Text()...)
+	}
 	name := appendProperty
 	if n.Property == "direct" { // Without quotes, "direct in" starts a direct query.
 		name = appendName
@@ -140,6 +149,8 @@ func (p *parser) subquery(property string, at Position) (_ Node, err error) {
 		if n.Negated {
 			p.checkNegated(position)
 		}
+	} else if p.rule != nil && !n.Negated {
+		p.misleading = errNoCondition(n)
 	}
 	p.level--
 	if p.tok.kind == tokOrderBy || p.atWord("limit") {

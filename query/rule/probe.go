@@ -25,7 +25,9 @@ type Subquery struct {
 	Inner *Rule // condition that a probe tests
 	// Implied is true if the subquery is not in the rule's text, and only tests that a target exists.
 	Implied bool
-	probed  *ql.Subquery // form in which the subquery is evaluated
+	// FromParent is true if the condition is all or part of a rule that has been inherited.
+	FromParent bool
+	probed     *ql.Subquery // form in which the subquery is evaluated
 }
 
 // lower returns n with each subquery in a form that is false if the subquery is unknown, and adds
@@ -87,7 +89,11 @@ func (r *Rule) addSubquery(n *ql.Subquery) *Subquery {
 		})
 	}
 	s := &Subquery{Subquery: n, Inner: compile(probed.Where, !probed.Negated), probed: &probed}
-	r.subqueries = append(append(r.subqueries, s), s.Inner.subqueries...)
+	added := append([]*Subquery{s}, s.Inner.subqueries...)
+	for _, sub := range added {
+		sub.FromParent = sub.FromParent || n.IsInherited()
+	}
+	r.subqueries = append(r.subqueries, added...)
 	return s
 }
 
@@ -110,9 +116,11 @@ func (r *Rule) IsResolved() bool {
 	return !slices.ContainsFunc(r.subqueries, func(s *Subquery) bool { return !s.Resolved })
 }
 
-// Unresolved returns a copy of the rule whose subqueries must be resolved again.
+// Unresolved returns a copy of the rule whose subqueries must be resolved again. It lacks the
+// inherited conditions.
 func (r *Rule) Unresolved() *Rule {
 	root := ql.MapTests(r.root, true, simplify)
+	dropInherited(root)
 	for _, s := range ql.Subqueries(root) {
 		s.Resolved = false
 		s.Key = nil
@@ -341,10 +349,14 @@ func (src *Source) UnlistedKey(s *Subquery) (*entity.Constraint, error) {
 	return nil, nil
 }
 
-// FindForRule calls [Source.CheckReady] and [Source.Find]. accept must evaluate s.Inner.
+// FindForRule calls [Source.CheckReady] and [Source.Find], and applies
+// [ql.Subquery.DeniesOrphans]. accept must evaluate s.Inner.
 func (src *Source) FindForRule(s *Subquery, user, value entity.ID, accept func(*entity.Entity) (bool, error)) (bool, error) {
 	if err := src.CheckReady(s); err != nil {
 		return false, err
+	}
+	if s.DeniesOrphans {
+		accept = src.exceptOrphans(s.Collection, accept)
 	}
 	return src.Find(s.probed, user, value, accept)
 }

@@ -33,6 +33,10 @@ func findBuiltInGroup(text string) (entity.ID, bool) {
 type Rule struct {
 	root     ql.Node // syntax tree, in which Member nodes identify groups by UUID
 	extended bool    // whether the encoding has [entity.ExtendedRuleVersion]
+	inherits bool    // see [Rule.Inherits]
+	// newSyntax is true if the text needs [entity.InheritingRuleVersion], even if simplifying the tree
+	// has removed the reason.
+	newSyntax bool
 	// evaluated is root with its subqueries in the form in which they are probed; see [Rule.lower].
 	evaluated ql.Node
 	condition func() *cond.Condition // compiles evaluated on first use
@@ -77,6 +81,7 @@ func (r *Rule) count(n ql.Node) {
 		r.variables = append(r.variables, n)
 	case *ql.Subquery:
 		r.extended = r.extended || n.Guarded || n.Lookup
+		r.inherits = r.inherits || n.IsInherited()
 	}
 }
 
@@ -115,6 +120,7 @@ func Parse(text string, group func(name string) (entity.ID, error)) (r *Rule, st
 		return nil, "", err
 	}
 	r.extended = syntax.Extended
+	r.newSyntax = syntax.Inherits
 	if len(stored) > ql.MaxRule {
 		return nil, "", fault.New(fault.IllegalArgument, "rule must be at most %d bytes long after group paths are replaced by UUIDs (got %d)", ql.MaxRule, len(stored))
 	}
@@ -136,7 +142,7 @@ func ParseCondition(text string) (*Rule, error) {
 	if err != nil {
 		return nil, err
 	}
-	if syntax.Misleading != nil {
+	if syntax.Misleading != nil && !ql.HasSubquery(root) { // The caller rejects every subquery.
 		return nil, syntax.Misleading
 	}
 	return New(root)

@@ -264,6 +264,8 @@ func FuzzDecode(f *testing.F) {
 func FuzzParse(f *testing.F) {
 	f.Add("owner = ${user} or not (a > 1.5 and b = 'x') or ${groups} = 'mods'")
 	f.Add("a in (select b from cs where ${groups} = 'mods' and d not in (select uuid from es))")
+	f.Add("readable(a) and b in (select c from ds where updatable(\"e f\"))")
+	f.Add("true or readable(a)")
 	f.Add("true and ${groups} = 'it\\u0027s'")
 	f.Fuzz(func(t *testing.T, text string) {
 		r, kept, err := rule.Parse(text, group)

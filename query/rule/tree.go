@@ -27,6 +27,12 @@ const (
 	kindGuarded
 )
 
+// These node kinds occur only in version 3.
+const (
+	kindReadable  byte = 14
+	kindUpdatable byte = 15
+)
+
 // maxDepth is the maximum nesting depth of an encoded tree. A rule within the length limit cannot
 // be nested more deeply.
 const maxDepth = ql.MaxRule / 2
@@ -47,6 +53,7 @@ const maxDepth = ql.MaxRule / 2
 //	exact:   property, string
 //	attribute: the fields of compare
 //	guarded: target (string), the fields of subquery
+//	readable, updatable: flags (resolved, denies orphans), property, collection, node
 //
 // A value is a string, a boolean (1 byte), or a number, which is encoded as its float bits
 // (uvarint) and an integer remainder (varint).
@@ -55,6 +62,9 @@ func (r *Rule) Tree() string {
 	version := byte(1)
 	if r.extended {
 		version = entity.ExtendedRuleVersion
+	}
+	if r.inherits || r.newSyntax {
+		version = entity.InheritingRuleVersion
 	}
 	c.Version(version)
 	write(&c, r.root)
@@ -72,14 +82,33 @@ func Decode(tree string) (*Rule, error) {
 		return nil, fault.New(fault.Corrupt, "malformed rule encoding")
 	}
 	r := Compile(root)
-	if r.comparisons > ql.MaxComparisons {
+	if r.comparisons > r.maxComparisons() {
 		return nil, fault.New(fault.Corrupt, "too many comparisons in encoded rule: %d", r.comparisons)
 	}
-	if version != entity.ExtendedRuleVersion && (version != 1 || r.extended) {
+	if !r.canHaveVersion(version) || ql.NegatedInheritance(root) != nil {
 		return nil, fault.New(fault.Corrupt, "malformed rule encoding")
 	}
 	r.extended = version == entity.ExtendedRuleVersion
+	r.newSyntax = version == entity.InheritingRuleVersion
 	return r, nil
+}
+
+func (r *Rule) maxComparisons() int {
+	if r.inherits {
+		return ql.MaxExpandedComparisons
+	}
+	return ql.MaxComparisons
+}
+
+// canHaveVersion reports whether an encoding of the rule can start with the given version.
+func (r *Rule) canHaveVersion(version byte) bool {
+	switch version {
+	case 1:
+		return !r.inherits && !r.extended
+	case entity.ExtendedRuleVersion:
+		return !r.inherits
+	}
+	return version == entity.InheritingRuleVersion
 }
 
 // DecodeCondition is like [Decode] for a condition in a command, which must not have subqueries.
@@ -133,14 +162,22 @@ func write(c *record.Codec, n ql.Node) {
 		writeKind(c, kindCompare)
 		compareFields(c, &n.Op, &n.Property, &n.Value)
 	case *ql.Subquery:
-		if n.Guarded {
-			writeKind(c, kindGuarded)
-		} else {
-			writeKind(c, kindSubquery)
-		}
+		writeKind(c, subqueryKind(n))
 		subqueryFields(c, n)
 		write(c, n.Where)
 	}
+}
+
+func subqueryKind(n *ql.Subquery) byte {
+	switch {
+	case n.Inherits == ql.Readable:
+		return kindReadable
+	case n.Inherits == ql.Updatable:
+		return kindUpdatable
+	case n.Guarded:
+		return kindGuarded
+	}
+	return kindSubquery
 }
 
 func writeKind(c *record.Codec, kind byte) { c.Byte(&kind) }
@@ -179,10 +216,11 @@ func read(c *record.Codec, depth int) ql.Node {
 		callerFields(c, n)
 		return n
 	case kindSubquery, kindGuarded:
-		n := &ql.Subquery{Guarded: kind == kindGuarded}
-		subqueryFields(c, n)
-		n.Where = read(c, depth+1)
-		return n
+		return readSubquery(c, &ql.Subquery{Guarded: kind == kindGuarded}, depth)
+	case kindReadable:
+		return readSubquery(c, &ql.Subquery{Inherits: ql.Readable, Column: "uuid"}, depth)
+	case kindUpdatable:
+		return readSubquery(c, &ql.Subquery{Inherits: ql.Updatable, Column: "uuid"}, depth)
 	case kindCompare:
 		n := new(ql.Compare)
 		compareFields(c, &n.Op, &n.Property, &n.Value)
@@ -206,6 +244,13 @@ func read(c *record.Codec, depth int) ql.Node {
 	n := new(ql.Truth)
 	c.Bool(&n.Value)
 	c.Check(kind == kindTruth)
+	return n
+}
+
+// readSubquery decodes the fields of n that its kind does not determine.
+func readSubquery(c *record.Codec, n *ql.Subquery, depth int) ql.Node {
+	subqueryFields(c, n)
+	n.Where = read(c, depth+1)
 	return n
 }
 
@@ -258,6 +303,12 @@ func rolesFields(c *record.Codec, n *ql.Caller) {
 }
 
 func subqueryFields(c *record.Codec, n *ql.Subquery) {
+	if n.IsInherited() {
+		c.Flags(&n.Resolved, &n.DeniesOrphans)
+		c.Text(&n.Property, &n.Collection)
+		c.Check(n.Property != "")
+		return
+	}
 	if n.Guarded {
 		c.Text(&n.Target)
 	}

@@ -22,6 +22,10 @@ const (
 // protocol 13. All others have version 1.
 const ExtendedRuleVersion = 2
 
+// InheritingRuleVersion is the first byte of an encoded rule or condition that has the syntax of
+// protocol 14.
+const InheritingRuleVersion = 3
+
 // ErrOldData is wrapped by the errors for data that an earlier release must upgrade first.
 var ErrOldData = errors.New("data is too old for this version of Trellis")
 

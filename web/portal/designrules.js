@@ -208,6 +208,8 @@ const completionsOf = (teams, users) => [
   { label: '==', detail: 'equal, including case' },
   { label: '!=', detail: 'different or missing' },
   ...['in', 'not in'].map((label) => ({ label, detail: '(values) or (subquery)' })),
+  { label: 'readable(', detail: 'the caller can read the target of a reference' },
+  { label: 'updatable(', detail: 'the caller can update the target of a reference' },
   { label: '${groups}', detail: 'the caller’s teams and groups' },
   { label: "${groups} = '$registered'", detail: 'the caller is signed in and not anonymous' },
   ...(teams ? [...new Set(['admin', 'member', ...(teams.roles ?? [])])] : []).map((role) => ({

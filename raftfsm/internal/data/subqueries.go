@@ -96,6 +96,14 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 			}
 		}
 	}
+	for _, saved := range list {
+		if origin == restored || saved.imported {
+			continue
+		}
+		if err := checkParents(tx, saved.collection); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -109,7 +117,11 @@ func resolveAgain(tx *Tx, origin settingsOrigin, name string) error {
 	if !c.Live() {
 		return nil
 	}
-	return resolveRules(tx, origin, name, c.Settings.Rules, func(r *rule.Rule) bool { return !r.IsResolved() })
+	before := c.Settings.Rules
+	if err := resolveRules(tx, origin, name, before, func(r *rule.Rule) bool { return !r.IsResolved() }); err != nil {
+		return err
+	}
+	return resolveChildren(tx, origin, c, &before)
 }
 
 // resolveRules resolves the subqueries in a collection's rules, and updates the Dependents of their
@@ -146,7 +158,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			if len(r.Subqueries()) == 0 || (origin == declared && !mayDefer(r)) {
 				return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", name, entity.RuleNames[i], fault.ClientError(err))
 			}
-			resolved, err = r.Unresolved(), nil
+			resolved, err = model.DeferRule(r, &s, tx.Finder.RuleSource().Settings)
 		}
 		if err != nil {
 			return err
@@ -220,7 +232,7 @@ func listExempt(tx *Tx, subquery *rule.Subquery) error {
 // resolveRule resolves one rule, and validates it against the settings of its inner collections.
 func resolveRule(tx *Tx, origin settingsOrigin, outer *entity.Settings, which int, r *rule.Rule) (*rule.Rule, error) {
 	settingsOf := tx.Finder.RuleSource().Settings
-	resolved, err := model.ResolveStoredRule(r, outer.Rules[which].Text, outer, settingsOf)
+	resolved, err := model.ResolveStoredRule(tx.Meter, r, outer.Rules[which].Text, outer, settingsOf)
 	if err != nil {
 		return nil, err
 	}

@@ -46,7 +46,7 @@ func checkTrusted(tx *Tx, c *catalog.Collection, saved *savedRules, origin setti
 // checkCallerProperties applies [model.CheckTrusted] to the rules of a collection.
 func checkCallerProperties(tx *Tx, collection string, rules *entity.RowRules, isExempt func(property string) bool) error {
 	return eachRule(rules, func(i int, r *rule.Rule) error {
-		names := r.CallerProperties()
+		names := r.WithoutInherited().CallerProperties()
 		tx.Meter.Add(work.Of(len(names), priceTrusted))
 		err := model.CheckTrusted(slices.DeleteFunc(names, isExempt), tx.Finder.RuleSource().Settings)
 		if fault.Is(err, fault.IllegalArgument) {

@@ -122,7 +122,7 @@ func ReferencesGroups(rules *entity.RowRules) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if r.UsesJoinableGroups() {
+		if r.WithoutInherited().UsesJoinableGroups() {
 			return true, nil
 		}
 	}

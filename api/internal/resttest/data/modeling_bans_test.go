@@ -192,7 +192,7 @@ func TestUserCannotDropNegatedTeamRole(t *testing.T) {
 func TestMisleadingRulesCauseWarnings(t *testing.T) {
 	s := newBanShop(t)
 	const posts = `{"rules": {"read": "owner = ${user}", "update": "members.user = ${user} and members.role = 'admin'"}}`
-	const media = `{"references": {"post": {"collection": "posts"}}, "rules": {"read": "post in (select uuid from posts)"}}`
+	const media = `{"references": {"post": {"collection": "posts"}}, "rules": {"read": "post in (select uuid from posts where true)"}}`
 	const inner, array = "the read rule of media also matches entities of posts", "the update rule of posts tests several paths below members"
 	for _, c := range []struct {
 		warnings any

@@ -35,6 +35,7 @@ func newTwinApp(r *apitest.Rest, name string, withSecrets bool) *twinApp {
 		"groups": {`+rules+`, "hidden": ["secret"]},
 		"notes": {`+rules+`, "hidden": ["secret"], "search": ["text"], "uniqueName": true},
 		"things": {"uniqueName": true, "rules": {"read": "true"}, "hidden": ["secret"]},
+		"replies": {"uniqueName": true, "references": {"note": {"collection": "notes"}}, "rules": {"read": "readable(note)"}},
 		"memos": {`+rules+`}, "devices": {`+rules+`}, "activities": {`+rules+`}}}`)
 	ana, bo := app.SignUp("ana"), app.SignUp("bo")
 	team := resttest.UUIDOf(ana.Rest, "POST", "/_teams", `{"name":"Acme"}`)
@@ -61,12 +62,16 @@ func newTwinApp(r *apitest.Rest, name string, withSecrets bool) *twinApp {
 	if withSecrets { // The actor of Bo's activities must not include these properties.
 		app.OK("PUT", "/users/bo", `{"email":"private@example.org","picture":"https://example.org/private","phone":7}`)
 	}
+	note := resttest.UUIDOf(app.Rest, "GET", "/notes/n", "")
+	app.OK("PUT", "/replies/r", `{"note":"`+note+`",`+common+`}`)
 	link("/notes/n", "/users/bo", "/groups/chess", "/devices/phone", `"open":true,`+common)
 	if withSecrets {
 		paths := []string{"/notes/" + hiddenID(0), "/users/" + hiddenID(1), "/groups/" + hiddenID(2), "/devices/" + hiddenID(3)}
 		for i, property := range []string{"name", "username", "path", "name"} {
 			app.OK("PUT", paths[i], fmt.Sprintf(`{%q:"hidden","only":7,"fake.notifier.id":"t",%s}`, property, common))
 		}
+		app.OK("PUT", "/replies/hidden", `{"note":"`+hiddenID(0)+`","only":7,`+common+`}`)
+		app.OK("POST", "/things/x/likes/replies/hidden", "")
 		link(paths[0], paths[1], paths[2], paths[3], common)
 		for _, path := range []string{"/things/x", "/notes/n", "/users/ana", "/users/bo", "/groups/chess", "/groups/" + team} {
 			app.OK("PUT", path, `{"secret":7}`)
@@ -107,6 +112,7 @@ func twinReads(r *apitest.Rest) (paths []string) {
 	entities := [][2]string{
 		{"things", "x"}, {"notes", "n"}, {"users", "ana"}, {"users", "bo"}, {"groups", "chess"}, {"devices", "phone"},
 		{"notes", "hidden"}, {"users", "hidden"}, {"groups", "hidden"}, {"devices", "hidden"}, {"notes", hiddenID(0)}, {"memos", "hidden"}, {"users", "private@example.org"},
+		{"replies", "hidden"},
 	}
 	patterns := []string{"/things/x/likes/{collection}/{entity}", "/things/x/likes/{entity}", "/things/{entity}", "/{collection}/{entity}/likes/indexes", "/{collection}/_fileurls?entity={entity}"}
 	for _, word := range strings.Fields("connections connecting users groups devices roles rolenames permissions following followers feed activities notifiers notifications receipts data") {
@@ -138,7 +144,7 @@ func twinReads(r *apitest.Rest) (paths []string) {
 		paths = append(paths, "/counters?counter=application."+counter)
 	}
 	for _, list := range strings.Fields(`/things /notes /memos /users /groups /notes/_changes /users/_changes /things/x/likes /things/x/connecting/likes /things/*/likes/notes
-		/groups/chess/users /roles/admin/users /users/ana/devices /users/ana/feed`) {
+		/groups/chess/users /roles/admin/users /users/ana/devices /users/ana/feed /replies /replies/_changes`) {
 		for _, ql := range []string{
 			"secret = 7", "not phone = 7", "only = 7", "order by name desc", "select name, only", "select secret", "select count(*)", "select level, sum(level) group by level",
 			"text contains 'milk'", "location within 1000 of 1, 1", "select * where direct hidden,n,bo",
@@ -152,7 +158,7 @@ func twinReads(r *apitest.Rest) (paths []string) {
 			paths = append(paths, list+"?"+params)
 		}
 	}
-	return append(paths, "/_changes?on=notes&on=users")
+	return append(paths, "/_changes?on=notes&on=users", "/notes?expand=replies:note", "/replies?expand=note", "/replies?total=true&ql=note%3D"+hiddenID(0))
 }
 
 func TestReadsDoNotDependOnHiddenData(t *testing.T) {
