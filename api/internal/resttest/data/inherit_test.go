@@ -71,7 +71,7 @@ func TestChildInheritsRulesOfParent(t *testing.T) {
 	} {
 		wantResponse(t, app.Request("PUT", c[0]+"/_settings", c[1]), 400, c[2])
 	}
-	wantResponse(t, bo.Query("/photos", "readable(post)"), 400, "only in a rule")
+	wantResponse(t, bo.Request("GET", "/photos?ql=readable(post)", ""), 400, "only in a rule")
 	wantResponse(t, ana.Request("POST", "/_batch", `{"operations":[{"method":"DELETE","path":"`+photo+`","if":"readable(post)"}]}`), 400, "must not have a subquery")
 	app.OK("PUT", "/posts/_settings", `{"references": {"replyTo": {"collection": "posts"}}, "rules": {"read": "owner = ${user}", "create": "readable(replyTo)"}}`)
 	wantResponse(t, bo.Request("GET", photo, ""), 404, "")

@@ -1,6 +1,7 @@
 package anonymous
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -9,8 +10,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -44,7 +47,12 @@ func checkCreateRule(c *accounts.Call, a *directory.Account, patch []byte) error
 		if user.JSON, err = new(jsontext.Merger).Merge(user.JSON, patch, nil); err != nil {
 			return err
 		}
-		allowed, err := r.Matches(&rule.Caller{Now: v.Now(), Probe: rule.ViewSource(v, a.App).Probe}, user, rule.Written)
+		source := rule.ViewSource(v, a.App)
+		source.Meter = work.NewMeter(command.DefaultBudget) // Nested lists of references multiply the probes.
+		allowed, err := r.MatchesMetered(source.Meter, &rule.Caller{Now: v.Now(), Probe: source.Probe}, user, rule.Written)
+		if errors.Is(err, work.ErrExceeded) {
+			return fault.New(fault.RequestTooLarge, "create rule of the users collection exceeds the work limit of one request; send shorter lists")
+		}
 		if err != nil {
 			return err
 		}
