@@ -14,21 +14,14 @@ import (
 
 // checkParents applies [model.CheckParents] to the rules of a collection. It must run after all
 // rules of the operation have been resolved.
-func checkParents(tx *Tx, name string) error {
-	if tx.Protocol < 14 {
-		return nil
-	}
-	c, err := tx.Peek(name)
-	if err != nil {
-		return err
-	}
+func checkParents(tx *Tx, c *catalog.Collection) error {
 	return eachRule(&c.Settings.Rules, func(i int, r *rule.Rule) error {
 		if !r.IsResolved() {
 			return nil
 		}
 		err := model.CheckParents(tx.Meter, r, tx.Finder.RuleSource().Settings)
 		if fault.Is(err, fault.IllegalArgument) {
-			return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", name, entity.RuleNames[i], fault.ClientError(err))
+			return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", c.Name, entity.RuleNames[i], fault.ClientError(err))
 		}
 		return err
 	})

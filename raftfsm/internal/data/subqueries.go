@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -77,6 +78,7 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 		}
 		done[saved.collection] = true
 	}
+	var edited []*catalog.Collection // collections that were neither imported nor restored
 	for _, saved := range list {
 		c, err := tx.Finder.Open(saved.collection, nil)
 		if err == nil {
@@ -84,6 +86,9 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 		}
 		if err != nil {
 			return err
+		}
+		if origin == declared && !saved.imported {
+			edited = append(edited, c)
 		}
 		for _, d := range c.Settings.Dependents {
 			if done[d.Collection] {
@@ -96,11 +101,8 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 			}
 		}
 	}
-	for _, saved := range list {
-		if origin == restored || saved.imported {
-			continue
-		}
-		if err := checkParents(tx, saved.collection); err != nil {
+	for _, c := range edited {
+		if err := checkParents(tx, c); err != nil {
 			return err
 		}
 	}
