@@ -156,7 +156,7 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 		condition = ql.MapTests(condition, positive, func(n ql.Node, positive bool) ql.Node {
 			n = expand(n, s)
 			err = cmp.Or(err, checkUnambiguousTest(collection, s, n, positive))
-			if sub, ok := n.(*ql.Subquery); ok && err == nil {
+			if sub, ok := n.(*ql.Subquery); ok && err == nil && !sub.IsInherited() {
 				err = check(sub.Collection, sub.Where, positive != sub.Negated)
 			}
 			return n

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/internal/write"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -77,6 +78,7 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 		}
 		done[saved.collection] = true
 	}
+	var edited []*catalog.Collection // collections that were neither imported nor restored
 	for _, saved := range list {
 		c, err := tx.Finder.Open(saved.collection, nil)
 		if err == nil {
@@ -84,6 +86,9 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 		}
 		if err != nil {
 			return err
+		}
+		if origin == declared && !saved.imported {
+			edited = append(edited, c)
 		}
 		for _, d := range c.Settings.Dependents {
 			if done[d.Collection] {
@@ -94,6 +99,11 @@ func resolveSaved(tx *Tx, origin settingsOrigin, list ...savedRules) error {
 			if err != nil {
 				return err
 			}
+		}
+	}
+	for _, c := range edited {
+		if err := checkParents(tx, c); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -109,7 +119,11 @@ func resolveAgain(tx *Tx, origin settingsOrigin, name string) error {
 	if !c.Live() {
 		return nil
 	}
-	return resolveRules(tx, origin, name, c.Settings.Rules, func(r *rule.Rule) bool { return !r.IsResolved() })
+	before := c.Settings.Rules
+	if err := resolveRules(tx, origin, name, before, func(r *rule.Rule) bool { return !r.IsResolved() }); err != nil {
+		return err
+	}
+	return resolveChildren(tx, origin, c, &before)
 }
 
 // resolveRules resolves the subqueries in a collection's rules, and updates the Dependents of their
@@ -146,7 +160,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			if len(r.Subqueries()) == 0 || (origin == declared && !mayDefer(r)) {
 				return command.Reject(fault.IllegalArgument, "collections.%s: invalid %s rule: %s", name, entity.RuleNames[i], fault.ClientError(err))
 			}
-			resolved, err = r.Unresolved(), nil
+			resolved, err = model.DeferRule(r, &s, tx.Finder.RuleSource().Settings)
 		}
 		if err != nil {
 			return err
@@ -225,7 +239,7 @@ func listExempt(tx *Tx, subquery *rule.Subquery, isNew bool) error {
 // resolveRule resolves one rule, and validates it against the settings of its inner collections.
 func resolveRule(tx *Tx, origin settingsOrigin, outer *entity.Settings, which int, r *rule.Rule) (*rule.Rule, error) {
 	settingsOf := tx.Finder.RuleSource().Settings
-	resolved, err := model.ResolveStoredRule(r, outer.Rules[which].Text, outer, settingsOf)
+	resolved, err := model.ResolveStoredRule(tx.Meter, r, outer.Rules[which].Text, outer, settingsOf)
 	if err != nil {
 		return nil, err
 	}
