@@ -69,6 +69,14 @@ func FlattenPaths(json []byte, paths []string, v Visitor, meter *work.Meter) err
 	return f.run(json)
 }
 
+// IsBareLocation reports whether a nested JSON object is a location whose members [Flatten] does not
+// pass as values.
+func IsBareLocation(object []byte) bool {
+	f := flattener{geoJSON: true}
+	_, _, _, ok := f.point(object)
+	return ok
+}
+
 // Flattener flattens many documents without allocating buffers for each. The zero value is ready to
 // use. It is not safe for concurrent use.
 type Flattener struct{ flattener flattener }

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/query/cursor"
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -341,6 +342,8 @@ type search struct {
 	parts       map[entity.CollectionID]*collectionState
 	subquery    *ql.Subquery // subquery that an inner search evaluates; nil for other searches
 	column      *columnProbe // nil until [search.hasValue] needs it
+
+	enclosingRule *rule.Rule // read rule that contains subquery, if any
 
 	rows        []Row
 	bytes       int

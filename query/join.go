@@ -1,8 +1,11 @@
 package query
 
 import (
+	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
@@ -29,25 +32,161 @@ func (s *search) join(joins []*ql.Subquery, e entity.Entity) (entity.Entity, err
 		if !ok {
 			continue
 		}
-		inner, err := s.inner(n)
+		target, err := s.joinedTarget(n, id)
 		if err != nil {
 			return e, err
 		}
-		target, ok, err := storage.ReadEntityByID(s.prober, s.req.App, inner.req.From.ID, id)
-		if ok {
-			ok, err = inner.accepts(&target)
+		if target == nil {
+			continue
 		}
-		if ok {
-			err = s.meter.Scratch(2 * (len(e.JSON) + len(target.JSON)))
-		}
-		if err != nil {
+		s.meter.examined += sizeKeys(len(target))
+		if err := s.meter.Scratch(2 * (len(e.JSON) + len(target))); err != nil {
 			return e, err
 		}
-		if ok {
-			e.JSON = model.With(e.JSON, n.Property, withSystemProperties(&target, inner.req.From.Type))
-		}
+		e.JSON = model.With(e.JSON, n.Property, target)
 	}
 	return e, nil
+}
+
+// maxJoinedBytes limits the properties that a query sorts or aggregates by in one target. They are
+// evaluated for each entity that refers to the target, so a larger target counts as missing.
+const maxJoinedBytes = 16 << 10
+
+// joinedTarget returns the properties of a target that a join reads, as a JSON object. It returns
+// nil if the target is missing or hidden, or exceeds [maxJoinedBytes].
+func (s *search) joinedTarget(n *ql.Subquery, id entity.ID) ([]byte, error) {
+	inner, err := s.inner(n)
+	if err != nil {
+		return nil, err
+	}
+	cache := s.prober.cache
+	if joined, ok := cache.targets.objects[probeKey{n, id}]; ok {
+		return joined, nil
+	}
+	target, exists, err := storage.ReadEntityByID(s.prober, s.req.App, inner.req.From.ID, id)
+	if err != nil {
+		return nil, err
+	}
+	if !exists {
+		return nil, nil
+	}
+	accepted, err := inner.accepts(&target)
+	if err != nil {
+		return nil, err
+	}
+	isLarge := sizeKeys(len(target.JSON)) > 0
+	var joined []byte
+	if accepted {
+		joined = joinedProperties(target, ql.AppendProperties(nil, n.Where), inner.req.From.Type)
+	}
+	if isLarge {
+		cache.targets.put(probeKey{n, id}, joined, cache.meter)
+	}
+	return joined, nil
+}
+
+// joinedProperties returns the result of [search.joinedTarget] for a readable target.
+func joinedProperties(target entity.Entity, paths []string, typ string) []byte {
+	target.JSON = pruneObject(target.JSON, "", paths)
+	if len(target.JSON) > maxJoinedBytes {
+		return nil
+	}
+	if target.JSON == nil {
+		target.JSON = []byte("{}")
+	}
+	return withSystemProperties(&target, typ)
+}
+
+// pruneObject returns the parts of a JSON object that are at or below the given case-folded paths,
+// or nil if there are none. prefix is the object's path followed by a dot, or "" for an entity.
+func pruneObject(object []byte, prefix string, paths []string) []byte {
+	if prefix != "" && index.IsBareLocation(object) { // Its members are not values.
+		return nil
+	}
+	b := jsontext.BuildObject(nil)
+	for m := range jsontext.Members(object) {
+		if kept := pruneValue(m.Value, prefix+m.Folded(), paths); kept != nil {
+			b.Key(m.Key).Raw(kept)
+		}
+	}
+	if b.IsEmpty() {
+		return nil
+	}
+	return b.Finish()
+}
+
+// pruneValue is like [pruneObject] for any JSON value that has the given path.
+func pruneValue(value []byte, path string, paths []string) []byte {
+	if slices.ContainsFunc(paths, func(p string) bool { return path == p || isBelow(path, p) }) {
+		return value
+	}
+	if !slices.ContainsFunc(paths, func(p string) bool { return isBelow(p, path) }) {
+		return nil
+	}
+	switch jsontext.First(value) {
+	case '{':
+		return pruneObject(value, path+".", paths)
+	case '[':
+		return pruneArray(value, path+".", paths)
+	}
+	return nil
+}
+
+// pruneArray applies [pruneObject] to the objects in an array. Paths do not reach other elements.
+func pruneArray(array []byte, prefix string, paths []string) []byte {
+	b := jsontext.BuildArray(nil)
+	isEmpty := true
+	for element := range jsontext.Elements(array) {
+		if jsontext.First(element) != '{' {
+			continue
+		}
+		if kept := pruneObject(element, prefix, paths); kept != nil {
+			b.Raw(kept)
+			isEmpty = false
+		}
+	}
+	if isEmpty {
+		return nil
+	}
+	return b.Finish()
+}
+
+// isBelow reports whether path is nested in parent.
+func isBelow(path, parent string) bool {
+	rest, ok := strings.CutPrefix(path, parent)
+	return ok && strings.HasPrefix(rest, ".")
+}
+
+// These constants limit a [targetCache]. All sizes are in bytes.
+const (
+	targetCacheStep     = 64 << 10 // size that needs no reservation, and size of each reservation
+	maxTargetCacheBytes = 16 << 20
+)
+
+// targetCache holds the results of [search.joinedTarget] for large targets, so that a query loads
+// each of them once, however many entities refer to it. The zero value is empty.
+type targetCache struct {
+	objects  map[probeKey][]byte
+	bytes    int
+	borrowed int
+}
+
+// put stores a result if there is memory for it. meter may be nil. A lack of memory must not fail
+// the search, because the cache also lists hidden targets.
+func (c *targetCache) put(key probeKey, object []byte, meter *searchMeter) {
+	size := cachedProbeSize + len(object)
+	if c.bytes+size > targetCacheStep+c.borrowed {
+		canGrow := meter != nil && c.borrowed < maxTargetCacheBytes
+		if !canGrow || !meter.borrow(targetCacheStep) {
+			return
+		}
+		c.borrowed += targetCacheStep
+	}
+	if c.objects == nil {
+		c.objects = map[probeKey][]byte{}
+	}
+	c.objects[key] = slices.Clone(object)
+	c.bytes += size
 }
 
 // withSystemProperties returns a copy of an entity's JSON that also has its system properties.

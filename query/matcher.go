@@ -1,12 +1,14 @@
 package query
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -145,5 +147,11 @@ func (l *matcher) Test(n *ql.Subquery, e entity.Entity) (bool, error) {
 	if l.search == nil {
 		return false, errCannotProbe
 	}
-	return cond.TestSubquery(nil, n, &e, false, func(value entity.ID) (bool, error) { return l.search.probe(n, value) })
+	return cond.TestSubquery(nil, n, &e, false, func(value entity.ID) (bool, error) {
+		found, err := l.search.probe(n, value)
+		if errors.Is(err, rule.ErrProbeLimit) { // The subqueries of a rule are false if they are unknown.
+			return n.Negated, nil
+		}
+		return found, err
+	})
 }

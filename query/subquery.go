@@ -41,6 +41,9 @@ type probeCache struct {
 	// the search, because the cache also holds the values of hidden entities.
 	meter    *searchMeter
 	borrowed int // number of results for which meter has lent memory
+
+	costly  *costlyProbes // results of rules' probes that took long; nil until first used
+	targets targetCache   // large targets of joins
 }
 
 type probeKey struct {
@@ -66,20 +69,6 @@ func (c *probeCache) put(n *ql.Subquery, value entity.ID, found bool) {
 	c.results[probeKey{n, value}] = found
 }
 
-// ruleProbe returns a cached implementation of [rule.Caller.Probe].
-func (c *probeCache) ruleProbe(source *rule.Source) func(*rule.Caller, *rule.Subquery, entity.ID) (bool, error) {
-	return func(caller *rule.Caller, n *rule.Subquery, value entity.ID) (bool, error) {
-		if found, ok := c.results[probeKey{n.Subquery, value}]; ok {
-			return found, nil
-		}
-		found, err := source.Probe(caller, n, value)
-		if err == nil {
-			c.put(n.Subquery, value, found)
-		}
-		return found, err
-	}
-}
-
 // prober holds the state of the subqueries of one plan. It implements [rule.Reader].
 type prober struct {
 	*storage.View
@@ -96,10 +85,9 @@ func (s *search) enableProbes(cache *probeCache) {
 		return
 	}
 	if cache == nil {
-		cache = &probeCache{meter: &s.meter}
+		cache = &probeCache{meter: &s.meter, costly: costlyProbesOf(s.view)}
 	}
 	p := &prober{View: s.view, meter: &s.meter, source: rule.ViewSource(s.view, s.req.App), cache: cache, searches: map[*ql.Subquery]*search{}}
-	p.source.MaxCandidates = 0 // The meter limits the work.
 	s.caller.Probe = cache.ruleProbe(p.source)
 	p.source.Reader = p
 	s.prober = p
@@ -272,6 +260,9 @@ func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
 		return nil, err
 	}
 	inner := &search{execution: s.execution, cfg: s.cfg, tune: s.tune, view: s.view, req: req, order: &order{maxStringLen: keys.MaxValue}, subquery: n}
+	if n.Stored {
+		inner.enclosingRule = s.ruleOfSubqueries()
+	}
 	inner.matcher(req.From.ID)
 	if inner.err != nil {
 		return nil, inner.err
@@ -340,8 +331,23 @@ func (s *search) accepts(e *entity.Entity) (bool, error) {
 	return ok && s.err == nil, s.takeError()
 }
 
-// probe reports whether a value is in the set of a subquery.
+// ruleOfSubqueries returns the read rule that the search's stored subqueries come from, or nil.
+func (s *search) ruleOfSubqueries() *rule.Rule {
+	if p := s.parts[s.req.From.ID]; p != nil && p.readRule != nil {
+		return p.readRule
+	}
+	return s.enclosingRule
+}
+
+// probe reports whether a value is in the set of a subquery. For a subquery of a read rule, it
+// shares its result with [search.admit], and can return [rule.ErrProbeLimit].
 func (s *search) probe(n *ql.Subquery, value entity.ID) (bool, error) {
+	if r := s.ruleOfSubqueries(); r != nil {
+		compiled := r.Subqueries()
+		if i := slices.IndexFunc(compiled, func(c *rule.Subquery) bool { return c.Subquery == n.Origin }); i >= 0 {
+			return s.caller.Probe(&s.caller.Caller, compiled[i], value)
+		}
+	}
 	inner, err := s.inner(n)
 	if err != nil {
 		return false, err
@@ -424,16 +430,4 @@ func (s *search) hasValue(value entity.ID) (bool, error) {
 		}
 	}
 	return false, s.takeError()
-}
-
-// probeIn is like [search.probe] for a subquery of a collection's condition or read rule. For the
-// rule, it shares its result with [search.admit].
-func (s *search) probeIn(p *collectionState, n *ql.Subquery, value entity.ID) (bool, error) {
-	if p.readRule != nil {
-		compiled := p.readRule.Subqueries()
-		if i := slices.IndexFunc(compiled, func(c *rule.Subquery) bool { return c.Subquery == n.Origin }); i >= 0 {
-			return s.caller.Probe(&s.caller.Caller, compiled[i], value)
-		}
-	}
-	return s.probe(n, value)
 }

@@ -452,17 +452,27 @@ func TestSubqueriesWithoutKeyExamineFewKeys(t *testing.T) {
 	check(inFive, first, 1, 10)
 	check(inTenth, first, 0, 10)
 
-	// A probe that reaches its limit must not make "not in" true.
-	c.rooms.setRule("uuid not in (select room from memberships where n > 0)")
-	r, err := rule.Decode(c.rooms.settings.Rules[entity.RuleRead].Tree)
-	c.must(err)
+	// A probe that reaches its limit is unknown at every level.
 	v := c.state.View(testPartition)
 	defer v.Close()
-	source := rule.ViewSource(v, testApp)
-	source.MaxCandidates = 100
-	ok, err := r.Matches(&rule.Caller{Probe: source.Probe}, &c.rooms.docs[1].Entity, rule.Stored)
-	if ok || !fault.Is(err, fault.QueryTooCostly) {
-		t.Errorf("got %t and error %v, want query_too_costly", ok, err)
+	const overflows = "uuid in (select room from memberships where n > 1)"
+	const nested = "room in (select room from memberships where n > 1)"
+	for text, want := range map[string]bool{
+		overflows:                            false,
+		"not " + overflows:                   false,
+		"not " + overflows + " or n is null": true,
+		"uuid not in (select room from memberships where n = 1 and " + nested + ")":     false,
+		"uuid not in (select room from memberships where n = 1 and not " + nested + ")": false,
+	} {
+		c.rooms.setRule(text)
+		r, err := rule.Decode(c.rooms.settings.Rules[entity.RuleRead].Tree)
+		c.must(err)
+		source := rule.ViewSource(v, testApp)
+		source.MaxCandidates = 100
+		got, err := r.Matches(&rule.Caller{Probe: source.Probe}, &c.rooms.docs[1].Entity, rule.Stored)
+		if got != want || err != nil {
+			t.Errorf("%s: got %t and error %v, want %t", text, got, err, want)
+		}
 	}
 }
 

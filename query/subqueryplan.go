@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/query/internal/rankset"
@@ -62,7 +63,10 @@ func (s *search) substitution(p *collectionState, n *ql.Subquery, positive bool)
 		value, isID := entity.ParseID(fixed.Value.String)
 		holds := n.Negated && !n.Stored
 		if isID {
-			found, err := s.probeIn(p, n, value)
+			found, err := s.probe(n, value)
+			if errors.Is(err, rule.ErrProbeLimit) { // The rule decides for each entity.
+				return n
+			}
 			holds = !s.fail(err) && found != n.Negated
 		}
 		if holds && !n.Negated && !n.Every {

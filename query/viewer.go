@@ -7,7 +7,6 @@ import (
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
-	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
@@ -217,22 +216,19 @@ func (c *caller) probeOn(v *storage.View, app entity.AppID, r *rule.Rule) {
 	if len(r.Subqueries()) > 0 {
 		source := rule.ViewSource(v.Streaming(), app)
 		source.Meter = &c.probes
-		c.Probe = new(probeCache).ruleProbe(source)
+		cache := &probeCache{costly: costlyProbesOf(v)}
+		c.Probe = cache.ruleProbe(source)
 	}
 }
 
 // maxProbeWork limits the work that [caller.matches] spends on a rule's subqueries for one entity.
-// It is twice command.DefaultBudget, the work limit of a write.
+// Further subqueries are unknown. It is twice command.DefaultBudget, the work limit of a write.
 const maxProbeWork = 500 * work.Millisecond
 
 // matches evaluates the rule that was passed to probeOn.
 func (c *caller) matches(r *rule.Rule, e *entity.Entity) (bool, error) {
 	c.probes = *work.NewMeter(maxProbeWork)
-	ok, err := r.Matches(&c.Caller, e, rule.Stored)
-	if errors.Is(err, work.ErrExceeded) {
-		return false, fault.New(fault.QueryTooCostly, "subquery of a rule needs too much work for this entity; shorten the lists that it compares")
-	}
-	return ok, err
+	return r.Matches(&c.Caller, e, rule.Stored)
 }
 
 // rule decodes a collection's read rule and loads the caller data that the rule needs. The rule

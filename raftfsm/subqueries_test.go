@@ -89,6 +89,22 @@ func TestRuleSubqueriesFailClosed(t *testing.T) {
 	}
 }
 
+func TestCostlyRuleDoesNotRevealEntity(t *testing.T) {
+	rooms := make([]string, 5000)
+	for i := range rooms {
+		rooms[i] = idOf(10_000 + i).String()
+	}
+	for protocol, want := range map[uint32]fault.Code{13: fault.RequestTooLarge, 14: fault.ServiceResourceNotFound} {
+		f := newRoomFixture(t)
+		read := strings.Repeat(isRoomMember+" or ", 3) + isRoomMember
+		f.as(adminCaller, "", f.configure("seats", seatKey, "", ""), f.configure("posts", entity.Model{}, read, ""),
+			f.create("posts", `{"room":["`+strings.Join(rooms, `","`)+`"]}`))
+		f.protocol = protocol
+		f.cold.protocol = protocol
+		f.as(1, want, command.DeleteEntity{Collection: "posts", Target: command.Target{ID: idOf(f.lastID)}})
+	}
+}
+
 func TestProbeSeesEarlierOperationsButNotItsOwnWrite(t *testing.T) {
 	f := newRoomFixture(t)
 	f.as(adminCaller, "", f.configure("seats", seatKey, "", isRoomMember+" or invited = true"), f.configure("posts", entity.Model{}, "", isRoomMember),

@@ -1,6 +1,7 @@
 package rule
 
 import (
+	"errors"
 	"sync"
 
 	"github.com/trellisdb/trellis/internal/work"
@@ -58,7 +59,8 @@ func (l *evaluation) release() {
 }
 
 // Matches reports whether an entity satisfies the rule for the given caller. It evaluates all
-// properties, whether or not they are indexed. It fails if the entity is corrupt or a probe fails.
+// properties, whether or not they are indexed. It fails if the entity is corrupt or a probe fails,
+// except that a subquery is unknown if its probe returns [ErrProbeLimit] or [work.ErrExceeded].
 func (r *Rule) Matches(c *Caller, e *entity.Entity, v Version) (bool, error) {
 	return r.MatchesMetered(nil, c, e, v)
 }
@@ -124,5 +126,17 @@ func (l *evaluation) Test(n *ql.Subquery, e entity.Entity) (bool, error) {
 	case s.isUnknown(l.Caller):
 		return false, nil
 	}
-	return cond.TestSubquery(l.matcher.Price, n, &e, l.matcher.Written, func(value entity.ID) (bool, error) { return l.Probe(l.Caller, s, value) })
+	// An unknown test takes the value that cannot grant access.
+	ifUnknown := s.inverted
+	holds, err := cond.TestSubquery(l.matcher.Price, n, &e, l.matcher.Written, func(value entity.ID) (bool, error) {
+		found, err := l.Probe(l.Caller, s, value)
+		if errors.Is(err, ErrProbeLimit) {
+			return ifUnknown != n.Negated, nil
+		}
+		return found, err
+	})
+	if l.matcher.Price == nil && errors.Is(err, work.ErrExceeded) { // Only the probes have a meter.
+		return ifUnknown, nil
+	}
+	return holds, err
 }

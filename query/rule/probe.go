@@ -3,6 +3,7 @@ package rule
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +27,23 @@ type Subquery struct {
 	// Implied is true if the subquery is not in the rule's text, and only tests that a target exists.
 	Implied bool
 	probed  *ql.Subquery // form in which the subquery is evaluated
+	// Identity is equal for the same subquery of two results of [Decode]. Other rules have none.
+	Identity Identity
+	// inverted is true if the evaluated form must be false for the rule to grant access.
+	inverted bool
+}
+
+// Identity identifies a subquery of a stored rule. The zero value identifies none.
+type Identity struct {
+	tree     string
+	position int
+}
+
+// identifySubqueries sets [Subquery.Identity] in a rule that has the given encoding.
+func (r *Rule) identifySubqueries(tree string) {
+	for i, s := range r.subqueries {
+		s.Identity = Identity{tree, i}
+	}
 }
 
 // lower returns n with each subquery in a form that is false if the subquery is unknown, and adds
@@ -51,6 +69,7 @@ func (r *Rule) lower(n ql.Node, positive bool) ql.Node {
 		}
 	case *ql.Subquery:
 		s := r.addSubquery(n)
+		s.inverted = !positive
 		if !n.Negated || n.Target == "" {
 			return s.probed
 		}
@@ -127,6 +146,10 @@ func (r *Rule) Unresolved() *Rule {
 // rule that has one.
 var ErrUnresolved = fault.New(fault.Conflict, "rule has a subquery that cannot be evaluated; an administrator must save the collection's settings again")
 
+// ErrProbeLimit is the error of a probe that has reached its limit. A rule treats the test of that
+// value as unknown, because an error would reveal the entity and fail the reads of all others.
+var ErrProbeLimit = errors.New("probe exceeds its limit")
+
 // errNoProbe prevents a subquery that cannot be evaluated from granting or denying access.
 var errNoProbe = fault.New(fault.IllegalArgument, "subquery cannot be evaluated in this context")
 
@@ -191,9 +214,11 @@ type Source struct {
 	// Collection returns the ID and the settings of a collection. The settings are nil if the
 	// collection does not exist, and must not be modified.
 	Collection func(name string) (entity.CollectionID, *entity.Settings, error)
-	// MaxCandidates is the number of entities after which the probe of a lookup fails with a
-	// QueryTooCostly error. It may be 0 if Reader limits the work.
+	// MaxCandidates is the total weight of the entities after which the probe of a lookup fails with
+	// [ErrProbeLimit], or with a QueryTooCostly error if Draft is set. 0 means no limit.
 	MaxCandidates int
+	// Effort grows with each call of [Source.Probe], and by the weight of each entity that it tests.
+	Effort int
 	// Draft specifies that the rules are not deployed, so that a probe scans the inner collection if
 	// its lookup is not ready.
 	Draft bool
@@ -216,8 +241,12 @@ type candidate struct {
 // Only entities of at least minRejectedSize bytes enter Source.rejected, up to maxRejected of them.
 const minRejectedSize, maxRejected = 4096, 1024
 
-// maxViewCandidates is the [Source.MaxCandidates] of a view.
-const maxViewCandidates = 10_000
+// MaxCandidates is the usual [Source.MaxCandidates]. It is part of the replication protocol.
+const MaxCandidates = 10_000
+
+// weightOf returns the number of candidates that an entity counts as. It is part of the replication
+// protocol.
+func weightOf(e *entity.Entity) int { return 1 + len(e.JSON)/(4<<10) }
 
 // ViewSource returns a source that reads a view. All of its probes must be for the same caller.
 func ViewSource(v *storage.View, app entity.AppID) *Source {
@@ -227,7 +256,7 @@ func ViewSource(v *storage.View, app entity.AppID) *Source {
 		settings *entity.Settings
 	}
 	var known []collection
-	return &Source{Reader: v, App: app, MaxCandidates: maxViewCandidates, rejected: map[candidate]bool{}, Collection: func(name string) (entity.CollectionID, *entity.Settings, error) {
+	return &Source{Reader: v, App: app, MaxCandidates: MaxCandidates, rejected: map[candidate]bool{}, Collection: func(name string) (entity.CollectionID, *entity.Settings, error) {
 		for _, c := range known {
 			if c.name == name {
 				return c.id, c.settings, nil
@@ -254,7 +283,9 @@ func (src *Source) Settings(collection string) (*entity.Settings, error) {
 
 // Probe implements [Caller.Probe] without a cache.
 func (src *Source) Probe(c *Caller, s *Subquery, value entity.ID) (bool, error) {
+	src.Effort++
 	return src.FindForRule(s, c.User, value, func(e *entity.Entity) (bool, error) {
+		src.Effort += weightOf(e)
 		return s.Inner.MatchesMetered(src.Meter, c, e, Stored)
 	})
 }
@@ -443,13 +474,9 @@ func (src *Source) hashes(key *entity.Constraint, values [][]byte) ([][]byte, er
 func (src *Source) findInLookup(s *ql.Subquery, c entity.CollectionID, prefixes [][]byte, value entity.ID, accept func(*entity.Entity) (bool, error)) (found bool, err error) {
 	candidates := 0
 	test := func(e *entity.Entity) (bool, error) {
-		candidates++
+		candidates += weightOf(e)
 		if src.MaxCandidates > 0 && candidates > src.MaxCandidates {
-			remedy := "an administrator must narrow its condition with an = comparison"
-			if src.Draft {
-				remedy += ", or deploy the rule to build its index"
-			}
-			return false, fault.New(fault.QueryTooCostly, "subquery of a rule would examine more than %d entities of collection %.100s; %s", src.MaxCandidates, s.Collection, remedy)
+			return false, src.limitError(s)
 		}
 		hasValue, err := cond.HasID(src.Meter, e, s.Column, value)
 		if err != nil {
@@ -478,6 +505,16 @@ func (src *Source) findInLookup(s *ql.Subquery, c entity.CollectionID, prefixes 
 		}
 	}
 	return false, nil
+}
+
+// limitError returns the error of a probe that exceeds src.MaxCandidates. A draft may have scanned
+// the inner collection, so its limit must not look like a denial by the deployed rule.
+func (src *Source) limitError(s *ql.Subquery) error {
+	if !src.Draft {
+		return ErrProbeLimit
+	}
+	return fault.New(fault.QueryTooCostly, "subquery of a rule would examine more than %d entities of collection %.100s; "+
+		"an administrator must narrow its condition with an = comparison, or deploy the rule to build its index", src.MaxCandidates, s.Collection)
 }
 
 // findInRange reports whether accept returns true for an entity that is listed under the prefix

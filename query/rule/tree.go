@@ -72,6 +72,7 @@ func Decode(tree string) (*Rule, error) {
 		return nil, fault.New(fault.Corrupt, "malformed rule encoding")
 	}
 	r := Compile(root)
+	r.identifySubqueries(tree)
 	if r.comparisons > ql.MaxComparisons {
 		return nil, fault.New(fault.Corrupt, "too many comparisons in encoded rule: %d", r.comparisons)
 	}

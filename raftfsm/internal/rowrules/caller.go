@@ -4,6 +4,7 @@ package rowrules
 
 import (
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -20,6 +21,8 @@ type Checker struct {
 	tx     *txn.Tx
 	finder *lookup.Finder
 	caller caller
+	// ruleStart is the work that the command had done when the evaluation of the current rule started.
+	ruleStart work.Units
 }
 
 // caller holds what is known about the caller. The account and the groups are read when a rule

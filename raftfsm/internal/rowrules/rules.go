@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -193,6 +194,7 @@ func (r *Checker) allows(c *catalog.Collection, condition *rule.Rule, e *entity.
 	if condition == nil {
 		return true, nil
 	}
+	r.ruleStart = r.tx.Meter.Used()
 	matches, err := r.matches(condition, e, v)
 	if err != nil {
 		return false, err
@@ -228,11 +230,37 @@ func (r *Checker) matches(condition *rule.Rule, e *entity.Entity, v rule.Version
 // [EvaluationError] does not mistake corrupt storage for a malformed entity.
 type probeError struct{ error }
 
+// maxRuleWork is the work after which the remaining probes of a rule are unknown for one entity. It
+// is below [command.DefaultBudget], so that the command is denied like any other, instead of
+// revealing the entity by exceeding its budget. It is part of the replication protocol.
+const maxRuleWork = 200 * work.Millisecond
+
+// limitsProbes reports whether probes have their own limits, in addition to the command's budget.
+func (r *Checker) limitsProbes() bool { return r.tx.Protocol >= 14 }
+
+// exceedsRuleWork reports whether the current rule has reached [maxRuleWork].
+func (r *Checker) exceedsRuleWork() bool {
+	return r.limitsProbes() && r.tx.Meter.Used()-r.ruleStart > maxRuleWork
+}
+
 // probe implements [rule.Caller.Probe].
 func (r *Checker) probe(identity *rule.Caller, s *rule.Subquery, value entity.ID) (bool, error) {
-	found, err := r.finder.RuleSource().FindForRule(s, identity.User, value, func(e *entity.Entity) (bool, error) {
+	if r.exceedsRuleWork() {
+		return false, rule.ErrProbeLimit
+	}
+	source := r.finder.RuleSource()
+	if r.limitsProbes() {
+		source.MaxCandidates = rule.MaxCandidates
+	}
+	found, err := source.FindForRule(s, identity.User, value, func(e *entity.Entity) (bool, error) {
+		if r.exceedsRuleWork() {
+			return false, rule.ErrProbeLimit
+		}
 		return r.matches(s.Inner, e, rule.Stored)
 	})
+	if errors.Is(err, rule.ErrProbeLimit) {
+		return false, err
+	}
 	if fault.Is(err, fault.Conflict) {
 		err = command.RejectWith(err)
 	}

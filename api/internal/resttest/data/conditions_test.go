@@ -492,7 +492,7 @@ func TestProbesOfOneEntityAreBounded(t *testing.T) {
 		pass := `{"rooms":["` + strings.Join(part, `","`) + `"]}`
 		admin.OK("POST", "/passes", "["+strings.Repeat(pass+",", 9)+pass+"]")
 	}
-	ana.Fails("GET", "/posts/x", "", 400, "query_too_costly")
+	ana.Fails("GET", "/posts/x", "", 404, "entity_not_found")
 }
 
 func TestMistakenRulesGetARemedy(t *testing.T) {
