@@ -93,6 +93,7 @@ type usageModel struct {
 	rng          *rand.Rand
 	reserved     map[entity.ID]bool       // whether each open blob was started while counting was enabled
 	creators     map[entity.End]entity.ID // creator of each entity seen so far; zero if not recorded
+	connections  map[string]entity.ID     // creator of each connection, by its key
 	ids          map[entity.End]entity.ID // UUID of each entity seen so far
 	bytes, files int64
 	users        map[entity.ID]int64
@@ -104,12 +105,25 @@ const jobFile = 300
 // recount updates the model after a command. creator is the user who owns any new entities.
 func (m *usageModel) recount(creator entity.ID, enabled bool) {
 	m.bytes, m.files, m.users = 0, 0, map[entity.ID]int64{}
-	m.each(keys.KindEdgeIn, func(_, _ []byte) { m.bytes += 128 })
+	connections := map[string]entity.ID{}
+	m.each(keys.KindEdge, func(k, v []byte) {
+		user, known := m.connections[string(k)]
+		if !known {
+			user = creator
+		}
+		connections[string(k)] = user
+		m.bytes += 128
+		m.users[user] += 128
+	})
+	m.connections = connections
 	m.each(keys.KindEntity, func(k, v []byte) {
 		collection, seq, _ := keys.DecodeEntity(k)
 		end, e := entity.End{Collection: collection.Collection(), Seq: seq}, valueOrPanic(entity.DecodeRecord(v))
 		if _, known := m.creators[end]; !known {
 			m.creators[end], m.ids[end] = creator, e.ID
+			if u, _ := m.usage(); creator.IsZero() && u.UserQuota != 0 && end.Collection == m.peek("users").ID {
+				m.creators[end] = e.ID
+			}
 		}
 		m.bytes += int64(len(e.JSON)) + 256
 		m.users[m.creators[end]] += int64(len(e.JSON)) + 256
@@ -311,10 +325,11 @@ func (m *usageModel) step(user entity.ID, op command.Op) command.Outcome {
 	if before.Enforced() && before.Quota != 0 && m.bytes > max(bytes, before.Quota) {
 		m.t.Fatalf("%+v increased usage to %d bytes, beyond the quota of %d", op, m.bytes, before.Quota)
 	}
+	limitsUsers := before.Enforced() && !user.IsZero() // An administrator can enlarge any account.
 	for _, user := range [...]entity.ID{idOf(21), idOf(22)} {
 		if got := m.userUsage(user); got != m.users[user] {
 			m.t.Fatalf("after %+v: user %s uses %d bytes, want %d", op, user, got, m.users[user])
-		} else if before.Enforced() && before.UserQuota != 0 && got > max(users[user], before.UserQuota) {
+		} else if limitsUsers && got > max(users[user], before.UserQuota) {
 			m.t.Fatalf("%+v increased a user's usage to %d bytes, beyond the quota of %d", op, got, before.UserQuota)
 		}
 	}
@@ -470,6 +485,28 @@ func TestMutationCountsAgainstItsCaller(t *testing.T) {
 	f.ok(create(2, idOf(22)))
 	f.ok(create(3, entity.ID{}))
 	f.ok(create(4, entity.ID{}))
+}
+
+func TestOlderProtocolOnlyRefundsConnections(t *testing.T) {
+	f := newUsageFixture(t)
+	user := idOf(21)
+	item := func(n int) command.Ref { return command.Ref{Collection: "items", Target: command.Target{ID: idOf(n)}} }
+	f.ok(command.SetQuota{UserBytes: new(int64(300))})
+	f.ok(newItem(1, `{}`))
+	f.ok(newItem(2, `{}`))
+	f.want("", user, command.Connect{Source: item(1), Verb: "likes", Target: item(2)})
+
+	f.protocol = 13
+	f.want("", user, command.Connect{Source: item(2), Verb: "likes", Target: item(1)})
+	f.want("", user, command.Connect{Source: item(1), Verb: "likes", Target: item(2)})
+	if got := f.userUsage(user); got != entity.ConnectionUsage {
+		t.Errorf("user uses %d bytes, want only the first connection", got)
+	}
+	f.ok(command.DeleteEntity{Collection: "items", Target: item(1).Target})
+	if got := f.userUsage(user); got != 0 {
+		t.Errorf("user uses %d bytes without connections", got)
+	}
+	f.mustVerify()
 }
 
 func TestNotificationFinishesAboveTheQuota(t *testing.T) {

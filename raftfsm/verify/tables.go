@@ -75,6 +75,7 @@ func (c *checker) newTableChecks() tableChecks {
 	onTable(m, tables.UserUsage.In(app), c.userUsage)
 	onTable(m, tables.Reservations.In(app), c.reservation)
 	onTable(m, tables.Creators.In(app), c.creator)
+	onTable(m, tables.ConnectionCreators.In(app), c.connectionCreator)
 
 	onRow(m, tables.JobCount.In(app), c.jobCount)
 	onGroups(m, tables.JobFiles.In(app), c.jobFile)

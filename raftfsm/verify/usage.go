@@ -91,6 +91,16 @@ func (c *checker) creator(k []byte, end entity.End, user *entity.ID) error {
 	return err
 }
 
+// connectionCreator adds a connection to the recount of the user who created it.
+func (c *checker) connectionCreator(k []byte, edge entity.Seq, user *entity.ID) error {
+	c.usage.recount.Creators++
+	c.usage.users[*user] += entity.ConnectionUsage
+	if edge >= c.nextEdge {
+		c.problem(k, "creator is recorded for unallocated edge %d", edge)
+	}
+	return nil
+}
+
 // endUsage compares the counters of the current application with the recount.
 func (c *checker) endUsage() {
 	u, p := &c.usage, c.view.Partition()

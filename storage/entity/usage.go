@@ -25,7 +25,7 @@ type Usage struct {
 	UserQuota int64 // limit of each user's usage, in bytes; 0 means unlimited
 	Bytes     int64 // usage of entities, connections and files
 	FileBytes int64 // part of Bytes that files use, including uploads in progress
-	Creators  int64 // number of entities whose creator is recorded
+	Creators  int64 // number of entities and connections whose creator is recorded
 	// Cursor is the first key that has not been counted yet, without its partition and application.
 	// It is empty when the count is complete.
 	Cursor string

@@ -125,8 +125,8 @@ var bounds = []Bound{
 	{scope: appScope, Prefixes: "W U I T Z G P O K", Class: Proportional},
 	// Edges, which are written and deleted together with their connection.
 	{scope: appScope, Prefixes: "C c V", Class: Proportional},
-	// The records of quotas and allowances, per entity or file.
-	{scope: appScope, Prefixes: "vu vr vc vt vs", Class: Proportional},
+	// The records of quotas and allowances, per entity, connection or file.
+	{scope: appScope, Prefixes: "vu vr vc ve vt vs", Class: Proportional},
 	// Counts, per name of a collection or property.
 	{scope: appScope, Prefixes: "M p vj Yw", Class: Proportional},
 	// The state of a build, per collection, entity or user.

@@ -227,6 +227,9 @@ var (
 	Reservations = perApp(table[entity.ID, int64]("vr", "reservation"))
 	// Creators maps an entity to the user who created it.
 	Creators = perApp(table[entity.End, entity.ID]("vc", "creator"))
+	// ConnectionCreators maps the number of an edge to the user who created the connection. It needs
+	// protocol 14.
+	ConnectionCreators = perApp(table[entity.Seq, entity.ID]("ve", "connection creator"))
 	// AllowanceUsage holds the bytes that are charged to each [Allowance] while there is a quota.
 	AllowanceUsage = perApp(table[byte, int64]("vb", "allowance usage"))
 	// Shares holds, for each resource, the amount that each user has taken above its limit.

@@ -106,6 +106,7 @@ func sampleKeys() map[string][]byte {
 		"JournalSizes":        JournalSizes.In(app).Key(p, 1),
 		"ExtraTokens":         ExtraTokens.In(app).Of(entity.ID{1}).Key(p, 3),
 		"Creators":            Creators.In(app).Key(p, user),
+		"ConnectionCreators":  ConnectionCreators.In(app).Key(p, 300),
 		"JobCount":            JobCount.In(app).Key(p),
 		"Jobs":                Jobs.In(app).Key(p, a),
 		"JobFiles":            JobFiles.In(app).Of(a).Key(p, 300),

@@ -61,6 +61,7 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 		old := *e
 		old.Number = oldNumber
 		s.removeFromEnds(&old)
+		tx.Ledger.RenumberConnection(tx.App, oldNumber, e.Number)
 	} else if err := s.countNew(e, verb); err != nil {
 		return false, err
 	}
@@ -71,10 +72,14 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 	tx.Key = keys.AppendConnected(tx.Key[:0], tx.Partition, tx.App, e.Source, e.Verb, e.Target)
 	tx.Value = keys.AppendSeq(tx.Value[:0], e.Number)
 	tx.Batch.Set(tx.Key, tx.Value)
-	if !exists {
-		tx.Ledger.ChangeConnection(tx.App, tx.Key, 1)
+	if exists {
+		return false, nil
 	}
-	return !exists, nil
+	tx.Ledger.ChangeConnection(tx.App, tx.Key, 1)
+	if tx.Protocol >= 14 {
+		tx.Ledger.ChargeConnection(tx.App, e.Number, tx.Writer())
+	}
+	return true, nil
 }
 
 // Drop removes an existing edge, and the team role that belongs to it. It returns the number of
@@ -89,6 +94,7 @@ func (s *Store) Drop(e *Edge) (written int, err error) {
 	tx.Key = keys.AppendConnected(tx.Key[:0], tx.Partition, tx.App, e.Source, e.Verb, e.Target)
 	tx.Batch.Delete(tx.Key)
 	tx.Ledger.ChangeConnection(tx.App, tx.Key, -1)
+	tx.Ledger.RefundConnection(tx.App, e.Number)
 	sourceBytes, err := s.uncount(e.Source, keys.Outbound, e.Verb)
 	if err != nil {
 		return 0, err

@@ -174,6 +174,18 @@ func (tx *Tx) ShareUser() *entity.ID {
 	return &tx.Calls.Cause.User
 }
 
+// Writer returns the application user on whose behalf the command writes, or zero if there is none.
+// The data that the command creates counts against that user's quota.
+func (tx *Tx) Writer() entity.ID {
+	switch {
+	case tx.By.SubjectToRules:
+		return tx.By.User
+	case !tx.Calls.Background && !tx.Calls.Privileged: // A function writes on behalf of its caller.
+		return tx.Calls.Cause.User
+	}
+	return entity.ID{}
+}
+
 // ExceedsShare reports whether the command uses a share of a resource, and that share is exceeded.
 func (tx *Tx) ExceedsShare(level usage.Level) bool {
 	user := tx.ShareUser()

@@ -218,7 +218,16 @@ type EntityChange struct {
 	Storage  entity.StorageID
 	Seq      entity.Seq
 	Old, New *entity.Entity // Old is nil for a creation, and New is nil for a deletion
-	Creator  entity.ID      // application user who creates the entity, if any
+	Writer   entity.ID      // application user who changes the entity, if any
+	// ChargesAccounts specifies that an account that no user creates counts against its own user, who
+	// could otherwise fill the application's quota with the account's file.
+	ChargesAccounts bool
+}
+
+// isAccountOf reports whether the change creates or updates the account of a user, and the account
+// can count against that user.
+func (c *EntityChange) isAccountOf(user entity.ID) bool {
+	return c.ChargesAccounts && c.BuiltIn == "users" && c.New != nil && c.New.ID == user
 }
 
 // ChangeEntity reports a change of an entity. A deletion must be reported after the removal of the
@@ -250,32 +259,58 @@ func (l *Ledger) ChangeEntity(c *EntityChange) {
 	if IsCounted(u, l.key) {
 		u.Bytes += delta
 	}
-	end := entity.End{Collection: c.Storage.Collection(), Seq: c.Seq}
-	switch {
-	case c.Old != nil:
-		if l.chargeCreator(c.App, u, end, delta, growth) && c.New == nil {
-			tables.Creators.In(c.App).Delete(l.batch, end)
-			u.Creators--
-		}
-	case u.UserQuota != 0 && !c.Creator.IsZero():
-		tables.Creators.In(c.App).Put(l.batch, end, c.Creator)
-		u.Creators++
-		l.chargeUser(c.App, c.Creator, delta, growth)
-	}
+	l.chargeEntity(c, u, delta, growth)
 	l.put(c.App, u)
 }
 
-// chargeCreator charges the creator of an entity, and reports whether the creator is recorded.
-func (l *Ledger) chargeCreator(app entity.AppID, u *entity.Usage, end entity.End, delta, growth int64) bool {
+// chargeEntity charges a change to the user against whose quota the entity counts, if there is one.
+func (l *Ledger) chargeEntity(c *EntityChange, u *entity.Usage, delta, growth int64) {
+	end := entity.End{Collection: c.Storage.Collection(), Seq: c.Seq}
+	var creator entity.ID
+	if c.Old == nil {
+		creator = l.recordCreator(c, u, end)
+	} else {
+		creator = l.creatorOf(c.App, u, end)
+	}
+	if creator.IsZero() {
+		return
+	}
+	// A full quota must not prevent a sign-up, or an administrator's change such as a ban.
+	if c.isAccountOf(creator) && c.Writer.IsZero() {
+		growth = min(growth, 0)
+	}
+	l.chargeUser(c.App, creator, delta, growth)
+	if c.New == nil {
+		tables.Creators.In(c.App).Delete(l.batch, end)
+		u.Creators--
+	}
+}
+
+// recordCreator stores and returns the user against whose quota a new entity counts. It returns
+// zero if there is none.
+func (l *Ledger) recordCreator(c *EntityChange, u *entity.Usage, end entity.End) entity.ID {
+	creator := c.Writer
+	if creator.IsZero() && c.isAccountOf(c.New.ID) {
+		creator = c.New.ID
+	}
+	if u.UserQuota == 0 || creator.IsZero() {
+		return entity.ID{}
+	}
+	tables.Creators.In(c.App).Put(l.batch, end, creator)
+	u.Creators++
+	return creator
+}
+
+// creatorOf returns the recorded creator of an entity, or zero.
+func (l *Ledger) creatorOf(app entity.AppID, u *entity.Usage, end entity.End) entity.ID {
 	if u.Creators == 0 {
-		return false
+		return entity.ID{}
 	}
-	creator, found, err := tables.Creators.In(app).Get(l.batch, end)
-	if l.failed(err) || !found {
-		return false
+	creator, _, err := tables.Creators.In(app).Get(l.batch, end)
+	if l.failed(err) {
+		return entity.ID{}
 	}
-	l.chargeUser(app, creator, delta, growth)
-	return true
+	return creator
 }
 
 // chargeUser adds delta to a user's usage, of which growth is subject to the quota.
@@ -325,6 +360,53 @@ func (l *Ledger) ChangeConnection(app entity.AppID, key []byte, change int64) {
 	}
 }
 
+// ChargeConnection counts the new connection with the given edge number against the quota of a
+// user, unless user is zero or there is no such quota.
+func (l *Ledger) ChargeConnection(app entity.AppID, edge entity.Seq, user entity.ID) {
+	u := l.record(app)
+	if u == nil || u.UserQuota == 0 || user.IsZero() {
+		return
+	}
+	tables.ConnectionCreators.In(app).Put(l.batch, edge, user)
+	u.Creators++
+	l.chargeUser(app, user, entity.ConnectionUsage, entity.ConnectionUsage)
+	l.put(app, u)
+}
+
+// RefundConnection undoes [Ledger.ChargeConnection], if it has charged the edge.
+func (l *Ledger) RefundConnection(app entity.AppID, edge entity.Seq) {
+	creator, found := l.takeConnectionCreator(app, edge)
+	if !found {
+		return
+	}
+	u := l.record(app)
+	u.Creators--
+	l.chargeUser(app, creator, -entity.ConnectionUsage, -entity.ConnectionUsage)
+	l.put(app, u)
+}
+
+// RenumberConnection reports that a connection has a new edge number. It keeps its creator.
+func (l *Ledger) RenumberConnection(app entity.AppID, former, next entity.Seq) {
+	if creator, found := l.takeConnectionCreator(app, former); found {
+		tables.ConnectionCreators.In(app).Put(l.batch, next, creator)
+	}
+}
+
+// takeConnectionCreator removes and returns the recorded creator of an edge.
+func (l *Ledger) takeConnectionCreator(app entity.AppID, edge entity.Seq) (entity.ID, bool) {
+	u := l.record(app)
+	if u == nil || u.Creators == 0 {
+		return entity.ID{}, false
+	}
+	creators := tables.ConnectionCreators.In(app)
+	creator, found, err := creators.Get(l.batch, edge)
+	if l.failed(err) || !found {
+		return entity.ID{}, false
+	}
+	creators.Delete(l.batch, edge)
+	return creator, true
+}
+
 // ChangeBlob reports that a blob's record is about to be replaced by next, or deleted if next is
 // nil. It must be called before the batch is changed.
 //
@@ -370,7 +452,9 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 		if counted {
 			delta += version.size
 		}
-		l.chargeCreator(app, u, version.blob.Owner, version.size, version.size)
+		if creator := l.creatorOf(app, u, version.blob.Owner); !creator.IsZero() {
+			l.chargeUser(app, creator, version.size, version.size)
+		}
 	}
 	if delta != 0 {
 		u.Bytes += delta

@@ -212,12 +212,9 @@ func (w *Writer) countUsage(c *catalog.Collection, old, next *entity.Entity) {
 		Seq:     cmp.Or(old, next).Seq,
 		Old:     old,
 		New:     next,
-	}
-	switch {
-	case tx.By.SubjectToRules:
-		change.Creator = tx.By.User
-	case !tx.Calls.Background && !tx.Calls.Privileged: // A function writes on behalf of its caller.
-		change.Creator = tx.Calls.Cause.User
+		Writer:  tx.Writer(),
+
+		ChargesAccounts: tx.Protocol >= 14,
 	}
 	tx.Ledger.ChangeEntity(&change)
 }

@@ -48,7 +48,7 @@ func (c quotaClient) allow(free int64) {
 
 func (c quotaClient) upload(token, path string, size, status int) {
 	c.Helper()
-	if got, _, text := c.As(token).Exchange("PUT", c.App+path, strings.Repeat("x", size), "Content-Type", "image/png"); got != status || status == 403 && !strings.Contains(text, "quota_exceeded") {
+	if got, _, text := c.Exchange("PUT", c.App+path, strings.Repeat("x", size), "Content-Type", "image/png", "Authorization", "Bearer "+token); got != status || status == 403 && !strings.Contains(text, "quota_exceeded") {
 		c.Fatalf("upload of %d bytes: got %d %.200s, want %d", size, got, text, status)
 	}
 }
