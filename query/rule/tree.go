@@ -82,6 +82,7 @@ func Decode(tree string) (*Rule, error) {
 		return nil, fault.New(fault.Corrupt, "malformed rule encoding")
 	}
 	r := Compile(root)
+	r.identifySubqueries(tree)
 	if r.comparisons > r.maxComparisons() {
 		return nil, fault.New(fault.Corrupt, "too many comparisons in encoded rule: %d", r.comparisons)
 	}
