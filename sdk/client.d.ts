@@ -1329,6 +1329,11 @@ declare interface DeployOptions extends RequestOptions {
      */
     allowDestructive?: boolean;
     /**
+     * Permits changes that give a guest or a new user more access to the sampled entities, which
+     * otherwise fail in the same way. `allowDestructive` implies it.
+     */
+    allowWidening?: boolean;
+    /**
      * The `etag` from `getConfig`. If the configuration has changed since then, the request fails
      * with a `ChangedError`.
      */
@@ -1380,8 +1385,27 @@ declare interface ConfigChange {
     from?: unknown;
     to?: unknown;
     destructive: boolean;
-    /** Why the change of a function is destructive, and how to avoid or reverse it. */
+    /** Why the change of a function or of a trusted property is destructive, with a remedy. */
     reason?: string;
+}
+/** The number of sampled entities that a caller can read, update and delete. */
+declare interface OperationCounts {
+    read: number;
+    update: number;
+    delete: number;
+}
+/** One row of the access report. The sample has the oldest 100 and the newest 100 entities. */
+declare interface CollectionAccess {
+    collection: string;
+    /** The number of evaluated entities. */
+    sampled: number;
+    guest: OperationCounts;
+    /** A user who has just signed up. */
+    newUser: OperationCounts;
+    /** The number of sampled entities on which a deployment gives either caller another operation. */
+    widened: number;
+    /** Whether a part of the sample was not evaluated. */
+    incomplete: boolean;
 }
 /** A new deployment and its changes. */
 declare interface DeploymentResult extends Deployment {
@@ -1394,6 +1418,8 @@ declare interface DeploymentResult extends Deployment {
     /** The resources that the configuration omits and the server keeps. */
     unmanaged: string[];
     warnings: string[];
+    /** The access report for the new settings. Absent if the deployment has no `config`. */
+    access?: CollectionAccess[];
 }
 /** Manages the deployments of an application. Obtain an instance from `Management.deployments`. */
 declare class Deployments {
@@ -1598,6 +1624,14 @@ declare class Management extends Client<Admin> {
         config: Config;
         etag: string;
     }>;
+    /**
+     * Reports how many sampled entities of each collection a guest and a new user can read, update
+     * and delete. The warnings name rules that expose the children of unreadable entities.
+     */
+    accessReport(organization: string, application: string, options?: RequestOptions): Promise<{
+        access: CollectionAccess[];
+        warnings: string[];
+    }>;
     /** Deploys a configuration, waits for its build, and returns the changes. See `Deployments`. */
     applyConfig(organization: string, application: string, config: Config, options?: DeployOptions & WaitOptions): Promise<DeploymentResult>;
     /**
@@ -1637,11 +1671,9 @@ declare class Management extends Client<Admin> {
      * that a missing `create` rule copies `update`.
      *
      * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
-     * changes unless `allowDestructive` is false.
+     * changes unless `allowDestructive` is false or `allowWidening` is given.
      */
-    configure(organization: string, application: string, collection: string, settings: CollectionSettings, options?: WaitOptions & {
-        allowDestructive?: boolean;
-    }): Promise<CollectionSettings>;
+    configure(organization: string, application: string, collection: string, settings: CollectionSettings, options?: WaitOptions & Pick<DeployOptions, 'allowDestructive' | 'allowWidening'>): Promise<CollectionSettings>;
 }
 export { App, type CollectionName, type User, type UserProperties };
 export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewOrganization, type Quota, };
@@ -1651,7 +1683,7 @@ export type { ClientCredentials, Store, TokenSource };
 export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, LiveStatus, New, Page, PendingOptions, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
-export type { ConfigChange, Deployment, DeploymentParts, DeploymentResult, Deployments, DeployOptions, WaitOptions, };
+export type { CollectionAccess, ConfigChange, Deployment, DeploymentParts, DeploymentResult, Deployments, DeployOptions, OperationCounts, WaitOptions, };
 export type { Site, SiteChanges, SiteStatus };
 export type { Bundle, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, Migration, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };

@@ -3440,12 +3440,17 @@ var Deployments = class {
    * build has the state `building`; pass the result to `wait`.
    */
   create(parts, options = {}) {
-    const { dryRun, prune, allowDestructive, ifMatch, ...requestOptions } = options;
+    const { dryRun, prune, allowDestructive, allowWidening, ifMatch, ...requestOptions } = options;
     const flag = (enabled) => enabled ? "true" : void 0;
     return this.send("POST", "", {
       ...requestOptions,
       body: parts,
-      query: { dryRun: flag(dryRun), prune: flag(prune), allowDestructive: flag(allowDestructive) },
+      query: {
+        dryRun: flag(dryRun),
+        prune: flag(prune),
+        allowDestructive: flag(allowDestructive),
+        allowWidening: flag(allowWidening)
+      },
       // Accept the version with or without the quotes of the ETag header.
       headers: ifMatch === void 0 ? {} : { "If-Match": ifMatchHeader(ifMatch.replace(/"/g, "")) }
     });
@@ -3692,6 +3697,15 @@ var Management = class extends Client {
     const { data, etag } = await this.send("GET", path, options);
     return { config: data, etag };
   }
+  /**
+   * Reports how many sampled entities of each collection a guest and a new user can read, update
+   * and delete. The warnings name rules that expose the children of unreadable entities.
+   */
+  async accessReport(organization, application, options) {
+    const path = applicationPath(organization, application) + "/access-report";
+    const { data, warnings } = await this.send("GET", path, options);
+    return { access: data, warnings };
+  }
   /** Deploys a configuration, waits for its build, and returns the changes. See `Deployments`. */
   async applyConfig(organization, application, config, options) {
     const deployments = this.deployments(organization, application);
@@ -3759,12 +3773,15 @@ var Management = class extends Client {
    * that a missing `create` rule copies `update`.
    *
    * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
-   * changes unless `allowDestructive` is false.
+   * changes unless `allowDestructive` is false or `allowWidening` is given.
    */
   async configure(organization, application, collection, settings, options = {}) {
     const app = this.app(organization, application);
     const path = `/${encodeURIComponent(collection)}/_settings`;
-    const query = { allowDestructive: options.allowDestructive?.toString() };
+    const query = {
+      allowDestructive: options.allowDestructive?.toString(),
+      allowWidening: options.allowWidening?.toString()
+    };
     const { data } = await app.send("PUT", path, { ...options, query, body: settings });
     const id = data?.status?.deployment;
     if (!id) return data;

@@ -68,7 +68,7 @@ collections:
 		t.Fatalf("pull: %v\n%s", err, pulled)
 	}
 	for _, same := range []string{config, pulled} {
-		if out, err := run("diff", same); err != nil || out != "" {
+		if out, err := run("diff", same); err != nil || !strings.HasPrefix(out, "collection  sampled") {
 			t.Errorf("diff after apply: %v\n%s", err, out)
 		}
 	}

@@ -98,6 +98,11 @@ export const add = mutation(async ctx => {
 	waittest.Until(t, "the types are updated", func() bool { return strings.Contains(read("trellis-app.d.ts"), "pinned?: boolean") }, dev.out)
 	await("+ collections.notes.schema.properties.pinned")
 
+	// Widening needs no confirmation here.
+	saveFile(t, client.ProjectFileName, strings.Replace(read(client.ProjectFileName), "read: owner = ${user}", "read: text = 'milk'", 1))
+	await("widened: 1")
+	await("is up to date")
+
 	// Removing a finished migration, or a function with queued calls, needs no confirmation here.
 	saveFile(t, "functions/index.ts", `import { migration, mutation } from 'trellis'
 export const first = migration({ collection: 'drafts', remove: ['a'] })

@@ -108,6 +108,21 @@ func TestDuplicatesStopADeploymentBeforeItsFirstChange(t *testing.T) {
 	f.expect(`ok$`, "diff")
 }
 
+func TestWideningIsPrintedAndNeedsConfirmation(t *testing.T) {
+	f := newDeployFixture(t)
+	f.addListings(3)
+	f.request(200, "POST", f.App+"/drafts", `{"n":1}`)
+	write := func(read string) {
+		f.writeSchema("{}", "    rules: {read: "+read+", update: 'false', delete: 'false'}\n  drafts:\n    rules: {read: n = 1}\n")
+	}
+	write("price = 0")
+	f.expect(`warning: collections.drafts: the rule update is missing.*ok$`, "deploy")
+	write("price < 2")
+	f.expect(`new user\ndrafts +1 +1/1/1 +1/1/1\nlistings +3 +2/0/0 +2/0/0 +widened: 1\n.*warning: collections.drafts`, "diff")
+	f.expect(`failed: .*use --yes.*access widens on 1 of 3 sampled entities of collection listings`, "deploy")
+	f.expect(`new user\nlistings [^\n]*widened: 1\n\nDeployment .*ok$`, "deploy", "--yes")
+}
+
 // writeMigration declares one migration with the given arguments.
 func (f *deployFixture) writeMigration(arguments string) {
 	f.write("functions/index.ts", "import { migration } from 'trellis'\nexport const change = migration("+arguments+")")

@@ -138,10 +138,9 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 	return slices.Compact(list)
 }
 
-// SubqueryWarnings returns a warning for each missing create or update rule of a collection that
-// the rules in s read, for each path that may lack its reference, for a read rule that no index
-// serves, and for each finding of a [ruleReview]. The rules need not be resolved; invalid rules are
-// skipped.
+// SubqueryWarnings returns a warning for each missing create or update rule of a data collection
+// that the rules in s read, for each path that may lack its reference, and for each finding of a
+// [ruleReview]. The rules need not be resolved; invalid rules are skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	for _, d := range s.Dependents {
@@ -149,9 +148,8 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		if err != nil {
 			return nil, err
 		}
-		if outer != nil && hasSubqueryOn(&outer.Rules, collection) { // ${user.PROPERTY} is safe without rules.
+		if outer != nil && hasSubqueryOn(&outer.Rules, collection) {
 			names = append(names, collection)
-			warnings = append(warnings, dependentWarnings(d.Collection, outer, collection, lookup)...)
 		}
 	}
 	schemas := map[string]*Paths{}
@@ -162,11 +160,7 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		}
 		if err == nil {
 			r = r.WithoutInherited() // The parents report their own warnings.
-			if which == entity.RuleRead {
-				warnings = append(warnings, scanWarnings(collection, r, lookup)...)
-			}
 			review := ruleReview{collection: collection, which: which, lookup: lookup, schemas: schemas}
-			review.checkInnerRules(r.Root(), false)
 			review.checkArrays(collection, r.Root())
 			warnings = append(warnings, review.warnings...)
 			for _, sub := range ql.Subqueries(r.Root()) {
@@ -186,6 +180,9 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 	warnings = slices.Compact(warnings)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
+		if name == users || name == groups { // The access report shows who can update them.
+			continue
+		}
 		inner, err := lookup(name)
 		if err != nil {
 			return nil, err
@@ -204,22 +201,4 @@ func hasSubqueryOn(rules *entity.RowRules, collection string) bool {
 		r, err := rule.Decode(row.Tree) // An empty tree does not decode.
 		return err == nil && slices.ContainsFunc(r.Subqueries(), func(s *rule.Subquery) bool { return s.Collection == collection && !s.Implied })
 	})
-}
-
-// scanWarnings returns a warning for each condition of a resolved read rule that no index serves.
-func scanWarnings(collection string, read *rule.Rule, lookup SettingsLookup) (warnings []string) {
-	check := func(collection string, r *rule.Rule) {
-		plan := entity.DefaultSettings().Plan     // The properties of a read rule are indexed automatically.
-		if s, _ := lookup(collection); s != nil { // Resolving the rule has already read the settings.
-			plan.None = s.Plan.None
-		}
-		if branch := r.UnindexedBranch(&plan); branch != nil {
-			warnings = append(warnings, fmt.Sprintf("no index serves '%s' in the read rule, so a list can examine every entity of %s; an = comparison of an indexed property in each branch avoids that", ql.Format(branch), collection))
-		}
-	}
-	check(collection, read)
-	for _, s := range indexedSubqueries(entity.RuleRead, read) {
-		check(s.Collection, s.Inner)
-	}
-	return warnings
 }

@@ -43,43 +43,6 @@ func mediaWarnings(t *testing.T, which int, text string) string {
 	return strings.Join(warnings, "\n")
 }
 
-func TestSubqueryThatIgnoresInnerRuleCausesWarning(t *testing.T) {
-	for text, want := range map[string][2]bool{ // as a read rule, and as a create rule
-		"post in (select uuid from posts)":                                           {true, true},
-		"post in (select uuid from posts where true)":                                {true, true},
-		"not post not in (select uuid from posts)":                                   {true, true},
-		"owner = ${user} or post in (select uuid from posts)":                        {true, true},
-		"owner = ${user} and post in (select uuid from posts)":                       {true, true},
-		"uuid in (select cover from posts)":                                          {true, true},
-		"comment.post in (select uuid from posts)":                                   {true, true},
-		"post in (select uuid from posts where deleted != true)":                     {true, false},
-		"post.deleted != true":                                                       {true, false},
-		"not post.deleted = true":                                                    {true, false},
-		"post.published = true and post.deleted != true":                             {},
-		"owner = ${user} and post.deleted != true":                                   {},
-		"topic.closed != true":                                                       {},
-		"post.uuid is not null":                                                      {true, false},
-		"post.owner = ${user} or post.featured = true":                               {true, false},
-		"${groups} = '$registered' and post.deleted = false":                         {true, false},
-		"post in (select uuid from posts where owner != ${user})":                    {true, false},
-		"post in (select uuid from posts where owner = ${user} or published = true)": {},
-		"post.published = true and post.deleted = false":                             {},
-		"comment.post.owner = ${user} or comment.post.published = true":              {},
-		"owner = ${user} and post.deleted = false":                                   {},
-		"${groups} = 'staff' and post.deleted = false":                               {},
-		"published = true and author.active = true":                                  {},
-		"topic in (select uuid from topics)":                                         {},
-		"uuid not in (select cover from posts)":                                      {},
-	} {
-		for i, which := range []int{entity.RuleRead, entity.RuleCreate} {
-			got := mediaWarnings(t, which, text)
-			if strings.Contains(got, "does not apply the read rule") != want[i] {
-				t.Errorf("%s: %s: got the warnings %q", entity.RuleNames[which], text, got)
-			}
-		}
-	}
-}
-
 func TestPathsBelowOneArrayCauseWarning(t *testing.T) {
 	for text, want := range map[string]string{
 		"members.user = ${user} and members.role = 'admin'":                             "below members,",

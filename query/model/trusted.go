@@ -82,6 +82,19 @@ func LoadCallerValues(src *rule.Source, c *rule.Caller, r *rule.Rule) error {
 	return nil
 }
 
+// DefaultCallerValues returns the [rule.Caller.Values] of a user who has only the default values in
+// the given model of the users collection.
+func DefaultCallerValues(m *entity.Model) map[string]entity.Value {
+	values := map[string]entity.Value{}
+	for member := range jsontext.Members([]byte(m.Defaults)) {
+		name := member.Folded()
+		if IsTrusted(m, name) {
+			values[name], _ = scalarOf(nil, jsontext.ObjectOf(member), name) // Only a meter makes it fail.
+		}
+	}
+	return values
+}
+
 // scalarOf returns the value of a case-folded top-level property. It returns the zero value if the
 // property is not a string, a number or a boolean, or is stored with several spellings.
 func scalarOf(meter *work.Meter, object []byte, name string) (entity.Value, error) {

@@ -444,25 +444,3 @@ func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.S
 	s.Unvalidated = slices.Compact(removed)
 	return nil
 }
-
-// KeyWarnings returns a warning for each unique key that lets users detect entities that they
-// cannot read. That is the case if the read rule depends on the caller and shares no property with
-// the key, and users can write the key. They cannot write a property that is stamped with the user.
-func KeyWarnings(s *entity.Settings) (warnings []string) {
-	read, err := rule.Decode(s.Rules[entity.RuleRead].Tree)
-	if err != nil { // An empty tree does not decode.
-		return nil
-	}
-	if !read.UsesCaller() {
-		return nil
-	}
-	for _, key := range s.Model.AllKeys() {
-		if !slices.ContainsFunc(key, func(name string) bool {
-			stamp, _ := jsontext.FindText([]byte(s.Stamp), name)
-			return casefold.Contains(read.Properties(), name) || casefold.Contains(s.Model.Hidden, name) || casefold.Equal(stamp, "${user}")
-		}) {
-			warnings = append(warnings, "the unique key ("+strings.Join(key, ", ")+") shares no property with the read rule, so its errors reveal values of entities that a user cannot read")
-		}
-	}
-	return warnings
-}

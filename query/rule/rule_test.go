@@ -159,29 +159,6 @@ func TestCondition(t *testing.T) {
 	}
 }
 
-func TestUnindexedBranch(t *testing.T) {
-	plan := &entity.IndexPlan{Generation: 1, Fields: []string{"owner"}}
-	for text, want := range map[string]string{
-		"owner = ${user} or ${groups} = 'mods'":     "",
-		"owner = ${user} and price > 3":             "",
-		"true":                                      "",
-		"false":                                     "",
-		"owner = 'x' or price > 3":                  "price > 3",
-		"owner = 'x' or team = ${groups}":           "team = ${groups}",
-		"not owner = 'x'":                           "not owner = 'x'",
-		"(owner = 'x' or team = 5) and price > 3":   "(owner = 'x' or team = 5) and price > 3",
-		"(owner = 'x' or price > 5) and name = 'a'": "",
-	} {
-		got := ""
-		if branch := parse(t, text).UnindexedBranch(plan); branch != nil {
-			got = ql.Format(branch)
-		}
-		if got != want {
-			t.Errorf("%s: got the branch %q, want %q", text, got, want)
-		}
-	}
-}
-
 func TestStamp(t *testing.T) {
 	s, err := rule.ParseStamp(`{"Owner":"${user}","approved":false,"n":1}`)
 	if err != nil {

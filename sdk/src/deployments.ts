@@ -25,6 +25,11 @@ export interface DeployOptions extends RequestOptions {
    */
   allowDestructive?: boolean
   /**
+   * Permits changes that give a guest or a new user more access to the sampled entities, which
+   * otherwise fail in the same way. `allowDestructive` implies it.
+   */
+  allowWidening?: boolean
+  /**
    * The `etag` from `getConfig`. If the configuration has changed since then, the request fails
    * with a `ChangedError`.
    */
@@ -72,8 +77,29 @@ export interface ConfigChange {
   from?: unknown
   to?: unknown
   destructive: boolean
-  /** Why the change of a function is destructive, and how to avoid or reverse it. */
+  /** Why the change of a function or of a trusted property is destructive, with a remedy. */
   reason?: string
+}
+
+/** The number of sampled entities that a caller can read, update and delete. */
+export interface OperationCounts {
+  read: number
+  update: number
+  delete: number
+}
+
+/** One row of the access report. The sample has the oldest 100 and the newest 100 entities. */
+export interface CollectionAccess {
+  collection: string
+  /** The number of evaluated entities. */
+  sampled: number
+  guest: OperationCounts
+  /** A user who has just signed up. */
+  newUser: OperationCounts
+  /** The number of sampled entities on which a deployment gives either caller another operation. */
+  widened: number
+  /** Whether a part of the sample was not evaluated. */
+  incomplete: boolean
 }
 
 /** A new deployment and its changes. */
@@ -84,6 +110,8 @@ export interface DeploymentResult extends Deployment {
   /** The resources that the configuration omits and the server keeps. */
   unmanaged: string[]
   warnings: string[]
+  /** The access report for the new settings. Absent if the deployment has no `config`. */
+  access?: CollectionAccess[]
 }
 
 /** Manages the deployments of an application. Obtain an instance from `Management.deployments`. */
@@ -104,12 +132,17 @@ export class Deployments {
    * build has the state `building`; pass the result to `wait`.
    */
   create(parts: DeploymentParts, options: DeployOptions = {}): Promise<DeploymentResult> {
-    const { dryRun, prune, allowDestructive, ifMatch, ...requestOptions } = options
+    const { dryRun, prune, allowDestructive, allowWidening, ifMatch, ...requestOptions } = options
     const flag = (enabled?: boolean) => (enabled ? 'true' : undefined)
     return this.send('POST', '', {
       ...requestOptions,
       body: parts,
-      query: { dryRun: flag(dryRun), prune: flag(prune), allowDestructive: flag(allowDestructive) },
+      query: {
+        dryRun: flag(dryRun),
+        prune: flag(prune),
+        allowDestructive: flag(allowDestructive),
+        allowWidening: flag(allowWidening),
+      },
       // Accept the version with or without the quotes of the ETag header.
       headers:
         ifMatch === undefined ? {} : { 'If-Match': ifMatchHeader(ifMatch.replace(/"/g, '')) },

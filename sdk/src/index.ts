@@ -43,12 +43,14 @@ export type {
   Teams,
 } from './teams.js'
 export type {
+  CollectionAccess,
   ConfigChange,
   Deployment,
   DeploymentParts,
   DeploymentResult,
   Deployments,
   DeployOptions,
+  OperationCounts,
   WaitOptions,
 } from './deployments.js'
 export type { Site, SiteChanges, SiteStatus } from './site.js'

@@ -3,6 +3,7 @@ import { Client, type Options } from './client.js'
 import type { Properties } from './collection.js'
 import {
   Deployments,
+  type CollectionAccess,
   type DeploymentResult,
   type DeployOptions,
   type WaitOptions,
@@ -263,6 +264,20 @@ export class Management extends Client<Admin> {
     return { config: data, etag }
   }
 
+  /**
+   * Reports how many sampled entities of each collection a guest and a new user can read, update
+   * and delete. The warnings name rules that expose the children of unreadable entities.
+   */
+  async accessReport(
+    organization: string,
+    application: string,
+    options?: RequestOptions,
+  ): Promise<{ access: CollectionAccess[]; warnings: string[] }> {
+    const path = applicationPath(organization, application) + '/access-report'
+    const { data, warnings } = await this.send('GET', path, options)
+    return { access: data, warnings }
+  }
+
   /** Deploys a configuration, waits for its build, and returns the changes. See `Deployments`. */
   async applyConfig(
     organization: string,
@@ -370,18 +385,21 @@ export class Management extends Client<Admin> {
    * that a missing `create` rule copies `update`.
    *
    * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
-   * changes unless `allowDestructive` is false.
+   * changes unless `allowDestructive` is false or `allowWidening` is given.
    */
   async configure(
     organization: string,
     application: string,
     collection: string,
     settings: CollectionSettings,
-    options: WaitOptions & { allowDestructive?: boolean } = {},
+    options: WaitOptions & Pick<DeployOptions, 'allowDestructive' | 'allowWidening'> = {},
   ): Promise<CollectionSettings> {
     const app = this.app(organization, application)
     const path = `/${encodeURIComponent(collection)}/_settings`
-    const query = { allowDestructive: options.allowDestructive?.toString() }
+    const query = {
+      allowDestructive: options.allowDestructive?.toString(),
+      allowWidening: options.allowWidening?.toString(),
+    }
     const { data } = await app.send('PUT', path, { ...options, query, body: settings })
     const id = data?.status?.deployment // The build is still running, or has just failed.
     if (!id) return data

@@ -136,6 +136,26 @@ test('a deployment changes settings, functions and the site together', async (t)
   await assert.rejects(deployments.cancel(result.id), ConflictError)
 })
 
+test('widening access needs confirmation, and appears in the access report', async () => {
+  const configure = (read, options) =>
+    management.configure(org, 'sandbox', 'diaries', { rules: { read } }, options)
+  await configure('n = 1')
+  await management.app(org, 'sandbox').collection('diaries').create({ n: 2 })
+  await assert.rejects(configure('n = 2', { allowDestructive: false }), {
+    code: 'confirmation_required',
+  })
+  await configure('n = 2', { allowWidening: true })
+  const row = ({ access }) => access.find(({ collection }) => collection === 'diaries')
+  assert.equal(row(await management.accessReport(org, 'sandbox')).guest.read, 1)
+
+  await configure('n = 1')
+  const { config } = await management.getConfig(org, 'sandbox')
+  config.collections.diaries.rules.read = 'n = 2'
+  await assert.rejects(management.applyConfig(org, 'sandbox', config), ConflictError)
+  const result = await management.applyConfig(org, 'sandbox', config, { allowWidening: true })
+  assert.equal(row(result).widened, 1)
+})
+
 test('methods that deploy one part wait for the build, which can be canceled', async () => {
   const seats = await createLargeApplication('arena')
   const configure = (...args) => management.configure(org, 'arena', 'seats', ...args)

@@ -30,6 +30,7 @@ export const titles = {
   'Lists the names of the secrets': 'List function secrets',
   'Sets a secret': 'Set a function secret',
   'Exports the results': 'Export the results of a query',
+  'Reports how many of each': 'Get the access report',
   'Drops a data': 'Drop a collection',
   'Imports up to': 'Import JSON Lines',
   'Creates an import': 'Create an import',

@@ -1,9 +1,10 @@
 // The designer's row-level security rules, and the form that tests them.
 
-import { managementPath, isBuiltIn, parse, request, segment } from './api.js'
+import { managementPath, isBuiltIn, parse, request, segment, stringify } from './api.js'
 import { html, useRequest, useState, Badge, Button, Card, Field, Form, Icon } from './ui.js'
 import { quoteName } from './dataquery.js'
 import { CodeEditor } from './editor.js'
+import { AccessReport } from './designaccess.js'
 import { Check, Input, Problem, Select, Tiles } from './designfields.js'
 import {
   currentUser,
@@ -132,7 +133,8 @@ export function Rules({
   <${Card} title="Test as user" description="Simulates a request with the rules above, including unsaved changes. Nothing is written.">
     ${base.guestRead !== design.guestRead && html`<p class="notice">The test uses the saved permissions. Your change to the permission of guests applies only after you save it.</p>`}
     <${AccessTester} path=${path} collection=${collection} draft=${dirty && design} validate=${validate} />
-  <//>`
+  <//>
+  <${AccessReport} key=${stringify(base)} path=${path} />`
 }
 
 function Rule({ name, rule, common, completions, change, problem }) {

@@ -13,6 +13,7 @@ import {
   BuildProgress,
   Violations,
 } from './deployments.js'
+import { AccessTable } from './designaccess.js'
 import { equal, hasName, isObject, keysOf, merge, toggle } from './designmodel.js'
 /** @import { Settings } from './designmodel.js' */
 /** @import { State } from './ui.js' */
@@ -154,11 +155,16 @@ export function Review({ name, plan, replan, submitted, close }) {
   const deployable = dryRun.state === 'passed' || invalidates
   const destructive = plan.changes.some((change) => change.destructive)
   const allowDestructive = destructive || invalidates
-  const risky = allowDestructive || plan.conflicts.length > 0
+  const widened = (plan.access ?? []).filter((row) => row.widened > 0)
+  const allowWidening = widened.length > 0
+  const risky = allowDestructive || allowWidening || plan.conflicts.length > 0
   const [apply, busy, error] = useAction(async () => {
     let deployment
     try {
-      deployment = await putDesign(plan.snapshot, name, plan.design, { allowDestructive })
+      deployment = await putDesign(plan.snapshot, name, plan.design, {
+        allowDestructive,
+        allowWidening,
+      })
     } catch (e) {
       if (e.status !== 412 && e.code !== 'confirmation_required' && !e.data?.violations) throw e
       await replan()
@@ -193,6 +199,8 @@ export function Review({ name, plan, replan, submitted, close }) {
         (change) =>
           html`<${Change} ...${change} title=${titleOf(change.path.replace(prefix + '.', ''))} />`,
       )}
+    ${allowWidening && html`<p class="problem" role="alert">Guests or new users gain access to stored entities.</p>`}
+    <${AccessTable} rows=${widened} warnings=${plan.warnings} />
     <${DryRunStatus} path=${path} dryRun=${dryRun} invalidates=${invalidates} />
     <${ErrorMessage} error=${polled.error} retry=${polled.reload} />
     ${warnings.map((text) => html`<p class="notice">Warning${text.slice(prefix.length)}</p>`)}
@@ -207,7 +215,9 @@ export function Review({ name, plan, replan, submitted, close }) {
           ? 'I understand that destructive changes can expose or delete data, or remove checks on it.'
           : invalidates
             ? 'I understand that an update of an invalid entity fails unless it makes the entity valid.'
-            : 'Replace the conflicting changes with mine.'
+            : allowWidening
+              ? 'I understand that guests or new users gain access to stored entities.'
+              : 'Replace the conflicting changes with mine.'
       }
     </label></p>`
     }
@@ -316,12 +326,13 @@ function describe(value) {
   return typeof value === 'string' ? value : stringify(value)
 }
 
-function Change({ path, title, from, to, destructive }) {
+function Change({ path, title, from, to, destructive, reason }) {
   // Defaults and stamps are the application's data, so their keys must not be translated.
   const format = /^collections\.[^.]+\.(defaults|stamp)\./.test(path) ? stringify : describe
   return html`<div class="design-change">
     <div><b title=${path}>${title}</b> ${destructive && html`<${Badge} tone="bad">Destructive<//>`}</div>
     ${from != null && html`<del class="json bad">− ${format(from)}</del>`}
     ${to != null && html`<ins class="json good">+ ${format(to)}</ins>`}
+    ${reason && html`<p class="notice">Warning: ${reason}.</p>`}
   </div>`
 }

@@ -17,7 +17,7 @@ func TestOnlyListedPackagesBypassChecks(t *testing.T) {
 		"wire.AppendSystem(": {"functions", "rows", "management", "projection"},
 		".AppendRaw(":        {"collections", "teams"}, // applications and invitations
 		"visible.InScope(":   {"changes", "management"},
-		"visible.User(":      {"accounts", "teams"},
+		"visible.User(":      {"accounts", "teams", "appconfig"}, // The access report returns only counts.
 		"visible.Reader{":    {"entities", "visibletest"},
 		".SetPathGrant(":     {"entities", "connections"},
 		".RecordOutcome(":    {"entities"},

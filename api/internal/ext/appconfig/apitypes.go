@@ -9,6 +9,11 @@ type documentResult struct {
 	ETag string `json:"etag" doc:"version of the configuration, for If-Match"`
 }
 
+type accessResult struct {
+	route.Result[[]CollectionAccess]
+	Warnings []string `json:"warnings" doc:"rules that expose entities through inner entities that the caller cannot read"`
+}
+
 type dropParams struct {
 	Confirm string `json:"confirm" example:"items" doc:"name of the collection"`
 }

@@ -128,7 +128,7 @@ type Change struct {
 	From        any    `json:"from" doc:"previous value"`
 	To          any    `json:"to" doc:"new value"`
 	Destructive bool   `json:"destructive"`
-	Reason      string `json:"reason,omitempty" doc:"why the change of a function is destructive, and how to avoid or reverse it"`
+	Reason      string `json:"reason,omitempty" doc:"why the change of a function or of a trusted property is destructive, and how to avoid or reverse it"`
 }
 
 // Plan describes how to apply a configuration.
@@ -139,8 +139,8 @@ type Plan struct {
 	Empty     []string // collections whose changes would be destructive if they had entities
 	// Settings holds the resulting settings by collection.
 	Settings map[string]*entity.Settings
-	Roles    []string       // names of the roles in the resulting configuration
-	Renames  entity.Renames // renames of the resulting configuration
+	Roles    map[string][]string // permissions of the roles in the resulting configuration
+	Renames  entity.Renames      // renames of the resulting configuration
 
 	Configure *command.Configure // nil if nothing changes
 	Remaining []byte             // argument of [Service.ApplyRemaining], or nil

@@ -396,7 +396,6 @@ func (s *Service) parseSchemas(ctx context.Context, st *state, t *target, collec
 			}
 		}
 		settings := settingsOf(change)
-		t.warn(typ.Collection, keyWarnings(&settings))
 		for _, r := range change.Model.References {
 			if t.changes[r.Collection] == nil && !t.renames.IsBuiltIn(r.Collection) {
 				t.warn(typ.Collection, []string{fmt.Sprintf("reference %s targets collection %s, which the configuration does not list; "+

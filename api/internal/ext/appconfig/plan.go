@@ -42,7 +42,8 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	}
 	res := &Plan{Renames: t.renames, Digest: entity.HashID(mustMarshal(&t.Document), mustMarshal(o.Prune))}
 	res.Unmanaged = t.keepUnmanaged(st, o.Prune)
-	res.Roles, res.Settings = slices.Collect(maps.Keys(t.Roles)), t.nextSettings(st)
+	res.Roles = t.Roles
+	res.Settings = t.nextSettings(st)
 	err = t.reviewPaths(req, st)
 	if err != nil {
 		return nil, err

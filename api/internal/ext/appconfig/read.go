@@ -35,8 +35,6 @@ const (
 	submittedWeight = 4   // number of stored bytes that need as much memory as one submitted byte
 	memoryFactor    = 8   // bytes of memory needed per byte of settings
 	collectionBytes = 512 // size that is counted for each collection in addition to its settings
-
-	maxUserBytes = 256 << 10 // combined size of the users whose property names are read
 )
 
 // providerSecrets lists the provider settings that never appear in a configuration.
@@ -58,9 +56,6 @@ type state struct {
 	groupPaths map[entity.ID]string         // groups that rules refer to; the path of a deleted group is empty
 	bytes      int
 	maxBytes   int // limit on bytes
-
-	userProperties map[string]bool // case-folded property names of the newest users
-	hasMoreUsers   bool            // whether userProperties omits some users
 }
 
 // Read returns the configuration of an application, without the settings that have their default
@@ -142,9 +137,6 @@ func (st *state) readPartition(v *storage.View) (err error) {
 		if err = st.readCollection(v, &all[i]); err == nil && all[i].Name == schema.Role.Type().Collection {
 			err = st.readRoles(v, all[i].ID)
 		}
-		if err == nil && all[i].Name == schema.User.Type().Collection {
-			err = st.readUserProperties(v, all[i].ID)
-		}
 	}
 	for _, path := range st.groupPaths {
 		if path != "" {
@@ -181,32 +173,6 @@ func (st *state) readCollection(v *storage.View, col *storage.Collection) error 
 	st.Collections[col.Name] = c
 	// Group paths and JSON escapes can make the document far larger than the stored settings.
 	return st.count(max(0, len(mustMarshal(col.Name))+len(mustMarshal(c))-stored))
-}
-
-// readUserProperties sets st.userProperties and st.hasMoreUsers.
-func (st *state) readUserProperties(v *storage.View, users entity.CollectionID) (err error) {
-	it, err := storage.ScanEntities(v.Transient(), st.app.Number, users, 0, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { err = cmp.Or(err, it.Close()) }()
-	st.userProperties = map[string]bool{}
-	size := 0
-	for more := it.First(); more; more = it.Next() {
-		size += len(it.Value())
-		if size > maxUserBytes {
-			st.hasMoreUsers = true
-			break
-		}
-		user, err := entity.DecodeRecord(it.Value())
-		if err != nil {
-			return err
-		}
-		for m := range jsontext.Members(user.JSON) {
-			st.userProperties[m.Folded()] = true
-		}
-	}
-	return it.Err()
 }
 
 // readGroupPaths adds the groups that rules refer to to st.groupPaths.

@@ -8,13 +8,19 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Routes returns the routes that read configurations and drop collections.
+// Routes returns the routes that read configurations, report access and drop collections.
 func (s *Service) Routes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET " + route.App + "/config", Handle: s.showConfig, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc:      "Returns the declarative configuration of an application, without defaults and secrets.",
 		Response: documentResult{},
+	}, {
+		Pattern: "GET " + route.App + "/access-report", Handle: s.showAccess, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Reports how many of each collection's oldest 100 and newest 100 entities a guest and a new user can read, update and delete. " +
+			"It omits collections that are empty or cannot have rules.",
+		Response: accessResult{},
 	}, {
 		Pattern: "DELETE " + route.App + "/collections/{collection}", Handle: s.dropCollection, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "collection.drop",
@@ -31,6 +37,18 @@ func (s *Service) showConfig(c *route.Call) (*wire.Response, error) {
 	}
 	resp := wire.Management("get application configuration").Field("data", doc).Field("etag", etag.String())
 	return resp.Versioned(&entity.Entity{Rev: etag.Rev, Modified: etag.Modified}), nil
+}
+
+// showAccess returns the access report for the active settings.
+func (s *Service) showAccess(c *route.Call) (*wire.Response, error) {
+	if err := c.InitializeApp(); err != nil {
+		return nil, err
+	}
+	report, err := s.ReportAccess(c.Req, c.App.Number, &AccessChange{})
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get access report").Field("data", report.Rows).Field("warnings", append([]string{}, report.Warnings...)), nil
 }
 
 // dropCollection starts a task that deletes a data collection with its entities and settings.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -74,7 +73,7 @@ func (t *target) reviewRules(st *state) (changes []Change, err error) {
 		if err != nil {
 			return nil, at(err, "collections", name)
 		}
-		warnings = slices.Concat(warnings, kept, trustWarnings(st, name, next[name]))
+		warnings = append(warnings, kept...)
 		for i, row := range stored.Rules {
 			if row.Tree == "" || row.Text != next[name].Rules[i].Text {
 				continue
@@ -99,27 +98,4 @@ func (t *target) reviewRules(st *state) (changes []Change, err error) {
 		t.warn(name, warnings)
 	}
 	return changes, nil
-}
-
-// keyWarnings is like [model.KeyWarnings] for settings that are not stored yet, in which the paths
-// of the read rule do not follow their references.
-func keyWarnings(s *entity.Settings) []string {
-	expanded := *s
-	if r, err := rule.Decode(s.Rules[entity.RuleRead].Tree); err == nil { // An empty tree does not decode.
-		expanded.Rules[entity.RuleRead].Tree = model.ExpandRule(r, s).Tree()
-	}
-	return model.KeyWarnings(&expanded)
-}
-
-// trustWarnings returns a warning for each property of the caller that the rules in s use, that the
-// stored settings let users write, and that some user may have.
-func trustWarnings(st *state, collection string, s *entity.Settings) (warnings []string) {
-	stored := st.settings["users"].Model
-	for _, p := range model.CallerPaths(collection, s) {
-		if !model.IsTrusted(&stored, p.Path) && (st.hasMoreUsers || st.userProperties[casefold.String(p.Path)]) {
-			warnings = append(warnings, fmt.Sprintf("users could write their property %s until now, and a rule will trust any values that they have stored; review those values", p.Path))
-		}
-	}
-	slices.Sort(warnings)
-	return slices.Compact(warnings)
 }

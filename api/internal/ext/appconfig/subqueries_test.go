@@ -22,18 +22,3 @@ func TestDiffReportsPathThatDoesNotFollowItsReference(t *testing.T) {
 		t.Errorf("got changes %v and error %v, want one change", changes, err)
 	}
 }
-
-func TestKeyWarningsFollowReferences(t *testing.T) {
-	r, text, err := rule.Parse("owner.friends = ${user}", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := entity.Settings{Stamp: `{"author":"${user}"}`, Rules: entity.RowRules{{Text: text, Tree: r.Tree()}}}
-	s.Model.References = []entity.Reference{{Property: "owner", Collection: "users"}}
-	for property, want := range map[string]int{"owner": 0, "author": 0, "title": 1} {
-		s.Model.Keys = [][]string{{property, "position"}}
-		if got := keyWarnings(&s); len(got) != want {
-			t.Errorf("key with %s: got warnings %q, want %d", property, got, want)
-		}
-	}
-}

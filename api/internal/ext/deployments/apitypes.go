@@ -15,7 +15,8 @@ type deployParams struct {
 	route.ConditionParams
 	DryRun           bool `json:"dryRun,omitempty" doc:"validate, build and report the changes, but apply nothing"`
 	Prune            bool `json:"prune,omitempty" doc:"drop the collections, roles, providers and webhooks that the configuration omits"`
-	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that delete, expose or migrate data or make queued calls fail, and schemas that stored entities violate"`
+	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that delete, expose or migrate data or make queued calls fail, and schemas that stored entities violate; implies allowWidening"`
+	AllowWidening    bool `json:"allowWidening,omitempty" doc:"allow changes that give a guest or a new user more access to the sampled entities"`
 }
 
 type deploymentRequest struct {
@@ -74,6 +75,8 @@ type deploymentResult struct {
 	Migrations []migration        `json:"migrations,omitempty" doc:"migrations that the deployment runs, in order"`
 	Unmanaged  []string           `json:"unmanaged" doc:"paths of the objects that the configuration omits and that are kept"`
 	Warnings   []string           `json:"warnings"`
+
+	Access []appconfig.CollectionAccess `json:"access,omitzero" doc:"access of a guest and a new user after the deployment; absent if it has no configuration"`
 }
 
 type migration struct {

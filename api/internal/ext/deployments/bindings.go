@@ -26,7 +26,7 @@ func (p *plan) checkBindings(manifest *entity.Manifest) error {
 		return nil
 	}
 	defined := map[string]bool{"admin": true, "default": true, "guest": true}
-	for _, role := range p.config.Roles {
+	for role := range p.config.Roles {
 		defined[strings.ToLower(role)] = true
 	}
 	for i := range manifest.Functions {

@@ -39,12 +39,12 @@ type plan struct {
 	propose func(command.Op) (command.Outcome, error) // uses the request's idempotency key
 	options appconfig.Options
 
+	allowWidening bool
+
 	op            command.SubmitDeployment
 	result        deploymentResult
 	config        *appconfig.Plan // nil if the deployment keeps the configuration
 	manifestBytes int             // size of the manifests that result.Changes may repeat
-
-	destructiveFunctions functions.DestructiveChanges
 
 	parked  bool
 	release []func()
@@ -117,7 +117,28 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 	if unchanged != nil && len(p.op.Ops) > 0 {
 		p.add(*unchanged)
 	}
-	return nil
+	if p.config == nil {
+		return nil
+	}
+	change := &appconfig.AccessChange{Roles: p.config.Roles, Renames: p.config.Renames, Migrated: p.op.Migrated}
+	if op := p.config.Configure; op != nil {
+		change.Collections = op.Collections
+		change.Drop = op.Drop
+	}
+	return p.reviewAccess(change)
+}
+
+// reviewAccess adds the access report to the result, and marks the changes that make rules trust
+// stored values.
+func (p *plan) reviewAccess(change *appconfig.AccessChange) error {
+	report, err := p.service.Config.ReportAccess(p.req, p.app, change)
+	if err != nil {
+		return err
+	}
+	p.result.Access = report.Rows
+	p.result.Warnings = append(p.result.Warnings, report.Warnings...)
+	p.result.Changes, err = p.service.Config.MarkTrustedValues(p.req, p.app, change.Collections, p.result.Changes)
+	return err
 }
 
 func (p *plan) addConfig(c *route.Call, text []byte) error {
@@ -213,7 +234,6 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 
 // markDestructiveFunctions marks the changes of a bundle that need confirmation.
 func (p *plan) markDestructiveFunctions(bundle *functions.Plan) {
-	p.destructiveFunctions = bundle.Destructive
 	if !p.op.AllowDestructive {
 		p.op.Empty = slices.Concat(p.op.Empty, bundle.Empty)
 	}
@@ -307,16 +327,40 @@ func (p *plan) withoutBuild(out *command.Outcome) *entity.Deployment {
 	return d
 }
 
-// checkConfirmed returns a ConfirmationRequired error if a change is destructive and not allowed.
+// checkConfirmed returns a ConfirmationRequired error if a change is destructive or widens access,
+// and the request does not allow that. The error has no data, because clients take data for a
+// deployment that has been submitted.
 func (p *plan) checkConfirmed() error {
+	if p.op.AllowDestructive || p.op.DryRun {
+		return nil
+	}
+	reasons := p.destructiveReasons()
+	for i := range p.result.Access {
+		if row := &p.result.Access[i]; row.Widened > 0 && !p.allowWidening {
+			reasons = append(reasons, row.Widening())
+		}
+	}
 	at := slices.IndexFunc(p.result.Changes, func(c appconfig.Change) bool { return c.Destructive })
-	if at < 0 || p.op.AllowDestructive || p.op.DryRun {
+	if at < 0 && len(reasons) == 0 {
 		return nil
 	}
 	if err := p.validateSettings(); err != nil { // Invalid settings take precedence.
 		return err
 	}
-	return p.destructiveFunctions.ErrUnconfirmed(p.result.Changes[at].Path)
+	if at < 0 {
+		return functions.ErrUnconfirmed("change widens access to stored entities", "allowWidening", reasons)
+	}
+	return functions.ErrDestructive(p.result.Changes[at].Path, reasons)
+}
+
+// destructiveReasons returns the reasons of the destructive changes that have one.
+func (p *plan) destructiveReasons() (reasons []string) {
+	for _, change := range p.result.Changes {
+		if change.Reason != "" {
+			reasons = append(reasons, change.Reason)
+		}
+	}
+	return reasons
 }
 
 // validateSettings lets the state machine validate the settings without applying them.

@@ -1,7 +1,6 @@
 package deployments
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -72,13 +71,13 @@ func invalid(format string, args ...any) error {
 
 // readOptions sets the options of p from the parameters and headers of its request.
 func (p *plan) readOptions() (err error) {
-	flags := map[string]*bool{"dryRun": &p.op.DryRun, "prune": &p.options.Prune, "allowDestructive": &p.op.AllowDestructive}
+	flags := map[string]*bool{"dryRun": &p.op.DryRun, "prune": &p.options.Prune, "allowDestructive": &p.op.AllowDestructive, "allowWidening": &p.allowWidening}
 	params := entities.Params{URLQuery: p.req}
 	for _, name := range p.req.QueryNames() { // A misspelled dryRun must not apply the changes.
 		switch value := strings.ToLower(p.req.Query(name)); {
 		case flags[name] == nil && params.Neutral(name):
 		case flags[name] == nil:
-			return invalid("unknown parameter %.100q; must be dryRun, prune or allowDestructive", name)
+			return invalid("unknown parameter %.100q; must be dryRun, prune, allowDestructive or allowWidening", name)
 		case value != "true" && value != "false":
 			return invalid("parameter %s must be true or false", name)
 		default:
@@ -251,16 +250,25 @@ func (s *service) putSite(c *route.Call) (*wire.Response, error) {
 }
 
 // DeploySettings implements [collections.Deployer].
-func (s *service) DeploySettings(c *entities.Call, change *command.CollectionChange, allowDestructive bool) (err error) {
-	p := &plan{service: s, req: c.Req, app: c.Req.App.Number, propose: c.Propose}
+func (s *service) DeploySettings(c *entities.Call, change *command.CollectionChange, confirmed collections.Confirmation) (warnings []string, err error) {
+	p := &plan{service: s, req: c.Req, app: c.Req.App.Number, propose: c.Propose, allowWidening: confirmed.Widening}
 	defer p.close()
 	p.op.By = change.Settings.By
-	p.op.AllowDestructive = allowDestructive
-	if !allowDestructive {
-		owned, ownedErr := c.IsOwnerApplication()
+	p.op.AllowDestructive = confirmed.Destructive
+	if !confirmed.Destructive {
+		owned, err := c.IsOwnerApplication()
+		if err != nil {
+			return nil, err
+		}
 		p.result.Changes, err = s.Config.CompareSettings(c.Req, p.app, owned, change)
-		if err = cmp.Or(ownedErr, err); err != nil {
-			return err
+		if err != nil {
+			return nil, err
+		}
+	}
+	if mayChangeAccess(change) {
+		err := p.reviewAccess(&appconfig.AccessChange{Collections: []command.CollectionChange{*change}, OnlyAffected: true})
+		if err != nil {
+			return nil, err
 		}
 	}
 	content := *change
@@ -268,7 +276,17 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 	content.Settings.By = ""
 	p.add(command.Configure{Collections: []command.CollectionChange{*change}},
 		command.AppendCommand(nil, &command.Command{Op: command.Configure{Collections: []command.CollectionChange{content}}}))
-	return p.submit()
+	if err := p.submit(); err != nil {
+		return nil, err
+	}
+	// A plain update is confirmed implicitly, so its caller has not seen the reasons yet.
+	return append(p.result.Warnings, p.destructiveReasons()...), nil
+}
+
+// mayChangeAccess reports whether an update has a setting that rules can depend on.
+func mayChangeAccess(change *command.CollectionChange) bool {
+	op := &change.Settings
+	return op.Rules != nil || op.Stamp != nil || change.Changed != 0
 }
 
 func list(c *route.Call) (*wire.Response, error) {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -181,7 +183,7 @@ func (s *Service) checkNoQueuedCalls(ctx context.Context, v *storage.View, app *
 		return err
 	}
 	if len(stranded) > 0 {
-		return stranded.ErrUnconfirmed("functions")
+		return ErrDestructive("functions", slices.Sorted(maps.Values(stranded)))
 	}
 	return nil
 }

@@ -3,8 +3,6 @@ package functions
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -26,17 +24,21 @@ const (
 // which includes a remedy.
 type DestructiveChanges map[string]string
 
-// ErrUnconfirmed returns the ConfirmationRequired error for the change at a path. Each further line
-// of its message is one of the first few reasons.
-func (d DestructiveChanges) ErrUnconfirmed(path string) error {
+// ErrDestructive calls [ErrUnconfirmed] for the destructive change at a path.
+func ErrDestructive(path string, reasons []string) error {
+	return ErrUnconfirmed(fmt.Sprintf("change of %.300s is destructive", path), "allowDestructive", reasons)
+}
+
+// ErrUnconfirmed returns the ConfirmationRequired error for a problem that a parameter confirms.
+// Each further line of its message is one of the first few reasons.
+func ErrUnconfirmed(problem, parameter string, reasons []string) error {
 	const maxReasons = 10
-	message := fmt.Sprintf("change of %.300s is destructive; set allowDestructive=true to apply it (nothing was changed)", path)
-	names := slices.Sorted(maps.Keys(d))
-	for _, name := range names[:min(len(names), maxReasons)] {
-		message += "\n" + d[name]
+	message := fmt.Sprintf("%s; set %s=true to apply it (nothing was changed)", problem, parameter)
+	for _, reason := range reasons[:min(len(reasons), maxReasons)] {
+		message += "\n" + reason
 	}
-	if len(names) > maxReasons {
-		message += fmt.Sprintf("\nthe changes of %d further functions are also destructive", len(names)-maxReasons)
+	if len(reasons) > maxReasons {
+		message += fmt.Sprintf("\n%d further changes also need confirmation", len(reasons)-maxReasons)
 	}
 	return fault.New(fault.ConfirmationRequired, "%s", message)
 }

@@ -93,6 +93,28 @@ func (d designer) expect(collection, wantJSON string) {
 	}
 }
 
+func TestBrowserPortalConfirmsWidening(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	admin.OK("POST", "/items", `[{"price":0},{"price":5}]`)
+	admin.OK("PUT", "/items/_settings", `{"rules":{"read":"false","update":"false","delete":"false"}}`)
+	d := designer{visit(t, s.URL), s}
+	d.signIn("dana", "dana-secret")
+	d.open("#" + s.App + "/design/items")
+	d.click("Rules")
+	d.see(`//main//tr[td[1]="items"][td[3]="0 / 0 / 0"]`)
+
+	d.write("read rule", "price = 5")
+	d.click("Review and save")
+	d.see(`//dialog[.//span[.="Widened: 1"]]//button[.="Apply changes"][@disabled]`)
+	d.tap("[name=confirmed]")
+	d.apply()
+	d.see(`//main[not(.//dialog[@open])]//tr[td[1]="items"][td[3]="1 / 0 / 0"]`)
+	for _, complaint := range d.takeComplaints() {
+		t.Errorf("browser console error: %s", complaint)
+	}
+}
+
 // TestBrowserPortalDesignTracker builds the data model of an issue tracker using only the forms.
 func TestBrowserPortalDesignTracker(t *testing.T) {
 	s := apitest.Start(t)

@@ -193,14 +193,13 @@ func TestMisleadingRulesCauseWarnings(t *testing.T) {
 	s := newBanShop(t)
 	const posts = `{"rules": {"read": "owner = ${user}", "update": "members.user = ${user} and members.role = 'admin'"}}`
 	const media = `{"references": {"post": {"collection": "posts"}}, "rules": {"read": "post in (select uuid from posts where true)"}}`
-	const inner, array = "the read rule of media also matches entities of posts", "the update rule of posts tests several paths below members"
+	const array = "the update rule of posts tests several paths below members"
 	for _, c := range []struct {
 		warnings any
 		want     []string
 	}{
-		{s.configure(`{"posts": `+posts+`, "media": `+media+`}`).Get("data", "warnings"), []string{inner, array}},
-		{s.AsAdmin("PUT", "/media/_settings", media).Get("warnings"), []string{inner}},
-		{s.AsAdmin("PUT", "/posts/_settings", posts).Get("warnings"), []string{inner, array}},
+		{s.configure(`{"posts": `+posts+`, "media": `+media+`}`).Get("data", "warnings"), []string{array}},
+		{s.AsAdmin("PUT", "/posts/_settings", posts).Get("warnings"), []string{array}},
 	} {
 		for _, want := range c.want {
 			if strings.Count(fmt.Sprint(c.warnings), want) != 1 {

@@ -433,7 +433,7 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 	app.OK("POST", "/memos", `{"a":1}`)
 	pulled := app.Manage("GET", "/config", "", 200)
 	for _, document := range []string{config, resttest.RawData(t, pulled)} {
-		if got := resttest.RawData(t, app.Manage("PUT", "/config", document, 200)); got != `{"state":"active","changes":[],"unmanaged":[],"warnings":[]}` {
+		if got := resttest.RawData(t, app.Manage("PUT", "/config", document, 200)); !strings.HasPrefix(got, `{"state":"active","changes":[],"unmanaged":[],"warnings":[],`) {
 			t.Errorf("applying the same configuration again returns %s", got)
 		}
 	}

@@ -101,21 +101,21 @@ func TestVariablesInDeployments(t *testing.T) {
 	deploy := func(readOnly, code string) apitest.Call {
 		return s.Deploys("allowDestructive=true", `{"exams":{`+examRule+`},"users":{"readOnly":[`+readOnly+`]}}`, code)
 	}
-	wantWarning := func(c apitest.Call, want bool) {
+	wantReason := func(c apitest.Call, want bool) {
 		t.Helper()
 		if got := s.OK(c).Text; strings.Contains(got, "review those values") != want {
-			t.Errorf("got %s, want a warning: %t", got, want)
+			t.Errorf("got %s, want a reason: %t", got, want)
 		}
 	}
 	preview := deploy(`"school"`, "")
 	preview.Path += "&dryRun=true"
-	wantWarning(preview, false) // No user has the property.
+	wantReason(preview, false) // No user has the property.
 	s.AsAdmin("PUT", "/users/lee", `{"School":"north"}`)
-	s.AsAdmin("POST", "/users", `{"username":"large","text":"`+strings.Repeat("-", 300<<10)+`"}`)
-	wantWarning(preview, true) // There are too many users to check.
+	s.AsAdmin("POST", "/users", `{"username":"large","text":"`+strings.Repeat("-", 4<<20)+`"}`)
+	wantReason(preview, true) // There are too many users to check.
 	s.AsAdmin("DELETE", "/users/large", nil)
-	wantWarning(deploy(`"school"`, ""), true)
-	wantWarning(deploy(`"school"`, ""), false)
+	wantReason(deploy(`"school"`, ""), true)
+	wantReason(deploy(`"school"`, ""), false)
 	s.Rejected("400 illegal_argument", deploy("", ""))
 	const rename = `export const m = migration({collection: 'users', rename: {school: 'campus'}})`
 	if got := s.Rejected("409 conflict", deploy(`"school","campus"`, rename)).Text; !strings.Contains(got, "read rule of collection exams") {

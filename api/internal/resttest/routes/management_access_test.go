@@ -210,6 +210,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"GET", "/management/orgs/acme/apps/shop/sia-provider", nil, members(yes)},
 		{"GET", "/management/orgs/acme/apps/shop/access", nil, members(yes)},
 		{"PUT", "/management/orgs/acme/apps/shop/access", json, members(arg)},
+		{"GET", "/management/orgs/acme/apps/shop/access-report", nil, members(yes)},
 		{"GET", "/management/orgs/acme/apps/shop/config", nil, members(yes)},
 		{"PUT", "/management/orgs/acme/apps/shop/config", json, members(arg)},
 		{"DELETE", "/management/orgs/acme/apps/shop/collections/things", nil, members(arg)},

@@ -53,16 +53,11 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 			return nil, err
 		}
 		warnings = append(warnings, dropped...)
-		if err := h.deploySettings(c, &change); err != nil {
+		reported, err := h.deploySettings(c, &change)
+		if err != nil {
 			return nil, err
 		}
-		if op.Rules != nil || change.Changed&command.ModelKeys != 0 {
-			current, err := c.CurrentSettings()
-			if err != nil {
-				return nil, err
-			}
-			warnings = append(warnings, model.KeyWarnings(&current)...)
-		}
+		warnings = append(warnings, reported...)
 		if op.Stamp != nil {
 			stamp = *op.Stamp
 		}
@@ -168,7 +163,7 @@ func (h *Handlers) parseSettingsUpdate(c *entities.Call) (change command.Collect
 	if err := c.Req.LimitBody(entities.MaxSettingsBody); err != nil {
 		return change, err
 	}
-	if _, err := c.Req.Strict("replace_all", "allowDestructive"); err != nil {
+	if _, err := c.Req.Strict("replace_all", "allowDestructive", "allowWidening"); err != nil {
 		return change, err
 	}
 	replace := c.Req.Query("replace_all")
@@ -387,10 +382,16 @@ func serveIndexes(c *entities.Call) (*wire.Response, error) {
 
 // Deployer applies the settings of collections. An extension implements it.
 type Deployer interface {
-	// DeploySettings applies an update, or starts the build that it needs. Unless allowDestructive is
-	// true, it returns a ConfirmationRequired error for an update that exposes or invalidates
-	// entities.
-	DeploySettings(c *entities.Call, change *command.CollectionChange, allowDestructive bool) error
+	// DeploySettings applies an update, or starts the build that it needs, and returns warnings about
+	// its effect on stored entities. It returns a ConfirmationRequired error for an update that
+	// exposes or invalidates entities without the confirmation.
+	DeploySettings(c *entities.Call, change *command.CollectionChange, confirmed Confirmation) (warnings []string, err error)
+}
+
+// Confirmation specifies the effects that an update of settings may have.
+type Confirmation struct {
+	Destructive bool // implies Widening
+	Widening    bool // whether a guest or a new user may gain access to stored entities
 }
 
 // UseDeployer makes updates of settings deployments. It must be called before the first request.
@@ -410,19 +411,31 @@ func checkChange(c *entities.Call, v *storage.View, change *command.CollectionCh
 	return compiled.CheckChange(c.Req, name, stored, change)
 }
 
-// deploySettings checks and applies a settings update.
-func (h *Handlers) deploySettings(c *entities.Call, change *command.CollectionChange) error {
-	err := c.ReadLatest(func(v *storage.View) error { return checkChange(c, v, change) })
-	strict, strictErr := c.Req.BoolQuery("strict")
-	allowed, allowedErr := c.Req.BoolQuery("allowDestructive")
-	if err = cmp.Or(err, strictErr, allowedErr); err != nil {
-		return err
+// deploySettings checks and applies a settings update. It returns the warnings of the [Deployer].
+func (h *Handlers) deploySettings(c *entities.Call, change *command.CollectionChange) (warnings []string, err error) {
+	err = c.ReadLatest(func(v *storage.View) error { return checkChange(c, v, change) })
+	if err != nil {
+		return nil, err
+	}
+	confirmed, err := readConfirmation(c.Req)
+	if err != nil {
+		return nil, err
 	}
 	if h.deployer != nil {
-		return h.deployer.DeploySettings(c, change, allowed || (!strict && !c.Req.HasQuery("allowDestructive")))
+		return h.deployer.DeploySettings(c, change, confirmed)
 	}
 	_, err = c.Propose(command.Configure{Collections: []command.CollectionChange{*change}})
-	return err
+	return nil, err
+}
+
+// readConfirmation returns the confirmation of a settings update. As in Usergrid, a request that is
+// not strict and has neither parameter needs none.
+func readConfirmation(req *wire.Request) (Confirmation, error) {
+	strict, strictErr := req.BoolQuery("strict")
+	destructive, destructiveErr := req.BoolQuery("allowDestructive")
+	widening, wideningErr := req.BoolQuery("allowWidening")
+	isExplicit := strict || req.HasQuery("allowDestructive") || req.HasQuery("allowWidening")
+	return Confirmation{Destructive: destructive || !isExplicit, Widening: widening}, cmp.Or(strictErr, destructiveErr, wideningErr)
 }
 
 // constraintStatus reports the collection's last deployment if that is building or has failed, and

@@ -44,9 +44,9 @@ func newDiff() *cobra.Command {
 		Use:   "diff [FILE]",
 		Short: "Show how the project or a configuration file differs from an application",
 		Long: `Make a dry run of "trellis deploy", or with FILE of "trellis apply". Show the
-changes, and the stored entities that violate the new settings. The exit status
-is 0 if there are no changes, 1 if there are some, and 2 after an error or if the
-deployment would fail.`,
+changes, the access of a guest and a new user, and the stored entities that
+violate the new settings. The exit status is 0 if there are no changes, 1 if there
+are some, and 2 after an error or if the deployment would fail.`,
 		Args:        cobra.MaximumNArgs(1),
 		Annotations: map[string]string{ErrorStatusAnnotation: "true"},
 	}
@@ -71,8 +71,8 @@ func newApply() *cobra.Command {
 		Use:   "apply FILE",
 		Short: "Make an application match a configuration file",
 		Long: `Deploy only the settings in a configuration file, and wait until they are active.
-They take effect completely or not at all. A change that is destructive or makes
-entities invalid must be confirmed.`,
+They take effect completely or not at all. A change that is destructive, widens
+access or makes entities invalid must be confirmed.`,
 		Args: cobra.ExactArgs(1),
 	}
 	options := addDeployFlags(cmd)

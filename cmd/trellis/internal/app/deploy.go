@@ -22,8 +22,9 @@ together or not at all. If stored entities must be migrated or checked, the
 command shows the progress. If you interrupt it, the server continues: run the
 command again to wait for the result, or use --cancel.
 
-A destructive change must be confirmed. That includes migrating stored entities,
-omitting a migration that has run, and removing a function that has queued calls.
+A destructive change must be confirmed. That includes giving a guest or a new user
+more access to stored entities, migrating stored entities, omitting a migration
+that has run, and removing a function that has queued calls.
 
 Before it builds the site, the command generates trellis-app.d.ts from trellis.yaml.
 

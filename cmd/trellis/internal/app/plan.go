@@ -29,7 +29,7 @@ func addDeployFlags(cmd *cobra.Command) *deployOptions {
 	var o deployOptions
 	cmd.Flags().BoolVar(&o.prune, "prune", false, "drop the collections, roles, providers and webhooks that the file omits")
 	cmd.Flags().BoolVar(&o.create, "create", false, "create the application if it does not exist")
-	cmd.Flags().BoolVar(&o.yes, "yes", false, "confirm changes that are destructive, migrate entities or make them invalid")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "confirm changes that are destructive, widen access, migrate entities or make them invalid")
 	return &o
 }
 
@@ -47,6 +47,7 @@ type deployment struct {
 	isProject   bool
 	unattended  bool // whether a changed file, rather than the user, has started the deployment
 	isDevServer bool // whether "trellis dev" has started the deployment on its own server
+	isDiff      bool // whether the command only compares, and therefore prints the complete plan
 	buildFailed bool // whether the functions could not be bundled
 
 	// Each part is optional.
@@ -135,6 +136,7 @@ func (d *deployment) addFunctions(p *client.Project, dir string) error {
 // diff makes a dry run, and returns client.ErrReported if the deployment would change anything. It
 // stores no site release.
 func (d *deployment) diff(ctx context.Context) error {
+	d.isDiff = true
 	remove, err := d.archiveSite()
 	defer remove()
 	if err != nil {

@@ -20,7 +20,7 @@ type configChange struct {
 	Path        string
 	From, To    json.RawMessage
 	Destructive bool
-	Reason      string // why the change of a function is destructive
+	Reason      string // why the change of a function or of a trusted property is destructive
 }
 
 // isFunction reports whether the change concerns one function.
@@ -64,7 +64,8 @@ func (d *deployment) printPlan(result *deploymentResult) {
 		return
 	}
 	d.planPrinted = true
-	defer d.warn(slices.Concat(result.Warnings, d.upload.Warnings)...)
+	defer d.warn(slices.Concat(d.relevantWarnings(result), d.upload.Warnings)...)
+	defer d.printAccess(result.Access)
 	defer d.printReasons(result.Changes)
 	if d.settings == nil {
 		return
@@ -91,7 +92,66 @@ func (d *deployment) printPlan(result *deploymentResult) {
 	}
 }
 
-// printReasons prints why the changes of functions are destructive.
+// relevantWarnings returns the warnings to print. Only "trellis diff" repeats the warnings about
+// the settings of collections that do not change.
+func (d *deployment) relevantWarnings(result *deploymentResult) []string {
+	if d.isDiff {
+		return result.Warnings
+	}
+	return slices.DeleteFunc(slices.Clone(result.Warnings), func(warning string) bool {
+		return strings.HasPrefix(warning, "collections.") && !slices.ContainsFunc(result.Changes, func(c configChange) bool { return c.concerns(warning) })
+	})
+}
+
+// concerns reports whether the change is to the collection that a warning is about, or to the inner
+// or referenced collection that the warning names.
+func (c configChange) concerns(warning string) bool {
+	subject, text, _ := strings.Cut(warning, ": ")
+	if strings.HasPrefix(c.Path+".", subject+".") {
+		return true
+	}
+	_, rest, namesOther := strings.Cut(text, " collection ")
+	other, _, _ := strings.Cut(rest, ",")
+	return namesOther && strings.HasPrefix(c.Path+".", "collections."+other+".")
+}
+
+// collectionAccess is one row of the access report.
+type collectionAccess struct {
+	Collection       string
+	Sampled, Widened int
+	Guest, NewUser   operationCounts
+	Incomplete       bool
+}
+
+// operationCounts holds the number of sampled entities that a caller can read, update and delete.
+type operationCounts struct{ Read, Update, Delete int }
+
+func (c operationCounts) String() string { return fmt.Sprintf("%d/%d/%d", c.Read, c.Update, c.Delete) }
+
+// printAccess prints the access report. Only "trellis diff" prints the rows that are not widened.
+func (d *deployment) printAccess(rows []collectionAccess) {
+	if !d.isDiff {
+		rows = slices.DeleteFunc(slices.Clone(rows), func(row collectionAccess) bool { return row.Widened == 0 })
+	}
+	if len(rows) == 0 {
+		return
+	}
+	client.PrintTable(d.cmd.OutOrStdout(), func(add func(...any)) {
+		add("collection", "sampled", "guest read/update/delete", "new user")
+		for _, row := range rows {
+			cells := []any{client.EscapeLine(row.Collection), row.Sampled, row.Guest, row.NewUser}
+			if row.Widened > 0 {
+				cells = append(cells, fmt.Sprint("widened: ", row.Widened))
+			}
+			if row.Incomplete {
+				cells = append(cells, "incomplete")
+			}
+			add(cells...)
+		}
+	})
+}
+
+// printReasons prints the reasons of the destructive changes that have one.
 func (d *deployment) printReasons(changes []configChange) {
 	for _, change := range changes {
 		if change.Reason != "" {

@@ -53,6 +53,7 @@ type deploymentResult struct {
 	Changes             []configChange
 	Migrations          []migrationStatus
 	Unmanaged, Warnings []string
+	Access              []collectionAccess
 }
 
 // migratesEntities reports whether the deployment passes stored entities through migrations.
@@ -134,6 +135,9 @@ func (d *deployment) post(ctx context.Context, s submission) (*deploymentResult,
 	api := d.Client
 	api.IfMatch = s.etag
 	path := d.AppPath(fmt.Sprintf("/deployments?dryRun=%t&prune=%t&allowDestructive=%t", s.dryRun, d.prune, s.allowDestructive))
+	if d.isDevServer {
+		path += "&allowWidening=true"
+	}
 	var response struct{ Data deploymentResult }
 	err := api.Exchange(ctx, callTimeout, http.MethodPost, path, request, &response)
 	if rejected, ok := errors.AsType[*client.RequestError](err); ok && len(rejected.Data) > 0 {
@@ -233,7 +237,7 @@ func hasCode(err error, code fault.Code) bool {
 	return ok && rejected.Code == string(code)
 }
 
-// destructiveReasons returns the lines with which the server explains why changes of functions need
+// destructiveReasons returns the lines with which the server explains why changes need
 // confirmation, or "" if err is another error.
 func destructiveReasons(err error) string {
 	rejected, ok := errors.AsType[*client.RequestError](err)

@@ -44,11 +44,6 @@ func TestRulesInSettings(t *testing.T) {
 		r.OK("PUT", "/notes/_settings?replace_all=true", body)
 		is(body, "map[delete:false read:owner = ${user} or ${groups} = 'staff/mods']", stamp)
 	}
-	for body, warns := range map[string]bool{`{"fields":["price"]}`: false, `{"fields":"none"}`: true} {
-		if a := r.OK("PUT", "/notes/_settings", body); strings.Contains(a.Body, "no index serves") != warns {
-			t.Errorf("%s: got %s; want a warning: %t", body, a.Body, warns)
-		}
-	}
 	r.OK("DELETE", "/notes/_settings", "")
 	is("deleted", "map[delete:false read:owner = ${user} or ${groups} = 'staff/mods']", stamp)
 
