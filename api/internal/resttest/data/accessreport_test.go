@@ -15,7 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-func ownerConfig(collections string) string {
+func accessConfig(collections string) string {
 	return `{"version":1,"access":"owner","collections":{` + collections + `}}`
 }
 
@@ -165,7 +165,7 @@ func TestAccessReportEqualsRealRequests(t *testing.T) {
 
 func TestWideningNeedsConfirmation(t *testing.T) {
 	notes := func(read string) string { return `{"rules":{"read":"` + read + `"}}` }
-	config := func(read string) string { return ownerConfig(`"notes":` + notes(read)) }
+	config := func(read string) string { return accessConfig(`"notes":` + notes(read)) }
 	app := resttest.NewModeledApp(apitest.NewRest(t), "widening", config("n = 0"))
 	// The sample has the oldest and the newest entities, and none of those in between.
 	for _, n := range []int{1, 2, 3} {
@@ -195,7 +195,7 @@ func TestWideningNeedsConfirmation(t *testing.T) {
 }
 
 func TestDefaultOfUsersWidensOtherCollections(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewRest(t), "plans", ownerConfig(`"users":{"readOnly":["plan"]},"reports":{"rules":{"read":"${user.plan} = 'pro'"}}`))
+	app := resttest.NewModeledApp(apitest.NewRest(t), "plans", accessConfig(`"users":{"readOnly":["plan"]},"reports":{"rules":{"read":"${user.plan} = 'pro'"}}`))
 	app.OK("POST", "/reports", `{"n":1}`)
 	app.OK("PUT", "/users/_settings?strict=true", `{"defaults":{"plan":"free"}}`)
 	resp := app.Fails("PUT", "/users/_settings?strict=true", `{"defaults":{"plan":"Pro"}}`, 409, "confirmation_required")
@@ -209,7 +209,7 @@ func TestAccessReportFindsChildrenOfHiddenEntities(t *testing.T) {
 		return `{"references":{"post":{"collection":"posts"},"comment":{"collection":"comments"},"author":{"collection":"users"}},"rules":{"read":"` + read + `"}}`
 	}
 	config := func(read string) string {
-		return ownerConfig(`"users":{"rules":{"read":"uuid = ${user}","create":"true"}},"posts":` + private +
+		return accessConfig(`"users":{"rules":{"read":"uuid = ${user}","create":"true"}},"posts":` + private +
 			`,"comments":{"references":{"post":{"collection":"posts"}}},"media":` + media(read))
 	}
 	app := resttest.NewModeledApp(apitest.NewRest(t), "leaks", config("false"))
@@ -238,7 +238,7 @@ func TestAccessReportFindsChildrenOfHiddenEntities(t *testing.T) {
 }
 
 func TestAccessReportIsLimited(t *testing.T) {
-	config := func(read string) string { return ownerConfig(`"flags":{},"notes":{"rules":{"read":"` + read + `"}}`) }
+	config := func(read string) string { return accessConfig(`"flags":{},"notes":{"rules":{"read":"` + read + `"}}`) }
 	app := resttest.NewModeledApp(apitest.NewRest(t), "limited", config("false"))
 	app.OK("POST", "/notes", repeatedEntities(200, `{"n":1}`))
 	app.OK("POST", "/flags", repeatedEntities(1000, `{"n":1}`))
@@ -269,22 +269,22 @@ func TestAccessReportSkipsMigratedData(t *testing.T) {
 }
 
 func TestStoredValuesOfTrustedPropertiesNeedConfirmation(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewRest(t), "trust", ownerConfig(`"exams":{}`))
+	app := resttest.NewModeledApp(apitest.NewRest(t), "trust", accessConfig(`"exams":{}`))
 	app.SignUp("eve").OK("PUT", "/users/me", `{"Staff":true}`)
 	const protected, trusted = "staff of users becomes protected", "staff of users becomes trusted"
 	const rule = `{"rules":{"read":"${user.staff} = true"}}`
 	app.OK("PUT", "/users/_settings?strict=true", `{"readOnly":["unused"]}`)
 	for _, users := range []string{`{"readOnly":["unused","staff"]}`, `{"readOnly":["unused"],"hidden":["STAFF"]}`} {
 		wantContains(t, app.Fails("PUT", "/users/_settings?strict=true", users, 409, "confirmation_required"), protected, true)
-		wantContains(t, app.Manage("PUT", "/config?allowWidening=true", ownerConfig(`"users":`+users), 409), protected, true)
-		wantContains(t, app.Manage("PUT", "/config", ownerConfig(`"users":`+users+`,"exams":`+rule), 409), protected, true)
+		wantContains(t, app.Manage("PUT", "/config?allowWidening=true", accessConfig(`"users":`+users), 409), protected, true)
+		wantContains(t, app.Manage("PUT", "/config", accessConfig(`"users":`+users+`,"exams":`+rule), 409), protected, true)
 	}
 
 	// A plain update needs no confirmation, so the first rule that uses the property needs one.
 	wantContains(t, app.OK("PUT", "/users/_settings", `{"readOnly":["staff"]}`), protected, true)
 	app.OK("PUT", "/users/_settings?strict=true", `{"readOnly":["staff","unused"]}`)
 	wantContains(t, app.Fails("PUT", "/exams/_settings?strict=true", rule, 409, "confirmation_required"), trusted, true)
-	config := ownerConfig(`"users":{"readOnly":["staff","unused"]},"grades":` + rule)
+	config := accessConfig(`"users":{"readOnly":["staff","unused"]},"grades":` + rule)
 	wantContains(t, app.Manage("PUT", "/config", config, 409), trusted, true)
 	app.Manage("PUT", "/config?allowDestructive=true", config, 200)
 	app.OK("PUT", "/exams/_settings?strict=true", rule)
@@ -308,7 +308,7 @@ func BenchmarkAccessReport(b *testing.B) {
 			list = append(list, fmt.Sprintf(`"c%ditems":{"references":{"post":{"collection":"posts"}},"rules":{`+
 				`"read":"post.owner = ${user} or post.published = true","update":"owner = ${user} and n < %d","delete":"owner = ${user}"}}`, i, limit))
 		}
-		return ownerConfig(strings.Join(list, ","))
+		return accessConfig(strings.Join(list, ","))
 	}
 	const app = "/management/orgs/acme/apps/sandbox"
 	do("PUT", app+"/config?allowDestructive=true", config(1))
