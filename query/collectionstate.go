@@ -212,10 +212,12 @@ func (s *search) checkQuery(p *collectionState) error {
 			return fault.New(fault.Unauthorized, "only administrators may explain queries that have subqueries")
 		}
 		s.enableProbes(nil)
-		p.resolved = q
-		p.condition = q.Where
 		p.hasSubqueries = true
 		p.joins = q.Joins
+	}
+	if q != s.req.Query || ql.HasSubquery(q.Where) {
+		p.resolved = q
+		p.condition = q.Where
 		if err := s.cache(p, conditionSize(q.Where)); err != nil {
 			return err
 		}
@@ -352,7 +354,7 @@ func (s *search) settings(p *collectionState) (*entity.Settings, error) {
 
 // listOverhead returns the size of the string headers in the lists of s that can be long.
 func listOverhead(s *entity.Settings) int {
-	n := len(s.Model.ReadOnly) + len(s.Model.Immutable) + len(s.Model.Hidden) + len(s.Model.Public) + len(s.Unvalidated)
+	n := len(s.Model.ReadOnly) + len(s.Model.Immutable) + len(s.Model.Hidden) + len(s.Model.Public) + len(s.Unvalidated) + len(s.Times)
 	for _, p := range append([]entity.IndexPlan{s.Plan}, s.Older...) {
 		n += len(p.Fields) + len(p.Declared) + len(p.Stamped) + len(p.Required) + 2*len(p.Words.Paths)
 	}

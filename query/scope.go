@@ -57,22 +57,37 @@ type Basis struct {
 	mask       string // identifies the hidden and public properties
 	locked     bool   // result of [rule.IsLocked]
 	stamp      string // a ${user} stamp makes a property a reference
+	times      string // identifies the paths whose times a condition converts
 }
 
 // BasisOf returns the [Basis] for the given collection settings.
 func BasisOf(settings *entity.Settings) Basis {
-	return Basis{settings.Plan.Generation, settings.Rules[entity.RuleRead].Tree, model.MaskOf(settings, entity.ID{}).Key(), rule.IsLocked(settings), settings.Stamp}
+	var times []byte
+	for _, path := range settings.Times {
+		times = append(binary.AppendUvarint(times, uint64(len(path))), path...)
+	}
+	return Basis{
+		generation: settings.Plan.Generation,
+		rule:       settings.Rules[entity.RuleRead].Tree,
+		mask:       model.MaskOf(settings, entity.ID{}).Key(),
+		locked:     rule.IsLocked(settings),
+		stamp:      settings.Stamp,
+		times:      string(times),
+	}
 }
 
 // AppendKey appends bytes that are equal for two values only if the values are equal.
 func (b Basis) AppendKey(dst []byte) []byte {
-	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked), len(b.stamp)} {
+	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked), len(b.stamp), len(b.times)} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
-	return append(append(append(dst, b.rule...), b.mask...), b.stamp...)
+	for _, text := range []string{b.rule, b.mask, b.stamp, b.times} {
+		dst = append(dst, text...)
+	}
+	return dst
 }
 
-func (b Basis) size() int { return len(b.rule) + len(b.mask) + len(b.stamp) }
+func (b Basis) size() int { return len(b.rule) + len(b.mask) + len(b.stamp) + len(b.times) }
 
 // NewScope returns the scope of a query for a viewer, using the settings and group memberships in
 // v. The query may be nil, and must not have subqueries; see [Engine.NewScope].
@@ -136,7 +151,8 @@ func newScope(place model.Place, v *storage.View, req *Request) (*Scope, *ql.Que
 			return nil, nil, err
 		}
 	}
-	hasSubqueries := q != req.Query || ql.HasSubquery(s.rule)
+	hasJoins := q != nil && q.Joins != nil
+	hasSubqueries := hasJoins || ql.HasSubquery(s.condition) || ql.HasSubquery(s.rule)
 	if hasSubqueries || timePaths(s.rule) != nil || s.hidesOrphans {
 		s.query = req.Query
 		s.references = settings.Model.References

@@ -346,6 +346,9 @@ function someOf(results) {
 function anyOf(tests) {
   return (entity) => someOf(tests.map((test) => test(entity)));
 }
+function mayBeConverted(value) {
+  return typeof value === "string" && /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i.test(value) && !/T\d\d:\d\d:[0-5]\d\.\d{3}Z$/.test(value);
+}
 function comparison(path, operator, { value: operand, isQuoted }) {
   const keyOf = (value) => typeof value === "string" ? foldedBytes(value) : value;
   const right = keyOf(operand);
@@ -353,6 +356,7 @@ function comparison(path, operator, { value: operand, isQuoted }) {
   const matches = isPattern && compilePattern(fold(String(operand)));
   const satisfies = (value) => {
     if (typeof value !== typeof operand) return false;
+    if (mayBeConverted(operand) || mayBeConverted(value)) return void 0;
     if (matches) return matches(fold(wellFormed(value)));
     if (operator === "==" && isQuoted) return wellFormed(value) === operand;
     const left = keyOf(value);

@@ -135,7 +135,7 @@ func checkSettings(text []byte) error {
 	for _, s := range modelSettings {
 		settings = append(settings, s.name)
 	}
-	ignored := []string{"status", "lastUpdated", "lastUpdateBy", "lastReindexed", "access_token"}
+	ignored := []string{"status", "times", "lastUpdated", "lastUpdateBy", "lastReindexed", "access_token"}
 	var seen []string
 	for m := range jsontext.Members(text) {
 		name := m.Name()

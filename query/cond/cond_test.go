@@ -71,6 +71,7 @@ func TestOnlyTimesInUTCAreTimes(t *testing.T) {
 		"2026-03-05": true, "2026-03-05t10:00:00z": true, "2026-03-05t10:00:00.123456+00:00": true,
 		"": false, "never": false, "2026": false, "2026-03-05t10:00:00": false, "2026-03-05t10:00:00+09:00": false,
 		"2026-03-05 10:00:00z": false, "2026-03-05t10:00:00+09:00z": false,
+		"2027-01-04t99:99:99z": false, "2027-02-30": false, "2027-01-04t10:00:00.z": false, "2016-12-31t23:59:60z": true,
 	} {
 		if got := isUTCTime(text); got != want {
 			t.Errorf("isUTCTime(%q) = %t, want %t", text, got, want)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/isotime"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -349,9 +350,19 @@ func Satisfies(n *ql.Compare, v *entity.Value) bool {
 	return n.Op.Eval(v, &n.Value) && (!n.IsTime || isUTCTime(v.String))
 }
 
-// isUTCTime reports whether a case-folded string has the form of an ISO 8601 date, or of a time in
-// UTC with seconds. Only such strings sort by time.
+// isUTCTime reports whether a case-folded string is a valid date or time of RFC 3339 that
+// [HasUTCForm].
 func isUTCTime(s string) bool {
+	if !HasUTCForm(s) {
+		return false
+	}
+	_, isTime := isotime.ParseRFC3339(s)
+	return isTime || isotime.IsDate(s)
+}
+
+// HasUTCForm reports whether a case-folded string has the form of an ISO 8601 date, or of a time in
+// UTC with seconds. Only such strings sort by time. It accepts any digits.
+func HasUTCForm(s string) bool {
 	const date, seconds, longest = len(time.DateOnly), len(time.DateTime), "0000-00-00t00:00:00.000000000"
 	if len(s) != date {
 		local, isUTC := strings.CutSuffix(s, "z")

@@ -61,6 +61,7 @@ type Paths struct {
 	Size      int
 	Cost      work.Units // cost of compiling
 	hasTokens bool       // whether the entities are devices, whose push tokens have names with dots
+	hasTimes  bool       // whether any node is a time
 	Depth     int        // upper bound on the number of segments that Check follows in a request body
 }
 
@@ -80,6 +81,7 @@ type pathNode struct {
 	declared    bool // whether a setting names this path itself, and not only paths below it
 	builtIn     bool // whether other spellings are corrected instead of rejected
 	allowsArray bool // whether this is a list of references, or a branch of the schema has the type "array"
+	isTime      bool // whether a branch of the schema has the format "date-time"
 	// Only warnings use the following fields.
 	allowsObject bool // whether a branch of the schema has the type "object"
 	hasItems     bool // whether a branch of the schema describes the elements of an array

@@ -20,15 +20,15 @@ type SettingsLookup func(collection string) (*entity.Settings, error)
 type SubqueryCheck func(n *ql.Subquery, inner *entity.Settings) error
 
 // ResolveQuery returns a copy of q in which each path through a reference has become a subquery and
-// each subquery is resolved. It returns q itself, which may be nil, if there is nothing to resolve.
-// It returns an IllegalArgument error for an invalid subquery. It leaves permissions and hidden
-// properties to lookup and the optional check.
+// each subquery is resolved, and in which times have their stored form. It returns q itself, which
+// may be nil, if nothing changes. It returns an IllegalArgument error for an invalid subquery. It
+// leaves permissions and hidden properties to lookup and the optional check.
 func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, check SubqueryCheck) (*ql.Query, error) {
 	if q == nil {
 		return nil, nil
 	}
 	if q.Literal {
-		return q, rejectRelations(q.Where, nil, InWebhook.name)
+		return withStoredTimes(q, outer), rejectRelations(q.Where, nil, InWebhook.name)
 	}
 	for _, column := range q.Columns {
 		if err := checkOwnPaths(outer, "select", casefold.String(column.Property)); err != nil {
@@ -37,7 +37,7 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 	}
 	joined := JoinedPaths(q, outer)
 	if joined == nil && !HasRelations(q.Where, outer) {
-		return q, nil
+		return withStoredTimes(q, outer), nil
 	}
 	r, resolved := &resolver{lookup: lookup, check: check}, *q
 	var err error
@@ -47,7 +47,7 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 	if joined != nil {
 		resolved.Joins, err = r.joins(joined, outer)
 	}
-	return &resolved, err
+	return withStoredTimes(&resolved, outer), err
 }
 
 // ResolveRule is like [ResolveQuery] for a rule, which may already be resolved. Its subqueries can
@@ -78,8 +78,9 @@ func ResolveStoredRule(meter *work.Meter, r *rule.Rule, text string, outer *enti
 // rule follows a list, it resolves the text instead, unless that is empty. The tree may date from
 // before the reference became a list, and then has paths that [mergePaths] must no longer merge.
 func resolveOwn(r *rule.Rule, text string, outer *entity.Settings, lookup SettingsLookup) (*rule.Rule, error) {
+	r = withWrittenTimes(r, text)
 	if findRelation(r.Root(), outer) == "" {
-		return r, nil
+		return ConvertRuleTimes(r, "", outer), nil
 	}
 	resolver := &resolver{lookup: lookup, isRule: true}
 	root, err := resolver.resolve(r.Root(), outer)
@@ -91,7 +92,7 @@ func resolveOwn(r *rule.Rule, text string, outer *entity.Settings, lookup Settin
 			return resolveOwn(written, "", outer, lookup)
 		}
 	}
-	return rule.New(root)
+	return rule.New(convertLiterals(root, "", outer.Times))
 }
 
 // HasRelations reports whether a condition, which may be nil, has a subquery or a path through a
@@ -464,6 +465,7 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	r.level--
+	n.Where = convertLiterals(n.Where, "", inner.Times)
 	n.Resolved = true
 	n.Key = nil
 	n.Lookup = false

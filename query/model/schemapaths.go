@@ -149,6 +149,10 @@ func (w *schemaWalker) collect(n *pathNode) (naming []subschema, key string) {
 		n.allowsArray = n.allowsArray || object["type"] == "array" || slices.Contains(types, "array")
 		n.allowsObject = n.allowsObject || object["type"] == "object" || slices.Contains(types, "object")
 		n.hasItems = n.hasItems || object["items"] != nil
+		if object["format"] == "date-time" {
+			n.isTime = true
+			w.paths.hasTimes = true
+		}
 		if slices.ContainsFunc(namingKeywords, func(keyword string) bool { return object[keyword] != nil }) {
 			naming, addresses = append(naming, s), append(addresses, address)
 		}

@@ -26,6 +26,9 @@ type Caller struct {
 	// and strings. A property is unknown if its entry is missing or zero.
 	Values map[string]entity.Value
 	Now    int64 // value of ${now}, in Unix milliseconds; 0 is unknown
+	// AcceptsInvalidTimes makes ${now} also match strings such as 2027-01-04T99:99:99Z, as in protocol
+	// 13. It does not affect [Rule.Condition].
+	AcceptsInvalidTimes bool
 	// Probe reports whether a value is in the set of a subquery; see [Source.Probe]. If it is nil,
 	// evaluating a subquery fails.
 	Probe func(c *Caller, s *Subquery, value entity.ID) (bool, error)
@@ -89,6 +92,9 @@ func (c *Caller) Holds(test ql.Node, v *entity.Value) bool {
 	n := test.(*ql.Caller)
 	if n.Variable > ql.Groups {
 		comparison := c.bind(n, v.Class)
+		if comparison.IsTime && c.AcceptsInvalidTimes {
+			return n.Op.Eval(v, &comparison.Value) && cond.HasUTCForm(v.String)
+		}
 		return cond.Satisfies(&comparison, v)
 	}
 	id, ok := entity.ParseID(v.String)

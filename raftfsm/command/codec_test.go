@@ -297,7 +297,17 @@ func samples() []Command {
 			Model: entity.Model{Renamed: true, EntityBytes: 300, Vectors: []string{"v"}, Words: entity.WordIndex{Limited: true, Paths: []string{"w"}}, ExactKeys: [][]string{{"code"}}, References: []entity.Reference{{Property: "tags", Collection: "tags", List: true}}},
 		}}}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, HideOrphans: true, Op: DeleteEntity{Collection: "a"}},
+		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{ConvertTimes: true, ExportedTimes: []string{"at"}}}}},
 	)
+}
+
+func TestTimesNeedProtocol14(t *testing.T) {
+	for _, change := range []CollectionChange{{ConvertTimes: true}, {ExportedTimes: []string{"at"}}} {
+		cmd := Command{Op: SubmitDeployment{Ops: []Op{Configure{Collections: []CollectionChange{change}}}}}
+		if got := cmd.MinProtocol(); got != 14 {
+			t.Errorf("%+v needs protocol %d, want 14", change, got)
+		}
+	}
 }
 
 func TestNewKindsDeclareTheirProtocol(t *testing.T) {

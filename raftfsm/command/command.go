@@ -530,6 +530,9 @@ func (c *Command) IsSupported() bool {
 func (c *Command) MinProtocol() (version uint32) {
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
+		if configure, ok := op.(Configure); ok && configure.hasTimes() {
+			version = max(version, 14)
+		}
 	}
 	return version
 }

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -46,7 +48,18 @@ type CollectionChange struct {
 	Settings PutSettings
 	Model    entity.Model
 	Changed  ModelFields // the fields of Model to store; the others keep their current values
+
+	// The following fields need protocol 14; see [entity.Settings.Times].
+
+	// ConvertTimes makes a [SubmitDeployment] convert the stored entities if the schema declares
+	// further times. Otherwise, only an empty collection starts to convert those times.
+	ConvertTimes bool
+	// ExportedTimes lists the converted paths of the schema, if [Configure.Restore] is set.
+	ExportedTimes []string
 }
+
+// hasTimes reports whether the change uses a field that concerns times.
+func (c *CollectionChange) hasTimes() bool { return c.ConvertTimes || len(c.ExportedTimes) > 0 }
 
 // In returns the rules of a built-in collection with the name that it has after the given renames.
 func (r Rules) In(renames entity.Renames) Rules {
@@ -114,6 +127,11 @@ func (o Configure) kind() Kind {
 	return KindConfigure
 }
 
+// hasTimes reports whether a change of a collection uses a field that concerns times.
+func (o Configure) hasTimes() bool {
+	return slices.ContainsFunc(o.Collections, func(change CollectionChange) bool { return change.hasTimes() })
+}
+
 func (o Configure) fields(c *codec) Op {
 	c.Flags(&o.DryRun, &o.NameKeys)
 	if revision := record.Optional(&c.Codec, &o.IfRevision); revision != nil {
@@ -136,20 +154,33 @@ func (o Configure) fields(c *codec) Op {
 			change.Settings = settings.(PutSettings)
 		}
 		change.Model.Fields(&c.Codec)
-		c.modelFields(&change.Changed)
+		c.changedFields(change)
 	}
 	c.TextList(&o.Drop)
 	c.Check(len(o.Before) <= MaxThen && len(o.Collections)+len(o.Drop) <= MaxConfigured)
 	return o
 }
 
-// modelFields encodes or decodes a set of fields.
-func (c *codec) modelFields(fields *ModelFields) {
-	if !c.Reading() {
-		fields = new(*fields & AllModelFields)
+// timesFollow is the bit of the encoded [CollectionChange.Changed] that announces the fields that
+// concern times.
+const timesFollow ModelFields = 1 << 31
+
+// changedFields encodes or decodes the fields of a change that follow its model.
+func (c *codec) changedFields(change *CollectionChange) {
+	bits := change.Changed & AllModelFields
+	if change.hasTimes() {
+		bits |= timesFollow
 	}
-	c.Uvarint32((*uint32)(fields))
-	c.Check(*fields <= AllModelFields)
+	c.Uvarint32((*uint32)(&bits))
+	c.Check(bits&^timesFollow <= AllModelFields)
+	if c.Reading() {
+		change.Changed = bits & AllModelFields
+	}
+	if bits&timesFollow != 0 {
+		c.Bool(&change.ConvertTimes)
+		c.TextList(&change.ExportedTimes)
+		c.Check(change.hasTimes())
+	}
 }
 
 // FinishDrop removes the settings of a collection that is being dropped. It is the last step of an

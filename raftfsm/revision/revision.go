@@ -137,6 +137,9 @@ func (w *Writer) Create(e *entity.Entity) (err error) {
 	if err := w.applyStamp(e); err != nil {
 		return err
 	}
+	if e.JSON, err = w.convertTimes(e.JSON); err != nil {
+		return err
+	}
 	if anonymous {
 		return nil
 	}
@@ -149,6 +152,10 @@ func (w *Writer) Create(e *entity.Entity) (err error) {
 // Update sets next.JSON to the result of patching old. A patch cannot remove the required
 // properties. The caller must have checked the read and update rules against old.
 func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []string) (err error) {
+	// A protected time is unchanged if the patch has the same instant in another form.
+	if patch, err = w.convertTimes(patch); err != nil {
+		return err
+	}
 	if err := w.chargePatch(old, patch); err != nil {
 		return err
 	}
@@ -275,10 +282,13 @@ func (w *Writer) ApplyHookPatch(next *entity.Entity, patch []byte, isUpdate bool
 		return rejection(err)
 	}
 	patch, err := w.checkSpelling(patch)
-	if err == nil {
-		err = chargeMerge(w.Meter, next.JSON, patch)
-	}
 	if err != nil {
+		return err
+	}
+	if patch, err = w.convertTimes(patch); err != nil {
+		return err
+	}
+	if err := chargeMerge(w.Meter, next.JSON, patch); err != nil {
 		return err
 	}
 	merged, err := w.Merger.MergeSpellings(next.JSON, patch, nil, w.respell(false))
@@ -287,6 +297,18 @@ func (w *Writer) ApplyHookPatch(next *entity.Entity, patch []byte, isUpdate bool
 	}
 	next.JSON = merged
 	return nil
+}
+
+// convertTimes applies [model.ConvertTimes] to new properties, regardless of their [Source].
+func (w *Writer) convertTimes(properties []byte) ([]byte, error) {
+	converted, err := model.ConvertTimes(w.Meter, w.Settings.Times, properties)
+	if err != nil {
+		return nil, rejection(err)
+	}
+	if len(converted) > len(properties) {
+		return converted, CheckSize(converted)
+	}
+	return converted, nil
 }
 
 // checkPaths checks the spelling of the caller's properties and, if the caller is a user or guest,

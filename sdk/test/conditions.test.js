@@ -42,6 +42,23 @@ test('a test that needs the server is unknown, unless the rest decides the condi
     assert.equal(evaluate(text), undefined, text)
 })
 
+test('a comparison with a time that the server may convert is unknown', () => {
+  const stored = '2027-02-01T08:00:00.000Z'
+  assert.equal(compile(`at = '${stored}'`).test({ at: stored }), true)
+  assert.equal(compile("at < '2027-02-01'").test({ at: stored }), false)
+  for (const other of [
+    '2027-02-01T10:00:00+02:00',
+    '2027-02-01T08:00:00Z',
+    '2027-02-01t08:00:00.000z',
+    '2016-12-31T23:59:60.000Z',
+  ]) {
+    for (const condition of [`at = '${other}'`, `at != '${other}'`, `at in ('${other}')`])
+      assert.equal(compile(condition).test({ at: stored }), undefined, condition)
+    assert.equal(compile(`at > '${stored}'`).test({ at: other }), undefined, other)
+    assert.equal(compile(`at > '${other}'`).test({}), false, other)
+  }
+})
+
 test('1,000 random queries have the same results offline as on the server', async (t) => {
   let state = Number(process.env.SEED ?? 1 + Math.floor(Math.random() * 1e9))
   t.diagnostic('SEED=' + state)

@@ -321,19 +321,26 @@ func (m *Model) Fields(c *record.Codec) {
 func (m *Model) hasTail() bool { return m.EntityBytes > 0 || len(m.Vectors) > 0 || m.Words.Limited }
 
 // modelFields encodes or decodes the optional model section of the settings: a flags byte (Modeled,
-// Dropping), the model, Unvalidated and Referrers.
+// Dropping, the presence of Times), the model, Unvalidated, Referrers and, if present, Times.
 func (s *Settings) modelFields(c *record.Codec) {
-	c.Flags(&s.Modeled, &s.Dropping)
+	hasTimes := len(s.Times) > 0
+	c.Flags(&s.Modeled, &s.Dropping, &hasTimes)
 	s.Model.Fields(c)
 	c.TextList(&s.Unvalidated)
 	for i := range record.List(c, &s.Referrers, 2) {
 		c.Text(&s.Referrers[i].Collection)
 		c.Uvarint32(&s.Referrers[i].Number)
 	}
+	if hasTimes {
+		c.TextList(&s.Times)
+		c.Check(len(s.Times) > 0)
+	}
 	c.Check(s.hasModelFields())
 }
 
-func (s *Settings) hasModelFields() bool { return s.Modeled || s.Dropping || len(s.Referrers) > 0 }
+func (s *Settings) hasModelFields() bool {
+	return s.Modeled || s.Dropping || len(s.Referrers)+len(s.Times) > 0
+}
 
 // fields encodes or decodes a constraint: Number, Kind (1 byte), a flags byte (NameKey,
 // AllScripts, List, Exact, ListsExempt, AwaitsListing), Properties, Target and, for a lookup,

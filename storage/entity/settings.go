@@ -30,6 +30,10 @@ type Settings struct {
 	// Schema is the JSON Schema that entities must satisfy when they are written, or empty if there
 	// is none. The API layer validates entities; the state machine does not.
 	Schema string
+	// Times lists the sorted, case-folded paths at which every stored time is in UTC with
+	// milliseconds. Writes and conditions convert their times at exactly these paths. Schema declares
+	// all of them, but may declare others whose stored values are not converted. It needs protocol 14.
+	Times []string
 
 	// Model holds the data modeling settings. It is zero unless Modeled is set.
 	Model   Model
@@ -120,6 +124,7 @@ const (
 	MaxCompositeKeys = 4
 	MinCompositeKeys = 2
 	MaxSchema        = 64 << 10 // maximum size of a JSON Schema, in bytes
+	MaxTimeBytes     = 16 << 10 // maximum total length of [Settings.Times], in bytes
 )
 
 // FirstPlan is the generation of the default index plan, which indexes every property.

@@ -185,6 +185,8 @@ type Settings struct {
 	Stamp json.RawMessage `json:"stamp,omitempty"` // values of server-assigned properties, by property name
 	// Schema is the JSON Schema that the collection's entities must satisfy.
 	Schema json.RawMessage `json:"schema,omitempty"`
+	// Times lists the case-folded paths whose times are stored in UTC with milliseconds.
+	Times []string `json:"times,omitempty"`
 	// Model holds the data modeling settings, such as unique keys and references.
 	Model json.RawMessage `json:"model,omitempty"`
 }

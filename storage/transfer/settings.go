@@ -12,6 +12,7 @@ import (
 func SettingsOf(s *entity.Settings) *Settings {
 	fields := s.Plan.FieldsSetting()
 	exported := &Settings{Fields: marshalStrings(fields), QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema)}
+	exported.Times = s.Times
 	if (s.Rules != entity.RowRules{}) {
 		rules := make(map[string]string)
 		for i := range s.Rules {

@@ -80,7 +80,7 @@ func (c *Collection) ChargeLoad() {
 // SettingsSize returns the approximate size, in bytes, of the settings that can be large.
 func (c *Collection) SettingsSize() int {
 	s := &c.Settings
-	size := planSize(&s.Plan) + len(s.Schema) + len(s.Stamp) + len(s.Model.Defaults)
+	size := planSize(&s.Plan) + len(s.Schema) + len(s.Stamp) + len(s.Model.Defaults) + namesSize(s.Times)
 	for i := range s.Older {
 		size += planSize(&s.Older[i])
 	}

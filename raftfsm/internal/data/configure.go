@@ -146,6 +146,9 @@ func configureCollection(tx *Tx, change *command.CollectionChange, origin settin
 	if err := completeModel(tx, c, &next, origin); err != nil {
 		return err
 	}
+	if err := listTimes(tx, c, &next, change, origin); err != nil {
+		return err
+	}
 	if err := checkDeleteActions(tx, c, &next); err != nil {
 		return err
 	}
@@ -323,6 +326,7 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 	// Keep the hidden properties, because responses to earlier writes may still be pending.
 	s.Model = entity.Model{Hidden: s.Model.Hidden, Renamed: s.Model.Renamed}
 	s.Schema = ""
+	s.Times = nil
 	s.Unvalidated = nil
 	c.SetSettings(s, c.Older)
 	tx.Notify(c.ID)

@@ -41,7 +41,8 @@ func planCopy(tx *Tx, before, c *catalog.Collection, migrates, allowInvalid bool
 		Collection: c.Name, ID: c.ID, Last: before.Next - 1, Migrates: migrates,
 		Validates: !allowInvalid && s.Schema != "" && (s.Schema != former.Schema || !slices.Equal(s.Unvalidated, former.Unvalidated)),
 	}}
-	if !migrates && !unindexed && !model.AddsConstraint(former, &s) {
+	rewrites := migrates || model.AddsTimes(former.Times, s.Times)
+	if !rewrites && !unindexed && !model.AddsConstraint(former, &s) {
 		if !cp.Validates {
 			return nil, nil
 		}

@@ -40,6 +40,9 @@ func PutSettings(tx *Tx, op *command.PutSettings) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
+	if err := listTimes(tx, c, &next, &command.CollectionChange{Settings: *op}, declared); err != nil {
+		return txn.Result{}, err
+	}
 	saved := savedRules{c.Name, c.Settings.Rules, op.By == importAuthor, c.Settings.Model}
 	if err := applySettings(tx, c, next, op.Task); err != nil {
 		return txn.Result{}, err

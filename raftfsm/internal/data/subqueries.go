@@ -153,6 +153,9 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 			}
 			resolved, err = resolveRule(tx, origin, &s, i, r)
 		}
+		if err == nil {
+			resolved, err = convertRuleTimes(tx, &s, i, resolved)
+		}
 		if err == nil && origin == declared {
 			err = former.CheckStillFollowed(name, resolved)
 		}

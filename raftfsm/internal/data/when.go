@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -42,7 +43,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		if err := tx.rules.CheckRead(c, &e); err != nil {
 			return txn.Result{}, err
 		}
-		if err := checkConditions(tx, op, &change, &e); err != nil {
+		if err := checkConditions(tx, c, op, &change, &e); err != nil {
 			return txn.Result{}, err
 		}
 	}
@@ -82,7 +83,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 
 // checkConditions rejects the command if an entity does not satisfy the conditions of op. The
 // caller must be allowed to read the entity.
-func checkConditions(tx *Tx, op *command.When, change *command.UpdateEntity, e *entity.Entity) error {
+func checkConditions(tx *Tx, c *catalog.Collection, op *command.When, change *command.UpdateEntity, e *entity.Entity) error {
 	reject := func(why string) error {
 		return command.Reject(fault.PreconditionFailed, "%s %s%s", change.Rules.Type, displayName(change, e), why)
 	}
@@ -101,6 +102,10 @@ func checkConditions(tx *Tx, op *command.When, change *command.UpdateEntity, e *
 	}
 	if condition.UsesRoles() {
 		return command.Reject(fault.IllegalArgument, "malformed condition")
+	}
+	if len(c.Settings.Times) > 0 {
+		tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte))
+		condition = model.ConvertRuleTimes(condition, "", &c.Settings)
 	}
 	tx.Volume.Read += len(e.JSON)
 	failed, err := condition.FailedPart(tx.Meter, &rule.Caller{}, e, rule.Stored)

@@ -24,6 +24,8 @@ import (
 //  6. the hook;
 //  7. the maximum size of an entity, the range of integers, and the form of vectors;
 //  8. the schema.
+//
+// Declared times are converted to UTC before the rule, the hook and the schema see them.
 
 // checkNewProperties rejects a collection that is being dropped, runs the steps of package revision
 // on the properties of write.Next, and checks the size limit for guests.

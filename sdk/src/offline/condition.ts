@@ -199,6 +199,18 @@ function anyOf(tests: Test[]): Test {
   return (entity) => someOf(tests.map((test) => test(entity)))
 }
 
+/**
+ * Reports whether a value is a time that the server stores in another form if the collection's schema
+ * declares it. The client does not have the schema.
+ */
+function mayBeConverted(value: unknown): boolean {
+  return (
+    typeof value === 'string' &&
+    /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i.test(value) &&
+    !/T\d\d:\d\d:[0-5]\d\.\d{3}Z$/.test(value)
+  )
+}
+
 function comparison(path: string, operator: string, { value: operand, isQuoted }: Literal): Test {
   const keyOf = (value: Scalar) => (typeof value === 'string' ? foldedBytes(value) : value)
   const right = keyOf(operand)
@@ -206,6 +218,7 @@ function comparison(path: string, operator: string, { value: operand, isQuoted }
   const matches = isPattern && compilePattern(fold(String(operand)))
   const satisfies = (value: any) => {
     if (typeof value !== typeof operand) return false
+    if (mayBeConverted(operand) || mayBeConverted(value)) return undefined
     if (matches) return matches(fold(wellFormed(value)))
     if (operator === '==' && isQuoted) return wellFormed(value) === operand
     const left = keyOf(value)

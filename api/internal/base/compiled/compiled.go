@@ -99,6 +99,18 @@ func SpellingWarnings(b ResourceBudget, collection string, s *entity.Settings, i
 	return warnings, err
 }
 
+// DeclaredTimes returns the [model.DeclaredTimes] of a JSON Schema, or the error of the budget.
+func DeclaredTimes(b ResourceBudget, text string) (times []string, err error) {
+	if text == "" {
+		return nil, nil
+	}
+	err = run(b, func() (*model.Paths, error) {
+		times = model.DeclaredTimes(nil, text)
+		return nil, nil
+	})
+	return times, err
+}
+
 // Writer is like [Paths], but returns a writer without a host.
 func Writer(b ResourceBudget, v *storage.View, app entity.AppID, collection string, s *entity.Settings) (w *revision.Writer, err error) {
 	inner, err := InnerPaths(v, app, collection, s)

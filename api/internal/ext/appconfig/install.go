@@ -9,7 +9,7 @@ import (
 
 // Install adds the routes that read the configuration of an application and drop its collections.
 func Install(h *ext.Host, hooks *webhooks.Service, schemas *validation.Validator, settings providers.Settings) *Service {
-	s := &Service{Cluster: h.Node, Directory: h.Directory, Accounts: h.Accounts, Providers: settings, Webhooks: hooks, Schemas: schemas}
+	s := &Service{Cluster: h.Node, Directory: h.Directory, Accounts: h.Accounts, Providers: settings, Webhooks: hooks, Schemas: schemas, Protocol: h.Node.Protocol}
 	h.AddRoutes(s.Routes()...)
 	return s
 }

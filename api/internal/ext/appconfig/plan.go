@@ -60,6 +60,13 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 	if err != nil {
 		return nil, err
 	}
+	if s.ConvertsTimes() {
+		conversions, err := t.planTimes(req, st)
+		if err != nil {
+			return nil, err
+		}
+		res.Changes = append(res.Changes, conversions...)
+	}
 	op, err := t.command(req, st, o.By)
 	if err == nil {
 		err = t.checkWebhooks(op)
@@ -217,7 +224,8 @@ func (t *target) command(req *wire.Request, st *state, by string) (*command.Conf
 		op.Before = append(op.Before, command.CreateEntities{Rules: schema.Group.Type().Rules(), Items: t.newGroups})
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
-		if change := t.changes[name]; !equal(t.Collections[name], st.Collections[name]) || slices.Contains(t.unresolved, name) {
+		change := t.changes[name]
+		if !equal(t.Collections[name], st.Collections[name]) || slices.Contains(t.unresolved, name) || change.ConvertTimes {
 			if err := compiled.CheckChange(req, name, st.settings[name], change); err != nil {
 				return nil, at(err, "collections", name)
 			}

@@ -22,6 +22,7 @@ func (t *target) nextSettings(st *state) map[string]*entity.Settings {
 		if change := t.changes[name]; change != nil {
 			s = settingsOf(change)
 			s.Plan.Constraints = model.Constraints(&s.Model)
+			s.Times = st.settings[name].Times // These describe the entities as they are stored now.
 		}
 		s.Dependents, next[name] = nil, &s // Each dependent reports its own warnings.
 	}

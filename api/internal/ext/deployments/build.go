@@ -61,6 +61,7 @@ type builder struct {
 	migrator  *functions.Migrator
 	remaining []byte
 	rules     pendingRules
+	confirmed bool // see [command.SubmitDeployment.AllowDestructive]
 
 	progressed time.Time // last time at which the scan has advanced or the backlog has shrunk
 	backlog    int       // smallest number of marks since the scan
@@ -191,6 +192,7 @@ func (b *builder) load(ctx context.Context) error {
 	if err == nil {
 		b.remaining = op.Remaining
 		b.rules = pendingRulesOf(&op)
+		b.confirmed = op.AllowDestructive
 		b.migrator, err = b.service.Functions.NewMigrator(ctx, &b.app.Application, &op)
 	}
 	return err
@@ -486,7 +488,7 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 			}
 		}
 	}
-	return items, nil
+	return items, b.convertTimes(session, check, items, stored)
 }
 
 // compare returns the result of [guards.check] for each of the results. gs is nil unless cp

@@ -416,7 +416,7 @@ func (p *plan) failure() error {
 		}
 		if v.Tolerable == v.Count {
 			code = fault.ConfirmationRequired
-			message += "; migrate or repair them, or set allowDestructive=true to keep them as they are"
+			message += "; migrate or repair them, or set allowDestructive=true to keep them as they are, apart from converting their times"
 		}
 	}
 	data, err := json.Marshal(p.result)

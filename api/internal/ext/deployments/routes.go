@@ -271,6 +271,7 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 			return nil, err
 		}
 	}
+	change.ConvertTimes = change.ConvertTimes && s.Config.ConvertsTimes()
 	content := *change
 	content.Settings.Task = entity.ID{}
 	content.Settings.By = ""

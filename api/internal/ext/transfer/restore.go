@@ -171,6 +171,9 @@ func (p *planner) exportedSettings(typ *schema.Type, s *transfer.Settings) (chan
 		put.By = ""
 	}
 	change = command.CollectionChange{Settings: put, Changed: command.AllModelFields}
+	if p.options.export != nil {
+		change.ExportedTimes = exported.Times
+	}
 	change.Model, _, err = typ.ParseModel(exported.Model)
 	return change, err
 }

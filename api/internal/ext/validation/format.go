@@ -11,11 +11,14 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"golang.org/x/net/idna"
+
+	"github.com/trellisdb/trellis/internal/isotime"
 )
 
 // formats holds the checks of the formats that the jsonschema library ignores, or for which it
 // accepts more than their RFCs do.
 var formats = map[string]func(string) error{
+	"date-time":     checkDateTime,
 	"email":         func(s string) error { return checkEmail(s, false) },
 	"idn-email":     func(s string) error { return checkEmail(s, true) },
 	"idn-hostname":  func(s string) error { return checkDomain(strings.TrimSuffix(s, "."), true) },
@@ -53,7 +56,7 @@ var (
 	futureIP           = regexp.MustCompile(`^[vV][[:xdigit:]]+\.[\w.~!$&'()*+,;=:-]+$`)
 	templateExpression = regexp.MustCompile(`^[+#./;?&=,!@|]?` + templateVariable + `(,` + templateVariable + `)*$`)
 	// timeDigits supplements the library, which accepts a sign in place of a leading zero.
-	timeDigits = regexp.MustCompile(`^(.{11})?\d\d:\d\d:\d\d[.\d]*([zZ]|[+-]\d\d:\d\d)$`)
+	timeDigits = regexp.MustCompile(`^\d\d:\d\d:\d\d[.\d]*([zZ]|[+-]\d\d:\d\d)$`)
 )
 
 // validateFormat checks a string against any format except "regex".
@@ -64,8 +67,16 @@ func validateFormat(f *jsonschema.Format, s string) error {
 	if err := f.Validate(s); err != nil {
 		return err
 	}
-	if (f.Name == "time" || f.Name == "date-time") && !timeDigits.MatchString(s) {
+	if f.Name == "time" && !timeDigits.MatchString(s) {
 		return errors.New("hours, minutes and seconds must have two digits")
+	}
+	return nil
+}
+
+// checkDateTime accepts the times that writes and conditions convert.
+func checkDateTime(s string) error {
+	if _, ok := isotime.ParseRFC3339(s); !ok {
+		return errors.New("not a valid time of RFC 3339")
 	}
 	return nil
 }

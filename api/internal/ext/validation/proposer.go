@@ -1,6 +1,7 @@
 package validation
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -24,7 +27,7 @@ const (
 type Proposer struct {
 	inner     cluster.Proposer
 	validator *Validator
-	declared  *lru.Cache[collectionKey, string] // most recently seen schema of each collection
+	declared  *lru.Cache[collectionKey, seenSchema] // most recently seen schema of each collection
 	locks     *entityLocks
 	hooks     Hooks
 }
@@ -34,10 +37,16 @@ type collectionKey struct {
 	collection string
 }
 
+// seenSchema describes a collection well enough to predict the versions that need validation.
+type seenSchema struct {
+	text  string
+	times []string // paths whose times the collection is believed to convert
+}
+
 // NewProposer returns a Proposer that passes commands to inner. The function passed as others must
 // return all live nodes in the cluster except this node.
 func NewProposer(inner cluster.Proposer, validator *Validator, others func() []string) *Proposer {
-	declared, _ := lru.New[collectionKey, string](maxCollections) // lru.New fails only if the size is less than 1.
+	declared, _ := lru.New[collectionKey, seenSchema](maxCollections) // lru.New fails only if the size is less than 1.
 	return &Proposer{inner: inner, validator: validator, declared: declared, locks: newEntityLocks(others)}
 }
 
@@ -89,13 +98,13 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 		if conflict {
 			p.validator.conflicts.Inc()
 		}
-		for i, u := range out.Unvalidated {
-			if i == 0 || u.Collection != out.Unvalidated[i-1].Collection {
-				p.declared.Add(collectionKey{app, u.Collection}, u.Schema)
-			}
-		}
 		if verdicts, err = p.validate(ctx, verdicts, out.Unvalidated); err != nil {
 			return notWritten(err)
+		}
+		for i, u := range out.Unvalidated {
+			if i == 0 || u.Collection != out.Unvalidated[i-1].Collection {
+				p.remember(app, &u)
+			}
 		}
 		// A hook sees the stored version, so it conflicts with every other write to the entity.
 		// A command whose lease has expired queues again, so that competing commands do not pile up.
@@ -168,15 +177,35 @@ func (p *Proposer) validate(ctx context.Context, verdicts []command.ValidationRe
 	return verdicts, nil
 }
 
+// remember records the schema of a version that has just been validated. It assumes that the
+// collection converts the declared times, unless the version has one in another form. A wrong
+// assumption costs a later write one more attempt.
+func (p *Proposer) remember(app entity.AppID, u *command.Unvalidated) {
+	seen := seenSchema{text: u.Schema}
+	if c, ok := p.validator.schemas.Get(u.Schema); ok {
+		converted, err := model.ConvertTimes(nil, c.times, u.JSON)
+		if err == nil && bytes.Equal(converted, u.JSON) {
+			seen.times = c.times
+		}
+	}
+	p.declared.Add(collectionKey{app, u.Collection}, seen)
+}
+
 // newEntities returns the entities that op creates in collections known to have a schema.
 // Validating them in advance avoids a retry.
 func (p *Proposer) newEntities(app entity.AppID, op command.Op) (list []command.Unvalidated) {
 	if p.declared.Len() == 0 {
 		return nil
 	}
+	meter := work.NewMeter(command.DefaultBudget)
 	add := func(collection string, item *command.NewEntity) {
-		if schema, ok := p.declared.Get(collectionKey{app, collection}); ok {
-			list = append(list, command.Unvalidated{Schema: schema, JSON: item.JSON})
+		schema, ok := p.declared.Get(collectionKey{app, collection})
+		if !ok {
+			return
+		}
+		converted, err := model.ConvertTimes(meter, schema.times, item.JSON)
+		if err == nil { // Otherwise, the state machine reports the error.
+			list = append(list, command.Unvalidated{Schema: schema.text, JSON: converted})
 		}
 	}
 	for op := range command.All(op) {

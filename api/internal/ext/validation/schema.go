@@ -52,6 +52,7 @@ type compiled struct {
 	operands map[*jsonschema.Schema]*operands
 	depth    int // maximum nesting depth of the subschemas; if recursive, of those for one value
 	paths    *model.Paths
+	times    []string // result of [model.Paths.Times]
 
 	largestPatterns                          [2]*pattern
 	recursive                                bool
@@ -298,6 +299,10 @@ func (s *Session) compile(d *document) *compiled {
 		return invalidSchema(firstCause(err))
 	}
 	c.paths = model.SchemaPaths(d.text)
+	c.times = c.paths.Times(nil)
+	for _, path := range c.times {
+		c.memory += 2*16 + len(path) // The list may have twice as many string headers as it needs.
+	}
 	c.largestPatterns = patterns.largest()
 	c.memory += d.retained() + patterns.memory + model.BytesPerStep*c.paths.Size
 	c.root = c.makeNullableOptional(c.root, map[*jsonschema.Schema]*jsonschema.Schema{})

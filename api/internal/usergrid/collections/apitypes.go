@@ -20,6 +20,7 @@ type settingsObject struct {
 	Rules            map[string]string `json:"rules,omitempty" doc:"row-level rules, by operation"`
 	Stamp            json.RawMessage   `json:"stamp,omitempty" doc:"properties that the server sets in new entities"`
 	Schema           json.RawMessage   `json:"schema,omitempty" doc:"JSON Schema of the entities"`
+	Times            []string          `json:"times,omitempty" doc:"paths, in lowercase, whose times the server converts to UTC"`
 	schema.Model
 	Status *constraintStatus `json:"status,omitempty"`
 }

@@ -199,6 +199,10 @@ func (t *dryRun) resolveDraft(c *entities.Call, former *model.RuleUses) error {
 		if err != nil {
 			return err
 		}
+		r, err = model.ConvertCallerTimes(r, lookup)
+		if err != nil {
+			return err
+		}
 		if err := model.ValidateInner(&t.meter, i, r, lookup, app.Teams.Roles); err != nil {
 			return err
 		}

@@ -346,6 +346,7 @@ func settingsResponse(c *entities.Call, v *storage.View, owned bool) (*settingsO
 		LastUpdated: s.Updated, LastUpdateBy: s.UpdatedBy, LastReindexed: s.Reindexed,
 		Fields: fields, QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency,
 		Rules: rules, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(c.Type.Collection, &s.Model), Status: status,
+		Times: s.Times,
 	}
 	for i := range s.Plan.Composites {
 		result.Indexes = append(result.Indexes, describeIndex(&s, &col, &s.Plan.Composites[i]))
@@ -392,6 +393,7 @@ type Deployer interface {
 type Confirmation struct {
 	Destructive bool // implies Widening
 	Widening    bool // whether a guest or a new user may gain access to stored entities
+	isExplicit  bool // whether the request is strict or has one of the parameters
 }
 
 // UseDeployer makes updates of settings deployments. It must be called before the first request.
@@ -422,6 +424,8 @@ func (h *Handlers) deploySettings(c *entities.Call, change *command.CollectionCh
 		return nil, err
 	}
 	if h.deployer != nil {
+		// A request that needs no confirmation must not rewrite stored entities.
+		change.ConvertTimes = confirmed.isExplicit && change.Settings.Schema != nil
 		return h.deployer.DeploySettings(c, change, confirmed)
 	}
 	_, err = c.Propose(command.Configure{Collections: []command.CollectionChange{*change}})
@@ -435,7 +439,8 @@ func readConfirmation(req *wire.Request) (Confirmation, error) {
 	destructive, destructiveErr := req.BoolQuery("allowDestructive")
 	widening, wideningErr := req.BoolQuery("allowWidening")
 	isExplicit := strict || req.HasQuery("allowDestructive") || req.HasQuery("allowWidening")
-	return Confirmation{Destructive: destructive || !isExplicit, Widening: widening}, cmp.Or(strictErr, destructiveErr, wideningErr)
+	confirmed := Confirmation{Destructive: destructive || !isExplicit, Widening: widening, isExplicit: isExplicit}
+	return confirmed, cmp.Or(strictErr, destructiveErr, wideningErr)
 }
 
 // constraintStatus reports the collection's last deployment if that is building or has failed, and

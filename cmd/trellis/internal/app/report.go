@@ -184,7 +184,7 @@ func (d *deployment) printFunctionChange(change configChange) {
 }
 
 // printViolations prints the entities that made a deployment fail.
-func (d *deployment) printViolations(status *deploymentStatus) {
+func (d *deployment) printViolations(status *deploymentResult) {
 	v := &status.Violations
 	if v.Count == 0 {
 		return
@@ -192,11 +192,20 @@ func (d *deployment) printViolations(status *deploymentStatus) {
 	problem := "cannot be migrated or violate the new settings"
 	if status.needsConfirmation() {
 		problem = "would become invalid"
+		if slices.ContainsFunc(status.Changes, configChange.convertsTimes) {
+			problem = "would have their times converted, or become invalid"
+		}
 	}
 	d.printf("! %d of %d entities %s", v.Count, max(v.Count, status.Progress.Total), problem)
 	for _, e := range v.First {
 		fmt.Fprintln(d.cmd.OutOrStdout(), "   ", client.EscapeLines(fmt.Sprintf("%s/%s: %s", e.Collection, e.UUID, e.Reason)))
 	}
+}
+
+// convertsTimes reports whether the change converts the stored times of a collection.
+func (c configChange) convertsTimes() bool {
+	segments := strings.Split(c.Path, ".")
+	return len(segments) == 3 && segments[0] == "collections" && segments[2] == "times"
 }
 
 // mayInvalidate reports whether changes can make stored entities of a collection invalid.

@@ -96,7 +96,7 @@ func (d *deployment) submit(ctx context.Context, s submission) (*deploymentResul
 	}
 	switch {
 	case err == nil:
-		d.printViolations(&result.deploymentStatus)
+		d.printViolations(result)
 		return result, nil
 	case s.dryRun && result != nil:
 		// If this request fails too, the dry run ends by itself and changes nothing.
