@@ -79,7 +79,10 @@ func IsBareLocation(object []byte) bool {
 
 // Flattener flattens many documents without allocating buffers for each. The zero value is ready to
 // use. It is not safe for concurrent use.
-type Flattener struct{ flattener flattener }
+type Flattener struct {
+	flattener flattener
+	path      [1]string // selection of [Flattener.Objects]
+}
 
 // Selection limits a traversal. The zero value selects everything, and charges no meter.
 type Selection struct {
@@ -104,6 +107,31 @@ func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 	}
 	return err
 }
+
+// Objects calls visit with the JSON of each object at a case-folded path, until visit returns false.
+// It reaches the same values as [Flatten], so it skips arrays within arrays, and passes a location
+// without other members as an empty object. It uses meter as [FlattenPaths] does.
+func (p *Flattener) Objects(json []byte, path string, meter *work.Meter, visit func(object []byte) bool) error {
+	f := &p.flattener
+	p.path[0] = path
+	f.visitObject = visit
+	f.finished = false
+	err := p.Flatten(json, Selection{Paths: p.path[:], Meter: meter}, ignoredValues{})
+	f.visitObject = nil
+	if f.finished {
+		return nil
+	}
+	return err
+}
+
+// ignoredValues is a [Visitor] that does nothing.
+type ignoredValues struct{}
+
+// Scalar implements [Visitor].
+func (ignoredValues) Scalar([]byte, *entity.Value) {}
+
+// Point implements [Visitor].
+func (ignoredValues) Point([]byte, float64, float64) {}
 
 // Stop lets the visitor end a traversal early if it has no meter. The rest of the document is not
 // validated.
@@ -138,6 +166,10 @@ type flattener struct {
 	// intercept, if it is not nil, receives each scalar as JSON. If it returns true, the scalar is
 	// neither decoded nor visited.
 	intercept func(path, value []byte) bool
+
+	// visitObject, if it is not nil, receives the objects at the path only[0], which are not entered.
+	visitObject func(object []byte) bool
+	finished    bool // whether visitObject has ended the traversal
 }
 
 func (f *flattener) run(json []byte) error {
@@ -261,6 +293,9 @@ func (f *flattener) any(depth int, element bool) bool {
 		f.at += size
 		return true
 	case '{':
+		if f.visitObject != nil && string(f.path) == f.only[0] {
+			return f.passObject()
+		}
 		if lat, lng, size, ok := f.point(f.json[f.at:]); ok {
 			f.at += size
 			if f.shouldVisit() {
@@ -294,6 +329,25 @@ func (f *flattener) any(depth int, element bool) bool {
 	f.literal(f.json[f.at : f.at+size])
 	f.at += size
 	return true
+}
+
+// passObject passes the object at the current offset to f.visitObject, and reports whether the
+// traversal continues.
+func (f *flattener) passObject() bool {
+	size := jsontext.ValueEnd(f.json[f.at:])
+	if size <= 0 {
+		return false
+	}
+	object := f.json[f.at : f.at+size]
+	f.at += size
+	if !f.charge(jsontext.SkipCost(object)) {
+		return false
+	}
+	if _, _, _, isPoint := f.point(object); isPoint {
+		object = []byte("{}")
+	}
+	f.finished = !f.visitObject(object)
+	return !f.finished
 }
 
 func (f *flattener) array(depth int) bool {

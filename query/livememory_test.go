@@ -39,6 +39,8 @@ func TestLiveQueriesAreChargedForTheirHeap(t *testing.T) {
 		"negations":   "where " + list(60, "not p# = 'a'", " and "),
 		"in":          "where n in (" + list(100, "#", ",") + ")",
 		"null":        "where " + list(30, "q#.a.b.c is null", " and "),
+		"any":         "where location any (true)",
+		"nested any":  "where " + list(8, "location any (q# is null or a any (b = #))", " and "),
 		"patterns":    "where " + list(8, "p# = 'a*b*a*b*'", " or "),
 		"words":       "where " + list(8, "p# contains 'a'", " or "),
 		"runs":        "where " + list(8, "p# contains '日本語'", " or "),

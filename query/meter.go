@@ -40,7 +40,8 @@ const (
 	itemSize          = 64   // size of one sort candidate, excluding its sort key
 	nodeSize          = 256  // size of one parsed and compiled condition node, excluding its strings
 	propertyTestsSize = 768  // size of the lookup tables for the comparisons of one property
-	scopeSize         = 768  // size of a Scope without a condition
+	scopeSize         = 832  // size of a Scope without a condition
+	elementSize       = 1536 // size of the additional matchers for one "any"
 	nameSize          = 48   // size of a string in a list, excluding its text
 	liveResultSize    = 2048 // size of an empty LiveResult
 	// textSize is the estimated memory needed for each byte of a search string, after the string
@@ -355,6 +356,9 @@ func (e *sizeEstimate) add(n ql.Node) {
 		e.addLeaf(n.Property, 4*len(n.Vector))
 	case *ql.Subquery:
 		e.addLeaf(n.Property, nodeSize+len(n.Column)+len(n.Collection))
+		e.add(n.Where)
+	case *ql.Element: // The implied comparisons and the condition for one object are compiled separately.
+		e.addLeaf(n.Property, elementSize+conditionSize(n.Where))
 		e.add(n.Where)
 	case *ql.Exists:
 		e.addLeaf(n.Property, 0)

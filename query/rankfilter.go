@@ -94,6 +94,10 @@ func (b *filterBuilder) build(n ql.Node, negated bool) rankset.Superset {
 		return b.comparison(n.Property, b.catalog.compare(n), negated)
 	case *ql.Contains:
 		return b.comparison(n.Property, b.catalog.contains(n), negated)
+	case *ql.Element:
+		if !negated {
+			return b.build(n.Implied(), false)
+		}
 	case *ql.Search: // A search is never negated, and its index omits no entity.
 		return b.indexed(b.catalog.searchTerm(n))
 	}

@@ -248,6 +248,9 @@ func alternatives(n ql.Node, exact *bool) [][]ql.Node {
 		if n.Op == ql.Equal {
 			return [][]ql.Node{{n}}
 		}
+	case *ql.Element:
+		*exact = false
+		return alternatives(n.Implied(), exact)
 	case *ql.Or:
 		var all [][]ql.Node
 		for _, part := range n.List {

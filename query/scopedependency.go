@@ -75,7 +75,7 @@ func withoutSubqueries(n ql.Node) ql.Node {
 // setCandidates sets s.candidates from a rule and a condition. It omits patterns, because they must
 // not be matched against an entity that a probe can still hide.
 func (s *Scope) setCandidates(readRule, condition ql.Node) {
-	s.candidates = ql.MapTests(conjunction(readRule, condition), true, func(n ql.Node, positive bool) ql.Node {
+	s.candidates = ql.MapTests(ql.WithoutElements(conjunction(readRule, condition)), true, func(n ql.Node, positive bool) ql.Node {
 		if ql.HasSubquery(n) || hasPattern(n) || timeTest(n) != nil {
 			return &ql.Truth{Value: positive}
 		}

@@ -19,7 +19,8 @@ import (
 //
 // Wildcard patterns are an exception. The time to match a pattern depends on the value, and the
 // client chooses the pattern, so a scope's patterns are matched only against entities that its
-// viewer may read.
+// viewer may read. For "any", only the comparisons that it implies are shared, and each scope that
+// they select then evaluates the objects.
 type ScopeMatcher struct {
 	matcher   cond.Matcher
 	builder   *cond.Builder    // nil after construction
@@ -30,10 +31,9 @@ type ScopeMatcher struct {
 	always    []int32          // scopes that have no trigger and must be evaluated for every entity
 	found     []int32
 
-	// deferred holds a separate matcher for each scope whose query condition contains wildcard
-	// patterns, keyed by scope index. For these scopes, exprs contains only the read rule, and the
-	// query condition is evaluated afterward.
-	deferred map[int32]*matcher
+	// deferred holds separate matchers for the read rules and query conditions that exprs does not
+	// decide, keyed by scope index. A scope's read rule comes first.
+	deferred map[int32][]*matcher
 }
 
 // scopeExpr is a boolean expression over the shared comparisons.
@@ -57,24 +57,20 @@ const (
 // NewScopeMatcher returns a matcher for one or more scopes. Both the construction and every call to
 // [ScopeMatcher.Match] report their work to meter, which may be nil.
 func NewScopeMatcher(scopes []*Scope, meter EvaluationMeter) *ScopeMatcher {
-	n := &ScopeMatcher{leaves: map[string]int32{}, exprs: make([]scopeExpr, len(scopes)), deferred: map[int32]*matcher{}}
+	n := &ScopeMatcher{leaves: map[string]int32{}, exprs: make([]scopeExpr, len(scopes)), deferred: map[int32][]*matcher{}}
 	l := &n.matcher
 	l.Meter, n.builder = meter, new(cond.Builder)
 	for i, s := range scopes {
 		n.exprs[i], n.builder.Plan = scopeExpr{kind: exprAnd}, &s.plan
 		if s.rule != nil && s.candidates == nil { // Evaluate the read rule first, so that the condition is never evaluated for a hidden entity.
-			n.exprs[i].parts = append(n.exprs[i].parts, n.add(s.rule))
+			n.require(i, s, s.rule)
 		}
 		if s.candidates != nil {
 			n.exprs[i] = n.add(s.candidates)
 		} else if s.rule != nil && hasPattern(s.condition) {
-			l.Pace(conditionSize(s.condition) / 4)
-			own := new(matcher)
-			own.Meter = meter
-			own.init(s.condition, nil, &s.plan, s.From.Type)
-			n.deferred[int32(i)] = own
+			n.addDeferred(i, s, s.condition)
 		} else if s.condition != nil {
-			n.exprs[i].parts = append(n.exprs[i].parts, n.add(s.condition))
+			n.require(i, s, s.condition)
 		}
 		if s.plan.None && needsIndexes(s.condition) {
 			n.exprs[i] = scopeExpr{kind: exprFalse}
@@ -98,6 +94,23 @@ func NewScopeMatcher(scopes []*Scope, meter EvaluationMeter) *ScopeMatcher {
 	return n
 }
 
+// require adds the read rule or the query condition of s to the expression of scope i.
+func (n *ScopeMatcher) require(i int, s *Scope, condition ql.Node) {
+	n.exprs[i].parts = append(n.exprs[i].parts, n.add(ql.WithoutElements(condition)))
+	if ql.HasElement(condition) {
+		n.addDeferred(i, s, condition)
+	}
+}
+
+// addDeferred gives scope i a separate matcher for the read rule or the query condition of s.
+func (n *ScopeMatcher) addDeferred(i int, s *Scope, condition ql.Node) {
+	n.matcher.Pace(conditionSize(condition) / 4)
+	own := new(matcher)
+	own.Meter = n.matcher.Meter
+	own.init(condition, nil, &s.plan, s.From.Type)
+	n.deferred[int32(i)] = append(n.deferred[int32(i)], own)
+}
+
 // hasPattern reports whether a condition contains a substring search: either a wildcard pattern or
 // text in a script written without spaces. The condition may be nil.
 func hasPattern(n ql.Node) bool {
@@ -108,6 +121,8 @@ func hasPattern(n ql.Node) bool {
 		return slices.ContainsFunc(n.List, hasPattern)
 	case *ql.Not:
 		return hasPattern(n.Of)
+	case *ql.Element:
+		return hasPattern(n.Where)
 	case *ql.Compare:
 		return n.IsPattern()
 	case *ql.Search:
@@ -118,7 +133,8 @@ func hasPattern(n ql.Node) bool {
 	return false
 }
 
-// add compiles a condition into a scopeExpr and registers its comparisons.
+// add compiles a condition into a scopeExpr and registers its comparisons. The condition must not
+// have "any".
 func (n *ScopeMatcher) add(node ql.Node) scopeExpr {
 	switch node := node.(type) {
 	case *ql.And:
@@ -235,23 +251,34 @@ func (n *ScopeMatcher) Match(e *entity.Entity) ([]int32, error) {
 func (n *ScopeMatcher) matchDeferred(e *entity.Entity) ([]int32, error) {
 	kept := n.found[:0]
 	for _, i := range n.found {
-		if l := n.deferred[i]; l != nil {
-			if !n.matcher.Pace(keySteps) {
-				return nil, n.matcher.Err()
-			}
-			l.ContinuePace(&n.matcher)
-			matches, err := l.match(e)
-			n.matcher.ContinuePace(&l.Matcher)
-			if err != nil {
-				return nil, err
-			}
-			if !matches {
-				continue
-			}
+		matches, err := n.matchAll(n.deferred[i], e)
+		if err != nil {
+			return nil, err
 		}
-		kept = append(kept, i)
+		if matches {
+			kept = append(kept, i)
+		}
 	}
 	return kept, nil
+}
+
+// matchAll reports whether an entity satisfies each of the matchers, which it evaluates in order.
+func (n *ScopeMatcher) matchAll(list []*matcher, e *entity.Entity) (bool, error) {
+	for _, l := range list {
+		if !n.matcher.Pace(keySteps) {
+			return false, n.matcher.Err()
+		}
+		l.ContinuePace(&n.matcher)
+		matches, err := l.match(e)
+		n.matcher.ContinuePace(&l.Matcher)
+		if err != nil {
+			return false, err
+		}
+		if !matches {
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 func (n *ScopeMatcher) evalScopes(scopes []int32) {

@@ -125,8 +125,26 @@ func (c *catalog) term(n ql.Node) *term {
 		return c.exists(n)
 	case *ql.Search:
 		return c.searchTerm(n)
+	case *ql.Element:
+		return c.element(n)
 	}
 	return &term{kind: opaque}
+}
+
+// element returns the term for "any". An index does not record which object has a value, so the
+// term has an opaque part, which keeps plans from proving or negating it.
+func (c *catalog) element(n *ql.Element) *term {
+	unproven := &term{kind: opaque}
+	candidates := c.term(n.Implied())
+	switch candidates.kind {
+	case nothing:
+		return candidates
+	case everything, opaque:
+		return unproven
+	case allOf:
+		return &term{kind: allOf, parts: append(candidates.parts, unproven)}
+	}
+	return &term{kind: allOf, parts: []*term{candidates, unproven}}
 }
 
 func (c *catalog) allOf(list []ql.Node) *term {

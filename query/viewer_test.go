@@ -47,6 +47,8 @@ func (w *fixture) naiveEval(condition ql.Node, viewer Viewer, d *doc, values []a
 			return n.Value
 		case *ql.Subquery:
 			return w.naiveSubquery(n, viewer, d, inRule)
+		case *ql.Element:
+			return slices.ContainsFunc(objectAtoms(d, n.Property), func(object []atom) bool { return w.naiveEval(n.Where, viewer, d, object, inRule) })
 		case *ql.Member:
 			return slices.ContainsFunc(groups, func(id entity.ID) bool { return id.String() == n.Group })
 		case *ql.Caller:

@@ -121,6 +121,7 @@ function valuesAt(object, path, deep = false, prefix = "") {
   }
   return values;
 }
+var objectsAt = (object, path) => valuesAt(object, path).filter((value) => typeof value === "object").map((value) => isPoint(value) ? {} : value);
 var rootOf = (path) => path.split(".")[0] || path;
 function mayFollowReference(entity, path) {
   return path.includes(".") && valuesAt(entity, rootOf(path)).some((value) => typeof value === "string" && isUuid(value));
@@ -229,6 +230,8 @@ var Parser = class {
     __publicField(this, "tokens", tokens);
     __publicField(this, "paths", []);
     __publicField(this, "position", 0);
+    /** The number of `any` operators that enclose the current token. */
+    __publicField(this, "level", 0);
   }
   /** Returns the canonical form of the current token, which is empty at the end. */
   peek() {
@@ -271,6 +274,7 @@ var Parser = class {
     const path = fold(unquote(name));
     if (path === "search" && this.accept("(")) return this.skipGroup();
     const test = this.predicate(path);
+    if (this.level) return test;
     if (test === unknown || rootOf(path) === "metadata") return unknown;
     this.paths.push(path);
     return (entity) => mayFollowReference(entity, path) || path === "type" && !entity.type ? void 0 : test(entity);
@@ -299,6 +303,8 @@ var Parser = class {
         this.expect("null");
         return isNegated ? not(isNull) : isNull;
       }
+      case "any":
+        return this.element(path);
       case "contains":
       case "near":
         this.value();
@@ -310,6 +316,14 @@ var Parser = class {
         return unknown;
     }
     throw new SyntaxError(`Invalid operator ${operator}`);
+  }
+  element(path) {
+    if (++this.level > 2) throw new SyntaxError("Too many levels of any");
+    this.expect("(");
+    const test = this.disjunction();
+    this.expect(")");
+    this.level--;
+    return (entity) => someOf(objectsAt(entity, path).map(test));
   }
   membership(path) {
     this.expect("(");

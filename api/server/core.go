@@ -137,6 +137,7 @@ func (s *Server) startData(signing auth.SigningKeys) (err error) {
 	cfg.Notifications.Push = pushes
 	cfg.Notifications.Secrets = s.Directory
 	cfg.Notifications.Engine = h.Queries
+	cfg.Notifications.Protocol = h.Node.Protocol
 
 	kinds := slices.Concat(
 		roles.Kinds(),

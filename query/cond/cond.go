@@ -5,8 +5,9 @@
 // value is unknown, and so is its negation. An entity matches only if the condition is true.
 //
 // A [Condition] is immutable, and a [Matcher] evaluates it for one entity at a time, in a single
-// pass over the JSON. The package performs no I/O. The state machine uses it, so the results and
-// the prices of the conditions that rules can have are part of the replication protocol.
+// pass over the JSON, and one more for each "any". The package performs no I/O. The state machine
+// uses it, so the results and the prices of the conditions that rules can have are part of the
+// replication protocol.
 package cond
 
 import (
@@ -62,6 +63,7 @@ type Builder struct {
 	Plan *entity.IndexPlan
 
 	condition Condition
+	inElement bool // whether the condition applies to a nested object, which has no system properties
 }
 
 // Add adds a condition, and returns its number for [Matcher.IsTrue]. [Matcher.Result] evaluates the
@@ -94,7 +96,7 @@ func (b *Builder) testsFor(property string, ignorePlan bool) *propertyTests {
 	if !ignorePlan && b.Plan != nil && !b.Plan.Covers(property) {
 		return nil
 	}
-	if p, ok := systemNames[property]; ok {
+	if p, ok := systemNames[property]; ok && !b.inElement {
 		if c.system[p] == nil {
 			c.system[p] = new(propertyTests)
 		}
@@ -132,7 +134,7 @@ func (b *Builder) addComparison(n ql.Node, leaf int32) {
 			w.within(n, leaf)
 		}
 	case *ql.Exists:
-		if IsSystem(n.Property) {
+		if IsSystem(n.Property) && !b.inElement {
 			b.condition.nodes[leaf].base = 1
 		} else if w := b.testsFor(n.Property, n.Stored); w != nil {
 			w.present = append(w.present, leaf)

@@ -99,6 +99,7 @@ type Matcher struct {
 	value  entity.Value // current value of a system property
 	idText [36]byte
 	words  []string
+	inner  *Matcher // evaluates the condition of "any"; nil until it is needed
 
 	work  int   // steps that count toward the query's work limit and have not been reported yet
 	steps int   // steps since the meter was last called
@@ -129,6 +130,7 @@ func (m *Matcher) reset() {
 func (m *Matcher) ReleaseScratch() {
 	m.Meter = nil
 	m.words = nil
+	m.inner = nil
 	m.flat = index.Flattener{}
 	m.Stored = index.VectorReader{}
 }
@@ -181,6 +183,11 @@ func (m *Matcher) flatten(e *entity.Entity, s index.Selection, v index.Visitor) 
 	if cap(m.words)*stringSize > MaxKeptScratch {
 		m.words = nil
 	}
+	m.failFlatten(e, err)
+}
+
+// failFlatten records the error of a traversal of an entity's JSON, which may be nil.
+func (m *Matcher) failFlatten(e *entity.Entity, err error) {
 	switch {
 	case err == nil:
 	case errors.Is(err, work.ErrExceeded):

@@ -10,7 +10,8 @@ import (
 // A matcher stores the truth value of every subexpression, and updates those values as comparisons
 // become true. It visits only the ancestors that a comparison affects, so the cost depends on the
 // number of true comparisons and not on the size of the condition. The subexpressions that have
-// variables or subqueries are evaluated afterward, from left to right and only as far as needed.
+// variables, subqueries or "any" are evaluated afterward, from left to right and only as far as
+// needed.
 
 // treeNode is a subexpression of a condition. It is true if at least need of its children are
 // true. If negate is set, the result is inverted.
@@ -20,8 +21,9 @@ type treeNode struct {
 	need   int32
 	base   int32 // number of true children before any comparison has been marked as true
 	negate bool
-	// deferred is the subexpression itself if it has variables or subqueries, and otherwise nil.
+	// deferred is the subexpression itself if it has variables, subqueries or "any", and otherwise nil.
 	deferred ql.Node
+	element  *Condition // condition for one object, if the subexpression is an "any"
 }
 
 func (n *treeNode) isTrue(count int32) bool { return (n.base+count >= n.need) != n.negate }
@@ -43,6 +45,9 @@ func (b *Builder) addNode(n ql.Node, parent int32) int32 {
 		c.nodes[self].negate = n.Value
 	case *ql.Member, *ql.Attribute, *ql.Subquery:
 		c.nodes[self].deferred = n
+	case *ql.Element:
+		c.nodes[self].deferred = n
+		c.nodes[self].element = b.compileElement(n)
 	case *ql.Caller:
 		c.nodes[self].deferred = n
 		b.addComparison(n, self)
@@ -89,8 +94,8 @@ func (m *Matcher) setLeaves(leaves []int32) {
 	}
 }
 
-// IsTrue reports whether a condition without variables and subqueries is true for the entity that
-// was read last.
+// IsTrue reports whether a condition without variables, subqueries and "any" is true for the entity
+// that was read last.
 func (m *Matcher) IsTrue(number int32) bool {
 	return m.condition.nodes[number].isTrue(m.counts[number])
 }
@@ -129,6 +134,8 @@ func (m *Matcher) decide(e *entity.Entity, at int32, positive bool) bool {
 		return !m.hasOperand(e, at, positive, false)
 	case *ql.Or:
 		return m.hasOperand(e, at, positive, true)
+	case *ql.Element:
+		return m.hasElement(e, n.Property, m.condition.nodes[at].element, positive)
 	case *ql.Subquery:
 		ok := false
 		if m.err == nil {

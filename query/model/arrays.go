@@ -23,12 +23,13 @@ type arrayNode struct {
 	isToken  bool      // whether the path is a push token, whose spelling is exempt
 }
 
-// forbidArrays forbids the arrays at and above a path that the schema does not declare.
+// forbidArrays forbids the arrays at and above a path that neither the schema nor an
+// enclosing "any" declares.
 func (p *Paths) forbidArrays(r *RulePath) {
 	at := &p.arrays
 	declared := &p.root
 	end := -1
-	for segment := range strings.SplitSeq(r.Path, ".") {
+	for i, segment := range strings.Split(r.Path, ".") {
 		end += 1 + len(segment)
 		folded := casefold.String(segment)
 		if declared != nil {
@@ -42,7 +43,8 @@ func (p *Paths) forbidArrays(r *RulePath) {
 			at.children[folded] = &arrayNode{path: r.Path[:end]}
 		}
 		at = at.children[folded]
-		if at.rule == nil && (declared == nil || !declared.allowsArray) {
+		allowsArray := i < r.ElementDepth || (declared != nil && declared.allowsArray)
+		if at.rule == nil && !allowsArray {
 			at.rule = r
 		}
 		at.isToken = p.hasTokens && strings.HasSuffix(casefold.String(at.path), ".notifier."+folded)

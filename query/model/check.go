@@ -136,8 +136,9 @@ func errUnevaluable(path, reason string) error {
 	return fault.New(fault.IllegalArgument, "cannot evaluate property %.100q, because %s", path, reason)
 }
 
-// CheckRule applies [Check] to the text of a collection's rule and to its subqueries. It leaves the
-// errors of [ResolveRule] to the state machine. lookup must include the collection itself.
+// CheckRule applies [Check] to the text of a collection's rule and to its subqueries, and rejects
+// misleading uses of nested paths. It leaves the errors of [ResolveRule] to the state machine.
+// lookup must include the collection itself.
 func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(collection string) PropertyTypes) error {
 	root, syntax, err := ql.ParseRuleSyntax(text)
 	if err != nil {
@@ -153,8 +154,7 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 			return err
 		}
 		s = cmp.Or(s, &entity.Settings{})
-		condition = ql.MapTests(condition, positive, func(n ql.Node, positive bool) ql.Node {
-			n = expand(n, s)
+		condition = ql.MapTests(expandAll(condition, s), positive, func(n ql.Node, positive bool) ql.Node {
 			err = cmp.Or(err, checkUnambiguousTest(collection, s, n, positive))
 			if sub, ok := n.(*ql.Subquery); ok && err == nil && !sub.IsInherited() {
 				err = check(sub.Collection, sub.Where, positive != sub.Negated)
@@ -166,5 +166,6 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 	}
 	conditionErr := check(collection, root, true)
 	trustErr := CheckTrusted(rule.Compile(root).CallerProperties(), lookup)
-	return cmp.Or(conditionErr, trustErr)
+	nestingErr := checkNestedPaths(collection, root, lookup)
+	return cmp.Or(conditionErr, trustErr, nestingErr)
 }

@@ -59,6 +59,9 @@ type expander struct {
 func (x *expander) expand(condition ql.Node, level int) (ql.Node, error) {
 	var err error
 	expanded := ql.MapTests(condition, true, func(n ql.Node, _ bool) ql.Node {
+		if _, isElement := n.(*ql.Element); isElement { // Its tests have already been counted.
+			return n
+		}
 		s, isSubquery := n.(*ql.Subquery)
 		if !isSubquery {
 			x.comparisons += ql.Comparisons(n)

@@ -115,18 +115,7 @@ func TestInheritanceInSimplifiedTextNeedsNewVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := r.Tree()[0]; got != entity.InheritingRuleVersion {
+	if got := r.Tree()[0]; got != entity.LatestRuleVersion {
 		t.Errorf("got version %d, although an older release cannot parse the text", got)
-	}
-}
-
-func TestInheritedRulesCauseNoWarnings(t *testing.T) {
-	for _, text := range []string{
-		"readable(post)", "readable(topic)", "readable(comment)", "readable(post) and post.deleted != true",
-		"comment in (select uuid from comments where readable(post))",
-	} {
-		if got := mediaWarnings(t, entity.RuleRead, text); strings.Contains(got, "rule of media") {
-			t.Errorf("%s: got the warnings %q", text, got)
-		}
 	}
 }

@@ -3,7 +3,6 @@ package model
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
@@ -139,8 +138,7 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 }
 
 // SubqueryWarnings returns a warning for each missing create or update rule of a data collection
-// that the rules in s read, for each path that may lack its reference, and for each finding of a
-// [ruleReview]. The rules need not be resolved; invalid rules are skipped.
+// that the rules in s read. The rules need not be resolved; invalid rules are skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	for _, d := range s.Dependents {
@@ -152,28 +150,16 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 			names = append(names, collection)
 		}
 	}
-	schemas := map[string]*Paths{}
-	for which, row := range s.Rules {
+	for _, row := range s.Rules {
 		r, err := rule.Decode(row.Tree)
 		if err == nil { // An empty tree does not decode.
 			r, err = ResolveRule(r, s, lookup)
 		}
 		if err == nil {
 			r = r.WithoutInherited() // The parents report their own warnings.
-			review := ruleReview{collection: collection, which: which, lookup: lookup, schemas: schemas}
-			review.checkArrays(collection, r.Root())
-			warnings = append(warnings, review.warnings...)
 			for _, sub := range ql.Subqueries(r.Root()) {
 				names = append(names, sub.Collection)
 			}
-			ql.MapTests(r.Root(), true, func(n ql.Node, positive bool) ql.Node {
-				test, ok := n.(*ql.Caller)
-				testsCaller := ok && test.Variable != ql.Now
-				if root, _, nested := strings.Cut(pathOf(n), "."); nested && (testsCaller || !positive) {
-					warnings = append(warnings, fmt.Sprintf("%s is not a reference in %s, so the path %s in a rule reads a nested value that the writer chooses", root, collection, pathOf(n)))
-				}
-				return n
-			})
 		}
 	}
 	slices.Sort(warnings)

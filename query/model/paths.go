@@ -82,7 +82,7 @@ type pathNode struct {
 	builtIn     bool // whether other spellings are corrected instead of rejected
 	allowsArray bool // whether this is a list of references, or a branch of the schema has the type "array"
 	isTime      bool // whether a branch of the schema has the format "date-time"
-	// Only warnings use the following fields.
+	// Only [checkNestedPaths] uses the following fields.
 	allowsObject bool // whether a branch of the schema has the type "object"
 	hasItems     bool // whether a branch of the schema describes the elements of an array
 }

@@ -92,7 +92,7 @@ func resolveOwn(r *rule.Rule, text string, outer *entity.Settings, lookup Settin
 			return resolveOwn(written, "", outer, lookup)
 		}
 	}
-	return rule.New(convertLiterals(root, "", outer.Times))
+	return rule.New(convertLiterals(root, outer.Times))
 }
 
 // HasRelations reports whether a condition, which may be nil, has a subquery or a path through a
@@ -129,6 +129,8 @@ func findRelation(condition ql.Node, s *entity.Settings) (found string) {
 		switch n := n.(type) {
 		case *ql.Subquery:
 			found = n.Property
+		case *ql.Element: // Its path is invalid if it ends at a reference.
+			check(n.Property + ".")
 		case *ql.Search:
 			check(n.Properties...)
 		case *ql.Within:
@@ -197,6 +199,8 @@ func pathOf(n ql.Node) string {
 		return n.Property
 	case *ql.Subquery:
 		return n.Property
+	case *ql.Element:
+		return n.Property
 	}
 	return ""
 }
@@ -234,6 +238,8 @@ func trimPaths(n ql.Node, prefix string) ql.Node {
 		return &ql.In{Property: path, Values: n.Values, At: n.At}
 	case *ql.Exists:
 		return &ql.Exists{Property: path, At: n.At}
+	case *ql.Element:
+		return n.TrimPrefix(prefix)
 	}
 	s := *n.(*ql.Subquery)
 	s.Property = path
@@ -265,6 +271,8 @@ func (r *resolver) resolve(n ql.Node, s *entity.Settings) (ql.Node, error) {
 		}
 	case *ql.Not:
 		return r.negation(n, s)
+	case *ql.Element:
+		return n, checkElementPath(n, s)
 	case *ql.Search:
 		return n, r.checkOuterOnly(s, "search", n.Properties...)
 	case *ql.Within:
@@ -277,11 +285,24 @@ func (r *resolver) resolve(n ql.Node, s *entity.Settings) (ql.Node, error) {
 	return n, nil
 }
 
+// checkElementPath returns an IllegalArgument error if the path of "any" ends at a reference, which
+// holds no objects.
+func checkElementPath(n *ql.Element, s *entity.Settings) error {
+	target := TargetOf(s, n.Property)
+	if target == "" {
+		return nil
+	}
+	return illegal("path of any must not end at the reference %.100q; write %.100s in (select uuid from %.100s where …)", n.Property, n.Property, target)
+}
+
 // negation resolves "not". In a rule, it moves the negation to the subqueries, because "not in"
 // stays false if its target is missing.
 func (r *resolver) negation(n *ql.Not, s *entity.Settings) (ql.Node, error) {
 	if r.isRule && HasRelations(n.Of, s) {
-		return r.resolve(ql.Negate(expandAll(n.Of, s), ql.HasSubquery), s)
+		expanded := expandAll(n.Of, s)
+		if ql.HasSubquery(expanded) { // Otherwise the relation is an "any" that ends at a reference.
+			return r.resolve(ql.Negate(expanded, ql.HasSubquery), s)
+		}
 	}
 	operand, err := r.resolve(n.Of, s)
 	if not, ok := operand.(*ql.Not); ok {
@@ -465,7 +486,7 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	r.level--
-	n.Where = convertLiterals(n.Where, "", inner.Times)
+	n.Where = convertLiterals(n.Where, inner.Times)
 	n.Resolved = true
 	n.Key = nil
 	n.Lookup = false

@@ -162,21 +162,6 @@ func TestNegationsMoveToTheSubqueriesOfRules(t *testing.T) {
 	}
 }
 
-func TestPathWithoutReferenceCausesWarning(t *testing.T) {
-	for text, want := range map[string]bool{"folder.owner = ${user}": true, "room.owner = ${user}": false, "flags.open = true": false} {
-		s, _ := findRooms("rooms")
-		r, _, err := rule.Parse(text, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.Rules[entity.RuleCreate].Tree = r.Tree()
-		warnings, err := SubqueryWarnings("rooms", s, findRooms)
-		if err != nil || strings.Contains(strings.Join(warnings, " "), "is not a reference") != want {
-			t.Errorf("%s: got warnings %q and error %v", text, warnings, err)
-		}
-	}
-}
-
 func TestSubqueryNeedsResolutionAndProbe(t *testing.T) {
 	outer, _ := findRooms("rooms")
 	parsed, _, _ := rule.Parse("room not in (select uuid from rooms where x = 1)", nil)
@@ -205,6 +190,7 @@ func FuzzResolve(f *testing.F) {
 		f.Add(short)
 		f.Add(long)
 	}
+	f.Add("not room.members any (a = 1 and b any (c != 2)) or room any (true)")
 	f.Fuzz(func(t *testing.T, text string) {
 		want, err := resolveText(text)
 		if err != nil {

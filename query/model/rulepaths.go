@@ -27,7 +27,7 @@ func (p *RulePath) source() string {
 // needsOneValue reports whether a test of the path is meant for a single value.
 func (p *RulePath) needsOneValue(test ql.Node) bool {
 	switch test := test.(type) {
-	case *ql.Exists, *ql.Subquery:
+	case *ql.Exists, *ql.Subquery, *ql.Element:
 		return false
 	case *ql.Caller:
 		if test.Variable == ql.User { // Elsewhere, a list of users shares an entity with them.
@@ -36,6 +36,26 @@ func (p *RulePath) needsOneValue(test ql.Node) bool {
 		return test.Variable != ql.Groups
 	}
 	return true
+}
+
+// requireOneValue forbids arrays at and above the path, except in its first elementDepth segments.
+// If the rule tests the path several times, the strictest test applies.
+func (p *RulePath) requireOneValue(elementDepth int) {
+	if !p.Single || elementDepth < p.ElementDepth {
+		p.ElementDepth = elementDepth
+	}
+	p.Single = true
+}
+
+// elementDepths returns the [entity.RulePath.ElementDepth] for each node that is inside "any".
+func elementDepths(condition ql.Node) map[ql.Node]int {
+	depths := map[ql.Node]int{}
+	ql.Walk(condition, func(n ql.Node) {
+		if element, ok := n.(*ql.Element); ok { // An inner "any" is visited later.
+			ql.Walk(element.Where, func(test ql.Node) { depths[test] = 1 + strings.Count(element.Property, ".") })
+		}
+	})
+	return depths
 }
 
 // RulePathsCost returns the cost of [RulePaths] for stored rules.
@@ -124,12 +144,15 @@ type pathCollector struct {
 
 // collect adds the paths of a condition. enclosing lists its subqueries, outermost first.
 func (c *pathCollector) collect(condition ql.Node, enclosing []*ql.Subquery) {
+	depths := elementDepths(condition)
 	ql.Walk(condition, func(n ql.Node) {
 		path := pathOf(n)
 		isServerAssigned := path == "uuid" || path == "created" || path == "modified"
 		if path != "" && !isServerAssigned {
 			p := c.entry(path, enclosing)
-			p.Single = p.Single || p.needsOneValue(n)
+			if p.needsOneValue(n) {
+				p.requireOneValue(depths[n])
+			}
 		}
 		sub, ok := n.(*ql.Subquery)
 		if !ok || sub.IsInherited() { // The parent declares the paths of its rules, with its own spellings.

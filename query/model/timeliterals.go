@@ -13,17 +13,17 @@ import (
 
 // convertLiterals returns a condition in which each RFC 3339 time that is compared with one of the
 // sorted paths has its stored form. It returns n itself, which may be nil, if nothing changes, and
-// never modifies it. The paths of n are relative to prefix, which is empty or ends with a dot.
+// never modifies it.
 //
 // It does not enter subqueries, which [resolver.subquery] converts with the inner paths.
-func convertLiterals(n ql.Node, prefix string, times []string) ql.Node {
+func convertLiterals(n ql.Node, times []string) ql.Node {
 	if len(times) == 0 {
 		return n
 	}
 	convertAll := func(list []ql.Node) []ql.Node {
 		converted := make([]ql.Node, len(list))
 		for i, part := range list {
-			converted[i] = convertLiterals(part, prefix, times)
+			converted[i] = convertLiterals(part, times)
 		}
 		return converted
 	}
@@ -34,14 +34,18 @@ func convertLiterals(n ql.Node, prefix string, times []string) ql.Node {
 		}
 	case *ql.Or:
 		if list := convertAll(n.List); !slices.Equal(list, n.List) {
-			return &ql.Or{List: list, Written: convertLiterals(n.Written, prefix, times), At: n.At}
+			return &ql.Or{List: list, Written: convertLiterals(n.Written, times), At: n.At}
 		}
 	case *ql.Not:
-		if operand := convertLiterals(n.Of, prefix, times); operand != n.Of {
+		if operand := convertLiterals(n.Of, times); operand != n.Of {
 			return &ql.Not{Of: operand, At: n.At}
 		}
+	case *ql.Element:
+		if where := convertLiterals(n.Where, times); where != n.Where {
+			return &ql.Element{Property: n.Property, Where: where, At: n.At}
+		}
 	case *ql.In:
-		if HasTime(times, prefix+n.Property) {
+		if HasTime(times, n.Property) {
 			converted := &ql.In{Property: n.Property, At: n.At}
 			for _, v := range n.Values {
 				converted.Values = append(converted.Values, storedTime(v))
@@ -49,7 +53,7 @@ func convertLiterals(n ql.Node, prefix string, times []string) ql.Node {
 			return converted
 		}
 	case *ql.Compare:
-		if HasTime(times, prefix+n.Property) {
+		if HasTime(times, n.Property) {
 			return convertComparison(n)
 		}
 	}
@@ -93,7 +97,7 @@ func storedTime(v entity.Value) entity.Value {
 
 // withStoredTimes applies [convertLiterals] to a query. It returns q itself if nothing changes.
 func withStoredTimes(q *ql.Query, s *entity.Settings) *ql.Query {
-	condition := convertLiterals(q.Where, "", s.Times)
+	condition := convertLiterals(q.Where, s.Times)
 	if condition == q.Where {
 		return q
 	}
@@ -107,7 +111,7 @@ func withStoredTimes(q *ql.Query, s *entity.Settings) *ql.Query {
 // itself if nothing changes.
 func ConvertRuleTimes(r *rule.Rule, text string, s *entity.Settings) *rule.Rule {
 	r = withWrittenTimes(r, text)
-	root := convertLiterals(r.Root(), "", s.Times)
+	root := convertLiterals(r.Root(), s.Times)
 	if root == r.Root() {
 		return r
 	}

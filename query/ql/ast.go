@@ -36,6 +36,9 @@ type Query struct {
 	// Literal makes every path read the entity itself, so that declaring a reference does not change
 	// the meaning of a stored query. Literal is not part of the canonical form.
 	Literal bool
+	// HasElement reports whether the text has "any", also in a subquery. Storing such a text needs
+	// protocol 14.
+	HasElement bool
 	// Misleading is the error for a condition that has valid syntax but cannot mean what its author
 	// expects, such as "not tags.0 = 1". The query fails with it if Exact is set.
 	Misleading error
@@ -55,8 +58,9 @@ type SortKey struct {
 }
 
 // Node is a node in the syntax tree of a condition. The implementations are [And], [Or], [Not],
-// [Compare], [Contains], [Within], [Exists], [Search], [Near], [Subquery] and [Truth]. Rules can
-// also contain [Caller], [Member] and [Attribute], but not Contains, Within, Search or Near.
+// [Compare], [Contains], [Within], [Exists], [Search], [Near], [Subquery], [Element] and [Truth].
+// Rules can also contain [Caller], [Member] and [Attribute], but not Contains, Within, Search or
+// Near.
 type Node interface {
 	// Pos returns the position in the source text at which the condition starts, excluding any
 	// enclosing parentheses.

@@ -94,7 +94,7 @@ func (p *parser) inheritance(inherits Inheritance) (Node, error) {
 	if p.rule == nil {
 		return nil, tokenError(name, fault.IllegalArgument, "can be used only in a rule. In a query, a subquery already applies the read rule of its collection")
 	}
-	p.rule.Inherits = true
+	p.rule.New = true
 	p.take()
 	argument := p.tok
 	property, err := p.path(name.at)

@@ -108,6 +108,8 @@ func appendOutline(dst []byte, n Node) []byte {
 		return fmt.Append(dst, n.Value)
 	case *Subquery:
 		return list(fmt.Sprintf("%q %v %q %q", n.Property, n.Negated, n.Column, n.Collection), n.Where)
+	case *Element:
+		return list(fmt.Sprintf("%q any", n.Property), n.Where)
 	case *Exists:
 		return fmt.Appendf(dst, "%q exists", n.Property)
 	case *Search:
@@ -619,6 +621,7 @@ func FuzzParse(f *testing.F) {
 		`"direct" in (select b from C where d != ' x' and e not in (select uuid from "1s")) or not f.g not in (1) or f.g is null`,
 		`search('Café bu', title, "a b") and c is null order by name collate 'sv' desc`, `near near 'AQ-_' and "a b" NEAR 'AQI'`,
 		`select a, week(b, 'Europe/Oslo') as "W k", count(*), sum(c) where d = 1 group by a, "w K" order by count desc limit 3`,
+		`not a.B any (c != 1 and "d e" in (1) or not any any (any is null)) and "direct" any (true)`,
 		`not (o.0.a = 1 or "o.1" is null) and o.2 != 3`, terms(3), strings.Repeat("(", maxDepth+1), strings.Repeat("not ", maxDepth) + "a = 1",
 	} {
 		f.Add(text)

@@ -40,6 +40,7 @@ func (q *Query) AddFilter(text string) error {
 	}
 	q.Exact = filter.Exact
 	q.IndexedOnly = q.IndexedOnly && filter.IndexedOnly
+	q.HasElement = q.HasElement || filter.HasElement
 	q.Misleading = cmp.Or(q.Misleading, filter.Misleading)
 	return q.Restrict(filter.Where)
 }
@@ -61,6 +62,7 @@ func parse(text string, strict bool, production func(*parser) (*Query, error)) (
 		case exact || !p.strict: // Otherwise the text is not Usergrid's, and is parsed again.
 			q.Exact = exact
 			q.IndexedOnly = !exact
+			q.HasElement = p.hasElement
 			q.Misleading = p.misleading
 			return q, nil
 		}
@@ -106,6 +108,9 @@ type parser struct {
 	misleading error // see [Query.Misleading]
 	// position is the most recent unquoted path that looks as if it selected an array element.
 	position token
+
+	elements   []elementPath // paths of the "any" operators that enclose tok, outermost first
+	hasElement bool          // whether the input has "any"
 }
 
 func newParser(text string) (*parser, error) {
@@ -417,6 +422,9 @@ func (p *parser) primary() (Node, error) {
 	if err != nil {
 		return n, err
 	}
+	if err := p.checkInElement(first, n); err != nil {
+		return nil, err
+	}
 	if p.rule != nil {
 		return n, p.admit(first, n)
 	}
@@ -425,7 +433,8 @@ func (p *parser) primary() (Node, error) {
 
 // test parses the following production:
 //
-//	test = comparison | predicate | search | rankedSearch | proximity | variableTest | inheritance .
+//	test = comparison | predicate | search | rankedSearch | proximity | element | variableTest |
+//	       inheritance .
 func (p *parser) test() (Node, error) {
 	if p.atVariable() {
 		return p.variableTest()
@@ -437,9 +446,13 @@ func (p *parser) test() (Node, error) {
 	if p.atWord("search") && p.peek() == tokOpen {
 		return p.rankedSearch()
 	}
+	name := p.tok
 	property, err := p.path(at)
 	if err != nil {
 		return nil, err
+	}
+	if p.atWord("any") {
+		return p.element(name, property)
 	}
 	return p.testOf(property, at)
 }

@@ -169,8 +169,8 @@ func (p *parser) collation() (string, error) {
 	return "", tokenError(name, fault.IllegalArgument, "is not a known BCP 47 language tag, such as 'sv' or 'und'")
 }
 
-// Walk calls visit for n and for every node below it. n may be nil. Walk does not enter the
-// condition of a [Subquery], which applies to another collection.
+// Walk calls visit for n and for every node below it. n may be nil. Walk enters the condition of
+// an [Element], but not that of a [Subquery], which applies to another collection.
 func Walk(n Node, visit func(Node)) {
 	if n == nil {
 		return
@@ -189,6 +189,8 @@ func Walk(n Node, visit func(Node)) {
 		}
 	case *Not:
 		Walk(n.Of, visit)
+	case *Element:
+		Walk(n.Where, visit)
 	}
 	for _, part := range parts {
 		Walk(part, visit)

@@ -34,7 +34,7 @@ type ruleParser struct {
 // RuleSyntax describes the text of a rule.
 type RuleSyntax struct {
 	Extended   bool  // whether protocol 12 does not accept the syntax
-	Inherits   bool  // whether the text has "readable" or "updatable", which need protocol 14
+	New        bool  // whether the text has "any", "readable" or "updatable", which need protocol 14
 	Misleading error // see [Query.Misleading]
 }
 
@@ -88,6 +88,7 @@ func (r *ruleParser) parse(text string) (Node, error) {
 		err = checkInheritance(n)
 	}
 	r.Extended, r.Misleading = p.extended, p.misleading
+	r.New = r.New || p.hasElement
 	f := fault.ClientError(err)
 	if f != nil && (strings.HasSuffix(f.Message, "cannot be parsed") || strings.HasSuffix(f.Message, "is not allowed")) {
 		err = fault.New(f.Code, "%s%s", f.Message, ruleHint)
@@ -99,33 +100,35 @@ func (r *ruleParser) parse(text string) (Node, error) {
 const ruleHint = ". Compare a property with a constant or, in a rule, write owner = ${user}, team = ${groups}, " +
 	"created > ${now - 1000} or room in (select room from seats where member = ${user}). Other checks need a hook"
 
-// path parses the property of the test at a position. In a rule, it records the path for
-// [RuleSpellings] and, unless it belongs to an inner collection, for [RulePaths].
+// path parses the property of the test at a position, and returns its full path. In a rule, it
+// records the path for [RuleSpellings] and, unless it belongs to an inner collection, for
+// [RulePaths].
 func (p *parser) path(at Position) (string, error) {
 	t := p.tok
 	property, err := p.property()
 	if err != nil {
 		return property, err
 	}
+	property = p.fullPath(property)
 	if p.rule == nil {
 		return property, nil
 	}
-	if t.kind == tokQuoted {
-		t.text = unquote(t.text)
-	}
 	if p.rule.spellings != nil {
-		p.rule.spellings[at] = t.text
+		p.rule.spellings[at] = p.spelling(t)
 	}
 	if p.level == 0 {
-		p.rule.paths = append(p.rule.paths, t.text)
+		p.rule.paths = append(p.rule.paths, p.spelling(t))
 	}
 	return property, nil
 }
 
 // admit returns an error unless a rule can have the test that starts with the given token.
 func (p *parser) admit(first token, test Node) error {
-	if _, ok := test.(*Search); ok {
+	switch test.(type) {
+	case *Search:
 		return errNotInRule(first)
+	case *Element: // Its tests have already been counted.
+		return nil
 	}
 	p.rule.comparisons += Comparisons(test)
 	if p.rule.comparisons > MaxComparisons {

@@ -49,6 +49,8 @@ func shapeOf(n Node) Node {
 		shape := *n
 		shape.Where = shapeOf(n.Where)
 		return &shape
+	case *Element:
+		return redacted(appendElement(nil, n.Property, shapeOf(n.Relative())))
 	case *Caller, *Truth, *Exists:
 		return n
 	}

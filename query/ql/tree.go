@@ -103,7 +103,8 @@ func join(list []Node, isOr bool) Node {
 
 // MapTests returns a copy of a condition, which may be nil, in which replace has replaced each
 // comparison and subquery. It simplifies the parts that become constant. The second argument of
-// replace is positive, inverted by each enclosing negation.
+// replace is positive, inverted by each enclosing negation. For an [Element], MapTests first
+// replaces the tests inside it, and then the Element itself.
 func MapTests(n Node, positive bool, replace func(n Node, positive bool) Node) Node {
 	mapAll := func(list []Node) []Node {
 		mapped := make([]Node, len(list))
@@ -125,6 +126,12 @@ func MapTests(n Node, positive bool, replace func(n Node, positive bool) Node) N
 			return &Truth{Value: !truth.Value, At: n.At}
 		}
 		return &Not{Of: operand, At: n.At}
+	case *Element:
+		where := MapTests(n.Where, positive, replace)
+		if truth, ok := where.(*Truth); ok && !truth.Value {
+			return truth
+		}
+		return replace(&Element{Property: n.Property, Where: where, At: n.At}, positive)
 	}
 	return replace(n, positive)
 }
@@ -189,6 +196,8 @@ func AppendProperties(dst []string, n Node) []string {
 		case *Exists:
 			dst = append(dst, n.Property)
 		case *Subquery:
+			dst = append(dst, n.Property)
+		case *Element:
 			dst = append(dst, n.Property)
 		case *Search:
 			dst = append(dst, n.Properties...)

@@ -131,7 +131,7 @@ func TimeValue(ms int64, class entity.Class) entity.Value {
 func (r *Rule) substitute(c *Caller) ql.Node {
 	return ql.MapTests(r.evaluated, true, func(n ql.Node, positive bool) ql.Node {
 		switch n := n.(type) {
-		case *ql.Truth:
+		case *ql.Truth, *ql.Element:
 			return n
 		case *ql.Compare:
 			stored := *n

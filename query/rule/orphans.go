@@ -31,6 +31,8 @@ func testsAbsence(n ql.Node, positive, inSubquery bool) bool {
 		parts = n.List
 	case *ql.Not:
 		return testsAbsence(n.Of, !positive, inSubquery)
+	case *ql.Element:
+		return testsAbsence(n.Where, positive, inSubquery)
 	case *ql.Subquery:
 		positive = positive != n.Negated
 		return (!positive && (inSubquery || n.Column != "uuid")) || testsAbsence(n.Where, positive, true)

@@ -65,6 +65,8 @@ func (r *Rule) lower(n ql.Node, positive bool) ql.Node {
 		return &ql.Or{List: lowerAll(n.List)}
 	case *ql.Not:
 		return &ql.Not{Of: r.lower(n.Of, !positive)}
+	case *ql.Element:
+		return &ql.Element{Property: n.Property, Where: r.lower(n.Where, positive)}
 	case *ql.Caller:
 		if n.Variable == ql.Now && !positive && !cond.IsSystem(n.Property) {
 			return ql.Any(n, hasInvalidTime(n))

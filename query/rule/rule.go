@@ -34,8 +34,7 @@ type Rule struct {
 	root     ql.Node // syntax tree, in which Member nodes identify groups by UUID
 	extended bool    // whether the encoding has [entity.ExtendedRuleVersion]
 	inherits bool    // see [Rule.Inherits]
-	// newSyntax is true if the text needs [entity.InheritingRuleVersion], even if simplifying the tree
-	// has removed the reason.
+	// newSyntax is true if the tree or its text needs [entity.LatestRuleVersion].
 	newSyntax bool
 	// evaluated is root with its subqueries in the form in which they are probed; see [Rule.lower].
 	evaluated ql.Node
@@ -79,9 +78,12 @@ func (r *Rule) count(n ql.Node) {
 		r.extended = true
 	case *ql.Member:
 		r.variables = append(r.variables, n)
+	case *ql.Element:
+		r.newSyntax = true
 	case *ql.Subquery:
 		r.extended = r.extended || n.Guarded || n.Lookup
 		r.inherits = r.inherits || n.IsInherited()
+		r.newSyntax = r.newSyntax || n.IsInherited()
 	}
 }
 
@@ -120,7 +122,7 @@ func Parse(text string, group func(name string) (entity.ID, error)) (r *Rule, st
 		return nil, "", err
 	}
 	r.extended = syntax.Extended
-	r.newSyntax = syntax.Inherits
+	r.newSyntax = syntax.New // Replicas also parse the text, which is not simplified.
 	if len(stored) > ql.MaxRule {
 		return nil, "", fault.New(fault.IllegalArgument, "rule must be at most %d bytes long after group paths are replaced by UUIDs (got %d)", ql.MaxRule, len(stored))
 	}
@@ -220,7 +222,7 @@ func membersOf(root ql.Node) (members []*ql.Member) {
 // propertyOf returns the property that n tests, or "" if n is not a test of a property.
 func propertyOf(n ql.Node) string {
 	switch n.(type) {
-	case *ql.Compare, *ql.Caller, *ql.Exists, *ql.Subquery:
+	case *ql.Compare, *ql.Caller, *ql.Exists, *ql.Subquery, *ql.Element:
 		return ql.AppendProperties(nil, n)[0]
 	}
 	return ""

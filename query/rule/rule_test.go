@@ -218,6 +218,7 @@ func TestStamp(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add(parse(f, "owner = ${user} or team = ${groups} and not (a > 1.5 or b = 'x') or ${groups} = 'mods' or c = true").Tree(), []byte(`{"a":[1,"x"]}`))
 	f.Add(parse(f, "a not in (select b from cs where d = ${user})").Tree(), []byte(`{}`))
+	f.Add(parse(f, "not a any (b = ${user} and c any (d < ${now}))").Tree(), []byte(`{"a":[{"c":{"d":1}},[1],{`))
 	f.Add(parse(f, "false").Tree(), []byte(`{}`))
 	f.Fuzz(func(t *testing.T, tree string, text []byte) {
 		r, err := rule.Decode(tree)
@@ -243,6 +244,7 @@ func FuzzParse(f *testing.F) {
 	f.Add("a in (select b from cs where ${groups} = 'mods' and d not in (select uuid from es))")
 	f.Add("readable(a) and b in (select c from ds where updatable(\"e f\"))")
 	f.Add("true or readable(a)")
+	f.Add("a any (b = ${user} and not c any (${groups} = 'mods' or d != 1))")
 	f.Add("true and ${groups} = 'it\\u0027s'")
 	f.Fuzz(func(t *testing.T, text string) {
 		r, kept, err := rule.Parse(text, group)

@@ -1,6 +1,9 @@
 package rule
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
@@ -31,6 +34,7 @@ const (
 const (
 	kindReadable  byte = 14
 	kindUpdatable byte = 15
+	kindElement   byte = 16
 )
 
 // maxDepth is the maximum nesting depth of an encoded tree. A rule within the length limit cannot
@@ -54,6 +58,7 @@ const maxDepth = ql.MaxRule / 2
 //	attribute: the fields of compare
 //	guarded: target (string), the fields of subquery
 //	readable, updatable: flags (resolved, denies orphans), property, collection, node
+//	element: property, node with full paths
 //
 // A value is a string, a boolean (1 byte), or a number, which is encoded as its float bits
 // (uvarint) and an integer remainder (varint).
@@ -63,8 +68,8 @@ func (r *Rule) Tree() string {
 	if r.extended {
 		version = entity.ExtendedRuleVersion
 	}
-	if r.inherits || r.newSyntax {
-		version = entity.InheritingRuleVersion
+	if r.newSyntax {
+		version = entity.LatestRuleVersion
 	}
 	c.Version(version)
 	write(&c, r.root)
@@ -90,7 +95,7 @@ func Decode(tree string) (*Rule, error) {
 		return nil, fault.New(fault.Corrupt, "malformed rule encoding")
 	}
 	r.extended = version == entity.ExtendedRuleVersion
-	r.newSyntax = version == entity.InheritingRuleVersion
+	r.newSyntax = version == entity.LatestRuleVersion
 	return r, nil
 }
 
@@ -105,11 +110,11 @@ func (r *Rule) maxComparisons() int {
 func (r *Rule) canHaveVersion(version byte) bool {
 	switch version {
 	case 1:
-		return !r.inherits && !r.extended
+		return !r.newSyntax && !r.extended
 	case entity.ExtendedRuleVersion:
-		return !r.inherits
+		return !r.newSyntax
 	}
-	return version == entity.InheritingRuleVersion
+	return version == entity.LatestRuleVersion
 }
 
 // DecodeCondition is like [Decode] for a condition in a command, which must not have subqueries.
@@ -162,6 +167,10 @@ func write(c *record.Codec, n ql.Node) {
 		}
 		writeKind(c, kindCompare)
 		compareFields(c, &n.Op, &n.Property, &n.Value)
+	case *ql.Element:
+		writeKind(c, kindElement)
+		c.Text(&n.Property)
+		write(c, n.Where)
 	case *ql.Subquery:
 		writeKind(c, subqueryKind(n))
 		subqueryFields(c, n)
@@ -237,6 +246,12 @@ func read(c *record.Codec, depth int) ql.Node {
 		n := new(ql.Exists)
 		c.Text(&n.Property)
 		return n
+	case kindElement:
+		n := new(ql.Element)
+		c.Text(&n.Property)
+		n.Where = read(c, depth+1)
+		c.Check(isValidElement(n, 1))
+		return n
 	case kindAttribute:
 		n := new(ql.Attribute)
 		compareFields(c, &n.Op, &n.Name, &n.Value)
@@ -253,6 +268,21 @@ func readSubquery(c *record.Codec, n *ql.Subquery, depth int) ql.Node {
 	subqueryFields(c, n)
 	n.Where = read(c, depth+1)
 	return n
+}
+
+// isValidElement reports whether a decoded "any" at the given level has only tests of its objects.
+func isValidElement(n *ql.Element, level int) bool {
+	valid := n.Property != "" && level <= ql.MaxElementLevels
+	ql.Walk(n.Where, func(test ql.Node) {
+		switch test := test.(type) {
+		case *ql.Subquery:
+			valid = false
+		case *ql.Element:
+			valid = valid && isValidElement(test, level+1)
+		}
+	})
+	isOutside := func(path string) bool { return !strings.HasPrefix(path, n.Property+".") }
+	return valid && !slices.ContainsFunc(ql.AppendProperties(nil, n.Where), isOutside)
 }
 
 func readList(c *record.Codec, depth int) []ql.Node {

@@ -49,6 +49,8 @@ func (w *widener) widen(n ql.Node) ql.Node {
 		return ql.All(w.each(n.List)...)
 	case *ql.Or:
 		return ql.Any(w.each(n.List)...)
+	case *ql.Element:
+		return w.widen(n.Implied())
 	case *ql.Compare:
 		size := len(n.Property) + len(n.Value.String)
 		if isExact(n) && w.comparisons > 0 && size <= w.bytes {

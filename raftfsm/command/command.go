@@ -9,6 +9,8 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/account"
@@ -536,6 +538,34 @@ func (c *Command) MinProtocol() (version uint32) {
 	}
 	return version
 }
+
+// HasNewSyntax reports whether the command has a rule or a condition with
+// [entity.LatestRuleVersion], which a replica of protocol 13 cannot decode.
+func (c *Command) HasNewSyntax() bool {
+	for op := range All(c.Op) {
+		switch op := op.(type) {
+		case When:
+			if isNewTree(op.If) {
+				return true
+			}
+		case PutSettings:
+			if op.hasNewSyntax() {
+				return true
+			}
+		case Configure:
+			if slices.ContainsFunc(op.Collections, func(change CollectionChange) bool { return change.Settings.hasNewSyntax() }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (o PutSettings) hasNewSyntax() bool {
+	return o.Rules != nil && slices.ContainsFunc(o.Rules[:], func(r entity.RowRule) bool { return isNewTree(r.Tree) })
+}
+
+func isNewTree(tree string) bool { return tree != "" && tree[0] == entity.LatestRuleVersion }
 
 // KeepsVersion reports whether the command is guaranteed not to change the application's
 // [entity.Version]. That is the case for a command that does nothing but add a token, record the

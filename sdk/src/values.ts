@@ -64,6 +64,12 @@ export function valuesAt(object: object, path: string, deep = false, prefix = ''
   return values
 }
 
+/** Returns the objects at a folded path. A location is a single value, so it has no members. */
+export const objectsAt = (object: object, path: string): any[] =>
+  valuesAt(object, path)
+    .filter((value) => typeof value === 'object')
+    .map((value) => (isPoint(value) ? {} : value))
+
 export const rootOf = (path: string) => path.split('.')[0] || path
 
 /** Reports whether a path continues after a UUID. Only the server knows if that is a reference. */

@@ -24,7 +24,8 @@ test('the evaluator passes the vectors of query/cond', () => {
 })
 
 test('a test that needs the server is unknown, unless the rest decides the condition', () => {
-  const evaluate = (text) => compile(text).test({ a: 'x', to: uuid, list: [uuid], big: 2 ** 53 })
+  const entity = { a: 'x', to: uuid, list: [uuid], big: 2 ** 53, lines: [{ sku: 'x' }] }
+  const evaluate = (text) => compile(text).test(entity)
   for (const text of [
     "a contains 'x'",
     "search(')', a, b)",
@@ -33,6 +34,8 @@ test('a test that needs the server is unknown, unless the rest decides the condi
     'to not in (select b from c where d in (1) and (e = 2))',
     'to.name is null',
     "list.name != 'x'",
+    'to.members any (a = 1)',
+    "lines any (sku contains 'x')",
     'big = 9007199254740993',
   ]) {
     const forms = [text, `not ${text}`, `${text} or a = 'x'`, `${text} and a = 'y'`]
@@ -79,11 +82,15 @@ test('1,000 random queries have the same results offline as on the server', asyn
   }
   const paths = ['a', 'B', 'il', '"c d"', 'a.x', 'b.Y', 'a.x.y', 'a.lat']
   const literal = () => ql`${scalar()}`.text
-  function condition(depth) {
+  function condition(depth, names = paths) {
+    const operand = () => condition(depth - 1, names)
     if (depth && below(3)) {
-      const text =
-        condition(depth - 1) + pick([' and ', ' or ', ' && ', ' OR ']) + condition(depth - 1)
+      const text = operand() + pick([' and ', ' or ', ' && ', ' OR ']) + operand()
       return pick([text, `(${text})`, `not (${text})`])
+    }
+    if (depth && below(2)) {
+      const inner = condition(depth - 1, ['x', 'Y', 'x.y', 'lat'])
+      return `${pick(['', 'not '])}${pick(names)} any (${inner})`
     }
     if (!below(20)) return pick(['true', 'false'])
     const predicate = pick([
@@ -93,7 +100,7 @@ test('1,000 random queries have the same results offline as on the server', asyn
       `${pick(['in', 'not in'])} (${some(4, literal)})`,
       pick(['is null', 'is not null']),
     ])
-    return `${pick(['', '', 'not '])}${pick(paths)} ${predicate}`
+    return `${pick(['', '', 'not '])}${pick(names)} ${predicate}`
   }
   function query() {
     const [a, b] = [pick(paths), pick(paths)]

@@ -19,12 +19,21 @@ const (
 )
 
 // ExtendedRuleVersion is the first byte of an encoded rule or condition that has the syntax of
-// protocol 13. All others have version 1.
+// protocol 13. Older ones have version 1.
 const ExtendedRuleVersion = 2
 
-// InheritingRuleVersion is the first byte of an encoded rule or condition that has the syntax of
+// LatestRuleVersion is the first byte of an encoded rule or condition that has the syntax of
 // protocol 14.
-const InheritingRuleVersion = 3
+const LatestRuleVersion = 3
+
+// CheckNewSyntax returns an Overloaded error, which clients retry, unless a cluster with the given
+// protocol version can store or replicate a condition that has the syntax of protocol 14.
+func CheckNewSyntax(used uint32) error {
+	if used >= 14 {
+		return nil
+	}
+	return fault.New(fault.Overloaded, "condition has syntax that needs protocol 14, but the cluster uses protocol %d; retry after all nodes are upgraded", used)
+}
 
 // ErrOldData is wrapped by the errors for data that an earlier release must upgrade first.
 var ErrOldData = errors.New("data is too old for this version of Trellis")

@@ -87,6 +87,9 @@ type RulePath struct {
 	Path   string // as the rule spells it, without the references that lead to its collection
 	Rule   byte   // position of the rule, such as [RuleCreate]
 	Single bool   // whether the rule's comparison is meant for one value, not for an array
+	// ElementDepth is the number of leading segments of Path that may be arrays although Single is
+	// true, because the comparison is inside an "any" with that path. It needs protocol 14.
+	ElementDepth int
 }
 
 // Unique is a property whose value must be unique within its collection.

@@ -74,7 +74,12 @@ func (d *Dependent) pathFields(c *record.Codec) {
 		p := &d.Paths[i]
 		c.Text(&p.Path)
 		c.Byte(&p.Rule)
-		c.Bool(&p.Single)
+		inElement := p.ElementDepth > 0
+		c.Flags(&p.Single, &inElement)
+		if inElement {
+			c.Count(&p.ElementDepth)
+			c.Check(p.ElementDepth > 0)
+		}
 		c.Check(p.Rule <= RuleDelete)
 	}
 }

@@ -98,8 +98,10 @@ func (rt *Router) encodeAndPropose(ctx context.Context, p entity.Partition, cmd 
 	if cmd.MinProtocol() > cmd.Protocol {
 		return command.Outcome{}, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 	}
-	if cmd.Protocol < 14 && storesNewRules(cmd.Op) {
-		return command.Outcome{}, fault.New(fault.Overloaded, "rule has syntax that cannot be stored until all nodes are upgraded; retry after the upgrade")
+	if cmd.HasNewSyntax() {
+		if err := entity.CheckNewSyntax(cmd.Protocol); err != nil {
+			return command.Outcome{}, err
+		}
 	}
 	if !cmd.By.SubjectToRules && cmd.OnBehalfOf.Kind == 0 {
 		cmd.OnBehalfOf.Kind = command.ActorServer

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -147,7 +148,7 @@ func resolveRules(tx *Tx, origin settingsOrigin, name string, before entity.RowR
 	}
 	err = eachRule(&s.Rules, func(i int, r *rule.Rule) (err error) {
 		resolved := r
-		if len(r.Subqueries()) > 0 {
+		if len(r.Subqueries()) > 0 || ql.HasElement(r.Root()) { // The path of "any" must not be a reference.
 			if err := tx.Charge(work.Of(len(s.Rules[i].Tree), txn.PriceRuleByte)); err != nil {
 				return err
 			}

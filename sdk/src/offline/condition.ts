@@ -6,6 +6,7 @@ import {
   fold,
   foldedBytes,
   mayFollowReference,
+  objectsAt,
   rootOf,
   unquote,
   valuesAt,
@@ -56,6 +57,8 @@ export function compile(condition: string): { test: Test; paths: string[] } {
 class Parser {
   readonly paths: string[] = []
   private position = 0
+  /** The number of `any` operators that enclose the current token. */
+  private level = 0
 
   constructor(private readonly tokens: string[]) {}
 
@@ -106,6 +109,8 @@ class Parser {
     const path = fold(unquote(name))
     if (path === 'search' && this.accept('(')) return this.skipGroup()
     const test = this.predicate(path)
+    // An object in an entity has neither references nor built-in properties.
+    if (this.level) return test
     if (test === unknown || rootOf(path) === 'metadata') return unknown
     this.paths.push(path)
     // A placeholder has no type yet.
@@ -139,6 +144,8 @@ class Parser {
         this.expect('null')
         return isNegated ? not(isNull) : isNull
       }
+      case 'any':
+        return this.element(path)
       case 'contains':
       case 'near':
         this.value()
@@ -150,6 +157,15 @@ class Parser {
         return unknown
     }
     throw new SyntaxError(`Invalid operator ${operator}`)
+  }
+
+  private element(path: string): Test {
+    if (++this.level > 2) throw new SyntaxError('Too many levels of any')
+    this.expect('(')
+    const test = this.disjunction()
+    this.expect(')')
+    this.level--
+    return (entity) => someOf(objectsAt(entity, path).map(test))
   }
 
   private membership(path: string): Test {

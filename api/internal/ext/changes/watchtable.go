@@ -152,6 +152,8 @@ func (b watchBuckets) chooseKeys(n ql.Node) (list []watchKey, cost int) {
 				cost += commonValueCost
 			}
 		}
+	case *ql.Element:
+		return b.chooseKeys(n.Implied())
 	case *ql.And:
 		for _, part := range n.List {
 			if partKeys, partCost := b.chooseKeys(part); partCost < cost {

@@ -49,6 +49,7 @@ const (
 // Parts holds the dependencies and settings of a [Service].
 type Parts struct {
 	Cluster    cluster.Node
+	Protocol   func() uint32 // returns the cluster's protocol version
 	Directory  *directory.Directory
 	Feeds      *changes.Handlers
 	Sender     *Sender
@@ -381,6 +382,11 @@ func (s *Service) CheckCondition(ctx context.Context, app *wire.Application, ren
 	typ, nameErr := schema.Lookup(collection, renames)
 	if err != nil {
 		return err
+	}
+	if q.HasElement {
+		if err := entity.CheckNewSyntax(s.Protocol()); err != nil {
+			return err
+		}
 	}
 	if nameErr != nil {
 		return nil // Listen reports an invalid name.

@@ -53,7 +53,7 @@ func randomAccessConfig(rng *rand.Rand) string {
 	pick := func(list ...string) string { return list[rng.IntN(len(list))] }
 	rules := func(specific ...string) string {
 		tests := append(specific, "true", "n < 2", "n != 1", "owner = ${user}", "not owner = ${user}", "${groups} = '$registered'",
-			"${user.plan} = 'pro'", "created <= ${now + 60000}")
+			"${user.plan} = 'pro'", "created <= ${now + 60000}", "lines any (n = 1 and m != 1)", "not lines any (user = ${user} or n = 2)")
 		var list []string
 		for _, name := range []string{"read", "update", "delete"} {
 			text := pick(tests...)
@@ -75,7 +75,8 @@ func randomAccessConfig(rng *rand.Rand) string {
 		rules("uuid in (select post from shares where n = 1)", "uuid in (select post from shares where owner = ${user})",
 			"uuid not in (select post from shares where owner = ${user})", "uuid not in (select post from shares where n = 0)") + `},
 		"notes":{"uniqueName":true,"references":{` + owner + `,` + post + `},` +
-		rules("post.n = 1", "not post.n = 2", "post.owner = ${user}", "post in (select post from shares where n > 0)") + `}}}`
+		rules("post.n = 1", "not post.n = 2", "post.owner = ${user}", "post in (select post from shares where n > 0)",
+			"readable(post)", "updatable(post)") + `}}}`
 }
 
 // tryOperations reads, updates and deletes an entity, and reports which requests had access. It
@@ -111,7 +112,7 @@ func TestAccessReportEqualsRealRequests(t *testing.T) {
 	for _, collection := range []string{"posts", "shares", "notes"} {
 		for i := range 4 {
 			id := entity.NewID().String()
-			body := fmt.Sprintf(`{"name":"e%d","n":%d,"owner":%q`, i, i%3, owner)
+			body := fmt.Sprintf(`{"name":"e%d","n":%d,"owner":%q,"lines":[{"n":%[2]d,"m":%[1]d},{"n":1,"m":%[2]d}]`, i, i%3, owner)
 			if collection == "posts" {
 				posts = append(posts, id)
 			} else if i < 3 {

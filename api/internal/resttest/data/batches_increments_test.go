@@ -54,7 +54,7 @@ func TestNestedIncrementsRespectTheModel(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewRest(t), "posts", `{"version":1,"access":"owner","roles":{"default":["get,put,post,delete:/**"]},"collections":{
 		"posts":{"rules":{"read":"true","create":"true","update":"not stats.views > 9","delete":"true"},
 			"hidden":["secret"],"readOnly":["credit"],"immutable":["origin"],"defaults":{"stats":{"likes":2,"views":0}},
-			"schema":{"properties":{"stats":{"properties":{"likes":{"maximum":5}}}}}}}}`)
+			"schema":{"properties":{"stats":{"type":"object","properties":{"likes":{"maximum":5}}}}}}}}`)
 	ana := app.SignUp("ana").Rest
 	path := "/posts/" + resttest.UUIDOf(ana, "POST", "/posts", `{"origin":{"n":1}}`)
 	for _, add := range []string{`{"secret.n":0}`, `{"Secret":{"n":1}}`, `{"credit.n":1}`, `{"credit":{"n":1}}`, `{"origin.n":1}`, `{"origin.n":1e-30}`, `{"stats.views":10}`} {

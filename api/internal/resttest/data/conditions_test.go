@@ -70,7 +70,12 @@ func (w *conditionWorld) properties(i int) string {
 		return oneOf(w, w.scalar(), w.scalar(), w.scalar(), "["+w.scalar()+","+w.scalar()+"]", oneOf(w, `null`, `[]`, `{}`, `[[1]]`, `{"y":1}`))
 	}
 	nested := oneOf(w, `"o":{"x":%s}`, `"o":[{"X":%s},{"x":2}]`, `"o.x":%s`, `"other":%s`)
-	return fmt.Sprintf(`"name":"e%02d",%q:%s,"two words":%s,`+nested, i, oneOf(w, "a", "A"), value(), value(), value())
+	members := func() string {
+		return fmt.Sprintf(`%q:%s,"two words":%s,`+nested, oneOf(w, "a", "A"), value(), value(), value())
+	}
+	object := func() string { return "{" + members() + "}" }
+	lines := oneOf(w, object(), "["+object()+","+object()+"]", "["+object()+",1,"+object()+","+object()+"]", "[["+object()+"]]", value())
+	return fmt.Sprintf(`"name":"e%02d","lines":%s,%s`, i, lines, members())
 }
 
 // valuesAt returns the scalars at a lowercase path of a JSON value, and optionally those below it.
@@ -92,6 +97,20 @@ func valuesAt(value any, at, path string, below bool) (found []any) {
 	default:
 		if at == path || below && strings.HasPrefix(at, path+".") {
 			return []any{v}
+		}
+	}
+	return found
+}
+
+// objectsAt returns the objects in a member of an object.
+func objectsAt(object apitest.Object, name string) (found []apitest.Object) {
+	list, isArray := object[name].([]any)
+	if !isArray {
+		list = []any{object[name]}
+	}
+	for _, element := range list {
+		if element, ok := element.(map[string]any); ok {
+			found = append(found, element)
 		}
 	}
 	return found
@@ -166,16 +185,46 @@ func (w *conditionWorld) ofRoom(text string, inner naiveCondition) naiveConditio
 	}}
 }
 
+// anyOf returns the condition "name any (inner)".
+func anyOf(name string, inner naiveCondition) naiveCondition {
+	return naiveCondition{name + " any (" + inner.text + ")", func(e apitest.Object, withoutTarget int) int {
+		result := -1
+		for _, object := range objectsAt(e, name) {
+			result = max(result, inner.eval(object, withoutTarget))
+		}
+		return result
+	}}
+}
+
+// element returns a random "any" with at most four comparisons.
+func (w *conditionWorld) element() naiveCondition {
+	x := naiveCondition{"x = 2", func(e apitest.Object, _ int) int {
+		if slices.ContainsFunc(valuesAt(e, "", "x", false), func(v any) bool { return naiveCompare(v, "=", "2") }) {
+			return 1
+		}
+		return -1
+	}}
+	nested := anyOf("o", oneOf(w, x, x.negated("x != 2")))
+	second := oneOf(w, w.comparison(""), w.comparison(""), nested, nested.negated("not "+nested.text))
+	return anyOf("lines", oneOf(w, w.comparison(""), w.join(w.comparison(""), second), w.join(w.comparison(""), second)))
+}
+
 func (w *conditionWorld) condition(depth int) naiveCondition {
 	if depth == 0 || w.IntN(5) == 0 {
-		inner := w.comparison("")
+		inner := oneOf(w, w.comparison(""), w.comparison(""), w.element())
 		in := w.ofRoom("room in (select uuid from rooms where "+inner.text+")", inner)
 		if w.IntN(5) == 0 {
-			return oneOf(w, w.comparison("room."), w.comparison("room."), in, in.negated("room not"+in.text[len("room"):]))
+			element := w.element()
+			return oneOf(w, w.comparison("room."), w.comparison("room."), w.ofRoom("room."+element.text, element), in, in.negated("room not"+in.text[len("room"):]))
 		}
 		return inner
 	}
-	x, y, operator := w.condition(depth-1), w.condition(depth-1), oneOf(w, " and ", " or ")
+	return w.join(w.condition(depth-1), w.condition(depth-1))
+}
+
+// join returns a random conjunction or disjunction, which may be negated.
+func (w *conditionWorld) join(x, y naiveCondition) naiveCondition {
+	operator := oneOf(w, " and ", " or ")
 	c := naiveCondition{"(" + x.text + operator + y.text + ")", func(e apitest.Object, withoutTarget int) int {
 		if operator == " and " {
 			return min(x.eval(e, withoutTarget), y.eval(e, withoutTarget))
@@ -299,17 +348,35 @@ func (w *conditionWorld) batch(collection, text string, want []string) (a apites
 // rule uses the condition as a read rule, which the query engine evaluates, or as an update rule,
 // which the state machine evaluates.
 func (w *conditionWorld) rule(collection, text string, _ []string) (apitest.Response, string) {
-	const rules = `{"rules":{"read":%q,"update":%q}}`
-	if a := w.Request("PUT", "/"+collection+"/_settings", fmt.Sprintf(rules, text, "false")); a.Status != 200 {
+	if a := w.saveRules(collection, text, "false"); a.Status != 200 {
 		return a, ""
 	}
 	listed := w.user.OK("GET", byQuery(collection, "select *"), "")
-	w.OK("PUT", "/"+collection+"/_settings", fmt.Sprintf(rules, "true", text))
+	if a := w.saveRules(collection, "true", text); a.Status != 200 {
+		w.Fatalf("update rule %s of %s: %s", text, collection, a.Body)
+	}
 	if updated := w.touch(w.user.Rest, collection, "select *"); !slices.Equal(selectedNames(updated.Body), selectedNames(listed.Body)) {
 		w.Errorf("rule %s of %s: read %v, but updated %s", text, collection, selectedNames(listed.Body), updated.Body)
 	}
-	w.OK("PUT", "/"+collection+"/_settings", fmt.Sprintf(rules, "true", "true"))
+	w.saveRules(collection, "true", "true")
 	return withBody(listed)
+}
+
+// saveRules sets the read and the update rule. A new rule can negate o.x only if a schema declares
+// o. Some entities violate that schema, so saveRules removes it again, which leaves the rule stored.
+func (w *conditionWorld) saveRules(collection, read, update string) apitest.Response {
+	path, rules := "/"+collection+"/_settings", fmt.Sprintf(`{"rules":{"read":%q,"update":%q}}`, read, update)
+	a := w.Request("PUT", path, rules)
+	if a.Status != 400 || !strings.Contains(a.Body, "o is not a reference") {
+		return a
+	}
+	setSchema := func(schema string) {
+		w.OK("PUT", "/rooms/_settings", `{"schema":`+schema+`}`)
+		w.OK("PUT", path, `{"schema":`+schema+`}`)
+	}
+	setSchema(`{"properties":{"o":{"type":"object"}}}`)
+	defer setSchema("null")
+	return w.Request("PUT", path, rules)
 }
 
 // conditionFeatures lists the syntax that a place may reject. A random condition has a feature if
@@ -319,6 +386,7 @@ var conditionFeatures = []struct{ name, marker, sample, reason string }{
 	{"Subqueries and paths through references", "room", "room in (select uuid from rooms where a = 1)", "A batch has no prepared lookup, and an inner change would resend a webhook's collection"},
 	{"`near`", "", "a near 'AQI'", "It only sorts a page. A live query can use it with a limit"},
 	{"`search`, `near` and `within` in a subquery", "", "room in (select uuid from rooms where search('x', a))", "They define an order"},
+	{"Subqueries, `search`, `near` and `within` inside `any`", "", "lines any (search('x', a))", "They apply to a whole entity"},
 	{"Variables", "", "a = ${user}", "A client can send the values"},
 	{"`= ''`", "", "a = ''", "It is never true, so its negation would always grant access; use `is null`"},
 	{"`type`", "", "type = 'item'", "It is the same for all entities of a collection"},
@@ -375,7 +443,7 @@ func (w *conditionWorld) checkPlace(place conditionPlace, c naiveCondition, reje
 	switch {
 	case place.name == "Rule":
 		withoutTarget = 0
-	case place.name == "Push target" && strings.Contains(c.text, "room."):
+	case place.name == "Push target" && (strings.Contains(c.text, "room.") || strings.Contains(c.text, "room any")):
 		return // Devices cannot have references.
 	case place.name == "Push target":
 		collections = []string{"devices"}
@@ -398,6 +466,7 @@ func TestMisleadingConditionsAreRejectedEverywhere(t *testing.T) {
 	w := newConditionWorld(t, 0)
 	for _, text := range []string{
 		"not created > '2021-01-01'", "a = 1 AN b = 2", "not metadata.size > 0", "created.year != 2020", "not a.0 = 1",
+		"room any (a = 1)", "not room any (true)", "not metadata any (size > 0)", "lines any (not a.0 = 1)",
 		"room not in (select uuid from rooms where created > '2021')",
 	} {
 		for _, place := range conditionPlaces {

@@ -224,7 +224,10 @@ func TestKindOfComparisonDecidesWhetherArraysAreAllowed(t *testing.T) {
 		{"create", "a = ${user}", "posts", false},
 		{"update", "a = ${user}", "posts", false},
 		{"read", "a = 'x'", "posts", false},
-		{"delete", "not a.b > 1", "posts", false},
+		{"delete", "a.b > 1", "posts", false},
+		{"delete", "a any (b > 1)", "posts", true},
+		{"delete", "a any (b > 1) or a.b > 1", "posts", false},
+		{"delete", "room.a any (b > 1)", "rooms", true},
 		{"read", "room.a = true", "rooms", false},
 		{"create", "a != ${user}", "posts", false},
 		{"delete", "a in (1, 2)", "posts", false},
@@ -328,7 +331,11 @@ func TestRandomRulesRestrictDirectAndReferencedPathsAlike(t *testing.T) {
 		paths, condition := make([]string, 1+r.IntN(3)), "@name = 'x'"
 		for i := range paths {
 			paths[i] = pick("a", "isOk", "a.isOk", "isOk.a", "a.a.isOk")
-			condition += pick(" and @", " or @") + paths[i] + pick(" = 1", " = 'x'", " = true", " > 1", " != 1", " in (1, 2)", " not in (1, 2)")
+			tests := []string{" = 1", " = 'x'", " = true", " > 1", " in (1, 2)"}
+			if !strings.Contains(paths[i], ".") { // Negating a nested path needs a schema.
+				tests = append(tests, " != 1", " not in (1, 2)")
+			}
+			condition += pick(" and @", " or @") + paths[i] + pick(tests...)
 		}
 		own, inner, which := fmt.Sprint("/own", round, "s"), fmt.Sprint("/inner", round, "s"), pick("read", "create", "update", "delete")
 		rules := fmt.Sprintf(`"rules":{%q:"n = 1 or n = 2 and (%s)"}`, which, condition)

@@ -1,7 +1,6 @@
 package data_test
 
 import (
-	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -187,24 +186,4 @@ func TestUserCannotDropNegatedTeamRole(t *testing.T) {
 
 	s.setRule("team != ${groups:muted}")
 	s.asLee("DELETE", team+"/members/me", nil)
-}
-
-func TestMisleadingRulesCauseWarnings(t *testing.T) {
-	s := newBanShop(t)
-	const posts = `{"rules": {"read": "owner = ${user}", "update": "members.user = ${user} and members.role = 'admin'"}}`
-	const media = `{"references": {"post": {"collection": "posts"}}, "rules": {"read": "post in (select uuid from posts where true)"}}`
-	const array = "the update rule of posts tests several paths below members"
-	for _, c := range []struct {
-		warnings any
-		want     []string
-	}{
-		{s.configure(`{"posts": `+posts+`, "media": `+media+`}`).Get("data", "warnings"), []string{array}},
-		{s.AsAdmin("PUT", "/posts/_settings", posts).Get("warnings"), []string{array}},
-	} {
-		for _, want := range c.want {
-			if strings.Count(fmt.Sprint(c.warnings), want) != 1 {
-				t.Errorf("got the warnings %v, want %q once", c.warnings, want)
-			}
-		}
-	}
 }

@@ -75,7 +75,7 @@ func (g writeGenerator) settings(independent bool) drawnSettings {
 	set("hidden", g.pick(`[]`, `["secret"]`))
 	set("rules", fmt.Sprintf(`{"read":%q,"create":%q,"update":%q,"delete":%q}`,
 		g.pick("true", "owner = ${user} or review.ok = true or kind = 'a'", "kind = 'a'"),
-		g.pick("true", "true", "not locked = true", "not review.ok = true", "false"),
+		g.pick("true", "true", "not locked = true", "not review any (ok = true)", "false"),
 		g.pick("true", "true", "not locked = true"), g.pick("true", "not n = 5")), "review.ok", "kind", "locked")
 	if !independent {
 		set("unique", g.pick(`[]`, `[["code"]]`, `[["status","code"]]`), "code")

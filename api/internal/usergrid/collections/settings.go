@@ -116,8 +116,9 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 	return resp, err
 }
 
-// ruleWarnings returns the [model.SubqueryWarnings] of the collection's stored settings, and the
-// [model.Paths.Warnings] of it and of the collections that its rules read.
+// ruleWarnings returns the [model.SubqueryWarnings] and the warnings of [schema.CheckRules] for the
+// collection's stored settings, and the [model.Paths.Warnings] of it and of the collections that its
+// rules read.
 func ruleWarnings(c *entities.Call, v *storage.View) ([]string, error) {
 	lookup := rule.ViewSource(v, c.Req.App.Number).Settings
 	s, err := lookup(c.Type.Collection)
@@ -129,6 +130,11 @@ func ruleWarnings(c *entities.Call, v *storage.View) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	invalid, err := schema.CheckRules(name, &s.Rules, s, lookup)
+	if err != nil {
+		return nil, err
+	}
+	warnings = append(warnings, invalid...)
 	collections := []string{name}
 	for _, p := range model.RulePaths(name, s, nil) {
 		if !slices.Contains(collections, p.Collection) {

@@ -411,6 +411,8 @@ func countOperands(n ql.Node) int {
 		return sum(n.List)
 	case *ql.Not:
 		return 1 + countOperands(n.Of)
+	case *ql.Element:
+		return 1 + countOperands(n.Where)
 	}
 	return 1
 }

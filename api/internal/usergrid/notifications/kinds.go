@@ -20,9 +20,10 @@ import (
 type Config struct {
 	UniqueTokens bool `key:"push-unique-tokens,noflag" help:"removes a push token from all other devices when a device registers it"`
 
-	Push    Push
-	Secrets Secrets
-	Engine  *query.Engine
+	Push     Push
+	Secrets  Secrets
+	Engine   *query.Engine
+	Protocol func() uint32 // returns the cluster's protocol version
 }
 
 // Secrets encrypts and decrypts notifier secrets. They cannot be hashed, because sending a

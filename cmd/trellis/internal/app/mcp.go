@@ -62,6 +62,7 @@ const queryHelp = `Finds entities, newest first. ql is either a condition or a c
   price < 5 and (name contains 'milk' or not organic = true) order by price desc
   select name, price where address.city = 'Oslo' and location within 500 of 59.9, 10.7
   status in ('open', 'review') and assignee is null and "First Name" != 'Ann'
+  lines any (sku = 'tea' and count >= 10)
   search('login bu', title, body)
   select status, week(created), count(*), sum(hours) group by status, week
 Enclose strings in single quotes. After =, * in a string matches any characters. Use count, sum, avg, min and max instead of fetching entities to add them up.`

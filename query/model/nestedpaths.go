@@ -1,0 +1,211 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// This file rejects the rules whose nested paths do not read what their authors expect. The state
+// machine does not use it, so stored rules keep their meaning.
+
+// checkNestedPaths returns an IllegalArgument error if an unresolved rule joins tests that can match
+// different elements of an array, or relies on a nested path that may lack its reference.
+func checkNestedPaths(collection string, root ql.Node, lookup SettingsLookup) error {
+	c := nestingCheck{lookup: lookup, schemas: map[string]*Paths{}}
+	c.visit(testContext{collection: collection}, root)
+	return c.err
+}
+
+type nestingCheck struct {
+	lookup  SettingsLookup
+	schemas map[string]*Paths // cache of [SchemaPaths], by collection
+	err     error             // first error
+}
+
+// testContext describes the position of a condition in its rule.
+type testContext struct {
+	collection string
+	element    string // path of the innermost enclosing "any", or ""
+	negated    bool   // whether an odd number of negations encloses the condition
+}
+
+// testedPath is the path of a test, relative to the entity of an enclosing condition.
+type testedPath struct {
+	path    string
+	negated bool // whether the test is negated within that condition
+	// collection has the part of path that follows the last reference, which starts at offset.
+	collection string
+	offset     int
+	lists      []string // prefixes of path that are lists of references
+	// selected is the prefix of path of which "any" or a written subquery selects one element, or "".
+	selected string
+}
+
+func (c *nestingCheck) fail(err error) { c.err = cmp.Or(c.err, err) }
+
+func (c *nestingCheck) settings(collection string) *entity.Settings {
+	s, err := c.lookup(collection)
+	c.fail(err)
+	return cmp.Or(s, &entity.Settings{})
+}
+
+// declared returns the schema's node for a path. The node is empty if the schema lacks the path.
+func (c *nestingCheck) declared(collection, path string) *pathNode {
+	if c.schemas[collection] == nil {
+		c.schemas[collection] = SchemaPaths(c.settings(collection).Schema)
+	}
+	n, _ := c.schemas[collection].root.find(path)
+	return cmp.Or(n, &pathNode{})
+}
+
+// visit checks a condition, and returns the paths of its tests.
+func (c *nestingCheck) visit(in testContext, written ql.Node) []testedPath {
+	expanded := written
+	if in.element == "" {
+		expanded = expand(written, c.settings(in.collection))
+	}
+	switch n := expanded.(type) {
+	case *ql.And:
+		return c.visitOperands(in, n.List, func(a, b *testedPath) bool { return !a.negated || !b.negated })
+	case *ql.Or:
+		if n.Written == nil { // Two negated operands are a negated conjunction.
+			return c.visitOperands(in, n.List, func(a, b *testedPath) bool { return a.negated && b.negated })
+		}
+	case *ql.Not:
+		in.negated = !in.negated
+		paths := c.visit(in, n.Of)
+		for i := range paths {
+			paths[i].negated = !paths[i].negated
+		}
+		return paths
+	case *ql.Subquery:
+		return c.visitSubquery(in, n, expanded == written)
+	case *ql.Element:
+		c.checkPrefixes(in, n)
+		in.element = n.Property
+		c.visit(in, n.Where)
+		return []testedPath{{path: n.Property + ".", collection: in.collection, selected: n.Property}}
+	}
+	path := pathOf(expanded)
+	if path == "" {
+		return nil
+	}
+	c.checkPrefixes(in, expanded)
+	return []testedPath{{path: path, collection: in.collection}}
+}
+
+// visitSubquery implements [nestingCheck.visit] for a subquery. isWritten is false if the text has
+// a path through a reference instead.
+func (c *nestingCheck) visitSubquery(in testContext, n *ql.Subquery, isWritten bool) []testedPath {
+	if n.IsInherited() { // The parent's rule has been checked itself.
+		return nil
+	}
+	paths := c.visit(testContext{collection: n.Collection, negated: in.negated != n.Negated}, n.Where)
+	if n.Column != "uuid" { // Two such subqueries are not expected to select the same entity.
+		return []testedPath{{path: n.Property, negated: n.Negated, collection: in.collection}}
+	}
+	prefix := n.Property + "."
+	isList := IsList(c.settings(in.collection), n.Property)
+	for i := range paths {
+		p := &paths[i]
+		p.path = prefix + p.path
+		p.offset += len(prefix)
+		p.negated = p.negated != n.Negated
+		for j := range p.lists {
+			p.lists[j] = prefix + p.lists[j]
+		}
+		if isList {
+			p.lists = append(p.lists, n.Property)
+		}
+		if isList && isWritten {
+			p.selected = n.Property
+		} else if p.selected != "" {
+			p.selected = prefix + p.selected
+		}
+	}
+	return paths
+}
+
+// visitOperands implements [nestingCheck.visit] for "and" and "or". areJoined reports whether the
+// operator requires both tests.
+func (c *nestingCheck) visitOperands(in testContext, operands []ql.Node, areJoined func(a, b *testedPath) bool) (paths []testedPath) {
+	for _, operand := range operands {
+		next := c.visit(in, operand)
+		for _, a := range paths {
+			for _, b := range next {
+				if areJoined(&a, &b) {
+					c.checkPair(in, &a, &b)
+				}
+			}
+		}
+		paths = append(paths, next...)
+	}
+	return paths
+}
+
+// checkPair rejects two joined tests if a common prefix of their paths is an array, unless both
+// explicitly select one of its elements, or an enclosing "any" does.
+func (c *nestingCheck) checkPair(in testContext, a, b *testedPath) {
+	if a.selected != "" && a.selected == b.selected {
+		return
+	}
+	for end := len(a.path) - 1; end > len(in.element); end-- {
+		if a.path[end] != '.' || !strings.HasPrefix(b.path, a.path[:end+1]) {
+			continue
+		}
+		prefix := a.path[:end]
+		if slices.Contains(a.lists, prefix) {
+			c.fail(illegal("two tests through the list %.100s can match different entities; "+
+				"put both in one subquery, as in %.100s in (select uuid from … where … and …), or write a subquery for each", prefix, prefix))
+			return
+		}
+		if end <= a.offset || end <= b.offset {
+			continue
+		}
+		if n := c.declared(a.collection, prefix[a.offset:]); n.allowsArray || n.hasItems {
+			c.fail(illegal("two tests below the array %.100s can match different elements; "+
+				"write %.100s any (… and …) for one element, or any twice for two", prefix, prefix))
+			return
+		}
+	}
+}
+
+// checkPrefixes rejects a test outside "any" that is negated or depends on the caller, unless the
+// schema gives each proper prefix of its path a type. The author may have forgotten a reference.
+func (c *nestingCheck) checkPrefixes(in testContext, test ql.Node) {
+	path := pathOf(test)
+	if in.element != "" || c.isWrittenByServer(in.collection, path) {
+		return
+	}
+	if !in.negated && !rule.Compile(test).UsesCaller() {
+		return
+	}
+	for end := range len(path) {
+		if path[end] != '.' {
+			continue
+		}
+		prefix := path[:end]
+		n := c.declared(in.collection, prefix)
+		isTyped := n.allowsObject || n.allowsArray || n.hasItems
+		if !isTyped {
+			c.fail(illegal("%.100s is not a reference in %.100s, so the path %.100s reads a nested value that the writer chooses; "+
+				`declare the reference, declare "type": "object" in the schema, or write %.100s any (…)`, prefix, in.collection, path, prefix))
+			return
+		}
+	}
+}
+
+// isWrittenByServer reports whether a path is in the metadata of a file, is a push token of a
+// device, or describes the actor of an activity.
+func (c *nestingCheck) isWrittenByServer(collection, path string) bool {
+	if c.settings(collection).Model.BuiltInName(collection) == "activities" && topLevel(path) == "actor" {
+		return true
+	}
+	paths := Paths{hasTokens: collection == "devices"}
+	return paths.isExempt(path)
+}
