@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -101,7 +103,9 @@ func CheckRules(collection string, stored *entity.RowRules, next *entity.Setting
 		}
 		return t.AsData()
 	}
-	for i, row := range next.Rules {
+	// The update rule precedes the create rule, which may be a copy that the client has not written.
+	for _, i := range []int{entity.RuleRead, entity.RuleUpdate, entity.RuleCreate, entity.RuleDelete} {
+		row := next.Rules[i]
 		if row.Text == "" {
 			continue
 		}
@@ -167,6 +171,30 @@ func CloseRules(rules *entity.RowRules) (warnings []string) {
 		warnings = append(warnings, "the rule create is missing and was copied from the rule update")
 	}
 	return warnings
+}
+
+// CopiedCreateWarnings returns a warning if [CloseRules] would copy an update rule that ignores a
+// reference of the read rule. Users could then add entities to any parent that they can read.
+func CopiedCreateWarnings(s *entity.Settings) []string {
+	update := s.Rules[entity.RuleUpdate]
+	isCopied := s.Rules[entity.RuleCreate].Tree == "" && update.Tree != ""
+	if !isCopied || update.Tree == rule.Never().Tree {
+		return nil
+	}
+	reads := func(row entity.RowRule, reference string) bool {
+		return slices.ContainsFunc(ql.RulePaths(row.Text), func(path string) bool {
+			property, _, _ := strings.Cut(path, ".")
+			return casefold.Equal(property, reference)
+		})
+	}
+	for _, r := range s.Model.References {
+		_, isStamped := jsontext.Find([]byte(s.Stamp), r.Property)
+		if !isStamped && reads(s.Rules[entity.RuleRead], r.Property) && !reads(update, r.Property) {
+			return []string{fmt.Sprintf("the rule create is missing and was copied from the rule update, which does not test the reference %[1]s, "+
+				"so users can create entities for any %[1]s that they can read; set the rule create", r.Property)}
+		}
+	}
+	return nil
 }
 
 // OpenRuleWarnings returns a warning for each missing update or delete rule, because a missing rule

@@ -157,7 +157,7 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 		condition = ql.MapTests(expandAll(condition, s), positive, func(n ql.Node, positive bool) ql.Node {
 			err = cmp.Or(err, checkUnambiguousTest(collection, s, n, positive))
 			if sub, ok := n.(*ql.Subquery); ok && err == nil && !sub.IsInherited() {
-				err = check(sub.Collection, sub.Where, positive != sub.Negated)
+				err = cmp.Or(checkSameTarget(collection, s, sub, lookup), check(sub.Collection, sub.Where, positive != sub.Negated))
 			}
 			return n
 		})
@@ -168,4 +168,26 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 	trustErr := CheckTrusted(rule.Compile(root).CallerProperties(), lookup)
 	nestingErr := checkNestedPaths(collection, root, lookup)
 	return cmp.Or(conditionErr, trustErr, nestingErr)
+}
+
+// checkSameTarget returns an IllegalArgument error if a subquery compares the UUIDs of two different
+// collections. It would never match, so "not in" would admit every caller.
+func checkSameTarget(collection string, s *entity.Settings, n *ql.Subquery, lookup SettingsLookup) error {
+	if n.Column == "uuid" { // [ResolveRule] requires a reference to the inner collection.
+		return nil
+	}
+	inner, err := lookup(n.Collection)
+	if err != nil || inner == nil {
+		return err
+	}
+	selected := TargetOf(inner, n.Column)
+	compared := TargetOf(s, n.Property)
+	if n.Property == "uuid" {
+		compared = collection
+	}
+	if selected == "" || compared == "" || selected == compared {
+		return nil
+	}
+	return illegal("subquery can never match, because %.100s identifies an entity of %.100s, but %.100s of collection %.100s refers to %.100s",
+		n.Property, compared, n.Column, n.Collection, selected)
 }

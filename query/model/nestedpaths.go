@@ -169,7 +169,7 @@ func (c *nestingCheck) checkPair(in testContext, a, b *testedPath) {
 		}
 		if n := c.declared(a.collection, prefix[a.offset:]); n.allowsArray || n.hasItems {
 			c.fail(illegal("two tests below the array %.100s can match different elements; "+
-				"write %.100s any (… and …) for one element, or any twice for two", prefix, prefix))
+				"write %.100s any (… and …) with both tests in one pair of parentheses", prefix, prefix))
 			return
 		}
 	}
@@ -182,6 +182,11 @@ func (c *nestingCheck) checkPrefixes(in testContext, test ql.Node) {
 	if in.element != "" || c.isWrittenByServer(in.collection, path) {
 		return
 	}
+	if isForeignVariable(path) && !c.declared(in.collection, topLevel(path)).allowsObject {
+		c.fail(illegal("path %.100s reads a nested value that the writer chooses; write ${user} for the caller, "+
+			"${groups} = '$registered' for a signed-in user, and a plain name for a property", path))
+		return
+	}
 	if !in.negated && !rule.Compile(test).UsesCaller() {
 		return
 	}
@@ -192,12 +197,22 @@ func (c *nestingCheck) checkPrefixes(in testContext, test ql.Node) {
 		prefix := path[:end]
 		n := c.declared(in.collection, prefix)
 		isTyped := n.allowsObject || n.allowsArray || n.hasItems
+		if !isTyped && prefix == in.collection {
+			c.fail(illegal("path %.100s must not start with the name of its collection", path))
+			return
+		}
 		if !isTyped {
 			c.fail(illegal("%.100s is not a reference in %.100s, so the path %.100s reads a nested value that the writer chooses; "+
 				`declare the reference, declare "type": "object" in the schema, or write %.100s any (…)`, prefix, in.collection, path, prefix))
 			return
 		}
 	}
+}
+
+// isForeignVariable reports whether a path is a variable in the rules of Firebase or Supabase.
+func isForeignVariable(path string) bool {
+	variables := []string{"request.auth.", "request.resource.", "resource.data.", "auth.uid.", "auth.role.", "auth.token."}
+	return slices.ContainsFunc(variables, func(prefix string) bool { return strings.HasPrefix(path+".", prefix) })
 }
 
 // isWrittenByServer reports whether a path is in the metadata of a file, is a push token of a

@@ -35,6 +35,13 @@ func TestMisleadingNestedPathsAreRejected(t *testing.T) {
 		"topics.owner = ${user} and topics.open = true":                             "through the list topics ",
 		"topics.m any (user = ${user}) and topics.open = true":                      "through the list topics ",
 
+		"request.auth is not null":                                     "write ${user} for the caller",
+		"auth.role = 'authenticated'":                                  "write ${user} for the caller",
+		"post in (select uuid from posts where posts.owner = ${user})": "must not start with the name of its collection",
+		"uuid not in (select post from blocks where a = ${user})":      "identifies an entity of media, but post of collection blocks refers to posts",
+		"topics not in (select post from blocks where a = ${user})":    "identifies an entity of topics",
+		"post not in (select post from blocks where a = ${user})":      "",
+
 		"room.members = ${user}":                                 "room is not a reference in media",
 		"room.school = ${user.school}":                           "room is not a reference in media",
 		"room.archived != true":                                  "room is not a reference in media",

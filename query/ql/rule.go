@@ -98,7 +98,7 @@ func (r *ruleParser) parse(text string) (Node, error) {
 
 // ruleHint follows each syntax error in a rule that has no hint of its own.
 const ruleHint = ". Compare a property with a constant or, in a rule, write owner = ${user}, team = ${groups}, " +
-	"created > ${now - 1000} or room in (select room from seats where member = ${user}). Other checks need a hook"
+	"readable(post), created > ${now - 1000} or room in (select room from seats where member = ${user}). Other checks need a hook"
 
 // path parses the property of the test at a position, and returns its full path. In a rule, it
 // records the path for [RuleSpellings] and, unless it belongs to an inner collection, for

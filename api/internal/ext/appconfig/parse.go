@@ -359,12 +359,13 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 	op.Task = entity.NewID()
 	op.Rules = cmp.Or(op.Rules, new(entity.RowRules))
 	op.Stamp = cmp.Or(op.Stamp, new(string))
+	copied := schema.CopiedCreateWarnings(&entity.Settings{Rules: *op.Rules, Stamp: *op.Stamp, Model: change.Model})
 	warnings := schema.CompleteRules(typ.Default, t.Access == accessOwner, op.Rules)
 	if t.Access == accessOwner && !typ.Default {
 		change.Model.OrdinaryName = change.Model.OrdinaryName || given&command.ModelUniqueName == 0
-	} else {
-		t.warn(typ.Collection, warnings)
+		warnings = copied // Omitting a rule is the usual way to deny an operation here.
 	}
+	t.warn(typ.Collection, warnings)
 	t.changes[typ.Collection] = change
 	return nil
 }

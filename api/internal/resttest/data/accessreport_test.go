@@ -195,6 +195,20 @@ func TestWideningNeedsConfirmation(t *testing.T) {
 	wantContains(t, app.Manage("PUT", "/config", forGuests, 409), "a guest could read/update/delete 100/0/0", true)
 }
 
+func TestCopiedCreateRuleThatIgnoresTheParentCausesWarning(t *testing.T) {
+	const posts = `"posts":{"rules":{"read":"true","update":"false"}},`
+	app := resttest.NewModeledApp(apitest.NewRest(t), "copied", accessConfig(posts+`"comments":{}`))
+	for rules, warns := range map[string]bool{
+		`"update":"owner = ${user}"`:                           true,
+		`"update":"owner = ${user}","create":"readable(post)"`: false,
+		`"update":"owner = ${user} and post.open = true"`:      false,
+		`"update":"false"`:                                     false,
+	} {
+		comments := `"comments":{"references":{"post":{"collection":"posts"}},"rules":{"read":"readable(post)",` + rules + `}}`
+		wantContains(t, app.Manage("PUT", "/config?dryRun=true", accessConfig(posts+comments), 200), "does not test the reference post", warns)
+	}
+}
+
 func TestDefaultOfUsersWidensOtherCollections(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewRest(t), "plans", accessConfig(`"users":{"readOnly":["plan"]},"reports":{"rules":{"read":"${user.plan} = 'pro'"}}`))
 	app.OK("POST", "/reports", `{"n":1}`)
