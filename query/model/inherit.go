@@ -77,7 +77,7 @@ func (x *expander) expand(condition ql.Node, level int) (ql.Node, error) {
 		return nil, err
 	}
 	if x.comparisons > ql.MaxExpandedComparisons {
-		return nil, x.errTooLarge()
+		return nil, x.errTooLarge("comparisons")
 	}
 	return expanded, nil
 }
@@ -85,8 +85,11 @@ func (x *expander) expand(condition ql.Node, level int) (ql.Node, error) {
 // expandSubquery replaces the condition of a subquery at the given level with its expansion.
 func (x *expander) expandSubquery(n *ql.Subquery, level int) (err error) {
 	x.subqueries++
-	if x.subqueries > ql.MaxExpandedSubqueries || level > ql.MaxExpandedLevels {
-		return x.errTooLarge()
+	if x.subqueries > ql.MaxExpandedSubqueries {
+		return x.errTooLarge("subqueries")
+	}
+	if level > ql.MaxExpandedLevels {
+		return x.errTooLarge("levels")
 	}
 	if !n.IsInherited() {
 		n.Where, err = x.expand(n.Where, level)
@@ -171,10 +174,10 @@ func (x *expander) expandRule(id parentRule, condition ql.Node, level int) (ql.N
 	return expanded, err
 }
 
-func (x *expander) errTooLarge() error {
-	return illegal("rule must have at most %d subqueries in %d levels and %d comparisons, including those that it inherits from %s; "+
-		"simplify these rules, or refer to a more distant ancestor directly",
-		ql.MaxExpandedSubqueries, ql.MaxExpandedLevels, ql.MaxExpandedComparisons, strings.Join(x.parents, ", "))
+func (x *expander) errTooLarge(exceeded string) error {
+	return illegal("rule must have at most %d subqueries in %d levels and %d comparisons, including those that it inherits from %s, "+
+		"but has too many %s; simplify these rules, or refer to a more distant ancestor directly",
+		ql.MaxExpandedSubqueries, ql.MaxExpandedLevels, ql.MaxExpandedComparisons, strings.Join(x.parents, ", "), exceeded)
 }
 
 // DeferRule returns the form in which a rule that cannot be resolved yet is stored. Its inherited

@@ -116,7 +116,7 @@ func TestMigrationsAreCheckedByTheirEffect(t *testing.T) {
 		careless     = `(ctx, {a, ...e}) => ({b: a, ...e})`
 		hideA, hideB = `{"hidden": ["a"]}`, `{"hidden": ["b"]}`
 		ownA, ownB   = `{"readOnly": ["a"]}`, `{"readOnly": ["b"]}`
-		readA, readB = `{"rules": {"read": "not a.x = 1"}}`, `{"rules": {"read": "not b.x = 1"}}`
+		readA, readB = `{"rules": {"read": "a.x = 1"}}`, `{"rules": {"read": "b.x = 1"}}`
 		readBoth     = `{"rules": {"read": "a = 1 and b = 2"}}`
 	)
 	s := resttest.NewShop(t, resttest.Evaluators)
