@@ -23,6 +23,8 @@ type Checker struct {
 	caller caller
 	// ruleStart is the work that the command had done when the evaluation of the current rule started.
 	ruleStart work.Units
+	// probes holds the results of the current rule's probes. It is nil unless they can repeat.
+	probes map[probeKey]bool
 }
 
 // caller holds what is known about the caller. The account and the groups are read when a rule

@@ -195,7 +195,11 @@ func (r *Checker) allows(c *catalog.Collection, condition *rule.Rule, e *entity.
 		return true, nil
 	}
 	r.ruleStart = r.tx.Meter.Used()
+	if r.limitsProbes() && len(condition.Subqueries()) > 1 {
+		r.probes = map[probeKey]bool{}
+	}
 	matches, err := r.matches(condition, e, v)
+	r.probes = nil // The command may write before it evaluates the next rule.
 	if err != nil {
 		return false, err
 	}
@@ -243,10 +247,21 @@ func (r *Checker) exceedsRuleWork() bool {
 	return r.limitsProbes() && r.tx.Meter.Used()-r.ruleStart > maxRuleWork
 }
 
-// probe implements [rule.Caller.Probe].
+// probeKey identifies a probe within the evaluation of one rule.
+type probeKey struct {
+	subquery *rule.Subquery
+	value    entity.ID
+}
+
+// probe implements [rule.Caller.Probe]. It does not repeat a probe, because nested lists of
+// references would otherwise multiply the work at each level.
 func (r *Checker) probe(identity *rule.Caller, s *rule.Subquery, value entity.ID) (bool, error) {
 	if r.exceedsRuleWork() {
 		return false, rule.ErrProbeLimit
+	}
+	key := probeKey{s, value}
+	if found, ok := r.probes[key]; ok {
+		return found, nil
 	}
 	source := r.finder.RuleSource()
 	if r.limitsProbes() {
@@ -266,6 +281,9 @@ func (r *Checker) probe(identity *rule.Caller, s *rule.Subquery, value entity.ID
 	}
 	if err != nil {
 		return false, probeError{txn.OverBudget(err)}
+	}
+	if r.probes != nil {
+		r.probes[key] = found
 	}
 	return found, nil
 }

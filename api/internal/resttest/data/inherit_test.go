@@ -108,6 +108,29 @@ func TestChildInheritsVariablesOfParent(t *testing.T) {
 	wantRows(0)
 }
 
+func TestReaderCanDeleteChildOfNestedLists(t *testing.T) {
+	const levels, width = 6, 12
+	collections := `"level0s": {` + rulesOf("member = ${user}", "true") + `}`
+	for level := 1; level <= levels; level++ {
+		collections += fmt.Sprintf(`, "level%ds": {"references": {"parents": {"collection": "level%ds", "list": true}}, %s}`,
+			level, level-1, rulesOf("readable(parents)", "true"))
+	}
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "lists", ownerConfig(collections))
+	ana := app.SignUp("ana")
+	hiddenBody, shared := `{"n":1}`, resttest.UUIDOf(app.Rest, "POST", "/level0s", `{"member":%q}`, ana.ID)
+	for level := range levels { // Each list ends with the only parent that the user can read.
+		var hidden string
+		for _, e := range app.OK("POST", fmt.Sprintf("/level%ds", level), repeatedEntities(width, hiddenBody)).Entities() {
+			hidden += fmt.Sprintf("%q,", e["uuid"])
+		}
+		hiddenBody = `{"parents":[` + strings.TrimSuffix(hidden, ",") + `]}`
+		shared = resttest.UUIDOf(app.Rest, "POST", fmt.Sprintf("/level%ds", level+1), `{"parents":[%s%q]}`, hidden, shared)
+	}
+	path := fmt.Sprintf("/level%ds/%s", levels, shared)
+	ana.OK("GET", path, "")
+	ana.OK("DELETE", path, "")
+}
+
 func TestChildOfOrphanIsDenied(t *testing.T) {
 	r, withoutTasks := startPausable(t)
 	app := resttest.NewModeledApp(r, "forum", ownerConfig(`"sites": {}, "bans": {"references": {"site": `+cascadeFrom("sites")+`}},
