@@ -155,7 +155,9 @@ export function Review({ name, plan, replan, submitted, close }) {
   const deployable = dryRun.state === 'passed' || invalidates
   const destructive = plan.changes.some((change) => change.destructive)
   const allowDestructive = destructive || invalidates
-  const widened = (plan.access ?? []).filter((row) => row.widened > 0)
+  const isUnverified = (row) =>
+    plan.warnings.some((text) => text.includes(`collection ${row.collection} is incomplete`))
+  const widened = (plan.access ?? []).filter((row) => row.widened > 0 || isUnverified(row))
   const allowWidening = widened.length > 0
   const risky = allowDestructive || allowWidening || plan.conflicts.length > 0
   const [apply, busy, error] = useAction(async () => {
@@ -199,7 +201,7 @@ export function Review({ name, plan, replan, submitted, close }) {
         (change) =>
           html`<${Change} ...${change} title=${titleOf(change.path.replace(prefix + '.', ''))} />`,
       )}
-    ${allowWidening && html`<p class="problem" role="alert">Guests or new users gain access to stored entities.</p>`}
+    ${allowWidening && html`<p class="problem" role="alert">Guests or new users can gain access to stored entities.</p>`}
     <${AccessTable} rows=${widened} warnings=${plan.warnings} />
     <${DryRunStatus} path=${path} dryRun=${dryRun} invalidates=${invalidates} />
     <${ErrorMessage} error=${polled.error} retry=${polled.reload} />
@@ -216,7 +218,7 @@ export function Review({ name, plan, replan, submitted, close }) {
           : invalidates
             ? 'I understand that an update of an invalid entity fails unless it makes the entity valid.'
             : allowWidening
-              ? 'I understand that guests or new users gain access to stored entities.'
+              ? 'I understand that guests or new users can gain access to stored entities.'
               : 'Replace the conflicting changes with mine.'
       }
     </label></p>`

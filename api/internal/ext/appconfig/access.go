@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -83,8 +84,10 @@ type AccessChange struct {
 type AccessReport struct {
 	// Rows is sorted by name, and is not nil. It has the collections that have entities and support
 	// rules.
-	Rows     []CollectionAccess
-	Warnings []string
+	Rows []CollectionAccess
+	// Unverified describes each collection whose access can change, but was not fully evaluated.
+	Unverified []string
+	Warnings   []string
 }
 
 // ReportAccess returns the access report for a change that has not been applied. A collection whose
@@ -314,12 +317,17 @@ func (s *sampler) scan(it *storage.Iterator, start, step func() bool, n uint64) 
 // evaluate adds one entity to the row. It changes nothing if it fails.
 func (s *sampler) evaluate(e *entity.Entity) error {
 	path := entityPath(s.typ, e)
+	converted := *e
+	var err error
+	converted.JSON, err = model.ConvertTimes(s.meter, s.after[0].own.Times, e.JSON)
+	if err != nil {
+		return err
+	}
 	var allowed [2]operationSet
 	widened := false
 	hiddenSource := ""
 	for i, caller := range s.after {
-		var err error
-		allowed[i], err = caller.operations(path, e)
+		allowed[i], err = caller.operations(path, &converted)
 		if err != nil {
 			return err
 		}
@@ -331,7 +339,7 @@ func (s *sampler) evaluate(e *entity.Entity) error {
 			widened = widened || allowed[i]&^former != 0
 		}
 		if hiddenSource == "" && allowed[i].has(entity.RuleRead) {
-			hiddenSource, err = caller.hiddenSource(e)
+			hiddenSource, err = caller.hiddenSource(&converted)
 			if err != nil {
 				return err
 			}
@@ -357,6 +365,8 @@ func (s *sampler) addWarnings() {
 			s.exposed, s.row.Sampled, s.col.Name, s.hiddenSource))
 	}
 	if s.skipReason != "" && s.isAffected(s.col.Name) {
-		s.report.Warnings = append(s.report.Warnings, fmt.Sprintf("access: the report on collection %s is incomplete, so review its rules yourself: %s", s.col.Name, s.skipReason))
+		problem := fmt.Sprintf("the report on collection %s is incomplete, so review its rules yourself: %s", s.col.Name, s.skipReason)
+		s.report.Unverified = append(s.report.Unverified, problem)
+		s.report.Warnings = append(s.report.Warnings, "access: "+problem)
 	}
 }

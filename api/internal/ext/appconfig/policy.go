@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -51,7 +52,9 @@ func (r *reporter) loadPolicies() error {
 		if err != nil {
 			return err
 		}
-		r.next.changed[name] = new(schema.Changed(stored, change))
+		next := schema.Changed(stored, change)
+		next.Times = nextTimes(&stored, change)
+		r.next.changed[name] = &next
 		r.next.stale[name] = true
 		for _, d := range stored.Dependents {
 			r.next.stale[d.Collection] = true
@@ -70,6 +73,17 @@ func (r *reporter) loadPolicies() error {
 		}
 	}
 	return nil
+}
+
+// nextTimes returns the paths whose times a collection with entities converts after a change.
+func nextTimes(stored *entity.Settings, change *command.CollectionChange) []string {
+	text := change.Settings.Schema
+	if text == nil || (*text == stored.Schema && !change.ConvertTimes) {
+		return stored.Times
+	}
+	return slices.DeleteFunc(model.DeclaredTimes(nil, *text), func(path string) bool {
+		return !change.ConvertTimes && !model.HasTime(stored.Times, path)
+	})
 }
 
 // loadPermissions sets the permissions of both policies, to the same pointer if they are equal.
@@ -169,7 +183,12 @@ func (r *reporter) loadRule(p *policy, collection string, s *entity.Settings, wh
 	if !p.stale[collection] {
 		return decoded, nil
 	}
-	return model.ResolveStoredRule(r.meter, decoded, row.Text, s, func(name string) (*entity.Settings, error) { return r.settings(p, name) })
+	lookup := func(name string) (*entity.Settings, error) { return r.settings(p, name) }
+	resolved, err := model.ResolveStoredRule(r.meter, decoded, row.Text, s, lookup)
+	if err != nil {
+		return nil, err
+	}
+	return model.ConvertCallerTimes(resolved, lookup)
 }
 
 // operationSet has one bit for the position of each rule whose operation is allowed.
@@ -275,7 +294,7 @@ func (m meteredView) While(lower, upper []byte, visit func(key, value []byte) (b
 func (v *evaluator) operations(path []auth.PathElement, e *entity.Entity) (operationSet, error) {
 	var allowed operationSet
 	for _, op := range reportedOperations {
-		if v.access.MayAt(op.permission, path) {
+		if v.mayReach(op.permission, path) {
 			allowed |= 1 << op.which
 		}
 	}
@@ -300,6 +319,13 @@ func (v *evaluator) operations(path []auth.PathElement, e *entity.Entity) (opera
 		}
 	}
 	return allowed, nil
+}
+
+// mayReach reports whether the caller's permissions allow an operation on the entity at a path,
+// directly or through a query of its collection. A query also needs the permission to read.
+func (v *evaluator) mayReach(op auth.Op, path []auth.PathElement) bool {
+	collection := path[:1]
+	return v.access.MayAt(op, path) || (v.access.MayAt(op, collection) && v.access.MayAt(auth.Get, collection))
 }
 
 // allows reports whether a rule of the collection, which may be nil, admits a stored entity.

@@ -40,6 +40,7 @@ type plan struct {
 	options appconfig.Options
 
 	allowWidening bool
+	unverified    []string // see [appconfig.AccessReport.Unverified]
 
 	op            command.SubmitDeployment
 	result        deploymentResult
@@ -136,6 +137,7 @@ func (p *plan) reviewAccess(change *appconfig.AccessChange) error {
 		return err
 	}
 	p.result.Access = report.Rows
+	p.unverified = report.Unverified
 	p.result.Warnings = append(p.result.Warnings, report.Warnings...)
 	p.result.Changes, err = p.service.Config.MarkTrustedValues(p.req, p.app, change.Collections, p.result.Changes)
 	return err
@@ -335,10 +337,8 @@ func (p *plan) checkConfirmed() error {
 		return nil
 	}
 	reasons := p.destructiveReasons()
-	for i := range p.result.Access {
-		if row := &p.result.Access[i]; row.Widened > 0 && !p.allowWidening {
-			reasons = append(reasons, row.Widening())
-		}
+	if !p.allowWidening {
+		reasons = append(reasons, p.wideningReasons()...)
 	}
 	at := slices.IndexFunc(p.result.Changes, func(c appconfig.Change) bool { return c.Destructive })
 	if at < 0 && len(reasons) == 0 {
@@ -348,9 +348,19 @@ func (p *plan) checkConfirmed() error {
 		return err
 	}
 	if at < 0 {
-		return functions.ErrUnconfirmed("change widens access to stored entities", "allowWidening", reasons)
+		return functions.ErrUnconfirmed("change can widen access to stored entities", "allowWidening", reasons)
 	}
 	return functions.ErrDestructive(p.result.Changes[at].Path, reasons)
+}
+
+// wideningReasons describes the collections whose access widens, or may do so unnoticed.
+func (p *plan) wideningReasons() (reasons []string) {
+	for i := range p.result.Access {
+		if row := &p.result.Access[i]; row.Widened > 0 {
+			reasons = append(reasons, row.Widening())
+		}
+	}
+	return append(reasons, p.unverified...)
 }
 
 // destructiveReasons returns the reasons of the destructive changes that have one.

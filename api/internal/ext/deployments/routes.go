@@ -265,13 +265,13 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 			return nil, err
 		}
 	}
+	change.ConvertTimes = change.ConvertTimes && s.Config.ConvertsTimes()
 	if mayChangeAccess(change) {
 		err := p.reviewAccess(&appconfig.AccessChange{Collections: []command.CollectionChange{*change}, OnlyAffected: true})
 		if err != nil {
 			return nil, err
 		}
 	}
-	change.ConvertTimes = change.ConvertTimes && s.Config.ConvertsTimes()
 	content := *change
 	content.Settings.Task = entity.ID{}
 	content.Settings.By = ""
@@ -287,7 +287,8 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 // mayChangeAccess reports whether an update has a setting that rules can depend on.
 func mayChangeAccess(change *command.CollectionChange) bool {
 	op := &change.Settings
-	return op.Rules != nil || op.Stamp != nil || change.Changed != 0
+	changesValues := op.Stamp != nil || op.Schema != nil // A schema can convert times.
+	return op.Rules != nil || changesValues || change.Changed != 0
 }
 
 func list(c *route.Call) (*wire.Response, error) {

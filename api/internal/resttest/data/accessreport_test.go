@@ -51,8 +51,8 @@ func repeatedEntities(n int, body string) string {
 // randomAccessConfig returns a configuration with random permissions, rules, keys and defaults.
 func randomAccessConfig(rng *rand.Rand) string {
 	pick := func(list ...string) string { return list[rng.IntN(len(list))] }
-	rules := func(specific ...string) string {
-		tests := append(specific, "true", "n < 2", "n != 1", "owner = ${user}", "not owner = ${user}", "${groups} = '$registered'",
+	rules := func(tests ...string) string {
+		tests = append(tests, "true", "n < 2", "n != 1", "owner = ${user}", "not owner = ${user}", "${groups} = '$registered'",
 			"${user.plan} = 'pro'", "created <= ${now + 60000}", "lines any (n = 1 and m != 1)", "not lines any (user = ${user} or n = 2)")
 		var list []string
 		for _, name := range []string{"read", "update", "delete"} {
@@ -193,6 +193,16 @@ func TestWideningNeedsConfirmation(t *testing.T) {
 	app.Manage("PUT", "/config", config("n = 1"), 200)
 	forGuests := strings.Replace(config("n = 1"), `"collections"`, `"roles":{"guest":["get:/notes/*"]},"collections"`, 1)
 	wantContains(t, app.Manage("PUT", "/config", forGuests, 409), "a guest could read/update/delete 100/0/0", true)
+	byQuery := strings.Replace(forGuests, "get:/notes/*", "get:/notes", 1)
+	wantContains(t, app.Manage("PUT", "/config", byQuery, 409), "a guest could read/update/delete 100/0/0", true)
+}
+
+func TestDeclaredTimeCanWidenAccess(t *testing.T) {
+	const rules, schema = `"rules":{"read":"at > '2027-02-01T10:00:00+02:00'"}`, `"schema":{"properties":{"at":{"format":"date-time"}}}`
+	app := resttest.NewModeledApp(apitest.NewRest(t), "times", accessConfig(`"calls":{`+rules+`}`))
+	app.OK("POST", "/calls", `{"at":"2027-02-01T09:00:00.000Z"}`)
+	wantContains(t, app.Manage("PUT", "/config", accessConfig(`"calls":{`+rules+`,`+schema+`}`), 409), "access widens on 1 of 1", true)
+	wantContains(t, app.Fails("PUT", "/calls/_settings?strict=true", `{`+schema+`}`, 409, "confirmation_required"), "access widens on 1 of 1", true)
 }
 
 func TestCopiedCreateRuleThatIgnoresTheParentCausesWarning(t *testing.T) {
@@ -265,6 +275,9 @@ func TestAccessReportIsLimited(t *testing.T) {
 	if !notes.Incomplete || notes.Sampled == 200 || notes.Widened != notes.Sampled {
 		t.Errorf("got %+v, want the widening in a part of the sample", notes)
 	}
+	unverified := config("uuid in (select note from flags where n > 1)")
+	wantContains(t, app.Manage("PUT", "/config", unverified, 409), "the report on collection notes is incomplete", true)
+	app.Manage("PUT", "/config?allowWidening=true", unverified, 200)
 }
 
 func TestAccessReportSkipsMigratedData(t *testing.T) {
