@@ -3,6 +3,7 @@ package deployments
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -70,7 +71,8 @@ func (g *guard) formerPaths() pathSet {
 	if g.dropsPath() { // The added paths are probably new names, as in a swap.
 		paths = g.next.without(g.added())
 	}
-	if g.hides { // Removing the old name from the setting must not expose the renamed value.
+	// Removing the old name must not expose a hidden value, and a rule must read the right new name.
+	if g.hides || (g.isRule && len(g.added()) > 0) {
 		return slices.Concat(paths, g.active.without(g.next))
 	}
 	return paths
@@ -113,6 +115,8 @@ func (c *comparison) checkDeparture(g *guard, path string) (reason string, err e
 		return fmt.Sprintf("the migrations move property %.50s to %.50s, but %s has the old name; change it in the same deployment, or copy the value in an earlier one", path, target, g.name), nil
 	case !g.isRule || !wasGuarded || !emptied:
 		return "", nil
+	case !slices.Contains(g.next, path):
+		return "", nil
 	case hasLeaf(c.after, func(l *leaf) bool { return guarded.contains(l) && isNew(l) && watched[l.valueHash()] }):
 		return "", nil // The edited rule reads the value under another name.
 	}
@@ -152,8 +156,8 @@ func (c *comparison) checkArrival(g *guard, path string, trusted pathSet) (reaso
 		case g.isRule: // A rule that only reads one more property is meant for its stored values.
 			return atPath(l) && (replacesPath || l.dotted)
 		}
-		// The value of a renamed property can also have been stored under a temporary name.
-		return atPath(l) || (replacesPath && values[l.valueHash()])
+		// The value can also have been stored under another name that users could write.
+		return atPath(l) || values[l.valueHash()]
 	}
 	source, found := findLeaf(c.before, isPlanted)
 	if !found {
@@ -176,21 +180,40 @@ func (c *comparison) findDependent(isSource, isTarget leafFilter) (path string, 
 	if !hasLeaf(c.after, isTarget) {
 		return "", false, nil
 	}
-	result, err := c.remigrate(alterLeaves(c.before, isSource))
+	independent, err := c.independentLeaves(isSource)
 	if err != nil {
 		return "", false, err
 	}
-	independent := leafHashes(result)
 	differs := func(l *leaf) bool { return isTarget(l) && !independent[l.hash()] }
 	if !hasLeaf(c.after, differs) {
 		return "", false, nil
 	}
 	// A time or a random value also differs if the sources are the same.
-	result, err = c.remigrate(c.before)
+	result, err := c.remigrate(c.before)
 	if err != nil {
 		return "", false, err
 	}
 	repeated := leafHashes(result)
 	path, found = findLeaf(c.after, func(l *leaf) bool { return differs(l) && (result == nil || repeated[l.hash()]) })
 	return path, found, nil
+}
+
+// independentLeaves returns the hashes of the leaves that the migrations produce both for other
+// values of the sources and without them. The second trial is necessary because a handler may test
+// only whether a value is present. It counts only if the migrations accept the missing values.
+func (c *comparison) independentLeaves(isSource leafFilter) (map[uint64]bool, error) {
+	altered, err := c.remigrate(alterLeaves(c.before, isSource, otherValue))
+	if err != nil {
+		return nil, err
+	}
+	independent := leafHashes(altered)
+	emptied, err := c.remigrate(alterLeaves(c.before, isSource, nullValue))
+	if err != nil {
+		return nil, err
+	}
+	if emptied != nil {
+		remaining := leafHashes(emptied)
+		maps.DeleteFunc(independent, func(hash uint64, _ bool) bool { return !remaining[hash] })
+	}
+	return independent, nil
 }

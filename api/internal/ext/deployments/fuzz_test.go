@@ -64,7 +64,7 @@ func FuzzLeaves(f *testing.F) {
 			eachLeaf(object, func(l *leaf) { list = append(list, string(l.path)) })
 			return list
 		}
-		altered := alterLeaves(object, all)
+		altered := alterLeaves(object, all, otherValue)
 		if !json.Valid(altered) || !slices.Equal(paths(altered), paths(object)) {
 			t.Fatalf("got %s, want valid JSON with the same paths", altered)
 		}

@@ -134,20 +134,21 @@ func valueHashes(object []byte, selects leafFilter) map[uint64]bool {
 	return hashes
 }
 
-// alterLeaves returns a copy of an object in which each selected scalar has another value of the
-// same type.
-func alterLeaves(object []byte, selects leafFilter) []byte {
+// alterLeaves returns a copy of an object in which alter has replaced each selected leaf.
+func alterLeaves(object []byte, selects leafFilter, alter func(text []byte) string) []byte {
 	var altered []byte
 	copied := 0
 	eachLeaf(object, func(l *leaf) {
 		if selects(l) {
 			altered = append(altered, object[copied:l.offset]...)
-			altered = append(altered, otherValue(l.text)...)
+			altered = append(altered, alter(l.text)...)
 			copied = l.offset + len(l.text)
 		}
 	})
 	return append(altered, object[copied:]...)
 }
+
+func nullValue([]byte) string { return "null" }
 
 // otherValue returns another scalar of the same type. It keeps an empty array or object.
 func otherValue(text []byte) string {
