@@ -2,6 +2,7 @@ package functions_test
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -37,6 +38,21 @@ export const flatten = before('nested', ({ entity: { name, args } }) => ({ ...ar
 	if a := s.AsAdmin("GET", "/items", nil); strings.Contains(a.Text, "true") {
 		t.Error(a.Text)
 	}
+}
+
+func TestMapInArgumentsHasCheapLookups(t *testing.T) {
+	s := resttest.NewShop(t, `
+export const count = query((ctx, { ids, map }) => {
+  for (const id of ids) if (!map['other' + id]) map['other' + id] = 1
+  return [Object.keys(map).length, map.OTHER7]
+})`)
+	var ids, members []string
+	for i := range 1000 { // A scan of the map for each lookup would exceed the CPU limit.
+		ids = append(ids, strconv.Itoa(i))
+		members = append(members, `"key`+strconv.Itoa(i)+`":1`)
+	}
+	args := `{"ids":[` + strings.Join(ids, ",") + `],"map":{` + strings.Join(members, ",") + `}}`
+	mentions(s, s.OK(resttest.FunctionCall(s.AdminToken, "count", args)), "[2000,1]")
 }
 
 func TestRemovingANestedPathRemovesAllItsForms(t *testing.T) {

@@ -241,16 +241,17 @@ function rejectAmbiguous(name, problem) {
   throw new Rejection('ambiguous_property', `Property "${property}" ${problem}`, { property })
 }
 
-// Maps each object of the input that the code has used to the problems of its folded names.
-const ambiguities = new WeakMap()
+// Maps each object of the input that the code has used to the result of inspect.
+const inspected = new WeakMap()
 
-// Returns the problems of an object's names. The first call also converts the object's values.
+// Returns the folded names that an object has had, and their problems. The first call also converts
+// the object's values.
 function inspect(object) {
-  let problems = ambiguities.get(object)
-  if (problems) return problems
-  problems = new Map()
-  ambiguities.set(object, problems)
+  const known = inspected.get(object)
+  if (known) return known
+  const problems = new Map()
   const seen = new Set()
+  inspected.set(object, { problems, seen })
   for (const key of Object.keys(object)) {
     const name = fold(key)
     const dot = name.indexOf('.')
@@ -264,19 +265,25 @@ function inspect(object) {
     seen.add(name)
     if (typeof object[key] === 'object') object[key] = toNestedInput(object[key])
   }
-  return problems
+  return inspected.get(object)
 }
 
 // Like ignoreCase, but applies to nested objects too, and rejects the use of an ambiguous name.
 const inputTraps = {}
 for (const [kind, operation] of Object.entries(ignoreCase))
   inputTraps[kind] = (target, name, value, receiver) => {
-    if (typeof name === 'string' && name !== 'then' && name !== 'toJSON') {
-      const problems = inspect(target)
-      const problem = problems.size > 0 && problems.get(fold(name))
-      if (problem) rejectAmbiguous(name, problem)
-    }
-    return operation(target, name, value, receiver)
+    if (typeof name !== 'string' || name === 'then' || name === 'toJSON')
+      return operation(target, name, value, receiver)
+    const { problems, seen } = inspect(target)
+    if (problems.size === 0 && name in target) return operation(target, name, value, receiver)
+    const folded = fold(name)
+    if (problems.has(folded)) rejectAmbiguous(name, problems.get(folded))
+    if (seen.has(folded)) return operation(target, name, value, receiver)
+    // Searching for another spelling of each absent name would make loops over a map quadratic.
+    if (kind !== 'set') return Reflect[kind](target, name)
+    const isSet = Reflect.set(target, name, value, receiver)
+    seen.add(folded)
+    return isSet
   }
 
 // Encoding a nested object bypasses its traps, so that a function can pass on what it has not used.
@@ -288,7 +295,7 @@ const nestedInputTraps = {
 
 // Setting or deleting a name of an array would leave that name in its elements.
 function checkNotInElements(array, name) {
-  if (typeof name !== 'string' || name in array || /^\d+$/.test(name)) return
+  if (typeof name !== 'string' || name === 'length' || /^\d+$/.test(name)) return
   if (array.some((element) => typeof element === 'object' && element && name in element))
     rejectAmbiguous(name, 'must be in an object, not in the elements of an array')
 }
