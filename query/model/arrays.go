@@ -20,6 +20,7 @@ type arrayNode struct {
 	children map[string]*arrayNode // by case-folded segment
 	path     string
 	rule     *RulePath // first rule that forbids an array here, or nil if the schema declares one
+	element  *RulePath // a rule whose "any" selects the objects at or below the path, or nil
 	isToken  bool      // whether the path is a push token, whose spelling is exempt
 }
 
@@ -46,6 +47,9 @@ func (p *Paths) forbidArrays(r *RulePath) {
 		allowsArray := i < r.ElementDepth || (declared != nil && declared.allowsArray)
 		if at.rule == nil && !allowsArray {
 			at.rule = r
+		}
+		if i < r.ElementDepth {
+			at.element = r
 		}
 		at.isToken = p.hasTokens && strings.HasSuffix(casefold.String(at.path), ".notifier."+folded)
 	}
@@ -99,7 +103,27 @@ func (n *arrayNode) checkMember(meter *work.Meter, name string, value []byte) er
 	case len(n.children) == 0:
 		return nil
 	}
+	if err := n.checkNotNested(meter, value); err != nil {
+		return err
+	}
 	return eachNested(meter, value, func(m jsontext.Member) error { return n.checkMember(meter, m.Folded(), m.Value) })
+}
+
+// checkNotNested rejects an array within an array if a rule's "any" would ignore its objects.
+func (n *arrayNode) checkNotNested(meter *work.Meter, value []byte) error {
+	if n.element == nil || jsontext.First(value) != '[' {
+		return nil
+	}
+	for element := range jsontext.Elements(value) {
+		if !meter.Charge(priceMember + jsontext.SkipCost(element)) {
+			return work.ErrExceeded
+		}
+		if jsontext.First(element) == '[' {
+			err := invalid("%.100s: must not contain an array, because %s cannot test its elements", n.path, n.element.source())
+			return fault.ClientError(err).WithProperty(n.path)
+		}
+	}
+	return nil
 }
 
 func (n *arrayNode) errArray() error {

@@ -113,3 +113,11 @@ func TestAnyIsNotStoredDuringAnUpgrade(t *testing.T) {
 		}
 	}
 }
+
+func TestUserCannotHideElementsInNestedArray(t *testing.T) {
+	config := ownerConfig(`"orders": {` + rulesOf("true", "not lines any (not count > 0)") + `}`)
+	eve := resttest.NewModeledApp(apitest.NewSharedRest(t), "nested", config).SignUp("eve")
+	eve.OK("POST", "/orders", `{"lines":[{"count":1,"sizes":[[1]]}]}`)
+	wantResponse(t, eve.Request("POST", "/orders", `{"lines":[{"count":-1}]}`), 401, "create")
+	wantResponse(t, eve.Request("POST", "/orders", `{"lines":[[{"count":-1}]]}`), 400, "must not contain an array")
+}
