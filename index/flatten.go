@@ -69,8 +69,8 @@ func FlattenPaths(json []byte, paths []string, v Visitor, meter *work.Meter) err
 	return f.run(json)
 }
 
-// IsBareLocation reports whether a nested JSON object is a location whose members [Flatten] does not
-// pass as values.
+// IsBareLocation reports whether a nested JSON object is a location whose members [Flatten] does
+// not pass as values.
 func IsBareLocation(object []byte) bool {
 	f := flattener{geoJSON: true}
 	_, _, _, ok := f.point(object)
@@ -108,9 +108,9 @@ func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 	return err
 }
 
-// Objects calls visit with the JSON of each object at a case-folded path, until visit returns false.
-// It reaches the same values as [Flatten], so it skips arrays within arrays, and passes a location
-// without other members as an empty object. It uses meter as [FlattenPaths] does.
+// Objects calls visit with the JSON of each object at a case-folded path, until visit returns
+// false. It reaches the same values as [Flatten], so it skips arrays within arrays, and passes a
+// location without other members as an empty object. It uses meter as [FlattenPaths] does.
 func (p *Flattener) Objects(json []byte, path string, meter *work.Meter, visit func(object []byte) bool) error {
 	f := &p.flattener
 	p.path[0] = path

@@ -48,12 +48,12 @@ func (s *search) join(joins []*ql.Subquery, e entity.Entity) (entity.Entity, err
 	return e, nil
 }
 
-// maxJoinedBytes limits the properties that a query sorts or aggregates by in one target. They are
-// evaluated for each entity that refers to the target, so a larger target counts as missing.
+// maxJoinedBytes limits each property that a query sorts or aggregates by in one target. It is
+// evaluated for each entity that refers to the target, so a larger property counts as missing.
 const maxJoinedBytes = 16 << 10
 
 // joinedTarget returns the properties of a target that a join reads, as a JSON object. It returns
-// nil if the target is missing or hidden, or exceeds [maxJoinedBytes].
+// nil if the target is missing or hidden.
 func (s *search) joinedTarget(n *ql.Subquery, id entity.ID) ([]byte, error) {
 	inner, err := s.inner(n)
 	if err != nil {
@@ -89,7 +89,8 @@ func (s *search) joinedTarget(n *ql.Subquery, id entity.ID) ([]byte, error) {
 func joinedProperties(target entity.Entity, paths []string, typ string) []byte {
 	target.JSON = pruneObject(target.JSON, "", paths)
 	if len(target.JSON) > maxJoinedBytes {
-		return nil
+		isTooLarge := func(path string) bool { return len(pruneObject(target.JSON, "", []string{path})) > maxJoinedBytes }
+		target.JSON = pruneObject(target.JSON, "", slices.DeleteFunc(paths, isTooLarge))
 	}
 	if target.JSON == nil {
 		target.JSON = []byte("{}")

@@ -105,8 +105,8 @@ func (c *probeCache) ruleProbe(source *rule.Source) func(*rule.Caller, *rule.Sub
 }
 
 // limitedProbe is like [rule.Source.Probe], but returns [rule.ErrProbeLimit] if the probe has
-// exhausted the source's meter by using most of [maxProbeWork] itself. Otherwise, the entity's other
-// values have used that work, and another entity must be able to probe this value again.
+// exhausted the source's meter by using most of [maxProbeWork] itself. Otherwise, the entity's
+// other values have used that work, and another entity must be able to probe this value again.
 func limitedProbe(source *rule.Source, caller *rule.Caller, n *rule.Subquery, value entity.ID) (bool, error) {
 	if source.Meter == nil {
 		return source.Probe(caller, n, value)

@@ -21,7 +21,8 @@ type treeNode struct {
 	need   int32
 	base   int32 // number of true children before any comparison has been marked as true
 	negate bool
-	// deferred is the subexpression itself if it has variables, subqueries or "any", and otherwise nil.
+	// deferred is the subexpression itself if it has variables, subqueries or "any", and otherwise
+	// nil.
 	deferred ql.Node
 	element  *Condition // condition for one object, if the subexpression is an "any"
 }

@@ -170,8 +170,8 @@ func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(coll
 	return cmp.Or(conditionErr, trustErr, nestingErr)
 }
 
-// checkSameTarget returns an IllegalArgument error if a subquery compares the UUIDs of two different
-// collections. It would never match, so "not in" would admit every caller.
+// checkSameTarget returns an IllegalArgument error if a subquery compares the UUIDs of two
+// different collections. It would never match, so "not in" would admit every caller.
 func checkSameTarget(collection string, s *entity.Settings, n *ql.Subquery, lookup SettingsLookup) error {
 	if n.Column == "uuid" { // [ResolveRule] requires a reference to the inner collection.
 		return nil

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -138,7 +140,8 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 }
 
 // SubqueryWarnings returns a warning for each missing create or update rule of a data collection
-// that the rules in s read. The rules need not be resolved; invalid rules are skipped.
+// that the rules in s read, and for each subquery that [canBeFlooded]. The rules need not be
+// resolved; invalid rules are skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	for _, d := range s.Dependents {
@@ -155,10 +158,21 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		if err == nil { // An empty tree does not decode.
 			r, err = ResolveRule(r, s, lookup)
 		}
-		if err == nil {
-			r = r.WithoutInherited() // The parents report their own warnings.
-			for _, sub := range ql.Subqueries(r.Root()) {
-				names = append(names, sub.Collection)
+		if err != nil {
+			continue
+		}
+		for _, sub := range r.Subqueries() {
+			if sub.FromParent || sub.Implied { // The parents report their own warnings.
+				continue
+			}
+			names = append(names, sub.Collection)
+			inner, err := lookup(sub.Collection)
+			if err != nil {
+				return nil, err
+			}
+			if inner != nil && canBeFlooded(sub.Subquery, inner) {
+				warnings = append(warnings, fmt.Sprintf("a rule depends on collection %s, in which users can create enough entities with the same %s to make the subquery "+
+					"reach its limit and deny access to others; also compare a read-only property with =", sub.Collection, sub.Column))
 			}
 		}
 	}
@@ -180,6 +194,22 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		}
 	}
 	return warnings, nil
+}
+
+// canBeFlooded reports whether a user can give the probes of other users any number of candidates
+// that do not match. That needs a lookup that lacks a test of the subquery's condition, and whose
+// properties neither identify the caller nor are protected.
+func canBeFlooded(n *ql.Subquery, inner *entity.Settings) bool {
+	if !n.Lookup || inner.Rules[entity.RuleCreate].Tree == rule.Never().Tree {
+		return false
+	}
+	isSelective := func(property string) bool {
+		_, isCaller := ql.Fixed(n.Where, property).(*ql.Caller)
+		_, isStamped := jsontext.Find([]byte(inner.Stamp), property)
+		return isCaller || isStamped || casefold.Contains(slices.Concat(inner.Model.ReadOnly, inner.Model.Hidden), property)
+	}
+	isOutsideLookup := func(path string) bool { return !slices.Contains(n.Key, path) }
+	return !slices.ContainsFunc(n.Key, isSelective) && slices.ContainsFunc(ql.AppendProperties(nil, n.Where), isOutsideLookup)
 }
 
 func hasSubqueryOn(rules *entity.RowRules, collection string) bool {

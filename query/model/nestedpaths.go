@@ -13,8 +13,8 @@ import (
 // This file rejects the rules whose nested paths do not read what their authors expect. The state
 // machine does not use it, so stored rules keep their meaning.
 
-// checkNestedPaths returns an IllegalArgument error if an unresolved rule joins tests that can match
-// different elements of an array, or relies on a nested path that may lack its reference.
+// checkNestedPaths returns an IllegalArgument error if an unresolved rule joins tests that can
+// match different elements of an array, or relies on a nested path that may lack its reference.
 func checkNestedPaths(collection string, root ql.Node, lookup SettingsLookup) error {
 	c := nestingCheck{lookup: lookup, schemas: map[string]*Paths{}}
 	c.visit(testContext{collection: collection}, root)

@@ -137,8 +137,8 @@ func (p *parser) admit(first token, test Node) error {
 	return nil
 }
 
-// Comparisons returns the number of tests in a condition that count toward [MaxComparisons], without
-// those in its subqueries.
+// Comparisons returns the number of tests in a condition that count toward [MaxComparisons],
+// without those in its subqueries.
 func Comparisons(condition Node) (count int) {
 	Walk(condition, func(n Node) {
 		switch n.(type) {

@@ -143,8 +143,8 @@ type Constraint struct {
 	// have an array or an object in one of its properties. It needs protocol 14.
 	ListsExempt bool
 	// AwaitsListing specifies that the rules that need ListsExempt fail until the reindex has listed
-	// all exempt entities. It is set if a new rule has caused that reindex. An upgrade does not set it,
-	// because the stored rules must remain available.
+	// all exempt entities. It is set if a new rule has caused that reindex. An upgrade does not set
+	// it, because the stored rules must remain available.
 	AwaitsListing bool
 	NeededBy      []string // collections whose rules probe a lookup
 }

@@ -275,8 +275,8 @@ func (l *Ledger) chargeEntity(c *EntityChange, u *entity.Usage, delta, growth in
 	if creator.IsZero() {
 		return
 	}
-	// A full quota must not prevent a sign-up, or an administrator's change such as a ban.
-	if c.isAccountOf(creator) && c.Writer.IsZero() {
+	// A full quota must not prevent a sign-up, or another caller's change such as a ban.
+	if c.isAccountOf(creator) && c.Writer != creator {
 		growth = min(growth, 0)
 	}
 	l.chargeUser(c.App, creator, delta, growth)

@@ -363,7 +363,8 @@ func (w *conditionWorld) rule(collection, text string, _ []string) (apitest.Resp
 }
 
 // saveRules sets the read and the update rule. A new rule can negate o.x only if a schema declares
-// o. Some entities violate that schema, so saveRules removes it again, which leaves the rule stored.
+// o. Some entities violate that schema, so saveRules removes it again, which leaves the rule
+// stored.
 func (w *conditionWorld) saveRules(collection, read, update string) apitest.Response {
 	path, rules := "/"+collection+"/_settings", fmt.Sprintf(`{"rules":{"read":%q,"update":%q}}`, read, update)
 	a := w.Request("PUT", path, rules)

@@ -29,6 +29,7 @@ func createCopies(r *apitest.Rest, collection string, n int, object string) {
 func TestLargeProfileDoesNotFailSortingThroughReference(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "profiles", "")
 	app.OK("PUT", "/posts/_settings", `{"stamp":{"owner":"${user}"},"rules":{"read":"true","create":"true"}}`)
+	app.OK("PUT", "/users/_settings", `{"public":["name","score"]}`)
 	ana, eve := app.SignUp("ana"), app.SignUp("eve")
 	eve.OK("PUT", "/users/me", `{"diary":"`+strings.Repeat("x", 250_000)+`"}`)
 	posts := testscale.Pick(4200, 9000)
@@ -41,6 +42,11 @@ func TestLargeProfileDoesNotFailSortingThroughReference(t *testing.T) {
 	groups := ana.Query("/posts", "select owner.name, count(*) group by owner.name").Body
 	if !strings.Contains(groups, fmt.Sprintf(`"eve","count":%d`, posts)) {
 		t.Errorf("got the groups %s, want %d posts of eve", groups, posts)
+	}
+	eve.OK("PUT", "/users/me", `{"diary":null,"score":2,"name":"`+strings.Repeat("x", 17_000)+`"}`)
+	totals := ana.Query("/posts", "select sum(owner.score) as total, max(owner.name)").Body
+	if !strings.Contains(totals, fmt.Sprintf(`"total":%d`, 2*posts)) {
+		t.Errorf("got %.300s, want a total that the large name does not affect", totals)
 	}
 }
 
@@ -151,6 +157,24 @@ func TestConnectionsAndAccountsCountAgainstTheirUser(t *testing.T) {
 	large := `{"note":"` + strings.Repeat("x", quota) + `"}`
 	c.OK("PUT", "/users/ann", large) // A user cannot block an administrator's change.
 	ann.Fails("PUT", "/users/me", `{"more":1}`, 403, "quota_exceeded")
+	bob.OK("PUT", "/users/ann", `{"banned":true}`)
 	c.Login(c.App, "ann", "s3same-open")
 	c.check()
+}
+
+func TestSubqueryThatOthersCanExhaustCausesWarning(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "flood", "")
+	app.OK("PUT", "/reports/_settings", `{"readOnly":["state"],`+rulesOf("false", "true")+`}`)
+	for condition, warns := range map[string]bool{
+		"state in ('upheld', 'removed')": true,
+		"score > 5 and kind = 'spam'":    true,
+		"score > 5 and state = 'upheld'": false,
+		"score > 5 and about = ${user}":  false,
+		"kind = 'spam'":                  false,
+	} {
+		resp := app.OK("PUT", "/docs/_settings", `{`+rulesOf("uuid not in (select doc from reports where "+condition+")", "true")+`}`)
+		if strings.Contains(resp.Body, "reach its limit") != warns {
+			t.Errorf("%s: got %s, want a warning: %t", condition, resp.Body, warns)
+		}
+	}
 }

@@ -144,7 +144,8 @@ func twinReads(r *apitest.Rest) (paths []string) {
 		paths = append(paths, "/counters?counter=application."+counter)
 	}
 	for _, list := range strings.Fields(`/things /notes /memos /users /groups /notes/_changes /users/_changes /things/x/likes /things/x/connecting/likes /things/*/likes/notes
-		/groups/chess/users /roles/admin/users /users/ana/devices /users/ana/feed /replies /replies/_changes`) {
+		/groups/chess/users /roles/admin/users /users/ana/devices /users/ana/feed
+		/replies /replies/_changes`) {
 		for _, ql := range []string{
 			"secret = 7", "not phone = 7", "only = 7", "order by name desc", "select name, only", "select secret", "select count(*)", "select level, sum(level) group by level",
 			"text contains 'milk'", "location within 1000 of 1, 1", "select * where direct hidden,n,bo",

@@ -117,8 +117,8 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 }
 
 // ruleWarnings returns the [model.SubqueryWarnings] and the warnings of [schema.CheckRules] for the
-// collection's stored settings, and the [model.Paths.Warnings] of it and of the collections that its
-// rules read.
+// collection's stored settings, and the [model.Paths.Warnings] of it and of the collections that
+// its rules read.
 func ruleWarnings(c *entities.Call, v *storage.View) ([]string, error) {
 	lookup := rule.ViewSource(v, c.Req.App.Number).Settings
 	s, err := lookup(c.Type.Collection)
