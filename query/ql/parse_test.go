@@ -603,9 +603,8 @@ func ExampleParse() {
 	_, err = Parse(`status === 1`)
 	fmt.Println(err)
 	// Output:
-	// select * where status = 'open' and not (due < 10 or tags contains 'later') order by created desc
-	// <nil> query_parse: The query cannot be parsed. The token '=' at column 10 on line 1 cannot be
-	// parsed. To compare, write a = 1 or a != 1
+	// select * where status = 'open' and not (due < 10 or tags contains 'later') order by created desc <nil>
+	// query_parse: The query cannot be parsed. The token '=' at column 10 on line 1 cannot be parsed. To compare, write a = 1 or a != 1
 }
 
 func FuzzParse(f *testing.F) {
