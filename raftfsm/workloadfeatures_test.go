@@ -103,6 +103,25 @@ var featureSettings = []option[func(*stage)]{
 	{"trigger", func(s *stage) {
 		s.setUp(command.PutSettings{Collection: "items"}, deployOf(itemsTrigger))
 	}},
+	{"any", withSettings(ownerSettings(mustRule(strings.Repeat("a any (lon = -1 and b any (c = 1)) or ", 7) + "owner = ${user}")))},
+	{"coordinates", withSettings(ownerSettings(mustRule("a.coordinates > 1000 or owner = ${user}")))},
+	{"heirs", (*stage).inheritFromItems},
+}
+
+// inheritFromItems gives the collection "items" rules, and as many descendants as possible.
+func (s *stage) inheritFromItems() {
+	withSettings(ownerSettings(wideRule))(s)
+	inherited := mustRule("updatable(parent)")
+	for i := range min(s.count, entity.MaxReferrers/2) {
+		parent := "items"
+		for _, generation := range []string{"children", "grandchildren"} {
+			name := base36(i) + generation
+			op := configureModel(name, largeModel(entity.Reference{Property: "parent", Collection: parent, OnDelete: entity.Cascade}))
+			op.Collections[0].Settings.Rules = &entity.RowRules{inherited, inherited, inherited, inherited}
+			s.setUp(op)
+			parent = name
+		}
+	}
 }
 
 // referToParent gives s.json the maximum number of references to stageParent.
@@ -220,6 +239,16 @@ var featureOps = []option[func(*stage) command.Op]{
 	{"fail-call", func(s *stage) command.Op {
 		s.setUp(s.queueCalls())
 		return command.ChangeCall{Call: command.CallRef{ID: idOf(1)}, Change: command.FailCall}
+	}},
+	{"convert-times", func(s *stage) command.Op {
+		s.setUp(command.PutSettings{Collection: "items", Schema: new(`{"properties":{"a":{"items":{"format":"date-time"}}}}`)})
+		op := s.create([]byte(`{"a":[` + fill(len(s.json), constant(`"2027-02-01T10:00:00+02:00"`)) + `]}`))
+		validated := new(command.Validated)
+		for _, u := range s.apply(s.command(op))[0].Unvalidated {
+			validated.Results = append(validated.Results, command.ValidationResult{Sum: command.ValidationSum(u.Schema, u.JSON)})
+		}
+		s.validated = validated
+		return op
 	}},
 	{"hook", func(s *stage) command.Op {
 		s.setUp(deployOf(entity.Function{Name: "check", Kind: entity.FunctionBefore, Collection: "items"}))
