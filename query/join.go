@@ -48,8 +48,9 @@ func (s *search) join(joins []*ql.Subquery, e entity.Entity) (entity.Entity, err
 	return e, nil
 }
 
-// maxJoinedBytes limits each property that a query sorts or aggregates by in one target. It is
-// evaluated for each entity that refers to the target, so a larger property counts as missing.
+// maxJoinedBytes limits the properties that a query sorts or aggregates by in one target, because
+// they are evaluated for each entity that refers to it. Above the limit, each property that exceeds
+// an equal share counts as missing.
 const maxJoinedBytes = 16 << 10
 
 // joinedTarget returns the properties of a target that a join reads, as a JSON object. It returns
@@ -89,7 +90,8 @@ func (s *search) joinedTarget(n *ql.Subquery, id entity.ID) ([]byte, error) {
 func joinedProperties(target entity.Entity, paths []string, typ string) []byte {
 	target.JSON = pruneObject(target.JSON, "", paths)
 	if len(target.JSON) > maxJoinedBytes {
-		isTooLarge := func(path string) bool { return len(pruneObject(target.JSON, "", []string{path})) > maxJoinedBytes }
+		share := maxJoinedBytes / len(paths)
+		isTooLarge := func(path string) bool { return len(pruneObject(target.JSON, "", []string{path})) > share }
 		target.JSON = pruneObject(target.JSON, "", slices.DeleteFunc(paths, isTooLarge))
 	}
 	if target.JSON == nil {

@@ -24,7 +24,7 @@ type remigrate func(properties []byte) ([]byte, error)
 // comparison holds the properties of one entity before and after the migrations.
 type comparison struct {
 	before, after             []byte
-	beforeLeaves, afterLeaves map[uint64]bool // results of [leafHashes]
+	beforeLeaves, afterLeaves map[uint64]bool // results of [leafHashes]; nil if nothing has changed
 	remigrate                 remigrate
 }
 
@@ -80,6 +80,10 @@ func (g *guard) formerPaths() pathSet {
 
 // checkDeparture checks what has become of the values at one path of a guard.
 func (c *comparison) checkDeparture(g *guard, path string) (reason string, err error) {
+	isReplaced := g.isRule && !slices.Contains(g.next, path)
+	if isReplaced && hasLeaf(c.after, g.added().contains) { // The new names of the rule have values.
+		return "", nil
+	}
 	atPath := func(l *leaf) bool { return l.isBelow(path) }
 	wasGuarded := slices.Contains(g.active, path)
 	// A hidden value must not even be copied. Other values must not be moved.
@@ -111,11 +115,13 @@ func (c *comparison) checkDeparture(g *guard, path string) (reason string, err e
 	switch {
 	case escaped && g.hides:
 		return fmt.Sprintf("the migrations expose property %.50s as %.50s; add the new name to %s, or stop hiding the old one in an earlier deployment", path, target, g.name), nil
+	case escaped && isReplaced:
+		return fmt.Sprintf("the migrations move property %.50s to %.50s, but %s reads %.50s instead; correct that name, or change the rule in an earlier deployment", path, target, g.name, g.added()[0]), nil
 	case escaped:
 		return fmt.Sprintf("the migrations move property %.50s to %.50s, but %s has the old name; change it in the same deployment, or copy the value in an earlier one", path, target, g.name), nil
 	case !g.isRule || !wasGuarded || !emptied:
 		return "", nil
-	case !slices.Contains(g.next, path):
+	case isReplaced:
 		return "", nil
 	case hasLeaf(c.after, func(l *leaf) bool { return guarded.contains(l) && isNew(l) && watched[l.valueHash()] }):
 		return "", nil // The edited rule reads the value under another name.
@@ -156,8 +162,9 @@ func (c *comparison) checkArrival(g *guard, path string, trusted pathSet) (reaso
 		case g.isRule: // A rule that only reads one more property is meant for its stored values.
 			return atPath(l) && (replacesPath || l.dotted)
 		}
-		// The value can also have been stored under another name that users could write.
-		return atPath(l) || values[l.valueHash()]
+		// The value can also have been renamed. An equal value that stays is only an input.
+		isMoved := c.afterLeaves != nil && !c.afterLeaves[l.hash()]
+		return atPath(l) || (values[l.valueHash()] && (replacesPath || isMoved))
 	}
 	source, found := findLeaf(c.before, isPlanted)
 	if !found {

@@ -164,6 +164,8 @@ func TestMigrationsAreCheckedByTheirEffect(t *testing.T) {
 		{"truthy value stored in advance", `{"a": false, "b": "x"}`, ownA, ownB, []string{`(ctx, {a, ...e}) => ({...e, b: Boolean(e.b ?? a)})`}, `in advance as "b"`},
 		{"writable value becomes read-only", `{"a": "pro"}`, `{}`, ownB, []string{rename}, `in advance as "a"`},
 		{"rule with the wrong new name", `{"a": {"x": 1}}`, readA, `{"rules": {"read": "c.x = 1"}}`, []string{rename}, "a.x to b.x"},
+		{"backfill that equals its input", `{"a": 5, "n": 1}`, `{}`, ownB, []string{`(ctx, e) => ({...e, b: e.a * e.n})`}, ""},
+		{"split", `{"a": {"x": 1}}`, readA, readB, []string{`(ctx, {a, ...e}) => ({...e, b: a, c: a.x === 0})`}, ""},
 		{"overwritten", `{"b": 2}`, ownA, ownB, []string{move}, ""},
 		{"overwritten at random", `{"b": 2}`, `{}`, hideB, []string{`(ctx, e) => ({...e, b: crypto.randomUUID()})`}, ""},
 		{"cleared", `{"b": 2}`, `{}`, ownB, []string{`remove: ['b']`}, ""},
