@@ -174,22 +174,27 @@ func CloseRules(rules *entity.RowRules) (warnings []string) {
 }
 
 // CopiedCreateWarnings returns a warning if [CloseRules] would copy an update rule that ignores a
-// reference of the read rule. Users could then add entities to any parent that they can read.
+// reference that the read rule follows. Users could then add entities to any parent that they can
+// read.
 func CopiedCreateWarnings(s *entity.Settings) []string {
 	update := s.Rules[entity.RuleUpdate]
 	isCopied := s.Rules[entity.RuleCreate].Tree == "" && update.Tree != ""
 	if !isCopied || update.Tree == rule.Never().Tree {
 		return nil
 	}
-	reads := func(row entity.RowRule, reference string) bool {
-		return slices.ContainsFunc(ql.RulePaths(row.Text), func(path string) bool {
-			property, _, _ := strings.Cut(path, ".")
-			return casefold.Equal(property, reference)
-		})
+	read, err := rule.Decode(s.Rules[entity.RuleRead].Tree)
+	if err != nil { // An empty tree does not decode.
+		return nil
 	}
+	followed := ql.Subqueries(model.ExpandRule(read, s).Root())
 	for _, r := range s.Model.References {
 		_, isStamped := jsontext.Find([]byte(s.Stamp), r.Property)
-		if !isStamped && reads(s.Rules[entity.RuleRead], r.Property) && !reads(update, r.Property) {
+		isFollowed := slices.ContainsFunc(followed, func(n *ql.Subquery) bool { return casefold.Equal(n.Property, r.Property) })
+		isTested := slices.ContainsFunc(ql.RulePaths(update.Text), func(path string) bool {
+			property, _, _ := strings.Cut(path, ".")
+			return casefold.Equal(property, r.Property)
+		})
+		if isFollowed && !isStamped && !isTested {
 			return []string{fmt.Sprintf("the rule create is missing and was copied from the rule update, which does not test the reference %[1]s, "+
 				"so users can create entities for any %[1]s that they can read; set the rule create", r.Property)}
 		}
