@@ -108,15 +108,17 @@ var featureSettings = []option[func(*stage)]{
 	{"heirs", (*stage).inheritFromItems},
 }
 
-// inheritFromItems gives the collection "items" rules, and as many descendants as possible.
+// inheritFromItems gives the collection "items" rules, and descendants that inherit them. They are
+// few and small enough that later changes of its settings fit the work budget.
 func (s *stage) inheritFromItems() {
 	withSettings(ownerSettings(wideRule))(s)
 	inherited := mustRule("updatable(parent)")
-	for i := range min(s.count, entity.MaxReferrers/2) {
+	for i := range min(s.count, 4) {
 		parent := "items"
 		for _, generation := range []string{"children", "grandchildren"} {
 			name := base36(i) + generation
-			op := configureModel(name, largeModel(entity.Reference{Property: "parent", Collection: parent, OnDelete: entity.Cascade}))
+			reference := entity.Reference{Property: "parent", Collection: parent, OnDelete: entity.Cascade}
+			op := configureModel(name, entity.Model{References: []entity.Reference{reference}})
 			op.Collections[0].Settings.Rules = &entity.RowRules{inherited, inherited, inherited, inherited}
 			s.setUp(op)
 			parent = name
