@@ -177,8 +177,11 @@ func checkSameTarget(collection string, s *entity.Settings, n *ql.Subquery, look
 		return nil
 	}
 	inner, err := lookup(n.Collection)
-	if err != nil || inner == nil {
+	if err != nil {
 		return err
+	}
+	if inner == nil { // [ResolveRule] reports the missing collection.
+		return nil
 	}
 	selected := TargetOf(inner, n.Column)
 	compared := TargetOf(s, n.Property)

@@ -109,8 +109,11 @@ func (w *restrictWalk) checkRestrictedTarget(c *catalog.Collection, target entit
 	if lookup.HasTooManyAncestors(err) {
 		return w.giveUp(c)
 	}
-	if err != nil || !deleted {
+	if err != nil {
 		return err
+	}
+	if !deleted {
+		return nil
 	}
 	return w.checkDeleted(source, r, target)
 }
