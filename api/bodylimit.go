@@ -33,7 +33,9 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 		e, data := parts.match(ctx, method, segments)
 		inMemory := e.bodyLimit(method)
 		limit = min(limit, int64(inMemory))
-		if e.has(method, route.Upload) || (inMemory == route.LargeBody && parts.tables.mayBeUpload(h.ContentType(), data)) {
+		// A PATCH has no route while its application cannot be resolved, which may be temporary.
+		isUpload := method == "PATCH" || e.has(method, route.Upload)
+		if isUpload || (inMemory == route.LargeBody && parts.tables.mayBeUpload(h.ContentType(), data)) {
 			limit = max(limit, parts.UploadBytes())
 		}
 	}

@@ -86,7 +86,8 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 		req.IgnoreStale()
 		return s.dispatch(req)
 	}
-	if req.Method() == "GET" || req.Deferred != nil {
+	// The offset of a PATCH already keeps it from being applied twice.
+	if req.Method() == "GET" || req.Method() == "PATCH" || req.Deferred != nil {
 		return reply, err
 	}
 	return parts.reconcileIdempotent(req, segments, reply, err)

@@ -33,7 +33,7 @@ const (
 func (t *tables) isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 	size := fh.Request.Header.ContentLength()
 	mayBeLarge := size == -1 || size > bulkBytes
-	if mayBeLarge || (size > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType())) {
+	if mayBeLarge || req.Method() == "PATCH" || (size > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType())) {
 		return true
 	}
 	if req.IsSite() {
@@ -140,6 +140,9 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 		sendErr = writer.Flush()
 	}
 	if sendErr != nil && paced.writeErr == nil {
+		if req.Method() == "PATCH" {
+			_ = writer.Flush() // A resumable upload keeps the bytes that have arrived, if possible.
+		}
 		return wire.BodyError(sendErr)
 	}
 	if sendErr != nil { // Sending can fail because the other node responded early, so still read its response.

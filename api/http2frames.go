@@ -54,6 +54,7 @@ type frameGuard struct {
 	backlog     *streamBacklog
 	writes      *coalescer
 	expectsData atomic.Bool     // whether a request with a body is in progress
+	broken      atomic.Bool     // whether reading from the connection has failed
 	closed      chan struct{}   // closed by Close
 	aborted     <-chan struct{} // closed with the socket, to interrupt a wait for the backlog
 	closeOnce   sync.Once
@@ -105,6 +106,9 @@ func (g *frameGuard) Read(p []byte) (int, error) {
 		return 0, g.err
 	}
 	n, err := g.Conn.Read(p)
+	if err != nil {
+		g.broken.Store(true)
+	}
 	if !g.scan(p[:n]) {
 		g.onFlood()
 		g.err = errFrameFlood

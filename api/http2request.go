@@ -40,8 +40,13 @@ func (c *http2Conn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.server.metrics.http2Requests.Inc()
 	c.tls.socket.requests.Add(1)
 	c.frames.backlog.addHandlers(1, 0)
+	isResumable := r.Header.Get(wire.OffsetHeader) != ""
 	stop := context.AfterFunc(r.Context(), func() {
-		_ = r.Body.Close() // After a reset, net/http refunds the window but keeps the data.
+		// After a reset, net/http refunds the window but keeps the data. A broken connection cannot
+		// use the refund, so a resumable upload may still store that data.
+		if !isResumable || !c.frames.broken.Load() {
+			_ = r.Body.Close()
+		}
 		c.frames.backlog.addHandlers(0, 1)
 	})
 	defer func() {
@@ -131,7 +136,11 @@ func (c *http2Conn) rejectStream(st *http2Stream, r *http.Request) error {
 	if !c.admitted {
 		defer c.goAway()
 	}
-	status, header, body := overloadResponse(r.Method == "GET" && strings.Contains(strings.ToLower(r.Header.Get("Accept")), wire.EventStream))
+	status, header, body := overloadResponse(rejectedRequest{
+		stream: r.Method == "GET" && strings.Contains(strings.ToLower(r.Header.Get("Accept")), wire.EventStream),
+		tus:    r.Header.Get(wire.TusHeader) != "",
+		head:   r.Method == "HEAD",
+	})
 	s.counts[status/100].Add(1)
 	st.writeHeader(status, header)
 	st.writing.set(time.Now().Add(s.http2.rejectTimeout))
@@ -161,6 +170,7 @@ func (c *http2Conn) serveRequest(st *http2Stream, r *http.Request) error {
 	}
 	if err != nil {
 		wire.Fail(fh, err)
+		s.finishResumable(fh)
 		s.counts[4].Add(1)
 	} else {
 		if r.ContentLength != 0 {

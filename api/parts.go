@@ -91,6 +91,8 @@ type Core interface {
 	IsHostedForm(*wire.Request) bool
 	// UploadBytes returns the maximum Content-Length of a file upload, which is not held in memory.
 	UploadBytes() int64
+	// FileBytes returns the maximum size of a file.
+	FileBytes() int64
 }
 
 // Peers connects the server to the other nodes of a cluster.

@@ -96,7 +96,10 @@ func (w *reservedWords) tablePath(segments []string, method string) (path []stri
 		}
 	}
 	for _, e := range w.exact {
-		if e.Method == method && len(e.Segments) == n && e.Segments[n-1] == segments[n-1] {
+		if e.Method != method || len(e.Segments) != n {
+			continue
+		}
+		if word, following := lastWord(e); segments[n-1-following] == word {
 			return segments, areOpen(e)
 		}
 	}

@@ -24,6 +24,7 @@ type tables struct {
 	data         *endpoint
 	entries      []*route.Entry // all routes and data operations, in order of declaration
 	transfers    []*route.Entry // the entries that have the flag Download or Stream
+	resumable    bool           // whether there are routes for resumable uploads
 }
 
 // newTables validates and registers the built-in routes and the routes of parts.
@@ -46,6 +47,7 @@ func (s *Server) newTables(parts *Parts) (t tables, err error) {
 		default:
 			t.top.add(r)
 		}
+		t.resumable = t.resumable || e.IsResumable()
 		if e.Flags.Has(route.Download | route.Stream) {
 			t.transfers = append(t.transfers, e)
 		}
@@ -207,6 +209,9 @@ func (e *endpoint) handle(req *wire.Request) (*wire.Response, error) {
 	}
 	if r == nil {
 		return nil, wire.NoRoute(true)
+	}
+	if err := req.RejectOverride(); err != nil && !r.IsResumable() {
+		return nil, err
 	}
 	r.requests.Inc()
 	req.Timings = r.timings

@@ -205,6 +205,12 @@ func poll(ctx context.Context, done func() bool) bool {
 // serve is the fasthttp request handler.
 func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	defer releaseHeaders(fh)
+	var t target
+	defer func() {
+		if t.hosted == nil {
+			s.finishResumable(fh)
+		}
+	}()
 	defer s.recoverPanic(fh)
 	if len(fh.Request.Header.Peek(tooManyFieldsHeader)) > 0 {
 		wire.Fail(fh, errTooManyFields)
@@ -214,7 +220,7 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	if s.serveRedirect(fh) {
 		return
 	}
-	t := s.findTarget(fh)
+	t = s.findTarget(fh)
 	isAPI := t.err == nil && t.hosted == nil
 	var session *wire.Session
 	if s.cfg.Portal && isAPI {
@@ -423,7 +429,12 @@ func (s *Server) headReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig 
 		h.SetProtocol("HTTP/1.1") // fasthttp ignores the Expect header in HTTP/1.0.
 		h.Set("Expect", "100-continue")
 	}
-	return fasthttp.RequestConfig{ReadTimeout: s.cfg.BodyTimeout}
+	config := fasthttp.RequestConfig{ReadTimeout: s.cfg.BodyTimeout}
+	if wire.TargetsUpload(h) && wire.Verb(h) == "PATCH" {
+		// fasthttp reads up to this many bytes in advance, and drops them if the connection breaks.
+		config.MaxRequestBodySize = 1
+	}
+	return config
 }
 
 // expect handles "Expect: 100-continue". It rejects a body that is too large before it is read.
@@ -433,6 +444,7 @@ func (s *Server) expect(fh *fasthttp.RequestCtx) int {
 		return fasthttp.StatusContinue
 	}
 	wire.Fail(fh, err)
+	s.finishResumable(fh)
 	s.counts[4].Add(1)
 	releaseHeaders(fh)
 	return fasthttp.StatusRequestEntityTooLarge
@@ -459,6 +471,7 @@ func (s *Server) handleReadError(fh *fasthttp.RequestCtx, err error) {
 		err = fault.New(fault.BadRequest, "malformed request")
 	}
 	wire.Fail(fh, err)
+	s.finishResumable(fh)
 	discardHead(fh)
 	s.counts[fh.Response.StatusCode()/100].Add(1)
 }
@@ -571,7 +584,7 @@ func (l *listener) reject(conn net.Conn) {
 		if isTLS {
 			_ = conn.Close() // Nothing was written, so the error is irrelevant.
 		} else {
-			l.respondOverloaded(conn, false)
+			l.respondOverloaded(conn, rejectedRequest{})
 		}
 	}
 }
@@ -581,13 +594,18 @@ func (l *listener) sniffAndReject(conn net.Conn) {
 	_ = conn.SetDeadline(time.Now().Add(sniffTimeout))
 	request := make([]byte, 4<<10)
 	n, _ := conn.Read(request) // If the read fails, treat the request as an ordinary one.
-	l.respondOverloaded(conn, bytes.Contains(bytes.ToLower(request[:n]), []byte("\r\naccept: "+wire.EventStream)))
+	head := bytes.ToLower(request[:n])
+	l.respondOverloaded(conn, rejectedRequest{
+		stream: bytes.Contains(head, []byte("\r\naccept: "+wire.EventStream)),
+		tus:    bytes.Contains(head, []byte("\r\ntus-resumable:")),
+		head:   bytes.HasPrefix(head, []byte("head ")),
+	})
 }
 
 // respondOverloaded writes an overload response and closes the connection. The response fits in any
 // socket buffer, and a short deadline prevents blocking if it does not.
-func (l *listener) respondOverloaded(conn net.Conn, stream bool) {
-	status, header, body := overloadResponse(stream)
+func (l *listener) respondOverloaded(conn net.Conn, req rejectedRequest) {
+	status, header, body := overloadResponse(req)
 	text := bytes.NewBuffer(fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nConnection: close\r\n", status, http.StatusText(status)))
 	_ = header.Write(text) // Writing to a buffer cannot fail.
 	text.WriteString("\r\n")
@@ -598,15 +616,27 @@ func (l *listener) respondOverloaded(conn net.Conn, stream bool) {
 	l.server.counts[status/100].Add(1)
 }
 
-// overloadResponse returns the response to a request that exceeds the connection limit. The
-// argument reports whether the client wants an event stream.
-func overloadResponse(stream bool) (status int, header http.Header, body []byte) {
-	if stream {
+// rejectedRequest describes a request that exceeds the connection limit.
+type rejectedRequest struct {
+	stream bool // whether the client wants an event stream
+	tus    bool // whether the request is for a resumable upload
+	head   bool // whether the method is HEAD
+}
+
+// overloadResponse returns the response to a request that exceeds the connection limit.
+func overloadResponse(req rejectedRequest) (status int, header http.Header, body []byte) {
+	if req.stream {
 		status, body = http.StatusOK, []byte(wire.RetryEvent(fault.Overloaded))
 		header = http.Header{"Content-Type": {wire.EventStream}, "Cache-Control": {"no-store"}}
 	} else {
 		status, body = http.StatusServiceUnavailable, wire.ErrorBody(fault.New(fault.Overloaded, "too many connections"))
 		header = http.Header{"Content-Type": {"application/json"}, "Retry-After": {"1"}}
+	}
+	if req.tus {
+		header.Set(wire.TusHeader, wire.TusVersion)
+	}
+	if req.tus && req.head {
+		status, body = http.StatusLocked, nil // See [Server.finishResumable].
 	}
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Access-Control-Allow-Origin", "*")

@@ -87,6 +87,7 @@ func (stubbed) CountRequest(entity.AppID, bool, bool) {}
 func (stubbed) Collections(*wire.Request) ([]openapi.Collection, error) { return nil, nil }
 func (stubbed) CountTraffic(next wire.Handler) wire.Handler             { return next }
 func (stubbed) IsHostedForm(*wire.Request) bool                         { return false }
+func (stubbed) FileBytes() int64                                        { return 1 << 29 }
 func (stubbed) UploadBytes() int64                                      { return 1 << 30 }
 
 func (stubbed) Replay(*wire.Request, *command.Record) (*wire.Response, error) {

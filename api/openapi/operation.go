@@ -72,7 +72,7 @@ func (r *reflector) parameters(e *route.Entry) (all []object) {
 // hasBodyField reports whether the JSON body of a route has the named field.
 func hasBodyField(e *route.Entry, name string) bool {
 	t := reflect.TypeOf(route.ContentOf(e.Request)[route.JSON])
-	hasBody := e.Method == http.MethodPost || e.Method == http.MethodPut
+	hasBody := e.Method == http.MethodPost || e.Method == http.MethodPut || e.Method == http.MethodPatch
 	if !hasBody || t == nil || t.Kind() != reflect.Struct {
 		return false
 	}

@@ -72,6 +72,7 @@ func (c apiCore) Replay(req *wire.Request, rec *command.Record) (*wire.Response,
 
 func (c apiCore) CountTraffic(next wire.Handler) wire.Handler { return c.s.requests.Counting(next) }
 func (c apiCore) IsHostedForm(req *wire.Request) bool         { return c.s.Accounts.IsHostedForm(req) }
+func (c apiCore) FileBytes() int64                            { return c.s.Assets.Spool().FileBytes() }
 func (c apiCore) UploadBytes() int64                          { return c.s.Assets.Spool().UploadBytes() }
 
 // Routes returns the server's complete route table, including the operations of the data route.

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 )
 
 // Entry is a route with one of its methods and one of its paths. It must not be modified.
@@ -40,7 +42,9 @@ func Entries(routes []Route) ([]*Entry, error) {
 // problem describes what is wrong with the declaration. It returns "" if the declaration is valid.
 func (e *Entry) problem() string {
 	switch {
-	case !slices.Contains([]string{"GET", "POST", "PUT", "DELETE"}, e.Method) || !strings.HasPrefix(e.Path, "/"):
+	case e.Method == "PATCH" && !e.IsResumable():
+		return "only resumable uploads support PATCH"
+	case !slices.Contains([]string{"GET", "POST", "PUT", "PATCH", "DELETE"}, e.Method) || !strings.HasPrefix(e.Path, "/"):
 		return "Pattern must be GET, POST, PUT or DELETE, followed by a space and a path"
 	case e.Doc == "":
 		return "missing Doc"
@@ -73,6 +77,10 @@ func (e *Entry) problem() string {
 	}
 	return ""
 }
+
+// IsResumable reports whether e is a route of resumable uploads. Only such a route receives PATCH
+// and requests with an overridden method.
+func (e *Entry) IsResumable() bool { return e.InApp && wire.MayBeResumable(e.Segments) }
 
 // segment returns the segment of a request's path that matches the named placeholder, or "" if the
 // route has no such placeholder.

@@ -32,7 +32,8 @@ type Handler func(*Call) (*wire.Response, error)
 type Route struct {
 	// Pattern consists of comma-separated methods, a space and a path, as in "PUT,POST /a/{name}".
 	// GET also matches HEAD, and a placeholder matches one segment. Literal segments ignore case,
-	// and "orgs" and "apps" also match "organizations" and "applications".
+	// and "orgs" and "apps" also match "organizations" and "applications". Only resumable uploads
+	// can use PATCH; see [Entry.IsResumable].
 	Pattern string
 	Aliases []string // further paths with the same declaration
 	Handle  Handler
@@ -147,7 +148,7 @@ const (
 	// ReservePath makes a route below [InApp] reserve only its own path, for all methods.
 	ReservePath
 	// ReserveExact makes a route below [InApp] reserve only its own path and method, in lowercase. The
-	// path may start with {collection}.
+	// path may start with {collection}, and end with placeholders.
 	ReserveExact
 	// ClosedToActions denies one of the [DataOperations] to the actions of functions.
 	ClosedToActions

@@ -105,7 +105,8 @@ func (r *Request) bodyStream() *stream {
 			return nil
 		}
 		length := r.fh.Request.Header.ContentLength()
-		if _, http2 := r.fh.Conn().(MultiplexedConn); http2 || length == -1 || length > prefetchedBytes {
+		isPrefetched := length != -1 && length <= prefetchedBytes && r.method != "PATCH"
+		if _, http2 := r.fh.Conn().(MultiplexedConn); http2 || !isPrefetched {
 			r.body.stream.src = pausingReader{r, r.body.stream.src}
 		}
 		r.body.stream.left = int64(length)
@@ -146,6 +147,8 @@ func (r *Request) Rewind(limit int) (repeatable bool, err error) {
 	case b.read:
 		out.Header.Del("Content-Encoding") // The buffered body is already decompressed.
 	case length < 0 || length > min(limit, b.limit):
+		return false, nil
+	case r.method == "PATCH": // The other node must also receive an incomplete body.
 		return false, nil
 	default:
 		if raw, err = r.readAll(r.bodyStream(), firstSize(length), length); err != nil {

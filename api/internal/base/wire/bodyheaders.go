@@ -10,7 +10,7 @@ import (
 )
 
 // rangeHeaders lists the headers with which a client sends one chunk of a larger body.
-var rangeHeaders = []string{"Content-Range", "Upload-Offset"}
+var rangeHeaders = []string{"Content-Range", OffsetHeader}
 
 // transferEncodingHeader is the MIME header that declares an encoding such as base64.
 const transferEncodingHeader = "Content-Transfer-Encoding"
@@ -23,7 +23,8 @@ func (r *Request) checkBodyHeaders() error {
 	}
 	h := &r.fh.Request.Header
 	for _, name := range rangeHeaders {
-		if len(h.PeekAll(name)) > 0 {
+		isResumed := name == OffsetHeader && r.method == "PATCH"
+		if !isResumed && len(h.PeekAll(name)) > 0 {
 			return errPartialBody(name)
 		}
 	}
@@ -60,7 +61,7 @@ func isUnencoded(encoding string) bool {
 }
 
 func errPartialBody(header string) error {
-	return fault.New(fault.IllegalArgument, "%s is not supported, because the server does not join chunks; send the whole body in one request without this header (nothing was changed)", header)
+	return fault.New(fault.IllegalArgument, "%s is not supported, because this request does not join chunks; send the whole body in one request without this header, or use a resumable upload (nothing was changed)", header)
 }
 
 func errEncodedBody(header, encoding string) error {

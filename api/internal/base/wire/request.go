@@ -122,7 +122,7 @@ type Request struct {
 	ctx            *deadlineContext
 	id             string
 	start          time.Time
-	method         string // GET, POST, PUT or DELETE; HEAD is stored as GET
+	method         string // see the method Method
 	path           string // raw path, without the query string
 	rawQuery       string
 	query          []param
@@ -165,6 +165,7 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	if pathErr != nil {
 		return r, cmp.Or(err, pathErr)
 	}
+	r.method = routedMethod(&fh.Request.Header, r.segments)
 	if err == nil && r.method == "" {
 		err = fault.New(fault.NotAllowed, "unsupported HTTP method")
 	}
@@ -177,7 +178,7 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 		return r, fault.New(fault.IllegalArgument, "query string must have at most %d parameters (got %d)", maxParams, n)
 	}
 	conditionErr := r.findCondition()
-	r.Deferred = cmp.Or(err, conditionErr)
+	r.Deferred = cmp.Or(err, conditionErr, r.checkOverride())
 	if r.Deferred == nil {
 		r.Deferred = r.checkBodyHeaders()
 	}
@@ -226,7 +227,7 @@ func Target(h *fasthttp.RequestHeader) (method string, segments []string) {
 	}
 	path, _ := splitTarget(target)
 	segments, _ = splitPath(nil, path)
-	method = methodOf(h.Method())
+	method = routedMethod(h, segments)
 	if method == "" && MayCallFunction(segments) {
 		method = "POST"
 	}
@@ -312,11 +313,14 @@ func Internal(ctx context.Context, app *Application, p *auth.Principal, access a
 // header is caused by an application's code, not by the server.
 const RunHeader = "X-Trellis-Run-Id"
 
-// Method returns GET, POST, PUT or DELETE. It returns GET for a HEAD request.
+// Method returns GET, POST, PUT or DELETE. It returns GET for a HEAD request. For a resumable
+// upload, it can also return PATCH, and it honors X-HTTP-Method-Override.
 func (r *Request) Method() string { return r.method }
 
-// Head reports whether the request is a HEAD request.
-func (r *Request) Head() bool { return r.fh.IsHead() }
+// Head reports whether the request is a HEAD request, or a POST that is overridden to be one.
+func (r *Request) Head() bool {
+	return r.fh.IsHead() || (r.method == "GET" && methodOverride(&r.fh.Request.Header) == "HEAD")
+}
 
 // Action returns the lowercase method, as used in the "action" field of a response.
 func (r *Request) Action() string {
@@ -327,6 +331,8 @@ func (r *Request) Action() string {
 		return "post"
 	case "PUT":
 		return "put"
+	case "PATCH":
+		return "patch"
 	}
 	return "delete"
 }

@@ -59,7 +59,7 @@ func methodIndex(name string) int {
 		return 0
 	case "POST":
 		return 1
-	case "PUT":
+	case "PUT", "PATCH":
 		return 2
 	}
 	return 3
