@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // checkLength returns a RequestTooLarge error if the Content-Length of a request exceeds the limit
@@ -34,11 +35,18 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 		inMemory := e.bodyLimit(method)
 		limit = min(limit, int64(inMemory))
 		if e.has(method, route.Upload) || (inMemory == route.LargeBody && parts.tables.mayBeUpload(h.ContentType(), data)) {
-			limit = max(limit, parts.UploadBytes())
+			return checkUploadLength(length, max(limit, parts.UploadBytes()))
 		}
 	}
 	if length > limit {
 		return wire.TooLarge(limit)
+	}
+	return nil
+}
+
+func checkUploadLength(length, limit int64) error {
+	if length > limit {
+		return fault.New(fault.RequestTooLarge, "request body exceeds the limit of %d bytes for uploads; send a smaller file, or raise the server's --max-asset-mb", limit)
 	}
 	return nil
 }

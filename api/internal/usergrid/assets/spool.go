@@ -75,6 +75,11 @@ func (s *Spool) Used() int64 { return s.capacity.Used() }
 // FileBytes returns the maximum size of one file, in bytes.
 func (s *Spool) FileBytes() int64 { return s.cfg.FileBytes }
 
+// TooLargeError returns the RequestTooLarge error for a file that exceeds [Spool.FileBytes].
+func (s *Spool) TooLargeError() error {
+	return fault.New(fault.RequestTooLarge, "file exceeds the maximum size of %d bytes; send a smaller file, or raise the server's --max-asset-mb", s.cfg.FileBytes)
+}
+
 // UploadBytes returns the maximum size of an upload request, in bytes. It is larger than
 // [Spool.FileBytes]. For compatibility with Usergrid, a request whose size is between the two
 // limits succeeds, but the file is discarded and the entity records that the file was too large.
@@ -167,7 +172,7 @@ func (f *File) add(p []byte, sum hash.Hash) error {
 	f.Size += int64(len(p))
 	if f.TooLarge {
 		if f.Size > f.spool.cfg.FileBytes+maxDiscardBytes {
-			return fault.New(fault.RequestTooLarge, "file size exceeds the limit of %d bytes", f.spool.cfg.FileBytes)
+			return f.spool.TooLargeError()
 		}
 		return nil
 	}
