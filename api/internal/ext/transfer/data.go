@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -131,7 +132,7 @@ func (h *Handlers) importChunk(ctx, uploadCtx context.Context, app App, d *trans
 		return nil, fault.New(fault.IllegalArgument, "chunks of the file of entity %s must have at least %d bytes (got %d)", d.ID, minChunkBytes, d.Chunk)
 	}
 	if limit := h.data.FileBytes(); d.Size > uint64(limit) { // #nosec G115 -- not negative
-		return nil, fault.New(fault.RequestTooLarge, "file of entity %s is too large: %d bytes (maximum %d)", d.ID, d.Size, limit)
+		return nil, fault.New(fault.RequestTooLarge, "file of entity %s is too large: %d bytes (maximum %d); raise the server's --max-asset-mb", d.ID, d.Size, limit)
 	}
 	op := &command.ImportData{
 		Owner: command.Ref{Collection: typ.Collection, Target: command.Target{ID: d.ID}}, Blob: d.Blob, Metadata: metadataOf(d, o.now),
@@ -251,6 +252,7 @@ const maxMetadataString = 255
 func metadataOf(d *transfer.Data, now int64) []byte {
 	var m struct {
 		Type     string `json:"content-type"`
+		Charset  string `json:"charset"`
 		Modified int64  `json:"last-modified"`
 		ETag     string `json:"etag"`
 		Checksum string `json:"checksum"`
@@ -267,7 +269,9 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 			b.Name(name).Text(text)
 		}
 	}
-	member("content-type", m.Type)
+	fileType := assets.ParseContentType(m.Type, m.Charset)
+	member("content-type", fileType.MediaType)
+	member("charset", fileType.Charset)
 	b.Name("content-length").Uint(d.Size)
 	b.Name("last-modified").Int(m.Modified)
 	member("etag", m.ETag)

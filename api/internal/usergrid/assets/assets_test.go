@@ -99,8 +99,10 @@ func FuzzRequests(f *testing.F) {
 		WantsData(header)
 		NotModified(header, header, `"x"`, time.Now())
 		IfRangeMatches(header, `"x"`, time.Now())
-		if kind := TypeOf([]byte(header), header, header); bareType(kind) != kind {
-			t.Errorf("%q is of type %q", header, kind)
+		for _, kind := range []ContentType{TypeOf([]byte(header), header, header), ParseContentType("text/plain", header)} {
+			if kind.MediaType == "" || ParseContentType(kind.String(), "") != kind || strings.ContainsAny(kind.String(), ",\r\n") {
+				t.Errorf("%q is of type %q", header, kind)
+			}
 		}
 	})
 }
@@ -177,19 +179,59 @@ func TestFormIsBounded(t *testing.T) {
 }
 
 func TestTypeOf(t *testing.T) {
+	const (
+		mp4  = "\x00\x00\x00\x18ftypisom\x00\x00\x00\x00isommp42"
+		webm = "\x1a\x45\xdf\xa3\x9f\x42\x82\x84webm"
+		ole  = "\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\x00\x00"
+	)
+	ascii := strings.Repeat("a", headBytes)
 	for _, tc := range []struct{ head, declared, filename, want string }{
 		{"\xff\xd8\xff\xe0\x00\x10JFIF", "multipart/form-data", "a.txt", "image/jpeg"},
 		{"\x89PNG\r\n\x1a\n\x00\x00\x00\rIHDR", "", "", "image/png"},
 		{"%PDF-1.4", "", "", "application/pdf"},
-		{"hello", "image/png", "", "text/plain"},
+		{"hello", "image/png", "", "text/plain; charset=utf-8"},
 		{"\x00\x01\x02\x03", "application/x-thing; v=1", "", "application/x-thing"},
 		{"\x00\x01\x02\x03", "multipart/form-data; boundary=x", "a.png", "image/png"},
 		{"\x00\x01\x02\x03", "nonsense", "a.unknown", "application/octet-stream"},
 		{"\x00\x01\x02\x03", "a/b\r\nX: y", "", "application/octet-stream"},
 		{"", "image/png", "", "image/png"},
+
+		{"# Привет\n", "text/markdown", "", "text/markdown; charset=utf-8"},
+		{"h1,h2{}\nh3,h4{}\nh5,h6{}\n", "TEXT/CSS", "", "text/css; charset=utf-8"},
+		{"a;b\n1;2\n", "text/csv", "", "text/csv; charset=utf-8"},
+		{"hello", "text/html", "", "text/plain; charset=utf-8"},
+		{"<html>", "text/css", "", "text/html; charset=utf-8"},
+		{`<svg xmlns="http://www.w3.org/2000/svg"/>`, "video/mp4", "", "image/svg+xml"},
+		{mp4, "audio/mp4; codecs=mp4a.40.2", "", "audio/mp4"},
+		{mp4, "audio/webm", "", "video/mp4"},
+		{mp4, "text/plain; charset=utf-8", "", "video/mp4"},
+		{webm, "audio/webm;codecs=vp8,opus", "", "audio/webm"},
+		{"OggS\x00\x02", "audio/ogg", "", "audio/ogg"},
+		{ole, "application/msword", "", "application/msword"},
+		{ole, "application/pdf", "", "application/x-ole-storage"},
+
+		{"#!/usr/bin/env node\nalert(1)", "", "", "text/plain; charset=utf-8"},
+		{"/*\x00*/alert(1)", "Application/X-JavaScript", "", "text/plain; charset=utf-8"},
+		{"/*\x00*/alert(1)", "", "a.mjs", "text/plain; charset=utf-8"},
+
+		{"Привет", "text/plain; charset=koi8-r", "", "text/plain; charset=utf-8"},
+		{"\xcf\xf0\xe8", "text/plain; charset=Windows-1251", "", "text/plain; charset=windows-1251"},
+		{"caf\xe9 noir", "", "", "text/plain; charset=iso-8859-1"},
+		{"caf\xe9", "text/plain; charset=iso-8859-15", "", "text/plain; charset=iso-8859-15"},
+		{"\xff\xfeh\x00i\x00", "text/plain; charset=utf-8", "", "text/plain; charset=utf-16le"},
+		{"h\x00i\x00", "text/plain; charset=utf-16le", "", "text/plain; charset=utf-16le"},
+		{"hello", "text/plain; charset=koi8-r", "", "text/plain; charset=utf-8"},
+		{ascii, "text/plain; charset=koi8-r", "", "text/plain; charset=koi8-r"},
+		{ascii, "text/plain; charset=utf-7", "", "text/plain; charset=utf-8"},
+		{ascii, "text/plain; charset=hz-gb-2312", "", "text/plain; charset=utf-8"},
+		{ascii, "text/plain; charset*=utf-8''a%0D%0AX%3A%20y", "", "text/plain; charset=utf-8"},
+		{("<html><meta charset=koi8-r>" + ascii)[:headBytes], "", "", "text/html; charset=koi8-r"},
+		{("<html><meta charset=utf-7>" + ascii)[:headBytes], "", "", "text/html; charset=utf-8"},
+		{"é" + ascii[5:] + "\xf0\x9f\x98", "text/plain; charset=koi8-r", "", "text/plain; charset=utf-8"},
+		{ascii[2:] + "\xe9a", "", "", "text/plain"},
 	} {
-		if got := TypeOf([]byte(tc.head), tc.declared, tc.filename); got != tc.want {
-			t.Errorf("%q as %q, %q: %s, want %s", tc.head, tc.declared, tc.filename, got, tc.want)
+		if got := TypeOf([]byte(tc.head), tc.declared, tc.filename).String(); got != tc.want {
+			t.Errorf("%.40q as %q, %q: %s, want %s", tc.head, tc.declared, tc.filename, got, tc.want)
 		}
 	}
 }

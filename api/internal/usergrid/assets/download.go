@@ -1,6 +1,7 @@
 package assets
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"strconv"
@@ -80,7 +81,7 @@ func (f *Files) Find(c *entities.Call, v *storage.View, e *visible.Entity) (func
 type storedFile struct {
 	id        entity.ID
 	blob      entity.Blob
-	mediaType string
+	mediaType string // value of the Content-Type header
 	etag      string
 	modified  time.Time // zero if only the entity tag identifies the version
 	name      string    // original file name; may be empty
@@ -95,6 +96,7 @@ type storedFile struct {
 // properties instead of in a nested object.
 type metadata struct {
 	Type     string `json:"content-type"`
+	Charset  string `json:"charset"`
 	Modified int64  `json:"last-modified"`
 	ETag     string `json:"etag"`
 	Name     string `json:"filename"`
@@ -127,13 +129,11 @@ func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile
 	}
 	_ = json.Unmarshal(withMetadata, &m) // Malformed fields are ignored.
 	h.id = e.Blob
-	h.mediaType = m.Type
+	// Earlier releases stored JavaScript types, and imported types with parameters.
+	h.mediaType = cmp.Or(ParseContentType(m.Type, m.Charset).String(), unknownType)
 	h.etag = m.ETag
 	h.modified = time.UnixMilli(m.Modified)
 	h.name = document.CleanFileName(m.Name)
-	if h.mediaType == "" {
-		h.mediaType = "application/octet-stream"
-	}
 	if m.Modified == 0 {
 		h.modified = time.UnixMilli(e.Modified)
 	}

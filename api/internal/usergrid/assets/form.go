@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"mime"
 	"mime/multipart"
 	"strings"
 	"unicode/utf8"
@@ -31,7 +32,7 @@ type Form struct {
 	Parts      int            // number of parts, including the file and any discarded parts
 	HasFile    bool
 	FileName   string // file name supplied by the client
-	FileType   string // media type declared by the client, without parameters
+	FileType   string // Content-Type header of the file, which may be invalid
 	FileIsText bool   // true if the file is declared as plain text, or has neither a declared type nor a file name
 }
 
@@ -84,8 +85,8 @@ func (f *Form) read(part *multipart.Part, remaining *int, consume func(io.Reader
 		return err
 	}
 	name := part.FormName()
-	declared := bareType(part.Header.Get("Content-Type"))
-	text := declared == "text/plain" || (part.Header.Get("Content-Type") == "" && part.FileName() == "")
+	declared := part.Header.Get("Content-Type")
+	text := isPlainText(declared) || (declared == "" && part.FileName() == "")
 	switch {
 	case name == filePart && !f.HasFile:
 		f.HasFile = true
@@ -112,6 +113,11 @@ func (f *Form) read(part *multipart.Part, remaining *int, consume func(io.Reader
 	}
 	f.Properties = append(f.Properties, FormProperty{name, value.String()})
 	return nil
+}
+
+func isPlainText(contentType string) bool {
+	mediaType, _, err := mime.ParseMediaType(contentType)
+	return err == nil && mediaType == "text/plain"
 }
 
 // errConsumeFile wraps errors from the callback that [ReadForm] calls for the file part, to

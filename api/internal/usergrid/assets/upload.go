@@ -32,11 +32,11 @@ const propertiesPart = "properties"
 
 // receivedUpload is an upload whose request body has been read completely.
 type receivedUpload struct {
-	form      *Form
-	file      *File  // nil if the upload contains no file
-	mediaType string // media type of the file
-	name      string // sanitized file name; may be empty
-	strict    bool   // true if the request has strict=true
+	form     *Form
+	file     *File // nil if the upload contains no file
+	fileType ContentType
+	name     string // sanitized file name; may be empty
+	strict   bool   // true if the request has strict=true
 }
 
 // Create implements entities.Blobs.
@@ -119,7 +119,7 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	}
 	if in.file != nil && !in.file.TooLarge {
 		in.name = document.CleanFileName(name)
-		in.mediaType = TypeOf(in.file.Head, declared, in.name)
+		in.fileType = TypeOf(in.file.Head, declared, in.name)
 	}
 	return in, nil
 }
@@ -128,7 +128,7 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 // consist of a file and a JSON object.
 func (c *call) checkStrict(in *receivedUpload) error {
 	if in.file != nil && in.file.TooLarge {
-		return fault.New(fault.RequestTooLarge, "file exceeds the maximum size of %d bytes", c.store.Spool().FileBytes())
+		return c.store.Spool().TooLargeError()
 	}
 	form := in.form
 	if form == nil {
@@ -228,7 +228,10 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 	}
 	b := jsontext.Extend(object)
 	b.Name(command.FileMetadata).StartObject()
-	b.Name("content-type").Text(in.mediaType)
+	b.Name("content-type").Text(in.fileType.MediaType)
+	if in.fileType.Charset != "" {
+		b.Name("charset").Text(in.fileType.Charset)
+	}
 	b.Name("content-length").Int(in.file.Size)
 	b.Name("last-modified").Int(now)
 	b.Name("etag").Text(`"` + in.file.Checksum + `"`)

@@ -244,7 +244,7 @@ func replaceFile(t *testing.T, r *assetClient) {
 	if e["file"] != string(text) || e["color"] != "gray" || e["n"] != "7" {
 		t.Errorf("%s", apitest.Props(e))
 	}
-	r.wantBytes(r.get("/items/clouds", "text/plain"), text, "text/plain")
+	r.wantBytes(r.get("/items/clouds", "text/plain"), text, "text/plain; charset=utf-8")
 	e = r.upload("POST", "/items/clouds", part{"file", "a.jpg", "", image}, part{name: "color", content: []byte("white")}).Entity()
 	r.wantMeta(e, "image/jpeg", image)
 	if e["file"] != nil || e["color"] != "white" {
