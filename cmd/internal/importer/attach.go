@@ -1,15 +1,19 @@
 package importer
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"mime"
 	"net/http"
 	"path"
 
+	"github.com/trellisdb/trellis/internal/imageinfo"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -89,15 +93,13 @@ func (s *Spool) StoreChunk(data []byte) (*io.SectionReader, error) {
 // because the blob ID is derived from the file's hash. Deriving the ID from the hash lets a
 // repeated import recognize a file that is already stored.
 func (a *attachment) putChunks(put LineFunc) error {
-	sum, size, contentType, err := a.inspect()
+	sum, size, head, err := a.inspect()
 	if err != nil {
 		return err
 	}
 	d := transfer.Data{Collection: a.collection, ID: a.id, Blob: entity.HashID([]byte("imported"), a.id[:], sum), Size: size, Chunk: chunkBytes, Metadata: a.metadata}
 	if d.Metadata == nil {
-		if byExtension := mime.TypeByExtension(path.Ext(a.file.Name)); byExtension != "" {
-			contentType = byExtension
-		}
+		contentType := cmp.Or(mime.TypeByExtension(path.Ext(a.file.Name)), http.DetectContentType(head))
 		metadata := map[string]string{"content-type": contentType}
 		if a.name != "" {
 			metadata["filename"] = a.name
@@ -105,6 +107,10 @@ func (a *attachment) putChunks(put LineFunc) error {
 		if d.Metadata, err = json.Marshal(metadata); err != nil {
 			return err
 		}
+	}
+	d.Metadata, err = withDimensions(d.Metadata, imageinfo.Measure(bytes.NewReader(head)))
+	if err != nil {
+		return err
 	}
 	r, err := a.file.OpenRaw()
 	if err != nil {
@@ -127,22 +133,33 @@ func (a *attachment) putChunks(put LineFunc) error {
 	}
 }
 
-// inspect reads the whole file and returns its SHA-256 hash, its size and its detected content
-// type.
-func (a *attachment) inspect() (sum []byte, size uint64, contentType string, err error) {
+// withDimensions returns file metadata with the given width and height, or without any if the size
+// is unknown. The source system's values are not kept, because its clients could set them.
+func withDimensions(metadata []byte, size imageinfo.Size) ([]byte, error) {
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, metadata); err != nil {
+		return nil, err
+	}
+	patch := []byte(`{"width":null,"height":null}`)
+	if size.IsValid() {
+		patch = fmt.Appendf(nil, `{"width":%d,"height":%d}`, size.Width, size.Height)
+	}
+	return new(jsontext.Merger).Merge(compact.Bytes(), patch, nil)
+}
+
+// inspect reads the whole file and returns its SHA-256 hash, its size and its first
+// [imageinfo.HeadBytes] bytes.
+func (a *attachment) inspect() (sum []byte, size uint64, head []byte, err error) {
 	r, err := a.file.OpenRaw()
 	if err != nil {
-		return nil, 0, "", err
+		return nil, 0, nil, err
 	}
 	defer r.Close()
-	head := make([]byte, 512) // http.DetectContentType uses at most 512 bytes
-	n, err := io.ReadFull(r, head)
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, 0, "", err
+	head, err = io.ReadAll(io.LimitReader(r, imageinfo.HeadBytes))
+	if err != nil {
+		return nil, 0, nil, err
 	}
 	h := sha256.New()
-	_, _ = h.Write(head[:n]) // hash.Write never returns an error
-	more, err := io.Copy(h, r)
-	// #nosec G115 -- byte counts are not negative
-	return h.Sum(nil), uint64(n) + uint64(more), http.DetectContentType(head[:n]), err
+	n, err := io.Copy(h, io.MultiReader(bytes.NewReader(head), r))
+	return h.Sum(nil), uint64(n), head, err // #nosec G115 -- not negative
 }

@@ -1,9 +1,9 @@
 package thumbnail
 
 import (
-	"bytes"
-	"encoding/binary"
 	"image"
+
+	"github.com/trellisdb/trellis/internal/imageinfo"
 )
 
 // orientation is the transformation that makes a stored image upright: first the flips, and then
@@ -35,36 +35,9 @@ func (o orientation) apply(x, y int, size image.Point) (int, int) {
 	return x, y
 }
 
-const (
-	exifPrefix     = "Exif\x00\x00"
-	orientationTag = 0x0112
-	exifEntryBytes = 12
-)
+// exifPrefix starts the EXIF segment of a JPEG image.
+const exifPrefix = "Exif\x00\x00"
 
-// parseOrientation returns the orientation in the first directory of EXIF data. Like a browser, it
-// treats an image with malformed EXIF data as upright.
-func parseOrientation(exif []byte) orientation {
-	exif = bytes.TrimPrefix(exif, []byte(exifPrefix))
-	var order binary.ByteOrder
-	switch {
-	case len(exif) < 8:
-		return orientation{}
-	case hasPrefix(exif, "II*\x00"):
-		order = binary.LittleEndian
-	case hasPrefix(exif, "MM\x00*"):
-		order = binary.BigEndian
-	default:
-		return orientation{}
-	}
-	start := int64(order.Uint32(exif[4:]))
-	if start+2 > int64(len(exif)) {
-		return orientation{}
-	}
-	entries := exif[start+2:]
-	for n := order.Uint16(exif[start:]); n > 0 && len(entries) >= exifEntryBytes; n, entries = n-1, entries[exifEntryBytes:] {
-		if order.Uint16(entries) == orientationTag {
-			return orientations[order.Uint16(entries[8:])]
-		}
-	}
-	return orientation{}
-}
+// parseOrientation returns the orientation in EXIF data. Like a browser, it treats an image with
+// malformed EXIF data as upright.
+func parseOrientation(exif []byte) orientation { return orientations[imageinfo.Orientation(exif)] }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -73,17 +74,17 @@ type Image struct {
 func Inspect(data []byte) (*Source, error) {
 	s := &Source{parts: [][]byte{data}, space: spaceRGB}
 	var err error
-	switch {
-	case hasPrefix(data, "\xff\xd8"):
+	switch imageinfo.FormatOf(data) {
+	case imageinfo.JPEG:
 		err = s.inspectJPEG(data)
-	case hasPrefix(data, pngSignature):
+	case imageinfo.PNG:
 		err = s.inspectPNG(data)
-	case hasPrefix(data, "GIF87a"), hasPrefix(data, "GIF89a"):
+	case imageinfo.GIF:
 		err = s.inspectGIF(data)
-	case hasPrefix(data, "RIFF") && len(data) >= 12 && hasPrefix(data[8:], "WEBP"):
+	case imageinfo.WebP:
 		err = s.inspectWebP(data)
 	default:
-		err = fault.New(fault.NotSupported, "file must be a JPEG, PNG, WebP or GIF image to have a thumbnail")
+		err = errUnknownFormat()
 	}
 	if err != nil {
 		return nil, err
@@ -93,6 +94,10 @@ func Inspect(data []byte) (*Source, error) {
 
 func hasPrefix(data []byte, prefix string) bool {
 	return len(data) >= len(prefix) && string(data[:len(prefix)]) == prefix
+}
+
+func errUnknownFormat() error {
+	return fault.New(fault.NotSupported, "file must be a JPEG, PNG, WebP or GIF image to have a thumbnail")
 }
 
 func malformed(reason any) error {

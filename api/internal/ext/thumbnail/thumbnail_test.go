@@ -19,6 +19,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -96,7 +97,7 @@ func exif(order binary.AppendByteOrder, value uint16) []byte {
 		b = []byte("II")
 	}
 	b = order.AppendUint16(order.AppendUint32(order.AppendUint16(b, 42), 8), 1)
-	b = order.AppendUint32(order.AppendUint16(order.AppendUint16(b, orientationTag), 3), 1)
+	b = order.AppendUint32(order.AppendUint16(order.AppendUint16(b, 0x0112), 3), 1)
 	return append(order.AppendUint16(b, value), "\x00\x00\x00\x00\x00\x00secret location!"...)
 }
 
@@ -136,6 +137,14 @@ func check(t *testing.T, data []byte, size, format string, width, height int, co
 	}
 	if actual != format || out.MediaType != "image/"+format || m.Bounds().Size() != image.Pt(width, height) || describe(m) != colors {
 		t.Errorf("%s: got %s of %v with %s, want %s of (%d,%d) with %s", size, actual, m.Bounds().Size(), describe(m), format, width, height, colors)
+	}
+	s, _ := Inspect(data)
+	upright := imageinfo.Size{Width: int64(s.width), Height: int64(s.height)}
+	if s.orientation.transpose {
+		upright.Width, upright.Height = upright.Height, upright.Width
+	}
+	if measured := imageinfo.Measure(bytes.NewReader(data)); measured != upright {
+		t.Errorf("file metadata would have the size %v, but the image has %v", measured, upright)
 	}
 	if bytes.Contains(out.Data, []byte("secret")) {
 		t.Error("thumbnail contains metadata")

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -256,6 +257,8 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 		Checksum string `json:"checksum"`
 		Name     string `json:"filename"`
 		Error    string `json:"error"`
+		Width    int64  `json:"width"`
+		Height   int64  `json:"height"`
 	}
 	_ = json.Unmarshal(d.Metadata, &m) // Malformed fields are ignored.
 	if m.Modified <= 0 || m.Modified > now+clockMargin {
@@ -274,6 +277,11 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 	member("checksum", m.Checksum)
 	if name := document.CleanFileName(m.Name); name != "" { // A download encodes the name for its header.
 		b.Name("filename").Text(name)
+	}
+	dimensions := imageinfo.Size{Width: m.Width, Height: m.Height}
+	if dimensions.IsValid() {
+		b.Name("width").Int(m.Width)
+		b.Name("height").Int(m.Height)
 	}
 	member("error", m.Error)
 	return b.Finish()

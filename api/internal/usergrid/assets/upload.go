@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
@@ -37,6 +38,8 @@ type receivedUpload struct {
 	mediaType string // media type of the file
 	name      string // sanitized file name; may be empty
 	strict    bool   // true if the request has strict=true
+
+	dimensions imageinfo.Size // zero unless the file is an image
 }
 
 // Create implements entities.Blobs.
@@ -118,6 +121,7 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 		declared, name = in.form.FileType, in.form.FileName
 	}
 	if in.file != nil && !in.file.TooLarge {
+		in.dimensions = imageinfo.Measure(in.file)
 		in.name = document.CleanFileName(name)
 		in.mediaType = TypeOf(in.file.Head, declared, in.name)
 	}
@@ -235,6 +239,10 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 	b.Name("checksum").Text(in.file.Checksum)
 	if in.name != "" {
 		b.Name("filename").Text(in.name)
+	}
+	if in.dimensions.IsValid() {
+		b.Name("width").Int(in.dimensions.Width)
+		b.Name("height").Int(in.dimensions.Height)
 	}
 	b.EndObject()
 	if in.form == nil {
