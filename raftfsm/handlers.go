@@ -32,8 +32,12 @@ var handlers = handlerTable(
 
 	handle(audit.RecordEvents),
 
+	handle(blobs.AdvanceUpload),
 	handle(blobs.Append),
 	handle(blobs.Begin),
+	handle(blobs.ClaimUpload),
+	handle(blobs.CreateUpload),
+	handle(blobs.DeleteUpload),
 	handle(blobs.Drop),
 	handle(blobs.MarkForDeletion),
 	handle(blobs.Move),

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/redact"
+	"github.com/trellisdb/trellis/api/internal/ext/uploads"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
@@ -118,6 +119,7 @@ type Config struct {
 type Objects interface {
 	assets.Objects
 	tasks.ObjectStore
+	uploads.Objects
 }
 
 // uploadsName is the subdirectory of the data directory that holds uploads in progress.

@@ -24,6 +24,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/teams"
 	"github.com/trellisdb/trellis/api/internal/ext/thumbnail"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer"
+	"github.com/trellisdb/trellis/api/internal/ext/uploads"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/internal/buildinfo"
@@ -37,6 +38,7 @@ type Extensions struct {
 	Sites      sites.Config // Start adds HTTPS.Domains and the host of API.BaseURL to Sites.APINames
 	Thumbnails thumbnail.Config
 	Transfer   transfer.Config
+	Resumable  uploads.Config
 	Validation validation.Config
 	Webhooks   webhooks.Config
 
@@ -55,6 +57,7 @@ func defaultExtensions() Extensions {
 		Sites:      sites.Config{Development: true, CacheBytes: 32 << 20},
 		Thumbnails: thumbnail.DefaultConfig(),
 		Transfer:   transfer.DefaultConfig(),
+		Resumable:  uploads.DefaultConfig(),
 		Validation: validation.DefaultConfig(),
 		Webhooks:   webhooks.DefaultConfig(),
 	}
@@ -71,6 +74,7 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 	batches.Install(h)
 	teams.Install(h)
 	thumbnail.Install(h, cfg.Thumbnails)
+	uploads.Install(h, cfg.Resumable, cfg.Objects)
 	schemas, writes := validation.Install(h, cfg.Validation)
 	functionsConfig := cfg.Functions
 	if cfg.API.BaseURL != "" {

@@ -289,15 +289,21 @@ func (b *Bucket) PutPart(ctx context.Context, key, upload string, number int, r 
 }
 
 // CompleteUpload assembles the parts of a multipart upload into an object. The parts must be in
-// ascending order.
+// ascending order. If a part is missing or has another ETag, the error wraps [ErrInvalidPart].
 func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, parts []Part) error {
 	all := make([]minio.CompletePart, len(parts))
 	for i, p := range parts {
 		all[i] = minio.CompletePart{PartNumber: p.Number, ETag: p.ETag}
 	}
 	_, err := b.core.CompleteMultipartUpload(ctx, b.name, key, upload, all, minio.PutObjectOptions{})
+	if minio.ToErrorResponse(err).Code == "InvalidPart" {
+		return fault.Wrap(ErrInvalidPart, fault.IllegalArgument, "object store rejected the parts of object %q", key)
+	}
 	return b.classify(ctx, "finish", key, err)
 }
+
+// ErrInvalidPart is the cause of an error for a part that the object store does not have.
+var ErrInvalidPart = errors.New("part of multipart upload is missing or has changed")
 
 // AbortUpload deletes a multipart upload and its parts. It returns nil if the upload does not
 // exist.
@@ -308,6 +314,34 @@ func (b *Bucket) AbortUpload(ctx context.Context, key, upload string) error {
 	}
 	return err
 }
+
+// AbortUploads deletes all multipart uploads of the objects whose keys start with prefix.
+func (b *Bucket) AbortUploads(ctx context.Context, prefix string) error {
+	for {
+		// No marker is needed, because each round deletes the uploads that it has listed.
+		page, err := b.core.ListMultipartUploads(ctx, b.name, prefix, "", "", "", uploadsPerPage)
+		if minio.ToErrorResponse(err).Code == "NoSuchUpload" { // Some stores report an empty list like this.
+			return nil
+		}
+		if err != nil {
+			return b.classify(ctx, "list uploads of", prefix, err)
+		}
+		for _, upload := range page.Uploads {
+			if !strings.HasPrefix(upload.Key, prefix) {
+				return fmt.Errorf("list uploads of %q in bucket %s: object store ignored the prefix", prefix, b.name)
+			}
+			if err := b.AbortUpload(ctx, upload.Key, upload.UploadID); err != nil {
+				return err
+			}
+		}
+		if !page.IsTruncated || len(page.Uploads) == 0 {
+			return nil
+		}
+	}
+}
+
+// uploadsPerPage is the number of multipart uploads that one request lists.
+const uploadsPerPage = 200
 
 // classify converts an error from minio-go to an error with the appropriate code.
 func (b *Bucket) classify(ctx context.Context, action, key string, err error) error {

@@ -17,7 +17,7 @@ const defaultMaxDelay = time.Hour
 // such as the end of a grace period. Other tasks are delayed only to retry or to repeat their work.
 func hasDeadline(kind string) bool {
 	switch kind {
-	case entity.TaskPurgeApplication, entity.TaskPurgeOrganization, entity.TaskDropBlob, entity.TaskPush, entity.TaskImportFile:
+	case entity.TaskPurgeApplication, entity.TaskPurgeOrganization, entity.TaskDropBlob, entity.TaskExpireUploads, entity.TaskPush, entity.TaskImportFile:
 		return true
 	}
 	return false

@@ -89,6 +89,8 @@ func (b *fakeObjectStore) DeleteAll(_ context.Context, prefix string) (bool, err
 	return true, nil
 }
 
+func (*fakeObjectStore) AbortUploads(context.Context, string) error { return nil }
+
 func (b *fakeObjectStore) set(down bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

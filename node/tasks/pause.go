@@ -11,7 +11,7 @@ import "github.com/trellisdb/trellis/storage/entity"
 func runsWhilePaused(kind string) bool {
 	switch kind {
 	// These kinds change only the cluster's own data.
-	case entity.TaskExpireTokens, entity.TaskExpireResponses, entity.TaskExpireJobs, entity.TaskTrimJournals,
+	case entity.TaskExpireTokens, entity.TaskExpireResponses, entity.TaskExpireJobs, entity.TaskExpireUploads, entity.TaskTrimJournals,
 		entity.TaskReseal, entity.TaskDropEdges, entity.TaskReindex, entity.TaskClear, entity.TaskFanOut,
 		entity.TaskFollow, entity.TaskCascade, entity.TaskDropCollection, entity.TaskCountUsage, entity.TaskUpgradeSearch, entity.TaskUpgradeRules,
 		entity.TaskUnlinkDevices, entity.TaskDeploy, entity.TaskImport, entity.TaskExport, entity.TaskImportFile, entity.TaskExportFile:

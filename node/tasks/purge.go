@@ -47,8 +47,11 @@ func PurgeApplication(files *Files) Kind {
 const objectPurgeDelay = time.Hour
 
 func purgeObjects(ctx context.Context, job *Job, files *Files) (Step, error) {
+	err := files.cfg.Objects.AbortUploads(ctx, job.Task.ID.String()+"/")
+	if err != nil {
+		return Step{}, fmt.Errorf("delete unfinished uploads of application %s: %w", job.Task.ID, err)
+	}
 	done := true
-	var err error
 	if files.usesTombstones(job) {
 		err = files.writeTombstone(ctx, job, job.Task.ID.String())
 	} else {

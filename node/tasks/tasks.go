@@ -229,7 +229,7 @@ func (c *Config) validate() error {
 func Kinds(files *Files) []Kind {
 	kinds := []Kind{
 		PurgeApplication(files), PurgeOrganization(), ExpireTokens(), ExpireResponses(), ExpireJobs(), DropEdges(), UnlinkDevices(), Reindex(), ClearCollection(), DropBlob(files), FanOut(), Follow(),
-		DropCollection(), Cascade(), MoveFiles(files), CountUsage(), UpgradeRules(), Removed(entity.TaskUpgradeSearch),
+		DropCollection(), Cascade(), MoveFiles(files), ExpireUploads(), CleanUpload(files), CountUsage(), UpgradeRules(), Removed(entity.TaskUpgradeSearch),
 	}
 	if files != nil {
 		kinds = append(kinds, ExpireObjects(files))

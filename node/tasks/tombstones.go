@@ -30,6 +30,8 @@ type ObjectStore interface {
 	// DeleteAll deletes objects whose keys start with prefix. It reports whether all such objects
 	// have been deleted.
 	DeleteAll(ctx context.Context, prefix string) (done bool, err error)
+	// AbortUploads deletes the multipart uploads of the objects whose keys start with prefix.
+	AbortUploads(ctx context.Context, prefix string) error
 }
 
 // FilesConfig describes the bucket for files, and the retention of its objects.

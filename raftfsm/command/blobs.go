@@ -8,6 +8,8 @@ import (
 // store. It schedules a task that removes the blob after Expires unless the blob has been attached
 // by then. It is rejected with Conflict if the blob already exists, and with IllegalArgument if the
 // ID or sizes are invalid.
+//
+// From protocol 14, the reserved size also counts against the quota of the command's actor.
 type BeginBlob struct {
 	Blob    entity.ID
 	Size    uint64 // total size, in bytes
@@ -67,7 +69,7 @@ func (o AppendBlob) fields(c *codec) Op {
 // replacing any previous blob. If Change.Target is zero, it always creates the entity.
 //
 // If Whole is set, the operation creates the blob from Data. Otherwise the blob must already exist
-// with all of its chunks.
+// with all of its chunks. If it belongs to a resumable upload, the operation finishes that upload.
 //
 // If Blob is zero, nothing is attached and the entity keeps its current blob. This is used to
 // record a failed upload: the Rejected field may then contain a JSON object that describes the
@@ -112,7 +114,7 @@ func (o DetachBlob) fields(c *codec) Op {
 }
 
 // DropBlob removes an unattached blob and its chunks. A missing blob is ignored. It is rejected
-// with Conflict if the blob is attached to an entity.
+// with Conflict if the blob is attached to an entity or belongs to a resumable upload.
 type DropBlob struct{ Blob entity.ID }
 
 func (DropBlob) kind() Kind { return KindDropBlob }

@@ -157,6 +157,11 @@ const (
 	KindActivateDeployment Kind = 167
 	KindEndDeployment      Kind = 168
 	KindStageSite          Kind = 169
+
+	KindCreateUpload  Kind = 176
+	KindClaimUpload   Kind = 177
+	KindAdvanceUpload Kind = 178
+	KindDeleteUpload  Kind = 179
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -219,6 +224,11 @@ var specs = [...]spec{
 	KindActivateDeployment: {op: ActivateDeployment{}, scope: ScopeConnections, tier: TierOrdinary},
 	KindEndDeployment:      {op: EndDeployment{}, scope: ScopeConnections, tier: TierRecovery},
 	KindStageSite:          {op: DeploySite{Staged: true}, scope: ScopeFiles, tier: TierOrdinary},
+
+	KindCreateUpload:  {op: CreateUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
+	KindClaimUpload:   {op: ClaimUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
+	KindAdvanceUpload: {op: AdvanceUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
+	KindDeleteUpload:  {op: DeleteUpload{}, scope: ScopeFiles, tier: TierRecovery, role: effect, since: 14},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},

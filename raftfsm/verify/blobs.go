@@ -54,8 +54,8 @@ func (c *checker) endChunks() {
 	c.chunks = chunkRun{}
 }
 
-// blob checks a blob record. Every blob must either be attached to an entity or have a removal
-// task.
+// blob checks a blob record. Every blob must be attached to an entity, belong to an upload or have
+// a removal task.
 func (c *checker) blob(k []byte, id entity.ID, b *entity.Blob) error {
 	c.report.Blobs++
 	if b.Written > 0 {
@@ -64,6 +64,9 @@ func (c *checker) blob(k []byte, id entity.ID, b *entity.Blob) error {
 		} else if !some { // If the blob has any chunks, endChunks has already verified their number.
 			c.problem(k, "stored chunk count is %d, but found no chunks", b.Written)
 		}
+	}
+	if b.State == entity.BlobUploading {
+		return c.uploadBlob(k, id)
 	}
 	if b.State != entity.BlobAttached {
 		_, known, err := tables.Tasks.Get(c.view, entity.DropBlobTask(c.app, id))

@@ -72,8 +72,14 @@ func (c *checker) newTableChecks() tableChecks {
 	onRow(m, tables.Site.In(app), c.site)
 	onRow(m, tables.SiteHostsHead, c.siteHostsHead)
 
+	onTable(m, tables.Uploads.In(app), c.upload)
+	onTable(m, tables.UploadOrder.In(app), c.uploadOrder)
+	onGroups(m, tables.ClientUploads.In(app), c.clientUpload)
+	onGroups(m, tables.UploadParts.In(app), c.uploadPart)
+
 	onTable(m, tables.UserUsage.In(app), c.userUsage)
 	onTable(m, tables.Reservations.In(app), c.reservation)
+	onTable(m, tables.UserReservations.In(app), c.userReservation)
 	onTable(m, tables.Creators.In(app), c.creator)
 	onTable(m, tables.ConnectionCreators.In(app), c.connectionCreator)
 

@@ -68,7 +68,15 @@ func (c *checker) reservation(k []byte, blob entity.ID, n *int64) error {
 	c.usage.recount.Bytes += *n
 	c.usage.recount.FileBytes += *n
 	b, _, err := tables.Blobs.In(c.app).Get(c.view, blob)
-	return c.require(b.State == entity.BlobOpen, err, k, "space is reserved for blob %s, which is not being uploaded", blob)
+	isUploaded := b.State == entity.BlobOpen || b.State == entity.BlobUploading
+	return c.require(isUploaded, err, k, "space is reserved for blob %s, which is not being uploaded", blob)
+}
+
+// userReservation adds a file that is being stored to the recount of the user who uploads it.
+func (c *checker) userReservation(k []byte, blob entity.ID, r *entity.UserReservation) error {
+	c.usage.users[r.User] += r.Bytes
+	reserved, _, err := tables.Reservations.In(c.app).Get(c.view, blob)
+	return c.require(r.Bytes <= reserved, err, k, "user %s is charged more than is reserved for blob %s", r.User, blob)
 }
 
 // creator adds an entity and its file to the recount of the user who created the entity.

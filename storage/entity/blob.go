@@ -26,11 +26,13 @@ type Blob struct {
 // BlobState is the lifecycle state of a blob.
 type BlobState byte
 
-// Blob states. Every unattached blob has a background task that will delete it.
+// Blob states. Every unattached blob has a background task that will delete it or its upload.
 const (
 	BlobOpen     BlobState = 1 // the blob is being written and can be attached to an entity
 	BlobAttached BlobState = 2 // the blob is attached to an entity or to a release of a site
 	BlobDeleting BlobState = 3 // the blob can no longer be attached, and its object is being deleted
+	// BlobUploading is the state of the blob of an unfinished [Upload]. It needs protocol 14.
+	BlobUploading BlobState = 4
 )
 
 // Blob limits. They are not configurable, because all replicas must apply commands identically.
@@ -57,7 +59,7 @@ func (b *Blob) ChunkSize(number uint64) uint64 { return min(b.Chunk, b.Size-numb
 func (b *Blob) Fields(c *record.Codec) {
 	c.Version(1)
 	c.Byte((*byte)(&b.State))
-	c.Check(b.State >= BlobOpen && b.State <= BlobDeleting)
+	c.Check(b.State >= BlobOpen && b.State <= BlobUploading)
 	c.Uvarint(&b.Size, &b.Chunk, &b.Written)
 	b.Owner.Fields(c)
 	c.Text(&b.Object)

@@ -126,7 +126,9 @@ var bounds = []Bound{
 	// Edges, which are written and deleted together with their connection.
 	{scope: appScope, Prefixes: "C c V", Class: Proportional},
 	// The records of quotas and allowances, per entity, connection or file.
-	{scope: appScope, Prefixes: "vu vr vc ve vt vs", Class: Proportional},
+	{scope: appScope, Prefixes: "vu vr vw vc ve vt vs", Class: Proportional},
+	// Resumable uploads, of which each caller has a limited number. Their metadata is counted.
+	{scope: appScope, Prefixes: "yu ye yc yp", Class: Proportional},
 	// Counts, per name of a collection or property.
 	{scope: appScope, Prefixes: "M p vj Yw", Class: Proportional},
 	// The state of a build, per collection, entity or user.

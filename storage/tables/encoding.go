@@ -93,6 +93,9 @@ func keyFields(c *record.Codec, p any) {
 	case *entity.CallPosition:
 		c.Uint64(&p.Order)
 		c.Fixed(p.ID[:])
+	case *entity.UploadPosition:
+		c.Uint64(&p.Expires)
+		c.Fixed(p.ID[:])
 	case *AuditPool:
 		c.Fixed(p.Organization[:])
 		c.Byte((*byte)(&p.Pool))

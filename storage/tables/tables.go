@@ -217,6 +217,18 @@ var (
 	SiteHostsHead = registry(row[entity.SiteHostsHead]("x", "host name summary"))
 )
 
+// Resumable uploads. They need protocol 14.
+var (
+	// Uploads holds the uploads until they expire, including finished ones.
+	Uploads = perApp(table[entity.ID, entity.Upload]("yu", "upload"))
+	// UploadOrder lists the uploads in the order of their expiry.
+	UploadOrder = perApp(table[entity.UploadPosition, struct{}]("ye", "upload expiry"))
+	// ClientUploads holds the state of the uploads of each [entity.Upload.Client].
+	ClientUploads = perApp(groups[entity.ID, entity.UploadPosition, byte]("yc", "client upload"))
+	// UploadParts holds the ETags of the parts of each unfinished upload, which are numbered from 1.
+	UploadParts = perApp(groups[entity.ID, uint32, string]("yp", "upload part"))
+)
+
 // Storage quotas.
 var (
 	// Usage holds the application's quotas and usage. It exists once counting has been enabled.
@@ -225,6 +237,8 @@ var (
 	UserUsage = perApp(table[entity.ID, int64]("vu", "user usage"))
 	// Reservations holds the number of bytes reserved for each upload in progress, by blob ID.
 	Reservations = perApp(table[entity.ID, int64]("vr", "reservation"))
+	// UserReservations holds the reservations that count against a user. It needs protocol 14.
+	UserReservations = perApp(table[entity.ID, entity.UserReservation]("vw", "user reservation"))
 	// Creators maps an entity to the user who created it.
 	Creators = perApp(table[entity.End, entity.ID]("vc", "creator"))
 	// ConnectionCreators maps the number of an edge to the user who created the connection. It needs

@@ -11,6 +11,7 @@
 //   - changes serves live queries (realtime updates), and webhooks posts their changes to a URL.
 //   - functions runs server-side JavaScript: queries, mutations, hooks, triggers and cron jobs.
 //   - thumbnail scales the images that are attached to entities.
+//   - uploads receives files in several requests, with the tus protocol.
 //   - transfer exports and imports applications and CSV files.
 //   - appconfig reads the declarative configuration of an application, and plans its changes.
 //   - deployments changes settings, functions and sites, and migrates and checks stored entities.

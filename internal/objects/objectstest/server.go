@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
+	"encoding/xml"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -36,6 +37,7 @@ const (
 type Server struct {
 	URL      string
 	backend  *s3mem.Backend
+	store    http.Handler // serves backend without checking signatures
 	down     atomic.Bool
 	requests atomic.Int64
 	rejected atomic.Int64
@@ -48,7 +50,7 @@ func Start(tb testing.TB, bucket string) *Server {
 	if err := s.backend.CreateBucket(bucket); err != nil {
 		tb.Fatal(err)
 	}
-	store := gofakes3.New(s.backend, gofakes3.WithoutVersioning()).Server()
+	s.store = gofakes3.New(s.backend, gofakes3.WithoutVersioning()).Server()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.requests.Add(1)
 		switch {
@@ -61,7 +63,7 @@ func Start(tb testing.TB, bucket string) *Server {
 		case unchunk(r) != nil:
 			w.WriteHeader(http.StatusBadRequest)
 		default:
-			store.ServeHTTP(w, r)
+			s.store.ServeHTTP(w, r)
 		}
 	}))
 	tb.Cleanup(server.Close)
@@ -94,6 +96,28 @@ func (s *Server) Keys(tb testing.TB, bucket string) []string {
 	}
 	slices.Sort(keys)
 	return keys
+}
+
+// Uploads returns the unfinished multipart uploads of a bucket, each as the name of its object and
+// its ID, separated by a space.
+func (s *Server) Uploads(tb testing.TB, bucket string) []string {
+	tb.Helper()
+	resp := httptest.NewRecorder()
+	s.store.ServeHTTP(resp, httptest.NewRequest(http.MethodGet, "/"+bucket+"?uploads", nil))
+	var list struct {
+		Uploads []struct {
+			Key string
+			ID  string `xml:"UploadId"`
+		} `xml:"Upload"`
+	}
+	if err := xml.Unmarshal(resp.Body.Bytes(), &list); err != nil {
+		tb.Fatal(err)
+	}
+	var uploads []string
+	for _, u := range list.Uploads {
+		uploads = append(uploads, u.Key+" "+u.ID)
+	}
+	return uploads
 }
 
 // Object returns the contents of an object, or nil if it does not exist.

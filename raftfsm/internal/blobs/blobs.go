@@ -1,5 +1,5 @@
-// Package blobs applies the commands that store the contents of files in chunks. Packages data and
-// sites attach the finished blobs to their owners.
+// Package blobs applies the commands that store the contents of files in chunks, and those of
+// resumable uploads. Packages data and sites attach the finished blobs to their owners.
 package blobs
 
 import (
@@ -57,6 +57,9 @@ func Begin(tx *txn.Tx, op *command.BeginBlob) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	Put(tx, op.Blob, &b)
+	if tx.Protocol >= 14 {
+		tx.Ledger.ChargeReservation(tx.App, op.Blob, tx.Calls.Cause.User, b.Usage())
+	}
 	return txn.Result{}, ScheduleDrop(tx, op.Blob, op.Expires)
 }
 
@@ -115,26 +118,35 @@ func Append(tx *txn.Tx, op *command.AppendBlob) (txn.Result, error) {
 	case b.State != entity.BlobOpen, b.Object != "", b.Written != b.Chunks(), b.Size != op.Offset:
 		return txn.Result{}, command.Reject(fault.Conflict, "cannot append to file %s at offset %d", op.Blob, op.Offset)
 	}
-	b.Size += uint64(len(op.Data))
-	if !b.Valid() {
-		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid file layout: %d bytes in chunks of %d bytes", b.Size, b.Chunk)
+	if err := appendChunks(tx, op.Blob, &b, op.Data); err != nil {
+		return txn.Result{}, err
 	}
-	number, data := uint32(op.Offset/b.Chunk), op.Data // #nosec G115 -- at most entity.MaxBlobChunks
-	if op.Offset%b.Chunk > 0 {
-		partial, _, err := tx.Get(keys.AppendChunk(nil, tx.Partition, tx.App, op.Blob, number))
+	Put(tx, op.Blob, &b)
+	return txn.Result{}, nil
+}
+
+// appendChunks appends data to a blob that has all of its chunks. The caller must store b.
+func appendChunks(tx *txn.Tx, id entity.ID, b *entity.Blob, data []byte) error {
+	offset := b.Size
+	b.Size += uint64(len(data))
+	if !b.Valid() {
+		return command.Reject(fault.IllegalArgument, "invalid file layout: %d bytes in chunks of %d bytes", b.Size, b.Chunk)
+	}
+	number := uint32(offset / b.Chunk) // #nosec G115 -- at most entity.MaxBlobChunks
+	if offset%b.Chunk > 0 {
+		partial, _, err := tx.Get(keys.AppendChunk(nil, tx.Partition, tx.App, id, number))
 		if err != nil {
-			return txn.Result{}, err
+			return err
 		}
 		data = slices.Concat(partial, data)
 	}
 	for chunk := range slices.Chunk(data, int(b.Chunk)) { // #nosec G115 -- at most entity.MaxBlobChunk
-		tx.Key = keys.AppendChunk(tx.Key[:0], tx.Partition, tx.App, op.Blob, number)
+		tx.Key = keys.AppendChunk(tx.Key[:0], tx.Partition, tx.App, id, number)
 		tx.Batch.Set(tx.Key, chunk)
 		number++
 	}
 	b.Written = b.Chunks()
-	Put(tx, op.Blob, &b)
-	return txn.Result{}, nil
+	return nil
 }
 
 // Attachable returns the blob that op attaches to an entity. It rejects the command if the blob
@@ -156,6 +168,8 @@ func Attachable(tx *txn.Tx, op *command.AttachBlob) (b entity.Blob, err error) {
 	case err != nil:
 	case !exists:
 		err = ErrNotFound(op.Blob)
+	case b.State == entity.BlobUploading:
+		err = checkUploaded(tx, op)
 	case b.State != entity.BlobOpen, b.Written != b.Chunks():
 		err = command.Reject(fault.Conflict, "cannot attach file %s: it is incomplete or no longer open", op.Blob)
 	}
@@ -175,8 +189,8 @@ func PutAttached(tx *txn.Tx, op *command.AttachBlob, b *entity.Blob) error {
 	return tx.RemoveTask(entity.DropBlobTask(tx.App, op.Blob))
 }
 
-// Remove removes an attached blob. If the contents are in an object store, it schedules a task
-// that deletes the object.
+// Remove removes a complete blob from its entity or upload. If the contents are in an object store,
+// it schedules a task that deletes the object.
 func Remove(tx *txn.Tx, id entity.ID) error {
 	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
 	if err != nil {
@@ -218,7 +232,7 @@ func eraseChunks(tx *txn.Tx, id entity.ID, b *entity.Blob) {
 	}
 }
 
-// unattachedBlob reads a blob. It rejects the command if the blob is attached to an entity.
+// unattachedBlob reads a blob. It rejects the command if an entity or an upload owns the blob.
 func unattachedBlob(tx *txn.Tx, id entity.ID) (entity.Blob, bool, error) {
 	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
 	if err != nil {
@@ -226,6 +240,9 @@ func unattachedBlob(tx *txn.Tx, id entity.ID) (entity.Blob, bool, error) {
 	}
 	if exists && b.State == entity.BlobAttached {
 		return b, exists, command.Reject(fault.Conflict, "cannot delete file %s: it is attached to an entity", id)
+	}
+	if b.State == entity.BlobUploading {
+		return b, exists, command.Reject(fault.Conflict, "cannot delete file %s: it belongs to a resumable upload", id)
 	}
 	return b, exists, nil
 }

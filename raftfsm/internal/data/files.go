@@ -44,6 +44,11 @@ func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
 
 // attachToEntity attaches a blob to the entity in res and removes the entity's previous blob.
 func attachToEntity(tx *Tx, op *command.AttachBlob, b *entity.Blob, res *txn.Result) error {
+	if b.State == entity.BlobUploading {
+		if err := blobs.FinishUpload(tx.Tx, op.Blob, res.Entities[0].ID); err != nil {
+			return err
+		}
+	}
 	b.State = entity.BlobAttached
 	b.Owner = entity.End{Collection: res.Where[0], Seq: res.Entities[0].Seq}
 	if err := tx.Writer.SetBlob(res.Where[0], &res.Entities[0], op.Blob); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// RestartTask stores t as a task that is due now. Any step in progress of a task with the same ID
+// RestartTask stores t as a new task that is ready. Any step in progress of a task with the same ID
 // will be rejected.
 func (tx *Tx) RestartTask(t *entity.Task) error {
 	old, known, err := tables.Tasks.Get(tx.Batch, t.ID)
@@ -43,7 +43,7 @@ var userTasks = []string{entity.TaskFanOut, entity.TaskFollow, entity.TaskPush}
 // deletion or a recovery, or exist once per application.
 var unlimitedTasks = []string{
 	entity.TaskDropEdges, entity.TaskUnlinkDevices, entity.TaskDropBlob, entity.TaskDropCollection, entity.TaskCascade, entity.TaskCalls,
-	entity.TaskDeploy,
+	entity.TaskDeploy, entity.TaskExpireUploads, entity.TaskCleanUpload,
 }
 
 // TaskCount is the number of an application's tasks. Emails have their own limit, because accounts

@@ -410,7 +410,8 @@ func (l *Ledger) takeConnectionCreator(app entity.AppID, edge entity.Seq) (entit
 // ChangeBlob reports that a blob's record is about to be replaced by next, or deleted if next is
 // nil. It must be called before the batch is changed.
 //
-// A blob counts while it is attached. Before that, the size that it was created with is reserved.
+// A blob counts while it is attached. Before that, the size that it was created with is reserved,
+// or the size that a resumable upload has passed to [Ledger.Reserve].
 // The files of imports and exports are created empty and never attached. They are charged to
 // [tables.JobBytes] instead.
 func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
@@ -426,18 +427,17 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 		next = &entity.Blob{}
 	}
 	var delta int64
-	reservations := tables.Reservations.In(app)
 	switch {
 	case !existed && next.State == entity.BlobOpen && next.Size > 0:
 		delta = next.Usage()
-		l.putByteCount(reservations, id, delta)
+		l.putByteCount(tables.Reservations.In(app), id, delta)
 	case old.State == entity.BlobOpen && next.State != entity.BlobOpen:
-		if reserved, _, err := reservations.Get(l.batch, id); !l.failed(err) && reserved != 0 {
-			delta = -reserved
-			l.putByteCount(reservations, id, 0)
-		} else {
+		delta = -l.release(app, id)
+		if delta == 0 {
 			l.Charge(app, tables.JobBytes, -old.Usage())
 		}
+	case old.State == entity.BlobUploading && next.State != entity.BlobUploading:
+		delta = -l.release(app, id)
 	case old.State == entity.BlobOpen:
 		l.Charge(app, tables.JobBytes, next.Usage()-old.Usage())
 	}
@@ -456,10 +456,5 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 			l.chargeUser(app, creator, version.size, version.size)
 		}
 	}
-	if delta != 0 {
-		u.Bytes += delta
-		u.FileBytes += delta
-		l.growth += delta
-		l.put(app, u)
-	}
+	l.addFileBytes(app, u, delta)
 }

@@ -59,12 +59,12 @@ func Do(ctx context.Context, p Proposer, by command.Caller, app entity.AppID, op
 	return Run(ctx, p, by, command.Command{App: app, Op: op})
 }
 
-// Run is like [Do], but takes a full command, whose request ID or time may already be set. If the
-// command exhausts its work budget, both functions resubmit it until it finishes; see
+// Run is like [Do], but takes a full command, whose request ID, time or actor may already be set.
+// If the command exhausts its work budget, both functions resubmit it until it finishes; see
 // [command.Complete].
 func Run(ctx context.Context, p Proposer, by command.Caller, cmd command.Command) (command.Outcome, error) {
 	cmd.By = by
-	if !by.SubjectToRules {
+	if !by.SubjectToRules && cmd.OnBehalfOf.Kind == 0 {
 		cmd.OnBehalfOf = actorOf(wire.RequestIn(ctx))
 	}
 	// Record the write in ctx even if it returns an error, because the command may still take

@@ -49,6 +49,10 @@ func (r *Request) IdempotencyKey(step int) (o IdempotencyKey, ok bool, err error
 	return o, true, nil
 }
 
+// IgnoreIdempotencyKey makes the request's further commands ignore its Idempotency-Key. It is for
+// commands that are safe to repeat by themselves.
+func (r *Request) IgnoreIdempotencyKey() { r.fh.Request.Header.Del("Idempotency-Key") }
+
 // NewID returns an ID for a task that the request starts. A retry with the same Idempotency-Key
 // gets the same ID.
 func (r *Request) NewID() (entity.ID, error) {

@@ -103,7 +103,7 @@ func (s *Service) upload(c *route.Call, isNew func(*packer) (bool, error), propo
 	if !ok {
 		return p, nil
 	}
-	blob, err := store.Put(req.StreamContext(), req.Budget(), app.Number, app.ID.String(), packed)
+	blob, err := store.Put(req.StreamContext(), req.Budget(), app.Number, app.ID.String(), entity.ID{}, packed)
 	if err != nil {
 		return nil, err
 	}

@@ -38,6 +38,31 @@ func (b Bucket) Delete(ctx context.Context, key string) error {
 	return err
 }
 
+// AbortUploads deletes the multipart uploads of the objects whose keys start with prefix.
+func (b Bucket) AbortUploads(ctx context.Context, prefix string) error {
+	return b.Client.AbortUploads(ctx, prefix)
+}
+
+// Stat calls [objects.Bucket.Stat].
+func (b Bucket) Stat(ctx context.Context, key string) (objects.Object, error) {
+	return b.Client.Stat(ctx, key)
+}
+
+// StartUpload calls [objects.Bucket.StartUpload].
+func (b Bucket) StartUpload(ctx context.Context, key string) (string, error) {
+	return b.Client.StartUpload(ctx, key)
+}
+
+// PutPart calls [objects.Bucket.PutPart].
+func (b Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (objects.Part, error) {
+	return b.Client.PutPart(ctx, key, upload, number, r, size)
+}
+
+// CompleteUpload calls [objects.Bucket.CompleteUpload].
+func (b Bucket) CompleteUpload(ctx context.Context, key, upload string, parts []objects.Part) error {
+	return b.Client.CompleteUpload(ctx, key, upload, parts)
+}
+
 // deleteBatchSize is the maximum number of objects that one call to DeleteAll deletes.
 const deleteBatchSize = 200
 

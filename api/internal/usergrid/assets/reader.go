@@ -17,6 +17,11 @@ import (
 // from the object. The reader is not safe for concurrent use.
 func (s *Store) Open(ctx context.Context, app entity.AppID, id entity.ID, b *entity.Blob, offset, size int64) (io.ReadCloser, error) {
 	s.served.Inc()
+	return s.open(ctx, app, id, b, offset, size)
+}
+
+// open is like [Store.Open], but does not count a download.
+func (s *Store) open(ctx context.Context, app entity.AppID, id entity.ID, b *entity.Blob, offset, size int64) (io.ReadCloser, error) {
 	if b.Object == "" {
 		return &reader{store: s, ctx: ctx, app: app, id: id, chunk: int64(b.Chunk), at: offset, end: offset + size}, nil // #nosec G115 -- at most entity.MaxBlobChunk
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"os"
 	"path/filepath"
@@ -127,7 +126,18 @@ var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
 // Receive copies all of src to a temporary file. It returns an Overloaded error if the spool is
 // full, a DiskFull error if the disk is full, and a RequestTooLarge error if the upload exceeds
 // [Spool.UploadBytes]. Errors from src are propagated.
-func (s *Spool) Receive(ctx context.Context, src io.Reader) (_ *File, err error) {
+func (s *Spool) Receive(ctx context.Context, src io.Reader) (*File, error) {
+	sum := md5.New() // #nosec G401
+	f, err := s.ReceivePart(ctx, io.TeeReader(src, sum))
+	if err != nil {
+		return nil, err
+	}
+	f.Checksum = hex.EncodeToString(sum.Sum(nil))
+	return f, nil
+}
+
+// ReceivePart is like [Spool.Receive], but does not compute [File.Checksum].
+func (s *Spool) ReceivePart(ctx context.Context, src io.Reader) (_ *File, err error) {
 	f := &File{spool: s, client: fairshare.Address(auth.AddressOf(ctx))}
 	if f.file, err = os.CreateTemp(s.cfg.Dir, "upload-"); err != nil {
 		return nil, spoolError(err)
@@ -142,15 +152,13 @@ func (s *Spool) Receive(ctx context.Context, src io.Reader) (_ *File, err error)
 	}
 	buf := copyBuffers.Get().(*[copyBytes]byte)
 	defer copyBuffers.Put(buf)
-	sum := md5.New() // #nosec G401
 	for {
 		n, readErr := src.Read(buf[:])
-		if err := f.add(buf[:n], sum); err != nil {
+		if err := f.add(buf[:n]); err != nil {
 			return nil, err
 		}
 		switch {
 		case errors.Is(readErr, io.EOF):
-			f.Checksum = hex.EncodeToString(sum.Sum(nil))
 			return f, nil
 		case readErr != nil:
 			return nil, sourceError{readErr}
@@ -166,9 +174,8 @@ type sourceError struct{ error }
 // Unwrap returns the underlying error.
 func (a sourceError) Unwrap() error { return a.error }
 
-// add appends p to the file and the checksum. Once the file exceeds the size limit, add only counts
-// the bytes.
-func (f *File) add(p []byte, sum hash.Hash) error {
+// add appends p to the file. Once the file exceeds the size limit, add only counts the bytes.
+func (f *File) add(p []byte) error {
 	f.Size += int64(len(p))
 	if f.TooLarge {
 		if f.Size > f.spool.cfg.FileBytes+maxDiscardBytes {
@@ -191,7 +198,6 @@ func (f *File) add(p []byte, sum hash.Hash) error {
 	if capacity := headBytes - len(f.Head); capacity > 0 {
 		f.Head = append(f.Head, p[:min(capacity, len(p))]...)
 	}
-	_, _ = sum.Write(p) // hash.Write never returns an error.
 	if _, err := f.file.Write(p); err != nil {
 		return spoolError(err)
 	}

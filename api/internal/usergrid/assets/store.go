@@ -125,8 +125,10 @@ func uploadTTL(size int64) time.Duration {
 // caller must fill in the target entity and propose the command. Until the command is applied, the
 // blob is unattached and [Store.Drop] can remove it. If the command fails, the caller must call
 // [Store.DropIfFailed]. The object argument is the application's key prefix in the object store.
-func (s *Store) Put(ctx context.Context, b *fairshare.ResourceBudget, app entity.AppID, object string, f *File) (command.AttachBlob, error) {
+// The unattached blob counts against the quota of user, unless that is zero.
+func (s *Store) Put(ctx context.Context, b *fairshare.ResourceBudget, app entity.AppID, object string, user entity.ID, f *File) (command.AttachBlob, error) {
 	op := command.AttachBlob{Blob: entity.NewID()}
+	blob := newBlob{id: op.Blob, size: f.Size, user: user, ttl: uploadTTL(f.Size)}
 	done, err := s.start(ctx, b, f.Size)
 	if err != nil {
 		return op, err
@@ -140,12 +142,13 @@ func (s *Store) Put(ctx context.Context, b *fairshare.ResourceBudget, app entity
 			err = nil
 		}
 	case s.remote:
-		err = s.putObject(ctx, app, object+"/"+op.Blob.String(), op.Blob, io.NewSectionReader(f, 0, f.Size), f.Size, uploadTTL(f.Size))
+		blob.object = object + "/" + op.Blob.String()
+		err = s.putObject(ctx, app, blob, io.NewSectionReader(f, 0, f.Size))
 		if err != nil && fault.ClientError(err) == nil {
 			s.Drop(context.WithoutCancel(ctx), app, &op)
 		}
 	default:
-		err = s.putChunks(ctx, app, op.Blob, f)
+		err = s.putChunks(ctx, app, blob, f)
 	}
 	if err != nil {
 		return op, fmt.Errorf("store file of %d bytes: %w", f.Size, err)
@@ -158,10 +161,23 @@ func (s *Store) Put(ctx context.Context, b *fairshare.ResourceBudget, app entity
 // start waits for the memory to store a file of the given size. The caller must call done when it
 // has stored the file.
 func (s *Store) start(ctx context.Context, b *fairshare.ResourceBudget, size int64) (done func(), err error) {
-	memory := chunkCopies * min(size, maxInFlightChunks*chunkSize(size))
+	memory := chunkCopies * min(size, maxInFlightChunks*ChunkSize(size))
 	if s.remote {
 		memory = min(size, objects.PutPartSize)
 	}
+	return s.charge(ctx, b, memory)
+}
+
+// StartPart waits for the memory to store size bytes of a resumable upload, in the object store or
+// with one command. The caller must call done when it has stored them.
+func (s *Store) StartPart(ctx context.Context, b *fairshare.ResourceBudget, size int64, remote bool) (done func(), err error) {
+	if remote {
+		return s.charge(ctx, b, min(size, objects.PutPartSize))
+	}
+	return s.charge(ctx, b, chunkCopies*size)
+}
+
+func (s *Store) charge(ctx context.Context, b *fairshare.ResourceBudget, memory int64) (done func(), err error) {
 	waitCtx, cancel := context.WithTimeout(ctx, maxMemoryWait)
 	defer cancel()
 	charged := min(int(memory), b.Limit()/2)
@@ -201,8 +217,9 @@ func (s *Store) PutObject(ctx context.Context, b *fairshare.ResourceBudget, app 
 		return err
 	}
 	defer done()
-	key := objects.UniqueName(object + "/" + id.String())              // A deleted file may have had the same ID.
-	err = s.putObject(ctx, app, key, id, body, size, maxUnattachedTTL) // A repeated import reuses the blob.
+	key := objects.UniqueName(object + "/" + id.String()) // A deleted file may have had the same ID.
+	// The blob expires late, because a repeated import reuses it.
+	err = s.putObject(ctx, app, newBlob{id: id, size: size, object: key, ttl: maxUnattachedTTL}, body)
 	if err != nil {
 		return fmt.Errorf("store file of %d bytes: %w", size, err)
 	}
@@ -229,18 +246,37 @@ func (s *Store) Drop(ctx context.Context, app entity.AppID, op *command.AttachBl
 // cleanup task. Dropping it could cause a rejection, which a retry with the same idempotency key
 // would then receive.
 func (s *Store) DropIfFailed(ctx context.Context, app entity.AppID, op *command.AttachBlob, err error) {
-	switch fault.CodeOf(err) {
-	case "", fault.NoQuorum, fault.Timeout, fault.Uncaught:
-	default:
+	if HadNoEffect(err) {
 		s.Drop(context.WithoutCancel(ctx), app, op)
 	}
 }
 
-// propose proposes a command and retries with backoff while the proposal queue is full. Waiting is
-// safe because the upload is already spooled to disk. If a disk is full, propose fails immediately.
+// HadNoEffect reports whether the error of a proposal shows that its command will never be applied.
+func HadNoEffect(err error) bool {
+	switch fault.CodeOf(err) {
+	case "", fault.NoQuorum, fault.Timeout, fault.Uncaught:
+		return false
+	}
+	return true
+}
+
+// propose proposes a command of the server; see [RetryWhileOverloaded].
 func (s *Store) propose(ctx context.Context, app entity.AppID, op command.Op) error {
+	return s.run(ctx, command.Command{App: app, Op: op})
+}
+
+func (s *Store) run(ctx context.Context, cmd command.Command) error {
+	return RetryWhileOverloaded(ctx, func() error {
+		_, err := cluster.Run(ctx, s.cluster, command.Unrestricted(), cmd)
+		return err
+	})
+}
+
+// RetryWhileOverloaded calls propose, and retries with backoff while the proposal queue is full.
+// Waiting is safe for an upload that is spooled to disk. If a disk is full, it fails immediately.
+func RetryWhileOverloaded(ctx context.Context, propose func() error) error {
 	for start, n := time.Now(), 0; ; n++ {
-		_, err := cluster.Do(ctx, s.cluster, command.Unrestricted(), app, op)
+		err := propose()
 		if !fault.Is(err, fault.Overloaded) || time.Since(start) > proposeRetryTimeout {
 			return err
 		}
@@ -250,24 +286,37 @@ func (s *Store) propose(ctx context.Context, app entity.AppID, op command.Op) er
 	}
 }
 
-func (s *Store) beginBlob(ctx context.Context, app entity.AppID, blob entity.ID, size int64, object string, ttl time.Duration) error {
-	return s.propose(ctx, app, command.BeginBlob{
-		Blob: blob, Size: uint64(size), Chunk: uint64(chunkSize(size)), Object: object, Expires: time.Now().Add(ttl).UnixMilli(),
-	})
+// newBlob describes a blob that is about to be stored.
+type newBlob struct {
+	id     entity.ID
+	size   int64
+	object string        // key in the object store; empty if the blob is stored in chunks
+	user   entity.ID     // user against whose quota the unattached blob counts; may be zero
+	ttl    time.Duration // time after which the blob is deleted unless it has been attached
 }
 
-// chunkSize returns the chunk size for a file of the given size. This is chunkBytes, unless the
+func (s *Store) beginBlob(ctx context.Context, app entity.AppID, b newBlob) error {
+	cmd := command.Command{App: app, Op: command.BeginBlob{
+		Blob: b.id, Size: uint64(b.size), Chunk: uint64(ChunkSize(b.size)), Object: b.object, Expires: time.Now().Add(b.ttl).UnixMilli(),
+	}}
+	if !b.user.IsZero() {
+		cmd.OnBehalfOf = command.Actor{Kind: command.ActorUser, User: b.user}
+	}
+	return s.run(ctx, cmd)
+}
+
+// ChunkSize returns the chunk size for a file of the given size. This is chunkBytes, unless the
 // file would then have more than entity.MaxBlobChunks chunks.
-func chunkSize(size int64) int64 { return max(chunkBytes, (size-1)/entity.MaxBlobChunks+1) }
+func ChunkSize(size int64) int64 { return max(chunkBytes, (size-1)/entity.MaxBlobChunks+1) }
 
 // putChunks stores a file in the cluster, several chunks at a time.
-func (s *Store) putChunks(ctx context.Context, app entity.AppID, blob entity.ID, f *File) error {
-	if err := s.beginBlob(ctx, app, blob, f.Size, "", uploadTTL(f.Size)); err != nil {
+func (s *Store) putChunks(ctx context.Context, app entity.AppID, blob newBlob, f *File) error {
+	if err := s.beginBlob(ctx, app, blob); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	chunk := chunkSize(f.Size)
+	chunk := ChunkSize(f.Size)
 	count := (f.Size-1)/chunk + 1
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -275,7 +324,7 @@ func (s *Store) putChunks(ctx context.Context, app entity.AppID, blob entity.ID,
 		workers.Go(func() {
 			buf := make([]byte, chunk)
 			for n := next.Add(1) - 1; n < count && ctx.Err() == nil; n = next.Add(1) - 1 {
-				if err := panics.Catch(slog.Default(), "upload", func() error { return s.putChunk(ctx, app, blob, f, n, buf) }); err != nil {
+				if err := panics.Catch(slog.Default(), "upload", func() error { return s.putChunk(ctx, app, blob.id, f, n, buf) }); err != nil {
 					cancel(err)
 				}
 			}
@@ -284,7 +333,7 @@ func (s *Store) putChunks(ctx context.Context, app entity.AppID, blob entity.ID,
 	workers.Wait()
 	err := context.Cause(ctx)
 	if err != nil {
-		s.Drop(context.WithoutCancel(ctx), app, &command.AttachBlob{Blob: blob})
+		s.Drop(context.WithoutCancel(ctx), app, &command.AttachBlob{Blob: blob.id})
 	}
 	return err
 }
@@ -299,23 +348,24 @@ func (s *Store) putChunk(ctx context.Context, app entity.AppID, blob entity.ID, 
 }
 
 // putObject writes a blob to the object store. It first records the object's key in the cluster, so
-// that a cleanup task can delete the object after ttl. If an earlier attempt has recorded a key, it
+// that a cleanup task can delete the object later. If an earlier attempt has recorded a key, it
 // uses that key instead.
-func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blob entity.ID, body io.Reader, size int64, ttl time.Duration) error {
-	err := s.beginBlob(ctx, app, blob, size, key, ttl)
+func (s *Store) putObject(ctx context.Context, app entity.AppID, blob newBlob, body io.Reader) error {
+	key, size := blob.object, blob.size
+	err := s.beginBlob(ctx, app, blob)
 	if fault.Is(err, fault.Conflict) {
 		err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
-			b, _, err := tables.Blobs.In(app).Get(v, blob)
+			b, _, err := tables.Blobs.In(app).Get(v, blob.id)
 			key = b.Object
 			if err != nil {
 				return err
 			}
 			if b.State != entity.BlobOpen || key == "" {
-				return fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
+				return fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob.id)
 			}
 			if b.Size != uint64(size) { // #nosec G115 -- not negative
 				// The quota counts the recorded size.
-				return fault.New(fault.Conflict, "file %s was started with %d bytes (got %d)", blob, b.Size, size)
+				return fault.New(fault.Conflict, "file %s was started with %d bytes (got %d)", blob.id, b.Size, size)
 			}
 			return nil
 		})
@@ -323,10 +373,15 @@ func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blo
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, objectBaseTimeout+time.Duration(size/minObjectRate)*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, ObjectTimeout(size))
 	defer cancel()
 	if err := s.objects.Put(ctx, key, body, size); err != nil {
 		return fmt.Errorf("put object %s: %w", key, err)
 	}
 	return nil
+}
+
+// ObjectTimeout returns the timeout for sending size bytes to the object store.
+func ObjectTimeout(size int64) time.Duration {
+	return objectBaseTimeout + time.Duration(size/minObjectRate)*time.Second
 }

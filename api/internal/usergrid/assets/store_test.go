@@ -54,7 +54,7 @@ func TestRepeatedImportKeepsTheSizeOfAnObject(t *testing.T) {
 	bucket := sizeRecorder{sizes: map[string]int64{}}
 	s := &Store{cluster: conflictingCluster{state: state}, objects: bucket}
 	put := func(content string) error {
-		return s.putObject(t.Context(), entity.FirstApp, "second", id, strings.NewReader(content), int64(len(content)), time.Hour)
+		return s.putObject(t.Context(), entity.FirstApp, newBlob{id: id, size: int64(len(content)), object: "second", ttl: time.Hour}, strings.NewReader(content))
 	}
 	if err := put("a"); err != nil {
 		t.Errorf("same size: %v", err)

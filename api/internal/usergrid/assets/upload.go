@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // maxFileText is the maximum size of a text file whose content is also stored as a property of its
@@ -40,6 +41,10 @@ type receivedUpload struct {
 	strict   bool   // true if the request has strict=true
 
 	dimensions imageinfo.Size // zero unless the file is an image
+
+	// blob is not zero if a resumable upload has stored the file. Only the start of the file can
+	// then be read from the field file.
+	blob entity.ID
 }
 
 // Create implements entities.Blobs.
@@ -121,11 +126,17 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 		declared, name = in.form.FileType, in.form.FileName
 	}
 	if in.file != nil && !in.file.TooLarge {
-		in.dimensions = imageinfo.Measure(in.file)
-		in.name = document.CleanFileName(name)
-		in.fileType = TypeOf(in.file.Head, declared, in.name)
+		in.describe(declared, name)
 	}
 	return in, nil
+}
+
+// describe determines the metadata of the file from its first bytes, and from the type and name that
+// the client has declared.
+func (in *receivedUpload) describe(declared, name string) {
+	in.dimensions = imageinfo.Measure(in.file)
+	in.name = document.CleanFileName(name)
+	in.fileType = TypeOf(in.file.Head, declared, in.name)
 }
 
 // checkStrict rejects an upload of which any part would be discarded, and a form that does not
@@ -142,11 +153,15 @@ func (c *call) checkStrict(in *receivedUpload) error {
 	if form.Parts != 2 || !form.HasFile || !hasOnlyPropertiesPart {
 		return fault.New(fault.IllegalArgument, "with strict=true, a form must consist of the part %q and the plain text part %q", filePart, propertiesPart)
 	}
-	text := in.propertiesJSON()
+	return CheckProperties(c.Req, in.propertiesJSON())
+}
+
+// CheckProperties returns a client error unless text can be the properties of a strict upload.
+func CheckProperties(req *wire.Request, text []byte) error {
 	if jsontext.First(text) != '{' {
-		return fault.New(fault.IllegalArgument, "form part %q must be a JSON object", propertiesPart)
+		return fault.New(fault.IllegalArgument, "%q of an upload must be a JSON object", propertiesPart)
 	}
-	if err := c.Req.Compute(len(text), func() error { return wire.CheckJSON(text) }); err != nil {
+	if err := req.Compute(len(text), func() error { return wire.CheckJSON(text) }); err != nil {
 		return err
 	}
 	if _, found := jsontext.Find(text, fileText); found {
@@ -303,10 +318,22 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 	if err := c.authorizePost(t, &in); err != nil {
 		return nil, err
 	}
+	out, err := c.updateEntity(t, &in, creates)
+	if err != nil {
+		return nil, err
+	}
+	if in.form == nil {
+		return wire.Raw(200, "", nil), nil
+	}
+	return c.Respond(out.Entities)
+}
+
+// updateEntity writes an upload to the entity t. If creates is true, it may create that entity.
+func (c *call) updateEntity(t command.Target, in *receivedUpload, creates bool) (command.Outcome, error) {
 	text := in.propertiesJSON()
 	change, err := c.MergeCommand(t, text)
 	if err != nil {
-		return nil, err
+		return command.Outcome{}, err
 	}
 	// A file alone must not restore a deleted entity without its properties.
 	isFileOnly := in.strict && !hasMembers(text)
@@ -317,17 +344,11 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 	if creates {
 		change.Create, invalid = c.Upsert(t, text)
 	}
-	out, err := c.storeAndAttach(&in, change)
+	out, err := c.storeAndAttach(in, change)
 	if invalid != nil && fault.Is(err, fault.ServiceResourceNotFound) {
-		return nil, invalid
+		return out, invalid
 	}
-	if err != nil {
-		return nil, err
-	}
-	if in.form == nil {
-		return wire.Raw(200, "", nil), nil
-	}
-	return c.Respond(out.Entities)
+	return out, err
 }
 
 // hasMembers reports whether a JSON object has any member.
@@ -396,20 +417,25 @@ func (c *call) createWithFile(up *wire.Upload) (*wire.Response, error) {
 	if in.file == nil {
 		return c.CreateOne(in.propertiesJSON())
 	}
-	id, created := entities.NewID()
-	doc, err := c.Normalize(in.propertiesJSON(), document.ForCreate, created)
-	if err != nil {
-		return nil, err
-	}
-	item, err := c.NewEntity(doc, id)
-	if err != nil {
-		return nil, err
-	}
-	out, err := c.storeAndAttach(&in, command.UpdateEntity{Rules: c.Type.Rules(), Create: &item})
+	out, err := c.createEntity(&in)
 	if err != nil {
 		return nil, err
 	}
 	return c.Respond(out.Entities)
+}
+
+// createEntity writes an upload to a new entity.
+func (c *call) createEntity(in *receivedUpload) (command.Outcome, error) {
+	id, created := entities.NewID()
+	doc, err := c.Normalize(in.propertiesJSON(), document.ForCreate, created)
+	if err != nil {
+		return command.Outcome{}, err
+	}
+	item, err := c.NewEntity(doc, id)
+	if err != nil {
+		return command.Outcome{}, err
+	}
+	return c.storeAndAttach(in, command.UpdateEntity{Rules: c.Type.Rules(), Create: &item})
 }
 
 // storeAndAttach stores the upload's file, if there is one. It then atomically updates or creates
@@ -447,7 +473,7 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		if metadata, ok := jsontext.Find(op.Change.Patch, command.FileMetadata); ok {
 			c.Echo(command.FileMetadata, metadata.Value)
 		}
-		stored, err := c.store.Put(c.Req.StreamContext(), c.Req.Budget(), c.Req.App.Number, c.Req.App.ID.String(), in.file)
+		stored, err := c.storeFile(in)
 		if err != nil {
 			return command.Outcome{}, err
 		}
@@ -467,6 +493,7 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 	}
 	switch {
 	case op.Blob.IsZero():
+	case !in.blob.IsZero(): // The client can repeat the finish of a resumable upload.
 	case err != nil:
 		c.store.DropIfFailed(c.Req.Context(), c.Req.App.Number, &op, err)
 	case len(out.Entities) > 0 && out.Entities[0].Blob != op.Blob:
@@ -476,4 +503,13 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		c.store.Drop(context.WithoutCancel(c.Req.Context()), c.Req.App.Number, &op)
 	}
 	return out, err
+}
+
+// storeFile is like [Store.Put], but does not store the file of a resumable upload again.
+func (c *call) storeFile(in *receivedUpload) (command.AttachBlob, error) {
+	if !in.blob.IsZero() {
+		return command.AttachBlob{Blob: in.blob}, nil
+	}
+	user := entities.CallerOf(c.Req).User
+	return c.store.Put(c.Req.StreamContext(), c.Req.Budget(), c.Req.App.Number, c.Req.App.ID.String(), user, in.file)
 }

@@ -19,7 +19,7 @@ func Kinds(requests *requests.Counter, cfg Config) []entities.Kind {
 	newCall := func(c *entities.Call) *call { return &call{Call: c, requests: requests, cfg: cfg} }
 	return []entities.Kind{
 		{Collection: "events", Interceptor: eventHooks{newCall}, WriteGuard: eventHooks{newCall}},
-		{Collection: "counters", Interceptor: counterHooks{newCall}},
+		{Collection: "counters", Interceptor: counterHooks{newCall}, HasNoEntities: true},
 	}
 }
 

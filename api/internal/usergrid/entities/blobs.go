@@ -3,6 +3,7 @@ package entities
 import (
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -29,6 +30,57 @@ type Blobs interface {
 	Attach(c *Call, t command.Target) (resp *wire.Response, done bool, err error)
 	// Detach deletes an entity's file and responds with the updated entity.
 	Detach(c *Call, t command.Target) (*wire.Response, error)
+}
+
+// WriteFile authorizes the strict upload of a file that does not come from the request's body, and
+// then calls write. The upload is a PUT of the entity with the given name or UUID, or a POST to the
+// collection if name is empty. The caller's permissions are taken from req.Access.
+func (h *Handlers) WriteFile(req *wire.Request, collection, name string, write func(*Call) error) error {
+	method, segments, form := "POST", []string{collection}, FormCollection
+	if name != "" {
+		method, segments, form = "PUT", []string{collection, name}, FormEntity
+	}
+	c := h.NewCall(req.As(req.Principal, req.Access, method, segments))
+	c.strict = true
+	if err := parsePath(c, segments); err != nil {
+		return err
+	}
+	if schema.IsCommand(collection) || len(c.CollectionParams()) > 0 {
+		return fault.New(fault.IllegalArgument, "upload must name a collection without parameters (got %.100q)", collection)
+	}
+	if c.Form() != form || (name != "" && !c.isPlainSegment(name)) {
+		return fault.New(fault.IllegalArgument, "upload must name one entity by its name or UUID (got %.100q)", name)
+	}
+	if err := c.authorize(); err != nil {
+		return err
+	}
+	if err := resolveEntityPath(c); err != nil {
+		return err
+	}
+	if c.Kind.WriteGuard != nil || c.Kind.HasNoEntities || !h.offered(c.Type) {
+		return fault.New(fault.UnsupportedAction, "collection %s does not accept files", c.Type.Collection)
+	}
+	c.Req.Audit.Action = auditAction(c)
+	err := write(c)
+	if c.Req.Proposed() {
+		req.Audit.Action, req.Audit.Detail = c.Req.Audit.Action, c.Req.Audit.Detail
+	}
+	for _, step := range c.afterSuccess {
+		if err == nil {
+			err = step()
+		}
+	}
+	return err
+}
+
+// CollectionNamed returns the [command.Rules.Collection] that the first segment of a path names.
+func (h *Handlers) CollectionNamed(req *wire.Request, segment string) (string, error) {
+	segments := []string{segment}
+	c := h.NewCall(req.As(req.Principal, req.Access, "GET", segments))
+	if err := parsePath(c, segments); err != nil {
+		return "", err
+	}
+	return c.Type.Rules().Collection, nil
 }
 
 // DataWord is the final path segment that refers to an entity's file, as in

@@ -21,6 +21,9 @@ type Kind struct {
 	// Audited reports whether the audit log records writes to the collection's entities.
 	Audited bool
 
+	// HasNoEntities reports whether the [Interceptor] serves all paths of the collection.
+	HasNoEntities bool
+
 	Collection string      // plural name of the collection
 	Alias      string      // alternative name of the collection in paths
 	ServesData bool        // whether GET /{collection}/{entity}/data returns the entity's file
