@@ -340,6 +340,15 @@ func fileExamples(r *rejectionTest) {
 		command.DeploySite{Blob: idOf(13), Whole: true, Data: contents, ManifestSize: 1, Staged: true},
 		command.RollBackSite{Release: 3},
 		command.RemoveSite{},
+		command.CreateUpload{ID: idOf(14), Collection: "items", Length: 4, Chunk: 3, Expires: 2000},
+		command.ClaimUpload{ID: idOf(14)},
+		command.AdvanceUpload{ID: idOf(14), Writer: 1, Size: 4, Data: contents},
+		command.AttachBlob{Blob: idOf(14), Change: change},
+		command.DeleteUpload{ID: idOf(14)},
+		command.CreateUpload{ID: idOf(15), Collection: "items", Length: 4, Object: "a/c", Expires: 2000},
+		command.ClaimUpload{ID: idOf(15)},
+		command.AdvanceUpload{ID: idOf(15), Writer: 1, Size: 4, Multipart: "id", Part: "etag"},
+		command.DeleteUpload{ID: idOf(15), Writer: 1},
 	)
 }
 

@@ -33,6 +33,7 @@ var unsearchedKinds = map[string][]command.Kind{
 		command.KindRecordNoOp, command.KindPutToken, command.KindTouchToken, command.KindTakeCode, command.KindRevokeToken, command.KindSetCredential,
 		command.KindPutTask, command.KindFailTask, command.KindCancelTask, command.KindRetryTask, command.KindScheduleTask, command.KindReplaceTaskBody, command.KindNoteJob,
 		command.KindBeginBlob, command.KindPutChunk, command.KindAppendBlob, command.KindMoveBlob, command.KindMarkBlobForDeletion, command.KindDropBlob,
+		command.KindCreateUpload, command.KindClaimUpload, command.KindAdvanceUpload, command.KindDeleteUpload,
 		command.KindKeepChanges, command.KindFinishDrop, command.KindPurgeApplication, command.KindClearDeliveries, command.KindEndDeployment,
 	},
 	"it is background work in portions whose size the server chooses": {

@@ -308,6 +308,14 @@ func adjustDataExamples() {
 			f.mustSend("super", exampleRequest{method: "PUT", path: f.expand(app + path), body: "content", contentType: "application/octet-stream"})
 		}
 	}
+	createUpload := func(f *fixture) { // Only the superuser, who creates the upload, can use it.
+		a := f.send("super", f.requestFor(f.routes["POST "+collection+"/_uploads"]))
+		_, f.app["upload"], _ = strings.Cut(a.Header.Get("Location"), "/_uploads/")
+	}
+	adjust("GET,DELETE "+collection+"/_uploads/{upload}", routeExample{before: createUpload})
+	adjust("PATCH "+collection+"/_uploads/{upload}", routeExample{before: createUpload, after: func(_ *fixture, r *exampleRequest) {
+		r.body, r.contentType = "hello", "application/offset+octet-stream"
+	}})
 	adjust("GET "+item+"/_file", routeExample{before: upload("/items/{items}")})
 	adjust("DELETE "+item+"/data", routeExample{before: upload("/items/{items}")})
 	adjust("GET "+collection+"/_fileurls", routeExample{query: "entity={items}", before: upload("/items/{items}")})

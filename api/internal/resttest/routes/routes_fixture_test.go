@@ -405,6 +405,9 @@ func (f *fixture) httpRequest(caller string, r exampleRequest) *http.Request {
 			req.Header.Set(name, value)
 		}
 	}
+	for name, value := range r.header {
+		req.Header.Set(name, value)
+	}
 	if r.chunked {
 		req.ContentLength = -1
 	}

@@ -28,7 +28,8 @@ type exampleRequest struct {
 	contentType               string // empty means JSON
 	contentEncoding, cookie   string
 	chunked, tokenInForm      bool
-	uncompressedBytes         int // size of the body before encodeGzip, or 0
+	header                    map[string]string // required headers
+	uncompressedBytes         int               // size of the body before encodeGzip, or 0
 }
 
 // routeTest runs the example of one route.
@@ -126,6 +127,7 @@ func (f *fixture) requestFor(e *route.Entry) exampleRequest {
 		r.query, r.body = r.form().Encode(), ""
 	}
 	r.query = cmp.Or(r.query, requiredQuery(e))
+	r.header = requiredHeaders(e)
 	// If the route reads or deletes something that does not exist yet, PUT creates it.
 	if put := f.routes["PUT "+e.Path]; put != nil && x.before == nil && (e.Method == "GET" || e.Method == "DELETE") && !e.IsDataOperation() {
 		if f.send("super", exampleRequest{method: "GET", path: r.path, query: r.query}).Status == http.StatusNotFound {
@@ -147,6 +149,17 @@ func requiredQuery(e *route.Entry) string {
 		}
 	}
 	return query.Encode()
+}
+
+// requiredHeaders returns a route's required headers with their example values.
+func requiredHeaders(e *route.Entry) map[string]string {
+	header := map[string]string{}
+	for _, p := range e.Parameters() {
+		if p.Required && p.In == "header" {
+			header[p.Name] = p.Example
+		}
+	}
+	return header
 }
 
 // run sends the example of the named route as a caller that is allowed to.
