@@ -83,6 +83,14 @@ func (c *pacedConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
+// eagerWriter copies a stream without waiting for its buffer to fill.
+type eagerWriter struct{ io.Writer }
+
+// ReadFrom implements io.ReaderFrom.
+func (w eagerWriter) ReadFrom(r io.Reader) (int64, error) {
+	return io.CopyBuffer(w.Writer, r, make([]byte, bulkBuffer))
+}
+
 // bulkResponse streams the body of another node's response.
 type bulkResponse struct {
 	resp    *fasthttp.Response
@@ -134,15 +142,20 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 		}
 	}()
 	paced := &pacedConn{Conn: conn, timeout: s.cfg.BodyTimeout, client: fh.Conn()}
-	writer := bufio.NewWriterSize(paced, bulkBuffer)
+	var writer *bufio.Writer
+	if req.Method() == "PATCH" && fh.Request.Header.ContentLength() >= 0 {
+		// A resumable upload must keep the bytes that arrive before the client stalls. The headers
+		// bypass a minimal buffer, which then leaves the body to ReadFrom. fasthttp itself flushes a
+		// chunked body after each read.
+		writer = bufio.NewWriterSize(eagerWriter{paced}, 1)
+	} else {
+		writer = bufio.NewWriterSize(paced, bulkBuffer)
+	}
 	sendErr := out.Write(writer)
 	if sendErr == nil {
 		sendErr = writer.Flush()
 	}
 	if sendErr != nil && paced.writeErr == nil {
-		if req.Method() == "PATCH" {
-			_ = writer.Flush() // A resumable upload keeps the bytes that have arrived, if possible.
-		}
 		return wire.BodyError(sendErr)
 	}
 	if sendErr != nil { // Sending can fail because the other node responded early, so still read its response.

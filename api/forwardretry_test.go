@@ -45,13 +45,15 @@ func (peers testPeers) origin(t *testing.T, handle wire.Handler, order ...string
 	return start(t, func(_ *Config, p *stubs) {
 		setData(p, handle)
 		p.ForwardTargets = func(error) []string { return order }
-		p.Dial = func(_ context.Context, node string) (net.Conn, error) {
-			if peers[node] == nil {
-				return nil, errors.New("connection refused")
-			}
-			return peers[node].Dial()
-		}
+		p.Dial = peers.dial
 	})
+}
+
+func (peers testPeers) dial(_ context.Context, node string) (net.Conn, error) {
+	if peers[node] == nil {
+		return nil, errors.New("connection refused")
+	}
+	return peers[node].Dial()
 }
 
 func alwaysNotHere(*wire.Request) (*wire.Response, error) { return nil, errNotHere }

@@ -210,8 +210,10 @@ func (e *endpoint) handle(req *wire.Request) (*wire.Response, error) {
 	if r == nil {
 		return nil, wire.NoRoute(true)
 	}
-	if err := req.RejectOverride(); err != nil && !r.IsResumable() {
-		return nil, err
+	if !r.IsResumable() {
+		if err := req.RejectOverride(); err != nil {
+			return nil, err
+		}
 	}
 	r.requests.Inc()
 	req.Timings = r.timings

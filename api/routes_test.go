@@ -215,7 +215,7 @@ func TestIncompleteRouteFailsAtStartup(t *testing.T) {
 		{"must have a segment", func(r *route.Route) { r.Pattern = "PUT " + route.InApp }},
 		{"must reserve", func(r *route.Route) { r.Pattern = "PUT " + route.InApp + "/{collection}/_lease" }},
 		{"must reserve", func(r *route.Route) { r.Pattern = "PUT " + route.User + "/{lease}" }},
-		{"must reserve", func(r *route.Route) { r.Pattern, r.Flags = "PUT "+route.InApp+"/_leases/{name}", route.ReserveExact }},
+		{"must reserve", func(r *route.Route) { r.Pattern, r.Flags = "PUT "+route.InApp+"/{a}/{b}", route.ReserveExact }},
 		{"operation", func(r *route.Route) { *r = route.DataOperations([]route.Route{*r})[0] }},
 	} {
 		parts, r := stubParts(), stubRoute("PUT "+route.App+"/lease", 0, nil)
