@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -40,7 +41,8 @@ type testProxy struct {
 // cluster.
 func TestProxyConfigurations(t *testing.T) {
 	c := newTestCluster(t, "TRELLIS_TRUSTED_PROXIES=127.0.0.1", "TRELLIS_PUBLIC_REGISTRATION=true",
-		"TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4", "TRELLIS_PARTITIONS=1")
+		"TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4", "TRELLIS_PARTITIONS=1",
+		"TRELLIS_MAX_ASSET_MB=100")
 	for i := range 3 {
 		c.start(i)
 	}
@@ -68,6 +70,7 @@ func TestProxyConfigurations(t *testing.T) {
 		})
 		t.Run(p.name+"/superuser", p.testSuperuserPaths)
 		t.Run(p.name+"/upload", p.testUpload)
+		t.Run(p.name+"/resumable", p.testResumableUpload)
 		t.Run(p.name+"/stream", p.testStream)
 	}
 	_ = c.running[0].stop(syscall.SIGKILL) // the error reports the signal
@@ -90,6 +93,15 @@ func TestProxyConfigurations(t *testing.T) {
 				return succeeded == 6
 			})
 			p.testStream(t)
+		})
+	}
+	for _, node := range c.running[1:] {
+		_ = node.stop(syscall.SIGKILL) // the error reports the signal
+	}
+	for _, p := range proxies {
+		t.Run(p.name+"/outage", func(t *testing.T) {
+			t.Parallel() // Caddy waits for lb_try_duration.
+			p.want(t, http.StatusLocked, "HEAD", proxiedAPI+"/acme/sandbox/clips/_uploads/any", "", "Tus-Resumable", "1.0.0")
 		})
 	}
 }
@@ -229,6 +241,36 @@ func (p *testProxy) testUpload(t *testing.T) {
 	if got := p.want(t, 200, "GET", url, "", "Accept", "application/octet-stream"); got != file {
 		t.Errorf("the download differs from the upload: got %d bytes, want %d", len(got), len(file))
 	}
+}
+
+// testResumableUpload verifies that a request above nginx's usual size limit is stored while its
+// body is still incomplete.
+func (p *testProxy) testResumableUpload(t *testing.T) {
+	const length = 80 << 20
+	created := p.open(t, "POST", proxiedAPI+"/acme/sandbox/clips/_uploads", "", "Tus-Resumable", "1.0.0", "Upload-Length", fmt.Sprint(length))
+	url := created.Header.Get("Location")
+	if created.StatusCode != http.StatusCreated || !strings.HasPrefix(url, proxiedAPI+"/acme/sandbox/clips/_uploads/") {
+		t.Fatalf("got status %d and location %q", created.StatusCode, url)
+	}
+	stalled, stall := io.Pipe()
+	patch, err := http.NewRequestWithContext(t.Context(), "PATCH", url, io.MultiReader(strings.NewReader(strings.Repeat("x", 3<<20)), stalled))
+	if err != nil {
+		t.Fatal(err)
+	}
+	patch.ContentLength = length
+	patch.Header = http.Header{"Tus-Resumable": {"1.0.0"}, "Upload-Offset": {"0"}, "Content-Type": {"application/offset+octet-stream"}}
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		if res, err := p.client.Do(patch); err == nil {
+			t.Errorf("the incomplete request got status %d (%v)", res.StatusCode, res.Body.Close())
+		}
+	})
+	defer sender.Wait()
+	defer stall.CloseWithError(io.ErrUnexpectedEOF)
+	waittest.Until(t, "the upload has made progress", func() bool {
+		offset := p.open(t, "HEAD", url, "", "Tus-Resumable", "1.0.0").Header.Get("Upload-Offset")
+		return offset != "" && offset != "0"
+	})
 }
 
 // testStream verifies that events arrive while the response is open. It reconnects as a client
