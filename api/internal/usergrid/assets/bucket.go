@@ -16,12 +16,26 @@ type Bucket struct{ Client *objects.Bucket }
 
 // Put stores an object atomically.
 func (b Bucket) Put(ctx context.Context, key string, body io.Reader, size int64) error {
-	return b.Client.Put(ctx, key, body, size)
+	err := b.Client.Put(ctx, key, body, size)
+	if fault.Is(err, fault.EntityNotFound) {
+		return fault.Wrap(err, fault.Uncaught, "the bucket for files does not exist")
+	}
+	return BucketError(err)
 }
 
 // Get returns a reader for size bytes of an object, starting at offset.
 func (b Bucket) Get(ctx context.Context, key string, offset, size int64) (io.ReadCloser, error) {
-	return b.Client.Get(ctx, key, offset, size)
+	body, err := b.Client.Get(ctx, key, offset, size)
+	return body, BucketError(err)
+}
+
+// BucketError turns the object store's rejection of the server's credentials into an internal
+// error, and returns other errors unchanged. A client would take status 401 to mean its own token.
+func BucketError(err error) error {
+	if fault.Is(err, fault.Unauthorized) {
+		return fault.Wrap(err, fault.Uncaught, "check the access key and the permissions of the bucket for files")
+	}
+	return err
 }
 
 // List returns, in key order, up to limit objects whose keys start with prefix and follow after.

@@ -86,6 +86,25 @@ func TestFilesInObjectStore(t *testing.T) {
 	r.waitForCleanup(1, 1)
 }
 
+func TestMisconfiguredObjectStoreIsServerError(t *testing.T) {
+	t.Parallel()
+	store := objectstest.Start(t, "data")
+	wrongKey := store.Config("data")
+	wrongKey.SecretKey = "a guess"
+	r := newClientWithOptions(t, apitest.Options{Direct: true})
+	for _, cfg := range []objects.Config{wrongKey, store.Config("missing")} {
+		bucket, err := objects.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(bucket.Close)
+		r.Assets.WithObjects(assets.Bucket{Client: bucket}, true)
+		if a := r.upload("PUT", "/items/a", part{"file", "a.jpg", "image/jpeg", jpeg(100)}); a.Status != 500 {
+			t.Errorf("bucket %s: got %d %s, want 500", cfg.Bucket, a.Status, a.Body)
+		}
+	}
+}
+
 // TestFileIsMovedDeletedAndImportedAgain follows a file from the cluster to the object store, while
 // it is being read, and then through a deletion, an import and the loss of its object.
 func TestFileIsMovedDeletedAndImportedAgain(t *testing.T) {
