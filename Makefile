@@ -52,7 +52,7 @@ JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 
 .PHONY: portal polyfills build release check format lint layers test test-short e2e core forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
-	campaign cost corpus upgrade proxies test-example test-generated race-build test-server
+	campaign cost corpus upgrade proxies s3 s3-tests test-example test-generated race-build test-server
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -132,6 +132,20 @@ alerts-faults:
 # Tests the proxy configurations in docs/install. Requires nginx and caddy.
 proxies:
 	$(GO) test -tags proxies -vet=off -run TestProxyConfigurations -count 1 ./cmd/trellis
+
+# Runs the tests of S3 against a real server instead of the in-process one. Requires weed (SeaweedFS).
+S3_REST = Test.*(ObjectStore|S3|Resumable) TestFileIsMoved TestExportReportsMissingFiles TestFailedUpload \
+	TestUserQuota$$ TestSiteServesFiles TestThumbnailOfFileThatIsBeingReplaced
+S3_CLUSTER = TestMoveFilesToObjectStore TestClearIsUndoneFromTheArchive TestLostClusterIsRestoredPaused
+S3_TEST = $(GO) test -vet=off -count 1
+s3:
+	.ci/with-s3 $(MAKE) s3-tests
+
+# SeaweedFS delays writes to new buckets for its first 20 seconds, which the first tests tolerate.
+s3-tests:
+	$(S3_TEST) ./internal/objects ./node/backup
+	$(S3_TEST) -run $(call pattern,$(S3_REST)) $(sort $(dir $(shell grep -rl objectstest.Start api/internal/resttest)))
+	$(if $(SHORT),,$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis)
 
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.

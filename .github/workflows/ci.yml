@@ -42,6 +42,7 @@ jobs:
           - race
           - alerts
           - proxies
+          - s3
           - browser
           - client
           - generated
@@ -67,6 +68,8 @@ jobs:
         if: contains(fromJSON('["e2e", "browser", "client", "generated", "example"]'), matrix.step)
         with:
           node-version: "22"
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.step == 's3'
       - name: Run ${{ matrix.step }}
         run: .ci/run ${FULL:+full} "$STEP"
         env:

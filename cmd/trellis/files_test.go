@@ -48,9 +48,10 @@ func TestMoveFilesToObjectStore(t *testing.T) {
 	}
 	t.Parallel()
 	store := objectstest.Start(t, "files")
+	cfg := store.Config("files")
 	env := []string{
-		"TRELLIS_ASSET_S3_ENDPOINT=" + store.URL, "TRELLIS_ASSET_S3_REGION=" + objectstest.Region, "TRELLIS_ASSET_S3_BUCKET=files",
-		"TRELLIS_ASSET_S3_ACCESS_KEY=" + objectstest.AccessKey, "TRELLIS_ASSET_S3_SECRET_KEY=" + objectstest.SecretKey,
+		"TRELLIS_ASSET_S3_ENDPOINT=" + cfg.Endpoint, "TRELLIS_ASSET_S3_REGION=" + cfg.Region, "TRELLIS_ASSET_S3_BUCKET=" + cfg.Bucket,
+		"TRELLIS_ASSET_S3_ACCESS_KEY=" + cfg.AccessKey, "TRELLIS_ASSET_S3_SECRET_KEY=" + cfg.SecretKey,
 		"TRELLIS_ASSET_S3_PATH_STYLE=true", "TRELLIS_SHUTDOWN_DELAY=0s",
 	}
 	nodes := startThree(t, env...)

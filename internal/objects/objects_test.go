@@ -201,7 +201,7 @@ func TestErrorsAreClassified(t *testing.T) {
 		if !fault.Is(c.err, c.want) {
 			t.Errorf("%s: %v, want %s", name, c.err, c.want)
 		}
-		if c.err != nil && strings.Contains(c.err.Error(), objectstest.SecretKey) {
+		if c.err != nil && strings.Contains(c.err.Error(), s.Config(bucket).SecretKey) {
 			t.Errorf("%s: error contains the secret key", name)
 		}
 	}

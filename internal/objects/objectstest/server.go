@@ -1,5 +1,8 @@
 // Package objectstest runs an in-memory S3-compatible object store on the loopback interface for
 // tests. The server rejects requests with an invalid signature.
+//
+// If TEST_S3_ENDPOINT is set, as by .ci/with-s3, the same tests use that real store instead. They
+// must therefore take the credentials and the name of the bucket from [Server.Config].
 package objectstest
 
 import (
@@ -12,6 +15,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,6 +40,7 @@ const (
 type Server struct {
 	URL      string
 	backend  *s3mem.Backend
+	external *external // replaces backend if it is not nil
 	down     atomic.Bool
 	requests atomic.Int64
 	rejected atomic.Int64
@@ -44,6 +49,9 @@ type Server struct {
 // Start starts a server with one empty bucket, and stops it when the test finishes.
 func Start(tb testing.TB, bucket string) *Server {
 	tb.Helper()
+	if endpoint := os.Getenv("TEST_S3_ENDPOINT"); endpoint != "" {
+		return startExternal(tb, endpoint, bucket)
+	}
 	s := &Server{backend: s3mem.New()}
 	if err := s.backend.CreateBucket(bucket); err != nil {
 		tb.Fatal(err)
@@ -71,6 +79,11 @@ func Start(tb testing.TB, bucket string) *Server {
 
 // Config returns a client configuration for a bucket on the server.
 func (s *Server) Config(bucket string) objects.Config {
+	if s.external != nil {
+		cfg := s.external.config
+		cfg.Endpoint, cfg.Bucket = s.URL, bucket+s.external.suffix
+		return cfg
+	}
 	return objects.Config{Endpoint: s.URL, Region: Region, Bucket: bucket, AccessKey: AccessKey, SecretKey: SecretKey, PathStyle: true}
 }
 
@@ -84,6 +97,9 @@ func (s *Server) Requests() (all, rejected int64) { return s.requests.Load(), s.
 // Keys returns the sorted names of the objects in a bucket.
 func (s *Server) Keys(tb testing.TB, bucket string) []string {
 	tb.Helper()
+	if s.external != nil {
+		return s.external.keys(tb, bucket)
+	}
 	list, err := s.backend.ListBucket(bucket, nil, gofakes3.ListBucketPage{MaxKeys: 1000})
 	if err != nil {
 		tb.Fatal(err)
@@ -99,6 +115,9 @@ func (s *Server) Keys(tb testing.TB, bucket string) []string {
 // Object returns the contents of an object, or nil if it does not exist.
 func (s *Server) Object(tb testing.TB, bucket, key string) []byte {
 	tb.Helper()
+	if s.external != nil {
+		return s.external.object(tb, bucket, key)
+	}
 	o, err := s.backend.GetObject(bucket, key, nil)
 	if gofakes3.HasErrorCode(err, gofakes3.ErrNoSuchKey) {
 		return nil
@@ -116,6 +135,10 @@ func (s *Server) Object(tb testing.TB, bucket, key string) []byte {
 // PutObject stores an object directly, bypassing HTTP.
 func (s *Server) PutObject(tb testing.TB, bucket, key string, body []byte) {
 	tb.Helper()
+	if s.external != nil {
+		s.external.putObject(tb, bucket, key, body)
+		return
+	}
 	// Set Last-Modified, so that the object looks like one that was uploaded over HTTP.
 	modified := map[string]string{"Last-Modified": time.Now().UTC().Format(http.TimeFormat)}
 	if _, err := s.backend.PutObject(bucket, key, modified, bytes.NewReader(body), int64(len(body)), nil); err != nil {
