@@ -144,7 +144,8 @@ s3:
 # SeaweedFS delays writes to new buckets for its first 20 seconds, which the first tests tolerate.
 s3-tests:
 	$(S3_TEST) ./internal/objects ./node/backup
-	$(S3_TEST) -run $(call pattern,$(S3_REST)) $(sort $(dir $(shell grep -rl objectstest.Start api/internal/resttest)))
+	$(S3_TEST) -run $(call pattern,$(S3_REST)) \
+		$(sort $(dir $(shell grep -rl --exclude-dir=routes objectstest.Start ./api/internal/resttest)))
 	$(if $(SHORT),,$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis)
 
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
