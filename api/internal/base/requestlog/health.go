@@ -70,7 +70,8 @@ type histories struct {
 
 func (hs *histories) add(r *Record) {
 	bucket := int(2 * math.Log2(float64(max(r.took, minLatency))/float64(minLatency)))
-	isTimed := !strings.HasSuffix(r.route, schema.ChangesWord) // A long poll is slow by design.
+	// A long poll is slow by design, and the client determines the duration of a resumable upload.
+	isTimed := !strings.HasSuffix(r.route, schema.ChangesWord) && r.method != "PATCH"
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	h := hs.open(r.app)

@@ -36,7 +36,8 @@ func (h *Handlers) isAddressable(t *schema.Type, name string) bool {
 		// Many clients do not escape semicolons, which then start matrix parameters.
 		word, _, _ := strings.Cut(segment, ";")
 		selects := word == "all" || word == "*" || strings.HasPrefix(segment, "{")
-		isRoute := i == 0 && (segment == schema.ChangesWord || h.subresource(segment) != nil || slices.Contains(t.Routes, segment))
+		isExtension := segment == schema.ChangesWord || segment == wire.UploadsWord
+		isRoute := i == 0 && (isExtension || h.subresource(segment) != nil || slices.Contains(t.Routes, segment))
 		// Clients and proxies resolve dot segments before the server sees them.
 		isDotSegment := segment == "." || segment == ".."
 		if selects || isRoute || isDotSegment || strings.ContainsRune(segment, wire.ParamMark) {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -91,8 +93,12 @@ func TestMisconfiguredObjectStoreIsServerError(t *testing.T) {
 	store := objectstest.Start(t, "data")
 	wrongKey := store.Config("data")
 	wrongKey.SecretKey = "a guess"
+	empty := httptest.NewServer(http.NotFoundHandler()) // Some real stores create a missing bucket.
+	defer empty.Close()
+	noBucket := store.Config("missing")
+	noBucket.Endpoint = empty.URL
 	r := newClientWithOptions(t, apitest.Options{Direct: true})
-	for _, cfg := range []objects.Config{wrongKey, store.Config("missing")} {
+	for _, cfg := range []objects.Config{wrongKey, noBucket} {
 		bucket, err := objects.Open(cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 func TestUnaddressableNamesAreRejected(t *testing.T) {
 	_, r := newDefaultApp(t)
 	r.OK("POST", "/lists", `{"name":"a"}`)
-	for _, name := range []string{"all", " all ", "*", "all;limit=9", "*;ql=select *", ".", "..", "{}", "{x", "_settings", "_clear", "_changes", "indexes", "a\x00b"} {
+	for _, name := range []string{"all", " all ", "*", "all;limit=9", "*;ql=select *", ".", "..", "{}", "{x", "_settings", "_clear", "_changes", "_uploads", "indexes", "a\x00b"} {
 		body := mustMarshal(map[string]string{"name": name, "username": name, "provider": "noop"})
 		for _, path := range []string{"/lists", "/lists/a/has/lists", "/users", "/roles", "/devices", "/notifiers"} {
 			r.Fails("POST", path, body, 400, "illegal_argument")
