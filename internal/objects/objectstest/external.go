@@ -23,10 +23,11 @@ import (
 // external is a real object store, which tests share. Each test gets its own buckets, whose names
 // end in a random suffix.
 type external struct {
-	endpoint *url.URL
-	config   objects.Config // has no endpoint or bucket
-	client   *minio.Client  // bypasses the proxy
-	suffix   string
+	endpoint  *url.URL
+	config    objects.Config // has no endpoint or bucket
+	client    *minio.Client  // bypasses the proxy
+	suffix    string
+	transport *http.Transport
 }
 
 // startExternal creates a bucket in the store at endpoint, and deletes it when the test finishes.
@@ -37,6 +38,8 @@ func startExternal(tb testing.TB, endpoint, bucket string) *Server {
 		Region: os.Getenv("TEST_S3_REGION"), PathStyle: true,
 		AccessKey: os.Getenv("TEST_S3_ACCESS_KEY"), SecretKey: os.Getenv("TEST_S3_SECRET_KEY"),
 	}}
+	e.transport = &http.Transport{DisableCompression: true}
+	tb.Cleanup(e.transport.CloseIdleConnections)
 	var err error
 	e.endpoint, err = url.Parse(endpoint)
 	if err != nil {
@@ -45,6 +48,7 @@ func startExternal(tb testing.TB, endpoint, bucket string) *Server {
 	e.client, err = minio.New(e.endpoint.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(e.config.AccessKey, e.config.SecretKey, ""),
 		Secure: e.endpoint.Scheme == "https", Region: e.config.Region, BucketLookup: minio.BucketLookupPath,
+		Transport: e.transport,
 	})
 	if err != nil {
 		tb.Fatal(err)
@@ -69,6 +73,7 @@ func startExternal(tb testing.TB, endpoint, bucket string) *Server {
 // which the signature covers.
 func (s *Server) proxy() http.Handler {
 	store := httputil.NewSingleHostReverseProxy(s.external.endpoint)
+	store.Transport = s.external.transport
 	store.ModifyResponse = func(resp *http.Response) error {
 		if resp.StatusCode == http.StatusForbidden {
 			s.rejected.Add(1)
