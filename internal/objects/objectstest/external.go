@@ -103,6 +103,19 @@ func (e *external) keys(tb testing.TB, bucket string) []string {
 	return keys
 }
 
+func (e *external) uploads(tb testing.TB, bucket string) []string {
+	tb.Helper()
+	var keys []string
+	for u := range e.client.ListIncompleteUploads(context.Background(), bucket+e.suffix, "", true) {
+		if u.Err != nil {
+			tb.Fatal(u.Err)
+		}
+		keys = append(keys, u.Key)
+	}
+	slices.Sort(keys)
+	return keys
+}
+
 func (e *external) object(tb testing.TB, bucket, key string) []byte {
 	tb.Helper()
 	o, _, _, err := minio.Core{Client: e.client}.GetObject(context.Background(), bucket+e.suffix, key, minio.GetObjectOptions{})
