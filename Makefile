@@ -134,8 +134,8 @@ proxies:
 	$(GO) test -tags proxies -vet=off -run TestProxyConfigurations -count 1 ./cmd/trellis
 
 # Runs the tests of S3 against a real server instead of the in-process one. Requires weed (SeaweedFS).
-S3_REST = Test.*(ObjectStore|S3|Resum|Upload) TestFileIsMoved TestExportReportsMissingFiles \
-	TestUserQuota$$ TestSiteServesFiles TestThumbnailOfFileThatIsBeingReplaced
+S3_REST = Test.*(ObjectStore|S3) TestResumableUpload TestDeletedUploads TestFailedUpload TestFileIsMoved \
+	TestExportReportsMissingFiles TestUserQuota$$ TestSiteServesFiles TestThumbnailOfFileThatIsBeingReplaced
 S3_CLUSTER = TestMoveFilesToObjectStore TestClearIsUndoneFromTheArchive TestLostClusterIsRestoredPaused
 S3_TEST = $(GO) test -vet=off -count 1
 s3:

@@ -105,15 +105,15 @@ func (e *external) keys(tb testing.TB, bucket string) []string {
 
 func (e *external) uploads(tb testing.TB, bucket string) []string {
 	tb.Helper()
-	var keys []string
+	var uploads []string
 	for u := range e.client.ListIncompleteUploads(context.Background(), bucket+e.suffix, "", true) {
 		if u.Err != nil {
 			tb.Fatal(u.Err)
 		}
-		keys = append(keys, u.Key)
+		uploads = append(uploads, u.Key+" "+u.UploadID)
 	}
-	slices.Sort(keys)
-	return keys
+	slices.Sort(uploads)
+	return uploads
 }
 
 func (e *external) object(tb testing.TB, bucket, key string) []byte {
