@@ -16,12 +16,26 @@ type Bucket struct{ Client *objects.Bucket }
 
 // Put stores an object atomically.
 func (b Bucket) Put(ctx context.Context, key string, body io.Reader, size int64) error {
-	return b.Client.Put(ctx, key, body, size)
+	err := b.Client.Put(ctx, key, body, size)
+	if fault.Is(err, fault.EntityNotFound) {
+		return fault.Wrap(err, fault.Uncaught, "the bucket for files does not exist")
+	}
+	return bucketError(err)
 }
 
 // Get returns a reader for size bytes of an object, starting at offset.
 func (b Bucket) Get(ctx context.Context, key string, offset, size int64) (io.ReadCloser, error) {
-	return b.Client.Get(ctx, key, offset, size)
+	body, err := b.Client.Get(ctx, key, offset, size)
+	return body, bucketError(err)
+}
+
+// bucketError turns the object store's rejection of the server's credentials into an internal
+// error, and returns other errors unchanged. A client would take status 401 to mean its own token.
+func bucketError(err error) error {
+	if fault.Is(err, fault.Unauthorized) {
+		return fault.Wrap(err, fault.Uncaught, "check the access key and the permissions of the bucket for files")
+	}
+	return err
 }
 
 // List returns, in key order, up to limit objects whose keys start with prefix and follow after.
@@ -45,22 +59,25 @@ func (b Bucket) AbortUploads(ctx context.Context, prefix string) error {
 
 // Stat calls [objects.Bucket.Stat].
 func (b Bucket) Stat(ctx context.Context, key string) (objects.Object, error) {
-	return b.Client.Stat(ctx, key)
+	object, err := b.Client.Stat(ctx, key)
+	return object, bucketError(err)
 }
 
 // StartUpload calls [objects.Bucket.StartUpload].
 func (b Bucket) StartUpload(ctx context.Context, key string) (string, error) {
-	return b.Client.StartUpload(ctx, key)
+	upload, err := b.Client.StartUpload(ctx, key)
+	return upload, bucketError(err)
 }
 
 // PutPart calls [objects.Bucket.PutPart].
 func (b Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (objects.Part, error) {
-	return b.Client.PutPart(ctx, key, upload, number, r, size)
+	part, err := b.Client.PutPart(ctx, key, upload, number, r, size)
+	return part, bucketError(err)
 }
 
 // CompleteUpload calls [objects.Bucket.CompleteUpload].
 func (b Bucket) CompleteUpload(ctx context.Context, key, upload string, parts []objects.Part) error {
-	return b.Client.CompleteUpload(ctx, key, upload, parts)
+	return bucketError(b.Client.CompleteUpload(ctx, key, upload, parts))
 }
 
 // deleteBatchSize is the maximum number of objects that one call to DeleteAll deletes.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -84,6 +86,29 @@ func TestFilesInObjectStore(t *testing.T) {
 	// The upload that failed while the object store was down leaves a blob and a cleanup task,
 	// which remain until the blob expires.
 	r.waitForCleanup(1, 1)
+}
+
+func TestMisconfiguredObjectStoreIsServerError(t *testing.T) {
+	t.Parallel()
+	store := objectstest.Start(t, "data")
+	wrongKey := store.Config("data")
+	wrongKey.SecretKey = "a guess"
+	empty := httptest.NewServer(http.NotFoundHandler()) // Some real stores create a missing bucket.
+	defer empty.Close()
+	noBucket := store.Config("missing")
+	noBucket.Endpoint = empty.URL
+	r := newClientWithOptions(t, apitest.Options{Direct: true})
+	for _, cfg := range []objects.Config{wrongKey, noBucket} {
+		bucket, err := objects.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(bucket.Close)
+		r.Assets.WithObjects(assets.Bucket{Client: bucket}, true)
+		if a := r.upload("PUT", "/items/a", part{"file", "a.jpg", "image/jpeg", jpeg(100)}); a.Status != 500 {
+			t.Errorf("bucket %s: got %d %s, want 500", cfg.Bucket, a.Status, a.Body)
+		}
+	}
 }
 
 // TestFileIsMovedDeletedAndImportedAgain follows a file from the cluster to the object store, while
