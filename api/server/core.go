@@ -150,7 +150,7 @@ func (s *Server) startData(signing auth.SigningKeys) (err error) {
 	roleHandlers := roles.New(s.Directory)
 	h.Collections = collections.New(h.Cluster, s.Directory)
 	h.AddTasks(collections.CheckTask())
-	h.Files = assets.NewFiles(s.Assets, assets.FilesConfig{Keys: signing.Derive("file URL"), Metrics: s.registry})
+	h.Files = assets.NewFiles(s.Assets, assets.FilesConfig{Keys: signing.Derive("file URL"), Redirect: cfg.Bucket.Redirect, Metrics: s.registry})
 	s.Data = entities.New(entities.Parts{
 		Cluster:      h.Cluster,
 		Engine:       h.Queries,

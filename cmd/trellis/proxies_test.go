@@ -4,9 +4,11 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -70,6 +72,7 @@ func TestProxyConfigurations(t *testing.T) {
 		t.Run(p.name+"/upload", p.testUpload)
 		t.Run(p.name+"/stream", p.testStream)
 	}
+	t.Run("nginx/cache", func(t *testing.T) { startProxy(t, c, "nginx", nginxCache).testCache(t) })
 	_ = c.running[0].stop(syscall.SIGKILL) // the error reports the signal
 	for _, p := range proxies {
 		t.Run(p.name+"/failover", func(t *testing.T) {
@@ -94,8 +97,14 @@ func TestProxyConfigurations(t *testing.T) {
 	}
 }
 
-// startProxy starts a proxy. It changes only the addresses and paths in the configuration.
-func startProxy(t *testing.T, c *testCluster, name string) *testProxy {
+// nginxCache makes nginx a shared cache. Like many CDNs, it also stores responses that have no
+// Cache-Control header.
+const nginxCache = "proxy_cache_path cache keys_zone=files:1m; proxy_cache files; proxy_cache_valid any 1h; " +
+	"add_header X-Cache $upstream_cache_status always;"
+
+// startProxy starts a proxy. It changes only the addresses and paths in the configuration, and adds
+// the given directives to the http block of nginx.
+func startProxy(t *testing.T, c *testCluster, name string, directives ...string) *testProxy {
 	t.Helper()
 	cert, key, pool := writeCertificate(t, "api.example.org", "www.example.org")
 	dir, addr := t.TempDir(), nodetest.FreeAddr(t)
@@ -106,7 +115,8 @@ func startProxy(t *testing.T, c *testCluster, name string) *testProxy {
 	if name == "nginx" {
 		file, args = "nginx.conf", []string{"-e", "stderr", "-p", dir, "-c", path}
 		wrapper = "daemon off; master_process off; pid pid; events {} http { access_log off; client_body_temp_path body; " +
-			"proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;\n%s}"
+			"proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;" +
+			strings.Join(directives, " ") + "\n%s}"
 		replacements = append(replacements, "listen 80", "listen "+nodetest.FreeAddr(t), "listen 443", "listen "+addr,
 			"listen [::]:80", "listen unix:"+dir+"/80", "listen [::]:443", "listen unix:"+dir+"/443",
 			"/etc/nginx/fullchain.pem", cert, "/etc/nginx/key.pem", key, "/var/log/nginx", dir)
@@ -228,6 +238,65 @@ func (p *testProxy) testUpload(t *testing.T) {
 	p.want(t, 200, "PUT", url, form, "Content-Type", "multipart/form-data; boundary=b")
 	if got := p.want(t, 200, "GET", url, "", "Accept", "application/octet-stream"); got != file {
 		t.Errorf("the download differs from the upload: got %d bytes, want %d", len(got), len(file))
+	}
+}
+
+// testCache verifies that a shared cache fetches a public image once, and never stores a private
+// image or an error.
+func (p *testProxy) testCache(t *testing.T) {
+	const app = proxiedAPI + "/acme/sandbox"
+	var signIn struct {
+		Token string `json:"access_token"`
+	}
+	body := p.want(t, 200, "POST", proxiedAPI+"/management/token", `{"grant_type":"password","username":"dana","password":"s3same"}`)
+	if err := json.Unmarshal([]byte(body), &signIn); err != nil {
+		t.Fatal(err)
+	}
+	admin := []string{"Authorization", "Bearer " + signIn.Token}
+	image := fakeJPEG(1, 100<<10)
+	file := fmt.Sprintf("/_file?v=%x", md5Of(image))
+	p.want(t, 200, "PUT", app+"/pictures/_settings", `{"rules":{"read":"name = 'public'"}}`, admin...)
+	for _, name := range []string{"public", "private"} {
+		p.want(t, 200, "PUT", app+"/pictures/"+name, `{}`, admin...)
+		p.want(t, 200, "PUT", app+"/pictures/"+name, string(image), append(admin, "Content-Type", "image/jpeg")...)
+	}
+	// get reports whether the image came from a node.
+	get := func(url string, header ...string) bool {
+		t.Helper()
+		res := p.open(t, "GET", url, "", header...)
+		got, err := io.ReadAll(res.Body)
+		if err != nil || !bytes.Equal(got, image) || res.Header.Get("Access-Control-Allow-Origin") != "*" {
+			t.Fatalf("GET %s: got %d with %d bytes (%v): %v", url, res.StatusCode, len(got), err, res.Header)
+		}
+		return res.Header.Get("X-Cache") != "HIT"
+	}
+
+	public := app + "/pictures/public" + file
+	p.want(t, 200, "GET", public, "", "Authorization", "Bearer invalid", "Accept", "application/javascript") // a JSONP error
+	p.want(t, 400, "GET", public, "", "X-Trellis-Consistency", "invalid")
+	fetches := 0
+	for i := range 100 {
+		if get(public, "Origin", fmt.Sprintf("https://site%d.example", i)) {
+			fetches++
+		}
+	}
+	if fetches != 1 {
+		t.Errorf("the public image was fetched %d times, want once", fetches)
+	}
+
+	var signed struct{ Files []struct{ Path string } }
+	body = p.want(t, 200, "GET", app+"/pictures/_fileurls?entity=private", "", admin...)
+	if err := json.Unmarshal([]byte(body), &signed); err != nil {
+		t.Fatal(err)
+	}
+	private := app + "/pictures/private" + file
+	for range 3 { // once for each node
+		allFetched := get(private, admin...) && get(private+"&access_token="+signIn.Token) &&
+			get(fmt.Sprintf("%s%s&v=%x", app, signed.Files[0].Path, md5Of(image)))
+		if !allFetched {
+			t.Error("the cache has stored the private image")
+		}
+		p.want(t, 404, "GET", private, "")
 	}
 }
 

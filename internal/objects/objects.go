@@ -172,6 +172,20 @@ func (b *Bucket) PutBytes(ctx context.Context, key string, data []byte) error {
 	return b.classify(ctx, "put", key, err)
 }
 
+// PresignGet returns a URL with which anyone can download an object for the given lifetime, which
+// must be between a second and a week. The signature covers params, such as response-content-type.
+// PresignGet contacts the object store only to detect the region.
+func (b *Bucket) PresignGet(ctx context.Context, key string, lifetime time.Duration, params url.Values) (string, error) {
+	if err := checkKey(key); err != nil {
+		return "", err
+	}
+	presigned, err := b.core.Client.PresignedGetObject(ctx, b.name, key, lifetime, params)
+	if err != nil {
+		return "", b.classify(ctx, "presign", key, err)
+	}
+	return presigned.String(), nil
+}
+
 // Get returns a reader for length bytes of an object, starting at offset. A negative length reads
 // to the end of the object. The caller must close the reader. Connection errors returned by the
 // reader do not have an error code.

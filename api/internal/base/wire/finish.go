@@ -94,6 +94,9 @@ func (r *Request) Finish(p *Response, err error) Failure {
 		r.writeError(buf, err)
 		return r.failure
 	}
+	if p.public {
+		r.removeClientHeaders()
+	}
 	for i := range p.headers {
 		r.fh.Response.Header.Add(p.headers[i].name, p.headers[i].value)
 	}
@@ -343,23 +346,6 @@ func setCommonHeaders(fh *fasthttp.RequestCtx) {
 	setCORSHeaders(fh)
 }
 
-// NoStore sets "Cache-Control: no-store" on the response, overriding any value set by the handler.
-func (r *Request) NoStore() { r.noStore = true }
-
-// setCacheControl sets the Cache-Control header to "no-store" if [Request.NoStore] was called.
-// Otherwise, it marks responses to authenticated callers as private, unless the handler has already
-// set the header.
-func (r *Request) setCacheControl() {
-	h := &r.fh.Response.Header
-	if r.noStore {
-		h.Set("Cache-Control", "no-store")
-		return
-	}
-	if r.Principal != nil && r.Principal.Kind != auth.Anonymous && len(h.Peek("Cache-Control")) == 0 {
-		setHeader(r.fh, "Cache-Control", "private")
-	}
-}
-
 // setCORSHeaders sets the headers that allow requests from any origin.
 func setCORSHeaders(fh *fasthttp.RequestCtx) {
 	h := &fh.Response.Header
@@ -374,7 +360,7 @@ func setCORSHeaders(fh *fasthttp.RequestCtx) {
 		h.Set("Access-Control-Allow-Credentials", "true")
 	}
 	setHeader(fh, "Vary", "Origin")
-	setHeader(fh, "Access-Control-Expose-Headers", "ETag, RateLimit, RateLimit-Policy, Retry-After, X-Trellis-Strict")
+	setHeader(fh, "Access-Control-Expose-Headers", "Accept-Ranges, Content-Range, ETag, RateLimit, RateLimit-Policy, Retry-After, X-Trellis-Strict")
 	if v := peek(fh, "Access-Control-Request-Method"); len(v) > 0 {
 		h.SetBytesV("Access-Control-Allow-Methods", v)
 	}
@@ -412,6 +398,7 @@ func Fail(fh *fasthttp.RequestCtx, err error) {
 	p := toProblem(err)
 	fh.Response.Reset()
 	setCommonHeaders(fh)
+	setHeader(fh, "Cache-Control", "no-store")
 	fh.Response.SetStatusCode(p.status)
 	if p.retry > 0 {
 		fh.Response.Header.Set("Retry-After", strconv.Itoa(p.retry))

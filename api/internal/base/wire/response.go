@@ -54,6 +54,7 @@ type Response struct {
 	content     string // content type, or the location of a redirect
 	raw         []byte
 	shared      bool // whether the raw body is exempt from the memory budget; see Unbudgeted
+	public      bool // see [Response.Public]
 	stream      io.ReadCloser
 	serve       func(conn net.Conn, head []byte)
 	sized       bool // whether the stream is a download with a known size

@@ -15,6 +15,7 @@ type urlParams struct {
 type fileParams struct {
 	urlParams
 	route.DownloadParams
+	Version   string `json:"v,omitempty" doc:"checksum of the file; if it is current, shared caches may store the response to a guest for an hour"`
 	Signature string `json:"signature,omitempty" doc:"signature of a signed URL"`
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -22,6 +23,11 @@ func (b Bucket) Put(ctx context.Context, key string, body io.Reader, size int64)
 // Get returns a reader for size bytes of an object, starting at offset.
 func (b Bucket) Get(ctx context.Context, key string, offset, size int64) (io.ReadCloser, error) {
 	return b.Client.Get(ctx, key, offset, size)
+}
+
+// PresignGet implements [Objects].
+func (b Bucket) PresignGet(ctx context.Context, key string, lifetime time.Duration, params url.Values) (string, error) {
+	return b.Client.PresignGet(ctx, key, lifetime, params)
 }
 
 // List returns, in key order, up to limit objects whose keys start with prefix and follow after.
@@ -65,6 +71,7 @@ type BucketConfig struct {
 	Region    string `key:"asset-s3-region" requires:"asset-s3-endpoint" help:"region of the object store at --asset-s3-endpoint (default: detected automatically)"`
 	Name      string `key:"asset-s3-bucket" requires:"asset-s3-endpoint" help:"S3 bucket for uploaded files; the credentials are read from TRELLIS_ASSET_S3_ACCESS_KEY and TRELLIS_ASSET_S3_SECRET_KEY"`
 	PathStyle bool   `key:"asset-s3-path-style" requires:"asset-s3-endpoint" help:"use path-style instead of virtual-hosted-style bucket URLs for --asset-s3-endpoint"`
+	Redirect  bool   `key:"asset-s3-redirect" requires:"asset-s3-endpoint" help:"redirect signed URLs and guests' file URLs of audio and video to --asset-s3-endpoint, which clients must be able to reach"`
 	AccessKey string `key:"asset-s3-access-key,noflag" requires:"asset-s3-endpoint" help:"the access key ID for the file bucket"`
 	SecretKey string `key:"asset-s3-secret-key,noflag" requires:"asset-s3-endpoint" help:"the secret access key for the file bucket"`
 }

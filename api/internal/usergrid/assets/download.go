@@ -30,21 +30,25 @@ type Files struct {
 	store      *Store
 	thumbnails Thumbnailer // nil without the extension
 	keys       auth.SigningKeys
+	redirects  bool
 
+	redirected   prometheus.Counter
 	signedURLs   prometheus.Counter
 	rejectedURLs *prometheus.CounterVec
 }
 
 // FilesConfig holds the settings and dependencies of [Files].
 type FilesConfig struct {
-	Keys    auth.SigningKeys      // keys for file URLs; must be the same on all nodes
-	Metrics prometheus.Registerer // may be nil
+	Keys     auth.SigningKeys      // keys for file URLs; must be the same on all nodes
+	Redirect bool                  // whether audio and video are downloaded from the object store
+	Metrics  prometheus.Registerer // may be nil
 }
 
 // NewFiles returns a Files that is backed by store.
 func NewFiles(store *Store, cfg FilesConfig) *Files {
 	f := &Files{
-		store: store, keys: cfg.Keys,
+		store: store, keys: cfg.Keys, redirects: cfg.Redirect,
+		redirected:   metrics.Counter(cfg.Metrics, "trellis_downloads_redirected_total", "Total number of downloads that were redirected to the object store."),
 		signedURLs:   metrics.Counter(cfg.Metrics, "trellis_file_urls_signed_total", "Total number of signed file URLs issued."),
 		rejectedURLs: metrics.CounterVec(cfg.Metrics, "trellis_file_urls_rejected_total", "Total number of requests with a signed file URL that were rejected, by reason: invalid or expired.", "reason"),
 	}
@@ -83,6 +87,7 @@ type storedFile struct {
 	blob      entity.Blob
 	mediaType string // value of the Content-Type header
 	etag      string
+	checksum  string    // may be empty for an imported file
 	modified  time.Time // zero if only the entity tag identifies the version
 	name      string    // original file name; may be empty
 
@@ -90,6 +95,8 @@ type storedFile struct {
 	// cacheControl is the Cache-Control header of a file URL. It is empty for other downloads, which
 	// depend on the Accept header.
 	cacheControl string
+	public       bool          // whether cacheControl lets shared caches store the response
+	lifetime     time.Duration // how long the authorization of a file URL may be reused
 }
 
 // metadata describes the file attached to an entity. Older entities store these fields as top-level
@@ -99,6 +106,7 @@ type metadata struct {
 	Charset  string `json:"charset"`
 	Modified int64  `json:"last-modified"`
 	ETag     string `json:"etag"`
+	Checksum string `json:"checksum"`
 	Name     string `json:"filename"`
 }
 
@@ -132,6 +140,7 @@ func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile
 	// Earlier releases stored JavaScript types, and imported types with parameters.
 	h.mediaType = cmp.Or(ParseContentType(m.Type, m.Charset).String(), unknownType)
 	h.etag = m.ETag
+	h.checksum = m.Checksum
 	h.modified = time.UnixMilli(m.Modified)
 	h.name = document.CleanFileName(m.Name)
 	if m.Modified == 0 {
@@ -177,7 +186,8 @@ func (h *storedFile) respond(req *wire.Request, size int64, open func(status int
 	}
 	if !ok {
 		body := wire.ErrorBody(fault.New(fault.IllegalArgument, "requested range is outside the file (size %d bytes)", size))
-		failed := storedFile{mediaType: h.mediaType, etag: h.etag, modified: h.modified} // The error must not be cached or saved as the file.
+		// The error must not be cached or saved as the file.
+		failed := storedFile{mediaType: h.mediaType, etag: h.etag, modified: h.modified, cacheControl: "no-store"}
 		return withMetadata(wire.Raw(416, "application/json", body), &failed).Header("Content-Range", "bytes */"+strconv.FormatInt(size, 10)), nil
 	}
 	status := 200
@@ -212,6 +222,9 @@ func withMetadata(resp *wire.Response, h *storedFile) *wire.Response {
 		resp.Header("Last-Modified", h.modified.UTC().Format(http.TimeFormat))
 	}
 	resp.Header("Accept-Ranges", "bytes")
+	if h.public {
+		resp.Public()
+	}
 	if h.cacheControl != "" {
 		return resp.Header("Cache-Control", h.cacheControl)
 	}

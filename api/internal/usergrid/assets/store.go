@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,6 +41,9 @@ type Objects interface {
 	Put(ctx context.Context, key string, body io.Reader, size int64) error
 	// Get returns a reader for size bytes of an object, starting at offset.
 	Get(ctx context.Context, key string, offset, size int64) (io.ReadCloser, error)
+	// PresignGet returns a URL of an object that needs no credentials during the given lifetime. The
+	// signature covers params.
+	PresignGet(ctx context.Context, key string, lifetime time.Duration, params url.Values) (string, error)
 }
 
 const (

@@ -14,23 +14,32 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// maxFileAttempts is the number of versions of a file that one request tries to read.
-const maxFileAttempts = 3
+const (
+	// maxFileAttempts is the number of versions of a file that one request tries to read.
+	maxFileAttempts = 3
+	// publicLifetime is the time for which a shared cache or the object store may serve a file after
+	// a guest was allowed to read it.
+	publicLifetime = time.Hour
+	// revalidatePrivately is the Cache-Control header of a file that only its client may store.
+	revalidatePrivately = "private, no-cache"
+)
 
 // urlOptions holds the query parameters of a file URL that affect the response.
 type urlOptions struct {
 	thumb    string // thumbnail size; empty for the original file
 	size     entity.ThumbnailSize
 	download bool
+	version  string // checksum that the client expects; it affects only caching
 }
 
 // parseOptions parses the options of a file URL or of a request for signed URLs.
 func (f *Files) parseOptions(req *wire.Request) (o urlOptions, err error) {
-	for _, name := range []string{"thumb", "download", "ttl", signatureParam} {
+	for _, name := range []string{"thumb", "download", "ttl", "v", signatureParam} {
 		if len(req.QueryAll(name)) > 1 {
 			return o, fault.New(fault.IllegalArgument, "parameter %s must not be repeated", name)
 		}
 	}
+	o.version = req.Query("v")
 	if req.HasQuery("thumb") {
 		var ok bool
 		o.thumb = req.Query("thumb")
@@ -83,9 +92,12 @@ func (f *Files) ServeURL(c *entities.Call, name string) (*wire.Response, error) 
 			return nil, notFound
 		}
 		var resp *wire.Response
-		if o.thumb != "" {
+		switch {
+		case o.thumb != "":
 			resp, err = f.sendThumbnail(c.Req, file, o.size)
-		} else {
+		case f.mayRedirect(c.Req, &file):
+			resp, err = f.redirect(c.Req, &file)
+		default:
 			resp, err = f.store.send(c.Req, c.Req.App.Number, &file)
 		}
 		if !fault.Is(err, fault.EntityNotFound) {
@@ -104,16 +116,21 @@ func (f *Files) findByURL(c *entities.Call, name string, o urlOptions) (file sto
 		}
 		return o.checkSize(c, v)
 	}
-	cacheControl := "private, no-cache"
 	if c.Req.HasQuery(signatureParam) {
 		var remaining time.Duration
 		remaining, err = f.readSigned(c, name, o, find)
-		cacheControl = fmt.Sprintf("private, max-age=%d, immutable", remaining/time.Second)
+		file.lifetime = remaining
+		file.cacheControl = fmt.Sprintf("private, max-age=%d, immutable", remaining/time.Second)
 	} else {
 		err = c.ReadAuthorized(find)
+		file.lifetime = publicLifetime
+		file.cacheControl = revalidatePrivately
+		file.public = c.Req.IsPublic() && o.version != "" && o.version == file.checksum
+	}
+	if file.public {
+		file.cacheControl = fmt.Sprintf("public, max-age=%d, immutable", publicLifetime/time.Second)
 	}
 	file.attachment = o.download
-	file.cacheControl = cacheControl
 	return file, err
 }
 
@@ -123,7 +140,8 @@ func Routes() []route.Route {
 		Pattern: "GET " + entities.EntityPath + "/_file", Aliases: []string{entities.EntityPath + "/_file/{filename}"},
 		Flags: route.Download,
 		Doc: "Downloads an entity's file or a thumbnail of it, regardless of the `Accept` header. Requires the permission to read the " +
-			"entity, or a signature.",
+			"entity, or a signature. With `--asset-s3-redirect`, a request without credentials for audio or video gets status 307 " +
+			"and a temporary URL of the object store.",
 		Placeholders: map[string]string{"filename": "any file name; it does not select the file"},
 		Params:       fileParams{}, Response: route.Media("*/*"),
 	}, {

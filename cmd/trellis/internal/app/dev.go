@@ -48,6 +48,7 @@ type devCluster struct {
 
 	localWebhooks bool
 	functionsOrgs []string
+	maxAssetMB    int64 // 0 leaves the setting to the nodes
 	// standalone is true if the only node needs no cluster and gossip ports.
 	standalone bool
 	env        []string // defaults for the nodes' environment variables
@@ -80,6 +81,9 @@ is not set, a password is generated and saved to a file.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			d.out = c.OutOrStdout()
+			if c.Flags().Changed("max-asset-mb") && d.maxAssetMB <= 0 {
+				return fmt.Errorf("--max-asset-mb must be positive (got %d)", d.maxAssetMB)
+			}
 			if p, err := client.FindProject(); err != nil {
 				return err
 			} else if p != nil {
@@ -93,6 +97,7 @@ is not set, a password is generated and saved to a file.`,
 	c.Flags().IntVar(&d.port, "port", 8080, "API port of the first node; the other nodes use the following ports, and each node also uses its API port plus 1000 and plus 2000")
 	webhooks := serve.Settings.Lookup("webhooks-allow-localhost")
 	c.Flags().BoolVar(&d.localWebhooks, webhooks.Key, false, webhooks.Help)
+	c.Flags().Int64Var(&d.maxAssetMB, "max-asset-mb", 0, "maximum size of an uploaded file, in MiB (default: as for \"trellis serve\")")
 	c.Flags().StringSliceVar(&d.functionsOrgs, "functions-orgs", nil, "names or UUIDs of the organizations that may run functions, in addition to that of the project")
 	return c
 }
@@ -257,7 +262,14 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 	if d.localWebhooks {
 		cmd.Args = append(cmd.Args, "--webhooks-allow-localhost")
 	}
-	cmd.Env = append(slices.Concat(d.env, os.Environ()), serve.EnvPrefix+"JOIN="+strings.Join(others, ","), serve.EnvPrefix+"CLUSTER_SECRET="+secret,
+	var spoolEnv []string
+	if d.maxAssetMB > 0 {
+		cmd.Args = append(cmd.Args, "--max-asset-mb", strconv.FormatInt(d.maxAssetMB, 10))
+		// A node requires space for two files of the maximum size.
+		spoolMB := max(2*d.maxAssetMB, serve.Defaults.Uploads.AllBytes>>20)
+		spoolEnv = []string{fmt.Sprint(serve.EnvPrefix, "UPLOADS_MB=", spoolMB)}
+	}
+	cmd.Env = append(slices.Concat(d.env, spoolEnv, os.Environ()), serve.EnvPrefix+"JOIN="+strings.Join(others, ","), serve.EnvPrefix+"CLUSTER_SECRET="+secret,
 		serve.EnvPrefix+"SUPERUSER_NAME="+serve.Defaults.Accounts.SuperuserName, serve.EnvPrefix+"SUPERUSER_PASSWORD="+password,
 		fmt.Sprintf("GOMEMLIMIT=%d", server.ProcessMemory().Bytes/int64(d.nodes)))
 	cmd.Stderr = os.Stderr

@@ -52,3 +52,23 @@ func TestDevDividesMemory(t *testing.T) {
 		t.Errorf("got GOMEMLIMIT %q, %v; want %s", got, err, want)
 	}
 }
+
+// TestDevPassesFileSizeLimit starts a node with a script that records its settings.
+func TestDevPassesFileSizeLimit(t *testing.T) {
+	script := filepath.Join(t.TempDir(), "node")
+	if err := os.WriteFile(script, []byte("#!/bin/sh\necho \"$* $TRELLIS_UPLOADS_MB\" > \"$0.settings\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	d := &devCluster{nodes: 1, maxAssetMB: 4000}
+	cmd, err := d.startNode(t.Context(), script, 0, "secret", "password")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile(script + ".settings")
+	if err != nil || !strings.HasSuffix(string(got), "--max-asset-mb 4000 8000\n") {
+		t.Errorf("got settings %q, %v", got, err)
+	}
+}
