@@ -46,7 +46,7 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 
 func checkUploadLength(length, limit int64) error {
 	if length > limit {
-		return fault.New(fault.RequestTooLarge, "request body exceeds the limit of %d bytes for uploads; send a smaller file, or raise the server's --max-asset-mb", limit)
+		return fault.New(fault.RequestTooLarge, "upload of %d bytes exceeds the maximum size of a file; send a smaller file, or raise the server's --max-asset-mb", length)
 	}
 	return nil
 }

@@ -360,7 +360,7 @@ func setCORSHeaders(fh *fasthttp.RequestCtx) {
 		h.Set("Access-Control-Allow-Credentials", "true")
 	}
 	setHeader(fh, "Vary", "Origin")
-	setHeader(fh, "Access-Control-Expose-Headers", "Accept-Ranges, Content-Range, ETag, RateLimit, RateLimit-Policy, Retry-After, X-Trellis-Strict")
+	setHeader(fh, "Access-Control-Expose-Headers", "ETag, Accept-Ranges, Content-Range, RateLimit, RateLimit-Policy, Retry-After, X-Trellis-Strict")
 	if v := peek(fh, "Access-Control-Request-Method"); len(v) > 0 {
 		h.SetBytesV("Access-Control-Allow-Methods", v)
 	}

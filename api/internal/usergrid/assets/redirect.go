@@ -32,6 +32,8 @@ func (f *Files) redirect(req *wire.Request, file *storedFile) (*wire.Response, e
 		"response-content-type":        {file.mediaType},
 		"response-content-disposition": {contentDisposition(file.attachment, file.name)},
 		"response-cache-control":       {revalidatePrivately},
+		// SeaweedFS would otherwise repeat the encoding of the upload, which clients cannot decode.
+		"response-content-encoding": {"identity"},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("presign object %s: %w", file.blob.Object, err)
