@@ -510,6 +510,10 @@ declare interface FileMetadata {
     readonly etag?: string;
     /** The MD5 hash in hexadecimal. */
     readonly checksum?: string;
+    /** The width in pixels of a JPEG, PNG, WebP or GIF image, as it is displayed. */
+    readonly width?: number;
+    /** The height in pixels. It is present if `width` is. */
+    readonly height?: number;
     /** The reason why the last upload was discarded. */
     readonly error?: string;
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net/url"
+	"path/filepath"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/ext"
@@ -28,6 +29,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/internal/buildinfo"
 )
+
+// thumbnailsName is the subdirectory of the data directory that holds cached thumbnails.
+const thumbnailsName = "thumbnails"
 
 // Extensions holds the configuration of each extension.
 type Extensions struct {
@@ -70,7 +74,7 @@ func (s *Server) installExtensions(ctx context.Context, h *ext.Host) error {
 
 	batches.Install(h)
 	teams.Install(h)
-	thumbnail.Install(h, cfg.Thumbnails)
+	thumbnail.Install(h, cfg.Thumbnails, filepath.Join(cfg.Node.Storage.Dir, thumbnailsName))
 	schemas, writes := validation.Install(h, cfg.Validation)
 	functionsConfig := cfg.Functions
 	if cfg.API.BaseURL != "" {

@@ -94,7 +94,6 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 	wholeMiB := func(size int64) int64 { return size >> 20 << 20 }
 	scaled := func(size int) int { return int(wholeMiB(budget.scale(int64(size), 4))) }
 	c.Functions.Memory = cmp.Or(c.Functions.Memory, wholeMiB(budget.scale(reference.Functions.Memory, 4)))
-	c.Thumbnails.CacheBytes = cmp.Or(c.Thumbnails.CacheBytes, scaled(reference.Thumbnails.CacheBytes))
 	c.Thumbnails.MemoryBytes = cmp.Or(c.Thumbnails.MemoryBytes, scaled(reference.Thumbnails.MemoryBytes))
 
 	sc := &c.Node.Storage

@@ -255,6 +255,9 @@ type dataNode struct {
 	writes cluster.Proposer
 }
 
+// DiskLow implements [ext.Cluster]. It reports whether optional uses of the disk must stop.
+func (n dataNode) DiskLow() bool { return n.DiskSpace().Low() }
+
 // ClockJump implements [ext.Cluster].
 func (n dataNode) ClockJump() time.Time { return n.Clock().Jump() }
 

@@ -47,6 +47,9 @@ func NewQueue(perClient int) *Queue {
 	return &Queue{size: 2 * int64(perClient), running: newUsage(), waiting: newUsage(), queues: map[Client]*clientQueue{}}
 }
 
+// PerClient returns the number of slots that a single client can hold.
+func (q *Queue) PerClient() int { return int(q.size / 2) }
+
 // Enter blocks until client h has a slot, which the caller must release with [Queue.Leave]. It
 // returns false if ctx is canceled first.
 func (q *Queue) Enter(ctx context.Context, h Client) bool { return q.enter(ctx, h, math.MaxInt) }

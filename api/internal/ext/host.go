@@ -99,6 +99,7 @@ type Cluster interface {
 	ListenForCalls(func(entity.AppID))
 
 	DiskFull() bool
+	DiskLow() bool
 	Paused() bool
 	MayExpire() bool
 	ClockJump() time.Time

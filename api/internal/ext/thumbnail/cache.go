@@ -6,21 +6,29 @@ import (
 
 	"github.com/trellisdb/trellis/internal/bytecache"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// cacheEntryBytes is the approximate size of a cache entry, excluding its image.
-const cacheEntryBytes = 512
+const (
+	// failureBytes is the approximate memory for one cached failure.
+	failureBytes = 512
+	maxFailures  = 4096
+)
 
-// thumbnailKey identifies a thumbnail of one version of a file, so entries never become outdated.
-type thumbnailKey struct {
-	app, blob entity.ID
-	modified  int64 // distinguishes files whose blob ID an import has reused
-	size      entity.ThumbnailSize
+// attempt is the work of one request on a thumbnail. Its methods are called in the goroutine of
+// that request.
+type attempt interface {
+	// reserve charges the memory for a thumbnail that is read from disk.
+	reserve(bytes int) error
+	// admit waits until the request may create the thumbnail.
+	admit(ctx context.Context) error
+	// create renders the thumbnail after admit has succeeded.
+	create() (Image, error)
+	// release returns the memory that admit and create have reserved.
+	release()
 }
 
-// thumbnailEntry is the result of creating a thumbnail.
-type thumbnailEntry struct {
+// flight is a thumbnail that is being created.
+type flight struct {
 	done chan struct{} // closed when the other fields are final
 	// reusable reports whether image and err are the result for every request. It is false after a
 	// failure that is specific to one attempt, such as a timeout.
@@ -29,94 +37,114 @@ type thumbnailEntry struct {
 	err      error
 }
 
-func (e *thumbnailEntry) size() int { return cacheEntryBytes + cap(e.image.Data) }
-
 // isPermanent reports whether err means that a file cannot have a thumbnail.
 func isPermanent(err error) bool {
 	return fault.Is(err, fault.IllegalArgument) || fault.Is(err, fault.NotSupported)
 }
 
-// thumbnailCache holds the most recently used thumbnails and permanent failures, and ensures that
-// only one request at a time creates a given thumbnail. It is safe for concurrent use.
+// thumbnailCache keeps thumbnails on disk and permanent failures in memory, and ensures that only
+// one request at a time creates a given thumbnail. It is safe for concurrent use.
 type thumbnailCache struct {
-	finished *bytecache.Cache[thumbnailKey, *thumbnailEntry]
+	disk     *diskCache
+	failures *bytecache.Cache[thumbnailKey, error]
 
-	// mu is also held while finished is used, so that an entry moves there atomically.
 	mu struct {
 		sync.Mutex
-		running map[thumbnailKey]*thumbnailEntry
+		running map[thumbnailKey]*flight
 	}
 }
 
-func newThumbnailCache(limit int) *thumbnailCache {
-	c := &thumbnailCache{finished: bytecache.New[thumbnailKey, *thumbnailEntry](limit)}
-	c.mu.running = map[thumbnailKey]*thumbnailEntry{}
+func newThumbnailCache(disk *diskCache) *thumbnailCache {
+	c := &thumbnailCache{disk: disk, failures: bytecache.New[thumbnailKey, error](maxFailures * failureBytes)}
+	c.mu.running = map[thumbnailKey]*flight{}
 	return c
 }
 
-// get returns the cached result for a key, waits for the request that is creating it, or calls
-// admit and then create. Other requests start to wait only after admit has returned, so that a
-// client with a long queue cannot delay the same thumbnail for everyone else.
-func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, admit func() (release func(), err error), create func() (Image, error)) (Image, error) {
+// get returns the cached result for a key, waits for the request that is creating it, or creates
+// it. Other requests start to wait only after the attempt has been admitted, so that a client with
+// a long queue cannot delay the same thumbnail for everyone else. The context limits only the
+// waiting.
+func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, a attempt) (Image, error) {
 	for {
-		e, _ := c.find(key, false)
-		if e == nil {
-			release, err := admit()
-			if err != nil {
+		image, found, err := c.lookUp(key, a)
+		if err != nil || found {
+			return image, err
+		}
+		f, _ := c.find(key, false)
+		if f == nil {
+			if err := a.admit(ctx); err != nil {
+				c.recordFailure(key, err)
 				return Image{}, err
 			}
 			var claimed bool
-			e, claimed = c.find(key, true)
+			f, claimed = c.find(key, true)
 			if claimed {
-				return c.run(key, e, release, create)
+				return c.run(key, f, a)
 			}
-			release()
+			a.release()
 		}
 		select {
-		case <-e.done:
+		case <-f.done:
 		case <-ctx.Done():
 			return Image{}, errThumbnailsBusy()
 		}
-		if e.reusable {
-			return e.image, e.err
+		if f.reusable {
+			return f.image, f.err
 		}
 	}
 }
 
-// run completes a claimed entry. It releases the entry and the admission even if create panics.
-func (c *thumbnailCache) run(key thumbnailKey, e *thumbnailEntry, release func(), create func() (Image, error)) (Image, error) {
-	defer release()
-	defer c.finish(key, e)
-	e.image, e.err = create()
-	e.reusable = e.err == nil || isPermanent(e.err)
-	return e.image, e.err
+// lookUp returns a cached thumbnail or failure.
+func (c *thumbnailCache) lookUp(key thumbnailKey, a attempt) (image Image, found bool, err error) {
+	if failure, ok := c.failures.Get(key); ok {
+		return Image{}, false, failure
+	}
+	return c.disk.read(key, a.reserve)
 }
 
-// find returns the finished or running entry for a key. If there is none and claim is true, it adds
-// a running entry, which the caller must pass to run.
-func (c *thumbnailCache) find(key thumbnailKey, claim bool) (e *thumbnailEntry, claimed bool) {
+func (c *thumbnailCache) recordFailure(key thumbnailKey, err error) {
+	if isPermanent(err) {
+		c.failures.Add(key, err, failureBytes)
+	}
+}
+
+// run completes a claimed flight. It releases the flight and the attempt even if the attempt
+// panics.
+func (c *thumbnailCache) run(key thumbnailKey, f *flight, a attempt) (Image, error) {
+	defer a.release()
+	defer c.finish(key, f)
+	// Another request may have finished the thumbnail while this one waited.
+	var found bool
+	f.image, found, f.err = c.lookUp(key, a)
+	if f.err == nil && !found {
+		f.image, f.err = a.create()
+		if f.err == nil {
+			c.disk.write(key, f.image)
+		}
+	}
+	c.recordFailure(key, f.err)
+	f.reusable = f.err == nil || isPermanent(f.err)
+	return f.image, f.err
+}
+
+// find returns the flight for a key. If there is none and claim is true, it adds one, which the
+// caller must pass to finish.
+func (c *thumbnailCache) find(key thumbnailKey, claim bool) (f *flight, claimed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e, ok := c.finished.Get(key); ok {
-		return e, false
+	f = c.mu.running[key]
+	if f != nil || !claim {
+		return f, false
 	}
-	e = c.mu.running[key]
-	if e != nil || !claim {
-		return e, false
-	}
-	e = &thumbnailEntry{done: make(chan struct{})}
-	c.mu.running[key] = e
-	return e, true
+	f = &flight{done: make(chan struct{})}
+	c.mu.running[key] = f
+	return f, true
 }
 
-// finish wakes the requests that wait for an entry. It caches the entry, unless that would evict
-// more than a quarter of the cache.
-func (c *thumbnailCache) finish(key thumbnailKey, e *thumbnailEntry) {
+// finish wakes the requests that wait for a flight.
+func (c *thumbnailCache) finish(key thumbnailKey, f *flight) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.mu.running, key)
-	close(e.done)
-	if e.reusable && e.size() <= c.finished.Limit()/4 {
-		c.finished.Add(key, e, e.size())
-	}
+	close(f.done)
 }

@@ -3,6 +3,8 @@ package thumbnail
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,24 +12,34 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
+	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/internal/metrics"
+	"github.com/trellisdb/trellis/internal/setting"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Config limits the memory that a node uses for thumbnails.
+// Config limits the disk space and the memory that a node uses for thumbnails.
 type Config struct {
-	CacheBytes  int `key:"thumbnail-cache-mb" unit:"MiB" range:"1,16384" help:"size of the in-memory thumbnail cache, in MiB; 0 derives the size from the available memory"`
-	MemoryBytes int `key:"thumbnail-memory-mb" unit:"MiB" range:"32,16384" help:"limits the images that can have thumbnails, in MiB: a file can use 1/8 of it and decoding 3/8, within the memory of one request; 0 derives the size from the available memory"`
+	CacheBytes  int64 `key:"thumbnail-cache-mb" unit:"MiB" default:"4096" range:"1,16384" help:"maximum disk space for cached thumbnails in the data directory, in MiB"`
+	MemoryBytes int   `key:"thumbnail-memory-mb" unit:"MiB" range:"32,16384" help:"limits the images that can have thumbnails, in MiB: a file can use 1/8 of it and decoding 3/8, within the memory of one request; 0 derives the size from the available memory"`
+	// SweepInterval is the interval at which the thumbnails of deleted files are removed.
+	SweepInterval time.Duration
 }
 
 // DefaultConfig returns limits that are sufficient for photos of 48 megapixels.
 func DefaultConfig() Config {
-	return Config{CacheBytes: 64 << 20, MemoryBytes: 512 << 20}
+	return setting.WithDefaults(Config{MemoryBytes: 512 << 20, SweepInterval: time.Hour})
 }
 
-// photoExpansion is the typical ratio of the memory for decoding a photo to the size of its file.
-const photoExpansion = 10
+const (
+	// photoExpansion is the typical ratio of the memory for decoding a photo to the size of its file.
+	photoExpansion = 10
+	// maxRenderTime limits a started rendering. It is far longer than the request timeout, because
+	// the client's retry would repeat any work that was discarded.
+	maxRenderTime = 5 * time.Minute
+)
 
 var errUnderestimated = errors.New("image needs more memory than was admitted")
 
@@ -43,18 +55,34 @@ func errThumbnailsBusy() error {
 type thumbnailer struct {
 	cache  *thumbnailCache
 	memory int64 // see [Config]
+	// queue starts a client's renderings in order of arrival, and only as many as the client has CPU
+	// slots. Further ones would take turns with them, so that all would finish late.
+	queue *fairshare.Admission
 
 	requests *prometheus.CounterVec
 	duration metrics.Timer
 }
 
-// Install enables thumbnails in file URLs.
-func Install(h *ext.Host, cfg Config) { h.Files.UseThumbnailer(newThumbnailer(cfg, h.Metrics)) }
+// Install enables thumbnails in file URLs. It caches them in dir, which nothing else may use.
+func Install(h *ext.Host, cfg Config, dir string) {
+	disk := newDiskCache(dir, cfg.CacheBytes, h.Node.DiskLow, h.Log.With("part", "thumbnails"), h.Metrics)
+	h.Files.UseThumbnailer(newThumbnailer(cfg, disk, h.Resources.CPU.PerClient(), h.Metrics))
 
-func newThumbnailer(cfg Config, reg prometheus.Registerer) *thumbnailer {
+	ctx, stop := context.WithCancel(context.Background())
+	var maintenance sync.WaitGroup
+	attached := keepAttached(h.Node)
+	maintenance.Go(func() { disk.maintain(ctx, cfg.SweepInterval, attached) })
+	h.OnClose(func(context.Context) {
+		stop()
+		maintenance.Wait()
+	})
+}
+
+func newThumbnailer(cfg Config, disk *diskCache, slots int, reg prometheus.Registerer) *thumbnailer {
 	t := &thumbnailer{
-		cache:  newThumbnailCache(cfg.CacheBytes),
+		cache:  newThumbnailCache(disk),
 		memory: int64(cfg.MemoryBytes),
+		queue:  fairshare.NewAdmission(slots, func() bool { return false }), // Renderings reserve their memory.
 		requests: metrics.CounterVec(reg, "trellis_thumbnails_total",
 			"Total number of requests for thumbnails, by result: cached, created, rejected (the file is not a supported image or is too large) or failed (for example, because of overload).", "result"),
 		duration: metrics.NewTimer(metrics.Durations(reg, "trellis_thumbnails_create_seconds", "Time to decode, scale and encode an image, including waits for a CPU.")),
@@ -62,7 +90,7 @@ func newThumbnailer(cfg Config, reg prometheus.Registerer) *thumbnailer {
 	for _, result := range []string{"cached", "created", "rejected", "failed"} {
 		t.requests.WithLabelValues(result)
 	}
-	metrics.GaugeFunc(reg, "trellis_thumbnails_cache_bytes", "Size of the thumbnail cache, in bytes. It is limited by --thumbnail-cache-mb.", t.cache.finished.Bytes)
+	metrics.GaugeFunc(reg, "trellis_thumbnails_waiting", "Number of requests that wait for earlier thumbnails of the same client.", func() int { return t.queue.Stats().Waiting })
 	return t
 }
 
@@ -73,40 +101,15 @@ func (*thumbnailer) Revision() string { return Revision }
 func (t *thumbnailer) Thumbnail(req *wire.Request, file assets.Original, size entity.ThumbnailSize) (data []byte, mediaType string, err error) {
 	ctx, cancel := context.WithTimeout(req.StreamContext(), assets.MaxThumbnailWait)
 	defer cancel()
-	key := thumbnailKey{app: req.App.ID, blob: file.ID, modified: file.Modified.UnixMilli(), size: size}
-	created := false
-	limit := int64(req.Budget().Limit())
-	maxFile := min(t.memory/8, limit/5)
-	maxDecoding := min(t.memory/8*3, limit/4*3)
-	// The memory for decoding is unknown until the file has been loaded. If the requests of a gallery
-	// waited for it with their files in memory, none of them might get it, so they start over instead.
-	decoding := min(2*fixedBytes+photoExpansion*file.Size, maxDecoding/2)
-	memory := req.Budget().Reservation(0)
-	admit := func() (func(), error) {
-		if file.Size > maxFile {
-			return nil, errTooLarge("its file", file.Size, maxFile)
-		}
-		return memory.Release, memory.Admit(ctx, int(file.Size+decoding))
+	key := thumbnailKey{
+		organization: req.App.Organization, app: req.App.ID, blob: blobRef{app: req.App.Number, id: file.ID},
+		modified: file.Modified.UnixMilli(), size: size,
 	}
-	create := func() (Image, error) {
-		source, err := load(req, file)
-		if err != nil {
-			return Image{}, err
-		}
-		decoding = source.Memory(size)
-		if decoding > maxDecoding {
-			return Image{}, errTooLarge("decoding", decoding, maxDecoding)
-		}
-		if !memory.TryGrow(int(file.Size + decoding)) {
-			return Image{}, errUnderestimated
-		}
-		memory.Shrink(int(file.Size + decoding))
-		created = true
-		return t.render(req, source, size)
-	}
-	image, err := t.cache.get(ctx, key, admit, create)
+	r := t.newRendering(req, file, size)
+	defer r.permit.Leave()
+	image, err := t.cache.get(ctx, key, r)
 	if errors.Is(err, errUnderestimated) {
-		image, err = t.cache.get(ctx, key, admit, create)
+		image, err = t.cache.get(ctx, key, r)
 	}
 	req.ResetDeadline()
 	result := "cached"
@@ -115,27 +118,121 @@ func (t *thumbnailer) Thumbnail(req *wire.Request, file assets.Original, size en
 		result = "rejected"
 	case err != nil:
 		result = "failed"
-	case created:
+	case r.created:
 		result = "created"
 	}
 	t.requests.WithLabelValues(result).Inc()
 	return image.Data, image.MediaType, err
 }
 
-// load reads and inspects a file. It restarts the timeout, because the request may have waited.
-func load(req *wire.Request, file assets.Original) (source *Source, err error) {
-	req.ResetDeadline()
-	data, err := file.Load()
-	if err != nil {
-		return nil, err
-	}
-	err = req.Compute(len(data), func() (err error) { source, err = Inspect(data); return err })
-	return source, err
+// rendering implements [attempt]. It runs in the request's handler and charges the request's
+// budget, even after the client has disconnected or the request timeout has passed.
+type rendering struct {
+	thumbnailer *thumbnailer
+	req         *wire.Request
+	file        assets.Original
+	size        entity.ThumbnailSize
+
+	maxFile, maxDecoding int64 // in bytes
+	// decoding is the memory for decoding, in bytes, which is an estimate until the file has been
+	// loaded. If the requests of a gallery waited for more with their files in memory, none of them
+	// might get it, so they start over instead.
+	decoding int64
+	memory   fairshare.Reservation
+
+	permit    fairshare.Permit // slot in the queue, which is kept when the rendering starts over
+	hasPermit bool
+	created   bool
 }
 
-func (t *thumbnailer) render(req *wire.Request, source *Source, size entity.ThumbnailSize) (image Image, err error) {
+func (t *thumbnailer) newRendering(req *wire.Request, file assets.Original, size entity.ThumbnailSize) *rendering {
+	limit := int64(req.Budget().Limit())
+	r := &rendering{thumbnailer: t, req: req, file: file, size: size, memory: req.Budget().Reservation(0)}
+	r.maxFile = min(t.memory/8, limit/5)
+	r.maxDecoding = min(t.memory/8*3, limit/4*3)
+	r.decoding = min(2*fixedBytes+photoExpansion*file.Size, r.maxDecoding/2)
+	return r
+}
+
+func (r *rendering) reserve(bytes int) error {
+	r.req.ResetDeadline() // The request may have waited.
+	return r.req.Reserve(bytes)
+}
+
+func (r *rendering) admit(ctx context.Context) error {
+	if !r.hasPermit {
+		if err := r.checkFile(); err != nil {
+			return err
+		}
+		client := fairshare.Site(r.req.Address()).In(uint32(r.req.App.Number))
+		r.hasPermit = r.thumbnailer.queue.Enter(ctx, client, &r.permit)
+		if !r.hasPermit {
+			return errThumbnailsBusy()
+		}
+	}
+	return r.memory.Admit(ctx, int(r.file.Size+r.decoding))
+}
+
+func (r *rendering) release() { r.memory.Release() }
+
+// checkFile rejects a file without loading it, first for its format and then for its size. It
+// leaves the format of a plausible image to [Inspect], to save a request to the object store.
+func (r *rendering) checkFile() error {
+	fits := r.file.Size <= r.maxFile
+	if fits && strings.HasPrefix(r.file.MediaType, "image/") {
+		return nil
+	}
+	head, err := r.load(min(r.file.Size, imageinfo.SignatureBytes))
+	if err != nil {
+		return err
+	}
+	if imageinfo.FormatOf(head) == imageinfo.Unknown {
+		return errUnknownFormat()
+	}
+	if !fits {
+		return errTooLarge("its file", r.file.Size, r.maxFile)
+	}
+	return nil
+}
+
+// load reads the first n bytes of the file. It restarts the request timeout, because the request
+// may have waited.
+func (r *rendering) load(n int64) ([]byte, error) {
+	r.req.ResetDeadline()
+	return r.file.Load(n)
+}
+
+func (r *rendering) create() (image Image, err error) {
+	data, err := r.load(r.file.Size)
+	if err != nil {
+		return Image{}, err
+	}
+	ctx, cancel := context.WithTimeout(r.req.StreamContext(), maxRenderTime)
+	defer cancel()
+	budget := r.req.Budget()
+	var source *Source
+	err = budget.Compute(ctx, len(data), func() (err error) {
+		source, err = Inspect(data)
+		return err
+	})
+	if err != nil {
+		return Image{}, err
+	}
+	r.decoding = source.Memory(r.size)
+	if r.decoding > r.maxDecoding {
+		return Image{}, errTooLarge("decoding", r.decoding, r.maxDecoding)
+	}
+	needed := int(r.file.Size + r.decoding)
+	if !r.memory.TryGrow(needed) {
+		return Image{}, errUnderestimated
+	}
+	r.memory.Shrink(needed)
+	r.created = true
 	start := time.Now()
-	err = req.Compute(int(source.Memory(size)), func() (err error) { image, err = source.Render(size, req.Yield); return err })
-	t.duration.Observe(time.Since(start))
+	err = budget.Compute(ctx, int(r.decoding), func() (err error) {
+		image, err = source.Render(r.size, func() error { return budget.Yield(ctx) })
+		return err
+	})
+	r.thumbnailer.duration.Observe(time.Since(start))
 	return image, err
 }

@@ -14,9 +14,10 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// MaxThumbnailWait is the maximum time that a request waits for memory, or for another request
-// that creates the same thumbnail. It exceeds the request timeout, because a gallery requests
-// all of its thumbnails concurrently, and browsers do not retry images.
+// MaxThumbnailWait is the maximum time that a request waits for its client's earlier thumbnails,
+// for memory, or for another request that creates the same thumbnail. It exceeds the request
+// timeout, because a gallery requests all of its thumbnails concurrently, and browsers do not retry
+// images.
 const MaxThumbnailWait = time.Minute
 
 // Thumbnailer transforms downloaded images. An extension implements it.
@@ -29,10 +30,11 @@ type Thumbnailer interface {
 
 // Original is one version of a stored file.
 type Original struct {
-	ID       entity.ID
-	Modified time.Time
-	Size     int64                  // in bytes
-	Load     func() ([]byte, error) // reads the whole file
+	ID        entity.ID
+	Modified  time.Time
+	MediaType string                        // from the file's metadata, so it may be wrong
+	Size      int64                         // in bytes
+	Load      func(n int64) ([]byte, error) // reads the first n bytes; n must be at most Size
 }
 
 // UseThumbnailer enables thumbnails. It must be called before the first request.
@@ -52,9 +54,9 @@ func (f *Files) sendThumbnail(req *wire.Request, original storedFile, size entit
 		return withMetadata(wire.Raw(304, "", nil), &file), nil
 	}
 	image, mediaType, err := f.thumbnails.Thumbnail(req, Original{
-		ID: original.id, Modified: original.modified,
+		ID: original.id, Modified: original.modified, MediaType: original.mediaType,
 		Size: int64(original.blob.Size), // #nosec G115 -- at most entity.MaxBlobChunk × entity.MaxBlobChunks
-		Load: func() ([]byte, error) { return f.load(req, &original) },
+		Load: func(n int64) ([]byte, error) { return f.load(req, &original, n) },
 	}, size)
 	if err != nil {
 		return nil, err
@@ -81,9 +83,10 @@ func thumbnailName(name, mediaType string) string {
 	return name + ".png"
 }
 
-// load reads a whole file, so that the decoder never blocks while it has a CPU slot.
-func (f *Files) load(req *wire.Request, file *storedFile) ([]byte, error) {
-	data := make([]byte, file.blob.Size)
+// load reads the first n bytes of a file into memory, so that the decoder never blocks while it has
+// a CPU slot.
+func (f *Files) load(req *wire.Request, file *storedFile, n int64) ([]byte, error) {
+	data := make([]byte, n)
 	if len(data) == 0 {
 		return data, nil
 	}
