@@ -67,7 +67,7 @@ func TestImportKeepsImageDimensions(t *testing.T) {
 	r := newClientWithOptions(t, apitest.Options{})
 	r.upload("PUT", "/pics/p", photo(t, 40, 30))
 	const app = "/management/orgs/acme/apps/sandbox"
-	export, err := r.Do("GET", r.App+"/export", r.Admin, "")
+	export, err := r.Do("GET", r.App+"/export?format=ndjson", r.Admin, "")
 	if err != nil || export.Status != 200 {
 		t.Fatal(export.Body, err)
 	}
