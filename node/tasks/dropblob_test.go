@@ -23,6 +23,7 @@ import (
 type fakeObjectStore struct {
 	mu      sync.Mutex
 	objects map[string]fakeObject
+	aborted []string // arguments of AbortUploads
 	down    bool
 	// afterPut, if not nil, is called after an object has been stored. Put returns its result.
 	afterPut func(key string) error
@@ -89,7 +90,12 @@ func (b *fakeObjectStore) DeleteAll(_ context.Context, prefix string) (bool, err
 	return true, nil
 }
 
-func (*fakeObjectStore) AbortUploads(context.Context, string) error { return nil }
+func (b *fakeObjectStore) AbortUploads(_ context.Context, prefix string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.aborted = append(b.aborted, prefix)
+	return nil
+}
 
 func (b *fakeObjectStore) set(down bool) {
 	b.mu.Lock()
@@ -193,6 +199,9 @@ func TestPurgeDeletesApplicationObjects(t *testing.T) {
 			t.Errorf("%v, %v", store.keys(), w.tasks(entity.System, entity.TaskReady))
 		}
 		stop()
+		if !slices.Contains(store.aborted, app.String()+"/") {
+			t.Errorf("aborted the multipart uploads of %v, but not those of the application", store.aborted)
+		}
 		w.Close()
 	})
 }
