@@ -15,7 +15,7 @@ short_run = $(if $(SHORT),-run $(call pattern,$(1)))
 
 SHORT_E2E = TestGuideExamples TestReadmeProgram
 SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
-	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
+	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream TestResumableUploadStoresEveryByte \
 	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \
 	TestActionClient TestStreamedResponses TestSiteServesFiles TestMalformedRequests TestClientsUseTheSelectedProtocol
 SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges TestRandomFaults \
