@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -36,6 +37,11 @@ func bucketError(err error) error {
 		return fault.Wrap(err, fault.Uncaught, "check the access key and the permissions of the bucket for files")
 	}
 	return err
+}
+
+// PresignGet implements [Objects].
+func (b Bucket) PresignGet(ctx context.Context, key string, lifetime time.Duration, params url.Values) (string, error) {
+	return b.Client.PresignGet(ctx, key, lifetime, params)
 }
 
 // List returns, in key order, up to limit objects whose keys start with prefix and follow after.
@@ -107,6 +113,7 @@ type BucketConfig struct {
 	Region    string `key:"asset-s3-region" requires:"asset-s3-endpoint" help:"region of the object store at --asset-s3-endpoint (default: detected automatically)"`
 	Name      string `key:"asset-s3-bucket" requires:"asset-s3-endpoint" help:"S3 bucket for uploaded files; the credentials are read from TRELLIS_ASSET_S3_ACCESS_KEY and TRELLIS_ASSET_S3_SECRET_KEY"`
 	PathStyle bool   `key:"asset-s3-path-style" requires:"asset-s3-endpoint" help:"use path-style instead of virtual-hosted-style bucket URLs for --asset-s3-endpoint"`
+	Redirect  bool   `key:"asset-s3-redirect" requires:"asset-s3-endpoint" help:"redirect signed URLs and guests' file URLs of audio and video to --asset-s3-endpoint, which clients must be able to reach"`
 	AccessKey string `key:"asset-s3-access-key,noflag" requires:"asset-s3-endpoint" help:"the access key ID for the file bucket"`
 	SecretKey string `key:"asset-s3-secret-key,noflag" requires:"asset-s3-endpoint" help:"the secret access key for the file bucket"`
 }
