@@ -19,6 +19,14 @@ export class ApiError extends Error {
   }
 }
 
+/** Returns the error for a request that got no response. */
+export const unreachable = () =>
+  new ApiError(
+    0,
+    'unreachable',
+    'Cannot reach the server. It may be restarting, or the network may be down.',
+  )
+
 /**
  * The decoded body of a response. Its members depend on the route, and are not checked.
  * @typedef {Record<string, any>} ResponseBody
@@ -248,7 +256,7 @@ function buildURL(path, query = {}) {
  * Sends a request and returns the decoded response body. Throws an ApiError if the request fails.
  * Options:
  * - query: an object of query parameters
- * - body: a Blob, a FormData, or a value to encode as JSON
+ * - body: a Blob, or a value to encode as JSON
  * - headers, signal: passed to fetch
  * - key: overrides the session key
  * - anonymous: sends the request without the session, for the public routes that precede a sign-in
@@ -262,7 +270,7 @@ export async function request(method, path, options = {}) {
   const key = options.key ?? session?.key
   if (!options.anonymous) headers['X-Portal-Key'] = key
   let body = options.body
-  if (body !== undefined && !(body instanceof Blob) && !(body instanceof FormData)) {
+  if (body !== undefined && !(body instanceof Blob)) {
     body = stringify(body)
     headers['Content-Type'] = 'application/json'
   }
@@ -289,11 +297,7 @@ export async function request(method, path, options = {}) {
     text = await response.text()
   } catch (e) {
     if (e.name === 'AbortError') throw e
-    throw new ApiError(
-      0,
-      'unreachable',
-      'Cannot reach the server. It may be restarting, or the network may be down.',
-    )
+    throw unreachable()
   } finally {
     entry.status = response?.status ?? 0
     entry.duration = performance.now() - entry.startedAt
@@ -307,8 +311,7 @@ export async function request(method, path, options = {}) {
   }
   if (response.ok && method !== 'GET') notify('write')
   if (response.ok) return result
-  if (response.status === 401 && key === session?.key && /token/.test(result.error ?? ''))
-    setSession(null)
+  endRejectedSession(key, response.status, result.error)
   throw new ApiError(
     response.status,
     result.error ?? 'http_' + response.status,
@@ -317,6 +320,53 @@ export async function request(method, path, options = {}) {
     result.data,
     result.entities,
   )
+}
+
+/** Ends the session with the given key if an error response shows that its token is invalid. */
+function endRejectedSession(key, status, code) {
+  if (status === 401 && key === session?.key && /token/.test(code ?? '')) setSession(null)
+}
+
+/**
+ * Calls write with a JavaScript client for the application at appPath, and returns its result.
+ * Converts the client's errors to ApiErrors. The second argument is the equivalent request for the
+ * request log, with a path that is relative to the application.
+ */
+export async function withClient(appPath, { method, path, query, body }, write) {
+  const key = session?.key
+  const url = buildURL(appPath + path, query).href
+  /** @type {LoggedRequest} */
+  const entry = { method, url, body, startedAt: performance.now() }
+  const { App, TrellisError } = await import('client').catch(() => {
+    throw unreachable()
+  })
+  // The client's option "fetch" cannot add the key, because uploads use XMLHttpRequest.
+  class SessionApp extends App {
+    send(method, path, message = {}) {
+      const headers = { ...message.headers, 'X-Portal-Key': key }
+      // @ts-expect-error The declarations omit this internal method.
+      return super.send(method, path, { ...message, headers })
+    }
+  }
+  const store = { getItem: () => null, setItem() {}, removeItem() {} }
+  const app = new SessionApp(buildURL(sessionPrefix + appPath), { store })
+  logRequest(entry)
+  try {
+    const result = await write(app)
+    entry.status = 200
+    notify('write')
+    return result
+  } catch (e) {
+    entry.status = e.status ?? 0
+    // The client rejects invalid properties with a TypeError.
+    if (e instanceof TypeError) throw new ApiError(0, '', e.message)
+    if (!(e instanceof TrellisError)) throw e
+    endRejectedSession(key, e.status, e.code)
+    throw e.status ? new ApiError(e.status, e.code, e.message) : unreachable()
+  } finally {
+    entry.duration = performance.now() - entry.startedAt
+    notify('requestLog')
+  }
 }
 
 /**

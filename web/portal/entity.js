@@ -4,16 +4,15 @@ import { isBuiltIn, request, segment } from './api.js'
 import { own, titleOf } from './datamodel.js'
 import { EntityForm } from './entityform.js'
 import { Referrers } from './entityreferrers.js'
-import { attachFile, dataURL } from './files.js'
+import { describeFile, Preview } from './preview.js'
 import {
   html,
-  save,
-  size,
   useEffect,
   useRequest,
   useState,
   Button,
   Dialog,
+  Download,
   Field,
   Form,
   Loaded,
@@ -22,6 +21,7 @@ import {
   Tabs,
   Time,
 } from './ui.js'
+import { useUpload } from './upload.js'
 /** @import { StoredEntity } from './api.js' */
 /** @import { State } from './ui.js' */
 
@@ -50,8 +50,7 @@ function blankEntity(collection, { settings, fields, example }) {
 
 /** A drawer that edits an entity, or creates one if id is not set. */
 export function Entity({ path, collection, id, model, changed, close }) {
-  const collectionURL = `${path}/${segment(collection)}`
-  const url = id && `${collectionURL}/${segment(id)}`
+  const url = id && `${path}/${segment(collection)}/${segment(id)}`
   const loaded = useRequest(url)
   const [tab, setTab] = useState('Form')
   /** @type {State<Record<string, unknown>>} */
@@ -92,8 +91,9 @@ export function Entity({ path, collection, id, model, changed, close }) {
       ${
         (editing || edited) &&
         html`<div hidden=${!editing}><${EntityForm} key=${(edited ?? entity).metadata?.etag}
-        path=${path} url=${collectionURL} model=${model} entity=${edited ?? entity} latest=${entity}
-        asJSON=${tab === 'JSON'} edit=${() => setEdited(edited ?? entity)} changed=${changed}
+        path=${path} collection=${collection} model=${model} entity=${edited ?? entity} latest=${entity}
+        asJSON=${tab === 'JSON'} isVisible=${editing}
+        edit=${() => setEdited(edited ?? entity)} changed=${changed}
         saved=${close} reload=${() => {
           setEdited()
           loaded.reload()
@@ -103,7 +103,7 @@ export function Entity({ path, collection, id, model, changed, close }) {
       ${tab === 'Members' && html`<${Members} title="Users" url=${url + '/users'} /><${Members} title="Roles" url=${url + '/roles'} />`}
       ${tab === 'Referenced by' && html`<${Referrers} path=${path} collection=${collection} uuid=${entity.uuid} />`}
       ${tab === 'Connections' && html`<${Connections} path=${path} url=${url} />`}
-      ${tab === 'File' && html`<${File} url=${url} entity=${entity} reload=${reload} />`}
+      ${tab === 'File' && html`<${File} path=${path} collection=${collection} entity=${entity} reload=${reload} />`}
       ${
         id &&
         html`<footer class="quiet"><span><code>${entity.uuid}</code><br />created <${Time} at=${entity.created} />, modified <${Time} at=${entity.modified} /></span>
@@ -227,47 +227,37 @@ function Connections({ path, url }) {
 }
 
 /** Previews, downloads, replaces or removes an entity's file. */
-function File({ url, entity, reload }) {
+function File({ path, collection, entity, reload }) {
+  const url = `${path}/${segment(collection)}/${entity.uuid}`
   const fileMetadata = entity['file-metadata']
-  /** @type {State<string>} */
-  const [imageURL, setImageURL] = useState()
+  const [upload, uploadStatus] = useUpload(path, collection)
   /** @type {State<string>} */
   const [text, setText] = useState()
-  const load = (headers) =>
-    request('GET', url, {
-      as: 'blob',
-      headers: { Accept: fileMetadata['content-type'], ...headers },
-    })
   useEffect(() => {
-    setImageURL()
     setText()
-    if (
-      fileMetadata?.['content-type']?.startsWith('image/') &&
-      fileMetadata['content-length'] < 10 << 20
-    )
-      load()
-        .then(dataURL)
-        .then(setImageURL, () => {})
     if (fileMetadata?.['content-type']?.startsWith('text/'))
-      load({ Range: 'bytes=0-4095' })
+      request('GET', url + '/_file', { as: 'blob', headers: { Range: 'bytes=0-4095' } })
         .then((blob) => blob.text())
         .then(setText, () => {})
   }, [fileMetadata?.etag])
   const send = async (_, form) => {
-    await attachFile(url, form.elements.file.files[0])
+    await upload(form.elements.file.files[0], { uuid: entity.uuid })
     reload()
   }
+  // The browser uses the last segment of the URL if the file has no name.
+  const downloadPath = `${url}/_file/${entity.uuid}`
   return html`${
     fileMetadata?.['content-type']
-      ? html`<p>${fileMetadata.filename && fileMetadata.filename + ', '}${fileMetadata['content-type']}, ${size(fileMetadata['content-length'])}${' '}
-      <${Button} action=${async () => save(fileMetadata.filename ?? titleOf(entity), await load())}>Download<//>
+      ? html`<p class="attachment">${describeFile(fileMetadata)}${' '}
+      <${Download} path=${downloadPath} query=${{ download: true }}>Download<//>
       <${Button} confirm="Remove the file? The entity will be kept." action=${async () => {
         await request('DELETE', url + '/data')
         reload()
       }}>Remove file<//></p>
       ${text && html`<pre class="preview" tabindex="0">${text}${fileMetadata['content-length'] > 4096 && ' …'}</pre>`}
-      ${imageURL && html`<img class="preview" src=${imageURL} alt="" />`}`
+      <${Preview} path=${path} collection=${collection} entity=${entity} />`
       : html`<p class="quiet">${fileMetadata?.error ?? 'No file attached.'}</p>`
   }
-    <${Form} action=${send} button="Upload"><input type="file" name="file" required aria-label="File" /><//>`
+    <${Form} action=${send} button="Upload"><input type="file" name="file" required aria-label="File" /><//>
+    ${uploadStatus}`
 }

@@ -1,6 +1,6 @@
 // The form that creates or updates an entity.
 
-import { ApiError, parse, request, stringify } from './api.js'
+import { ApiError, parse, request, segment, stringify } from './api.js'
 import {
   editableProperties,
   fileFieldOf,
@@ -18,7 +18,7 @@ import {
   FileInput,
   Properties,
 } from './entityfields.js'
-import { attachFile } from './files.js'
+import { describeFile, Preview } from './preview.js'
 import {
   html,
   scrollIntoView,
@@ -29,6 +29,7 @@ import {
   ErrorMessage,
   Value,
 } from './ui.js'
+import { useUpload } from './upload.js'
 /** @import { StoredEntity } from './api.js' */
 /** @import { Ref, State } from './ui.js' */
 
@@ -44,32 +45,30 @@ function parseObject(text) {
   return value
 }
 
-/** Writes properties and an optional file atomically, and returns the entity. */
-async function send(method, url, properties, file, headers) {
-  let body = properties
-  if (file) {
-    body = new FormData()
-    body.set('properties', stringify(properties))
-    body.set('file', file)
-  }
+/** Writes properties, and returns the entity. */
+async function send(method, url, body, headers) {
   // Without strict, the server would rename the members of a location with lat and lon.
-  const query = { strict: !!file || properties.location?.lon !== undefined }
-  const options = { body, query, headers, secret: hasCredentials(properties) }
+  const query = { strict: body.location?.lon !== undefined }
+  const options = { body, query, headers, secret: hasCredentials(body) }
   return (await request(method, url, options)).entities[0]
 }
 
-/** Creates an entity from the nonempty properties of the draft, and returns it. */
-function create(url, draft, file) {
+/**
+ * Creates an entity from the nonempty properties of the draft, and returns it. The optional function
+ * sendWithFile writes the properties together with a file.
+ */
+function create(url, draft, sendWithFile) {
   const body = Object.fromEntries(Object.entries(draft).filter(([, value]) => !isEmpty(value)))
+  if (sendWithFile) return sendWithFile({ properties: body })
   // The server creates nothing for an empty object.
-  if (!Object.keys(body).length && !file) body.name = null
-  return send('POST', url, body, file)
+  if (!Object.keys(body).length) body.name = null
+  return send('POST', url, body)
 }
 
 /** Sends the differences between before and draft, provided that base is the current version. */
-async function update(url, before, draft, base, file) {
+async function update(url, before, draft, base, sendWithFile) {
   const names = changedProperties(before, draft)
-  if (!names.length && !file) return base
+  if (!names.length && !sendWithFile) return base
   // A null value removes the property.
   const body = Object.fromEntries(
     names.map((name) => [name, isEmpty(own(draft, name)) ? null : draft[name]]),
@@ -78,19 +77,21 @@ async function update(url, before, draft, base, file) {
   if (base.type === 'user' && 'email' in body) body.proven ??= false
   const target = `${url}/${base.uuid}`
   const { etag } = base.metadata
-  if (!file) return send('PUT', target, body, undefined, { 'If-Match': `"${etag}"` })
+  if (!sendWithFile) return send('PUT', target, body, { 'If-Match': `"${etag}"` })
   // An upload cannot have a precondition, so only changes before its start are detected.
   if ((await request('GET', target)).entities[0].metadata.etag !== etag)
     throw new ApiError(412, 'precondition_failed', 'The entity was modified.')
-  return send('PUT', target, body, file)
+  return sendWithFile({ uuid: base.uuid, properties: body })
 }
 
 /**
- * Edits an entity of the collection at url, as a form or as JSON. latest is the entity with the
- * changes made in the drawer's other tabs. edit is called after each input, changed after each
- * write, and saved when everything is stored.
+ * Edits an entity of a collection, as a form or as JSON. latest is the entity with the changes made
+ * in the drawer's other tabs, and isVisible is false while one of those tabs is selected. edit is
+ * called after each input, changed after each write, and saved when everything is stored.
  */
-export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) {
+export function EntityForm({ path, collection, model, entity, latest, asJSON, isVisible, ...on }) {
+  const url = `${path}/${segment(collection)}`
+  const [upload, uploadStatus] = useUpload(path, collection)
   /** @type {Ref<HTMLFormElement>} */
   const form = useRef()
   const [draft, setDraft] = useState(() => editableProperties(entity))
@@ -110,7 +111,7 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
   const attached = latest[fileProperty]
   const fileField = fileFieldOf(model.settings)
   // A schema that describes the file must validate it together with the properties.
-  const inlineFile = fileField && file
+  const sendWithFile = fileField && file && ((target) => upload(file, target))
 
   const write = async () => {
     // Uploading a file changes the ETag but no editable property, so it is not a conflict.
@@ -118,8 +119,8 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
     const base = conflicting ?? written?.stored ?? loaded
     try {
       return await (base.uuid
-        ? update(url, written?.draft ?? entity, draft, base, inlineFile)
-        : create(url, draft, inlineFile))
+        ? update(url, written?.draft ?? entity, draft, base, sendWithFile)
+        : create(url, draft, sendWithFile))
     } catch (e) {
       if (e.status === 412)
         return setConflicting((await request('GET', `${url}/${base.uuid}`)).entities[0])
@@ -140,7 +141,7 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
     setWritten({ stored, draft })
     setConflicting()
     try {
-      if (file && !inlineFile) await attachFile(`${url}/${stored.uuid}`, file)
+      if (file && !sendWithFile) await upload(file, { uuid: stored.uuid })
     } catch (e) {
       throw new ApiError(e.status, e.code, `The entity was saved, but not its file: ${e.message}`)
     } finally {
@@ -196,10 +197,19 @@ export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) 
         closed=${model.settings.schema?.additionalProperties === false}
         ...${{ path, draft, errors, change }} />
     </div>
+    ${
+      attached &&
+      isVisible &&
+      !showJSON &&
+      html`<figure class="attachment">
+        <${Preview} path=${path} collection=${collection} entity=${latest} />
+        <figcaption class="quiet">${describeFile(attached)}</figcaption>
+      </figure>`
+    }
     <${FileInput} field=${fileField} attached=${attached} error=${errors[fileProperty]} choose=${chooseFile} />
     ${conflicting && html`<${Conflict} before=${entity} now=${conflicting} discard=${on.reload} />`}
     <${ErrorMessage} error=${error} />
-    <p class="save"><button class="primary" disabled=${busy}>${busy ? 'Saving …' : 'Save'}</button></p>
+    <div class="save">${uploadStatus}<button class="primary" disabled=${busy}>${busy ? 'Saving …' : 'Save'}</button></div>
   </form>`
 }
 

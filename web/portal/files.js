@@ -1,24 +1,4 @@
-// Helpers for streaming and uploading files that may not fit in memory.
-
-import { request } from './api.js'
-
-/**
- * Stores a file in the entity at url. It does not send a form, because the server would copy a text
- * file into the property "file".
- */
-export function attachFile(url, file) {
-  const name = encodeURIComponent(file.name).replace(
-    /['()*]/g,
-    (c) => '%' + c.charCodeAt(0).toString(16),
-  )
-  // The server could mistake a body of one of these types for the entity's properties.
-  const isAmbiguous = /^$|json|plain|html|\/xml|javascript|multipart/.test(file.type)
-  const headers = {
-    'Content-Type': isAmbiguous ? 'application/octet-stream' : file.type,
-    'Content-Disposition': `attachment; filename*=UTF-8''${name}`,
-  }
-  return request('PUT', url, { body: file, headers })
-}
+// Helpers for reading and streaming files that may not fit in memory.
 
 /**
  * Resolves to a data: URL with the content of a blob. A blob: URL would have the portal's origin,

@@ -223,7 +223,7 @@ export function ErrorMessage({ error, retry }) {
   return html`<div class="problem" role="alert" ref=${scrollIntoView}>
     ${isApiError ? error.message : (isSyntaxError ? 'Invalid input: ' : 'Unexpected error: ') + error.message}
     ${isApiError && error.code && html` <code>${error.code}</code>`}
-    ${retry && html` <button onClick=${retry}>Retry</button>`}
+    ${retry && html` <button type="button" onClick=${retry}>Retry</button>`}
   </div>`
 }
 

@@ -80,7 +80,7 @@ func index(page []byte) wire.Handler {
 			return wire.Redirect(route.PortalPath), nil
 		}
 		nonce := rand.Text()
-		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; frame-src 'self'; img-src 'self' data:; "+
+		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; frame-src 'self'; img-src 'self' data:; media-src 'self'; "+
 			"require-trusted-types-for 'script'; trusted-types 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'", nonce)
 		return wire.HTML(strings.ReplaceAll(string(page), "{{nonce}}", nonce)).Header("Content-Security-Policy", policy).
 			Header("Referrer-Policy", "no-referrer").Header("Cache-Control", "no-store"), nil

@@ -123,13 +123,12 @@ func TestBrowserPortalSchemaForm(t *testing.T) {
 	v.fill("#property-status", `"in print"`)
 	v.fill("#property-published", "1944-12-04")
 	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=attachment]"), []string{file}))
-	v.run(`(send => {
-		window.fetch = async (url, options) => {
-			if (!(options.body instanceof Blob)) return send(url, options)
-			window.fetch = send
-			throw new TypeError("offline")
+	v.run(`(open => {
+		XMLHttpRequest.prototype.open = function (method) {
+			XMLHttpRequest.prototype.open = open
+			this.open(method, "/portal/missing.js")
 		}
-	})(fetch)`)
+	})(XMLHttpRequest.prototype.open)`)
 	v.click("Save")
 	v.see(`//dialog//div[@role="alert"][contains(., "saved, but not its file")]`)
 	v.click("Save")
