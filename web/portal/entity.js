@@ -59,8 +59,23 @@ export function Entity({ path, collection, id, model, changed, close }) {
   // The version of the entity on which the unsaved changes are based.
   /** @type {State<StoredEntity>} */
   const [edited, setEdited] = useState()
-  const confirmClose = () =>
-    (!edited || confirm('Close and discard your unsaved changes?')) && close()
+  // The File tab stays mounted during its upload, because unmounting it cancels the upload.
+  const [isUploading, setUploading] = useState(false)
+  const trackUpload = async (upload) => {
+    setUploading(true)
+    try {
+      await upload
+    } catch (e) {
+      setTab('File')
+      throw e
+    } finally {
+      setUploading(false)
+    }
+  }
+  const confirmClose = () => {
+    if (isUploading && !confirm('Close and cancel the upload?')) return false
+    return (!edited || confirm('Close and discard your unsaved changes?')) && close()
+  }
   const editing = tab === 'Form' || tab === 'JSON'
   const tabs = id
     ? [
@@ -103,7 +118,11 @@ export function Entity({ path, collection, id, model, changed, close }) {
       ${tab === 'Members' && html`<${Members} title="Users" url=${url + '/users'} /><${Members} title="Roles" url=${url + '/roles'} />`}
       ${tab === 'Referenced by' && html`<${Referrers} path=${path} collection=${collection} uuid=${entity.uuid} />`}
       ${tab === 'Connections' && html`<${Connections} path=${path} url=${url} />`}
-      ${tab === 'File' && html`<${File} path=${path} collection=${collection} entity=${entity} reload=${reload} />`}
+      ${
+        (tab === 'File' || isUploading) &&
+        html`<div hidden=${tab !== 'File'}><${File} isVisible=${tab === 'File'}
+        ...${{ path, collection, entity, reload, trackUpload }} /></div>`
+      }
       ${
         id &&
         html`<footer class="quiet"><span><code>${entity.uuid}</code><br />created <${Time} at=${entity.created} />, modified <${Time} at=${entity.modified} /></span>
@@ -227,7 +246,7 @@ function Connections({ path, url }) {
 }
 
 /** Previews, downloads, replaces or removes an entity's file. */
-function File({ path, collection, entity, reload }) {
+function File({ path, collection, entity, isVisible, reload, trackUpload }) {
   const url = `${path}/${segment(collection)}/${entity.uuid}`
   const fileMetadata = entity['file-metadata']
   const [upload, uploadStatus] = useUpload(path, collection)
@@ -241,7 +260,7 @@ function File({ path, collection, entity, reload }) {
         .then(setText, () => {})
   }, [fileMetadata?.etag])
   const send = async (_, form) => {
-    await upload(form.elements.file.files[0], { uuid: entity.uuid })
+    await trackUpload(upload(form.elements.file.files[0], { uuid: entity.uuid }))
     reload()
   }
   // The browser uses the last segment of the URL if the file has no name.
@@ -255,7 +274,7 @@ function File({ path, collection, entity, reload }) {
         reload()
       }}>Remove file<//></p>
       ${text && html`<pre class="preview" tabindex="0">${text}${fileMetadata['content-length'] > 4096 && ' …'}</pre>`}
-      <${Preview} path=${path} collection=${collection} entity=${entity} />`
+      ${isVisible && html`<${Preview} path=${path} collection=${collection} entity=${entity} />`}`
       : html`<p class="quiet">${fileMetadata?.error ?? 'No file attached.'}</p>`
   }
     <${Form} action=${send} button="Upload"><input type="file" name="file" required aria-label="File" /><//>

@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
@@ -120,7 +121,7 @@ func TestBrowserPortalPreviews(t *testing.T) {
 // TestBrowserPortalLongAudio cancels and repeats a large upload, and plays the file after its signed
 // URL has expired.
 func TestBrowserPortalLongAudio(t *testing.T) {
-	s := apitest.Start(t)
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Uploads.FileBytes = 20 << 20 }})
 	v := openClip(t, s)
 	file := writeLongAudio(t)
 	// Stall the first request with a body until it is aborted.
@@ -134,6 +135,8 @@ func TestBrowserPortalLongAudio(t *testing.T) {
 	v.startUpload(file)
 	v.see(`//dialog//div[progress]/small[starts-with(., "3 MiB of")]`)
 	v.checkScreen("upload")
+	v.click("Form") // The upload continues in the background.
+	v.click("File")
 	v.click("Cancel upload")
 	v.see(`//dialog[.//p="No file attached."]//div[@role="alert"][contains(., "canceled")]`)
 	v.attachAndShow(file)
