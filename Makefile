@@ -24,7 +24,7 @@ SHORT_BROWSER = TestBrowser$$ TestBrowserPortalSuggestsRelations TestBrowserSign
 	TestBrowserPortal$$ TestBrowserPortalAccess TestBrowserPortalBrowse TestBrowserPortalByKeyboard \
 	TestBrowserPortalCluster TestBrowserPortalDesignTracker TestBrowserPortalHostileData \
 	TestBrowserPortalAddsAdvisedIndex TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser \
-	TestBrowserDocs TestBrowserPortalFileAndLocation TestBrowserPortalListsReferrers
+	TestBrowserDocs TestBrowserPortalFileAndLocation TestBrowserPortalListsReferrers TestBrowserPortalPreviews
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
 HEAVY = TestAmplification$$ TestLargeStoredData$$ TestLargestBundle TestRestoreKeepsRenamedEntitiesWithin \
 	TestRejectedUpdateByQueryIsBounded TestActorCopiesAreLimited

@@ -54,7 +54,7 @@ func Start(tb testing.TB, bucket string) *Server {
 		switch {
 		case s.down.Load():
 			w.WriteHeader(http.StatusServiceUnavailable)
-		case !validSignature(r):
+		case !validSignature(r) && !validPresignedURL(r):
 			s.rejected.Add(1)
 			w.WriteHeader(http.StatusForbidden)
 			_, _ = io.WriteString(w, `<Error><Code>SignatureDoesNotMatch</Code></Error>`)
@@ -155,14 +155,41 @@ func validSignature(r *http.Request) bool {
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
 	}
-	date := r.Header.Get("X-Amz-Date")
-	toSign := "AWS4-HMAC-SHA256\n" + date + "\n" + strings.Join(scope[1:], "/") + "\n" + hexHash([]byte(canonicalRequest(r, names, payload)))
+	return isSignatureOf(fields["Signature"], canonicalRequest(r, names, payload), r.Header.Get("X-Amz-Date"), scope)
+}
+
+// validPresignedURL reports whether the request's URL has a valid signature that has not expired.
+func validPresignedURL(r *http.Request) bool {
+	query := r.URL.Query()
+	date := query.Get("X-Amz-Date")
+	signed, err := time.Parse("20060102T150405Z", date)
+	if err != nil {
+		return false
+	}
+	lifetime, err := time.ParseDuration(query.Get("X-Amz-Expires") + "s")
+	if err != nil {
+		return false
+	}
+	scope := []string{AccessKey, signed.Format("20060102"), Region, "s3", "aws4_request"}
+	if time.Since(signed) > lifetime || query.Get("X-Amz-Credential") != strings.Join(scope, "/") {
+		return false
+	}
+	signature := query.Get("X-Amz-Signature")
+	query.Del("X-Amz-Signature")
+	unsigned := r.Clone(r.Context())
+	unsigned.URL.RawQuery = query.Encode()
+	return isSignatureOf(signature, canonicalRequest(unsigned, []string{"host"}, "UNSIGNED-PAYLOAD"), date, scope)
+}
+
+// isSignatureOf reports whether signature authenticates a canonical request with the server's key.
+func isSignatureOf(signature, canonical, date string, scope []string) bool {
+	toSign := "AWS4-HMAC-SHA256\n" + date + "\n" + strings.Join(scope[1:], "/") + "\n" + hexHash([]byte(canonical))
 	key := []byte("AWS4" + SecretKey)
 	for _, part := range scope[1:] {
 		key = mac(key, part)
 	}
 	want := hex.EncodeToString(mac(key, toSign))
-	return strings.HasPrefix(date, scope[1]) && subtle.ConstantTimeCompare([]byte(want), []byte(fields["Signature"])) == 1
+	return strings.HasPrefix(date, scope[1]) && subtle.ConstantTimeCompare([]byte(want), []byte(signature)) == 1
 }
 
 // canonicalRequest returns the canonical form of the request that the signature covers.

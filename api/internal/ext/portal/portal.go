@@ -5,6 +5,7 @@
 package portal
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/static"
@@ -20,13 +22,11 @@ import (
 	"github.com/trellisdb/trellis/web"
 )
 
-// Install adds the routes that serve the portal's files. They require no authentication, because
-// the files contain no user data.
-func Install(h *ext.Host) { h.AddRoutes(allRoutes()...) }
+// originTimeout limits the wait for the object store, because the portal must open during its outage.
+const originTimeout = 2 * time.Second
 
-var allRoutes = sync.OnceValue(newRoutes)
-
-func newRoutes() []route.Route {
+// staticFiles returns the handlers of the portal's scripts, styles and images, by relative path.
+var staticFiles = sync.OnceValue(func() map[string]wire.Handler {
 	handlers := map[string]wire.Handler{}
 	err := fs.WalkDir(web.Files, "portal", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -40,9 +40,7 @@ func newRoutes() []route.Route {
 			return err
 		}
 		name = strings.TrimPrefix(name, "portal/")
-		if name == "index.html" {
-			handlers[""] = index(content)
-		} else {
+		if name != "index.html" {
 			handlers[name] = static.Serve(content, mime.TypeByExtension(path.Ext(name)))
 		}
 		return nil
@@ -50,39 +48,65 @@ func newRoutes() []route.Route {
 	if err != nil {
 		panic(err) // Reading embedded files cannot fail.
 	}
+	return handlers
+})
+
+// Install adds the routes that serve the portal's files. They require no authentication, because
+// the files contain no user data.
+func Install(h *ext.Host) {
+	handlers := staticFiles()
 	serve := func(c *route.Call) (*wire.Response, error) {
-		handle := handlers[strings.Join(c.Req.Segments()[1:], "/")]
+		name := strings.Join(c.Req.Segments()[1:], "/")
+		if name == "" {
+			return serveIndex(h, c.Req)
+		}
+		handle := handlers[name]
 		if handle == nil {
 			return nil, wire.NoRoute(false)
 		}
 		return handle(c.Req)
 	}
-	return []route.Route{{
+	h.AddRoutes(route.Route{
 		Pattern: "GET /portal", Handle: serve, Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
 		Doc:      "Serves the portal, a web console for managing applications and the cluster.",
 		Response: route.Media("text/html"),
-	}, {
+	}, route.Route{
 		Pattern: "GET /portal/{file}", Aliases: []string{"/portal/lib/{file}"}, Handle: serve,
 		Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
 		Doc: "Serves the static files of the portal.", Response: route.Media("*/*"),
-	}}
+	})
 }
 
-// index returns the handler for the portal's HTML page.
+// serveIndex responds with the portal's HTML page.
 //
 // The content security policy allows scripts and styles by nonce rather than by 'self', because the
 // same origin also serves uploaded files and JSONP. Modules inherit the nonce from the script that
 // imports them. Trusted Types prevent strings from being parsed as markup. Frames are allowed
 // because the portal downloads files through a frame.
-func index(page []byte) wire.Handler {
-	return func(req *wire.Request) (*wire.Response, error) {
-		if req.Path() == "/portal" { // Relative URLs need the trailing slash.
-			return wire.Redirect(route.PortalPath), nil
-		}
-		nonce := rand.Text()
-		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; frame-src 'self'; img-src 'self' data:; media-src 'self'; "+
-			"require-trusted-types-for 'script'; trusted-types 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'", nonce)
-		return wire.HTML(strings.ReplaceAll(string(page), "{{nonce}}", nonce)).Header("Content-Security-Policy", policy).
-			Header("Referrer-Policy", "no-referrer").Header("Cache-Control", "no-store"), nil
+func serveIndex(h *ext.Host, req *wire.Request) (*wire.Response, error) {
+	if req.Path() == "/portal" { // Relative URLs need the trailing slash.
+		return wire.Redirect(route.PortalPath), nil
 	}
+	page, err := web.Files.ReadFile("portal/index.html")
+	if err != nil {
+		return nil, fmt.Errorf("read the portal's page: %w", err)
+	}
+	nonce := rand.Text()
+	policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; frame-src 'self'; "+
+		"img-src 'self' data:; media-src %[2]s; require-trusted-types-for 'script'; trusted-types 'none'; base-uri 'none'; "+
+		"form-action 'self'; frame-ancestors 'none'", nonce, mediaSources(req.Context(), h))
+	return wire.HTML(strings.ReplaceAll(string(page), "{{nonce}}", nonce)).Header("Content-Security-Policy", policy).
+		Header("Referrer-Policy", "no-referrer").Header("Cache-Control", "no-store"), nil
+}
+
+// mediaSources returns the sources from which the page may play audio and video. A source cannot be
+// narrower than an origin, because browsers ignore its path after a redirect.
+func mediaSources(ctx context.Context, h *ext.Host) string {
+	ctx, cancel := context.WithTimeout(ctx, originTimeout)
+	defer cancel()
+	origin, err := h.Files.RedirectOrigin(ctx)
+	if err != nil {
+		h.Log.Warn("failed to find the bucket's origin; the portal cannot play its files until the page is reloaded", "error", err)
+	}
+	return strings.TrimSpace("'self' " + origin)
 }

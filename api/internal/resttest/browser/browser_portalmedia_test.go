@@ -4,16 +4,19 @@ package browser_test
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/objects"
+	"github.com/trellisdb/trellis/internal/objects/objectstest"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
@@ -57,23 +60,14 @@ func (v *visitor) waitUntil(condition string) {
 	waittest.Until(v.t, condition, func() bool { return v.run(condition) == "true" })
 }
 
-// writeLongAudio writes 25 minutes of silence, which is more than a browser buffers, and returns
+// writeLongAudio writes 750 seconds of silence, which is more than a browser buffers, and returns
 // the path of the file.
 func writeLongAudio(t *testing.T) string {
 	t.Helper()
-	const rate, samples = 8000, 25 * 60 * 8000
-	var wav bytes.Buffer
-	for _, field := range []any{
-		[]byte("RIFF"), uint32(36 + samples), []byte("WAVEfmt "), uint32(16),
-		uint16(1), uint16(1), uint32(rate), uint32(rate), uint16(1), uint16(8), // PCM, mono, 8 bits
-		[]byte("data"), uint32(samples), bytes.Repeat([]byte{128}, samples),
-	} {
-		if err := binary.Write(&wav, binary.LittleEndian, field); err != nil {
-			t.Fatal(err)
-		}
-	}
-	file := filepath.Join(t.TempDir(), "long.wav")
-	if err := os.WriteFile(file, wav.Bytes(), 0o600); err != nil {
+	frame := make([]byte, 384)
+	copy(frame, "\xff\xfb\x94\x00") // MP3, 128 kbit/s, 48 kHz
+	file := filepath.Join(t.TempDir(), "long.mp3")
+	if err := os.WriteFile(file, bytes.Repeat(frame, 31_250), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return file
@@ -121,7 +115,33 @@ func TestBrowserPortalPreviews(t *testing.T) {
 // TestBrowserPortalLongAudio cancels and repeats a large upload, and plays the file after its signed
 // URL has expired.
 func TestBrowserPortalLongAudio(t *testing.T) {
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Uploads.FileBytes = 20 << 20 }})
+	t.Run("cluster", func(t *testing.T) {
+		s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Uploads.FileBytes = 20 << 20 }})
+		playLongAudio(t, s, "media-src 'self';")
+	})
+	t.Run("redirect", func(t *testing.T) {
+		store := objectstest.Start(t, "data")
+		bucket, err := objects.Open(store.Config("data"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(bucket.Close)
+		s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
+			c.Uploads.FileBytes = 20 << 20
+			c.Objects = assets.Bucket{Client: bucket}
+			c.NewObjects = true
+			c.Bucket.Redirect = true
+		}})
+		playLongAudio(t, s, "media-src 'self' "+store.URL+";")
+	})
+}
+
+func playLongAudio(t *testing.T, s *apitest.Server, wantPolicy string) {
+	t.Helper()
+	_, header, _ := (&apitest.Rest{T: t, Server: s}).Exchange("GET", "/portal/", "")
+	if policy := header.Get("Content-Security-Policy"); !strings.Contains(policy, wantPolicy) {
+		t.Errorf("policy = %q, want it to contain %q", policy, wantPolicy)
+	}
 	v := openClip(t, s)
 	file := writeLongAudio(t)
 	// Stall the first request with a body until it is aborted.
@@ -157,10 +177,10 @@ func TestBrowserPortalLongAudio(t *testing.T) {
 		v.waitUntil(player + `?.readyState > 0`)
 		v.run(`(window.ttl = 600, ` + player + `.playbackRate = 1.5, ` + player + `.play().catch(() => {}))`)
 		expired := v.run(player + `.src`)
-		v.waitUntil(fmt.Sprintf(`fetch(%q, {method: "HEAD", cache: "no-store"}).then(r => r.status === 403)`, expired))
-		v.run(player + `.currentTime = 1200`)
-		v.waitUntil(fmt.Sprintf(`(p => p?.src !== %q && p?.currentTime > 1200.1)(%s)`, expired, player))
-		state := v.run(`(p => [p.paused, p.playbackRate, p.currentTime < 1400])(` + player + `)`)
+		v.waitUntil(fmt.Sprintf(`fetch(%q, {headers: {Range: "bytes=0-0"}, redirect: "manual", cache: "no-store"}).then(r => r.status === 403)`, expired))
+		v.run(player + `.currentTime = 600`)
+		v.waitUntil(fmt.Sprintf(`(p => p?.src !== %q && p?.currentTime > 600.1)(%s)`, expired, player))
+		state := v.run(`(p => [p.paused, p.playbackRate, p.currentTime < 749])(` + player + `)`)
 		if state != "false,1.5,true" {
 			t.Errorf("%s: paused, rate and position = %s, want playback to continue unchanged", name, state)
 		}

@@ -1,6 +1,7 @@
 package assets
 
 import (
+	"context"
 	"fmt"
 	"net/url"
 	"slices"
@@ -24,6 +25,23 @@ func (f *Files) mayRedirect(req *wire.Request, file *storedFile) bool {
 	}
 	// A presigned URL is valid only for GET, and for whole seconds.
 	return req.IsPublic() && !req.Head() && file.lifetime >= time.Second
+}
+
+// RedirectOrigin returns the origin to which downloads are redirected, or "" if they never are. It
+// contacts the object store until the bucket's region, on which the host may depend, is known.
+func (f *Files) RedirectOrigin(ctx context.Context) (string, error) {
+	if !f.redirects || f.store.objects == nil {
+		return "", nil
+	}
+	location, err := f.store.objects.PresignGet(ctx, "origin", time.Second, nil)
+	if err != nil {
+		return "", fmt.Errorf("presign a sample URL: %w", err)
+	}
+	sample, err := url.Parse(location)
+	if err != nil {
+		return "", fmt.Errorf("parse a presigned URL: %w", err)
+	}
+	return sample.Scheme + "://" + sample.Host, nil
 }
 
 // redirect responds with a presigned URL of the file's object.
