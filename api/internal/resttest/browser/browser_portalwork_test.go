@@ -214,9 +214,9 @@ func TestBrowserUploadsRunNoScriptInThePortal(t *testing.T) {
 	v.click("File")
 	v.see(`//dialog//img[@class="preview"]`)
 
-	for _, url := range []string{script, s.App + "/items?callback=Object"} {
-		if status, header, _ := r.Exchange("GET", url, ""); status != 200 || !strings.Contains(header.Get("Content-Type"), "javascript") {
-			t.Fatalf("%s is not a script: %d %s", url, status, header.Get("Content-Type"))
+	for url, wantType := range map[string]string{script: "text/plain", s.App + "/items?callback=Object": "javascript"} {
+		if status, header, _ := r.Exchange("GET", url, ""); status != 200 || !strings.Contains(header.Get("Content-Type"), wantType) {
+			t.Fatalf("%s: got %d %s, want 200 %s", url, status, header.Get("Content-Type"), wantType)
 		}
 		if got := v.run(`import("` + url + `").then(() => "loaded", () => "blocked")`); got != "blocked" {
 			t.Errorf("portal %s the uploaded script %s, want it blocked", got, url)
