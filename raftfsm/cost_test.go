@@ -114,15 +114,7 @@ func measureCommand(f *fixture, w workload, cmd command.Command) cost {
 	}
 	// Allow a margin, because reads and small writes are charged only after they happen and can
 	// overshoot the budget.
-	limit := cmd.Budget + command.Slice(cmd.Budget)
-	switch cmd.Kind() {
-	case command.KindReindexStep, command.KindImportEntities, command.KindRestoreEntities:
-		limit *= 2
-	case command.KindBuildStep:
-		limit *= 3
-	default:
-	}
-	if c.units > limit {
+	if c.units > allowedWork(&cmd)+command.Slice(cmd.Budget) {
 		t.Errorf("%v: used %d units of a budget of %d", w, c.units, cmd.Budget)
 	}
 	// Allow an extra 48 MiB for memtables and compactions, which allocate concurrently.
@@ -136,6 +128,21 @@ func measureCommand(f *fixture, w workload, cmd command.Command) cost {
 		t.Errorf("%v: wrote %d keys for %d units", w, keys, c.units)
 	}
 	return c
+}
+
+// allowedWork returns the limit of the largest allowance that a command can use to write an entity.
+// The deletion of an entity has no such limit, but costs about as much as the write that stored it.
+func allowedWork(cmd *command.Command) work.Units {
+	switch cmd.Kind() {
+	case command.KindReindexStep, command.KindImportEntities, command.KindRestoreEntities:
+		return 2*cmd.Budget + command.Slice(cmd.Budget) // work.LargeEntity
+	case command.KindBuildStep, command.KindCascade, command.KindDropEdges:
+		return 3 * cmd.Budget // work.Rewrite
+	case command.KindChangeAccount:
+		return 3 * cmd.Budget // work.Account
+	default:
+		return cmd.Budget
+	}
 }
 
 // hostileWorkloads lists known attacks and the workloads with the highest measured cost per unit.
@@ -172,6 +179,9 @@ var hostileWorkloads = []string{
 	"site-deploy default string short-names blobs 1MB x1",
 	"recover-account default members short-names zeros 250kB x500",
 	"recover-account default string short-names blobs 1MB x1",
+	"batch-add composites cube short-names integers 1MB x500 move unindexed",
+	"clear-references references objects escaped-names blobs 5MB x60 cascade unindexed",
+	"clear-references any nested long-names blobs 5MB x8 build keys",
 }
 
 // FuzzCostPerUnit searches for commands that exceed their work budget or allocate more memory than

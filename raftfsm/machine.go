@@ -386,13 +386,13 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 		if m.isFull() {
 			m.admitLarge()
 		}
-		used += m.tx.Meter.Used()
-		outcomes[i].Work = m.tx.Meter.Used()
+		used += m.tx.Meter.Used() // Deferring a command would not save its decoding.
+		outcomes[i].Work = m.tx.FinalCost(m.decoder.Allocated(i))
+		m.usage.work.Add(uint64(outcomes[i].Work))
 		if outcomes[i].Fault == txn.ErrOverBudget.Fault {
 			m.usage.rejected.Add(1)
 		}
 	}
-	m.usage.work.Add(uint64(used))
 	clear(cmds) // Drop the commands because they alias the log entry.
 	m.cmds = cmds[:0]
 	m.tx.EndEntry()

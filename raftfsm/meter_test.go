@@ -414,6 +414,65 @@ func TestReplaysAreCharged(t *testing.T) {
 	}
 }
 
+// TestDecodingIsCharged verifies that a command pays for its decoding even if it ends before its
+// operations run, except under protocol 13.
+func TestDecodingIsCharged(t *testing.T) {
+	add := command.When{Op: patchOf(idOf(1), []byte("{}")), Exact: true}
+	add.Add = slices.Repeat([]command.Addend{{Property: "a", Amount: "1"}}, 100)
+	batch := command.Batch{Ops: slices.Repeat([]command.Op{add}, 50)}
+	const decoding = (50+50*100)*100 + 50*100*2 // pinned price of its elements and its strings
+
+	for name, prepare := range map[string]func(*fixture, *command.Command){
+		"missing entity":  func(*fixture, *command.Command) {},
+		"no application":  func(_ *fixture, cmd *command.Command) { cmd.App = entity.NoApp },
+		"revoked session": func(_ *fixture, cmd *command.Command) { cmd.Session = [32]byte{1} },
+		"retry":           func(f *fixture, cmd *command.Command) { f.apply(*cmd) },
+		"retry with an idempotency key": func(f *fixture, cmd *command.Command) {
+			cmd.Idempotent = &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(3)}
+			f.apply(*cmd)
+		},
+		"move": func(f *fixture, _ *command.Command) {
+			f.mustApply(entity.NoApp, command.SetResidence{App: entity.FirstApp, State: entity.ResidenceFenced, Attempt: 1})
+		},
+	} {
+		for _, protocol := range []uint32{13, 14} {
+			f := newFixture(t, testPartition, 0)
+			f.protocol = protocol
+			cmd := command.Command{Request: requestOf(1000), App: entity.FirstApp, Op: batch}
+			prepare(f, &cmd)
+			outcomes := f.applyEntry(cmd, command.Command{Op: command.TermStart{}})
+			out, next := outcomes[0], outcomes[1]
+			if out.Fault == nil || out.Work > decoding || (out.Work == decoding) != (protocol == 14) {
+				t.Errorf("%s, protocol %d: charged %d units (error: %v); decoding costs %d", name, protocol, out.Work, out.Fault, decoding)
+			}
+			if next.Work != txn.PriceOperation {
+				t.Errorf("%s, protocol %d: charged %d units for the next command", name, protocol, next.Work)
+			}
+		}
+	}
+}
+
+// TestOnlyFirstClearedReferenceExceedsBudget verifies that a cascade rewrites an entity whose
+// update costs more than the budget, and leaves the other dependents for its next step.
+func TestOnlyFirstClearedReferenceExceedsBudget(t *testing.T) {
+	f, cmd := parseWorkload("clear-references any nested long-names blobs 250kB x8").prepare(t)
+	cmd.Budget = 12 * work.Millisecond
+	if out := f.apply(cmd)[0]; out.Fault != nil || out.Work <= cmd.Budget || out.Work > allowedWork(&cmd) {
+		t.Errorf("used %d units of a budget of %d (error: %v); want one to three budgets", out.Work, cmd.Budget, out.Fault)
+	}
+	seqs := cmd.Op.(command.Cascade).Parts[0].Seqs
+	if len(seqs) < 2 {
+		t.Fatalf("the cascade has %d dependents, want several", len(seqs))
+	}
+	for i, seq := range seqs {
+		json := string(f.entityAt(f.peek("items").ID, seq).JSON)
+		cleared := strings.Count(json, stageParent.String()) < entity.MaxReferences
+		if cleared != (i == 0) {
+			t.Errorf("dependent %d: cleared = %t; want only the first to be cleared", i, cleared)
+		}
+	}
+}
+
 func TestImportAcceptsEntitiesOverBudget(t *testing.T) {
 	f := newFixture(t, testPartition, 0)
 	create := newItem(1, `{"a":[`+fill(300_000, constant("0"))+`]}`)

@@ -70,7 +70,14 @@ func DecodeEntry(b []byte) ([]Command, error) {
 
 // Decoder decodes log entries and caches the [Rules] that they contain. The zero value is ready to
 // use. A Decoder is not safe for concurrent use.
-type Decoder struct{ codec codec }
+type Decoder struct {
+	codec     codec
+	allocated []record.Allocated // one element for each command of the latest entry
+}
+
+// Allocated returns the counts for command i of the latest entry, which must have been decoded
+// without an error. They omit [Rules], so they do not depend on the cache.
+func (d *Decoder) Allocated(i int) record.Allocated { return d.allocated[i] }
 
 // Decode is like [DecodeEntry] but appends the commands to dst.
 func (d *Decoder) Decode(dst []Command, b []byte) ([]Command, error) {
@@ -80,10 +87,13 @@ func (d *Decoder) Decode(dst []Command, b []byte) ([]Command, error) {
 	c.Version(entryVersion)
 	n := c.Len(0, minCommand)
 	c.Check(n > 0)
+	c.TakeAllocated() // The list of commands belongs to none of them.
+	d.allocated = d.allocated[:0]
 	for range n {
 		dst = append(dst, Command{})
 		cmd := &dst[len(dst)-1]
 		kind := c.command(cmd)
+		d.allocated = append(d.allocated, c.TakeAllocated())
 		if cmd.Protocol > entity.Protocol {
 			return dst[:len(dst)-1], corrupt("log entry requires protocol %d, but this version of Trellis supports at most %d; upgrade this node",
 				cmd.Protocol, entity.Protocol)

@@ -34,7 +34,22 @@ type Codec struct {
 	// each list's element count against the number of bytes that remain. minEnd is the length that
 	// b must reach, by the end of the current record or nested byte string, for all lists written
 	// so far to pass that check.
-	minEnd int
+	minEnd    int
+	allocated Allocated
+}
+
+// Allocated counts the data that a [Codec] has decoded into new memory. The counts depend only on
+// the input and its format, not on the platform.
+type Allocated struct {
+	Elements  int // number of elements in all lists
+	TextBytes int // total length of all strings
+}
+
+// TakeAllocated returns the counts for the fields that were decoded since its previous call.
+func (c *Codec) TakeAllocated() Allocated {
+	allocated := c.allocated
+	c.allocated = Allocated{}
+	return allocated
 }
 
 // Writer returns a Codec that encodes by appending to dst.
@@ -76,6 +91,13 @@ func (c *Codec) take(n uint64) []byte {
 	b := c.buf[:n:n]
 	c.buf = c.buf[n:]
 	return b
+}
+
+// takeText is like [Codec.take], but returns a copy of the bytes.
+func (c *Codec) takeText(n uint64) string {
+	text := string(c.take(n))
+	c.allocated.TextBytes += len(text)
+	return text
 }
 
 // Version encodes or decodes a version byte. Decoding fails if the stored version differs.
@@ -260,7 +282,7 @@ func (c *Codec) Bytes(list ...*[]byte) {
 func (c *Codec) Text(list ...*string) {
 	for _, v := range list {
 		if c.reading {
-			*v = string(c.take(c.uvarint()))
+			*v = c.takeText(c.uvarint())
 		} else {
 			c.put(uint64(len(*v)))
 			c.buf = append(c.buf, *v...)
@@ -293,7 +315,7 @@ func (c *Codec) Rest(v *[]byte) {
 // RestText encodes or decodes a string that extends to the end of the record.
 func (c *Codec) RestText(v *string) {
 	if c.reading {
-		*v = string(c.take(uint64(len(c.buf))))
+		*v = c.takeText(uint64(len(c.buf)))
 	} else {
 		c.buf = append(c.buf, *v...)
 	}
@@ -375,6 +397,7 @@ func (c *Codec) Len(n, size int) int {
 		c.Check(false)
 		return 0
 	}
+	c.allocated.Elements += int(read)
 	return int(read)
 }
 

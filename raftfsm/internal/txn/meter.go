@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/record"
 )
 
 // These constants are the costs of the state machine's operations, in work units. They determine
@@ -40,7 +41,24 @@ const (
 	PriceFindByte   work.Units = 10
 	PriceUpdateByte work.Units = 16 // cost per byte of reading, scanning and writing an entity during an update
 	PriceHashByte   work.Units = 3  // cost per byte of SHA-256 hashing
+
+	priceDecodedElement  work.Units = 100 // cost per element of the lists in a command
+	priceDecodedTextByte work.Units = 1   // cost per byte of the strings in a command
 )
+
+// FinalCost returns the work to report for a command that has ended, and whose decoding has
+// allocated the given data.
+//
+// The prices of an operation include its decoding, but a command can end before it has paid them,
+// for example because it is rejected or is a retry. From protocol 14, it therefore costs at least
+// as much as its decoding. That minimum bypasses the meter, so it cannot change an outcome.
+func (tx *Tx) FinalCost(decoded record.Allocated) work.Units {
+	if tx.Protocol < 14 {
+		return tx.Meter.Used()
+	}
+	decoding := work.Of(decoded.Elements, priceDecodedElement) + work.Of(decoded.TextBytes, priceDecodedTextByte)
+	return max(tx.Meter.Used(), decoding)
+}
 
 // ErrOverBudget rejects a command, or one of its items, that needs more work than its budget
 // allows.
