@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { build, transform } from 'esbuild'
 
-const maxGzipBytes = 24_700 // size limit of client.js after minification and compression
+const maxGzipBytes = 25_600 // size limit of client.js after minification and compression
 process.chdir(fileURLToPath(new URL('.', import.meta.url)))
 
 // The files are not minified, so that stack traces are readable without the source maps.
@@ -46,19 +46,19 @@ for (const [entry, outfile, banner] of [
   for (const { path, text } of outputFiles) outputs[basename(path)] = text
 }
 
-// Every run of a function copies its snapshot, so omit the error classes and the sorting of live
-// results, which queries and mutations do not need.
+// Every run of a function copies its snapshot, so omit the error classes, uploads and the sorting
+// of live results, which queries and mutations do not need.
 const omitUnused = {
   name: 'omit-unused',
   setup(build) {
-    build.onResolve({ filter: /\/(errors|order|select|values)\.js$/ }, ({ importer }) =>
+    build.onResolve({ filter: /\/(errors|order|select|upload|values)\.js$/ }, ({ importer }) =>
       basename(importer) === 'collection.ts' ? { path: 'unused', namespace: 'omitted' } : null,
     )
     build.onLoad({ filter: /./, namespace: 'omitted' }, () => ({
       contents: `
         export function InvalidError(code, message) { return new Error(message) }
         export let NotFoundError, PartialWriteError, errorFromBody, comparator, sortKeys
-        export let projection, widen, rootOf`,
+        export let projection, widen, rootOf, uploadFile`,
     }))
   },
 }

@@ -504,7 +504,12 @@ declare interface FileMetadata {
     /** The name under which the file was uploaded, if it had one. */
     readonly filename?: string;
     readonly 'content-type'?: string;
+    /** The character set of a text file, such as `utf-8`. */
+    readonly charset?: string;
     readonly 'content-length'?: number;
+    /** The width of a JPEG, PNG, WebP or GIF image in pixels, as it is displayed. */
+    readonly width?: number;
+    readonly height?: number;
     /** The upload time in milliseconds since the Unix epoch. */
     readonly 'last-modified'?: number;
     readonly etag?: string;
@@ -743,7 +748,7 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     connecting<From extends object = Properties>(id: Id, verb: string): Query<From>;
     /**
      * Creates an entity together with its file. If the server rejects the properties or the file, it
-     * stores neither.
+     * stores neither. Like `upload`, it resumes the transfer of a large file.
      */
     createWithFile(properties: New<T>, file: Blob | Uint8Array, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
@@ -751,6 +756,9 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     /**
      * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
      * `NotFoundError` for a missing UUID.
+     *
+     * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. Its entity
+     * is read afterward, and has `metadata.truncated` if that fails.
      */
     upload(id: Id, file: Blob | Uint8Array, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
@@ -765,6 +773,8 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     /**
      * Returns the permanent URL of an entity's file. It has no credentials, so it works in `<img>`
      * and `<a>` only if guests can read the entity. Otherwise use `signFileUrl`.
+     *
+     * If `id` is an entity, the URL includes the file's checksum, and caches can keep it for an hour.
      */
     fileUrl(id: Id, { thumb, download }?: FileUrlOptions): string;
     /**

@@ -605,7 +605,8 @@ var Transport = class {
     for (const [name, value] of Object.entries(message.headers ?? {}))
       if (value) headers[name] = value;
     if (token) headers.Authorization = "Bearer " + token;
-    if (method !== "GET") headers["Idempotency-Key"] = message.idempotencyKey ?? randomHex();
+    if (method !== "GET" && as !== "headers")
+      headers["Idempotency-Key"] = message.idempotencyKey ?? randomHex();
     let content;
     if (body instanceof Blob) {
       content = body;
@@ -628,7 +629,7 @@ var Transport = class {
       const controller = this.hasOwnTimeout ? void 0 : new AbortController();
       const onAbort = () => controller?.abort(signal?.reason);
       signal?.addEventListener("abort", onAbort);
-      const timer = !controller || content instanceof Blob ? void 0 : setTimeout(
+      const timer = !controller || content instanceof Blob && !message.timeout ? void 0 : setTimeout(
         () => controller.abort(),
         message.timeout ?? (noRetry || this.nodes.length < 2 ? this.retryTimeout : failoverTimeout)
       );
@@ -657,6 +658,10 @@ var Transport = class {
           error = unexpected("returned a web page");
         } else if (response.ok) {
           this.onReachable?.(true);
+          if (as === "headers") {
+            await response.text();
+            return response.headers;
+          }
           if (as) clearTimeout(timer);
           if (as === "stream") {
             streaming = true;
@@ -690,14 +695,12 @@ var Transport = class {
       if (error instanceof UnavailableError && attempt >= this.nodes.length)
         this.onReachable?.(false, error.status);
       const rateLimited = error.status === 429 && !message.isAttempt;
-      if (noRetry || !(rateLimited || [0, 502, 503, 504].includes(error.status))) throw error;
+      if (!(rateLimited || [0, 423, 502, 503, 504].includes(error.status))) throw error;
       if (!rateLimited && this.currentNode === node)
         this.currentNode = (node + 1) % this.nodes.length;
+      if (noRetry) throw error;
       const hasUntriedNodes = !rateLimited && attempt < this.nodes.length;
-      const delay = hasUntriedNodes ? 0 : Math.max(
-        error.retryAfter * 1e3,
-        Math.min(2e3, 50 * 2 ** attempt) * (0.5 + Math.random() / 2)
-      );
+      const delay = hasUntriedNodes ? 0 : backoff(attempt, error);
       const wasLong = Date.now() - started > this.retryTimeout / 2 && !controller?.signal.aborted;
       if (wasLong && restarts > 0) {
         restarts--;
@@ -708,6 +711,10 @@ var Transport = class {
     }
   }
 };
+function backoff(attempt, error) {
+  const delay = Math.min(2e3, 50 * 2 ** attempt) * (0.5 + Math.random() / 2);
+  return Math.max(error.retryAfter * 1e3, delay);
+}
 function denyResult(response) {
   const get = () => {
     throw new TrellisError("result_unavailable", "The write succeeded, but its result is lost", 200);
@@ -759,6 +766,140 @@ async function download(response, onProgress) {
     response.body.pipeThrough(progressStream(size ? Number(size) : void 0, onProgress))
   ).blob();
   return new Blob([blob], { type });
+}
+
+// src/upload.ts
+var maxFormBytes = 6 * 1024 * 1024;
+var maxMetadataLength = 8e3;
+var minChunkBytes = 64 * 1024;
+var maxChunkBytes = 32 * 1024 * 1024;
+async function uploadFile(collection, entity, properties, file, options) {
+  const { app } = collection;
+  const path = entity === void 0 ? collection.path : collection.entityPath(entity);
+  if (!(file instanceof Blob || ArrayBuffer.isView(file)))
+    throw new TypeError("Invalid file: must be a Blob, a File or a Uint8Array");
+  const blob = file instanceof Blob ? file : new Blob([file]);
+  const filename = (file.name || "").replace(/["\r\n\\]/g, "_");
+  const filetype = blob.type || "application/octet-stream";
+  const json = JSON.stringify(properties);
+  const metadata = { filename, filetype, properties: json, entity };
+  const upload = await createUpload(collection, blob.size, metadata, options);
+  if (upload) {
+    const uuid = await sendChunks(collection, upload, blob, options).catch((error) => {
+      app.send("DELETE", upload, tusMessage({ noRetry: true })).catch(() => {
+      });
+      throw error;
+    });
+    return app.send("GET", collection.entityPath(uuid), { signal: options.signal }).then(
+      ({ entities }) => entities[0],
+      () => ({ ...properties, ...collection.ref(uuid), metadata: { truncated: true } })
+    );
+  }
+  const boundary = randomHex();
+  const part = `--${boundary}\r
+Content-Disposition: form-data; name=`;
+  const body = new Blob([
+    `${part}"properties"\r
+\r
+${json}\r
+`,
+    `${part}"file"; filename="${filename}"\r
+Content-Type: ${filetype}\r
+\r
+`,
+    blob,
+    `\r
+--${boundary}--\r
+`
+  ]);
+  const headers = { "Content-Type": "multipart/form-data; boundary=" + boundary };
+  const message = { ...options, body, headers };
+  return (await app.send(entity ? "PUT" : "POST", path + "?strict=true", message)).entities[0];
+}
+async function createUpload({ app, path }, size, metadata, { signal, idempotencyKey }) {
+  const isInFunction = app.session.transport.hasOwnTimeout;
+  if (size <= maxFormBytes || idempotencyKey || isInFunction || !globalThis.btoa) return void 0;
+  const encoded = Object.entries(metadata).filter(([, value]) => value).map(([key, value]) => `${key} ${btoa(unescape(encodeURIComponent(value)))}`).join();
+  if (encoded.length > maxMetadataLength) return void 0;
+  const message = tusMessage({
+    signal,
+    headers: { "Upload-Length": String(size), "Upload-Metadata": encoded }
+  });
+  try {
+    const headers = await app.send("POST", path + "/_uploads", message);
+    const id = headers.get("Location")?.split("/_uploads/")[1];
+    return id && `${path}/_uploads/${id}`;
+  } catch (error) {
+    const mayLackEndpoint = [400, 401, 404, 405, 501].includes(error?.status);
+    if (!mayLackEndpoint || error instanceof SignedOutError) throw error;
+    return void 0;
+  }
+}
+async function sendChunks({ app }, upload, file, { signal, onProgress }) {
+  const timeout = app.session.transport.retryTimeout;
+  const type = "application/offset+octet-stream";
+  let offset = 0;
+  let chunkBytes = 1024 * 1024;
+  let reported = 0;
+  let failures = 0;
+  let deadline = 0;
+  const report = (loaded) => {
+    if (loaded <= reported) return;
+    reported = loaded;
+    onProgress?.({ loaded, total: file.size });
+  };
+  for (; ; ) {
+    const started = Date.now();
+    const first = offset;
+    const message = tusMessage({
+      signal,
+      timeout,
+      noRetry: true,
+      body: file.slice(offset, Math.min(offset + chunkBytes, file.size), type),
+      headers: { "Content-Type": type, "Upload-Offset": String(offset) },
+      onProgress: onProgress && (({ loaded }) => report(first + loaded))
+    });
+    let headers;
+    let failure;
+    try {
+      headers = await app.send("PATCH", upload, message);
+      chunkBytes *= Math.min(4, timeout / 4 / Math.max(1, Date.now() - started));
+    } catch (error) {
+      if (!isResumable(error)) throw error;
+      failure = error;
+      chunkBytes /= 4;
+      if (failures === 0) deadline = Date.now() + timeout;
+      failures++;
+      if (error.retryAfter * 1e3 > timeout) throw error;
+      await sleep(backoff(failures + 1, error), signal);
+      headers = await app.send("HEAD", upload, tusMessage({ signal })).catch((error2) => {
+        if (!(error2 instanceof TrellisError)) throw error2;
+      });
+    }
+    chunkBytes = Math.round(Math.max(minChunkBytes, Math.min(chunkBytes, maxChunkBytes)));
+    const uuid = headers?.get("X-Trellis-Entity");
+    const stored = Number(headers?.get("Upload-Offset") ?? offset);
+    report(uuid ? file.size : stored);
+    if (uuid) return uuid;
+    if (stored > offset && stored < file.size) {
+      failures = 0;
+    } else if (!failure) {
+      throw new UnavailableError(
+        "invalid_response",
+        "The response lacks Upload-Offset or X-Trellis-Entity; check the proxy"
+      );
+    } else {
+      const isRejected = failure.status === 409 && headers && offset === file.size - 1;
+      if (isRejected || Date.now() > deadline) throw failure;
+    }
+    offset = stored;
+  }
+}
+function isResumable(error) {
+  return error instanceof UnavailableError || error instanceof TrellisError && [408, 409, 423, 429].includes(error.status);
+}
+function tusMessage(message) {
+  return { ...message, as: "headers", headers: { ...message.headers, "Tus-Resumable": "1.0.0" } };
 }
 
 // src/collection.ts
@@ -1094,19 +1235,20 @@ var Collection = class extends Query {
   }
   /**
    * Creates an entity together with its file. If the server rejects the properties or the file, it
-   * stores neither.
+   * stores neither. Like `upload`, it resumes the transfer of a large file.
    */
   async createWithFile(properties, file, options = {}) {
-    const message = { ...options, ...fileForm(file, entityBody(properties)) };
-    return (await this.app.send("POST", this.path + "?strict=true", message)).entities[0];
+    return uploadFile(this, void 0, entityBody(properties), file, options);
   }
   /**
    * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
    * `NotFoundError` for a missing UUID.
+   *
+   * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. Its entity
+   * is read afterward, and has `metadata.truncated` if that fails.
    */
   async upload(id, file, options = {}) {
-    const message = { ...options, ...fileForm(file, {}) };
-    return (await this.app.send("PUT", this.entityPath(id) + "?strict=true", message)).entities[0];
+    return uploadFile(this, idToString(id) ?? "", {}, file, options);
   }
   /**
    * Downloads an entity's file. Display untrusted files with `signFileUrl`, because an SVG at a
@@ -1122,9 +1264,11 @@ var Collection = class extends Query {
   /**
    * Returns the permanent URL of an entity's file. It has no credentials, so it works in `<img>`
    * and `<a>` only if guests can read the entity. Otherwise use `signFileUrl`.
+   *
+   * If `id` is an entity, the URL includes the file's checksum, and caches can keep it for an hour.
    */
   fileUrl(id, { thumb, download: download2 } = {}) {
-    const query = fileQuery({ thumb, download: download2 });
+    const query = fileQuery({ thumb, download: download2 }, id?.["file-metadata"]?.checksum);
     return this.app.session.transport.baseUrl + this.entityPath(id) + "/_file" + (query && "?" + query);
   }
   /**
@@ -1167,7 +1311,9 @@ var Collection = class extends Query {
   /** @internal */
   entityPath(id) {
     const name = idToString(id);
-    if (/^(_changes|_clear|_fileurls|_reindex|_rules|_settings|_size|export|indexes)$/i.test(name))
+    if (/^(_changes|_clear|_fileurls|_reindex|_rules|_settings|_size|_uploads|export|indexes)$/i.test(
+      name
+    ))
       throw new TypeError(`Invalid name "${name}": it is a path of the collection; use the UUID`);
     return this.path + "/" + encodeSegment(name);
   }
@@ -1181,32 +1327,8 @@ async function entityOf(response) {
     throw error;
   }
 }
-function fileForm(file, properties) {
-  if (!(file instanceof Blob || ArrayBuffer.isView(file)))
-    throw new TypeError("Invalid file: must be a Blob, a File or a Uint8Array");
-  const boundary = randomHex();
-  const filename = (file.name || "").replace(/["\r\n\\]/g, "_");
-  const type = file.type || "application/octet-stream";
-  const part = `--${boundary}\r
-Content-Disposition: form-data; name=`;
-  const body = new Blob([
-    `${part}"properties"\r
-\r
-${JSON.stringify(properties)}\r
-`,
-    `${part}"file"; filename="${filename}"\r
-Content-Type: ${type}\r
-\r
-`,
-    file,
-    `\r
---${boundary}--\r
-`
-  ]);
-  return { body, headers: { "Content-Type": "multipart/form-data; boundary=" + boundary } };
-}
-function fileQuery({ thumb, download: download2, ttl }) {
-  return queryString(Object.entries({ thumb, download: download2 ? "true" : "", ttl }));
+function fileQuery({ thumb, download: download2, ttl }, v) {
+  return queryString(Object.entries({ thumb, download: download2 ? "true" : "", ttl, v }));
 }
 function upsertBody(collection, id, properties) {
   const isName = typeof id === "string" && !isUuid(id);

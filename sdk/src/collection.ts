@@ -4,7 +4,8 @@ import { entityBody, isUuid, strict } from './json.js'
 import { comparator, sortKeys } from './order.js'
 import { Ql, clausesOf, ql, splitLimit, type Value } from './ql.js'
 import { projection, widen } from './select.js'
-import { randomHex, type Message, type Progress, type RequestOptions } from './transport.js'
+import type { Message, Progress, RequestOptions } from './transport.js'
+import { uploadFile } from './upload.js'
 import { queryString } from './url.js'
 import { rootOf } from './values.js'
 
@@ -42,7 +43,12 @@ export interface FileMetadata {
   /** The name under which the file was uploaded, if it had one. */
   readonly filename?: string
   readonly 'content-type'?: string
+  /** The character set of a text file, such as `utf-8`. */
+  readonly charset?: string
   readonly 'content-length'?: number
+  /** The width of a JPEG, PNG, WebP or GIF image in pixels, as it is displayed. */
+  readonly width?: number
+  readonly height?: number
   /** The upload time in milliseconds since the Unix epoch. */
   readonly 'last-modified'?: number
   readonly etag?: string
@@ -609,28 +615,29 @@ export class Collection<T extends object = Properties> extends Query<T> {
 
   /**
    * Creates an entity together with its file. If the server rejects the properties or the file, it
-   * stores neither.
+   * stores neither. Like `upload`, it resumes the transfer of a large file.
    */
   async createWithFile(
     properties: New<T>,
     file: Blob | Uint8Array,
     options: RequestOptions & { onProgress?: (progress: Progress) => void } = {},
   ): Promise<Entity<T>> {
-    const message = { ...options, ...fileForm(file, entityBody(properties)) }
-    return (await this.app.send('POST', this.path + '?strict=true', message)).entities[0]
+    return uploadFile(this, undefined, entityBody(properties), file, options)
   }
 
   /**
    * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
    * `NotFoundError` for a missing UUID.
+   *
+   * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. Its entity
+   * is read afterward, and has `metadata.truncated` if that fails.
    */
   async upload(
     id: Id,
     file: Blob | Uint8Array,
     options: RequestOptions & { onProgress?: (progress: Progress) => void } = {},
   ): Promise<Entity<T>> {
-    const message = { ...options, ...fileForm(file, {}) }
-    return (await this.app.send('PUT', this.entityPath(id) + '?strict=true', message)).entities[0]
+    return uploadFile(this, idToString(id) ?? '', {}, file, options)
   }
 
   /**
@@ -651,9 +658,11 @@ export class Collection<T extends object = Properties> extends Query<T> {
   /**
    * Returns the permanent URL of an entity's file. It has no credentials, so it works in `<img>`
    * and `<a>` only if guests can read the entity. Otherwise use `signFileUrl`.
+   *
+   * If `id` is an entity, the URL includes the file's checksum, and caches can keep it for an hour.
    */
   fileUrl(id: Id, { thumb, download }: FileUrlOptions = {}): string {
-    const query = fileQuery({ thumb, download })
+    const query = fileQuery({ thumb, download }, (id as Entity)?.['file-metadata']?.checksum)
     return (
       this.app.session.transport.baseUrl + this.entityPath(id) + '/_file' + (query && '?' + query)
     )
@@ -702,7 +711,11 @@ export class Collection<T extends object = Properties> extends Query<T> {
   /** @internal */
   entityPath(id: Id): string {
     const name = idToString(id)
-    if (/^(_changes|_clear|_fileurls|_reindex|_rules|_settings|_size|export|indexes)$/i.test(name))
+    if (
+      /^(_changes|_clear|_fileurls|_reindex|_rules|_settings|_size|_uploads|export|indexes)$/i.test(
+        name,
+      )
+    )
       throw new TypeError(`Invalid name "${name}": it is a path of the collection; use the UUID`)
     return this.path + '/' + encodeSegment(name)
   }
@@ -722,28 +735,8 @@ async function entityOf<T>(response: Promise<any>): Promise<Entity<T> | undefine
   }
 }
 
-/**
- * Encodes a multipart form, in which the server treats any content, including JSON, as a file.
- * Unlike with `FormData`, every retry sends identical bytes.
- */
-function fileForm(file: Blob | Uint8Array, properties: Properties) {
-  if (!(file instanceof Blob || ArrayBuffer.isView(file)))
-    throw new TypeError('Invalid file: must be a Blob, a File or a Uint8Array')
-  const boundary = randomHex()
-  const filename = ((file as File).name || '').replace(/["\r\n\\]/g, '_')
-  const type = (file as Blob).type || 'application/octet-stream'
-  const part = `--${boundary}\r\nContent-Disposition: form-data; name=`
-  const body = new Blob([
-    `${part}"properties"\r\n\r\n${JSON.stringify(properties)}\r\n`,
-    `${part}"file"; filename="${filename}"\r\nContent-Type: ${type}\r\n\r\n`,
-    file as Blob,
-    `\r\n--${boundary}--\r\n`,
-  ])
-  return { body, headers: { 'Content-Type': 'multipart/form-data; boundary=' + boundary } }
-}
-
-function fileQuery({ thumb, download, ttl }: SignOptions): string {
-  return queryString(Object.entries({ thumb, download: download ? 'true' : '', ttl }))
+function fileQuery({ thumb, download, ttl }: SignOptions, v?: string): string {
+  return queryString(Object.entries({ thumb, download: download ? 'true' : '', ttl, v }))
 }
 
 /**

@@ -34,8 +34,11 @@ export interface Message extends RequestOptions {
   /** The request body. A `Blob` is sent unchanged; any other value is encoded as JSON. */
   body?: unknown
   headers?: Record<string, string | undefined>
-  /** Returns the response as a `Blob` or a `TextStream`. By default, it is parsed as JSON. */
-  as?: 'file' | 'stream'
+  /**
+   * Returns the response as a `Blob` or a `TextStream`, or only its `Headers`. By default, it is
+   * parsed as JSON.
+   */
+  as?: 'file' | 'stream' | 'headers'
   onProgress?: (progress: Progress) => void
   /** Disables retries, for requests that are not safe to repeat. */
   noRetry?: boolean
@@ -113,7 +116,9 @@ export class Transport {
     for (const [name, value] of Object.entries(message.headers ?? {}))
       if (value) headers[name] = value
     if (token) headers.Authorization = 'Bearer ' + token
-    if (method !== 'GET') headers['Idempotency-Key'] = message.idempotencyKey ?? randomHex()
+    // The server does not replay the headers of a response.
+    if (method !== 'GET' && as !== 'headers')
+      headers['Idempotency-Key'] = message.idempotencyKey ?? randomHex()
     let content: BodyInit | undefined
     if (body instanceof Blob) {
       content = body
@@ -138,10 +143,10 @@ export class Transport {
       const controller = this.hasOwnTimeout ? undefined : new AbortController()
       const onAbort = () => controller?.abort(signal?.reason)
       signal?.addEventListener('abort', onAbort)
-      // Uploads have no timeout. If there is no node to fail over to, wait for the full retry
-      // timeout.
+      // Uploads have no timeout by default. If there is no node to fail over to, wait for the full
+      // retry timeout.
       const timer =
-        !controller || content instanceof Blob
+        !controller || (content instanceof Blob && !message.timeout)
           ? undefined
           : setTimeout(
               () => controller.abort(),
@@ -174,6 +179,10 @@ export class Transport {
           error = unexpected('returned a web page')
         } else if (response.ok) {
           this.onReachable?.(true)
+          if (as === 'headers') {
+            await response.text() // Release the connection.
+            return response.headers
+          }
           if (as) clearTimeout(timer)
           if (as === 'stream') {
             streaming = true
@@ -210,17 +219,13 @@ export class Transport {
       if (error instanceof UnavailableError && attempt >= this.nodes.length)
         this.onReachable?.(false, error.status)
       const rateLimited = error.status === 429 && !message.isAttempt
-      if (noRetry || !(rateLimited || [0, 502, 503, 504].includes(error.status))) throw error
+      if (!(rateLimited || [0, 423, 502, 503, 504].includes(error.status))) throw error
       if (!rateLimited && this.currentNode === node)
         this.currentNode = (node + 1) % this.nodes.length
+      if (noRetry) throw error
       // Try each node once before backing off, unless the request was rate limited.
       const hasUntriedNodes = !rateLimited && attempt < this.nodes.length
-      const delay = hasUntriedNodes
-        ? 0
-        : Math.max(
-            error.retryAfter * 1000,
-            Math.min(2000, 50 * 2 ** attempt) * (0.5 + Math.random() / 2),
-          )
+      const delay = hasUntriedNodes ? 0 : backoff(attempt, error)
       // A transfer can take longer than the retry timeout, which would leave no time for a retry.
       const wasLong = Date.now() - started > this.retryTimeout / 2 && !controller?.signal.aborted
       if (wasLong && restarts > 0) {
@@ -231,6 +236,15 @@ export class Transport {
       await sleep(delay, signal)
     }
   }
+}
+
+/**
+ * Returns the time to wait after a failed attempt, in milliseconds.
+ * @internal
+ */
+export function backoff(attempt: number, error: TrellisError): number {
+  const delay = Math.min(2000, 50 * 2 ** attempt) * (0.5 + Math.random() / 2)
+  return Math.max(error.retryAfter * 1000, delay)
 }
 
 /**

@@ -81,6 +81,12 @@ export async function startCluster(nodes = 3, settings = {}) {
   return {
     urls,
     kill,
+    /** Kills a node, starts it again and waits until it is ready. */
+    async restart(node) {
+      await kill(node)
+      startNode(node)
+      await waitUntilReady(node)
+    },
     /** Waits until all partitions are replicated, and returns a node that lacks partition 1. */
     async urlWithoutReplica() {
       while ((await this.leader(0, 1)) < 0) await sleep(100)
