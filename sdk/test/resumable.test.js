@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import http from 'node:http'
 import net from 'node:net'
 import { test } from 'node:test'
@@ -125,6 +126,17 @@ for (const [platform, open] of [
     }
   })
 }
+
+test("the guide's example for tus-js-client runs", async () => {
+  const guide = readFileSync(new URL('../../docs/guides/files.md', import.meta.url), 'utf8')
+  const [, code] = /^import \{ Upload \} from 'tus-js-client'\n(.*?)^```/ms.exec(guide)
+  const run = new Function('Upload', 'app', 'file', 'console', code)
+  const app = management.app('acme', 'sandbox')
+  const file = Object.assign(Buffer.from('waves'), { name: 'surf.txt' })
+  const uuid = await new Promise((log, error) => run(Upload, app, file, { log, error }))
+  const clip = await app.collection('clips').get(uuid)
+  assert.deepEqual([clip.title, clip['file-metadata'].filename], ['Surf', 'surf.txt'])
+})
 
 test('uploads survive the loss of nodes', async (t) => {
   const cluster = await startCluster(3, settings)

@@ -190,7 +190,8 @@ test('continues with a new token, for a caller who cannot read the entity', asyn
     async ({ method, headers }) => {
       if (changed || method !== 'PATCH' || headers['Upload-Offset'] === '0') return
       changed = true
-      await app.changePassword('first-secret', 'second-secret') // This revokes the token.
+      await app.signOut() // Revoke the token of this request.
+      await app.signIn('ann', 'first-secret')
     },
     { application: 'inbox' },
   )
