@@ -1,5 +1,5 @@
-// Tests resumable uploads with the SDK and with tus-js-client, in Node.js and in Chromium. The
-// servers inherit the environment, so TRELLIS_ASSET_STORE selects their file store.
+// Tests resumable uploads with the SDK and with tus-js-client, in Node.js and in Chromium. Under
+// .ci/with-s3, the servers store files in S3.
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
@@ -20,6 +20,11 @@ import { start } from './server.js'
 
 const size = process.env.SHORT ? 20e6 : 200e6
 const settings = { TRELLIS_MAX_ASSET_MB: '200' }
+if (process.env.TEST_S3_ENDPOINT) {
+  Object.assign(settings, { TRELLIS_ASSET_STORE: 's3', TRELLIS_ASSET_S3_PATH_STYLE: 'true' })
+  for (const name of ['ENDPOINT', 'REGION', 'BUCKET', 'ACCESS_KEY', 'SECRET_KEY'])
+    settings['TRELLIS_ASSET_S3_' + name] = process.env['TEST_S3_' + name]
+}
 const { url, management } = await setUpOrganizationAt([await start(() => settings)])
 const { token } = management
 

@@ -184,7 +184,7 @@ test('reports why the server rejected the entity', async () => {
 
 test('continues with a new token, for a caller who cannot read the entity', async () => {
   const admin = await management.createApplication('acme', { name: 'inbox', access: 'owner' })
-  await management.configure('acme', 'inbox', 'reports', { rules: { read: 'shared = true' } })
+  await management.configure('acme', 'inbox', 'reports', { rules: { create: 'n > 0' } })
   let changed = false
   const { app } = connectWith(
     async ({ method, headers }) => {
