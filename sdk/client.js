@@ -605,8 +605,7 @@ var Transport = class {
     for (const [name, value] of Object.entries(message.headers ?? {}))
       if (value) headers[name] = value;
     if (token) headers.Authorization = "Bearer " + token;
-    if (method !== "GET" && as !== "headers")
-      headers["Idempotency-Key"] = message.idempotencyKey ?? randomHex();
+    if (method !== "GET") headers["Idempotency-Key"] = message.idempotencyKey ?? randomHex();
     let content;
     if (body instanceof Blob) {
       content = body;

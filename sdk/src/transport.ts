@@ -116,9 +116,7 @@ export class Transport {
     for (const [name, value] of Object.entries(message.headers ?? {}))
       if (value) headers[name] = value
     if (token) headers.Authorization = 'Bearer ' + token
-    // The server does not replay the headers of a response.
-    if (method !== 'GET' && as !== 'headers')
-      headers['Idempotency-Key'] = message.idempotencyKey ?? randomHex()
+    if (method !== 'GET') headers['Idempotency-Key'] = message.idempotencyKey ?? randomHex()
     let content: BodyInit | undefined
     if (body instanceof Blob) {
       content = body

@@ -70,8 +70,8 @@ async function createUpload(
   metadata: Record<string, string | undefined>,
   { signal, idempotencyKey }: Message,
 ): Promise<string | undefined> {
-  // The server cannot recognize a second upload as a retry. A function has no network connection to
-  // lose, and React Native lacks btoa before version 0.74.
+  // With tus, the server could not detect that a key is reused for other content. A function has no
+  // network connection to lose, and React Native lacks btoa before version 0.74.
   const isInFunction = app.session.transport.hasOwnTimeout
   if (size <= maxFormBytes || idempotencyKey || isInFunction || !globalThis.btoa) return undefined
   const encoded = Object.entries(metadata)
