@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"os"
 	"path/filepath"
@@ -75,6 +74,11 @@ func (s *Spool) Used() int64 { return s.capacity.Used() }
 // FileBytes returns the maximum size of one file, in bytes.
 func (s *Spool) FileBytes() int64 { return s.cfg.FileBytes }
 
+// TooLargeError returns the RequestTooLarge error for a file that exceeds [Spool.FileBytes].
+func (s *Spool) TooLargeError() error {
+	return fault.New(fault.RequestTooLarge, "file exceeds the maximum size of %d bytes; send a smaller file, or raise the server's --max-asset-mb", s.cfg.FileBytes)
+}
+
 // UploadBytes returns the maximum size of an upload request, in bytes. It is larger than
 // [Spool.FileBytes]. For compatibility with Usergrid, a request whose size is between the two
 // limits succeeds, but the file is discarded and the entity records that the file was too large.
@@ -122,7 +126,18 @@ var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
 // Receive copies all of src to a temporary file. It returns an Overloaded error if the spool is
 // full, a DiskFull error if the disk is full, and a RequestTooLarge error if the upload exceeds
 // [Spool.UploadBytes]. Errors from src are propagated.
-func (s *Spool) Receive(ctx context.Context, src io.Reader) (_ *File, err error) {
+func (s *Spool) Receive(ctx context.Context, src io.Reader) (*File, error) {
+	sum := md5.New() // #nosec G401
+	f, err := s.ReceivePart(ctx, io.TeeReader(src, sum))
+	if err != nil {
+		return nil, err
+	}
+	f.Checksum = hex.EncodeToString(sum.Sum(nil))
+	return f, nil
+}
+
+// ReceivePart is like [Spool.Receive], but does not compute [File.Checksum].
+func (s *Spool) ReceivePart(ctx context.Context, src io.Reader) (_ *File, err error) {
 	f := &File{spool: s, client: fairshare.Address(auth.AddressOf(ctx))}
 	if f.file, err = os.CreateTemp(s.cfg.Dir, "upload-"); err != nil {
 		return nil, spoolError(err)
@@ -137,15 +152,13 @@ func (s *Spool) Receive(ctx context.Context, src io.Reader) (_ *File, err error)
 	}
 	buf := copyBuffers.Get().(*[copyBytes]byte)
 	defer copyBuffers.Put(buf)
-	sum := md5.New() // #nosec G401
 	for {
 		n, readErr := src.Read(buf[:])
-		if err := f.add(buf[:n], sum); err != nil {
+		if err := f.add(buf[:n]); err != nil {
 			return nil, err
 		}
 		switch {
 		case errors.Is(readErr, io.EOF):
-			f.Checksum = hex.EncodeToString(sum.Sum(nil))
 			return f, nil
 		case readErr != nil:
 			return nil, sourceError{readErr}
@@ -161,13 +174,12 @@ type sourceError struct{ error }
 // Unwrap returns the underlying error.
 func (a sourceError) Unwrap() error { return a.error }
 
-// add appends p to the file and the checksum. Once the file exceeds the size limit, add only counts
-// the bytes.
-func (f *File) add(p []byte, sum hash.Hash) error {
+// add appends p to the file. Once the file exceeds the size limit, add only counts the bytes.
+func (f *File) add(p []byte) error {
 	f.Size += int64(len(p))
 	if f.TooLarge {
 		if f.Size > f.spool.cfg.FileBytes+maxDiscardBytes {
-			return fault.New(fault.RequestTooLarge, "file size exceeds the limit of %d bytes", f.spool.cfg.FileBytes)
+			return f.spool.TooLargeError()
 		}
 		return nil
 	}
@@ -186,7 +198,6 @@ func (f *File) add(p []byte, sum hash.Hash) error {
 	if capacity := headBytes - len(f.Head); capacity > 0 {
 		f.Head = append(f.Head, p[:min(capacity, len(p))]...)
 	}
-	_, _ = sum.Write(p) // hash.Write never returns an error.
 	if _, err := f.file.Write(p); err != nil {
 		return spoolError(err)
 	}
