@@ -133,12 +133,13 @@ alerts-faults:
 proxies:
 	$(GO) test -tags proxies -vet=off -run TestProxyConfigurations -count 1 ./cmd/trellis
 
-# Runs the tests of S3 against a real server instead of the in-process one. Requires weed (SeaweedFS).
+# Runs the tests of S3 against a real server instead of the in-process one. Requires weed (SeaweedFS),
+# npm and Chromium.
 S3_REST = Test.*(ObjectStore|S3|Resumable) TestFileIsMoved TestExportReportsMissingFiles TestFailedUpload \
 	TestUserQuota$$ TestSiteServesFiles TestThumbnailOfFileThatIsBeingReplaced
 S3_CLUSTER = TestMoveFilesToObjectStore TestClearIsUndoneFromTheArchive TestLostClusterIsRestoredPaused
 S3_TEST = $(GO) test -vet=off -count 1
-s3:
+s3: sdk/node_modules test-server
 	.ci/with-s3 $(MAKE) s3-tests
 
 # SeaweedFS delays writes to new buckets for its first 20 seconds, which the first tests tolerate.
@@ -147,6 +148,7 @@ s3-tests:
 	$(S3_TEST) -run $(call pattern,$(S3_REST)) \
 		$(sort $(dir $(shell grep -rl --exclude-dir=routes objectstest.Start ./api/internal/resttest)))
 	$(if $(SHORT),,$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis)
+	TRELLIS=$(TEST_SERVER) .ci/with-s3 node --test sdk/test/resumable.test.js
 
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.

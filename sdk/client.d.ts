@@ -507,14 +507,15 @@ declare interface FileMetadata {
     /** The character set of a text file, such as `utf-8`. */
     readonly charset?: string;
     readonly 'content-length'?: number;
-    /** The width of a JPEG, PNG, WebP or GIF image in pixels, as it is displayed. */
-    readonly width?: number;
-    readonly height?: number;
     /** The upload time in milliseconds since the Unix epoch. */
     readonly 'last-modified'?: number;
     readonly etag?: string;
     /** The MD5 hash in hexadecimal. */
     readonly checksum?: string;
+    /** The width in pixels of a JPEG, PNG, WebP or GIF image, as it is displayed. */
+    readonly width?: number;
+    /** The height in pixels. It is present if `width` is. */
+    readonly height?: number;
     /** The reason why the last upload was discarded. */
     readonly error?: string;
 }

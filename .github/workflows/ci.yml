@@ -65,7 +65,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
       - uses: actions/setup-node@v6
-        if: contains(fromJSON('["e2e", "browser", "client", "generated", "example"]'), matrix.step)
+        if: contains(fromJSON('["e2e", "s3", "browser", "client", "generated", "example"]'), matrix.step)
         with:
           node-version: "22"
       - uses: mamba-org/setup-micromamba@v2

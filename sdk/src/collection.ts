@@ -46,9 +46,6 @@ export interface FileMetadata {
   /** The character set of a text file, such as `utf-8`. */
   readonly charset?: string
   readonly 'content-length'?: number
-  /** The width of a JPEG, PNG, WebP or GIF image in pixels, as it is displayed. */
-  readonly width?: number
-  readonly height?: number
   /** The upload time in milliseconds since the Unix epoch. */
   readonly 'last-modified'?: number
   readonly etag?: string
