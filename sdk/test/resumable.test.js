@@ -41,30 +41,47 @@ async function checkAndDelete(clips, uuid) {
   await clips.delete(clip)
 }
 
-/** Starts a TCP proxy that closes the connection each time it has received `interval` more bytes. */
+/**
+ * Starts a TCP proxy that closes the connection each time it has received `interval` more bytes. It
+ * forwards at most 64 KiB per millisecond, so that it is slower than the client, like a network.
+ *
+ * If a reused connection closes, Chromium repeats the request by itself until the server rejects its
+ * offset. The amount depends on timing, so it counts as `repeated` instead of `received`.
+ */
 async function startProxy(t, interval) {
-  const proxy = { received: 0, cuts: 0, uploadPath: undefined }
+  const proxy = { received: 0, repeated: 0, cuts: 0, uploadPath: undefined }
   const sockets = new Set()
-  const server = net.createServer((client) => {
-    const upstream = net.connect(new URL(url).port, '127.0.0.1')
-    sockets.add(client)
-    client.on('error', () => {}).on('close', () => upstream.end())
-    upstream.on('error', () => {}).on('close', () => client.destroy())
-    upstream.on('drain', () => client.resume())
-    upstream.on('data', (data) => upstream.writableEnded || client.write(data))
-    client.on('data', (data) => {
-      proxy.received += data.length
-      proxy.uploadPath ??= /^PATCH (\S+)/.exec(data.toString('latin1', 0, 200))?.[1]
-      if (proxy.received < (proxy.cuts + 1) * interval) {
-        if (!upstream.write(data)) client.pause()
+  let isInterrupted = false // whether no request has started since the last cut
+
+  async function forward(client, upstream) {
+    let isRepeat = false
+    for await (const data of client.iterator({ destroyOnReturn: false })) {
+      const [, method, path] = /^([A-Z]+) (\/acme\S+)/.exec(data.toString('latin1', 0, 200)) ?? []
+      if (method === 'PATCH') proxy.uploadPath = path
+      if (method) {
+        isRepeat = isInterrupted && method === 'PATCH'
+        isInterrupted = false
+      }
+      proxy[isRepeat ? 'repeated' : 'received'] += data.length
+      if (proxy.received >= (proxy.cuts + 1) * interval) {
+        proxy.cuts++
+        isInterrupted = true
         return
       }
-      // The client's side closes after the server's, so the result does not depend on how quickly
-      // the server empties its socket buffer.
-      proxy.cuts++
-      client.pause()
-      upstream.end()
-    })
+      await new Promise((resolve) => upstream.write(data, resolve))
+      await setTimeout(1)
+    }
+  }
+
+  const server = net.createServer({ highWaterMark: 1 }, (client) => {
+    const upstream = net.connect(new URL(url).port, '127.0.0.1')
+    sockets.add(client)
+    client.on('error', () => {})
+    // The client's side closes last, so the result does not depend on the speed of the server.
+    upstream.on('error', () => {}).on('close', () => client.destroy())
+    upstream.on('data', (data) => upstream.writableEnded || client.write(data))
+    const end = () => upstream.end()
+    forward(client, upstream).then(end, end)
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   t.after(() => {
@@ -109,7 +126,7 @@ for (const [platform, open] of [
       await t.test(`${name} resumes after each lost connection`, async (t) => {
         const proxy = await startProxy(t, size / 10)
         await checkAndDelete(clips, await upload(name, { url: proxy.url, token, size }))
-        t.diagnostic(`sent ${proxy.received} bytes for a file of ${size}`)
+        t.diagnostic(`sent ${proxy.received} bytes and repeated ${proxy.repeated}`)
         assert.equal(proxy.cuts, 10)
         assert.ok(proxy.received <= size * 1.05)
       })
