@@ -22,7 +22,7 @@ import (
 
 // Config limits the disk space and the memory that a node uses for thumbnails.
 type Config struct {
-	CacheBytes  int64 `key:"thumbnail-cache-mb" unit:"MiB" default:"4096" range:"1,16384" help:"maximum disk space for cached thumbnails in the data directory, in MiB"`
+	CacheBytes  int64 `key:"thumbnail-cache-mb" unit:"MiB" default:"4096" range:"0,1048576" help:"maximum disk space for cached thumbnails in the data directory, in MiB; 0 selects the default"`
 	MemoryBytes int   `key:"thumbnail-memory-mb" unit:"MiB" range:"32,16384" help:"limits the images that can have thumbnails, in MiB: a file can use 1/8 of it and decoding 3/8, within the memory of one request; 0 derives the size from the available memory"`
 	// SweepInterval is the interval at which the thumbnails of deleted files are removed.
 	SweepInterval time.Duration
@@ -65,6 +65,7 @@ type thumbnailer struct {
 
 // Install enables thumbnails in file URLs. It caches them in dir, which nothing else may use.
 func Install(h *ext.Host, cfg Config, dir string) {
+	cfg = setting.WithDefaults(cfg)
 	disk := newDiskCache(dir, cfg.CacheBytes, h.Node.DiskLow, h.Log.With("part", "thumbnails"), h.Metrics)
 	h.Files.UseThumbnailer(newThumbnailer(cfg, disk, h.Resources.CPU.PerClient(), h.Metrics))
 
