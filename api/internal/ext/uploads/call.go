@@ -156,12 +156,8 @@ func (c *call) create() (*wire.Response, error) {
 
 // createCommand validates and authorizes the creation of an upload.
 func (c *call) createCommand() (op command.CreateUpload, err error) {
-	body, err := c.req.RawBody()
-	if err != nil {
+	if err := checkNoData(c.req); err != nil {
 		return op, err
-	}
-	if len(body) > 0 {
-		return op, fault.New(fault.IllegalArgument, "request that creates an upload must not have a body; send the file with PATCH")
 	}
 	op.Metadata = c.req.Header(metadataHeader)
 	digest := sha256.Sum256(fmt.Appendf(nil, "%q %q", c.req.Header(lengthHeader), op.Metadata))

@@ -49,6 +49,19 @@ func checkPatchType(req *wire.Request) error {
 	return nil
 }
 
+// checkNoData rejects a body with any content other than credentials, because the extension
+// creation-with-upload is not implemented.
+func checkNoData(req *wire.Request) error {
+	body, err := req.RawBody()
+	if err != nil {
+		return err
+	}
+	if len(body) > 0 && !wire.IsAlwaysBuffered([]byte(req.Header("Content-Type"))) {
+		return fault.New(fault.IllegalArgument, "request that creates an upload must not have a body; send the file with PATCH")
+	}
+	return req.CheckBodyFields()
+}
+
 // byteCount parses a required header that contains a number of bytes.
 func byteCount(req *wire.Request, name string) (uint64, error) {
 	text := req.Header(name)

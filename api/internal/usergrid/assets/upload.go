@@ -131,8 +131,8 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	return in, nil
 }
 
-// describe determines the metadata of the file from its first bytes, and from the type and name that
-// the client has declared.
+// describe determines the metadata of the file from its first bytes, and from the type and name
+// that the client has declared.
 func (in *receivedUpload) describe(declared, name string) {
 	in.dimensions = imageinfo.Measure(in.file)
 	in.name = document.CleanFileName(name)
