@@ -15,7 +15,7 @@ short_run = $(if $(SHORT),-run $(call pattern,$(1)))
 
 SHORT_E2E = TestGuideExamples TestReadmeProgram
 SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
-	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
+	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream TestResumableUploadStoresEveryByte \
 	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \
 	TestActionClient TestStreamedResponses TestSiteServesFiles TestMalformedRequests TestClientsUseTheSelectedProtocol
 SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges TestRandomFaults \
@@ -135,8 +135,8 @@ proxies:
 
 # Runs the tests of S3 against a real server instead of the in-process one. Requires weed (SeaweedFS),
 # npm and Chromium.
-S3_REST = Test.*(ObjectStore|S3|Resumable) TestFileIsMoved TestExportReportsMissingFiles TestFailedUpload \
-	TestUserQuota$$ TestSiteServesFiles TestThumbnailOfFileThatIsBeingReplaced
+S3_REST = Test.*(ObjectStore|S3) TestResumableUpload TestDeletedUploads TestFailedUpload TestFileIsMoved \
+	TestExportReportsMissingFiles TestUserQuota$$ TestSiteServesFiles TestThumbnailOfFileThatIsBeingReplaced
 S3_CLUSTER = TestMoveFilesToObjectStore TestClearIsUndoneFromTheArchive TestLostClusterIsRestoredPaused
 S3_TEST = $(GO) test -vet=off -count 1
 s3: sdk/node_modules test-server
@@ -148,7 +148,7 @@ s3-tests:
 	$(S3_TEST) -run $(call pattern,$(S3_REST)) \
 		$(sort $(dir $(shell grep -rl --exclude-dir=routes objectstest.Start ./api/internal/resttest)))
 	$(if $(SHORT),,$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis)
-	TRELLIS=$(TEST_SERVER) .ci/with-s3 node --test sdk/test/resumable.test.js
+	TRELLIS=$(TEST_SERVER) node --test sdk/test/resumable.test.js
 
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.

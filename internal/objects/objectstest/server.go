@@ -41,8 +41,8 @@ const (
 type Server struct {
 	URL      string
 	backend  *s3mem.Backend
-	store    http.Handler // serves backend without checking signatures
 	external *external    // replaces backend if it is not nil
+	store    http.Handler // serves backend without checking signatures
 	down     atomic.Bool
 	requests atomic.Int64
 	rejected atomic.Int64
@@ -118,6 +118,9 @@ func (s *Server) Keys(tb testing.TB, bucket string) []string {
 // its ID, separated by a space.
 func (s *Server) Uploads(tb testing.TB, bucket string) []string {
 	tb.Helper()
+	if s.external != nil {
+		return s.external.uploads(tb, bucket)
+	}
 	resp := httptest.NewRecorder()
 	s.store.ServeHTTP(resp, httptest.NewRequest(http.MethodGet, "/"+bucket+"?uploads", nil))
 	var list struct {

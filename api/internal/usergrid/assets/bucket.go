@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -20,22 +21,27 @@ func (b Bucket) Put(ctx context.Context, key string, body io.Reader, size int64)
 	if fault.Is(err, fault.EntityNotFound) {
 		return fault.Wrap(err, fault.Uncaught, "the bucket for files does not exist")
 	}
-	return BucketError(err)
+	return bucketError(err)
 }
 
 // Get returns a reader for size bytes of an object, starting at offset.
 func (b Bucket) Get(ctx context.Context, key string, offset, size int64) (io.ReadCloser, error) {
 	body, err := b.Client.Get(ctx, key, offset, size)
-	return body, BucketError(err)
+	return body, bucketError(err)
 }
 
-// BucketError turns the object store's rejection of the server's credentials into an internal
+// bucketError turns the object store's rejection of the server's credentials into an internal
 // error, and returns other errors unchanged. A client would take status 401 to mean its own token.
-func BucketError(err error) error {
+func bucketError(err error) error {
 	if fault.Is(err, fault.Unauthorized) {
 		return fault.Wrap(err, fault.Uncaught, "check the access key and the permissions of the bucket for files")
 	}
 	return err
+}
+
+// PresignGet implements [Objects].
+func (b Bucket) PresignGet(ctx context.Context, key string, lifetime time.Duration, params url.Values) (string, error) {
+	return b.Client.PresignGet(ctx, key, lifetime, params)
 }
 
 // List returns, in key order, up to limit objects whose keys start with prefix and follow after.
@@ -59,22 +65,25 @@ func (b Bucket) AbortUploads(ctx context.Context, prefix string) error {
 
 // Stat calls [objects.Bucket.Stat].
 func (b Bucket) Stat(ctx context.Context, key string) (objects.Object, error) {
-	return b.Client.Stat(ctx, key)
+	object, err := b.Client.Stat(ctx, key)
+	return object, bucketError(err)
 }
 
 // StartUpload calls [objects.Bucket.StartUpload].
 func (b Bucket) StartUpload(ctx context.Context, key string) (string, error) {
-	return b.Client.StartUpload(ctx, key)
+	upload, err := b.Client.StartUpload(ctx, key)
+	return upload, bucketError(err)
 }
 
 // PutPart calls [objects.Bucket.PutPart].
 func (b Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (objects.Part, error) {
-	return b.Client.PutPart(ctx, key, upload, number, r, size)
+	part, err := b.Client.PutPart(ctx, key, upload, number, r, size)
+	return part, bucketError(err)
 }
 
 // CompleteUpload calls [objects.Bucket.CompleteUpload].
 func (b Bucket) CompleteUpload(ctx context.Context, key, upload string, parts []objects.Part) error {
-	return b.Client.CompleteUpload(ctx, key, upload, parts)
+	return bucketError(b.Client.CompleteUpload(ctx, key, upload, parts))
 }
 
 // deleteBatchSize is the maximum number of objects that one call to DeleteAll deletes.
@@ -104,6 +113,7 @@ type BucketConfig struct {
 	Region    string `key:"asset-s3-region" requires:"asset-s3-endpoint" help:"region of the object store at --asset-s3-endpoint (default: detected automatically)"`
 	Name      string `key:"asset-s3-bucket" requires:"asset-s3-endpoint" help:"S3 bucket for uploaded files; the credentials are read from TRELLIS_ASSET_S3_ACCESS_KEY and TRELLIS_ASSET_S3_SECRET_KEY"`
 	PathStyle bool   `key:"asset-s3-path-style" requires:"asset-s3-endpoint" help:"use path-style instead of virtual-hosted-style bucket URLs for --asset-s3-endpoint"`
+	Redirect  bool   `key:"asset-s3-redirect" requires:"asset-s3-endpoint" help:"redirect signed URLs and guests' file URLs of audio and video to --asset-s3-endpoint, which clients must be able to reach"`
 	AccessKey string `key:"asset-s3-access-key,noflag" requires:"asset-s3-endpoint" help:"the access key ID for the file bucket"`
 	SecretKey string `key:"asset-s3-secret-key,noflag" requires:"asset-s3-endpoint" help:"the secret access key for the file bucket"`
 }
