@@ -148,7 +148,7 @@ s3-tests:
 	$(S3_TEST) -run $(call pattern,$(S3_REST)) \
 		$(sort $(dir $(shell grep -rl --exclude-dir=routes objectstest.Start ./api/internal/resttest)))
 	$(if $(SHORT),,$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis)
-	TRELLIS=$(TEST_SERVER) .ci/with-s3 node --test sdk/test/resumable.test.js
+	TRELLIS=$(TEST_SERVER) node --test sdk/test/resumable.test.js
 
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.
