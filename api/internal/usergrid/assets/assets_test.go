@@ -197,6 +197,8 @@ func TestTypeOf(t *testing.T) {
 		{"", "image/png", "", "image/png"},
 
 		{"# Привет\n", "text/markdown", "", "text/markdown; charset=utf-8"},
+		{"<!-- c -->\n# Title\n", "text/markdown", "", "text/markdown; charset=utf-8"},
+		{"<p align=\"center\">Logo</p>\n", "text/markdown", "", "text/markdown; charset=utf-8"},
 		{"h1,h2{}\nh3,h4{}\nh5,h6{}\n", "TEXT/CSS", "", "text/css; charset=utf-8"},
 		{"a;b\n1;2\n", "text/csv", "", "text/csv; charset=utf-8"},
 		{"hello", "text/html", "", "text/plain; charset=utf-8"},

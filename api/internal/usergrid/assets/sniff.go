@@ -29,6 +29,10 @@ var refinements = []struct{ detected, declared []string }{
 		detected: []string{"text/plain", "text/csv", "text/tab-separated-values"},
 		declared: []string{"text/css", "text/csv", "text/markdown", "text/calendar", "text/vtt"},
 	}, {
+		// Markdown can start with a tag or a comment.
+		detected: []string{"text/html"},
+		declared: []string{"text/markdown"},
+	}, {
 		detected: []string{"video/mp4", "audio/mp4", "video/x-m4v", "audio/x-m4a"},
 		declared: []string{"video/mp4", "audio/mp4", "video/x-m4v", "audio/x-m4a"},
 	}, {
