@@ -77,9 +77,9 @@ func (s *Server) exportPools(reg prometheus.Registerer) {
 func (s *Server) collect(out metrics.Scrape) {
 	out.Gauge("trellis_http_connections", "Open API connections. An HTTP/2 connection with several requests in progress counts once for each. Forwarded requests, large headers and HTTP/2 request bodies count additionally.", float64(s.open.Used()))
 	out.Gauge("trellis_http2_connections", "Open HTTP/2 connections.", float64(s.http2.conns.Load()))
-	out.Gauge("trellis_http_streams", "Change streams and long polls that the node serves or relays, and requests to its running actions and endpoints. Streams are not counted as open connections.", float64(s.limits.Streams.Used()))
+	out.Gauge("trellis_http_streams", "Change streams and long polls that the node serves or relays, and requests to its running actions and endpoints or for new thumbnails. Streams are not counted as open connections.", float64(s.limits.Streams.Used()))
 	requests := s.limits.Running.Stats()
-	out.Gauge("trellis_http_running_requests", "Requests whose handlers are running, except for those that await a body, an action or a change.", float64(requests.Running))
+	out.Gauge("trellis_http_running_requests", "Requests whose handlers are running, except for those that await a body, an action, a thumbnail or a change.", float64(requests.Running))
 	out.Gauge("trellis_http_waiting_requests", "Requests that wait because their address has too many running requests.", float64(requests.Waiting))
 	out.Counter("trellis_http_low_memory_rejections_total", "Connections that were rejected or closed because the live heap was near the memory limit.", float64(s.shedConns.Load()))
 	out.Counter("trellis_http_truncated_entities_total", "Written entities that were returned without their properties, for lack of memory or in the response to a retry.", float64(s.limits.Stats.Truncated.Load()))

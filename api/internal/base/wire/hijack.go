@@ -123,7 +123,7 @@ func Hijack(fh *fasthttp.RequestCtx, serve func(net.Conn)) {
 	})
 }
 
-// Streams returns the pool that limits the node's change streams and long polls.
+// Streams returns the pool that limits the node's change streams, long polls and other long waits.
 func (r *Request) Streams() *fairshare.Pool { return r.limits.Streams }
 
 // TargetSize returns the combined length of the request's path and query string, in bytes. Strings

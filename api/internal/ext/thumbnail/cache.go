@@ -21,6 +21,8 @@ type attempt interface {
 	reserve(bytes int) error
 	// admit waits until the request may create the thumbnail.
 	admit(ctx context.Context) error
+	// park prepares the request for a long wait, so that it does not delay unrelated requests.
+	park() error
 	// create renders the thumbnail after admit has succeeded.
 	create() (Image, error)
 	// release returns the memory that admit and create have reserved.
@@ -82,6 +84,9 @@ func (c *thumbnailCache) get(ctx context.Context, key thumbnailKey, a attempt) (
 				return c.run(key, f, a)
 			}
 			a.release()
+		}
+		if err := a.park(); err != nil {
+			return Image{}, err
 		}
 		select {
 		case <-f.done:

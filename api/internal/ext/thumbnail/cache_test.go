@@ -26,6 +26,7 @@ type slowAttempt struct {
 
 func (slowAttempt) reserve(int) error           { return nil }
 func (slowAttempt) admit(context.Context) error { return nil }
+func (slowAttempt) park() error                 { return nil }
 func (slowAttempt) release()                    {}
 
 func (a slowAttempt) create() (Image, error) {

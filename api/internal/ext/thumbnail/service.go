@@ -107,7 +107,7 @@ func (t *thumbnailer) Thumbnail(req *wire.Request, file assets.Original, size en
 		modified: file.Modified.UnixMilli(), size: size,
 	}
 	r := t.newRendering(req, file, size)
-	defer r.permit.Leave()
+	defer r.close()
 	image, err := t.cache.get(ctx, key, r)
 	if errors.Is(err, errUnderestimated) {
 		image, err = t.cache.get(ctx, key, r)
@@ -127,7 +127,7 @@ func (t *thumbnailer) Thumbnail(req *wire.Request, file assets.Original, size en
 }
 
 // rendering implements [attempt]. It runs in the request's handler and charges the request's
-// budget, even after the client has disconnected or the request timeout has passed.
+// budget. Once started, it continues after a disconnection and after the request timeout.
 type rendering struct {
 	thumbnailer *thumbnailer
 	req         *wire.Request
@@ -143,6 +143,7 @@ type rendering struct {
 
 	permit    fairshare.Permit // slot in the queue, which is kept when the rendering starts over
 	hasPermit bool
+	isParked  bool // whether the request holds a slot in the pool of streams
 	created   bool
 }
 
@@ -165,13 +166,42 @@ func (r *rendering) admit(ctx context.Context) error {
 		if err := r.checkFile(); err != nil {
 			return err
 		}
-		client := fairshare.Site(r.req.Address()).In(uint32(r.req.App.Number))
-		r.hasPermit = r.thumbnailer.queue.Enter(ctx, client, &r.permit)
+		if err := r.park(); err != nil {
+			return err
+		}
+		r.hasPermit = r.thumbnailer.queue.Enter(ctx, r.req.Budget().Client(), &r.permit)
 		if !r.hasPermit {
 			return errThumbnailsBusy()
 		}
 	}
-	return r.memory.Admit(ctx, int(r.file.Size+r.decoding))
+	select {
+	case <-r.req.Abandoned():
+		return fault.New(fault.BadRequest, "client disconnected")
+	default:
+		return r.memory.Admit(ctx, int(r.file.Size+r.decoding))
+	}
+}
+
+// park exchanges the request's running slot for a stream's slot, as a long poll does, if the client
+// can have another one. The request does not take a running slot again, because the requests that
+// wait for it in the queue might hold all of them.
+func (r *rendering) park() error {
+	if r.isParked {
+		return nil
+	}
+	r.isParked = r.req.Streams().Take(r.req.Budget().Client(), 1)
+	if !r.isParked {
+		return nil
+	}
+	return r.req.ExtendDeadline(assets.MaxThumbnailWait + maxRenderTime)
+}
+
+// close releases the slots that admit and park have taken.
+func (r *rendering) close() {
+	r.permit.Leave()
+	if r.isParked {
+		r.req.Streams().Release(r.req.Budget().Client(), 1)
+	}
 }
 
 func (r *rendering) release() { r.memory.Release() }
