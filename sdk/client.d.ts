@@ -758,8 +758,9 @@ declare class Collection<T extends object = Properties> extends Query<T> {
      * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
      * `NotFoundError` for a missing UUID.
      *
-     * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. Its entity
-     * is read afterward, and has `metadata.truncated` if that fails.
+     * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. After an
+     * `UnavailableError`, repeating the call with the same `Blob` also resumes it. Its entity is read
+     * afterward, and has `metadata.truncated` if that fails.
      */
     upload(id: Id, file: Blob | Uint8Array, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
@@ -786,6 +787,39 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     /** Deletes an entity's file and keeps the entity. */
     deleteFile(id: Id, options?: RequestOptions): Promise<Entity<T>>;
 }
+/** The options of `playFile`. */
+declare interface PlayOptions {
+    /** The maximum lifetime of each signed URL in seconds, up to 86,400. The default is 1,800. */
+    ttl?: number;
+    /** Receives an error if the file cannot be signed or played. By default, the error is logged. */
+    onError?: (error: Error) => void;
+}
+/**
+ * The members of an `<audio>` or `<video>` element that `playFile` uses. They are declared here so
+ * that the package's types do not require the DOM library.
+ */
+declare interface MediaElement extends EventTarget {
+    src: string;
+    currentTime: number;
+    playbackRate: number;
+    readonly paused: boolean;
+    readonly error: {
+        readonly code: number;
+        readonly message: string;
+    } | null;
+    play(): Promise<void>;
+    pause(): void;
+    load(): void;
+    removeAttribute(name: string): void;
+}
+/**
+ * Loads an entity's file into an `<audio>` or `<video>` element, and keeps it playable for any
+ * length of time. It returns a function that stops the playback and unloads the file.
+ *
+ * A new URL discards the buffered data, so an expired URL is replaced only when the element seeks,
+ * waits for data or fails. The position, the rate and the paused state are preserved.
+ */
+declare function playFile(media: MediaElement, collection: Collection<any>, id: Id, { ttl, onError }?: PlayOptions): () => void;
 /** The result of one operation in a batch. */
 declare interface Result {
     result: string;
@@ -1689,6 +1723,7 @@ declare class Management extends Client<Admin> {
 export { App, type CollectionName, type User, type UserProperties };
 export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewOrganization, type Quota, };
 export { ql, pattern, property, vector, type Ql, type Pattern, type Value };
+export { playFile, type MediaElement, type PlayOptions };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
 export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, LiveStatus, New, Page, PendingOptions, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };

@@ -772,6 +772,7 @@ var maxFormBytes = 6 * 1024 * 1024;
 var maxMetadataLength = 8e3;
 var minChunkBytes = 64 * 1024;
 var maxChunkBytes = 32 * 1024 * 1024;
+var interruptedUploads = /* @__PURE__ */ new WeakMap();
 async function uploadFile(collection, entity, properties, file, options) {
   const { app } = collection;
   const path = entity === void 0 ? collection.path : collection.entityPath(entity);
@@ -782,13 +783,8 @@ async function uploadFile(collection, entity, properties, file, options) {
   const filetype = blob.type || "application/octet-stream";
   const json = JSON.stringify(properties);
   const metadata = { filename, filetype, properties: json, entity };
-  const upload = await createUpload(collection, blob.size, metadata, options);
-  if (upload) {
-    const uuid = await sendChunks(collection, upload, blob, options).catch((error) => {
-      app.send("DELETE", upload, tusMessage({ noRetry: true })).catch(() => {
-      });
-      throw error;
-    });
+  const uuid = await uploadWithTus(collection, blob, blob === file, metadata, options);
+  if (uuid) {
     return app.send("GET", collection.entityPath(uuid), { signal: options.signal }).then(
       ({ entities }) => entities[0],
       () => ({ ...properties, ...collection.ref(uuid), metadata: { truncated: true } })
@@ -815,6 +811,47 @@ Content-Type: ${filetype}\r
   const message = { ...options, body, headers };
   return (await app.send(entity ? "PUT" : "POST", path + "?strict=true", message)).entities[0];
 }
+async function uploadWithTus(collection, file, isReusable, metadata, options) {
+  const { app, path } = collection;
+  const key = JSON.stringify([app.session.transport.nodes, path, metadata, options.idempotencyKey]);
+  const interrupted = interruptedUploads.get(file) ?? /* @__PURE__ */ new Map();
+  interruptedUploads.set(file, interrupted);
+  let upload = interrupted.get(key);
+  interrupted.delete(key);
+  try {
+    const state = upload ? await findUpload(collection, upload, options) : void 0;
+    const uuid = state?.get("X-Trellis-Entity");
+    if (uuid && !metadata.entity) {
+      options.onProgress?.({ loaded: file.size, total: file.size });
+      return uuid;
+    }
+    if (upload && state && !uuid) {
+      const offset = Number(state.get("Upload-Offset"));
+      return await sendChunks(collection, upload, file, offset, options);
+    }
+    upload = void 0;
+    upload = await createUpload(collection, file.size, metadata, options);
+    return upload && await sendChunks(collection, upload, file, 0, options);
+  } catch (error) {
+    if (!upload) throw error;
+    if (isReusable && isResumable(error) && error.status !== 409) {
+      interrupted.set(key, upload);
+    } else {
+      app.send("DELETE", upload, tusMessage({ noRetry: true })).catch(() => {
+      });
+    }
+    throw error;
+  }
+}
+async function findUpload({ app }, upload, { signal }) {
+  try {
+    return await app.send("HEAD", upload, tusMessage({ signal }));
+  } catch (error) {
+    const isMissing = [401, 403, 404, 410].includes(error?.status);
+    if (!isMissing || error instanceof SignedOutError) throw error;
+    return void 0;
+  }
+}
 async function createUpload({ app, path }, size, metadata, { signal, idempotencyKey }) {
   const isInFunction = app.session.transport.hasOwnTimeout;
   if (size <= maxFormBytes || idempotencyKey || isInFunction || !globalThis.btoa) return void 0;
@@ -834,10 +871,9 @@ async function createUpload({ app, path }, size, metadata, { signal, idempotency
     return void 0;
   }
 }
-async function sendChunks({ app }, upload, file, { signal, onProgress }) {
+async function sendChunks({ app }, upload, file, offset, { signal, onProgress }) {
   const timeout = app.session.transport.retryTimeout;
   const type = "application/offset+octet-stream";
-  let offset = 0;
   let chunkBytes = 1024 * 1024;
   let reported = 0;
   let failures = 0;
@@ -1243,8 +1279,9 @@ var Collection = class extends Query {
    * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
    * `NotFoundError` for a missing UUID.
    *
-   * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. Its entity
-   * is read afterward, and has `metadata.truncated` if that fails.
+   * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. After an
+   * `UnavailableError`, repeating the call with the same `Blob` also resumes it. Its entity is read
+   * afterward, and has `metadata.truncated` if that fails.
    */
   async upload(id, file, options = {}) {
     return uploadFile(this, idToString(id) ?? "", {}, file, options);
@@ -3914,6 +3951,75 @@ var Management = class extends Client {
 function applicationPath(organization, application) {
   return `/orgs/${encodeURIComponent(organization)}/apps/${encodeURIComponent(application)}`;
 }
+
+// src/media.ts
+var outageRetryDelay = 5e3;
+var decodeErrorCode = 3;
+function playFile(media, collection, id, { ttl, onError = reportCallbackError } = {}) {
+  let renewAt = 0;
+  let failedAt;
+  let isPlaying = false;
+  let isSigning = false;
+  let isStopped = false;
+  let timer;
+  const rememberPlaying = () => {
+    if (!media.error) isPlaying = !media.paused;
+  };
+  const load = (url) => {
+    const { currentTime, playbackRate } = media;
+    rememberPlaying();
+    media.src = url;
+    media.playbackRate = playbackRate;
+    if (isPlaying) media.play().catch(() => {
+    });
+    if (!renewAt) return;
+    media.currentTime = currentTime;
+    if (!isPlaying) media.pause();
+  };
+  const renew = async () => {
+    if (isSigning) return;
+    isSigning = true;
+    clearTimeout(timer);
+    try {
+      const { url, expires } = await collection.signFileUrl(id, { ttl });
+      if (isStopped) return;
+      load(url);
+      renewAt = Date.now() + 0.9 * (expires - Date.now());
+    } catch (error) {
+      if (isStopped) return;
+      const isOutage = error instanceof UnavailableError || error instanceof TooManyRequestsError;
+      if (isOutage) timer = setTimeout(renew, outageRetryDelay);
+      onError(error);
+    } finally {
+      isSigning = false;
+    }
+  };
+  const renewIfExpiring = () => {
+    if (Date.now() > renewAt) renew();
+  };
+  const recover = () => {
+    const mayRecover = media.currentTime !== failedAt || Date.now() > renewAt;
+    failedAt = media.currentTime;
+    if (mayRecover && media.error?.code !== decodeErrorCode) renew();
+    else onError(new Error("The browser cannot play the file: " + media.error?.message));
+  };
+  const listeners = Object.entries({
+    play: rememberPlaying,
+    pause: rememberPlaying,
+    seeking: renewIfExpiring,
+    waiting: renewIfExpiring,
+    error: recover
+  });
+  for (const [type, listener] of listeners) media.addEventListener(type, listener);
+  renew();
+  return () => {
+    isStopped = true;
+    clearTimeout(timer);
+    for (const [type, listener] of listeners) media.removeEventListener(type, listener);
+    media.removeAttribute("src");
+    media.load();
+  };
+}
 export {
   App,
   ChangedError,
@@ -3935,6 +4041,7 @@ export {
   TrellisError,
   UnavailableError,
   pattern,
+  playFile,
   property,
   ql,
   vector

@@ -98,6 +98,9 @@ export interface FileUrlState {
  * Returns a signed URL of an entity's file. It renews the URL before it expires, when the file or
  * the signed-in user changes, and after the client fails over to another node. Components that
  * render together share one request.
+ *
+ * A new URL restarts audio and video, so their default `ttl` is 24 hours. Prefer `playFile`, which
+ * keeps the position.
  */
 export declare function useFileUrl(collection: Collection<any>, entity: Optional<{
     readonly uuid: string;

@@ -157,10 +157,13 @@ function usePagedQuery(input, { pageSize = 20, total = false } = {}) {
   };
 }
 var signRetryDelay = 5e3;
+var playbackTtl = 86400;
 function useFileUrl(collection, entity, { thumb, download, ttl } = {}) {
   const source = useSource(collection);
   const { uuid, "file-metadata": file } = entity || {};
   const version = file?.["last-modified"];
+  const isPlayable = !download && /^(audio|video)\//.test(file?.["content-type"] ?? "");
+  if (isPlayable) ttl ?? (ttl = playbackTtl);
   const request = useMemo(() => ({}), [source, uuid, version, file?.etag, thumb, download, ttl]);
   const [state, setState] = useState({});
   useEffect(() => {

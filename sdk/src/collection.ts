@@ -630,8 +630,9 @@ export class Collection<T extends object = Properties> extends Query<T> {
    * Uploads an entity's file, replacing any previous file. It creates a missing name, but throws a
    * `NotFoundError` for a missing UUID.
    *
-   * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. Its entity
-   * is read afterward, and has `metadata.truncated` if that fails.
+   * A file above 6 MiB resumes after a lost connection, unless `idempotencyKey` is set. After an
+   * `UnavailableError`, repeating the call with the same `Blob` also resumes it. Its entity is read
+   * afterward, and has `metadata.truncated` if that fails.
    */
   async upload(
     id: Id,

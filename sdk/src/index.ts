@@ -9,6 +9,7 @@ export {
   type Quota,
 } from './management.js'
 export { ql, pattern, property, vector, type Ql, type Pattern, type Value } from './ql.js'
+export { playFile, type MediaElement, type PlayOptions } from './media.js'
 export type { Client, Options, Redirect } from './client.js'
 export type { ClientCredentials, Store, TokenSource } from './session.js'
 export type {

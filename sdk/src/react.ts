@@ -328,10 +328,16 @@ export interface FileUrlState {
 /** The time before `useFileUrl` retries after an outage, in milliseconds. */
 const signRetryDelay = 5000
 
+/** The default lifetime of the URL of audio or video, in seconds. */
+const playbackTtl = 86_400
+
 /**
  * Returns a signed URL of an entity's file. It renews the URL before it expires, when the file or
  * the signed-in user changes, and after the client fails over to another node. Components that
  * render together share one request.
+ *
+ * A new URL restarts audio and video, so their default `ttl` is 24 hours. Prefer `playFile`, which
+ * keeps the position.
  */
 export function useFileUrl(
   collection: Collection<any>,
@@ -341,6 +347,8 @@ export function useFileUrl(
   const source = useSource(collection)
   const { uuid, 'file-metadata': file } = entity || {}
   const version = file?.['last-modified']
+  const isPlayable = !download && /^(audio|video)\//.test(file?.['content-type'] ?? '')
+  if (isPlayable) ttl ??= playbackTtl
   const request = useMemo(() => ({}), [source, uuid, version, file?.etag, thumb, download, ttl])
   const [state, setState] = useState<{ request?: object; url?: string; error?: Error }>({})
   useEffect(() => {

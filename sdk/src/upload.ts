@@ -12,6 +12,9 @@ const maxMetadataLength = 8000
 const minChunkBytes = 64 * 1024
 const maxChunkBytes = 32 * 1024 * 1024
 
+/** The paths of the uploads that an outage has interrupted, by file and then by destination. */
+const interruptedUploads = new WeakMap<Blob, Map<string, string>>()
+
 /**
  * Stores a file and returns its entity. It updates or creates `entity`, which is a name or a UUID,
  * or creates a new entity if `entity` is undefined.
@@ -34,13 +37,8 @@ export async function uploadFile(
   const json = JSON.stringify(properties)
 
   const metadata = { filename, filetype, properties: json, entity }
-  const upload = await createUpload(collection, blob.size, metadata, options)
-  if (upload) {
-    const uuid = await sendChunks(collection, upload, blob, options).catch((error) => {
-      // Free the quota. If this request fails too, the upload expires.
-      app.send('DELETE', upload, tusMessage({ noRetry: true })).catch(() => {})
-      throw error
-    })
+  const uuid = await uploadWithTus(collection, blob, blob === file, metadata, options)
+  if (uuid) {
     // The write has succeeded, so it must not fail if the caller cannot read the entity.
     return app.send('GET', collection.entityPath(uuid), { signal: options.signal }).then(
       ({ entities }) => entities[0],
@@ -61,6 +59,66 @@ export async function uploadFile(
   const headers = { 'Content-Type': 'multipart/form-data; boundary=' + boundary }
   const message = { ...options, body, headers }
   return (await app.send(entity ? 'PUT' : 'POST', path + '?strict=true', message)).entities[0]
+}
+
+/**
+ * Sends a file with tus, and returns the UUID of its entity, or `undefined` if the file needs a
+ * form. After an outage, it keeps the upload for an identical call if `isReusable` is true, which
+ * means that the application has the `Blob`. After any other error, it deletes the upload.
+ */
+async function uploadWithTus(
+  collection: Collection<any>,
+  file: Blob,
+  isReusable: boolean,
+  metadata: Record<string, string | undefined>,
+  options: Message,
+): Promise<string | undefined> {
+  const { app, path } = collection
+  const key = JSON.stringify([app.session.transport.nodes, path, metadata, options.idempotencyKey])
+  const interrupted = interruptedUploads.get(file) ?? new Map<string, string>()
+  interruptedUploads.set(file, interrupted)
+  let upload = interrupted.get(key)
+  interrupted.delete(key) // Concurrent calls must not share an upload.
+  try {
+    const state = upload ? await findUpload(collection, upload, options) : undefined
+    const uuid = state?.get('X-Trellis-Entity')
+    if (uuid && !metadata.entity) {
+      options.onProgress?.({ loaded: file.size, total: file.size })
+      return uuid
+    }
+    // A finished upload to a given entity is repeated, because its file may have been replaced.
+    if (upload && state && !uuid) {
+      const offset = Number(state.get('Upload-Offset'))
+      return await sendChunks(collection, upload, file, offset, options)
+    }
+    upload = undefined
+    upload = await createUpload(collection, file.size, metadata, options)
+    return upload && (await sendChunks(collection, upload, file, 0, options))
+  } catch (error) {
+    if (!upload) throw error
+    if (isReusable && isResumable(error) && error.status !== 409) {
+      interrupted.set(key, upload)
+    } else {
+      // Free the quota. If this request fails too, the upload expires.
+      app.send('DELETE', upload, tusMessage({ noRetry: true })).catch(() => {})
+    }
+    throw error
+  }
+}
+
+/** Returns the headers of an upload, or `undefined` if it has expired or has another owner. */
+async function findUpload(
+  { app }: Collection<any>,
+  upload: string,
+  { signal }: Message,
+): Promise<Headers | undefined> {
+  try {
+    return await app.send('HEAD', upload, tusMessage({ signal }))
+  } catch (error) {
+    const isMissing = [401, 403, 404, 410].includes((error as TrellisError)?.status)
+    if (!isMissing || error instanceof SignedOutError) throw error
+    return undefined
+  }
 }
 
 /** Creates a resumable upload and returns its path, or `undefined` if the file needs a form. */
@@ -97,8 +155,8 @@ async function createUpload(
 }
 
 /**
- * Sends a file to a resumable upload, and returns the UUID of its entity. It gives up if the server
- * stores nothing for `retryTimeout` after a failure.
+ * Sends a file to a resumable upload from `offset`, and returns the UUID of its entity. It gives up
+ * if the server stores nothing for `retryTimeout` after a failure.
  *
  * `fetch` does not reveal whether a connection has stalled. Each request therefore has a timeout,
  * and a size that the connection should transfer in a quarter of that time.
@@ -107,11 +165,11 @@ async function sendChunks(
   { app }: Collection<any>,
   upload: string,
   file: Blob,
+  offset: number,
   { signal, onProgress }: Message,
 ): Promise<string> {
   const timeout = app.session.transport.retryTimeout
   const type = 'application/offset+octet-stream'
-  let offset = 0
   let chunkBytes = 1024 * 1024
   let reported = 0
   let failures = 0 // since the offset last increased

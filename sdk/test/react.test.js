@@ -234,6 +234,25 @@ test('useFileUrl renews the URL, and follows the file and the user', async (t) =
   await until(() => hook.view.error instanceof NotAllowedError && !hook.view.url)
 })
 
+test('useFileUrl signs audio and video for 24 hours by default', async (t) => {
+  let ttl
+  const fetch = (target, init) => {
+    ttl = new URL(target).searchParams.get('ttl')
+    return globalThis.fetch(target, init)
+  }
+  const songs = connect('sandbox', { fetch }).collection('songs')
+  const song = await songs.upload('a', new Blob([new Uint8Array(9)], { type: 'audio/mpeg' }))
+  for (const [options, expected] of [
+    [{}, '86400'],
+    [{ ttl: 60 }, '60'],
+    [{ download: true }, null],
+  ]) {
+    const hook = render(t, () => useFileUrl(songs, song, options))
+    await until(() => hook.view?.url)
+    assert.equal(ttl, expected)
+  }
+})
+
 test('useFileUrl follows the client to another node', async (t) => {
   const other = 'http://other.test'
   let isDown = false

@@ -158,6 +158,53 @@ test('retries for as long as it makes progress', async (t) => {
   }
 })
 
+test('a repeated call resumes after a long outage', async (t) => {
+  let now = Date.now()
+  t.mock.method(Date, 'now', () => now)
+  let startsOutage
+  let isDown = false
+  let sent = 0
+  const { app, methods } = connectWith(async (init, send) => {
+    if (isDown) {
+      now += 60_000
+      return failure(503)
+    }
+    sent += init.body?.size ?? 0
+    if (init.method !== 'PATCH' || !startsOutage?.(init)) return
+    await send()
+    isDown = true
+    return failure(503)
+  })
+  const interrupt = async (call, when = () => true) => {
+    startsOutage = when
+    sent = methods.length = 0
+    await assert.rejects(call(), client.UnavailableError)
+    await assert.rejects(call(), client.UnavailableError)
+    startsOutage = undefined
+    isDown = false
+  }
+  const clips = app.collection('outages')
+  const create = () => clips.createWithFile({ n: 1 }, large)
+
+  for (const [i, when] of [() => true, isLastChunk].entries()) {
+    await interrupt(create, when)
+    assert.equal((await create())['file-metadata'].checksum, checksum)
+    assert.deepEqual([sent, await clips.count()], [large.size, i + 1])
+    assert.ok(!methods.includes('DELETE'))
+  }
+
+  await interrupt(create)
+  assert.equal((await clips.createWithFile({ n: 2 }, large)).n, 2)
+  await app.signUp({ username: 'other', password: 'other-secret' })
+  sent = 0
+  await create()
+  assert.equal(sent, large.size, 'another user starts over')
+
+  await interrupt(() => clips.upload('a', large), isLastChunk)
+  await clips.upload('a', file)
+  assert.equal((await clips.upload('a', large))['file-metadata'].checksum, checksum)
+})
+
 test('reports why the server rejected the entity', async () => {
   const schema = { properties: { n: { type: 'integer' } } }
   await management.configure('acme', 'sandbox', 'takes', { schema })
