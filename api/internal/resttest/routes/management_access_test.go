@@ -76,6 +76,12 @@ func dataAccess(guest, user string) []string {
 	return []string{guest, user, yes, yes, yes, no, yes, no, no, no, revoked}
 }
 
+// inApplication returns the responses of a route that gives s to every authenticated caller who
+// belongs to the application.
+func inApplication(guest, s string) []string {
+	return []string{guest, s, s, s, s, no, s, no, no, no, revoked}
+}
+
 // providerSignIn returns the expected response for each kind of caller when a request to sign in
 // through an identity provider lacks the provider's token.
 func providerSignIn(guest string) []string {
@@ -92,6 +98,20 @@ type accessRow struct {
 	method, path string
 	body         any
 	want         []string
+}
+
+// call returns the row's request with the given token.
+func (r accessRow) call(token string) apitest.Call {
+	call := apitest.Call{Method: r.method, Path: r.path, Token: token, Body: r.body}
+	if !strings.Contains(r.path, "/_uploads") {
+		return call
+	}
+	call.Header = map[string]string{"Tus-Resumable": "1.0.0", "Upload-Length": "5"}
+	if r.method == "PATCH" {
+		call.Type = "application/offset+octet-stream"
+		call.Header["Upload-Offset"] = "0"
+	}
+	return call
 }
 
 // matrix returns the expected response of every route for every kind of caller. The requests are
@@ -417,6 +437,10 @@ func matrix(w *apitest.World) []accessRow {
 		{"GET", "/acme/shop/things/nope/_file", nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/acme/shop/things/nope/_file/a.jpg?signature=x", nil, []string{forgedURL, forgedURL, forgedURL, forgedURL, forgedURL, no, forgedURL, no, no, no, revoked}},
 		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, dataAccess(yes, yes)}, // Each entity has its own result.
+		{"POST", "/acme/shop/things/_uploads", nil, inApplication(no, "201")},
+		{"GET", "/acme/shop/things/_uploads/nope", nil, inApplication(notFound, notFound)},
+		{"PATCH", "/acme/shop/things/_uploads/nope", "first", inApplication(notFound, notFound)},
+		{"DELETE", "/acme/shop/things/_uploads/nope", nil, inApplication(notFound, notFound)},
 		{"PUT", "/acme/shop/things/x", json, dataAccess(no, yes)},
 		{"DELETE", "/acme/shop/things/nope", nil, []string{no, missing, missing, missing, missing, no, missing, no, no, no, revoked}},
 		{"GET", "/acme/shop/users", nil, dataAccess(no, yes)},
@@ -523,7 +547,7 @@ func testMatrix(t *testing.T, w *apitest.World, callers []caller) {
 	invalidCredentials := []caller{{"401 expired_token", over}, {"401 auth_bad_access_token", string(forged)}, {"401 auth_bad_access_token", "BADTOKEN"}}
 	for _, r := range matrix(w) {
 		for i, c := range callers {
-			a := w.Request(apitest.Call{Method: r.method, Path: r.path, Token: c.token, Body: r.body})
+			a := w.Request(r.call(c.token))
 			if a.Error() != r.want[i] {
 				t.Errorf("%s %s as %s: %s, want %s\n%.300s", r.method, r.path, c.name, a.Error(), r.want[i], a.Text)
 			}
@@ -537,7 +561,7 @@ func testMatrix(t *testing.T, w *apitest.World, callers []caller) {
 			if last := r.want[len(r.want)-1]; last != revoked {
 				want = last
 			}
-			if a := w.Request(apitest.Call{Method: r.method, Path: r.path, Token: c.token, Body: r.body}); a.Error() != want {
+			if a := w.Request(r.call(c.token)); a.Error() != want {
 				t.Errorf("%s %s: %s, want %s\n%.300s", r.method, r.path, a.Error(), want, a.Text)
 			}
 		}
