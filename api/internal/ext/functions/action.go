@@ -33,7 +33,7 @@ var actionRuntime = runtime{
 }
 
 var actionOps = map[string]hostOp{
-	"context": opContext, "wake": opWake, "fetch": opFetch, "read": opRead, "cancel": opCancel,
+	"context": opContext, "wake": opWake, "body": opBody, "fetch": opFetch, "read": opRead, "cancel": opCancel,
 	"respond": opRespond, "write": opWrite, "authenticate": opAuthenticate, "publicUrl": opPublicURL,
 }
 
@@ -53,6 +53,7 @@ type eventLoop struct {
 	pending              map[int]*transfer // unfinished requests, by number
 	fetches, appRequests int
 	requestBytes         int            // memory of the unfinished requests
+	nextBody             []byte         // body of the next request; see opBody
 	response             *wire.Response // result of an endpoint
 	responseBytes        int
 	redirects            bool // whether the response is a redirect

@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"compress/gzip"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -29,6 +31,7 @@ const (
 	maxAppRequests        = 1000
 	maxConcurrentRequests = 16 // further requests wait
 	maxFetchBytes         = 8 << 20
+	maxUploadBytes        = maxFetchBytes + 2<<20 // a form with a fetched file and its properties
 	maxHeaders            = 100
 	maxHeaderBytes        = 32 << 10 // including the URL
 	maxRedirects          = 10
@@ -60,11 +63,14 @@ type outgoing struct {
 	Text                  bool // whether to deliver the response body as text instead of base64
 	Method, URL, Redirect string
 	Headers               [][2]string
-	Body                  []byte
+	Body                  []byte `json:"-"` // see opBody
 }
 
+// isFileTransfer reports whether o is an upload or a download of ctx.app.
+func (o *outgoing) isFileTransfer() bool { return o.App && !o.Text }
+
 // incoming is an event of a request. A fetch has one for the headers, one for each chunk of the
-// body, and one for the end. A request of ctx.app has only one.
+// body, and one for the end, as does a file transfer. Other requests of ctx.app have only one.
 type incoming struct {
 	ID         int         `json:"id"`
 	More       bool        `json:"more,omitempty"` // whether further events follow
@@ -93,7 +99,8 @@ func (o *outgoing) request(appPath string) (*http.Request, error) {
 		size += len(name) + len(h[1])
 		header.Add(name, h[1])
 	}
-	if len(o.Headers) > maxHeaders || size > maxHeaderBytes || len(o.Body) > maxFetchBytes {
+	isBodyTooLarge := len(o.Body) > maxFetchBytes && !o.isFileTransfer() // exchange checks uploads.
+	if len(o.Headers) > maxHeaders || size > maxHeaderBytes || isBodyTooLarge {
 		return nil, invalid("a request must have at most %d headers, %d bytes of URL and headers, and a body of %d bytes", maxHeaders, maxHeaderBytes, maxFetchBytes)
 	}
 	target := o.URL
@@ -150,6 +157,22 @@ func (o *outgoing) restoreIntegers(received validation.Integers) (err error) {
 	return err
 }
 
+// opBody appends a chunk in base64 to the body of the next request. It stops collecting a body that
+// exceeds every limit, because that request will be rejected.
+func opBody(_ context.Context, r *run, payload string) (string, error) {
+	l := r.loop
+	if len(l.nextBody) > maxUploadBytes {
+		return "", nil
+	}
+	body, err := base64.StdEncoding.AppendDecode(l.nextBody, []byte(payload))
+	if err != nil {
+		return "", sandbox.ErrMisuse
+	}
+	l.requestBytes += cap(body) - cap(l.nextBody)
+	l.nextBody = body
+	return "", nil
+}
+
 // opFetch starts a request and returns its number. An event delivers the response.
 func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	var out outgoing
@@ -157,6 +180,9 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		return "", sandbox.ErrMisuse
 	}
 	l := r.loop
+	out.Body = l.nextBody
+	l.nextBody = nil
+	l.requestBytes -= cap(out.Body)
 	if out.App {
 		l.appRequests++
 	} else {
@@ -180,7 +206,7 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
 	id := l.fetches + l.appRequests
 	ctx, cancel := context.WithCancel(l.ctx)
-	t := &transfer{run: r, id: id, toApp: out.App, size: len(payload) + 8<<10, cancel: cancel, demand: make(chan struct{}, 1)}
+	t := &transfer{run: r, id: id, toApp: out.App, size: len(payload) + cap(out.Body) + 8<<10, cancel: cancel, demand: make(chan struct{}, 1)}
 	l.requestBytes += t.size
 	l.pending[id] = t
 	l.workers.Go(func() {
@@ -328,6 +354,9 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 	if !out.App && t.run.service.parts.Paused() {
 		return in, errPaused
 	}
+	if len(out.Body) > maxUploadBytes {
+		return fileTooLarge("let a service upload a larger file through the API")
+	}
 	slots := t.run.loop.fetchSlots
 	if out.App { // These requests have no timeout while they wait, so stalled fetches must not block them.
 		slots = t.run.loop.appSlots
@@ -352,6 +381,9 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 		return in, err
 	}
 	defer resp.Body.Close()
+	if out.isFileTransfer() && req.Method == http.MethodGet && resp.ContentLength > maxFetchBytes {
+		return fileTooLarge("to read a larger file in parts, fetch the URL from signFileUrl with a Range header")
+	}
 	in.Status = resp.StatusCode
 	_, in.StatusText, _ = strings.Cut(resp.Status, " ")
 	for name, values := range resp.Header {
@@ -372,11 +404,22 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 			return in, err
 		}
 	}
-	if !out.App {
+	if !out.App || out.isFileTransfer() {
 		return incoming{Status: in.Status}, t.stream(req.Context(), in, body)
 	}
 	in.Body, err = t.read(body)
 	return in, err
+}
+
+// fileTooLarge returns the response to a file transfer that exceeds the limit. It is an API error
+// instead of an exception, so that the SDK throws it without retrying.
+func fileTooLarge(remedy string) (incoming, error) {
+	body, err := json.Marshal(map[string]string{
+		"error":             "request_too_large",
+		"error_description": fmt.Sprintf("a file in a function must be at most %d bytes long; %s", maxFetchBytes, remedy),
+	})
+	headers := [][2]string{{"content-type", "application/json"}}
+	return incoming{Status: http.StatusRequestEntityTooLarge, Headers: headers, Body: body}, err
 }
 
 // gzipBody decompresses a response body. Because gzip data can be long and yield nothing, it limits

@@ -182,6 +182,28 @@ func TestActionClient(t *testing.T) {
 		return (await ctx.app.collection('items').all()).length`))
 }
 
+func TestActionLargeFiles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("transfers files of 8 MiB")
+	}
+	t.Parallel()
+	options := apitest.Options{Config: func(c *server.Config) { c.Uploads.FileBytes = 16 << 20 }}
+	s := resttest.ShopIn(apitest.NewWorldWith(t, options))
+	s.Deploy(resttest.Actor)
+	act := func(code string) apitest.Call {
+		return s.Eval("act", `const items = ctx.collection('items'), size = 8 << 20
+			const explain = e => [e.status, /Range|service/.exec(e.message)?.[0]];`+code)
+	}
+	s.OK(act(`await items.createWithFile({name: 'a'}, new Uint8Array(size).fill(7, 300000))`))
+	s.Returns(`[8388608,true]`, act(`const copy = await items.createWithFile({text: 'x'.repeat(1e4)}, await items.download('a'))
+		const [got, want] = [copy, await items.get('a')].map(e => e['file-metadata'])
+		return [got['content-length'], got.checksum === want.checksum]`))
+
+	s.OK(act(`await items.upload('a', new Uint8Array(size + 1))`))
+	s.Returns(`[413,"Range"]`, act(`return items.download('a').catch(explain)`))
+	s.Returns(`[413,"service"]`, act(`return items.upload('a', new Uint8Array(11 << 20)).catch(explain)`))
+}
+
 func TestActionRetry(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Actor)
 	c := s.Eval("act", `if (!await ctx.app.collection('runs').get(ctx.id)) {

@@ -19,7 +19,7 @@ async function fetch(target, init) {
     method: method.toUpperCase(),
     url,
     headers: Object.entries(headers),
-    body: body && new TextEncoder().encode(body).toBase64(),
+    body: body && new TextEncoder().encode(body),
   }
   const { status, headers: pairs, text } = await require('loop').exchange(request, signal)
   const values = new Map(pairs)

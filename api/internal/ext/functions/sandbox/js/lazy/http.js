@@ -140,8 +140,8 @@ function openBody(state) {
   return { next, cancel: (reason) => reader.cancel(reason) }
 }
 
-// Reads a whole body. The limit stops an endless stream.
-async function consume(message, limit = Infinity, signal = undefined) {
+// Reads all chunks of a body. The limit stops an endless stream.
+async function readChunks(message, limit = Infinity, signal = undefined) {
   const state = states.get(message)
   const source = openBody(state)
   if (state.stream)
@@ -155,6 +155,11 @@ async function consume(message, limit = Infinity, signal = undefined) {
       )
     chunks.push(chunk)
   }
+  return chunks
+}
+
+async function consume(message, limit = undefined, signal = undefined) {
+  const chunks = await readChunks(message, limit, signal)
   return chunks.length === 1 ? chunks[0] : concat(chunks)
 }
 
@@ -193,7 +198,7 @@ class Body {
     return (await consume(this)).buffer
   }
   async blob() {
-    return new Blob([await consume(this)], { type: contentType(this) })
+    return new Blob(await readChunks(this), { type: contentType(this) })
   }
   async formData() {
     return require('form').decodeForm(await consume(this), contentType(this))
@@ -325,15 +330,18 @@ function decodeMessage({ headers, body, ...fields }) {
   return { ...fields, headers: received(headers) }
 }
 
+// The limit on a streamed request body. It is the host's highest limit, which applies to uploads.
+const maxBodyBytes = 10 << 20
+
 // Passes the headers and the body to deliver. It waits only for a stream, so that a request without
 // await still starts and counts against the limits.
 async function encodeMessage(message, signal, deliver) {
   const state = states.get(message)
   let bytes = state.source ? state.source.bytes : new Uint8Array()
   checkUnused(state)
-  if (state.stream || !bytes) bytes = await consume(message, 8 << 20, signal)
+  if (state.stream || !bytes) bytes = await consume(message, maxBodyBytes, signal)
   else state.used = !!state.source
-  return deliver({ headers: [...message.headers], body: bytes.toBase64() })
+  return deliver({ headers: [...message.headers], body: bytes })
 }
 
 async function send(request, url, app) {
@@ -380,7 +388,11 @@ async function encodeResponse(response) {
   const { status, headers } = response
   const state = states.get(response)
   if (state.stream ? completeStreams.has(state.stream) : !state.source || state.source.bytes)
-    return encodeMessage(response, null, (fields) => ({ status, ...fields }))
+    return encodeMessage(response, null, (fields) => ({
+      status,
+      ...fields,
+      body: fields.body.toBase64(),
+    }))
   const rest = openBody(state)
   // The host needs the first bytes to detect a body that fetch has decompressed.
   const first = headers.has('content-encoding') ? await rest.next() : undefined

@@ -85,11 +85,16 @@ class Download {
   }
 }
 
-// Sends a request to the host, and resolves with its first event. If more events follow, the
-// source of that event yields their bodies.
-function exchange(request, signal) {
+// The host receives a request body in chunks, because encoding it whole needs several copies.
+const bodyChunkBytes = 256 << 10
+
+// Sends a request, whose body is a Uint8Array, to the host, and resolves with its first event. If
+// more events follow, the source of that event yields their bodies.
+function exchange({ body, ...request }, signal) {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) throw signal.reason
+    for (let start = 0; start < body?.length; start += bodyChunkBytes)
+      host('body', body.subarray(start, start + bodyChunkBytes).toBase64())
     const id = host('fetch', JSON.stringify(request), TypeError)
     let download
     const fail = (error) => (download ? download.end(() => Promise.reject(error)) : reject(error))
