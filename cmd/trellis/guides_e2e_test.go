@@ -204,7 +204,8 @@ func newGuideProject(t *testing.T, page string) *guideProject {
 		t.Fatal(err)
 	}
 	addr := strings.TrimPrefix(server.url, "http://")
-	spawn(t, addr, serveCommand(pageEnvironment(t, page, dir), "--data-dir", data, "--http-addr", addr, "--functions-orgs", "acme")).awaitServing()
+	spawn(t, addr, serveCommand(pageEnvironment(t, page, dir), "--data-dir", data, "--http-addr", addr,
+		"--functions-orgs", "acme", "--functions-base-url", url)).awaitServing()
 	runStepsAt(t, p.steps(t, setupGuide), url, dir, p.env...)
 	return p
 }
