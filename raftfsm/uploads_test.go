@@ -93,6 +93,55 @@ func TestUploadsOfAClientAreBounded(t *testing.T) {
 	f.mustVerify()
 }
 
+func TestRemovedUploadsCountUntilTheirTasksEnd(t *testing.T) {
+	f, server := newUpgradedUsageFixture(t), entity.ID{}
+	remote := func(n int) command.CreateUpload {
+		create := newUpload(n, 1)
+		create.Object = idOf(n).String()
+		return create
+	}
+	for n := 1; n <= entity.MaxUnfinishedUploads; n++ {
+		f.ok(remote(n))
+		f.ok(command.ClaimUpload{ID: idOf(n)})
+		f.ok(command.AdvanceUpload{ID: idOf(n), Writer: 1, Size: 1, Part: "etag"})
+		f.ok(command.DeleteUpload{ID: idOf(n)})
+		f.ok(command.DeleteUpload{ID: idOf(n)})
+	}
+	f.want(fault.EntityNotFound, server, command.ClaimUpload{ID: idOf(1)})
+	f.mustVerify()
+	f.want(fault.TooManyRequests, server, remote(200))
+	f.ok(command.StepTask{ID: entity.CleanUploadTask(remote(1).Object), Finish: true})
+	f.want(fault.TooManyRequests, server, remote(200))
+	f.ok(command.StepTask{ID: entity.DropBlobTask(16, idOf(1)), Effect: command.DropBlob{Blob: idOf(1)}, Finish: true})
+	f.ok(remote(200))
+	f.ok(command.StepTask{ID: entity.ExpireUploadsTask(16), Effect: command.DeleteUpload{ID: idOf(2)}})
+	for n := 1; n <= 2; n++ {
+		if _, found := f.upload(n); found {
+			t.Errorf("upload %d still has a record", n)
+		}
+	}
+	f.mustVerify()
+}
+
+func TestForgettingRemovedUploadsFitsTheBudget(t *testing.T) {
+	f := newUpgradedUsageFixture(t)
+	for n := 1; n <= entity.MaxUploads; n++ {
+		create := newUpload(n, 0)
+		create.Object = idOf(n).String()
+		f.ok(create)
+		f.ok(command.ClaimUpload{ID: idOf(n)})
+		f.ok(attachUpload(n))
+	}
+	for n := 1; n <= entity.MaxUploads; n++ {
+		f.ok(command.DeleteUpload{ID: idOf(n)})
+		f.ok(command.StepTask{ID: entity.CleanUploadTask(idOf(n).String()), Finish: true})
+	}
+	out := f.apply(command.Command{App: 16, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: newUpload(5000, 1)})[0]
+	if out.Fault != nil || out.Work > command.ThrottledWork(command.DefaultBudget) {
+		t.Errorf("got %v and %d work units", out.Fault, out.Work)
+	}
+}
+
 // TestUploadUsageMatchesARecount applies random commands while counting starts and quotas change.
 func TestUploadUsageMatchesARecount(t *testing.T) {
 	for seed := range uint64(testscale.Pick(3, 50)) {

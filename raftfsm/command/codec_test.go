@@ -299,7 +299,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, HideOrphans: true, Op: DeleteEntity{Collection: "a"}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{ConvertTimes: true, ExportedTimes: []string{"at"}}}}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: CreateUpload{
-			ID: idOf(7), Caller: idOf(1), Client: idOf(2), User: idOf(3), Collection: "items", Metadata: "a", Object: "a/b", Length: 1 << 33, Chunk: 300, Expires: 1700000000000,
+			ID: idOf(7), Caller: idOf(1), Client: idOf(2), User: idOf(3), Collection: "items", Metadata: "a", Object: "a/b", Length: 1 << 33, Chunk: 300, Expires: 1700000000000, AsGuest: true,
 		}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: ClaimUpload{ID: idOf(7), Writer: 2, Offset: 1 << 33}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: AdvanceUpload{

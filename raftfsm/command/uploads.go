@@ -17,6 +17,10 @@ type CreateUpload struct {
 	Length     uint64
 	Chunk      uint64 // size of each chunk in bytes, if Object is empty
 	Expires    int64
+
+	// AsGuest specifies that [entity.Model.GuestBytes] applies to the caller. The command is then
+	// rejected with EntityTooLarge if Length exceeds that limit.
+	AsGuest bool
 }
 
 func (CreateUpload) kind() Kind { return KindCreateUpload }
@@ -26,6 +30,7 @@ func (o CreateUpload) fields(c *codec) Op {
 	c.Text(&o.Collection, &o.Metadata, &o.Object)
 	c.Uvarint(&o.Length, &o.Chunk)
 	c.Varint(&o.Expires)
+	c.Bool(&o.AsGuest)
 	return o
 }
 
@@ -73,7 +78,8 @@ func (o AdvanceUpload) fields(c *codec) Op {
 
 // DeleteUpload removes an upload, and its data unless the upload is finished. A missing upload is
 // ignored. If Writer is not zero, the command is rejected with Conflict unless the upload is
-// unfinished and has that writer number.
+// unfinished and has that writer number. If tasks must delete data from the object store, the record
+// remains as [entity.Upload.Removed], unless the command is the effect of the expiry task.
 type DeleteUpload struct {
 	ID     entity.ID
 	Writer uint64

@@ -19,7 +19,7 @@ func (c *checker) upload(k []byte, id entity.ID, u *entity.Upload) error {
 	if err := c.require(expires, err, k, "upload %s has no expiry task", id); err != nil {
 		return err
 	}
-	if u.IsFinished() {
+	if u.IsFinished() || u.Removed {
 		return nil
 	}
 	b, _, err := tables.Blobs.In(c.app).Get(c.view, id)
@@ -30,7 +30,7 @@ func (c *checker) upload(k []byte, id entity.ID, u *entity.Upload) error {
 // uploadBlob checks that a blob in the state [entity.BlobUploading] has an unfinished upload.
 func (c *checker) uploadBlob(k []byte, id entity.ID) error {
 	u, found, err := tables.Uploads.In(c.app).Get(c.view, id)
-	return c.require(found && !u.IsFinished(), err, k, "blob %s does not belong to an unfinished upload", id)
+	return c.require(found && tables.UploadState(&u) == tables.UploadUnfinished, err, k, "blob %s does not belong to an unfinished upload", id)
 }
 
 func (c *checker) uploadOrder(k []byte, p entity.UploadPosition, _ *struct{}) error {
@@ -40,7 +40,7 @@ func (c *checker) uploadOrder(k []byte, p entity.UploadPosition, _ *struct{}) er
 
 func (c *checker) clientUpload(k []byte, client entity.ID, p entity.UploadPosition, state *byte) error {
 	u, found, err := tables.Uploads.In(c.app).Get(c.view, p.ID)
-	matches := found && u.Client == client && u.Position(p.ID) == p && u.IsFinished() == (*state == tables.UploadFinished)
+	matches := found && u.Client == client && u.Position(p.ID) == p && tables.UploadState(&u) == *state
 	return c.require(matches, err, k, "client entry does not match upload %s", p.ID)
 }
 

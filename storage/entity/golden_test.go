@@ -83,7 +83,7 @@ func goldenRecords() map[string][]byte {
 		"upload 0": record.Append(nil, &entity.Upload{}),
 		"upload 1": record.Append(nil, &entity.Upload{
 			Caller: entity.ID{1}, Client: entity.ID{2}, User: entity.ID{3}, Entity: entity.ID{4}, Collection: "a", Metadata: "b", Length: 1 << 30, Expires: 1700000000000,
-			Object: "c", Offset: 300, Writer: 2, Checksum: "d", Multipart: "e", Parts: 3, Tail: "f",
+			Object: "c", Offset: 300, Writer: 2, Checksum: "d", Multipart: "e", Parts: 3, Tail: "f", Removed: true,
 		}),
 		"user reservation": record.Append(nil, &entity.UserReservation{User: entity.ID{1}, Bytes: 300}),
 		"blob 0":           record.Append(nil, &entity.Blob{State: entity.BlobOpen, Chunk: 1}),

@@ -30,6 +30,10 @@ const (
 	TaskCleanUpload = "clean-upload"
 )
 
+// AllGuests returns the [Upload.User] of a guest's upload. The unfinished uploads of all guests
+// share the quota of one user.
+func AllGuests() ID { return HashID([]byte("all guests")) }
+
 // Upload is the record of a resumable upload. Until the upload is finished, its data is a blob with
 // the same ID and the state [BlobUploading]. The record needs protocol 14.
 type Upload struct {
@@ -54,6 +58,10 @@ type Upload struct {
 	Tail      string
 
 	Entity ID // entity to which the file was attached; zero until then
+
+	// Removed reports that the upload no longer exists for its caller. The record remains so that the
+	// tasks that delete its data count toward [MaxUnfinishedUploads].
+	Removed bool
 }
 
 // IsFinished reports whether the file has been attached to an entity.
@@ -80,6 +88,7 @@ func (u *Upload) Fields(c *record.Codec) {
 	c.Uvarint32(&u.Parts)
 	c.Unsigned(&u.Expires)
 	c.Text(&u.Collection, &u.Metadata, &u.Object, &u.Checksum, &u.Multipart, &u.Tail)
+	c.Flags(&u.Removed)
 	c.Check(u.Valid())
 }
 
@@ -101,6 +110,9 @@ func TailPrefix(object string) string { return object + ".tail" }
 func ExpireUploadsTask(app AppID) ID {
 	return HashID([]byte(TaskExpireUploads), binary.BigEndian.AppendUint32(nil, uint32(app)))
 }
+
+// CleanUploadTask returns the ID of the [TaskCleanUpload] task for an [Upload.Object].
+func CleanUploadTask(object string) ID { return HashID([]byte(TaskCleanUpload), []byte(object)) }
 
 // UserReservation is the part of a user's usage that belongs to a file that is being stored.
 type UserReservation struct {

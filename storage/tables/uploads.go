@@ -6,7 +6,19 @@ import "github.com/trellisdb/trellis/storage/entity"
 const (
 	UploadUnfinished byte = 0
 	UploadFinished   byte = 1
+	UploadRemoved    byte = 2
 )
+
+// UploadState returns the value of [ClientUploads] for an upload.
+func UploadState(u *entity.Upload) byte {
+	switch {
+	case u.Removed:
+		return UploadRemoved
+	case u.IsFinished():
+		return UploadFinished
+	}
+	return UploadUnfinished
+}
 
 // FirstUpload returns the position of the application's upload that expires first. It returns false
 // if there are no uploads.

@@ -8,7 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// CreateUpload applies a [command.CreateUpload].
+// CreateUpload applies a [command.CreateUpload], except for the size limit for guests.
 func CreateUpload(tx *txn.Tx, op *command.CreateUpload) (txn.Result, error) {
 	u := entity.Upload{
 		Caller: op.Caller, Client: op.Client, User: op.User,
@@ -48,12 +48,18 @@ func errInvalidUpload(id entity.ID) error {
 	return command.Reject(fault.IllegalArgument, "upload %s has an invalid size or description", id)
 }
 
-// admitUpload rejects a new upload if its client has too many unfinished ones. At the limit for all
-// uploads, it removes the oldest one that is finished or has expired.
+// admitUpload rejects a new upload if its client has too many that are unfinished, or whose data is
+// still being deleted. At the limit for all uploads, it removes the oldest one that is finished or
+// has expired.
 func admitUpload(tx *txn.Tx, client entity.ID) error {
 	var all, unfinished int
 	var oldest entity.ID
+	var removed []entity.ID
 	err := tables.Each(tx.Batch, tables.ClientUploads.In(tx.App).Of(client), func(p entity.UploadPosition, state byte) {
+		if state == tables.UploadRemoved {
+			removed = append(removed, p.ID)
+			return
+		}
 		all++
 		if state == tables.UploadUnfinished && int64(p.Expires) > tx.Time { // #nosec G115 -- stored from an int64
 			unfinished++
@@ -64,14 +70,43 @@ func admitUpload(tx *txn.Tx, client entity.ID) error {
 	if err != nil {
 		return err
 	}
-	if unfinished >= entity.MaxUnfinishedUploads {
-		return command.Reject(fault.TooManyRequests, "caller has %d unfinished uploads; finish or delete one, or wait until one expires", unfinished)
+	pending, err := forgetCleaned(tx, removed)
+	if err != nil {
+		return err
+	}
+	if unfinished+pending >= entity.MaxUnfinishedUploads {
+		return command.Reject(fault.TooManyRequests, "caller has %d unfinished uploads and %d that are being deleted; finish or delete one, or retry later", unfinished, pending)
 	}
 	if all < entity.MaxUploads {
 		return nil
 	}
 	_, err = DeleteUpload(tx, &command.DeleteUpload{ID: oldest})
 	return err
+}
+
+// forgetCleaned erases the records of those removed uploads whose tasks have ended. It returns the
+// number of the others.
+func forgetCleaned(tx *txn.Tx, removed []entity.ID) (pending int, err error) {
+	for _, id := range removed {
+		u, _, err := tables.Uploads.In(tx.App).Get(tx.Batch, id)
+		if err != nil {
+			return 0, err
+		}
+		cleaning, err := tables.Tasks.Has(tx.Batch, entity.CleanUploadTask(u.Object))
+		if err != nil {
+			return 0, err
+		}
+		dropping, err := tables.Tasks.Has(tx.Batch, entity.DropBlobTask(tx.App, id))
+		if err != nil {
+			return 0, err
+		}
+		if cleaning || dropping {
+			pending++
+		} else {
+			eraseUpload(tx, id, &u)
+		}
+	}
+	return pending, nil
 }
 
 // scheduleExpiry makes sure that the application's expiry task will remove a new upload. It leaves
@@ -107,7 +142,7 @@ func uploadAt(tx *txn.Tx, id entity.ID, writer, offset uint64) (entity.Upload, e
 	switch {
 	case err != nil:
 		return u, err
-	case !exists:
+	case !exists, u.Removed:
 		return u, command.Reject(fault.EntityNotFound, "upload %s has expired or was deleted; create a new upload", id)
 	case u.IsFinished(), u.Writer != writer, u.Offset != offset:
 		return u, errSuperseded(id)
@@ -235,24 +270,42 @@ func DeleteUpload(tx *txn.Tx, op *command.DeleteUpload) (txn.Result, error) {
 	if err != nil || !exists {
 		return txn.Result{}, err
 	}
+	if u.Removed {
+		if tx.IsTaskStep {
+			eraseUpload(tx, op.ID, &u)
+		}
+		return txn.Result{}, nil
+	}
 	if op.Writer != 0 && (u.IsFinished() || u.Writer != op.Writer) {
 		return txn.Result{}, errSuperseded(op.ID)
 	}
-	tables.Uploads.In(tx.App).Delete(tx.Batch, op.ID)
-	tables.UploadOrder.In(tx.App).Delete(tx.Batch, u.Position(op.ID))
-	tables.ClientUploads.In(tx.App).Of(u.Client).Delete(tx.Batch, u.Position(op.ID))
 	if !u.IsFinished() {
 		if err := discardUploaded(tx, op.ID, &u); err != nil {
 			return txn.Result{}, err
 		}
 	}
-	if u.Object == "" || u.Writer == 0 {
+	// Even a finished upload can have a tail or parts that an interrupted request has left behind.
+	needsCleanup := u.Object != "" && u.Writer != 0
+	if needsCleanup && !tx.IsTaskStep {
+		removed := entity.Upload{Client: u.Client, Expires: u.Expires, Object: u.Object, Removed: true}
+		tables.Uploads.In(tx.App).Put(tx.Batch, op.ID, removed)
+		tables.ClientUploads.In(tx.App).Of(u.Client).Put(tx.Batch, u.Position(op.ID), tables.UploadRemoved)
+	} else {
+		eraseUpload(tx, op.ID, &u)
+	}
+	if !needsCleanup {
 		return txn.Result{}, nil
 	}
-	// Even a finished upload can have a tail or parts that an interrupted request has left behind.
-	body := []byte(u.Object)
-	id := entity.HashID([]byte(entity.TaskCleanUpload), body)
-	return txn.Result{}, tx.RestartTask(&entity.Task{ID: id, Kind: entity.TaskCleanUpload, App: tx.App, Priority: entity.Idle, Body: body})
+	return txn.Result{}, tx.RestartTask(&entity.Task{
+		ID: entity.CleanUploadTask(u.Object), Kind: entity.TaskCleanUpload, App: tx.App, Priority: entity.Idle, Body: []byte(u.Object),
+	})
+}
+
+// eraseUpload deletes the record of an upload and its index entries.
+func eraseUpload(tx *txn.Tx, id entity.ID, u *entity.Upload) {
+	tables.Uploads.In(tx.App).Delete(tx.Batch, id)
+	tables.UploadOrder.In(tx.App).Delete(tx.Batch, u.Position(id))
+	tables.ClientUploads.In(tx.App).Of(u.Client).Delete(tx.Batch, u.Position(id))
 }
 
 // discardUploaded removes the blob of an unfinished upload.

@@ -51,16 +51,9 @@ func (k *Checker) CheckGuestSize(c *catalog.Collection, e *entity.Entity) error 
 			return nil
 		}
 	}
-	limit := c.Settings.Model.GuestBytes
-	if limit == 0 {
-		limited, err := k.hasDefaultLimits()
-		if err != nil {
-			return err
-		}
-		if !limited {
-			return nil
-		}
-		limit = entity.DefaultGuestBytes
+	limit, err := k.guestLimit(c)
+	if err != nil || limit == 0 {
+		return err
 	}
 	size := uint64(len(e.JSON))
 	if !e.Blob.IsZero() {
@@ -70,10 +63,40 @@ func (k *Checker) CheckGuestSize(c *catalog.Collection, e *entity.Entity) error 
 		}
 		size += blob.Size
 	}
-	if size > limit { // The message omits the size, which includes hidden properties.
-		return command.Reject(fault.EntityTooLarge, "entity and its file exceed the %d bytes that the setting guestBytes of collection %s allows for guests", limit, c.Name)
+	if size > limit {
+		return errGuestBytes(c, limit)
 	}
 	return nil
+}
+
+// CheckGuestBytes rejects a guest's file of the given size if no entity could have it without
+// exceeding [entity.Model.GuestBytes].
+func (k *Checker) CheckGuestBytes(c *catalog.Collection, size uint64) error {
+	limit, err := k.guestLimit(c)
+	if err != nil {
+		return err
+	}
+	if limit != 0 && size >= limit {
+		return errGuestBytes(c, limit)
+	}
+	return nil
+}
+
+// guestLimit returns the effective [entity.Model.GuestBytes] of c, or 0 if there is no limit.
+func (k *Checker) guestLimit(c *catalog.Collection) (uint64, error) {
+	if declared := c.Settings.Model.GuestBytes; declared != 0 {
+		return declared, nil
+	}
+	limited, err := k.hasDefaultLimits()
+	if err != nil || !limited {
+		return 0, err
+	}
+	return entity.DefaultGuestBytes, nil
+}
+
+// errGuestBytes omits the entity's size, which includes hidden properties.
+func errGuestBytes(c *catalog.Collection, limit uint64) error {
+	return command.Reject(fault.EntityTooLarge, "entity and its file exceed the %d bytes that the setting guestBytes of collection %s allows for guests", limit, c.Name)
 }
 
 // MayLimitGuest reports whether [Checker.CheckGuestSize] can reject the caller's writes to a

@@ -67,6 +67,20 @@ func attachToEntity(tx *Tx, op *command.AttachBlob, b *entity.Blob, res *txn.Res
 	return tx.constraints.CheckGuestSize(c, &res.Entities[0])
 }
 
+// CreateUpload applies a [command.CreateUpload].
+func CreateUpload(tx *Tx, op *command.CreateUpload) (txn.Result, error) {
+	if op.AsGuest && entity.HasGuestLimit(op.Collection) {
+		c, err := tx.Peek(op.Collection)
+		if err != nil {
+			return txn.Result{}, err
+		}
+		if err := tx.constraints.CheckGuestBytes(c, op.Length); err != nil {
+			return txn.Result{}, err
+		}
+	}
+	return blobs.CreateUpload(tx.Tx, op)
+}
+
 // DetachBlob applies a [command.DetachBlob].
 func DetachBlob(tx *Tx, op *command.DetachBlob) (txn.Result, error) {
 	change := op.Change

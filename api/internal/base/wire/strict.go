@@ -31,18 +31,24 @@ func (r *Request) Strict(known ...string) (bool, error) {
 	}
 	r.SetResponseHeader(StrictHeader, "true")
 	r.strictChecked = true
+	return true, r.CheckQuery(known...)
+}
+
+// CheckQuery returns an IllegalArgument error if the query string has a parameter that is neither a
+// credential nor listed in known.
+func (r *Request) CheckQuery(known ...string) error {
 	for _, name := range r.QueryNames() {
 		if hint := replacements[name]; hint != "" {
-			return true, fault.New(fault.IllegalArgument, "unknown parameter %q; %s", name, hint)
+			return fault.New(fault.IllegalArgument, "unknown parameter %q; %s", name, hint)
 		}
 		if slices.Contains(commonParams, name) {
 			continue
 		}
 		if err := fault.CheckKnown("parameter", name, known...); err != nil {
-			return true, err
+			return err
 		}
 	}
-	return true, nil
+	return nil
 }
 
 // EnsureStrict calls [Request.Strict] without known parameters, unless the handler has called it.

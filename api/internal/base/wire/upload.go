@@ -8,6 +8,7 @@ import (
 	"mime"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -35,6 +36,7 @@ type Upload struct {
 	chunkBytes  int // bytes read since the deadline was last set
 	stopWatch   func() bool
 	releaseGzip func()
+	interrupted atomic.Bool
 }
 
 // UploadMode specifies which request bodies a route treats as uploads.
@@ -193,9 +195,8 @@ func (u *Upload) extend() error {
 	if err := u.conn.SetReadDeadline(time.Now().Add(u.timeout)); err != nil {
 		return err
 	}
-	// If the server started shutting down while the read deadline was being set, expire the
-	// deadline immediately.
-	if u.req.ctx.Context.Err() != nil {
+	// Do not undo a shutdown or an interruption that has already expired the deadline.
+	if u.req.ctx.Context.Err() != nil || u.interrupted.Load() {
 		return u.conn.SetReadDeadline(time.Unix(1, 0))
 	}
 	return nil
@@ -212,6 +213,13 @@ func (u *Upload) Read(p []byte) (int, error) {
 		err = BodyError(err)
 	}
 	return n, err
+}
+
+// Interrupt makes the current and all later reads from the connection fail. It may be called
+// concurrently with Read, but must return before Close is called.
+func (u *Upload) Interrupt() {
+	u.interrupted.Store(true)
+	_ = u.conn.SetReadDeadline(time.Unix(1, 0)) // If this fails, so does the read.
 }
 
 // Close releases the resources of the upload.

@@ -24,7 +24,7 @@ const (
 // patchBody is the body of a PATCH. It reports a failed read as the end of the body, so that the
 // bytes that have arrived are stored. Only isStalled is safe for concurrent use.
 type patchBody struct {
-	src   io.Reader
+	src   *wire.Upload
 	read  int64 // number of bytes read
 	ended bool
 	err   error // error that has ended the body, if it is incomplete
@@ -62,10 +62,17 @@ func (b *patchBody) isStalled() bool {
 	return since != nil && time.Since(*since) > stallTime
 }
 
-// activeBodies tracks the newest PATCH that this node is serving for each upload. The zero value is
-// ready to use, and it is safe for concurrent use.
+// activeBodies tracks the newest PATCH that this node is serving for each upload. It interrupts the
+// older ones, so that they release their part of the spool. The zero value is ready to use, and it
+// is safe for concurrent use.
 type activeBodies struct {
-	bodies sync.Map // from uploadKey to *patchBody
+	mu     sync.Mutex
+	bodies map[uploadKey]activeBody
+}
+
+type activeBody struct {
+	*patchBody
+	writer uint64
 }
 
 type uploadKey struct {
@@ -73,11 +80,39 @@ type uploadKey struct {
 	id  entity.ID
 }
 
-// add tracks a body until the caller calls remove.
-func (a *activeBodies) add(req *wire.Request, id entity.ID, b *patchBody) (remove func()) {
+// add tracks the body of a writer until the caller calls remove, which must precede closing it.
+func (a *activeBodies) add(req *wire.Request, id entity.ID, writer uint64, b *patchBody) (remove func()) {
 	key := uploadKey{req.App.Number, id}
-	a.bodies.Store(key, b)
-	return func() { a.bodies.CompareAndDelete(key, b) }
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	other, found := a.bodies[key]
+	if found && other.writer > writer {
+		b.src.Interrupt()
+		return func() {}
+	}
+	if found {
+		other.src.Interrupt()
+	}
+	if a.bodies == nil {
+		a.bodies = map[uploadKey]activeBody{}
+	}
+	a.bodies[key] = activeBody{b, writer}
+	return func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if a.bodies[key].patchBody == b {
+			delete(a.bodies, key)
+		}
+	}
+}
+
+// interrupt ends the body of the PATCH of an upload, if there is one.
+func (a *activeBodies) interrupt(req *wire.Request, id entity.ID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if b, found := a.bodies[uploadKey{req.App.Number, id}]; found {
+		b.src.Interrupt()
+	}
 }
 
 // await waits briefly for a PATCH of an upload that is still storing bytes. A client asks for the
@@ -85,8 +120,10 @@ func (a *activeBodies) add(req *wire.Request, id entity.ID, b *patchBody) (remov
 // not wait for a stalled connection.
 func (a *activeBodies) await(req *wire.Request, id entity.ID) error {
 	isBusy := func() bool {
-		b, found := a.bodies.Load(uploadKey{req.App.Number, id})
-		return found && !b.(*patchBody).isStalled()
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		b, found := a.bodies[uploadKey{req.App.Number, id}]
+		return found && !b.isStalled()
 	}
 	if !isBusy() {
 		return nil

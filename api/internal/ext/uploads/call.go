@@ -13,7 +13,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -33,6 +36,8 @@ type call struct {
 
 	id     entity.ID
 	upload entity.Upload // record of the upload, as this request has last read or changed it
+
+	anyCaller bool // whether the upload may belong to another caller
 }
 
 // handler returns a route's handler, which checks the protocol and then calls serve.
@@ -74,7 +79,8 @@ func (c *call) current() (u entity.Upload, err error) {
 	if err != nil {
 		return u, err
 	}
-	if !found || u.Caller != c.req.Principal.Identity().Key() || u.Expires <= time.Now().UnixMilli() {
+	isAllowed := c.anyCaller || u.Caller == c.req.Principal.Identity().Key()
+	if !found || u.Removed || !isAllowed || u.Expires <= time.Now().UnixMilli() {
 		return entity.Upload{}, errNotFound()
 	}
 	return u, nil
@@ -172,7 +178,10 @@ func (c *call) createCommand() (op command.CreateUpload, err error) {
 	}
 	err = c.entities.WriteFile(c.req, c.pathCollection(), meta.entity, func(write *entities.Call) error {
 		op.Collection = write.Type.Rules().Collection
-		return assets.CheckProperties(c.req, meta.properties)
+		if err := assets.CheckProperties(c.req, meta.properties); err != nil {
+			return err
+		}
+		return checkNoSecrets(write.Type, meta.properties)
 	})
 	if err != nil {
 		return op, err
@@ -186,7 +195,12 @@ func (c *call) createCommand() (op command.CreateUpload, err error) {
 	}
 	op.Caller = c.req.Principal.Identity().Key()
 	op.Client = clientOf(op.Caller, c.req.Address())
-	op.User = entities.CallerOf(c.req).User
+	by := entities.CallerOf(c.req)
+	op.AsGuest = by.SubjectToRules && (by.User.IsZero() || c.req.Principal.AnonymousUser)
+	op.User = by.User
+	if op.Caller.IsZero() {
+		op.User = entity.AllGuests()
+	}
 	op.Expires = time.Now().Add(c.cfg.Lifetime).UnixMilli()
 	op.Chunk = uint64(assets.ChunkSize(int64(op.Length))) // #nosec G115 -- at most the maximum size of a file
 	if c.store.Remote() && op.Length > 0 {
@@ -194,6 +208,17 @@ func (c *call) createCommand() (op command.CreateUpload, err error) {
 		op.Object = objects.UniqueName(c.req.App.ID.String() + "/" + op.ID.String())
 	}
 	return op, nil
+}
+
+// checkNoSecrets rejects properties that must not be stored in plain text, as the metadata of an
+// upload is.
+func checkNoSecrets(t *schema.Type, properties []byte) error {
+	for m := range jsontext.Members(properties) {
+		if name := m.Name(); t.Secret(name) || casefold.Contains(t.Sealed, name) {
+			return fault.New(fault.IllegalArgument, "property %q must not be set in a resumable upload, because it is a credential; upload a form, or write the entity first", name)
+		}
+	}
+	return nil
 }
 
 // checkLimits rejects a file that is too large for this node, or for which it has no disk space.
@@ -246,12 +271,14 @@ func (c *call) status() (*wire.Response, error) {
 
 // terminate handles DELETE /{collection}/_uploads/{upload}.
 func (c *call) terminate() (*wire.Response, error) {
+	c.anyCaller = c.req.Access.Everything()
 	if err := c.load(); err != nil {
 		return nil, err
 	}
 	if err := c.propose(command.DeleteUpload{ID: c.id}); err != nil {
 		return nil, err
 	}
+	c.active.interrupt(c.req, c.id)
 	c.events.WithLabelValues(eventTerminated).Inc()
 	return wire.Raw(http.StatusNoContent, "", nil), nil
 }

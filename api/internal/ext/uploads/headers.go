@@ -26,7 +26,8 @@ const (
 // unsupportedHeaders lists the headers of the extensions of tus that the server does not implement.
 var unsupportedHeaders = []string{"Upload-Defer-Length", "Upload-Concat", "Upload-Checksum"}
 
-// checkProtocol rejects a request for another version of tus, or for an unsupported extension.
+// checkProtocol rejects a request for another version of tus or for an unsupported extension, and
+// one with a parameter or a precondition, which would be ignored.
 func checkProtocol(req *wire.Request) error {
 	version := req.Header(wire.TusHeader)
 	if version != wire.TusVersion {
@@ -37,7 +38,10 @@ func checkProtocol(req *wire.Request) error {
 			return fault.New(fault.IllegalArgument, "header %s is not supported; create one upload with %s, and send its bytes in order", name, lengthHeader)
 		}
 	}
-	return nil
+	if err := req.RejectConditional(); err != nil {
+		return err
+	}
+	return req.CheckQuery()
 }
 
 func checkPatchType(req *wire.Request) error {

@@ -116,6 +116,9 @@ func (r *tailReader) Read(p []byte) (int, error) {
 // putTail stores a new tail and returns its name. The name is unique, so that a superseded request
 // cannot overwrite the current tail.
 func (c *call) putTail(file *assets.File) (string, error) {
+	if _, err := c.checkWriter(); err != nil {
+		return "", err
+	}
 	name := objects.UniqueName(entity.TailPrefix(c.upload.Object))
 	ctx, cancel := c.objectContext(file.Size)
 	defer cancel()
@@ -157,12 +160,9 @@ func (c *call) putPart(file *assets.File) (string, error) {
 // superseded, whose part would otherwise replace that of the current writer.
 func (c *call) prepareMultipart() error {
 	u := &c.upload
-	stored, err := c.current()
+	stored, err := c.checkWriter()
 	if err != nil {
 		return err
-	}
-	if stored.Writer != u.Writer {
-		return fault.New(fault.Conflict, "another request has continued upload %s; get the current offset with HEAD", c.id)
 	}
 	// The previous writer may have started the multipart upload just before it was superseded.
 	u.Multipart = stored.Multipart

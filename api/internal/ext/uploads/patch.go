@@ -1,6 +1,7 @@
 package uploads
 
 import (
+	"cmp"
 	"crypto/md5" // #nosec G501 -- the checksum of Usergrid
 	"encoding"
 	"encoding/hex"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -80,7 +82,7 @@ func (c *call) resume(body *patchBody) error {
 		return err
 	}
 	u.Writer++
-	defer c.active.add(c.req, c.id, body)()
+	defer c.active.add(c.req, c.id, u.Writer, body)()
 	if u.Offset == u.Length {
 		return c.repeatFinish(body)
 	}
@@ -94,19 +96,67 @@ func (c *call) resume(body *patchBody) error {
 		}
 	}
 	if u.Offset < u.Length {
-		return body.err
+		return c.bodyError(body)
 	}
-	return c.finish()
+	return c.finishPatch()
+}
+
+// checkWriter returns the stored record. It fails if the request has been superseded.
+func (c *call) checkWriter() (entity.Upload, error) {
+	stored, err := c.current()
+	if err != nil {
+		return stored, err
+	}
+	if stored.Writer != c.upload.Writer {
+		return stored, fault.New(fault.Conflict, "another request has continued upload %s; get the current offset with HEAD", c.id)
+	}
+	return stored, nil
+}
+
+// bodyError returns the reason for which a body is incomplete, or nil if it is complete.
+func (c *call) bodyError(body *patchBody) error {
+	if body.err == nil {
+		return nil
+	}
+	_, err := c.checkWriter() // Another request may have interrupted this one.
+	if fault.ClientError(err) != nil {
+		return err
+	}
+	return body.err
 }
 
 // repeatFinish finishes an upload whose bytes are all stored, if the body repeats the last byte.
 func (c *call) repeatFinish(body *patchBody) error {
 	if body.skip(1) == 0 {
-		return body.err
+		return c.bodyError(body)
 	}
 	if err := c.checkEnd(body); err != nil {
 		return err
 	}
+	return c.finishPatch()
+}
+
+// finishPatch finishes the upload unless the caller's credentials have expired or were revoked while
+// the body was being received.
+func (c *call) finishPatch() error {
+	req := c.req
+	if c.upload.Caller.IsZero() || !req.ActionOf.IsZero() { // The request has no credentials.
+		return c.finish()
+	}
+	req.ResetDeadline()
+	principal, err := c.directory.Authenticate(req.Context(), directory.Credentials{
+		AccessToken:   cmp.Or(req.Principal.Token, req.Query("access_token")),
+		Authorization: req.Header("Authorization"),
+		ClientID:      req.Query("client_id"),
+		ClientSecret:  req.Query("client_secret"),
+	})
+	if err != nil {
+		return err
+	}
+	if principal.Identity().Key() != c.upload.Caller {
+		return errNotFound()
+	}
+	req.Principal = principal
 	return c.finish()
 }
 

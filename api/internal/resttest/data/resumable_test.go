@@ -159,6 +159,9 @@ func TestResumableUploadRejectsInvalidRequests(t *testing.T) {
 		{"clips", "Upload-Metadata", meta("entity", "*"), 400, "one entity"},
 		{"clips", "Upload-Metadata", meta("entity", "_settings"), 400, "one entity"},
 		{"clips;ql=x", "Upload-Metadata", "", 400, "without parameters"},
+		{"users", "Upload-Metadata", meta("properties", `{"username":"a","Password":"s3same-open"}`), 400, "credential"},
+		{"users", "Upload-Metadata", meta("entity", "ann", "properties", `{"p\u0069n":"1234"}`), 400, "credential"},
+		{"clips", "If-Match", "*", 400, "If-Match"},
 		{"events", "Upload-Metadata", "", 405, "does not accept files"},
 		{"counters", "Upload-Metadata", "", 405, "does not accept files"},
 		{"notifiers", "Upload-Metadata", "", 405, "does not accept files"},
@@ -184,6 +187,12 @@ func TestResumableUploadRejectsInvalidRequests(t *testing.T) {
 	wantStatus(t, "wrong type", patch("l", "Content-Type", "text/plain"), 415, "Content-Type")
 	wantStatus(t, "checksum", patch("l", "Upload-Checksum", "md5 AA=="), 400, "not supported")
 	wantStatus(t, "long body", patch("llo!"), 413, "length of 5 bytes")
+	for _, query := range []string{"?if=a", "?ql=a", "?dryRun=true"} {
+		wantStatus(t, "POST"+query, resttest.Tus(ann, "POST", e.App+"/clips/_uploads"+query, "", "Upload-Length", "5"), 400, "parameter")
+		for _, method := range []string{"HEAD", "PATCH", "DELETE"} {
+			wantStatus(t, method+query, resttest.Tus(ann, method, u.Path+query, "", "Upload-Offset", "2"), 400, "")
+		}
+	}
 	chunked := startPatch(u, 2)
 	chunked.send("llo!")
 	wantStatus(t, "long chunked body", chunked.end(), 413, "length of 5 bytes")
@@ -194,6 +203,9 @@ func TestResumableUploadRejectsInvalidRequests(t *testing.T) {
 			"unknown":          {Rest: ann, Path: e.App + "/clips/_uploads/" + entity.NewID().String()},
 			"malformed":        {Rest: ann, Path: e.App + "/clips/_uploads/x"},
 		} {
+			if method == "DELETE" && what == "administrator" {
+				continue
+			}
 			var headers []string
 			if method == "PATCH" {
 				headers = []string{"Upload-Offset", "2"}
@@ -348,4 +360,34 @@ func TestDeletedUploadsLeaveNothing(t *testing.T) {
 		}
 		e.check()
 	})
+}
+
+func TestUnfinishedUploadsOfGuestsShareAQuota(t *testing.T) {
+	e := openUploadEnv(t, false, nil)
+	guest := e.As("")
+	manageSite(e.SiteClient, "PUT", sandboxQuota, "", `{"userBytes":10000}`, 200)
+	e.allow(1 << 20)
+	content := randomText(9000)
+	first, second := e.create(guest, content), e.create(guest, content)
+	first.Store(0, 8000)
+	wantStatus(t, "PATCH", second.Patch(0, 8000), 403, "per user")
+	wantStatus(t, "POST", resttest.PostUpload(guest, e.App+"/clips", 9000), 403, "per user")
+	e.check()
+	wantStatus(t, "DELETE by an administrator", resttest.Tus(e.Rest, "DELETE", first.Path, ""), 204, "")
+	second.Resume()
+	e.create(guest, content).Resume()
+	e.check()
+}
+
+func TestUploadAboveGuestBytesIsNotCreated(t *testing.T) {
+	e := openUploadEnv(t, false, nil)
+	e.OK("PUT", "/devices/_settings", `{"guestBytes":2000}`)
+	wantStatus(t, "guest", resttest.PostUpload(e.As(""), e.App+"/devices", 2000), 413, "guestBytes")
+	wantStatus(t, "small file", resttest.PostUpload(e.As(""), e.App+"/devices", 1000), 201, "")
+	wantStatus(t, "user", resttest.PostUpload(e.signUp("ann"), e.App+"/devices", 2000), 201, "")
+}
+
+func TestResumableUploadNeedsProtocol14(t *testing.T) {
+	r := resttest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Node.MaxProtocol = 13 }})
+	wantStatus(t, "POST", resttest.PostUpload(r.As(""), r.App+"/clips", 5), 501, "")
 }

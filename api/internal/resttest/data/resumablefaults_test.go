@@ -47,6 +47,11 @@ func (p openPatch) send(data string) { fmt.Fprintf(p, "%x\r\n%s\r\n", len(data),
 func (p openPatch) end() apitest.Response {
 	p.Helper()
 	p.send("")
+	return p.response()
+}
+
+func (p openPatch) response() apitest.Response {
+	p.Helper()
 	resp, err := http.ReadResponse(bufio.NewReader(p), nil)
 	if err != nil {
 		p.Fatal(err)
@@ -77,13 +82,35 @@ func TestBrokenAndSupersededPatches(t *testing.T) {
 			stalled.send(strings.Repeat("?", stale.size))
 			waittest.Until(t, "the stalled request has been read", func() bool { return e.Assets.Spool().Used() >= int64(stale.size) })
 			u.Store(u.Offset(), stale.offset+5000)
-			wantStatus(t, "superseded request", stalled.end(), 409, "another request")
 			e.awaitSpooled(0)
+			wantStatus(t, "superseded request", stalled.response(), 409, "another request")
 		}
+		deleted := e.create(e.Rest, "hello")
+		stalled := startPatch(deleted, 0)
+		stalled.send("he")
+		e.awaitSpooled(2)
+		wantStatus(t, "DELETE", resttest.Tus(e.Rest, "DELETE", deleted.Path, ""), 204, "")
+		wantStatus(t, "request for a deleted upload", stalled.response(), 404, "")
 		u.Resume()
 		e.awaitObjects(1)
 		e.check()
 	})
+}
+
+func TestFinishAuthenticatesAgain(t *testing.T) {
+	e := openUploadEnv(t, false, nil)
+	u := e.create(e.signUp("ann"), "hello")
+	running := startPatch(u, 0)
+	running.send("he")
+	e.awaitSpooled(2)
+	manageSite(e.SiteClient, "PUT", e.App+"/users/ann/revoketokens", "", "", 200)
+	running.send("llo")
+	wantStatus(t, "revoked token", running.end(), 401, "")
+	u.Rest = e.As(e.Login(e.App, "ann", "s3same-open"))
+	if offset, n := u.Offset(), e.countClips(); offset != 4 || n != 0 {
+		t.Errorf("got offset %d and %d entities, want 4 and 0", offset, n)
+	}
+	u.Resume()
 }
 
 // crashPoint simulates the crash of a node before or after one of the effects of a request. All
