@@ -22,7 +22,8 @@ import (
 	"github.com/trellisdb/trellis/web"
 )
 
-// originTimeout limits the wait for the object store, because the portal must open during its outage.
+// originTimeout limits the wait for the object store, because the portal must open during its
+// outage.
 const originTimeout = 2 * time.Second
 
 // staticFiles returns the handlers of the portal's scripts, styles and images, by relative path.

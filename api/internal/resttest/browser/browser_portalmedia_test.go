@@ -112,8 +112,8 @@ func TestBrowserPortalPreviews(t *testing.T) {
 	}
 }
 
-// TestBrowserPortalLongAudio cancels and repeats a large upload, and plays the file after its signed
-// URL has expired.
+// TestBrowserPortalLongAudio cancels and repeats a large upload, and plays the file after its
+// signed URL has expired.
 func TestBrowserPortalLongAudio(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Uploads.FileBytes = 20 << 20 }})
