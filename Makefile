@@ -146,7 +146,7 @@ s3: sdk/node_modules test-server
 s3-tests:
 	$(S3_TEST) ./internal/objects ./node/backup
 	$(S3_TEST) -run $(call pattern,$(S3_REST)) \
-		$(sort $(dir $(shell grep -rl --exclude-dir=routes objectstest.Start ./api/internal/resttest)))
+		$(sort $(dir $(shell grep -rl --exclude-dir=routes --exclude-dir=browser objectstest.Start ./api/internal/resttest)))
 	$(if $(SHORT),,$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis)
 	TRELLIS=$(TEST_SERVER) node --test sdk/test/resumable.test.js
 
