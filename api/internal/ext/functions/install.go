@@ -14,7 +14,7 @@ import (
 // Install adds the routes and tasks of functions, and runs their hooks for the writes of proposer.
 func Install(h *ext.Host, cfg Config, validator *validation.Validator, proposer *validation.Proposer) (*Service, error) {
 	parts := Parts{
-		Cluster: h.Cluster, Node: string(h.Node.ID()), Paused: h.Node.Paused, ClockJump: h.Node.ClockJump,
+		Cluster: h.Cluster, Node: string(h.Node.ID()), Paused: h.Node.Paused, ClockJump: h.Node.ClockJump, Protocol: h.Node.Protocol,
 		Directory: h.Directory, Data: h.Entities, HasAdminMFAToken: h.Accounts.HasAdminMFAToken,
 		Validator: validator, CallPeer: h.API.CallPeer, ServeAction: h.API.ServeAction,
 		Backoff: h.Backoff, MaxBackoff: h.MaxBackoff, Resources: h.Resources, Log: h.Log, Metrics: h.Metrics,

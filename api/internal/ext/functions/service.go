@@ -67,6 +67,8 @@ type Parts struct {
 	CallPeer func(ctx context.Context, node, path string, body []byte) ([]byte, error)
 	// HasAdminMFAToken reports whether text contains the mfa_token of an administrator.
 	HasAdminMFAToken func(text string) bool
+	// Protocol returns the protocol version of the cluster.
+	Protocol func() uint32
 	// Paused reports whether the cluster is a restored copy that must not contact other systems.
 	Paused func() bool
 	// ClockJump returns the time to which the clock has recently jumped ahead, or the zero time. Calls

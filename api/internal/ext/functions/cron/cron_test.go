@@ -32,6 +32,9 @@ func TestTimes(t *testing.T) {
 		"0 0 1-31/2 * 1":                        "2025-01-03T00:00 2025-01-05T00:00 2025-01-06T00:00",
 		"TZ=UTC 0 0 29 2 */7":                   "2088-03-01T00:00 2128-02-29T00:00",
 		"*/90 0 ? * 1/2":                        "2025-01-03T00:00 2025-01-06T00:00",
+		"30 23 L * *":                           "2028-01-31T23:30 2028-02-29T23:30 2028-03-31T23:30 2028-04-30T23:30",
+		"TZ=Asia/Tokyo 0 0 15,l * *":            "2027-02-01T00:00 2027-02-14T15:00 2027-02-27T15:00",
+		"0 0 * * friL,7#1":                      "2027-01-01T00:00 2027-01-03T00:00 2027-01-29T00:00 2027-02-07T00:00 2027-02-26T00:00",
 
 		// These keep the meaning that they have in release 0.2.
 		"0 0 */2 * mon": "2025-01-03T00:00 2025-01-05T00:00 2025-01-06T00:00",
@@ -68,7 +71,7 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "five fields", "0 0 9 * * *": "without seconds", "@daily x": "command", "@reboot": "trellis call", "@every 5m": "*/5",
 		"TZ=Local @daily": "IANA", "TZ=": "CRON_TZ=", "@daily TZ=UTC": "before the fields", "0 22-2 * * *": "22-23,0-2",
-		"0 0 L * *": "check the date", "0 0 * * 8": "0 to 7", "*/0 * * * *": "positive", "0 1- * * *": "hour field",
+		"0 0 LW * *": "check the date", "0 0 * * 1#6": "1 to 5", "0 0 * * 8": "0 to 7", "*/0 * * * *": "positive", "0 1- * * *": "hour field",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)

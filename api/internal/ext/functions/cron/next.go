@@ -56,11 +56,22 @@ func (s *Schedule) offset(t time.Time) time.Duration {
 
 func (s *Schedule) has(field, value int) bool { return s.values[field]&(1<<value) != 0 }
 
+func (s *Schedule) hasDay(t time.Time) bool {
+	return s.has(day, t.Day()) || (s.lastDay && t.AddDate(0, 0, 1).Day() == 1)
+}
+
+func (s *Schedule) hasWeekday(t time.Time) bool {
+	weeks := s.weeks[t.Weekday()]
+	inWeek := weeks&(1<<((t.Day()+6)/7)) != 0
+	inLastWeek := weeks&(1<<lastWeek) != 0 && t.AddDate(0, 0, 7).Month() != t.Month()
+	return s.has(weekday, int(t.Weekday())) || inWeek || inLastWeek
+}
+
 // nextWall returns the first matching wall time that is not before t, or end if there is none.
 func (s *Schedule) nextWall(t, end time.Time) time.Time {
 	for t.Before(end) && s.values[minute] != 0 && s.values[hour] != 0 {
-		onDay := s.has(day, t.Day())
-		onWeekday := s.has(weekday, int(t.Weekday()))
+		onDay := s.hasDay(t)
+		onWeekday := s.hasWeekday(t)
 		var unit time.Duration
 		switch onDate := (onDay && onWeekday) || (s.eitherDay && (onDay || onWeekday)); {
 		case !onDate || !s.has(month, int(t.Month())):

@@ -1,4 +1,5 @@
-// Package cron parses the schedules of a Linux crontab and computes their times in a time zone.
+// Package cron parses the schedules of a Linux crontab, with the extensions L and # of Quartz, and
+// computes their times in a time zone.
 //
 // Only the node that proposes a command computes a time, and the command carries the result.
 // Replicas therefore agree even if their time zone databases differ.
@@ -28,6 +29,9 @@ const (
 	weekday
 )
 
+// lastWeek is the bit in Schedule.weeks for the last occurrence of a day of the week in its month.
+const lastWeek = 0
+
 type field struct {
 	name     string
 	min, max int
@@ -52,11 +56,15 @@ type Schedule struct {
 	// Ambiguous is set if release 0.2 accepts the schedule, but combines its day fields differently
 	// than Linux does. It then keeps the meaning of 0.2, because that release may have stored it.
 	Ambiguous bool
+	// Relative is set if the schedule has L or #, which releases before 0.5 reject.
+	Relative bool
 
 	extended  bool                // whether the schedule has syntax that release 0.2 rejects
 	values    [len(fields)]uint64 // bit set for each field
 	fixed     bool                // whether neither the minute nor the hour is a wildcard
 	eitherDay bool                // whether a date must match only one of the two day fields
+	lastDay   bool                // whether the day of the month includes L
+	weeks     [7]uint8            // for each day of the week, a bit set of its numbers after # and lastWeek
 	zone      *time.Location
 	seed      uint32 // selects the values of random ranges
 }
@@ -96,7 +104,7 @@ func Parse(text string) (*Schedule, error) {
 	hasPlainWildcard := false // whether a day field has an item such as * or */1
 	for i, word := range words {
 		for item := range strings.FieldsFuncSeq(strings.ToLower(word), func(r rune) bool { return r == ',' }) {
-			if err := s.addRange(i, item); err != nil {
+			if err := s.addItem(i, item); err != nil {
 				return nil, fmt.Errorf("%s field: %w", fields[i].name, err)
 			}
 			hasPlainWildcard = hasPlainWildcard || ((i == day || i == weekday) && isPlainWildcard(item))
@@ -120,7 +128,44 @@ func isPlainWildcard(item string) bool {
 	return (item[0] == '*' || item[0] == '?') && step <= 1
 }
 
-// addRange adds one item of a comma-separated list to field i.
+// addItem adds one item of a comma-separated list to field i.
+func (s *Schedule) addItem(i int, item string) error {
+	name, number, hasNumber := strings.Cut(item, "#")
+	lastOf, isLast := strings.CutSuffix(item, "l")
+	switch {
+	case i == day && item == "l":
+		s.lastDay = true
+	case i == weekday && hasNumber:
+		week, err := strconv.Atoi(number)
+		if err != nil || week < 1 || week > 5 {
+			return fmt.Errorf("number after # must be 1 to 5 (got %q)", number)
+		}
+		if err := s.addWeek(name, week); err != nil {
+			return err
+		}
+	case i == weekday && isLast && lastOf != "":
+		if err := s.addWeek(lastOf, lastWeek); err != nil {
+			return err
+		}
+	default:
+		return s.addRange(i, item)
+	}
+	s.Relative = true
+	s.extended = true
+	return nil
+}
+
+// addWeek adds one occurrence of a day of the week in each month.
+func (s *Schedule) addWeek(name string, week int) error {
+	n, err := s.value(weekday, name)
+	if err != nil {
+		return err
+	}
+	s.weeks[n%7] |= 1 << week
+	return nil
+}
+
+// addRange adds a value, a range or a wildcard to field i.
 func (s *Schedule) addRange(i int, item string) error {
 	bounds, stepText, hasStep := strings.Cut(item, "/")
 	step, err := strconv.Atoi(stepText)
@@ -184,7 +229,7 @@ func (s *Schedule) value(i int, text string) (int, error) {
 		s.extended = s.extended || (i == weekday && n == 7)
 		return n, nil
 	case err != nil && i >= day && strings.ContainsAny(text, "lw#"):
-		return 0, fmt.Errorf("invalid value %q; instead of L, W or #, schedule all candidate days and check the date in the function", text)
+		return 0, fmt.Errorf("invalid value %q; write L for the last day of the month, friL for its last Friday or mon#2 for its second Monday; otherwise check the date in the function", text)
 	case f.names != nil:
 		return 0, fmt.Errorf("value must be %d to %d or a name such as %.3s (got %q)", f.min, f.max, f.names[0], text)
 	}
