@@ -94,24 +94,23 @@ func (f *configFile) convert(n *yaml.Node, path string, depth int) error {
 }
 
 func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error {
+	entries, err := client.YAMLEntries(f.name, n)
+	if err != nil {
+		return err
+	}
 	f.json = append(f.json, '{')
-	seen := map[string]bool{}
-	for i := 0; i < len(n.Content); i += 2 {
-		key := n.Content[i]
-		if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || seen[key.Value] {
-			return f.errorAt(key, "key %.100q must be a string that appears only once; merge keys are not supported", key.Value)
-		}
-		seen[key.Value] = true
-		if depth == 0 && slices.Contains(client.ProjectKeys, key.Value) {
+	for _, e := range entries {
+		if depth == 0 && (slices.Contains(client.ProjectKeys, e.Key) || client.IsExtensionKey(e.Key)) {
 			continue
 		}
 		if f.json[len(f.json)-1] != '{' {
 			f.json = append(f.json, ',')
 		}
-		child := strings.TrimPrefix(path+"."+key.Value, ".")
+		child := strings.TrimPrefix(path+"."+e.Key, ".")
 		child = child[:min(len(child), 512)]
-		f.keys, f.json = append(f.keys, configKey{child, key.Line}), append(appendJSONString(f.json, key.Value), ':')
-		if err := f.convert(n.Content[i+1], child, depth+1); err != nil {
+		f.keys = append(f.keys, configKey{child, e.Position.Line})
+		f.json = append(appendJSONString(f.json, e.Key), ':')
+		if err := f.convert(e.Value, child, depth+1); err != nil {
 			return err
 		}
 	}

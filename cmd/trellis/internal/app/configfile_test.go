@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
@@ -19,6 +20,55 @@ func FuzzConfigFile(f *testing.F) {
 			t.Errorf("%q was converted to invalid JSON: %s", text, file.json)
 		}
 	})
+}
+
+func TestConfigFileMergesMappings(t *testing.T) {
+	const text = `
+x-owned: &owned {read: r, update: u}
+collections:
+  notes:
+    rules: {<<: *owned, update: mine}
+  todos:
+    rules:
+      1: one
+      <<: [{read: first}, *owned]
+`
+	const want = `{"collections":{"notes":{"rules":{"read":"r","update":"mine"}},"todos":{"rules":{"update":"u","1":"one","read":"first"}}}}`
+	file, err := parseConfigFile("trellis.yaml", []byte(text), nil)
+	if err != nil || string(file.json) != want {
+		t.Errorf("got %+v, %v; want %s", file, err, want)
+	}
+	for _, invalid := range []string{"a: {<<: 1}", "a: &a {<<: *a}", "a: {~: 1}", "a: 1\na: 2"} {
+		if _, err := parseConfigFile("trellis.yaml", []byte(invalid), nil); err == nil {
+			t.Errorf("%q was accepted", invalid)
+		}
+	}
+}
+
+func TestLocalSecretsAcceptDotenvSyntax(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("TRELLIS_TOKEN", "credential")
+	p := &client.Project{Dir: "."}
+	for text, want := range map[string]string{
+		`KEY="pk-123" # for staging`:       "pk-123",
+		"\ufeffKEY=a\r\n":                  "a",
+		"KEY=\"BEGIN\r\nab==\r\nEND\"\r\n": "BEGIN\nab==\nEND",
+		`KEY="say \"hi\""`:                 `say "hi"`,
+		"HOST_1=h\nKEY=${HOST_1}/path":     "h/path",
+		`KEY='pa$WORD'`:                    "pa$WORD",
+		"KEY=${TRELLIS_TOKEN:-hidden}":     "hidden",
+	} {
+		writeFile(t, client.LocalSecretsFile, text)
+		if got, err := p.LocalSecrets(); err != nil || got["KEY"] != want {
+			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+	for _, text := range []string{`KEY="sesame`, "A=1\nsesame!", "KEY=${sesame", "sesame"} {
+		writeFile(t, client.LocalSecretsFile, text)
+		if _, err := p.LocalSecrets(); err == nil || strings.Contains(err.Error(), "sesame") {
+			t.Errorf("%q: got %v, want an error without the value", text, err)
+		}
+	}
 }
 
 func TestLocalSecrets(t *testing.T) {

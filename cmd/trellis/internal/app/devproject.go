@@ -230,6 +230,8 @@ func (s *devSession) storeSecrets(p *client.Project) error {
 	if err != nil {
 		return err
 	}
+	// Other tools read the same file, and accept more names.
+	maps.DeleteFunc(secrets, func(name, _ string) bool { return !client.SecretName.MatchString(name) })
 	if s.secrets == nil {
 		s.secrets = map[string]string{}
 	}

@@ -12,10 +12,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
+	"github.com/compose-spec/compose-go/v2/dotenv"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/trellisdb/trellis/api/server"
@@ -136,14 +136,12 @@ func (p *Project) eachKey(n *yaml.Node, name string, visit func(key string, valu
 	if n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
 		return p.errorAt(n, "%s must be a mapping of keys to values", name)
 	}
-	seen := map[string]bool{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		key, value := n.Content[i], n.Content[i+1]
-		if seen[key.Value] {
-			return p.errorAt(key, "key %.100q must appear only once", key.Value)
-		}
-		seen[key.Value] = true
-		if err := visit(key.Value, cmp.Or(value.Alias, value)); err != nil {
+	entries, err := YAMLEntries(p.File(), n)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := visit(e.Key, cmp.Or(e.Value.Alias, e.Value)); err != nil {
 			return err
 		}
 	}
@@ -286,33 +284,32 @@ func (p *Project) LocalSecrets() (map[string]string, error) {
 	return parseSecrets(p.Path(LocalSecretsFile), string(text))
 }
 
-// parseSecrets parses lines of the form NAME=value. Its errors never quote the text.
+// dotenvLine matches the line number at the start of an error from package dotenv.
+var dotenvLine = regexp.MustCompile(`^line (\d+):`)
+
+// parseSecrets parses a file in the dotenv format. Its errors never quote a value.
 func parseSecrets(file, text string) (map[string]string, error) {
-	secrets := map[string]string{}
-	for i, line := range strings.Split(text, "\n") {
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
-			continue
+	text = strings.ReplaceAll(text, "\r\n", "\n")
+	secrets, err := dotenv.ParseWithLookup(strings.NewReader(text), lookUpUnlessOwn)
+	if err != nil {
+		if line := dotenvLine.FindStringSubmatch(err.Error()); line != nil {
+			return nil, fmt.Errorf(`%s:%s: line must have the form NAME=value or NAME="value"`, file, line[1])
 		}
-		name, value, ok := strings.Cut(strings.TrimPrefix(line, "export "), "=")
-		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
-		var err error
-		switch {
-		case strings.HasPrefix(value, `"`):
-			value, err = strconv.Unquote(value)
-		case strings.HasPrefix(value, "'"):
-			value, ok = strings.CutSuffix(value[1:], "'")
-		default:
-			value, _, _ = strings.Cut(value, " #")
-			value = strings.TrimSpace(value)
-		}
-		isWellFormed := ok && err == nil
-		if !isWellFormed || !SecretName.MatchString(name) {
-			return nil, fmt.Errorf(`%s:%d: line must have the form NAME=value or NAME="value"`, file, i+1)
-		}
-		secrets[name] = value
+		return nil, fmt.Errorf("%s: invalid reference to a variable; put a value that contains $ in single quotes", file)
+	}
+	if _, found := secrets[""]; found {
+		return nil, fmt.Errorf("%s: every value must have a name, as in NAME=value", file)
 	}
 	return secrets, nil
+}
+
+// lookUpUnlessOwn is like [os.LookupEnv], but hides the variables of Trellis. They include its
+// credentials, which a file from an untrusted source could send to a webhook.
+func lookUpUnlessOwn(name string) (string, bool) {
+	if strings.HasPrefix(strings.ToUpper(name), serve.EnvPrefix) {
+		return "", false
+	}
+	return os.LookupEnv(name)
 }
 
 // DevServer returns the URL and a token of the project's running development server. It returns nil
