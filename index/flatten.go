@@ -143,6 +143,12 @@ func (p *Flattener) Unfolded() string {
 	return jsontext.Unquote(rest[:jsontext.StringEnd(rest)])
 }
 
+// Literal returns the JSON of the number or boolean that the visitor is receiving.
+func (p *Flattener) Literal() []byte {
+	rest := p.flattener.json[p.flattener.at:]
+	return rest[:jsontext.ValueEnd(rest)]
+}
+
 // flattener holds the state of a JSON traversal. It can be reused to avoid allocations.
 type flattener struct {
 	visitor Visitor

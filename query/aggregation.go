@@ -30,7 +30,7 @@ const (
 	maxGroupBytes      = 16 << 20 // maximum total size of the strings in a result
 	groupSize          = 160      // memory of a group, excluding its cells and accumulators
 	cellSize           = 64
-	accumulatorSize    = 136
+	accumulatorSize    = 152 + maxSumLength
 )
 
 // Aggregation is the result of an aggregate query. It is not safe for concurrent use.
@@ -55,10 +55,26 @@ type Aggregation struct {
 	current entityValues
 }
 
-// cell is a value in a row. The zero value is null.
+// cell is a value in a row. The zero value is null. If a number is an integer for which
+// [entity.IsAmbiguousInteger] is true, String holds its digits.
 type cell struct {
 	entity.Value
-	spelling string // JSON encoding of a string as an entity has it, or of a sum beyond int64
+	spelling string // JSON encoding of a string or an ambiguous integer as an entity has it, or of a sum
+}
+
+func numberCell(n entity.Number) cell {
+	return cell{Value: entity.Value{Class: entity.NumberClass, Number: n}}
+}
+
+// mayBeAmbiguous reports whether a value can be the result of rounding an integer beyond int64.
+func mayBeAmbiguous(v *entity.Value) bool { return math.Abs(v.Number.Float) >= 1<<63 }
+
+// isIncomplete reports whether an ascending index encoding can represent several values.
+func isIncomplete(encoded []byte) bool {
+	if encoded[0] != keys.ClassNumber {
+		return isTruncated(encoded)
+	}
+	return mayBeAmbiguous(&entity.Value{Number: keys.DecodeNumber(encoded, false)})
 }
 
 // compare orders two values as "order by" does: by class, and within a class by value. Null is
@@ -67,18 +83,38 @@ func (c *cell) compare(o *cell, descending bool) int {
 	if c.Class != o.Class {
 		return cmp.Compare(c.Class-1, o.Class-1) // The class of null wraps around.
 	}
-	order := cmp.Or(c.Number.Compare(o.Number), strings.Compare(c.String, o.String), bit(c.Bool)-bit(o.Bool))
+	order := cmp.Or(c.Number.Compare(o.Number), bit(c.Bool)-bit(o.Bool))
+	if order == 0 && c.Class == entity.StringClass {
+		order = strings.Compare(c.String, o.String)
+	} else if order == 0 && c.String != o.String {
+		order = c.compareDigits(o)
+	}
 	if descending {
 		return -order
 	}
 	return order
 }
 
-// appendKey appends an encoding in which two cells are equal exactly if "=" considers them equal.
+// compareDigits orders two integers that round to the same float64.
+func (c *cell) compareDigits(o *cell) int {
+	rounded := strconv.FormatFloat(c.Number.Float, 'f', -1, 64)
+	if i, ok := c.Number.Int(); ok {
+		rounded = strconv.FormatInt(i, 10)
+	}
+	x := cmp.Or(c.String, rounded)
+	y := cmp.Or(o.String, rounded)
+	order := cmp.Or(len(x)-len(y), strings.Compare(x, y))
+	if c.Number.Float < 0 {
+		return -order
+	}
+	return order
+}
+
+// appendKey appends an encoding in which two cells are equal exactly if their values are.
 func (c *cell) appendKey(dst []byte) []byte {
 	dst = append(dst, byte(c.Class), byte(bit(c.Bool)))
 	if c.Class == entity.NumberClass {
-		return keys.AppendNumber(dst, c.Number)
+		dst = keys.AppendNumber(dst, c.Number)
 	}
 	return append(binary.AppendUvarint(dst, uint64(len(c.String))), c.String...)
 }
@@ -93,7 +129,7 @@ type group struct {
 
 // accumulator computes sum, avg, min or max.
 type accumulator struct {
-	sum     exactSum
+	sum     decimalSum
 	best    cell   // the minimum or maximum, or the rounded result of sum if rounded is true
 	holder  uint64 // age of the entity that has the minimum or maximum
 	rounded bool
@@ -200,8 +236,8 @@ func (a *Aggregation) spend(n int64) error {
 // groupTotals summarizes entities that belong to the same group.
 type groupTotals struct {
 	count  int64
-	newest uint64   // age of the newest entity; 0 if the group needs no spelling
-	sum    exactSum // numbers of the property that all computed outputs read
+	newest uint64     // age of the newest entity; 0 if the group needs no spelling
+	sum    decimalSum // numbers of the property that all computed outputs read
 }
 
 // addTotals adds entities to a group without reading them.
@@ -374,17 +410,15 @@ func (a *Aggregation) cellOf(g *group, output int) cell {
 	}
 	f := a.spec.Outputs[output].Func
 	if f == ql.Count {
-		return cell{Value: entity.Value{Class: entity.NumberClass, Number: entity.Int(g.count)}}
+		return numberCell(entity.Int(g.count))
 	}
 	from := &g.accumulators[slices.Index(a.computed, output)]
-	if (f == ql.Sum || f == ql.Avg) && !from.rounded { // Sorting needs the value many times.
-		from.best, from.rounded = cell{}, true
-		if number, ok := from.sum.result(f == ql.Avg); ok {
-			from.best.Value = entity.Value{Class: entity.NumberClass, Number: number}
-		}
-		if f == ql.Sum {
-			from.best.spelling = from.sum.digits()
-		}
+	switch {
+	case from.rounded: // Sorting needs the value many times.
+	case f == ql.Sum:
+		from.best, from.rounded = from.sum.sum(), true
+	case f == ql.Avg:
+		from.best, from.rounded = from.sum.average(), true
 	}
 	return from.best
 }
@@ -437,7 +471,7 @@ func (a *Aggregation) Rows(limit int) (rows []byte, more bool) {
 func (a *Aggregation) RowsSize(limit int) int {
 	row := 2
 	for i := range a.spec.Outputs {
-		row += 6*len(a.spec.Outputs[i].Name) + 32
+		row += 6*len(a.spec.Outputs[i].Name) + len(`"":,`) + maxSumLength
 	}
 	return 2 + a.strings + row*min(limit, len(a.groups))
 }
@@ -481,7 +515,7 @@ type entityValues struct {
 type outputValues struct {
 	distinct []cell // for a grouping output; never empty after entityValues.read
 	seen     map[entity.Value]bool
-	sum      exactSum
+	sum      decimalSum
 	best     cell
 }
 
@@ -553,6 +587,9 @@ func (v *entityValues) keep(value *entity.Value) cell {
 // Scalar implements [index.Visitor].
 func (v *entityValues) Scalar(path []byte, value *entity.Value) {
 	v.kept = ""
+	if mayBeAmbiguous(value) {
+		value = v.withDigits(value)
+	}
 	for _, output := range v.outputs[string(path)] {
 		v.visited++
 		if v.visited%checkEvery == 0 && v.err == nil {
@@ -574,6 +611,15 @@ func (v *entityValues) Scalar(path []byte, value *entity.Value) {
 			values.sum.add(value.Number)
 		}
 	}
+}
+
+// withDigits returns the number being visited, with its digits if it is an ambiguous integer.
+func (v *entityValues) withDigits(value *entity.Value) *entity.Value {
+	text := unsafeString(v.flattener.Literal())
+	if !entity.IsAmbiguousInteger(text) {
+		return value
+	}
+	return &entity.Value{Class: entity.NumberClass, Number: value.Number, String: text}
 }
 
 // Point implements [index.Visitor].
@@ -599,11 +645,11 @@ func (v *entityValues) addDistinct(values *outputValues, value *entity.Value) {
 	}
 }
 
-// spelling returns the JSON encoding of a string as the entity has it at a path. It returns "" for
-// any other value. It sets v.err if the query must stop.
+// spelling returns the JSON encoding of a string or an ambiguous integer as the entity has it at a
+// path. It returns "" for any other value. It sets v.err if the query must stop.
 func (v *entityValues) spelling(path string, c *cell) string {
 	if c.Class != entity.StringClass {
-		return ""
+		return strings.Clone(c.String)
 	}
 	if v.spellings == nil {
 		// Record only the strings that the result can contain. The entity may have far more.

@@ -2,6 +2,9 @@ package query
 
 import (
 	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
 	"runtime"
 	"testing"
 
@@ -102,6 +105,48 @@ func BenchmarkQueries(b *testing.B) {
 			b.ReportMetric(float64(examined), "keys")
 			b.ReportMetric(float64(rows), "rows")
 		})
+	}
+}
+
+// BenchmarkSums measures whole aggregates over several kinds of numbers. The sum of one property
+// reads an index, and the additional column makes a query load the entities.
+func BenchmarkSums(b *testing.B) {
+	k := newFixture(b).addCollection("things", "thing")
+	k.w.commit(func(b *storage.Batch) { k.setPlan(b, entity.IndexPlan{All: true, MarksRepeats: true}) })
+	k.reindexAll()
+	r := rand.New(rand.NewPCG(1, 0))
+	k.w.commit(func(b *storage.Batch) {
+		for i := range 10_000 {
+			extreme := math.Ldexp(r.Float64(), r.IntN(2000)-1000)
+			text := fmt.Sprintf(`{"g":%d,"integer":%d,"price":%v,"float":%v,"extreme":%v}`,
+				i%500, r.IntN(1e6), float64(r.IntN(1e6))/100, r.Float64()*1000, extreme)
+			k.add(b, entity.ID{9, byte(i), byte(i >> 8)}, 1, 1, text)
+		}
+	})
+	if err := k.w.state.Flush(); err != nil {
+		b.Fatal(err)
+	}
+	for _, property := range []string{"integer", "price", "float", "extreme"} {
+		for _, bc := range []struct{ name, format string }{
+			{"index", "select sum(%s)"},
+			{"entities", "select sum(%s), max(g)"},
+			{"groups", "select g, sum(%s) group by g"},
+		} {
+			b.Run(property+"/"+bc.name, func(b *testing.B) {
+				req := Request{From: k.source(), Query: mustParse(b, fmt.Sprintf(bc.format, property)), Limit: 500, MaxGroups: 500}
+				runtime.LockOSThread()
+				defer runtime.UnlockOSThread()
+				started := threadTime()
+				for b.Loop() {
+					page, err := k.w.page(&req)
+					if err != nil {
+						b.Fatal(err)
+					}
+					page.Aggregation.Rows(req.Limit)
+				}
+				b.ReportMetric(float64(threadTime()-started)/float64(b.N), "cpu-ns/op")
+			})
+		}
 	}
 }
 

@@ -203,7 +203,7 @@ func (p *planner) areDisjoint(branches []branch) bool {
 }
 
 // scanAll adds the entries in the sources. If they lack information, because a string is
-// truncated or a number is repeated, it empties the aggregation and returns false.
+// truncated or a number is rounded or repeated, it empties the aggregation and returns false.
 func (g *indexAggregator) scanAll(sources ...aggregateSource) bool {
 	m := &g.planner.search.meter
 	before := m.examined
@@ -289,7 +289,7 @@ func (g *indexAggregator) scan() (complete bool) {
 
 // measure adds the value of the measured column to the sum and the extremes. rest is the part of a
 // key that starts with the trailing columns. measure returns false if rest is malformed.
-func (g *indexAggregator) measure(sum *exactSum, extremes *[2]extremeEntry, rest []byte, seq entity.Seq) bool {
+func (g *indexAggregator) measure(sum *decimalSum, extremes *[2]extremeEntry, rest []byte, seq entity.Seq) bool {
 	end := 0
 	for i := g.trailing; i <= g.measuredAt; i++ {
 		rest = rest[end:]
@@ -309,7 +309,7 @@ func (g *indexAggregator) measure(sum *exactSum, extremes *[2]extremeEntry, rest
 }
 
 // addGroup adds totals to the group with the encoded value, which it may overwrite. It returns
-// false if a value is truncated or malformed.
+// false if a value is truncated, rounded or malformed.
 func (g *indexAggregator) addGroup(encoded []byte, totals *groupTotals, extremes *[2]extremeEntry) bool {
 	if totals.count == 0 && totals.sum.count == 0 {
 		return true
@@ -320,7 +320,7 @@ func (g *indexAggregator) addGroup(encoded []byte, totals *groupTotals, extremes
 			invert(encoded[1:])
 		}
 		value, truncated, valid := keys.DecodeValue(encoded)
-		if truncated || !valid {
+		if truncated || !valid || mayBeAmbiguous(&value) {
 			return false
 		}
 		if value.Class == entity.MissingClass {

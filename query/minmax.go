@@ -51,8 +51,8 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 		if s.fail(a.add(first, s.req.From.Type, uint64(first.Seq))) {
 			break
 		}
-		// Sorting compares only a prefix of a long string, but an aggregate compares all of it.
-		if isTruncated(keys.AppendValue(nil, &a.groups[""].accumulators[i].best.Value)) {
+		// Sorting compares a prefix of a long string and rounds a long integer, but an aggregate does not.
+		if isIncomplete(keys.AppendValue(nil, &a.groups[""].accumulators[i].best.Value)) {
 			a.reset()
 			a.index = ""
 			return false
@@ -116,7 +116,7 @@ func (e *extremeEntry) offer(encoded []byte, seq entity.Seq, direction int) {
 }
 
 // addExtremes updates the minimums and maximums of a group from the entities that have its first
-// and last value in the index. It returns false if such a value is truncated.
+// and last value in the index. It returns false if such a value is truncated or rounded.
 func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) bool {
 	s := g.planner.search
 	a := g.aggregation
@@ -132,7 +132,7 @@ func (g *indexAggregator) addExtremes(cells []cell, extremes *[2]extremeEntry) b
 		if descending {
 			invert(encoded[1:])
 		}
-		if isTruncated(encoded) {
+		if isIncomplete(encoded) {
 			return false
 		}
 		if e, found := s.getReadable(entity.End{Collection: g.planner.catalog.collection, Seq: holder.seq}); found {

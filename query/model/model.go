@@ -338,6 +338,21 @@ func equalDecoded(a, b any) bool {
 	return a == b
 }
 
+// HasAmbiguousInteger reports whether a JSON value contains a number for which
+// [entity.IsAmbiguousInteger] is true.
+func HasAmbiguousInteger(value []byte) bool {
+	for at, digits := range jsontext.Numbers(value) {
+		start := at
+		if at > 0 && value[at-1] == '-' {
+			start--
+		}
+		if entity.IsAmbiguousInteger(string(value[start : at+len(digits)])) {
+			return true
+		}
+	}
+	return false
+}
+
 // filter returns a compact JSON object with the members of object for which keep returns true. The
 // callback receives each member and its case-folded name. If all members are kept, filter returns
 // object itself.
