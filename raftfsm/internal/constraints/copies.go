@@ -20,6 +20,16 @@ func (k *Checker) PlanCopy(c, active *catalog.Collection, e Version) (Plan, erro
 	if err := k.claimKeys(&plan, c, Version{}, e); err != nil {
 		return plan, err
 	}
+	for i := range c.Settings.Plan.Constraints {
+		key := &c.Settings.Plan.Constraints[i]
+		isNew := active.Settings.Plan.Constraint(key.Number) == nil
+		if key.Kind != entity.KeyConstraint || (!isNew && key != plan.Violated) {
+			continue
+		}
+		if err := k.CheckKeyIntegers(c, key, e.Entity); err != nil {
+			return plan, err
+		}
+	}
 	// Protocol 13 charges for the unique values even if a key is violated.
 	rules := &command.Rules{Collection: c.Name, Type: "entity"}
 	keyErr := CheckKeys(c, rules, e.Entries.InvalidKey(), plan.Violated)

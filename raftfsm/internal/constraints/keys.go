@@ -171,6 +171,28 @@ func (k *Checker) ChangedInvalidKey(c *catalog.Collection, old, next *entity.Ent
 	return nil, nil
 }
 
+// CheckKeyIntegers rejects an entity that has an integer beyond 64 bits in a unique key, because
+// the key would confuse it with its neighbors. Protocol 13 has no such check.
+func (k *Checker) CheckKeyIntegers(c *catalog.Collection, key *entity.Constraint, e *entity.Entity) error {
+	if k.tx.Protocol < 14 {
+		return nil
+	}
+	values, err := k.tx.PropertyValues(e.JSON, key.Properties...)
+	if err != nil {
+		return err
+	}
+	isAmbiguous := func(value []byte) bool {
+		isNumber := len(value) > 0 && (value[0] == '-' || (value[0] >= '0' && value[0] <= '9'))
+		return isNumber && entity.IsAmbiguousInteger(string(value))
+	}
+	if !slices.ContainsFunc(values, isAmbiguous) {
+		return nil
+	}
+	name := model.KeyName(c.Meter, &c.Settings, key)
+	return command.RejectProperty(name, fault.IllegalArgument,
+		"integers in the unique key (%s) must be between -2^63 and 2^63-1 to be compared exactly; store them as strings", name)
+}
+
 // CheckKeys returns the rejection for a key that has an array or an object, or else for a key that
 // has duplicates. Each may be nil. The error names only the key, because the other entity may be
 // hidden from the caller.

@@ -139,6 +139,11 @@ func configureCollection(tx *Tx, change *command.CollectionChange, origin settin
 	if enablesUniqueName && c.Count > 0 && origin == declared {
 		return command.Reject(fault.IllegalArgument, "uniqueName can be enabled only while collection %s is empty", c.Name)
 	}
+	if origin == declared {
+		if err := checkConstants(tx, c, &next); err != nil {
+			return err
+		}
+	}
 	*saved = append(*saved, savedRules{c.Name, before.Rules, change.Settings.By == importAuthor, before.Model})
 	if err := expandRules(&next); err != nil {
 		return err
@@ -211,6 +216,24 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 		return command.Reject(fault.IllegalArgument, "collections.%s: %s", c.Name, fault.ClientError(err))
 	}
 	return txn.RejectInvalid(err)
+}
+
+// checkConstants rejects changed defaults or a changed stamp with an integer that no write could
+// store. It accepts imported settings, so that every export can be restored.
+func checkConstants(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
+	if tx.Protocol < 14 || next.UpdatedBy == importAuthor {
+		return nil
+	}
+	for _, s := range []struct{ name, before, after string }{
+		{"defaults", c.Settings.Model.Defaults, next.Model.Defaults},
+		{"stamp", c.Settings.Stamp, next.Stamp},
+	} {
+		if s.after != s.before && model.HasAmbiguousInteger([]byte(s.after)) {
+			return command.Reject(fault.IllegalArgument, "collections.%s: integers in the setting %s must be between -2^63 and 2^63-1 "+
+				"to be compared exactly; use a string", c.Name, s.name)
+		}
+	}
+	return nil
 }
 
 // checkCreatorCascade rejects declared settings that add a [model.CreatorCascade].

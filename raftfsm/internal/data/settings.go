@@ -31,6 +31,9 @@ func PutSettings(tx *Tx, op *command.PutSettings) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
+	if err := checkConstants(tx, c, &next); err != nil {
+		return txn.Result{}, err
+	}
 	keepRestoreLock(c, &next)
 	if err := expandRules(&next); err != nil {
 		return txn.Result{}, err

@@ -88,6 +88,11 @@ func (w *Writer) checkUniqueKeys(d *Draft, rules *command.Rules, owned *index.Se
 	if violated != nil && w.verdicts.MayBeStale(d.next.ID, violated.Properties) {
 		return nil // The command will be reverted and proposed again.
 	}
+	if violated != nil {
+		if err := w.constraints.CheckKeyIntegers(d.collection, violated, &d.next); err != nil {
+			return err
+		}
+	}
 	invalid, err := w.invalidKey(d, owned)
 	if err != nil {
 		return err

@@ -98,7 +98,7 @@ func TestAggregatesAreExact(t *testing.T) {
 	r.OK("POST", "/sales/a/likes/sales/b", "")
 	r.OK("POST", "/sales/a/likes/sales/c", "")
 	for ql, want := range map[string]string{
-		"select sum(big), sum(f) as f, sum(huge) as huge, avg(huge), sum(none) as none, avg(none) as nothing": `[{"sum":9007199254740995,"f":0.30000000000000004,"huge":null,"avg":1e+308,"none":0,"nothing":null}]`,
+		"select sum(big), sum(f) as f, sum(huge) as huge, avg(huge), sum(none) as none, avg(none) as nothing": `[{"sum":9007199254740995,"f":0.3,"huge":null,"avg":1e+308,"none":0,"nothing":null}]`,
 		"select min(text), max(text), max(none) as none":                                                      `[{"min":"b","max":"C","none":null}]`,
 		"select count(*) where name = 'z'":                                                                    `[{"count":0}]`,
 		"select week(at, 'Europe/Oslo'), count(*) group by week":                                              `[{"week":1774220400000,"count":2},{"week":1774821600000,"count":1},{"week":null,"count":1}]`,

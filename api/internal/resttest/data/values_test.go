@@ -18,6 +18,46 @@ func wantInOrder(r *apitest.Rest, path, ql, want string) {
 	}
 }
 
+func TestSumsAreDecimal(t *testing.T) {
+	r := apitest.NewRest(t)
+	r = r.As(r.Admin)
+	r.OK("POST", "/bookings", `[{"g":1,"n":19.99},{"g":1,"n":5.01},{"g":1,"n":-25},{"g":2,"n":0.1},{"g":2,"n":0.2}]`)
+	r.OK("POST", "/totals", `[{"n":9007199254740993},{"n":0.5},{"n":1e308},{"n":-1e308}]`)
+	for _, tc := range [][3]string{
+		{"/bookings", "select sum(n), avg(n)", `[{"sum":0.3,"avg":0.06}]`},
+		{"/bookings", "select g, sum(n), avg(n) group by g", `[{"g":1,"sum":0,"avg":0},{"g":2,"sum":0.3,"avg":0.15}]`},
+		{"/totals", "select sum(n)", `[{"sum":9007199254740993.5}]`},
+	} {
+		if got := rawRows(r, tc[0], tc[1]); got != tc[2] {
+			t.Errorf("%s: got %s, want %s", tc[1], got, tc[2])
+		}
+	}
+}
+
+func TestIntegersBeyond64BitsAreNotConfused(t *testing.T) {
+	r := apitest.NewRest(t)
+	r = r.As(r.Admin)
+	expand := strings.NewReplacer("A", "9223372036854775809", "B", "9223372036854775810").Replace
+	r.OK("POST", "/items", expand(`[{"n":B},{"n":-B},{"n":A},{"n":-A},{"n":A}]`))
+	for _, tc := range [][2]string{
+		{"select n, count(*) group by n", `[{"n":-B,"count":1},{"n":-A,"count":1},{"n":A,"count":2},{"n":B,"count":1}]`},
+		{"select min(n), max(n)", `[{"min":-B,"max":B}]`},
+		{"select count(*), min(n), max(n)", `[{"count":5,"min":-B,"max":B}]`},
+	} {
+		if got, want := rawRows(r, "/items", tc[0]), expand(tc[1]); got != want {
+			t.Errorf("%s: got %s, want %s", tc[0], got, want)
+		}
+	}
+	for _, settings := range []string{`{"defaults":{"n":A}}`, `{"defaults":{"o":[{"n":-A}]}}`, `{"stamp":{"n":A}}`} {
+		wantResponse(t, r.Request("PUT", "/cards/_settings", expand(settings)), 400, "must be between -2^63")
+	}
+	r.OK("PUT", "/cards/_settings", expand(`{"defaults":{"s":"A","n":-9223372036854775808}}`))
+	r.OK("POST", "/cards", `{}`)
+
+	r.OK("POST", "/pairs", expand(`[{"n":A},{"n":B}]`))
+	wantResponse(t, r.Request("PUT", "/pairs/_settings", `{"unique":[["n"]]}`), 409, "must be between -2^63")
+}
+
 func TestIntegersAreExactOrRejected(t *testing.T) {
 	r := apitest.NewRest(t)
 	r = r.As(r.Admin)
