@@ -156,8 +156,8 @@ func (s *decimalSum) average() cell {
 	return roundedQuotient(units, exponent, s.count)
 }
 
-// roundedQuotient returns the float64 that is nearest to units × 10^exponent / count, or null if it
-// is out of range. The first two arguments must be results of [decimalSum.total].
+// roundedQuotient returns the float64 that is nearest to units × 10^exponent / count, or null if
+// it is out of range. The first two arguments must be results of [decimalSum.total].
 func roundedQuotient(units *big.Int, exponent int, count int64) cell {
 	divisor := new(big.Int).Mul(big.NewInt(count), blockFactors[-exponent/blockDigits])
 	// Truncate the quotient to at least 64 bits. If that drops a remainder, set the lowest bit so

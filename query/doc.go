@@ -23,7 +23,8 @@
 //  5. Read rules: viewer.go, restricted.go, rival.go, rankfilter.go and readablerange.go. They
 //     combine sets of entities with package internal/rankset, as do the null tests in nulltest.go.
 //  6. Subqueries and joins: subquery.go, subqueryplan.go and join.go.
-//  7. Aggregates: aggregation.go, aggregateplan.go, indexaggregate.go and minmax.go.
+//  7. Aggregates: aggregation.go, aggregateplan.go, indexaggregate.go and minmax.go. Their
+//     arithmetic is in decimalsum.go and shortestdecimal.go.
 //  8. Text, locations and vectors: textsearch.go, relevance.go, georings.go and vector.go.
 //  9. Other sources of entities: edges.go, activitylist.go and direct.go.
 //  10. Live queries: scope.go, scopematcher.go, scopedependency.go, timerules.go and liveresult.go.

@@ -51,7 +51,7 @@ func (s *search) aggregateBySorting(a *Aggregation, part *collectionState) bool 
 		if s.fail(a.add(first, s.req.From.Type, uint64(first.Seq))) {
 			break
 		}
-		// Sorting compares a prefix of a long string and rounds a long integer, but an aggregate does not.
+		// Sorting truncates long strings and rounds long integers, but an aggregate does not.
 		if isIncomplete(keys.AppendValue(nil, &a.groups[""].accumulators[i].best.Value)) {
 			a.reset()
 			a.index = ""
