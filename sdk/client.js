@@ -275,7 +275,8 @@ function appendValue(text, value) {
   const isEquality = operator === "=" || operator === "!=";
   if (hasStar && isEquality)
     return `${before}${name}${operator === "=" ? "" : " not"} in (${quote(value)})`;
-  if (hasStar || !operator || /^"?(created|modified)"?$/i.test(name)) return text + literal(value);
+  const isTimestamp = /^"?(created|modified)"?$/i.test(name) && !endsInsideAny(before);
+  if (hasStar || !operator || isTimestamp) return text + literal(value);
   const forms = [value].flat().flatMap((v) => v instanceof Date ? [v, v.toJSON()] : [v]);
   if (Array.isArray(value)) return text + literal(forms);
   if (operator.endsWith("in")) throw new TypeError('The operator "in" requires an array');
@@ -286,6 +287,13 @@ function appendValue(text, value) {
   }
   const bound = string.replace("'+", "':") + (/^[>g]/.test(operator) ? ` and ${name} < ':'` : "");
   return `${before}(${name} ${operator} ${number} or ${name} ${operator} ${bound})`;
+}
+function endsInsideAny(text) {
+  const open = [];
+  for (const [token] of withoutQuoted(text).matchAll(/(?<![\w.-])any\s*\(|[()]/gi))
+    if (token === ")") open.pop();
+    else open.push(token);
+  return open.some((token) => token !== "(");
 }
 var withoutQuoted = (text) => text.replace(/'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"/gs, (quoted) => "_".repeat(quoted.length));
 function splitLimit(text) {

@@ -125,7 +125,8 @@ function appendValue(text: string, value: any): string {
   // The operators = and != treat * as a wildcard, but "in" and == do not.
   if (hasStar && isEquality)
     return `${before}${name}${operator === '=' ? '' : ' not'} in (${quote(value)})`
-  if (hasStar || !operator || /^"?(created|modified)"?$/i.test(name)) return text + literal(value)
+  const isTimestamp = /^"?(created|modified)"?$/i.test(name) && !endsInsideAny(before)
+  if (hasStar || !operator || isTimestamp) return text + literal(value)
   // The client stores a Date as a string, but many applications store milliseconds.
   const forms = [value].flat().flatMap((v) => (v instanceof Date ? [v, v.toJSON()] : [v]))
   if (Array.isArray(value)) return text + literal(forms)
@@ -138,6 +139,15 @@ function appendValue(text: string, value: any): string {
   // ":" sorts after the digits. It replaces the sign of a year after 9999, and excludes words.
   const bound = string.replace("'+", "':") + (/^[>g]/.test(operator) ? ` and ${name} < ':'` : '')
   return `${before}(${name} ${operator} ${number} or ${name} ${operator} ${bound})`
+}
+
+/** Reports whether a query ends inside the parentheses of `any`, where all names are nested. */
+function endsInsideAny(text: string): boolean {
+  const open: string[] = []
+  for (const [token] of withoutQuoted(text).matchAll(/(?<![\w.-])any\s*\(|[()]/gi))
+    if (token === ')') open.pop()
+    else open.push(token)
+  return open.some((token) => token !== '(')
 }
 
 /** Replaces each string and quoted name with as many underscores as it has characters. */

@@ -283,3 +283,12 @@ test('long live queries are spread over several streams', async (t) => {
     [],
   )
 })
+
+test('a Date inside any matches both forms of a nested created or modified', () => {
+  const at = new Date(0)
+  const both = "(created = 0 or created = '1970-01-01T00:00:00.000Z')"
+  assert.equal(
+    ql`a any ((b = ')') and ${ql`created = ${at}`}) and (created = ${at})`.text,
+    `a any ((b = ')') and ${both}) and (created = 0)`,
+  )
+})
