@@ -72,6 +72,10 @@ type Sequence struct {
 // must match the model; see [Constraints].
 func Compile(s *entity.Settings) *Model {
 	m := &Model{protected: map[string]protection{}, stamped: s.Plan.Stamped, public: s.Model.Public, defaults: []byte(s.Model.Defaults)}
+	// A default that cannot be converted fails each creation that uses it.
+	if converted, err := ConvertTimes(nil, s.Times, m.defaults); err == nil {
+		m.defaults = converted
+	}
 	protect := func(level protection, names ...string) {
 		for _, name := range names {
 			name = casefold.String(name)

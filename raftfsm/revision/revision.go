@@ -112,6 +112,11 @@ func IsProtected(err error) bool {
 func (w *Writer) Create(e *entity.Entity) (err error) {
 	anonymous := w.isAnonymousSignIn(e)
 	modeled := w.Settings.Modeled && w.Source == Client
+	if w.By.SubjectToRules { // The caller can repeat a default or a stamped time in another form.
+		if e.JSON, err = w.convertTimes(e.JSON); err != nil {
+			return err
+		}
+	}
 	if modeled && w.By.SubjectToRules {
 		if e.JSON, err = w.Model.CheckCreate(w.Meter, e.JSON); err != nil {
 			return Denial{rejection(err), "protection"}
@@ -358,6 +363,10 @@ func (w *Writer) applyStamp(e *entity.Entity) error {
 	if stamp == nil {
 		return nil
 	}
+	stamp, err = w.convertStamp(stamp)
+	if err != nil {
+		return err
+	}
 	if n := stamp.Len(); n > 0 { // Stamp.Apply looks up each property and adds it to a copy.
 		if err := chargeFind(w.Meter, e.JSON, 3*n); err != nil {
 			return err
@@ -367,6 +376,22 @@ func (w *Writer) applyStamp(e *entity.Entity) error {
 		return Denial{rejection(err), "stamp"}
 	}
 	return CheckSize(e.JSON)
+}
+
+// convertStamp returns the collection's stamp with its declared times in their stored form.
+func (w *Writer) convertStamp(stamp *rule.Stamp) (*rule.Stamp, error) {
+	if len(w.Settings.Times) == 0 || stamp.Empty() {
+		return stamp, nil
+	}
+	text, err := w.convertTimes([]byte(w.Settings.Stamp))
+	if err != nil {
+		return nil, err
+	}
+	if string(text) == w.Settings.Stamp {
+		return stamp, nil
+	}
+	converted, err := rule.ParseStamp(string(text))
+	return converted, rejection(err)
 }
 
 // chargePatch charges for merging a patch into an entity, and for checking that the stamped
