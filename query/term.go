@@ -107,7 +107,7 @@ func (c *catalog) term(n ql.Node) *term {
 		case everything, nothing:
 			return constant(part.kind == nothing)
 		case opaque:
-			if exists, ok := n.Of.(*ql.Exists); ok {
+			if exists, ok := n.Of.(*ql.Exists); ok && exists.Skipped == 0 {
 				return c.nullTest(exists.Property)
 			}
 			return &term{kind: opaque}
@@ -122,7 +122,9 @@ func (c *catalog) term(n ql.Node) *term {
 	case *ql.Within:
 		return c.within(n)
 	case *ql.Exists:
-		return c.exists(n)
+		if n.Skipped == 0 { // No index has the skipped values.
+			return c.exists(n)
+		}
 	case *ql.Search:
 		return c.searchTerm(n)
 	case *ql.Element:

@@ -27,6 +27,7 @@ type Condition struct {
 	searches    []*searchTest
 	searched    int // total number of properties in searches
 	vectors     []vectorLeaf
+	skipped     []skippedLeaf
 	isRule      bool // whether the entity is read only as far as the comparisons need it
 }
 
@@ -134,7 +135,9 @@ func (b *Builder) addComparison(n ql.Node, leaf int32) {
 			w.within(n, leaf)
 		}
 	case *ql.Exists:
-		if IsSystem(n.Property) && !b.inElement {
+		if n.Skipped != 0 {
+			b.condition.skipped = append(b.condition.skipped, skippedLeaf{n, leaf})
+		} else if IsSystem(n.Property) && !b.inElement {
 			b.condition.nodes[leaf].base = 1
 		} else if w := b.testsFor(n.Property, n.Stored); w != nil {
 			w.present = append(w.present, leaf)

@@ -58,6 +58,7 @@ func (m *Matcher) matchesObject(element *entity.Entity, positive bool) bool {
 	if m.Spend(len(c.nodes)) && len(c.paths) > 0 {
 		m.flatten(element, c.selection, m)
 	}
+	m.testSkipped(element)
 	return m.err == nil && m.decide(element, 0, positive)
 }
 

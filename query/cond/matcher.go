@@ -156,6 +156,7 @@ func (m *Matcher) Read(e *entity.Entity) error {
 	if len(c.paths) > 0 {
 		m.flatten(e, c.selection, m)
 	}
+	m.testSkipped(e)
 	for _, t := range c.searches {
 		if m.Spend(1) && m.finishSearch(t) {
 			m.set(t.leaf)
@@ -167,6 +168,21 @@ func (m *Matcher) Read(e *entity.Entity) error {
 		}
 	}
 	return m.err
+}
+
+// testSkipped evaluates the tests for values that [Matcher.flatten] does not visit.
+func (m *Matcher) testSkipped(e *entity.Entity) {
+	for _, t := range m.condition.skipped {
+		if !m.Spend(1 + len(e.JSON)/StepBytes) {
+			return
+		}
+		found := index.HasNestedArray(m.Price, e.JSON, t.Property)
+		if !m.Price.Charge(0) {
+			m.err = work.ErrExceeded
+		} else if found {
+			m.set(t.leaf)
+		}
+	}
 }
 
 func (m *Matcher) testVector(t vectorLeaf, e *entity.Entity) {

@@ -98,6 +98,12 @@ type vectorLeaf struct {
 	leaf int32
 }
 
+// skippedLeaf tests for a value that comparisons skip.
+type skippedLeaf struct {
+	*ql.Exists
+	leaf int32
+}
+
 // compare registers a comparison of the property with a value.
 func (w *propertyTests) compare(n *ql.Compare, leaf int32, inRule bool) {
 	switch {

@@ -22,6 +22,7 @@ import (
 type ambiguousPath struct {
 	RulePath
 	segments []string // case-folded; a single segment is a unique property, and more are a coordinate
+	isArray  bool     // whether the path is instead compared in an array that the schema declares
 }
 
 // isFoldedKey reports whether a case-folded top-level property is a name, or part of a unique key
@@ -53,11 +54,16 @@ func (p *Paths) addAmbiguous(r RulePath, m *entity.Model) {
 	if !isCoordinatePath(path) && !isFoldedKey(r.Collection, m, path) {
 		return
 	}
+	p.watch(ambiguousPath{RulePath: r, segments: strings.Split(path, ".")})
+}
+
+// watch adds a path to p.ambiguous.
+func (p *Paths) watch(a ambiguousPath) {
 	if p.ambiguous == nil {
 		p.ambiguous = map[string][]ambiguousPath{}
 	}
-	name := topLevel(path)
-	p.ambiguous[name] = append(p.ambiguous[name], ambiguousPath{RulePath: r, segments: strings.Split(path, ".")})
+	name := topLevel(casefold.String(a.Path))
+	p.ambiguous[name] = append(p.ambiguous[name], a)
 }
 
 // CheckUnambiguous returns an IllegalArgument error if a user or guest writes a value that a rule
@@ -70,7 +76,7 @@ func (p *Paths) CheckUnambiguous(meter *work.Meter, object, stored []byte, mask 
 	return eachMember(meter, object, func(m jsontext.Member) error {
 		name := m.Folded()
 		for i := range p.ambiguous[name] {
-			if violation := p.ambiguous[name][i].check(meter, m.Value); violation != nil {
+			if violation := p.ambiguous[name][i].check(meter, m); violation != nil {
 				return unlessUnchanged(meter, violation, name, m.Value, stored, mask)
 			}
 		}
@@ -78,8 +84,12 @@ func (p *Paths) CheckUnambiguous(meter *work.Meter, object, stored []byte, mask 
 	})
 }
 
-// check checks the value of the top-level property that the path starts with.
-func (a *ambiguousPath) check(meter *work.Meter, value []byte) error {
+// check checks the top-level property that the path starts with.
+func (a *ambiguousPath) check(meter *work.Meter, m jsontext.Member) error {
+	if a.isArray {
+		return a.checkFlat(meter, m)
+	}
+	value := m.Value
 	if len(a.segments) > 1 {
 		return a.checkLocations(meter, value, a.segments[1:])
 	}
@@ -92,6 +102,18 @@ func (a *ambiguousPath) check(meter *work.Meter, value []byte) error {
 	text := jsontext.Unquote(value)
 	if text != strings.TrimSpace(text) {
 		return a.errValue("must not start or end with white space, because it is unique and %s reads it")
+	}
+	return nil
+}
+
+// checkFlat rejects an array directly inside an array, whose elements would pass any negated test.
+func (a *ambiguousPath) checkFlat(meter *work.Meter, m jsontext.Member) error {
+	found := index.HasNestedArray(meter, jsontext.ObjectOf(m), casefold.String(a.Path))
+	if !meter.Charge(priceMember) {
+		return work.ErrExceeded
+	}
+	if found {
+		return a.errValue("must not be in an array that is directly inside an array, because %s cannot test its elements; send a flat array")
 	}
 	return nil
 }

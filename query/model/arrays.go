@@ -30,6 +30,7 @@ func (p *Paths) forbidArrays(r *RulePath) {
 	at := &p.arrays
 	declared := &p.root
 	end := -1
+	hasDeclaredArray := false
 	for i, segment := range strings.Split(r.Path, ".") {
 		end += 1 + len(segment)
 		folded := casefold.String(segment)
@@ -45,6 +46,7 @@ func (p *Paths) forbidArrays(r *RulePath) {
 		}
 		at = at.children[folded]
 		allowsArray := i < r.ElementDepth || (declared != nil && declared.allowsArray)
+		hasDeclaredArray = hasDeclaredArray || (allowsArray && i >= r.ElementDepth)
 		if at.rule == nil && !allowsArray {
 			at.rule = r
 		}
@@ -52,6 +54,9 @@ func (p *Paths) forbidArrays(r *RulePath) {
 			at.element = r
 		}
 		at.isToken = p.hasTokens && strings.HasSuffix(casefold.String(at.path), ".notifier."+folded)
+	}
+	if hasDeclaredArray {
+		p.watch(ambiguousPath{RulePath: *r, isArray: true})
 	}
 }
 

@@ -190,7 +190,18 @@ type Exists struct {
 	Property string
 	Stored   bool // see [Compare]
 	At       Position
+	// Skipped, if it is not zero, makes the test true only for such a value. No text has this test;
+	// package rule adds it when it compiles a rule.
+	Skipped Skipped
 }
+
+// Skipped is a kind of value that other tests of a path cannot read.
+type Skipped byte
+
+// These constants are the kinds of [Skipped] values.
+const (
+	NestedArray Skipped = 1 + iota // an array directly inside an array, at or above the path
+)
 
 // Search is true if each word of Text occurs in one of the properties, ignoring case and accents.
 // The last word also matches as a prefix.

@@ -69,7 +69,7 @@ func trimPrefix(n Node, prefix string) Node {
 	case *In:
 		return &In{Property: strings.TrimPrefix(n.Property, prefix), Values: n.Values, At: n.At}
 	case *Exists:
-		return &Exists{Property: strings.TrimPrefix(n.Property, prefix), Stored: n.Stored, At: n.At}
+		return &Exists{Property: strings.TrimPrefix(n.Property, prefix), Stored: n.Stored, At: n.At, Skipped: n.Skipped}
 	}
 	return n
 }

@@ -280,6 +280,9 @@ func (n *In) appendTo(dst []byte, _ int) []byte {
 }
 
 func (n *Exists) appendTo(dst []byte, _ int) []byte {
+	if n.Skipped != 0 {
+		return append(appendName(dst, n.Property), " is unreadable"...)
+	}
 	return append(appendName(dst, n.Property), " is not null"...)
 }
 

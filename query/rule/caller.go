@@ -26,9 +26,10 @@ type Caller struct {
 	// and strings. A property is unknown if its entry is missing or zero.
 	Values map[string]entity.Value
 	Now    int64 // value of ${now}, in Unix milliseconds; 0 is unknown
-	// AcceptsInvalidTimes makes ${now} also match strings such as 2027-01-04T99:99:99Z, as in protocol
-	// 13. It does not affect [Rule.Condition].
-	AcceptsInvalidTimes bool
+	// Protocol13 selects the behavior of that protocol: ${now} is compared as text, even with strings
+	// such as 2027-01-04T99:99:99Z, and a [ql.Skipped] value does not make a test unknown. It does not
+	// affect [Rule.Condition].
+	Protocol13 bool
 	// Probe reports whether a value is in the set of a subquery; see [Source.Probe]. If it is nil,
 	// evaluating a subquery fails.
 	Probe func(c *Caller, s *Subquery, value entity.ID) (bool, error)
@@ -92,7 +93,7 @@ func (c *Caller) Holds(test ql.Node, v *entity.Value) bool {
 	n := test.(*ql.Caller)
 	if n.Variable > ql.Groups {
 		comparison := c.bind(n, v.Class)
-		if comparison.IsTime && c.AcceptsInvalidTimes {
+		if comparison.IsTime && c.Protocol13 {
 			return n.Op.Eval(v, &comparison.Value) && cond.HasUTCForm(v.String)
 		}
 		return cond.Satisfies(&comparison, v)
@@ -138,7 +139,7 @@ func (r *Rule) substitute(c *Caller) ql.Node {
 			stored.Stored = true
 			return &stored
 		case *ql.Exists:
-			return &ql.Exists{Property: n.Property, Stored: true}
+			return &ql.Exists{Property: n.Property, Stored: true, Skipped: n.Skipped}
 		case *ql.Subquery:
 			s, stored := r.subquery(n), *n
 			stored.Where = s.Inner.substitute(c)

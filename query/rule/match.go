@@ -49,7 +49,11 @@ func (r *Rule) read(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (
 	m.Subqueries = l
 	m.Price = meter
 	m.Written = v == Written
-	m.Use(r.condition())
+	if c.Protocol13 {
+		m.Use(r.unguarded())
+	} else {
+		m.Use(r.condition())
+	}
 	return l, m.Read(e)
 }
 

@@ -37,8 +37,12 @@ type Rule struct {
 	// newSyntax is true if the tree or its text needs [entity.LatestRuleVersion].
 	newSyntax bool
 	// evaluated is root with its subqueries in the form in which they are probed; see [Rule.lower].
+	// It also has the tests that [guard] adds.
 	evaluated ql.Node
 	condition func() *cond.Condition // compiles evaluated on first use
+	// unguarded is like condition without those tests, for protocol 13 and conditions of commands.
+	unguarded func() *cond.Condition
+	hasGuards bool // whether [needsGuard] is true for a node
 
 	// The following fields include the conditions of subqueries.
 	subqueries  []*Subquery
@@ -56,12 +60,22 @@ func compile(root ql.Node, positive bool) *Rule {
 	if ql.HasSubquery(root) || r.UsesTime() {
 		r.evaluated = r.lower(root, positive)
 	}
-	r.condition = sync.OnceValue(func() *cond.Condition { return cond.CompileRule(r.evaluated) })
+	r.unguarded = compileOnce(r.evaluated)
+	r.condition = r.unguarded
+	if r.hasGuards {
+		r.evaluated = guard(r.evaluated, positive)
+		r.condition = compileOnce(r.evaluated)
+	}
 	return r
+}
+
+func compileOnce(n ql.Node) func() *cond.Condition {
+	return sync.OnceValue(func() *cond.Condition { return cond.CompileRule(n) })
 }
 
 // count records one node of the rule.
 func (r *Rule) count(n ql.Node) {
+	r.hasGuards = r.hasGuards || needsGuard(n)
 	switch n := n.(type) {
 	case *ql.Compare:
 		r.comparisons++

@@ -126,6 +126,7 @@ func DecodeCondition(tree string) (*Rule, error) {
 	if len(r.subqueries) > 0 {
 		return nil, fault.New(fault.Corrupt, "unexpected test in encoded condition")
 	}
+	r.condition = r.unguarded // A condition means the same as in a query.
 	return r, nil
 }
 

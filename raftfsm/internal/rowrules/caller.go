@@ -133,7 +133,7 @@ func (r *Checker) loadCaller(condition *rule.Rule) error {
 		}
 	}
 	identity.Now = r.tx.Time
-	identity.AcceptsInvalidTimes = r.tx.Protocol < 14
+	identity.Protocol13 = r.tx.Protocol < 14
 	if len(condition.Subqueries()) > 0 && identity.Probe == nil {
 		identity.Probe = r.probe
 	}

@@ -1,7 +1,11 @@
 package data_test
 
 import (
+	"fmt"
 	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
 func TestUserRepeatsProtectedTimeInAnotherForm(t *testing.T) {
@@ -14,4 +18,39 @@ func TestUserRepeatsProtectedTimeInAnotherForm(t *testing.T) {
 	}
 	ana.Fails("POST", "/calls", `{"a":"2027-02-01T10:00:00Z"}`, 401, "unauthorized")
 	ana.Fails("POST", "/calls", `{"b":"2027-02-01T10:00:00Z"}`, 401, "unauthorized")
+}
+
+// wantReadable checks the names of the entities that a user gets from a list, a live query and
+// single reads.
+func wantReadable(admin, user *apitest.Rest, collection, want string) {
+	user.Helper()
+	if got := apitest.Names(user.Query("/"+collection, "order by name")); got != want {
+		user.Errorf("list of %s: got %q, want %q", collection, got, want)
+	}
+	var readable []any
+	for _, e := range admin.Query("/"+collection, "order by name").Entities() {
+		if user.Request("GET", fmt.Sprint("/", collection, "/", e["uuid"]), "").Status == 200 {
+			readable = append(readable, e["name"])
+		}
+	}
+	live := resttest.Follow(user, collection, "select *")
+	live.CatchUp()
+	if fmt.Sprint(readable) != "["+want+"]" || len(live.Rows) != len(readable) {
+		user.Errorf("%s: read %v and received %v, want %q", collection, readable, live.Rows, want)
+	}
+}
+
+func TestNestedArrayCannotPassNegatedTest(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	admin.OK("POST", "/orders", `[{"name":"flat","a":[{"lines":[{"n":1,"other":[[1]]}]}]},{"name":"none"},{"name":"bad","a":{"lines":[{}]}},
+		{"name":"inner","a":{"lines":[{"n":1},[{}]]}},{"name":"outer","a":[[{"lines":{}}]]}]`)
+	for _, rule := range []string{"not a any (lines any (n is null))", "not a.lines any (n is null)"} {
+		admin.OK("PUT", "/orders/_settings", `{"schema":{"properties":{"a":{"type":["array","object"]}}},"rules":{"read":"`+rule+`","create":"`+rule+`"}}`)
+		wantReadable(admin, ana, "orders", "flat none")
+		ana.Fails("POST", "/orders", `{"a":{"lines":[[{}]]}}`, 401, "unauthorized")
+	}
+
+	admin.OK("PUT", "/posts/_settings", `{"schema":{"properties":{"tags":{"type":"array"}}},"rules":{"create":"tags != 'staff'"}}`)
+	ana.OK("POST", "/posts", `{"tags":["a"],"other":[[1]]}`)
+	wantRuleRejects(ana, "POST", "/posts", `{"tags":["a",["staff"]]}`, "flat array")
 }
