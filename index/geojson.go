@@ -3,6 +3,7 @@ package index
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -51,6 +52,12 @@ func (f *flattener) position(array []byte) (c coordinates) {
 // IsCoordinate reports whether a member with the given name can be the latitude or the longitude of
 // a location.
 func IsCoordinate(name string) bool { return coordinateOf([]byte(name)) != 0 }
+
+// IsCoordinatePath reports whether a case-folded path can lead to the position of a location.
+func IsCoordinatePath(path string) bool {
+	dot := strings.LastIndexByte(path, '.')
+	return dot >= 0 && (IsCoordinate(path[dot+1:]) || path[dot:] == CoordinatesSuffix)
+}
 
 // HidesPosition reports whether a JSON value is a location whose position a comparison of one of
 // its members would not read. The case-folded member is a coordinate, or the "coordinates" of a

@@ -13,6 +13,9 @@ import (
 // replication protocol. Each function charges a meter, which may be nil, and returns true if that
 // meter reaches its limit.
 
+// priceLocationByte is the cost per byte of [HidesPosition].
+const priceLocationByte = 16 * priceByte
+
 // AnyOnPath reports whether test is true for a JSON value at or above a case-folded path of an
 // object. It passes the elements of an array instead of the array. rest is the part of the path
 // below the value, and is empty for a value at the path.
@@ -53,4 +56,14 @@ func HasNestedArray(meter *work.Meter, object []byte, path string) bool {
 		return false
 	}
 	return AnyOnPath(meter, object, path, func(value []byte, _ string) bool { return jsontext.First(value) == '[' })
+}
+
+// HidesCoordinate reports whether [HidesPosition] is true for a parent of a case-folded path.
+func HidesCoordinate(meter *work.Meter, object []byte, path string) bool {
+	return AnyOnPath(meter, object, path, func(value []byte, rest string) bool {
+		if rest == "" || strings.Contains(rest, ".") {
+			return false
+		}
+		return !meter.Charge(8*priceToken+work.Of(len(value), priceLocationByte)) || HidesPosition(value, rest)
+	})
 }

@@ -176,7 +176,11 @@ func (m *Matcher) testSkipped(e *entity.Entity) {
 		if !m.Spend(1 + len(e.JSON)/StepBytes) {
 			return
 		}
-		found := index.HasNestedArray(m.Price, e.JSON, t.Property)
+		find := index.HasNestedArray
+		if t.Skipped == ql.Coordinate {
+			find = index.HidesCoordinate
+		}
+		found := find(m.Price, e.JSON, t.Property)
 		if !m.Price.Charge(0) {
 			m.err = work.ErrExceeded
 		} else if found {

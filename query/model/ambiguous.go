@@ -42,16 +42,10 @@ func isFoldedKey(collection string, m *entity.Model, property string) bool {
 	return property == "name" && !m.OrdinaryName
 }
 
-// isCoordinatePath reports whether a case-folded path can lead to the position of a location.
-func isCoordinatePath(path string) bool {
-	dot := strings.LastIndexByte(path, '.')
-	return dot >= 0 && (index.IsCoordinate(path[dot+1:]) || path[dot:] == index.CoordinatesSuffix)
-}
-
 // addAmbiguous makes [Paths.CheckUnambiguous] check a path of a rule, if an index also reads it.
 func (p *Paths) addAmbiguous(r RulePath, m *entity.Model) {
 	path := casefold.String(r.Path)
-	if !isCoordinatePath(path) && !isFoldedKey(r.Collection, m, path) {
+	if !index.IsCoordinatePath(path) && !isFoldedKey(r.Collection, m, path) {
 		return
 	}
 	p.watch(ambiguousPath{RulePath: r, segments: strings.Split(path, ".")})

@@ -201,6 +201,7 @@ type Skipped byte
 // These constants are the kinds of [Skipped] values.
 const (
 	NestedArray Skipped = 1 + iota // an array directly inside an array, at or above the path
+	Coordinate                     // a location whose position differs from the coordinate that the path can read
 )
 
 // Search is true if each word of Text occurs in one of the properties, ignoring case and accents.

@@ -1,6 +1,7 @@
 package rule
 
 import (
+	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/ql"
 )
 
@@ -31,11 +32,27 @@ func guard(n ql.Node, positive bool) ql.Node {
 		}
 		return ql.Any(&ql.Exists{Property: n.Property, Skipped: ql.NestedArray}, element)
 	}
-	return n
+	if !needsGuard(n) {
+		return n
+	}
+	hidden := &ql.Exists{Property: propertyOf(n), Skipped: ql.Coordinate}
+	if positive {
+		return ql.All(n, &ql.Not{Of: hidden})
+	}
+	return ql.Any(n, hidden)
 }
 
 // needsGuard reports whether [guard] can change a node, apart from its operands.
 func needsGuard(n ql.Node) bool {
-	_, isElement := n.(*ql.Element)
-	return isElement
+	switch n := n.(type) {
+	case *ql.Compare:
+		return index.IsCoordinatePath(n.Property)
+	case *ql.Caller:
+		return index.IsCoordinatePath(n.Property)
+	case *ql.Exists:
+		return index.IsCoordinatePath(n.Property)
+	case *ql.Element:
+		return true
+	}
+	return false
 }
