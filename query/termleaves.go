@@ -58,6 +58,12 @@ func (c *catalog) compare(n *ql.Compare) *term {
 	if n.IsPattern() {
 		return c.patternTerm(p, prefix, n.Value.String)
 	}
+	if n.IsTime && n.Op == ql.Equal {
+		return &term{kind: opaque}
+	}
+	if n.IsTime {
+		n = widenTime(n)
+	}
 	encoded := keys.AppendValue(nil, &n.Value)
 	l := &leaf{index: p.name, property: p, inexact: isTruncated(encoded) || !n.IsProvable()}
 	l.bounds = func(prefix []byte, descending bool) keyRange { return valueRange(prefix, n.Op, &n.Value, descending) }
@@ -68,6 +74,18 @@ func (c *catalog) compare(n *ql.Compare) *term {
 	}
 	l.ranges = []keyRange{l.bounds(prefix, false)}
 	return &term{kind: inRanges, leaf: l}
+}
+
+// widenTime returns an inequality whose range has every form of the times that satisfy n.
+func widenTime(n *ql.Compare) *ql.Compare {
+	wide := *n
+	low, high := cond.TimeBounds(n.Value.String)
+	if n.Op == ql.Less || n.Op == ql.LessEqual {
+		wide.Op, wide.Value.String = ql.LessEqual, high
+	} else {
+		wide.Op, wide.Value.String = ql.GreaterEqual, low
+	}
+	return &wide
 }
 
 // valueRange returns the range of index keys under prefix whose values satisfy a comparison with v

@@ -3,6 +3,7 @@ package query
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/query/cond"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -86,7 +87,12 @@ type Span struct {
 // Spans returns the values for which a comparison of the path can differ between two times.
 func (p TimePath) Spans(a, b int64) (list []Span) {
 	for _, class := range []entity.Class{entity.NumberClass, entity.StringClass} {
-		list = append(list, Span{p.Property, rule.TimeValue(min(a, b)+p.Offset, class), rule.TimeValue(max(a, b)+p.Offset, class)})
+		span := Span{p.Property, rule.TimeValue(min(a, b)+p.Offset, class), rule.TimeValue(max(a, b)+p.Offset, class)}
+		if class == entity.StringClass {
+			span.Low.String, _ = cond.TimeBounds(span.Low.String)
+			_, span.High.String = cond.TimeBounds(span.High.String)
+		}
+		list = append(list, span)
 	}
 	return list
 }

@@ -374,7 +374,39 @@ func (m *Matcher) testExact(leaves []exactLeaf, v *entity.Value) {
 
 // Satisfies reports whether a value satisfies a comparison that is neither a pattern nor "==".
 func Satisfies(n *ql.Compare, v *entity.Value) bool {
-	return n.Op.Eval(v, &n.Value) && (!n.IsTime || isUTCTime(v.String))
+	if !n.IsTime {
+		return n.Op.Eval(v, &n.Value)
+	}
+	exact := *v
+	// The order of the texts is wrong only within one second, and at the start of a date.
+	isClose := strings.HasPrefix(n.Value.String, v.String[:min(len(v.String), len(time.DateTime))])
+	if isClose && v.Class == entity.StringClass {
+		exact.String = withMilliseconds(v.String)
+	}
+	return n.Op.Eval(&exact, &n.Value) && isUTCTime(v.String)
+}
+
+// withMilliseconds returns a date or a time in the case-folded form of [isotime.Canonical], and
+// another string unchanged.
+func withMilliseconds(s string) string {
+	if isotime.IsDate(s) {
+		return s + midnight + ".000z"
+	}
+	t, isTime := isotime.ParseRFC3339(s)
+	if !isTime {
+		return s
+	}
+	text, _ := isotime.Canonical(t) // The caller rejects the offsets that can leave the valid years.
+	return strings.ToLower(text)
+}
+
+const midnight = "t00:00:00"
+
+// TimeBounds returns two strings between which all UTC forms of a time sort. The time must be a
+// case-folded result of [isotime.Canonical].
+func TimeBounds(canonical string) (low, high string) {
+	second := canonical[:min(len(canonical), len(time.DateTime))]
+	return strings.TrimSuffix(second, midnight), second + "~"
 }
 
 // isUTCTime reports whether a case-folded string is a valid date or time of RFC 3339 that

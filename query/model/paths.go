@@ -51,6 +51,7 @@ type Paths struct {
 	arrays arrayNode
 	// ambiguous holds the paths of [Paths.CheckUnambiguous], by case-folded top-level name.
 	ambiguous map[string][]ambiguousPath
+	timed     []RulePath // paths of [Paths.CheckRuleTimes]
 	// Warnings describes the paths that a subquery spells differently from an earlier declaration.
 	Warnings []string
 	// Conflicts describes the declarations that cannot be enforced, such as two spellings of one

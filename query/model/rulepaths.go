@@ -18,6 +18,7 @@ type RulePath struct {
 	Collection     string // collection whose entities have the path
 	RuleCollection string // collection that has the rule
 	Inner          bool   // whether the rule reads the path in a subquery or through a reference
+	timed          bool   // whether the rule compares the path with ${now}; it is not stored
 }
 
 func (p *RulePath) source() string {
@@ -150,6 +151,9 @@ func (c *pathCollector) collect(condition ql.Node, enclosing []*ql.Subquery) {
 		isServerAssigned := path == "uuid" || path == "created" || path == "modified"
 		if path != "" && !isServerAssigned {
 			p := c.entry(path, enclosing)
+			if variable, ok := n.(*ql.Caller); ok && variable.Variable == ql.Now {
+				p.timed = true
+			}
 			if p.needsOneValue(n) {
 				p.requireOneValue(depths[n])
 			}
@@ -222,7 +226,8 @@ func (c *pathCollector) find(collection, path string) string {
 
 // AddRules declares the [InnerPaths] of a collection, and makes [Paths.CheckUser] reject the arrays
 // that could bypass those rules or its own. A path that is already declared keeps its spelling.
-// AddRules also prepares [Paths.CheckUnambiguous], and must be called before p is shared.
+// AddRules also prepares [Paths.CheckUnambiguous] and [Paths.CheckRuleTimes], and must be called
+// before p is shared.
 func (p *Paths) AddRules(collection string, s *entity.Settings, inner []RulePath) {
 	for _, r := range RulePaths(collection, s, nil) { // Cost already includes these rules.
 		if r.Single && !r.Inner {
@@ -230,6 +235,9 @@ func (p *Paths) AddRules(collection string, s *entity.Settings, inner []RulePath
 		}
 		if !r.Inner {
 			p.addAmbiguous(r, &s.Model)
+		}
+		if r.timed && r.Collection == collection {
+			p.addTimed(r, s.Times)
 		}
 	}
 	size, conflicts := p.Size, p.Conflicts

@@ -36,3 +36,24 @@ func TestUnreadableCoordinateIsUnknown(t *testing.T) {
 		}
 	}
 }
+
+func TestNowIsExactForEveryFormOfATime(t *testing.T) {
+	for text, ms := range map[string]int64{
+		"1970-01-02": 86_400_000, "1970-01-02T00:00:01Z": 86_401_000, "1970-01-02T00:00:01.5Z": 86_401_500,
+		"1970-01-02T00:00:01.500900+00:00": 86_401_500,
+	} {
+		e := &entity.Entity{JSON: []byte(`{"at":"` + text + `"}`)}
+		for operator, offset := range map[string]int64{">": -1, "=": 0, "<": 1} {
+			r, err := rule.ParseStored("at " + operator + " ${now}")
+			if err != nil {
+				t.Fatal(err)
+			}
+			for now := ms - 1; now <= ms+1; now++ {
+				got, err := r.Matches(&rule.Caller{Now: now}, e, rule.Stored)
+				if got != (now == ms+offset) || err != nil {
+					t.Errorf("%s %s %d: got %t, %v", text, operator, now, got, err)
+				}
+			}
+		}
+	}
+}

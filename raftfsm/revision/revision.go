@@ -79,8 +79,8 @@ type Writer struct {
 	Upgrade bool
 	// AnyIntegers disables [Writer.checkIntegers], for a plain write or a restore.
 	AnyIntegers bool
-	// AnyVectors disables [model.CheckVectors], for a restore.
-	AnyVectors bool
+	// IsRestore disables [model.CheckVectors] and [model.Paths.CheckRuleTimes].
+	IsRestore bool
 }
 
 // New returns a Writer that works within the budget of one command. It is for callers outside the
@@ -258,6 +258,9 @@ func (w *Writer) checkCreatorCascade() error {
 
 // approve runs the steps that creations and updates share: the rule, the hook and the schema.
 func (w *Writer) approve(which int, former, next *entity.Entity) error {
+	if err := w.checkRuleTimes(former, next); err != nil {
+		return err
+	}
 	if err := w.Host.CheckRule(which, next); err != nil {
 		return err
 	}
@@ -269,16 +272,27 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 		if err := CheckSize(next.JSON); err != nil {
 			return err
 		}
+		if err := w.checkRuleTimes(former, next); err != nil {
+			return err
+		}
 	}
 	if err := w.checkIntegers(former, next); err != nil {
 		return err
 	}
-	if !w.AnyVectors {
+	if !w.IsRestore {
 		if err := rejection(model.CheckVectors(w.Meter, w.Settings, cmp.Or(former, &entity.Entity{}).JSON, next.JSON)); err != nil {
 			return err
 		}
 	}
 	return w.Host.CheckSchema(next.JSON)
+}
+
+// checkRuleTimes applies [model.Paths.CheckRuleTimes] to a new version. former may be nil.
+func (w *Writer) checkRuleTimes(former, next *entity.Entity) error {
+	if w.Protocol < 14 || w.IsRestore {
+		return nil
+	}
+	return rejection(w.Paths.CheckRuleTimes(w.Meter, cmp.Or(former, &entity.Entity{}).JSON, next.JSON))
 }
 
 // ApplyHookPatch merges the changes of a hook, which must be a valid JSON object, into next.

@@ -120,7 +120,7 @@ func (w *Writer) revisionWriter(p Policy, write verdicts.Write) (*revision.Write
 		Source:      source,
 		Strict:      w.strict,
 		AnyIntegers: p.Properties == Exported || w.isPlain(c),
-		AnyVectors:  p.Properties == Exported,
+		IsRestore:   p.Properties == Exported,
 	}
 	return &w.revision, nil
 }

@@ -54,3 +54,16 @@ func TestNestedArrayCannotPassNegatedTest(t *testing.T) {
 	ana.OK("POST", "/posts", `{"tags":["a"],"other":[[1]]}`)
 	wantRuleRejects(ana, "POST", "/posts", `{"tags":["a",["staff"]]}`, "flat array")
 }
+
+func TestTimeThatRuleCannotReadIsRejected(t *testing.T) {
+	admin, ana := newSignedIn(t)
+	const offset = `"at":"2001-01-01T00:00:00+01:00"`
+	admin.OK("POST", "/offers", `{"name":"old",`+offset+`}`)
+	admin.OK("PUT", "/offers/_settings", `{"rules":{"read":"not at > ${now}","create":"at <= ${now}"}}`)
+	for _, caller := range []*apitest.Rest{admin, ana} {
+		wantRuleRejects(caller, "POST", "/offers", `{`+offset+`}`, `"property":"at"`, "date-time")
+	}
+	admin.OK("PUT", "/offers/old", `{"n":1,`+offset+`}`)
+	ana.OK("POST", "/offers", `{"name":"utc","at":"2001-01-01T00:00:00+00:00"}`)
+	wantReadable(admin, ana, "offers", "utc")
+}
