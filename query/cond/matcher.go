@@ -180,10 +180,9 @@ func (m *Matcher) testSkipped(e *entity.Entity) {
 		if t.Skipped == ql.Coordinate {
 			find = index.HidesCoordinate
 		}
-		found := find(m.Price, e.JSON, t.Property)
-		if !m.Price.Charge(0) {
-			m.err = work.ErrExceeded
-		} else if found {
+		found, err := find(m.Price, e.JSON, t.Property)
+		m.failFlatten(e, err)
+		if found {
 			m.set(t.leaf)
 		}
 	}

@@ -102,9 +102,9 @@ func (a *ambiguousPath) check(meter *work.Meter, m jsontext.Member) error {
 
 // checkFlat rejects an array directly inside an array, whose elements would pass any negated test.
 func (a *ambiguousPath) checkFlat(meter *work.Meter, m jsontext.Member) error {
-	found := index.HasNestedArray(meter, jsontext.ObjectOf(m), casefold.String(a.Path))
-	if !meter.Charge(priceMember) {
-		return work.ErrExceeded
+	found, err := index.HasNestedArray(meter, jsontext.ObjectOf(m), casefold.String(a.Path))
+	if err != nil {
+		return err
 	}
 	if found {
 		return a.errValue("must not be in an array that is directly inside an array, because %s cannot test its elements; send a flat array")

@@ -19,19 +19,20 @@ func (p *Paths) CheckRuleTimes(meter *work.Meter, former, next []byte) error {
 	for i := range p.timed {
 		r := &p.timed[i]
 		path := casefold.String(r.Path)
-		found := index.AnyOnPath(meter, next, path, func(value []byte, rest string) bool {
+		found, err := index.AnyOnPath(meter, next, path, func(value []byte, rest string) bool {
 			if rest != "" || jsontext.First(value) != '"' {
 				return false
 			}
-			return !meter.Charge(priceTime+work.Of(len(value), priceFoldByte)) || needsConversion(jsontext.Unquote(value))
+			meter.Add(priceTime + work.Of(len(value), priceFoldByte))
+			return needsConversion(jsontext.Unquote(value))
 		})
+		if err != nil {
+			return err
+		}
 		if !found {
 			continue
 		}
 		name := topLevel(path)
-		if !meter.Charge(priceMember) {
-			return work.ErrExceeded
-		}
 		written, err := index.Values(meter, next, name)
 		if err != nil {
 			return err
