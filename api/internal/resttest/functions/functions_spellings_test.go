@@ -91,3 +91,21 @@ export const copy = query((ctx, args) => [structuredClone(args), Object.freeze(a
 	copied := s.OK(resttest.FunctionCall(s.AdminToken, "copy", `{"shop":{"a":{"b":1}},"lines":[{"n":1}]}`))
 	mentions(s, copied, `[{"shop":{"a":{"b":1}},"lines":[{"n":1}]},{"a":{"b":1}},{"a":{"b":1}},[1,{"n":1}]]`)
 }
+
+func TestReadingANameOfAnArrayCannotMissItsElements(t *testing.T) {
+	s := resttest.NewShop(t, `
+export const read = query((ctx, { shop }) => shop.approved ?? 'absent')
+export const has = query((ctx, { shop }) => 'approved' in shop || 'absent')
+export const remove = query((ctx, { shop }) => delete shop.approved?.by && 'absent')`)
+	for _, function := range []string{"read", "has", "remove"} {
+		for body, want := range map[string]string{
+			`{"shop":[{"n":1},{"Approved":{"by":1}}]}`: "elements of an array",
+			`{"shop":[{"n":1},null]}`:                  "absent",
+		} {
+			a := s.Request(resttest.FunctionCall(s.AdminToken, function, body))
+			if !strings.Contains(a.Text, want) {
+				t.Errorf("%s with %s: got %s, want %s", function, body, a.Text, want)
+			}
+		}
+	}
+}

@@ -293,7 +293,7 @@ const nestedInputTraps = {
     name === 'toJSON' && !(name in target) ? () => target : inputTraps.get(target, name),
 }
 
-// Setting or deleting a name of an array would leave that name in its elements.
+// Using a name of an array would miss that name in its elements.
 function checkNotInElements(array, name) {
   if (typeof name !== 'string' || name === 'length' || /^\d+$/.test(name)) return
   if (array.some((element) => typeof element === 'object' && element && name in element))
@@ -301,6 +301,15 @@ function checkNotInElements(array, name) {
 }
 
 const inputArrayTraps = {
+  get(array, name) {
+    if (!(name in array) && name !== 'then' && name !== 'toJSON') checkNotInElements(array, name)
+    return array[name]
+  },
+  has(array, name) {
+    if (name in array) return true
+    checkNotInElements(array, name)
+    return false
+  },
   set(array, name, value) {
     checkNotInElements(array, name)
     return Reflect.set(array, name, value)
