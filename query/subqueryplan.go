@@ -94,7 +94,7 @@ func (s *search) substitution(p *collectionState, n *ql.Subquery, positive bool)
 	}
 	equalities := make([]ql.Node, len(values))
 	for i, value := range values {
-		s.prober.cache.put(cmp.Or(n.Origin, n), value, true)
+		s.noteValue(n, value)
 		equalities[i] = equalsID(n.Property, value)
 	}
 	some := ql.Any(equalities...)
@@ -105,6 +105,15 @@ func (s *search) substitution(p *collectionState, n *ql.Subquery, positive bool)
 		p.values = append(p.values, some)
 	}
 	return ql.All(some, n)
+}
+
+// noteValue records that an index has found a value in the set of a subquery, which saves its
+// probe. The lookup of a rule must still be probed, because it can reach its limit first, and a
+// list would then return an entity that other reads deny.
+func (s *search) noteValue(n *ql.Subquery, value entity.ID) {
+	if !n.Stored || !n.Lookup {
+		s.prober.cache.put(cmp.Or(n.Origin, n), value, true)
+	}
 }
 
 func inComposite(settings *entity.Settings, property string) bool {
@@ -270,7 +279,7 @@ func (r *rival) readValues(subqueries []*ql.Subquery, rest ql.Node) bool {
 				if (n.Lookup || needsSearch(n)) && !s.fail(s.meter.retain(cachedProbeSize)) { // Other values do not repeat.
 					seen[value] = true
 				}
-				s.prober.cache.put(cmp.Or(n.Origin, n), value, true)
+				s.noteValue(n, value)
 				r.readValue(r.catalog.compare(equalsID(n.Property, value)), entries)
 			}
 			if s.err != nil {

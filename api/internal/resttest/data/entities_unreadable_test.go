@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/query/rule"
 )
 
 func TestUserRepeatsProtectedTimeInAnotherForm(t *testing.T) {
@@ -44,8 +45,8 @@ func TestNestedArrayCannotPassNegatedTest(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	admin.OK("POST", "/orders", `[{"name":"flat","a":[{"lines":[{"n":1,"other":[[1]]}]}]},{"name":"none"},{"name":"bad","a":{"lines":[{}]}},
 		{"name":"inner","a":{"lines":[{"n":1},[{}]]}},{"name":"outer","a":[[{"lines":{}}]]}]`)
-	for _, rule := range []string{"not a any (lines any (n is null))", "not a.lines any (n is null)"} {
-		admin.OK("PUT", "/orders/_settings", `{"schema":{"properties":{"a":{"type":["array","object"]}}},"rules":{"read":"`+rule+`","create":"`+rule+`"}}`)
+	for _, text := range []string{"not a any (lines any (n is null))", "not a.lines any (n is null)"} {
+		admin.OK("PUT", "/orders/_settings", `{"schema":{"properties":{"a":{"type":["array","object"]}}},"rules":{"read":"`+text+`","create":"`+text+`"}}`)
 		wantReadable(admin, ana, "orders", "flat none")
 		ana.Fails("POST", "/orders", `{"a":{"lines":[[{}]]}}`, 401, "unauthorized")
 	}
@@ -66,4 +67,18 @@ func TestTimeThatRuleCannotReadIsRejected(t *testing.T) {
 	admin.OK("PUT", "/offers/old", `{"n":1,`+offset+`}`)
 	ana.OK("POST", "/offers", `{"name":"utc","at":"2001-01-01T00:00:00+00:00"}`)
 	wantReadable(admin, ana, "offers", "utc")
+}
+
+func TestListAgreesWithProbeAtItsLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test creates 11,000 entities")
+	}
+	admin, ana := newSignedIn(t)
+	admin.OK("PUT", "/votes/_settings", `{}`)
+	admin.OK("PUT", "/docs/_settings", `{"rules":{"read":"uuid in (select doc from votes where score > 5)"}}`)
+	quiet := resttest.UUIDOf(admin, "POST", "/docs", `{"name":"quiet"}`)
+	flooded := resttest.UUIDOf(admin, "POST", "/docs", `{"name":"flooded"}`)
+	admin.OK("POST", "/votes", fmt.Sprintf(`[{"doc":%q,"score":9},{"doc":%q,"score":9}]`, quiet, flooded))
+	createCopies(admin, "/votes", rule.MaxCandidates+1000, fmt.Sprintf(`{"doc":%q,"score":1}`, flooded))
+	wantReadable(admin, ana, "docs", "quiet")
 }
