@@ -156,6 +156,7 @@ func (m *Matcher) Read(e *entity.Entity) error {
 	if len(c.paths) > 0 {
 		m.flatten(e, c.selection, m)
 	}
+	m.testSkipped(e)
 	for _, t := range c.searches {
 		if m.Spend(1) && m.finishSearch(t) {
 			m.set(t.leaf)
@@ -167,6 +168,24 @@ func (m *Matcher) Read(e *entity.Entity) error {
 		}
 	}
 	return m.err
+}
+
+// testSkipped evaluates the tests for values that [Matcher.flatten] does not visit.
+func (m *Matcher) testSkipped(e *entity.Entity) {
+	for _, t := range m.condition.skipped {
+		if !m.Spend(1 + len(e.JSON)/StepBytes) {
+			return
+		}
+		find := index.HasNestedArray
+		if t.Skipped == ql.Coordinate {
+			find = index.HidesCoordinate
+		}
+		found, err := find(m.Price, e.JSON, t.Property)
+		m.failFlatten(e, err)
+		if found {
+			m.set(t.leaf)
+		}
+	}
 }
 
 func (m *Matcher) testVector(t vectorLeaf, e *entity.Entity) {
@@ -354,7 +373,39 @@ func (m *Matcher) testExact(leaves []exactLeaf, v *entity.Value) {
 
 // Satisfies reports whether a value satisfies a comparison that is neither a pattern nor "==".
 func Satisfies(n *ql.Compare, v *entity.Value) bool {
-	return n.Op.Eval(v, &n.Value) && (!n.IsTime || isUTCTime(v.String))
+	if !n.IsTime {
+		return n.Op.Eval(v, &n.Value)
+	}
+	exact := *v
+	// The order of the texts is wrong only within one second, and at the start of a date.
+	isClose := strings.HasPrefix(n.Value.String, v.String[:min(len(v.String), len(time.DateTime))])
+	if isClose && v.Class == entity.StringClass {
+		exact.String = withMilliseconds(v.String)
+	}
+	return n.Op.Eval(&exact, &n.Value) && isUTCTime(v.String)
+}
+
+// withMilliseconds returns a date or a time in the case-folded form of [isotime.Canonical], and
+// another string unchanged.
+func withMilliseconds(s string) string {
+	if isotime.IsDate(s) {
+		return s + midnight + ".000z"
+	}
+	t, isTime := isotime.ParseRFC3339(s)
+	if !isTime {
+		return s
+	}
+	text, _ := isotime.Canonical(t) // The caller rejects the offsets that can leave the valid years.
+	return strings.ToLower(text)
+}
+
+const midnight = "t00:00:00"
+
+// TimeBounds returns two strings between which all UTC forms of a time sort. The time must be a
+// case-folded result of [isotime.Canonical].
+func TimeBounds(canonical string) (low, high string) {
+	second := canonical[:min(len(canonical), len(time.DateTime))]
+	return strings.TrimSuffix(second, midnight), second + "~"
 }
 
 // isUTCTime reports whether a case-folded string is a valid date or time of RFC 3339 that

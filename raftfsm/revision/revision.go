@@ -79,8 +79,8 @@ type Writer struct {
 	Upgrade bool
 	// AnyIntegers disables [Writer.checkIntegers], for a plain write or a restore.
 	AnyIntegers bool
-	// AnyVectors disables [model.CheckVectors], for a restore.
-	AnyVectors bool
+	// IsRestore disables [model.CheckVectors] and [model.Paths.CheckRuleTimes].
+	IsRestore bool
 }
 
 // New returns a Writer that works within the budget of one command. It is for callers outside the
@@ -112,6 +112,11 @@ func IsProtected(err error) bool {
 func (w *Writer) Create(e *entity.Entity) (err error) {
 	anonymous := w.isAnonymousSignIn(e)
 	modeled := w.Settings.Modeled && w.Source == Client
+	if w.By.SubjectToRules { // The caller can repeat a default or a stamped time in another form.
+		if e.JSON, err = w.convertTimes(e.JSON); err != nil {
+			return err
+		}
+	}
 	if modeled && w.By.SubjectToRules {
 		if e.JSON, err = w.Model.CheckCreate(w.Meter, e.JSON); err != nil {
 			return Denial{rejection(err), "protection"}
@@ -253,6 +258,9 @@ func (w *Writer) checkCreatorCascade() error {
 
 // approve runs the steps that creations and updates share: the rule, the hook and the schema.
 func (w *Writer) approve(which int, former, next *entity.Entity) error {
+	if err := w.checkRuleTimes(former, next); err != nil {
+		return err
+	}
 	if err := w.Host.CheckRule(which, next); err != nil {
 		return err
 	}
@@ -264,16 +272,27 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 		if err := CheckSize(next.JSON); err != nil {
 			return err
 		}
+		if err := w.checkRuleTimes(former, next); err != nil {
+			return err
+		}
 	}
 	if err := w.checkIntegers(former, next); err != nil {
 		return err
 	}
-	if !w.AnyVectors {
+	if !w.IsRestore {
 		if err := rejection(model.CheckVectors(w.Meter, w.Settings, cmp.Or(former, &entity.Entity{}).JSON, next.JSON)); err != nil {
 			return err
 		}
 	}
 	return w.Host.CheckSchema(next.JSON)
+}
+
+// checkRuleTimes applies [model.Paths.CheckRuleTimes] to a new version. former may be nil.
+func (w *Writer) checkRuleTimes(former, next *entity.Entity) error {
+	if w.Protocol < 14 || w.IsRestore {
+		return nil
+	}
+	return rejection(w.Paths.CheckRuleTimes(w.Meter, cmp.Or(former, &entity.Entity{}).JSON, next.JSON))
 }
 
 // ApplyHookPatch merges the changes of a hook, which must be a valid JSON object, into next.
@@ -358,6 +377,10 @@ func (w *Writer) applyStamp(e *entity.Entity) error {
 	if stamp == nil {
 		return nil
 	}
+	stamp, err = w.convertStamp(stamp)
+	if err != nil {
+		return err
+	}
 	if n := stamp.Len(); n > 0 { // Stamp.Apply looks up each property and adds it to a copy.
 		if err := chargeFind(w.Meter, e.JSON, 3*n); err != nil {
 			return err
@@ -367,6 +390,22 @@ func (w *Writer) applyStamp(e *entity.Entity) error {
 		return Denial{rejection(err), "stamp"}
 	}
 	return CheckSize(e.JSON)
+}
+
+// convertStamp returns the collection's stamp with its declared times in their stored form.
+func (w *Writer) convertStamp(stamp *rule.Stamp) (*rule.Stamp, error) {
+	if len(w.Settings.Times) == 0 || stamp.Empty() {
+		return stamp, nil
+	}
+	text, err := w.convertTimes([]byte(w.Settings.Stamp))
+	if err != nil {
+		return nil, err
+	}
+	if string(text) == w.Settings.Stamp {
+		return stamp, nil
+	}
+	converted, err := rule.ParseStamp(string(text))
+	return converted, rejection(err)
 }
 
 // chargePatch charges for merging a patch into an entity, and for checking that the stamped
