@@ -155,6 +155,9 @@ func configureCollection(tx *Tx, change *command.CollectionChange, origin settin
 	if err := applySettings(tx, c, next, change.Settings.Task); err != nil {
 		return err
 	}
+	if err := continueSequences(tx, c, &before.Plan, &next.Plan); err != nil {
+		return err
+	}
 	for i := range before.Plan.Constraints {
 		if old := &before.Plan.Constraints[i]; old.Kind == entity.SequenceConstraint && next.Plan.Constraint(old.Number) == nil {
 			tx.Batch.DeleteRange(constraints.Counters(c, old.Number).Range(c.Partition))

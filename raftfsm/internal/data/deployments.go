@@ -26,6 +26,7 @@ type trial struct {
 	bundle, release uint64
 	handled         int      // number of the new bundle or uploaded release
 	configured      []string // collections whose settings or entities change
+	migrated        []string // collections that have pending migrations
 	locked          []string // collections that the result depends on
 	copies          []plannedCopy
 	waits           bool // whether the operations must wait for a pending deletion; see [checkDeleteActions]
@@ -115,7 +116,7 @@ func revert(tx *Tx) {
 
 // tryDeployment applies the operations of a deployment, and determines the copies that they need.
 func tryDeployment(tx *Tx, op *command.SubmitDeployment) (*trial, error) {
-	t := new(trial)
+	t := &trial{migrated: op.Migrated}
 	tx = tx.withPolicy(write.Deployment)
 	tx.trial = t
 	for _, name := range op.Empty {
