@@ -446,7 +446,7 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 	}
 	results := slices.Clone(stored[:n])
 	if cp.Migrates {
-		n, err := b.migrator.Migrate(ctx, cp.Collection, results, 2*stepBytes)
+		n, err := b.migrator.Migrate(ctx, cp.Collection, check.guards.newlyTrusted(), results, 2*stepBytes)
 		if err != nil {
 			return nil, err
 		}
@@ -500,7 +500,7 @@ func (b *builder) compare(ctx context.Context, cp *entity.Copy, gs *guards, stor
 	}
 	for i := range results {
 		reasons[i], err = gs.check(stored[i].JSON, results[i].JSON, func(properties []byte) ([]byte, error) {
-			return b.migrator.Try(ctx, cp.Collection, stored[i], properties)
+			return b.migrator.Try(ctx, cp.Collection, gs.newlyTrusted(), stored[i], properties)
 		})
 		if err != nil {
 			return nil, err

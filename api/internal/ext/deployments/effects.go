@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/ext/functions"
 )
 
 // This file checks the effect of a deployment's migrations on the paths that rules and protections
@@ -104,9 +106,13 @@ func (c *comparison) checkDeparture(g *guard, path string) (reason string, err e
 		guarded = nil
 	}
 	isNew := func(l *leaf) bool { return !c.beforeLeaves[l.hash()] }
+	// A value that a rename displaces is meant to leave the guard, but must not become visible.
+	staysHidden := g.hides && wasGuarded
+	conflictName := []byte(topLevelName(path) + functions.ConflictSuffix)
+	isDisplaced := func(l *leaf) bool { return !staysHidden && bytes.HasPrefix(l.path, conflictName) }
 	// If the path is now empty, its value may also have been converted.
 	target, escaped, err := c.findDependent(atPath, func(l *leaf) bool {
-		isOutside := !atPath(l) && !guarded.contains(l)
+		isOutside := !atPath(l) && !guarded.contains(l) && !isDisplaced(l)
 		return isOutside && isNew(l) && (emptied || watched[l.valueHash()])
 	})
 	if err != nil {

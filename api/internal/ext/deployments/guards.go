@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
@@ -65,6 +66,27 @@ type guards struct {
 
 // isEmpty reports whether there is nothing to preserve.
 func (gs *guards) isEmpty() bool { return len(gs.list) == 0 }
+
+// newlyTrusted returns the top-level properties that users can write before the deployment, and
+// whose stored values a rule or a protection must not come to trust.
+func (gs *guards) newlyTrusted() pathSet {
+	paths := gs.serverOwned.added()
+	for _, g := range gs.list {
+		if g.isRule && g.dropsPath() {
+			paths = append(paths, g.added()...)
+		}
+	}
+	var names pathSet
+	for _, path := range paths {
+		names.add(topLevelName(path))
+	}
+	return names.without(gs.serverOwned.active)
+}
+
+func topLevelName(path string) string {
+	name, _, _ := strings.Cut(path, ".")
+	return name
+}
 
 // protectedPaths returns the paths that s protects or constrains, by the name of the setting.
 func protectedPaths(s *entity.Settings) map[string][]string {

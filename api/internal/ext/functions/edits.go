@@ -1,9 +1,11 @@
 package functions
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
@@ -69,10 +71,16 @@ func (e *edits) written() []string {
 	return slices.AppendSeq(slices.Collect(maps.Values(e.Rename)), maps.Keys(e.Set))
 }
 
-// patchFor returns the patch that applies the edits to an entity's properties. It returns an error
-// if the entity has only the new name of a rename. Keeping that value would let a client choose it
-// in advance, and removing it would lose data if the old name is misspelled.
-func (e *edits) patchFor(properties []byte) ([]byte, error) {
+// ConflictSuffix is appended to the new name of a rename to keep the value that the rename displaces.
+// A number follows if that name is also taken.
+const ConflictSuffix = "_conflict"
+
+// patchFor returns the patch that applies the edits to an entity's properties.
+//
+// A value that already has the new name of a rename stays if the entity lacks the old name, unless
+// the new name is in protected, because a user may have chosen the value in advance. Otherwise, the
+// value moves to a name with [ConflictSuffix], so that it is neither lost nor blocks the rename.
+func (e *edits) patchFor(properties []byte, protected []string) []byte {
 	var patch jsontext.Builder
 	renamed := slices.Sorted(maps.Keys(e.Rename))
 	written := e.written()
@@ -81,23 +89,50 @@ func (e *edits) patchFor(properties []byte) ([]byte, error) {
 			patch.Name(name).Null()
 		}
 	}
+	var displaced []jsontext.Member
 	for _, name := range renamed {
 		to := e.Rename[name]
 		old, found := jsontext.Find(properties, name)
-		_, occupied := jsontext.Find(properties, to)
-		switch {
-		case found:
+		occupant, occupied := jsontext.Find(properties, to)
+		occupied = occupied && !casefold.Contains(renamed, to)
+		if occupied && !found && !casefold.Contains(protected, to) {
+			continue
+		}
+		if occupied && !bytes.Equal(occupant.Value, old.Value) {
+			displaced = append(displaced, occupant)
+		}
+		if found {
 			patch.Name(to).Raw(old.Value)
-		case occupied && !casefold.Contains(renamed, to):
-			return nil, invalid("the entity has property %.100s but not %.100s, so the rename would discard a value; check the names, change the entity, or use a handler", to, name)
-		default:
+		} else {
 			patch.Name(to).Null()
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.Set)) {
 		patch.Name(name).Raw(e.Set[name])
 	}
-	return patch.Finish(), nil
+	if len(displaced) > 0 {
+		setAside(&patch, displaced, properties, slices.Concat(renamed, e.Remove, written))
+	}
+	return patch.Finish()
+}
+
+// setAside adds the displaced values to a patch, under names that neither properties nor reserved
+// has.
+func setAside(patch *jsontext.Builder, displaced []jsontext.Member, properties []byte, reserved []string) {
+	taken := map[string]bool{}
+	for m := range jsontext.Members(properties) {
+		taken[m.Folded()] = true
+	}
+	for _, name := range reserved {
+		taken[casefold.String(name)] = true
+	}
+	for _, m := range displaced {
+		name := m.Name() + ConflictSuffix
+		for n := 2; taken[casefold.String(name)]; n++ {
+			name = m.Name() + ConflictSuffix + strconv.Itoa(n)
+		}
+		patch.Name(name).Raw(m.Value)
+	}
 }
 
 // applyPatch normalizes a patch like a plain write, and applies it to e.JSON. Unlike a write, it

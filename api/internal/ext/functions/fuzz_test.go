@@ -149,10 +149,7 @@ func FuzzEdits(f *testing.F) {
 			return
 		}
 		before := bytes.Clone(e.JSON)
-		patch, err := parsed.patchFor(e.JSON)
-		if err != nil {
-			return
-		}
+		patch := parsed.patchFor(e.JSON, parsed.written())
 		if err := wire.CheckJSON(patch); err != nil {
 			t.Fatalf("invalid patch %q: %v", patch, err)
 		}

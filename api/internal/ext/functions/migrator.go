@@ -93,9 +93,10 @@ func (m *Migrator) CountFinished() {
 // Migrate passes entities through the pending migrations of their collection, and replaces their
 // JSON with the results. It returns the number of leading entities that it has migrated, which is
 // less than all if their results exceed maxBytes or a handler is slow, but never 0. It returns a
-// [*MigrationError] if a retry would not help.
-func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity.Entity, maxBytes int) (int, error) {
-	n, err := m.runChain(ctx, collection, migrationStep{entities: list, maxBytes: maxBytes})
+// [*MigrationError] if a retry would not help. protected lists the properties whose stored values
+// must not survive a rename to their name.
+func (m *Migrator) Migrate(ctx context.Context, collection string, protected []string, list []entity.Entity, maxBytes int) (int, error) {
+	n, err := m.runChain(ctx, collection, migrationStep{entities: list, maxBytes: maxBytes, protected: protected})
 	if errors.As(err, new(*MigrationError)) {
 		m.service.migrations.WithLabelValues(stateFailed).Inc()
 	}
@@ -105,10 +106,10 @@ func (m *Migrator) Migrate(ctx context.Context, collection string, list []entity
 
 // Try returns the result of the migrations for an entity as if it had the given properties, or nil
 // if a migration fails for them. It writes nothing to the log of functions.
-func (m *Migrator) Try(ctx context.Context, collection string, e entity.Entity, properties []byte) ([]byte, error) {
+func (m *Migrator) Try(ctx context.Context, collection string, protected []string, e entity.Entity, properties []byte) ([]byte, error) {
 	e.JSON = properties
 	list := []entity.Entity{e}
-	_, err := m.runChain(ctx, collection, migrationStep{entities: list, maxBytes: command.MaxEntity, isTrial: true})
+	_, err := m.runChain(ctx, collection, migrationStep{entities: list, maxBytes: command.MaxEntity, protected: protected, isTrial: true})
 	if errors.As(err, new(*MigrationError)) {
 		return nil, nil
 	}
@@ -151,7 +152,8 @@ type migrationStep struct {
 	entities    []entity.Entity
 	done, bytes int // number and size of the results
 	maxBytes    int
-	isTrial     bool // whether the step belongs to [Migrator.Try]
+	protected   []string // see [Migrator.Migrate]
+	isTrial     bool     // whether the step belongs to [Migrator.Try]
 
 	offered      *entity.Entity // argument of the running handler, or nil
 	numbers      *validation.NumberMap
@@ -180,11 +182,8 @@ func (s *migrationStep) edit(declared string) error {
 		return fault.Wrap(err, fault.Corrupt, "decode declarative migration")
 	}
 	for !s.isDone() {
-		patch, err := e.patchFor(s.entities[s.done].JSON)
-		if err == nil {
-			err = s.accept(patch)
-		}
-		if err != nil {
+		patch := e.patchFor(s.entities[s.done].JSON, s.protected)
+		if err := s.accept(patch); err != nil {
 			return &MigrationError{s.done, fault.ClientError(err).Message}
 		}
 	}

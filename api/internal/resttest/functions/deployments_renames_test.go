@@ -30,3 +30,24 @@ func TestRenamedSequenceKeepsItsCounters(t *testing.T) {
 	mentions(s, s.AsAdmin("POST", "/cubes", fmt.Sprintf(`{"sale": %q}`, order)), `"serial":4`, `"item":4`)
 	checkConsistency(s)
 }
+
+func TestRenameKeepsValuesThatHaveTheNewName(t *testing.T) {
+	const displaced = `"name":"new","b_conflict":2,`
+	s := resttest.NewShop(t, resttest.Evaluators)
+	for i, c := range []struct{ active, next, onlyNew string }{
+		{`{}`, `{}`, `"name":"new","b":2,`},
+		{`{"rules": {"read": "b = 1"}}`, `{"rules": {"read": "b = 1"}}`, `"name":"new","b":2,`},
+		{`{"readOnly": ["a"]}`, `{"readOnly": ["b"]}`, displaced},
+		{`{"hidden": ["a"]}`, `{"hidden": ["a", "b"]}`, displaced},
+		{`{"rules": {"read": "a = 1"}}`, `{"rules": {"read": "b = 1"}}`, displaced},
+	} {
+		t.Log(c.next)
+		name := fmt.Sprintf("case%dcubes", i)
+		s.AsAdmin("POST", "/"+name, `[{"name":"new","b":2}, {"name":"both","a":1,"b":2,"B_conflict":3}, {"name":"same","a":1,"b":1}]`)
+		s.OK(s.Deploys("allowDestructive=true", fmt.Sprintf(`{%q: %s}`, name, c.active), ""))
+		code := fmt.Sprintf(`export const m%d = migration({collection: %q, rename: {a: 'b'}})`, i, name)
+		s.OK(s.Deploys("allowDestructive=true", fmt.Sprintf(`{%q: %s}`, name, c.next), code))
+		mentions(s, s.AsAdmin("GET", "/"+name, nil), c.onlyNew, `"name":"both","b":1,"B_conflict":3,"b_conflict2":2,`, `"name":"same","b":1,"metadata"`)
+	}
+	checkConsistency(s)
+}

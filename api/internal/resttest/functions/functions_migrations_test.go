@@ -81,13 +81,11 @@ export const hook = before('cubes', () => { throw new Rejection('no') }), trigge
 
 func TestDeclarativeMigration(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
-	s.AsAdmin("POST", "/cubes", `[{"name":"a","Price":9007199254740993,"AMOUNT":7,"x":1,"y":2,"old":true}, {"name":"b","amount":7}, {"name":"c","unit":"m"}]`)
+	s.AsAdmin("POST", "/cubes", `[{"name":"a","Price":9007199254740993,"x":1,"y":2,"old":true}, {"name":"b","x":3}, {"name":"c","unit":"m"}]`)
 	etag := s.AsAdmin("GET", "/cubes/c", nil).Header.Get("ETag")
 	const code = `export const m = migration({collection: 'cubes', rename: {price: 'amount', x: 'y', y: 'x'}, remove: ['old'], set: {unit: 'm'}})`
-	s.Fails("409 conflict", "has property amount but not price", resttest.Confirmed(s.Deployment(code)))
-	s.AsAdmin("PUT", "/cubes/b", `{"amount":null,"x":3}`)
 	s.DeployConfirmed(code)
-	mentions(s, s.AsAdmin("GET", "/cubes/a", nil), `"name":"a","amount":9007199254740993,"x":2,"y":1,"unit":"m",`)
+	mentions(s, s.AsAdmin("GET", "/cubes/a", nil), `"name":"a","x":2,"y":1,"amount":9007199254740993,"unit":"m",`)
 	mentions(s, s.AsAdmin("GET", "/cubes/b", nil), `"name":"b","y":3,"unit":"m",`)
 	mentions(s, s.AsAdmin("GET", "/cubes?ql=x=2", nil), `"name":"a"`)
 	if got := s.AsAdmin("GET", "/cubes/c", nil).Header.Get("ETag"); got != etag || got == "" {
