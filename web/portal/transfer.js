@@ -86,7 +86,8 @@ function Import({ path }) {
   )
   const [run, busy, error] = useAction(async (form) => {
     const file = form.elements.file.files[0],
-      replace = form.elements.replace.checked
+      replace = form.elements.replace.checked,
+      allowWidening = form.elements.allowWidening.checked
     const totals = { errors: [], warnings: [] }
     const show = (more) => setState({ ...totals, ...more })
     show({ status: 'Reading the file …' })
@@ -117,7 +118,7 @@ function Import({ path }) {
       if (!batch.length) return
       const { data } = await withRetry(() =>
         request('POST', path, {
-          query: { part, replace, lastMigration },
+          query: { part, replace, allowWidening, lastMigration },
           body: new Blob([[header, ...batch.map(([, line]) => line)].join('\n')]),
           headers: { 'Content-Type': 'application/x-ndjson' },
           quiet: done > 0,
@@ -172,6 +173,7 @@ function Import({ path }) {
   }}>
       <${Field} label="Export file (.ndjson or .ndjson.gz)"><input type="file" name="file" required accept=".ndjson,.gz" onChange=${() => setState()} /><//>
       <p><label><input type="checkbox" name="replace" /> Overwrite existing entities and settings (by default, they are left unchanged)</label></p>
+      <p><label><input type="checkbox" name="allowWidening" /> Restore users, roles and memberships that were deleted after the export (by default, they are only listed)</label></p>
       <p class="quiet">Unless you overwrite, a collection that has entities or settings keeps its settings. An import can still change access control, because the file contains roles and memberships. If you overwrite, or copy into an empty application, users cannot access the imported collections until the import has finished, so keep this page open.</p>
       <${ErrorMessage} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button> ${busy && state?.total && html`<progress aria-label="Progress" value=${state.done} max=${state.total} />`}

@@ -49,6 +49,7 @@ type importParams struct {
 	Part    string `json:"part,omitempty" doc:"entities or edges; lines of other kinds are skipped"`
 	Replace bool   `json:"replace,omitempty" doc:"replace existing entities and, from an export, the settings"`
 
+	AllowWidening bool  `json:"allowWidening,omitempty" doc:"without replace, let the application's own export restore deleted users, permissions, memberships and team roles"`
 	LastMigration int64 `json:"lastMigration,omitempty" doc:"value from the first response of the import; the request fails if the collection of an entity has been migrated since"`
 }
 

@@ -34,6 +34,8 @@ const decodedGrowth = 40
 //     skipped. The part "edges" ends with the pass [transfer.Rules].
 //   - replace: if "true", entities in the file replace existing entities, and its settings replace
 //     those of collections that are in use.
+//   - allowWidening: if "true", the application's own export restores removed access even without
+//     replace. Otherwise, those lines fail.
 //   - lastMigration: the value from the import's first response. The request fails if its entities
 //     belong to a collection that has been migrated since.
 func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
@@ -47,6 +49,10 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	im := &lineImport{handlers: h, req: req, app: App{Number: app.Number, ID: app.ID}, sum: transfer.Result{Errors: []transfer.LineError{}}}
+	im.allowWidening, err = req.BoolQuery("allowWidening")
+	if err != nil {
+		return nil, err
+	}
 	im.options = options{
 		part: transfer.Part(req.Query("part")), replace: req.Query("replace") == "true", credentials: credentials, now: req.Time().UnixMilli(),
 	}
@@ -134,7 +140,7 @@ func (im *lineImport) runPass(body []byte) error {
 			return err
 		}
 		if im.options.isOwnExport() && !im.options.replace {
-			err = im.options.target.read(func(v *storage.View) error { return b.noteRegainedAccess(v, im.app.Number) })
+			err = im.options.target.read(func(v *storage.View) error { return b.reviewRegainedAccess(v, im.app.Number, im.allowWidening) })
 			if err != nil {
 				return err
 			}
@@ -159,6 +165,7 @@ type lineImport struct {
 	options  options
 	sum      transfer.Result
 
+	allowWidening   bool // whether the application's own export may restore removed access
 	changedSettings bool
 }
 

@@ -269,41 +269,83 @@ func (o *options) isOwnExport() bool {
 	return o.export != nil && o.export.UUID == o.target.app.ID.String()
 }
 
-// noteRegainedAccess adds a warning for each item that returns access which was removed after the
-// export, because the import cannot tell an accidental deletion from a deliberate one. It
-// also keeps the items from replacing a team role that was assigned later.
-func (b *batch) noteRegainedAccess(v *storage.View, app entity.AppID) (err error) {
+// reviewRegainedAccess finds the items that return access which was removed after the export,
+// because the import cannot tell an accidental deletion from a deliberate one. It adds a warning for
+// each of them if confirmed is true, and otherwise rejects them.
+func (b *batch) reviewRegainedAccess(v *storage.View, app entity.AppID, confirmed bool) error {
+	rejected := map[uint64]bool{}
 	for i, line := range b.lines {
-		unchanged, warning := true, ""
-		switch op := b.op.(type) {
-		case *command.ImportEntities:
-			if item := &op.Items[i]; len(item.Permissions) > 0 || op.Rules.Collection == schema.User.Type().Collection {
-				_, unchanged, err = storage.LocateID(v, app, item.ID)
-				warning = fmt.Sprintf("the deleted %s %s exists again, with %d permissions", op.Rules.Type, item.ID, len(item.Permissions))
-			}
-		case *command.ImportEdges:
-			if e := &op.Edges[i]; entity.ReservedVerb(e.Verb) {
-				unchanged, err = hasEdge(v, app, e)
-				warning = fmt.Sprintf("the removed membership of %s/%s in %s/%s exists again", e.Source.Collection, e.Source.Target.ID, e.Target.Collection, e.Target.Target.ID)
-			}
-		case *command.ImportModel:
-			if item := &op.Items[i]; !item.User.IsZero() {
-				var role string
-				role, err = storage.RoleIn(v, app, item.User, item.Target)
-				if role != "" && role != entity.TeamMember { // Keep a later role, which may be the last admin's.
-					item.Role = role
-				}
-				unchanged, warning = role == item.Role, fmt.Sprintf("user %s has the role %s in team %s again", item.User, item.Role, item.Target)
-			}
-		}
-		if err != nil {
+		access, err := b.regainedAccess(v, app, i)
+		switch {
+		case err != nil:
 			return err
-		}
-		if !unchanged {
-			b.itemWarnings[line] = append(b.itemWarnings[line], warning)
+		case access == "":
+		case confirmed:
+			b.itemWarnings[line] = append(b.itemWarnings[line], "restored "+access)
+		default:
+			rejected[line] = true
+			delete(b.itemWarnings, line)
+			b.reject(line, fault.New(fault.ConfirmationRequired, "the import would restore %s; to confirm, repeat it with --yes (allowWidening=true)", access))
 		}
 	}
+	b.lines = slices.DeleteFunc(b.lines, func(line uint64) bool { return rejected[line] })
+	switch op := b.op.(type) {
+	case *command.ImportEntities:
+		op.Items = slices.DeleteFunc(op.Items, func(item command.ImportItem) bool { return rejected[item.Line] })
+	case *command.ImportEdges:
+		op.Edges = slices.DeleteFunc(op.Edges, func(e command.ImportEdge) bool { return rejected[e.Line] })
+	case *command.ImportModel:
+		op.Items = slices.DeleteFunc(op.Items, func(item command.ModelItem) bool { return rejected[item.Line] })
+	}
 	return nil
+}
+
+// regainedAccess describes the access that item i of b would restore, or returns "" if there is
+// none. It also keeps the item from replacing a team role that was assigned later.
+func (b *batch) regainedAccess(v *storage.View, app entity.AppID, i int) (access string, err error) {
+	exists := true
+	switch op := b.op.(type) {
+	case *command.ImportEntities:
+		// An account counts even without permissions, because it would return without its bans.
+		if item := &op.Items[i]; len(item.Permissions) > 0 || op.Rules.Collection == schema.User.Type().Collection {
+			_, exists, err = storage.LocateID(v, app, item.ID)
+			access = describeGrantee(op.Rules.Type, item)
+		}
+	case *command.ImportEdges:
+		if e := &op.Edges[i]; entity.ReservedVerb(e.Verb) {
+			exists, err = hasEdge(v, app, e)
+			access = fmt.Sprintf("the removed membership of %s/%s in %s/%s", e.Source.Collection, e.Source.Target.ID, e.Target.Collection, e.Target.Target.ID)
+		}
+	case *command.ImportModel:
+		if item := &op.Items[i]; !item.User.IsZero() {
+			var role string
+			role, err = storage.RoleIn(v, app, item.User, item.Target)
+			if role != "" && role != entity.TeamMember { // Keep a later role, which may be the last admin's.
+				item.Role = role
+			}
+			exists = role == item.Role
+			access = fmt.Sprintf("the role %.100s of user %s in team %s", item.Role, item.User, item.Target)
+		}
+	}
+	if exists {
+		return "", err
+	}
+	return access, err
+}
+
+// describeGrantee describes a deleted entity of the given type, and its permissions.
+func describeGrantee(typ string, item *command.ImportItem) string {
+	text := fmt.Sprintf("the deleted %s %s", typ, item.ID)
+	for _, property := range []string{"username", "path", "name"} {
+		if name, found := jsontext.FindText(item.JSON, property); found {
+			text += fmt.Sprintf(" (%.60q)", name)
+			break
+		}
+	}
+	if len(item.Permissions) == 0 {
+		return text
+	}
+	return text + " with the permissions " + fault.Ellipsize(strings.Join(item.Permissions, " "), 200)
 }
 
 // hasEdge reports whether an exported edge is already stored.

@@ -283,8 +283,7 @@ func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 		return err
 	}
 	if keeps {
-		b.warnings = append(b.warnings, "the settings of the application (access mode, teams, properties, rate limits and sign-in providers) are not imported without replace, because it is in use; "+
-			"the memberships in the file are added, including those that were removed after the export")
+		b.warnings = append(b.warnings, "the settings of the application (access mode, teams, properties, rate limits and sign-in providers) are not imported without replace, because it is in use")
 		return nil
 	}
 	var seed []command.Op

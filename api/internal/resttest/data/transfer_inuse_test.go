@@ -237,3 +237,28 @@ func TestForeignDataNeverReplacesSettings(t *testing.T) {
 	}
 	w.run("shop", `POST /items {"k":1}`)
 }
+
+func TestImportRestoresAccessOnlyWithConfirmation(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /users [{"username":"ann"},{"username":"bob"}]`, `POST /groups {"path":"staff"}`, `POST /groups/staff/users/ann`,
+		`POST /roles {"name":"editor"}`, `POST /roles/editor/permissions {"permission":"get:/secrets"}`, `POST /users/ann/roles/editor`,
+		`POST /notes [{"name":"lost"},{"name":"kept"}]`)
+	file := w.Export("shop", w.Admin, "")
+	w.run("shop", "DELETE /groups/staff/users/ann", "DELETE /roles/editor", "DELETE /users/bob", "DELETE /notes/lost")
+	report := w.importReport("shop", file)
+	for _, want := range []string{"confirmation_required", "editor", "get:/secrets", "bob", "in groups/", "in roles/", "allowWidening=true"} {
+		if !strings.Contains(report, want) {
+			t.Errorf("response lacks %q: %s", want, report)
+		}
+	}
+	w.run("shop", "GET /notes/lost")
+	w.wantText("shop", "GET /roles/editor", 404, "")
+	w.wantText("shop", "GET /users/bob", 404, "")
+	w.wantText("shop", "GET /groups/staff/users", 200, `"entities":[]`)
+
+	w.restore("shop", file, "&allowWidening=true")
+	w.run("shop", "GET /users/bob")
+	w.wantText("shop", "GET /groups/staff/users", 200, `"ann"`)
+	w.wantText("shop", "GET /users/ann/roles", 200, `"editor"`)
+	w.restore("shop", file, "")
+}

@@ -83,12 +83,13 @@ func TestImportNamesTheAccessThatItReturns(t *testing.T) {
 	w.run("shop", "PUT "+members+"/"+importedBo+` {"role":"admin"}`, "DELETE /users/ana")
 
 	report := w.importReport("shop", file)
-	for _, want := range []string{"deleted user " + importedAna, "membership of users/" + importedAna, importedAna + " has the role admin"} {
+	for _, want := range []string{"deleted user " + importedAna, "membership of users/" + importedAna, "role admin of user " + importedAna} {
 		if !strings.Contains(report, want) || strings.Contains(report, importedBo) {
 			t.Errorf("want only notes about Ana, including %q: %s", want, report)
 		}
 	}
-	if got := w.send("shop", "GET "+members).Body; strings.Contains(got, "editor") {
-		t.Errorf("the import replaced a later role: %s", got)
+	w.restore("shop", file, "&allowWidening=true")
+	if got := w.send("shop", "GET "+members).Body; strings.Contains(got, "editor") || !strings.Contains(got, importedAna) {
+		t.Errorf("got %s, want Ana, and the later role of Bo", got)
 	}
 }

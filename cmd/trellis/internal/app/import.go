@@ -39,6 +39,10 @@ Any other collection keeps its settings, and the command names those that differ
 Its existing entities, files and counters are left unchanged, and each new entity
 must satisfy its schema, unique keys and references.
 
+If the application's own export would restore deleted users, permissions,
+memberships or team roles, the command lists and skips them, unless --yes or
+--replace is set.
+
 The import fails if the export and a collection have passed through different
 migrations, unless it restores the collection while it is empty.
 
@@ -73,6 +77,7 @@ with status 1 if any data could not be imported.
 	cmd.Flags().StringVar(&im.users, "users", "", "PocketBase auth collection to import as users, if there are several (requires --from pocketbase)")
 	cmd.Flags().StringVar(&im.salt, "password-salt", "", "password salt of the Usergrid application, if one was configured (requires --from usergrid)")
 	cmd.Flags().BoolVar(&im.replace, "replace", false, "overwrite existing entities, and the settings of their collections, with the imported versions")
+	cmd.Flags().BoolVar(&im.yes, "yes", false, "restore access that was removed after the export")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		im.stderr = cmd.ErrOrStderr()
 		return im.run(cmd.Context(), args)
@@ -91,6 +96,7 @@ type importCommand struct {
 	transferClient
 	from    string
 	replace bool
+	yes     bool   // whether removed access is restored
 	salt    string // Usergrid password salt
 	users   string // PocketBase collection to import as users
 	stderr  io.Writer
@@ -448,6 +454,9 @@ func (im *importCommand) flush(ctx context.Context) error {
 	}
 	if im.replace {
 		query.Set("replace", "true")
+	}
+	if im.yes {
+		query.Set("allowWidening", "true")
 	}
 	if im.credentials {
 		query.Set("credentials", "true")
