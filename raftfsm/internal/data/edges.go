@@ -88,6 +88,9 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 			return txn.Result{}, err
 		}
 	}
+	if entity.ReservedVerb(verb.name) {
+		tx.Writer.NoteNewMember(target.Collection, target.ID)
+	}
 	returned.HasIn = true
 	returned.HasOut = returned.HasOut || e.Source == e.Target
 	res.Source = source.ID

@@ -26,7 +26,9 @@ func resolveRoleConflicts(tx *Tx, cmd *command.Command) error {
 	}
 	changes := declaredRoleChanges(cmd.Op)
 	changes.roles = tx.Writer.ChangedRoles()
-	if len(changes.roles) == 0 && changes.owned == nil && !changes.cleared {
+	changes.joined = tx.Writer.JoinedRoles()
+	changesConfiguration := len(changes.roles) > 0 || changes.owned != nil || changes.cleared
+	if !changesConfiguration && len(changes.joined) == 0 {
 		return nil
 	}
 	// An import may have used up the budget, but must not be rejected after its last item.
@@ -34,6 +36,9 @@ func resolveRoleConflicts(tx *Tx, cmd *command.Command) error {
 		deployment, path, err := findRoleConflict(tx, &changes)
 		if err != nil {
 			return err
+		}
+		if !changesConfiguration && path == "" { // No plan depends on the members of a role.
+			return nil
 		}
 		if !cmd.By.SubjectToRules {
 			return overrideDeployments(tx, path)
@@ -90,8 +95,9 @@ func findRoleConflict(tx *Tx, changes *roleChanges) (deployment uint64, path str
 // roleChanges describes the effects of a command on the roles that a configuration can declare.
 type roleChanges struct {
 	roles   []write.Role
-	owned   *bool // whether the access mode becomes owner; nil if the command does not set it
-	cleared bool  // whether the command starts a task that deletes all roles
+	joined  []entity.ID // roles that have gained members
+	owned   *bool       // whether the access mode becomes owner; nil if the command does not set it
+	cleared bool        // whether the command starts a task that deletes all roles
 }
 
 // declaredRoleChanges returns the changes that op makes to the access mode and to all roles
@@ -128,6 +134,11 @@ func (c *roleChanges) overlap(deployment command.SubmitDeployment) string {
 	pruned := prunedRoles(deployment)
 	if c.cleared && len(seeded)+len(pruned) > 0 {
 		return "roles"
+	}
+	for _, id := range c.joined {
+		if pruned[id] {
+			return "the membership of role " + id.String()
+		}
 	}
 	at := slices.IndexFunc(c.roles, func(role write.Role) bool { return seeded[role.Name] || pruned[role.ID] })
 	if at < 0 {

@@ -42,6 +42,16 @@ func (w *Writer) NoteRoleChange(c *catalog.Collection, e *entity.Entity) {
 // ChangedRoles returns the roles that the command has changed. It may list a role repeatedly.
 func (w *Writer) ChangedRoles() []Role { return w.roles }
 
+// NoteNewMember records that the command has added a member to an entity, if that is a role.
+func (w *Writer) NoteNewMember(c *catalog.Collection, id entity.ID) {
+	if w.TracksRoles(c) {
+		w.joinedRoles = append(w.joinedRoles, id)
+	}
+}
+
+// JoinedRoles returns the roles to which the command has added members.
+func (w *Writer) JoinedRoles() []entity.ID { return w.joinedRoles }
+
 // trackRole records both versions of a changed role, because an update can rename it. It ignores a
 // creation, because an activation keeps the properties of a role that the deployment would create.
 func (w *Writer) trackRole(c *catalog.Collection, old, next *entity.Entity) {

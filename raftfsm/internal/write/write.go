@@ -67,12 +67,13 @@ type Writer struct {
 
 // commandState is the part of a Writer that belongs to one command.
 type commandState struct {
-	op       command.Op // the whole operation, which may carry the evidence for a change of an account
-	strict   bool       // see [command.Command.Strict]
-	batch    *batch     // nil outside [Writer.InBatch]
-	build    *Build     // nil unless the command changes the pending deployment
-	outdated []string   // see [Writer.MarkOutdated]
-	roles    []Role     // see [Writer.NoteRoleChange]
+	op          command.Op  // the whole operation, which may carry the evidence for a change of an account
+	strict      bool        // see [command.Command.Strict]
+	batch       *batch      // nil outside [Writer.InBatch]
+	build       *Build      // nil unless the command changes the pending deployment
+	outdated    []string    // see [Writer.MarkOutdated]
+	roles       []Role      // see [Writer.NoteRoleChange]
+	joinedRoles []entity.ID // see [Writer.NoteNewMember]
 }
 
 // buffers is scratch space that is reused across commands.
@@ -112,6 +113,7 @@ func (w *Writer) Revert() {
 	w.build = nil
 	w.outdated = nil
 	w.roles = nil
+	w.joinedRoles = nil
 	w.constraints.ForgetTargets()
 }
 

@@ -208,28 +208,34 @@ func Renames(ctx context.Context, v Viewer, app entity.AppID) (renames entity.Re
 	return renames, err
 }
 
-// PendingConfigure returns the ID of the deployment that awaits its activation, and the change of
-// settings that the activation will apply. It returns zero values if there is no such deployment or
-// change. It ignores a dry run.
-func PendingConfigure(v *storage.View, app entity.AppID) (uint64, command.Configure, error) {
+// PendingSubmission returns the ID and the command of the deployment that awaits its activation. It
+// returns zero values if there is no such deployment. It ignores a dry run.
+func PendingSubmission(v *storage.View, app entity.AppID) (uint64, command.SubmitDeployment, error) {
 	build, pending, err := tables.Build.In(app).Get(v)
 	if err != nil {
-		return 0, command.Configure{}, err
+		return 0, command.SubmitDeployment{}, err
 	}
 	if !pending || build.Activated || build.DryRun {
-		return 0, command.Configure{}, nil
+		return 0, command.SubmitDeployment{}, nil
 	}
 	stored, _, err := tables.BuildCommand.In(app).Get(v.Transient())
 	if err != nil {
-		return 0, command.Configure{}, err
+		return 0, command.SubmitDeployment{}, err
 	}
 	submission, err := command.DecodeSubmission(stored)
+	return build.ID, submission, err
+}
+
+// PendingConfigure is like [PendingSubmission], but returns only the change of settings. It returns
+// zero values if the deployment has none.
+func PendingConfigure(v *storage.View, app entity.AppID) (uint64, command.Configure, error) {
+	id, submission, err := PendingSubmission(v, app)
 	if err != nil {
 		return 0, command.Configure{}, err
 	}
 	for _, op := range submission.Ops {
 		if configure, ok := op.(command.Configure); ok {
-			return build.ID, configure, nil
+			return id, configure, nil
 		}
 	}
 	return 0, command.Configure{}, nil

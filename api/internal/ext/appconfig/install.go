@@ -1,6 +1,7 @@
 package appconfig
 
 import (
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
@@ -10,6 +11,9 @@ import (
 // Install adds the routes that read the configuration of an application and drop its collections.
 func Install(h *ext.Host, hooks *webhooks.Service, schemas *validation.Validator, settings providers.Settings) *Service {
 	s := &Service{Cluster: h.Node, Directory: h.Directory, Accounts: h.Accounts, Providers: settings, Webhooks: hooks, Schemas: schemas, Protocol: h.Node.Protocol}
+	guard := &saveGuard{service: s, log: h.Log.With("part", "appconfig")}
+	hooks.OnSave(guard.webhookSaved)
+	h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer { return recordSaves{next: next, guard: guard} })
 	h.AddRoutes(s.Routes()...)
 	return s
 }

@@ -69,6 +69,8 @@ type Service struct {
 		sync.Mutex
 		waits map[entity.AppID][]*idleWaiter // oldest first
 	}
+
+	onSave func(ctx context.Context, app entity.ID, name string) // see [Service.OnSave]
 }
 
 // New creates a Service. A Service does not need to be closed.
@@ -320,7 +322,8 @@ func (s *Service) Remove(ctx context.Context, app *wire.Application, id string, 
 }
 
 // RemoveUnchanged is like [Service.Remove], but uses compare-and-swap, so that propose can check
-// the webhook's settings. It calls propose again after a concurrent delivery or update.
+// the webhook's settings. It calls propose again after a concurrent delivery or update, and returns
+// a Conflict error if those win every attempt.
 func (s *Service) RemoveUnchanged(ctx context.Context, app *wire.Application, id string, propose func(command.Op) error) error {
 	for range maxEditAttempts {
 		t, _, err := s.find(ctx, app, id)
@@ -335,9 +338,7 @@ func (s *Service) RemoveUnchanged(ctx context.Context, app *wire.Application, id
 			return err
 		}
 	}
-	// Each delivery also changes the revision, so a busy webhook could win every attempt.
-	_, err := s.Remove(ctx, app, id, propose)
-	return err
+	return fault.New(fault.Conflict, "webhook is being modified concurrently; pause it and try again")
 }
 
 // Validate returns a client error unless c is valid for the stored webhook, which is nil if c

@@ -310,3 +310,22 @@ func TestUserCannotLeaveGroupThatPendingRuleNegates(t *testing.T) {
 		s.Fails("401 unauthorized", "only an administrator", resttest.ShopRequest(s.LeeToken, "DELETE", "/users/me/groups/banned", nil))
 	})
 }
+
+func TestSaveThatChangesNoValueFailsDeployment(t *testing.T) {
+	t.Parallel()
+	s := newRacingShop(t)
+	webhook := s.OK(s.manage("GET", "/webhooks", nil)).Str("data", 0, "uuid")
+	for _, save := range []apitest.Call{
+		resttest.ShopRequest(s.AdminToken, "PUT", "", `{"sign_in_settings": {"anonymous": false}}`),
+		s.manage("PUT", "/ratelimits", `{"user": 1001}`),
+		s.manage("PUT", "/branding", `{"displayName": "v1"}`),
+		s.manage("PUT", "/webhooks/"+webhook, `{"url": "https://1.1.1.1/v1"}`),
+		resttest.ShopRequest(s.AdminToken, "POST", "/users/lee/roles/v1", nil), // Version 2 prunes the role.
+	} {
+		t.Log(save.Path)
+		s.deployDuring(command.KindBuildStep, uniqueCubes, func() { s.OK(save) })
+		if d := s.AwaitDeployment("failed"); !strings.Contains(fmt.Sprint(d["error"]), "was changed during") {
+			t.Errorf("got %v, want an error about the save", d)
+		}
+	}
+}
