@@ -1563,7 +1563,7 @@ declare interface CollectionSettings {
      * `invalid` means that restored or older entities violate a constraint.
      */
     readonly status?: {
-        readonly state: 'building' | 'failed' | 'invalid' | 'ready';
+        readonly state: 'building' | 'checking' | 'failed' | 'invalid' | 'ready';
         /** The ID of the deployment that is building or has failed. */
         readonly deployment?: number;
         /** The UUIDs of entities that violate the settings. */

@@ -89,7 +89,7 @@ export interface CollectionSettings {
    * `invalid` means that restored or older entities violate a constraint.
    */
   readonly status?: {
-    readonly state: 'building' | 'failed' | 'invalid' | 'ready'
+    readonly state: 'building' | 'checking' | 'failed' | 'invalid' | 'ready'
     /** The ID of the deployment that is building or has failed. */
     readonly deployment?: number
     /** The UUIDs of entities that violate the settings. */

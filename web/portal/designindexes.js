@@ -83,7 +83,7 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
     <//>`
 }
 
-const stateTones = { ready: 'good', building: 'warn', invalid: 'bad' }
+const stateTones = { ready: 'good', building: 'warn', checking: 'warn', invalid: 'bad' }
 
 /** Edits a list of keys or indexes, each with min to four properties. */
 function KeyCard({
@@ -152,10 +152,11 @@ export function useBuild(path, collection) {
     (['STARTED', 'INPROGRESS'].includes(job.data?.status) ||
       (isBuilding(status) && !status.deployment) ||
       indexes?.some(isBuilding))
+  const unsettled = isBuilding(status) || status?.state === 'checking'
   const error = settings.error ?? job.error
   const reload = () => Promise.all([settings.reload(), job.reload(), app.reload()])
   // A failed request hides the state of the build, so continue until the server responds again.
-  usePolling(1000, () => (running || isBuilding(status) || isTransient(error)) && reload())
+  usePolling(1000, () => (running || unsettled || isTransient(error)) && reload())
   return {
     status,
     indexes,

@@ -225,7 +225,9 @@ func (t *target) command(req *wire.Request, st *state, by string) (*command.Conf
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
 		change := t.changes[name]
-		if !equal(t.Collections[name], st.Collections[name]) || slices.Contains(t.unresolved, name) || change.ConvertTimes {
+		// Deploying the active settings again ends the state failed of a collection.
+		needsSave := slices.Contains(t.unresolved, name) || change.ConvertTimes || st.failed[name]
+		if needsSave || !equal(t.Collections[name], st.Collections[name]) {
 			if err := compiled.CheckChange(req, name, st.settings[name], change); err != nil {
 				return nil, at(err, "collections", name)
 			}

@@ -50,6 +50,7 @@ type state struct {
 	revision   uint64                     // value for the IfRevision of a deployment
 	settings   map[string]entity.Settings // by collection name
 	counts     map[string]uint64          // number of entities, by collection name
+	failed     map[string]bool            // whether the last deployment has failed, by collection name
 	roleIDs    map[string]entity.ID
 	hooks      map[string]*webhooks.Webhook // stored webhooks, by their names in the document
 	providers  directory.Fields             // includes the secrets
@@ -123,6 +124,10 @@ func (st *state) readPartition(v *storage.View) (err error) {
 		return err
 	}
 	st.revision = st.model.Revision + roleRevision
+	st.failed, err = readFailedCollections(v, st.app.Number)
+	if err != nil {
+		return err
+	}
 	autoCreate := !st.model.NoAutoCreate
 	st.AutoCreate, st.Teams = &autoCreate, schema.FormatTeams(&st.model.Teams)
 	defaults, _, err := tables.CollectionDefaults.In(st.app.Number).Get(v)
@@ -145,6 +150,25 @@ func (st *state) readPartition(v *storage.View) (err error) {
 	}
 	slices.Sort(st.Groups)
 	return err
+}
+
+// readFailedCollections reports for each recently deployed collection whether its last deployment
+// has failed.
+func readFailedCollections(v *storage.View, app entity.AppID) (map[string]bool, error) {
+	list, err := storage.Deployments(v, app)
+	if err != nil {
+		return nil, err
+	}
+	failed := map[string]bool{}
+	for i := len(list) - 1; i >= 0; i-- { // The list starts with the newest.
+		if list[i].DryRun {
+			continue
+		}
+		for _, name := range list[i].Collections {
+			failed[name] = list[i].State == entity.DeploymentFailed
+		}
+	}
+	return failed, nil
 }
 
 func (st *state) readCollection(v *storage.View, col *storage.Collection) error {

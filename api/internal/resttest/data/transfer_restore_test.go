@@ -558,10 +558,10 @@ func TestRestoredViolationsAreReported(t *testing.T) {
 	awaitStatus := func(state string) (examples []any) {
 		t.Helper()
 		var status map[string]any
-		waittest.Until(t, "the state is not building", func() bool {
+		waittest.Until(t, "the state is final", func() bool {
 			data, _ := w.send("shop", "GET /items/_settings").Fields["data"].(map[string]any)
 			status, _ = data["status"].(map[string]any)
-			return status["state"] != "building"
+			return status["state"] != "building" && status["state"] != "checking"
 		}, &status)
 		if status["state"] != state {
 			t.Fatalf("got %v, want the state %s", status, state)

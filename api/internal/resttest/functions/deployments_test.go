@@ -246,3 +246,14 @@ func TestCallOfAMovedTriggerFails(t *testing.T) {
 		return len(calls) == 1 && strings.Contains(calls[0].LastError, "trigger of the same collection")
 	})
 }
+
+func TestDeployingActiveSettingsEndsFailedState(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("POST", "/cubes", `[{"n": 1}, {"n": 1}]`)
+	const active = `{"cubes": {"unique": [["slug"]]}}`
+	s.OK(s.Deploys("", active, ""))
+	s.Rejected("409 conflict", s.Deploys("", `{"cubes": {"unique": [["slug"], ["n"]]}}`, ""))
+	mentions(s, s.AsAdmin("GET", "/cubes/_settings", nil), `"state":"failed"`)
+	mentions(s, s.OK(s.Deploys("", active, "")), `"changes":[]`)
+	mentions(s, s.AsAdmin("GET", "/cubes/_settings", nil), `"state":"ready"`)
+}

@@ -84,7 +84,7 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 			resp.Field("data", *result)
 			status = result.Status
 		}
-		if status != nil && status.needsCheck {
+		if status != nil && status.State == stateChecking {
 			check, err = checkOp(v, c.Req.App.Number, c.Type.Collection)
 			if err != nil {
 				return err
@@ -452,12 +452,13 @@ func readConfirmation(req *wire.Request) (Confirmation, error) {
 // constraintStatus reports the collection's last deployment if that is building or has failed, and
 // otherwise whether its keys, references and sequences hold for all of its entities.
 type constraintStatus struct {
-	State      string   `json:"state" enum:"building,failed,invalid,ready"`
+	State      string   `json:"state" enum:"building,checking,failed,invalid,ready"`
 	Deployment uint64   `json:"deployment,omitempty" doc:"ID of the deployment that is building or has failed"`
 	Examples   []string `json:"examples,omitempty" doc:"UUIDs of entities that violate the settings"`
-
-	needsCheck bool // whether the state depends on entities that a task must check
 }
+
+// stateChecking means that the constraints apply, and that a task must check the stored entities.
+const stateChecking = "checking"
 
 // statusOf returns the status of a collection, or nil if there is nothing to report.
 func statusOf(v *storage.View, app entity.AppID, name string, col entity.CollectionID, s *entity.Settings) (*constraintStatus, error) {
@@ -499,7 +500,7 @@ func statusOf(v *storage.View, app entity.AppID, name string, col entity.Collect
 			return invalidStatus(w.invalid), nil
 		}
 		if !w.record.Value.All {
-			return &constraintStatus{State: "building", needsCheck: true}, nil
+			return &constraintStatus{State: stateChecking}, nil
 		}
 	}
 	return &constraintStatus{State: "ready"}, nil
