@@ -231,6 +231,9 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		m := &bundle.Migrations[i]
 		p.op.Migrated, p.result.Migrations = append(p.op.Migrated, m.Collection), append(p.result.Migrations, migration{m.Name, m.Collection})
 	}
+	if err := p.checkRenames(c, bundle.Migrations); err != nil {
+		return nil, err
+	}
 	return manifest, p.checkMigrated(c)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -176,4 +177,45 @@ func applyPatch(typ *schema.Type, e *entity.Entity, patch []byte) error {
 		return invalid("the result must be at most %d bytes long (got %d)", command.MaxEntity, len(e.JSON))
 	}
 	return nil
+}
+
+// DeclaredChain holds the declarative migrations of one collection, in order.
+type DeclaredChain struct{ list []edits }
+
+// NewDeclaredChain returns the chain of a collection. It omits the migrations that have a handler.
+func NewDeclaredChain(migrations []entity.Function, collection string) (*DeclaredChain, error) {
+	chain := new(DeclaredChain)
+	for i := range migrations {
+		f := &migrations[i]
+		if f.Collection != collection || f.Args == "" {
+			continue
+		}
+		var e edits
+		if err := json.Unmarshal([]byte(f.Args), &e); err != nil {
+			return nil, fault.Wrap(err, fault.Corrupt, "decode declarative migration")
+		}
+		chain.list = append(chain.list, e)
+	}
+	return chain, nil
+}
+
+// FinalName returns the case-folded name that the value of a top-level property has after the
+// chain, or "" if the chain removes or overwrites the value.
+func (c *DeclaredChain) FinalName(name string) string {
+	for i := range c.list {
+		name = c.list[i].nextName(name)
+	}
+	return casefold.String(name)
+}
+
+func (e *edits) nextName(name string) string {
+	for from, to := range e.Rename {
+		if casefold.Equal(from, name) {
+			return to
+		}
+	}
+	if casefold.Contains(e.Remove, name) || casefold.Contains(slices.Collect(maps.Keys(e.Set)), name) {
+		return ""
+	}
+	return name
 }

@@ -51,3 +51,23 @@ func TestRenameKeepsValuesThatHaveTheNewName(t *testing.T) {
 	}
 	checkConsistency(s)
 }
+
+func TestRenameIsCheckedWithoutEntities(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	settings := func(hidden, own, inner string) string {
+		return fmt.Sprintf(`{"cubes": {"hidden": [%q], "rules": {"read": "%s.x = 1"}},
+			"notes": {"references": {"cube": {"collection": "cubes"}}, "rules": {"read": "not cube.%s = 1"}}}`, hidden, own, inner)
+	}
+	s.OK(s.Deploys("allowDestructive=true", settings("a", "b", "c"), ""))
+	code := cubeMigrations(`rename: {A: 't', b: 'b2', c: 'c2'}`, `(ctx, e) => e`, `rename: {t: 'a2'}`)
+	s.Fails("409 conflict", "expose property a as a2", resttest.Confirmed(s.Deployment(code)))
+	for next, problem := range map[string]string{
+		settings("a", "b2", "c2"):  "expose property a as a2",
+		settings("a2", "b", "c2"):  "b.x to b2.x, but the read rule of collection cubes",
+		settings("a2", "b2", "c"):  "c to c2, but the read rule of collection notes",
+		settings("a2", "b2", "c3"): "reads c3 instead",
+	} {
+		s.Fails("409 conflict", problem, s.Deploys("allowDestructive=true", next, code))
+	}
+	s.OK(s.Deploys("allowDestructive=true", settings("a2", "b2", "c2"), code))
+}
