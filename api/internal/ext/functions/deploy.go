@@ -159,7 +159,7 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 		if confirmed {
 			return nil
 		}
-		return s.checkNoQueuedCalls(c.Req.Context(), v, &c.App.Application)
+		return s.checkQueuedCalls(c.Req.Context(), v, &c.App.Application, &entity.Manifest{})
 	})
 	if err != nil {
 		return nil, err
@@ -171,14 +171,14 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 	return wire.Management("delete functions").Field("data", deploymentReference{Number: out.Handled}), nil
 }
 
-// checkNoQueuedCalls returns a ConfirmationRequired error if the active functions have calls that
-// would fail without them.
-func (s *Service) checkNoQueuedCalls(ctx context.Context, v *storage.View, app *wire.Application) error {
+// checkQueuedCalls returns a ConfirmationRequired error if the active functions have calls that
+// would fail with those of next.
+func (s *Service) checkQueuedCalls(ctx context.Context, v *storage.View, app *wire.Application, next *entity.Manifest) error {
 	manifest, err := s.programs.manifest(v, app)
 	if err != nil {
 		return err
 	}
-	stranded, err := s.findStrandedCalls(ctx, v, app.Number, manifest, &entity.Manifest{})
+	stranded, err := s.findStrandedCalls(ctx, v, app.Number, manifest, next)
 	if err != nil {
 		return err
 	}

@@ -73,6 +73,15 @@ func (m *Migrator) Close() {
 	}
 }
 
+// CheckQueuedCalls returns a ConfirmationRequired error if the activation would make queued calls
+// fail.
+func (m *Migrator) CheckQueuedCalls(ctx context.Context, v *storage.View) error {
+	if m.bundle == nil {
+		return nil
+	}
+	return m.service.checkQueuedCalls(ctx, v, m.app, &m.bundle.manifest)
+}
+
 // PrepareActivation sets the values of op that depend on the time of the activation.
 func (m *Migrator) PrepareActivation(v *storage.View, build *entity.Build, op *command.ActivateDeployment) (err error) {
 	if m.bundle == nil {

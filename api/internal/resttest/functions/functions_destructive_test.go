@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
 const (
@@ -136,4 +137,16 @@ func TestUnconfirmedMigrationFailsIfItsCollectionGetsEntities(t *testing.T) {
 	if problem, _ := s.AwaitDeployment("failed")["error"].(string); !strings.Contains(problem, "drafts is no longer empty") {
 		t.Errorf("got the error %q, want one about the collection drafts", problem)
 	}
+}
+
+func TestCallThatIsQueuedDuringBuildFailsDeployment(t *testing.T) {
+	s := newSteppedShop(t, command.KindBuildStep, func(s *resttest.Shop, step int64) error {
+		if step == 1 {
+			s.OK(s.Eval("write", "await ctx.schedule(endTrial, {}, {at: Date.now() + 3600e3})"))
+		}
+		return nil
+	})
+	s.Deploy(resttest.Evaluators + trialFunction)
+	s.CreateCubes(1)
+	s.Fails("409 conflict", "endTrial is removed, so 1 of", s.Deploys("", uniqueCubes, resttest.Evaluators))
 }
