@@ -72,3 +72,11 @@ func TestConfirmation(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeIsPrintedWithoutHTMLEscapes(t *testing.T) {
+	change := configChange{Path: "read", From: []byte(`"a \u003e 1 \u0026 b \u003c 2"`), To: []byte(`"\\u003e\u001b"`)}
+	const want = `~ read: "a > 1 & b < 2" -> "\\u003e\u001b"`
+	if got := change.String(); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -26,12 +26,18 @@ type configChange struct {
 // isFunction reports whether the change concerns one function.
 func (c configChange) isFunction() bool { return strings.HasPrefix(c.Path, "functions.") }
 
+// htmlUnescaper removes the escapes that make JSON safe for HTML. It matches an escaped backslash
+// first, because the text after that is not an escape.
+var htmlUnescaper = strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&")
+
 func (c configChange) String() string {
-	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, c.From, c.To)
-	if string(c.From) == "null" {
-		line = fmt.Sprintf("+ %s: %s", c.Path, c.To)
-	} else if string(c.To) == "null" {
-		line = fmt.Sprintf("- %s: %s", c.Path, c.From)
+	from := htmlUnescaper.Replace(string(c.From))
+	to := htmlUnescaper.Replace(string(c.To))
+	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, from, to)
+	if from == "null" {
+		line = fmt.Sprintf("+ %s: %s", c.Path, to)
+	} else if to == "null" {
+		line = fmt.Sprintf("- %s: %s", c.Path, from)
 	}
 	if c.Destructive {
 		line += " (destructive)"
