@@ -85,8 +85,9 @@ export interface CollectionSettings {
   /** False permanently makes a name such as `events` a data collection. The built-in one moves to `_events`. */
   builtIn?: boolean
   /**
-   * Set by the server. `building` and `failed` describe the collection's last deployment, and
-   * `invalid` means that restored or older entities violate a constraint.
+   * Set by the server. `building` and `failed` describe the collection's last deployment.
+   * `checking` means that the server is checking the stored entities, and `invalid` that restored
+   * or older ones violate a constraint.
    */
   readonly status?: {
     readonly state: 'building' | 'checking' | 'failed' | 'invalid' | 'ready'

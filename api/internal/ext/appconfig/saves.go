@@ -81,7 +81,7 @@ func (g *saveGuard) saved(ctx context.Context, app entity.ID, overlap func(*rema
 	}
 }
 
-// failDeployment ends the application's building deployment if overlap returns the name of a setting.
+// failDeployment ends the application's building deployment if overlap names a setting.
 func (g *saveGuard) failDeployment(ctx context.Context, id entity.ID, overlap func(*remaining) string) error {
 	app, err := g.service.Directory.ApplicationByID(ctx, id)
 	if err != nil {

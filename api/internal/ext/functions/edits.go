@@ -72,8 +72,8 @@ func (e *edits) written() []string {
 	return slices.AppendSeq(slices.Collect(maps.Values(e.Rename)), maps.Keys(e.Set))
 }
 
-// ConflictSuffix is appended to the new name of a rename to keep the value that the rename displaces.
-// A number follows if that name is also taken.
+// ConflictSuffix is appended to the new name of a rename to keep the value that the rename
+// displaces. A number follows if that name is also taken.
 const ConflictSuffix = "_conflict"
 
 // patchFor returns the patch that applies the edits to an entity's properties.
