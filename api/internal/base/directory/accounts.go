@@ -27,6 +27,7 @@ type Account struct {
 	App     entity.AppID // the user's application, or entity.Management for an administrator
 
 	Username, Name, Email          string // truncated if they are much longer than [MaxIdentifier]
+	Language                       string // the user's property "language"; not validated, and truncated like Name
 	Activated, Confirmed, Disabled bool
 	Deactivated                    bool              // whether an administrator has deactivated the account
 	Password                       entity.Credential // set only by FindAccount; zero if the account has no password
@@ -104,7 +105,7 @@ func AccountOf(e entity.Entity, app entity.AppID) (*Account, error) {
 		ID: e.ID, Seq: e.Seq, Created: e.Created, ETag: e.ETag(), App: app,
 		Username: bounded(text(v, "username")), Name: bounded(text(v, "name")), Email: bounded(text(v, "email")),
 		Activated: flag(v, "activated", false), Confirmed: flag(v, "confirmed", app == entity.Management), Disabled: flag(v, "disabled", false),
-		Deactivated: lookup(v, "deactivated") != nil,
+		Deactivated: lookup(v, "deactivated") != nil, Language: bounded(text(v, "language")),
 	}, nil
 }
 

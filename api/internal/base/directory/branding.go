@@ -1,7 +1,12 @@
 package directory
 
 import (
+	"encoding/json"
+	"sync"
+
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
@@ -13,12 +18,39 @@ const (
 	LogoURL        = serverPrefix + "branding.logo"
 	Color          = serverPrefix + "branding.color"
 	EmailTemplates = serverPrefix + "branding.templates" // a string that contains a JSON object
+	Language       = serverPrefix + "branding.language"
+	Messages       = serverPrefix + "branding.messages" // a string that contains a JSON object with a member for each translation
 )
 
 // BrandingProperty returns the value of one of these properties, or "" if it is not set.
 func (a *Application) BrandingProperty(name string) string {
 	text, _ := jsontext.FindText(a.Record.JSON, name)
 	return text
+}
+
+// TranslatedMessages decodes the text of the hosted pages, by language and key. The result has an
+// entry for each translation, even if that has no messages.
+func (a *Application) TranslatedMessages() (map[string]map[string]string, error) {
+	text := a.BrandingProperty(Messages)
+	if text == "" {
+		return nil, nil
+	}
+	var messages map[string]map[string]string
+	if err := json.Unmarshal([]byte(text), &messages); err != nil {
+		return nil, fault.Wrap(err, fault.Corrupt, "decode translations of application %s", a.ID)
+	}
+	return messages, nil
+}
+
+// lazyCatalog returns the value for [Application.Catalog].
+func lazyCatalog(a *Application) func() (*locale.Catalog, error) {
+	return sync.OnceValues(func() (*locale.Catalog, error) {
+		messages, err := a.TranslatedMessages()
+		if err != nil {
+			return nil, err
+		}
+		return locale.NewCatalog(a.BrandingProperty(Language), messages), nil
+	})
 }
 
 // brandingOf returns the branding of the hosted pages. Without a return URL, they lead back to the

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -70,6 +71,9 @@ type Application struct {
 
 	SignIn SignInSettings
 
+	// Catalog returns the application's languages and messages. Only the first call decodes them.
+	Catalog func() (*locale.Catalog, error)
+
 	Record entity.Entity // stored record; its JSON must not be modified or returned to clients
 }
 
@@ -97,7 +101,7 @@ var indexedNames = map[string]bool{
 	"organization": true, "open": true, "owned": true, "number": true, "accesstokenttl": true, "inactivity": true,
 	"registration_requires_email_confirmation": true, "registration_requires_admin_approval": true, "notify_admin_of_new_users": true,
 	RateOfAddress: true, RateOfUser: true, RateOfAll: true, command.DeletedAt: true, DisplayName: true, ReturnURL: true,
-	LogoURL: true, Color: true, RedirectURIs: true,
+	LogoURL: true, Color: true, RedirectURIs: true, "language": true,
 }
 
 func parseRecord(e *entity.Entity) (*record, error) {
@@ -234,6 +238,7 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	}
 	a.BaseURL = strings.TrimRight(o.Settings[SettingBaseURL], "/")
 	a.Branding = brandingOf(v)
+	a.Catalog = lazyCatalog(a)
 	a.Connections = o.Settings[SettingConnections]
 	a.OrganizationRates = o.Rates
 	a.Detached = new(a.Application)

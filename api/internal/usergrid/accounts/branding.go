@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
 )
@@ -13,11 +14,37 @@ import (
 // Branding holds the settings with which the emails to an application's users, and the hosted
 // pages, name the application and lead back to it.
 type Branding struct {
-	DisplayName string                          `json:"displayName,omitempty"`
-	ReturnURL   string                          `json:"returnUrl,omitempty"`
-	LogoURL     string                          `json:"logoUrl,omitempty"`
-	Color       string                          `json:"color,omitempty" doc:"color of buttons, as #rrggbb"`
-	Templates   map[email.Key]email.AppTemplate `json:"templates,omitempty"`
+	DisplayName  string                          `json:"displayName,omitempty"`
+	ReturnURL    string                          `json:"returnUrl,omitempty"`
+	LogoURL      string                          `json:"logoUrl,omitempty"`
+	Color        string                          `json:"color,omitempty" doc:"color of buttons, as #rrggbb"`
+	Templates    map[email.Key]email.AppTemplate `json:"templates,omitempty" doc:"emails in the default language"`
+	Language     string                          `json:"language,omitempty" doc:"default language, as a BCP 47 tag; absent means en"`
+	Translations map[string]Translation          `json:"translations,omitempty" doc:"by BCP 47 tag"`
+}
+
+// Translation holds an application's text in one language.
+type Translation struct {
+	Templates map[email.Key]email.AppTemplate `json:"templates,omitempty"`
+	Messages  map[string]string               `json:"messages,omitempty" doc:"text of the hosted pages, by key"`
+}
+
+// Locale selects one of the application's languages: by preferred, which is a user's
+// [directory.Account.Language] or empty, then by the request's Accept-Language header, and then the
+// default. It returns the zero Locale for a request without an application.
+func (c *Call) Locale(preferred string) (locale.Locale, error) {
+	if c.Req.App == nil {
+		return locale.Locale{}, nil
+	}
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	if err != nil {
+		return locale.Locale{}, err
+	}
+	catalog, err := app.Catalog()
+	if err != nil {
+		return locale.Locale{}, err
+	}
+	return catalog.Select(preferred, c.Req.Header("Accept-Language")), nil
 }
 
 // BrandingOf returns the stored branding of an application.
@@ -27,6 +54,17 @@ func BrandingOf(app *directory.Application) (Branding, error) {
 		if err := json.Unmarshal([]byte(text), &b.Templates); err != nil {
 			return b, fault.Wrap(err, fault.Corrupt, "decode email templates of application %s", app.ID)
 		}
+	}
+	b.Language = app.BrandingProperty(directory.Language)
+	messages, err := app.TranslatedMessages()
+	if err != nil {
+		return b, err
+	}
+	if len(messages) > 0 {
+		b.Translations = map[string]Translation{}
+	}
+	for tag := range messages {
+		b.Translations[tag] = Translation{Messages: messages[tag]}
 	}
 	return b, nil
 }

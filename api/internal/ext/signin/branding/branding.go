@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -18,6 +19,12 @@ import (
 
 // MaxBrandingBytes is the maximum combined size of the email templates of an application.
 const MaxBrandingBytes = 96 << 10
+
+// Limits on the translations of an application.
+const (
+	maxLanguages     = 50
+	maxMessagesBytes = 256 << 10 // encoded size of the messages of all languages
+)
 
 var (
 	// logoOrigin matches a URL whose origin is safe to insert into a content security policy.
@@ -42,6 +49,22 @@ func check(b *accounts.Branding) error {
 	if b.Color != "" && !hexColor.MatchString(b.Color) {
 		return at("color", accounts.BadRequest("must have the form #rrggbb (got %.20q)", b.Color))
 	}
+	if b.Language != "" {
+		if err := locale.CheckTag(b.Language); err != nil {
+			return at("language", err)
+		}
+	}
+	if len(b.Translations) > maxLanguages {
+		return at("translations", accounts.BadRequest("must have at most %d languages", maxLanguages))
+	}
+	for _, tag := range slices.Sorted(maps.Keys(b.Translations)) {
+		if err := locale.CheckTag(tag); err != nil {
+			return at("translations."+tag, err)
+		}
+		if key, err := checkMessages(b.Translations[tag].Messages); err != nil {
+			return at("translations."+tag+".messages."+key, err)
+		}
+	}
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(b.Templates)) {
 		t := b.Templates[key]
@@ -58,6 +81,25 @@ func check(b *accounts.Branding) error {
 		return fault.New(fault.IllegalArgument, "branding.templates: must be at most %d bytes long in total (got %d)", MaxBrandingBytes, size)
 	}
 	return nil
+}
+
+// encodeMessages returns the value of the property [directory.Messages].
+func encodeMessages(b *accounts.Branding) (string, error) {
+	if len(b.Translations) == 0 {
+		return "", nil
+	}
+	messages := map[string]map[string]string{}
+	for tag, translation := range b.Translations {
+		messages[tag] = translation.Messages
+	}
+	text, err := json.Marshal(messages)
+	if err != nil {
+		return "", err
+	}
+	if len(text) > maxMessagesBytes {
+		return "", accounts.BadRequest("branding.translations: messages must be at most %d bytes long in total (got %d)", maxMessagesBytes, len(text))
+	}
+	return string(text), nil
 }
 
 // Patch validates b and returns the patch that replaces the branding in an application's
@@ -82,10 +124,14 @@ func Patch(ctx context.Context, s *accounts.Accounts, app *wire.Application, b *
 			return nil, err
 		}
 	}
+	messages, err := encodeMessages(b)
+	if err != nil {
+		return nil, err
+	}
 	patch := directory.Fields{}
 	for name, value := range map[string]string{
 		directory.DisplayName: b.DisplayName, directory.ReturnURL: b.ReturnURL, directory.LogoURL: b.LogoURL, directory.Color: b.Color,
-		directory.EmailTemplates: templates.String(),
+		directory.EmailTemplates: templates.String(), directory.Language: b.Language, directory.Messages: messages,
 	} {
 		patch[name] = json.RawMessage("null")
 		if value != "" {
