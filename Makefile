@@ -31,7 +31,7 @@ HEAVY = TestAmplification$$ TestLargeStoredData$$ TestLargestBundle TestRestoreK
 
 REST = ./api/internal/resttest/...
 # Packages with their own goroutines or locks.
-RACE_API = base/throttle base/directory base/wire usergrid/accounts/pages/challenge usergrid/assets \
+RACE_API = base/throttle base/directory base/wire usergrid/assets \
 	usergrid/counters/requests ext/audit ext/changes ext/functions/... ext/thumbnail ext/transfer ext/webhooks resttest/...
 RACE_BENCH = client history load mesh workload
 RACE ?= . ./internal/... ./storage ./raftfsm/raftlog ./node/... ./api ./api/schema ./push/... \

@@ -22,7 +22,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
@@ -178,7 +177,6 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	cfg.Uploads.FileBytes = assets.MinFileBytes
 	cfg.Bucket.Keep, cfg.Query.SlowAfter = 0, 0
 	cfg.Identity.Services = []providers.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_"}}
-	cfg.Challenge = challenge.None{}
 	cfg.EmailSender = mailbox
 	cfg.CheckPush = Providers{}
 	return cfg

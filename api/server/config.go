@@ -82,8 +82,8 @@ type Config struct {
 
 	Extensions
 
-	// Challenge is the CAPTCHA that protects forms that send emails. If it is nil, the forms show a
-	// simple arithmetic question instead.
+	// Challenge is the CAPTCHA that protects forms that send emails. If it is nil, the forms have
+	// none, and only rate limits protect them.
 	Challenge   pages.Challenge
 	EmailSender email.Sender
 

@@ -151,6 +151,20 @@ func (l Locale) Message(key string) (text string, found bool) {
 		if found {
 			return text, true
 		}
+		if tag == BuiltIn { // The built-in text takes precedence over the default language.
+			break
+		}
 	}
 	return "", false
+}
+
+// MessageTag returns the language of the hosted pages, which is the first of [Locale.Fallbacks]
+// that has any messages. It differs from [Locale.Tag] if a language only has email templates.
+func (l Locale) MessageTag() string {
+	for _, tag := range l.fallbacks {
+		if tag == BuiltIn || len(l.catalog.messages[tag]) > 0 {
+			return tag
+		}
+	}
+	return BuiltIn
 }

@@ -50,24 +50,40 @@ func (p Policy) Check(password string) error {
 		}
 	}
 	var unmet []string
-	atLeast := func(have, want int, what string) {
+	var violated Policy
+	atLeast := func(have, want int, what string) (unmetMinimum int) {
 		if have >= want {
-			return
+			return 0
 		}
 		if want > 1 {
 			what += "s"
 		}
 		unmet = append(unmet, fmt.Sprintf("at least %d %s", want, what))
+		return want
 	}
-	atLeast(utf8.RuneCountInString(password), p.MinLength, "character")
-	atLeast(upper, p.MinUppercase, "uppercase letter")
-	atLeast(digits, p.MinDigits, "digit")
-	atLeast(special, p.MinSpecial, "special character")
+	violated.MinLength = atLeast(utf8.RuneCountInString(password), p.MinLength, "character")
+	violated.MinUppercase = atLeast(upper, p.MinUppercase, "uppercase letter")
+	violated.MinDigits = atLeast(digits, p.MinDigits, "digit")
+	violated.MinSpecial = atLeast(special, p.MinSpecial, "special character")
 	if p.MaxBytes > 0 && len(password) > p.MaxBytes {
 		unmet = append(unmet, fmt.Sprintf("at most %d bytes", p.MaxBytes))
+		violated.MaxBytes = p.MaxBytes
 	}
 	if unmet == nil {
 		return nil
 	}
-	return fault.New(fault.PasswordPolicy, "The password must have %s.", strings.Join(unmet, ", ")).WithProperty("password")
+	err := fault.New(fault.PasswordPolicy, "The password must have %s.", strings.Join(unmet, ", ")).WithProperty("password")
+	return &PolicyError{Unmet: violated, fault: err}
 }
+
+// PolicyError is the error of [Policy.Check]. It wraps a PasswordPolicy error.
+type PolicyError struct {
+	Unmet Policy // requirements that the password violates; the other fields are zero
+	fault *fault.Error
+}
+
+// Error returns the text of the wrapped error.
+func (e *PolicyError) Error() string { return e.fault.Error() }
+
+// Unwrap returns the PasswordPolicy error.
+func (e *PolicyError) Unwrap() error { return e.fault }

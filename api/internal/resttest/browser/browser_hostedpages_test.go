@@ -16,7 +16,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/server"
 )
 
 // TestBrowserHostedPagesAreAccessible signs up and resets a password on branded pages. It verifies
@@ -31,7 +30,7 @@ func TestBrowserHostedPagesAreAccessible(t *testing.T) {
 		_, _ = io.WriteString(w, `<svg xmlns="http://www.w3.org/2000/svg" width="90" height="90"><circle cx="45" cy="45" r="36" fill="none" stroke="#123" stroke-width="16"/></svg>`)
 	}))
 	t.Cleanup(frontEnd.Close)
-	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Challenge = nil }}) // Use the default CAPTCHA.
+	w := apitest.NewWorld(t)
 	put := func(path string, body any) {
 		w.OK(apitest.Call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: body})
 	}
@@ -102,8 +101,7 @@ func TestBrowserHostedPagesAreAccessible(t *testing.T) {
 	v.do(chromedp.Navigate(signIn))
 	v.click("Forgot password?")
 	check("We will email you")
-	solution := v.run(`(([, x, op, y]) => ({plus: +x + +y, minus: x - y, times: x * y})[op])(/What is (\d+) (\w+) (\d+)/.exec(document.body.innerText))`)
-	submit("Send reset link", "username", "ann", "recaptcha_response_field", solution)
+	submit("Send reset link", "username", "ann")
 	check("If the account exists")
 	v.do(chromedp.Navigate(w.Emails.Take(t, "user-password-reset", "ann@example.test").Link))
 	check("Confirm new password")

@@ -238,6 +238,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"DELETE", "/management/orgs/acme/apps/shop/sia-provider", nil, members(arg)},
 		{"GET", "/management/orgs/acme/apps/shop/branding", nil, members(yes)},
 		{"PUT", "/management/orgs/acme/apps/shop/branding", json, members(yes)},
+		{"GET", "/management/orgs/acme/apps/shop/branding/messages", nil, members(yes)},
 		{"POST", "/management/orgs/acme/apps/shop/import", nil, members(arg)},
 		{"POST", "/management/orgs/acme/apps/shop/export", json, members(off)},
 		{"POST", "/management/orgs/acme/apps/shop/collection/users/export", json, members(off)},

@@ -12,9 +12,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/resttest"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -221,17 +219,13 @@ func TestHostedPasswordResetLeadsBackToTheApplication(t *testing.T) {
 
 func TestHostedPasswordResetRequiresTheCaptcha(t *testing.T) {
 	p := openHostedPage(t, func(c *server.Config) {
-		c.Challenge, _ = challenge.NewArithmetic(challenge.DefaultConfig(auth.SigningKeys{{1}}))
+		c.Challenge = resttest.Captcha{}
 	})
 	_, _, form := p.submit(p.click("Forgot password?"), "username", "lee")
 	if !strings.Contains(form, "Incorrect Captcha") {
 		t.Errorf("request without a solution: %s", form)
 	}
-	var x, y int
-	var op string
-	fmt.Sscanf(resttest.Submatch(t, form, `What is (.*)\?`), "%d %s %d", &x, &op, &y)
-	solution := map[string]int{"plus": x + y, "minus": x - y, "times": x * y}[op]
-	if _, _, page := p.submit(form, "username", "lee", challenge.ResponseField, fmt.Sprint(solution)); !strings.Contains(page, "If the account exists") {
+	if _, _, page := p.submit(form, "username", "lee", "g-recaptcha-response", "solved"); !strings.Contains(page, "If the account exists") {
 		t.Errorf("request with the solution: %s", page)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
@@ -20,7 +21,8 @@ type Call struct {
 
 	Who string // last user or organization name that appears in the request path, as the client wrote it
 
-	Pages *pages.Site // hosted pages with the branding of the request's application
+	Pages        *pages.Site // hosted pages with the branding of the request's application
+	pageLanguage string      // see [Call.UseLanguageOf]
 
 	method, Result string // labels of the request's sign-in attempt; see [Call.countSignIn]
 
@@ -36,9 +38,24 @@ type Call struct {
 func (s *Accounts) NewCall(rc *route.Call) *Call {
 	c := &Call{Call: rc, Accounts: s, Pages: s.pages}
 	if app := rc.Req.App; app != nil {
-		c.Pages = s.pages.WithBranding(app.Branding)
+		c.Pages = s.pages.WithBranding(app.Branding, c.pageLocale)
 	}
 	return c
+}
+
+// UseLanguageOf makes the hosted pages prefer the language of an account. The request must have
+// shown a credential or a valid link of the account, because the language of a page would otherwise
+// reveal that the account exists.
+func (c *Call) UseLanguageOf(a *directory.Account) { c.pageLanguage = a.Language }
+
+// pageLocale selects the language of a hosted page. A failure results in English instead of an
+// error, because the page may report a change that has already been made.
+func (c *Call) pageLocale() locale.Locale {
+	selected, err := c.Locale(c.pageLanguage)
+	if err != nil {
+		c.Accounts.Log.Warn("failed to read translations; rendering the page in English", "app", c.AppNumber(), "error", err)
+	}
+	return selected
 }
 
 // CallFor returns the Call for a request that another package handles. It has no path segments.
@@ -173,10 +190,9 @@ func (s *Accounts) Resolver() *route.Resolver {
 
 // UserMessage returns the message of an IllegalArgument error, for display on a page. Any other
 // error is returned unchanged.
-func UserMessage(err error) (message string, other error) {
-	var f *fault.Error
-	if errors.As(err, &f) && f.Code == fault.IllegalArgument {
-		return f.Message, nil
+func UserMessage(err error) (message pages.Message, other error) {
+	if fault.Is(err, fault.IllegalArgument) {
+		return pages.ErrorMessage(err), nil
 	}
-	return "", err
+	return nil, err
 }

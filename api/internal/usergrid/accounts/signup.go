@@ -1,22 +1,18 @@
 package accounts
 
 import (
-	"cmp"
 	"encoding/json"
 	"strconv"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -80,66 +76,6 @@ func (c *Call) GuestsCanSignUp() (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// maxProfileFields bounds the work for a form, because each field searches the schema and the body.
-const maxProfileFields = 100
-
-// ProfileForm returns the inputs for the properties, other than the email address, that the schema
-// of users requires from a guest who signs up. It returns nothing unless guests may sign up.
-func (c *Call) ProfileForm() (form []pages.ProfileField, err error) {
-	if c.Req.App == nil {
-		return nil, nil
-	}
-	open, err := c.GuestsCanSignUp()
-	if err != nil {
-		return nil, err
-	}
-	if !open {
-		return nil, nil
-	}
-	err = c.Read(c.AppNumber(), func(v *storage.View) error {
-		settings, _, err := storage.SettingsByName(v, c.AppNumber(), UserRealm.Rules.Collection)
-		users := jsontext.Value(settings.Schema)
-		var names []string
-		if required := users.Get("required"); err == nil && required != nil {
-			err = json.Unmarshal(required, &names)
-		}
-		for _, name := range names[:min(len(names), maxProfileFields)] {
-			if name != "email" && !Declares(&settings.Model, name) {
-				form = append(form, profileField(name, users.Get("properties").Get(name)))
-			}
-		}
-		return err
-	})
-	return form, err
-}
-
-// profileField returns the input for a property with the given JSON Schema.
-func profileField(name string, property jsontext.Value) pages.ProfileField {
-	title, _ := property.Get("title").Text()
-	field := pages.ProfileField{Name: name, Label: cmp.Or(title, name)}
-	field.Type = strings.Trim(string(property.Get("type")), `"`)     // A list of types stays in JSON.
-	if json.Unmarshal(property.Get("enum"), &field.Choices) != nil { // Only strings are offered as choices.
-		field.Choices = nil
-	}
-	return field
-}
-
-// ReadProfileForm stores the submitted values in form, and returns them as properties.
-func (c *Call) ReadProfileForm(form []pages.ProfileField) (directory.Fields, error) {
-	args := wire.Args{Req: c.Req}
-	fields := directory.Fields{}
-	for i := range form {
-		f := &form[i]
-		f.Value = args.Get("profile." + f.Name)
-		if f.Type != "" && !strings.Contains(f.Type, "string") && json.Valid([]byte(f.Value)) {
-			fields[f.Name] = []byte(f.Value)
-		} else {
-			fields.Set(f.Name, f.Value)
-		}
-	}
-	return fields, args.Err
 }
 
 // Declares reports whether the settings of the users collection determine a property of a new user,

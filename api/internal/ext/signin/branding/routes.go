@@ -19,6 +19,11 @@ func routes(s *accounts.Accounts) []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "application.branding",
 		Doc:     "Replaces the display name, return URL, logo, color and email templates of an application. Omitted settings are removed.",
 		Request: accounts.Branding{}, Response: route.Result[accounts.Branding]{}, Example: aBranding,
+	}, {
+		Pattern: "GET " + route.App + "/branding/messages", Handle: showMessages, Needs: route.Registry,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc:      "Returns the built-in English text of the hosted pages by key, as the source for a translation.",
+		Response: route.Result[map[string]string]{},
 	}}
 }
 

@@ -26,11 +26,11 @@ func (s *service) submitPage(c *accounts.Call, w *accounts.Authorization) (*wire
 		return s.sendFromPage(c, w)
 	}
 	resp, err := s.signIn(c, accounts.Destination{Page: w})
-	if authorize.SignInMessage(err) == "" {
+	if authorize.SignInMessage(err) == nil {
 		return resp, err
 	}
 	c.Req.Audit.SignIn.Failure = fault.InvalidGrant
-	w.Message = "The code is incorrect or has expired. Try again, or go back to request a new code."
+	w.Message = pages.WrongEmailCode
 	return codeForm(c, w, token), nil
 }
 
@@ -38,7 +38,7 @@ func (s *service) submitPage(c *accounts.Call, w *accounts.Authorization) (*wire
 func (s *service) sendFromPage(c *accounts.Call, w *accounts.Authorization) (*wire.Response, error) {
 	token, err := s.send(c, w.Username, accounts.Destination{Page: w})
 	if fault.Is(err, fault.IllegalArgument) {
-		return authorize.SignInForm(c, w, "Enter your email address to receive a code.")
+		return authorize.SignInForm(c, w, pages.NoEmailForCode)
 	}
 	if err != nil {
 		return nil, err

@@ -50,16 +50,17 @@ func submitPage(c *accounts.Call, w *accounts.Authorization) (*wire.Response, er
 	}
 	w.AddPasskey = false
 	resp, err := signIn(c, accounts.Destination{Page: w})
-	if authorize.SignInMessage(err) == "" {
+	if authorize.SignInMessage(err) == nil {
 		return resp, err
 	}
 	c.Req.Audit.SignIn.Failure = fault.InvalidGrant
-	return authorize.SignInForm(c, w, "This passkey cannot be used to sign in here. Please try again.")
+	return authorize.SignInForm(c, w, pages.PasskeyRejected)
 }
 
 // addPasskeyForm renders the form that creates a passkey for an account that has passed all of its
 // factors.
 func addPasskeyForm(c *accounts.Call, w *accounts.Authorization, a *directory.Account) (*wire.Response, error) {
+	c.UseLanguageOf(a)
 	options, err := creationOptions(c, a, accounts.Destination{Page: w})
 	if err != nil {
 		return nil, err
@@ -79,8 +80,9 @@ func addPasskeyPage(c *accounts.Call, w *accounts.Authorization, challenge strin
 	} else if err == nil {
 		_, err = c.Accounts.Do(c.Req.Context(), a.App, records.Change(use))
 	}
-	if message, _ := accounts.UserMessage(err); message != "" {
-		return authorize.SignInForm(c, w, "The passkey was not added: "+message+". Please sign in again.")
+	if message, _ := accounts.UserMessage(err); message != nil {
+		detail := "The passkey was not added: " + message.String() + ". Please sign in again."
+		return authorize.SignInForm(c, w, pages.PasskeyNotAdded.WithDetail(detail))
 	}
 	if err != nil {
 		return nil, err

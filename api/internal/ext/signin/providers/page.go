@@ -70,13 +70,13 @@ func (h *handlers) redirectToProvider(c *accounts.Call, w *accounts.Authorizatio
 	}
 	switch {
 	case !h.offers(c, p, name):
-		return authorize.SignInForm(c, w, "This application does not support that sign-in method.")
+		return authorize.SignInForm(c, w, pages.UnknownProvider)
 	case !w.HasTarget():
 		return accounts.Page(c.Pages.RedirectRejected(w.RedirectURI)), nil
 	}
 	link := c.Req.Query("link") == "true"
 	if link && w.CodeChallenge == "" {
-		return accounts.Page(c.Pages.AuthorizeFailed("code_challenge is required for linking a provider")), nil
+		return accounts.Page(c.Pages.AuthorizeFailed(pages.InvalidParameter.With("parameter", "code_challenge").WithDetail("code_challenge is required for linking a provider"))), nil
 	}
 	pending, err := json.Marshal(signInState{Link: link, ClientID: w.ClientID, RedirectURI: w.RedirectURI, Scope: w.Scope, State: w.State, CodeChallenge: w.CodeChallenge})
 	if err != nil {
@@ -85,7 +85,7 @@ func (h *handlers) redirectToProvider(c *accounts.Call, w *accounts.Authorizatio
 	callback := callbackURL(c, name)
 	authRequest, cookie, err := c.Pages.StartAuthRequest(c.Visit(), callback, pending)
 	if err != nil {
-		return authorize.SignInForm(c, w, fault.ClientError(err).Message)
+		return authorize.SignInForm(c, w, pages.InvalidParameter.With("parameter", "state").WithDetail(fault.ClientError(err).Message))
 	}
 	to, err := h.client.Address(c.Req.Context(), p, callback, &authRequest)
 	if fault.Is(err, fault.InvalidRequest) {
@@ -97,8 +97,8 @@ func (h *handlers) redirectToProvider(c *accounts.Call, w *accounts.Authorizatio
 	return wire.Found(to).Header(cookie.Name, cookie.Value).Header("Referrer-Policy", "no-referrer"), nil
 }
 
-func unavailableMessage(p *Provider) string {
-	return p.Button + " is unavailable or does not recognize this application. Please try again later or use another sign-in method."
+func unavailableMessage(p *Provider) pages.Message {
+	return pages.ProviderUnavailable.With("provider", p.Button)
 }
 
 // serveReturn handles the callback from an identity provider. If the user authenticated, it
@@ -141,14 +141,14 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 	}
 	switch {
 	case !h.offers(c, p, name):
-		return authorize.SignInForm(c, &w, "This application does not support that sign-in method.")
+		return authorize.SignInForm(c, &w, pages.UnknownProvider)
 	case !w.HasTarget():
 		return accounts.Page(c.Pages.RedirectRejected(w.RedirectURI)), nil
 	case providerError == "access_denied" || providerError == "user_cancelled_authorize": // The latter is Apple's.
 		if pending.Link {
 			return wire.Found(w.Target.Denied(w.State)), nil
 		}
-		return authorize.SignInForm(c, &w, "You did not sign in with "+p.Button+".")
+		return authorize.SignInForm(c, &w, pages.ProviderCanceled.With("provider", p.Button))
 	case providerError != "":
 		c.Accounts.Log.Warn("identity provider rejected sign-in", "application", c.Req.App.ID, "provider", name, "error", fault.Ellipsize(providerError, 100))
 		return authorize.SignInForm(c, &w, unavailableMessage(p))
@@ -174,7 +174,7 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 	case f.Message == "": // An InvalidRequest error without a message means that the provider is unavailable.
 		return authorize.SignInForm(c, &w, unavailableMessage(p))
 	}
-	return authorize.SignInForm(c, &w, p.Button+" could not verify your identity. Please try again.")
+	return authorize.SignInForm(c, &w, pages.ProviderFailed.With("provider", p.Button))
 }
 
 // completeProviderSignIn signs in the user that an identity provider has authenticated, and
@@ -182,15 +182,15 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 func completeProviderSignIn(c *accounts.Call, w *accounts.Authorization, p *Provider, person *ExternalIdentity) (*wire.Response, error) {
 	user, link, err := findOrCreateExternalUser(c, person)
 	if fault.Is(err, fault.AccountExists) {
-		return authorize.SignInForm(c, w, "An account with this email address already exists. Sign in with another method or reset your password, and then link "+p.Button+".")
+		return authorize.SignInForm(c, w, pages.ProviderAccountExists.With("provider", p.Button))
 	}
 	if err == nil {
 		err = c.Accounts.CheckCanSignIn(user)
 	}
 	if fault.Is(err, fault.InvalidRequest) || fault.Is(err, fault.Unauthorized) {
-		return authorize.SignInForm(c, w, "This "+p.Button+" account cannot be used with this application.")
+		return authorize.SignInForm(c, w, pages.ProviderAccountRejected.With("provider", p.Button))
 	}
-	if message := authorize.SignInMessage(err); message != "" {
+	if message := authorize.SignInMessage(err); message != nil {
 		return authorize.SignInForm(c, w, message)
 	}
 	if err != nil {

@@ -8,11 +8,9 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -195,15 +193,11 @@ func TestRedirectsAndViews(t *testing.T) {
 // configured.
 func TestChallenge(t *testing.T) {
 	t.Parallel()
-	arithmetic, err := challenge.NewArithmetic(challenge.DefaultConfig(auth.SigningKeys{{1}}))
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, programs := range []bool{false, true} {
-		w := apitest.NewEmptyWorldWith(t, t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Challenge, c.Accounts.ChallengeJSONRequests = arithmetic, programs }})
+		w := apitest.NewEmptyWorldWith(t, t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Challenge, c.Accounts.ChallengeJSONRequests = resttest.Captcha{}, programs }})
 		w.OK(apitest.Call{Method: "POST", Path: "/management/users", Body: apitest.Object{"username": "kim", "email": "kim@example.org", "password": apitest.Password}})
 		form := w.OK(apitest.Call{Path: "/management/users/resetpw"})
-		if !strings.Contains(form.Text, challenge.ChallengeField) {
+		if !strings.Contains(form.Text, "g-recaptcha") {
 			t.Fatal(form.Text)
 		}
 		wrong := w.OK(apitest.Call{Method: "POST", Path: "/management/users/resetpw", Type: resttest.FormType, Body: "email=kim", Header: map[string]string{"Accept": "text/html"}})

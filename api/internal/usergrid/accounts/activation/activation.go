@@ -47,7 +47,7 @@ func requireSubmission(c *accounts.Call, l *linkPage) (*wire.Response, error) {
 		return nil, accounts.BadRequest("this link only opens a form, and nothing was changed; send POST with the same token, or remove the underscore from the path")
 	}
 	if l.opensForm {
-		return linkForm(c, l, ""), nil
+		return linkForm(c, l, nil), nil
 	}
 	if c.Req.Method() != "POST" {
 		return nil, nil
@@ -57,21 +57,21 @@ func requireSubmission(c *accounts.Call, l *linkPage) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if message == "" {
+	if message == nil {
 		return nil, nil
 	}
 	return rejectSubmission(c, l, message)
 }
 
 // rejectSubmission returns the form with a message, or an error if the client is not a browser.
-func rejectSubmission(c *accounts.Call, l *linkPage, message string) (*wire.Response, error) {
+func rejectSubmission(c *accounts.Call, l *linkPage, message pages.Message) (*wire.Response, error) {
 	if !c.WantsPage() {
-		return nil, accounts.BadRequest("%s", message)
+		return nil, message.Err()
 	}
 	return linkForm(c, l, message), nil
 }
 
-func linkForm(c *accounts.Call, l *linkPage, message string) *wire.Response {
+func linkForm(c *accounts.Call, l *linkPage, message pages.Message) *wire.Response {
 	return accounts.Page(c.Pages.LinkForm(c.Visit(), pages.LinkForm{
 		Account: l.account,
 		Subject: l.subject, Confirm: l.confirm, OfferProof: l.offerProof, Token: l.token, Redirect: c.View(l.view, l.workflow), Message: message,
@@ -178,6 +178,9 @@ func followLinkOnce(c *accounts.Call, l *linkPage, purpose entity.TokenPurpose) 
 	e.Revision = state.Revision
 	if _, _, err := account.Step(state.State, c.Accounts.AccountPolicy(a.App, t), e); err != nil {
 		return linkFailed(c, l)
+	}
+	if l.confirm { // An activation link is read by the approver.
+		c.UseLanguageOf(a)
 	}
 	l.account = a.Username
 	if a.Email != "" && a.Email != a.Username {

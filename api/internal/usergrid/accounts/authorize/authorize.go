@@ -3,7 +3,6 @@ package authorize
 import (
 	"errors"
 	"net/http"
-	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
@@ -35,7 +34,7 @@ func readAuthorization(c *accounts.Call) (w accounts.Authorization, rejection *w
 // CheckRequest validates an authorization request and sets w.Target if the redirect URI is
 // allowed. It returns an error page if the request is invalid.
 func CheckRequest(c *accounts.Call, w *accounts.Authorization) (rejection *wire.Response, err error) {
-	if requestError := requestError(c, w); requestError != "" {
+	if requestError := requestError(c, w); requestError != nil {
 		return accounts.Page(c.Pages.AuthorizeFailed(requestError)), nil
 	}
 	allow, err := redirects(c)
@@ -51,10 +50,10 @@ func CheckRequest(c *accounts.Call, w *accounts.Authorization) (rejection *wire.
 // maxRepeatedBytes limits the parameters that the sign-in form repeats for each provider.
 const maxRepeatedBytes = 8 << 10
 
-// requestError returns a message that describes why an authorization request is invalid, or "" if
+// requestError returns a message that describes why an authorization request is invalid, or nil if
 // it is valid. At an application's endpoint, the client ID must belong to that application or to
 // its organization.
-func requestError(c *accounts.Call, w *accounts.Authorization) string {
+func requestError(c *accounts.Call, w *accounts.Authorization) pages.Message {
 	if c.Req.App != nil {
 		owner, ownerID, _ := auth.ParseClientID(w.ClientID)
 		isApplication := owner == auth.OwnerApplication && ownerID == c.Req.App.ID
@@ -65,17 +64,17 @@ func requestError(c *accounts.Call, w *accounts.Authorization) string {
 	}
 	switch {
 	case len(w.ClientID)+len(w.RedirectURI)+len(w.Scope)+len(w.State) > maxRepeatedBytes:
-		return "client_id, redirect_uri, scope and state must be at most 8 KiB in total"
+		return pages.InvalidParameter.With("parameter", "client_id, redirect_uri, scope, state").WithDetail("client_id, redirect_uri, scope and state must be at most 8 KiB in total")
 	case w.ResponseType != "" && w.ResponseType != "code":
-		return "response_type must be code"
+		return pages.InvalidParameter.With("parameter", "response_type").WithDetail("response_type must be code")
 	case w.CodeChallenge == "" && w.CodeChallengeMethod == "":
-		return ""
+		return nil
 	case w.CodeChallengeMethod != "S256": // An omitted method means "plain", which is not supported.
-		return "code_challenge_method must be S256"
+		return pages.InvalidParameter.With("parameter", "code_challenge_method").WithDetail("code_challenge_method must be S256")
 	case !auth.IsCodeChallenge(w.CodeChallenge):
-		return "code_challenge must be a SHA-256 hash in unpadded base64url encoding"
+		return pages.InvalidParameter.With("parameter", "code_challenge").WithDetail("code_challenge must be a SHA-256 hash in unpadded base64url encoding")
 	}
-	return ""
+	return nil
 }
 
 // redirects returns the allowlist of redirect URIs that applies to the request.
@@ -104,11 +103,11 @@ func serveAuthorizeForm(c *accounts.Call) (*wire.Response, error) {
 	if resp, err := c.StartPageMethod(&w); resp != nil || err != nil {
 		return resp, err
 	}
-	return SignInForm(c, &w, "")
+	return SignInForm(c, &w, nil)
 }
 
 // SignInForm renders the sign-in form with an optional error message.
-func SignInForm(c *accounts.Call, w *accounts.Authorization, message string) (*wire.Response, error) {
+func SignInForm(c *accounts.Call, w *accounts.Authorization, message pages.Message) (*wire.Response, error) {
 	w.Message = message
 	if err := c.OfferPageMethods(w); err != nil {
 		return nil, err
@@ -131,7 +130,7 @@ func serveAuthorize(c *accounts.Call) (*wire.Response, error) {
 	}
 	if message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForSignIn, token)); err != nil {
 		return nil, err
-	} else if message != "" {
+	} else if message != nil {
 		return SignInForm(c, &w, message)
 	}
 	if cancel != "" && w.HasTarget() {
@@ -149,13 +148,13 @@ func serveAuthorize(c *accounts.Call) (*wire.Response, error) {
 func signInWithPassword(c *accounts.Call, w *accounts.Authorization) (*wire.Response, error) {
 	c.StartAttempt("password")
 	who, err := c.Accounts.SignIn(c.Req.Context(), c.AppNumber(), w.Username, entity.CredentialPassword, w.Password)
-	if message := SignInMessage(err); message != "" {
+	if message := SignInMessage(err); message != nil {
 		return SignInForm(c, w, message)
 	}
 	if fault.Is(err, fault.TooManyRequests) && c.Req.App != nil && c.WantsPage() {
 		c.Result = accounts.ResultThrottled
 		w.Status = http.StatusTooManyRequests
-		return SignInForm(c, w, "Too many sign-in attempts. Please try again later.")
+		return SignInForm(c, w, pages.SignInThrottled)
 	}
 	if err != nil {
 		return nil, err
@@ -166,21 +165,26 @@ func signInWithPassword(c *accounts.Call, w *accounts.Authorization) (*wire.Resp
 	return c.CompleteSignIn(who, accounts.Destination{Page: w})
 }
 
-// SignInMessage returns the message that the form displays for a rejected sign-in. It returns "" if
+// SignInMessage returns the message that the form displays for a rejected sign-in. It returns nil if
 // err is nil or is a different kind of error.
-func SignInMessage(err error) string {
+func SignInMessage(err error) pages.Message {
 	var o *wire.OAuthError
 	if errors.As(err, &o) {
-		return o.Description
+		if o.Description == pages.NotConfirmed.String() {
+			return pages.NotConfirmed
+		}
+		return pages.ErrorMessage(err).WithDetail(o.Description)
 	}
 	var f *fault.Error
 	switch {
 	case !errors.As(err, &f):
-		return ""
-	case f.Code == fault.InvalidGrant && slices.Contains([]string{pages.NotActivated, pages.Disabled}, f.Message):
-		return f.Message
+		return nil
+	case f.Code == fault.InvalidGrant && f.Message == pages.NotActivated.String():
+		return pages.NotActivated
+	case f.Code == fault.InvalidGrant && f.Message == pages.Disabled.String():
+		return pages.Disabled
 	case f.Code == fault.InvalidGrant:
 		return pages.WrongPassword
 	}
-	return ""
+	return nil
 }

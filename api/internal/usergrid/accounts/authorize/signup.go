@@ -55,7 +55,7 @@ func startSignUp(c *accounts.Call, w *accounts.Authorization) (*wire.Response, e
 // submitSignUp creates a user. If the user needs no activation, it also signs the user in.
 func submitSignUp(c *accounts.Call, w *accounts.Authorization, serveData wire.Handler) (*wire.Response, error) {
 	if !maySignUp(c, w) {
-		return SignInForm(c, w, "This application does not allow signing up.")
+		return SignInForm(c, w, pages.SignUpClosed)
 	}
 	rules, err := c.SignUpRules()
 	if err != nil {
@@ -66,12 +66,9 @@ func submitSignUp(c *accounts.Call, w *accounts.Authorization, serveData wire.Ha
 		return nil, err
 	}
 	err = createUser(c, &form, w.Password, serveData)
-	if f := fault.ClientError(err); f != nil {
+	if fault.ClientError(err) != nil {
 		form.Status, _ = wire.Describe(err)
-		form.Message = f.Message
-		if f.Code == fault.Duplicate && (f.Property == "username" || f.Property == "email") {
-			form.Message = "An account with this " + f.Property + " already exists."
-		}
+		form.Message = pages.ErrorMessage(err)
 		return accounts.Page(c.Pages.SignUp(c.Visit(), form)), nil
 	}
 	if err != nil {
@@ -79,15 +76,15 @@ func submitSignUp(c *accounts.Call, w *accounts.Authorization, serveData wire.Ha
 	}
 	switch {
 	case rules.Confirm && rules.Approve:
-		w.Notice = "Your account has been created. Open the link that we have emailed to you. You can sign in once an administrator has also approved the account."
+		w.Notice = pages.ConfirmAndAwaitApproval
 	case rules.Confirm:
-		w.Notice = "Your account has been created. Open the link that we have emailed to you, and then sign in here."
+		w.Notice = pages.ConfirmAccount
 	case rules.Approve:
-		w.Notice = "Your account has been created. You can sign in once an administrator has approved it."
+		w.Notice = pages.AwaitApproval
 	default:
 		return signInWithPassword(c, w)
 	}
-	return SignInForm(c, w, "")
+	return SignInForm(c, w, nil)
 }
 
 // createUser reads the remaining fields into form, and creates the user that it describes.
@@ -99,7 +96,7 @@ func createUser(c *accounts.Call, form *pages.SignUp, password string, serveData
 		return err
 	}
 	if form.Username == "" || form.Email == "" || password == "" {
-		return accounts.BadRequest("Please enter a username, an email address and a password.")
+		return pages.SignUpIncomplete.Err()
 	}
 	user.Set("username", form.Username)
 	user.Set("email", form.Email)

@@ -297,7 +297,7 @@ func OpenPasswordLink(c *accounts.Call, a *directory.Account, text string) (Pass
 
 // PasswordLinkPage returns the page that a reset or verification link opens, or nil if its token is
 // unusable. The page offers to release the address if the link cannot simply take the account.
-func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message string) (*wire.Response, error) {
+func PasswordLinkPage(c *accounts.Call, a *directory.Account, token string, message pages.Message) (*wire.Response, error) {
 	link, valid, err := OpenPasswordLink(c, a, token)
 	if err != nil {
 		return nil, err
@@ -311,6 +311,7 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 	}
 	var state stored.Account
 	if valid {
+		c.UseLanguageOf(a)
 		if state, err = c.StateOf(a); err != nil {
 			return nil, err
 		}
@@ -321,8 +322,8 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 	}
 	needsCode := state.NeedsFactor(link.Address)
 	if !valid || !link.CanSetPassword {
-		if !valid && mailbox.Purpose == entity.TokenResetPassword {
-			message = cmp.Or(message, pages.InvalidToken)
+		if !valid && mailbox.Purpose == entity.TokenResetPassword && message == nil {
+			message = pages.InvalidToken
 		}
 		return accounts.Page(c.Pages.ProveAddress(c.Visit(), pages.ProveAddress{
 			Token: token, Stranger: holder != nil, ReleaseOnly: !valid, NeedsCode: needsCode, Message: message, Profile: profile,
@@ -349,7 +350,7 @@ func VerifyAddress(c *accounts.Call, a *directory.Account, token, password, code
 		return true, err
 	}
 	if !right {
-		return true, accounts.BadRequest("%s", pages.IncorrectPassword)
+		return true, pages.IncorrectPassword.Err()
 	}
 	if err := c.CheckOptionalCode(a, code); err != nil {
 		return true, err

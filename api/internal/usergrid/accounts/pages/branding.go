@@ -5,16 +5,16 @@ import (
 	"math"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 )
 
-// WithBranding returns a Site whose pages have the branding b, which must have been validated.
-func (s *Site) WithBranding(b wire.Branding) *Site {
-	if b == s.branding {
-		return s
-	}
+// WithBranding returns a Site whose pages have the branding b, which must have been validated. The
+// Site calls selectLocale for each page that it renders.
+func (s *Site) WithBranding(b wire.Branding, selectLocale func() locale.Locale) *Site {
 	branded := *s
 	branded.branding = b
+	branded.locale = selectLocale
 	return &branded
 }
 

@@ -167,12 +167,12 @@ func (w *world) authorize(out http.ResponseWriter, r *http.Request) {
 	}
 	var err error
 	if d.Target, err = redirect.Parse(d.RedirectURI, allowlistFor(w.t, d.RedirectURI)); err != nil {
-		w.show(out, w.site.AuthorizeFailed(err.Error()))
+		w.show(out, w.site.AuthorizeFailed(ErrorMessage(err)))
 		return
 	}
 	if r.Method == http.MethodPost {
 		if err := w.site.VerifyForm(v, ForSignIn, r.PostFormValue(FormField)); err != nil {
-			d.Status, d.Message = http.StatusBadRequest, err.Error()
+			d.Status, d.Message = http.StatusBadRequest, ErrorMessage(err)
 		} else if r.PostFormValue("username") == "dana" && r.PostFormValue("password") == "s3same" {
 			w.mu.Lock()
 			w.mu.signedIn++
@@ -204,7 +204,7 @@ func (w *world) reset(out http.ResponseWriter, r *http.Request) {
 			w.show(out, w.site.InstructionsSent())
 			return
 		}
-		d.Message = err.Error()
+		d.Message = ErrorMessage(err)
 	}
 	w.show(out, w.site.ResetRequest(v, d))
 }
@@ -220,9 +220,9 @@ func (w *world) set(out http.ResponseWriter, r *http.Request) {
 		err := w.site.VerifyForm(v, ForPassword, r.PostFormValue(FormField))
 		switch {
 		case err != nil:
-			d.Message = err.Error()
+			d.Message = ErrorMessage(err)
 		case r.URL.RawQuery != "":
-			d.Message = "the form was sent to " + r.URL.String()
+			d.Message = verbatim("the form was sent to " + r.URL.String())
 		case r.PostFormValue("password1") != r.PostFormValue("password2"):
 			d.Message = PasswordMismatch
 		default:
@@ -252,7 +252,7 @@ func TestBrowser(t *testing.T) {
 		"SignInByKeyboard":     signInByKeyboard,
 		"LoginFromAnotherSite": loginFromAnotherSite,
 		"FormsInTwoTabs":       formsInTwoTabs,
-		"ResetByArithmetic":    resetByArithmetic,
+		"ResetWithoutScript":   resetWithoutScript,
 		"ResetByService":       resetByService,
 		"SetPassword":          setPassword,
 		"EveryFieldHasAName":   everyFieldHasAName,
@@ -320,7 +320,7 @@ func loginFromAnotherSite(browser context.Context, t *testing.T) {
 }
 
 func formsInTwoTabs(browser context.Context, t *testing.T) {
-	w := newWorld(t, challenge.None{})
+	w := newWorld(t, nil)
 	first := open(browser, t)
 	first.run(chromedp.Navigate(w.server.URL + "/management/users/resetpw"))
 	ctx, end := chromedp.NewContext(first.ctx)
@@ -338,42 +338,21 @@ func formsInTwoTabs(browser context.Context, t *testing.T) {
 	}
 }
 
-// resetByArithmetic solves the arithmetic CAPTCHA from the visible text, with JavaScript disabled.
-func resetByArithmetic(browser context.Context, t *testing.T) {
+// resetWithoutScript requests a password reset with JavaScript disabled.
+func resetWithoutScript(browser context.Context, t *testing.T) {
 	w := newWorld(t, nil)
 	b := open(browser, t)
 	if _, err := chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true}); err != nil {
 		t.Fatal(err)
 	}
 	b.run(chromedp.Navigate(w.server.URL + "/management/users/resetpw"))
-	b.run(chromedp.SendKeys(chromedp.CSS("#email"), "dana@example.org"), chromedp.SendKeys(chromedp.CSS("#answer"), "none"), typing(kb.Enter))
-	b.await("p[@role='alert']", "Incorrect Captcha")
-	b.run(chromedp.SendKeys(chromedp.CSS("#answer"), sum(t, b.text("label[for=answer]"))), typing(kb.Enter))
+	b.run(chromedp.SendKeys(chromedp.CSS("#email"), "dana@example.org"), typing(kb.Enter))
 	b.await("p", "have been sent")
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if got := strings.Join(w.mu.sent, " "); got != "dana@example.org" {
 		t.Errorf("sent to %s", got)
 	}
-}
-
-// sum solves the arithmetic CAPTCHA in a form label, such as "What is 3 plus 4?".
-func sum(t *testing.T, label string) string {
-	t.Helper()
-	var x, y int
-	var op string
-	if _, err := fmt.Sscanf(label, "What is %d %s %d?", &x, &op, &y); err != nil {
-		t.Fatalf("%q: %v", label, err)
-	}
-	switch op {
-	case "plus":
-		x += y
-	case "minus":
-		x -= y
-	case "times":
-		x *= y
-	}
-	return fmt.Sprint(x)
 }
 
 // resetByService requests a password reset through a form that has an external CAPTCHA. It verifies

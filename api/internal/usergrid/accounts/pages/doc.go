@@ -1,9 +1,15 @@
 // Package pages renders the HTML pages for sign-in, sign-up, password reset, activation and
 // confirmation, and protects their forms against cross-site request forgery (CSRF).
 //
-// Unless its CAPTCHA uses an external widget, a page loads only the application's logo and works
+// Unless it has a CAPTCHA, a page loads only the application's logo and works
 // without JavaScript. A strict content security policy blocks all other content, and html/template
 // escapes all client input.
+//
+// # Text
+//
+// All text comes from the English catalog in messages.json, or from the application's translation
+// of it. Applications store translations by key, so keys and placeholder names must not change.
+// Clients search the English pages for phrases such as "invalid token", so do not reword them.
 //
 // # Forms
 //

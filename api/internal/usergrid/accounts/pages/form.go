@@ -15,7 +15,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
-	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // FormField is the name of the form field that contains the CSRF token.
@@ -44,17 +43,17 @@ func (s *Site) VerifyForm(v Visit, purpose Purpose, token string) error {
 		return nil
 	}
 	if v.isCrossSite() {
-		return fault.New(fault.IllegalArgument, "This form was submitted from another site. Please complete it here.")
+		return newMessage("form.crossSite").Err()
 	}
 	cookies := v.cookies(v.cookieName("form"))
 	if v.FetchSite == "" && v.Origin == "" && len(cookies) == 0 {
 		return nil
 	}
 	if len(cookies) == 0 {
-		return fault.New(fault.IllegalArgument, "This form requires cookies. Please allow cookies for this site and submit the form again.")
+		return newMessage("form.needsCookies").Err()
 	}
 	if !s.isValidToken(v, purpose, token) {
-		return fault.New(fault.IllegalArgument, "This form has expired. Please submit it again.")
+		return newMessage("form.expired").Err()
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -10,12 +9,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
-	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/internal/fault"
 )
-
-// none is a Challenge that disables the CAPTCHA.
-type none struct{ challenge.None }
 
 const formType = "application/x-www-form-urlencoded"
 
@@ -185,30 +180,6 @@ func TestVisitOfARequest(t *testing.T) {
 	if err := s.VerifyForm(visitOf(r), ForSignIn, token); err != nil {
 		t.Error(err)
 	}
-}
-
-func TestChallengeUsesResetPurpose(t *testing.T) {
-	s := newSite(t, new(clock), purposeChallenge{})
-	if err := s.CheckSolution(context.Background(), challenge.Solution{Response: "reset"}); err != nil {
-		t.Error(err)
-	}
-	if got := field(t, s.ResetAccount(Visit{}, ResetAccount{}), challenge.ChallengeField); got != "reset" {
-		t.Errorf("challenge was issued for purpose %q", got)
-	}
-}
-
-// purposeChallenge is a fake CAPTCHA whose solution is the name of the form's purpose.
-type purposeChallenge struct{}
-
-func (purposeChallenge) Issue(purpose string) challenge.Question {
-	return challenge.Question{Seal: purpose}
-}
-
-func (purposeChallenge) Check(_ context.Context, purpose string, a challenge.Solution) error {
-	if a.Response != purpose {
-		return errors.New("checked for purpose " + purpose)
-	}
-	return nil
 }
 
 func FuzzForm(f *testing.F) {

@@ -1,8 +1,6 @@
 package pages
 
 import (
-	"context"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -25,7 +23,7 @@ type clock struct{ ms atomic.Int64 }
 
 func (c *clock) now() time.Time { return time.UnixMilli(c.ms.Load()) }
 
-// newSite returns a Site with the given CAPTCHA, or with the arithmetic one if captcha is nil.
+// newSite returns a Site with the given CAPTCHA, which may be nil.
 func newSite(t testing.TB, c *clock, captcha Challenge) *Site {
 	t.Helper()
 	c.ms.Store(1_700_000_000_000)
@@ -51,21 +49,24 @@ func widgetChallenge(t testing.TB) Challenge {
 	return s
 }
 
+// verbatim returns a message with the given text.
+func verbatim(text string) Message { return Message{{detail: text}} }
+
 // everyPage renders each page with all of its string fields set to the given text.
 func everyPage(s *Site, v Visit, text string) map[string]Page {
 	return map[string]Page{
 		"sign in": s.SignIn(v, SignIn{
 			ResponseType: text, ClientID: text, RedirectURI: text, Scope: text, State: text, CodeChallenge: text, CodeChallengeMethod: text,
-			Username: text, Message: text, Providers: []Provider{{Key: text, Title: text}},
+			Username: text, Message: verbatim(text), Providers: []Provider{{Key: text, Title: text}},
 		}),
 
 		"bad address":               s.RedirectRejected(text),
 		"not returned":              s.InvalidCallback(),
-		"authorize failed":          s.AuthorizeFailed(text),
-		"reset request":             s.ResetRequest(v, ResetRequest{Email: text, Message: text}),
-		"reset account":             s.ResetAccount(v, ResetAccount{Email: text, Message: text}),
-		"set password":              s.SetPassword(v, SetPassword{Token: text, Username: text, Message: text}),
-		"prove address":             s.ProveAddress(v, ProveAddress{Token: text, Stranger: true, Message: text}),
+		"authorize failed":          s.AuthorizeFailed(verbatim(text)),
+		"reset request":             s.ResetRequest(v, ResetRequest{Email: text, Message: verbatim(text)}),
+		"reset account":             s.ResetAccount(v, ResetAccount{Email: text, Message: verbatim(text)}),
+		"set password":              s.SetPassword(v, SetPassword{Token: text, Username: text, Message: verbatim(text)}),
+		"prove address":             s.ProveAddress(v, ProveAddress{Token: text, Stranger: true, Message: verbatim(text)}),
 		"address verified":          s.AddressVerified(),
 		"address taken":             s.AddressRemoved(),
 		"instructions sent":         s.InstructionsSent(),
@@ -200,20 +201,5 @@ func TestInvalidConfig(t *testing.T) {
 		if _, err := New(cfg); err == nil {
 			t.Errorf("New accepted an invalid config: %s", name)
 		}
-	}
-}
-
-func TestDefaultChallengeIsArithmetic(t *testing.T) {
-	s, err := New(DefaultConfig(auth.SigningKeys{auth.DeriveKey([32]byte{1}, "pages")}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := s.ResetRequest(Visit{}, ResetRequest{})
-	solution := challenge.Solution{Challenge: field(t, p, challenge.ChallengeField), Response: "wrong"}
-	if err := s.CheckSolution(context.Background(), solution); err == nil {
-		t.Error("wrong solution was accepted")
-	}
-	if p.Status != http.StatusOK {
-		t.Errorf("status %d", p.Status)
 	}
 }

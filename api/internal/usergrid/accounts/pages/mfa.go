@@ -25,7 +25,7 @@ func (s *Site) SecondFactor(v Visit, d SecondFactor) Page {
 		v.Path = path.Dir(v.Path)
 	}
 	return s.render(v, pageSpec{
-		template: "mfa", status: d.Status, title: "Two-Factor Authentication", message: d.Message,
+		template: "mfa", status: d.Status, title: "mfa.title", message: d.Message,
 		purpose: ForSignIn, redirectScheme: d.Target.Scheme(), data: d,
 	})
 }

@@ -7,17 +7,19 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Challenge is a CAPTCHA that protects a form against automated submissions. Package challenge
 // provides implementations.
 type Challenge interface {
-	// Issue returns a new CAPTCHA for a form with the given purpose.
-	Issue(purpose string) challenge.Question
-	// Check verifies a solution. Any error that it returns is safe to display to the client.
-	Check(ctx context.Context, purpose string, solution challenge.Solution) error
+	// Widget returns the widget that a form displays, or nil if there is none.
+	Widget() *challenge.Widget
+	// Check verifies a solution. It returns an IllegalArgument error if the solution is wrong.
+	Check(ctx context.Context, solution string) error
 }
 
 // Config configures a [Site]. All fields are required.
@@ -28,14 +30,10 @@ type Config struct {
 	Challenge    Challenge        // CAPTCHA for the forms that send email
 }
 
-// DefaultConfig returns the default configuration for keys: forms are valid for one hour, and forms
-// that send email have an arithmetic CAPTCHA.
+// DefaultConfig returns the default configuration for keys: forms are valid for one hour, and have
+// no CAPTCHA.
 func DefaultConfig(keys auth.SigningKeys) Config {
-	arithmetic, err := challenge.NewArithmetic(challenge.DefaultConfig(keys))
-	if err != nil {
-		panic(err) // This is unreachable, because the default configuration is valid.
-	}
-	return Config{Keys: keys, Now: time.Now, FormLifetime: time.Hour, Challenge: arithmetic}
+	return Config{Keys: keys, Now: time.Now, FormLifetime: time.Hour, Challenge: challenge.None{}}
 }
 
 // Site renders pages and verifies their forms. It is safe for concurrent use.
@@ -44,6 +42,7 @@ type Site struct {
 	templates map[string]*template.Template
 	style     template.CSS
 	branding  wire.Branding
+	locale    func() locale.Locale // selects the language when a page is rendered
 }
 
 // New returns a Site, or an error if cfg is invalid.
@@ -57,7 +56,7 @@ func New(cfg Config) (*Site, error) {
 	if cfg.Challenge == nil {
 		return nil, fmt.Errorf("pages: Config.Challenge is required; use challenge.None to disable the CAPTCHA")
 	}
-	s := &Site{cfg: cfg}
+	s := &Site{cfg: cfg, locale: func() locale.Locale { return locale.Locale{} }}
 	return s, s.load()
 }
 
@@ -82,8 +81,8 @@ type Page struct {
 // Header is an HTTP response header, such as Content-Type.
 type Header struct{ Name, Value string }
 
-// Purpose identifies a kind of form. CSRF tokens and CAPTCHA solutions are valid only for the
-// purpose that they were issued for.
+// Purpose identifies a kind of form. A CSRF token is valid only for the purpose that it was issued
+// for.
 type Purpose string
 
 // These constants identify the kinds of form.
@@ -98,6 +97,10 @@ var purposes = []Purpose{ForSignIn, ForReset, ForPassword, ForLink}
 
 // CheckSolution verifies the CAPTCHA solution of a form that requests a password reset. It
 // returns an IllegalArgument error if the solution is wrong.
-func (s *Site) CheckSolution(ctx context.Context, solution challenge.Solution) error {
-	return s.cfg.Challenge.Check(ctx, string(ForReset), solution)
+func (s *Site) CheckSolution(ctx context.Context, solution string) error {
+	err := s.cfg.Challenge.Check(ctx, solution)
+	if fault.Is(err, fault.IllegalArgument) {
+		return newMessage("captcha.incorrect").Err()
+	}
+	return err
 }

@@ -102,7 +102,7 @@ func complaints(t testing.TB, p Page) []string {
 }
 
 func TestEveryPageIsSafeAndAccessible(t *testing.T) {
-	for challengeName, captcha := range map[string]Challenge{"arithmetic": nil, "service": widgetChallenge(t)} {
+	for challengeName, captcha := range map[string]Challenge{"none": nil, "service": widgetChallenge(t)} {
 		s := newSite(t, new(clock), captcha)
 		for _, text := range append(injections(), "", "plain") {
 			for name, p := range everyPage(s, Visit{Path: "/x"}, text) {
@@ -175,7 +175,7 @@ func TestPageTexts(t *testing.T) {
 		{s.AuthorizeFailed(InvalidClientID), 400, "Sign In", []string{"Unable to authenticate (OAuth). Invalid client_id"}, nil},
 		{s.RedirectRejected("https://evil.example/cb"), 400, "Sign In", []string{"You are not signed in", "https://evil.example/cb"}, []string{"href", "<form"}},
 		{s.RedirectRejected(""), 400, "Sign In", []string{"did not specify a redirect URI"}, []string{"href"}},
-		{s.ResetRequest(v, ResetRequest{}), 200, "Reset Password", []string{"What is"}, []string{"invalid token", "password set"}},
+		{s.ResetRequest(v, ResetRequest{}), 200, "Reset Password", []string{"We will email you"}, []string{"invalid token", "password set"}},
 		{s.ResetRequest(v, ResetRequest{Message: NoEmail}), 200, "Reset Password", []string{"No email provided"}, nil},
 		{s.ResetAccount(v, ResetAccount{Email: "dana@example.org", Message: InvalidToken}), 200, "Reset Password",
 			[]string{"invalid token", "d***@e***.org"}, []string{"dana", "example", "password set"}},
@@ -214,16 +214,14 @@ func TestPageTexts(t *testing.T) {
 
 func TestFormsHaveTheirFields(t *testing.T) {
 	s := newSite(t, new(clock), nil)
-	none := newSite(t, new(clock), none{})
 	v := Visit{Path: "/x"}
 	for _, tc := range []struct {
 		page Page
 		want string // expected form fields, each written as name:type:autocomplete
 	}{
 		{s.SignIn(v, SignIn{}), "form_token:hidden: response_type:hidden: client_id:hidden: redirect_uri:hidden: scope:hidden: state:hidden: code_challenge:hidden: code_challenge_method:hidden: username:text:username password:password:current-password"},
-		{s.ResetRequest(v, ResetRequest{}), "form_token:hidden: email:text:username recaptcha_challenge_field:hidden: recaptcha_response_field:text:off"},
-		{s.ResetAccount(v, ResetAccount{}), "form_token:hidden: recaptcha_challenge_field:hidden: recaptcha_response_field:text:off"},
-		{none.ResetAccount(v, ResetAccount{}), "form_token:hidden:"},
+		{s.ResetRequest(v, ResetRequest{}), "form_token:hidden: email:text:username"},
+		{s.ResetAccount(v, ResetAccount{}), "form_token:hidden:"},
 		{s.SetPassword(v, SetPassword{}), "form_token:hidden: token:hidden: password1:password:new-password password2:password:new-password"},
 	} {
 		var got []string
@@ -244,7 +242,7 @@ func TestHeaders(t *testing.T) {
 		captcha Challenge
 		scripts string
 	}{
-		"arithmetic": {nil, ""},
+		"none": {nil, ""},
 		"service": {widgetChallenge(t), "script-src 'nonce-N' https://www.google.com/recaptcha/ https://www.gstatic.com/recaptcha/ https://recaptcha.google.com/recaptcha/; " +
 			"frame-src https://www.google.com/recaptcha/ https://www.gstatic.com/recaptcha/ https://recaptcha.google.com/recaptcha/; " +
 			"connect-src https://www.google.com/recaptcha/ https://www.gstatic.com/recaptcha/ https://recaptcha.google.com/recaptcha/; "},

@@ -16,9 +16,9 @@ func (s *Site) Passwordless(v Visit, d Passwordless) Page {
 	if d.AtCallback {
 		v.Path = path.Dir(v.Path)
 	}
-	title := "Sign In"
+	title := "signIn.title"
 	if d.PasskeyToken != "" {
-		title = "Create a Passkey"
+		title = "passkey.title"
 	}
 	return s.render(v, pageSpec{
 		template: "passwordless", title: title, message: d.Message,

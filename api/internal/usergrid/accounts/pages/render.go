@@ -50,25 +50,28 @@ func (s *Site) load() error {
 // pageSpec describes a page to render.
 type pageSpec struct {
 	template       string
-	status         int // HTTP status; 0 means 200
-	title          string
-	message        string  // optional alert text
-	purpose        Purpose // purpose of the form; empty if the page has no form
-	hasChallenge   bool    // whether the form includes the CAPTCHA for password resets
-	hasScript      bool    // whether the page has the inline passkey script
-	redirectScheme string  // URL scheme that the form submission may redirect to, if any
+	status         int            // HTTP status; 0 means 200
+	title          string         // key in the catalog
+	message        Message        // optional alert text
+	profile        []ProfileField // inputs that the message may refer to
+	purpose        Purpose        // purpose of the form; empty if the page has no form
+	hasChallenge   bool           // whether the form includes the CAPTCHA for password resets
+	hasScript      bool           // whether the page has the inline passkey script
+	redirectScheme string         // URL scheme that the form submission may redirect to, if any
 	data           any
 }
 
 // templateData is the value passed to the page templates.
 type templateData struct {
+	translator
+
 	Title    string
 	Branding wire.Branding
 	Message  string
 	Nonce    string
 	Token    string
 	Style    template.CSS
-	Question challenge.Question
+	Widget   *challenge.Widget
 	Data     any
 }
 
@@ -78,16 +81,22 @@ func (templateData) PasskeyScript() template.JS {
 }
 
 func (s *Site) render(v Visit, d pageSpec) Page {
-	view := templateData{Title: d.title, Branding: s.branding, Message: d.message, Nonce: randomString(16), Style: s.style, Data: d.data}
+	t := newTranslator(s.locale(), d.profile)
+	view := templateData{
+		translator: t, Title: t.Text(d.title), Message: t.Format(d.message),
+		Branding: s.branding, Nonce: randomString(16), Style: s.style, Data: d.data,
+	}
 	p := Page{Status: d.status}
 	if p.Status == 0 {
 		p.Status = http.StatusOK
 	}
 	if d.hasChallenge {
-		view.Question = s.cfg.Challenge.Issue(string(ForReset))
+		view.Widget = s.cfg.Challenge.Widget()
 	}
 	p.Header = []Header{
 		{"Content-Type", "text/html; charset=utf-8"},
+		{"Content-Language", t.Language},
+		{"Vary", "Origin, Accept, Accept-Language"},
 		{"Content-Security-Policy", policy(d, &view)},
 		{"Referrer-Policy", "no-referrer"},
 		{"X-Frame-Options", "DENY"},
@@ -117,7 +126,7 @@ func policy(d pageSpec, view *templateData) string {
 	if d.hasScript {
 		scripts = []string{nonce}
 	}
-	if w := view.Question.Widget; w != nil {
+	if w := view.Widget; w != nil {
 		scripts = append([]string{nonce}, w.Sources...)
 		frames = slices.Clone(w.Sources)
 	}

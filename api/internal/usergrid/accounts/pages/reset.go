@@ -1,29 +1,18 @@
 package pages
 
-// These messages appear on the password reset pages. Do not reword them, because clients search for
-// substrings such as "invalid token".
-const (
-	NoEmail          = "No email provided. Please enter your email address or username."
-	UnknownEmail     = "We don't recognize that email address or username."
-	InvalidToken     = "This link contains an invalid token. It may be expired, already used or incomplete. You can request a new link."
-	PasswordMismatch = "The passwords do not match."
-	NoPassword       = "Please enter the new password twice."
-
-	IncorrectPassword = "The password is incorrect."
-)
-
 // ResetRequest holds the data for the form that requests a password reset by email address or
 // username.
 type ResetRequest struct {
-	Email   string // previously entered email address or username
-	Message string // optional alert text
-	Status  int    // HTTP status; 0 means 200
+	Email   string  // previously entered email address or username
+	Message Message // optional alert text
+	Status  int     // HTTP status; 0 means 200
 }
 
-// ResetRequest renders the reset request form, which has an email field and a CAPTCHA.
+// ResetRequest renders the reset request form, which has an email field and the CAPTCHA, if one
+// is configured.
 func (s *Site) ResetRequest(v Visit, d ResetRequest) Page {
 	return s.render(v, pageSpec{
-		template: "reset", status: d.Status, title: "Reset Password", message: d.Message,
+		template: "reset", status: d.Status, title: "reset.title", message: d.Message,
 		purpose: ForReset, hasChallenge: true, data: resetForm{Ask: true, Email: d.Email},
 	})
 }
@@ -31,15 +20,15 @@ func (s *Site) ResetRequest(v Visit, d ResetRequest) Page {
 // ResetAccount holds the data for the form that requests a password reset for the account in the
 // URL.
 type ResetAccount struct {
-	Email   string // account's full email address, which the page masks
-	Message string // optional alert text
-	Status  int    // HTTP status; 0 means 200
+	Email   string  // account's full email address, which the page masks
+	Message Message // optional alert text
+	Status  int     // HTTP status; 0 means 200
 }
 
-// ResetAccount renders the reset request form for a known account, which has only a CAPTCHA.
+// ResetAccount renders the reset request form for a known account, which has no text fields.
 func (s *Site) ResetAccount(v Visit, d ResetAccount) Page {
 	return s.render(v, pageSpec{
-		template: "reset", status: d.Status, title: "Reset Password", message: d.Message,
+		template: "reset", status: d.Status, title: "reset.title", message: d.Message,
 		purpose: ForReset, hasChallenge: true, data: resetForm{Email: MaskEmail(d.Email)},
 	})
 }
@@ -61,7 +50,7 @@ type SetPassword struct {
 	OfferKeep bool           // whether the owner can keep passkeys and providers
 	Stranger  bool           // whether to offer removing the address from the account
 	Profile   []ProfileField // properties that a new account requires
-	Message   string         // optional alert text, such as a password policy violation
+	Message   Message        // optional alert text, such as a password policy violation
 	Status    int            // HTTP status; 0 means 200
 }
 
@@ -69,8 +58,8 @@ type SetPassword struct {
 // Browsers also submit username, which is ignored.
 func (s *Site) SetPassword(v Visit, d SetPassword) Page {
 	return s.render(v, pageSpec{
-		template: "password", status: d.Status, title: "Reset Password", message: d.Message,
-		purpose: ForPassword, data: d,
+		template: "password", status: d.Status, title: "reset.title", message: d.Message,
+		purpose: ForPassword, profile: d.Profile, data: d,
 	})
 }
 
@@ -82,40 +71,39 @@ type ProveAddress struct {
 	ReleaseOnly bool           // whether that is the only choice
 	Profile     []ProfileField // properties that a new account requires
 	NeedsCode   bool           // whether to ask for a code of the second factor
-	Message     string         // optional alert text
+	Message     Message        // optional alert text
 }
 
 // ProveAddress renders the address verification page. The page has a form that verifies the
 // address, with the fields "token" and "password". It may also have a second form that removes the
 // address from the account.
 func (s *Site) ProveAddress(v Visit, d ProveAddress) Page {
-	return s.render(v, pageSpec{template: "address", title: "Verify Email Address", message: d.Message, purpose: ForPassword, data: d})
+	return s.render(v, pageSpec{template: "address", title: "address.title", message: d.Message, purpose: ForPassword, profile: d.Profile, data: d})
 }
 
 // AddressVerified renders the page that confirms the verification of an email address.
 func (s *Site) AddressVerified() Page {
-	return s.notice(notice{Title: "Email Address Verified", Text: "Your email address has been verified. Emails about your account will be sent to this address."})
+	return s.notice(notice{Title: "address.doneTitle", Text: newMessage("address.done")})
 }
 
 // AddressRemoved renders the page that confirms the removal of an email address from an account.
 func (s *Site) AddressRemoved() Page {
-	return s.notice(notice{Title: "Email Address Removed", Text: "Your email address has been removed from the account."})
+	return s.notice(notice{Title: "release.doneTitle", Text: newMessage("release.done")})
 }
 
 // AccountCreated renders the page that confirms the move of an email address to a new account.
 func (s *Site) AccountCreated() Page {
-	return s.notice(notice{Title: "Account Created", Text: "Your email address now belongs to a new account with the password that you chose. " +
-		"If new accounts need approval, you can sign in once an administrator has approved it."})
+	return s.notice(notice{Title: "release.createdTitle", Text: newMessage("release.created")})
 }
 
 // InstructionsSent renders the page that follows a password reset request. The page is the same
 // whether or not the account exists.
 func (s *Site) InstructionsSent() Page {
-	return s.notice(notice{Title: "Reset Password", Text: "If the account exists, password reset instructions have been sent to its email address."})
+	return s.notice(notice{Title: "reset.title", Text: newMessage("reset.sent")})
 }
 
 // PasswordSet renders the page that confirms a password reset. If loginURL is not empty, the page
 // links to it; it must be an HTTP or HTTPS URL.
 func (s *Site) PasswordSet(loginURL string) Page {
-	return s.notice(notice{Title: "Reset Password", Text: "New password set. You can now sign in.", Link: loginURL, LinkText: "Sign in"})
+	return s.notice(notice{Title: "reset.title", Text: newMessage("password.done"), Link: loginURL, LinkText: newMessage("button.signIn")})
 }

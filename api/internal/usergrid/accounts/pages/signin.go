@@ -8,14 +8,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
 )
 
-// These messages appear on the sign-in page. Clients depend on their exact wording.
-const (
-	WrongPassword   = "Username or password do not match"
-	NotActivated    = "user not activated"
-	Disabled        = "user disabled"
-	InvalidClientID = "Unable to authenticate (OAuth). Invalid client_id"
-)
-
 // These fields select an action other than signing in.
 const (
 	CancelField         = "cancel"
@@ -30,8 +22,8 @@ type SignIn struct {
 	CodeChallenge, CodeChallengeMethod                string
 
 	Username  string          // previously entered username
-	Message   string          // optional alert text
-	Notice    string          // optional text that reports a success
+	Message   Message         // optional alert text
+	Notice    Message         // optional text that reports a success
 	Target    redirect.Target // RedirectURI after validation; zero if the URI is not allowed
 	Providers []Provider      // identity providers offered as alternatives to a password
 	// AtCallback is true if the page is served at the callback URL for an identity provider. That
@@ -86,7 +78,7 @@ func (s *Site) SignIn(v Visit, d SignIn) Page {
 		v.Path = path.Dir(v.Path)
 	}
 	return s.render(v, pageSpec{
-		template: "signin", status: d.Status, title: "Sign In", message: d.Message,
+		template: "signin", status: d.Status, title: "signIn.title", message: d.Message,
 		purpose: ForSignIn, redirectScheme: d.Target.Scheme(), hasScript: d.PasskeyOptions != "", data: d,
 	})
 }
@@ -102,32 +94,39 @@ type SignUp struct {
 // ProfileField describes the input for a property that the schema of users requires.
 type ProfileField struct {
 	Name, Label string
-	Type        string   // JSON Schema type, such as "boolean"; may be empty
-	Choices     []string // allowed values, if the schema lists them
+	IsBoolean   bool     // whether the input is a checkbox
+	IsText      bool     // whether input that matches no choice is a string even if it is valid JSON
+	Choices     []Choice // allowed values, if the schema lists them
 	Value       string   // previously entered value
+}
+
+// Choice is one of the allowed values of a [ProfileField].
+type Choice struct {
+	Text string // value of the form field
+	JSON []byte // value of the property
 }
 
 // SignUp renders the sign-up form, which has the fields "username", "email" and "password", and a
 // field "profile.NAME" for each further property.
 func (s *Site) SignUp(v Visit, d SignUp) Page {
 	return s.render(v, pageSpec{
-		template: "signup", status: d.Status, title: "Create Account", message: d.Message,
+		template: "signup", status: d.Status, title: "signUp.title", message: d.Message, profile: d.Profile,
 		purpose: ForSignIn, redirectScheme: d.Target.Scheme(), data: d,
 	})
 }
 
 // ForgotPassword renders the form that requests a password reset during an authorization request.
-// It has the field "username" and a CAPTCHA.
+// It has the field "username" and the CAPTCHA, if one is configured.
 func (s *Site) ForgotPassword(v Visit, d SignIn) Page {
-	return s.render(v, pageSpec{template: "forgot", title: "Reset Password", message: d.Message, purpose: ForSignIn, hasChallenge: true, data: d})
+	return s.render(v, pageSpec{template: "forgot", title: "reset.title", message: d.Message, purpose: ForSignIn, hasChallenge: true, data: d})
 }
 
 // AuthorizeFailed renders the error page for an invalid authorization request, with status 400 and
 // a message such as [InvalidClientID]. The page has no links.
-func (s *Site) AuthorizeFailed(message string) Page {
+func (s *Site) AuthorizeFailed(message Message) Page {
 	return s.render(Visit{}, pageSpec{
-		template: "notice", status: http.StatusBadRequest, title: "Sign In", message: message,
-		data: notice{Text: "The application that sent you here made an invalid sign-in request. Please return to the application."},
+		template: "notice", status: http.StatusBadRequest, title: "signIn.title", message: message,
+		data: notice{Text: newMessage("authorize.invalidRequest")},
 	})
 }
 
@@ -135,20 +134,20 @@ func (s *Site) AuthorizeFailed(message string) Page {
 // sign-in in progress. The browser cannot be redirected, because the client application is unknown.
 func (s *Site) InvalidCallback() Page {
 	return s.render(Visit{}, pageSpec{
-		template: "notice", status: http.StatusBadRequest, title: "Sign In", message: "You are not signed in",
-		data: notice{Text: "This sign-in has expired, was started in a different browser, or failed because cookies are disabled. Please return to the application and sign in again."},
+		template: "notice", status: http.StatusBadRequest, title: "signIn.title", message: newMessage("authorize.notSignedIn"),
+		data: notice{Text: newMessage("authorize.invalidCallback")},
 	})
 }
 
 // RedirectRejected renders the error page for a redirect_uri that is missing or not allowed, with
 // status 400. The URI is displayed as plain text rather than a link, because it may be malicious.
 func (s *Site) RedirectRejected(address string) Page {
-	text := "The application that sent you here did not specify a redirect URI."
+	text := newMessage("authorize.noRedirect")
 	if address != "" {
-		text = "The application that sent you here requested a redirect to " + address + ", which is not an allowed redirect URI."
+		text = newMessage("authorize.redirectNotAllowed").With("uri", address)
 	}
 	return s.render(Visit{}, pageSpec{
-		template: "notice", status: http.StatusBadRequest, title: "Sign In", message: "You are not signed in",
+		template: "notice", status: http.StatusBadRequest, title: "signIn.title", message: newMessage("authorize.notSignedIn"),
 		data: notice{Text: text},
 	})
 }

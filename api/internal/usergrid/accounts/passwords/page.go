@@ -40,7 +40,7 @@ func submitForgotPassword(c *accounts.Call, w *accounts.Authorization) (resp *wi
 	if err != nil {
 		return nil, err
 	}
-	if w.Message != "" {
+	if w.Message != nil {
 		return accounts.Page(c.Pages.ForgotPassword(c.Visit(), w.SignIn)), nil
 	}
 	user, err := c.Directory.FindAccount(c.Req.Context(), c.AppNumber(), w.Username)
@@ -50,6 +50,6 @@ func submitForgotPassword(c *accounts.Call, w *accounts.Authorization) (resp *wi
 	if err := sendRequestedReset(c, user, w.Username); err != nil {
 		return nil, err
 	}
-	w.Notice = "If the account exists, we have emailed it a link. Open the link to choose a new password, and then sign in here."
-	return authorize.SignInForm(c, w, "")
+	w.Notice = pages.ResetLinkSent
+	return authorize.SignInForm(c, w, nil)
 }

@@ -38,9 +38,9 @@ func serveRequestReset(c *accounts.Call) (*wire.Response, error) {
 	if err := errors.Join(a.Err, err); err != nil {
 		return nil, err
 	}
-	retry := func(message string) (*wire.Response, error) {
+	retry := func(message pages.Message) (*wire.Response, error) {
 		if json {
-			return nil, accounts.BadRequest("%s", message)
+			return nil, message.Err()
 		}
 		return accounts.Page(c.Pages.ResetRequest(c.Visit(), pages.ResetRequest{Email: who, Message: message})), nil
 	}
@@ -49,7 +49,7 @@ func serveRequestReset(c *accounts.Call) (*wire.Response, error) {
 	}
 	if message, err := checkResetForm(c, json); err != nil {
 		return nil, err
-	} else if message != "" {
+	} else if message != nil {
 		return retry(message)
 	}
 	user, err := c.Directory.FindAccount(c.Req.Context(), c.AppNumber(), who)
@@ -78,33 +78,33 @@ func sendRequestedReset(c *accounts.Call, user *directory.Account, who string) e
 }
 
 // checkResetForm verifies the CSRF token and the CAPTCHA of a password reset request. It returns a
-// message for the user if a check fails, and "" otherwise.
-func checkResetForm(c *accounts.Call, json bool) (message string, err error) {
+// message for the user if a check fails, and nil otherwise.
+func checkResetForm(c *accounts.Call, json bool) (message pages.Message, err error) {
 	a := wire.Args{Req: c.Req}
 	if !json {
 		token := a.Get(pages.FormField)
 		if a.Err != nil {
-			return "", a.Err
+			return nil, a.Err
 		}
 		message, err := accounts.UserMessage(c.Pages.VerifyForm(c.Visit(), pages.ForReset, token))
 		if err != nil {
 			return message, err
 		}
-		if message != "" {
+		if message != nil {
 			return message, nil
 		}
 	}
 	if json && !c.Accounts.Config.ChallengeJSONRequests {
-		return "", nil
+		return nil, nil
 	}
 	return checkChallenge(c)
 }
 
 // checkChallenge is like [checkResetForm], but verifies only the CAPTCHA.
-func checkChallenge(c *accounts.Call) (message string, err error) {
+func checkChallenge(c *accounts.Call) (message pages.Message, err error) {
 	solution, err := challenge.SolutionOf(c.Req.Param)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	return accounts.UserMessage(c.Pages.CheckSolution(c.Req.Context(), solution))
 }
@@ -183,10 +183,10 @@ func serveAccountForm(c *accounts.Call) (*wire.Response, error) {
 	if customURL := c.View("management.users.user.resetpw", c.Workflow()); customURL != "" && c.Req.App == nil {
 		return wire.Found(customURL), nil
 	}
-	if form, err := emailaddress.PasswordLinkPage(c, a, token, ""); form != nil || err != nil {
+	if form, err := emailaddress.PasswordLinkPage(c, a, token, nil); form != nil || err != nil {
 		return form, err
 	}
-	message := ""
+	var message pages.Message
 	if token != "" {
 		message = pages.InvalidToken
 	}
@@ -253,6 +253,9 @@ func serveReset(c *accounts.Call) (*wire.Response, error) {
 		return badToken(c, user, json)
 	}
 	c.AuditLinkUse(event)
+	if !notMine {
+		c.UseLanguageOf(user)
+	}
 	if json {
 		return wire.Management(action), nil
 	}
@@ -286,7 +289,7 @@ func resetPassword(c *accounts.Call, a *directory.Account, token, password, repe
 	case err != nil || !ok || !link.CanSetPassword:
 		return false, err
 	case password != repeated:
-		return true, accounts.BadRequest("%s", pages.PasswordMismatch)
+		return true, pages.PasswordMismatch.Err()
 	}
 	if err := c.CheckOptionalCode(a, code); err != nil {
 		return true, err
@@ -313,7 +316,7 @@ func retryPasswordLink(c *accounts.Call, a *directory.Account, token string, cau
 	if f == nil || !slices.Contains(correctable, f.Code) {
 		return nil, cause
 	}
-	if form, err := emailaddress.PasswordLinkPage(c, a, token, f.Message); form != nil || err != nil {
+	if form, err := emailaddress.PasswordLinkPage(c, a, token, pages.ErrorMessage(cause)); form != nil || err != nil {
 		return form, err
 	}
 	return badToken(c, a, false)
@@ -333,9 +336,9 @@ func resendReset(c *accounts.Call, user *directory.Account, token string, json b
 	switch {
 	case err != nil:
 		return nil, err
-	case message == "":
+	case message == nil:
 	case json:
-		return nil, accounts.BadRequest("%s", message)
+		return nil, message.Err()
 	case token != "":
 		return accounts.Page(c.Pages.SetPassword(c.Visit(), pages.SetPassword{Token: token, Message: pages.NoPassword})), nil
 	default:

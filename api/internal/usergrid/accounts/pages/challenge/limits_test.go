@@ -22,7 +22,7 @@ func TestServiceLimitsResponseHeaders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Check(t.Context(), "", Solution{Response: "x"}); !fault.Is(err, fault.Overloaded) {
+	if err := s.Check(t.Context(), "x"); !fault.Is(err, fault.Overloaded) {
 		t.Errorf("got %v, want an Overloaded error", err)
 	}
 }

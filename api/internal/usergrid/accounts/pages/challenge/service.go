@@ -113,26 +113,32 @@ func isHTTPURL(address string) bool {
 	return isHTTP && u.Host != "" && u.User == nil
 }
 
-// Issue returns the service's widget.
-func (s *Service) Issue(string) Question {
-	return Question{Widget: &Widget{Script: s.cfg.ScriptURL, Class: s.cfg.Class, SiteKey: s.cfg.PublicKey, Sources: slices.Clone(s.cfg.Sources)}}
+// Widget returns the service's widget.
+func (s *Service) Widget() *Widget {
+	return &Widget{Script: s.cfg.ScriptURL, Class: s.cfg.Class, SiteKey: s.cfg.PublicKey, Sources: slices.Clone(s.cfg.Sources)}
 }
 
 // Check verifies a solution with the service. It returns an IllegalArgument error if the service
 // rejects the solution. If the service is unavailable or rejects the keys, Check fails closed with
 // an Overloaded error.
-func (s *Service) Check(ctx context.Context, _ string, solution Solution) error {
-	if strings.TrimSpace(solution.Response) == "" || len(solution.Response) > maxResponse {
-		return incorrect(". Please try again.")
+func (s *Service) Check(ctx context.Context, solution string) error {
+	if strings.TrimSpace(solution) == "" || len(solution) > maxResponse {
+		return incorrect()
 	}
-	verdict, err := s.verify(ctx, solution.Response)
+	verdict, err := s.verify(ctx, solution)
 	if err != nil {
 		return fault.Wrap(fmt.Errorf("verify CAPTCHA at %s: %w", s.cfg.VerifyURL, err), fault.Overloaded, "CAPTCHA verification is temporarily unavailable; try again later")
 	}
 	if !verdict {
-		return incorrect(". Please try again.")
+		return incorrect()
 	}
 	return nil
+}
+
+// incorrect returns an IllegalArgument error whose message starts with "Incorrect Captcha", which
+// clients match on.
+func incorrect() error {
+	return fault.New(fault.IllegalArgument, "Incorrect Captcha. Please try again.")
 }
 
 func (s *Service) verify(ctx context.Context, response string) (bool, error) {
