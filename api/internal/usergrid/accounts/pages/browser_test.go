@@ -281,7 +281,7 @@ func signInByKeyboard(browser context.Context, t *testing.T) {
 	query := url.Values{"response_type": {"code"}, "client_id": {"x"}, "redirect_uri": {client + "/callback?a=b"}, "state": {`"><b>&`}}
 	b.run(chromedp.Navigate(w.server.URL+"/management/authorize?"+query.Encode()), chromedp.WaitVisible(chromedp.CSS("form")))
 	b.run(typing(kb.Tab), typing("dana"), typing(kb.Tab), typing("wrong"), typing(kb.Enter))
-	b.await("p[@role='alert']", WrongPassword)
+	b.await("p[@role='alert']", WrongPassword.String())
 	// The form keeps the username but not the password.
 	b.run(typing(kb.Tab), typing(kb.Tab), typing("s3same"), typing(kb.Tab), typing(kb.Enter))
 	select {
@@ -395,7 +395,7 @@ func setPassword(browser context.Context, t *testing.T) {
 	}
 	b.run(chromedp.Navigate(w.server.URL + "/management/users/dana/resetpw?token=mail-token"))
 	b.run(typing(kb.Tab), typing("correct horse"), typing(kb.Tab), typing("correct hose"), typing(kb.Enter))
-	b.await("p[@role='alert']", PasswordMismatch)
+	b.await("p[@role='alert']", PasswordMismatch.String())
 	b.run(typing(kb.Tab), typing("correct horse"), typing(kb.Tab), typing("correct horse"), typing(kb.Enter))
 	b.await("p", "password set")
 	w.mu.Lock()
