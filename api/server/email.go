@@ -23,7 +23,7 @@ type mailer struct{ dir *directory.Directory }
 
 // Task implements [accounts.Mailer].
 func (m mailer) Task(sent accounts.Mail) (commands.NewTask, error) {
-	msg := email.Message{ID: entity.NewID(), Key: email.Key(sent.Key), Variables: sent.Variables, Branding: sent.Branding}
+	msg := email.Message{ID: entity.NewID(), Key: email.Key(sent.Key), Variables: sent.Variables, Branding: sent.Branding, Audience: sent.Audience}
 	for _, r := range sent.To {
 		msg.Recipients = append(msg.Recipients, email.Recipient{Name: r.Name, Address: r.Address})
 	}
@@ -41,9 +41,10 @@ func (m mailer) reseal(t *entity.Task) ([]byte, bool, error) {
 
 // emailDeliverer sends the emails stored in tasks.
 type emailDeliverer struct {
-	sender email.Sender
-	dir    *directory.Directory
-	log    *slog.Logger
+	sender   email.Sender
+	dir      *directory.Directory
+	accounts *accounts.Accounts
+	log      *slog.Logger
 }
 
 // Send implements [tasks.Sender].
@@ -55,6 +56,12 @@ func (d emailDeliverer) Send(ctx context.Context, task entity.ID, body []byte) (
 	m, err := email.Decode(plain)
 	if err != nil {
 		return nil, err
+	}
+	if !m.Audience.App.IsZero() {
+		m.Branding, err = d.accounts.DeliveryBranding(ctx, &m)
+		if err != nil {
+			return body, fmt.Errorf("read branding of email %s: %w", task, err)
+		}
 	}
 	sent := d.sender.Send(ctx, &m)
 	var u *email.Undelivered

@@ -15,7 +15,7 @@ import (
 func (s *Server) tasks() []tasks.Kind {
 	kinds := append(tasks.Kinds(s.newFiles()),
 		tasks.TrimJournals(s.cfg.Changes.Retention, s.cfg.Changes.JournalBytes),
-		tasks.SendEmail(emailDeliverer{s.cfg.EmailSender, s.Directory, s.cfg.Log.With("part", "mail")}),
+		tasks.SendEmail(emailDeliverer{s.cfg.EmailSender, s.Directory, s.Accounts, s.cfg.Log.With("part", "mail")}),
 	)
 	bodies := map[string]func(*entity.Task) ([]byte, bool, error){entity.TaskEmail: mailer{s.Directory}.reseal}
 	for _, k := range s.host.Tasks() {

@@ -17,7 +17,8 @@ const (
 	ReturnURL      = serverPrefix + "branding.url"
 	LogoURL        = serverPrefix + "branding.logo"
 	Color          = serverPrefix + "branding.color"
-	EmailTemplates = serverPrefix + "branding.templates" // a string that contains a JSON object
+	EmailTemplates = serverPrefix + "branding.templates" // templates that release 0.4 stored; a string that contains a JSON object
+	Emails         = serverPrefix + "branding.emails"    // templates and links since protocol 14; likewise
 	Language       = serverPrefix + "branding.language"
 	Messages       = serverPrefix + "branding.messages" // a string that contains a JSON object with a member for each translation
 )

@@ -71,6 +71,8 @@ type Application struct {
 
 	SignIn SignInSettings
 
+	HasEmails bool // whether the record has the property [Emails]
+
 	// Catalog returns the application's languages and messages. Only the first call decodes them.
 	Catalog func() (*locale.Catalog, error)
 
@@ -101,7 +103,7 @@ var indexedNames = map[string]bool{
 	"organization": true, "open": true, "owned": true, "number": true, "accesstokenttl": true, "inactivity": true,
 	"registration_requires_email_confirmation": true, "registration_requires_admin_approval": true, "notify_admin_of_new_users": true,
 	RateOfAddress: true, RateOfUser: true, RateOfAll: true, command.DeletedAt: true, DisplayName: true, ReturnURL: true,
-	LogoURL: true, Color: true, RedirectURIs: true, "language": true,
+	LogoURL: true, Color: true, RedirectURIs: true, Emails: true, "language": true,
 }
 
 func parseRecord(e *entity.Entity) (*record, error) {
@@ -238,6 +240,7 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	}
 	a.BaseURL = strings.TrimRight(o.Settings[SettingBaseURL], "/")
 	a.Branding = brandingOf(v)
+	a.HasEmails = lookup(v, Emails) != nil
 	a.Catalog = lazyCatalog(a)
 	a.Connections = o.Settings[SettingConnections]
 	a.OrganizationRates = o.Rates

@@ -1,6 +1,7 @@
 package email
 
 import (
+	"cmp"
 	"html"
 	"net/netip"
 	"net/url"
@@ -9,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
@@ -16,17 +18,25 @@ import (
 const (
 	MaxDisplayNameBytes = 64
 	MaxReturnURLBytes   = 1024
-	MaxAppTemplateBytes = 16 << 10 // combined size of the subject, text and HTML of one template
+	MaxAppTemplateBytes = 128 << 10 // combined size of the subject, text and HTML of one template
 
 	maxAppSubjectBytes = 200
-	maxPlaceholders    = 50 // per part of a template; this bounds the size of the rendered email
+	maxPlaceholders    = 200 // per part of a template; this bounds the size of the rendered email
 )
 
 // These variables are available in every [AppTemplate], in addition to those of its email.
 const (
 	appNameVariable   = "app_name"
 	returnURLVariable = "return_url"
+	userNameVariable  = "user_name"
+	languageVariable  = "lang"
+	directionVariable = "dir"
 )
+
+var appVariables = []string{appNameVariable, returnURLVariable, userNameVariable, languageVariable, directionVariable}
+
+// trustedVariables lists the variables that are not secret and that no user can choose.
+var trustedVariables = []string{appNameVariable, returnURLVariable, "reset_url_base", "user_uuid", "application_id"}
 
 // secretVariables lists the variables, other than links, that let the recipient sign in.
 var secretVariables = []string{"pin", "code", "raw_token"}
@@ -36,6 +46,10 @@ type Branding struct {
 	Name      string      // display name of the application
 	ReturnURL string      // URL of the application; only a Template can refer to it
 	Template  AppTemplate // replaces the server's template and footer, unless it is zero
+
+	// The following fields are set only for delivery, and are not encoded.
+	Language string // BCP 47 tag of Template; empty means English
+	LinkURL  string // replaces the target of the email's link; must be a registered redirect URI
 }
 
 // AppTemplate is an application's own template for one kind of email.
@@ -87,13 +101,20 @@ func CheckReturnURL(address string) error {
 	return invalid("must be an https URL, or an http URL on localhost, of at most %d ASCII characters and without user information", MaxReturnURLBytes)
 }
 
-// Check returns an IllegalArgument error unless b is valid for the email with the given key.
+// Check returns an IllegalArgument error unless b may be stored for the email with the given key.
 func (b *Branding) Check(key Key) error {
-	_, err := b.parse(key)
-	return err
+	p, err := b.parse(key)
+	if err != nil {
+		return err
+	}
+	if err := checkText(&p.kind, p.text); err != nil {
+		return err
+	}
+	return checkMarkup(&p.kind, p.html)
 }
 
-// parse validates b and returns its parsed template, which is empty if b has none.
+// parse validates b and returns its parsed template, which is empty if b has none. It does not check
+// the positions of the placeholders, so that a template that an earlier release accepted still works.
 func (b *Branding) parse(key Key) (p parts, err error) {
 	var known bool
 	p.kind, known = kindOf(key)
@@ -125,6 +146,9 @@ func (b *Branding) parse(key Key) (p parts, err error) {
 		if p.kind.isSecret(name) {
 			return p, invalid("subject must not contain ${%s}, because subjects appear in logs and notifications", name)
 		}
+		if name == userNameVariable {
+			return p, invalid("subject must not contain ${%s}, because anyone who signs up could choose the subject", name)
+		}
 	}
 	if p.text, err = b.parseBody(&p.kind, "text", t.Text); err != nil {
 		return p, err
@@ -132,10 +156,8 @@ func (b *Branding) parse(key Key) (p parts, err error) {
 	if t.HTML == "" {
 		return p, nil
 	}
-	if p.html, err = b.parseBody(&p.kind, "html", t.HTML); err != nil {
-		return p, err
-	}
-	return p, checkMarkup(t.HTML)
+	p.html, err = b.parseBody(&p.kind, "html", t.HTML)
+	return p, err
 }
 
 // parsePart parses one part of an application's template and validates its placeholders.
@@ -143,21 +165,21 @@ func (b *Branding) parsePart(k *kind, part, text string) (template, error) {
 	t, err := parse(text)
 	switch {
 	case err != nil:
-		return nil, invalid("%s: %v", part, err)
+		return nil, invalid("%s, %v", part, err)
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
 		return nil, invalid("%s must be valid UTF-8 without null characters", part)
 	case len(t.names()) > maxPlaceholders:
 		return nil, invalid("%s must have at most %d placeholders", part, maxPlaceholders)
 	}
-	for _, name := range t.names() {
+	for i, name := range t.names() {
 		switch {
 		case name == appNameVariable && b.Name == "":
-			return nil, invalid("%s uses ${%s}, but displayName is not set", part, name)
+			return nil, invalid("%s, line %d: ${%s} is used, but displayName is not set", part, t.line(i), name)
 		case name == returnURLVariable && b.ReturnURL == "":
-			return nil, invalid("%s uses ${%s}, but returnUrl is not set", part, name)
-		case name != appNameVariable && name != returnURLVariable && !k.hasVariable(name):
+			return nil, invalid("%s, line %d: ${%s} is used, but returnUrl is not set", part, t.line(i), name)
+		case !slices.Contains(appVariables, name) && !k.hasVariable(name):
 			required, optional := Variables(k.key)
-			return nil, invalid("%s has the unknown placeholder ${%.40s}; must be one of %q", part, name, slices.Concat(required, optional, []string{appNameVariable, returnURLVariable}))
+			return nil, invalid("%s, line %d: unknown placeholder ${%.40s}; must be one of %q", part, t.line(i), name, slices.Concat(required, optional, appVariables))
 		}
 	}
 	return t, nil
@@ -189,12 +211,19 @@ func renderAppTemplate(m *Message) (Rendered, error) {
 	if err != nil {
 		return Rendered{}, err
 	}
+	language := cmp.Or(m.Branding.Language, locale.BuiltIn)
 	line := func(name string) string {
 		switch name {
 		case appNameVariable:
 			return m.Branding.Name
 		case returnURLVariable:
 			return m.Branding.ReturnURL
+		case userNameVariable:
+			return oneLine(m.Audience.UserName)
+		case languageVariable:
+			return language
+		case directionVariable:
+			return locale.Direction(language)
 		}
 		return oneLine(m.Variables[name])
 	}

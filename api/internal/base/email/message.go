@@ -29,8 +29,17 @@ type Message struct {
 	Recipients []Recipient
 	Variables  map[string]string // template variables; see [Variables]
 	Branding   Branding          // must be zero unless [Key.ForAppUsers] is true
+	Audience   Audience          // likewise
 	// Custom, if not nil, replaces Key and Variables. Such a message can be sent but not encoded.
 	Custom *Custom
+}
+
+// Audience identifies the application and the user that an email is for. A queued email that has an
+// Audience gets its [Branding] when it is delivered, because a template may not fit in a task.
+type Audience struct {
+	App      entity.ID
+	Language string // BCP 47 tag
+	UserName string // may be empty
 }
 
 // Recipient is the display name and address of an email recipient.
@@ -71,7 +80,7 @@ func (m *Message) Check() error {
 		return err
 	}
 	if m.Branding != (Branding{}) {
-		if err := m.Branding.Check(m.Key); err != nil {
+		if _, err := m.Branding.parse(m.Key); err != nil {
 			return err
 		}
 	}
@@ -126,6 +135,9 @@ func plainAddress(s string) bool {
 //   - the number of recipients (uvarint), then each recipient's name and address
 //   - the number of variables (uvarint), then each name and value, sorted by name
 //   - only if the branding is not zero: its name, return URL, subject, text and HTML
+//
+// If the message has an audience, the branding is replaced by five empty strings, which are followed
+// by the application's ID (16 bytes), the language and the user's name.
 //
 // Each string is prefixed with its length as a uvarint.
 func (m *Message) Append(dst []byte) ([]byte, error) {
@@ -184,8 +196,20 @@ func (m *Message) Fields(c *record.Codec) {
 		}
 		m.Variables[names[i]] = value
 	}
-	if b := &m.Branding; *b != (Branding{}) || (c.Reading() && !c.Done()) {
-		c.Text(&b.Name, &b.ReturnURL, &b.Template.Subject, &b.Template.Text, &b.Template.HTML)
-		c.Check(*b != Branding{})
+	if c.Reading() && c.Done() {
+		return
+	}
+	if !c.Reading() && m.Branding == (Branding{}) && m.Audience == (Audience{}) {
+		return
+	}
+	b := &m.Branding
+	if m.Audience != (Audience{}) {
+		b = new(Branding)
+	}
+	c.Text(&b.Name, &b.ReturnURL, &b.Template.Subject, &b.Template.Text, &b.Template.HTML)
+	if *b == (Branding{}) {
+		c.Fixed(m.Audience.App[:])
+		c.Text(&m.Audience.Language, &m.Audience.UserName)
+		c.Check(!m.Audience.App.IsZero())
 	}
 }

@@ -14,18 +14,20 @@ type template []string
 // name.
 func parse(text string) (template, error) {
 	var t template
+	line := 1
 	for {
 		literal, rest, found := strings.Cut(text, "${")
 		t = append(t, literal)
+		line += strings.Count(literal, "\n")
 		if !found {
 			return t, nil
 		}
 		name, after, closed := strings.Cut(rest, "}")
 		if !closed {
-			return nil, fmt.Errorf("unterminated placeholder: ${%.20s", rest)
+			return nil, fmt.Errorf("line %d: unterminated placeholder: ${%.20s", line, rest)
 		}
 		if !isName(name) {
-			return nil, fmt.Errorf("invalid placeholder name %.40q", name)
+			return nil, fmt.Errorf("line %d: invalid placeholder name %.40q", line, name)
 		}
 		t = append(t, name)
 		text = after
@@ -46,6 +48,15 @@ func (t template) names() []string {
 		names = append(names, t[i])
 	}
 	return names
+}
+
+// line returns the number of the line that has the placeholder with index i in [template.names].
+func (t template) line(i int) int {
+	line := 1
+	for _, part := range t[:2*i+1] {
+		line += strings.Count(part, "\n")
+	}
+	return line
 }
 
 // fill replaces each placeholder with its value. Placeholders within values are not expanded.

@@ -154,6 +154,13 @@ func (t *Templates) Render(m *Message) (Rendered, error) {
 	if err := k.checkRequired(m.Variables); err != nil {
 		return Rendered{}, err
 	}
+	if m.Branding.LinkURL != "" {
+		redirected, err := m.withAppLink(k.link)
+		if err != nil {
+			return Rendered{}, err
+		}
+		m = redirected
+	}
 	if m.Branding.Template != (AppTemplate{}) {
 		return renderAppTemplate(m)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/branding"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
@@ -26,9 +27,10 @@ import (
 
 // Limits on a configuration.
 const (
-	MaxBytes       = 1 << 20
-	maxCollections = 500
-	maxNames       = 500 // maximum number of roles, and of groups
+	MaxBytes         = maxSettingsBytes + branding.MaxBytes
+	maxSettingsBytes = 1 << 20 // size without the branding
+	maxCollections   = 500
+	maxNames         = 500 // maximum number of roles, and of groups
 )
 
 const (

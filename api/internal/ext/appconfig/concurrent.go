@@ -33,7 +33,7 @@ func (d *Document) remainingSettings() map[string]any {
 		"auth.signIn":                   d.Auth.SignIn,
 		"auth.tokenTtl":                 d.Auth.TokenTTL,
 		"auth.redirectUris":             append([]string(nil), d.Auth.RedirectURIs...),
-		"branding":                      d.Branding,
+		"branding":                      d.comparableBranding(),
 		"rateLimits.address":            d.RateLimits.Address,
 		"rateLimits.user":               d.RateLimits.User,
 		"rateLimits.all":                d.RateLimits.All,
@@ -45,6 +45,17 @@ func (d *Document) remainingSettings() map[string]any {
 		settings["webhooks."+name] = webhook
 	}
 	return settings
+}
+
+// comparableBranding returns the branding, or a hash of it if it is large, so that the command of a
+// deployment stays small. Release 0.4 compares the value itself, but cannot store one of that size.
+func (d *Document) comparableBranding() any {
+	const maxBytes = 640 << 10
+	text := mustMarshal(d.Branding)
+	if len(text) > maxBytes {
+		return entity.HashID(text).String()
+	}
+	return d.Branding
 }
 
 // transitions returns the remaining settings that differ between two documents, by path.

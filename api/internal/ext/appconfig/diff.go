@@ -63,8 +63,10 @@ func isContainer(path []string, exists bool) bool {
 		return true
 	case len(path) == 1:
 		return path[0] != "teams" || exists
+	case path[0] == "branding" && path[1] == "translations":
+		return len(path) == 2 || len(path) == 4 || (len(path) == 3 && exists)
 	case path[0] == "branding":
-		return len(path) == 2 && path[1] == "templates"
+		return len(path) == 2 && (path[1] == "templates" || path[1] == "links")
 	case path[0] == "auth":
 		return (path[1] == "signIn" && len(path) == 2) || (path[1] == "providers" && (len(path) == 2 || (len(path) == 3 && exists)))
 	case path[0] == "collections" && len(path) >= 3 && path[2] == "schema":

@@ -124,7 +124,7 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 		return nil, err
 	}
 	if !equal(t.Branding, st.Branding) {
-		if t.branding, err = branding.Patch(ctx, s.Accounts, &st.app.Application, &t.Branding); err != nil {
+		if t.branding, err = branding.Patch(ctx, s.Accounts, st.app, &t.Branding, s.Protocol()); err != nil {
 			return nil, err
 		}
 	}
@@ -173,8 +173,12 @@ func (s *Service) parseAuth(ctx context.Context, st *state, t *target) error {
 	if ttl := t.Auth.TokenTTL; ttl != nil && *ttl < 0 {
 		return at(invalid("must be a non-negative number of milliseconds"), "auth", "tokenTtl")
 	}
-	if _, err := directory.ParseRedirects(mustMarshal(t.Auth.RedirectURIs)); err != nil {
+	allow, err := directory.ParseRedirects(mustMarshal(t.Auth.RedirectURIs))
+	if err != nil {
 		return at(err, "auth", "redirectUris")
+	}
+	if err := branding.CheckLinks(&t.Branding, allow); err != nil {
+		return err
 	}
 	if _, err := directory.ParseSignInSettings(mustMarshal(t.Auth.SignIn)); err != nil {
 		return at(err, "auth", "signIn")

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/branding"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/schema"
@@ -26,10 +27,16 @@ import (
 // PreconditionFailed error if o.Condition does not hold. The state machine validates the rest, and
 // rejects the command if the configuration has changed since.
 func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byte, o Options) (*Plan, error) {
-	if err := req.Reserve(submittedWeight * memoryFactor * len(text)); err != nil {
+	// The branding consists of long strings, which need less memory than other settings.
+	section, _ := jsontext.Find(text, "branding")
+	size := len(text) - len(section.Value)
+	if size > maxSettingsBytes || len(section.Value) > branding.MaxBytes {
+		return nil, fault.New(fault.RequestTooLarge, "config must have at most %d bytes of branding and %d bytes of other settings (got %d and %d)", branding.MaxBytes, maxSettingsBytes, len(section.Value), size)
+	}
+	if err := req.Reserve(submittedWeight*memoryFactor*size + branding.MemoryFactor*len(section.Value)); err != nil {
 		return nil, err
 	}
-	st, err := s.read(req, app, len(text))
+	st, err := s.read(req, app, size)
 	if err == nil {
 		err = st.check(o.Condition)
 	}

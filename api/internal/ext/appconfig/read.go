@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/branding"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/providers"
 	"github.com/trellisdb/trellis/api/internal/ext/webhooks"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
@@ -75,6 +76,9 @@ func (s *Service) read(req *wire.Request, app *directory.Application, submitted 
 	ctx := req.Context()
 	// This call also creates the default roles of a new application.
 	if _, err := s.Directory.Owned(ctx, app.Application.Application, app.Number); err != nil {
+		return nil, err
+	}
+	if err := req.Reserve(branding.StoredMemory(app)); err != nil {
 		return nil, err
 	}
 	st := &state{

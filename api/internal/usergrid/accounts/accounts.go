@@ -141,11 +141,14 @@ type Mail struct {
 	To        []Recipient
 	Variables map[string]string
 	Branding  email.Branding
+	Audience  email.Audience
 }
 
 // Recipient is the display name and address of an email recipient.
 type Recipient struct {
 	Name, Address string
+	user          *directory.Account // account whose language applies; may be nil
+	greeted       bool               // whether a template may use the name of user
 	role          recipientRole
 	noticeOf      entity.ID   // for a security notice, the account that has changed
 	changed       noticeTopic // for a security notice, what has changed

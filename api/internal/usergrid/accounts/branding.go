@@ -2,13 +2,11 @@ package accounts
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Branding holds the settings with which the emails to an application's users, and the hosted
@@ -19,6 +17,7 @@ type Branding struct {
 	LogoURL      string                          `json:"logoUrl,omitempty"`
 	Color        string                          `json:"color,omitempty" doc:"color of buttons, as #rrggbb"`
 	Templates    map[email.Key]email.AppTemplate `json:"templates,omitempty" doc:"emails in the default language"`
+	Links        map[email.Key]string            `json:"links,omitempty" doc:"redirect URI to which the link of an email leads"`
 	Language     string                          `json:"language,omitempty" doc:"default language, as a BCP 47 tag; absent means en"`
 	Translations map[string]Translation          `json:"translations,omitempty" doc:"by BCP 47 tag"`
 }
@@ -50,11 +49,6 @@ func (c *Call) Locale(preferred string) (locale.Locale, error) {
 // BrandingOf returns the stored branding of an application.
 func BrandingOf(app *directory.Application) (Branding, error) {
 	b := Branding{DisplayName: app.Branding.Name, ReturnURL: app.BrandingProperty(directory.ReturnURL), LogoURL: app.Branding.LogoURL, Color: app.Branding.Color}
-	if text := app.BrandingProperty(directory.EmailTemplates); text != "" {
-		if err := json.Unmarshal([]byte(text), &b.Templates); err != nil {
-			return b, fault.Wrap(err, fault.Corrupt, "decode email templates of application %s", app.ID)
-		}
-	}
 	b.Language = app.BrandingProperty(directory.Language)
 	messages, err := app.TranslatedMessages()
 	if err != nil {
@@ -66,41 +60,12 @@ func BrandingOf(app *directory.Application) (Branding, error) {
 	for tag := range messages {
 		b.Translations[tag] = Translation{Messages: messages[tag]}
 	}
-	return b, nil
+	err = b.addEmails(app)
+	return b, err
 }
 
 // MayUseTemplates reports whether the operator lets the application's organization choose the
 // content of emails, which are sent from the operator's address.
 func (s *Accounts) MayUseTemplates(ctx context.Context, app *wire.Application) (bool, error) {
 	return s.Directory.IsApproved(ctx, s.Config.TemplateOrganizations, app)
-}
-
-// emailBranding returns the branding for an email that the request causes. It is zero for emails to
-// administrators and to the operator.
-func (c *Call) emailBranding(key email.Key) (email.Branding, error) {
-	if c.Req.App == nil || !key.ForAppUsers() {
-		return email.Branding{}, nil
-	}
-	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
-	if err != nil {
-		return email.Branding{}, err
-	}
-	b, err := BrandingOf(app)
-	if err != nil {
-		return email.Branding{Name: b.DisplayName}, err
-	}
-	t, customized := b.Templates[key]
-	if !customized {
-		return email.Branding{Name: b.DisplayName}, nil
-	}
-	// The operator may have withdrawn the permission after the template was stored.
-	allowed, err := c.Accounts.MayUseTemplates(c.Req.Context(), c.Req.App)
-	if err != nil {
-		return email.Branding{}, err
-	}
-	if !allowed {
-		c.Accounts.Log.Warn("organization is not in mail-template-orgs; using the server's email template", "application", app.ID, "mail", key)
-		return email.Branding{Name: b.DisplayName}, nil
-	}
-	return email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}, nil
 }

@@ -167,10 +167,11 @@ func (ch *Change) Prepare() (_ []command.Op, err error) {
 // Compose adds the emails among the effects to the outbox, and returns their effects.
 func (ch *Change) Compose(effects []account.Effect, t SignUpRules) (emails []account.Effect) {
 	p := ch.Subject
+	ch.byAdministrator = ch.Event.Evidence&account.Administrator != 0
 	for _, effect := range effects {
 		switch effect.Send {
 		case account.SecurityNotice:
-			to := Recipient{Address: effect.To, noticeOf: p.ID, changed: noticeTopic{access: ch.Event.Access}, proven: p.Proves(effect.To)}
+			to := Recipient{Address: effect.To, user: p.Account, greeted: true, noticeOf: p.ID, changed: noticeTopic{access: ch.Event.Access}, proven: p.Proves(effect.To)}
 			if ch.Event.Access == 0 {
 				to.changed = noticeTopic{kind: ch.Event.Kind, byOwner: ch.Call.IsOwner(p.Account)}
 			}

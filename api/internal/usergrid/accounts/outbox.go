@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
-	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -29,7 +28,8 @@ type Outbox struct {
 	Ops  []command.Op
 	Err  error // error that aborts the change: a failed lookup, a random source failure or an exceeded email limit
 
-	charges []mailCharge // rate limit charges for the emails in Ops
+	charges         []mailCharge // rate limit charges for the emails in Ops
+	byAdministrator bool         // whether an administrator causes the emails, possibly through a link
 }
 
 // Outbox returns an empty outbox for the call.
@@ -110,12 +110,12 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string, r
 	for i := range to {
 		to[i].Address = auth.Mailbox(to[i].Address)
 	}
-	branding, err := o.Call.emailBranding(email.Key(key))
-	if err != nil {
+	mail := Mail{Key: key, To: to, Variables: variables}
+	if err := o.brand(&mail); err != nil {
 		o.Err = err
 		return
 	}
-	if exceeded, wait := o.charge(&Mail{Key: key, To: to}); exceeded != nil {
+	if exceeded, wait := o.charge(&mail); exceeded != nil {
 		if required || (!exceeded.isShared() && exceeded.scope == scopeClient) {
 			o.Err = o.Call.limitError(exceeded, wait)
 		} else {
@@ -126,7 +126,8 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string, r
 	urgent := o.Call.isUrgent(to[0])
 	for len(to) > 0 {
 		n := min(len(to), maxRecipients)
-		task, err := o.Call.Accounts.mailer.Task(Mail{Key: key, To: to[:n], Variables: variables, Branding: branding})
+		mail.To = to[:n]
+		task, err := o.Call.Accounts.mailer.Task(mail)
 		to = to[n:]
 		if fault.Is(err, fault.IllegalArgument) { // The email can never be sent.
 			o.Call.Accounts.Log.Warn("failed to create email task; skipping email", "mail", key, "request", o.Call.Req.ID(), "error", err)
@@ -187,13 +188,30 @@ func RecipientsOf(accounts []*directory.Account) []Recipient {
 		if a.DeliveryEmail == "" {
 			continue
 		}
-		name := fault.Truncate(a.Name, 200)
-		if name == a.Email {
-			name = ""
-		}
-		list = append(list, Recipient{Name: name, Address: a.DeliveryEmail, proven: a.Proven, named: casefold.Equal(a.Email, a.DeliveryEmail)})
+		list = append(list, Recipient{
+			Name: displayName(a), Address: a.DeliveryEmail, user: a, greeted: true, proven: a.Proven, named: casefold.Equal(a.Email, a.DeliveryEmail),
+		})
 	}
 	return list
+}
+
+// displayName returns the name with which emails address the owner of an account, or "".
+func displayName(a *directory.Account) string {
+	if a.Name == a.Email {
+		return ""
+	}
+	return fault.Truncate(a.Name, 200)
+}
+
+// OwnerAt returns a recipient without a display name for the owner of an account.
+func OwnerAt(a *directory.Account, address string) Recipient {
+	return Recipient{Address: address, user: a, greeted: true}
+}
+
+// ClaimedBy is like [OwnerAt] for an address that may belong to a different person, who must not
+// learn the owner's name.
+func ClaimedBy(a *directory.Account, address string) Recipient {
+	return Recipient{Address: address, user: a}
 }
 
 // Operator returns a recipient list that contains only the given operator address. It returns nil
@@ -317,7 +335,15 @@ func (o *Outbox) StartActivation(p *MailSubject, t SignUpRules) (active bool) {
 // the caller must call undo, so that the email does not count toward the limits.
 func (s *Accounts) TeamInvitationEmail(req *wire.Request, address, team, link string) (ops []command.Op, undo func(), err error) {
 	o := s.CallFor(req).Outbox()
-	o.Send("user-team-invitation", []Recipient{{Address: address}}, map[string]string{"team_name": team, "invitation_url": link})
+	invitee, err := s.Directory.Addressee(req.Context(), req.App.Number, address)
+	if err != nil {
+		return nil, nil, err
+	}
+	to := Recipient{Address: address}
+	if invitee != nil {
+		to = OwnerAt(invitee, address)
+	}
+	o.Send("user-team-invitation", []Recipient{to}, map[string]string{"team_name": team, "invitation_url": link})
 	return o.Ops, o.Refund, o.Err
 }
 

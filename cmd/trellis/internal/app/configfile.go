@@ -22,7 +22,7 @@ import (
 
 // maxConfigBytes is the maximum size of a configuration as JSON. It also bounds the expansion of
 // YAML aliases.
-const maxConfigBytes = 1 << 20
+const maxConfigBytes = 4 << 20
 
 // configFile is an application's configuration, read from a YAML or JSON file.
 type configFile struct {
@@ -30,12 +30,15 @@ type configFile struct {
 	json   []byte
 	keys   []configKey // in file order
 	lookup func(variable string) (string, bool)
+
+	directories []string // directories whose files are included in json
 }
 
 // configKey is the position of a key in a configuration file.
 type configKey struct {
+	file string
 	path string // the key and its parents, separated by dots
-	line int
+	line int    // 0 if the whole file is the value
 }
 
 // isCredentialVariable reports whether an environment variable holds a credential of a client or a
@@ -50,16 +53,21 @@ func isCredentialVariable(name string) bool {
 // parseConfigFile converts a configuration to JSON and expands ${env:NAME} in its string values,
 // using lookup. It omits the [client.ProjectKeys]. name is the file name for error messages.
 func parseConfigFile(name string, text []byte, lookup func(variable string) (string, bool)) (*configFile, error) {
+	f := &configFile{name: name, lookup: lookup}
+	return f, f.parse(text, "")
+}
+
+// parse converts text, which is the value of the setting at path, to f.json.
+func (f *configFile) parse(text []byte, path string) error {
 	var root yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	if err := decoder.Decode(&root); err != nil {
-		return nil, client.ExplainYAMLError(name, text, err)
+		return client.ExplainYAMLError(f.name, text, err)
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: file must contain exactly one YAML document", name)
+		return fmt.Errorf("%s: file must contain exactly one YAML document", f.name)
 	}
-	f := &configFile{name: name, lookup: lookup}
-	return f, f.convert(root.Content[0], "", 0)
+	return f.convert(root.Content[0], path, 0)
 }
 
 func (f *configFile) errorAt(n *yaml.Node, format string, args ...any) error {
@@ -102,7 +110,7 @@ func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error 
 			return f.errorAt(key, "key %.100q must be a string that appears only once; merge keys are not supported", key.Value)
 		}
 		seen[key.Value] = true
-		if depth == 0 && slices.Contains(client.ProjectKeys, key.Value) {
+		if depth == 0 && path == "" && slices.Contains(client.ProjectKeys, key.Value) {
 			continue
 		}
 		if f.json[len(f.json)-1] != '{' {
@@ -110,7 +118,7 @@ func (f *configFile) convertMapping(n *yaml.Node, path string, depth int) error 
 		}
 		child := strings.TrimPrefix(path+"."+key.Value, ".")
 		child = child[:min(len(child), 512)]
-		f.keys, f.json = append(f.keys, configKey{child, key.Line}), append(appendJSONString(f.json, key.Value), ':')
+		f.keys, f.json = append(f.keys, configKey{f.name, child, key.Line}), append(appendJSONString(f.json, key.Value), ':')
 		if err := f.convert(n.Content[i+1], child, depth+1); err != nil {
 			return err
 		}
@@ -178,17 +186,20 @@ func (f *configFile) locate(err error) error {
 			found = key
 		}
 	}
-	if found.line == 0 {
+	if found.path == "" {
 		return err
+	}
+	if found.line == 0 {
+		return fmt.Errorf("%s: %s", found.file, rejected.Description)
 	}
 	for _, key := range f.keys {
 		name := key.path[strings.LastIndexByte(key.path, '.')+1:]
-		if strings.HasPrefix(key.path, found.path+".") && unknownKey(rejected.Description) == name {
+		if key.file == found.file && strings.HasPrefix(key.path, found.path+".") && unknownKey(rejected.Description) == name {
 			found.line = key.line
 			break
 		}
 	}
-	return fmt.Errorf("%s:%d: %s", f.name, found.line, rejected.Description)
+	return fmt.Errorf("%s:%d: %s", found.file, found.line, rejected.Description)
 }
 
 var unknownKeyMessage = regexp.MustCompile(`unknown [a-z ]+("(?:[^"\\]|\\.)*")`)
@@ -270,12 +281,17 @@ func variableLookup(p *client.Project, env string, secrets map[string]string) fu
 	}
 }
 
+// readConfigFile is like [parseConfigFile] for a file, and includes the files that its branding names.
 func readConfigFile(name string, lookup func(variable string) (string, bool)) (*configFile, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return nil, err
 	}
-	return parseConfigFile(name, text, lookup)
+	f, err := parseConfigFile(name, text, lookup)
+	if err != nil {
+		return nil, err
+	}
+	return f, f.includeBrandingFiles()
 }
 
 // projectSettings reads the application settings of the project file for the environment env. If

@@ -75,6 +75,10 @@ func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*deployme
 		}
 		p = loaded
 		files.add(p.FunctionsDir(), p.SiteDir())
+		// addProject reports any error. The directories of an invalid file must also be watched.
+		if settings, _ := projectSettings(p, c.Env, c.IsLocalProject()); settings != nil {
+			files.add(settings.directories...)
+		}
 		if before != nil {
 			if err := before(d, p); err != nil {
 				return err

@@ -6,19 +6,17 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/locale"
-	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
-// MaxBrandingBytes is the maximum combined size of the email templates of an application.
-const MaxBrandingBytes = 96 << 10
+// MaxBytes is the maximum size of a branding as JSON.
+const MaxBytes = 3 << 20
 
 // Limits on the translations of an application.
 const (
@@ -32,11 +30,13 @@ var (
 	hexColor   = regexp.MustCompile(`^#[0-9a-fA-F]{6}$`)
 )
 
+// at adds the path of a setting to a client error.
+func at(path string, err error) error {
+	return fault.New(fault.IllegalArgument, "branding.%.150s: %s", path, fault.ClientError(err).Message)
+}
+
 // check validates b. The message of an error starts with the path of the invalid setting.
 func check(b *accounts.Branding) error {
-	at := func(path string, err error) error {
-		return fault.New(fault.IllegalArgument, "branding.%.100s: %s", path, fault.ClientError(err).Message)
-	}
 	if err := email.CheckDisplayName(b.DisplayName); err != nil {
 		return at("displayName", err)
 	}
@@ -65,22 +65,7 @@ func check(b *accounts.Branding) error {
 			return at("translations."+tag+".messages."+key, err)
 		}
 	}
-	size := 0
-	for _, key := range slices.Sorted(maps.Keys(b.Templates)) {
-		t := b.Templates[key]
-		branding := email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}
-		if err := branding.Check(key); err != nil {
-			return at("templates."+string(key), err)
-		}
-		if t == (email.AppTemplate{}) {
-			return at("templates."+string(key), fault.New(fault.IllegalArgument, "subject and text are required"))
-		}
-		size += len(t.Subject) + len(t.Text) + len(t.HTML)
-	}
-	if size > MaxBrandingBytes {
-		return fault.New(fault.IllegalArgument, "branding.templates: must be at most %d bytes long in total (got %d)", MaxBrandingBytes, size)
-	}
-	return nil
+	return checkTemplates(b)
 }
 
 // encodeMessages returns the value of the property [directory.Messages].
@@ -102,37 +87,28 @@ func encodeMessages(b *accounts.Branding) (string, error) {
 	return string(text), nil
 }
 
-// Patch validates b and returns the patch that replaces the branding in an application's
-// record. It returns an IllegalArgument error if b is invalid, and a ForbiddenOperation error if b
-// has templates but the organization may not use any.
-func Patch(ctx context.Context, s *accounts.Accounts, app *wire.Application, b *accounts.Branding) (directory.Fields, error) {
+// Patch validates b, except as [CheckLinks] does, and returns the patch that replaces the branding in
+// an application's record. It returns an IllegalArgument error if b is invalid, a ForbiddenOperation
+// error if b has templates or links but the organization may not use any, and a NotImplemented error
+// if the cluster's protocol is too old for b.
+func Patch(ctx context.Context, s *accounts.Accounts, app *directory.Application, b *accounts.Branding, protocol uint32) (directory.Fields, error) {
 	if err := check(b); err != nil {
 		return nil, err
 	}
-	var templates strings.Builder
-	if len(b.Templates) > 0 {
-		allowed, err := s.MayUseTemplates(ctx, app)
-		if err != nil {
-			return nil, err
-		}
-		if !allowed {
-			return nil, fault.New(fault.ForbiddenOperation, "branding.templates: organization %s may not use its own email templates; the operator must add it to the setting mail-template-orgs", app.OrganizationName)
-		}
-		encoder := json.NewEncoder(&templates)
-		encoder.SetEscapeHTML(false)
-		if err := encoder.Encode(b.Templates); err != nil {
-			return nil, err
-		}
+	values, err := encodeEmails(ctx, s, app, b, protocol)
+	if err != nil {
+		return nil, err
 	}
 	messages, err := encodeMessages(b)
 	if err != nil {
 		return nil, err
 	}
-	patch := directory.Fields{}
-	for name, value := range map[string]string{
+	maps.Copy(values, map[string]string{
 		directory.DisplayName: b.DisplayName, directory.ReturnURL: b.ReturnURL, directory.LogoURL: b.LogoURL, directory.Color: b.Color,
-		directory.EmailTemplates: templates.String(), directory.Language: b.Language, directory.Messages: messages,
-	} {
+		directory.Language: b.Language, directory.Messages: messages,
+	})
+	patch := directory.Fields{}
+	for name, value := range values {
 		patch[name] = json.RawMessage("null")
 		if value != "" {
 			patch[name] = jsontext.AppendString(nil, value)

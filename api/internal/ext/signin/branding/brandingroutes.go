@@ -1,8 +1,10 @@
 package branding
 
 import (
+	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -10,8 +12,23 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
+// MemoryFactor is the memory that a request needs for each byte of a branding as JSON.
+const MemoryFactor = 8
+
+// StoredMemory estimates the memory for decoding and encoding the branding of app, in bytes.
+func StoredMemory(app *directory.Application) int {
+	const maxCompression = 1000 // of DEFLATE
+	if !app.HasEmails {
+		return 0
+	}
+	return MemoryFactor * min(maxCompression*len(app.Record.JSON), MaxBytes)
+}
+
 // showBranding returns the branding of an application.
 func showBranding(c *route.Call) (*wire.Response, error) {
+	if err := c.Req.Reserve(StoredMemory(c.App)); err != nil {
+		return nil, err
+	}
 	b, err := accounts.BrandingOf(c.App)
 	if err != nil {
 		return nil, err
@@ -20,8 +37,8 @@ func showBranding(c *route.Call) (*wire.Response, error) {
 }
 
 // setBranding replaces the branding of an application.
-func setBranding(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
-	if err := c.Req.LimitBody(4 * MaxBrandingBytes); err != nil { // JSON escapes lengthen the templates.
+func setBranding(h *ext.Host, c *route.Call) (*wire.Response, error) {
+	if err := c.Req.LimitBody(MaxBytes); err != nil {
 		return nil, err
 	}
 	text, err := c.Req.JSON()
@@ -31,11 +48,21 @@ func setBranding(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
 	if jsontext.First(text) != '{' {
 		return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
+	if err := c.Req.Reserve(MemoryFactor * len(text)); err != nil {
+		return nil, err
+	}
 	var b accounts.Branding
 	if err := schema.DecodeStrictly(text, &b); err != nil {
 		return nil, err
 	}
-	patch, err := Patch(c.Req.Context(), s, &c.App.Application, &b)
+	allow, err := c.App.Redirects()
+	if err != nil {
+		return nil, err
+	}
+	if err := CheckLinks(&b, allow); err != nil {
+		return nil, err
+	}
+	patch, err := Patch(c.Req.Context(), h.Accounts, c.App, &b, h.Node.Protocol())
 	if err != nil {
 		return nil, err
 	}

@@ -5,4 +5,4 @@ import (
 )
 
 // Install adds the routes for an application's branding.
-func Install(h *ext.Host) { h.AddRoutes(routes(h.Accounts)...) }
+func Install(h *ext.Host) { h.AddRoutes(routes(h)...) }

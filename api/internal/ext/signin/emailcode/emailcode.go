@@ -137,7 +137,7 @@ func (s *service) send(c *accounts.Call, address string, to accounts.Destination
 		if len(state.Failures) >= longCodeGuesses {
 			code = long
 		}
-		o.Send(accounts.EmailKey(a, "sign-in-code"), []accounts.Recipient{{Address: a.DeliveryEmail}}, map[string]string{"code": code})
+		o.Send(accounts.EmailKey(a, "sign-in-code"), []accounts.Recipient{accounts.OwnerAt(a, a.DeliveryEmail)}, map[string]string{"code": code})
 	}
 	if err := o.Flush(); fault.Is(err, fault.TooManyRequests) && c.HidesRejection() {
 		activation.LogUnsent(c, activation.AccountID(a), err)

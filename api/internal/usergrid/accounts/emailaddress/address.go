@@ -85,7 +85,7 @@ func NoAddressToProve() error {
 // the user's name, because the address may belong to a different person.
 func VerificationMail(o *accounts.Outbox, p *accounts.MailSubject, address string) {
 	url := o.LinkTo(p, entity.TokenVerifyEmail, "resetpw", address)
-	o.Send(accounts.RealmOf(p.App).Address, []accounts.Recipient{{Address: address}}, map[string]string{"proof_url": url})
+	o.Send(accounts.RealmOf(p.App).Address, []accounts.Recipient{accounts.ClaimedBy(p.Account, address)}, map[string]string{"proof_url": url})
 }
 
 // AdminEditOps returns the commands of [newEdit] for a PUT request that updates the admin user
