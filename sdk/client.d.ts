@@ -434,6 +434,15 @@ declare abstract class Client<U extends {
         keepCredentials?: boolean;
     }): Promise<void>;
     /**
+     * Verifies an address with the link from an email, for apps that open such links themselves. The
+     * account's `password` is required for a new address. After a sign-up it is optional, and also
+     * proves the address. Throws an `InvalidError` if the link has expired.
+     */
+    verifyEmail(link: string, options?: {
+        password?: string;
+        mfaCode?: string;
+    }): Promise<void>;
+    /**
      * Sends the verification email again, to a username or email address, or to the signed-in user.
      * Like `requestPasswordReset`, it does not reveal whether the account exists.
      */

@@ -564,6 +564,15 @@ function parameterOf(link, name) {
   const [, value] = new RegExp(`[?&#]${name}=([^&#]+)`).exec(link) ?? [];
   return value && decodeURIComponent(value);
 }
+function readEmailLink(link) {
+  const [fragment, type, user] = /#type=(reset|address|confirm)&user=([\w-]+)&.*/.exec(link) ?? [];
+  if (fragment) {
+    const page2 = type === "confirm" ? "_confirm" : "resetpw";
+    return { uuid: user, page: page2, token: parameterOf(fragment, "token") };
+  }
+  const [, uuid, page] = /\/users\/([\w-]+)\/(resetpw|_confirm)(?=\?)/.exec(link) ?? [];
+  return { uuid, page, token: parameterOf(link, "token") };
+}
 
 // src/transport.ts
 var failoverTimeout = 8e3;
@@ -2143,12 +2152,9 @@ var Client = class {
    * providers, unless the address was already proven and `keepCredentials` is set.
    */
   async resetPassword(link, password, options = {}) {
-    const [path, uuid] = /\/users\/([\w-]+)\/resetpw(?=\?)/.exec(link) ?? [];
-    const token = parameterOf(link, "token");
-    if (!path || !token || !password)
-      throw new TypeError(
-        "resetPassword requires a password and a link \u2026/users/{uuid}/resetpw?token=\u2026"
-      );
+    const { uuid, page, token } = readEmailLink(link);
+    if (page !== "resetpw" || !token || !password)
+      throw new TypeError("resetPassword requires a password and the link from a reset email");
     const body = {
       token,
       password1: password,
@@ -2156,9 +2162,22 @@ var Client = class {
       mfa_code: options.mfaCode,
       keep_credentials: options.keepCredentials
     };
-    await this.send("POST", path, { body, anonymous: true });
+    await this.send("POST", `/users/${uuid}/resetpw`, { body, anonymous: true });
     await this.ready;
     if (this.user?.uuid === uuid) await this.session.save(void 0);
+  }
+  /**
+   * Verifies an address with the link from an email, for apps that open such links themselves. The
+   * account's `password` is required for a new address. After a sign-up it is optional, and also
+   * proves the address. Throws an `InvalidError` if the link has expired.
+   */
+  async verifyEmail(link, options = {}) {
+    const { uuid, page, token } = readEmailLink(link);
+    if (!page || !token) throw new TypeError("verifyEmail requires the link from an email");
+    if (page === "resetpw" && !options.password)
+      throw new TypeError("verifyEmail requires the account's password for this link");
+    const body = { token, password: options.password, mfa_code: options.mfaCode };
+    await this.send("POST", `/users/${uuid}/${page}`, { body, anonymous: true });
   }
   /**
    * Sends the verification email again, to a username or email address, or to the signed-in user.

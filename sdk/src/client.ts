@@ -10,7 +10,7 @@ import {
   type TokenSource,
 } from './session.js'
 import { Transport, type Message, type RequestOptions } from './transport.js'
-import { absoluteUrl, parameterOf } from './url.js'
+import { absoluteUrl, readEmailLink } from './url.js'
 import { promptForPasskey, type PasskeyAuthenticator, type PasskeyPrompt } from './webauthn.js'
 
 export interface Options {
@@ -225,12 +225,9 @@ export abstract class Client<U extends { uuid: string }> {
     password: string,
     options: { mfaCode?: string; keepCredentials?: boolean } = {},
   ): Promise<void> {
-    const [path, uuid] = /\/users\/([\w-]+)\/resetpw(?=\?)/.exec(link) ?? []
-    const token = parameterOf(link, 'token')
-    if (!path || !token || !password)
-      throw new TypeError(
-        'resetPassword requires a password and a link …/users/{uuid}/resetpw?token=…',
-      )
+    const { uuid, page, token } = readEmailLink(link)
+    if (page !== 'resetpw' || !token || !password)
+      throw new TypeError('resetPassword requires a password and the link from a reset email')
     const body = {
       token,
       password1: password,
@@ -238,9 +235,26 @@ export abstract class Client<U extends { uuid: string }> {
       mfa_code: options.mfaCode,
       keep_credentials: options.keepCredentials,
     }
-    await this.send('POST', path, { body, anonymous: true })
+    await this.send('POST', `/users/${uuid}/resetpw`, { body, anonymous: true })
     await this.ready
     if (this.user?.uuid === uuid) await this.session.save(undefined)
+  }
+
+  /**
+   * Verifies an address with the link from an email, for apps that open such links themselves. The
+   * account's `password` is required for a new address. After a sign-up it is optional, and also
+   * proves the address. Throws an `InvalidError` if the link has expired.
+   */
+  async verifyEmail(
+    link: string,
+    options: { password?: string; mfaCode?: string } = {},
+  ): Promise<void> {
+    const { uuid, page, token } = readEmailLink(link)
+    if (!page || !token) throw new TypeError('verifyEmail requires the link from an email')
+    if (page === 'resetpw' && !options.password)
+      throw new TypeError("verifyEmail requires the account's password for this link")
+    const body = { token, password: options.password, mfa_code: options.mfaCode }
+    await this.send('POST', `/users/${uuid}/${page}`, { body, anonymous: true })
   }
 
   /**

@@ -33,3 +33,17 @@ export function parameterOf(link: string, name: string): string | undefined {
   const [, value] = new RegExp(`[?&#]${name}=([^&#]+)`).exec(link) ?? []
   return value && decodeURIComponent(value)
 }
+
+/**
+ * Returns the account, the page and the token of an emailed link, which leads to a hosted page or to
+ * a URI in the application's `branding.links`. The page is undefined for any other link.
+ */
+export function readEmailLink(link: string): { uuid?: string; page?: string; token?: string } {
+  const [fragment, type, user] = /#type=(reset|address|confirm)&user=([\w-]+)&.*/.exec(link) ?? []
+  if (fragment) {
+    const page = type === 'confirm' ? '_confirm' : 'resetpw'
+    return { uuid: user, page, token: parameterOf(fragment, 'token') }
+  }
+  const [, uuid, page] = /\/users\/([\w-]+)\/(resetpw|_confirm)(?=\?)/.exec(link) ?? []
+  return { uuid, page, token: parameterOf(link, 'token') }
+}

@@ -13,6 +13,7 @@ const spool = mkdtempSync(join(tmpdir(), 'trellis-mail-'))
 const url = await start((url) => ({
   TRELLIS_MAIL_SPOOL: spool,
   TRELLIS_MAIL_FROM: 'noreply@example.org',
+  TRELLIS_MAIL_TEMPLATE_ORGS: '*',
   TRELLIS_BASE_URL: url,
   TRELLIS_PUBLIC_REGISTRATION: 'true',
   TRELLIS_SUPERUSER_PASSWORD: 'a-long-superuser-password',
@@ -35,13 +36,16 @@ async function createApp(name, settings) {
 
 /** Waits for `count` emails to an address that have a link of the given kind. */
 function links(address, kind, count = 1) {
+  const pattern = new RegExp(
+    `(?:http\\S+/${kind}\\?|shop:\\S+#type=${kind}&user=[\\w-]+&)token=[\\w-]+`,
+  )
   return until(() => {
     const found = readdirSync(spool)
       .filter((name) => name.endsWith('.eml'))
       .map((name) => readFileSync(join(spool, name), 'utf8'))
       .filter((text) => text.includes(address))
       .map((text) => text.replace(/=\r?\n/g, '').replaceAll('=3D', '='))
-      .flatMap((text) => new RegExp(`http\\S+/${kind}\\?token=[\\w-]+`).exec(text) ?? [])
+      .flatMap((text) => pattern.exec(text) ?? [])
     return found.length >= count && found
   })
 }
@@ -73,6 +77,33 @@ test('verification, password reset and password change', async () => {
   await assert.rejects(app.resetPassword(link, 'fourth-one'), client.InvalidError)
   await admin.users.update(await app.signIn(email, 'third-one'), { disabled: true })
   await assert.rejects(app.signIn(email, 'third-one'), { code: 'user_disabled' })
+})
+
+test('a mobile app opens the links of its emails', async () => {
+  const settings = { registration_requires_email_confirmation: true, redirect_uris: ['shop:'] }
+  const admin = await createApp('shop', settings)
+  const uri = 'shop://account?token=unrelated'
+  await management.request('PUT', '/orgs/acme/apps/shop/branding', {
+    links: { 'user-confirmation': uri, 'user-password-reset': uri, 'user-address': uri },
+  })
+  const app = new App(admin.url)
+  const email = 'mia@example.org'
+  await app.signUp({ email, password: 'first-one' })
+  const [confirmation] = await links(email, 'confirm')
+  await assert.rejects(app.resetPassword(confirmation, 'second-one'), TypeError)
+  await app.verifyEmail(confirmation)
+  await app.signIn(email, 'first-one')
+
+  await app.requestPasswordReset(email)
+  await app.resetPassword((await links(email, 'reset'))[0], 'second-one')
+  await app.signIn(email, 'second-one')
+
+  await app.users.update('me', { email: 'new@example.org' })
+  const [proof] = await links('new@example.org', 'address')
+  await assert.rejects(app.verifyEmail(proof), TypeError)
+  await app.verifyEmail(proof, { password: 'second-one' })
+  await app.requestPasswordReset('new@example.org')
+  await links('new@example.org', 'reset')
 })
 
 test('administrators have the same account methods', async () => {

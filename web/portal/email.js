@@ -84,13 +84,16 @@ const samples = {
 }
 
 /** Returns the variables that a template of the email can use, with sample values. */
-function sampleVariables(email, { displayName = '', returnUrl = '' }) {
+function sampleVariables(email, { displayName = '', returnUrl = '', language = 'en' }) {
   const names = [...email.text.matchAll(placeholder)].map((match) => match[1])
   const sample = (name) => samples[name] ?? (name.includes('_url') ? 'https://…' : '…')
   return withoutEmpty({
     ...Object.fromEntries(names.concat(email.extraVariables ?? []).map((n) => [n, sample(n)])),
     app_name: displayName,
     return_url: returnUrl,
+    user_name: 'Ana',
+    lang: language,
+    dir: 'ltr',
   })
 }
 
@@ -126,7 +129,7 @@ export function Email({ path }) {
       <${Field} label="Color" name="color" defaultValue=${data.color} placeholder="#0f766e"
         hint="The color of the buttons on hosted pages." />
     <//><//>
-    <${Card} title="Templates" description="Select an email to replace it with your own text.">
+    <${Card} title="Templates" description="Select an email to replace its text in the default language.">
       <${Table} rows=${Object.keys(emails)} columns=${columns} open=${setEdited} />
     <//>
     ${

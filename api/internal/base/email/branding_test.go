@@ -22,19 +22,14 @@ func TestInvalidAppTemplates(t *testing.T) {
 		{AppTemplate{Subject: "s", Text: "${invitation_url} ${app_name}"}, "displayName is not set"},
 		{AppTemplate{Subject: "s", Text: "${invitation_url} ${return_url}"}, "returnUrl is not set"},
 		{AppTemplate{Subject: "s", Text: "${invitation_url"}, "unterminated"},
-		{AppTemplate{Subject: "s", Text: strings.Repeat("${invitation_url}", 51)}, "at most 50"},
+		{AppTemplate{Subject: "s", Text: strings.Repeat("${invitation_url}", 201)}, "at most 200"},
 		{withHTML(link + strings.Repeat("x", MaxAppTemplateBytes)), "bytes long"},
 		{withHTML("<p>no link</p>"), "html must contain"},
 		{withHTML(link + "<SCRIPT>x</SCRIPT>"), "<script>"},
 		{withHTML(link + `<img onerror="x">`), "event handler"},
-		{withHTML(link + `<img src="https://tracker.example/?${invitation_url}">`), "only in text"},
-		{withHTML(`<a href="https://tracker.example/?${invitation_url}">x</a>`), "only in text"},
-		{withHTML(`<a href=${invitation_url}>x</a>`), "only in text"},
-		{withHTML(`<!-- ${invitation_url} -->`), "only in text"},
-		{withHTML(link + `<a href="${team_name}">x</a>`), "only in text"},
-		{withHTML(link + `<${team_name}>`), "only in text"},
-		{withHTML(link + `<p title="${team_name}`), "only in text"},
-		{withHTML(link + `<style>p{color:${team_name}}</style>`), "only in text"},
+		{withHTML(link + `<a href="${team_name}">x</a>`), "chosen by a user"},
+		{withHTML(link + `<p title="${team_name}`), "not closed"},
+		{AppTemplate{Subject: "${user_name}", Text: "${invitation_url}"}, "subject must not contain"},
 	} {
 		err := (&Branding{Template: c.template}).Check(UserTeamInvitation)
 		if !fault.Is(err, fault.IllegalArgument) || !strings.Contains(err.Error(), c.want) {
@@ -61,6 +56,9 @@ func FuzzAppTemplate(f *testing.F) {
 		m := example(UserTeamInvitation)
 		m.Variables["team_name"] = "\r\nBcc: <img src=x>"
 		m.Branding = Branding{Name: "Q&A", Template: AppTemplate{subject, text, html}}
+		if m.Branding.Check(m.Key) != nil {
+			return
+		}
 		encoded, err := m.Append(nil)
 		if err != nil || m.Branding.Template == (AppTemplate{}) {
 			return

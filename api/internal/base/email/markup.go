@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"golang.org/x/net/html"
 )
@@ -27,6 +28,9 @@ var (
 	conditionalMarker  = regexp.MustCompile(`(?i)<!\[(end)?if`)
 	// commentEnd matches text that would end a comment if it followed a value that ends with "--".
 	commentEnd = regexp.MustCompile(`^[-!]*>`)
+	// urlStart matches a word that could be the start of a URL. A semicolon ends the marker of another
+	// placeholder. Only ASCII may follow it, because some languages put no spaces between words.
+	urlStart = regexp.MustCompile(`/|[?=#;][!-~]*$`)
 	// domainEnd matches text that makes the preceding value part of a host name or an address.
 	domainEnd = regexp.MustCompile(`^[\w-]*[.@][a-zA-Z]`)
 )
@@ -212,28 +216,24 @@ func (p *placement) problem(k *kind, i int, name string) string {
 // problemInText is like problem for a placeholder in text, where email clients turn URLs into links.
 func (p *placement) problemInText(k *kind, i int, name string) string {
 	at := p.positions[i]
-	word := lastWord(at.before)
-	if name == userNameVariable && strings.Contains(word, "://") {
+	if name == userNameVariable && strings.Contains(lastField(at.before), "://") {
 		return "can be chosen by a user, so it must not be part of a URL"
 	}
 	if !k.isSecret(name) {
 		return ""
 	}
-	if i > 0 && p.template.names()[i-1] == "reset_url_base" {
-		before, isHostedLink := strings.CutSuffix(at.before, fmt.Sprintf("%s %d;?token=", p.nonce, i-1))
-		if isHostedLink {
-			word = lastWord(before)
-		}
+	before := at.before
+	if i > 0 && p.template.names()[i-1] == "reset_url_base" { // It starts the link to the hosted page.
+		before = strings.TrimSuffix(before, fmt.Sprintf("%s %d;?token=", p.nonce, i-1))
 	}
-	// A semicolon ends the marker of another placeholder, whose value could be the start of a URL.
-	if strings.ContainsAny(word, "/?=#;") || domainEnd.MatchString(at.after) {
+	if urlStart.MatchString(lastField(before)) || domainEnd.MatchString(at.after) {
 		return "is secret, so it must not be part of another URL; separate it with spaces, or set branding.links to link to your application"
 	}
 	return ""
 }
 
-// lastWord returns the visible ASCII characters at the end of text.
-func lastWord(text string) string {
-	rest := strings.TrimRightFunc(text, func(r rune) bool { return r > ' ' && r <= '~' })
+// lastField returns the text after the last white space.
+func lastField(text string) string {
+	rest := strings.TrimRightFunc(text, func(r rune) bool { return !unicode.IsSpace(r) })
 	return text[len(rest):]
 }

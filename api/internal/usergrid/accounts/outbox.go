@@ -339,10 +339,7 @@ func (s *Accounts) TeamInvitationEmail(req *wire.Request, address, team, link st
 	if err != nil {
 		return nil, nil, err
 	}
-	to := Recipient{Address: address}
-	if invitee != nil {
-		to = OwnerAt(invitee, address)
-	}
+	to := Recipient{Address: address, user: invitee, greeted: invitee != nil && invitee.Proves(address)}
 	o.Send("user-team-invitation", []Recipient{to}, map[string]string{"team_name": team, "invitation_url": link})
 	return o.Ops, o.Refund, o.Err
 }

@@ -26,12 +26,21 @@ type configChange struct {
 // isFunction reports whether the change concerns one function.
 func (c configChange) isFunction() bool { return strings.HasPrefix(c.Path, "functions.") }
 
+// display returns a value of the change, or only the size of a long email template or translation.
+func (c configChange) display(value json.RawMessage) string {
+	const maxBytes = 500
+	if strings.HasPrefix(c.Path, "branding.") && len(value) > maxBytes {
+		return fmt.Sprintf("(%d bytes)", len(value))
+	}
+	return string(value)
+}
+
 func (c configChange) String() string {
-	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, c.From, c.To)
+	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, c.display(c.From), c.display(c.To))
 	if string(c.From) == "null" {
-		line = fmt.Sprintf("+ %s: %s", c.Path, c.To)
+		line = fmt.Sprintf("+ %s: %s", c.Path, c.display(c.To))
 	} else if string(c.To) == "null" {
-		line = fmt.Sprintf("- %s: %s", c.Path, c.From)
+		line = fmt.Sprintf("- %s: %s", c.Path, c.display(c.From))
 	}
 	if c.Destructive {
 		line += " (destructive)"

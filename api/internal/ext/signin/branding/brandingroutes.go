@@ -15,13 +15,13 @@ import (
 // MemoryFactor is the memory that a request needs for each byte of a branding as JSON.
 const MemoryFactor = 8
 
-// StoredMemory estimates the memory for decoding and encoding the branding of app, in bytes.
+// StoredMemory returns the memory to reserve for reading the branding of app, in bytes. The size of
+// compressed templates is unknown, so it assumes the maximum.
 func StoredMemory(app *directory.Application) int {
-	const maxCompression = 1000 // of DEFLATE
 	if !app.HasEmails {
 		return 0
 	}
-	return MemoryFactor * min(maxCompression*len(app.Record.JSON), MaxBytes)
+	return MemoryFactor * maxTemplatesBytes
 }
 
 // showBranding returns the branding of an application.
