@@ -30,14 +30,21 @@ func (c configChange) isFunction() bool { return strings.HasPrefix(c.Path, "func
 // first, because the text after that is not an escape.
 var htmlUnescaper = strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&")
 
+// display returns a value of the change, or only the size of a long email template or translation.
+func (c configChange) display(value json.RawMessage) string {
+	const maxBytes = 500
+	if strings.HasPrefix(c.Path, "branding.") && len(value) > maxBytes {
+		return fmt.Sprintf("(%d bytes)", len(value))
+	}
+	return htmlUnescaper.Replace(string(value))
+}
+
 func (c configChange) String() string {
-	from := htmlUnescaper.Replace(string(c.From))
-	to := htmlUnescaper.Replace(string(c.To))
-	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, from, to)
-	if from == "null" {
-		line = fmt.Sprintf("+ %s: %s", c.Path, to)
-	} else if to == "null" {
-		line = fmt.Sprintf("- %s: %s", c.Path, from)
+	line := fmt.Sprintf("~ %s: %s -> %s", c.Path, c.display(c.From), c.display(c.To))
+	if string(c.From) == "null" {
+		line = fmt.Sprintf("+ %s: %s", c.Path, c.display(c.To))
+	} else if string(c.To) == "null" {
+		line = fmt.Sprintf("- %s: %s", c.Path, c.display(c.From))
 	}
 	if c.Destructive {
 		line += " (destructive)"
