@@ -77,6 +77,7 @@ var handlers = handlerTable(
 	handle(data.ImportData),
 	handle(data.ImportEdges),
 	handle(data.ImportEntities),
+	handle(data.UpsertRows),
 	handle(data.DropMemberships),
 	handle(data.ImportFeeds),
 	handle(data.ImportModel),

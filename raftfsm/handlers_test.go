@@ -198,6 +198,7 @@ func entityExamples(r *rejectionTest) {
 		command.Disconnect{Source: one, Verb: "likes", Targets: []command.Ref{two}},
 		command.ImportEntities{Rules: items, Items: []command.ImportItem{{NewEntity: exampleEntity(6, `{"d":1}`)}}},
 		command.ImportEntities{Rules: items, Restore: true, Replace: true, Items: []command.ImportItem{{NewEntity: exampleEntity(6, `{"d":2}`)}}},
+		command.UpsertRows{Rules: items, Key: []string{command.KeyID}, Rows: []command.UpsertRow{{Create: exampleEntity(6, `{}`), Patch: []byte(`{"e.f":2}`)}}},
 		command.Configure{Restore: true, Collections: []command.CollectionChange{{Settings: command.PutSettings{Collection: "restored"}}}},
 		command.Connect{Source: one, Verb: entity.VerbDevices, Target: two},
 		command.DropMemberships{IDs: []entity.ID{idOf(1)}},

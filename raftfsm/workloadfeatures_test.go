@@ -342,6 +342,14 @@ var featureOps = []option[func(*stage) command.Op]{
 		s.store(s.json)
 		return command.ImportEntities{Rules: items, Items: s.importItems(), Restore: true, Replace: true}
 	}},
+	{"upsert-rows", func(s *stage) command.Op {
+		s.store(s.json)
+		op := command.UpsertRows{Rules: items, Key: []string{command.KeyID}}
+		for _, item := range s.importItems() {
+			op.Rows = append(op.Rows, command.UpsertRow{Create: item.NewEntity, Patch: []byte(`{"nested.a":1,"nested.b.c":2}`)})
+		}
+		return op
+	}},
 	{"import-edges", func(s *stage) command.Op {
 		ids, _ := s.store(s.json)
 		return command.ImportEdges{Edges: generate(s.count, func(i int) command.ImportEdge {

@@ -127,6 +127,8 @@ func (s *summary) addOp(op command.Op) {
 		s.add(kind, op.Rules.Collection, len(op.Items))
 	case command.ImportEntities:
 		s.add(kind, op.Rules.Collection, len(op.Items))
+	case command.UpsertRows:
+		s.add(kind, op.Rules.Collection, len(op.Rows))
 	case command.UpdateEntity:
 		s.add(kind, op.Rules.Collection, 1)
 	case command.AttachBlob:

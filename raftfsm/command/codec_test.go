@@ -306,6 +306,9 @@ func samples() []Command {
 			ID: idOf(7), Writer: 2, Offset: 1 << 33, Size: 5, Checksum: "sum", Data: []byte("bytes"), Multipart: "id", Tail: "tail", Part: "etag",
 		}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: DeleteUpload{ID: idOf(7), Writer: 2}},
+		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: UpsertRows{
+			Rules: rules, Key: []string{"a", "b"}, Fixed: []string{"c"}, Rows: []UpsertRow{{Create: item, CreateError: "no", Patch: []byte(`{"a":1}`), Line: 2}},
+		}},
 	)
 }
 

@@ -162,6 +162,8 @@ const (
 	KindClaimUpload   Kind = 177
 	KindAdvanceUpload Kind = 178
 	KindDeleteUpload  Kind = 179
+
+	KindUpsertRows Kind = 187
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -352,6 +354,7 @@ var specs = [...]spec{
 	KindAttachBlob:           {op: AttachBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers},
 	KindImportEntities:       {op: ImportEntities{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindRestoreEntities:      {op: ImportEntities{Restore: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindUpsertRows:           {op: UpsertRows{}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: 14},
 	KindImportEdges:          {op: ImportEdges{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindImportFeeds:          {op: ImportFeeds{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
 	KindImportCounters:       {op: ImportCounters{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},

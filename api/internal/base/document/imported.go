@@ -22,14 +22,7 @@ func Imported(typ *schema.Type, text []byte, now int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Keep the case of UUIDs, because the source system may compare them as strings.
-	for m := range jsontext.Members(text) {
-		if id, isID := ParseUUID(m.Value); isID {
-			if stored, ok := ParseUUID(doc.Value(m.Name())); ok && stored == id {
-				doc.Set(m.Name(), m.Key, m.Value)
-			}
-		}
-	}
+	doc.keepUUIDs(text)
 	doc.DropSealed(typ)
 	if err := doc.CheckNames(typ); err != nil {
 		return nil, err
@@ -38,4 +31,35 @@ func Imported(typ *schema.Type, text []byte, now int64) ([]byte, error) {
 		return nil, err
 	}
 	return doc.JSON(ForCreate)
+}
+
+// ImportedPatch is like [Imported] for a valid JSON object that updates an entity. It normalizes the
+// object like a strict write, and keeps the properties that only an update ignores.
+func ImportedPatch(typ *schema.Type, text []byte, now int64) ([]byte, error) {
+	doc, err := NormalizeStrict(typ, text, ForCreate, now)
+	if err != nil {
+		return nil, err
+	}
+	doc.keepUUIDs(text)
+	if err := doc.CheckNames(typ); err != nil {
+		return nil, err
+	}
+	for _, name := range typ.Required {
+		if doc.Value(name) != nil && !doc.Has(name) {
+			return nil, typ.MissingPropertyError(name)
+		}
+	}
+	return doc.JSON(ForUpdate)
+}
+
+// keepUUIDs restores the case that UUIDs have in the document's source text, because the source
+// system may compare them as strings.
+func (d *Document) keepUUIDs(text []byte) {
+	for m := range jsontext.Members(text) {
+		if id, isID := ParseUUID(m.Value); isID {
+			if stored, ok := ParseUUID(d.Value(m.Name())); ok && stored == id {
+				d.Set(m.Name(), m.Key, m.Value)
+			}
+		}
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Projection reduces entities to the selected properties.
@@ -110,6 +111,11 @@ func (n node) child(key []byte) (node, bool) {
 // Before Reduce allocates memory, it calls reserve with the combined size of the list and the
 // object. If reserve fails, Reduce returns that error and leaves the list unchanged.
 func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) error) ([]byte, error) {
+	return p.ReduceStored(e.Content(), typ, reserve)
+}
+
+// ReduceStored is like [Projection.Reduce] for a caller who may read all entities and properties.
+func (p *Projection) ReduceStored(e *entity.Entity, typ string, reserve func(n int) error) ([]byte, error) {
 	defer func() { // The values alias a copy of the whole entity.
 		for _, v := range p.values {
 			*v = value{path: v.path}
@@ -119,7 +125,7 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 	p.copied = 0
 	p.reserve = reserve
 	p.err = nil
-	whole := wire.AppendSystem(make([]byte, 0, len(e.Content().JSON)+len(typ)+128), e.Content(), typ)
+	whole := wire.AppendSystem(make([]byte, 0, len(e.JSON)+len(typ)+128), e, typ)
 	p.collect(whole, p.paths)
 	if p.err != nil {
 		return nil, p.err

@@ -15,6 +15,7 @@ func TestOnlyListedPackagesBypassChecks(t *testing.T) {
 	allowed := map[string][]string{
 		// Functions, exports and size reports have full access. A projection takes a visible.Entity.
 		"wire.AppendSystem(": {"functions", "rows", "management", "projection"},
+		".ReduceStored(":     {"transfer", "projection"},
 		".AppendRaw(":        {"collections", "teams"}, // applications and invitations
 		"visible.InScope(":   {"changes", "management"},
 		"visible.User(":      {"accounts", "teams", "appconfig"}, // The access report returns only counts.

@@ -20,14 +20,16 @@ type importRequest struct {
 	Size       int64  `json:"size,omitempty" doc:"size of that file, in bytes"`
 	FileName   string `json:"fileName,omitempty" doc:"name of that file"`
 	Typed      bool   `json:"typed,omitempty" doc:"if false, import all CSV cells as strings"`
-	Records    string `json:"records,omitempty" doc:"path of the array to import from a JSON object, such as data.items, or a dot to import the object itself"`
+	Records    string `json:"records,omitempty" doc:"path of the array to import from a JSON object, such as data.items; * or posts.* for the members of an object; or a dot to import the object itself"`
+
+	Key []string `json:"key,omitempty" doc:"uuid, or the properties of a unique key; a row updates the entity that has its key"`
 }
 
 type exportRequest struct {
 	csvOptions
 	Collection string `json:"collection"`
 	Format     string `json:"format" enum:"csv,json"`
-	QL         string `json:"ql,omitempty" doc:"query that selects the entities"`
+	QL         string `json:"ql,omitempty" doc:"query that selects the entities and their columns"`
 }
 
 type credentialsParams struct {
@@ -41,7 +43,7 @@ type downloadParams struct {
 	csvOptions
 	Collection string `json:"collection,omitempty" doc:"export only this collection"`
 	Format     string `json:"format,omitempty" enum:"zip,ndjson,json,csv" doc:"json and csv contain only the entities of one collection"`
-	QL         string `json:"ql,omitempty" doc:"with json or csv, the query that selects the entities"`
+	QL         string `json:"ql,omitempty" doc:"with json or csv, the query that selects the entities and their columns"`
 }
 
 type importParams struct {

@@ -101,7 +101,7 @@ func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host b
 		if err != nil {
 			return background.Step{}, err
 		}
-		w := rows.NewWriter(ex.Format, f.request.From.Type, ex.Layout)
+		w := f.newWriter(ex.Format, ex.Layout)
 		if ex.Phase == surveying {
 			return ex.survey(ctx, task, f, w)
 		}

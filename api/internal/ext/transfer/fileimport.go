@@ -55,6 +55,11 @@ type fileImport struct {
 	LastMigration *int64 `json:"LastMigration,omitempty"` // see checkNotMigrated
 
 	Outline rows.Outline `json:"Outline,omitzero"` // first pass over a JSON file
+
+	// Key holds the sorted properties by which rows update entities. It is nil if all rows are new.
+	Key         []string    `json:"Key,omitempty"`
+	StoredTypes []rows.Type `json:"StoredTypes,omitempty"` // see describeColumns
+	Managed     bool        `json:"Managed,omitempty"`     // whether a column was ignored; see isServerValue
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -75,8 +80,8 @@ const surveyBytes = 4 << 20
 // cannot be imported from a file, because an import would skip those effects.
 var sideEffectCollections = []string{"events", "activities", "notifications", "notifiers", "receipts"}
 
-// StartFileImport creates a job that imports each row of a file as a new entity. The job waits
-// until the file has been sent with [Handlers.Upload].
+// StartFileImport creates a job that imports each row of a file as a new entity, or as an update of
+// the entity with the same key. The job waits until the file has been sent with [Handlers.Upload].
 func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
 	renames, err := cluster.Renames(ctx, h.cluster, app.Number)
 	if err != nil {
@@ -113,6 +118,10 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
+	key, err := h.parseKey(ctx, body, app.Number, typ)
+	if err != nil {
+		return JobStatus{}, err
+	}
 	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
 		return JobStatus{}, err
 	}
@@ -128,7 +137,7 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
 	return h.startWithFile(ctx, order, app, job, task, &fileImport{
 		Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest,
-		Outline: rows.Outline{Records: records},
+		Outline: rows.Outline{Records: records}, Key: key,
 	})
 }
 
@@ -230,7 +239,7 @@ func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, j
 }
 
 // FileImportStep imports the next rows of an uploaded file. Each task step is applied exactly once,
-// so no row creates two entities.
+// so no row is written or counted twice.
 func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
 	return fileStep(ctx, h, task, host, func(body *fileImport, f *storedFile) (s background.Step, err error) {
 		if f.Size < task.Total {
@@ -261,17 +270,23 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		if err != nil {
 			return s, err
 		}
-		r, err := rows.NewReader(f, body.Format, &rows.Config{
-			Outline: body.Outline, Dialect: body.Dialect, Survey: body.Survey, Typed: body.Typed,
-			Declare: func(columns []rows.Column) error { return h.declareColumns(ctx, f, typ, columns) },
-		}, body.At)
+		if body.Key != nil {
+			key, err := findRowKey(f.view, f.app, typ, body.Key)
+			if err != nil {
+				return s, err
+			}
+			if key.IsBuilding {
+				return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil
+			}
+		}
+		r, err := h.newReader(ctx, f, typ, body)
 		if err != nil {
 			return s, err
 		}
 		p := &planner{options: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize, renames: renames}}
 		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.options)
 		start := body.At
-		if start == (rows.Position{}) && !body.Creates && !typ.Default {
+		if start == (rows.Position{}) && !body.Creates && !typ.Default && body.Key == nil {
 			state, err := readCollectionState(f.view, f.app, typ.Collection)
 			if err != nil {
 				return s, err
@@ -286,9 +301,12 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		b, err := body.next(ctx, r, typ, declared, p)
 		if errors.Is(err, io.EOF) {
-			skipped, err := p.options.skippedFunctions(f.view, typ.Collection)
-			if err != nil {
-				return s, err
+			var skipped []string
+			if body.Key == nil { // An import with a key runs all functions.
+				skipped, err = p.options.skippedFunctions(f.view, typ.Collection)
+				if err != nil {
+					return s, err
+				}
 			}
 			warnings := slices.Concat(body.warnings(), r.Warnings(), skipped)
 			s.Finish = true
@@ -310,22 +328,45 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			}
 		}
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
-		op, ok := b.op.(*command.ImportEntities)
 		note := command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected}
-		if !ok || len(op.Items) == 0 {
+		switch op := b.op.(type) {
+		case *command.ImportEntities:
+			op.Note = note
+			s.Effect = *op
+		case *command.UpsertRows:
+			op.Note = note
+			s.Effect = *op
+		default:
 			s.Effect = command.NoteJob{Note: note}
 			return s, nil
 		}
-		op.Note = note
-		s.Effect = *op
 		s.Propose = func(ctx context.Context, cmd command.Command) (command.Outcome, error) {
 			ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 			defer cancel()
 			cmd.OnBehalfOf.Kind = command.ActorAdmin
-			return h.cluster.Propose(ctx, task.App, cmd)
+			out, err := h.cluster.Propose(ctx, task.App, cmd)
+			if out.Fault != nil && out.Fault.Code == fault.TooManyRequests {
+				// The queue of triggers is full. Unlike this code, Overloaded never ends the task.
+				out.Fault = fault.New(fault.Overloaded, "%s", out.Fault.Message)
+			}
+			return out, err
 		}
 		return s, nil
 	})
+}
+
+// newReader returns a reader for the rows that an import has not processed yet.
+func (h *Handlers) newReader(ctx context.Context, f *storedFile, typ *schema.Type, im *fileImport) (*rows.Reader, error) {
+	cfg := &rows.Config{Outline: im.Outline, Dialect: im.Dialect, Survey: im.Survey, Typed: im.Typed, Updates: im.Key != nil}
+	cfg.Declare = func(columns []rows.Column) error {
+		if cfg.Updates {
+			if err := h.describeColumns(ctx, f, im, columns); err != nil {
+				return err
+			}
+		}
+		return h.declareColumns(ctx, f, typ, columns)
+	}
+	return rows.NewReader(f, im.Format, cfg, im.At)
 }
 
 // warnings returns the changes that the import has made in order to keep the rows.
@@ -335,6 +376,9 @@ func (im *fileImport) warnings() (list []string) {
 	}
 	if im.Exported {
 		list = append(list, warnExported)
+	}
+	if im.Managed {
+		list = append(list, warnManaged)
 	}
 	if im.Renamed {
 		list = append(list, warnRenamed)
@@ -446,7 +490,7 @@ var (
 // next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
 // See [keepOriginals] for declared.
 func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner) (*batch, error) {
-	b := &batch{scale: p.options.batchSize}
+	b := &batch{scale: p.options.batchSize, keys: map[string]bool{}}
 	for start, jsonBytes := im.At, 0; !b.isFull() && max(im.At.Offset-start.Offset, int64(jsonBytes)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
 		if err != nil && im.At == start {
@@ -469,20 +513,23 @@ func (im *fileImport) next(ctx context.Context, r *rows.Reader, typ *schema.Type
 			b.reject(row.Line, lineErr)
 		} else if err != nil {
 			return nil, err
-		} else if row.JSON != nil && !im.Exported {
+		} else if row.JSON != nil && !im.Exported && im.Key == nil {
 			im.Exported = isExportedEntity(row.JSON)
 		}
 	}
 	return b, nil
 }
 
-// addRow adds a row to a batch as a new entity.
+// addRow adds a row to a batch. Unless the import has a key, the row becomes a new entity.
 func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *model.Paths, row rows.Row) (err error) {
 	if row.Fault != nil {
 		return row.Fault
 	}
 	if row.JSON == nil {
 		return nil
+	}
+	if im.Key != nil {
+		return im.addKeyedRow(p, b, typ, row)
 	}
 	// Skip this for invalid JSON, which addEntity reports below.
 	if wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' {
@@ -521,13 +568,18 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 			return err
 		}
 	}
-	// A timestamp that is not positive means the current time in a request, but is data in a table.
-	if m, ok := jsontext.Find(row.JSON, "timestamp"); ok && isNumber(m.Value) {
-		var patch jsontext.Builder
-		patch.Key(m.Key).Raw(m.Value)
-		item.JSON, err = new(jsontext.Merger).Merge(item.JSON, patch.Finish(), nil)
-	}
+	item.JSON, err = keepTimestamp(item.JSON, row.JSON)
 	return err
+}
+
+// keepTimestamp gives an entity the numeric timestamp of its row. A timestamp that is not positive
+// means the current time in a request, but is data in a table.
+func keepTimestamp(object, row []byte) ([]byte, error) {
+	m, ok := jsontext.Find(row, "timestamp")
+	if !ok || !isNumber(m.Value) {
+		return object, nil
+	}
+	return new(jsontext.Merger).Merge(object, jsontext.ObjectOf(m), nil)
 }
 
 // maxRowMembers is the maximum number of top-level properties in a row, including repeated names.

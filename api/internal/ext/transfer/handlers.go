@@ -17,6 +17,8 @@ import (
 // Cluster is the subset of a node's methods that the handlers use.
 type Cluster interface {
 	cluster.Node
+	// Protocol returns the protocol version that the cluster uses.
+	Protocol() uint32
 	// LongView returns a storage view of app that is intended for a long-running scan of the whole
 	// application.
 	LongView(ctx context.Context, app entity.AppID) (*storage.View, error)

@@ -78,7 +78,7 @@ func (h *Handlers) startImport(c *route.Call) (*wire.Response, error) {
 	case c.Req.Query("credentials") == "true":
 		return nil, fault.New(fault.IllegalArgument, `import jobs cannot import password hashes; use "trellis import --credentials"`)
 	case string(body.Get("replace")) == "true":
-		return nil, fault.New(fault.IllegalArgument, "replace does not apply to an uploaded file, whose lines always become new entities")
+		return nil, fault.New(fault.IllegalArgument, `replace does not apply to an uploaded file; to update entities, specify "key"`)
 	}
 	return startJob(c, body, h.StartFileImport)
 }

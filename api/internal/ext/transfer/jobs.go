@@ -64,6 +64,7 @@ type FileStatus struct {
 	Position uint64 `json:"position" doc:"number of bytes read or written so far"`
 	Lines    uint64 `json:"lines"`
 	Imported uint64 `json:"importedEntityCount"`
+	Updated  uint64 `json:"updatedEntityCount" doc:"number of rows that updated an entity; importedEntityCount excludes them"`
 	Existing uint64 `json:"existingEntityCount"`
 	Linked   uint64 `json:"importedConnectionCount"`
 	Failed   uint64 `json:"failedLineCount"`
@@ -316,6 +317,9 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 	status := FileStatus{
 		UUID: fileID(j, f.Number).String(), Type: "file_" + typeOf(j), State: f.State.String(), Name: f.Name, Size: f.Size, Position: f.Position,
 		Lines: f.Lines, Imported: f.Imported, Existing: f.Existing, Linked: f.Linked, Failed: f.Failed, Message: f.Message,
+	}
+	if j.Collection != "" { // An uploaded file finds existing entities only to update them.
+		status.Updated, status.Existing = f.Existing, 0
 	}
 	if j.Kind == entity.JobImport && f.State == entity.JobFinished && f.Message != "" { // See finishJobOp.
 		status.Message, status.Warnings = "", strings.Split(f.Message, "\n")

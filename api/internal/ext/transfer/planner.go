@@ -132,7 +132,8 @@ type batch struct {
 	warnings []string
 	// itemWarnings holds the warnings that apply only if an item of op succeeds, by line number.
 	itemWarnings map[uint64][]string
-	end          bool // true if the end of the file was reached
+	keys         map[string]bool // keys of the rows in op; see [fileImport.comparableKey]
+	end          bool            // true if the end of the file was reached
 	// scale, if not nil, takes the default maximum number of items per batch and returns the
 	// maximum to use, which may be lower.
 	scale func(usual int) int

@@ -3,11 +3,14 @@ package transfer
 import (
 	"context"
 	"io"
+	"slices"
 
+	"github.com/trellisdb/trellis/api/internal/base/projection"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
@@ -36,7 +39,7 @@ func (h *Handlers) ExportQuery(req *wire.Request, app *wire.Application, collect
 			return exportFile{}, err
 		}
 		f.request.Owner = app
-		w := rows.NewWriter(format, f.request.From.Type, layout)
+		w := f.newWriter(format, layout)
 		// Read the first page before streaming starts, so that a failure can still be reported with
 		// an HTTP error status.
 		nextCursor, err := f.page(req.Context(), "", w.Survey)
@@ -66,7 +69,14 @@ type resultSet struct {
 	engine  *query.Engine
 	view    *storage.View
 	request query.Request
+
+	labels     []string               // names of the selected columns
+	projection *projection.Projection // nil if the query selects whole entities
 }
+
+// maxSelectedBytes is the maximum size of the selected values of one entity. It exceeds the size of
+// an entity, because columns can overlap.
+const maxSelectedBytes = workingBytes / 2
 
 func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection, text string) (*resultSet, error) {
 	renames, err := view.Renames(app)
@@ -81,8 +91,9 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 	if err != nil {
 		return nil, err
 	}
-	if len(q.Columns) > 0 {
-		return nil, fault.New(fault.IllegalArgument, "export queries must not select individual properties")
+	columns, err := labeledColumns(q)
+	if err != nil {
+		return nil, err
 	}
 	if q.Direct != nil {
 		return nil, fault.New(fault.IllegalArgument, "export queries must not list entities by name")
@@ -96,11 +107,66 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 		q.Order = []ql.SortKey{{Property: "created"}}
 	}
 	id, _, err := storage.ReadCollectionID(view, app, typ.Collection)
-	return &resultSet{engine: h.engine, view: view, request: query.Request{
+	f := &resultSet{engine: h.engine, view: view, request: query.Request{
 		App: app, From: entities.SourceOf(id, typ), For: query.Unrestricted, Query: q, OldestFirst: true,
 		Limit: exportPageSize, HasCapacity: func(_, bytes int) bool { return bytes <= batchBytes },
 		Inner: entities.AnyInnerSource,
-	}}, err
+	}}
+	f.project(columns)
+	return f, err
+}
+
+// labeledColumns returns the columns that a query selects. A column without a label gets its path.
+func labeledColumns(q *ql.Query) ([]ql.Column, error) {
+	if len(q.Columns) > rows.MaxColumns {
+		return nil, fault.New(fault.IllegalArgument, "export queries must select at most %d columns", rows.MaxColumns)
+	}
+	columns := slices.Clone(q.Columns)
+	seen := map[string]bool{}
+	for i := range columns {
+		c := &columns[i]
+		if !q.Labeled {
+			c.Label = c.Property
+		}
+		folded := casefold.String(c.Label)
+		if seen[folded] {
+			return nil, fault.New(fault.IllegalArgument, "export has two columns named %.100q; remove or rename one of them", c.Label)
+		}
+		seen[folded] = true
+	}
+	return columns, nil
+}
+
+// project reduces each entity to an object with the given columns, unless there are none.
+func (f *resultSet) project(columns []ql.Column) {
+	f.projection = projection.Of(&ql.Query{Columns: columns, Labeled: true})
+	for _, c := range columns {
+		f.labels = append(f.labels, c.Label)
+	}
+}
+
+// newWriter returns a writer for the entities of f.
+func (f *resultSet) newWriter(format rows.Format, layout rows.Layout) *rows.Writer {
+	w := rows.NewWriter(format, f.request.From.Type, layout)
+	if f.projection != nil {
+		w.Select(f.labels)
+	}
+	return w
+}
+
+// reduce returns an entity with only the selected columns.
+func (f *resultSet) reduce(e *entity.Entity) (*entity.Entity, error) {
+	if f.projection == nil {
+		return e, nil
+	}
+	defer f.projection.Reset(f.projection.Mark())
+	object, err := f.projection.ReduceStored(e, f.request.From.Type, func(size int) error {
+		if size > 2*maxSelectedBytes { // The projection holds two copies.
+			return fault.New(fault.EntityTooLarge, "selected columns of entity %s exceed %d bytes; select fewer columns", e.ID, maxSelectedBytes)
+		}
+		return nil
+	})
+	return &entity.Entity{ID: e.ID, JSON: object}, err
 }
 
 // page calls visit for each entity on one page. It returns the cursor of the next page, or "" after
@@ -113,7 +179,11 @@ func (f *resultSet) page(ctx context.Context, cursor string, visit func(*entity.
 		return "", err
 	}
 	for i := range page.Rows {
-		if err := visit(&page.Rows[i].Entity); err != nil {
+		e, err := f.reduce(&page.Rows[i].Entity)
+		if err != nil {
+			return "", err
+		}
+		if err := visit(e); err != nil {
 			return "", err
 		}
 	}

@@ -109,10 +109,10 @@ func TestBrowserPortalFiles(t *testing.T) {
 	v.click("Import")
 	v.see(`//dialog//p[.="cancelled"]`)
 
-	v.open("#" + s.App + "/data/lines?ql=select%20name")
+	v.open("#" + s.App + "/data/lines?ql=select%20name,name")
 	v.click("Download")
 	v.click("CSV")
-	v.see(`//dialog//div[@role="alert"][starts-with(., "export queries must not select")]`)
+	v.see(`//dialog//div[@role="alert"][starts-with(., "export has two columns")]`)
 	for _, complaint := range v.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)
 	}

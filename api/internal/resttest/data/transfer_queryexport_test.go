@@ -106,7 +106,7 @@ func TestExportQueryErrors(t *testing.T) {
 		"format=csv":                                          "illegal_argument",
 		"format=xls&collection=items":                         "illegal_argument",
 		"format=csv&collection=wides":                         "illegal_argument",
-		"format=json&collection=items&ql=select+name":         "illegal_argument",
+		"format=json&collection=items&ql=select+name,NAME":    "illegal_argument",
 		"format=json&collection=items&ql=price+%3D%3D%3D":     "query_parse",
 		"format=json&collection=items&ql=price+%3D+'unclosed": "query_token",
 	} {

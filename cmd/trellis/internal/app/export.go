@@ -34,6 +34,9 @@ The output file appears under its final name only after it is complete and synce
 to disk. It is compressed if its name ends in .gz. Use "trellis import" to load
 an export into an application.
 
+With --collection and --format, the command writes only the rows and columns
+that --ql selects, for example for a spreadsheet.
+
 If the objects of some files are missing from the object store, the command
 lists those files, writes the export without them, and exits with status 1.
 
@@ -51,14 +54,22 @@ before the log entry --before, or by default at the end of the archive. Use
 	cmd.Flags().StringVar(&o.Collection, "collection", "", "export only this collection")
 	cmd.Flags().BoolVar(&o.Connections, "connections", false, "also export the connections and memberships from and to the collection (requires --collection)")
 	cmd.Flags().BoolVar(&o.NoData, "without-data", false, "omit the files that were uploaded to entities")
+	var rows rowExport
+	rows.addFlags(cmd)
 	past := admin.NewPastExport(cmd, &c.AppClient)
 	_ = cmd.MarkFlagRequired("output") // cannot fail, because the flag is defined above
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o.Credentials = c.credentials
+		if err := rows.checkFlags(cmd, o.Collection); err != nil {
+			return err
+		}
 		if o.Connections && o.Collection == "" {
 			return errors.New("--connections requires --collection; an export of all collections always includes the connections")
 		}
 		fetch := func(w io.Writer) error {
+			if rows.format != "" {
+				return rows.fetch(cmd.Context(), c, o.Collection, w)
+			}
 			if past.Source() != "" {
 				// Verify and summarize the export in the same way as one that a node sends.
 				return past.Stream(cmd.Context(), o, cmd.ErrOrStderr(), func(r io.Reader) error {

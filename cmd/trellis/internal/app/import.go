@@ -49,6 +49,10 @@ the import. To resume an interrupted import, run the same command again.
 Each FILE may be a plain file, a gzip file, a zip archive or a directory. All
 files in a directory are imported, but zip archives in it are not extracted.
 
+With --collection, FILE is a CSV or JSON file whose rows become new entities.
+With --key, a row instead updates the entity that has its key, and an empty cell
+removes its property.
+
 Use --from to import from another system:
 
   usergrid     exports written by Apache Usergrid servers or tools
@@ -73,8 +77,16 @@ with status 1 if any data could not be imported.
 	cmd.Flags().StringVar(&im.users, "users", "", "PocketBase auth collection to import as users, if there are several (requires --from pocketbase)")
 	cmd.Flags().StringVar(&im.salt, "password-salt", "", "password salt of the Usergrid application, if one was configured (requires --from usergrid)")
 	cmd.Flags().BoolVar(&im.replace, "replace", false, "overwrite existing entities, and the settings of their collections, with the imported versions")
+	var rows rowImport
+	rows.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		im.stderr = cmd.ErrOrStderr()
+		if err := rows.checkFlags(cmd, args); err != nil {
+			return err
+		}
+		if rows.Collection != "" {
+			return im.importRows(cmd.Context(), rows, args[0])
+		}
 		return im.run(cmd.Context(), args)
 	}
 	return cmd

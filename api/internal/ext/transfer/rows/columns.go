@@ -16,8 +16,12 @@ import (
 type Column struct {
 	Name string
 	Type Type
+	// Stored holds the types that the property has in existing entities. If there is exactly one, it
+	// replaces the type that the cells suggest.
+	Stored Type
 
-	decimal string // decimal mark, or "" if only numbers that do not depend on it are accepted
+	isUnused bool   // whether the column has neither a name nor any value
+	decimal  string // decimal mark, or "" if only numbers that do not depend on it are accepted
 }
 
 // Warnings for assumptions that the user should verify. Each is followed by a list of columns.
@@ -29,6 +33,7 @@ const (
 	warnPoint     = `columns were read with a decimal point, so 1,234 is 1234 (otherwise specify "decimal")`
 	warnComma     = `columns were read with a decimal comma, so 1.234 is 1234 (otherwise specify "decimal")`
 	warnRounded   = "columns contain numbers such as 1.23457E+12, which a spreadsheet may have rounded"
+	warnStrings   = "columns were read as strings because the stored entities have strings (otherwise declare a type, as in price:number)"
 	warnEncoding  = `the file is not UTF-8 and was read as Windows-1252; if accented letters are wrong, specify "encoding"`
 )
 
@@ -102,6 +107,7 @@ func (r *Reader) nameColumns(seen []evidence) error {
 	}
 	for _, i := range unnamed {
 		rename(i, "column_", i+1, warnUnnamed)
+		r.columns[i].isUnused = seen[i] == 0
 	}
 	for _, i := range duplicates {
 		rename(i, r.columns[i].Name+"_", 2, warnDuplicate)
@@ -110,7 +116,7 @@ func (r *Reader) nameColumns(seen []evidence) error {
 }
 
 // typeColumns chooses the type of each column. The collection's declaration takes precedence over
-// the header, and the header over the evidence.
+// the header, the header over the stored type, and that over the evidence.
 func (r *Reader) typeColumns(cfg *Config) error {
 	declared := make([]Column, len(r.columns))
 	for i := range declared {
@@ -119,6 +125,18 @@ func (r *Reader) typeColumns(cfg *Config) error {
 	if cfg.Declare != nil {
 		if err := cfg.Declare(declared); err != nil {
 			return err
+		}
+	}
+	for i, e := range cfg.Survey.Columns {
+		c := &r.columns[i]
+		stored := declared[i].Stored
+		isOneType := stored != 0 && stored&(stored-1) == 0
+		if c.Type != 0 || !cfg.Typed || !isOneType || stored&declared[i].Type == 0 {
+			continue
+		}
+		c.Type, c.Stored = stored, stored
+		if stored == String && declared[i].Type != String && e != 0 && e&sawString == 0 {
+			r.warn(warnStrings, c.Name)
 		}
 	}
 	var file evidence
@@ -162,7 +180,8 @@ func (r *Reader) typeColumns(cfg *Config) error {
 // appendValue appends the JSON value of a nonblank cell to dst.
 func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	text, escaped := unescape(cell)
-	if c.Type == String || (escaped && c.Type&String != 0) {
+	// A stored type is only a sample, so it does not override an apostrophe.
+	if c.Type == String || (escaped && (c.Type&String != 0 || c.Stored != 0)) {
 		return appendText(dst, text)
 	}
 	trimmed := strings.TrimSpace(text)

@@ -15,6 +15,9 @@ import (
 // TopLevel is the value of [Outline.Records] for a file whose records are not wrapped in an object.
 const TopLevel = "."
 
+// allMembers is the last segment of an [Outline.Records] whose records are the members of an object.
+const allMembers = "*"
+
 // These limits bound the size of an [Outline].
 const (
 	// MaxPathBytes is the length to which the path of an array is truncated.
@@ -30,7 +33,7 @@ const geoFeatures = "features"
 // that is a single object. The pass ends after the first object, so it is short for JSON Lines. An
 // Outline is stored in tasks, so its JSON field names must not change.
 type Outline struct {
-	Records string `json:"Records"` // path of the array to import, TopLevel, or "" to detect it
+	Records string `json:"Records"` // path of an array, a path that ends in allMembers, TopLevel, or "" to detect it
 	Done    bool   `json:"Done"`
 
 	// The state of the scanner.
@@ -50,6 +53,10 @@ type Outline struct {
 	HasArrays   bool    `json:"HasArrays"`
 	HasRecords  bool    `json:"HasRecords"` // whether any array contains an object
 	Arrays      []array `json:"Arrays"`     // first arrays that are empty or contain an object
+	Objects     int     `json:"Objects"`    // number of members whose value is an object
+	// Selected is the position after the opening brace of the object whose members Records selects.
+	// It is 0 if there is no such object, and -1 if there are several.
+	Selected int64 `json:"Selected"`
 }
 
 type array struct {
@@ -91,7 +98,7 @@ func (o *Outline) scan(r *Reader) error {
 	case c == '"':
 		err = o.scanString(r)
 	case c == '{' && o.Depth == 0 && len(o.Path) < maxPathDepth:
-		o.Path = append(o.Path, "")
+		o.openObject(r.offset)
 	case c == '[' && o.Depth == 0:
 		o.Depth = 1
 		o.Open = r.offset
@@ -115,6 +122,25 @@ func (o *Outline) scan(r *Reader) error {
 	}
 	o.Last = c
 	return err
+}
+
+// openObject records an object outside of arrays, whose content starts at the given offset.
+func (o *Outline) openObject(offset int64) {
+	if len(o.Path) == 1 {
+		o.Objects++
+	}
+	o.Path = append(o.Path, allMembers)
+	switch {
+	case !o.selectsMembers() || strings.Join(o.Path, ".") != o.Records:
+	case o.Selected == 0:
+		o.Selected = offset
+	default:
+		o.Selected = -1
+	}
+}
+
+func (o *Outline) selectsMembers() bool {
+	return o.Records == allMembers || strings.HasSuffix(o.Records, "."+allMembers)
 }
 
 // scanString consumes the rest of a string, and records it if it is a name or the object's type.
@@ -158,22 +184,29 @@ func (o *Outline) addArray() {
 	o.Open = 0
 }
 
-// locate returns the offset of the array that holds the records, or 0 if they are at the top level.
-// A JSON Lines file with one record is also a single object, so every guess has a warning, and
-// conflicting evidence is an IllegalArgument error.
+// locate returns the offset of the array or object that holds the records, or 0 if they are at the
+// top level. A JSON Lines file with one record is also a single object, so every guess has a
+// warning, and conflicting evidence is an IllegalArgument error.
 func (o *Outline) locate() (offset int64, warning string, err error) {
-	const remedy = `set "records" to the path of the array to import, or to "." to import the object as one entity`
+	const remedy = `set "records" to the path of the array to import, to "*" or a path such as "posts.*" to import each member of an object, or to "." to import the object as one entity`
 	path := o.Records
+	mayWrapRecords := o.HasArrays || (o.Objects > 0 && !o.HasName && !o.HasUUID) || (o.Objects > 0 && o.Objects == o.Members)
 	switch {
-	case path == TopLevel, path == "" && (!o.IsSingle || !o.HasArrays || o.Type == "Feature"):
+	case path == TopLevel, path == "" && (!o.IsSingle || !mayWrapRecords || o.Type == "Feature"):
 		return 0, "", nil
 	case !o.IsSingle:
-		return 0, "", fault.New(fault.IllegalArgument, `file must be one complete JSON object if "records" is the path of an array`)
+		return 0, "", fault.New(fault.IllegalArgument, `file must be one complete JSON object if "records" is the path of an array or an object`)
+	case o.selectsMembers() && o.Selected <= 0:
+		return 0, "", fault.New(fault.IllegalArgument, "file must have exactly one object at %q; %s", strings.TrimSuffix(path, "."+allMembers), remedy)
+	case o.selectsMembers():
+		return o.Selected, "", nil
 	case path != "":
+	case o.Objects == o.Members && !o.HasRecords:
+		return 0, "", fault.New(fault.IllegalArgument, "file is one object whose values are objects, as in an export of Firebase; %s", remedy)
 	case o.Type == "FeatureCollection":
 		path = geoFeatures
 	case len(o.Arrays) == 0, o.HasUUID, o.HasName && !o.HasRecords:
-		return 0, `the file is one object, which was read as one entity; to import an array of objects within it, specify "records"`, nil
+		return 0, `the file is one object, which was read as one entity; to import the records within it, specify "records"`, nil
 	case len(o.Arrays) > 1, o.HasName && !o.IsMultiline, !o.HasRecords && o.Members > 1:
 		return 0, "", fault.New(fault.IllegalArgument, "cannot determine the records of the file; %s; %s", remedy, o.listArrays())
 	default:

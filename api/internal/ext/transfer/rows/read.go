@@ -3,8 +3,10 @@ package rows
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -62,8 +64,10 @@ type Reader struct {
 	warnings map[string][]string // affected columns by warning
 
 	isDocument bool // whether the file is one JSON object that is not read as JSON Lines
+	closer     byte // bracket or brace that ends the list of records
 
 	// The remaining fields are used only for CSV.
+	updates         bool // see Config.Updates
 	dialect         Dialect
 	separator       byte
 	decoder         *encoding.Decoder // nil if the source yields UTF-8
@@ -81,8 +85,11 @@ type Config struct {
 	Dialect Dialect
 	Survey  Survey // completed survey of the file, made with the same dialect
 	Typed   bool   // true to infer the types of undeclared columns; false to import them as strings
+	// Updates specifies that the rows update entities. An empty cell then becomes null instead of being
+	// omitted, and a row must have a cell for each column.
+	Updates bool
 	// Declare, if not nil, restricts the types of the given columns to the types that the
-	// collection allows. It may also correct the letter case of their names.
+	// collection allows. It may also correct the letter case of their names, and set Column.Stored.
 	Declare func(columns []Column) error
 }
 
@@ -114,7 +121,7 @@ func open(file io.ReaderAt, format Format, cfg *Config) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{source: src, dialect: cfg.Dialect, warnings: map[string][]string{}}
+	r := &Reader{source: src, closer: ']', updates: cfg.Updates, dialect: cfg.Dialect, warnings: map[string][]string{}}
 	if format == CSV {
 		r.next = r.record
 		return r, r.readHeader(sample)
@@ -125,6 +132,11 @@ func open(file io.ReaderAt, format Format, cfg *Config) (*Reader, error) {
 	}
 	switch {
 	case err != nil:
+	case offset > 0 && cfg.Outline.selectsMembers():
+		r.next = r.member
+		r.isDocument = true
+		r.closer = '}'
+		r.seek(offset)
 	case offset > 0:
 		r.next, r.isDocument = r.element, true
 		r.seek(offset)
@@ -301,8 +313,8 @@ func (r *Reader) element() (Row, error) {
 			depth++
 		case depth > 0 && (c == '}' || c == ']'):
 			depth--
-		case depth == 0 && (c == ',' || c == ']'):
-			r.closed = c == ']'
+		case depth == 0 && (c == ',' || c == r.closer):
+			r.closed = c == r.closer
 			if len(r.text) == 0 {
 				continue
 			}
@@ -313,7 +325,32 @@ func (r *Reader) element() (Row, error) {
 	}
 }
 
-// record reads one CSV row and converts it to a JSON object. Empty cells are omitted.
+// member reads one member of a JSON object. The row is the member's value, with the member's name
+// in the property "key".
+func (r *Reader) member() (Row, error) {
+	row, err := r.element()
+	if err != nil {
+		return row, err
+	}
+	object := slices.Concat([]byte("{"), row.JSON, []byte("}"))
+	if json.Valid(object) {
+		for m := range jsontext.Members(object) {
+			if m.Value[0] != '{' {
+				break
+			}
+			rest := bytes.TrimLeft(m.Value[1:], blank)
+			separator := []byte(",")
+			if rest[0] == '}' {
+				separator = nil
+			}
+			row.JSON = slices.Concat([]byte(`{"key":`), m.Key, separator, rest)
+			return row, nil
+		}
+	}
+	return Row{Line: row.Line, Fault: fault.New(fault.JSONMapping, "value of the member must be a valid JSON object")}, nil
+}
+
+// record reads one CSV row and converts it to a JSON object. See [Config.Updates] for empty cells.
 func (r *Reader) record() (Row, error) {
 	line, err := r.split()
 	switch {
@@ -324,6 +361,14 @@ func (r *Reader) record() (Row, error) {
 	case len(r.cells) > len(r.columns):
 		return Row{Line: line, Fault: fault.New(fault.IllegalArgument, "row has more cells than the header (%d columns)", len(r.columns))}, nil
 	}
+	if r.updates {
+		// A truncated line must not remove properties.
+		isUsed := func(c Column) bool { return !c.isUnused }
+		if r.width < len(r.columns) && slices.ContainsFunc(r.columns[r.width:], isUsed) {
+			return Row{Line: line, Fault: fault.New(fault.IllegalArgument, "row has fewer cells than the header (%d columns); add separators for its empty cells", len(r.columns))}, nil
+		}
+		r.cells = append(r.cells, make([]string, len(r.columns)-len(r.cells))...)
+	}
 	r.text = append(r.text[:0], '{')
 	for i, raw := range r.cells {
 		c := &r.columns[i]
@@ -331,13 +376,19 @@ func (r *Reader) record() (Row, error) {
 		if invalid != nil {
 			return Row{Line: line, Fault: invalid}, nil
 		}
-		if cell == "" || (c.Type&String == 0 && strings.TrimSpace(cell) == "") {
+		isEmpty := cell == "" || (c.Type&String == 0 && strings.TrimSpace(cell) == "")
+		if isEmpty && (!r.updates || c.isUnused) {
 			continue
 		}
 		if len(r.text) > 1 {
 			r.text = append(r.text, ',')
 		}
-		r.text, invalid = c.appendValue(append(jsontext.AppendString(r.text, c.Name), ':'), cell)
+		r.text = append(jsontext.AppendString(r.text, c.Name), ':')
+		if isEmpty {
+			r.text = append(r.text, "null"...)
+			continue
+		}
+		r.text, invalid = c.appendValue(r.text, cell)
 		if invalid != nil {
 			return Row{Line: line, Fault: invalid}, nil
 		}

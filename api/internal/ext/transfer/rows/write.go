@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -45,6 +46,7 @@ type Writer struct {
 	columnIndex map[string]int // column index by case-folded name, so that names that differ only in case share a column
 	headerBytes int            // total size of layout.Columns
 	cells       []string
+	isSelection bool // see [Writer.Select]
 }
 
 // NewWriter returns a Writer for entities of the given type. To resume an export, pass the result
@@ -58,6 +60,23 @@ func NewWriter(format Format, typ string, layout Layout) *Writer {
 		w.headerBytes += len(name)
 	}
 	return w
+}
+
+// Select makes w write only the properties of each entity, without its UUID, type and timestamps.
+// In CSV, the columns have the given names and order, even if no entity has a value for them. The
+// names must differ when case is ignored. Select must precede all other calls.
+func (w *Writer) Select(names []string) {
+	w.isSelection = true
+	if w.format != CSV {
+		return
+	}
+	l := &w.layout
+	for _, name := range names[len(l.Columns):] { // A resumed export already has the columns.
+		w.columnIndex[casefold.String(name)] = len(l.Columns)
+		l.Columns = append(l.Columns, string(jsontext.AppendString(nil, name)))
+		l.Types = append(l.Types, 0)
+		l.Unicode = l.Unicode || !isASCII(name)
+	}
 }
 
 // Layout returns the layout that [Writer.Survey] has determined.
@@ -95,7 +114,10 @@ func (w *Writer) Survey(e *entity.Entity) error {
 	return nil
 }
 
-// typeOf returns the type of a JSON value, or zero for null.
+// TypeOf returns the type of a JSON value, or zero for null.
+func TypeOf(value []byte) Type { return typeOf(value) & Mixed }
+
+// typeOf is like [TypeOf], but can also set the flag codeLike.
 func typeOf(value []byte) Type {
 	switch value[0] {
 	case 'n':
@@ -121,7 +143,10 @@ func (w *Writer) AppendHead(dst []byte) []byte {
 	if w.layout.Unicode {
 		dst = append(dst, bom...)
 	}
-	w.cells = append(w.cells[:0], systemColumns[:]...)
+	w.cells = w.cells[:0]
+	if !w.isSelection {
+		w.cells = append(w.cells, systemColumns[:]...)
+	}
 	for i, name := range w.layout.Columns {
 		w.cells = append(w.cells, headerCell(jsontext.Unquote([]byte(name)), w.layout.Types[i]))
 	}
@@ -149,17 +174,24 @@ func headerCell(name string, types Type) string {
 // Append appends the line for an entity to dst. If a property has no column, it returns dst
 // unchanged and ErrNoColumn.
 func (w *Writer) Append(dst []byte, e *entity.Entity) ([]byte, error) {
+	if w.format != CSV && w.isSelection {
+		return append(append(dst, e.JSON...), '\n'), nil
+	}
 	if w.format != CSV {
 		return append(wire.AppendSystem(dst, e, w.typ), '\n'), nil
 	}
-	w.cells = append(w.cells[:0], e.ID.String(), escape(w.typ), strconv.FormatInt(e.Created, 10), strconv.FormatInt(e.Modified, 10))
+	w.cells = w.cells[:0]
+	if !w.isSelection {
+		w.cells = append(w.cells, e.ID.String(), escape(w.typ), strconv.FormatInt(e.Created, 10), strconv.FormatInt(e.Modified, 10))
+	}
+	first := len(w.cells)
 	w.cells = append(w.cells, make([]string, len(w.layout.Columns))...)
 	for m := range jsontext.Members(e.JSON) {
 		index, known := w.columnIndex[m.Folded()]
 		if !known {
 			return dst, ErrNoColumn
 		}
-		w.cells[len(systemColumns)+index] = w.cellOf(m.Value, w.layout.Types[index])
+		w.cells[first+index] = w.cellOf(m.Value, w.layout.Types[index])
 	}
 	return w.appendCells(dst), nil
 }
@@ -173,7 +205,8 @@ func (w *Writer) appendCells(dst []byte) []byte {
 	}
 	for _, cell := range w.cells {
 		isNumber := w.layout.DecimalComma && parseNumber(cell, ',').json != ""
-		if !isNumber && (strings.ContainsAny(cell, separators+"\"\r\n") || cell != strings.TrimSpace(cell)) {
+		isEmptyLine := cell == "" && len(w.cells) == 1 // Most readers would skip it.
+		if isEmptyLine || !isNumber && (strings.ContainsAny(cell, separators+"\"\r\n") || cell != strings.TrimSpace(cell)) {
 			cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
 		}
 		dst = append(append(dst, cell...), separator)

@@ -1,0 +1,311 @@
+package transfer
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/document"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// This file implements imports with a key, whose rows update the entities that have the same key.
+
+const warnManaged = "the server manages uuid, type, created, modified and file-metadata, so those columns were not written"
+
+// ownedNameKey is the unique key that a new collection has in an "owner" application.
+var ownedNameKey = []string{"name", "owner"}
+
+// parseKey returns the case-folded properties in the field "key" of a request, or nil if the field
+// is missing. It returns an error unless they are a key by which the collection can be updated.
+func (h *Handlers) parseKey(ctx context.Context, body jsontext.Value, app entity.AppID, typ *schema.Type) ([]string, error) {
+	field := body.Get("key")
+	if field == nil {
+		return nil, nil
+	}
+	var key []string
+	if name, isString := field.Text(); isString {
+		key = []string{name}
+	} else if json.Unmarshal(field, &key) != nil || len(key) == 0 {
+		return nil, fault.New(fault.IllegalArgument, `field "key" must be "uuid", a unique property, or an array with the properties of a unique key`)
+	}
+	for i := range key {
+		key[i] = casefold.String(strings.TrimSpace(key[i]))
+	}
+	slices.Sort(key)
+	if needed := command.KindUpsertRows.Protocol(); h.cluster.Protocol() < needed {
+		return nil, fault.New(fault.NotImplemented, `field "key" needs protocol %d; retry after all nodes are upgraded`, needed)
+	}
+	if !slices.Contains([]string{"", "users", "groups"}, typ.BuiltInName()) {
+		return nil, fault.New(fault.IllegalArgument, `an import cannot update %s; omit "key", or update them through the API%s`, typ.Collection, typ.RenameHint())
+	}
+	err := h.read(ctx, app, func(v *storage.View) error {
+		_, err := findRowKey(v, app, typ, key)
+		return err
+	})
+	return key, err
+}
+
+// findRowKey is like [revision.FindRowKey] for the current settings of a collection.
+func findRowKey(v *storage.View, app entity.AppID, typ *schema.Type, key []string) (revision.RowKey, error) {
+	s, exists, err := storage.SettingsByName(v, app, typ.Collection)
+	if err != nil {
+		return revision.RowKey{}, err
+	}
+	if !exists && slices.Equal(key, ownedNameKey) {
+		return revision.RowKey{}, nil // The state machine checks the key when it creates the collection.
+	}
+	return revision.FindRowKey(&s, typ.Rules().Unique, key)
+}
+
+// describeColumns checks that a CSV file has the columns of the key, and sets the stored type of
+// each column. It samples the collection only once, so that all rows get the same types.
+func (h *Handlers) describeColumns(ctx context.Context, f *storedFile, im *fileImport, columns []rows.Column) (err error) {
+	for _, name := range im.Key {
+		isKey := func(c rows.Column) bool { return casefold.Equal(c.Name, name) }
+		isOptional := name == "owner" && slices.Equal(im.Key, ownedNameKey)
+		if !slices.ContainsFunc(columns, isKey) && !isOptional {
+			return fault.New(fault.IllegalArgument, "first line of the file must have the column %.100q of the key", name)
+		}
+	}
+	if len(im.StoredTypes) != len(columns) {
+		im.StoredTypes, err = h.sampleTypes(ctx, f, im.Collection, columns)
+		if err != nil {
+			return err
+		}
+	}
+	for i := range columns {
+		columns[i].Stored = im.StoredTypes[i]
+	}
+	return nil
+}
+
+// sampleTypes returns the types that each column has in the first page of a collection.
+func (h *Handlers) sampleTypes(ctx context.Context, f *storedFile, collection string, columns []rows.Column) ([]rows.Type, error) {
+	set, err := h.newResultSet(f.view, f.app, collection, "")
+	if err != nil {
+		return nil, err
+	}
+	var selected []ql.Column
+	positions := map[string]int{}
+	for i, c := range columns {
+		if !schema.Dropped(c.Name) {
+			selected = append(selected, ql.Column{Label: c.Name, Property: c.Name})
+			positions[c.Name] = i
+		}
+	}
+	set.project(selected)
+	types := make([]rows.Type, len(columns))
+	if len(selected) == 0 {
+		return types, nil
+	}
+	_, err = set.page(ctx, "", func(e *entity.Entity) error {
+		for m := range jsontext.Members(e.JSON) {
+			if !jsontext.IsEmpty(m.Value) {
+				types[positions[m.Name()]] |= rows.TypeOf(m.Value)
+			}
+		}
+		return nil
+	})
+	return types, err
+}
+
+// addKeyedRow adds a row to a batch as an update, and as the entity to create if its key is unused.
+func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row rows.Row) error {
+	if err := wire.CheckJSON(row.JSON); err != nil {
+		return err
+	}
+	if jsontext.First(row.JSON) != '{' {
+		return fault.New(fault.JSONMapping, "entity must be a JSON object")
+	}
+	if err := checkRowSize(row.JSON); err != nil {
+		return err
+	}
+	id, err := im.idOf(row.JSON)
+	if err != nil {
+		return err
+	}
+	object, err := im.writableColumns(typ, row.JSON)
+	if err != nil {
+		return err
+	}
+	item := command.UpsertRow{Create: command.NewEntity{ID: id}, Line: row.Line}
+	item.Patch, err = patchOf(typ, object, p.options.now)
+	if err != nil {
+		return err
+	}
+	created, err := newEntityOf(typ, object, id, p.options.now)
+	if err != nil {
+		item.CreateError = messageOf(err)
+	} else {
+		item.Create = created
+	}
+
+	// A hook or a schema needs another attempt for each write to the same entity, so a repeated key
+	// starts the next batch.
+	key := im.comparableKey(&item)
+	if b.keys[key] {
+		return errFull
+	}
+	op, err := extendBatch[command.UpsertRows](b, row.Line, len(item.Patch)+len(item.Create.JSON), limit{batchEntities, batchBytes})
+	if err != nil {
+		return err
+	}
+	b.keys[key] = true
+	op.Rules = typ.Rules()
+	op.Key = im.Key
+	op.Fixed = fixedProperties(typ)
+	op.Rows = append(op.Rows, item)
+	return nil
+}
+
+// fixedProperties returns the properties that a PUT either ignores, or changes with effects that an
+// import would skip, such as emails and audit events.
+func fixedProperties(typ *schema.Type) []string {
+	fixed := []string{"connection", "membership"}
+	if typ.Grantee == schema.User {
+		fixed = append(fixed, "username", "email", "activated", "confirmed", "disabled", "deactivated")
+	}
+	return fixed
+}
+
+func (im *fileImport) matchesByID() bool { return slices.Equal(im.Key, []string{command.KeyID}) }
+
+// idOf returns the UUID of a row if that is the key and is not empty, and otherwise a new one.
+func (im *fileImport) idOf(object []byte) (entity.ID, error) {
+	m, found := jsontext.Find(object, command.KeyID)
+	if !im.matchesByID() || (found && jsontext.IsEmpty(m.Value)) {
+		return entity.NewID(), nil
+	}
+	if !found {
+		return entity.ID{}, fault.New(fault.IllegalArgument, `row must have the key "uuid"; set it to null to create an entity`)
+	}
+	text, _ := m.Text()
+	id, ok := entity.ParseID(strings.TrimSpace(text))
+	if !ok || id.IsZero() {
+		return id, fault.New(fault.IllegalArgument, "uuid must be a UUID, or empty to create an entity (got %.60s)", m.Value)
+	}
+	return id, nil
+}
+
+// comparableKey returns a string that is equal for rows that are likely to have the same key.
+func (im *fileImport) comparableKey(row *command.UpsertRow) string {
+	if im.matchesByID() {
+		return row.Create.ID.String()
+	}
+	values, _ := index.Values(nil, row.Patch, im.Key...) // Without a meter, Values cannot fail.
+	var key []byte
+	for _, value := range values {
+		key, _ = index.AppendComparable(key, value) // The state machine rejects arrays and objects.
+	}
+	if !slices.ContainsFunc(values, func(value []byte) bool { return value != nil }) {
+		return row.Create.ID.String() // Rows without a key do not address the same entity.
+	}
+	return string(key)
+}
+
+// writableColumns removes the columns of a row that an export has filled with values of the server,
+// and renames other reserved columns like [keepOriginals].
+func (im *fileImport) writableColumns(typ *schema.Type, object []byte) ([]byte, error) {
+	kept := jsontext.BuildObject(nil)
+	seen := map[string]bool{}
+	for m := range jsontext.Members(object) {
+		if seen[m.Folded()] {
+			return nil, document.DuplicateNameError(m.Name())
+		}
+		seen[m.Folded()] = true
+		root, _, isPath := strings.Cut(m.Folded(), ".")
+		isEmpty := jsontext.IsEmpty(m.Value)
+		switch {
+		case m.Is(command.KeyID) && im.matchesByID(), typ.Secret(root) && isEmpty:
+		case isServerValue(typ, object, m):
+			im.Managed = im.Managed || !isEmpty
+		case typ.Secret(root):
+			return nil, fault.New(fault.IllegalArgument, "passwords cannot be imported from a file; omit property %.40q", m.Name())
+		case isPath && slices.Contains(strings.Split(m.Name(), "."), ""):
+			return nil, fault.New(fault.IllegalArgument, "column %.100q must be a path such as address.city, because it contains a dot; rename it", m.Name())
+		case isPath && (schema.DroppedOnUpdate(root) || isScalar(typ, root)):
+			return nil, fault.New(fault.IllegalArgument, "column %.100q must not be inside the built-in property %q; rename it", m.Name(), root)
+		default:
+			kept.Key(m.Key).Raw(m.Value)
+		}
+	}
+	row, renamed := keepOriginals(kept.Finish(), nil)
+	im.Renamed = im.Renamed || renamed
+	return row, checkLossless(typ, row)
+}
+
+// isScalar reports whether a case-folded property is built in, and cannot be an object.
+func isScalar(typ *schema.Type, property string) bool {
+	declared, isDeclared := classTypes[typ.Class(property)]
+	return (isDeclared && declared&rows.Structured == 0) || slices.Contains(typ.Unique, property)
+}
+
+// isServerValue reports whether a member of a row looks like a property that the server manages, as
+// opposed to data in a column with the same name.
+func isServerValue(typ *schema.Type, object []byte, m jsontext.Member) bool {
+	text, _ := m.Text()
+	isEmpty := jsontext.IsEmpty(m.Value)
+	switch name := m.Folded(); name {
+	case "uuid":
+		_, isID := entity.ParseID(text)
+		return isID || isEmpty
+	case "type":
+		_, hasID := jsontext.Find(object, "uuid")
+		return text == typ.Name || (isEmpty && hasID)
+	case "created", "modified":
+		return isEmpty || hasTimestamp(object, name)
+	default:
+		return name == command.FileMetadata || strings.HasPrefix(name, command.FileMetadata+".")
+	}
+}
+
+// patchOf converts the writable columns of a row to a [command.UpsertRow.Patch].
+func patchOf(typ *schema.Type, object []byte, now int64) ([]byte, error) {
+	patch, err := document.ImportedPatch(typ, object, now)
+	if err != nil {
+		return nil, err
+	}
+	return patch, checkBuiltInSizes(typ, patch)
+}
+
+// newEntityOf converts the writable columns of a row to a new entity.
+func newEntityOf(typ *schema.Type, object []byte, id entity.ID, now int64) (item command.NewEntity, err error) {
+	isUser := typ.Grantee == schema.User
+	if isUser {
+		// An empty cell must not suppress the default value of "activated".
+		object, err = new(jsontext.Merger).Merge([]byte("{}"), object, nil)
+		if err != nil {
+			return item, err
+		}
+		object, err = newUser(typ, object)
+		if err != nil {
+			return item, err
+		}
+	}
+	item = command.NewEntity{ID: id, Created: now, Modified: now}
+	item.JSON, err = document.Imported(typ, object, now)
+	if err != nil {
+		return item, err
+	}
+	item.JSON, err = keepTimestamp(item.JSON, object)
+	if err != nil {
+		return item, err
+	}
+	if isUser {
+		item.Credentials, err = signUpCredentials(item.JSON, true)
+	}
+	return item, err
+}

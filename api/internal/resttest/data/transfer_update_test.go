@@ -1,0 +1,156 @@
+package data_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/internal/resttest"
+)
+
+// importWith imports a file with the given fields of the request. It returns the job's counts,
+// followed by its message, its warnings and its failed lines.
+func importWith(w *resttest.TransferEnv, collection, format, fields, file string) string {
+	w.Helper()
+	path := startJob(w, resttest.ShopManagement+"/imports", fmt.Sprintf(`{"collection":%q,"format":%q,"size":%d,%s}`, collection, format, len(file), fields))
+	w.Must("PUT", path+"/data", w.Admin, file)
+	job := waitForJob(w, path)
+	lines := w.Must("GET", path+"/files/"+job.File.UUID+"/errors", w.Admin, "").Body
+	return fmt.Sprintf("%d created, %d updated, %d failed. %s %s %s", job.File.Imported, job.File.Updated, job.File.Failed, job.Message, job.File.Warnings, lines)
+}
+
+func wantParts(t *testing.T, got string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(got, part) {
+			t.Errorf("missing %s in %s", part, got)
+		}
+	}
+}
+
+func wantExport(w *resttest.TransferEnv, format, collection, ql, want string) {
+	w.Helper()
+	if got := exportQuery(w, format, collection, ql); got != want {
+		w.Errorf("%s:\ngot  %s\nwant %s", ql, got, want)
+	}
+}
+
+func TestExportOfChosenColumns(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/guests", `[{"name":"ida","table":4,"phone":"555-0100","home":{"zip":"01067"}},{"name":"=bo"}]`)
+	for _, c := range []struct{ format, ql, want string }{
+		{"csv", "select table, name, home.zip, none", "table,name,home.zip,none\n4,ida,'01067,\n,'=bo,,\n"},
+		{"csv", "select {title: name, type: type} where table = 4", "title,type\nida,guest\n"},
+		{"csv", "select table", "table\n4\n\"\"\n"},
+		{"csv", "select name where table = 5", "name\n"},
+		{"json", "select home.zip, name", `{"home.zip":"01067","name":"ida"}` + "\n" + `{"name":"=bo"}` + "\n"},
+	} {
+		wantExport(w, c.format, "guests", c.ql, c.want)
+		job := startJob(w, resttest.ShopManagement+"/exports", fmt.Sprintf(`{"collection":"guests","format":%q,"ql":%q}`, c.format, c.ql))
+		waitForJob(w, job)
+		if got := w.Must("GET", job+"/data", w.Admin, "").Body; got != c.want {
+			t.Errorf("job for %s: got %q, want %q", c.ql, got, c.want)
+		}
+	}
+}
+
+func TestImportUpdatesByName(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/prices", `[{"name":"tea","cents":300,"zip":"10115","note":"old","kept":1},{"name":"jam","cents":1}]`)
+	got := importWith(w, "prices", "csv", `"key":"Name"`, "name,cents,zip,note\nTEA,340,10117,\ncocoa,410,,\njam,n/a,,\n,1,,\ncocoa,420,,\njam,2\ntea,350,10117,\n")
+	wantParts(t, got, "1 created, 3 updated, 3 failed", `"line":4`, `"line":5`, `"line":7`, "read as strings")
+	wantExport(w, "json", "prices", "select name, cents, zip, note, kept",
+		`{"name":"tea","cents":350,"zip":"10117","kept":1}`+"\n"+`{"name":"jam","cents":1}`+"\n"+`{"name":"cocoa","cents":420}`+"\n")
+
+	wantParts(t, importWith(w, "prices", "csv", `"key":"name"`, "title,cents\ntea,1\n"), "0 created, 0 updated", `must have the column "name"`)
+	for fields, want := range map[string]string{
+		`"collection":"prices","key":"cents"`: "use one of: (uuid), (name)",
+		`"collection":"prices","key":[]`:      "must be",
+		`"collection":"roles","key":"name"`:   "cannot update roles",
+	} {
+		wantFailure(w, 400, want, "POST", resttest.ShopManagement+"/imports", `{"format":"csv","size":1,`+fields+`}`)
+	}
+}
+
+func TestEditedExportUpdatesByUUID(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/homes", `[
+		{"n":1,"address":{"city":"Oslo","zip":"0150","note":null},"tags":["a",1],"sold":false,"formula":"=1+1","at":"2027-01-05T10:00:00Z","timestamp":5},
+		{"n":2,"address.city":"Flat","tags":"text"}]`)
+	id := strings.Fields(exportQuery(w, "csv", "homes", "select uuid"))[1]
+	id = strings.TrimPrefix(id, "'")
+	w.Must("POST", "/acme/shop/homes/"+id+"/likes/"+id, w.Admin, "")
+	const all = "select uuid, created, n, address, tags, sold, formula, at, timestamp, address.city"
+	before := exportQuery(w, "json", "homes", all)
+	for _, format := range []string{"csv", "json"} {
+		for _, ql := range []string{"", all, "select uuid, address.city, address.note, address.none.x"} {
+			wantParts(t, importWith(w, "homes", format, `"key":"uuid"`, exportQuery(w, format, "homes", ql)), "0 created, 2 updated, 0 failed")
+			wantExport(w, "json", "homes", all, before)
+		}
+	}
+
+	file := strings.NewReplacer("Oslo,'0150", "Bergen,", "Flat", "Still flat").Replace(exportQuery(w, "csv", "homes", "select uuid, address.city, address.zip"))
+	wantParts(t, importWith(w, "homes", "csv", `"key":"uuid"`, file+",New,1\nbad,x,\n"), "1 created, 2 updated, 1 failed", `"line":5`)
+	wantExport(w, "json", "homes", "select n, address", `{"n":1,"address":{"city":"Bergen","note":null}}`+"\n"+`{"n":2}`+"\n"+`{"address":{"city":"New","zip":"1"}}`+"\n")
+	wantParts(t, w.Must("GET", "/acme/shop/homes/"+id+"/likes", w.Admin, "").Body, "Bergen")
+
+	rows := fmt.Sprintf(`{"uuid":%[1]q,"tags.x":1}
+{"uuid":%[1]q,"address":{"city":"A"},"address.city":"B"}
+{"uuid":%[1]q,"name.x":1}
+{"n":3}`, id)
+	wantParts(t, importWith(w, "homes", "json", `"key":"uuid"`, rows), "0 created, 0 updated, 4 failed", "not an object", "contradict", "built-in", "must have the key")
+}
+
+func TestImportWithCompositeKeyRunsSchemaAndFunctions(t *testing.T) {
+	s := resttest.NewShop(t, `
+export const check = before('stocks', ({ entity }) => {
+  if (entity.n === 13) throw new Rejection('unlucky', 'unlucky')
+  return { ...entity, twice: 2 * entity.n }
+})
+export const send = after('stocks', () => {})`)
+	s.Admin = s.AdminToken
+	w := &resttest.TransferEnv{Server: s.Server, T: t}
+	w.Must("PUT", "/acme/shop/stocks/_settings", w.Admin, `{"unique":[["store","sku"]],"sequences":{"no":{}},"schema":{"properties":{"n":{"maximum":900}}}}`)
+	w.Must("POST", "/acme/shop/stocks", w.Admin, `{"store":"north","sku":"7","n":1,"kept":true}`)
+
+	// The file has more rows than a command has attempts.
+	var file strings.Builder
+	file.WriteString("sku,store,n\n")
+	for i := range 210 {
+		fmt.Fprintf(&file, "%d,North,%[1]d\n", i)
+	}
+	got := importWith(w, "stocks", "csv", `"key":["sku","store"]`, file.String()+"8,north,901\n9,north,90\n")
+	wantParts(t, got, "208 created, 2 updated, 2 failed", "unlucky", `"line":212`)
+	if strings.Contains(got, "did not run") {
+		t.Errorf("the import skipped a function: %s", got)
+	}
+	wantExport(w, "csv", "stocks", "select sku, twice, kept, no where sku = '7' or sku = '9'", "sku,twice,kept,no\n'7,14,true,1\n'9,180,,10\n")
+	wantParts(t, importWith(w, "stocks", "json", `"key":["sku","store"]`, `[{"sku":7,"store":"north","n":1}]`), "0 created, 0 updated, 1 failed", "use the same type")
+}
+
+func TestImportUpdatesOnlyTheProfilesOfUsers(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/users", `{"username":"ana","email":"ana@example.com","city":"Oslo"}`)
+	edited := strings.Replace(exportQuery(w, "csv", "users", ""), "Oslo", "Rome", 1)
+	wantParts(t, importWith(w, "users", "csv", `"key":"uuid"`, edited), "0 created, 1 updated, 0 failed")
+	got := importWith(w, "users", "json", `"key":"email"`, `[
+		{"email":"ANA@example.com","age":3}, {"email":"ana@example.com","disabled":true}, {"email":"ana@example.com","password":"s3same-open"},
+		{"email":"bo@example.com"}, {"email":"bo@example.com","username":"bo","activated":null}]`)
+	wantParts(t, got, "1 created, 1 updated, 3 failed", "cannot change the property disabled", "passwords", "cannot create one")
+	wantExport(w, "csv", "users", "select email, city, age, activated", "email,city,age,activated\nana@example.com,Rome,3,true\nbo@example.com,,,true\n")
+}
+
+func TestImportOfAnObjectOfRecords(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	const records = `{"-k1": {"n": 1, "list": [2]}, "-K1": { }, "-k3": 5}`
+	wantParts(t, importWith(w, "posts", "json", `"fileName":"a.json"`, `{"-k1": {"n": 1}, "-k2": {"n": 2}}`), "0 created", `to "*"`)
+	wantParts(t, importWith(w, "posts", "json", `"records":"none.*"`, records), "0 created", "exactly one object")
+	wantParts(t, importWith(w, "posts", "json", `"records":"*"`, records), "2 created, 0 updated, 1 failed", `"line":3`)
+	wantParts(t, importWith(w, "posts", "json", `"records":"posts.*"`, `{"users":{"u":{}},"posts":{"-k4":{"n":4}},"z":1}`), "1 created, 0 updated, 0 failed")
+	wantExport(w, "json", "posts", "select key, n", `{"key":"-k1","n":1}`+"\n"+`{"key":"-K1"}`+"\n"+`{"key":"-k4","n":4}`+"\n")
+}

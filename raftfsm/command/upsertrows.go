@@ -1,0 +1,59 @@
+package command
+
+import (
+	"github.com/trellisdb/trellis/storage/record"
+)
+
+// KeyID is the only element of an [UpsertRows.Key] that matches rows by their UUID.
+const KeyID = "uuid"
+
+// UpsertRow is a row of a file that updates the entity with the same key, or else creates one. In
+// both of its JSON objects, a name with dots is the path of a nested property.
+type UpsertRow struct {
+	// Create is the new entity. With [KeyID], its ID is also the key.
+	Create NewEntity
+	// CreateError, if not empty, is the reason why the row cannot create an entity.
+	CreateError string
+	Patch       []byte // includes the values of any other key
+	Line        uint64 // line number in the file, for error messages
+}
+
+// UpsertRows applies rows to one collection in order, each like an administrator's PUT. A rejected
+// row does not affect the others.
+//
+// Outcome.Handled is the number of rows written, and Outcome.Errors reports the others. The job
+// identified by Note counts created entities as Imported, and updated ones as Existing. The command
+// is rejected with IllegalArgument if it has more than [MaxMany] rows, and with Conflict while the
+// index of the key is being built.
+type UpsertRows struct {
+	Rules Rules
+	// Key is [KeyID], one of Rules.Unique, or the case-folded properties of a declared unique key.
+	Key []string
+	// Fixed lists the case-folded properties that an update may repeat, but not change.
+	Fixed []string
+	Rows  []UpsertRow
+	Note  JobNote
+}
+
+func (UpsertRows) kind() Kind { return KindUpsertRows }
+
+func (o UpsertRows) fields(c *codec) Op {
+	o.Rules.fields(c)
+	c.TextList(&o.Key, &o.Fixed)
+	o.Note.fields(c)
+	for i := range record.List(&c.Codec, &o.Rows, minEntity+3) {
+		row := &o.Rows[i]
+		row.Create.fields(c)
+		c.Text(&row.CreateError)
+		c.Bytes(&row.Patch)
+		c.Uvarint(&row.Line)
+	}
+	return o
+}
+
+func (o UpsertRows) items() int { return len(o.Rows) }
+
+func (o UpsertRows) only(from, to int) Op {
+	o.Rows = o.Rows[from:to]
+	return o
+}
