@@ -1685,6 +1685,13 @@ declare class Management extends Client<Admin> {
      * webhook or another collection's reference names the collection.
      */
     dropCollection(organization: string, application: string, name: string, options?: RequestOptions): Promise<void>;
+    /** Downloads a snapshot of a collection as CSV or JSON Lines, including hidden properties. */
+    exportRows(organization: string, application: string, collection: string, { signal, ...options }: ExportOptions): Promise<Blob>;
+    /**
+     * Imports a CSV or JSON file into a collection, and waits for the job. Invalid rows are skipped,
+     * so check `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
+     */
+    importRows(organization: string, application: string, collection: string, file: Blob | string, options: ImportOptions): Promise<ImportResult>;
     /** Returns an application's inefficient queries, and the nodes whose queries are missing. */
     getAdvice(organization: string, application: string, options?: RequestOptions): Promise<{
         queries: InefficientQuery[];
@@ -1722,6 +1729,7 @@ declare class Management extends Client<Admin> {
 }
 export { App, type CollectionName, type User, type UserProperties };
 export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewOrganization, type Quota, };
+export type { ExportOptions, ImportOptions, ImportResult };
 export { ql, pattern, property, vector, type Ql, type Pattern, type Value };
 export { playFile, type MediaElement, type PlayOptions };
 export type { Client, Options, Redirect };

@@ -3727,6 +3727,32 @@ function secretPath(name) {
   return "/secrets/" + name;
 }
 
+// src/rows.ts
+var chunkSize = 1 << 20;
+async function runImport(client, imports, collection, file, { signal, ...options }) {
+  const body = { ...options, collection, size: file.size, fileName: file.name };
+  let [job] = (await client.send("POST", imports, { body, signal })).entities;
+  const path = `${imports}/${job.uuid}`;
+  for (let offset = 0; offset < file.size; offset += chunkSize) {
+    const chunk = file.slice(offset, offset + chunkSize, "application/octet-stream");
+    await client.send("PUT", path + "/data", { query: { offset }, body: chunk, signal });
+  }
+  while (job.state !== "FINISHED" && job.state !== "FAILED") {
+    await sleep(200, signal);
+    job = (await client.send("GET", path, { signal })).entities[0];
+  }
+  const result = {
+    created: job.file.importedEntityCount,
+    updated: job.file.updatedEntityCount,
+    failed: job.file.failedLineCount,
+    errors: (await client.send("GET", `${path}/files/${job.file.uuid}/errors`, { signal })).entities,
+    warnings: job.file.warnings ?? []
+  };
+  if (job.state === "FINISHED") return result;
+  const failure = new ConflictError("conflict", `import failed: ${job.errorMessage}`, 409);
+  throw Object.assign(failure, { data: result });
+}
+
 // src/site.ts
 var Site = class {
   /** @internal */
@@ -3877,6 +3903,20 @@ var Management = class extends Client {
   async dropCollection(organization, application, name, options) {
     const path = `${applicationPath(organization, application)}/collections/${encodeURIComponent(name)}`;
     await this.send("DELETE", path, { ...options, query: { confirm: name } });
+  }
+  /** Downloads a snapshot of a collection as CSV or JSON Lines, including hidden properties. */
+  exportRows(organization, application, collection, { signal, ...options }) {
+    const query = { ...options, collection };
+    return this.app(organization, application).send("GET", "/export", { query, signal, as: "file" });
+  }
+  /**
+   * Imports a CSV or JSON file into a collection, and waits for the job. Invalid rows are skipped,
+   * so check `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
+   */
+  importRows(organization, application, collection, file, options) {
+    const path = applicationPath(organization, application) + "/imports";
+    const blob = typeof file === "string" ? new Blob([file]) : file;
+    return runImport(this, path, collection, blob, options);
   }
   /** Returns an application's inefficient queries, and the nodes whose queries are missing. */
   async getAdvice(organization, application, options) {

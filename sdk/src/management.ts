@@ -9,6 +9,7 @@ import {
   type WaitOptions,
 } from './deployments.js'
 import { Functions } from './functions.js'
+import { runImport, type ExportOptions, type ImportOptions, type ImportResult } from './rows.js'
 import { Sessions } from './security.js'
 import { memoryStore } from './session.js'
 import { Site } from './site.js'
@@ -302,6 +303,33 @@ export class Management extends Client<Admin> {
   ): Promise<void> {
     const path = `${applicationPath(organization, application)}/collections/${encodeURIComponent(name)}`
     await this.send('DELETE', path, { ...options, query: { confirm: name } })
+  }
+
+  /** Downloads a snapshot of a collection as CSV or JSON Lines, including hidden properties. */
+  exportRows(
+    organization: string,
+    application: string,
+    collection: string,
+    { signal, ...options }: ExportOptions,
+  ): Promise<Blob> {
+    const query = { ...options, collection }
+    return this.app(organization, application).send('GET', '/export', { query, signal, as: 'file' })
+  }
+
+  /**
+   * Imports a CSV or JSON file into a collection, and waits for the job. Invalid rows are skipped,
+   * so check `failed`. If the job fails, it throws a `ConflictError` whose `data` is the result.
+   */
+  importRows(
+    organization: string,
+    application: string,
+    collection: string,
+    file: Blob | string,
+    options: ImportOptions,
+  ): Promise<ImportResult> {
+    const path = applicationPath(organization, application) + '/imports'
+    const blob = typeof file === 'string' ? new Blob([file]) : file
+    return runImport(this, path, collection, blob, options)
   }
 
   /** Returns an application's inefficient queries, and the nodes whose queries are missing. */

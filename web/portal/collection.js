@@ -113,7 +113,7 @@ export function Collection({ path, collection, entity, query: { search = '', ql:
       ${opener('export', 'download', 'Download')}
       ${opener('new', 'plus', 'New', 'primary')}
     <//>
-    <${Import} key=${url} ...${common} open=${dialog === 'import'} changed=${changed} />
+    <${Import} key=${url} ...${common} settings=${model.settings} open=${dialog === 'import'} changed=${changed} />
     <${QueryBox} ql=${search || typed} names=${model.indexed} run=${run} />
     <div class="data-tools">
       <div>${

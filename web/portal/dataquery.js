@@ -34,6 +34,14 @@ export function analyze(ql) {
   }
 }
 
+/** Returns a query without a select list, changed to select the given columns, if any. */
+export function withColumns(ql, columns) {
+  if (!columns.trim()) return ql
+  const clauses = ql.trim().replace(/^select\s*\*\s*/i, '')
+  const isBareCondition = !/^(where\b|order\s+by\s|limit\s+\d+$|$)/i.test(clauses)
+  return `select ${columns.trim()} ${isBareCondition ? 'where ' : ''}${clauses}`.trim()
+}
+
 /** Returns 'ascending' or 'descending' if the query is sorted by the property. */
 export function sortDirection(ql, name) {
   const [, sorted, direction] = /^(.*?)(?:\s+(asc|desc))?(?:,|$)/is.exec(analyze(ql).order)

@@ -19,6 +19,7 @@ import {
   Table,
   Time,
 } from './ui.js'
+import { analyze, withColumns } from './dataquery.js'
 import { withRetry } from './files.js'
 /** @import { StoredEntity } from './api.js' */
 /** @import { Ref } from './ui.js' */
@@ -124,12 +125,20 @@ function CSVOptions() {
 
 /** The form field that selects an array within a JSON object. */
 function JSONOptions() {
-  return html`<${Field} label="Records (the path of an array in a JSON object, such as data.items)">
+  return html`<${Field} label="Records (an array in a JSON object, such as data.items, or * for its members)">
     <input name="records" placeholder="Detect" /><//>`
 }
 
+/** Returns the keys by which an import can update a collection. Each is a list of properties. */
+function importKeys(collection, settings) {
+  const names = { users: ['username', 'email'], groups: ['path'] }[collection] ?? ['name']
+  const builtIn = settings.uniqueName === false ? [] : names.map((name) => [name])
+  return [['uuid'], ...builtIn, ...(settings.unique ?? []).map((key) => key.properties ?? key)]
+}
+
 /** The import dialog. While it is closed, the collection's running imports are listed instead. */
-export function Import({ path, collection, open, changed, close }) {
+export function Import({ path, collection, settings, open, changed, close }) {
+  const [key, setKey] = useState('')
   const [csv, setCSV] = useState(false)
   const jobs = useJobs(path, 'imports', collection, !open)
   const running = jobs.list.filter((job) => !isFinished(job))
@@ -153,6 +162,7 @@ export function Import({ path, collection, open, changed, close }) {
       format: csv ? 'csv' : 'json',
       fileName: file.name,
       size: file.size,
+      key: key ? JSON.parse(key) : undefined,
       typed: elements.typed?.checked,
       encoding: elements.encoding?.value || undefined,
       separator: elements.separator?.value || undefined,
@@ -162,6 +172,7 @@ export function Import({ path, collection, open, changed, close }) {
     // Reset the form so that a second click does not import the file again.
     form.reset()
     setCSV(false)
+    setKey('')
     // The reload never completes if the user has navigated away, so limit the wait.
     await Promise.race([jobs.reload(), new Promise((done) => setTimeout(done, 1000))])
     await upload(`${managementPath(path)}/imports/${job}`, file)
@@ -173,9 +184,13 @@ export function Import({ path, collection, open, changed, close }) {
       e.preventDefault()
       run(e.target)
     }}>
-      <p>Each line becomes a new entity. Lines with a duplicate name are skipped and listed here. Columns with reserved names, such as <code>type</code> and <code>created</code>, are renamed to <code>original_type</code> and so on. After the upload completes, you can leave this page; the import continues in the background.</p>
+      <p>Invalid lines are skipped and listed here. Columns with reserved names, such as <code>type</code> and <code>created</code>, are renamed to <code>original_type</code> and so on. After the upload completes, you can leave this page; the import continues in the background.</p>
       <${Field} label="File (CSV, JSON, JSON Lines or GeoJSON)">
         <input type="file" name="file" required accept=".csv,.tsv,.txt,.json,.jsonl,.ndjson,.geojson" onChange=${(e) => setCSV(/\.([ct]sv|txt)$/i.test(e.target.value))} /><//>
+      <${Field} label="Existing entities"><select name="key" value=${key} onChange=${(e) => setKey(e.target.value)}>
+        <option value="">Do not update: each line is a new entity</option>
+        ${importKeys(collection, settings).map((names) => html`<option value=${JSON.stringify(names)}>Update the entity with the same ${names.join(' and ')}</option>`)}</select><//>
+      ${key && html`<p class="quiet">An empty cell removes its property. Properties without a column are kept. Other lines become new entities.</p>`}
       <${csv ? CSVOptions : JSONOptions} />
       <${ErrorMessage} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button></p>
@@ -185,7 +200,9 @@ export function Import({ path, collection, open, changed, close }) {
 }
 
 /** A dialog that downloads the entities that match a query. */
-export function Export({ path, collection, ql, close }) {
+export function Export({ path, collection, ql: shown, close }) {
+  const [columns, setColumns] = useState('')
+  const ql = withColumns(shown, columns)
   const [task, setTask] = useState(false)
   const jobs = useJobs(path, 'exports', collection)
   const [comma, setComma] = useState(false)
@@ -197,7 +214,12 @@ export function Export({ path, collection, ql, close }) {
         }}>${title}<//>`
       : html`<${Download} path=${path + '/export'} query=${{ collection, format, ql, ...options }}>${title}<//>`
   return html`<${Dialog} title="Download ${collection}" close=${close}>
-    <p>${ql ? html`Entities that match <code>${ql}</code>` : 'All entities'}${task ? '. Changes during the export may be included.' : ', from a point-in-time snapshot.'}</p>
+    <p>${shown ? html`Entities that match <code>${shown}</code>` : 'All entities'}${task ? '. Changes during the export may be included.' : ', from a point-in-time snapshot.'}</p>
+    ${
+      !analyze(shown).isProjection &&
+      html`<${Field} label="Columns (include uuid or a unique key to import your edits later)">
+      <input name="columns" placeholder="All, or a list such as uuid, name, address.city" value=${columns} onInput=${(e) => setColumns(e.target.value)} /><//>`
+    }
     <p><label><input type="checkbox" name="task" checked=${task} onChange=${(e) => setTask(e.target.checked)} /> Run in the background and keep the file for one day</label></p>
     <p><label><input type="checkbox" name="comma" checked=${comma} onChange=${(e) => setComma(e.target.checked)} /> Use semicolons and decimal commas, as many European spreadsheets do</label></p>
     <p>${file('csv', 'CSV', comma && { decimal: ',' })} ${file('json', 'JSON Lines')}</p>
@@ -225,7 +247,8 @@ function describeProgress({ type, state, done = 0, total = 0, storedBytes, file 
         ? `${count(done)} of ${count(total)} entities`
         : `${count(total)} counted`
   if (state === 'CREATED') return `${size(storedBytes)} of ${size(total)} uploaded`
-  return `${count(file.importedEntityCount)} imported${file.failedLineCount ? `, ${count(file.failedLineCount)} skipped` : ''}`
+  const updated = file.updatedEntityCount ? `, ${count(file.updatedEntityCount)} updated` : ''
+  return `${count(file.importedEntityCount)} ${updated ? 'created' : 'imported'}${updated}${file.failedLineCount ? `, ${count(file.failedLineCount)} skipped` : ''}`
 }
 
 function Job({ app, job, newest, reload }) {

@@ -4,6 +4,7 @@ package browser_test
 
 import (
 	"fmt"
+	"os"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -31,4 +32,32 @@ func TestBrowserPortalImportRetriesReferences(t *testing.T) {
 	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
 	v.click("Import")
 	v.see(`//span[starts-with(., "2 entities imported")][contains(., "1 connections, 1 lines failed.")]`)
+}
+
+func TestBrowserPortalEditsATable(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	admin.OK("POST", "/prices", `{"name":"tea","cents":300,"origin":"Assam"}`)
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	dir := v.enableDownloads()
+	v.open("#" + s.App + "/data/prices?ql=cents%20%3E%201")
+	v.click("Download")
+	v.do(chromedp.SendKeys(chromedp.CSS("[name=columns]"), "name, cents"))
+	v.click("CSV")
+	file := v.waitForDownload(dir + "/*.csv")
+	text, err := os.ReadFile(file)
+	if err != nil || string(text) != "name,cents\ntea,300\n" {
+		t.Fatalf("got file %q, %v", text, err)
+	}
+	if err := os.WriteFile(file, []byte("name,cents\ntea,350\ncocoa,420\njam,free\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	v.open("#" + s.App + "/data/prices")
+	v.click("Import")
+	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
+	v.do(chromedp.SendKeys(chromedp.CSS("[name=key]"), "Update the entity with the same n"))
+	v.do(chromedp.Click(chromedp.CSS("dialog button.primary")))
+	v.see(`//span[.="1 created, 1 updated, 1 skipped."]`)
 }
