@@ -217,7 +217,7 @@ export function Export({ path, collection, ql: shown, close }) {
     <p>${shown ? html`Entities that match <code>${shown}</code>` : 'All entities'}${task ? '. Changes during the export may be included.' : ', from a point-in-time snapshot.'}</p>
     ${
       !analyze(shown).isProjection &&
-      html`<${Field} label="Columns (include uuid or a unique key to import your edits later)">
+      html`<${Field} label="Columns (include uuid to import your edits later)">
       <input name="columns" placeholder="All, or a list such as uuid, name, address.city" value=${columns} onInput=${(e) => setColumns(e.target.value)} /><//>`
     }
     <p><label><input type="checkbox" name="task" checked=${task} onChange=${(e) => setTask(e.target.checked)} /> Run in the background and keep the file for one day</label></p>

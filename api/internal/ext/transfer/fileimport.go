@@ -60,6 +60,7 @@ type fileImport struct {
 	Key         []string    `json:"Key,omitempty"`
 	StoredTypes []rows.Type `json:"StoredTypes,omitempty"` // see describeColumns
 	Managed     bool        `json:"Managed,omitempty"`     // whether a column was ignored; see isServerValue
+	Decomposed  bool        `json:"Decomposed,omitempty"`  // see hasDecomposedKey
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -118,11 +119,11 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
-	key, err := h.parseKey(ctx, body, app.Number, typ)
-	if err != nil {
+	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
 		return JobStatus{}, err
 	}
-	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
+	key, err := h.parseKey(ctx, body, app.Number, typ)
+	if err != nil {
 		return JobStatus{}, err
 	}
 	if err := h.read(ctx, app.Number, func(v *storage.View) error { return checkImportSize(v, app.Number, size) }); err != nil {
@@ -376,6 +377,9 @@ func (im *fileImport) warnings() (list []string) {
 	}
 	if im.Exported {
 		list = append(list, warnExported)
+	}
+	if im.Decomposed {
+		list = append(list, warnDecomposed)
 	}
 	if im.Managed {
 		list = append(list, warnManaged)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/projection"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -109,8 +110,7 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 	id, _, err := storage.ReadCollectionID(view, app, typ.Collection)
 	f := &resultSet{engine: h.engine, view: view, request: query.Request{
 		App: app, From: entities.SourceOf(id, typ), For: query.Unrestricted, Query: q, OldestFirst: true,
-		Limit: exportPageSize, HasCapacity: func(_, bytes int) bool { return bytes <= batchBytes },
-		Inner: entities.AnyInnerSource,
+		Limit: exportPageSize, Inner: entities.AnyInnerSource,
 	}}
 	f.project(columns)
 	return f, err
@@ -137,12 +137,21 @@ func labeledColumns(q *ql.Query) ([]ql.Column, error) {
 	return columns, nil
 }
 
-// project reduces each entity to an object with the given columns, unless there are none.
+// project reduces each entity to an object with the given columns, unless there are none. It also
+// sets the maximum size of a page.
 func (f *resultSet) project(columns []ql.Column) {
 	f.projection = projection.Of(&ql.Query{Columns: columns, Labeled: true})
+	// Columns can repeat a property, so limit a page by the size of its result.
+	copies := map[string]int{} // number of columns within each top-level property
+	maxCopies, labelBytes := 1, 0
 	for _, c := range columns {
 		f.labels = append(f.labels, c.Label)
+		labelBytes += len(c.Label)
+		root, _, _ := strings.Cut(casefold.String(c.Property), ".")
+		copies[root]++
+		maxCopies = max(maxCopies, copies[root])
 	}
+	f.request.HasCapacity = func(entities, bytes int) bool { return maxCopies*bytes+entities*labelBytes <= batchBytes }
 }
 
 // newWriter returns a writer for the entities of f.

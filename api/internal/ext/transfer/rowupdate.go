@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/transfer/rows"
@@ -23,7 +25,10 @@ import (
 
 // This file implements imports with a key, whose rows update the entities that have the same key.
 
-const warnManaged = "the server manages uuid, type, created, modified and file-metadata, so those columns were not written"
+const (
+	warnManaged    = "the server manages uuid, type, created, modified and file-metadata, so those columns were not written"
+	warnDecomposed = "keys contain combining accents (Unicode NFD), so they did not match keys with precomposed letters; check for duplicates"
+)
 
 // ownedNameKey is the unique key that a new collection has in an "owner" application.
 var ownedNameKey = []string{"name", "owner"}
@@ -60,12 +65,9 @@ func (h *Handlers) parseKey(ctx context.Context, body jsontext.Value, app entity
 
 // findRowKey is like [revision.FindRowKey] for the current settings of a collection.
 func findRowKey(v *storage.View, app entity.AppID, typ *schema.Type, key []string) (revision.RowKey, error) {
-	s, exists, err := storage.SettingsByName(v, app, typ.Collection)
+	s, _, err := storage.SettingsByName(v, app, typ.Collection)
 	if err != nil {
 		return revision.RowKey{}, err
-	}
-	if !exists && slices.Equal(key, ownedNameKey) {
-		return revision.RowKey{}, nil // The state machine checks the key when it creates the collection.
 	}
 	return revision.FindRowKey(&s, typ.Rules().Unique, key)
 }
@@ -156,6 +158,7 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	// A hook or a schema needs another attempt for each write to the same entity, so a repeated key
 	// starts the next batch.
 	key := im.comparableKey(&item)
+	im.Decomposed = im.Decomposed || im.hasDecomposedKey(item.Patch)
 	if b.keys[key] {
 		return errFull
 	}
@@ -198,6 +201,14 @@ func (im *fileImport) idOf(object []byte) (entity.ID, error) {
 		return id, fault.New(fault.IllegalArgument, "uuid must be a UUID, or empty to create an entity (got %.60s)", m.Value)
 	}
 	return id, nil
+}
+
+// hasDecomposedKey reports whether a value of a row's key is not in Unicode normalization form C.
+func (im *fileImport) hasDecomposedKey(row []byte) bool {
+	return slices.ContainsFunc(im.Key, func(name string) bool {
+		text, _ := jsontext.FindText(row, name)
+		return !norm.NFC.IsNormalString(text)
+	})
 }
 
 // comparableKey returns a string that is equal for rows that are likely to have the same key.

@@ -64,6 +64,7 @@ func TestImportUpdatesByName(t *testing.T) {
 	wantExport(w, "json", "prices", "select name, cents, zip, note, kept",
 		`{"name":"tea","cents":350,"zip":"10117","kept":1}`+"\n"+`{"name":"jam","cents":1}`+"\n"+`{"name":"cocoa","cents":420}`+"\n")
 
+	wantParts(t, importWith(w, "prices", "csv", `"key":"name"`, "name\nKa\u0308se\n"), "combining accents")
 	wantParts(t, importWith(w, "prices", "csv", `"key":"name"`, "title,cents\ntea,1\n"), "0 created, 0 updated", `must have the column "name"`)
 	for fields, want := range map[string]string{
 		`"collection":"prices","key":"cents"`: "use one of: (uuid), (name)",
@@ -72,6 +73,14 @@ func TestImportUpdatesByName(t *testing.T) {
 	} {
 		wantFailure(w, 400, want, "POST", resttest.ShopManagement+"/imports", `{"format":"csv","size":1,`+fields+`}`)
 	}
+}
+
+func TestImportUpdatesByOwnerAndName(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	w.Must("PUT", resttest.ShopManagement+"/config?allowDestructive=true", w.Admin, `{"version":1,"access":"owner"}`)
+	wantFailure(w, 400, "(owner, name)", "POST", resttest.ShopManagement+"/imports", `{"format":"csv","size":1,"collection":"prices","key":"name"}`)
+	wantParts(t, importWith(w, "prices", "csv", `"key":["owner","name"]`, "name,cents\ntea,1\ntea,2\n"), "1 created, 1 updated, 0 failed")
 }
 
 func TestEditedExportUpdatesByUUID(t *testing.T) {

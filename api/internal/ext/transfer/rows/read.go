@@ -67,6 +67,7 @@ type Reader struct {
 	closer     byte // bracket or brace that ends the list of records
 
 	// The remaining fields are used only for CSV.
+	isPadded        bool // whether a space follows each separator of the header, and is not part of a cell
 	updates         bool // see Config.Updates
 	dialect         Dialect
 	separator       byte
@@ -199,6 +200,8 @@ func (r *Reader) readHeader(sample []byte) (err error) {
 	case r.misquoted:
 		return fault.New(fault.IllegalArgument, "header: %s", errMisquoted().Message)
 	}
+	isUnpadded := func(cell string) bool { return !strings.HasPrefix(cell, " ") }
+	r.isPadded = len(r.cells) > 1 && !slices.ContainsFunc(r.cells[1:], isUnpadded)
 	r.cells = append(r.cells, make([]string, min(r.width, maxCells)-len(r.cells))...) // Restore the unnamed columns at the end.
 	return nil
 }
@@ -425,6 +428,9 @@ func (r *Reader) split() (line uint64, err error) {
 // quotation marks are literal in a cell that does not start with a quotation mark.
 func (r *Reader) cell(line uint64) (more bool, err error) {
 	r.text = r.text[:0]
+	if r.isPadded && len(r.cells) > 0 {
+		r.skip(' ')
+	}
 	startsQuoted := r.skip('"')
 	for quoted := startsQuoted; ; {
 		c, err := r.read(line)

@@ -89,6 +89,7 @@ var files = []struct {
 	// Structure
 	{rows.CSV, "\n", "CSV file has no header"},
 	{rows.CSV, "a,b", ""},
+	{rows.CSV, "a, b, c\nx, '01, \"y, z\"", `2 {"a":"x","b":"01","c":"y, z"}`},
 	{rows.CSV, "a, b\n1,x\n\n,\n -2.5e3 ,true", `2 {"a":1,"b":"x"} | 5 {"a":-2.5e3,"b":"true"}`},
 	{rows.CSV, "a,b\n\"x\r\n\"\"y\"\"\",5\" disk\n'=1,'tis", `2 {"a":"x\r\n\"y\"","b":"5\" disk"} | 4 {"a":"=1","b":"'tis"}`},
 	{rows.CSV, "a,b\nx,y,z\n3", `2 row has more cells than the header (2 columns) | 3 {"a":3}`},
