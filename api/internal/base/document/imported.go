@@ -33,8 +33,8 @@ func Imported(typ *schema.Type, text []byte, now int64) ([]byte, error) {
 	return doc.JSON(ForCreate)
 }
 
-// ImportedPatch is like [Imported] for a valid JSON object that updates an entity. It normalizes the
-// object like a strict write, and keeps the properties that only an update ignores.
+// ImportedPatch is like [Imported] for a valid JSON object that updates an entity. It normalizes
+// the object like a strict write, and keeps the properties that only an update ignores.
 func ImportedPatch(typ *schema.Type, text []byte, now int64) ([]byte, error) {
 	doc, err := NormalizeStrict(typ, text, ForCreate, now)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // TopLevel is the value of [Outline.Records] for a file whose records are not wrapped in an object.
 const TopLevel = "."
 
-// allMembers is the last segment of an [Outline.Records] whose records are the members of an object.
+// allMembers is the last segment of an [Outline.Records] that selects the members of an object.
 const allMembers = "*"
 
 // These limits bound the size of an [Outline].

@@ -86,8 +86,8 @@ type Config struct {
 	Dialect Dialect
 	Survey  Survey // completed survey of the file, made with the same dialect
 	Typed   bool   // true to infer the types of undeclared columns; false to import them as strings
-	// Updates specifies that the rows update entities. An empty cell then becomes null instead of being
-	// omitted, and a row must have a cell for each column.
+	// Updates specifies that the rows update entities. An empty cell then becomes null instead of
+	// being omitted, and a row must have a cell for each column.
 	Updates bool
 	// Declare, if not nil, restricts the types of the given columns to the types that the
 	// collection allows. It may also correct the letter case of their names, and set Column.Stored.
