@@ -21,7 +21,10 @@ const (
 	priceNormalizedByte = 20
 )
 
-// priceSearchByte is the upper bound of [searchCost] per byte.
+// priceSymbolTerm is the price of collecting a term that results from symbols.
+const priceSymbolTerm = 100
+
+// priceSearchByte is the upper bound per byte of [searchCost] and the charges of [priceSymbolTerm].
 const priceSearchByte = 400
 
 // searchCost returns the cost of calling [SearchWords] and collecting the terms.
@@ -49,10 +52,11 @@ const (
 
 // searchCollector collects the distinct search words of one property. It implements [Visitor].
 type searchCollector struct {
-	path  string
-	meter *work.Meter
-	words map[string]struct{}
-	bytes int
+	path    string
+	symbols bool // see [entity.Constraint.Symbols]
+	meter   *work.Meter
+	words   map[string]struct{}
+	bytes   int
 	// exceeded is set if a string was skipped for lack of budget. A failed charge costs nothing, so
 	// later, smaller charges can still succeed.
 	exceeded bool
@@ -75,7 +79,11 @@ func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
 	if c.exceeded {
 		return
 	}
-	for word := range SearchWords(v.String) {
+	for word := range SearchWords(v.String, c.symbols) {
+		if len(word.others) > 0 && !c.meter.Charge(work.Of(len(word.others), priceSymbolTerm)) {
+			c.exceeded = true
+			return
+		}
 		if word.IsRun {
 			for gram := range Grams(word.Text) {
 				c.add(gram)
@@ -106,7 +114,7 @@ func (*searchCollector) Point([]byte, float64, float64) {}
 // An entity with too much text instead gets one entry for the empty word, and every search
 // evaluates it.
 func (s *Set) addSearch(c *Collection, k *entity.Constraint, e *entity.Entity) error {
-	found := searchCollector{path: k.Properties[0], meter: c.Meter, words: map[string]struct{}{}}
+	found := searchCollector{path: k.Properties[0], symbols: k.Symbols, meter: c.Meter, words: map[string]struct{}{}}
 	if err := FlattenPaths(e.JSON, k.Properties, &found, c.Meter); err != nil {
 		return err
 	}

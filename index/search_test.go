@@ -24,7 +24,7 @@ func TestSearchTableIsPinned(t *testing.T) {
 }
 
 func searchWords(text string) (words []string) {
-	for word := range SearchWords(casefold.String(text)) {
+	for word := range SearchWords(casefold.String(text), true) {
 		words = append(words, string(word.Text))
 	}
 	return words
@@ -46,13 +46,20 @@ func TestLongRunsKeepEverySubstring(t *testing.T) {
 func FuzzSearchWords(f *testing.F) {
 	f.Add("Café 東京 \u1112\u1161 ก\u0e48\xff")
 	f.Add("ولل\u200cكتاب ובה׳ הִ हिन्दी ーｶﾞｰ・ㅋㅋ ก" + strings.Repeat("\u0e48", 200))
+	f.Add("C++17 a+b Wi-Fi’s м'я-со# " + strings.Repeat("ab-", 40) + strings.Repeat("c", 62) + "++")
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, term := range searchTerms(text) {
-			if term == "" && len(text) < maxSearchWords || len(term) > keys.MaxWord || !utf8.ValidString(term) {
+		terms := searchTerms(text, true)
+		for _, term := range searchTerms(text, false) {
+			if !slices.Contains(terms, term) && len(terms) <= maxSearchWords {
+				t.Errorf("%q loses the term %q with symbols", text, term)
+			}
+		}
+		for _, term := range terms {
+			if term == "" && len(text) < maxSearchWords/2 || len(term) > keys.MaxWord || !utf8.ValidString(term) {
 				t.Errorf("%q has the term %q", text, term)
 			}
 		}
-		for word := range SearchWords(casefold.String(text)) {
+		for word := range SearchWords(casefold.String(text), true) {
 			if match, _ := FindInRun(word.Text, word.Text, false); word.IsRun && match != ExactMatch {
 				t.Errorf("run %q does not match itself", word.Text)
 			}
@@ -92,8 +99,8 @@ func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
 	}
 }
 
-func searchTerms(text string) []string {
-	c := searchCollector{words: map[string]struct{}{}}
+func searchTerms(text string, symbols bool) []string {
+	c := searchCollector{symbols: symbols, words: map[string]struct{}{}}
 	c.Scalar(nil, &entity.Value{String: casefold.String(text)})
 	return slices.Sorted(maps.Keys(c.words))
 }
@@ -112,13 +119,26 @@ func TestSearchTermsArePinned(t *testing.T) {
 		"한국":                             "\u1100\u116e\u1100 \u1112\u1161\u1102\u1100",
 		strings.Repeat("é", 63) + "жa b": "b " + strings.Repeat("e", 63),
 	} {
-		if got := strings.Join(searchTerms(text), " "); got != want {
+		if got := strings.Join(searchTerms(text, false), " "); got != want {
 			t.Errorf("terms of %q are %q, want %q", text, got, want)
 		}
 		cost += searchCost(text)
 	}
 	if cost != 44310 {
 		t.Errorf("total cost is %d", cost)
+	}
+}
+
+// The terms are part of the replication protocol.
+func TestSymbolTermsArePinned(t *testing.T) {
+	for text, want := range map[string]string{
+		"C++17 F♯ a+b 5+":    "17 5 5+ a a+ b c c++ f f#",
+		"U.S.A. O’Neil":      "a neil o oneil s sa u us usa",
+		"3.14 x-1 y - z 東-k": "1 14 3 k x x1 y z 东",
+	} {
+		if got := strings.Join(searchTerms(text, true), " "); got != want {
+			t.Errorf("terms of %q are %q, want %q", text, got, want)
+		}
 	}
 }
 

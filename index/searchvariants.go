@@ -44,16 +44,22 @@ func (w *SearchWord) addImpliedJoints() {
 var nasalClusters = map[rune]string{'ङ': "कखगघ", 'ञ': "चछजझ", 'ण': "टठडढ", 'न': "चछजझटठडढतथदधस", 'म': "पफबभ"}
 
 // MayHaveVariants is a fast test that is true if [SearchWord.EachVariant] can find any variant.
-func (w *SearchWord) MayHaveVariants() bool { return w.joints != 0 || w.Text[0] >= hebrewLead }
+func (w *SearchWord) MayHaveVariants() bool {
+	return w.joints != 0 || len(w.others) > 0 || w.Text[0] >= hebrewLead
+}
 
 // EachVariant calls visit with the other spellings by which a stored word is found: its parts
-// between joiners, the word without attached Arabic or Hebrew particles, and its spelling with
-// anusvara. The word must not be a run. The variants are part of the on-disk format.
+// between joiners, its joined forms, the word with or without the symbols that follow it, the word
+// without attached Arabic or Hebrew particles, and its spelling with anusvara. The word must not be
+// a run. The variants are part of the on-disk format.
 //
 // Many Hebrew roots start with the letter of a particle, so a stem of two letters is visited only
 // after the article, or if shortStems is set.
 func (w *SearchWord) EachVariant(shortStems bool, visit func([]byte)) {
 	w.eachPart(visit)
+	for _, other := range w.others {
+		visit(other)
+	}
 	switch w.Text[0] {
 	case hebrewLead:
 		eachHebrewStem(w.Text, shortStems, visit)

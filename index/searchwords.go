@@ -130,9 +130,13 @@ var loadSearchTable = sync.OnceValue(func() *searchTable {
 // A SearchWord is a normalized word, or a run: a sequence of letters in a script whose words are
 // not reliably separated by spaces. A search can match any part of a run.
 type SearchWord struct {
-	Text   []byte
+	Text []byte
+	// Joined is the compound that ends with this word, without its separators: "wifi" for the second
+	// word of "wi-fi". It is nil unless the word continues a compound.
+	Joined []byte
 	IsRun  bool
-	joints uint64 // bit i is set if a joiner was removed, or is implied, before byte i
+	joints uint64   // bit i is set if a joiner was removed, or is implied, before byte i
+	others [][]byte // variants that result from symbols; see [symbolScanner]
 }
 
 // MaxWantedRun is the length in bytes of the longest match that is found anywhere in a run.
@@ -148,6 +152,7 @@ const (
 type wordScanner struct {
 	SearchWord
 	yield   func(SearchWord) bool
+	gap     gap  // separators before the word
 	cut     bool // whether the word has reached its maximum length
 	stopped bool
 }
@@ -159,11 +164,18 @@ func (s *wordScanner) flush() {
 		}
 		s.joints &^= 1 << len(s.Text)
 		s.stopped = s.stopped || !s.yield(s.SearchWord)
+		s.gap = gap{}
 	}
 	s.Text = s.Text[:0]
 	s.IsRun = false
 	s.joints = 0
 	s.cut = false
+}
+
+// separate ends the current word at the separator r.
+func (s *wordScanner) separate(r rune) {
+	s.flush()
+	s.gap.add(r)
 }
 
 // add appends a character to a word or a run.
@@ -234,7 +246,7 @@ func (s *wordScanner) addNormalized(t *searchTable, r rune) {
 		s.add(s.respell(r), s.IsRun)
 	case class == classIgnored, class == classDivider && s.IsRun:
 	case class != classJoiner || !s.joins(r):
-		s.flush()
+		s.separate(r)
 	case !s.IsRun:
 		s.joints |= 1 << len(s.Text)
 	}
@@ -246,8 +258,16 @@ func (s *wordScanner) addNormalized(t *searchTable, r rune) {
 //
 // Syllables and accents are not composed, so a partly typed word normalizes to a prefix of the
 // whole word. The result is part of the on-disk format.
-func SearchWords(folded string) iter.Seq[SearchWord] {
+//
+// If symbols is set, a trailing "#" or "+" is part of its word, and words that a hyphen, an
+// apostrophe or a period connects also have joined forms; see [entity.Constraint.Symbols].
+func SearchWords(folded string, symbols bool) iter.Seq[SearchWord] {
 	return func(yield func(SearchWord) bool) {
+		if symbols {
+			s := symbolScanner{yield: yield}
+			s.scan(folded)
+			return
+		}
 		s := wordScanner{yield: yield, SearchWord: SearchWord{Text: make([]byte, 0, keys.MaxWord)}}
 		s.scan(folded)
 	}
@@ -266,7 +286,7 @@ func (s *wordScanner) scan(folded string) {
 		case s.stopped:
 			return
 		case r < utf8.RuneSelf && (t == nil || r == ' '):
-			s.flush()
+			s.separate(r)
 		default:
 			if t == nil {
 				t = loadSearchTable()

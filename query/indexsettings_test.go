@@ -36,7 +36,7 @@ func (m generator) indexSettings(k *testCollection) {
 		}
 	}
 	if m.oneIn(2) && (plan.All || slices.Contains(plan.Fields, "s")) {
-		plan.Constraints = []entity.Constraint{{Number: 4, Kind: entity.SearchConstraint, AllScripts: true, Properties: []string{"s"}}}
+		plan.Constraints = []entity.Constraint{{Number: 4, Kind: entity.SearchConstraint, AllScripts: true, Symbols: true, Properties: []string{"s"}}}
 	}
 	if m.oneIn(6) {
 		plan = entity.IndexPlan{None: true}

@@ -34,12 +34,14 @@ func (p *planner) searchTiers() (tiers []*term) {
 	if !p.search.order.isByRelevance() || !p.matcher.ranked {
 		return nil
 	}
-	words := cond.SearchWords(p.search.order.search)
+	search := *p.search.order.search // The order has the query before its resolution.
+	search.IgnoresSymbols = search.IgnoresSymbols || slices.ContainsFunc(search.Properties, p.catalog.settings.IgnoresSymbols)
+	words := cond.SearchWords(&search)
 	if len(words) == 0 || words[len(words)-1].IsRun {
 		return nil
 	}
 	last := words[len(words)-1]
-	for _, property := range p.search.order.search.Properties {
+	for _, property := range search.Properties {
 		x, ok := p.catalog.searchIndex(property)
 		if !ok {
 			return nil
@@ -47,8 +49,10 @@ func (p *planner) searchTiers() (tiers []*term) {
 		whole := x.spelling(last.Text, false)
 		longer := x.spelling(last.Text, true)
 		longer.leaf.ranges[0].lower = keys.Successor(whole.leaf.run)
-		if last.Alternative != nil {
-			longer.leaf.ranges = append(longer.leaf.ranges, x.spelling(last.Alternative, true).leaf.ranges...)
+		for _, other := range [][]byte{last.Alternative, last.Joined} {
+			if other != nil {
+				longer.leaf.ranges = append(longer.leaf.ranges, x.spelling(other, true).leaf.ranges...)
+			}
 		}
 		tiers = append(tiers, &term{kind: anyOf, parts: []*term{x.lookup("", true), whole}}, longer)
 	}

@@ -30,7 +30,7 @@ func searchableNotes(t testing.TB, n int, text func(words int) string) *testColl
 	w.state = store.State()
 	k := w.notesWithRule("owner = ${user}")
 	for i, name := range []string{"title", "body"} {
-		k.settings.Plan.Constraints = append(k.settings.Plan.Constraints, entity.Constraint{Number: uint32(i + 1), Kind: entity.SearchConstraint, AllScripts: true, Properties: []string{name}})
+		k.settings.Plan.Constraints = append(k.settings.Plan.Constraints, entity.Constraint{Number: uint32(i + 1), Kind: entity.SearchConstraint, AllScripts: true, Symbols: true, Properties: []string{name}})
 	}
 	for from := 0; from < n; from += 100 {
 		k.w.commit(func(b *storage.Batch) {

@@ -58,6 +58,7 @@ type Basis struct {
 	locked     bool   // result of [rule.IsLocked]
 	stamp      string // a ${user} stamp makes a property a reference
 	times      string // identifies the paths whose times a condition converts
+	oldSearch  int    // number of search indexes for which [entity.Settings.IgnoresSymbols] is true
 }
 
 // BasisOf returns the [Basis] for the given collection settings.
@@ -66,7 +67,12 @@ func BasisOf(settings *entity.Settings) Basis {
 	for _, path := range settings.Times {
 		times = append(binary.AppendUvarint(times, uint64(len(path))), path...)
 	}
+	oldSearch := 0
+	for _, k := range settings.Plan.Constraints {
+		oldSearch += bit(k.Kind == entity.SearchConstraint && settings.IgnoresSymbols(k.Properties[0]))
+	}
 	return Basis{
+		oldSearch:  oldSearch,
 		generation: settings.Plan.Generation,
 		rule:       settings.Rules[entity.RuleRead].Tree,
 		mask:       model.MaskOf(settings, entity.ID{}).Key(),
@@ -78,7 +84,7 @@ func BasisOf(settings *entity.Settings) Basis {
 
 // AppendKey appends bytes that are equal for two values only if the values are equal.
 func (b Basis) AppendKey(dst []byte) []byte {
-	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked), len(b.stamp), len(b.times)} {
+	for _, n := range []int{int(b.generation), len(b.rule), len(b.mask), bit(b.locked), len(b.stamp), len(b.times), b.oldSearch} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	for _, text := range []string{b.rule, b.mask, b.stamp, b.times} {

@@ -33,6 +33,7 @@ func (c *catalog) searchTerm(n *ql.Search) *term {
 		if !ok {
 			return &term{kind: opaque}
 		}
+		x.hasOtherTerms = x.hasSymbols && n.IgnoresSymbols
 		// The plan of a restricted search must not depend on whether a hidden entity is too large.
 		tooLarge := x.lookup("", true)
 		hasTooLarge := c.search.meter.restricted || c.search.estimate(tooLarge.leaf.run) > 0
@@ -48,8 +49,11 @@ func (c *catalog) searchTerm(n *ql.Search) *term {
 
 // searchIndex is the search index of one property.
 type searchIndex struct {
-	name   string
-	prefix []byte
+	name       string
+	prefix     []byte
+	hasSymbols bool // see [entity.Constraint.Symbols]
+	// hasOtherTerms reports whether the index has terms that the search must not match.
+	hasOtherTerms bool
 }
 
 // searchIndex returns the search index of a property, or false if it has no complete one. An old
@@ -61,7 +65,9 @@ func (c *catalog) searchIndex(property string) (searchIndex, bool) {
 	if at < 0 || c.settings.HasOldSearch() || c.settings.Building(c.settings.Plan.Constraints[at].Number) {
 		return searchIndex{}, false
 	}
-	return searchIndex{property + " search", keys.AppendSearch(nil, c.search.view.Partition(), c.search.req.App, c.storage, c.settings.Plan.Constraints[at].Number)}, true
+	k := &c.settings.Plan.Constraints[at]
+	prefix := keys.AppendSearch(nil, c.search.view.Partition(), c.search.req.App, c.storage, k.Number)
+	return searchIndex{name: property + " search", prefix: prefix, hasSymbols: k.Symbols}, true
 }
 
 func (x *searchIndex) lookup(word string, inexact bool) *term {
@@ -73,11 +79,17 @@ func (x *searchIndex) word(word cond.SearchWord) *term {
 	if word.IsRun {
 		return x.run(word.Text)
 	}
-	t := x.spelling(word.Text, word.IsPrefix)
-	if word.Alternative == nil {
-		return t
+	parts := []*term{x.spelling(word.Text, word.IsPrefix)}
+	if word.Alternative != nil {
+		parts = append(parts, x.spelling(word.Alternative, word.IsPrefix))
 	}
-	return &term{kind: anyOf, parts: []*term{t, x.spelling(word.Alternative, word.IsPrefix)}}
+	if word.Joined != nil {
+		parts = append(parts, x.spelling(word.Joined, word.IsJoinedPrefix))
+	}
+	if len(parts) == 1 {
+		return parts[0]
+	}
+	return &term{kind: anyOf, parts: parts}
 }
 
 // run returns the term that finds the candidates for a run. The index has the n-grams of a run, but
@@ -100,7 +112,7 @@ func (x *searchIndex) run(text []byte) *term {
 
 // spelling returns the term that finds the entries that equal text, or that start with it.
 func (x *searchIndex) spelling(text []byte, isPrefix bool) *term {
-	inexact := text[0] >= utf8.RuneSelf // An n-gram does not prove a match.
+	inexact := x.hasOtherTerms || text[0] >= utf8.RuneSelf // An n-gram does not prove a match.
 	if !isPrefix {
 		return x.lookup(string(text), inexact)
 	}

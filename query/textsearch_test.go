@@ -48,13 +48,21 @@ var scriptCases = []struct{ text, found, missed string }{
 	{"국민건강보험공단부산지사", "부산", "국민건강보험공단서울지사"},
 	{"กาแฟ ແມວ កណ្ដាល പൗരൻ Երևան", "กาเเฟ,ເເມວ,កណ្តាល,പൌരൻ,ԵՐԵՎԱՆ", "กาเฟ"},
 	{"ፀሐይ ኃይሌ ሥላሴ ዓለም डॉक्टर", "ጸሀይ ሀይሌ ስላሴ አለም,डाक्टर", ""},
+	{"Intro to F# and C++17", "f#,F♯ intro,c++,c++ 17,f intro", "c#,f+,f##"},
+	{"Intro to F and C", "f,c intro", "f#,c++,c#"},
+	{"Disney+ a+b issue#12 C#.NET", "disney+,disney a,a b,issue 12,c# net", "issue12,ab,c++"},
+	{"Wi-Fi-enabled e‑mail", "wifi email,wifienabled,wi fi,fi mail,wif", "wifie mail,enablede"},
+	{"WiFi email NodeJS USA OBrien", "wi-fi e-mail,node.js,U.S.A. o’brien,wi-f", "fi,js,wi-f usa"},
+	{"O’Brien's U.S.A. Node.js кое-что", "obrien usa,obriens nodejs,o'brien js,коечто", ""},
+	{"3.14 1-2 COVID-19 up - on at...tend", "3.14,14,covid19", "314,12 covid,upon,attend"},
+	{"every mail", "mail", "e-mail"},
 	{"Core™ i7 №57", "core i7,57", ""},
 	{strings.Repeat("가나다", 55) + "대한민국헌법재판소결정문", "대한민국헌법재판소결정문 가나", ""},
 }
 
 func searchPlan(allScripts bool) entity.IndexPlan {
 	return entity.IndexPlan{Generation: entity.FirstPlan, All: true, Constraints: []entity.Constraint{
-		{Number: 1, Kind: entity.SearchConstraint, AllScripts: allScripts, Properties: []string{"name"}},
+		{Number: 1, Kind: entity.SearchConstraint, AllScripts: allScripts, Symbols: true, Properties: []string{"name"}},
 	}}
 }
 
@@ -120,9 +128,40 @@ func TestSearchInEveryScript(t *testing.T) {
 }
 
 func TestExactSpellingsRankFirst(t *testing.T) {
-	for _, names := range [][]string{{"ビル", "ビール"}, {"한", "한국어", "하나"}, {"كتاب", "الكتاب"}, {"الكتاب", "كتاب"}, {"ขาว", "ข้าว"}} {
+	for _, names := range [][]string{{"c", "c++"}, {"well", "we'll"}, {"wi-fi", "wifi"}, {"ビル", "ビール"}, {"한", "한국어", "하나"}, {"كتاب", "الكتاب"}, {"الكتاب", "كتاب"}, {"ขาว", "ข้าว"}} {
 		if got := notesNamed(t, searchPlan(true), names...).searchNames(Unrestricted, names[0]); !slices.Equal(got, names) {
 			t.Errorf("got %q, want %q", got, names)
+		}
+	}
+}
+
+// An index that is being rebuilt has symbols, but must give the results of one without them.
+func TestIndexAgreesWithScanAboutSymbols(t *testing.T) {
+	random, letters := rand.New(rand.NewPCG(1, 2)), []rune("aaabbc1é--.'+# ")
+	texts := make([]string, 100)
+	for i := range texts {
+		for range 7 {
+			texts[i] += string(letters[random.IntN(len(letters))])
+		}
+	}
+	oldPlan := searchPlan(true)
+	oldPlan.Constraints[0].Symbols = false
+	scanned, indexed := notesNamed(t, entity.IndexPlan{}, texts...), notesNamed(t, searchPlan(true), texts...)
+	old, rebuilding := notesNamed(t, oldPlan, texts...), notesNamed(t, searchPlan(true), texts...)
+	oldPlan.Generation++
+	rebuilding.settings.Older = []entity.IndexPlan{oldPlan}
+	rebuilding.w.commit(rebuilding.putSettings)
+	withoutSymbols := strings.NewReplacer("-", "", ".", "", "'", "", "+", "", "#", "")
+	for _, text := range texts {
+		for _, input := range []string{text, string([]rune(text)[:4]), withoutSymbols.Replace(text)} {
+			for _, viewer := range []Viewer{Unrestricted, searchOwner} {
+				if got, want := indexed.searchNames(viewer, input), scanned.searchNames(viewer, input); !slices.Equal(got, want) {
+					t.Errorf("%q: got %q, want %q", input, got, want)
+				}
+				if got, want := rebuilding.searchNames(viewer, input), old.searchNames(viewer, input); !slices.Equal(got, want) {
+					t.Errorf("%q during a rebuild: got %q, want %q", input, got, want)
+				}
+			}
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file lets a query with "near" skip candidates without loading them. The search is exact: it
-// compares every candidate of the plans in restricted.go, and the index only makes that cheaper.
+// This file lets a query with "near" skip candidates without loading them. The search compares the
+// 8-bit vector of every candidate of the plans in restricted.go. The index only makes that cheaper.
 //
 // A hidden entity is never compared with the query, because the response time would reveal its
 // similarity to a text that the caller has chosen.

@@ -30,7 +30,7 @@ type Model struct {
 	References map[string]Reference `json:"references,omitempty" nullable:"true"`
 	Sequences  map[string]Sequence  `json:"sequences,omitempty" nullable:"true"`
 	Search     []string             `json:"search,omitempty" nullable:"true" doc:"properties for full-text search"`
-	Vectors    []string             `json:"vectors,omitempty" nullable:"true" doc:"properties that have an index for near"`
+	Vectors    []Vector             `json:"vectors,omitempty" nullable:"true" doc:"properties that have an index for near, and their dimensions"`
 	Words      *Words               `json:"words,omitempty" nullable:"true" doc:"properties that have an index for contains: all (the default), none or a list"`
 	Thumbnails []string             `json:"thumbnails,omitempty" nullable:"true" doc:"allowed thumbnail sizes"`
 	GuestBytes *uint64              `json:"guestBytes,omitempty" nullable:"true" doc:"maximum size of a user or device that a guest writes, including its file"`
@@ -117,7 +117,7 @@ type Sequence struct {
 // FormatModel returns the JSON form of a model. It omits the settings that have their default
 // values.
 func FormatModel(collection string, m *entity.Model) Model {
-	f := Model{ReadOnly: m.ReadOnly, Immutable: m.Immutable, Hidden: m.Hidden, Defaults: json.RawMessage(m.Defaults), Search: m.Search, Vectors: m.Vectors, Thumbnails: m.Thumbnails}
+	f := Model{ReadOnly: m.ReadOnly, Immutable: m.Immutable, Hidden: m.Hidden, Defaults: json.RawMessage(m.Defaults), Search: m.Search, Vectors: formatVectors(m), Thumbnails: m.Thumbnails}
 	for i, properties := range m.AllKeys() {
 		f.Unique = append(f.Unique, UniqueKey{properties, i >= len(m.Keys)})
 	}
@@ -173,7 +173,7 @@ var modelSettings = []modelSetting{
 	{"references", command.ModelReferences, "an object that maps properties to objects with collection, list, onDelete, match and memberOf", func(m *Model) any { return &m.References }},
 	{"sequences", command.ModelSequences, "an object that maps properties to objects with an optional per", func(m *Model) any { return &m.Sequences }},
 	{"search", command.ModelSearch, nameList, func(m *Model) any { return &m.Search }},
-	{"vectors", command.ModelVectors, nameList, func(m *Model) any { return &m.Vectors }},
+	{"vectors", command.ModelVectors, nameList + ", or of objects with property and dimensions", func(m *Model) any { return &m.Vectors }},
 	{"words", command.ModelWords, `"all", "none" or ` + nameList, func(m *Model) any { return &m.Words }},
 	{"thumbnails", command.ModelThumbnails, `an array of sizes such as "100x100"`, func(m *Model) any { return &m.Thumbnails }},
 	{"guestBytes", command.ModelGuestBytes, "a positive integer", func(m *Model) any { return &m.GuestBytes }},
@@ -206,7 +206,8 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 		}
 		changed |= s.field
 	}
-	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Search: f.Search, Vectors: f.Vectors, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
+	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Search: f.Search, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
+	m.Vectors, m.Dimensions = parseVectors(f.Vectors)
 	m.Renamed = t.IsRenamed()
 	if f.BuiltIn != nil && *f.BuiltIn != t.Default {
 		return m, 0, fault.New(fault.IllegalArgument, "setting builtIn of collection %s must be %t; "+

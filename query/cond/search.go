@@ -28,18 +28,29 @@ type SearchWord struct {
 	Text []byte
 	// Alternative is another spelling that matches with a lower rank, or nil.
 	Alternative []byte
-	IsRun       bool
-	IsPrefix    bool // whether the word may be incomplete, because it is the last one or was cut
+	// Joined is the joined form of the compound that the word is a part of, or nil. It matches with a
+	// lower rank.
+	Joined         []byte
+	IsRun          bool
+	IsPrefix       bool // whether the word may be incomplete, because it is the last one or was cut
+	IsJoinedPrefix bool // whether Joined may be incomplete, because it ends with the last word
 }
 
 // SearchWords returns the words that a search looks for.
 func SearchWords(n *ql.Search) (words []SearchWord) {
-	last := 0
-	for word := range index.SearchWords(n.Text) {
+	last, compound := 0, 0 // positions at which the last word and its compound start
+	for word := range index.SearchWords(n.Text, !n.IgnoresSymbols) {
 		text := cutWord(word.Text, index.MaxWantedRun)
 		last = len(words)
 		for _, alternative := range word.Alternatives() {
-			words = append(words, SearchWord{text, alternative, word.IsRun, len(text) < len(word.Text)})
+			words = append(words, SearchWord{Text: text, Alternative: alternative, IsRun: word.IsRun, IsPrefix: len(text) < len(word.Text)})
+		}
+		if word.Joined == nil {
+			compound = last
+		}
+		joined := bytes.Clone(word.Joined)
+		for i := compound; i < len(words); i++ {
+			words[i].Joined = joined
 		}
 		if len(words) >= maxSearchWords {
 			words = words[:maxSearchWords]
@@ -48,6 +59,9 @@ func SearchWords(n *ql.Search) (words []SearchWord) {
 	}
 	for i := last; i < len(words); i++ {
 		words[i].IsPrefix = true
+	}
+	for i := compound; i < len(words); i++ {
+		words[i].IsJoinedPrefix = words[i].Joined != nil
 	}
 	return words
 }
@@ -63,6 +77,9 @@ func cutWord(text []byte, limit int) []byte {
 
 // accepts reports whether w matches a word or a variant that is not a run.
 func (w *SearchWord) accepts(text []byte) bool {
+	if bytes.Equal(text, w.Joined) || (w.IsJoinedPrefix && bytes.HasPrefix(text, w.Joined)) {
+		return true
+	}
 	if w.IsPrefix {
 		return bytes.HasPrefix(text, w.Text) || (w.Alternative != nil && bytes.HasPrefix(text, w.Alternative))
 	}
@@ -75,7 +92,8 @@ type searchTest struct {
 	leaf            int32
 	first           int // position of the first property in Matcher.found
 	properties      []string
-	hasAlternatives bool // whether any word has an alternative
+	hasAlternatives bool // whether any word has an alternative or a joined form
+	symbols         bool // whether symbols affect the words
 }
 
 // foundWords describes the words of one property. Bit i of a mask stands for word i of the search.
@@ -94,7 +112,8 @@ type searchedProperty struct {
 
 func (b *Builder) addSearch(n *ql.Search, leaf int32) {
 	t := &searchTest{words: SearchWords(n), leaf: leaf, properties: n.Properties, first: b.condition.searched}
-	t.hasAlternatives = slices.ContainsFunc(t.words, func(w SearchWord) bool { return w.Alternative != nil })
+	t.symbols = !n.IgnoresSymbols
+	t.hasAlternatives = slices.ContainsFunc(t.words, func(w SearchWord) bool { return w.Alternative != nil || w.Joined != nil })
 	b.condition.searches = append(b.condition.searches, t)
 	b.condition.searched += len(n.Properties)
 	for position, property := range n.Properties {
@@ -107,20 +126,32 @@ func (b *Builder) addSearch(n *ql.Search, leaf int32) {
 // searchText records which words of the given searches occur in a case-folded string.
 func (m *Matcher) searchText(searches []searchedProperty, text string) {
 	isSimpleSearch := len(searches) == 1 && !searches[0].test.hasAlternatives
-	if isSimpleSearch && len(text) <= YieldBytes && isASCII(text) {
+	if isSimpleSearch && len(text) <= YieldBytes && isASCII(text) && !searches[0].test.dependsOnSymbols(text) {
 		m.searchASCII(searches[0], text)
 		return
 	}
+	for _, symbols := range [...]bool{true, false} { // Live queries that share a matcher can differ.
+		if slices.ContainsFunc(searches, func(s searchedProperty) bool { return s.test.symbols == symbols }) {
+			m.searchWords(searches, text, symbols)
+		}
+	}
+}
+
+// searchWords implements [Matcher.searchText] for the searches that treat symbols as specified.
+func (m *Matcher) searchWords(searches []searchedProperty, text string, symbols bool) {
 	if !m.Spend(len(text) / StepBytes) { // Ignored characters produce no words.
 		return
 	}
 	afterRun := false
-	for word := range index.SearchWords(text) {
+	for word := range index.SearchWords(text, symbols) {
 		final := true // whether further words cannot change any rank
 		if !m.Spend(len(searches) * (1 + len(word.Text)/16)) {
 			return
 		}
 		for _, s := range searches {
+			if s.test.symbols != symbols {
+				continue
+			}
 			found := &m.found[s.position]
 			if word.IsRun {
 				if !afterRun {
@@ -190,10 +221,45 @@ func (f *foundWords) addRun(wanted []SearchWord, run []byte) (steps int) {
 	return steps
 }
 
+// dependsOnSymbols reports whether the symbols in an ASCII text can affect the search: if a word
+// has a suffix, or if a wanted word starts with a part of a compound.
+func (t *searchTest) dependsOnSymbols(text string) bool {
+	if !t.symbols {
+		return false
+	}
+	start := 0 // start of the current word
+	for i := range len(text) {
+		c := text[i]
+		if isWordByte(c) {
+			continue
+		}
+		word := text[start:i]
+		start = i + 1
+		if word == "" {
+			continue
+		}
+		if c == '#' || c == '+' {
+			return true
+		}
+		connects := (c == '-' || c == '\'' || c == '.') && start < len(text) && isWordByte(text[start])
+		if connects && t.hasWordWithPrefix(word) {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *searchTest) hasWordWithPrefix(prefix string) bool {
+	return slices.ContainsFunc(t.words, func(w SearchWord) bool { return strings.HasPrefix(unsafeString(w.Text), prefix) })
+}
+
+// isWordByte reports whether a byte of a case-folded string is an ASCII letter or digit.
+func isWordByte(c byte) bool { return c-'a' < 26 || c-'0' < 10 }
+
 // searchASCII is a fast path of [Matcher.searchText]. It looks for each wanted word instead of
 // splitting the whole text.
 func (m *Matcher) searchASCII(s searchedProperty, text string) {
-	inWord := func(i int) bool { return i >= 0 && i < len(text) && (text[i]-'a' < 26 || text[i]-'0' < 10) }
+	inWord := func(i int) bool { return i >= 0 && i < len(text) && isWordByte(text[i]) }
 	found := &m.found[s.position]
 	for i := 0; i < len(text) && found.count < maxCountedWords; i++ {
 		found.count += bit(inWord(i) && !inWord(i-1))

@@ -115,6 +115,9 @@ func checkTest(place Place, n ql.Node, s *entity.Settings, types PropertyTypes) 
 	case *ql.Within:
 		property, operand = n.Property, 0 // A location has no value class.
 	case *ql.Near:
+		if err := checkNear(n, s); err != nil {
+			return err
+		}
 		property = n.Property
 	case *ql.Contains:
 	default:

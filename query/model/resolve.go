@@ -28,7 +28,7 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 		return nil, nil
 	}
 	if q.Literal {
-		return withStoredTimes(q, outer), rejectRelations(q.Where, nil, InWebhook.name)
+		return withStoredForms(q, outer), rejectRelations(q.Where, nil, InWebhook.name)
 	}
 	for _, column := range q.Columns {
 		if err := checkOwnPaths(outer, "select", casefold.String(column.Property)); err != nil {
@@ -37,7 +37,7 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 	}
 	joined := JoinedPaths(q, outer)
 	if joined == nil && !HasRelations(q.Where, outer) {
-		return withStoredTimes(q, outer), nil
+		return withStoredForms(q, outer), nil
 	}
 	r, resolved := &resolver{lookup: lookup, check: check}, *q
 	var err error
@@ -47,7 +47,7 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 	if joined != nil {
 		resolved.Joins, err = r.joins(joined, outer)
 	}
-	return withStoredTimes(&resolved, outer), err
+	return withStoredForms(&resolved, outer), err
 }
 
 // ResolveRule is like [ResolveQuery] for a rule, which may already be resolved. Its subqueries can

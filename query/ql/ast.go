@@ -198,6 +198,9 @@ type Search struct {
 	Text       string   // case-folded
 	Properties []string // in order of decreasing relevance
 	At         Position
+	// IgnoresSymbols makes every symbol end a word. The parser never sets it. It is set for a
+	// collection whose search index requires it; see [entity.Settings.IgnoresSymbols].
+	IgnoresSymbols bool
 }
 
 // Near is true if the property is one vector with as many dimensions as Vector. It also sorts the

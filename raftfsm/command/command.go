@@ -532,7 +532,7 @@ func (c *Command) IsSupported() bool {
 func (c *Command) MinProtocol() (version uint32) {
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
-		if configure, ok := op.(Configure); ok && configure.hasTimes() {
+		if configure, ok := op.(Configure); ok && configure.needsProtocol14() {
 			version = max(version, 14)
 		}
 	}

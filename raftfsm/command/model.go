@@ -111,7 +111,7 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelThumbnails, func() { m.Thumbnails = c.Model.Thumbnails }},
 		{ModelGuestBytes, func() { m.GuestBytes = c.Model.GuestBytes }},
 		{ModelEntityBytes, func() { m.EntityBytes = c.Model.EntityBytes }},
-		{ModelVectors, func() { m.Vectors = c.Model.Vectors }},
+		{ModelVectors, func() { m.Vectors, m.Dimensions = c.Model.Vectors, c.Model.Dimensions }},
 		{ModelWords, func() { m.Words = c.Model.Words }},
 	} {
 		if c.Changed&f.field != 0 {
@@ -127,9 +127,12 @@ func (o Configure) kind() Kind {
 	return KindConfigure
 }
 
-// hasTimes reports whether a change of a collection uses a field that concerns times.
-func (o Configure) hasTimes() bool {
-	return slices.ContainsFunc(o.Collections, func(change CollectionChange) bool { return change.hasTimes() })
+// needsProtocol14 reports whether a change of a collection uses a field that concerns times or
+// declares the dimensions of vectors.
+func (o Configure) needsProtocol14() bool {
+	return slices.ContainsFunc(o.Collections, func(change CollectionChange) bool {
+		return change.hasTimes() || change.Model.Dimensions != nil
+	})
 }
 
 func (o Configure) fields(c *codec) Op {

@@ -72,8 +72,8 @@ export interface CollectionSettings {
   sequences?: Record<string, { per?: string }> | null
   /** The properties that have an index for `search`. */
   search?: string[] | null
-  /** The properties that have an index for `near`. */
-  vectors?: string[] | null
+  /** The properties that have an index for `near`. Writes and queries must match `dimensions`. */
+  vectors?: (string | { property: string; dimensions: number })[] | null
   /** The properties that have an index for `contains`. Fewer make writes cheaper. */
   words?: 'all' | 'none' | string[] | null
   /** The allowed thumbnail sizes: `'100x100'` crops, and `'800x600f'` fits. */

@@ -31,6 +31,10 @@ type Model struct {
 	Vectors      []string    // property paths that have a vector index
 	Thumbnails   []string    // allowed thumbnail sizes; see [ParseThumbnailSize]
 
+	// Dimensions holds the required number of dimensions for each of Vectors, or 0 if any number is
+	// valid. It is nil if all elements would be 0, and otherwise needs protocol 14.
+	Dimensions []uint32
+
 	Words WordIndex
 
 	// GuestBytes limits the size of a user or device that a guest writes, including its file. If it
@@ -43,6 +47,14 @@ type Model struct {
 	// Renamed reports whether the application's [Renames] affect the collection. In a change of the
 	// settings, it declares that rename.
 	Renamed bool
+}
+
+// DimensionsAt returns the required number of dimensions for element i of Vectors, or 0.
+func (m *Model) DimensionsAt(i int) int {
+	if m.Dimensions == nil {
+		return 0
+	}
+	return int(m.Dimensions[i])
 }
 
 // WordIndex selects the indexed strings whose words also have index entries, which only "contains"
@@ -139,6 +151,9 @@ type Constraint struct {
 	// (docs/design/indexes.md#search-terms). Release 0.2 created indexes without the mark, which
 	// only release 0.3 can rebuild.
 	AllScripts bool
+	// Symbols marks a search index that also has the terms that result from symbols, such as "c++" and
+	// "wifi" for "Wi-Fi". It needs protocol 14.
+	Symbols bool
 	// ListsExempt marks a key whose index also lists the entities that are exempt from it because they
 	// have an array or an object in one of its properties. It needs protocol 14.
 	ListsExempt bool
@@ -162,8 +177,8 @@ const (
 	VectorConstraint // the vector index of one property
 )
 
-// Same reports whether two constraints are equal apart from Number, AllScripts, ListsExempt,
-// AwaitsListing and NeededBy.
+// Same reports whether two constraints are equal apart from Number, AllScripts, Symbols,
+// ListsExempt, AwaitsListing and NeededBy.
 func (k *Constraint) Same(o *Constraint) bool {
 	return k.Kind == o.Kind && k.Target == o.Target && k.NameKey == o.NameKey && k.List == o.List && k.Exact == o.Exact && slices.Equal(k.Properties, o.Properties)
 }
@@ -216,6 +231,20 @@ func (s *Settings) IsListingExempt(key *Constraint) bool {
 		older := p.Constraint(key.Number)
 		return older == nil || !older.ListsExempt
 	})
+}
+
+// IgnoresSymbols reports whether the property at a case-folded path has a search index in which
+// some entities lack the terms of [Constraint.Symbols].
+func (s *Settings) IgnoresSymbols(path string) bool {
+	for _, k := range s.Plan.Constraints {
+		if k.Kind == SearchConstraint && k.Properties[0] == path {
+			return !k.Symbols || slices.ContainsFunc(s.Older, func(p IndexPlan) bool {
+				older := p.Constraint(k.Number)
+				return older != nil && !older.Symbols
+			})
+		}
+	}
+	return false
 }
 
 // HasOldSearch reports whether the plan has a search index without [Constraint.AllScripts].
@@ -312,9 +341,25 @@ func (m *Model) Fields(c *record.Codec) {
 	if hasTail {
 		c.Uvarint(&m.EntityBytes)
 		c.TextList(&m.Vectors, &m.Words.Paths)
-		c.Bool(&m.Words.Limited)
+		hasDimensions := m.Dimensions != nil
+		c.Flags(&m.Words.Limited, &hasDimensions)
+		if hasDimensions {
+			m.dimensionFields(c)
+		}
 		c.Check(m.hasTail())
 	}
+}
+
+// dimensionFields encodes or decodes Dimensions as a list of uvarints.
+func (m *Model) dimensionFields(c *record.Codec) {
+	isDeclared := false
+	for i := range record.List(c, &m.Dimensions, 1) {
+		c.Uvarint32(&m.Dimensions[i])
+		n := m.Dimensions[i]
+		c.Check(n == 0 || (n >= MinDimensions && n <= MaxDimensions))
+		isDeclared = isDeclared || n != 0
+	}
+	c.Check(isDeclared && len(m.Dimensions) == len(m.Vectors))
 }
 
 // hasTail reports whether the encoding has the last optional part.
@@ -343,12 +388,12 @@ func (s *Settings) hasModelFields() bool {
 }
 
 // fields encodes or decodes a constraint: Number, Kind (1 byte), a flags byte (NameKey,
-// AllScripts, List, Exact, ListsExempt, AwaitsListing), Properties, Target and, for a lookup,
-// NeededBy.
+// AllScripts, List, Exact, ListsExempt, AwaitsListing, Symbols), Properties, Target and, for a
+// lookup, NeededBy.
 func (k *Constraint) fields(c *record.Codec) {
 	c.Uvarint32(&k.Number)
 	c.Byte((*byte)(&k.Kind))
-	c.Flags(&k.NameKey, &k.AllScripts, &k.List, &k.Exact, &k.ListsExempt, &k.AwaitsListing)
+	c.Flags(&k.NameKey, &k.AllScripts, &k.List, &k.Exact, &k.ListsExempt, &k.AwaitsListing, &k.Symbols)
 	c.TextList(&k.Properties)
 	c.Text(&k.Target)
 	if k.Kind == LookupConstraint {

@@ -126,6 +126,9 @@ export function flatten(schema, root, visited = new Set()) {
 /** Returns the properties of an index or a unique key, which is a list or {properties, exact}. */
 export const keyProperties = (key) => key?.properties ?? key
 
+/** Returns the property of an element of the setting vectors, which may declare dimensions. */
+export const vectorProperty = (vector) => vector?.property ?? vector
+
 /** Returns a map from the name of each property in the settings to its description, or "field". */
 function fieldsOf(settings) {
   const { properties = {}, required = [] } = flatten(settings.schema, settings.schema)

@@ -9,6 +9,7 @@ import {
   own,
   titleNames,
   titleOf,
+  vectorProperty,
 } from './datamodel.js'
 import { sortDirection, toggleSort } from './dataquery.js'
 import { dataURL } from './files.js'
@@ -172,7 +173,9 @@ const isUnixTime = (name, value) =>
   /(ed|At|_at|[dD]ate|[dD]ue|[tT]ime|[tT]imestamp)$/.test(name)
 
 const isVector = (model, name, value) =>
-  model.settings.vectors?.some((path) => path.toLowerCase() === name.toLowerCase()) &&
+  model.settings.vectors?.some(
+    (vector) => vectorProperty(vector).toLowerCase() === name.toLowerCase(),
+  ) &&
   typeof value === 'string' &&
   /^[\w-]{3,}$/.test(value)
 

@@ -12,7 +12,7 @@ import {
   ErrorMessage,
   Icon,
 } from './ui.js'
-import { keyProperties } from './datamodel.js'
+import { keyProperties, vectorProperty } from './datamodel.js'
 import { isBuilding, isTransient } from './deployments.js'
 import { Check, IconButton, Input, Problem, PropertyList, Select } from './designfields.js'
 import { equal, patch, supportsModel, unlessEmpty } from './designmodel.js'
@@ -56,10 +56,7 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
       <${PropertyList} label="search index" names=${names} max=${8} ...${bind('search')} />
       <${Problem} of=${problem} at="search" />
     <//>
-    <${Card} title="Vectors" description="Speed up similarity search with “near” in up to 4 properties that hold embeddings.">
-      <${PropertyList} label="vector index" names=${names} max=${4} ...${bind('vectors')} />
-      <${Problem} of=${problem} at="vectors" />
-    <//>
+    <${VectorCard} names=${names} problem=${problem} ...${bind('vectors')} />
     <${Card} title="Automatic indexes"
       description="Fewer indexes make writes cheaper, but queries treat a property without an index as missing.">
       <${Select} label="Indexed properties" name="fields"
@@ -81,6 +78,25 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
         value=${settings.words} change=${(words) => set({ words })} />`
       }
     <//>`
+}
+
+/** Edits the properties that have a vector index, and their dimensions. */
+function VectorCard({ names, value = [], change, problem }) {
+  const select = (properties) =>
+    change(properties.map((name) => value.find((v) => vectorProperty(v) === name) ?? name))
+  const input = (vector, i) => {
+    const property = vectorProperty(vector)
+    const set = (dimensions) =>
+      change(value.with(i, dimensions === undefined ? property : { property, dimensions }))
+    return html`<${Input} key=${property} kind="number" label="Dimensions of ${property}" name="dimensions"
+      min="2" max="4096" step="1" hint="Writes and queries with another number are rejected."
+      value=${vector.dimensions} change=${set} />`
+  }
+  return html`<${Card} title="Vectors" description="Speed up similarity search with “near” in up to 4 properties that hold embeddings.">
+    <${PropertyList} label="vector index" names=${names} max=${4} value=${value.map(vectorProperty)} change=${select} />
+    ${value.map(input)}
+    <${Problem} of=${problem} at="vectors" />
+  <//>`
 }
 
 const stateTones = { ready: 'good', building: 'warn', invalid: 'bad' }

@@ -4,7 +4,7 @@
 // references. readProperty collects those parts, and writeProperty distributes them again.
 
 import { isBuiltIn, stringify } from './api.js'
-import { coordinateNames, fileProperty, keyProperties } from './datamodel.js'
+import { coordinateNames, fileProperty, keyProperties, vectorProperty } from './datamodel.js'
 
 /**
  * A JSON Schema. Only the keywords that the portal reads by name are listed.
@@ -263,7 +263,7 @@ export function usesOf(settings, name) {
     hasName(settings.unique?.flatMap(keyProperties), name) && 'a unique key',
     hasName(indexed, name) && 'an index',
     hasName(settings.search, name) && 'the search index',
-    hasName(settings.vectors, name) && 'the vector index',
+    hasName(settings.vectors?.map(vectorProperty), name) && 'the vector index',
   ].filter(Boolean)
 }
 
@@ -278,7 +278,14 @@ export function checkShape(settings) {
     const key = keys.find((key) => object?.[key] !== undefined && !test(object[key]))
     if (key) throw new SyntaxError(`${key} must be ${shape}`)
   }
-  check(settings, [...lists, 'search', 'vectors', 'thumbnails'], isNames, 'an array of strings')
+  check(settings, [...lists, 'search', 'thumbnails'], isNames, 'an array of strings')
+  const isVector = (vector) => isString(vectorProperty(vector))
+  check(
+    settings,
+    ['vectors'],
+    listOf(isVector),
+    'an array of strings, or of {property, dimensions}',
+  )
   check(
     settings,
     ['fields', 'words'],

@@ -181,6 +181,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 		if at := slices.IndexFunc(c.Settings.Plan.Constraints, func(o entity.Constraint) bool { return k.Same(&o) }); at >= 0 {
 			k.Number = c.Settings.Plan.Constraints[at].Number
 			k.AllScripts = c.Settings.Plan.Constraints[at].AllScripts
+			k.Symbols = c.Settings.Plan.Constraints[at].Symbols
 			k.AwaitsListing = c.Settings.Plan.Constraints[at].AwaitsListing
 			// The mark needs a reindex, which is justified only if a restore may store exempt entities.
 			k.ListsExempt = c.Settings.Plan.Constraints[at].ListsExempt || (k.ListsExempt && origin == restored)
@@ -189,6 +190,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings, origin 
 		next.Composites++
 		k.Number = next.Composites
 		k.AllScripts = k.Kind == entity.SearchConstraint
+		k.Symbols = k.Kind == entity.SearchConstraint && tx.Protocol >= 14
 	}
 	for _, k := range c.Settings.Plan.Constraints {
 		if k.Kind == entity.LookupConstraint { // Only [linkLookups] changes these.

@@ -37,9 +37,10 @@ func planCopy(tx *Tx, before, c *catalog.Collection, migrates, allowInvalid bool
 	unindexed = unindexed || slices.ContainsFunc(s.Plan.Constraints, func(k entity.Constraint) bool {
 		return k.Kind == entity.LookupConstraint && s.Building(k.Number)
 	})
+	changesSchema := s.Schema != "" && (s.Schema != former.Schema || !slices.Equal(s.Unvalidated, former.Unvalidated))
 	cp := &plannedCopy{entities: before.Count, Copy: entity.Copy{
 		Collection: c.Name, ID: c.ID, Last: before.Next - 1, Migrates: migrates,
-		Validates: !allowInvalid && s.Schema != "" && (s.Schema != former.Schema || !slices.Equal(s.Unvalidated, former.Unvalidated)),
+		Validates: !allowInvalid && (changesSchema || model.AddsDimensions(&former.Model, &s.Model)),
 	}}
 	rewrites := migrates || model.AddsTimes(former.Times, s.Times)
 	if !rewrites && !unindexed && !model.AddsConstraint(former, &s) {

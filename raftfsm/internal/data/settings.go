@@ -239,6 +239,11 @@ func compositesOf(list [][]entity.CompositeKey) (composites []entity.Composite, 
 // plan. It bounds the memory of a cascade, which loads all referrers regardless of its budget.
 const maxReplannedBytes = 512 << 10
 
+// canAddPlan reports whether a collection with the given older plans may get another one.
+func canAddPlan(c *catalog.Collection, older []entity.IndexPlan) bool {
+	return len(older) == 0 || (len(older) < entity.MaxPlans && c.SettingsSize() <= maxReplannedBytes)
+}
+
 // applySettings replaces a collection's settings. If the index plan changes, it schedules a task
 // that reindexes the existing entities. Until then, those entities keep the index entries of the
 // old plan.
@@ -257,7 +262,7 @@ func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task ent
 	older := c.Older
 	if changes {
 		if current > 0 {
-			if len(next.Older) >= entity.MaxPlans || (len(next.Older) > 0 && c.SettingsSize() > maxReplannedBytes) {
+			if !canAddPlan(c, next.Older) {
 				return command.Reject(fault.Conflict, "%d earlier settings changes are still being indexed; retry later", len(next.Older))
 			}
 			next.Older = append(slices.Clip(next.Older), c.Settings.Plan)
@@ -294,7 +299,9 @@ func samePlan(a, b *entity.IndexPlan) bool {
 		}
 		return !slices.ContainsFunc(a.Fields, missing) && !slices.ContainsFunc(a.Declared, missing)
 	}
-	sameEntries := func(x, y entity.Constraint) bool { return x.Number == y.Number && x.ListsExempt == y.ListsExempt }
+	sameEntries := func(x, y entity.Constraint) bool {
+		return x.Number == y.Number && x.ListsExempt == y.ListsExempt && x.Symbols == y.Symbols
+	}
 	if a.OrdinaryName != b.OrdinaryName || !slices.EqualFunc(a.Constraints, b.Constraints, sameEntries) {
 		return false
 	}
@@ -358,6 +365,14 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 		}
 		return txn.Result{}, resolveAgain(tx, declared, c.Name)
 	}
+	if tx.Protocol >= 14 && slices.ContainsFunc(c.Settings.Plan.Constraints, lacksSymbols) && canAddPlan(c, c.Settings.Older) {
+		if err := upgradeSearch(tx, c, op.Task); err != nil {
+			return txn.Result{}, err
+		}
+		if c.Settings.Job == op.Task { // An empty collection has no task yet.
+			return txn.Result{}, nil
+		}
+	}
 	if replan, err := reindexNeedsPlan(c); err != nil {
 		return txn.Result{}, err
 	} else if replan {
@@ -376,6 +391,31 @@ func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
 	next.Reindexed, next.Job = tx.Time, op.Task
 	c.SetSettings(next, c.Older)
 	return txn.Result{}, tx.PutTask(t)
+}
+
+func lacksSymbols(k entity.Constraint) bool { return k.Kind == entity.SearchConstraint && !k.Symbols }
+
+// upgradeSearch gives the search indexes of a collection [entity.Constraint.Symbols], and starts a
+// task that reindexes its entities.
+func upgradeSearch(tx *Tx, c *catalog.Collection, task entity.ID) error {
+	pending, err := tx.Build(tx.App)
+	if err != nil {
+		return err
+	}
+	if !pending.DryRun && slices.Contains(pending.Locked, c.Name) { // Its activation can restore the old plan.
+		return errPending(pending)
+	}
+	next := c.Settings
+	next.Reindexed = tx.Time
+	next.Plan.Constraints = slices.Clone(next.Plan.Constraints)
+	for i := range next.Plan.Constraints {
+		k := &next.Plan.Constraints[i]
+		k.Symbols = k.Kind == entity.SearchConstraint
+	}
+	if err := tx.Charge(settingsCost(&command.PutSettings{}, &next)); err != nil {
+		return err
+	}
+	return applySettings(tx, c, next, task)
 }
 
 func checkSeqCount(seqs []entity.Seq) error {

@@ -366,6 +366,7 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 		warnings = copied // Omitting a rule is the usual way to deny an operation here.
 	}
 	t.warn(typ.Collection, warnings)
+	t.warn(typ.Collection, schema.VectorWarnings(&change.Model))
 	t.changes[typ.Collection] = change
 	return nil
 }

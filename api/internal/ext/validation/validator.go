@@ -251,6 +251,9 @@ func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, 
 		}
 	}
 	_, err = paths.Check(work.NewMeter(command.DefaultBudget), properties)
+	if err == nil {
+		err = model.CheckDimensions(settings, properties)
+	}
 	return pathReason(err), nil
 }
 

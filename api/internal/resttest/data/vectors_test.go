@@ -242,6 +242,39 @@ func TestInvalidVectorsAreRejected(t *testing.T) {
 	r.OK("PUT", "/chunks/new", `{"v":null}`)
 }
 
+func TestDeclaredDimensions(t *testing.T) {
+	r := apitest.NewRest(t)
+	admin := r.As(r.Admin)
+	two, three := encodeVector(1, 2), encodeVector(1, 2, 3)
+	r.OK("POST", "/chunks", `[{"name":"old","v":"`+three+`"},{"name":"new","v":"`+two+`"}]`)
+	if resp := admin.OK("PUT", "/chunks/_settings", `{"vectors":["v"]}`); !strings.Contains(resp.Body, "near omits vectors") {
+		t.Errorf("setting without dimensions returned no warning: %s", resp.Body)
+	}
+	for _, invalid := range []string{`{"property":"v"}`, `{"property":"v","dimensions":4097}`, `{"dimensions":2}`, `{"property":"v","size":2}`, `2`} {
+		admin.Fails("PUT", "/chunks/_settings", `{"vectors":[`+invalid+`]}`, 400, "illegal_argument")
+	}
+	const declared = `"vectors":["w",{"property":"V","dimensions":2}]`
+	if resp := admin.Request("PUT", "/chunks/_settings?strict=true", "{"+declared+"}"); resp.Status < 400 || !strings.Contains(resp.Body, "must have 2 dimensions (got 3)") {
+		t.Fatalf("declaration that a stored entity violates returned %d %s", resp.Status, resp.Body)
+	}
+	if resp := admin.OK("PUT", "/chunks/_settings?allowDestructive=true", "{"+declared+"}"); !strings.Contains(resp.Body, declared) || !strings.Contains(resp.Body, `"unfit"`) {
+		t.Errorf("settings are %s", resp.Body)
+	}
+	for _, value := range []string{`"` + encodeVector(3, 2, 1) + `"`, `[1,2]`} {
+		body := `{"v":` + value + `}`
+		r.Fails("POST", "/chunks", body, 400, "illegal_argument")
+		for _, path := range []string{"/chunks/new", "/chunks/old", "/chunks?ql=name='new'"} {
+			r.Fails("PUT", path, body, 400, "illegal_argument")
+		}
+	}
+	r.OK("PUT", "/chunks/old", `{"n":1}`)
+	r.OK("PUT", "/chunks/old", `{"v":"`+two+`","w":"`+three+`"}`)
+	r.OK("GET", "/chunks?ql=v+near+'"+two+"'", "")
+	for _, path := range []string{"/chunks", "/chunks/_changes"} {
+		r.Fails("GET", path+"?limit=2&ql=v+near+'"+three+"'", "", 400, "illegal_argument")
+	}
+}
+
 func TestNearInLiveWindow(t *testing.T) {
 	r := apitest.NewRest(t)
 	put := func(name string, elements ...int) {

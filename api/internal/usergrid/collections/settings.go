@@ -53,6 +53,7 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 			return nil, err
 		}
 		warnings = append(warnings, dropped...)
+		warnings = append(warnings, schema.VectorWarnings(&change.Model)...)
 		reported, err := h.deploySettings(c, &change)
 		if err != nil {
 			return nil, err
@@ -61,7 +62,7 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 		if op.Stamp != nil {
 			stamp = *op.Stamp
 		}
-		validate = op.Schema != nil && *op.Schema != ""
+		validate = (op.Schema != nil && *op.Schema != "") || change.Model.Dimensions != nil
 	}
 	resp := c.Req.Entities(c.Path)
 	owned, err := c.IsOwnerApplication()
