@@ -25,8 +25,8 @@ func newEmailWorld(t *testing.T) *apitest.World {
 func resetEmailOf(t *testing.T, w *apitest.World, name, language, accepted string) apitest.Email {
 	t.Helper()
 	address := name + "@example.test"
-	user := apitest.Object{"username": name, "name": "<" + name + ">", "email": address, "password": apitest.Password, "language": language}
-	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users", Body: user})
+	user := apitest.Object{"username": name, "name": "<" + name + ">", "email": address, "password": apitest.Password, "language": language, "proven": true}
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users", Token: w.Acme.Owner, Body: user})
 	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users/resetpw", Body: apitest.Object{"email": address}, Header: map[string]string{"Accept-Language": accepted}})
 	return w.Emails.Take(t, "user-password-reset", address)
 }

@@ -17,7 +17,7 @@ func routes(h *ext.Host) []route.Route {
 		Doc:      "Returns the display name, return URL, logo, color, emails and translations of an application.",
 		Response: route.Result[accounts.Branding]{},
 	}, {
-		Pattern: "PUT " + route.App + "/branding", Handle: set, Needs: route.Registry,
+		Pattern: "PUT " + route.App + "/branding", Handle: set, Needs: route.Registry, BodyBytes: MaxBytes,
 		Allow: route.Members | route.APIKeys, Audit: "application.branding",
 		Doc:     "Replaces the display name, return URL, logo, color, emails and translations of an application. Omitted settings are removed.",
 		Request: accounts.Branding{}, Response: route.Result[accounts.Branding]{}, Example: aBranding,
