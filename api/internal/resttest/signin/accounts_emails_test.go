@@ -71,8 +71,8 @@ func TestEmailsUseTheLanguageOfTheRecipient(t *testing.T) {
 	// The language of an administrator's browser does not apply.
 	for name, want := range map[string]string{"ann": "AR", "cy": "DE"} {
 		w.OK(apitest.Call{
-			Method: "PUT", Path: "/acme/sandbox/users/" + name + "/password", Token: w.Acme.Owner,
-			Body: apitest.Object{"newpassword": "another-pw-1"}, Header: map[string]string{"Accept-Language": "fr"},
+			Method: "PUT", Path: "/acme/sandbox/users/" + name, Token: w.Acme.Owner,
+			Body: apitest.Object{"email": name + "@new.test"}, Header: map[string]string{"Accept-Language": "fr"},
 		})
 		if mail := w.Emails.Take(t, "user-sign-in-changed", name+"@example.test"); mail.Subject != want || mail.Text != "<"+name+">" {
 			t.Errorf("notice to %s: %+v", name, mail)
