@@ -25,8 +25,8 @@ func newEmailWorld(t *testing.T) *apitest.World {
 func resetEmailOf(t *testing.T, w *apitest.World, name, language, accepted string) apitest.Email {
 	t.Helper()
 	address := name + "@example.test"
-	user := apitest.Object{"username": name, "name": "<" + name + ">", "email": address, "password": apitest.Password, "language": language}
-	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users", Body: user})
+	user := apitest.Object{"username": name, "name": "<" + name + ">", "email": address, "password": apitest.Password, "language": language, "proven": true}
+	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users", Token: w.Acme.Owner, Body: user})
 	w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users/resetpw", Body: apitest.Object{"email": address}, Header: map[string]string{"Accept-Language": accepted}})
 	return w.Emails.Take(t, "user-password-reset", address)
 }
@@ -71,8 +71,8 @@ func TestEmailsUseTheLanguageOfTheRecipient(t *testing.T) {
 	// The language of an administrator's browser does not apply.
 	for name, want := range map[string]string{"ann": "AR", "cy": "DE"} {
 		w.OK(apitest.Call{
-			Method: "PUT", Path: "/acme/sandbox/users/" + name + "/password", Token: w.Acme.Owner,
-			Body: apitest.Object{"newpassword": "another-pw-1"}, Header: map[string]string{"Accept-Language": "fr"},
+			Method: "PUT", Path: "/acme/sandbox/users/" + name, Token: w.Acme.Owner,
+			Body: apitest.Object{"email": name + "@new.test"}, Header: map[string]string{"Accept-Language": "fr"},
 		})
 		if mail := w.Emails.Take(t, "user-sign-in-changed", name+"@example.test"); mail.Subject != want || mail.Text != "<"+name+">" {
 			t.Errorf("notice to %s: %+v", name, mail)
