@@ -195,10 +195,15 @@ func recoveryConfig(dir, command string) recovery.Config {
 }
 
 // defaultToNodeSettings returns a PreRunE function that sets each named flag to the node's setting
-// of the same name, unless the flag was given on the command line.
+// of the same name, unless the flag was given on the command line. It reads the file of the
+// command's --config flag, if there is one.
 func defaultToNodeSettings(flags ...string) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, _ []string) error {
-		values, err := serve.NodeSettings(flags...)
+		var path string
+		if config := c.Flags().Lookup("config"); config != nil {
+			path = config.Value.String()
+		}
+		values, err := serve.NodeSettingsFrom(path, flags...)
 		for name, value := range values {
 			if value != "" && !c.Flags().Changed(name) {
 				err = errors.Join(err, c.Flags().Set(name, value))

@@ -156,15 +156,23 @@ func (p settingOrigins) annotate(err error) error {
 // NodeSettings looks up the given settings in the environment and in the TRELLIS_CONFIG file, as
 // the serve command does. Commands that run in a node's container use the values to locate the
 // node.
-func NodeSettings(keys ...string) (map[string]string, error) {
+func NodeSettings(keys ...string) (map[string]string, error) { return NodeSettingsFrom("", keys...) }
+
+// NodeSettingsFrom is like [NodeSettings], but reads the file at path unless path is empty.
+func NodeSettingsFrom(path string, keys ...string) (map[string]string, error) {
+	source := "--config"
+	if path == "" {
+		source = VariableOf("config")
+		path = os.Getenv(source)
+	}
 	var file map[string]yaml.Node
-	if path := os.Getenv(VariableOf("config")); path != "" {
+	if path != "" {
 		text, err := os.ReadFile(path)
 		if err == nil {
 			err = yaml.Unmarshal(text, &file)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("load file named by TRELLIS_CONFIG: %w", err)
+			return nil, fmt.Errorf("load file named by %s: %w", source, err)
 		}
 	}
 	values := map[string]string{}
