@@ -168,7 +168,8 @@ func TestReplacementIsHealthyOnlyAsAVoter(t *testing.T) {
 
 func TestReplacementWithANewNameWaitsForTheFormerMember(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"", "another-name"} {
+	// The delay gives the cluster time to record the outage before the replacement joins.
+	for name, delay := range map[string]time.Duration{"": 0, "immediate": 0, "late": 30 * time.Second} {
 		simtest.Run(t, func(t *testing.T) {
 			c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.Name = "" })
 			c.waitRedundant(0, 0, 1)
@@ -176,9 +177,7 @@ func TestReplacementWithANewNameWaitsForTheFormerMember(t *testing.T) {
 			c.machines[2].disk = storagetest.NewDisk()
 			cfg := c.config(2, 3)
 			cfg.Name = name
-			if name != "" { // Only the outage identifies the former member.
-				waittest.Pass(30 * time.Second)
-			}
+			waittest.Pass(delay)
 			c.mustSucceed(c.launch(2, cfg))
 			for range 200 {
 				if c.nodes[2].Healthy(t.Context()) == nil {

@@ -48,7 +48,8 @@ func (mg *Manager) knownVoters(pl *entity.Placement) (voters []entity.NodeID) {
 
 // CheckReplacement returns a NoQuorum error if this node replaces another member, and a partition
 // still lacks a voter that the cluster can add. The node replaces a member whose name or address it
-// has taken over, or that has been down since before the node joined.
+// has taken over, that has been down since before the node joined, or that joined earlier and has
+// never been in contact with it.
 //
 // The node's own placements do not suffice, because the planner assigns only a few replicas at a
 // time, may drop the former member's replica first, and may choose another node. The check uses
@@ -72,7 +73,10 @@ func (mg *Manager) CheckReplacement(table []entity.Placement, ownAddress string)
 		address, err := mg.cfg.Members.Address(m.ID)
 		hasAddress := mg.cfg.HasRandomName && err == nil && address == ownAddress
 		wasDown := m.DownSince != 0 && m.DownSince <= joined
-		if m.ID.Name() == mg.cfg.Members.Self().Name() || hasAddress || wasDown {
+		// The cluster can record an outage after the replacement has joined. The data directory stores
+		// a generation for every peer that has completed a handshake.
+		wasNeverSeen := m.Joined <= joined && mg.cfg.Store.Generations().Peer(m.ID).Count == 0
+		if m.ID.Name() == mg.cfg.Members.Self().Name() || hasAddress || wasDown || wasNeverSeen {
 			former = append(former, m.ID)
 		}
 	}
