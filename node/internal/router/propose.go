@@ -122,36 +122,51 @@ func (rt *Router) encodeAndPropose(ctx context.Context, p entity.Partition, cmd 
 	}
 	ctx, cancel := WithMaxTimeout(ctx, rt.cfg.ProposeTimeout)
 	defer cancel()
-	return rt.propose(ctx, p, data)
+	return rt.propose(ctx, rpc.Proposal{Partition: p, Data: data, Shared: true}, rt.proposeOnce)
 }
 
-// propose sends an encoded command to the leader of partition p and retries until a leader
-// responds. Retries are safe because the state machine deduplicates commands by request ID.
+// sendFunc makes one attempt to send a proposal; see [Router.proposeOnce].
+type sendFunc func(ctx context.Context, proposal rpc.Proposal, attempt int) (command.Outcome, <-chan struct{}, error)
+
+// propose calls send until a leader responds. Retries are safe because the state machine
+// deduplicates commands by request ID.
 //
 // An Overloaded, DiskFull or Stopping error means that the command was not applied. After a
 // NoQuorum or Timeout error, the command may or may not have been applied.
-func (rt *Router) propose(ctx context.Context, p entity.Partition, data []byte) (command.Outcome, error) {
-	retries := 0   // number of retries since the last leader change
-	shared := true // see [rpc.Proposal.Shared]
+func (rt *Router) propose(ctx context.Context, proposal rpc.Proposal, send sendFunc) (command.Outcome, error) {
+	retries := 0      // number of retries since the last leader change
+	var unknown error // error of the last attempt that may have been applied
 	for attempt := 0; ; attempt++ {
 		if attempt > 0 {
 			rt.cfg.Retried.Inc()
 		}
-		out, changed, err := rt.proposeOnce(ctx, rpc.Proposal{Partition: p, Data: data, Shared: shared}, attempt)
+		out, changed, err := send(ctx, proposal, attempt)
+		if mayBeApplied(err) {
+			unknown = err
+		}
 		if err == nil && out.Throttled {
-			if shared { // The command may only have delayed the others in its call.
-				shared = false
+			if proposal.Shared { // The command may only have delayed the others in its call.
+				proposal.Shared = false
 				continue
 			}
 			select {
 			case <-time.After(throttledDelay/2 + rand.N(throttledDelay)):
 				continue
 			case <-ctx.Done():
+				if unknown != nil {
+					return command.Outcome{}, unconfirmedError(unknown)
+				}
 				return command.Outcome{}, fault.Wrap(context.Cause(ctx), fault.Overloaded,
 					"write was throttled because the server is overloaded; retry later")
 			}
 		}
-		if err == nil || !isRetryable(err) || rt.cfg.Stopping() {
+		if err == nil {
+			return out, nil
+		}
+		if !isRetryable(err) || rt.cfg.Stopping() {
+			if unknown != nil { // The rejection of this attempt does not undo an earlier one.
+				return out, unconfirmedError(unknown)
+			}
 			return out, err
 		}
 		if ctx.Err() != nil {
@@ -173,8 +188,8 @@ func (rt *Router) propose(ctx context.Context, p entity.Partition, data []byte) 
 	}
 }
 
-// unconfirmedError returns the error for a proposal whose deadline has passed, given the error of
-// its last attempt.
+// unconfirmedError returns the error for a proposal that is abandoned without a known outcome, given
+// the error of an attempt.
 func unconfirmedError(last error) error {
 	code := fault.NoQuorum
 	if fault.Is(last, fault.Timeout) {
@@ -183,16 +198,30 @@ func unconfirmedError(last error) error {
 	return fault.Wrap(last, code, "write was not confirmed in time and may still be applied")
 }
 
-// retryableError wraps the error of a proposal that should be retried, either because the leader
-// has changed or because the outcome is unknown.
+// retryableError wraps the error of a proposal that no leader has accepted, and that should be
+// retried.
 type retryableError struct{ error }
 
 func (e retryableError) Unwrap() error { return e.error }
 
+// unknownOutcomeError wraps the error of an attempt that may have reached the leader's log.
+type unknownOutcomeError struct{ error }
+
+func (e unknownOutcomeError) Unwrap() error { return e.error }
+
 func isRetryable(err error) bool {
 	var e retryableError
-	return errors.As(err, &e) || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||
-		errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrRaftShutdown)
+	return errors.As(err, &e) || mayBeApplied(err) ||
+		errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
+}
+
+// mayBeApplied reports whether an attempt that has failed with err can still take effect.
+func mayBeApplied(err error) bool {
+	if err == nil {
+		return false
+	}
+	var e unknownOutcomeError
+	return errors.As(err, &e) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown)
 }
 
 // proposeOnce attempts once to send a command to the probable leader. The returned channel, which
@@ -242,7 +271,7 @@ func (rt *Router) proposeOnce(ctx context.Context, proposal rpc.Proposal, attemp
 		if errors.As(err, &timeout) && timeout.Timeout() && !rt.cfg.Links.HasFailed(to) {
 			code = fault.Timeout // The leader responds to other calls, so it is only busy.
 		}
-		return command.Outcome{}, changed, retryableError{fault.Wrap(err, code, "leader of partition %d did not respond", p)}
+		return command.Outcome{}, changed, unknownOutcomeError{fault.Wrap(err, code, "leader of partition %d did not respond", p)}
 	case result.NotLeader:
 		rt.setLeaderHint(p, result.Leader)
 		return command.Outcome{}, changed, retryableError{fault.New(fault.NoQuorum, "partition %d has no leader yet; try again", p)}
@@ -252,7 +281,7 @@ func (rt *Router) proposeOnce(ctx context.Context, proposal rpc.Proposal, attemp
 	case result.Fault.Code == fault.Overloaded, result.Fault.Code == fault.DiskFull:
 		return command.Outcome{}, changed, result.Fault
 	default: // The leader is shutting down or could not confirm the write.
-		return command.Outcome{}, changed, retryableError{result.Fault}
+		return command.Outcome{}, changed, unknownOutcomeError{result.Fault}
 	}
 }
 
