@@ -342,6 +342,29 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 	}
 }
 
+func TestShutdownDisconnectsRequestsThatOutlastIt(t *testing.T) {
+	waiting, release = make(chan struct{}), make(chan struct{})
+	ts := start(t, nil)
+	conn := ts.dial(t)
+	if _, err := io.WriteString(conn, "GET /acme/shop/wait HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	<-waiting
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if ts.Shutdown(ctx) == nil {
+		t.Error("Shutdown succeeded while a request was running")
+	}
+	if _, err := io.ReadAll(conn); err != nil {
+		t.Errorf("the connection was not closed: %v", err)
+	}
+	close(release)
+	ts.Wait()
+	if !ts.isIdle() {
+		t.Error("Wait returned while a request was running")
+	}
+}
+
 func TestConfig(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"no body":        func(c *Config) { c.BodyBytes = 0 },

@@ -55,8 +55,8 @@ func (l socketListener) Accept() (net.Conn, error) {
 	s := l.server
 	c := &socket{Conn: conn, table: &s.sockets, client: s.clientOf(conn)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	s.sockets.open.Store(c, nil)
 	if c.client != (fairshare.Client{}) {
-		s.sockets.open.Store(c, nil)
 		s.sockets.watch.Do(func() { go s.watchMemory() })
 	}
 	if l.config != nil {
@@ -65,20 +65,28 @@ func (l socketListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// socketTable lists the sockets of all clients except the zero Client. It is safe for concurrent
-// use.
+// socketTable lists the open sockets. It is safe for concurrent use.
 type socketTable struct {
 	open  sync.Map  // keys have type *socket
 	watch sync.Once // starts Server.watchMemory
 }
 
-// shed closes all sockets of the clients that exceed lightLoad, and returns their number.
+// closeAll closes every socket.
+func (t *socketTable) closeAll() {
+	for key := range t.open.Range {
+		_ = key.(*socket).Close() // It fails if the connection's goroutine closes it first.
+	}
+}
+
+// shed closes all sockets of the clients that exceed lightLoad, and returns their number. The zero
+// Client is exempt.
 func (t *socketTable) shed() (closed uint64) {
 	loads := map[fairshare.Client]int64{}
 	for key := range t.open.Range {
 		c := key.(*socket)
 		loads[c.client] += 1 + c.requests.Load()
 	}
+	delete(loads, fairshare.Client{})
 	for key := range t.open.Range {
 		if c := key.(*socket); loads[c.client] > lightLoad {
 			_ = c.Close() // It fails if a canceled handshake closes the connection first.

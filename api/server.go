@@ -168,8 +168,8 @@ func (s *Server) Drain() {
 }
 
 // Shutdown stops accepting connections and waits for active requests to finish. If ctx is canceled
-// first, it cancels the remaining requests, waits up to one more second, and returns an error if
-// any are still running.
+// first, it cancels the remaining requests, and waits up to one more second. If any are still
+// running, it closes their connections and returns an error; see [Server.Wait].
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.beginStop()
 	s.http2.stop()
@@ -183,12 +183,21 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	// would return immediately.
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeGrace)
 	defer cancel()
-	if err != nil && !poll(grace, func() bool { return s.http.GetCurrentConcurrency() == 0 && s.http2.requests.Load() == 0 }) {
+	if err != nil && !poll(grace, s.isIdle) {
+		s.sockets.closeAll()
 		return fmt.Errorf("api: shut down server: requests are still running: %w", err)
 	}
 	// Let the HTTP/2 connections send their last frames. They close themselves after closeGrace.
 	poll(grace, func() bool { return s.http2.conns.Load() == 0 })
 	return nil
+}
+
+// Wait blocks until the requests that have outlasted [Server.Shutdown] have finished.
+func (s *Server) Wait() { poll(context.WithoutCancel(s.ctx), s.isIdle) }
+
+// isIdle reports whether no request is running.
+func (s *Server) isIdle() bool {
+	return s.http.GetCurrentConcurrency() == 0 && s.http2.requests.Load() == 0
 }
 
 // poll waits until done returns true or ctx is canceled, and returns the last result of done.

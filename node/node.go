@@ -400,7 +400,11 @@ func (n *Node) halt(err error) {
 //
 // Applying a log entry cannot be interrupted, so Close waits for it to finish even if ctx is
 // canceled. Leadership is transferred before this wait. Close may be called more than once.
-func (n *Node) Close(ctx context.Context) error {
+func (n *Node) Close(ctx context.Context) error { return n.CloseAfterReaders(ctx, func() {}) }
+
+// CloseAfterReaders is like [Node.Close], but calls wait after the replicas have stopped and before
+// it closes the store. wait must block until the caller's goroutines no longer use the node.
+func (n *Node) CloseAfterReaders(ctx context.Context, wait func()) error {
 	n.closeOnce.Do(func() {
 		n.stopWorkers()
 		drain, cancel := context.WithTimeout(ctx, n.cfg.DrainTimeout)
@@ -414,7 +418,9 @@ func (n *Node) Close(ctx context.Context) error {
 		}
 		errs = append(errs, n.disconnect(ctx))
 		n.marking.Wait()
-		errs = append(errs, markAll(n.replicas.AllRunning()), n.closeReplicas(), n.closeStore())
+		errs = append(errs, markAll(n.replicas.AllRunning()), n.closeReplicas())
+		wait()
+		errs = append(errs, n.closeStore())
 		n.closeErr = errors.Join(errs...)
 		if n.closeErr == nil {
 			n.log.Info("node stopped")

@@ -54,3 +54,17 @@ func TestForwardedCommandsAreCharged(t *testing.T) {
 		}
 	})
 }
+
+func TestStoreStaysOpenForLateReaders(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		n := startInMemory(t)
+		app := newAppIn(t, n, "acme", 1)
+		want := n.ApplicationName(app)
+		var got string
+		err := n.CloseAfterReaders(t.Context(), func() { got = n.ApplicationName(app) })
+		if err != nil || got != want {
+			t.Errorf("read %q with error %v, want %q", got, err, want)
+		}
+	})
+}

@@ -329,7 +329,8 @@ func (s *Server) Drain() bool {
 }
 
 // Close stops the API, flushes the remaining request counters and then stops the node. Requests and
-// writes in progress can complete until ctx is canceled. Close may be called more than once.
+// writes in progress can complete until ctx is canceled. The store stays open until the canceled
+// requests have returned. Close may be called more than once.
 func (s *Server) Close(ctx context.Context) error {
 	s.closeOnce.Do(func() { s.closeErr = s.close(ctx) })
 	return s.closeErr
@@ -337,9 +338,13 @@ func (s *Server) Close(ctx context.Context) error {
 
 func (s *Server) close(ctx context.Context) error {
 	var errs []error
+	waitForRequests := func() {}
 	s.host.Shutdown()
 	if s.listener != nil {
-		errs = append(errs, s.front.Shutdown(ctx))
+		if err := s.front.Shutdown(ctx); err != nil {
+			errs = append(errs, err)
+			waitForRequests = s.front.Wait
+		}
 		// Shutdown normally closes the listener, but it can miss the listener if Serve has only
 		// just started. Close the listener explicitly, so that Serve always returns.
 		_ = s.listener.Close()
@@ -368,7 +373,7 @@ func (s *Server) close(ctx context.Context) error {
 		s.Push.Close()
 	}
 	if s.Node != nil {
-		errs = append(errs, s.Node.Close(ctx))
+		errs = append(errs, s.Node.CloseAfterReaders(ctx, waitForRequests))
 	}
 	s.host.Release()
 	s.serving.Wait()
