@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/requestlog"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
@@ -43,7 +44,7 @@ type diagnostics struct {
 
 // missingNode identifies a node whose entries are not included in a response.
 type missingNode struct {
-	Node   string `json:"node" doc:"name of the node"`
+	Node   string `json:"node,omitempty" doc:"name of the node; only for the superuser"`
 	Reason string `json:"reason" doc:"always unreachable"`
 }
 
@@ -244,7 +245,25 @@ func (d diagnostics) showHealth(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("get health").Field("data", requestlog.Summarize(reports, period)).Field("missing", missing), nil
+	health := requestlog.Summarize(reports, period)
+	if c.Req.Principal.Kind != auth.Superuser {
+		for i := range health.Failures {
+			health.Failures[i].RedactForTenant()
+		}
+	}
+	return wire.Management("get health").Field("data", health).Field("missing", visibleNodes(c, missing)), nil
+}
+
+// visibleNodes returns the missing nodes, without their names unless the caller is the superuser.
+func visibleNodes(c *route.Call, missing []missingNode) []missingNode {
+	if c.Req.Principal.Kind == auth.Superuser {
+		return missing
+	}
+	unnamed := make([]missingNode, len(missing))
+	for i := range missing {
+		unnamed[i].Reason = missing[i].Reason
+	}
+	return unnamed
 }
 
 // listAdvice handles GET /management/orgs/{org}/apps/{app}/advice.
@@ -264,5 +283,5 @@ func (d diagnostics) listAdvice(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("get advice").Field("data", list).Field("missing", missing), nil
+	return wire.Management("get advice").Field("data", list).Field("missing", visibleNodes(c, missing)), nil
 }

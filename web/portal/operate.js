@@ -14,6 +14,6 @@ export const ApplicationLink = ({ name }) =>
 /** Warns that some nodes did not contribute to a list. Each node is {node, reason}. */
 export function MissingNodes({ nodes, subject = 'This list' }) {
   if (!nodes?.length) return null
-  const reasons = nodes.map(({ node, reason }) => `${node} is ${reason}`).join(', ')
+  const reasons = nodes.map(({ node = 'a node', reason }) => `${node} is ${reason}`).join(', ')
   return html`<p class="notice" role="status">${subject} is incomplete: ${reasons}.</p>`
 }

@@ -26,7 +26,7 @@ import { useDebounced, Choice, Details } from './manage.js'
  * @typedef {object} RequestRecord
  * @property {string} id
  * @property {number} at
- * @property {string} node
+ * @property {string} [node] Only the superuser gets it.
  * @property {string} method
  * @property {string} path
  * @property {number} status
@@ -141,7 +141,7 @@ export function RequestTable({ requests, select }) {
     ],
     ['Error', (r) => r.error],
     ['Duration', (r) => duration(r.took / 1000), 'end'],
-    ['Node', (r) => r.node],
+    ...(requests[0].node ? [['Node', (r) => r.node]] : []),
     ['Time', (r) => html`<${Time} at=${r.at} />`],
   ]} />`
 }
@@ -167,7 +167,7 @@ export function RequestDetails({ request: r, change, close }) {
     }} />
     ${
       r.errorId &&
-      html`<p>To find the cause, an operator can search the log of ${r.node} for this error ID:</p>
+      html`<p>To find the cause, an operator can search the log of ${r.node ?? 'each node'} for this error ID:</p>
       <${Snippet} code=${r.errorId} />`
     }
     <div class="actions">

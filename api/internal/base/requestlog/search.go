@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -13,7 +14,7 @@ import (
 type Entry struct {
 	At          int64   `json:"at" doc:"start time, in Unix milliseconds"`
 	Took        float64 `json:"took" doc:"time until the response was ready, in milliseconds"`
-	Node        string  `json:"node" doc:"name of the node that handled the request"`
+	Node        string  `json:"node,omitempty" doc:"name of the node that handled the request; only for the superuser"`
 	ID          string  `json:"id"`
 	Method      string  `json:"method"`
 	Path        string  `json:"path"`
@@ -25,6 +26,14 @@ type Entry struct {
 	Status      int     `json:"status"`
 	Error       string  `json:"error,omitempty"`
 	ErrorID     string  `json:"errorId,omitempty"`
+}
+
+// RedactForTenant removes the name of the node, and the address and ID of the superuser.
+func (e *Entry) RedactForTenant() {
+	e.Node = ""
+	if e.CallerType == auth.Superuser.String() {
+		e.Address, e.Caller = "", ""
+	}
 }
 
 // Filter selects entries. Nodes send it to each other. A zero condition matches every entry.

@@ -49,7 +49,7 @@ func TestHealthCoversOneTenantOnAllNodes(t *testing.T) {
 	for _, node := range nodes {
 		for period, intervals := range map[string]int{"hour": 60, "day": 48} {
 			a := node.OK(apitest.Call{Path: path + "?period=" + period, Token: red.Owner})
-			if got := describeHealth(a); got != want || len(a.Each("missing", "node")) > 0 {
+			if got := describeHealth(a); got != want || len(a.Each("missing", "reason")) > 0 {
 				t.Errorf("health is %s, want %s: %s", got, want, a.Text)
 			}
 			var sum float64
@@ -75,8 +75,29 @@ func TestHealthCoversOneTenantOnAllNodes(t *testing.T) {
 	}
 	c.Servers[1] = nil
 	a := w.OK(apitest.Call{Path: path, Token: red.Owner})
-	if !slices.Equal(a.Each("missing", "node"), []string{"n2"}) || strings.Contains(a.Text, "blue") {
+	if len(a.Each("missing", "reason")) != 1 || strings.Contains(a.Text, `"node"`) || strings.Contains(a.Text, "blue") {
 		t.Errorf("without n2, the response is %s", a.Text)
+	}
+	a = w.OK(apitest.Call{Path: path, Token: w.Login(apitest.SuperuserName, apitest.SuperuserPassword)})
+	if !slices.Equal(a.Each("missing", "node"), []string{"n2"}) {
+		t.Errorf("without n2, the superuser gets %s", a.Text)
+	}
+}
+
+func TestHealthHidesTheOperatorFromTenants(t *testing.T) {
+	s := resttest.NewShop(t, `export const fine = query(() => 1)`)
+	superuser := s.Login(apitest.SuperuserName, apitest.SuperuserPassword)
+	s.Request(apitest.Call{Path: resttest.ShopPath + "/teas/green", Token: superuser})
+	for token, visible := range map[string]bool{superuser: true, s.AdminToken: false} {
+		a := s.OK(apitest.Call{Path: resttest.ShopManagement + "/health", Token: token})
+		if a.Str("data", "failures", 0, "callerType") != "superuser" {
+			t.Fatalf("the superuser's request is missing: %s", a.Text)
+		}
+		for _, field := range []string{"address", "node"} {
+			if (a.Get("data", "failures", 0, field) != nil) != visible {
+				t.Errorf("visibility of %s must be %t: %s", field, visible, a.Text)
+			}
+		}
 	}
 }
 

@@ -30,7 +30,7 @@ its last run, without its values.`,
 			return err
 		}
 		for _, m := range list.Missing {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the queries of this unreachable node are missing:", client.EscapeLine(m.Node))
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the queries of this unreachable node are missing:", client.EscapeLine(cmp.Or(m.Node, "(name hidden)")))
 		}
 		if len(list.Data) == 0 {
 			fmt.Fprintln(cmd.OutOrStdout(), "No inefficient queries.")
