@@ -299,7 +299,7 @@ func (s *survey) losses(source *Survivor, group []entity.NodeID) (list, lost []s
 		list = append(list, fmt.Sprintf("Any values in which the other replicas differ from that on %s.", source.Node))
 	}
 	if failed != 0 {
-		verdict := "Every replica failed at that entry, so their clients got errors, unless the entry succeeded before a restart."
+		verdict := "Every replica fails at that entry now, but one may have applied it before a restart, so they may have been acknowledged."
 		if slices.ContainsFunc(source.Group, func(id entity.NodeID) bool { return s.responses[id].failedIndex() != failed }) {
 			verdict = "Not every replica reports that failure, so they may have been acknowledged."
 		}

@@ -99,3 +99,16 @@ func TestRepairKeepsAnEntryThatAnotherReplicaMayHaveApplied(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanWarnsThatDiscardedEntriesMayBeAcknowledged(t *testing.T) {
+	for _, failure := range []*replica.Failure{
+		{Cause: replica.CauseApply, Index: 8},
+		{Cause: replica.CauseApply, Index: 8, Crashes: 2},
+	} {
+		a := Survivor{Node: "a", Number: 1, LastTerm: 3, LastIndex: 9, Applied: 7, Failure: failure, Group: []entity.NodeID{"a"}}
+		s := survey{placement: &entity.Placement{Partition: 1, Formed: true}, responses: map[entity.NodeID]Survivor{"a": a}}
+		if losses := strings.Join(s.plan(0).Losses, " "); !strings.Contains(losses, "may have been acknowledged") {
+			t.Errorf("losses are %q, want a warning about acknowledged writes", losses)
+		}
+	}
+}

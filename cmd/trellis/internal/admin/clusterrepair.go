@@ -26,7 +26,7 @@ type lossFlags struct {
 }
 
 func (f *lossFlags) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.accept, "accept-data-loss", false, "carry out the plan instead of only printing it")
+	cmd.Flags().BoolVar(&f.accept, "accept-data-loss", false, "carry out the plan, which can discard acknowledged writes")
 	cmd.Flags().StringSliceVar(&f.lost, "lost", nil, "IDs or names of the nodes that will never return; they are removed from the cluster")
 }
 
