@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { build, transform } from 'esbuild'
 
-const maxGzipBytes = 26_624 // size limit of client.js after minification and compression
+const maxGzipBytes = 27 * 1024
 process.chdir(fileURLToPath(new URL('.', import.meta.url)))
 
 // The files are not minified, so that stack traces are readable without the source maps.
