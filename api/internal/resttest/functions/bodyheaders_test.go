@@ -102,3 +102,30 @@ func TestUploadRejectsRepeatedContentEncoding(t *testing.T) {
 	}
 	wantClip(s, "first")
 }
+
+func TestUploadRejectsNumberedChunks(t *testing.T) {
+	s := newClipShop(t)
+	field := func(name, value string) string {
+		return "--b\r\nContent-Disposition: form-data; name=\"" + name + "\"\r\n\r\n" + value + "\r\n"
+	}
+	upload := func(method, path, fields string) apitest.Call {
+		return apitest.Call{Method: method, Path: path, Token: s.AdminToken, Type: formType, Body: fields + formWith("Content-Type: video/mp4")}
+	}
+	for index, count := range map[string]string{
+		"dzchunkindex": "dztotalchunkcount", "chunk": "chunks", "qqpartindex": "qqtotalparts",
+		"resumableChunkNumber": "resumableTotalChunks", "flowChunkNumber": "flowTotalChunks",
+	} {
+		fields := field(index, "1") + field(count, "2")
+		query := "?" + index + "=1&" + count + "=2"
+		for _, call := range []apitest.Call{
+			upload("PUT", clipPath, fields), upload("POST", resttest.ShopPath+"/clips", fields), upload("POST", clipPath+query, ""),
+			{Method: "POST", Path: clipPath + query, Token: s.AdminToken, Type: "application/octet-stream", Body: "final"},
+		} {
+			s.Fails("400 illegal_argument", "tus", call)
+		}
+	}
+	wantClip(s, "first")
+	s.OK(upload("PUT", clipPath, field("chunks", "5")))
+	s.OK(upload("PUT", clipPath, field("chunk", "0")+field("chunks", "1")))
+	wantClip(s, "final")
+}

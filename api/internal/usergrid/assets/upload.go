@@ -105,6 +105,9 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	default:
 		err = take(up)
 	}
+	if err == nil {
+		err = rejectChunk(c.Req, in.form)
+	}
 	if err == nil && in.strict {
 		err = c.checkStrict(&in)
 	}
