@@ -3220,7 +3220,7 @@ function applyWrites(results, writes) {
       continue;
     }
     if (kind === "create" && !list.some((entity) => entity.uuid === uuid)) {
-      const queued = parseInt(uuid.replace("-", "").slice(0, 12), 16);
+      const queued = isUuid(uuid) ? parseInt(uuid.replace("-", "").slice(0, 12), 16) : time;
       const created = list.reduce(
         (next, { created: created2 }) => created2 >= next ? created2 + 1 : next,
         queued

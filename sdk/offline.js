@@ -1098,7 +1098,7 @@ var LocalQuery = class {
       if (!candidates.has(uuid) && !isCurrent && this.isDeleted(entity, written.get(uuid)))
         return false;
       const verdict = this.test(entity);
-      partial || (partial = verdict === void 0);
+      partial || (partial = verdict === void 0 || !isUuid(uuid));
       return isUnchanged(entity) || (verdict ?? (members.has(uuid) || createdHere.has(uuid)));
     });
     const order = comparator(text, matches);
@@ -1134,8 +1134,9 @@ var LocalQuery = class {
     const written = /* @__PURE__ */ new Map();
     const createdHere = /* @__PURE__ */ new Set();
     for (const { id, effect } of this.effectsAfter(0)) {
-      const uuid = isUuid(effect.uuid) ? effect.uuid : names.get(effect.uuid);
-      if (!uuid) continue;
+      const known = isUuid(effect.uuid) ? effect.uuid : names.get(effect.uuid);
+      if (!known && !effect.name) continue;
+      const uuid = known ?? effect.uuid;
       const isAfter = (through) => id > Math.min(through, this.log.header.finished);
       const kind = effect.kind === "upsert" ? "create" : effect.kind;
       if (isAfter(result.through)) {
@@ -1143,14 +1144,18 @@ var LocalQuery = class {
         if (kind === "create" && effect.condition === this.clauses.condition) createdHere.add(uuid);
       }
       if (!isAfter((candidates.get(uuid) ?? result).through)) continue;
-      effects.push({ ...effect, kind, uuid });
-      const name = this.nameOf(effect.properties);
+      const properties = known ? effect.properties : { [this.nameProperty]: effect.name, ...effect.properties };
+      effects.push({ ...effect, kind, uuid, properties });
+      const name = this.nameOf(properties);
       if (name) names.set(name, uuid);
     }
     return { entities: this.query.app.applyWrites(before, effects), written, createdHere };
   }
+  get nameProperty() {
+    return nameProperties[this.query.path] ?? "name";
+  }
   nameOf(properties) {
-    const name = properties[nameProperties[this.query.path] ?? "name"];
+    const name = properties[this.nameProperty];
     return typeof name === "string" ? fold(name) : void 0;
   }
   /**
@@ -2033,8 +2038,10 @@ function collectionAt(app, path) {
 }
 function effectOf(kind, entityPath, properties = {}, condition = "") {
   const [, collection, id] = entityPath.split("/");
-  const uuid = fold(decodeURIComponent(id));
-  return { kind, path: "/" + collection, uuid, properties, condition, time: Date.now() };
+  const target = decodeURIComponent(id);
+  const name = kind === "upsert" && !isUuid(target) ? target : void 0;
+  const uuid = fold(target);
+  return { kind, path: "/" + collection, uuid, name, properties, condition, time: Date.now() };
 }
 export {
   OfflineQueue,

@@ -15,7 +15,7 @@ import type {
   PendingOptions,
   Query,
 } from './index.js'
-import { encodeJson } from './json.js'
+import { encodeJson, isUuid } from './json.js'
 import type { Feed } from './live.js'
 import { Account, guard } from './offline/account.js'
 import { resultKey } from './offline/cache.js'
@@ -412,6 +412,8 @@ function effectOf(
   condition = '',
 ): QueuedEffect {
   const [, collection, id] = entityPath.split('/')
-  const uuid = fold(decodeURIComponent(id!))
-  return { kind, path: '/' + collection, uuid, properties, condition, time: Date.now() }
+  const target = decodeURIComponent(id!)
+  const name = kind === 'upsert' && !isUuid(target) ? target : undefined
+  const uuid = fold(target)
+  return { kind, path: '/' + collection, uuid, name, properties, condition, time: Date.now() }
 }

@@ -1,4 +1,5 @@
 import type { Entity } from './collection.js'
+import { isUuid } from './json.js'
 
 /**
  * The effect of a write on one entity.
@@ -25,7 +26,8 @@ export function applyWrites<T>(results: Entity<T>[], writes: Effect[]): Entity<T
       continue
     }
     if (kind === 'create' && !list.some((entity) => entity.uuid === uuid)) {
-      const queued = parseInt(uuid.replace('-', '').slice(0, 12), 16) // the time in a UUIDv7
+      // A UUIDv7 starts with its time.
+      const queued = isUuid(uuid) ? parseInt(uuid.replace('-', '').slice(0, 12), 16) : time
       // The server will create the entity after those that are already listed.
       const created = list.reduce(
         (next, { created }) => (created >= next ? created + 1 : next),

@@ -733,3 +733,26 @@ test('a write that commits after close is announced to other tabs', async (t) =>
   await stored
   await until(() => messages.includes('load'))
 })
+
+test('a queued upsert of a new name appears once, and accepts further writes', async (t) => {
+  const device = await launchSignedIn(t)
+  const { queue, todos } = device
+  await todos.create({ text: 'milk' })
+  const view = watch(todos.find`order by text`)
+  await view.shows('milk')
+  device.onWrite = lose
+  await queue.upsert(todos, 'Jam', { text: 'jam' })
+  await view.shows('jam milk')
+  assert.equal(view.rows[0].name, 'Jam')
+  await queue.upsert(todos, 'Jam', { text: 'plum' })
+  await view.shows('milk plum')
+  await queue.update(todos, view.rows[1], { ...view.rows[1], text: 'fig' })
+  await view.shows('fig milk')
+  device.onWrite = undefined
+  await queue.flush()
+  await until(() => view.rows[0].metadata.etag)
+  await view.shows('fig milk')
+  assert.equal(await device.read(), 'fig milk')
+  assert.deepEqual(device.rejected, [])
+  assert.ok(view.history.every((texts) => texts.split(' ').length <= 2))
+})

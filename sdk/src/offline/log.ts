@@ -7,6 +7,8 @@ import type { QueuedWrite, RejectedWrite } from './types.js'
 export interface QueuedEffect extends Omit<Effect, 'kind'> {
   kind: Effect['kind'] | 'upsert'
   path: string
+  /** The name that an upsert gives a new entity. */
+  name?: string
   /** The condition of the query through which the entity was written. */
   condition: string
 }

@@ -107,7 +107,8 @@ export class LocalQuery {
       if (!candidates.has(uuid) && !isCurrent && this.isDeleted(entity, written.get(uuid)!))
         return false
       const verdict = this.test(entity)
-      partial ||= verdict === undefined
+      // The server may have an entity with the upserted name, and with further properties.
+      partial ||= verdict === undefined || !isUuid(uuid)
       return isUnchanged(entity) || (verdict ?? (members.has(uuid) || createdHere.has(uuid)))
     })
 
@@ -150,8 +151,10 @@ export class LocalQuery {
     const written = new Map<string, number>() // the last write that the result lacks, by UUID
     const createdHere = new Set<string>()
     for (const { id, effect } of this.effectsAfter(0)) {
-      const uuid = isUuid(effect.uuid) ? effect.uuid : names.get(effect.uuid)
-      if (!uuid) continue
+      const known = isUuid(effect.uuid) ? effect.uuid : names.get(effect.uuid)
+      if (!known && !effect.name) continue
+      // Only the server assigns the UUID of a new name. Until then, the name addresses the entity.
+      const uuid = known ?? effect.uuid
       const isAfter = (through: number) => id > Math.min(through, this.log.header.finished)
       const kind = effect.kind === 'upsert' ? 'create' : effect.kind
       if (isAfter(result.through)) {
@@ -159,15 +162,22 @@ export class LocalQuery {
         if (kind === 'create' && effect.condition === this.clauses.condition) createdHere.add(uuid)
       }
       if (!isAfter((candidates.get(uuid) ?? result).through)) continue
-      effects.push({ ...effect, kind, uuid })
-      const name = this.nameOf(effect.properties)
+      const properties = known
+        ? effect.properties
+        : { [this.nameProperty]: effect.name, ...effect.properties }
+      effects.push({ ...effect, kind, uuid, properties })
+      const name = this.nameOf(properties)
       if (name) names.set(name, uuid)
     }
     return { entities: this.query.app.applyWrites(before, effects), written, createdHere }
   }
 
+  private get nameProperty(): string {
+    return nameProperties[this.query.path] ?? 'name'
+  }
+
   private nameOf(properties: Record<string, any>): string | undefined {
-    const name = properties[nameProperties[this.query.path] ?? 'name']
+    const name = properties[this.nameProperty]
     return typeof name === 'string' ? fold(name) : undefined
   }
 
