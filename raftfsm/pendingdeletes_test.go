@@ -169,5 +169,28 @@ func TestCreatorCannotDeleteAnAccountByCascade(t *testing.T) {
 	f.as(guestCaller, "", f.create("users", `{}`))
 	deleteCreator := command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(1)}}
 	f.as(1, fault.EntityReferenced, deleteCreator)
+	f.as(adminCaller, fault.EntityReferenced, deleteCreator)
+
+	creator.References[0].OnDelete = entity.Clear
+	f.as(adminCaller, "", f.configure("users", creator, "", ""))
 	f.as(adminCaller, "", deleteCreator)
+}
+
+func TestCascadeCannotReachCreatedAccounts(t *testing.T) {
+	f := newRoomFixture(t)
+	references := entity.Model{References: []entity.Reference{
+		{Property: "creator", Collection: "users", OnDelete: entity.Cascade},
+		{Property: "room", Collection: "rooms", OnDelete: entity.Cascade},
+	}}
+	configure := f.configure("users", references, "", "")
+	configure.Collections[0].Settings.Stamp = new(`{"creator":"${user}"}`)
+	f.useProtocol(13)
+	f.as(adminCaller, "", configure, command.ReindexStep{Collection: "users", Seqs: []entity.Seq{1, 2}})
+	f.as(adminCaller, "", newOne("users", 3, `{"room":"`+idOf(testRoom).String()+`"}`))
+	f.as(3, "", f.create("users", `{}`))
+
+	f.useProtocol(14)
+	deleteRoom := command.DeleteEntity{Collection: "rooms", Target: command.Target{ID: idOf(testRoom)}}
+	f.as(adminCaller, fault.EntityReferenced, deleteRoom)
+	f.as(adminCaller, "", command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(f.lastID)}}, deleteRoom)
 }

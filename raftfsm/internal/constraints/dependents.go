@@ -135,9 +135,6 @@ func (k *Checker) CheckDependents(c *catalog.Collection, e *entity.Entity) (depe
 		if found && restricts && restricted == nil {
 			restricted = errReferenced(source)
 		}
-		if found && restricted == nil {
-			restricted = k.checkCreatedAccounts(source, r)
-		}
 		return k.tx.CheckBudgetAfter(err)
 	})
 	if err != nil {
@@ -149,16 +146,19 @@ func (k *Checker) CheckDependents(c *catalog.Collection, e *entity.Entity) (depe
 	return true, k.checkDescendants(c, e)
 }
 
-// checkCreatedAccounts rejects a user's or guest's deletion of an account that other accounts refer
-// to with r, if that is a [model.CreatorCascade].
-func (k *Checker) checkCreatedAccounts(source *catalog.Collection, r *model.Reference) error {
-	if k.tx.Protocol < 14 || !k.tx.By.SubjectToRules {
-		return nil
+// isCreatorCascade reports whether r is a [model.CreatorCascade] that no deletion may follow.
+func (k *Checker) isCreatorCascade(source *catalog.Collection, r *model.Reference) bool {
+	return k.tx.Protocol >= 14 && model.CreatorCascade(source.Name, &source.Settings) == r.Name
+}
+
+// checkCreatedAccounts rejects the deletion of an account that other accounts refer to with the
+// [model.CreatorCascade] r.
+func (w *restrictWalk) checkCreatedAccounts(c *catalog.Collection, e *entity.Entity, source *catalog.Collection, r *model.Reference) error {
+	found, err := w.hasDependent(c, e.ID, source, r, e.Seq)
+	if err != nil || !found {
+		return err
 	}
-	if model.CreatorCascade(source.Name, &source.Settings) != r.Name {
-		return nil
-	}
-	return command.Reject(fault.EntityReferenced, "users cannot delete an account together with the accounts that it has created; an administrator must change onDelete of reference %s to clear", r.Name)
+	return command.Reject(fault.EntityReferenced, "cannot delete an account together with the accounts that it has created; an administrator must change onDelete of reference %s to clear", r.Name)
 }
 
 // IsRestricted reports whether err rejects the deletion of one particular entity, which a bulk
@@ -249,6 +249,9 @@ func (w *restrictWalk) visit(c *catalog.Collection, e *entity.Entity) error {
 		return err
 	}
 	return w.finder.EachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
+		if w.isCreatorCascade(source, r) {
+			return w.checkCreatedAccounts(c, e, source, r)
+		}
 		if w.restricts(r) {
 			return w.checkDeleted(source, r, e.ID)
 		}
@@ -381,8 +384,8 @@ func (w *restrictWalk) leadsToRestrict(c *catalog.Collection, via *model.Referen
 // canBlock reports whether the deletion of an entity of c can be restricted.
 func (w *restrictWalk) canBlock(c *catalog.Collection) (bool, error) {
 	blocks := c.Name == txn.Users && w.protectsAdmins
-	err := w.finder.EachReferrer(c, func(_ *catalog.Collection, r *model.Reference) error {
-		blocks = blocks || w.restricts(r)
+	err := w.finder.EachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
+		blocks = blocks || w.restricts(r) || w.isCreatorCascade(source, r)
 		return nil
 	})
 	return blocks, err

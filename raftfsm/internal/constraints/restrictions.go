@@ -50,7 +50,7 @@ func (k *Checker) walkEitherWay(c *catalog.Collection, e *entity.Entity, limit w
 }
 
 // walkUp checks the targets of all restricting references that a cascade from e can reach. It then
-// walks down only to the admins of teams.
+// walks down only to the admins of teams and the creators of accounts.
 func (w *restrictWalk) walkUp(c *catalog.Collection, e *entity.Entity) error {
 	_, err := w.cascadeReaches(c, func(reached *catalog.Collection) (bool, error) {
 		return false, w.finder.EachReferrer(reached, func(source *catalog.Collection, r *model.Reference) error {
