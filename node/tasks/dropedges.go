@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // edgesPerStep is the maximum number of edges that one step deletes.
@@ -72,10 +74,17 @@ func unlinkDevices(_ context.Context, job *Job) (_ Step, err error) {
 	return step, nil
 }
 
-// skipDisconnected removes from the front of the list the entities that have no remaining edges or
-// activity list entries, and returns the rest of the list.
+// skipDisconnected removes from the front of the list the entities that have no remaining edges,
+// activity list entries or unfinished erasure, and returns the rest of the list.
 func skipDisconnected(v *storage.View, app entity.AppID, ends []entity.End) ([]entity.End, error) {
 	for ; len(ends) > 0; ends = ends[1:] {
+		isErasing, err := tables.Records.In(app).Has(v, stored.ErasureRecord(ends[0]))
+		if err != nil {
+			return nil, err
+		}
+		if isErasing {
+			return ends, nil
+		}
 		lower, upper, err := storage.ActivityListRange(v, app, ends[0])
 		if err != nil {
 			return nil, err

@@ -36,15 +36,23 @@ func MayHaveLinks(c *catalog.Collection, e *entity.Entity) bool {
 // to a later command.
 type ActorWriter func(c *catalog.Collection, activity *entity.Entity, actor string) (done bool, err error)
 
+// Writers holds the writes of entities that [Store.DropDeleted] needs.
+type Writers struct {
+	SetActor ActorWriter
+	// Delete deletes an entity, unless a reference restricts that. It returns false if it leaves the
+	// deletion to a later command.
+	Delete func(c *catalog.Collection, e *entity.Entity) (done bool, err error)
+}
+
 // DropDeleted removes the edges and list entries of deleted entities, until the quota is used or
-// the meter reaches its limit. It returns the entities that still need cleanup. It calls setActor
-// for the activities of the users that were passed to [Store.MarkDeletedActor].
-func (s *Store) DropDeleted(ends []entity.End, quota *Quota, setActor ActorWriter) (left []entity.End, err error) {
+// the meter reaches its limit. It returns the entities that still need cleanup. It calls writers
+// for the users that were passed to [Store.MarkDeletedActor] or [Store.StartErasure].
+func (s *Store) DropDeleted(ends []entity.End, quota *Quota, writers Writers) (left []entity.End, err error) {
 	for i, end := range ends {
 		if i > 0 && !s.tx.Meter.Charge(0) {
 			return ends[i:], nil
 		}
-		done, err := s.dropLinks(end, quota, setActor)
+		done, err := s.cleanUp(end, quota, writers)
 		if err != nil {
 			return nil, err
 		}
@@ -53,6 +61,17 @@ func (s *Store) DropDeleted(ends []entity.End, quota *Quota, setActor ActorWrite
 		}
 	}
 	return nil, nil
+}
+
+func (s *Store) cleanUp(end entity.End, quota *Quota, writers Writers) (done bool, err error) {
+	x, err := s.loadErasure(end, quota, writers)
+	if err != nil {
+		return false, err
+	}
+	if x != nil {
+		return x.run()
+	}
+	return s.dropLinks(end, quota, writers.SetActor)
 }
 
 func (s *Store) dropLinks(end entity.End, quota *Quota, setActor ActorWriter) (done bool, err error) {
@@ -72,23 +91,7 @@ func (s *Store) dropLinks(end entity.End, quota *Quota, setActor ActorWriter) (d
 // DropRange removes the edges in a range of keys, which must have the given direction. It reports
 // whether it removed all of them.
 func (s *Store) DropRange(lower, upper []byte, direction byte, quota *Quota) (done bool, err error) {
-	var list []Edge
-	done = true
-	err = s.tx.Batch.While(lower, upper, func(key, _ []byte) (bool, error) {
-		if len(list) == quota.Edges {
-			done = false
-			return false, nil
-		}
-		_, near, verb, number, far, ok := keys.DecodeEdge(key)
-		if !ok {
-			return false, fault.New(fault.Corrupt, "malformed edge key %x", key)
-		}
-		if direction == keys.Inbound {
-			near, far = far, near
-		}
-		list = append(list, Edge{Source: near, Verb: verb, Target: far, Number: number})
-		return true, nil
-	})
+	list, done, err := s.listEdges(lower, upper, direction, quota.Edges)
 	if err != nil {
 		return false, err
 	}
@@ -104,6 +107,27 @@ func (s *Store) DropRange(lower, upper []byte, direction byte, quota *Quota) (do
 		quota.Bytes -= written
 	}
 	return done, nil
+}
+
+// listEdges returns at most limit edges of a range of keys, and reports whether those are all.
+func (s *Store) listEdges(lower, upper []byte, direction byte, limit int) (list []Edge, complete bool, err error) {
+	complete = true
+	err = s.tx.Batch.While(lower, upper, func(key, _ []byte) (bool, error) {
+		if len(list) == limit {
+			complete = false
+			return false, nil
+		}
+		_, near, verb, number, far, ok := keys.DecodeEdge(key)
+		if !ok {
+			return false, fault.New(fault.Corrupt, "malformed edge key %x", key)
+		}
+		if direction == keys.Inbound {
+			near, far = far, near
+		}
+		list = append(list, Edge{Source: near, Verb: verb, Target: far, Number: number})
+		return true, nil
+	})
+	return list, complete, err
 }
 
 // deletedActorRecord returns the name of the record that holds the UUID of a deleted user until the
@@ -234,7 +258,7 @@ func (s *Store) retract(seq entity.Seq, user entity.End, userID string, quota *Q
 		return true, nil
 	}
 	quota.Bytes -= len(activity.JSON)
-	tx.Meter.Add(work.Of(2*len(activity.JSON), txn.PriceFindByte))
+	tx.Meter.Add(findCost(&activity))
 	actor, _ := jsontext.Find(activity.JSON, "actor")
 	actorID, _ := jsontext.FindText(actor.Value, "uuid")
 	if !strings.EqualFold(actorID, userID) {
@@ -262,6 +286,9 @@ func (s *Store) retract(seq entity.Seq, user entity.End, userID string, quota *Q
 	}
 	return s.dropEntries(key(user.Seq+1), key(math.MaxUint64), quota)
 }
+
+// findCost returns the cost of finding a property of an entity, and a member of that property.
+func findCost(e *entity.Entity) work.Units { return work.Of(2*len(e.JSON), txn.PriceFindByte) }
 
 // dropEntries removes the list entries in a range of keys, and reports whether it removed all.
 func (s *Store) dropEntries(lower, upper []byte, quota *Quota) (done bool, err error) {

@@ -328,3 +328,32 @@ func (f *Finder) ResolveExisting(ref *command.Ref) (Located, error) {
 	}
 	return target, nil
 }
+
+// ListCandidates returns the sequence numbers of at most limit entities that may have a string at a
+// case-folded path, in descending order. Unless before is 0, they are less than before. It lists
+// all entities if the path's index is incomplete, so the caller must check each one.
+func (f *Finder) ListCandidates(c *catalog.Collection, path, text string, before entity.Seq, limit int) ([]entity.Seq, error) {
+	if !c.Live() {
+		return nil, nil
+	}
+	prefix, upper := keys.EntityRange(c.Partition, c.App, c.Storage)
+	if c.Settings.Plan.HasEntries(path) && len(c.Older) == 0 && c.PartiallyIndexed == 0 {
+		property, known, err := storage.PropertyID(f.tx.Batch, c.App, c.Storage, path)
+		if err != nil || !known {
+			return nil, err
+		}
+		prefix = keys.AppendOrdered(nil, c.Partition, c.App, c.Storage, property)
+		prefix = keys.AppendValue(prefix, &entity.Value{Class: entity.StringClass, String: text})
+		upper = keys.Successor(prefix)
+	}
+	lower := prefix
+	if before != 0 {
+		lower = keys.AppendTail(prefix, before-1) // Both kinds of keys end with the inverted number.
+	}
+	var seqs []entity.Seq
+	err := f.tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
+		seqs = append(seqs, keys.Tail(key))
+		return len(seqs) < limit
+	})
+	return seqs, err
+}

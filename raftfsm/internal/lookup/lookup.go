@@ -86,12 +86,15 @@ func (f *Finder) OpenByID(id entity.CollectionID) (*catalog.Collection, error) {
 }
 
 // OpenActivities opens the built-in collection of activities under its current name.
-func (f *Finder) OpenActivities() (*catalog.Collection, error) {
+func (f *Finder) OpenActivities() (*catalog.Collection, error) { return f.OpenBuiltIn(txn.Activities) }
+
+// OpenBuiltIn opens the collection that has the given name in Usergrid, under its current name.
+func (f *Finder) OpenBuiltIn(name string) (*catalog.Collection, error) {
 	renames, err := f.tx.Batch.Renames(f.tx.App)
 	if err != nil {
 		return nil, err
 	}
-	return f.Open(renames.NameOf(txn.Activities), nil)
+	return f.Open(renames.NameOf(name), nil)
 }
 
 // CheckNotDropping rejects a write to a collection that is being dropped.

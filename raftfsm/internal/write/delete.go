@@ -154,6 +154,7 @@ func (w *Writer) commitDeletion(d *Draft, cascades bool) error {
 		if err := w.edges.MarkDeletedActor(c, e); err != nil {
 			return err
 		}
+		w.edges.StartErasure(c, e)
 	}
 	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, e.Seq)
 	tx.Batch.Delete(tx.Key)
@@ -260,9 +261,16 @@ func (w *Writer) unlink(p Policy, ends []entity.End) error {
 		_, err = w.Commit(d)
 		return true, err
 	}
+	deleteEntity := func(c *catalog.Collection, e *entity.Entity) (done bool, err error) {
+		err = w.erase(Cascade.within(p), work.Optional, c, e)
+		if command.RejectionCause(err) != nil {
+			return false, nil // The task repeats the deletion.
+		}
+		return true, err
+	}
 	var left []entity.End
 	err := tx.Budget.With(work.Optional, func() (err error) {
-		left, err = w.edges.DropDeleted(ends, quota, setActor)
+		left, err = w.edges.DropDeleted(ends, quota, edges.Writers{SetActor: setActor, Delete: deleteEntity})
 		return err
 	})
 	if err != nil {
@@ -297,10 +305,26 @@ func (w *Writer) ContinueUnlink(ends []entity.End, limit int) error {
 			return err
 		})
 	}
+	deleteEntity := func(c *catalog.Collection, e *entity.Entity) (done bool, err error) {
+		return true, w.erase(Cascade, work.FirstDependent, c, e)
+	}
 	return w.tx.Budget.With(work.Optional, func() error {
-		_, err := w.edges.DropDeleted(ends, &quota, setActor)
+		_, err := w.edges.DropDeleted(ends, &quota, edges.Writers{SetActor: setActor, Delete: deleteEntity})
 		return err
 	})
+}
+
+// erase deletes a device or a receipt of a deleted user under an allowance. It keeps an entity that
+// a reference restricts, because the user's deletion has not checked those references.
+func (w *Writer) erase(p Policy, allowance work.Allowance, c *catalog.Collection, e *entity.Entity) error {
+	p.Dependents = DependentsChecked
+	err := w.DeleteMany(p, func(deleter *Deleter) error {
+		return w.tx.Budget.With(allowance, func() error { return deleter.Delete(c, e) })
+	})
+	if constraints.IsRestricted(err) {
+		return nil
+	}
+	return err
 }
 
 // prepareActor prepares the update that stores the JSON object actor in an activity.

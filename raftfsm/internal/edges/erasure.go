@@ -1,0 +1,263 @@
+package edges
+
+import (
+	"math"
+	"strings"
+
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// An erasure removes the personal data that a deleted user leaves in other entities: the devices
+// with their receipts, and the profile in activities. It needs protocol 14. The deleting command
+// starts it, and the task that removes the user's edges continues it from a named record.
+type erasure struct {
+	store   *Store
+	quota   *Quota
+	writers Writers
+	user    entity.End
+	userID  entity.ID
+
+	// The position of the current search. It is for the receipts of device, or for activities if
+	// device is 0. It has handled the entities from last upward, or none if last is 0.
+	device, last entity.Seq
+}
+
+// searchPage is the number of keys that an erasure lists at a time.
+const searchPage = 64
+
+// StartErasure makes [Store.DropDeleted] erase the data of e, if it is an application's user.
+func (s *Store) StartErasure(c *catalog.Collection, e *entity.Entity) {
+	if s.tx.Protocol < 14 || c.Name != txn.Users || c.App == entity.Management {
+		return
+	}
+	x := erasure{store: s, user: entity.End{Collection: c.ID, Seq: e.Seq}, userID: e.ID}
+	x.save()
+}
+
+func (x *erasure) save() {
+	tx := x.store.tx
+	defer tx.Ledger.Suspend(tables.AccountBytes)() // No quota may prevent a deletion.
+	position := keys.AppendSeq(keys.AppendSeq(nil, x.device), x.last)
+	record := entity.NamedRecord{Revision: x.userID, Expires: math.MaxInt64, Value: position}
+	tables.Records.In(tx.App).Put(tx.Batch, stored.ErasureRecord(x.user), record)
+}
+
+// loadErasure returns the unfinished erasure of a deleted entity, or nil if it has none.
+func (s *Store) loadErasure(end entity.End, quota *Quota, writers Writers) (*erasure, error) {
+	tx := s.tx
+	if tx.Protocol < 14 {
+		return nil, nil
+	}
+	name := stored.ErasureRecord(end)
+	// The price of a deletion covers this one read.
+	record, found, err := tables.Records.In(tx.App).Get(tx.Unmetered, name)
+	if err != nil || !found {
+		return nil, err
+	}
+	half := len(record.Value) / 2
+	device, hasDevice := keys.DecodeSeq(record.Value[:half])
+	last, hasLast := keys.DecodeSeq(record.Value[half:])
+	if !hasDevice || !hasLast {
+		return nil, fault.New(fault.Corrupt, "malformed record %s of application %d", name, tx.App)
+	}
+	return &erasure{store: s, quota: quota, writers: writers, user: end, userID: record.Revision, device: device, last: last}, nil
+}
+
+// run continues the erasure and the removal of the user's links, and reports whether both are done.
+func (x *erasure) run() (done bool, err error) {
+	// Only the user's edges identify the devices, so those come first.
+	for _, stage := range []func() (bool, error){x.deleteDevices, x.dropLinks, x.retractActivities} {
+		done, err := stage()
+		if err != nil {
+			return false, err
+		}
+		if !done {
+			x.save()
+			return false, nil
+		}
+	}
+	tx := x.store.tx
+	tables.Records.In(tx.App).Delete(tx.Batch, stored.ErasureRecord(x.user))
+	return true, nil
+}
+
+func (x *erasure) dropLinks() (done bool, err error) {
+	return x.store.dropLinks(x.user, x.quota, x.writers.SetActor)
+}
+
+// mayContinue reports whether the quota and the work limit allow another item.
+func (x *erasure) mayContinue() bool {
+	return x.quota.Edges > 0 && x.quota.Bytes > 0 && x.store.tx.Meter.Charge(0)
+}
+
+// deleteDevices removes the user's links to devices if the access mode is "owner". It deletes each
+// device that has no other user.
+func (x *erasure) deleteDevices() (done bool, err error) {
+	tx := x.store.tx
+	defaults, _, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch)
+	if err != nil {
+		return false, err
+	}
+	if defaults.IsZero() {
+		return true, nil
+	}
+	verb, known, err := tx.Catalog.Verb(tx.App, entity.VerbDevices)
+	if err != nil {
+		return false, err
+	}
+	if !known {
+		return true, nil
+	}
+	lower, upper := keys.EdgeRange(tx.Partition, tx.App, keys.Outbound, x.user, verb)
+	for {
+		links, _, err := x.store.listEdges(lower, upper, keys.Outbound, 1)
+		if err != nil {
+			return false, err
+		}
+		if len(links) == 0 {
+			return true, nil
+		}
+		if !x.mayContinue() {
+			return false, nil
+		}
+		done, err := x.releaseDevice(&links[0])
+		if err != nil || !done {
+			return false, err
+		}
+	}
+}
+
+// releaseDevice removes a link to a device. It first deletes the device, unless another user is
+// linked to it.
+func (x *erasure) releaseDevice(link *Edge) (done bool, err error) {
+	s := x.store
+	users, err := storage.EdgeCount(s.tx.Batch, s.tx.App, link.Target, keys.Inbound, link.Verb)
+	if err != nil {
+		return false, err
+	}
+	if users == 1 {
+		done, err := x.deleteDevice(link.Target)
+		if err != nil || !done {
+			return false, err
+		}
+	}
+	x.quota.Edges--
+	_, remains, err := storage.Connected(s.tx.Batch, s.tx.App, link.Source, link.Verb, link.Target)
+	if err != nil {
+		return false, err
+	}
+	if !remains {
+		return true, nil
+	}
+	written, err := s.Drop(link)
+	x.quota.Bytes -= written
+	return true, err
+}
+
+// deleteDevice deletes the receipts of a device, and then the device.
+func (x *erasure) deleteDevice(end entity.End) (done bool, err error) {
+	finder := x.store.finder
+	device, found, err := finder.EntityAt(end.Collection, end.Seq)
+	if err != nil {
+		return false, err
+	}
+	if !found {
+		return true, nil
+	}
+	receipts, err := finder.OpenBuiltIn("receipts")
+	if err != nil {
+		return false, err
+	}
+	done, err = x.search(end.Seq, receipts, "deviceid", device.ID, func(seq entity.Seq) (bool, error) {
+		return x.deleteReceipt(receipts, seq, device.ID)
+	})
+	if err != nil || !done {
+		return false, err
+	}
+	devices, err := finder.OpenByID(end.Collection)
+	if err != nil {
+		return false, err
+	}
+	// Deleting a receipt can change the device's record, which has flags for its connections.
+	device, _, err = finder.EntityAt(end.Collection, end.Seq)
+	if err != nil {
+		return false, err
+	}
+	x.quota.Bytes -= len(device.JSON)
+	return x.writers.Delete(devices, &device)
+}
+
+// deleteReceipt deletes a receipt if it belongs to the device.
+func (x *erasure) deleteReceipt(receipts *catalog.Collection, seq entity.Seq, device entity.ID) (done bool, err error) {
+	receipt, found, err := x.store.finder.EntityAt(receipts.ID, seq)
+	if err != nil {
+		return false, err
+	}
+	if !found {
+		return true, nil
+	}
+	x.quota.Bytes -= len(receipt.JSON)
+	x.store.tx.Meter.Add(findCost(&receipt))
+	id, _ := jsontext.FindText(receipt.JSON, "deviceid")
+	if !strings.EqualFold(id, device.String()) {
+		return true, nil
+	}
+	return x.writers.Delete(receipts, &receipt)
+}
+
+// retractActivities retracts the user's activities, including those that were in none of the user's
+// lists. It stops if the UUID belongs to a new entity, whose activities it could not tell apart.
+func (x *erasure) retractActivities() (done bool, err error) {
+	s := x.store
+	_, isReused, err := s.finder.Locate(x.userID)
+	if err != nil {
+		return false, err
+	}
+	if isReused {
+		return true, nil
+	}
+	activities, err := s.finder.OpenActivities()
+	if err != nil {
+		return false, err
+	}
+	return x.search(0, activities, "actor.uuid", x.userID, func(seq entity.Seq) (bool, error) {
+		return s.retract(seq, x.user, x.userID.String(), x.quota, x.writers.SetActor)
+	})
+}
+
+// search calls handle for each entity of c that may have id at a case-folded path, newest first. It
+// continues the current search if that is for the same device. It reports whether it is done.
+func (x *erasure) search(device entity.Seq, c *catalog.Collection, path string, id entity.ID, handle func(entity.Seq) (done bool, err error)) (bool, error) {
+	if x.device != device {
+		x.device = device
+		x.last = 0
+	}
+	for {
+		seqs, err := x.store.finder.ListCandidates(c, path, id.String(), x.last, searchPage)
+		if err != nil {
+			return false, err
+		}
+		for _, seq := range seqs {
+			if !x.mayContinue() {
+				return false, nil
+			}
+			done, err := handle(seq)
+			if err != nil || !done {
+				return false, err
+			}
+			x.quota.Edges = max(x.quota.Edges-1, 0)
+			x.last = seq
+		}
+		if len(seqs) < searchPage {
+			return true, nil
+		}
+	}
+}
