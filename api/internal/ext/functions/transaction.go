@@ -112,8 +112,9 @@ type request struct {
 	Bodies                 []rawJSON
 	Verb, ToCollection, To string
 	User, Role             string
-	Created                *int64 // for an upsert: the property "created", which Body omits
-	IsCopy                 bool   // for an upsert: whether the properties are those of a stored entity
+	Created                *int64  // for an upsert: the property "created", which Body omits
+	IsCopy                 bool    // for an upsert: whether the properties are those of a stored entity
+	System                 rawJSON // for an update or upsert: the system properties of a copy, which Body omits
 }
 
 // parsingCost estimates the memory for parsing the request's bodies, one at a time.

@@ -155,7 +155,20 @@ func (tx *transaction) update(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
+	if err := in.checkCopy(former); err != nil {
+		return nil, err
+	}
 	return tx.change(ctx, c, former, in.Body)
+}
+
+// checkCopy rejects a copy of former whose system properties were edited, as a strict PUT does.
+func (in *request) checkCopy(former *version) error {
+	text, _ := jsontext.FindText(in.System, "uuid")
+	id, _ := entity.ParseID(text)
+	if id != former.ID {
+		return nil
+	}
+	return entities.CheckCopy(in.System, &former.Entity)
 }
 
 // change buffers a patch of an existing entity, unless the patch changes nothing.
@@ -223,6 +236,9 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 		return nil, invalid(`property "created" can be set only by an upsert that creates an entity under a UUID`)
 	}
 	if former != nil {
+		if err := in.checkCopy(former); err != nil {
+			return nil, err
+		}
 		return tx.change(ctx, c, former, in.Body)
 	}
 	if err := c.checkCreatable(in.ID); err != nil {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
@@ -19,7 +18,7 @@ import (
 
 // A strict write honors or rejects every part of its body. A member in [document.Document.Ignored]
 // is accepted only if the entity has that value anyway, or if it is a system property of a copy, so
-// that clients can send back the entities that they have read.
+// that clients can send back the entities that they have read. [CheckCopy] detects edits of those.
 
 // CheckIgnoredInNew is like [Call.CheckIgnored] for a new entity.
 func (c *Call) CheckIgnoredInNew(doc *document.Document, item *command.NewEntity) error {
@@ -32,7 +31,7 @@ func (c *Call) CheckIgnoredInNew(doc *document.Document, item *command.NewEntity
 // read, because the result would otherwise reveal them.
 func (c *Call) CheckIgnored(doc *document.Document, t *command.Target) error {
 	ignored := c.ignoredMembers(doc)
-	if len(ignored) == 0 || t == nil {
+	if (len(ignored) == 0 && !isCopy(doc)) || t == nil {
 		return c.requireUnchanged(doc, ignored, &entity.Entity{})
 	}
 	return c.ReadLatest(func(v *storage.View) error {
@@ -62,8 +61,66 @@ func (c *Call) CheckIgnored(doc *document.Document, t *command.Target) error {
 		if readable.IsZero() {
 			return c.requireUnchanged(doc, ignored, &entity.Entity{ID: t.ID})
 		}
-		return c.requireUnchanged(doc, ignored, readable.Content())
+		if err := c.requireUnchanged(doc, ignored, readable.Content()); err != nil {
+			return err
+		}
+		return c.checkCopy(doc, readable.Content())
 	})
+}
+
+// checkCopy calls [CheckCopy] if the body is a copy.
+func (c *Call) checkCopy(doc *document.Document, e *entity.Entity) error {
+	if !isCopy(doc) {
+		return nil
+	}
+	id, _ := doc.UUID()
+	if id != e.ID {
+		return nil
+	}
+	var system jsontext.Builder
+	for _, p := range doc.Ignored {
+		if schema.Dropped(p.Key) {
+			system.Name(p.Key).Raw(p.Value)
+		}
+	}
+	text := system.Finish()
+	return c.Req.Compute(len(e.JSON)+len(text), func() error { return CheckCopy(text, e) })
+}
+
+// CheckCopy returns an IllegalArgument error if a copy of e has times or file metadata that an
+// update would ignore. system is a JSON object with the system properties of the copy.
+func CheckCopy(system []byte, e *entity.Entity) error {
+	metadata, _ := jsontext.Find(system, "metadata")
+	etag, hasETag := jsontext.FindText(metadata.Value, "etag")
+	if hasETag && etag == "" {
+		return nil // The SDK's placeholder for a pending create has estimated times.
+	}
+	// The SDK also advances "modified" for a pending update, so only an earlier time is an edit.
+	earliest := e.Created
+	if version, ok := entity.ParseETag(etag); ok {
+		earliest = version.Modified
+	}
+	for m := range jsontext.Members(system) {
+		if jsontext.IsEmpty(m.Value) {
+			continue
+		}
+		ms, err := strconv.ParseInt(string(m.Value), 10, 64)
+		edited := false
+		switch m.Name() {
+		case "created":
+			edited = err != nil || ms != e.Created
+		case "modified":
+			edited = err != nil || (ms < earliest && ms != e.Modified)
+		case command.FileMetadata:
+			stored, _ := jsontext.Find(e.JSON, command.FileMetadata)
+			equal, tooLarge := model.Equal(work.NewMeter(command.DefaultBudget), stored.Value, m.Value)
+			edited = !equal || tooLarge != nil
+		}
+		if edited {
+			return fault.New(fault.IllegalArgument, "property %q is set by the server, and differs from the stored entity; omit it, or read the entity again", m.Name()).WithProperty(m.Name())
+		}
+	}
+	return nil
 }
 
 // ignoredMembers returns the ignored members that must be compared with the entity.
@@ -120,7 +177,7 @@ func (c *Call) requireUnchanged(doc *document.Document, ignored []document.Prope
 	}
 	id, _ := doc.UUID()
 	modified, _ := doc.Time("modified")
-	// A copy can have the type of another collection, or an earlier status of the same account.
+	// A copy can have the type of another collection.
 	isOtherVersion := isCopy(doc) && (id != e.ID || modified != e.Modified)
 	meter := work.NewMeter(command.DefaultBudget)
 	for _, p := range ignored {
@@ -128,8 +185,6 @@ func (c *Call) requireUnchanged(doc *document.Document, ignored []document.Prope
 		switch {
 		case p.Key == "type":
 			same = isOtherVersion && !c.isCopyFromCollection(doc)
-		case isOtherVersion && id == e.ID && c.Type.Grantee == schema.User && model.IsAccountState(casefold.String(p.Key)):
-			same = true
 		case p.Key == "uuid":
 			same = id == e.ID && !id.IsZero()
 		case p.Key == "created":

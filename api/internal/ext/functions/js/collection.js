@@ -26,6 +26,19 @@ export function entityBody(input, target) {
   return body
 }
 
+// Returns the system properties of a copied entity, which the host compares with the stored ones.
+function systemOf(input) {
+  if (typeof input.uuid !== 'string') return undefined
+  const { uuid, created, modified, 'file-metadata': file } = input
+  return {
+    uuid,
+    created,
+    modified,
+    'file-metadata': file,
+    metadata: { etag: input.metadata?.etag },
+  }
+}
+
 // Throws for arguments that only the client supports, such as { ifMatch }.
 function noOptions(options) {
   if (options !== undefined) throw new TypeError('Collections in functions do not take options')
@@ -153,7 +166,7 @@ export class Collection extends Query {
       id = { ...entity } // The function may modify its argument.
       changes = await changes(entity)
     }
-    return this.#send('update', id, { body: entityBody(changes, id) })
+    return this.#send('update', id, { body: entityBody(changes, id), system: systemOf(changes) })
   }
 
   async upsert(id, properties, options) {
@@ -167,7 +180,7 @@ export class Collection extends Query {
     const isTime = Number.isSafeInteger(created) && (created >= 0 || isCopy)
     if (created !== undefined && created !== null && !isTime)
       throw new TypeError('Property "created" must be a Unix time in milliseconds')
-    return this.#send('upsert', id, { body, created, isCopy })
+    return this.#send('upsert', id, { body, created, isCopy, system: systemOf(properties) })
   }
 
   async delete(id, options) {
