@@ -32,8 +32,9 @@
 // path are resolved to the fields Org, App and Admin of [Call]. Below [InApp], the application is
 // Req.App instead, and a response starts with Req.Entities.
 //
-//   - Read input with [Call.Segment], Req.Query and Req.Object. The server does not check the body
-//     against Request, so the handler must validate it. Req.CheckBodyFields rejects unknown fields.
+//   - Read input with [Call.Segment], Req.Query and Req.Object. The server rejects parameters and
+//     top-level fields that Params and Request lack, unless the route has [Lenient] or [AppTraffic].
+//     The handler must validate the values, nested objects and a [LargeBody].
 //   - Read data with [Call.Read], and write it with [Call.Apply], [Call.Propose] or package
 //     records. These honor Idempotency-Key, and return a rejection as an error.
 //   - Fail with fault.New. Package wire maps the code to a status, and any other error to 500.

@@ -16,6 +16,8 @@ type Entry struct {
 	Method, Path string
 	InApp        bool     // whether Path starts with [InApp]
 	Segments     []string // segments of Path, without the prefix [InApp]
+
+	input declaredInput
 }
 
 // Entries returns an entry for each method and path of the routes. It returns an error if a
@@ -32,6 +34,7 @@ func Entries(routes []Route) ([]*Entry, error) {
 				if problem := e.problem(); problem != "" {
 					return nil, fmt.Errorf("invalid route %s %s: %s", method, path, problem)
 				}
+				e.input = r.declaredInput()
 				all = append(all, e)
 			}
 		}

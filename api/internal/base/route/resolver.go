@@ -59,6 +59,9 @@ func (r *Resolver) Serve(e *Entry, req *wire.Request) (_ *wire.Response, err err
 	if err := r.authorize(c); err != nil {
 		return nil, err
 	}
+	if err := e.checkInput(req); err != nil {
+		return nil, err
+	}
 	return e.Handle(c)
 }
 

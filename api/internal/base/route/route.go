@@ -136,6 +136,9 @@ const (
 	// see [wire.Request.Function].
 	CallsFunction
 
+	// Lenient marks a route that ignores undeclared parameters and fields unless the request has
+	// strict=true. It is for Usergrid's routes, and for the targets of HTML forms.
+	Lenient
 	// OpaqueBody keeps authentication from searching the body for credentials.
 	OpaqueBody
 	// OAuth makes client_id and client_secret in a form parameters of the handler, instead of

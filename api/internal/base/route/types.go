@@ -9,6 +9,8 @@ import (
 // JSON is the media type of a body, unless the route declares a [Content].
 const JSON = "application/json"
 
+const formType = "application/x-www-form-urlencoded"
+
 // Content declares a body that is not only JSON. It maps each media type to a value of the body's
 // type. An empty Content declares that there is no body.
 type Content map[string]any
@@ -31,7 +33,7 @@ func Media(types ...string) Content {
 }
 
 // Form declares a body that is either JSON or a form, as [wire.Args] accepts it.
-func Form(body any) Content { return Content{JSON: body, "application/x-www-form-urlencoded": body} }
+func Form(body any) Content { return Content{JSON: body, formType: body} }
 
 // File is the type of a body or multipart field that consists of arbitrary bytes.
 type File []byte

@@ -89,17 +89,6 @@ func (p *plan) readOptions() (err error) {
 	return err
 }
 
-// rejectOptions returns an error if a request to a route without options has dryRun or prune,
-// because ignoring dryRun would apply the changes.
-func rejectOptions(req *wire.Request) error {
-	for _, name := range req.QueryNames() {
-		if strings.EqualFold(name, "dryRun") || strings.EqualFold(name, "prune") {
-			return invalid("parameter %s is not supported by this route; use POST deployments", name)
-		}
-	}
-	return nil
-}
-
 // parts holds the JSON of the parts of a deployment. Each is nil if it stays as it is.
 type parts struct{ config, functions, site []byte }
 
@@ -207,9 +196,6 @@ func (s *service) deployParts(c *route.Call, action string, parse func(body []by
 }
 
 func (s *service) putFunctions(c *route.Call) (*wire.Response, error) {
-	if err := rejectOptions(c.Req); err != nil {
-		return nil, err
-	}
 	confirmed, err := c.Req.BoolQuery("allowDestructive")
 	if err != nil {
 		return nil, err
@@ -233,9 +219,6 @@ func (s *service) putFunctions(c *route.Call) (*wire.Response, error) {
 }
 
 func (s *service) putSite(c *route.Call) (*wire.Response, error) {
-	if err := rejectOptions(c.Req); err != nil {
-		return nil, err
-	}
 	p := s.newPlan(c)
 	defer p.close()
 	warnings, err := s.Sites.Upload(c, func(op command.DeploySite) error {

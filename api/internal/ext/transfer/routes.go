@@ -16,7 +16,7 @@ import (
 func (h *Handlers) Routes() []route.Route {
 	const unsupported = "Not supported. Use `trellis export` instead of an export to S3."
 	return []route.Route{{
-		Pattern: "POST " + route.Org + "/export", Handle: rejectStoreJob,
+		Pattern: "POST " + route.Org + "/export", Handle: rejectStoreJob, Flags: route.Lenient,
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
 		Doc: unsupported, Response: route.Envelope{},
 	}, {
@@ -36,7 +36,8 @@ func (h *Handlers) Routes() []route.Route {
 	}, {
 		Pattern: "POST " + route.App + "/export", Aliases: []string{route.App + "/collection/{collection}/export"},
 		Handle: rejectStoreJob, Needs: route.Registry, Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc: unsupported, Response: route.Envelope{},
+		Flags: route.Lenient,
+		Doc:   unsupported, Response: route.Envelope{},
 	}, {
 		Pattern: "GET " + route.App + "/imports", Handle: h.listImports, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,

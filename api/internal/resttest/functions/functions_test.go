@@ -268,7 +268,7 @@ func TestRoutesWithoutADryRunRejectIt(t *testing.T) {
 	for _, path := range []string{"/functions?dryRun=true", "/functions?dryrun=true", "/site?dryRun=true"} {
 		call := s.Deployment("export const version = query(() => 2)")
 		call.Path = resttest.ShopManagement + path
-		s.Fails("400 illegal_argument", "use POST deployments", call)
+		s.Fails("400 illegal_argument", `unknown parameter "dry`, call)
 	}
 	s.Returns("1", resttest.FunctionCall(s.AdminToken, "version", "null"))
 }

@@ -11,7 +11,7 @@ func (s *Accounts) Routes() []route.Route {
 	signIn := `{"grant_type": "password", "username": "ann", "password": "secret", "ttl": 86400000}`
 	return []route.Route{{
 		Pattern: "GET,POST /management/token", Handle: s.Handle(serveManagementToken),
-		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.ActsOnGet | route.OAuth,
+		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.ActsOnGet | route.OAuth | route.Lenient,
 		Doc:    "Signs in an administrator or a client. GET takes the parameters from the query string.",
 		Params: tokenParams{}, Request: route.Form(tokenRequest{}), Response: AdminTokenResponse{}, Example: signIn,
 	}, {
@@ -21,7 +21,7 @@ func (s *Accounts) Routes() []route.Route {
 		Params: tokenParams{}, Response: AdminTokenResponse{},
 	}, {
 		Pattern: "POST /management/me", Handle: s.Handle(serveMe),
-		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.OAuth,
+		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.OAuth | route.Lenient,
 		Doc:    "Returns the calling administrator and a new token. POST signs in.",
 		Params: tokenParams{}, Request: route.Form(tokenRequest{}), Response: AdminTokenResponse{}, Example: signIn,
 	}, {
@@ -31,7 +31,7 @@ func (s *Accounts) Routes() []route.Route {
 		Response: route.Envelope{},
 	}, {
 		Pattern: "GET,POST " + route.InApp + "/token", Handle: s.Handle(serveApplicationToken),
-		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.ActsOnGet | route.OAuth,
+		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.ActsOnGet | route.OAuth | route.Lenient,
 		Doc:    "Signs in an application user or a client. GET takes the parameters from the query string.",
 		Params: tokenParams{}, Request: route.Form(tokenRequest{}), Response: UserTokenResponse{}, Example: signIn,
 	}, {

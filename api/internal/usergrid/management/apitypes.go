@@ -45,7 +45,6 @@ type organizationResult struct {
 }
 
 type organizationUpdate struct {
-	route.Open
 	PasswordHistorySize int          `json:"passwordHistorySize,omitempty" doc:"number of earlier passwords that members cannot reuse"`
 	Properties          route.Object `json:"properties,omitempty" doc:"custom properties"`
 }
@@ -109,7 +108,6 @@ type applicationList struct {
 }
 
 type applicationRequest struct {
-	route.Open
 	Name   string `json:"name" doc:"name of the application"`
 	Access string `json:"access,omitempty" enum:"owner,open" doc:"access mode"`
 }

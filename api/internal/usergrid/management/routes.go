@@ -18,6 +18,7 @@ func (h *Handlers) organizationRoutes() []route.Route {
 	const someRates = `{"address": 20, "user": 10, "all": 2000}`
 	return []route.Route{{
 		Pattern: "POST /management/orgs", Handle: h.createOrganization, Allow: route.Public, Audit: "organization.create",
+		Flags: route.Lenient,
 		Doc: "Creates an organization with its first administrator and a sandbox application. No authentication is required unless the " +
 			"operator has restricted registration.",
 		Request: route.Form(organizationRequest{}), Response: route.Result[createdOrganization]{},
@@ -32,11 +33,12 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Doc: "Returns an organization with its applications and members.", Response: organizationResult{},
 	}, {
 		Pattern: "PUT " + route.Org, Handle: h.updateOrganization, Allow: route.Members, Audit: "organization.update",
-		Doc: "Updates the properties of an organization.", Request: organizationUpdate{}, Response: paramsResult{},
+		Flags: route.Lenient,
+		Doc:   "Updates the properties of an organization.", Request: organizationUpdate{}, Response: paramsResult{},
 		Example: `{"passwordHistorySize": 3}`,
 	}, {
 		Pattern: "DELETE " + route.Org, Handle: h.deleteOrganization,
-		Allow: route.Members, Audit: "organization.delete", Flags: route.OrgMayBeInactive,
+		Allow: route.Members, Audit: "organization.delete", Flags: route.OrgMayBeInactive | route.Lenient,
 		Doc:    "Deletes an organization with all its applications. It can be restored until its data is purged.",
 		Params: deleteOrganizationParams{}, Response: route.Result[organizationReference]{},
 	}, {
@@ -54,7 +56,7 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Allow: route.Members, Audit: "credentials.read",
 		Doc: "Returns the client ID and secret of an organization.", Response: credentialsResult{},
 	}, {
-		Pattern: "POST " + route.Org + "/credentials", Handle: organizationCredentials,
+		Pattern: "POST " + route.Org + "/credentials", Handle: organizationCredentials, Flags: route.Lenient,
 		Allow: route.Members, Audit: "credentials.rotate",
 		Doc:      "Generates a new client secret for an organization, and revokes the old secret and its tokens.",
 		Response: credentialsResult{},
@@ -64,6 +66,7 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Params: showSettingsParams{}, Response: settingsResult{},
 	}, {
 		Pattern: "PUT " + route.Org + "/config", Handle: h.changeSettings, Allow: route.Superuser, Audit: "organization.settings",
+		Flags:  route.Lenient,
 		Doc:    "Updates the settings of an organization. Requires the superuser.",
 		Params: changeSettingsParams{}, Request: map[string]string{}, Response: settingsResult{},
 		Example: `{"usergrid.api.url.base": "https://api.example.com"}`,
@@ -86,6 +89,7 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Params: route.PageParams{}, Response: activityList{},
 	}, {
 		Pattern: "POST " + route.Admin + "/orgs", Handle: h.createAdminOrganization, Allow: route.Self, Audit: "organization.create",
+		Flags:   route.Lenient,
 		Doc:     "Creates an organization whose first member is the administrator.",
 		Request: route.Form(adminOrganizationRequest{}), Response: route.Result[directory.OrganizationObject]{},
 		Example: `{"organization": "acme"}`,
@@ -104,7 +108,7 @@ func (h *Handlers) applicationRoutes() []route.Route {
 		Doc:    "Lists the applications of an organization.",
 		Params: deletedParams{}, Response: route.Result[map[string]string]{},
 	}, {
-		Pattern: "POST " + route.Org + "/apps", Handle: h.createApplication,
+		Pattern: "POST " + route.Org + "/apps", Handle: h.createApplication, Flags: route.Lenient,
 		Allow: route.Members | route.APIKeys, Audit: "application.create",
 		Doc: "Creates an application.", Request: route.Form(applicationRequest{}), Response: createdApplication{},
 		Example: `{"name": "shop", "access": "owner"}`,
@@ -114,11 +118,11 @@ func (h *Handlers) applicationRoutes() []route.Route {
 		Doc: "Returns an application.", Response: applicationResult{},
 	}, {
 		Pattern: "DELETE " + route.App, Handle: h.deleteApplication, Needs: route.Registry,
-		Allow: route.Members | route.OrganizationKeys, Audit: "application.delete", Flags: route.MayPurge,
+		Allow: route.Members | route.OrganizationKeys, Audit: "application.delete", Flags: route.MayPurge | route.Lenient,
 		Doc:    "Deletes an application. It can be restored until its data is purged.",
 		Params: deleteApplicationParams{}, Response: applicationResult{},
 	}, {
-		Pattern: "PUT " + route.Org + "/apps/{deleted}", Handle: h.restoreApplication,
+		Pattern: "PUT " + route.Org + "/apps/{deleted}", Handle: h.restoreApplication, Flags: route.Lenient,
 		Allow: route.Members | route.APIKeys, Audit: "application.restore",
 		Doc:          "Restores a deleted application.",
 		Placeholders: map[string]string{"deleted": "UUID of the deleted application"},
@@ -128,7 +132,7 @@ func (h *Handlers) applicationRoutes() []route.Route {
 		Allow: route.Members, Audit: "credentials.read",
 		Doc: "Returns the client ID and secret of an application.", Response: credentialsResult{},
 	}, {
-		Pattern: "POST " + route.App + "/credentials", Handle: applicationCredentials, Needs: route.Registry,
+		Pattern: "POST " + route.App + "/credentials", Handle: applicationCredentials, Flags: route.Lenient, Needs: route.Registry,
 		Allow: route.Members, Audit: "credentials.rotate",
 		Doc:      "Generates a new client secret for an application, and revokes the old secret and its tokens.",
 		Response: credentialsResult{},
@@ -187,7 +191,7 @@ func (h *Handlers) applicationRoutes() []route.Route {
 		Pattern: "GET " + route.InApp + "/credentials", Handle: applicationKeys, Allow: route.FullAccess, Audit: "credentials.read",
 		Doc: "Returns the client ID and secret of the application.", Response: credentialsResult{},
 	}, {
-		Pattern: "POST " + route.InApp + "/credentials", Handle: applicationKeys,
+		Pattern: "POST " + route.InApp + "/credentials", Handle: applicationKeys, Flags: route.Lenient,
 		Allow: route.FullAccess, Audit: "credentials.rotate",
 		Doc: "Generates a new client secret for the application, and revokes the old secret and its tokens. A body with entity " +
 			"properties is rejected.",

@@ -18,12 +18,13 @@ import (
 // systemRoutes returns the maintenance routes that Usergrid defines.
 func systemRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "PUT /system/database/setup", Aliases: []string{"/system/database/bootstrap"}, Handle: setUp,
+		Pattern: "PUT /system/database/setup", Aliases: []string{"/system/database/bootstrap"}, Handle: setUp, Flags: route.Lenient,
 		Allow: route.Superuser, Audit: "system.setup",
 		Doc:      "Has no effect, because the database is set up when a cluster first starts. Provided for Usergrid installers.",
 		Response: route.Envelope{},
 	}, {
 		Pattern: "GET,PUT /system/superuser/setup", Handle: setUpSuperuser, Allow: route.Superuser, Audit: "system.superuser",
+		Flags:    route.Lenient,
 		Doc:      "Has no effect, because a node sets up the superuser when it starts. Provided for Usergrid installers.",
 		Response: route.Envelope{},
 	}, {
@@ -32,7 +33,7 @@ func systemRoutes() []route.Route {
 		Doc: "Reports that no migration is needed.", Response: route.Result[route.Object]{},
 	}, {
 		Pattern: "PUT /system/migrate/set", Aliases: []string{"/system/migrate/run", "/system/migrate/run/{plugin}"},
-		Handle: migrations, Allow: route.Superuser, Audit: route.NotAudited,
+		Handle: migrations, Flags: route.Lenient, Allow: route.Superuser, Audit: route.NotAudited,
 		Doc: "Reports that no migration is needed.", Placeholders: map[string]string{"plugin": "ignored"},
 		Response: route.Result[route.Object]{},
 	}, {
@@ -41,19 +42,20 @@ func systemRoutes() []route.Route {
 		Response: route.Result[queueDepth]{},
 	}, {
 		Pattern: "POST /system/index/rebuild", Aliases: []string{"/system/index/rebuild/management"}, Handle: rebuildAll,
+		Flags: route.Lenient,
 		Allow: route.Superuser, Audit: route.NotAudited,
 		Doc:      "Reindexes entities that were indexed under earlier settings, in the background.",
 		Response: rebuildResult{},
 	}, {
 		Pattern: "POST /system/index/rebuild/{application}", Aliases: []string{"/system/index/rebuild/{application}/{collection}"},
-		Handle: rebuild, Allow: route.Superuser, Audit: "collection.reindex",
+		Handle: rebuild, Flags: route.Lenient, Allow: route.Superuser, Audit: "collection.reindex",
 		Doc:      "Reindexes entities that were indexed under earlier settings, in the background.",
 		Response: rebuildResult{},
 	}, {
 		Pattern: "GET /system/index/rebuild/{job}", Handle: rebuildJob, Allow: route.Superuser, Audit: route.NotAudited,
 		Doc: "Returns the progress of an index rebuild.", Response: rebuildResult{},
 	}, {
-		Pattern: "DELETE /system/applications/{application}", Handle: clearApplication, Needs: route.AppData,
+		Pattern: "DELETE /system/applications/{application}", Handle: clearApplication, Flags: route.Lenient, Needs: route.AppData,
 		Allow: route.Superuser, Audit: "application.clear",
 		Doc:    "Deletes the entities of all collections of an application, in the background.",
 		Params: clearParams{}, Response: route.Result[jobProgress]{},
@@ -62,7 +64,7 @@ func systemRoutes() []route.Route {
 		Allow: route.Superuser, Audit: route.NotAudited,
 		Doc: "Returns the progress of deleting an application's entities.", Response: route.Result[jobProgress]{},
 	}, {
-		Pattern: "POST /system/connection/dedup/{application}", Handle: deduplicateConnections,
+		Pattern: "POST /system/connection/dedup/{application}", Handle: deduplicateConnections, Flags: route.Lenient,
 		Allow: route.Superuser, Audit: route.NotAudited,
 		Doc: "Reports that there are no duplicate connections.", Response: route.Result[jobProgress]{},
 	}}

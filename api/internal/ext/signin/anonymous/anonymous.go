@@ -127,7 +127,7 @@ func serveUpgrade(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := wire.Args{Req: c.Req, Err: c.Req.CheckBodyFields("email", "password", "username", "profile")}
+	args := wire.Args{Req: c.Req}
 	u := account.Profile{Email: args.Get("email"), Username: args.Get("username")}
 	password := args.Exact("password")
 	switch {

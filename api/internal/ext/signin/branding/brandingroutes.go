@@ -21,9 +21,6 @@ func showBranding(c *route.Call) (*wire.Response, error) {
 
 // setBranding replaces the branding of an application.
 func setBranding(s *accounts.Accounts, c *route.Call) (*wire.Response, error) {
-	if err := c.Req.LimitBody(4 * MaxBrandingBytes); err != nil { // JSON escapes lengthen the templates.
-		return nil, err
-	}
 	text, err := c.Req.JSON()
 	if err != nil {
 		return nil, err

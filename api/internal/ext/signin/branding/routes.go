@@ -17,8 +17,9 @@ func routes(s *accounts.Accounts) []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/branding", Handle: bind(s, setBranding), Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: "application.branding",
-		Doc:     "Replaces the display name, return URL, logo, color and email templates of an application. Omitted settings are removed.",
-		Request: accounts.Branding{}, Response: route.Result[accounts.Branding]{}, Example: aBranding,
+		BodyBytes: 4 * MaxBrandingBytes, // JSON escapes lengthen the templates.
+		Doc:       "Replaces the display name, return URL, logo, color and email templates of an application. Omitted settings are removed.",
+		Request:   accounts.Branding{}, Response: route.Result[accounts.Branding]{}, Example: aBranding,
 	}}
 }
 

@@ -10,7 +10,7 @@ type mfaPolicy struct {
 }
 
 type startMFARequest struct {
-	Password string `json:"password,omitempty" doc:"the caller's password"`
+	accounts.ReauthRequest
 	MFAToken string `json:"mfa_token,omitempty" doc:"token of a sign-in that requires enrollment"`
 }
 

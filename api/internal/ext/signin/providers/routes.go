@@ -15,14 +15,14 @@ func (h *handlers) routes() []route.Route {
 		Doc: "Handles the redirect from an identity provider.", Placeholders: placeholders,
 		Params: callbackParams{}, Response: route.Media("text/html"),
 	}, {
-		Pattern: "POST " + route.InApp + "/authorize/{provider}", Handle: s.Handle(serveRelayCallback),
+		Pattern: "POST " + route.InApp + "/authorize/{provider}", Handle: s.Handle(serveRelayCallback), Flags: route.Lenient,
 		Allow: route.Public, Audit: route.NotAudited,
 		Doc:          "Receives the form_post response of an identity provider, and redirects the browser to the GET route.",
 		Placeholders: placeholders,
 		Request:      route.Form(callbackRequest{}), Response: route.Media("text/html"),
 	}, {
 		Pattern: "GET,POST " + route.InApp + "/auth/{service}", Handle: s.Handle(h.serveSocial),
-		Allow: route.Permitted | route.AnonymousUsers, Audit: route.NotAudited, Flags: route.ActsOnGet,
+		Allow: route.Permitted | route.AnonymousUsers, Audit: route.NotAudited, Flags: route.ActsOnGet | route.Lenient,
 		Doc:          "Signs in a user with a token from an identity provider, and creates the account if it does not exist.",
 		Placeholders: placeholders,
 		Params:       socialRequest{}, Request: route.Form(socialRequest{}), Response: accounts.UserTokenResponse{},
@@ -49,13 +49,13 @@ func (h *handlers) routes() []route.Route {
 		Doc:      "Lists the identity providers of an application, without their secrets.",
 		Response: route.Result[map[string]Provider]{},
 	}, {
-		Pattern: "POST " + route.App + "/sia-provider", Handle: h.setProvider, Needs: route.Registry,
+		Pattern: "POST " + route.App + "/sia-provider", Handle: h.setProvider, Flags: route.Lenient, Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: "provider.set",
 		Doc:    "Configures an identity provider for an application.",
 		Params: providerParams{}, Request: providerRequest{}, Response: route.Result[map[string]Provider]{},
 		Example: `{"issuer": "https://accounts.google.com", "client_ids": ["1234.apps.googleusercontent.com"], "client_secret": "…"}`,
 	}, {
-		Pattern: "DELETE " + route.App + "/sia-provider", Handle: h.removeProvider, Needs: route.Registry,
+		Pattern: "DELETE " + route.App + "/sia-provider", Handle: h.removeProvider, Flags: route.Lenient, Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: "provider.remove",
 		Doc: "Removes an identity provider.", Params: providerParams{}, Response: route.Envelope{},
 	}}

@@ -25,7 +25,7 @@ func Routes(s *accounts.Accounts) []route.Route {
 		Doc:    "Serves the form linked from an activation email, and changes nothing.",
 		Params: activateParams{}, Response: PageOrJSON,
 	}, {
-		Pattern: "POST " + route.Org + "/_activate", Handle: s.Handle(serveActivateOrganization),
+		Pattern: "POST " + route.Org + "/_activate", Handle: s.Handle(serveActivateOrganization), Flags: route.Lenient,
 		Allow: route.Public, Audit: "organization.activate",
 		Doc:     "Submits the form that activates an account or an organization.",
 		Request: route.Form(linkRequest{}), Response: PageOrJSON, Example: `{"token": "ZW0t…"}`,
@@ -73,7 +73,7 @@ func realmRoutes(s *accounts.Accounts, account, action string) []route.Route {
 		Doc:    "Serves the form linked from an activation email, and changes nothing.",
 		Params: activateParams{}, Response: PageOrJSON,
 	}, {
-		Pattern: "POST " + account + "/_activate", Handle: s.Handle(serveActivate),
+		Pattern: "POST " + account + "/_activate", Handle: s.Handle(serveActivate), Flags: route.Lenient,
 		Allow: route.Public | route.Actions, Audit: action + ".activate",
 		Doc:     "Submits the form that activates an account or an organization.",
 		Request: route.Form(linkRequest{}), Response: PageOrJSON, Example: `{"token": "ZW0t…"}`,
@@ -83,7 +83,7 @@ func realmRoutes(s *accounts.Accounts, account, action string) []route.Route {
 		Doc:    "Serves the form linked from a confirmation email, and changes nothing.",
 		Params: activateParams{}, Response: PageOrJSON,
 	}, {
-		Pattern: "POST " + account + "/_confirm", Handle: s.Handle(serveConfirm),
+		Pattern: "POST " + account + "/_confirm", Handle: s.Handle(serveConfirm), Flags: route.Lenient,
 		Allow: route.Public | route.Actions, Audit: action + ".confirm",
 		Doc:     "Submits the form that confirms an email address. With the optional `password`, it also proves the address.",
 		Request: route.Form(linkRequest{}), Response: PageOrJSON, Example: `{"token": "ZW0t…", "password": "secret"}`,

@@ -13,7 +13,7 @@ func Routes(s *accounts.Accounts) []route.Route {
 		Doc: "Serves the OAuth sign-in page.", Params: authorizeParams{}, Response: route.Media("text/html"),
 	}, {
 		Pattern: "POST /management/authorize", Handle: s.Handle(serveAuthorize),
-		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.OAuth,
+		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.OAuth | route.Lenient,
 		Doc:    "Processes the sign-in form and redirects the browser with an authorization code.",
 		Params: oauthParams{}, Request: route.Form(authorizeRequest{}), Response: route.Media("text/html"),
 	}, {
@@ -22,7 +22,7 @@ func Routes(s *accounts.Accounts) []route.Route {
 		Doc: "Serves the OAuth sign-in page.", Params: authorizeParams{}, Response: route.Media("text/html"),
 	}, {
 		Pattern: "POST " + route.InApp + "/authorize", Handle: s.Handle(serveAuthorize),
-		Allow: route.Public, Audit: route.NotAudited, Flags: route.OAuth,
+		Allow: route.Public, Audit: route.NotAudited, Flags: route.OAuth | route.Lenient,
 		Doc:    "Processes the sign-in form and redirects the browser with an authorization code.",
 		Params: oauthParams{}, Request: route.Form(authorizeRequest{}), Response: route.Media("text/html"),
 	}}

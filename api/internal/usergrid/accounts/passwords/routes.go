@@ -15,6 +15,7 @@ func Routes(s *accounts.Accounts) []route.Route {
 	}, {
 		Pattern: "POST /management/users/resetpw", Aliases: []string{route.Org + "/users/resetpw", route.InApp + "/users/resetpw"},
 		Handle: s.Handle(serveRequestReset), Allow: route.Public | route.Actions, Audit: route.NotAudited,
+		Flags:   route.Lenient,
 		Doc:     "Sends a password reset email. The response is the same whether or not the account exists.",
 		Request: route.Form(resetEmailRequest{}), Response: activation.PageOrJSON, Example: `{"email": "ann@example.com"}`,
 	}, {
@@ -24,7 +25,7 @@ func Routes(s *accounts.Accounts) []route.Route {
 		Params: activation.LinkParams{}, Response: route.Media("text/html"),
 	}, {
 		Pattern: "POST " + route.Admin + "/resetpw", Aliases: []string{route.Member + "/resetpw", route.User + "/resetpw"},
-		Handle: s.Handle(serveReset), Allow: route.Public | route.Actions, Audit: route.AuditedByHandler,
+		Handle: s.Handle(serveReset), Flags: route.Lenient, Allow: route.Public | route.Actions, Audit: route.AuditedByHandler,
 		Doc:     "Sets a new password, using the token from a password reset email.",
 		Request: route.Form(resetRequest{}), Response: activation.PageOrJSON,
 		Example: `{"token": "ZW0t…", "password1": "a better one", "password2": "a better one"}`,

@@ -10,20 +10,21 @@ import (
 func Routes(s *accounts.Accounts) []route.Route {
 	return []route.Route{{
 		Pattern: "PUT,POST " + route.Admin + "/revoketokens", Aliases: []string{route.Member + "/revoketokens"},
-		Handle: s.Handle(serveRevokeTokens), Allow: route.Self, Audit: "admin.revoke",
+		Handle: s.Handle(serveRevokeTokens), Flags: route.Lenient, Allow: route.Self, Audit: "admin.revoke",
 		Doc: "Revokes all tokens of an account.", Response: route.Envelope{},
 	}, {
 		Pattern: "PUT,POST " + route.Admin + "/revoketoken", Aliases: []string{route.Member + "/revoketoken"},
 		Handle: s.Handle(serveRevokeToken), Allow: route.CheckedByHandler | route.AnonymousUsers, Audit: "admin.revoke",
+		Flags:  route.Lenient,
 		Doc:    "Revokes one token.",
 		Params: revokeParams{}, Request: route.Form(revokeParams{}), Response: route.Envelope{},
 	}, {
 		Pattern: "PUT,POST " + route.User + "/revoketokens", Handle: s.Handle(serveRevokeTokens),
-		Allow: route.CheckedByHandler | route.AllClients | route.OtherTenants, Audit: "user.revoke", Flags: route.ReservePath,
+		Allow: route.CheckedByHandler | route.AllClients | route.OtherTenants, Audit: "user.revoke", Flags: route.ReservePath | route.Lenient,
 		Doc: "Revokes all tokens of an account.", Response: route.Envelope{},
 	}, {
 		Pattern: "PUT,POST " + route.User + "/revoketoken", Handle: s.Handle(serveRevokeToken),
-		Allow: route.CheckedByHandler | route.AllClients | route.OtherTenants, Audit: "user.revoke", Flags: route.ReservePath,
+		Allow: route.CheckedByHandler | route.AllClients | route.OtherTenants, Audit: "user.revoke", Flags: route.ReservePath | route.Lenient,
 		Doc:    "Revokes one token.",
 		Params: revokeParams{}, Request: route.Form(revokeParams{}), Response: route.Envelope{},
 	}, {
