@@ -38,9 +38,6 @@ func showBranding(c *route.Call) (*wire.Response, error) {
 
 // setBranding replaces the branding of an application.
 func setBranding(h *ext.Host, c *route.Call) (*wire.Response, error) {
-	if err := c.Req.LimitBody(MaxBytes); err != nil {
-		return nil, err
-	}
 	text, err := c.Req.JSON()
 	if err != nil {
 		return nil, err
