@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/storagetest"
 )
@@ -168,17 +169,26 @@ func TestReplacementIsHealthyOnlyAsAVoter(t *testing.T) {
 
 func TestReplacementWithANewNameWaitsForTheFormerMember(t *testing.T) {
 	t.Parallel()
-	// The delay gives the cluster time to record the outage before the replacement joins.
-	for name, delay := range map[string]time.Duration{"": 0, "immediate": 0, "late": 30 * time.Second} {
+	for _, name := range []string{"", "another-name", "early"} {
 		simtest.Run(t, func(t *testing.T) {
 			c, _ := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.Name = "" })
 			c.waitRedundant(0, 0, 1)
+			former := c.nodes[2].ID()
 			removeFormer := c.destroy(2)
 			c.machines[2].disk = storagetest.NewDisk()
 			cfg := c.config(2, 3)
 			cfg.Name = name
-			waittest.Pass(delay)
+			if name != "" { // Only the outage identifies the former member.
+				waittest.Pass(30 * time.Second)
+			}
 			c.mustSucceed(c.launch(2, cfg))
+			if name == "early" { // The cluster notices the outage only after the replacement has joined.
+				down := command.SetMemberDown{ID: former, Since: time.Now().Add(time.Second).UnixMilli()}
+				out, err := c.nodes[2].Propose(t.Context(), entity.Management, command.Command{Op: down})
+				if err != nil || out.Fault != nil {
+					t.Fatal(err, out.Fault)
+				}
+			}
 			for range 200 {
 				if c.nodes[2].Healthy(t.Context()) == nil {
 					t.Fatalf("node %q is healthy while its former member still votes", name)
