@@ -46,6 +46,7 @@ func TestLongRunsKeepEverySubstring(t *testing.T) {
 func FuzzSearchWords(f *testing.F) {
 	f.Add("Café 東京 \u1112\u1161 ก\u0e48\xff")
 	f.Add("ولل\u200cكتاب ובה׳ הִ हिन्दी ーｶﾞｰ・ㅋㅋ ก" + strings.Repeat("\u0e48", 200))
+	f.Add("والكتابC++ وa+b ובF#")
 	f.Add("C++17 a+b Wi-Fi’s м'я-со# " + strings.Repeat("ab-", 40) + strings.Repeat("c", 62) + "++")
 	f.Fuzz(func(t *testing.T, text string) {
 		terms := searchTerms(text, true)

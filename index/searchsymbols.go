@@ -1,6 +1,7 @@
 package index
 
 import (
+	"math/bits"
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/storage/keys"
@@ -49,7 +50,7 @@ type symbolScanner struct {
 	compound  []byte     // the connected words before pending, without their separators
 	lastPart  int        // offset of the last word in compound
 	pair      []byte     // buffer for the previous word followed by pending
-	others    [3][]byte  // buffer for [SearchWord.others]
+	others    [4][]byte  // buffer for [SearchWord.others]
 }
 
 // scan yields the words of a case-folded string.
@@ -96,16 +97,24 @@ func isDigitByte(b byte) bool { return b >= '0' && b <= '9' }
 
 // addSuffix gives the word a spelling with the symbols that follow it. That spelling becomes the
 // word's Text unless the symbols only separate it from the next word, as in "a+b" or "issue#12".
+// If the word has joints, as after an Arabic particle, the symbols also belong to its last part.
 func (w *SearchWord) addSuffix(after gap, isFollowed bool) {
-	if after.suffixSize == 0 || w.IsRun || w.MayHaveVariants() || len(w.Text) > keys.MaxWord-maxSuffix {
+	if after.suffixSize == 0 || w.IsRun || len(w.Text) > keys.MaxWord-maxSuffix {
+		return
+	}
+	lastPart := max(0, bits.Len64(w.joints)-1)
+	if w.Text[lastPart] >= hebrewLead {
 		return
 	}
 	suffix := after.suffix[:after.suffixSize]
-	isLetter := utf8.RuneCount(w.Text) == 1 && !isDigitByte(w.Text[0])
+	isLetter := utf8.RuneCount(w.Text[lastPart:]) == 1 && !isDigitByte(w.Text[lastPart])
 	isName := string(suffix) == "++" || (isLetter && string(suffix) == "#") // as in "c++17" or "f#m"
 	isSeparator := isFollowed && after.size == after.suffixSize && !isName
 	bare := len(w.Text)
 	w.Text = append(w.Text, suffix...)
+	if lastPart > 0 {
+		w.others = append(w.others, w.Text[lastPart:])
+	}
 	if isSeparator {
 		w.others = append(w.others, w.Text)
 		w.Text = w.Text[:bare]

@@ -56,17 +56,18 @@ func (w *SearchWord) MayHaveVariants() bool {
 // Many Hebrew roots start with the letter of a particle, so a stem of two letters is visited only
 // after the article, or if shortStems is set.
 func (w *SearchWord) EachVariant(shortStems bool, visit func([]byte)) {
-	w.eachPart(visit)
+	bare := SearchWord{Text: bytes.TrimRight(w.Text, "+#"), joints: w.joints}
+	bare.eachPart(visit)
 	for _, other := range w.others {
 		visit(other)
 	}
 	switch w.Text[0] {
 	case hebrewLead:
-		eachHebrewStem(w.Text, shortStems, visit)
+		eachHebrewStem(bare.Text, shortStems, visit)
 	case arabicLead, arabicLead + 1:
-		eachArabicStem(w.Text, visit)
+		eachArabicStem(bare.Text, visit)
 	case indicLead:
-		if respelled := withAnusvara(w.Text); respelled != nil {
+		if respelled := withAnusvara(bare.Text); respelled != nil {
 			visit(respelled)
 		}
 	}
