@@ -71,12 +71,17 @@ func invalid(format string, args ...any) error {
 // Every organization can put a display name into emails, so a name cannot contain markup, a URL
 // scheme, an email address or invisible formatting characters.
 func CheckDisplayName(name string) error {
-	const punctuation = " .,-_&'!?()+"
+	const punctuation = " .,-_&'’!?()+"
 	forbidden := func(r rune) bool {
 		return !unicode.In(r, unicode.L, unicode.M, unicode.N) && !strings.ContainsRune(punctuation, r)
 	}
-	if len(name) > MaxDisplayNameBytes || name != strings.TrimSpace(name) || strings.ContainsFunc(name, forbidden) {
-		return invalid("must be at most %d bytes of letters, digits and the characters %q, without leading or trailing spaces", MaxDisplayNameBytes, punctuation)
+	for _, r := range name {
+		if forbidden(r) {
+			return invalid("must not contain %#U; use only letters, digits and the characters %q", r, punctuation)
+		}
+	}
+	if len(name) > MaxDisplayNameBytes || name != strings.TrimSpace(name) {
+		return invalid("must be at most %d bytes long, without leading or trailing spaces", MaxDisplayNameBytes)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/email"
@@ -94,6 +95,10 @@ func encodeMessages(b *accounts.Branding) (string, error) {
 func Patch(ctx context.Context, s *accounts.Accounts, app *directory.Application, b *accounts.Branding, protocol uint32) (directory.Fields, error) {
 	if err := check(b); err != nil {
 		return nil, err
+	}
+	// A node of release 0.4 validates the name again when it sends an email, and would reject it.
+	if protocol < 14 && strings.Contains(b.DisplayName, "’") {
+		return nil, fault.New(fault.NotImplemented, "branding.displayName: the character ’ needs protocol 14, but the cluster uses protocol %d; use ', or retry after all nodes are upgraded", protocol)
 	}
 	values, err := encodeEmails(ctx, s, app, b, protocol)
 	if err != nil {
