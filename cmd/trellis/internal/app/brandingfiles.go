@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -8,8 +9,13 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/trellisdb/trellis/cmd/trellis/internal/client"
 )
 
 // templateParts lists the suffixes of the files of an email template. The first match applies.
@@ -147,6 +153,59 @@ func (b *brandingFiles) addMessages(file, relative string) error {
 	b.config.keys = append(b.config.keys, configKey{file: messages.name, path: setting, line: 1})
 	b.config.keys = append(b.config.keys, messages.keys...)
 	return b.set(file, json.RawMessage(messages.json), "translations", tag, "messages")
+}
+
+// messagesPath matches the path of the messages of one language.
+var messagesPath = regexp.MustCompile(`^branding\.translations\.[^.]+\.messages$`)
+
+// convertMessages appends the messages in the mapping n to f.json. It flattens nested mappings by
+// joining their keys with periods.
+func (f *configFile) convertMessages(n *yaml.Node, setting string) error {
+	f.json = append(f.json, '{')
+	if err := f.appendMessages(n, setting, "", map[string]bool{}); err != nil {
+		return err
+	}
+	f.json = append(f.json, '}')
+	return nil
+}
+
+// appendMessages appends the messages in the mapping n, with a prefix before each key. It adds the
+// keys to seen.
+func (f *configFile) appendMessages(n *yaml.Node, setting, prefix string, seen map[string]bool) error {
+	const maxKeyBytes = 512 // This also ends a cycle of aliases.
+	entries, err := client.YAMLEntries(f.name, n)
+	if err != nil {
+		return err
+	}
+	if len(entries) == 0 && prefix != "" {
+		return f.errorAt(n, "message %.100q must be a string", strings.TrimSuffix(prefix, "."))
+	}
+	for _, e := range entries {
+		key := prefix + e.Key
+		value := cmp.Or(e.Value.Alias, e.Value)
+		switch {
+		case len(key) > maxKeyBytes:
+			return f.errorAt(e.Position, "key %.100q exceeds %d bytes", key, maxKeyBytes)
+		case value.Kind == yaml.MappingNode:
+			err = f.appendMessages(value, setting, key+".", seen)
+		case seen[key]:
+			return f.errorAt(e.Position, "message %.100q must appear only once", key)
+		case value.ShortTag() != "!!str" && value.ShortTag() != "!!timestamp":
+			return f.errorAt(e.Position, "message %.100q must be a string; put its text in quotes", key)
+		default:
+			if len(seen) > 0 {
+				f.json = append(f.json, ',')
+			}
+			seen[key] = true
+			f.keys = append(f.keys, configKey{f.name, setting + "." + key, e.Position.Line})
+			f.json = append(appendJSONString(f.json, key), ':')
+			err = f.convert(value, setting, 0)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // addTemplatePart adds a file with the subject, text or HTML of an email. It ignores other types of

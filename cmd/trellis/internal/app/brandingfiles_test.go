@@ -19,7 +19,7 @@ func readBrandedProject(t *testing.T, changes map[string]string) (*configFile, e
 		"emails/fr/user-pin.subject.txt": "Code\n",
 		"emails/fr/user-pin.html":        "<p>${pin}",
 		"emails/fr/user-pin.mjml":        "source",
-		"translations/fr.yaml":           "a: un\nsite: deux",
+		"translations/fr.yaml":           "a: {b: {c: un}}\nsite: deux",
 	}
 	maps.Copy(files, changes)
 	tree := fstest.MapFS{}
@@ -39,7 +39,7 @@ func TestBrandingIncludesFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = `{"branding":{"templates":{"user-pin":{"text":"${pin} ${env:HOME}"}},"translations":{"fr":{` +
-		`"messages":{"a":"un","site":"deux"},"templates":{"user-pin":{"html":"<p>${pin}","subject":"Code"}}}}}}`
+		`"messages":{"a.b.c":"un","site":"deux"},"templates":{"user-pin":{"html":"<p>${pin}","subject":"Code"}}}}}}`
 	if string(f.json) != want || len(f.directories) != 2 {
 		t.Errorf("got %s from %q", f.json, f.directories)
 	}
@@ -56,6 +56,11 @@ func TestInvalidBrandingFiles(t *testing.T) {
 		{"trellis.yaml", "branding: {templates: ../emails}", "a directory below"},
 		{"trellis.yaml", "branding: {templates: missing}", "branding.templates: "},
 		{"translations/fr.json", "{}", "already set"},
+		{"translations/ar.yaml", "a.b: x\na:\n  b: y", `ar.yaml:3: message "a.b" must appear only once`},
+		{"translations/ar.yaml", "a:\n  b: [x]", `ar.yaml:2: message "a.b" must be a string`},
+		{"translations/ar.yaml", "a: &a {b: *a}", "exceeds 512 bytes"},
+		{"translations/ar.yaml", "a: Attention : x", "line 1: mapping values are not allowed in this context; quote"},
+		{"translations/ar.yaml", "a: b\nc: Attention : x", "line 2: mapping values are not allowed in this context; quote"},
 		{"translations/fr.po", "", "LANGUAGE.yaml"},
 		{"emails/user-pin.html", "\xff", "UTF-8"},
 	} {

@@ -84,6 +84,9 @@ func (f *configFile) convert(n *yaml.Node, path string, depth int) error {
 	case yaml.AliasNode:
 		return f.convert(n.Alias, path, depth+1)
 	case yaml.MappingNode:
+		if messagesPath.MatchString(path) {
+			return f.convertMessages(n, path)
+		}
 		return f.convertMapping(n, path, depth)
 	case yaml.SequenceNode:
 		f.json = append(f.json, '[')

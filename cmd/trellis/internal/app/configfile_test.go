@@ -56,6 +56,8 @@ func TestLocalSecretsAcceptDotenvSyntax(t *testing.T) {
 		`KEY="say \"hi\""`:                 `say "hi"`,
 		"HOST_1=h\nKEY=${HOST_1}/path":     "h/path",
 		`KEY='pa$WORD'`:                    "pa$WORD",
+		`KEY="a\$WORD $$WORD"`:             "a$WORD $WORD",
+		"A=1\nKEY=${A:-$WORD}${WORD-b}$A":  "1b1",
 		"KEY=${TRELLIS_TOKEN:-hidden}":     "hidden",
 	} {
 		writeFile(t, client.LocalSecretsFile, text)
@@ -67,6 +69,18 @@ func TestLocalSecretsAcceptDotenvSyntax(t *testing.T) {
 		writeFile(t, client.LocalSecretsFile, text)
 		if _, err := p.LocalSecrets(); err == nil || strings.Contains(err.Error(), "sesame") {
 			t.Errorf("%q: got %v, want an error without the value", text, err)
+		}
+	}
+}
+
+func TestLocalSecretsRejectUnsetVariables(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := &client.Project{Dir: "."}
+	for _, value := range []string{`"pa$sesame"`, "${sesame}", `a\$sesame`, "${WORD:-a}$sesame", "${WORD:-$sesame}"} {
+		writeFile(t, client.LocalSecretsFile, "A='$b'\nPW="+value)
+		const want = ".env.local: PW: value refers to a variable that is not set; put a value that contains $ in single quotes"
+		if _, err := p.LocalSecrets(); err == nil || err.Error() != want {
+			t.Errorf("%s: got %v, want %q", value, err, want)
 		}
 	}
 }

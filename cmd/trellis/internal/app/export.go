@@ -60,6 +60,7 @@ before the log entry --before, or by default at the end of the archive. Use
 	_ = cmd.MarkFlagRequired("output") // cannot fail, because the flag is defined above
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o.Credentials = c.credentials
+		rows.inferFormat(*out)
 		if err := rows.checkFlags(cmd, o.Collection); err != nil {
 			return err
 		}

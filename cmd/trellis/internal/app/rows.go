@@ -43,9 +43,16 @@ func rejectFlags(cmd *cobra.Command, reason string, names ...string) error {
 type rowExport struct{ format, query, decimal string }
 
 func (e *rowExport) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&e.format, "format", "", "csv or json, to export only the rows of --collection")
+	cmd.Flags().StringVar(&e.format, "format", "", "csv or json, to export only the rows of --collection (default: csv if the name ends in .csv)")
 	cmd.Flags().StringVar(&e.query, "ql", "", "query that selects the rows and columns (requires --format)")
 	cmd.Flags().StringVar(&e.decimal, "decimal", "", `"," for decimal commas and semicolons (requires --format csv)`)
+}
+
+// inferFormat selects CSV if no format is set and the name of the output file indicates it.
+func (e *rowExport) inferFormat(path string) {
+	if strings.HasSuffix(strings.ToLower(strings.TrimSuffix(path, ".gz")), ".csv") {
+		e.format = cmp.Or(e.format, "csv")
+	}
 }
 
 // checkFlags returns an error for flags that do not apply to the chosen kind of export.
@@ -56,9 +63,9 @@ func (e *rowExport) checkFlags(cmd *cobra.Command, collection string) error {
 	case e.format != "csv" && e.format != "json":
 		return fmt.Errorf("--format must be csv or json (got %q)", e.format)
 	case collection == "":
-		return errors.New("--format requires --collection")
+		return errors.New("--format requires --collection, as does an output file named *.csv")
 	}
-	return rejectFlags(cmd, "cannot be combined with --format", "connections", "credentials", "without-data", "from", "at", "before")
+	return rejectFlags(cmd, "cannot be combined with --format or an output file named *.csv", "connections", "credentials", "without-data", "from", "at", "before")
 }
 
 // fetch streams the rows of a collection to w.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"syscall"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/sirupsen/logrus"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/trellisdb/trellis/api/server"
@@ -284,23 +286,58 @@ func (p *Project) LocalSecrets() (map[string]string, error) {
 	return parseSecrets(p.Path(LocalSecretsFile), string(text))
 }
 
+const quoteAdvice = "put a value that contains $ in single quotes"
+
 // dotenvLine matches the line number at the start of an error from package dotenv.
 var dotenvLine = regexp.MustCompile(`^line (\d+):`)
 
 // parseSecrets parses a file in the dotenv format. Its errors never quote a value.
 func parseSecrets(file, text string) (map[string]string, error) {
+	logrus.SetOutput(io.Discard) // Package dotenv logs unset variables, which can be part of a secret.
 	text = strings.ReplaceAll(text, "\r\n", "\n")
 	secrets, err := dotenv.ParseWithLookup(strings.NewReader(text), lookUpUnlessOwn)
 	if err != nil {
 		if line := dotenvLine.FindStringSubmatch(err.Error()); line != nil {
 			return nil, fmt.Errorf(`%s:%s: line must have the form NAME=value or NAME="value"`, file, line[1])
 		}
-		return nil, fmt.Errorf("%s: invalid reference to a variable; put a value that contains $ in single quotes", file)
+		return nil, fmt.Errorf("%s: invalid reference to a variable; %s", file, quoteAdvice)
 	}
 	if _, found := secrets[""]; found {
 		return nil, fmt.Errorf("%s: every value must have a name, as in NAME=value", file)
 	}
+	if err := checkReferences(file, text); err != nil {
+		return nil, err
+	}
 	return secrets, nil
+}
+
+// unsetMarker is the default value that [checkReferences] gives to variables.
+const unsetMarker = "\x00unset\x00"
+
+var (
+	// plainReference matches $NAME and ${NAME}, which have no default value.
+	plainReference = regexp.MustCompile(`(?i)\$(?:([_a-z]\w*)|\{([_a-z]\w*)\})`)
+	// literalReference matches a marked reference that was not expanded, because it is quoted or escaped.
+	literalReference = regexp.MustCompile(`(?i)\$\{\w+-` + unsetMarker + `\}`)
+)
+
+// checkReferences returns an error if a value in a dotenv file refers to an unset variable without
+// a default. Package dotenv expands such a reference to "", so checkReferences parses a copy of the
+// text in which the default is [unsetMarker].
+func checkReferences(file, text string) error {
+	marked := plainReference.ReplaceAllString(text, "$${${1}${2}-"+unsetMarker+"}")
+	values, err := dotenv.ParseWithLookup(strings.NewReader(marked), lookUpUnlessOwn)
+	if err != nil {
+		return fmt.Errorf("%s: invalid reference to a variable; %s", file, quoteAdvice)
+	}
+	maps.DeleteFunc(values, func(_, value string) bool {
+		return !strings.Contains(literalReference.ReplaceAllString(value, ""), unsetMarker)
+	})
+	if len(values) == 0 {
+		return nil
+	}
+	names := strings.Join(slices.Sorted(maps.Keys(values)), ", ")
+	return fmt.Errorf("%s: %s: value refers to a variable that is not set; %s", file, EscapeLine(names), quoteAdvice)
 }
 
 // lookUpUnlessOwn is like [os.LookupEnv], but hides the variables of Trellis. They include its
@@ -351,6 +388,12 @@ var unquotedVariable = regexp.MustCompile(`(?m)^[^#\n]*[^$#][{\[,][^'"#\n]*?(\$\
 func ExplainYAMLError(name string, text []byte, err error) error {
 	if m := unquotedVariable.FindSubmatch(text); m != nil && strings.Contains(err.Error(), "expected ','") {
 		err = fmt.Errorf("%w; inside { } or [ ], quote a value that contains a variable, as in '%s'", err, m[1])
+	}
+	const misplacedColon = "mapping values are not allowed"
+	if strings.Contains(err.Error(), misplacedColon) {
+		// The parser omits the number of the first line.
+		problem := strings.Replace(err.Error(), "yaml: "+misplacedColon, "yaml: line 1: "+misplacedColon, 1)
+		err = fmt.Errorf(`%s; quote a value that contains ": ", or correct the indentation`, problem)
 	}
 	return fmt.Errorf("%s: invalid configuration: %w", name, err)
 }
