@@ -32,6 +32,13 @@ func TestMessageFallsBack(t *testing.T) {
 	}
 }
 
+func TestEmptyEnglishTranslationSelectsTheBuiltInText(t *testing.T) {
+	l := NewCatalog("fr", map[string]map[string]string{"fr": {"a": "fr"}, "en": nil}).Select("en-US")
+	if text, found := l.Message("a"); found || l.MessageTag() != BuiltIn {
+		t.Errorf("got %q in %s, want the built-in text", text, l.MessageTag())
+	}
+}
+
 func TestCheckTag(t *testing.T) {
 	for tag, valid := range map[string]bool{"fr": true, "zh-Hant": true, "pt-br": false, "pt_BR": false, "": false, "und": false, "fr-u-co-phonebk": false} {
 		if err := CheckTag(tag); (err == nil) != valid {
