@@ -7,7 +7,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/internal/jsontext"
 )
 
 // These properties of an application record hold its branding. They are server properties, so they
@@ -25,8 +24,10 @@ const (
 
 // BrandingProperty returns the value of one of these properties, or "" if it is not set.
 func (a *Application) BrandingProperty(name string) string {
-	text, _ := jsontext.FindText(a.Record.JSON, name)
-	return text
+	if a.properties == nil {
+		return ""
+	}
+	return text(a.properties, name)
 }
 
 // TranslatedMessages decodes the text of the hosted pages, by language and key. The result has an

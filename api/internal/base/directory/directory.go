@@ -65,8 +65,12 @@ type Directory struct {
 	patching  fairshare.Locks[entity.ID]    // held during the update of a record; see AdmitPatch
 	compiling fairshare.Locks[entity.AppID] // held while a large set of permissions is compiled
 
+	// A [loader] holds these locks. It may lock an organization after an application.
+	loadingApplications, loadingOrganizations fairshare.Locks[string]
+
 	organizations cache[string, *Organization]
-	applications  cache[route, *Application]
+	routes        cache[route, entity.ID]
+	applications  cache[entity.ID, *Application] // nil if the organization is deleted
 	numbers       cache[entity.AppID, entity.ID]
 	tokens        cache[[32]byte, session]
 	clients       cache[[32]byte, *auth.Principal]
@@ -91,7 +95,8 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 	d := &Directory{
 		cfg: cfg, cluster: node, tokenKey: auth.DeriveKey(key, "token"), passwords: passwords,
 		organizations: newCache[string, *Organization](cfg.CacheEntries),
-		applications:  newCache[route, *Application](cfg.CacheEntries),
+		routes:        newCache[route, entity.ID](cfg.CacheEntries),
+		applications:  newCache[entity.ID, *Application](cfg.CacheEntries),
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
 		tokens:        newCache[[32]byte, session](cfg.CacheEntries),
 		clients:       newCache[[32]byte, *auth.Principal](cfg.CacheEntries),

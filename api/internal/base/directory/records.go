@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/locale"
+	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -77,6 +78,20 @@ type Application struct {
 	Catalog func() (*locale.Catalog, error)
 
 	Record entity.Entity // stored record; its JSON must not be modified or returned to clients
+
+	properties *record // index of Record.JSON; nil for the management application
+	redirects  func() (redirect.Allow, error)
+}
+
+// size estimates the memory that a uses after all of its properties have been decoded, in bytes. It
+// is 0 if a is nil.
+func (a *Application) size() int {
+	if a == nil {
+		return 0
+	}
+	const expansion = 8 // A map of short strings is much larger than its JSON.
+	decoded := len(lookup(a.properties, Messages)) + len(lookup(a.properties, RedirectURIs)) + len(lookup(a.properties, SignInProperty))
+	return len(a.Record.JSON) + len(a.BaseURL) + expansion*decoded
 }
 
 // FullName returns "org/app", in lowercase.
@@ -104,6 +119,7 @@ var indexedNames = map[string]bool{
 	"registration_requires_email_confirmation": true, "registration_requires_admin_approval": true, "notify_admin_of_new_users": true,
 	RateOfAddress: true, RateOfUser: true, RateOfAll: true, command.DeletedAt: true, DisplayName: true, ReturnURL: true,
 	LogoURL: true, Color: true, RedirectURIs: true, Emails: true, "language": true,
+	EmailTemplates: true, Language: true, Messages: true, SignInProperty: true,
 }
 
 func parseRecord(e *entity.Entity) (*record, error) {
@@ -197,9 +213,10 @@ func organizationOf(e entity.Entity) (*Organization, error) {
 	return o, nil
 }
 
-// applicationOf decodes the record of an application. It returns nil if the application's
-// organization is deleted.
-func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
+// applicationOf decodes the record of an application. [loader.refresh] sets the fields that depend
+// on other records.
+func applicationOf(e entity.Entity) (*Application, error) {
+	e.JSON = bytes.Clone(e.JSON)
 	v, err := parseRecord(&e)
 	if err != nil {
 		return nil, err
@@ -219,32 +236,14 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 		ConfirmUsers: flag(v, "registration_requires_email_confirmation", false), ApproveUsers: flag(v, "registration_requires_admin_approval", false),
 		NotifyOfUsers: flag(v, "notify_admin_of_new_users", false),
 	}
-	a.Record.JSON = bytes.Clone(e.JSON)
+	a.properties = v
 	a.OrganizationName, a.Name, _ = strings.Cut(strings.ToLower(text(v, "name")), "/")
 	a.SignIn = signInSettingsOf(v)
 	a.TokenTTL, a.HasTTL = integer(v, "accesstokenttl")
-	route, ok, err := tables.Routes.Get(view, a.Number)
-	if err != nil {
-		return nil, err
-	}
-	if !ok || route.ID != e.ID {
-		return nil, fault.New(fault.Corrupt, "missing routing entry for application %s", e.ID)
-	}
-	a.Partition = route.Partition
-	o, err := readOrganization(view, org.String())
-	if err != nil {
-		return nil, err
-	}
-	if o == nil {
-		return nil, nil
-	}
-	a.BaseURL = strings.TrimRight(o.Settings[SettingBaseURL], "/")
 	a.Branding = brandingOf(v)
 	a.HasEmails = lookup(v, Emails) != nil
 	a.Catalog = lazyCatalog(a)
-	a.Connections = o.Settings[SettingConnections]
-	a.OrganizationRates = o.Rates
-	a.Detached = new(a.Application)
+	a.redirects = lazyRedirects(v)
 	return a, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/schema"
@@ -71,13 +72,18 @@ func ParseRedirects(value []byte) (redirect.Allow, error) {
 // Redirects returns the URIs to which the application's OAuth authorization endpoint may redirect.
 // No URI is allowed unless an administrator has configured it.
 func (a *Application) Redirects() (redirect.Allow, error) {
-	v, err := parseRecord(&a.Record)
-	if err != nil {
-		return redirect.Allow{}, err
-	}
-	list := lookup(v, RedirectURIs)
-	if list == nil {
+	if a.redirects == nil {
 		return redirect.Allow{}, nil
 	}
-	return ParseRedirects(list)
+	return a.redirects()
+}
+
+// lazyRedirects returns a function that parses the redirect URIs of a record on its first call. It
+// returns nil if the record has none.
+func lazyRedirects(v *record) func() (redirect.Allow, error) {
+	list := lookup(v, RedirectURIs)
+	if list == nil {
+		return nil
+	}
+	return sync.OnceValues(func() (redirect.Allow, error) { return ParseRedirects(list) })
 }

@@ -12,17 +12,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
-	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
-
-// route identifies an application as it appears in a request path. org is empty if the path
-// contains only the application's UUID.
-type route struct{ org, app string }
 
 // Organization returns the organization identified by a path segment, which is a case-insensitive
 // name or a UUID. It returns a Management error if the organization does not exist.
@@ -31,22 +26,19 @@ func (d *Directory) Organization(ctx context.Context, segment string) (*Organiza
 	if err != nil {
 		return nil, err
 	}
-	key := casefold.String(segment)
-	if o, at, ok := d.organizations.get(key); ok && at == version {
-		return o, nil
+	org, at, ok := d.organizations.get(segmentKey(segment))
+	if !ok || at != version {
+		err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+			org, err = loader{d, v, version}.organization(ctx, segment)
+			return err
+		})
 	}
-	var org *Organization
-	err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		org, err = readOrganization(v, segment)
-		return err
-	})
 	if err != nil {
 		return nil, err
 	}
-	if org == nil {
+	if org == nil || org.Deleted {
 		return nil, fault.New(fault.Management, "Could not find organization for ID: %s", clip(segment))
 	}
-	d.organizations.putWeighted(strings.Clone(key), org, version, weightOf(len(key)+org.size()))
 	return org, nil
 }
 
@@ -112,98 +104,59 @@ func readAnyOrganization(v *storage.View, segment string) (*Organization, error)
 // name or a UUID. It returns an OrganizationApplicationNotFound error if the application does not
 // exist or is deleted.
 func (d *Directory) Application(ctx context.Context, org, app string) (*Application, error) {
-	return d.application(ctx, route{org, app})
+	version, err := d.version(ctx, entity.Management)
+	if err != nil {
+		return nil, err
+	}
+	if id, at, ok := d.routes.get(routeOf(org, app)); ok && at == version {
+		if a, at, _ := d.applications.get(id); a != nil && at == version {
+			return a, nil
+		}
+	}
+	var a *Application
+	err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+		a, err = loader{d, v, version}.applicationAt(ctx, org, app)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if a == nil {
+		name := clip(app)
+		if org != "" {
+			name = clip(org) + "/" + name
+		}
+		return nil, applicationNotFound(name)
+	}
+	return a, nil
 }
 
 // ApplicationByID returns the application with the given UUID. It returns an
 // OrganizationApplicationNotFound error if the application does not exist or is deleted. The result
 // can be the management application; package auth restricts access to it.
 func (d *Directory) ApplicationByID(ctx context.Context, id entity.ID) (*Application, error) {
-	return d.application(ctx, route{app: id.String()})
-}
-
-func (d *Directory) application(ctx context.Context, r route) (*Application, error) {
 	version, err := d.version(ctx, entity.Management)
 	if err != nil {
 		return nil, err
 	}
-	key := route{casefold.String(r.org), casefold.String(r.app)}
-	if a, at, ok := d.applications.get(key); ok && at == version {
-		return a, nil
+	a, at, ok := d.applications.get(id)
+	if !ok || at != version {
+		err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
+			a, err = loader{d, v, version}.application(ctx, id)
+			return err
+		})
 	}
-	var app *Application
-	err = d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		app, err = readApplication(v, r)
-		return err
-	})
 	if err != nil {
 		return nil, err
 	}
-	if app == nil {
-		name := clip(r.app)
-		if r.org != "" {
-			name = clip(r.org) + "/" + name
-		}
-		return nil, fault.New(fault.OrganizationApplicationNotFound, "Could not find application for %s", name)
+	if a == nil {
+		return nil, applicationNotFound(id.String())
 	}
-	size := len(key.org) + len(key.app) + len(app.Record.JSON) + len(app.BaseURL)
-	d.applications.putWeighted(route{strings.Clone(key.org), strings.Clone(key.app)}, app, version, weightOf(size))
-	return app, nil
+	return a, nil
 }
 
-// readApplication returns the application identified by r, or nil if it does not exist.
-func readApplication(v *storage.View, r route) (*Application, error) {
-	id, isID := entity.ParseID(r.app)
-	if r.org == "" {
-		if !isID {
-			return nil, nil
-		}
-		return readApplicationByID(v, id)
-	}
-	org, err := readOrganization(v, r.org)
-	if err != nil {
-		return nil, err
-	}
-	if org == nil {
-		return nil, nil
-	}
-	if isID {
-		a, err := readApplicationByID(v, id)
-		if err != nil {
-			return a, err
-		}
-		if a != nil && a.Organization == org.ID {
-			return a, nil
-		}
-	}
-	e, ok, err := findBy(v, entity.Management, applicationsName, "name", org.Key()+"/"+strings.TrimSpace(r.app))
-	if err != nil {
-		return nil, err
-	}
-	if !ok {
-		return nil, nil
-	}
-	return applicationOf(v, e)
-}
-
-func readApplicationByID(v *storage.View, id entity.ID) (*Application, error) {
-	if id == entity.ManagementID {
-		a := &Application{Partition: entity.System}
-		a.ID = id
-		a.Number = entity.Management
-		a.Name = "management"
-		a.OrganizationName = "management"
-		a.Detached = new(a.Application)
-		return a, nil
-	}
-	e, ok, err := find(v, entity.Management, applicationsName, id)
-	if err != nil {
-		return nil, err
-	}
-	if !ok {
-		return nil, nil
-	}
-	return applicationOf(v, e)
+func applicationNotFound(name string) error {
+	return fault.New(fault.OrganizationApplicationNotFound, "Could not find application for %s", name)
 }
 
 // AppName identifies an application in a listing.
