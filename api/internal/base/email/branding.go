@@ -33,13 +33,16 @@ const (
 	directionVariable = "dir"
 )
 
+// resetBaseVariable holds the URL of the hosted reset page, without a token.
+const resetBaseVariable = "reset_url_base"
+
 var appVariables = []string{appNameVariable, returnURLVariable, userNameVariable, languageVariable, directionVariable}
 
 // trustedVariables lists the variables that are not secret and that no user can choose.
-var trustedVariables = []string{appNameVariable, returnURLVariable, "reset_url_base", "user_uuid", "application_id"}
+var trustedVariables = []string{appNameVariable, returnURLVariable, resetBaseVariable, "user_uuid", "application_id"}
 
-// secretVariables lists the variables, other than links, that let the recipient sign in.
-var secretVariables = []string{"pin", "code", "raw_token"}
+// secretVariables lists the variables, other than an email's link, that let the recipient sign in.
+var secretVariables = []string{"pin", "code", "raw_token", "reset_url"}
 
 // Branding adapts one email to the application that it is about. The zero value changes nothing.
 type Branding struct {
@@ -47,7 +50,7 @@ type Branding struct {
 	ReturnURL string      // URL of the application; only a Template can refer to it
 	Template  AppTemplate // replaces the server's template and footer, unless it is zero
 
-	// The following fields are set only for delivery, and are not encoded.
+	// The following fields are not encoded.
 	Language string // BCP 47 tag of Template; empty means English
 	LinkURL  string // replaces the target of the email's link; must be a registered redirect URI
 }
@@ -107,10 +110,13 @@ func (b *Branding) Check(key Key) error {
 	if err != nil {
 		return err
 	}
-	if err := checkText(&p.kind, p.text); err != nil {
+	if b.LinkURL != "" && slices.Contains(slices.Concat(p.text.names(), p.html.names()), resetBaseVariable) {
+		return invalid("${%s} always leads to the hosted page, so it must not be used with branding.links; use ${%s}, or remove the link", resetBaseVariable, p.kind.link)
+	}
+	if err := checkText(&p.kind, p.text, b.Name); err != nil {
 		return err
 	}
-	return checkMarkup(&p.kind, p.html)
+	return checkMarkup(&p.kind, p.html, b.Name)
 }
 
 // parse validates b and returns its parsed template, which is empty if b has none. It does not check
@@ -211,6 +217,7 @@ func renderAppTemplate(m *Message) (Rendered, error) {
 	if err != nil {
 		return Rendered{}, err
 	}
+	p.separateSecrets()
 	language := cmp.Or(m.Branding.Language, locale.BuiltIn)
 	line := func(name string) string {
 		switch name {

@@ -53,7 +53,7 @@ func NewTemplates(overrides fs.FS) (*Templates, error) {
 	t := &Templates{mails: map[Key]parts{}}
 	for _, k := range kinds() {
 		name := string(k.key)
-		t.mails[k.key] = parts{
+		p := parts{
 			kind:    k,
 			subject: s.parse(name+".subject.txt", &k, true),
 			// Render appends the email's link to the text part, so the text template must not use
@@ -61,6 +61,8 @@ func NewTemplates(overrides fs.FS) (*Templates, error) {
 			text: s.parse(name+".txt", &k, false),
 			html: s.parse(name+".html", &k, true),
 		}
+		p.separateSecrets()
+		t.mails[k.key] = p
 	}
 	t.footerText = s.parse("footer.txt", &kind{}, false)
 	t.footerHTML = s.parse("footer.html", &kind{}, false)

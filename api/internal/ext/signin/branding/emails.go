@@ -36,7 +36,7 @@ func checkTemplates(b *accounts.Branding) error {
 			if size > maxTemplatesBytes {
 				return at(path, accounts.BadRequest("the templates of all languages must be at most %d bytes long in total", maxTemplatesBytes))
 			}
-			branding := email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}
+			branding := email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t, LinkURL: b.Links[key]}
 			if err := branding.Check(key); err != nil {
 				return at(path, err)
 			}
