@@ -117,3 +117,17 @@ func TestEmailLinksLeadOnlyToRedirectURIs(t *testing.T) {
 		t.Errorf("email after the URI was removed: %+v", mail)
 	}
 }
+
+func TestEmailLinkConflictsWithTheHostedPageInATemplate(t *testing.T) {
+	t.Parallel()
+	w := newEmailWorld(t)
+	w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox", Token: w.Acme.Owner, Body: apitest.Object{"redirect_uris": []string{"shop://account"}}})
+	templates := apitest.Object{"user-password-reset": apitest.Object{"subject": "s", "text": "${reset_url} ${reset_url_base}?token=${raw_token}"}}
+	branding := apitest.Object{"translations": apitest.Object{"fr": apitest.Object{"templates": templates}}}
+	call := apitest.Call{Method: "PUT", Path: sandboxManagement + "/branding", Token: w.Acme.Owner, Body: branding}
+	w.OK(call)
+	branding["links"] = apitest.Object{"user-password-reset": "shop://account"}
+	if a := w.Request(call); a.Status != 400 || !strings.Contains(a.Text, "branding.links") {
+		t.Errorf("got %d %s", a.Status, a.Text)
+	}
+}

@@ -69,11 +69,17 @@ func (c *Call) proposeRecovery(app entity.AppID, now int64, op command.Op, then 
 	return cluster.Run(ctx, c.Cluster, command.Unrestricted(), command.Command{App: app, Time: now, Op: FollowedBy(op, then)})
 }
 
-// PadRecovery proposes a no-op if the request has sent no email, so that it takes equally long.
-func (c *Call) PadRecovery() (err error) {
-	if !c.proposedRecovery {
-		_, err = c.proposeRecovery(c.AppNumber(), 0, command.RevokeToken{})
+// PadRecovery makes a request that has sent no email take as long as one that has. It loads the
+// application's branding and proposes a no-op.
+func (c *Call) PadRecovery() error {
+	if c.proposedRecovery {
+		return nil
 	}
+	placeholder := Mail{Key: "user-none", To: []Recipient{{}}}
+	if err := c.Outbox().brand(&placeholder); err != nil {
+		return err
+	}
+	_, err := c.proposeRecovery(c.AppNumber(), 0, command.RevokeToken{})
 	return err
 }
 
