@@ -72,11 +72,20 @@ func (e *Entry) checkInput(req *wire.Request) error {
 	if !strict && (e.Method == "GET" || e.Flags.Has(Lenient)) {
 		return nil
 	}
+	return e.rejectUndeclared(req)
+}
+
+// RejectUndeclared returns an IllegalArgument error if the request has a query parameter or a
+// top-level field that its route does not declare. It is for the handler of a [Lenient] route that
+// also has a form that Usergrid does not define.
+func (c *Call) RejectUndeclared() error { return c.route.rejectUndeclared(c.Req) }
+
+func (e *Entry) rejectUndeclared(req *wire.Request) error {
 	if err := req.CheckQuery(e.input.params...); err != nil {
 		return err
 	}
 	// The handler decides when to read a large body, and checks it.
-	if e.input.isOpen || e.Method == "GET" || e.BodyBytes == LargeBody {
+	if e.input.isOpen || e.Method == "GET" || e.BodyBytes == LargeBody || e.Flags.Has(Upload) {
 		return nil
 	}
 	kind, err := req.Kind()

@@ -80,6 +80,9 @@ func (h *Handlers) startImport(c *route.Call) (*wire.Response, error) {
 	case string(body.Get("replace")) == "true":
 		return nil, fault.New(fault.IllegalArgument, `replace does not apply to an uploaded file; to update entities, specify "key"`)
 	}
+	if err := c.RejectUndeclared(); err != nil {
+		return nil, err
+	}
 	return startJob(c, body, h.StartFileImport)
 }
 

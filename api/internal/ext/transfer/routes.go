@@ -43,7 +43,7 @@ func (h *Handlers) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc: "Lists the imports of an application.", Response: entityList[JobStatus]{},
 	}, {
-		Pattern: "POST " + route.App + "/imports", Handle: h.startImport, Needs: route.AppData,
+		Pattern: "POST " + route.App + "/imports", Handle: h.startImport, Flags: route.Lenient, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "import.create",
 		Doc: "Creates an import that waits for a file upload and then runs in the background. It requires `collection`, `format` " +
 			"(csv or json) and `size`. For CSV, `encoding`, `separator` and `decimal` override the detected format, and " +

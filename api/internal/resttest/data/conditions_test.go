@@ -189,6 +189,12 @@ func (w *conditionWorld) ofRoom(text string, inner naiveCondition) naiveConditio
 func anyOf(name string, inner naiveCondition) naiveCondition {
 	return naiveCondition{name + " any (" + inner.text + ")", func(e apitest.Object, withoutTarget int) int {
 		result := -1
+		list, _ := e[name].([]any)
+		for _, element := range list {
+			if _, isArray := element.([]any); isArray { // A rule cannot rule out the skipped objects.
+				result = withoutTarget
+			}
+		}
 		for _, object := range objectsAt(e, name) {
 			result = max(result, inner.eval(object, withoutTarget))
 		}

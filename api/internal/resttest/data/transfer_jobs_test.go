@@ -95,7 +95,7 @@ func TestTransfersRejectInapplicableOptions(t *testing.T) {
 	const imports = "/management/orgs/acme/apps/shop/imports"
 	wantFailure(w, 400, "json or csv", "GET", "/acme/shop/export?format=ndjson&collection=items&ql=x=1", "")
 	wantFailure(w, 400, "password hashes", "POST", imports+"?credentials=true", uploadBody)
-	wantFailure(w, 400, "new entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
+	wantFailure(w, 400, "to update entities", "POST", imports, `{"collection":"items","format":"csv","size":1,"replace":true}`)
 }
 
 func TestExportOfMissingCollectionFails(t *testing.T) {
