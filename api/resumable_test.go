@@ -27,7 +27,7 @@ const (
 )
 
 func addUploadRoutes(p *stubs, handle wire.Handler) {
-	const path, flags = route.InApp + "/{collection}/_uploads", route.ReserveExact | route.Upload
+	const path, flags = route.InApp + "/{collection}/_uploads", route.ReserveExact | route.AppTraffic | route.Upload
 	p.Routes = append(p.Routes, stubRoute("POST "+path, flags, handle), stubRoute("GET,PATCH,DELETE "+path+"/{upload}", flags, handle))
 }
 
