@@ -1,6 +1,8 @@
 package command
 
 import (
+	"strings"
+
 	"github.com/trellisdb/trellis/storage/record"
 )
 
@@ -8,7 +10,7 @@ import (
 const KeyID = "uuid"
 
 // UpsertRow is a row of a file that updates the entity with the same key, or else creates one. In
-// both of its JSON objects, a name with dots is the path of a nested property.
+// both of its JSON objects, a name can be the path of a nested property; see [IsColumnPath].
 type UpsertRow struct {
 	// Create is the new entity. With [KeyID], its ID is also the key.
 	Create NewEntity
@@ -16,6 +18,22 @@ type UpsertRow struct {
 	CreateError string
 	Patch       []byte // includes the values of any other key
 	Line        uint64 // line number in the file, for error messages
+	Doubts      []CellDoubt
+}
+
+// CellDoubt describes a cell of an [UpsertRow] whose meaning depends on the entity. If the entity
+// has Value in the column, the cell is unedited and changes nothing. Otherwise, the row is rejected
+// with Error, or the patch applies if Error is empty.
+type CellDoubt struct {
+	Column string
+	Value  []byte // JSON
+	Error  string
+}
+
+// IsColumnPath reports whether the name of a column is a path, such as "address.city". A name with
+// an empty segment, such as "No.", is not.
+func IsColumnPath(name string) bool {
+	return strings.Contains(name, ".") && !strings.Contains("."+name+".", "..")
 }
 
 // UpsertRows applies rows to one collection in order, each like an administrator's PUT. A rejected
@@ -41,12 +59,18 @@ func (o UpsertRows) fields(c *codec) Op {
 	o.Rules.fields(c)
 	c.TextList(&o.Key, &o.Fixed)
 	o.Note.fields(c)
-	for i := range record.List(&c.Codec, &o.Rows, minEntity+3) {
+	for i := range record.List(&c.Codec, &o.Rows, minEntity+4) {
 		row := &o.Rows[i]
 		row.Create.fields(c)
 		c.Text(&row.CreateError)
 		c.Bytes(&row.Patch)
 		c.Uvarint(&row.Line)
+		for k := range record.List(&c.Codec, &row.Doubts, 3) {
+			doubt := &row.Doubts[k]
+			c.Text(&doubt.Column)
+			c.Bytes(&doubt.Value)
+			c.Text(&doubt.Error)
+		}
 	}
 	return o
 }

@@ -19,7 +19,8 @@ type RowKey struct {
 
 // FindRowKey returns the key of a collection that has the given case-folded properties, in any
 // order. unique lists the collection's built-in unique properties. If there is no such key,
-// FindRowKey returns an IllegalArgument error that lists the keys.
+// FindRowKey returns an IllegalArgument error that lists the keys. Where names are unique per
+// owner, "name" is short for that key.
 func FindRowKey(s *entity.Settings, unique, properties []string) (RowKey, error) {
 	if slices.Equal(properties, []string{command.KeyID}) {
 		return RowKey{IsID: true}, nil
@@ -42,6 +43,9 @@ func FindRowKey(s *entity.Settings, unique, properties []string) (RowKey, error)
 			return RowKey{Constraint: key, IsBuilding: s.Building(key.Number)}, nil
 		}
 		available = append(available, strings.Join(key.Properties, ", "))
+	}
+	if key := s.Plan.NameKey(); key != nil && slices.Equal(properties, []string{"name"}) {
+		return RowKey{Constraint: key, IsBuilding: s.Building(key.Number)}, nil
 	}
 	return RowKey{}, fault.Replicated(fault.IllegalArgument, `key (%.200s) is not unique in the collection; declare it in the setting "unique", or use one of: (%.1000s)`,
 		strings.Join(properties, ", "), strings.Join(available, "), ("))

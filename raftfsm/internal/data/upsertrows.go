@@ -7,8 +7,10 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
@@ -107,7 +109,7 @@ func (u *rowUpsert) prepareCreate(row *command.UpsertRow) (d *write.Draft, err e
 		return nil, command.Reject(fault.IllegalArgument, "no entity has the key of this row, and the row cannot create one: %s", fault.Truncate(row.CreateError, entity.MaxJobText))
 	}
 	item := row.Create
-	item.JSON, err = expandPaths(u.tx, emptyObject, item.JSON)
+	item.JSON, err = expandPaths(u.tx, &property{value: emptyObject}, item.JSON)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +117,12 @@ func (u *rowUpsert) prepareCreate(row *command.UpsertRow) (d *write.Draft, err e
 }
 
 func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*write.Draft, error) {
-	patch, err := expandPaths(u.tx, old.JSON, row.Patch)
+	stored := &property{value: old.JSON}
+	patch, err := u.resolveDoubts(row, stored)
+	if err != nil {
+		return nil, err
+	}
+	patch, err = expandPaths(u.tx, stored, patch)
 	if err != nil {
 		return nil, err
 	}
@@ -126,6 +133,34 @@ func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*
 		}
 	}
 	return u.tx.Writer.PrepareUpdate(u.tx.policy, u.collection, &u.Rules, old, patch)
+}
+
+// resolveDoubts returns the patch of a row, with the stored value for each doubtful cell that repeats
+// it. It rejects the row if another doubtful cell has an error.
+func (u *rowUpsert) resolveDoubts(row *command.UpsertRow, stored *property) ([]byte, error) {
+	if len(row.Doubts) == 0 {
+		return row.Patch, nil
+	}
+	patch := &property{value: row.Patch}
+	if err := patch.parse(u.tx); err != nil {
+		return nil, err
+	}
+	for _, doubt := range row.Doubts {
+		value, err := stored.get(u.tx, doubt.Column)
+		if err != nil {
+			return nil, err
+		}
+		if err := u.tx.Charge(priceProperty + work.Of(len(doubt.Column)+len(doubt.Value), priceNameByte)); err != nil {
+			return nil, err
+		}
+		sent := patch.byName[casefold.String(doubt.Column)]
+		if sent != nil && value != nil && isSameValue(value, doubt.Value) {
+			sent.value = value
+		} else if doubt.Error != "" {
+			return nil, command.Reject(fault.PropertyTypeConversion, "%s", fault.Truncate(doubt.Error, entity.MaxJobText))
+		}
+	}
+	return patch.appendMembers(nil), nil
 }
 
 // withoutFixed removes a property from a patch, and rejects the patch if it would change the value.

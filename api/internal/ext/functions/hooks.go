@@ -38,6 +38,9 @@ type hookRunner struct {
 	setup   time.Duration // total of [sandbox.Run.SetupCPU] so far
 	input   int           // size of all versions so far, in bytes
 	logged  int           // number of log records so far
+
+	isImport    bool // see [validation.HookCall.IsImport]
+	isExhausted bool // whether the runs have exceeded a limit of the whole request
 }
 
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
@@ -80,11 +83,13 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	case errors.Is(cause, errReplaced), errors.Is(cause, sandbox.ErrClosed):
 		return result, errReplaced, errReplaced
 	case errors.Is(cause, sandbox.ErrCPU) && r.runtime.cpu < runCPU:
+		h.isExhausted = true
 		cause = exceeded("the hooks of one request exceeded their CPU time limit of %v plus the allowance for their input; write fewer entities per request", requestHookCPU)
 	case errors.Is(cause, sandbox.ErrCPU):
 		cause = exceeded("the hook exceeded its CPU time limit of %v plus %v for its input", hookCPU, inputCPU(size).Round(time.Millisecond))
 	case cause != nil:
 	case h.setup > requestSetupCPU:
+		h.isExhausted = true
 		cause = exceeded("the top-level code runs before each hook because it uses random values, and exceeded its CPU time limit of %v per request; move that use into a handler, or write fewer entities per request", requestSetupCPU)
 	case r.result.Rejected:
 		result = validation.HookResult{Rejected: true, Reason: r.result.Reason, Message: r.result.Message, Property: r.result.Property}
@@ -150,6 +155,10 @@ func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command
 func (h *hookRunner) omitRecord(rec *logRecord) bool {
 	silent := rec.Outcome == "ok" && len(rec.Console) == 0
 	switch {
+	case rec.Outcome == "failed" && h.isImport && !h.isExhausted: // The import reports the row.
+		if h.logged == maxHookRecords {
+			return true
+		}
 	case rec.Outcome != "ok" && rec.Outcome != "rejected":
 		return false
 	case h.logged == maxHookRecords, silent && h.logged > 0:
@@ -205,6 +214,7 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 		return err
 	}
 	h.runner.app = &app.Application
+	h.runner.isImport = call.IsImport
 	ctx = s.withBudget(ctx, h.runner.app)
 	if err := s.checkEnabled(ctx, h.runner.app); err != nil {
 		return err
@@ -229,11 +239,15 @@ func (h *hookSession) Run(ctx context.Context, call *validation.HookCall, yield 
 		if len(v.Former) > 0 {
 			v.Numbers = nil // They are already properties of the entity.
 		}
-		result, _, err := h.runner.run(ctx, d, f, typ.Name, &v)
+		result, cause, err := h.runner.run(ctx, d, f, typ.Name, &v)
 		if errors.Is(err, errReplaced) {
 			return validation.ErrDeploymentChanged
 		}
-		if err != nil {
+		failed, isFault := errors.AsType[*fault.Error](err)
+		switch {
+		case isFault && call.IsImport && guestFailure(cause) != nil && !h.runner.isExhausted:
+			result = validation.HookResult{Rejected: true, Reason: string(failed.Code), Message: "hook " + f.Name + " failed: " + failed.Message}
+		case err != nil:
 			return err
 		}
 		if !yield(result) {

@@ -61,6 +61,7 @@ type fileImport struct {
 	StoredTypes []rows.Type `json:"StoredTypes,omitempty"` // see describeColumns
 	Managed     bool        `json:"Managed,omitempty"`     // whether a column was ignored; see isServerValue
 	Decomposed  bool        `json:"Decomposed,omitempty"`  // see hasDecomposedKey
+	NeedsOwner  bool        `json:"NeedsOwner,omitempty"`  // whether rows must specify their owner; see mayHaveOwners
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -278,6 +279,12 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			}
 			if key.IsBuilding {
 				return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil
+			}
+			if key.Constraint != nil && key.Constraint.NameKey && body.At == (rows.Position{}) {
+				body.NeedsOwner, err = h.mayHaveOwners(ctx, f, body.Collection)
+				if err != nil {
+					return s, err
+				}
 			}
 		}
 		r, err := h.newReader(ctx, f, typ, body)

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -72,6 +73,25 @@ func findRowKey(v *storage.View, app entity.AppID, typ *schema.Type, key []strin
 	return revision.FindRowKey(&s, typ.Rules().Unique, key)
 }
 
+// mayHaveOwners reports whether an entity of a collection has an owner. It also returns true if one
+// page of a query cannot rule that out.
+func (h *Handlers) mayHaveOwners(ctx context.Context, f *storedFile, collection string) (bool, error) {
+	set, err := h.newResultSet(f.view, f.app, collection, "where owner is not null")
+	if err != nil {
+		return false, err
+	}
+	set.request.Limit = 1
+	found := false
+	cursor, err := set.page(ctx, "", func(*entity.Entity) error {
+		found = true
+		return nil
+	})
+	if _, isRejected := asLineError(err); isRejected { // The owner is not indexed.
+		return true, nil
+	}
+	return found || cursor != "", err
+}
+
 // describeColumns checks that a CSV file has the columns of the key, and sets the stored type of
 // each column. It samples the collection only once, so that all rows get the same types.
 func (h *Handlers) describeColumns(ctx context.Context, f *storedFile, im *fileImport, columns []rows.Column) (err error) {
@@ -135,6 +155,9 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	if err := checkRowSize(row.JSON); err != nil {
 		return err
 	}
+	if _, hasOwner := jsontext.Find(row.JSON, "owner"); im.NeedsOwner && !hasOwner {
+		return fault.New(fault.IllegalArgument, `row must have the column "owner", because names are unique per owner and some entities have one; use an empty cell or null for no owner`)
+	}
 	id, err := im.idOf(row.JSON)
 	if err != nil {
 		return err
@@ -154,6 +177,15 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	} else {
 		item.Create = created
 	}
+	size := len(item.Patch) + len(item.Create.JSON)
+	for _, doubt := range row.Doubts {
+		item.Doubts = append(item.Doubts, command.CellDoubt(doubt))
+		item.CreateError = cmp.Or(item.CreateError, doubt.Error)
+		size += len(doubt.Column) + len(doubt.Value) + len(doubt.Error)
+	}
+	if len(row.Doubts) > 0 && size > 2*command.MaxEntity {
+		return fault.New(fault.EntityTooLarge, "row is too large for columns without a type; declare their types in the header, as in tags:json")
+	}
 
 	// A hook or a schema needs another attempt for each write to the same entity, so a repeated key
 	// starts the next batch.
@@ -162,7 +194,7 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	if b.keys[key] {
 		return errFull
 	}
-	op, err := extendBatch[command.UpsertRows](b, row.Line, len(item.Patch)+len(item.Create.JSON), limit{batchEntities, batchBytes})
+	op, err := extendBatch[command.UpsertRows](b, row.Line, size, limit{batchEntities, batchBytes})
 	if err != nil {
 		return err
 	}
@@ -237,7 +269,8 @@ func (im *fileImport) writableColumns(typ *schema.Type, object []byte) ([]byte, 
 			return nil, document.DuplicateNameError(m.Name())
 		}
 		seen[m.Folded()] = true
-		root, _, isPath := strings.Cut(m.Folded(), ".")
+		root, _, _ := strings.Cut(m.Folded(), ".")
+		isPath := command.IsColumnPath(m.Name())
 		isEmpty := jsontext.IsEmpty(m.Value)
 		switch {
 		case m.Is(command.KeyID) && im.matchesByID(), typ.Secret(root) && isEmpty:
@@ -245,8 +278,6 @@ func (im *fileImport) writableColumns(typ *schema.Type, object []byte) ([]byte, 
 			im.Managed = im.Managed || !isEmpty
 		case typ.Secret(root):
 			return nil, fault.New(fault.IllegalArgument, "passwords cannot be imported from a file; omit property %.40q", m.Name())
-		case isPath && slices.Contains(strings.Split(m.Name(), "."), ""):
-			return nil, fault.New(fault.IllegalArgument, "column %.100q must be a path such as address.city, because it contains a dot; rename it", m.Name())
 		case isPath && (schema.DroppedOnUpdate(root) || isScalar(typ, root)):
 			return nil, fault.New(fault.IllegalArgument, "column %.100q must not be inside the built-in property %q; rename it", m.Name(), root)
 		default:

@@ -49,6 +49,20 @@ type HookCall struct {
 	Function   string
 	By         command.Actor
 	Versions   []command.HookVersion
+	// IsImport specifies that the versions are independent rows. If the hook fails on one of them,
+	// the result is a rejection of that row instead of an error.
+	IsImport bool
+}
+
+// isImport reports whether an operation skips and reports the rows that are rejected.
+func isImport(op command.Op) bool {
+	switch op := op.(type) {
+	case command.StepTask:
+		return isImport(op.Effect)
+	case command.ImportEntities, command.UpsertRows:
+		return true
+	}
+	return false
 }
 
 // HookResult is the result of one run of a hook. The zero value accepts the write.
@@ -129,6 +143,7 @@ type commandHooks struct {
 	list     []entityVerdicts
 	position map[entity.ID]int // index into list
 	bytes    int
+	isImport bool // see [HookCall.IsImport]
 }
 
 // entityVerdicts holds the verdicts for the consecutive writes of a command to one entity.
@@ -242,7 +257,7 @@ func (p *Proposer) runHooks(ctx context.Context, app entity.AppID, by command.Ac
 
 // runHook is like runHooks for one collection. It returns the number of verdicts added.
 func (p *Proposer) runHook(ctx context.Context, by command.Actor, h *commandHooks, u *command.Unhooked) (added int, err error) {
-	call := HookCall{Deployment: u.Deployment, Collection: u.Collection, Function: u.Function, By: by}
+	call := HookCall{Deployment: u.Deployment, Collection: u.Collection, Function: u.Function, By: by, IsImport: h.isImport}
 	for i := range u.Versions {
 		switch c := h.request.cache[u.Versions[i].Sum]; {
 		case c == nil, c.isStale(&u.Versions[i]):

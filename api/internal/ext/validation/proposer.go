@@ -69,7 +69,7 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	}
 	defer func() { held.release() }()
 	lockedFrom := 0 // index of the first attempt made while holding the locks
-	var hooks commandHooks
+	hooks := commandHooks{isImport: isImport(cmd.Op)}
 	defer hooks.close()
 	versions := p.validator.budgetFor(ctx).Reservation(freeMemory) // pays for those that await a verdict
 	defer versions.Release()

@@ -79,8 +79,15 @@ func TestImportUpdatesByOwnerAndName(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
 	w.Must("PUT", resttest.ShopManagement+"/config?allowDestructive=true", w.Admin, `{"version":1,"access":"owner"}`)
-	wantFailure(w, 400, "(owner, name)", "POST", resttest.ShopManagement+"/imports", `{"format":"csv","size":1,"collection":"prices","key":"name"}`)
 	wantParts(t, importWith(w, "prices", "csv", `"key":["owner","name"]`, "name,cents\ntea,1\ntea,2\n"), "1 created, 1 updated, 0 failed")
+	wantParts(t, importWith(w, "prices", "csv", `"key":"name"`, "name,cents\ntea,350\ncocoa,420\n"), "1 created, 1 updated, 0 failed")
+
+	const owner = "7b1f6c1e-58d2-4c0a-9d57-0c6a3f1f2a11"
+	envFor(w, "shop", "POST", "/prices", `{"name":"jam","owner":"`+owner+`"}`)
+	for _, key := range []string{`"key":"name"`, `"key":["owner","name"]`} {
+		wantParts(t, importWith(w, "prices", "csv", key, "name,cents\njam,1\n"), "0 created, 0 updated, 1 failed", "unique per owner")
+		wantParts(t, importWith(w, "prices", "csv", key, "name,owner,cents\njam,"+owner+",1\ntea,,2\n"), "0 created, 2 updated, 0 failed")
+	}
 }
 
 func TestEditedExportUpdatesByUUID(t *testing.T) {
@@ -162,4 +169,65 @@ func TestImportOfAnObjectOfRecords(t *testing.T) {
 	wantParts(t, importWith(w, "posts", "json", `"records":"*"`, records), "2 created, 0 updated, 1 failed", `"line":3`)
 	wantParts(t, importWith(w, "posts", "json", `"records":"posts.*"`, `{"users":{"u":{}},"posts":{"-k4":{"n":4}},"z":1}`), "1 created, 0 updated, 0 failed")
 	wantExport(w, "json", "posts", "select key, n", `{"key":"-k1","n":1}`+"\n"+`{"key":"-K1"}`+"\n"+`{"key":"-k4","n":4}`+"\n")
+
+	wantParts(t, importWith(w, "nests", "json", `"typed":true`, `{"u1":{"name":"A","tags":[{"a":1}]},"u2":{"name":"B"}}`), "0 created", "Firebase")
+	wantParts(t, importWith(w, "nests", "json", `"typed":true`, `{"data":{"items":[{"a":1}]}}`), "1 created")
+	wantParts(t, importWith(w, "nests", "json", `"typed":true`, `{"data":{"items":[{"a":1}]},"meta":{}}`), "1 created")
+	got := importWith(w, "nests", "json", `"records":"*","key":"name"`, `{"a":{"name":"a","key":"a"},"b":{"name":"b","key":"x"}}`)
+	wantParts(t, got, "1 created, 0 updated, 1 failed", "has its own property")
+}
+
+func TestUneditedExportChangesNothing(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	// These entities fill the page from which the types are sampled.
+	const common = `{"s":"a","n":1,"b":true,"o":{"s":"a"}}`
+	for range 2 {
+		envFor(w, "shop", "POST", "/things", "["+strings.Repeat(common+",", 499)+common+"]")
+	}
+	envFor(w, "shop", "POST", "/things", `[
+		{"odd":1,"s":5,"n":"text","b":1,"o":{"s":1.5},"No.":3,"big":1.5E+20},
+		{"odd":2,"s":{"a":1},"n":false,"b":"yes","o":{"S":"x","s":"y"}}]`)
+	const all = "select s, n, b, o, big where odd > 0"
+	before := exportQuery(w, "json", "things", all)
+	for _, ql := range []string{"where odd = 1", "where odd = 2", "select uuid, o.s where odd = 1", "select uuid, o.s where odd = 2"} {
+		wantParts(t, importWith(w, "things", "csv", `"key":"uuid"`, exportQuery(w, "csv", "things", ql)), "0 created, 1 updated, 0 failed")
+		wantExport(w, "json", "things", all, before)
+	}
+	wantParts(t, exportQuery(w, "json", "things", "where odd = 1"), `"No.":3`)
+}
+
+func TestImportRejectsLossyCells(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "POST", "/codes", `{"name":"a","n":1702292043303580221}`)
+	got := importWith(w, "codes", "csv", `"key":"name"`, "name,n\na,01067\na,+4930123\na,12E3\nb,01067\na,1.70229E+18\nc,1702292043303580222\n")
+	wantParts(t, got, "1 created, 0 updated, 5 failed", "declare a type", "write all of its digits")
+	wantParts(t, importWith(w, "codes", "csv", `"key":"name"`, "name,n:number\na,1.70229E+18\nd,01067\n"), "1 created, 0 updated, 1 failed")
+	wantExport(w, "json", "codes", "select n", `{"n":1702292043303580221}`+"\n"+`{"n":1702292043303580222}`+"\n"+`{"n":1067}`+"\n")
+}
+
+func TestImportReportsTheRowOnWhichAHookThrows(t *testing.T) {
+	s := resttest.NewShop(t, `export const check = before('stocks', ({ entity }) => { if (entity.n === 13) throw new Error('boom') })`)
+	s.Admin = s.AdminToken
+	w := &resttest.TransferEnv{Server: s.Server, T: t}
+	const file = "name,n\na,1\nb,13\nc,2\n"
+	wantParts(t, importWith(w, "stocks", "csv", `"typed":true`, file), "2 created, 0 updated, 1 failed", `"line":3`, "boom")
+	wantParts(t, importWith(w, "stocks", "csv", `"key":"name"`, file), "0 created, 2 updated, 1 failed", `"line":3`, "boom")
+}
+
+func TestImportOfManyPathsIntoALargeObject(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	w.Must("PUT", "/acme/shop/maps/_settings", w.Admin, `{"fields":["name"]}`)
+	var stored, row strings.Builder
+	for i := range 20000 {
+		fmt.Fprintf(&stored, `"k%d":0,`, i)
+	}
+	for i := range 900 {
+		fmt.Fprintf(&row, `"o.k%d":1,`, i)
+	}
+	envFor(w, "shop", "POST", "/maps", `{"name":"a","o":{`+stored.String()+`"z":2}}`)
+	wantParts(t, importWith(w, "maps", "json", `"key":"name"`, `[{`+row.String()+`"o.new.a":3,"o.new.b":4,"name":"a"}]`), "0 created, 1 updated, 0 failed")
+	wantExport(w, "json", "maps", "select o.k899, o.k900, o.new", `{"o.k899":1,"o.k900":0,"o.new":{"a":3,"b":4}}`+"\n")
 }

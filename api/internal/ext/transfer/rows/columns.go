@@ -134,7 +134,10 @@ func (r *Reader) typeColumns(cfg *Config) error {
 		if c.Type != 0 || !cfg.Typed || !isOneType || stored&declared[i].Type == 0 {
 			continue
 		}
-		c.Type, c.Stored = stored, stored
+		c.Type = stored
+		if declared[i].Type != stored {
+			c.Stored = stored
+		}
 		if stored == String && declared[i].Type != String && e != 0 && e&sawString == 0 {
 			r.warn(warnStrings, c.Name)
 		}
@@ -177,11 +180,60 @@ func (r *Reader) typeColumns(cfg *Config) error {
 	return nil
 }
 
+// Doubt describes a cell of an update that may be an unedited copy of the stored value.
+type Doubt struct {
+	Column string
+	Value  []byte // JSON value that an export writes as this cell
+	Error  string // reason why the cell cannot replace another value, or "" if it can
+}
+
+// updateValue returns the JSON value of a nonblank cell of an update, and a doubt or nil. A stored
+// type is only a sample, so it is not as lenient as a declared one, and yields to an apostrophe.
+func (c *Column) updateValue(cell string) ([]byte, *Doubt, *fault.Error) {
+	seen := observe(cell, c.decimal)
+	own := *c // reads the cell without regard to the stored type
+	switch {
+	case c.Stored == 0, c.Stored == Number && isInteger(cell):
+	case seen&sawString != 0:
+		own.Type = String
+	default:
+		own.Type = Mixed
+	}
+	ownValue, invalid := own.appendValue(nil, cell)
+	value := ownValue
+	if c.Stored == String && own.Type != String {
+		isAmbiguous := invalid != nil
+		value, invalid = c.appendValue(nil, cell)
+		if isAmbiguous {
+			ownValue = value
+		}
+	}
+	if invalid != nil {
+		return nil, nil, invalid
+	}
+	_, escaped := unescape(cell)
+	doubt := &Doubt{Column: c.Name, Value: ownValue}
+	switch {
+	case seen&sawRounded != 0 && !slices.Contains(systemColumns[:], casefold.String(c.Name)):
+		doubt.Error = fmt.Sprintf("column %.100q: a spreadsheet may have rounded %.40q; write all of its digits, or omit the column", c.Name, cell)
+	case c.Stored == 0, escaped, TypeOf(ownValue) == c.Stored:
+		doubt = nil
+	case c.Stored != String:
+		doubt.Error = fmt.Sprintf("column %.100q: %.40q is not a plain %s value like the stored ones; correct it, or declare a type in the header, as in zip:string or price:number", c.Name, cell, typeNames[c.Stored])
+	}
+	return value, doubt, nil
+}
+
+// isInteger reports whether a cell is an integer without leading zeros, of any length.
+func isInteger(cell string) bool {
+	cell = strings.TrimPrefix(strings.TrimSpace(cell), "-")
+	return cell != "" && cell[0] != '0' && isDigits(cell)
+}
+
 // appendValue appends the JSON value of a nonblank cell to dst.
 func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	text, escaped := unescape(cell)
-	// A stored type is only a sample, so it does not override an apostrophe.
-	if c.Type == String || (escaped && (c.Type&String != 0 || c.Stored != 0)) {
+	if c.Type == String || (escaped && c.Type&String != 0) {
 		return appendText(dst, text)
 	}
 	trimmed := strings.TrimSpace(text)
@@ -226,7 +278,7 @@ func appendText(row []byte, text string) ([]byte, *fault.Error) {
 		}
 	}
 	if size > maxRow {
-		return nil, fault.New(fault.EntityTooLarge, "row exceeds %d bytes as JSON", maxRow)
+		return nil, errRowTooLarge()
 	}
 	return jsontext.AppendString(row, text), nil
 }

@@ -201,8 +201,8 @@ func (o *Outline) locate() (offset int64, warning string, err error) {
 	case o.selectsMembers():
 		return o.Selected, "", nil
 	case path != "":
-	case o.Objects == o.Members && !o.HasRecords:
-		return 0, "", fault.New(fault.IllegalArgument, "file is one object whose values are objects, as in an export of Firebase; %s", remedy)
+	case o.Objects == o.Members && !o.isEnvelope():
+		return 0, "", fault.New(fault.IllegalArgument, "file is one object whose values are objects, as in an export of Firebase; %s; %s", remedy, o.listArrays())
 	case o.Type == "FeatureCollection":
 		path = geoFeatures
 	case len(o.Arrays) == 0, o.HasUUID, o.HasName && !o.HasRecords:
@@ -218,6 +218,12 @@ func (o *Outline) locate() (offset int64, warning string, err error) {
 		return 0, "", fault.New(fault.IllegalArgument, "file must have exactly one array of objects at %q; %s; %s", path, remedy, o.listArrays())
 	}
 	return found[0].Offset, warning, nil
+}
+
+// isEnvelope reports whether an object whose values are all objects wraps an array of records, as
+// opposed to being a set of records that contain arrays.
+func (o *Outline) isEnvelope() bool {
+	return o.HasRecords && (o.Members == 1 || strings.HasPrefix(o.Arrays[0].Path, "data."))
 }
 
 func (o *Outline) listArrays() string {

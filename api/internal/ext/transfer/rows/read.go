@@ -50,6 +50,8 @@ type Row struct {
 	// for syntax errors
 	JSON  []byte
 	Fault *fault.Error // reason that the row could not be converted to JSON; later rows may still be valid
+	// Doubts is set only for the CSV rows of an update.
+	Doubts []Doubt
 }
 
 // Reader reads a file row by row. It is not safe for concurrent use.
@@ -341,6 +343,14 @@ func (r *Reader) member() (Row, error) {
 			if m.Value[0] != '{' {
 				break
 			}
+			own, hasKey := jsontext.Find(m.Value, "key")
+			if text, _ := own.Text(); hasKey && text == m.Name() {
+				row.JSON = m.Value
+				return row, nil
+			}
+			if hasKey && r.updates {
+				return Row{Line: row.Line, Fault: fault.New(fault.IllegalArgument, `member %.100q has its own property "key", which is needed for the member's name; rename that property`, m.Name())}, nil
+			}
 			rest := bytes.TrimLeft(m.Value[1:], blank)
 			separator := []byte(",")
 			if rest[0] == '}' {
@@ -372,6 +382,7 @@ func (r *Reader) record() (Row, error) {
 		}
 		r.cells = append(r.cells, make([]string, len(r.columns)-len(r.cells))...)
 	}
+	var doubts []Doubt
 	r.text = append(r.text[:0], '{')
 	for i, raw := range r.cells {
 		c := &r.columns[i]
@@ -391,13 +402,34 @@ func (r *Reader) record() (Row, error) {
 			r.text = append(r.text, "null"...)
 			continue
 		}
-		r.text, invalid = c.appendValue(r.text, cell)
+		doubt, invalid := r.appendCell(c, cell)
 		if invalid != nil {
 			return Row{Line: line, Fault: invalid}, nil
 		}
+		if doubt != nil {
+			doubts = append(doubts, *doubt)
+		}
 	}
 	r.text = append(r.text, '}')
-	return Row{Line: line, JSON: r.text}, nil
+	return Row{Line: line, JSON: r.text, Doubts: doubts}, nil
+}
+
+// appendCell appends the JSON value of a nonblank cell to r.text.
+func (r *Reader) appendCell(c *Column, cell string) (doubt *Doubt, invalid *fault.Error) {
+	if !r.updates {
+		r.text, invalid = c.appendValue(r.text, cell)
+		return nil, invalid
+	}
+	value, doubt, invalid := c.updateValue(cell)
+	if len(r.text)+len(value) > maxRow {
+		return nil, errRowTooLarge()
+	}
+	r.text = append(r.text, value...)
+	return doubt, invalid
+}
+
+func errRowTooLarge() *fault.Error {
+	return fault.New(fault.EntityTooLarge, "row exceeds %d bytes as JSON", maxRow)
 }
 
 // split reads the cells of the next nonempty CSV row into r.cells and returns the line on which the
