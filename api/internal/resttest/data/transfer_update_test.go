@@ -187,10 +187,11 @@ func TestUneditedExportChangesNothing(t *testing.T) {
 	}
 	envFor(w, "shop", "POST", "/things", `[
 		{"odd":1,"s":5,"n":"text","b":1,"o":{"s":1.5},"No.":3,"big":1.5E+20},
-		{"odd":2,"s":{"a":1},"n":false,"b":"yes","o":{"S":"x","s":"y"}}]`)
+		{"odd":2,"s":{"a":1},"n":false,"b":"yes"},
+		{"odd":3,"o":{"S":"x","s":"y"}}]`)
 	const all = "select s, n, b, o, big where odd > 0"
 	before := exportQuery(w, "json", "things", all)
-	for _, ql := range []string{"where odd = 1", "where odd = 2", "select uuid, o.s where odd = 1", "select uuid, o.s where odd = 2"} {
+	for _, ql := range []string{"where odd = 1", "where odd = 2", "select uuid, o.s where odd = 1", "select uuid, o.s where odd = 3"} {
 		wantParts(t, importWith(w, "things", "csv", `"key":"uuid"`, exportQuery(w, "csv", "things", ql)), "0 created, 1 updated, 0 failed")
 		wantExport(w, "json", "things", all, before)
 	}
