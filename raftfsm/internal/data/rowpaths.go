@@ -20,8 +20,8 @@ const maxColumnDots = 16
 
 // Costs of a [property], in work units.
 const (
-	priceProperty work.Units = 500 // cost of allocating and indexing a property, or of looking it up
-	priceNameByte work.Units = 40  // cost per byte of folding and hashing a name
+	priceProperty work.Units = 1000 // cost of allocating and indexing a property, or of looking it up
+	priceNameByte work.Units = 40   // cost per byte of folding and hashing a name
 )
 
 var emptyObject = []byte("{}")
