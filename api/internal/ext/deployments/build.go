@@ -452,14 +452,20 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		n = len(stored)
 	}
 	results := slices.Clone(stored[:n])
+	var trusted pathSet
 	if cp.Migrates {
-		n, err := b.migrator.Migrate(ctx, cp.Collection, check.guards.newlyTrusted(), results, 2*stepBytes)
+		chain, err := b.migrator.DeclaredChain(cp.Collection)
+		if err != nil {
+			return nil, err
+		}
+		trusted = check.guards.newlyTrusted(chain)
+		n, err := b.migrator.Migrate(ctx, cp.Collection, trusted, results, 2*stepBytes)
 		if err != nil {
 			return nil, err
 		}
 		results = results[:n]
 	}
-	weakened, err := b.compare(ctx, cp, check.guards, stored, results)
+	weakened, err := b.compare(ctx, cp, check.guards, trusted, stored, results)
 	if err != nil {
 		return nil, err
 	}
@@ -500,14 +506,14 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 
 // compare returns the result of [guards.check] for each of the results. gs is nil unless cp
 // migrates.
-func (b *builder) compare(ctx context.Context, cp *entity.Copy, gs *guards, stored, results []entity.Entity) (reasons []string, err error) {
+func (b *builder) compare(ctx context.Context, cp *entity.Copy, gs *guards, trusted pathSet, stored, results []entity.Entity) (reasons []string, err error) {
 	reasons = make([]string, len(results))
 	if !cp.Migrates {
 		return reasons, nil
 	}
 	for i := range results {
 		reasons[i], err = gs.check(stored[i].JSON, results[i].JSON, func(properties []byte) ([]byte, error) {
-			return b.migrator.Try(ctx, cp.Collection, gs.newlyTrusted(), stored[i], properties)
+			return b.migrator.Try(ctx, cp.Collection, trusted, stored[i], properties)
 		})
 		if err != nil {
 			return nil, err

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -68,11 +69,12 @@ type guards struct {
 func (gs *guards) isEmpty() bool { return len(gs.list) == 0 }
 
 // newlyTrusted returns the top-level properties that users can write before the deployment, and
-// whose stored values a rule or a protection must not come to trust.
-func (gs *guards) newlyTrusted() pathSet {
+// whose stored values a rule, a protection or a constraint must not come to trust. It includes the
+// intermediate names through which the chain moves a value to such a property.
+func (gs *guards) newlyTrusted(chain *functions.DeclaredChain) pathSet {
 	paths := gs.serverOwned.added()
 	for _, g := range gs.list {
-		if g.isRule && g.dropsPath() {
+		if g.dropsPath() {
 			paths = append(paths, g.added()...)
 		}
 	}
@@ -80,7 +82,20 @@ func (gs *guards) newlyTrusted() pathSet {
 	for _, path := range paths {
 		names.add(topLevelName(path))
 	}
-	return names.without(gs.serverOwned.active)
+	names = names.without(gs.serverOwned.active)
+	for _, name := range chain.IntermediateNames(names) {
+		if !gs.isActive(name) {
+			names.add(name)
+		}
+	}
+	return names
+}
+
+// isActive reports whether a guard names a top-level property before the deployment.
+func (gs *guards) isActive(name string) bool {
+	return slices.ContainsFunc(gs.list, func(g *guard) bool {
+		return slices.ContainsFunc(g.active, func(path string) bool { return topLevelName(path) == name })
+	})
 }
 
 func topLevelName(path string) string {

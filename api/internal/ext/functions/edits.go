@@ -208,6 +208,25 @@ func (c *DeclaredChain) FinalName(name string) string {
 	return casefold.String(name)
 }
 
+// IntermediateNames returns the case-folded new names of the renames whose values later migrations
+// move to one of the final names, which must be case-folded.
+func (c *DeclaredChain) IntermediateNames(final []string) []string {
+	var names []string
+	sources := final // names after migration i whose values reach a final name
+	for i := len(c.list) - 1; i >= 0; i-- {
+		e := &c.list[i]
+		candidates := slices.Clone(sources)
+		for _, from := range slices.Sorted(maps.Keys(e.Rename)) {
+			if to := casefold.String(e.Rename[from]); slices.Contains(sources, to) {
+				names = append(names, to)
+				candidates = append(candidates, casefold.String(from))
+			}
+		}
+		sources = slices.DeleteFunc(candidates, func(name string) bool { return !casefold.Contains(sources, e.nextName(name)) })
+	}
+	return names
+}
+
 func (e *edits) nextName(name string) string {
 	for from, to := range e.Rename {
 		if casefold.Equal(from, name) {

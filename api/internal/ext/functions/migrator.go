@@ -94,6 +94,11 @@ func (m *Migrator) PrepareActivation(v *storage.View, build *entity.Build, op *c
 	return err
 }
 
+// DeclaredChain returns the pending declarative migrations of a collection.
+func (m *Migrator) DeclaredChain(collection string) (*DeclaredChain, error) {
+	return NewDeclaredChain(m.migrations, collection)
+}
+
 // CountFinished counts the migrations in the metrics. Call it after the activation.
 func (m *Migrator) CountFinished() {
 	m.service.migrations.WithLabelValues(stateFinished).Add(float64(len(m.migrations)))

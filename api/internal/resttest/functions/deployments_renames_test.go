@@ -52,6 +52,31 @@ func TestRenameKeepsValuesThatHaveTheNewName(t *testing.T) {
 	checkConsistency(s)
 }
 
+func TestPlantedNameDoesNotBlockRename(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	for i, c := range []struct {
+		active, next string
+		renames      []string
+	}{
+		{`{"unique": [["a"]]}`, `{"unique": [["b"]]}`, []string{"a: 'b'"}},
+		{`{"unique": [["a"]]}`, `{"unique": [["c"]]}`, []string{"a: 'b'", "b: 'c'"}},
+		{`{"hidden": ["a"]}`, `{"hidden": ["c"]}`, []string{"a: 'b'", "b: 'c'"}},
+		{`{"readOnly": ["a"]}`, `{"readOnly": ["d"]}`, []string{"a: 'b'", "B: 'c'", "c: 'd'"}},
+	} {
+		t.Log(c.next)
+		name := fmt.Sprintf("case%dcubes", i)
+		s.AsAdmin("POST", "/"+name, `[{"name":"old","a":"v"}, {"name":"planted","b":"v"}]`)
+		s.OK(s.Deploys("allowDestructive=true", fmt.Sprintf(`{%q: %s}`, name, c.active), ""))
+		code := ""
+		for j, rename := range c.renames {
+			code += fmt.Sprintf("export const m%d_%d = migration({collection: %q, rename: {%s}})\n", i, j, name, rename)
+		}
+		s.OK(s.Deploys("allowDestructive=true", fmt.Sprintf(`{%q: %s}`, name, c.next), code))
+		mentions(s, s.AsAdmin("GET", "/"+name, nil), `"name":"planted","b_conflict":"v","metadata"`)
+	}
+	checkConsistency(s)
+}
+
 func TestRenameIsCheckedWithoutEntities(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	settings := func(hidden, own, inner string) string {
