@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
@@ -25,7 +26,7 @@ const (
 type logRecord struct {
 	ID         string        `json:"id"`
 	Time       int64         `json:"time" doc:"end of the run"`
-	Node       string        `json:"node"`
+	Node       string        `json:"node" doc:"name of the node for the superuser, and otherwise an alias"`
 	Function   string        `json:"function"`
 	Kind       string        `json:"kind"`
 	Caller     string        `json:"caller"`
@@ -217,16 +218,30 @@ func (s *Service) functionLogs(c *route.Call) (*wire.Response, error) {
 	var unreachable []string
 	for i, node := range peers {
 		if errs[i] != nil {
-			unreachable = append(unreachable, node)
+			unreachable = append(unreachable, visibleNode(c, node))
 		}
 	}
-	runs := []json.RawMessage{}
+	runs := []logRecord{}
 	for _, e := range f.apply(append(slices.Concat(lists...), s.logs.find(&f)...)) {
-		runs = append(runs, e.Record)
+		var run logRecord
+		if err := json.Unmarshal(e.Record, &run); err != nil {
+			return nil, err
+		}
+		run.Node = visibleNode(c, run.Node)
+		runs = append(runs, run)
 	}
 	resp := wire.Management("get function logs").Field("data", runs)
 	if len(unreachable) > 0 {
 		resp.Field("unreachable", unreachable)
 	}
 	return resp, nil
+}
+
+// visibleNode returns a node's ID for the superuser. Other callers get a stable alias, because a
+// client that follows the logs tracks each node. The ID's random suffix prevents guessing the name.
+func visibleNode(c *route.Call, node string) string {
+	if c.Req.Principal.Kind == auth.Superuser {
+		return node
+	}
+	return entity.HashID(c.App.ID[:], []byte(node)).String()
 }

@@ -113,5 +113,8 @@ func TestHealthAndLogsReportFailedFunctions(t *testing.T) {
 	if a.Str("data", 0, "function") != "crash" {
 		t.Errorf("the failed runs are %s", a.Text)
 	}
+	if node := a.Str("data", 0, "node"); node == "" || strings.Contains(node, string(s.Node.ID())) {
+		t.Errorf("an administrator sees the node as %q, want an alias", node)
+	}
 	s.Rejected("400 illegal_argument", apitest.Call{Path: resttest.FunctionsPath + "/logs?outcome=bad", Token: s.AdminToken})
 }
