@@ -40,7 +40,9 @@ func (c *checker) notePendingCleanup(k []byte, t *entity.Task) {
 // already lists every deleted entity whose edges are waiting to be removed.
 func (c *checker) edge(k, v []byte) error {
 	direction, near, verb, eseq, far, ok := keys.DecodeEdge(k)
-	if !ok || len(v) != 0 {
+	_, isSeq := keys.DecodeSeq(v)
+	hasFirstReceipt := isSeq && direction == keys.Outbound
+	if !ok || (len(v) != 0 && !hasFirstReceipt) {
 		c.problem(k, "malformed edge entry")
 		return nil
 	}

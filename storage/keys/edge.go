@@ -10,7 +10,7 @@ import (
 // Key kinds for an application's connections. Each edge has a sequence number, which is stored
 // bitwise inverted in keys so that the newest edge sorts first.
 const (
-	KindEdgeOut = 'C' // key: source, verb, inverted edge number and target; empty value
+	KindEdgeOut = 'C' // key: source, verb, inverted edge number and target; value: empty, or first receipt
 	KindEdgeIn  = 'c' // key: target, verb, inverted edge number and source; empty value
 	KindEdge    = 'D' // key: source, verb and target; value: edge number
 	KindVerb    = 'V' // key: entity, direction and verb; value: edge count and verb name

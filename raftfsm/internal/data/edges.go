@@ -35,13 +35,12 @@ func sourceOf(tx *Tx, ref *command.Ref) (lookup.Located, error) {
 
 // Connect applies a [command.Connect].
 func Connect(tx *Tx, op *command.Connect) (txn.Result, error) {
-	return addConnection(tx, op, true)
+	return addConnection(tx, op, false)
 }
 
-// addConnection applies a [command.Connect]. If the connection makes one user a follower of another
-// and the last argument is true, addConnection also adds the followed user's earlier activities to
-// the follower's feed.
-func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) {
+// addConnection applies a [command.Connect]. Unless it imports the connection, it also fills a new
+// follower's feed with earlier activities, and records which receipts predate a link to a device.
+func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, error) {
 	verb, known, err := lookUpVerb(tx, op.Verb)
 	if err != nil {
 		return txn.Result{}, err
@@ -68,11 +67,17 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 		tx.Catalog.RegisterVerb(tx.App, verb.name, verb.id)
 	}
 	e := edges.Edge{Source: source.End(), Verb: verb.id, Target: target.End()}
+	if !isImport {
+		e.FirstReceipt, err = tx.edges.NextReceipt(verb.name)
+		if err != nil {
+			return txn.Result{}, err
+		}
+	}
 	fresh, err := tx.edges.Put(&e, verb.name, op.Keep)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	if fresh && feeds && isFollow(&source, &target, verb.name) {
+	if fresh && !isImport && isFollow(&source, &target, verb.name) {
 		if err := backfillFeed(tx, &e); err != nil {
 			return txn.Result{}, err
 		}

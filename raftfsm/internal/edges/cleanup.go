@@ -39,9 +39,12 @@ type ActorWriter func(c *catalog.Collection, activity *entity.Entity, actor stri
 // Writers holds the writes of entities that [Store.DropDeleted] needs.
 type Writers struct {
 	SetActor ActorWriter
-	// Delete deletes an entity, unless a reference restricts that. It returns false if it leaves the
-	// deletion to a later command.
-	Delete func(c *catalog.Collection, e *entity.Entity) (done bool, err error)
+	// DeleteReceipt deletes a receipt, unless a reference restricts that. It returns false if it
+	// leaves the deletion to a later command.
+	DeleteReceipt func(c *catalog.Collection, e *entity.Entity) (done bool, err error)
+	// DeleteDevice is like DeleteReceipt, but also keeps a device that the rules protect from its
+	// deleted user.
+	DeleteDevice func(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) (done bool, err error)
 }
 
 // DropDeleted removes the edges and list entries of deleted entities, until the quota is used or

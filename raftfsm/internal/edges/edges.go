@@ -18,6 +18,9 @@ type Edge struct {
 	Verb   entity.VerbID
 	Target entity.End
 	Number entity.Seq // position among all edges of the application, which is never reused
+	// FirstReceipt is the sequence number of the first receipt that was created after a user was
+	// linked to a device, or 0. Only [Store.Put] uses it, and keeps the value of an existing edge.
+	FirstReceipt entity.Seq
 }
 
 // Records changes the record of an entity.
@@ -60,13 +63,23 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 	if exists {
 		old := *e
 		old.Number = oldNumber
+		if e.FirstReceipt != 0 {
+			e.FirstReceipt, err = s.readFirstReceipt(&old)
+			if err != nil {
+				return false, err
+			}
+		}
 		s.removeFromEnds(&old)
 		tx.Ledger.RenumberConnection(tx.App, oldNumber, e.Number)
 	} else if err := s.countNew(e, verb); err != nil {
 		return false, err
 	}
 	tx.Key = keys.AppendEdge(tx.Key[:0], tx.Partition, tx.App, keys.Outbound, e.Source, e.Verb, e.Number, e.Target)
-	tx.Batch.Set(tx.Key, nil)
+	var value []byte
+	if e.FirstReceipt != 0 {
+		value = keys.AppendSeq(nil, e.FirstReceipt)
+	}
+	tx.Batch.Set(tx.Key, value)
 	tx.Key = keys.AppendEdge(tx.Key[:0], tx.Partition, tx.App, keys.Inbound, e.Target, e.Verb, e.Number, e.Source)
 	tx.Batch.Set(tx.Key, nil)
 	tx.Key = keys.AppendConnected(tx.Key[:0], tx.Partition, tx.App, e.Source, e.Verb, e.Target)

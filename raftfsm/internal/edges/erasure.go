@@ -24,6 +24,8 @@ type erasure struct {
 	writers Writers
 	user    entity.End
 	userID  entity.ID
+	// nextActivity is the sequence number of the first activity that was created after the deletion.
+	nextActivity entity.Seq
 
 	// The position of the current search. It is for the receipts of device, or for activities if
 	// device is 0. It has handled the entities from last upward, or none if last is 0.
@@ -34,18 +36,51 @@ type erasure struct {
 const searchPage = 64
 
 // StartErasure makes [Store.DropDeleted] erase the data of e, if it is an application's user.
-func (s *Store) StartErasure(c *catalog.Collection, e *entity.Entity) {
+func (s *Store) StartErasure(c *catalog.Collection, e *entity.Entity) error {
 	if s.tx.Protocol < 14 || c.Name != txn.Users || c.App == entity.Management {
-		return
+		return nil
 	}
-	x := erasure{store: s, user: entity.End{Collection: c.ID, Seq: e.Seq}, userID: e.ID}
+	activities, err := s.finder.OpenActivities()
+	if err != nil {
+		return err
+	}
+	x := erasure{store: s, user: entity.End{Collection: c.ID, Seq: e.Seq}, userID: e.ID, nextActivity: activities.Next}
 	x.save()
+	return nil
+}
+
+// NextReceipt returns the [Edge.FirstReceipt] of a new link with the given verb.
+func (s *Store) NextReceipt(verb string) (entity.Seq, error) {
+	if s.tx.Protocol < 14 || verb != entity.VerbDevices {
+		return 0, nil
+	}
+	receipts, err := s.finder.OpenBuiltIn("receipts")
+	if err != nil || !receipts.Exists {
+		return 0, err
+	}
+	return receipts.Next, nil
+}
+
+// readFirstReceipt returns the stored [Edge.FirstReceipt] of an existing edge.
+func (s *Store) readFirstReceipt(e *Edge) (entity.Seq, error) {
+	tx := s.tx
+	tx.Key = keys.AppendEdge(tx.Key[:0], tx.Partition, tx.App, keys.Outbound, e.Source, e.Verb, e.Number, e.Target)
+	raw, _, err := tx.Get(tx.Key)
+	if err != nil || len(raw) == 0 {
+		return 0, err
+	}
+	first, ok := keys.DecodeSeq(raw)
+	if !ok {
+		return 0, fault.New(fault.Corrupt, "malformed edge value at key %x", tx.Key)
+	}
+	return first, nil
 }
 
 func (x *erasure) save() {
 	tx := x.store.tx
 	defer tx.Ledger.Suspend(tables.AccountBytes)() // No quota may prevent a deletion.
 	position := keys.AppendSeq(keys.AppendSeq(nil, x.device), x.last)
+	position = keys.AppendSeq(position, x.nextActivity)
 	record := entity.NamedRecord{Revision: x.userID, Expires: math.MaxInt64, Value: position}
 	tables.Records.In(tx.App).Put(tx.Batch, stored.ErasureRecord(x.user), record)
 }
@@ -62,13 +97,14 @@ func (s *Store) loadErasure(end entity.End, quota *Quota, writers Writers) (*era
 	if err != nil || !found {
 		return nil, err
 	}
-	half := len(record.Value) / 2
-	device, hasDevice := keys.DecodeSeq(record.Value[:half])
-	last, hasLast := keys.DecodeSeq(record.Value[half:])
-	if !hasDevice || !hasLast {
+	third := len(record.Value) / 3
+	device, hasDevice := keys.DecodeSeq(record.Value[:third])
+	last, hasLast := keys.DecodeSeq(record.Value[third : 2*third])
+	nextActivity, hasNext := keys.DecodeSeq(record.Value[2*third:])
+	if !hasDevice || !hasLast || !hasNext {
 		return nil, fault.New(fault.Corrupt, "malformed record %s of application %d", name, tx.App)
 	}
-	return &erasure{store: s, quota: quota, writers: writers, user: end, userID: record.Revision, device: device, last: last}, nil
+	return &erasure{store: s, quota: quota, writers: writers, user: end, userID: record.Revision, nextActivity: nextActivity, device: device, last: last}, nil
 }
 
 // run continues the erasure and the removal of the user's links, and reports whether both are done.
@@ -99,7 +135,7 @@ func (x *erasure) mayContinue() bool {
 }
 
 // deleteDevices removes the user's links to devices if the access mode is "owner". It deletes each
-// device that has no other user.
+// device that has no other user, if [Writers.DeleteDevice] allows that.
 func (x *erasure) deleteDevices() (done bool, err error) {
 	tx := x.store.tx
 	defaults, _, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch)
@@ -144,7 +180,7 @@ func (x *erasure) releaseDevice(link *Edge) (done bool, err error) {
 		return false, err
 	}
 	if users == 1 {
-		done, err := x.deleteDevice(link.Target)
+		done, err := x.deleteDevice(link)
 		if err != nil || !done {
 			return false, err
 		}
@@ -162,8 +198,10 @@ func (x *erasure) releaseDevice(link *Edge) (done bool, err error) {
 	return true, err
 }
 
-// deleteDevice deletes the receipts of a device, and then the device.
-func (x *erasure) deleteDevice(end entity.End) (done bool, err error) {
+// deleteDevice deletes the receipts of a linked device, and then the device. Receipts that predate
+// the link remain, because any user who knows the UUID of a device can link it.
+func (x *erasure) deleteDevice(link *Edge) (done bool, err error) {
+	end := link.Target
 	finder := x.store.finder
 	device, found, err := finder.EntityAt(end.Collection, end.Seq)
 	if err != nil {
@@ -176,7 +214,14 @@ func (x *erasure) deleteDevice(end entity.End) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	first, err := x.store.readFirstReceipt(link)
+	if err != nil {
+		return false, err
+	}
 	done, err = x.search(end.Seq, receipts, "deviceid", device.ID, func(seq entity.Seq) (bool, error) {
+		if seq < first {
+			return true, nil
+		}
 		return x.deleteReceipt(receipts, seq, device.ID)
 	})
 	if err != nil || !done {
@@ -192,7 +237,7 @@ func (x *erasure) deleteDevice(end entity.End) (done bool, err error) {
 		return false, err
 	}
 	x.quota.Bytes -= len(device.JSON)
-	return x.writers.Delete(devices, &device)
+	return x.writers.DeleteDevice(devices, &device, x.user, x.userID)
 }
 
 // deleteReceipt deletes a receipt if it belongs to the device.
@@ -210,25 +255,21 @@ func (x *erasure) deleteReceipt(receipts *catalog.Collection, seq entity.Seq, de
 	if !strings.EqualFold(id, device.String()) {
 		return true, nil
 	}
-	return x.writers.Delete(receipts, &receipt)
+	return x.writers.DeleteReceipt(receipts, &receipt)
 }
 
 // retractActivities retracts the user's activities, including those that were in none of the user's
-// lists. It stops if the UUID belongs to a new entity, whose activities it could not tell apart.
+// lists. It skips those created after the deletion, because a new user may have the same UUID.
 func (x *erasure) retractActivities() (done bool, err error) {
 	s := x.store
-	_, isReused, err := s.finder.Locate(x.userID)
-	if err != nil {
-		return false, err
-	}
-	if isReused {
-		return true, nil
-	}
 	activities, err := s.finder.OpenActivities()
 	if err != nil {
 		return false, err
 	}
 	return x.search(0, activities, "actor.uuid", x.userID, func(seq entity.Seq) (bool, error) {
+		if seq >= x.nextActivity {
+			return true, nil
+		}
 		return s.retract(seq, x.user, x.userID.String(), x.quota, x.writers.SetActor)
 	})
 }

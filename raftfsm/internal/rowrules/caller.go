@@ -37,6 +37,7 @@ type caller struct {
 	exempt    []entity.ID // see [Checker.Exempt]
 	team      entity.ID   // see [Checker.AdmitTeamAdmin]
 	upgrading entity.ID   // see [Checker.AsSignUp]
+	deleted   *entity.End // see [Checker.AllowsUpdateByDeleted]
 }
 
 // New returns a Checker for the commands of tx.
@@ -82,6 +83,9 @@ func (r *Checker) Exempt(id entity.ID) { r.caller.exempt = append(r.caller.exemp
 
 // account returns the position of the caller's account.
 func (r *Checker) account() (end entity.End, found bool, err error) {
+	if r.caller.deleted != nil {
+		return *r.caller.deleted, true, nil
+	}
 	tx := r.tx
 	// Opening the collection would discard the state that the command has prepared for it.
 	c := tx.Catalog.Cached(tx.App, txn.Users)
@@ -117,6 +121,9 @@ func (r *Checker) checkCallerExists() error {
 // loadCaller reads the attributes of the caller that a rule uses.
 func (r *Checker) loadCaller(condition *rule.Rule) error {
 	identity := &r.caller.identity
+	if r.caller.deleted != nil && (condition.UsesRoles() || condition.UsesCallerProperties()) {
+		return command.Reject(fault.Unauthorized, "user no longer exists")
+	}
 	if condition.UsesGroups() {
 		if err := r.loadGroups(); err != nil {
 			return err

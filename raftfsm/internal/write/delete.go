@@ -154,7 +154,9 @@ func (w *Writer) commitDeletion(d *Draft, cascades bool) error {
 		if err := w.edges.MarkDeletedActor(c, e); err != nil {
 			return err
 		}
-		w.edges.StartErasure(c, e)
+		if err := w.edges.StartErasure(c, e); err != nil {
+			return err
+		}
 	}
 	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.Storage, e.Seq)
 	tx.Batch.Delete(tx.Key)
@@ -261,8 +263,8 @@ func (w *Writer) unlink(p Policy, ends []entity.End) error {
 		_, err = w.Commit(d)
 		return true, err
 	}
-	deleteEntity := func(c *catalog.Collection, e *entity.Entity) (done bool, err error) {
-		err = w.erase(Cascade.within(p), work.Optional, c, e)
+	erase := func(run func(*Deleter) error) (done bool, err error) {
+		err = w.erase(Cascade.within(p), work.Optional, run)
 		if command.RejectionCause(err) != nil {
 			return false, nil // The task repeats the deletion.
 		}
@@ -270,7 +272,7 @@ func (w *Writer) unlink(p Policy, ends []entity.End) error {
 	}
 	var left []entity.End
 	err := tx.Budget.With(work.Optional, func() (err error) {
-		left, err = w.edges.DropDeleted(ends, quota, edges.Writers{SetActor: setActor, Delete: deleteEntity})
+		left, err = w.edges.DropDeleted(ends, quota, cleanupWriters(setActor, erase))
 		return err
 	})
 	if err != nil {
@@ -305,21 +307,44 @@ func (w *Writer) ContinueUnlink(ends []entity.End, limit int) error {
 			return err
 		})
 	}
-	deleteEntity := func(c *catalog.Collection, e *entity.Entity) (done bool, err error) {
-		return true, w.erase(Cascade, work.FirstDependent, c, e)
+	erase := func(run func(*Deleter) error) (done bool, err error) {
+		return true, w.erase(Cascade, work.FirstDependent, run)
 	}
 	return w.tx.Budget.With(work.Optional, func() error {
-		_, err := w.edges.DropDeleted(ends, &quota, edges.Writers{SetActor: setActor, Delete: deleteEntity})
+		_, err := w.edges.DropDeleted(ends, &quota, cleanupWriters(setActor, erase))
 		return err
 	})
 }
 
-// erase deletes a device or a receipt of a deleted user under an allowance. It keeps an entity that
-// a reference restricts, because the user's deletion has not checked those references.
-func (w *Writer) erase(p Policy, allowance work.Allowance, c *catalog.Collection, e *entity.Entity) error {
+// cleanupWriters returns the writers that run each deletion through erase.
+func cleanupWriters(setActor edges.ActorWriter, erase func(run func(*Deleter) error) (done bool, err error)) edges.Writers {
+	return edges.Writers{
+		SetActor: setActor,
+		DeleteReceipt: func(c *catalog.Collection, e *entity.Entity) (bool, error) {
+			return erase(func(x *Deleter) error { return x.Delete(c, e) })
+		},
+		DeleteDevice: func(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) (bool, error) {
+			return erase(func(x *Deleter) error { return x.deleteDevice(c, e, user, userID) })
+		},
+	}
+}
+
+// deleteDevice deletes a device if its deleted user could have overwritten it. A link does not
+// prove ownership.
+func (x *Deleter) deleteDevice(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) error {
+	allowed, err := x.writer.rules.AllowsUpdateByDeleted(user, userID, c, e)
+	if err != nil || !allowed {
+		return err
+	}
+	return x.Delete(c, e)
+}
+
+// erase calls run, which deletes a device or a receipt of a deleted user, under an allowance. It
+// keeps an entity that a reference restricts, because the user's deletion has not checked those.
+func (w *Writer) erase(p Policy, allowance work.Allowance, run func(*Deleter) error) error {
 	p.Dependents = DependentsChecked
 	err := w.DeleteMany(p, func(deleter *Deleter) error {
-		return w.tx.Budget.With(allowance, func() error { return deleter.Delete(c, e) })
+		return w.tx.Budget.With(allowance, func() error { return run(deleter) })
 	})
 	if constraints.IsRestricted(err) {
 		return nil

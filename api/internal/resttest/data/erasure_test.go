@@ -67,6 +67,55 @@ func TestDeletedUserLeavesNoDevices(t *testing.T) {
 	}
 }
 
+func TestDeletedUserDestroysOnlyOwnDeviceData(t *testing.T) {
+	for name, tc := range map[string]struct{ rules, want string }{
+		"no rules":         {`{}`, ""},
+		"read-only":        {`{"read":"true","update":"false","delete":"false"}`, "phone"},
+		"other owner":      {`{"read":"true","update":"owner = ${user}"}`, "phone"},
+		"owner":            {`{"read":"true","update":"holder = ${user} or team = ${groups}"}`, ""},
+		"negated property": {`{"read":"true","update":"not name = ${user.blocked}"}`, "phone"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := resttest.ShopIn(apitest.NewWorld(t))
+			s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/access", Token: s.AdminToken, Body: apitest.Object{"access": "owner"}})
+			users := s.AsAdmin("POST", "/users", `[{"username":"ana"},{"username":"mal"}]`)
+			addDevice(s, "ana", "phone", 1)
+			owners := apitest.Object{"owner": users.Str("entities", 0, "uuid"), "holder": users.Str("entities", 1, "uuid")}
+			device := s.AsAdmin("PUT", "/devices/phone", owners).Str("entities", 0, "uuid")
+			s.AsAdmin("PUT", "/users/_settings", `{"readOnly":["blocked"]}`)
+			if tc.rules != `{}` {
+				s.AsAdmin("PUT", "/devices/_settings", `{"rules":`+tc.rules+`}`)
+			}
+			for range 2 { // Repeating the link must not extend it to earlier receipts.
+				s.AsAdmin("POST", "/users/mal/devices/"+device, nil)
+			}
+			s.AsAdmin("DELETE", "/users/mal", nil)
+			devices := namesIn(s, "devices", "name")
+			receipts := namesIn(s, "receipts", "notifierId")
+			if devices != tc.want || receipts != "phone" {
+				t.Errorf("devices = %q and receipts = %q, want %q and phone", devices, receipts, tc.want)
+			}
+		})
+	}
+}
+
+func TestReusedUUIDDoesNotStopErasure(t *testing.T) {
+	t.Parallel()
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	ana := s.AsAdmin("POST", "/users", `{"username":"ana"}`).Str("entities", 0, "uuid")
+	activity := `{"verb":"post","actor":{"uuid":"` + ana + `","displayName":"Ana"}}`
+	for range 3 { // more than one command retracts
+		s.AsAdmin("POST", "/activities", "["+activity+strings.Repeat(","+activity, 699)+"]")
+	}
+	s.AsAdmin("DELETE", "/users/ana", nil)
+	s.AsAdmin("PUT", "/docs/"+ana, `{"a":1}`)
+	waittest.Until(t, "activities without Ana's name", func() bool {
+		left, _ := s.AsAdmin("GET", "/activities?ql=actor.displayName%3D'Ana'", nil).Get("entities").([]any)
+		return len(left) == 0
+	})
+}
+
 func TestUnlistedActivitiesLoseDeletedActor(t *testing.T) {
 	for name, settings := range map[string]string{"indexed": `{"fields":"all"}`, "not indexed": `{"fields":["verb"]}`} {
 		t.Run(name, func(t *testing.T) {
