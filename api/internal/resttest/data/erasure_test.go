@@ -108,8 +108,18 @@ func TestReusedUUIDDoesNotStopErasure(t *testing.T) {
 	for range 3 { // more than one command retracts
 		s.AsAdmin("POST", "/activities", "["+activity+strings.Repeat(","+activity, 699)+"]")
 	}
-	s.AsAdmin("DELETE", "/users/ana", nil)
-	s.AsAdmin("PUT", "/docs/"+ana, `{"a":1}`)
+	// One command deletes the user and reuses the UUID, so that the task cannot finish in between.
+	id, _ := entity.ParseID(ana)
+	doc := command.NewEntity{ID: id, Created: 1, Modified: 1, JSON: []byte(`{}`)}
+	op := command.Batch{Ops: []command.Op{
+		command.DeleteEntity{Collection: "users", Target: command.Target{ID: id}},
+		command.CreateEntities{Rules: command.Rules{Collection: "docs", Type: "doc"}, Items: []command.NewEntity{doc}},
+	}}
+	app := s.Application().Number
+	out, err := s.Node.Propose(t.Context(), app, command.Command{App: app, Op: op})
+	if err != nil || out.Fault != nil {
+		t.Fatal(err, out.Fault)
+	}
 	waittest.Until(t, "activities without Ana's name", func() bool {
 		left, _ := s.AsAdmin("GET", "/activities?ql=actor.displayName%3D'Ana'", nil).Get("entities").([]any)
 		return len(left) == 0
