@@ -298,6 +298,9 @@ func samples() []Command {
 		}}}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, HideOrphans: true, Op: DeleteEntity{Collection: "a"}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{ConvertTimes: true, ExportedTimes: []string{"at"}}}}},
+		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
+			Changed: ModelVectors, Model: entity.Model{Vectors: []string{"v"}, Dimensions: []uint32{3}},
+		}}}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: CreateUpload{
 			ID: idOf(7), Caller: idOf(1), Client: idOf(2), User: idOf(3), Collection: "items", Metadata: "a", Object: "a/b", Length: 1 << 33, Chunk: 300, Expires: 1700000000000, AsGuest: true,
 		}},

@@ -33,7 +33,7 @@ func (w providerWorld) reimportAs02(t *testing.T, users ...string) {
 	for _, user := range users {
 		w.OK(apitest.Call{Method: "DELETE", Path: resttest.ShopUsers + "/" + user, Token: w.Acme.Owner})
 	}
-	if sum := env.Load("shop", w.Super, lines, "&credentials=true"); sum.Imported < len(users) {
+	if sum := env.Load("shop", w.Super, lines, "&credentials=true&allowWidening=true"); sum.Imported < len(users) {
 		t.Fatal(sum)
 	}
 }

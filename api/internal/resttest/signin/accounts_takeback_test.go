@@ -91,7 +91,7 @@ func TestImportKeepsAddressState(t *testing.T) {
 	for _, name := range []string{"ana", "bo@example.org", "cy"} {
 		w.OK(apitest.Call{Method: "DELETE", Path: resttest.ShopUsers + "/" + name, Token: w.Acme.Owner})
 	}
-	if sum := (&resttest.TransferEnv{Server: w.Server, T: t}).Load("shop", w.Super, lines, "&credentials=true"); sum.Failed != 0 {
+	if sum := (&resttest.TransferEnv{Server: w.Server, T: t}).Load("shop", w.Super, lines, "&credentials=true&allowWidening=true"); sum.Failed != 0 {
 		t.Fatal(sum)
 	}
 	w.wantRetired()

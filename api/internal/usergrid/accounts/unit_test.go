@@ -1,12 +1,11 @@
 package accounts
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -63,8 +62,10 @@ func TestRecipients(t *testing.T) {
 	for _, tc := range []struct{ name, want string }{
 		{"Ana", "Ana"}, {"", ""}, {"ana@example.org", ""}, {strings.Repeat("é", 150), strings.Repeat("é", 100)},
 	} {
-		got := RecipientsOf([]*directory.Account{{Name: tc.name, Email: "ana@example.org", DeliveryEmail: "ana@example.org"}, {Name: "has none", Email: "x@example.org"}})
-		if want := []Recipient{{Name: tc.want, Address: "ana@example.org", named: true}}; !cmp.Equal(got, want, cmp.AllowUnexported(Recipient{}, noticeTopic{})) {
+		ana := &directory.Account{Name: tc.name, Email: "ana@example.org", DeliveryEmail: "ana@example.org"}
+		got := RecipientsOf([]*directory.Account{ana, {Name: "has none", Email: "x@example.org"}})
+		want := Recipient{Name: tc.want, Address: "ana@example.org", user: ana, greeted: true, named: true}
+		if !slices.Equal(got, []Recipient{want}) {
 			t.Errorf("%q: %v", tc.name, got)
 		}
 	}
