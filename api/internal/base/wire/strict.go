@@ -72,6 +72,9 @@ func (r *Request) CheckBodyFields(known ...string) error {
 	if err != nil {
 		return err
 	}
+	if kind == NoBody {
+		return nil // A null that is labeled as a form has been parsed as a field.
+	}
 	for _, p := range r.body.form {
 		if err := check(p.name); err != nil {
 			return err
