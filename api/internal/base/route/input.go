@@ -80,12 +80,22 @@ func (e *Entry) checkInput(req *wire.Request) error {
 // also has a form that Usergrid does not define.
 func (c *Call) RejectUndeclared() error { return c.route.rejectUndeclared(c.Req) }
 
+// DeclaredInput returns the query parameters and the top-level fields that the route declares, and
+// whether a body is limited to those fields. The caller must not modify the slices.
+func (e *Entry) DeclaredInput() (params, fields []string, checksFields bool) {
+	return e.input.params, e.input.fields, e.checksFields()
+}
+
+func (e *Entry) checksFields() bool {
+	// The handler decides when to read a large body, and checks it.
+	return !e.input.isOpen && e.Method != "GET" && e.BodyBytes != LargeBody && !e.Flags.Has(Upload)
+}
+
 func (e *Entry) rejectUndeclared(req *wire.Request) error {
 	if err := req.CheckQuery(e.input.params...); err != nil {
 		return err
 	}
-	// The handler decides when to read a large body, and checks it.
-	if e.input.isOpen || e.Method == "GET" || e.BodyBytes == LargeBody || e.Flags.Has(Upload) {
+	if !e.checksFields() {
 		return nil
 	}
 	kind, err := req.Kind()

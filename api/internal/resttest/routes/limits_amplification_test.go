@@ -24,6 +24,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/changes"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/testutil/testscale"
 )
 
@@ -238,12 +239,17 @@ func (w *victim) attackRoute(row []string, bySize [][]attack) {
 }
 
 // checkAllowed sends ever smaller forms of the attack with index i, until the route accepts its
-// size and it gets as far as it must.
+// size and it gets as far as it must. If the attack is rejected as invalid before the handler runs,
+// checkAllowed also sends it under the names that the route declares.
 func (w *victim) checkAllowed(caller string, bySize [][]attack, i int) {
 	var got apitest.Response
 	for _, attacks := range bySize {
 		got = w.check(caller, attacks[i])
 		w.statuses[got.Status]++
+		if got.Status == http.StatusBadRequest && w.reachOf(got) < reachesHandler && attacks[i].reach == reachesHandler {
+			got = w.check(caller, w.withDeclaredNames(attacks[i]))
+			w.statuses[got.Status]++
+		}
 		if w.reachOf(got) >= attacks[i].reach && got.Status != http.StatusRequestEntityTooLarge {
 			return
 		}
@@ -252,6 +258,87 @@ func (w *victim) checkAllowed(caller string, bySize [][]attack, i int) {
 		w.t.Errorf("as %s, %s: the example succeeds, but the inflated request is rejected too early to test the handler: %d %.200q",
 			caller, a.name, got.Status, got.Body)
 	}
+}
+
+// withDeclaredNames returns a variant of a that passes the check of undeclared input. It moves that
+// input to a declared field and a declared parameter, which vary with the attack. If the route
+// declares no field, the variant has the example's body.
+func (w *victim) withDeclaredNames(a attack) attack {
+	params, fields, checksFields := w.entry.DeclaredInput()
+	pick := func(names []string) string {
+		if len(names) == 0 {
+			return ""
+		}
+		return names[choose(len(names), routeName(w.entry), a.name)]
+	}
+	encode := func(r *exampleRequest) {
+		if a.encode != nil {
+			a.encode(r)
+		}
+		r.query = moveParameters(r.query, params, pick(params))
+	}
+	variant := attack{a.name + ", with declared names", a.reach, a.modify, encode}
+	switch {
+	case checksFields && len(fields) == 0:
+		variant.encode = nil
+		variant.modify = func(r *exampleRequest) {
+			inflated := *r
+			a.modify(&inflated)
+			encode(&inflated)
+			r.query = inflated.query
+		}
+	case checksFields:
+		variant.modify = func(r *exampleRequest) {
+			a.modify(r)
+			r.inflatedField = pick(fields)
+			r.body = moveMembers(r.body, fields, r.inflatedField)
+		}
+	}
+	return variant
+}
+
+// moveParameters makes the undeclared parameters of a query string the values of target. It drops
+// them if target is empty.
+func moveParameters(query string, declared []string, target string) string {
+	values, _ := url.ParseQuery(query)
+	var moved []string
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if !slices.Contains(declared, name) {
+			moved = append(moved, values[name]...)
+			values.Del(name)
+		}
+	}
+	if target != "" && len(moved) > 0 {
+		values[target] = moved
+	}
+	return values.Encode()
+}
+
+// moveMembers makes the undeclared members of a JSON object the value of target. If there are
+// several, that value is an object with all of them. Any other body remains unchanged.
+func moveMembers(body string, declared []string, target string) string {
+	if !strings.HasPrefix(body, "{") {
+		return body
+	}
+	var kept, moved []string
+	var value string
+	for m := range jsontext.Members([]byte(body)) {
+		member := string(m.Key) + ":" + string(m.Value)
+		if !slices.Contains(declared, m.Name()) {
+			moved = append(moved, member)
+			value = string(m.Value)
+		} else if m.Name() != target {
+			kept = append(kept, member)
+		}
+	}
+	if len(moved) == 0 {
+		return body
+	}
+	if len(moved) > 1 {
+		value = "{" + strings.Join(moved, ",") + "}"
+	}
+	kept = append(kept, fmt.Sprintf("%q:%s", target, value))
+	return "{" + strings.Join(kept, ",") + "}"
 }
 
 // check sends an attack, and checks its use of resources. Because background tasks also allocate, a
@@ -441,6 +528,7 @@ func bodyAttacks(size int) (all []attack) {
 		{"repeated", reachesHandler, addMembers(fill(size/2, `"uuid":0`) + `,"a":{` + fill(size/2, `"":0`) + `}`), nil},
 		{"by query", reachesHandler, addMembers(`"b":"` + strings.Repeat("-", size) + `"`), byQuery},
 		{"rejected late", reachesHandler, addMembers(`"owner":"01a2b3c4-5e11-41e7-8000-0242ac110002",` + fill(size, `"m%x":0`)), byQuery},
+		{"number out of range", reachesAuthentication, addMembers(`"a":` + strings.Repeat("9", size)), nil},
 		{"array", reachesHandler, func(r *exampleRequest) { r.body = "[" + fill(1000, cmp.Or(r.body, "{}")) + "]" }, nil},
 		{"array of empty objects", reachesHandler, func(r *exampleRequest) { r.body = "[" + fill(1000, "{}") + "]" }, nil},
 		{"import line", reachesHandler, func(r *exampleRequest) {
@@ -454,7 +542,7 @@ func bodyAttacks(size int) (all []attack) {
 		// parameters. Only a quarter of it counts toward the allowance.
 		{"compressed form", reachesHandler, pad(size), func(r *exampleRequest) {
 			encodeURLForm(r)
-			r.body += "&a=" + strings.Repeat("\xff%", 2*size)
+			r.body += "&" + cmp.Or(r.inflatedField, "a") + "=" + strings.Repeat("\xff%", 2*size)
 			encodeGzip(r)
 		}},
 	}...)
@@ -479,7 +567,7 @@ func propertyAttacks(example exampleRequest, size int) (all []attack) {
 }
 
 // enlargeValue repeats the contents of a JSON string, array or object. It replaces other values
-// with a long number.
+// with a long number that is in range, so that the JSON parser passes it to the handler.
 func enlargeValue(value string, size int) string {
 	switch last := len(value) - 1; value[0] {
 	case '"':
@@ -489,7 +577,7 @@ func enlargeValue(value string, size int) string {
 	case '{':
 		return "{" + fill(size, strings.Replace(value[1:last], `":`, `%x":`, 1)) + "}"
 	}
-	return strings.Repeat("9", size)
+	return strings.Repeat("9", 299) + "." + strings.Repeat("9", min(size, 700))
 }
 
 // queryAttacks returns the attacks on GET and DELETE routes, which request as much stored data as

@@ -30,6 +30,7 @@ type exampleRequest struct {
 	chunked, tokenInForm      bool
 	header                    map[string]string // required headers
 	uncompressedBytes         int               // size of the body before encodeGzip, or 0
+	inflatedField             string            // declared field that holds an attack, if any
 }
 
 // routeTest runs the example of one route.
