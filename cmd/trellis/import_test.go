@@ -74,7 +74,7 @@ func TestDataImportRetriesMissingTargets(t *testing.T) {
 	r.OK("PUT", "/ants/_settings", `{"references":{"prey":{"collection":"bats"}}}`)
 	r.OK("PUT", "/bats/_settings", `{"references":{"prey":{"collection":"cats"}}}`)
 
-	out, err := runAsSuperuser(t, "", "import", "--org", "acme", "--app", "sandbox", file)
+	out, err := runAsSuperuser(t, "", "import", "--org", "acme", "--app", "sandbox", "--yes", file)
 	if err == nil || strings.Count(out, "invalid_reference") != 1 || !strings.Contains(out, "imported 3 entities") || !strings.Contains(out, "1 lines failed") {
 		t.Errorf("want three entities and one dangling reference, got %v:\n%s", err, out)
 	}
