@@ -36,7 +36,7 @@ export const send = after('invoices', () => {})`)
 	job := load("a," + importedAna + "\noutsider," + importedBo + "\ndangling," + importedCrew + "\nrejected,\nb,\n")
 	w.wantText("shop", job, 200, `"failedLineCount":3`)
 	w.wantText("shop", job, 200, "the trigger send did not run")
-	w.wantText("shop", load("throws,\n"), 200, "FAILED")
+	w.wantText("shop", load("throws,\n"), 200, `"failedLineCount":1`)
 
 	const line = `POST ~/import?part=entities&replace=true {"kind":"entity","collection":"invoices","uuid":"10000000-0000-4000-8000-000000000001","created":1,"data":`
 	w.wantText("shop", line+`{"name":"c"}}`, 200, `"imported":1`)
