@@ -82,8 +82,10 @@ func (s *symbolScanner) advance(between gap, next SearchWord) bool {
 		}
 		s.continues = between.connects && isFollowed && !word.IsRun && !isOneNumber(word.Text, next.Text)
 	}
+	text := word.Text[:0] // Reuse the buffer, because the scanner overwrites next.Text.
+	text = append(text, next.Text...)
 	s.pending = next
-	s.pending.Text = append(word.Text[:0], next.Text...)
+	s.pending.Text = text
 	return true
 }
 

@@ -78,8 +78,8 @@ func (o AdvanceUpload) fields(c *codec) Op {
 
 // DeleteUpload removes an upload, and its data unless the upload is finished. A missing upload is
 // ignored. If Writer is not zero, the command is rejected with Conflict unless the upload is
-// unfinished and has that writer number. If tasks must delete data from the object store, the record
-// remains as [entity.Upload.Removed], unless the command is the effect of the expiry task.
+// unfinished and has that writer number. If tasks must delete data from the object store, the
+// record remains as [entity.Upload.Removed], unless the command is the effect of the expiry task.
 type DeleteUpload struct {
 	ID     entity.ID
 	Writer uint64

@@ -188,8 +188,8 @@ func (rt *Router) propose(ctx context.Context, proposal rpc.Proposal, send sendF
 	}
 }
 
-// unconfirmedError returns the error for a proposal that is abandoned without a known outcome, given
-// the error of an attempt.
+// unconfirmedError returns the error for a proposal that is abandoned without a known outcome,
+// given the error of an attempt.
 func unconfirmedError(last error) error {
 	code := fault.NoQuorum
 	if fault.Is(last, fault.Timeout) {

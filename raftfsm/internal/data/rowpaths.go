@@ -38,9 +38,9 @@ type property struct {
 	isEdited bool                 // whether a member has changed, at any depth
 }
 
-// expandPaths converts a row to a patch of the stored object. It replaces each path by the top-level
-// property that contains it, with the other members that are stored in it. A name stays unchanged if
-// the stored object has a property with the whole name.
+// expandPaths converts a row to a patch of the stored object. It replaces each path by the
+// top-level property that contains it, with the other members that are stored in it. A name stays
+// unchanged if the stored object has a property with the whole name.
 func expandPaths(tx *Tx, stored *property, row []byte) ([]byte, error) {
 	if err := tx.ChargeFind(row, 2); err != nil {
 		return nil, err
@@ -109,8 +109,8 @@ func addPath(tx *Tx, patch, stored *property, column string, value []byte) error
 	return nil
 }
 
-// parse indexes the members of p, unless it has already done so. A value other than an object has no
-// members.
+// parse indexes the members of p, unless it has already done so. A value other than an object has
+// no members.
 func (p *property) parse(tx *Tx) error {
 	if p.byName != nil {
 		return nil
@@ -182,8 +182,8 @@ func (p *property) get(tx *Tx, path string) ([]byte, error) {
 	return p.value, nil
 }
 
-// set stores a value at a path within p. An empty value removes the property, unless that is already
-// empty.
+// set stores a value at a path within p. An empty value removes the property, unless that is
+// already empty.
 func (p *property) set(tx *Tx, column, path string, value []byte) error {
 	isObject := p.isEdited || jsontext.First(p.value) == '{'
 	hasElements := jsontext.First(p.value) == '[' && string(p.value) != "[]"

@@ -135,8 +135,8 @@ func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*
 	return u.tx.Writer.PrepareUpdate(u.tx.policy, u.collection, &u.Rules, old, patch)
 }
 
-// resolveDoubts returns the patch of a row, with the stored value for each doubtful cell that repeats
-// it. It rejects the row if another doubtful cell has an error.
+// resolveDoubts returns the patch of a row, with the stored value for each doubtful cell that
+// repeats it. It rejects the row if another doubtful cell has an error.
 func (u *rowUpsert) resolveDoubts(row *command.UpsertRow, stored *property) ([]byte, error) {
 	if len(row.Doubts) == 0 {
 		return row.Patch, nil

@@ -156,7 +156,8 @@ func (l loader) application(ctx context.Context, id entity.ID) (app *Application
 }
 
 // refresh returns the application with the record e, or nil if its organization is deleted. Every
-// tenant's writes change the version, so it reuses the decoded record of previous, which may be nil.
+// tenant's writes change the version, so it reuses the decoded record of previous, which may be
+// nil.
 func (l loader) refresh(ctx context.Context, previous *Application, e entity.Entity) (*Application, error) {
 	decoded := previous
 	if previous == nil || !bytes.Equal(previous.Record.JSON, e.JSON) {

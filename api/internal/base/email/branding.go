@@ -124,8 +124,9 @@ func (b *Branding) Check(key Key) error {
 	return checkMarkup(&p.kind, p.html, b.Name)
 }
 
-// parse validates b and returns its parsed template, which is empty if b has none. It does not check
-// the positions of the placeholders, so that a template that an earlier release accepted still works.
+// parse validates b and returns its parsed template, which is empty if b has none. It does not
+// check the positions of the placeholders, so that a template that an earlier release accepted
+// still works.
 func (b *Branding) parse(key Key) (p parts, err error) {
 	var known bool
 	p.kind, known = kindOf(key)

@@ -43,9 +43,9 @@ var (
 	conditionalMarker  = regexp.MustCompile(`(?i)<!\[(end)?if`)
 	// commentEnd matches text that would end a comment if it followed a value that ends with "--".
 	commentEnd = regexp.MustCompile(`^[-!]*>`)
-	// urlStart matches a word that could be the start of a URL. A semicolon represents an unknown value.
-	// Without a slash or a host name, only ASCII may follow, because some languages put no spaces
-	// between words.
+	// urlStart matches a word that could be the start of a URL. A semicolon represents an unknown
+	// value. Without a slash or a host name, only ASCII may follow, because some languages put no
+	// spaces between words.
 	urlStart = regexp.MustCompile(`/|\.[\pL;][\pL\pN;:.-]*[?#]|\?.*=|[?=#;][!-~]*$`)
 	// domainEnd matches text that makes the preceding value part of a host name or an address.
 	domainEnd = regexp.MustCompile(`^[\w-]*[.@][a-zA-Z]`)
@@ -69,7 +69,8 @@ const (
 
 // placement finds the position of each placeholder of a template. It replaces the placeholders with
 // markers that the template cannot imitate, and looks for them in the tokenized markup. A marker
-// starts with a letter and contains a space, so it does not survive in a tag name or without quotes.
+// starts with a letter and contains a space, so it does not survive in a tag name or without
+// quotes.
 type placement struct {
 	template  template
 	nonce     string
@@ -99,8 +100,8 @@ func (p *placement) record(text string, at position) {
 	}
 }
 
-// expand replaces the markers in text: with the name of the application, with a slash for a URL, and
-// with a semicolon for an unknown value.
+// expand replaces the markers in text: with the name of the application, with a slash for a URL,
+// and with a semicolon for an unknown value.
 func (p *placement) expand(text string) string {
 	names := p.template.names()
 	return p.marker.ReplaceAllStringFunc(text, func(marker string) string {
@@ -129,8 +130,8 @@ func checkText(k *kind, t template, appName string) error {
 }
 
 // checkMarkup validates the HTML part of an application's template. In the positions that it allows
-// for a placeholder, HTML escaping is sufficient, and no token is written into the URL of an image or
-// another site. It cannot check external style sheets, which can read the target of a link.
+// for a placeholder, HTML escaping is sufficient, and no token is written into the URL of an image
+// or another site. It cannot check external style sheets, which can read the target of a link.
 func checkMarkup(k *kind, t template, appName string) error {
 	p, source := newPlacement(t)
 	p.appName = appName
@@ -150,8 +151,8 @@ func checkMarkup(k *kind, t template, appName string) error {
 	return nil
 }
 
-// scan records the positions of the placeholders in markup that starts in the given line. The markup
-// must end outside of any tag, so that it cannot affect what follows a conditional comment.
+// scan records the positions of the placeholders in markup that starts in the given line. The
+// markup must end outside of any tag, so that it cannot affect what follows a conditional comment.
 func (p *placement) scan(markup string, line int, inComment bool) error {
 	z := html.NewTokenizer(strings.NewReader(markup + "<" + p.nonce + ">"))
 	parent := "" // element that the last tag opened
@@ -302,7 +303,8 @@ func (p *placement) problem(k *kind, i int, name string) string {
 	return ""
 }
 
-// problemInText is like problem for a placeholder in text, where email clients turn URLs into links.
+// problemInText is like problem for a placeholder in text, where email clients turn URLs into
+// links.
 func (p *placement) problemInText(k *kind, i int, name string) string {
 	at := p.positions[i]
 	if name == userNameVariable && strings.Contains(lastField(at.before), "://") {

@@ -136,8 +136,8 @@ func plainAddress(s string) bool {
 //   - the number of variables (uvarint), then each name and value, sorted by name
 //   - only if the branding is not zero: its name, return URL, subject, text and HTML
 //
-// If the message has an audience, the branding is replaced by five empty strings, which are followed
-// by the application's ID (16 bytes), the language and the user's name.
+// If the message has an audience, the branding is replaced by five empty strings, which are
+// followed by the application's ID (16 bytes), the language and the user's name.
 //
 // Each string is prefixed with its length as a uvarint.
 func (m *Message) Append(dst []byte) ([]byte, error) {

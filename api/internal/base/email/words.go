@@ -17,7 +17,8 @@ func endsWord(r rune) bool {
 	return unicode.IsSpace(r) && !strings.ContainsRune("\u00a0\u2007\u202f", r)
 }
 
-// visibleTexts returns the text that Outlook displays for markup, and the text that other clients do.
+// visibleTexts returns the text that Outlook displays for markup, and the text that other clients
+// do.
 func visibleTexts(markup string) []string {
 	return []string{visibleText(markup, true), visibleText(markup, false)}
 }

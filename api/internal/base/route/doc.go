@@ -33,8 +33,8 @@
 // Req.App instead, and a response starts with Req.Entities.
 //
 //   - Read input with [Call.Segment], Req.Query and Req.Object. The server rejects parameters and
-//     top-level fields that Params and Request lack, unless the route has [Lenient] or [AppTraffic].
-//     The handler must validate the values, nested objects and a [LargeBody].
+//     top-level fields that Params and Request lack, unless the route has [Lenient] or
+//     [AppTraffic]. The handler must validate the values, nested objects and a [LargeBody].
 //   - Read data with [Call.Read], and write it with [Call.Apply], [Call.Propose] or package
 //     records. These honor Idempotency-Key, and return a rejection as an error.
 //   - Fail with fault.New. Package wire maps the code to a status, and any other error to 500.

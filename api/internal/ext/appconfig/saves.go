@@ -70,8 +70,8 @@ func (g *saveGuard) webhookSaved(ctx context.Context, app entity.ID, name string
 	})
 }
 
-// saved calls [saveGuard.failDeployment]. It only logs an error, because the save has succeeded, and
-// the settings in the registry must stay writable while the application is unavailable.
+// saved calls [saveGuard.failDeployment]. It only logs an error, because the save has succeeded,
+// and the settings in the registry must stay writable while the application is unavailable.
 func (g *saveGuard) saved(ctx context.Context, app entity.ID, overlap func(*remaining) string) {
 	ctx, cancel := context.WithTimeout(ctx, saveCheckTimeout)
 	defer cancel()

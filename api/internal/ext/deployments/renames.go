@@ -14,7 +14,8 @@ import (
 
 // checkRenames rejects a declarative rename that moves a property away from its guard. Unlike the
 // build, it does not depend on an entity that has the property. It examines only the paths of the
-// active guards, because a new application also runs renames whose old names have since been reused.
+// active guards, because a new application also runs renames whose old names have since been
+// reused.
 func (p *plan) checkRenames(c *route.Call, migrations []entity.Function) error {
 	for _, collection := range slices.Compact(slices.Sorted(slices.Values(p.op.Migrated))) {
 		chain, err := functions.NewDeclaredChain(migrations, collection)

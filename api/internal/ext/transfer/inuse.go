@@ -270,8 +270,8 @@ func (o *options) isOwnExport() bool {
 }
 
 // reviewRegainedAccess finds the items that return access which was removed after the export,
-// because the import cannot tell an accidental deletion from a deliberate one. It adds a warning for
-// each of them if confirmed is true, and otherwise rejects them.
+// because the import cannot tell an accidental deletion from a deliberate one. It adds a warning
+// for each of them if confirmed is true, and otherwise rejects them.
 func (b *batch) reviewRegainedAccess(v *storage.View, app entity.AppID, confirmed bool) error {
 	rejected := map[uint64]bool{}
 	for i, line := range b.lines {

@@ -136,8 +136,8 @@ func (c *call) repeatFinish(body *patchBody) error {
 	return c.finishPatch()
 }
 
-// finishPatch finishes the upload unless the caller's credentials have expired or were revoked while
-// the body was being received.
+// finishPatch finishes the upload unless the caller's credentials have expired or were revoked
+// while the body was being received.
 func (c *call) finishPatch() error {
 	req := c.req
 	if c.upload.Caller.IsZero() || !req.ActionOf.IsZero() { // The request has no credentials.

@@ -23,7 +23,8 @@ func namesIn(s *resttest.Shop, collection, property string) string {
 	return strings.Join(names, " ")
 }
 
-// addDevice links a new device to a user, and stores receipts whose notifierId is the device's name.
+// addDevice links a new device to a user, and stores receipts whose notifierId is the device's
+// name.
 func addDevice(s *resttest.Shop, user, name string, receipts int) {
 	id := s.AsAdmin("POST", "/users/"+user+"/devices", apitest.Object{"name": name}).Str("entities", 0, "uuid")
 	items := make([]command.NewEntity, receipts)

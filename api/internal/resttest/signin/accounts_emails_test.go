@@ -21,7 +21,8 @@ func newEmailWorld(t *testing.T) *apitest.World {
 	return w
 }
 
-// resetEmailOf creates a user, and requests a password reset from a browser with the given languages.
+// resetEmailOf creates a user, and requests a password reset from a browser with the given
+// languages.
 func resetEmailOf(t *testing.T, w *apitest.World, name, language, accepted string) apitest.Email {
 	t.Helper()
 	address := name + "@example.test"

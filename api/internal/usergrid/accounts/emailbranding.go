@@ -80,9 +80,9 @@ func (s *Accounts) mayStillCustomize(ctx context.Context, app *directory.Applica
 	return allowed, nil
 }
 
-// DeliveryBranding returns the branding for a queued email that has an [email.Audience]. It uses the
-// application's current settings, so a token is never sent to a redirect URI that was removed while
-// the email waited. The branding of a deleted application is zero.
+// DeliveryBranding returns the branding for a queued email that has an [email.Audience]. It uses
+// the application's current settings, so a token is never sent to a redirect URI that was removed
+// while the email waited. The branding of a deleted application is zero.
 func (s *Accounts) DeliveryBranding(ctx context.Context, m *email.Message) (email.Branding, error) {
 	app, err := s.Directory.ApplicationByID(ctx, m.Audience.App)
 	if fault.Is(err, fault.OrganizationApplicationNotFound) {

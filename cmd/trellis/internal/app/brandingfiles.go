@@ -44,7 +44,7 @@ func (f *configFile) includeBrandingFiles() error {
 	if err != nil {
 		return err
 	}
-	defer root.Close()
+	defer func() { _ = root.Close() }() // The directory is only read.
 	b.files = root.FS()
 	if hasTranslations {
 		if err := b.include("translations", translations, b.addMessages); err != nil {
@@ -97,7 +97,7 @@ func (b *brandingFiles) read(file string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer r.Close()
+	defer func() { _ = r.Close() }() // The file is only read.
 	text, err := io.ReadAll(io.LimitReader(r, maxConfigBytes+1))
 	if err != nil {
 		return nil, err

@@ -283,7 +283,8 @@ func variableLookup(p *client.Project, env string, secrets map[string]string) fu
 	}
 }
 
-// readConfigFile is like [parseConfigFile] for a file, and includes the files that its branding names.
+// readConfigFile is like [parseConfigFile] for a file, and includes the files that its branding
+// names.
 func readConfigFile(name string, lookup func(variable string) (string, bool)) (*configFile, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {

@@ -317,7 +317,8 @@ const unsetMarker = "\x00unset\x00"
 var (
 	// plainReference matches $NAME and ${NAME}, which have no default value.
 	plainReference = regexp.MustCompile(`(?i)\$(?:([_a-z]\w*)|\{([_a-z]\w*)\})`)
-	// literalReference matches a marked reference that was not expanded, because it is quoted or escaped.
+	// literalReference matches a marked reference that was not expanded, because it is quoted or
+	// escaped.
 	literalReference = regexp.MustCompile(`(?i)\$\{\w+-` + unsetMarker + `\}`)
 )
 

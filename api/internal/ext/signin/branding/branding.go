@@ -88,10 +88,10 @@ func encodeMessages(b *accounts.Branding) (string, error) {
 	return string(text), nil
 }
 
-// Patch validates b, except as [CheckLinks] does, and returns the patch that replaces the branding in
-// an application's record. It returns an IllegalArgument error if b is invalid, a ForbiddenOperation
-// error if b has templates or links but the organization may not use any, and a NotImplemented error
-// if the cluster's protocol is too old for b.
+// Patch validates b, except as [CheckLinks] does, and returns the patch that replaces the branding
+// in an application's record. It returns an IllegalArgument error if b is invalid, a
+// ForbiddenOperation error if b has templates or links but the organization may not use any, and a
+// NotImplemented error if the cluster's protocol is too old for b.
 func Patch(ctx context.Context, s *accounts.Accounts, app *directory.Application, b *accounts.Branding, protocol uint32) (directory.Fields, error) {
 	if err := check(b); err != nil {
 		return nil, err

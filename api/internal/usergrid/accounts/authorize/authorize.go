@@ -165,8 +165,8 @@ func signInWithPassword(c *accounts.Call, w *accounts.Authorization) (*wire.Resp
 	return c.CompleteSignIn(who, accounts.Destination{Page: w})
 }
 
-// SignInMessage returns the message that the form displays for a rejected sign-in. It returns nil if
-// err is nil or is a different kind of error.
+// SignInMessage returns the message that the form displays for a rejected sign-in. It returns nil
+// if err is nil or is a different kind of error.
 func SignInMessage(err error) pages.Message {
 	var o *wire.OAuthError
 	if errors.As(err, &o) {
