@@ -437,6 +437,7 @@ func TestRestoreOnePartition(t *testing.T) {
 		}
 		dropPartition(t, dir, 1)
 		p = startProcess(t, dir, env...)
+		p.awaitServing() // A starting node returns the plan, but cannot carry it out.
 		restore := []string{"restore", "--partition", "1", "--from", from, "--url", p.url}
 		waittest.Until(t, "the restore can start", func() bool {
 			plan, _ := runCommand(t, restore...)
