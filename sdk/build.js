@@ -115,6 +115,7 @@ try {
     'client',
     'collection',
     'media',
+    'rows',
     'batch',
     'teams',
     'functions',

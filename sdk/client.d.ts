@@ -829,6 +829,43 @@ declare interface MediaElement extends EventTarget {
  * waits for data or fails. The position, the rate and the paused state are preserved.
  */
 declare function playFile(media: MediaElement, collection: Collection<any>, id: Id, { ttl, onError }?: PlayOptions): () => void;
+/** The options of `Management.importRows`. The server detects what they omit. */
+declare interface ImportOptions {
+    format: 'csv' | 'json';
+    /** `uuid`, or the properties of a unique key. A row updates the entity that has its key. */
+    key?: string | string[];
+    encoding?: string;
+    separator?: string;
+    decimal?: '.' | ',';
+    /** If false, CSV columns without a declared type are strings. */
+    typed?: boolean;
+    /** The path of the records in a JSON object, such as `data.items` or `posts.*`. */
+    records?: string;
+    /** Stops the upload or the waiting, but not a job that has received its file. */
+    signal?: AbortSignal;
+}
+/** The result of `Management.importRows`. The counts are numbers of rows. */
+declare interface ImportResult {
+    created: number;
+    updated: number;
+    failed: number;
+    /** The first 1,000 rows that failed. */
+    errors: {
+        line: number;
+        error: string;
+        error_description: string;
+    }[];
+    warnings: string[];
+}
+/** The options of `Management.exportRows`. */
+declare interface ExportOptions {
+    format: 'csv' | 'json';
+    /** Selects the entities and columns, as in `select uuid, name where price < 4`. */
+    ql?: string;
+    /** A comma also selects semicolons as separators. */
+    decimal?: '.' | ',';
+    signal?: AbortSignal;
+}
 /** The result of one operation in a batch. */
 declare interface Result {
     result: string;
