@@ -270,6 +270,7 @@ func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]s
 			return nil, fmt.Errorf("%s %s as %s: unexpected response (status %d): %.300s", q.method, q.path, q.caller, status, body)
 		}
 		removeFields(resp, volatileFields...)
+		removeFields(resp, addedFields...)
 		text, err := json.Marshal(resp)
 		if err != nil {
 			return nil, err
@@ -293,6 +294,9 @@ func compareFile(app client.Target, path string, want []byte) error {
 // volatileFields lists the response fields that depend on the time, the serving node or the number
 // of delivery attempts. The use of allowances depends on recent requests.
 var volatileFields = []string{"allowances", "timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed"}
+
+// addedFields lists the response fields that the latest release does not have.
+var addedFields = []string{"updatedEntityCount"}
 
 func removeFields(v any, names ...string) {
 	switch v := v.(type) {
