@@ -68,7 +68,7 @@ var fixtureWrites = []fixtureRequest{
 }
 
 // fixtureReads lists the requests that are sent before and after the upgrade. Their responses must
-// be identical, except for volatileFields.
+// be identical, except for volatileFields and addedFields.
 var fixtureReads = []fixtureRequest{
 	{caller: "app", path: "{app}/items"},
 	{caller: "app", path: "{app}/items?ql=price < 40 order by price"},
