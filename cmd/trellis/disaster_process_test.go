@@ -437,7 +437,8 @@ func TestRestoreOnePartition(t *testing.T) {
 		}
 		dropPartition(t, dir, 1)
 		p = startProcess(t, dir, env...)
-		p.awaitServing() // A starting node returns the plan, but cannot carry it out.
+		// A starting node returns the plan, but cannot carry it out. It cannot catch up before that.
+		waittest.Until(t, "the node has started", func() bool { return p.hasStatusOK("/status") })
 		restore := []string{"restore", "--partition", "1", "--from", from, "--url", p.url}
 		waittest.Until(t, "the restore can start", func() bool {
 			plan, _ := runCommand(t, restore...)

@@ -30,8 +30,11 @@ func startProcess(t *testing.T, dir string, environment ...string) *process {
 	return spawn(t, addr, serveCommand(environment, "--data-dir", dir, "--http-addr", addr))
 }
 
-func (p *process) isServing() bool {
-	res, err := http.Get(p.url + "/status?caught_up=true")
+func (p *process) isServing() bool { return p.hasStatusOK("/status?caught_up=true") }
+
+// hasStatusOK reports whether a GET of path returns 200.
+func (p *process) hasStatusOK(path string) bool {
+	res, err := http.Get(p.url + path)
 	if err != nil {
 		return false
 	}
