@@ -33,7 +33,8 @@ const (
 func (t *tables) isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 	size := fh.Request.Header.ContentLength()
 	mayBeLarge := size == -1 || size > bulkBytes
-	if mayBeLarge || req.Method() == "PATCH" || (size > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType())) {
+	mayBeFile := size > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType())
+	if mayBeLarge || mayBeFile || req.Method() == "PATCH" {
 		return true
 	}
 	if req.IsSite() {

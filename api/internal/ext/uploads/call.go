@@ -80,7 +80,8 @@ func (c *call) current() (u entity.Upload, err error) {
 		return u, err
 	}
 	isAllowed := c.anyCaller || u.Caller == c.req.Principal.Identity().Key()
-	if !found || u.Removed || !isAllowed || u.Expires <= time.Now().UnixMilli() {
+	exists := found && !u.Removed && u.Expires > time.Now().UnixMilli()
+	if !exists || !isAllowed {
 		return entity.Upload{}, errNotFound()
 	}
 	return u, nil

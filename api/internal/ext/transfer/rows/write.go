@@ -206,7 +206,8 @@ func (w *Writer) appendCells(dst []byte) []byte {
 	for _, cell := range w.cells {
 		isNumber := w.layout.DecimalComma && parseNumber(cell, ',').json != ""
 		isEmptyLine := cell == "" && len(w.cells) == 1 // Most readers would skip it.
-		if isEmptyLine || !isNumber && (strings.ContainsAny(cell, separators+"\"\r\n") || cell != strings.TrimSpace(cell)) {
+		needsQuotes := strings.ContainsAny(cell, separators+"\"\r\n") || cell != strings.TrimSpace(cell)
+		if isEmptyLine || (needsQuotes && !isNumber) {
 			cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
 		}
 		dst = append(append(dst, cell...), separator)
