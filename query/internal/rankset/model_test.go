@@ -69,7 +69,7 @@ func (u universe) drawSet(t *rapid.T, depth int) model {
 	case "eager":
 		return u.drawEagerIntersection(t, depth-1)
 	case "complement":
-		operand := u.drawFiltered(t, depth-1)
+		operand := u.drawFinite(t, depth-1)
 		return model{Complement(operand.set), u.where(func(rank uint64) bool { return !operand.has(rank) })}
 	case "empty":
 		return model{set: Empty()}
@@ -95,6 +95,14 @@ func (u universe) drawOperands(t *rapid.T, depth int) (sets []Superset, counts m
 // drawFiltered is like drawSet, but returns a set whose filter is not nil.
 func (u universe) drawFiltered(t *rapid.T, depth int) model {
 	if m := u.drawSet(t, depth); m.set.Filter != nil {
+		return m
+	}
+	return u.drawList(t)
+}
+
+// drawFinite is like drawSet, but returns a finite set.
+func (u universe) drawFinite(t *rapid.T, depth int) model {
+	if m := u.drawSet(t, depth); m.set.Finite {
 		return m
 	}
 	return u.drawList(t)

@@ -63,9 +63,9 @@ func Unite(sets ...Superset) Superset {
 	return Superset{Filter: filters, Finite: finite, Runs: runs}
 }
 
-// Complement returns the ranks that are not in set. The result is not finite. The set must have a
-// filter and contain only matches of its condition, because the result would otherwise omit matches
-// of the negated condition.
+// Complement returns the ranks that are not in set. The result is not finite. The set must contain
+// only matches of its condition, because the result would otherwise omit matches of the negated
+// condition. It must also be finite, because a search skips its members one at a time.
 func Complement(set Superset) Superset {
 	return Superset{Filter: complement{set.Filter}, Runs: set.Runs}
 }
