@@ -86,6 +86,14 @@ func (b MemoryBudget) blockCacheBytes() int64 {
 	return max(minBlockCache, base/12+(min(b.Bytes, maxBudget)-base)/5)
 }
 
+// memtableFactor returns the size of the state memtable relative to its size for referenceBudget.
+// A larger memtable saves compaction. Its growth is limited, because a restart after a crash must
+// replay the writes that it held.
+func (b MemoryBudget) memtableFactor() float64 {
+	const limit = 4.0
+	return min(max(float64(b.Bytes)/referenceBudget, 1/limit), limit)
+}
+
 // applyMemoryDefaults derives the sizes of the caches and pools from the budget, except for memory
 // settings that are not 0. The argument reference holds the sizes for referenceBudget.
 func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
@@ -100,8 +108,11 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 	sc.CacheBytes = cmp.Or(sc.CacheBytes, wholeMiB(budget.blockCacheBytes()))
 	sc.RowCacheBytes = budget.scale(sc.RowCacheBytes, 4)
 	sc.HintBytes = budget.scale(sc.HintBytes, 4)
-	// Memtables only shrink, because larger ones would lengthen the log replay after a crash.
-	sc.StateMemtableBytes = min(sc.StateMemtableBytes, uint64(budget.scale(int64(sc.StateMemtableBytes), 4))) // #nosec G115 -- small and positive
+
+	// A marker flushes the memtable, so frequent markers would keep a large one from filling.
+	factor := budget.memtableFactor()
+	sc.StateMemtableBytes = uint64(float64(sc.StateMemtableBytes) * factor)
+	c.Node.MarkerLogBytes = uint64(float64(c.Node.MarkerLogBytes) * max(factor, 1))
 }
 
 // ScalePools adjusts the pools and caches that have no setting to the budget.
