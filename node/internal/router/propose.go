@@ -64,6 +64,10 @@ const (
 // charges each attempt to the client, which a shorter delay could keep throttled indefinitely.
 const throttledDelay = 2 * time.Second
 
+// minBusyWait is the time for which an attempt must go without a response to show that the leader
+// is busy. It exceeds the round-trip time between nodes.
+const minBusyWait = time.Second
+
 // errCatchingUp makes a proposer retry with backoff; see [mover.Mover.Delays].
 var errCatchingUp = fault.New(fault.NoQuorum, "the application changes faster than it can be moved; try again")
 
@@ -134,13 +138,21 @@ type sendFunc func(ctx context.Context, proposal rpc.Proposal, attempt int) (com
 // An Overloaded, DiskFull or Stopping error means that the command was not applied. After a
 // NoQuorum or Timeout error, the command may or may not have been applied.
 func (rt *Router) propose(ctx context.Context, proposal rpc.Proposal, send sendFunc) (command.Outcome, error) {
-	retries := 0      // number of retries since the last leader change
-	var unknown error // error of the last attempt that may have been applied
+	retries := 0       // number of retries since the last leader change
+	var unknown error  // error of the last attempt that may have been applied
+	var previous error // error of the previous attempt
 	for attempt := 0; ; attempt++ {
 		if attempt > 0 {
 			rt.cfg.Retried.Inc()
 		}
+		start := time.Now()
 		out, changed, err := send(ctx, proposal, attempt)
+		// An attempt that starts just before the deadline times out whether or not there is a leader.
+		cutShort := ctx.Err() != nil && fault.Is(err, fault.Timeout) && time.Since(start) < minBusyWait
+		if cutShort && previous != nil {
+			return out, unconfirmedError(previous)
+		}
+		previous = err
 		if mayBeApplied(err) {
 			unknown = err
 		}
