@@ -74,13 +74,20 @@ type pacedLog struct {
 	loaded atomic.Int64              // bytes loaded since the state machine was last seen idle
 }
 
-// GetLog implements raft.LogStore. It waits only while the state machine is busy, because Raft
-// passes on the entries that it has loaded only in full batches.
+// GetLog implements raft.LogStore. It never waits for an idle state machine to make progress,
+// because Raft passes on the entries that it has loaded only in full batches.
+//
+// The state machine also appears idle between two batches, and until its goroutine is scheduled.
+// During a replay, GetLog therefore considers it idle only after giving it time to run.
 func (l *pacedLog) GetLog(index uint64, entry *raft.Log) error {
-	for l.loaded.Load() > maxReplay && l.fsm.busy.Load() && l.isDue(index) {
+	for l.loaded.Load() > maxReplay && l.isDue(index) {
 		time.Sleep(time.Millisecond)
+		if !l.fsm.busy.Load() {
+			l.loaded.Store(0)
+		}
 	}
-	if !l.fsm.busy.Load() {
+	replaying := l.isDue(index - 1)
+	if !replaying && !l.fsm.busy.Load() {
 		l.loaded.Store(0)
 	}
 	err := l.meteredLog.GetLog(index, entry)

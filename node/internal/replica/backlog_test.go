@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -107,10 +108,17 @@ func TestReplayLoadsALimitedPartOfTheLog(t *testing.T) {
 		g.open(0, nil)
 		r = g.replicas[0]
 		resume := make(chan struct{})
-		r.fsm.watchSync = func(uint64) func() error { return func() error { <-resume; return nil } }
+		r.fsm.watchSync = func(uint64) func() error {
+			// On a busy machine, the state machine can still appear idle long after Raft has queued a
+			// batch. The simulated clock advances only when Raft blocks.
+			r.fsm.busy.Store(false)
+			time.Sleep(time.Nanosecond)
+			r.fsm.busy.Store(true)
+			return func() error { <-resume; return nil }
+		}
 		g.open(1, nil)
 		waittest.Until(t, "the log is committed", func() bool { return r.raft.CommitIndex() >= last })
-		if synctest.Wait(); r.raft.AppliedIndex() >= last {
+		if waittest.Pass(10 * time.Millisecond); r.raft.AppliedIndex() >= last {
 			t.Error("the whole log was queued for a busy state machine")
 		}
 		close(resume)
