@@ -3,6 +3,7 @@ package fairshare
 import (
 	"container/list"
 	"context"
+	"runtime"
 	"sync"
 )
 
@@ -64,7 +65,13 @@ func (a *Admission) Enter(ctx context.Context, h Client, p *Permit) bool {
 	a.low = low
 	*p = Permit{admission: a, client: h}
 	ready := a.enqueue(p, (*list.List).PushBack)
+	overtakes := ready == nil && a.stats.Running > 1
 	a.mu.Unlock()
+	if overtakes {
+		// An idle Go processor polls the network before it steals goroutines, so a new request would
+		// overtake those that wait on another processor. The global run queue keeps them in order.
+		runtime.Gosched()
+	}
 	return p.await(ctx, ready)
 }
 
