@@ -148,17 +148,18 @@ func (m *searchMeter) read(bytes int) error {
 
 // yield lets other queries and goroutines run, and then checks the deadline. It calls
 // [runtime.Gosched] because the Go runtime preempts a goroutine only after 10 ms, which would delay
-// short requests that are waiting for a CPU.
+// short requests that are waiting for a CPU. It does so before it takes a CPU slot, which would be
+// unused during that wait.
 func (m *searchMeter) yield() error {
 	m.bytes = 0
 	if m.caller != nil {
 		m.callerErr = m.caller.Pause(0)
 		return m.callerErr
 	}
+	runtime.Gosched()
 	if m.budget != nil {
 		_ = m.budget.Yield(m.ctx) // It fails only after the deadline, which checkpoint reports.
 	}
-	runtime.Gosched()
 	err := m.checkpoint()
 	m.resumed = time.Now()
 	return err

@@ -41,7 +41,7 @@ func (s *Server) startCore() (err error) {
 	commands := &cluster.Chain{Proposer: s.Node}
 	*h = ext.Host{
 		Commands: commands,
-		Node:     dataNode{s.Node, commands}, Email: cfg.EmailSender, API: s, Resources: s.Resources, LowMemory: cfg.API.LowMemory, Urgent: s.Resources.Urgent,
+		Node:     dataNode{s.Node, commands}, Email: cfg.EmailSender, API: s, Resources: s.Resources, LowMemory: cfg.API.LowMemory,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff, Log: cfg.Log, Metrics: s.registry,
 	}
 	h.Writes = &cluster.Chain{Proposer: roles.ProtectBans(commands, s.Node)}

@@ -55,6 +55,7 @@ type ResourceBudget struct {
 		sync.Mutex
 		depth   int // number of unfinished calls of Begin
 		bytes   int // processed since the budget last held a slot
+		total   int // bytes processed in all computations, up to longWork
 		hasSlot bool
 	}
 }

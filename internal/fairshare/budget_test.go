@@ -3,6 +3,7 @@ package fairshare_test
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -257,7 +258,37 @@ func TestYieldingJobsStartInSmallGroups(t *testing.T) {
 	})
 }
 
-func TestLongWorkPausesForUrgentWork(t *testing.T) {
+func TestOnlyLongWorkPausesForUrgentWork(t *testing.T) {
+	idle := func() error { return nil }
+	for name, tc := range map[string]struct {
+		bytes, yields int
+		pauses        bool
+	}{
+		"page of 100":      {yields: 1},
+		"compressed page":  {bytes: 2 * fairshare.FreeCompute, yields: 3},
+		"large body":       {bytes: fairshare.LongWork, pauses: true},
+		"unknown size":     {bytes: math.MaxInt, pauses: true},
+		"body, then query": {bytes: fairshare.LongWork - fairshare.FreeCompute, yields: 1, pauses: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := fairshare.NewResources(poolSize, nil)
+			r.Urgent = func() bool { return true }
+			b := r.NewBudget(appClient(0, 0))
+			start := time.Now()
+			err := b.Compute(t.Context(), tc.bytes, idle)
+			b.Begin()
+			defer b.End()
+			for range tc.yields {
+				err = errors.Join(err, b.Yield(t.Context()))
+			}
+			if paused := time.Since(start) > 0; err != nil || paused != tc.pauses {
+				t.Errorf("%s: paused = %t with error %v, want %t", name, paused, err, tc.pauses)
+			}
+		})
+	}
+}
+
+func TestPausedWorkHoldsNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, resumed := fairshare.NewResources(poolSize, nil), make(chan error, 10)
 		r.Urgent = func() bool { return true }
@@ -267,7 +298,11 @@ func TestLongWorkPausesForUrgentWork(t *testing.T) {
 			_ = b.Acquire(t.Context()) // This deadlocks if paused jobs keep their slots.
 			go func() {
 				defer b.End()
-				resumed <- b.Yield(t.Context())
+				var err error
+				for range fairshare.LongWork / fairshare.FreeCompute {
+					err = errors.Join(err, b.Yield(t.Context()))
+				}
+				resumed <- err
 			}()
 		}
 		time.Sleep(time.Second / 2)

@@ -12,6 +12,10 @@ import (
 const (
 	// FreeCompute is the number of bytes that a budget may process without a CPU slot.
 	FreeCompute = 128 << 10
+	// longWork is the number of processed bytes from which a budget pauses for urgent work. A pause
+	// can last hundreds of times as long as a shorter computation, such as an ordinary page. Each
+	// yield counts as FreeCompute bytes.
+	longWork = 8 * FreeCompute
 	// urgentInterval is the interval at which paused work checks whether urgent work has finished.
 	urgentInterval = 10 * time.Millisecond
 	// maxUrgentPause is the part of each second in which work pauses. It runs in the remainder,
@@ -26,6 +30,7 @@ var ErrNoCPU error = fault.New(fault.Overloaded, "not enough CPU time for the re
 // [ResourceBudget.End]. Once the budget has processed [FreeCompute] bytes, it first waits for a CPU
 // slot. It returns the error from f, or [ErrNoCPU] if ctx is canceled first.
 func (b *ResourceBudget) Compute(ctx context.Context, size int, f func() error) error {
+	isLong := b.recordWork(size)
 	b.cpu.Lock()
 	b.cpu.depth++
 	b.cpu.bytes += min(size, FreeCompute+1)
@@ -33,12 +38,22 @@ func (b *ResourceBudget) Compute(ctx context.Context, size int, f func() error) 
 	b.cpu.Unlock()
 	defer b.End()
 	if needsSlot {
-		b.awaitUrgent(ctx)
+		if isLong {
+			b.awaitUrgent(ctx)
+		}
 		if err := b.Acquire(ctx); err != nil {
 			return err
 		}
 	}
 	return f()
+}
+
+// recordWork counts size processed bytes, and reports whether the budget has reached longWork.
+func (b *ResourceBudget) recordWork(size int) (isLong bool) {
+	b.cpu.Lock()
+	defer b.cpu.Unlock()
+	b.cpu.total += min(size, longWork-b.cpu.total)
+	return b.cpu.total == longWork
 }
 
 // Begin starts a computation, which lasts until [ResourceBudget.End]. The computation has no CPU
@@ -95,13 +110,20 @@ func (b *ResourceBudget) releaseSlot() bool {
 	return true
 }
 
-// Yield lets urgent work and waiting clients run, and then continues with a CPU slot. A long
-// computation must call it every few milliseconds. It returns [ErrNoCPU] if ctx is canceled.
+// Yield lets waiting clients run, and then continues with a CPU slot. Except in its first few
+// calls, it also pauses for urgent work. A long computation must call it every few milliseconds. It
+// returns [ErrNoCPU] if ctx is canceled.
 func (b *ResourceBudget) Yield(ctx context.Context) error {
-	if b.shouldYield() {
-		if err := b.Pause(ctx, func() { b.awaitUrgent(ctx) }); err != nil {
-			return ErrNoCPU
-		}
+	isLong := b.recordWork(FreeCompute)
+	var err error
+	switch {
+	case isLong && b.hasUrgentWork():
+		err = b.Pause(ctx, func() { b.awaitUrgent(ctx) })
+	case b.resources != nil && b.resources.CPU.hasWaiters():
+		err = b.Pause(ctx, func() {})
+	}
+	if err != nil {
+		return ErrNoCPU
 	}
 	if ctx.Err() != nil {
 		return ErrNoCPU
@@ -109,13 +131,10 @@ func (b *ResourceBudget) Yield(ctx context.Context) error {
 	return b.Acquire(ctx)
 }
 
-// shouldYield reports whether another client or urgent work is waiting for the CPU.
-func (b *ResourceBudget) shouldYield() bool {
+// hasUrgentWork reports whether urgent work is waiting for the CPU.
+func (b *ResourceBudget) hasUrgentWork() bool {
 	r := b.resources
-	if r == nil {
-		return false
-	}
-	return r.CPU.hasWaiters() || (r.Urgent != nil && r.Urgent())
+	return r != nil && r.Urgent != nil && r.Urgent()
 }
 
 // Pause calls f, which may block, without the budget's CPU slot. If the budget had a slot, Pause
@@ -144,9 +163,9 @@ func (b *ResourceBudget) Pause(ctx context.Context, f func()) error {
 }
 
 func (b *ResourceBudget) awaitUrgent(ctx context.Context) {
-	if b.resources == nil || b.resources.Urgent == nil {
-		return
-	}
-	for time.Duration(time.Now().Nanosecond()) < maxUrgentPause && b.resources.Urgent() && backoff.Sleep(ctx, urgentInterval) {
+	for time.Duration(time.Now().Nanosecond()) < maxUrgentPause && b.hasUrgentWork() {
+		if !backoff.Sleep(ctx, urgentInterval) {
+			return
+		}
 	}
 }

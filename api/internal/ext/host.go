@@ -62,7 +62,6 @@ type Host struct {
 
 	Resources *fairshare.Resources
 	LowMemory func() bool // reports whether the heap is almost full
-	Urgent    func() bool // reports whether expensive work should yield to the state machine or to other clients
 
 	// Backoff and MaxBackoff are the first and the longest delay before background work is retried.
 	Backoff, MaxBackoff time.Duration
