@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 // peerWorkloads lists the workloads of each data set.
 var peerWorkloads = map[string]string{
 	"items":     "get query page update create mixed",
+	"owned":     "user-get user-query user-page user-update user-create user-mixed",
 	"issues":    "null max week offset search-letter search-word order count team-list team-sorted",
 	"documents": "update-text",
 	"blog":      "feed-few feed-many action",
@@ -22,8 +24,9 @@ var peerWorkloads = map[string]string{
 	"vectors":   "near-team near-all",
 }
 
-// TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed.
-// The command fails if any response is wrong.
+// TestPeersReturnCorrectResultsAndReuseData includes PostgreSQL if Debian's package is installed,
+// and PocketBase if it is in PATH. The command fails if any response is wrong, or if a system does
+// not enforce the owner rule.
 func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds the server")
@@ -40,11 +43,19 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 		t.Fatal(err)
 	}
 	entities := testscale.Pick("1001", "10001")
-	allSets := []string{"items", "issues", "documents", "blog", "chat", "records"}
+	allSets := []string{"items", "owned", "issues", "documents", "blog", "chat", "records"}
 	args := []string{"peers", "--server", binary, "--data-dir", dir, "--ready", "5m", "--entities", entities,
 		"--rounds", "1", "--connections", "1", "--operations", "3", "--duration", "0", "--warm-up", "0", "--settle", "0"}
+	wantInReport := []string{"- Trellis: trellis ", "s of CPU time; arrays of 250"}
 	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
 		args = append(args, "--postgres", filepath.Dir(found[0]))
+		wantInReport = append(wantInReport, "fsync=on, synchronous_commit=on", "| mixed | 1 | PostgreSQL, 4 indexes |",
+			"| mixed | 1 | PostgreSQL, equal indexing |", "| user-mixed | 1 | PostgreSQL, row-level security |")
+	}
+	firstArgs := append(slices.Clone(args), "--workloads", strings.Join(allSets, ","))
+	if found, _ := exec.LookPath("pocketbase"); found != "" {
+		firstArgs = append(firstArgs, "--pocketbase", found)
+		wantInReport = append(wantInReport, "journal_mode=wal, synchronous=", "| user-mixed | 1 | PocketBase |")
 	}
 	wantRows := func(out string, sets []string) {
 		t.Helper()
@@ -56,11 +67,16 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 			}
 		}
 	}
-	out, err := execute(t, append(args, "--workloads", strings.Join(allSets, ","))...)
+	out, err := execute(t, firstArgs...)
 	if err != nil || !strings.Contains(out, "loading") {
 		t.Fatalf("got error %v, want none and a load:\n%s", err, out)
 	}
 	wantRows(out, allSets)
+	for _, want := range wantInReport {
+		if !strings.Contains(out, want) {
+			t.Errorf("report is missing %q:\n%s", want, out)
+		}
+	}
 
 	// The baseline of this data set needs pgvector, which is a separate package.
 	vectorArgs := append(slices.Clone(args), "--workloads", "vectors")
@@ -90,5 +106,14 @@ func TestPeersReturnCorrectResultsAndReuseData(t *testing.T) {
 	}
 	if _, err := execute(t, append(args, "--entities", "2000")...); err == nil || !strings.Contains(err.Error(), "--entities must be "+entities) {
 		t.Errorf("got error %v, want a rejection of the different size", err)
+	}
+}
+
+func TestPeersRejectsPocketBaseIfItWouldNotBeMeasured(t *testing.T) {
+	for _, args := range [][]string{{"--workloads", "items"}, {"--workloads", "owned", "--against", "other"}} {
+		_, err := execute(t, append([]string{"peers", "--data-dir", t.TempDir(), "--pocketbase", "pocketbase"}, args...)...)
+		if err == nil || !strings.Contains(err.Error(), "must be empty") {
+			t.Errorf("%v: got error %v, want a rejection", args, err)
+		}
 	}
 }

@@ -82,7 +82,7 @@ func New(ctx context.Context, cfg Config) (*Cluster, error) {
 			c.nodes = append(c.nodes, &node{http: host + ":8080", peers: host + ":8081", gossip: host + ":8082"})
 		}
 	} else {
-		addrs, err := freeAddrs(3 * cfg.Nodes)
+		addrs, err := FreeAddrs(3 * cfg.Nodes)
 		if err != nil {
 			return nil, fmt.Errorf("cluster: allocate ports: %w", err)
 		}
@@ -102,10 +102,10 @@ func New(ctx context.Context, cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// freeAddrs returns n unused loopback addresses. The ports are below the kernel's ephemeral range,
+// FreeAddrs returns n unused loopback addresses. The ports are below the kernel's ephemeral range,
 // so that an outgoing connection cannot take a node's port while the node is down. They are
 // above the range of package nodetest, whose tests can run concurrently.
-func freeAddrs(n int) ([]string, error) {
+func FreeAddrs(n int) ([]string, error) {
 	var addrs []string
 	const lowest, highest = 26_000, 32_000
 	// Start the search at a port derived from the process ID, so that concurrent harness processes
@@ -159,7 +159,7 @@ func (c *Cluster) Resize(nodes int) error {
 		c.nodes = c.nodes[:nodes]
 		return err
 	}
-	addrs, err := freeAddrs(3 * (nodes - len(c.nodes)))
+	addrs, err := FreeAddrs(3 * (nodes - len(c.nodes)))
 	if err != nil {
 		return fmt.Errorf("cluster: allocate ports: %w", err)
 	}

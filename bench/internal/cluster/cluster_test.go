@@ -45,7 +45,7 @@ func TestNetworkFaultsNeedANetwork(t *testing.T) {
 }
 
 func TestAddressesAreFree(t *testing.T) {
-	addrs, err := freeAddrs(15)
+	addrs, err := FreeAddrs(15)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ func Commands() []*cobra.Command {
 		},
 		{
 			Name:    "peers",
-			Short:   "Measure queries, streams and functions on large collections against PostgreSQL or another build",
+			Short:   "Measure queries, streams and functions on large collections against PostgreSQL, PocketBase or another build",
 			Cluster: harness.TestCluster{Nodes: 1, Seed: randomSeed, SkipsMetrics: true},
 			NewJob:  func(b *harness.TestCluster) harness.Job { return &peerBench{driver: driver{TestCluster: b}} },
 		},

@@ -26,11 +26,11 @@ func limitCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(c *cobra.Command, _ []string) error { return limit.ServeHTTP(c.Context(), c.OutOrStdout()) },
 	}, &cobra.Command{
-		Use:   "postgres FOLDER SQL",
+		Use:   "postgres FOLDER SQL SECRET",
 		Short: "Start an HTTP server that runs a statement on the PostgreSQL server in FOLDER, and print its address",
-		Args:  cobra.ExactArgs(2),
+		Args:  cobra.ExactArgs(3),
 		RunE: func(c *cobra.Command, args []string) error {
-			return postgres.Serve(c.Context(), args[0], args[1], c.OutOrStdout())
+			return postgres.Serve(c.Context(), args[0], args[1], args[2], c.OutOrStdout())
 		},
 	}, &cobra.Command{
 		Use:   "raft FOLDER NODES PLAN",

@@ -38,7 +38,8 @@ const (
 		create index on issues (team, priority, number desc);
 		create index on issues (team, status);
 		create index on issues using gin (words);
-		create table members as select 'user'::text as username, team from issues where number = 0`
+		create table members as select 'user'::text as username, team from issues where number = 0;
+		analyze members`
 
 	// sqlTeam is the cheapest equivalent of the read rule: it assumes that a user has one team.
 	sqlTeam   = " from issues where team = (select team from members where username = $1) "
@@ -155,7 +156,7 @@ func (b *peerBench) openIssues(ctx context.Context) (map[string]peerWorkload, er
 	if err != nil {
 		return nil, err
 	}
-	stored, err := b.load(ctx, t.admin, peerCollection{name: "issues", settings: issueSettings, count: b.entities, script: issueScript,
+	stored, err := b.load(ctx, t.admin, peerCollection{name: "issues", settings: issueSettings, count: b.entities, tables: []peerTable{{name: "issues", script: issueScript}},
 		entity: func(dst []byte, n uint64) []byte { return t.appendIssue(dst, issueJSON, int(n)) },
 		row:    func(dst []byte, n int) []byte { return t.appendIssue(dst, issueCSV, n) }})
 	if err != nil {

@@ -20,8 +20,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/harness"
 	"github.com/trellisdb/trellis/bench/internal/load"
+	"github.com/trellisdb/trellis/bench/internal/pocketbase"
 	"github.com/trellisdb/trellis/bench/internal/postgres"
 	"github.com/trellisdb/trellis/bench/internal/report"
 	"github.com/trellisdb/trellis/bench/internal/server"
@@ -34,7 +36,8 @@ var peerSets = []struct {
 	workloads []string
 	open      func(*peerBench, context.Context) (map[string]peerWorkload, error)
 }{
-	{"items", []string{"get", "query", "page", "update", "create", "mixed"}, (*peerBench).openItems},
+	{"items", itemWorkloads, (*peerBench).openItems},
+	{"owned", ownedWorkloads, (*peerBench).openOwned},
 	{"issues", []string{"null", "max", "week", "offset", "search-letter", "search-word", "order", "count", "team-list", "team-sorted"}, (*peerBench).openIssues},
 	{"documents", []string{"update-text"}, (*peerBench).openDocuments},
 	{"blog", []string{"feed-few", "feed-many", "action"}, (*peerBench).openBlog},
@@ -47,17 +50,19 @@ var peerSets = []struct {
 const maxWarmingRound = 10 * time.Second
 
 // peerBench implements the peers command, which measures large collections on Trellis and,
-// optionally, on PostgreSQL.
+// optionally, on PostgreSQL and PocketBase.
 type peerBench struct {
 	driver
 	postgresBin      string
+	pocketBaseBin    string
 	against          string
 	entities, rounds int
 	workloads        []string
 	settle           time.Duration
 
-	postgres *postgres.Server // nil without --postgres
-	other    *peerBench       // nil without --against
+	postgres   *postgres.Server   // nil without --postgres
+	pocketBase *pocketbase.Server // nil without --pocketbase
+	other      *peerBench         // nil without --against
 
 	// Several data sets share these applications. They are opened once, because each sign-in hashes
 	// a password.
@@ -69,6 +74,7 @@ type peerBench struct {
 // sql is set, and otherwise to Trellis. They may be nil.
 type peerWorkload struct {
 	trellis, baseline peerRequests
+	peers             []peerSide // baselines on servers that are already running
 	sql               string
 	description       string  // describes a baseline that is not PostgreSQL
 	rate              float64 // requests per second; 0 for a closed loop
@@ -76,24 +82,16 @@ type peerWorkload struct {
 	around func(ctx context.Context, isBaseline bool, measure func() error) error
 }
 
-// mixWorkloads returns a workload that chooses one of the parts at random for each request. Their
-// baselines must be PostgreSQL, and their requests must not depend on the previous response.
-func mixWorkloads(parts ...peerWorkload) peerWorkload {
-	var statements []string
-	for _, part := range parts {
-		statements = append(statements, part.sql)
-	}
-	return peerWorkload{
-		sql: strings.Join(statements, ";"),
-		trellis: func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
-			return parts[rng.IntN(len(parts))].trellis(rng, nil)
-		},
-		baseline: func(rng *rand.Rand, _ []byte) ([]byte, expectedValues) {
-			i := rng.IntN(len(parts))
-			request, want := parts[i].baseline(rng, nil)
-			return bytes.Replace(request, []byte(" HTTP/1.1"), fmt.Appendf(nil, "?%d HTTP/1.1", i), 1), want
-		},
-	}
+// peerServer is a running system that the command measures.
+type peerServer struct {
+	label, addr string
+	usage       func() []server.Usage // nil selects the first node of Trellis
+}
+
+// peerSide is one of the systems in a comparison, with its requests for the workload.
+type peerSide struct {
+	peerServer
+	requests peerRequests
 }
 
 // peerRequests returns a request and the expected response. Its argument previous is the last
@@ -103,10 +101,11 @@ type peerRequests func(rng *rand.Rand, previous []byte) ([]byte, expectedValues)
 func (b *peerBench) Flags(f *pflag.FlagSet) {
 	b.measureFlags(f, 3*time.Second, time.Second, 64)
 	f.StringVar(&b.postgresBin, "postgres", "", "directory that contains the programs initdb and postgres (default: measure only Trellis)")
+	f.StringVar(&b.pocketBaseBin, "pocketbase", "", "PocketBase binary to measure on the data set owned")
 	f.StringVar(&b.against, "against", "", "server binary that replaces the baseline of every workload")
 	f.IntVar(&b.entities, "entities", 100_000, "number of entities in each large collection")
 	f.IntVar(&b.rounds, "rounds", 3, "number of measured rounds, which follow one round that warms the caches; 0 only loads the data")
-	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, issues, documents, blog, chat, records and vectors select all of their workloads")
+	f.StringSliceVar(&b.workloads, "workloads", []string{"items"}, "workloads to run; the data sets items, owned, issues, documents, blog, chat, records and vectors select all of their workloads")
 	f.DurationVar(&b.settle, "settle", 2*time.Minute, "maximum time to wait until the servers are idle, before each measurement")
 	f.Uint64Var(&b.operations, "operations", 0, "maximum number of requests in each measurement (default: no limit)")
 }
@@ -117,7 +116,8 @@ func (b *peerBench) Prepare(context.Context) error {
 		names = append(append(names, set.name), set.workloads...)
 	}
 	err := b.validate(between("entities", b.entities, 1000, itemScores), atLeast("rounds", b.rounds, 0),
-		checkFlag("against", b.against, b.against == "" || b.postgresBin == "", "empty with --postgres"))
+		checkFlag("against", b.against, b.against == "" || b.postgresBin+b.pocketBaseBin == "", "empty with --postgres or --pocketbase"),
+		checkFlag("pocketbase", b.pocketBaseBin, b.pocketBaseBin == "" || slices.ContainsFunc(b.workloads, selectsOwned), "empty unless --workloads selects from the data set owned"))
 	for _, name := range b.workloads {
 		err = errors.Join(err, checkFlag("workloads", name, slices.Contains(names, name), fmt.Sprint("one of ", names)))
 	}
@@ -150,12 +150,25 @@ func loadOnce[T any](b *peerBench, name string, step func() (T, error)) (result 
 
 func (b *peerBench) Run(ctx context.Context) (err error) {
 	b.table.Head = b.head("entities", b.entities, "rounds", b.rounds, "seed", b.Seed)
+	version, err := harness.ToolOutput(ctx, b.Binary, nil, "version")
+	if err != nil {
+		return err
+	}
+	b.note("Trellis", "%s; syncs its Raft log before it acknowledges a write, which no setting changes", bytes.TrimSpace(version))
 	if b.postgresBin != "" {
 		if b.postgres, err = postgres.Start(ctx, b.postgresBin, filepath.Join(b.Scratch, "postgres"), b.Ready); err != nil {
 			return fmt.Errorf("start PostgreSQL: %w", err)
 		}
 		defer b.postgres.Stop()
-		b.note("baseline", "PostgreSQL %s", b.postgres.Version)
+		b.note("PostgreSQL", "%s; %s; behind a minimal HTTP handler", b.postgres.Version, b.postgres.Durability)
+	}
+	if b.pocketBaseBin != "" {
+		b.pocketBase, err = b.startPocketBase(ctx)
+		if err != nil {
+			return fmt.Errorf("start PocketBase: %w", err)
+		}
+		defer b.pocketBase.Stop()
+		b.note("PocketBase", "%s; request log disabled; %s", b.pocketBase.Version, b.pocketBase.Durability)
 	}
 	if b.against != "" {
 		other := *b
@@ -179,7 +192,7 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 					others, err = set.open(b.other, ctx)
 				}
 				if err != nil {
-					return fmt.Errorf("load %s: %w", set.name, err)
+					return fmt.Errorf("open %s: %w", set.name, err)
 				}
 			}
 			// Continue after a failure, because a query can exceed the limits of an older server.
@@ -192,39 +205,67 @@ func (b *peerBench) Run(ctx context.Context) (err error) {
 	return errors.Join(failures, ctx.Err(), b.writeReport(r))
 }
 
-// compare measures a workload and its baseline alternately, and adds the results to r. With
+func (b *peerBench) startPocketBase(ctx context.Context) (*pocketbase.Server, error) {
+	addrs, err := cluster.FreeAddrs(1)
+	if err != nil {
+		return nil, err
+	}
+	dir := filepath.Join(b.Scratch, "pocketbase")
+	return pocketbase.Start(ctx, pocketbase.Config{Binary: b.pocketBaseBin, Dir: dir, Addr: addrs[0], Password: b.Password, Ready: b.Ready})
+}
+
+// sqlHandler is a process that runs [postgres.Serve]. Its resource usage includes PostgreSQL's.
+type sqlHandler struct {
+	peerServer
+	stop func()
+}
+
+// startSQLHandler starts a handler for the statements. The caller must call its stop function.
+func (b *peerBench) startSQLHandler(ctx context.Context, label, sql, secret string) (sqlHandler, error) {
+	addr, pid, stop, err := startHandler(ctx, "postgres", b.postgres.Dir, sql, secret)
+	if err != nil {
+		return sqlHandler{}, err
+	}
+	return sqlHandler{peerServer{label, addr, treeUsage(pid, b.postgres.PID())}, stop}, nil
+}
+
+// treeUsage returns a function that reads the total CPU time of processes and their descendants.
+func treeUsage(pids ...int) func() []server.Usage {
+	return func() []server.Usage {
+		total := server.Usage{ResidentBytes: -1, Mallocs: -1}
+		for _, pid := range pids {
+			total.CPU += server.TreeCPUTime(pid)
+		}
+		return []server.Usage{total}
+	}
+}
+
+// compare measures a workload and its baselines alternately, and adds the results to r. With
 // --against, the baseline is other, the same workload on the other build.
 func (b *peerBench) compare(ctx context.Context, r *report.Peers, name string, w, other peerWorkload) error {
 	if b.rounds == 0 {
 		return b.waitUntilIdle(ctx)
 	}
-	type side struct {
-		label, addr string
-		requests    peerRequests
-		usage       func() []server.Usage
-	}
-	sides := []side{{"Trellis", b.Apps[0].Addr, w.trellis, nil}}
+	sides := append([]peerSide{{peerServer{"Trellis", b.Apps[0].Addr, nil}, w.trellis}}, w.peers...)
 	switch {
 	case b.other != nil:
-		sides = append(sides, side{"against", b.other.Apps[0].Addr, other.trellis, b.other.FirstNodeUsage})
+		sides = append(sides, peerSide{peerServer{"against", b.other.Apps[0].Addr, b.other.FirstNodeUsage}, other.trellis})
 	case w.baseline == nil:
 	case w.sql == "":
 		b.note("baseline of "+name, "Trellis, %s", w.description)
-		sides = append(sides, side{"baseline", b.Apps[0].Addr, w.baseline, nil})
+		sides = append(sides, peerSide{peerServer{"baseline", b.Apps[0].Addr, nil}, w.baseline})
 	case b.postgres != nil:
-		addr, pid, stop, err := startHandler(ctx, "postgres", b.postgres.Dir, w.sql)
+		handler, err := b.startSQLHandler(ctx, "PostgreSQL", w.sql, "")
 		if err != nil {
 			return err
 		}
-		defer stop()
-		sides = append(sides, side{"PostgreSQL", addr, w.baseline, func() []server.Usage {
-			return []server.Usage{{CPU: server.TreeCPUTime(pid) + server.TreeCPUTime(b.postgres.PID()), ResidentBytes: -1, Mallocs: -1}}
-		}})
+		defer handler.stop()
+		sides = append(sides, peerSide{handler.peerServer, w.baseline})
 	}
 	for _, connections := range b.connections {
 		for round := range b.rounds + 1 {
 			b.Seed++ // Repeated keys would be cached, so each round has its own seed.
-			rows, err := rotate(round, sides, func(s side) (row report.Row, err error) {
+			rows, err := rotate(round, sides, func(s peerSide) (row report.Row, err error) {
 				m := measurement{name: name, label: s.label, plan: b.plan(connections), usage: s.usage, worker: s.requests.workers(s.addr, b.Seed)}
 				m.plan.Rate = w.rate
 				if round == 0 {
@@ -297,21 +338,31 @@ type storedEntity struct {
 	Created int64
 }
 
-// peerCollection describes the data of a collection and of the equivalent table.
+// peerCollection describes the data of a collection and of the equivalent tables.
 type peerCollection struct {
 	name, settings string
 	count          int
 	connections    int // number of concurrent loaders; 0 creates the entities in order
 	entity         func(dst []byte, n uint64) []byte
-	script         string                         // see [postgres.Server.Load]; empty if there is no table
+	tables         []peerTable                    // equivalents in PostgreSQL, if any
 	row            func(dst []byte, n int) []byte // appends the CSV columns after uuid, created and modified
+}
+
+// peerTable describes a table in PostgreSQL.
+type peerTable struct {
+	name, script string // see [postgres.Server.Load]
+	indexesFirst bool   // whether the script creates the indexes before it copies the rows
 }
 
 // load stores a collection in each system that does not have it from an earlier run.
 func (b *peerBench) load(ctx context.Context, app client.Application, c peerCollection) ([]storedEntity, error) {
-	stored, err := loadOnce(b, c.name, func() ([]storedEntity, error) {
-		defer b.noteLoad(c, b.Binary)()
-		return c.fill(ctx, app)
+	stored, err := loadOnce(b, c.name, func() (stored []storedEntity, err error) {
+		method := fmt.Sprintf("arrays of %d over HTTP, with the indexes in place", c.batchSize())
+		err = b.measureLoad(ctx, c.name, c.count, peerServer{label: b.Binary, usage: b.FirstNodeUsage}, method, func() (err error) {
+			stored, err = c.fill(ctx, app)
+			return err
+		})
+		return stored, err
 	})
 	if err != nil {
 		return stored, err
@@ -319,28 +370,59 @@ func (b *peerBench) load(ctx context.Context, app client.Application, c peerColl
 	if len(stored) != c.count {
 		return stored, fmt.Errorf("--entities must be %d, as in the run that loaded --data-dir (got %d)", len(stored), c.count)
 	}
-	if b.postgres == nil || c.script == "" {
+	if b.postgres == nil {
 		return stored, nil
 	}
-	_, err = loadOnce(b, c.name+"-postgres", func() (bool, error) {
-		defer b.noteLoad(c, "PostgreSQL")()
-		var rows []byte
-		for n, e := range stored {
-			rows = append(c.row(fmt.Appendf(rows, "%s,%d,%[2]d,", e.UUID, e.Created), n), '\n')
+	for _, table := range c.tables {
+		_, err := loadOnce(b, table.name+"-postgres", func() (bool, error) { return true, b.loadTable(ctx, c, table, stored) })
+		if err != nil {
+			return stored, err
 		}
-		return true, b.postgres.Load(ctx, c.script, bytes.NewReader(rows))
-	})
-	return stored, err
+	}
+	return stored, nil
 }
 
-// noteLoad returns a function that adds the rate of a finished load to the report.
-func (b *peerBench) noteLoad(c peerCollection, system string) func() {
-	fmt.Fprintf(os.Stderr, "loading %d %s into %s\n", c.count, c.name, system)
-	start := time.Now()
-	return func() {
-		b.note("loading "+c.name+" into "+system, "%.0f per second", float64(c.count)/time.Since(start).Seconds())
+func (b *peerBench) loadTable(ctx context.Context, c peerCollection, table peerTable, stored []storedEntity) error {
+	var rows []byte
+	for n, e := range stored {
+		rows = append(c.row(fmt.Appendf(rows, "%s,%d,%[2]d,", e.UUID, e.Created), n), '\n')
 	}
+	method := "one COPY, followed by building the indexes, a vacuum and a checkpoint"
+	if table.indexesFirst {
+		method = "one COPY with the indexes in place, followed by a vacuum and a checkpoint"
+	}
+	system := peerServer{label: "PostgreSQL", usage: treeUsage(b.postgres.PID())}
+	return b.measureLoad(ctx, table.name, c.count, system, method, func() error {
+		return b.postgres.Load(ctx, table.name, table.script, bytes.NewReader(rows))
+	})
 }
+
+// measureLoad calls fill, which stores count entities in a system, and adds the rate, the CPU time
+// and the method to the report. The CPU time includes background work until the servers are idle.
+func (b *peerBench) measureLoad(ctx context.Context, name string, count int, system peerServer, method string, fill func() error) error {
+	if err := b.waitUntilIdle(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintf(os.Stderr, "loading %d %s into %s\n", count, name, system.label)
+	before, start := system.usage(), time.Now()
+	if err := fill(); err != nil {
+		return err
+	}
+	rate := float64(count) / time.Since(start).Seconds()
+	if err := b.waitUntilIdle(ctx); err != nil {
+		return err
+	}
+	after := system.usage()
+	if len(before) == 0 || len(after) == 0 {
+		return fmt.Errorf("cannot read the CPU time of %s", system.label)
+	}
+	cpuTime := after[0].CPU - before[0].CPU
+	b.note("loading "+name+" into "+system.label, "%.0f per second, %.1f s of CPU time; %s", rate, cpuTime.Seconds(), method)
+	return nil
+}
+
+// batchSize returns the number of entities that [peerCollection.fill] creates in one request.
+func (c peerCollection) batchSize() int { return min(250, 100_000/len(c.entity(nil, 0))) }
 
 // fill creates the collection and its entities in Trellis.
 func (c peerCollection) fill(ctx context.Context, app client.Application) ([]storedEntity, error) {
@@ -351,7 +433,7 @@ func (c peerCollection) fill(ctx context.Context, app client.Application) ([]sto
 	if len(existing.Entities) > 0 {
 		return nil, errors.New("an earlier load was interrupted; use an empty --data-dir")
 	}
-	batch := min(250, 100_000/len(c.entity(nil, 0)))
+	batch := c.batchSize()
 	stored, loaders := make([]storedEntity, c.count), cmp.Or(c.connections, 1)
 	return stored, app.Each(ctx, loaders, func(ctx context.Context, caller *client.Caller, loader int) error {
 		for first := loader * batch; first < c.count && ctx.Err() == nil; first += loaders * batch {

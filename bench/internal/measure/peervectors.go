@@ -137,7 +137,7 @@ func (b *peerBench) openVectors(ctx context.Context) (map[string]peerWorkload, e
 		rng := rand.New(rand.NewPCG(4, uint64(n)))
 		return t.teams[chunkTeam(n)].UUID, t.text(rng, chunkTextBytes/len(data.Word(0)+" ")), chunkEmbedding(n)
 	}
-	_, err = b.load(ctx, t.admin, peerCollection{name: "chunks", settings: chunkSettings, count: b.entities, script: chunkScript,
+	_, err = b.load(ctx, t.admin, peerCollection{name: "chunks", settings: chunkSettings, count: b.entities, tables: []peerTable{{name: "chunks", script: chunkScript}},
 		entity: func(dst []byte, n uint64) []byte {
 			team, text, e := chunk(int(n))
 			return fmt.Appendf(dst, `{"team":%q,"seq":%d,"text":%q,"embedding":%q}`, team, n, text, e.trellisText())

@@ -3,13 +3,10 @@
 package postgres
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -20,13 +17,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 )
-
-// poolSize is the number of connections between the handler and the server.
-const poolSize = 16
 
 // settings keep the data in memory and avoid planning each request. Parallel queries are disabled,
 // because Trellis also runs a query on one core.
@@ -36,9 +29,10 @@ var settings = []string{"--listen_addresses=", "--port=5432", "--fsync=on", "--s
 
 // Server is a running PostgreSQL server.
 type Server struct {
-	Dir     string // absolute path of the data directory
-	Version string
-	cmd     *exec.Cmd
+	Dir        string // absolute path of the data directory
+	Version    string
+	Durability string // the settings for commits, as the server reports them
+	cmd        *exec.Cmd
 }
 
 // Start runs the server from the directory bin, and waits until it accepts connections. It
@@ -80,12 +74,23 @@ func Start(ctx context.Context, bin, dir string, timeout time.Duration) (*Server
 			return err
 		}
 		s.Version = conn.ParameterStatus("server_version")
-		return conn.Close(ctx)
+		s.Durability, err = readDurability(ctx, conn)
+		return errors.Join(err, conn.Close(ctx))
 	}); err != nil {
 		s.Stop()
 		return nil, fmt.Errorf("%w; see %s", err, log.Name())
 	}
 	return s, nil
+}
+
+func readDurability(ctx context.Context, conn *pgconn.PgConn) (string, error) {
+	const query = `select string_agg(name || '=' || setting, ', ' order by name) from pg_settings
+		where name in ('fsync', 'synchronous_commit', 'wal_sync_method')`
+	result := conn.ExecParams(ctx, query, nil, nil, nil, nil).Read()
+	if result.Err != nil {
+		return "", result.Err
+	}
+	return string(result.Rows[0][0]), nil
 }
 
 // assignOwner gives dir to the user postgres if the caller is root, because PostgreSQL does not run
@@ -122,15 +127,15 @@ func (s *Server) Stop() {
 	_ = s.cmd.Wait()
 }
 
-// Load runs a script in one transaction, and then vacuums the database. The script must contain one
+// Load runs a script in one transaction, and then vacuums the table. The script must contain one
 // COPY FROM STDIN statement, which reads rows.
-func (s *Server) Load(ctx context.Context, script string, rows io.Reader) error {
+func (s *Server) Load(ctx context.Context, table, script string, rows io.Reader) error {
 	conn, err := connect(ctx, s.Dir)
 	if err != nil {
 		return err
 	}
 	if _, err = conn.CopyFrom(ctx, rows, script); err == nil {
-		err = errors.Join(conn.Exec(ctx, "vacuum analyze").Close(), conn.Exec(ctx, "checkpoint").Close())
+		err = errors.Join(conn.Exec(ctx, "vacuum analyze "+table).Close(), conn.Exec(ctx, "checkpoint").Close())
 	}
 	return errors.Join(err, conn.Close(ctx))
 }
@@ -144,50 +149,4 @@ func (s *Server) Prewarm(ctx context.Context, table string) error {
 	}
 	err = conn.Exec(ctx, "create extension if not exists pg_prewarm; select pg_prewarm('"+table+"')").Close()
 	return errors.Join(err, conn.Close(ctx))
-}
-
-// Serve runs the HTTP handler for the server in dir until ctx is canceled, and writes its address
-// to out. The argument sql has statements that return one JSON value, separated by semicolons. A
-// request runs the one whose index is its query string, by default the first. The parameters are
-// the path segments and the body, if any.
-func Serve(ctx context.Context, dir, sql string, out io.Writer) error {
-	pool := make(chan *pgconn.PgConn, poolSize)
-	for range poolSize {
-		conn, err := connect(ctx, dir)
-		if err != nil {
-			return err
-		}
-		defer conn.Close(ctx) //nolint:errcheck // no transaction is open
-		for i, statement := range strings.Split(sql, ";") {
-			if _, err := conn.Prepare(ctx, strconv.Itoa(i), statement, nil); err != nil {
-				return fmt.Errorf("prepare statement %d: %w", i, err)
-			}
-		}
-		pool <- conn
-	}
-	srv := &fasthttp.Server{Handler: func(c *fasthttp.RequestCtx) {
-		params := bytes.FieldsFunc(c.Path(), func(r rune) bool { return r == '/' })
-		if body := c.PostBody(); len(body) > 0 {
-			params = append(params, body)
-		}
-		conn := <-pool
-		defer func() { pool <- conn }()
-		c.SetContentType("application/json")
-		result := conn.ExecPrepared(context.Background(), cmp.Or(string(c.URI().QueryString()), "0"), params, nil, nil)
-		if result.NextRow() {
-			c.SetBody(result.Values()[0])
-		}
-		if _, err := result.Close(); err != nil {
-			c.Error(err.Error(), fasthttp.StatusInternalServerError)
-		}
-	}}
-	l, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		return err
-	}
-	fmt.Fprintln(out, l.Addr())
-	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
-	err = srv.Serve(l)
-	_ = srv.Shutdown() // Wait for the handlers. The listener is already closed.
-	return err
 }

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -14,12 +15,18 @@ type Peers struct {
 	Comparison
 }
 
-// AddRound adds the row of Trellis and, if there is a second row, that of the baseline.
+// AddRound adds one pair for each baseline. The first row is that of Trellis.
 func (r *Peers) AddRound(rows []Row) {
-	var pair [2]Row
-	copy(pair[:], rows)
-	r.Pairs = append(r.Pairs, Pair{pair[0], pair[1]})
+	if len(rows) == 1 {
+		r.Pairs = append(r.Pairs, Pair{This: rows[0]})
+	}
+	for _, baseline := range rows[1:] {
+		r.Pairs = append(r.Pairs, Pair{rows[0], baseline})
+	}
 }
+
+// sameBaseline reports whether both pairs have the same load and the same baseline.
+func (p Pair) sameBaseline(o Pair) bool { return p.sameLoad(o) && p.Against.Label == o.Against.Label }
 
 // plots returns the throughput and the p99 latency over time, for the last round of each workload.
 func (r *Peers) plots() []plot {
@@ -28,11 +35,17 @@ func (r *Peers) plots() []plot {
 		if slices.ContainsFunc(r.Pairs[i+1:], p.sameLoad) || len(p.This.Timeline) < 2 {
 			continue
 		}
+		rows := []Row{p.This}
+		for j, o := range r.Pairs {
+			if p.sameLoad(o) && !slices.ContainsFunc(r.Pairs[j+1:], o.sameBaseline) {
+				rows = append(rows, o.Against)
+			}
+		}
 		title := fmt.Sprintf("%s, %d connections: ", p.This.Workload, p.This.Connections)
 		seconds := linearTicks(math.Round(p.This.Seconds))
 		rate := plot{Title: title + "requests per second over time (s)", X: seconds}
 		p99 := plot{Title: title + "p99 latency (ms) over time (s)", X: seconds}
-		for _, row := range []Row{p.This, p.Against} {
+		for _, row := range rows {
 			for _, m := range row.Timeline {
 				rate.add(row.Label, point{m.Seconds, m.Throughput})
 				p99.add(row.Label, point{m.Seconds, m.P99 / 1000})
@@ -43,26 +56,26 @@ func (r *Peers) plots() []plot {
 	return plots
 }
 
-// WriteMarkdown writes the medians of all rounds as a table.
+// WriteMarkdown writes the medians of all rounds as a table, with one row for each baseline.
 func (r *Peers) WriteMarkdown(w io.Writer) error {
 	var b strings.Builder
 	r.markdown(&b, "Large collections")
-	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | p99 µs | max µs | CPU µs |" +
+	b.WriteString("\n| workload | connections | baseline | Trellis requests/s | p50 µs | p99 µs | max µs | CPU µs |" +
 		" baseline requests/s | p50 µs | p99 µs | max µs | CPU µs | throughput ratio | CPU ratio |\n")
-	b.WriteString("|---" + strings.Repeat("|--:", numPeerColumns+1) + "|\n")
+	b.WriteString("|---|--:|---" + strings.Repeat("|--:", numPeerColumns) + "|\n")
 	for i, p := range r.Pairs {
-		if slices.ContainsFunc(r.Pairs[:i], p.sameLoad) {
+		if slices.ContainsFunc(r.Pairs[:i], p.sameBaseline) {
 			continue
 		}
 		var columns [numPeerColumns][]float64
 		for _, o := range r.Pairs {
 			for k, v := range o.peerColumns() {
-				if p.sameLoad(o) && v > 0 {
+				if p.sameBaseline(o) && v > 0 {
 					columns[k] = append(columns[k], v)
 				}
 			}
 		}
-		fmt.Fprintf(&b, "| %s | %d |", p.This.Workload, p.This.Connections)
+		fmt.Fprintf(&b, "| %s | %d | %s |", p.This.Workload, p.This.Connections, cmp.Or(p.Against.Label, "–"))
 		for k, values := range columns {
 			switch median := medianInterval(values).Median; {
 			case len(values) == 0:
