@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/trellisdb/trellis/node"
 )
 
 // referenceBudget is the budget, in bytes, for which the sizes in [DefaultConfig] are chosen.
@@ -20,6 +22,13 @@ const maxBudget = 256 << 30
 
 // minBlockCache is the smallest derived size of the block cache, in bytes.
 const minBlockCache = 8 << 20
+
+// Limits of the state memtable, relative to its size for referenceBudget. The upper limit keeps the
+// log replay after a crash below 15 seconds; see docs/design/storage.md#tuning.
+const (
+	minMemtableFactor = 0.25
+	maxMemtableFactor = 3
+)
 
 // MemoryBudget is the amount of memory from which a node derives the sizes of its caches and pools.
 // See docs/design/storage.md#tuning.
@@ -86,12 +95,20 @@ func (b MemoryBudget) blockCacheBytes() int64 {
 	return max(minBlockCache, base/12+(min(b.Bytes, maxBudget)-base)/5)
 }
 
-// memtableFactor returns the size of the state memtable relative to its size for referenceBudget.
-// A larger memtable saves compaction. Its growth is limited, because a restart after a crash must
-// replay the writes that it held.
-func (b MemoryBudget) memtableFactor() float64 {
-	const limit = 4.0
-	return min(max(float64(b.Bytes)/referenceBudget, 1/limit), limit)
+// scaleMemtable adjusts the state memtable, and the log size that triggers a marker, to the budget.
+// A larger memtable saves compaction. The size of the block cache must already be set.
+func (b MemoryBudget) scaleMemtable(c *node.Config) {
+	reference := float64(c.Storage.StateMemtableBytes)
+	size := reference * float64(b.Bytes) / referenceBudget
+
+	// A memtable must not displace a small block cache, and its flush must fit in the disk reserve.
+	room := float64(min(uint64(c.Storage.CacheBytes), c.MinFreeBytes) / 2) // #nosec G115 -- positive
+	size = min(size, max(room, reference), reference*maxMemtableFactor)
+	size = max(size, reference*minMemtableFactor)
+	c.Storage.StateMemtableBytes = uint64(size)
+
+	// A marker flushes the memtable, so frequent markers would keep a large one from filling.
+	c.MarkerLogBytes = uint64(float64(c.MarkerLogBytes) * max(size/reference, 1))
 }
 
 // applyMemoryDefaults derives the sizes of the caches and pools from the budget, except for memory
@@ -108,11 +125,7 @@ func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 	sc.CacheBytes = cmp.Or(sc.CacheBytes, wholeMiB(budget.blockCacheBytes()))
 	sc.RowCacheBytes = budget.scale(sc.RowCacheBytes, 4)
 	sc.HintBytes = budget.scale(sc.HintBytes, 4)
-
-	// A marker flushes the memtable, so frequent markers would keep a large one from filling.
-	factor := budget.memtableFactor()
-	sc.StateMemtableBytes = uint64(float64(sc.StateMemtableBytes) * factor)
-	c.Node.MarkerLogBytes = uint64(float64(c.Node.MarkerLogBytes) * max(factor, 1))
+	budget.scaleMemtable(&c.Node)
 }
 
 // ScalePools adjusts the pools and caches that have no setting to the budget.

@@ -59,9 +59,9 @@ func TestSizesFollowTheMemoryBudget(t *testing.T) {
 		0:       {8, 16, 4, 256, 48, 128},
 		384:     {32, 16, 4, 256, 48, 128},
 		1536:    {128, 64, 16, 768, 192, 512},
-		6144:    {1049, 64, 22, 1056, 264, 704},
-		24576:   {4736, 64, 46, 2208, 552, 1472},
-		1 << 40: {52249, 64, 355, 17056, 4264, 11370},
+		6144:    {1049, 192, 22, 1056, 264, 704},
+		24576:   {4736, 192, 46, 2208, 552, 1472},
+		1 << 40: {52249, 192, 355, 17056, 4264, 11370},
 	} {
 		cfg, _ := configFor(t, nil, budgetMB)
 		store := cfg.Node.Storage
@@ -69,6 +69,29 @@ func TestSizesFollowTheMemoryBudget(t *testing.T) {
 			cfg.Functions.Memory >> 20, int64(cfg.Thumbnails.MemoryBytes >> 20)}
 		if got != want {
 			t.Errorf("budget of %d MiB: got %+v, want %+v", budgetMB, got, want)
+		}
+	}
+}
+
+func TestMemtableGrowsOnlyIfThereIsRoom(t *testing.T) {
+	for name, tc := range map[string]struct {
+		budgetMB           int64
+		values             map[string]any
+		memtableMB, markMB uint64
+	}{
+		"512 MiB":            {384, nil, 16, 32},
+		"2 GiB":              {1536, nil, 64, 32},
+		"4 GiB":              {3072, nil, 128, 64},
+		"8 GiB":              {6144, nil, 192, 96},
+		"small cache":        {6144, map[string]any{"cache-mb": 32}, 64, 32},
+		"small disk reserve": {6144, map[string]any{"min-free-mb": 256}, 128, 64},
+		"large cache":        {1536, map[string]any{"cache-mb": 1024}, 64, 32},
+	} {
+		cfg, _ := configFor(t, tc.values, tc.budgetMB)
+		memtableMB := cfg.Node.Storage.StateMemtableBytes >> 20
+		markMB := cfg.Node.MarkerLogBytes >> 20
+		if memtableMB != tc.memtableMB || markMB != tc.markMB {
+			t.Errorf("%s: got a memtable of %d MiB and a marker every %d MiB, want %d and %d", name, memtableMB, markMB, tc.memtableMB, tc.markMB)
 		}
 	}
 }
