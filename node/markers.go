@@ -66,7 +66,9 @@ func (n *Node) FlushRegistry() error {
 	if system.Standalone() {
 		return nil
 	}
-	return n.store.State().FlushTo(entity.System, system.Machine().Applied())
+	state := n.store.State()
+	defer state.Expedite()()
+	return state.FlushTo(entity.System, system.Machine().Applied())
 }
 
 func markAll(list []*replica.Replica) error { return replica.ForEach(list, (*replica.Replica).Mark) }

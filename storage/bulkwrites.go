@@ -19,6 +19,7 @@ const (
 // values are written only once, so keeping them would just waste memory.
 type bulk struct {
 	db    dbHandle
+	pacer *pacer
 	limit uint64 // size of bulk values that triggers a flush, in bytes
 	mu    struct {
 		sync.Mutex
@@ -41,7 +42,9 @@ func (b *bulk) recordWrite(size int) error {
 		return nil
 	}
 	if b.mu.flushed != nil {
+		done := b.pacer.expedite()
 		<-b.mu.flushed
+		done()
 	}
 	flushed, err := pebbleDB(b.db).AsyncFlush()
 	b.mu.bytes, b.mu.flushed = 0, flushed
