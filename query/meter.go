@@ -189,7 +189,7 @@ func (m *searchMeter) add(n int) error {
 	if m.examined < m.check {
 		return nil
 	}
-	// A short query never yields, because a query that yields waits while the CPUs are overloaded.
+	// A short query never yields, because it would then wait for a CPU slot.
 	if m.examined < min(checkEvery, m.limit) {
 		m.startSlice()
 		return m.checkpoint()
