@@ -198,7 +198,7 @@ func (b *peerBench) loadPocketBase(ctx context.Context, d *itemData, server peer
 			return err
 		}
 	}
-	method := fmt.Sprintf("batches of %d over HTTP, with the indexes in place", pocketbase.BatchSize)
+	method := fmt.Sprintf("batches of %d over one HTTP connection, with the indexes in place", pocketbase.BatchSize)
 	err := b.measureLoad(ctx, ownedItems, b.entities, server, method, func() error {
 		return pb.Load(ctx, ownedItems, b.entities, func(n int) []byte {
 			item := addProperty(appendItem(nil, itemJSON, n), "id", pocketBaseItemID(n))

@@ -357,7 +357,7 @@ type peerTable struct {
 // load stores a collection in each system that does not have it from an earlier run.
 func (b *peerBench) load(ctx context.Context, app client.Application, c peerCollection) ([]storedEntity, error) {
 	stored, err := loadOnce(b, c.name, func() (stored []storedEntity, err error) {
-		method := fmt.Sprintf("arrays of %d over HTTP, with the indexes in place", c.batchSize())
+		method := fmt.Sprintf("arrays of %d over %d HTTP connection(s), with the indexes in place and without a final flush", c.batchSize(), cmp.Or(c.connections, 1))
 		err = b.measureLoad(ctx, c.name, c.count, peerServer{label: b.Binary, usage: b.FirstNodeUsage}, method, func() (err error) {
 			stored, err = c.fill(ctx, app)
 			return err
