@@ -30,7 +30,7 @@ const (
 	maxGroupBytes      = 16 << 20 // maximum total size of the strings in a result
 	groupSize          = 160      // memory of a group, excluding its cells and accumulators
 	cellSize           = 64
-	accumulatorSize    = 152 + maxSumLength
+	accumulatorSize    = 152
 )
 
 // Aggregation is the result of an aggregate query. It is not safe for concurrent use.

@@ -128,6 +128,14 @@ func TestSumsDoNotLoadEntities(t *testing.T) {
 	}
 }
 
+func TestLargestAggregateFitsARestrictedSearch(t *testing.T) {
+	const groups, sums = 10_000, 16
+	a := &Aggregation{grouping: []int{0}, computed: make([]int, sums)}
+	if size := groups * a.sizeOf(make([]byte, 256)); size > MaxMemory/2 {
+		t.Errorf("%d groups with %d sums need %d bytes, but a user's query may retain only %d", groups, sums, size, MaxMemory/2)
+	}
+}
+
 func TestResetReleasesMemoryOfGroups(t *testing.T) {
 	const other = 1000 // memory that the search uses for other purposes
 	a := &Aggregation{grouping: []int{0}, computed: []int{1}, maxGroups: 1, meter: &searchMeter{retained: other}}
