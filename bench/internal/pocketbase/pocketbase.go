@@ -49,7 +49,6 @@ type Server struct {
 	Durability string // describes the SQLite settings that the server reports
 
 	cmd       *exec.Cmd
-	conn      *client.Conn
 	superuser client.Target
 	password  string
 }
@@ -81,7 +80,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("create superuser: %w; see %s", err, log.Name())
 	}
 	s := &Server{Addr: cfg.Addr, Version: version, cmd: command("serve", "--http", cfg.Addr),
-		conn: client.NewConn(cfg.Addr, client.Timeout), superuser: client.Target{Addr: cfg.Addr}, password: cfg.Password}
+		superuser: client.Target{Addr: cfg.Addr}, password: cfg.Password}
 	if err := s.cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -165,7 +164,6 @@ func (s *Server) PID() int { return s.cmd.Process.Pid }
 
 // Stop shuts the server down and waits for it to exit.
 func (s *Server) Stop() {
-	_ = s.conn.Close()                        // No request is in flight.
 	_ = s.cmd.Process.Signal(syscall.SIGTERM) // The process may have exited already.
 	_ = s.cmd.Wait()
 }
@@ -191,7 +189,7 @@ func (s *Server) signIn(collection, email string) (string, error) {
 	var grant struct{ Token string }
 	credentials := map[string]string{"identity": email, "password": s.password}
 	guest := client.Target{Addr: s.Addr}
-	err := guest.Call(s.conn, http.MethodPost, "/api/collections/"+collection+"/auth-with-password", credentials, &grant)
+	err := send(guest, http.MethodPost, "/api/collections/"+collection+"/auth-with-password", credentials, &grant)
 	return grant.Token, err
 }
 
@@ -218,5 +216,12 @@ func (s *Server) Load(ctx context.Context, collection string, count int, record 
 
 // call sends a request as the superuser; see [client.Target.Call].
 func (s *Server) call(method, path string, in, out any) error {
-	return s.superuser.Call(s.conn, method, path, in, out)
+	return send(s.superuser, method, path, in, out)
+}
+
+// send uses a new connection for each request, because PocketBase closes idle ones.
+func send(target client.Target, method, path string, in, out any) error {
+	conn := client.NewConn(target.Addr, client.Timeout)
+	err := target.Call(conn, method, path, in, out)
+	return errors.Join(err, conn.Close())
 }
