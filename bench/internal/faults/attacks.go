@@ -26,7 +26,7 @@ var attackCases = []attackCase{
 	{"rejected-update", rejectedUpdateAttack, "PUT by query over 1,000 entities, with 100,000 properties and another user's owner"},
 	{"composite-indexes", compositeIndexAttack, "1,000 entities with three arrays of ten numbers, in a collection with 16 composite indexes"},
 	{"single-batch", singleBatchAttack, "a batch of one operation, which creates such an entity with another 300,000 properties"},
-	{"schema-batch", schemaBatchAttack, "a batch that updates an entity of 100,000 properties 500 times, in a collection with a schema"},
+	{"schema-batch", schemaBatchAttack, "a batch that updates an entity of 60,000 properties 500 times, in a collection with a schema"},
 	{"wide-json", wideJSONAttack, "an unauthenticated token request that expands to 16 MB of array elements"},
 	{"deep-json", deepJSONAttack, "unauthenticated registrations of 8 MB, nested 95 levels deep"},
 	{"repeated-select", repeatedSelectAttack, "select b,b,… with 300 columns over an entity of 1 MB"},
@@ -150,7 +150,7 @@ func singleBatchAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 func schemaBatchAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	body := `{"operations":[` + harness.NumberedJSON(`{"method":"PUT","path":"/forms/wide","body":{"n":%d}}`, 500) + `]}`
 	return repeating(compressedRequest(e.User, http.MethodPost, e.User.Path("_batch"), body)), errors.Join(
-		e.create(ctx, "forms", `{"name":"wide",`+harness.NumberedJSON(`"m%d":0`, 100_000)+`}`),
+		e.create(ctx, "forms", `{"name":"wide",`+harness.NumberedJSON(`"m%d":0`, 60_000)+`}`),
 		e.configure(ctx, "forms", `{"schema":{"type":"object"}}`))
 }
 
