@@ -427,6 +427,9 @@ func (a *Aggregation) cellOf(g *group, output int) cell {
 // bound on the memory that [Aggregation.Rows] needs, excluding the names of the columns.
 func (a *Aggregation) Size() int { return a.size + groupSize + accumulatorSize*len(a.spec.Outputs) }
 
+// cachedSumsSize returns an upper bound on the text that [Aggregation.cellOf] keeps, in bytes.
+func (a *Aggregation) cachedSumsSize() int { return maxSumLength * len(a.computed) * len(a.groups) }
+
 // Rows returns the first limit rows as a JSON array, and reports whether there are more.
 func (a *Aggregation) Rows(limit int) (rows []byte, more bool) {
 	order := slices.Clone(a.spec.Order)

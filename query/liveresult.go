@@ -57,7 +57,7 @@ func (r *LiveResult) Size() int {
 	size := liveResultSize + ParsedSize(r.req.Query) + r.scope.Size() + cap(r.last) + len(r.Page.Cursor)
 	size += r.matcher.order.matcherSize()
 	if a := r.Page.Aggregation; a != nil {
-		size += a.Size() + propertyTestsSize*len(a.spec.Outputs)
+		size += a.Size() + a.cachedSumsSize() + propertyTestsSize*len(a.spec.Outputs)
 	}
 	return size
 }
