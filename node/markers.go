@@ -23,7 +23,7 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 			return
 		case now := <-tick.C:
 			if version := n.replicas.System().Machine().Version(entity.Management).Principals; version != flushed {
-				if err := n.FlushRegistry(); err != nil {
+				if err := n.flushRegistry(); err != nil {
 					n.log.Warn("failed to flush the registry; retrying", "error", err)
 				} else {
 					flushed = version
@@ -62,13 +62,17 @@ func (n *Node) discardOldEntries(protocol uint32) {
 // until the restarted node replays its log, which requires a quorum. FlushRegistry does nothing on
 // a standalone node, which can always replay its log.
 func (n *Node) FlushRegistry() error {
+	defer n.store.State().Expedite()()
+	return n.flushRegistry()
+}
+
+// flushRegistry is like [Node.FlushRegistry], but lets the store throttle the flush.
+func (n *Node) flushRegistry() error {
 	system := n.replicas.System()
 	if system.Standalone() {
 		return nil
 	}
-	state := n.store.State()
-	defer state.Expedite()()
-	return state.FlushTo(entity.System, system.Machine().Applied())
+	return n.store.State().FlushTo(entity.System, system.Machine().Applied())
 }
 
 func markAll(list []*replica.Replica) error { return replica.ForEach(list, (*replica.Replica).Mark) }
