@@ -64,10 +64,11 @@ func (r *LiveResult) Size() int {
 
 // GroupsSize returns the part of [LiveResult.Size] that [LiveResult.Apply] can increase.
 func (r *LiveResult) GroupsSize() int {
-	if r.Page.Aggregation == nil {
+	a := r.Page.Aggregation
+	if a == nil {
 		return 0
 	}
-	return r.Page.Aggregation.size
+	return a.size + a.cachedSumsSize()
 }
 
 // releaseScratch drops the working memory for one entity, which [LiveResult.Size] does not count.
