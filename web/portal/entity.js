@@ -265,6 +265,7 @@ function File({ path, collection, entity, isVisible, reload, trackUpload }) {
   }
   // The browser uses the last segment of the URL if the file has no name.
   const downloadPath = `${url}/_file/${entity.uuid}`
+  // The preview is last, because it changes its height while it loads, which would move the buttons.
   return html`${
     fileMetadata?.['content-type']
       ? html`<p class="attachment">${describeFile(fileMetadata)}${' '}
@@ -272,11 +273,11 @@ function File({ path, collection, entity, isVisible, reload, trackUpload }) {
       <${Button} confirm="Remove the file? The entity will be kept." action=${async () => {
         await request('DELETE', url + '/data')
         reload()
-      }}>Remove file<//></p>
-      ${text && html`<pre class="preview" tabindex="0">${text}${fileMetadata['content-length'] > 4096 && ' …'}</pre>`}
-      ${isVisible && html`<${Preview} path=${path} collection=${collection} entity=${entity} />`}`
+      }}>Remove file<//></p>`
       : html`<p class="quiet">${fileMetadata?.error ?? 'No file attached.'}</p>`
   }
     <${Form} action=${send} button="Upload"><input type="file" name="file" required aria-label="File" /><//>
-    ${uploadStatus}`
+    ${uploadStatus}
+    ${text && html`<pre class="preview" tabindex="0">${text}${fileMetadata?.['content-length'] > 4096 && ' …'}</pre>`}
+    ${isVisible && html`<${Preview} path=${path} collection=${collection} entity=${entity} />`}`
 }
