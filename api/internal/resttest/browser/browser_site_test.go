@@ -5,15 +5,18 @@ package browser_test
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/browsertest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
 )
 
 // TestTodoPageAsSiteInBrowser deploys examples/todo.html, which then calls the API on another
@@ -61,7 +64,18 @@ func TestTodoPageAsSiteInBrowser(t *testing.T) {
 		chromedp.SetValue(chromedp.CSS(`[name="text"]`), "milk"), chromedp.Click(chromedp.CSS(`#add button`)),
 		chromedp.WaitReady(chromedp.Search(`//li/span[text()="milk"]`)))
 
-	do(chromedp.Navigate(site+"/worker"), chromedp.WaitReady(chromedp.CSS("#trapped")))
+	// The page keeps reloading, and Chromium may never answer a command that a reload interrupts.
+	await := func(condition string) {
+		t.Helper()
+		waittest.Until(t, condition, func() bool {
+			attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
+			defer cancel()
+			holds, err := chromedp.Run(attempt, chromedp.Evaluate[bool](condition))
+			return err == nil && holds
+		})
+	}
+	do(chromedp.Navigate(site + "/worker"))
+	await(`document.getElementById("trapped") !== null`)
 	manage("DELETE", "")
-	do(chromedp.WaitReady(chromedp.Search(`//pre[starts-with(text(), "Not Found")]`)))
+	await(`document.body.innerText.startsWith("Not Found")`)
 }
