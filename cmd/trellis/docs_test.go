@@ -84,6 +84,23 @@ func exportedNames(t *testing.T, root string) map[string]bool {
 	return names
 }
 
+// TestUserDocumentationIsConcise limits the size of the documentation, except for the pages for
+// contributors. Like "wc -w", it counts the words of code blocks too.
+func TestUserDocumentationIsConcise(t *testing.T) {
+	t.Parallel()
+	const maxWords = 135_000
+	forContributors := regexp.MustCompile(`^docs/(contributing|design|format)/`)
+	words := 0
+	for _, page := range repositoryFiles(t, ".md") {
+		if strings.HasPrefix(page, "docs/") && !forContributors.MatchString(page) {
+			words += len(strings.Fields(readRepositoryFile(t, page)))
+		}
+	}
+	if words == 0 || words > maxWords {
+		t.Errorf("the user documentation has %d words, want 1 to %d", words, maxWords)
+	}
+}
+
 // TestTestsInDocumentsExist verifies that every test that a document cites as evidence exists, and
 // that "go test -short" runs the tests of the guarantees.
 func TestTestsInDocumentsExist(t *testing.T) {
