@@ -46,7 +46,7 @@ type Server struct {
 	// unless request forwarding is enabled. If it is set, the URL field holds its address.
 	forwarder *server.Server
 
-	hasTestExtension bool
+	description *cachedDescription
 }
 
 // Credentials of the superuser on every test server.
@@ -115,7 +115,10 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	if opts.Config != nil {
 		opts.Config(&cfg)
 	}
-	s.hasTestExtension = cfg.TestExtension != nil
+	s.description = &commonDescription
+	if cfg.TestExtension != nil { // Its routes differ from those of all other servers.
+		s.description = &cachedDescription{}
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()
 	defer s.watchdog.Watch("the start of a server", startStopTimeout/2)()

@@ -119,7 +119,7 @@ func (c *Cluster) waitReady(fullyReplicated bool) error {
 func (c *Cluster) NewOrganization() (*Server, error) {
 	name := fmt.Sprintf("org%d", c.orgs.Add(1))
 	first := c.Servers[0]
-	s := &Server{Server: first.Server, URL: first.URL, App: "/" + name + "/sandbox", Emails: first.Emails, Cluster: c}
+	s := &Server{Server: first.Server, URL: first.URL, App: "/" + name + "/sandbox", Emails: first.Emails, Cluster: c, description: first.description}
 	transport := &roundRobinTransport{next: first.client.Transport}
 	for _, server := range c.Servers {
 		at, err := url.Parse(server.URL)

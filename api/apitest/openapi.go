@@ -251,20 +251,21 @@ func (d *Description) validate(a Response, location ...string) error {
 	return schema.Validate(got)
 }
 
-// described caches the OpenAPI description, which is the same for all test servers.
-var described struct {
-	sync.Once
-	by  *Description
-	err error
+// cachedDescription is an OpenAPI description that is fetched at its first use.
+type cachedDescription struct {
+	once  sync.Once
+	value *Description
+	err   error
 }
+
+// commonDescription describes all servers without a test extension.
+var commonDescription cachedDescription
 
 // Description returns the server's OpenAPI description, which the caller must not modify.
 func (s *Server) Description() (*Description, error) {
-	if s.hasTestExtension { // Its routes differ from those of all other servers.
-		return FetchDescription(s.client, s.URL)
-	}
-	described.Do(func() { described.by, described.err = FetchDescription(s.client, s.URL) })
-	return described.by, described.err
+	cached := s.description
+	cached.once.Do(func() { cached.value, cached.err = FetchDescription(s.client, s.URL) })
+	return cached.value, cached.err
 }
 
 // check validates a response against the OpenAPI description. It skips validation in benchmarks, so
