@@ -9,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -136,6 +138,52 @@ export const erase = migration({ collection: 'notes' }, (ctx, note) => ({ ...not
 
 	enterProject(t, settings)
 	expectCommand(t, "", "dev --port "+port, "!trellis deploy --watch")
+}
+
+// TestDevWorksWithoutNode1 uses the watcher and other commands after node 1 has been killed.
+func TestDevWorksWithoutNode1(t *testing.T) {
+	if testing.Short() {
+		t.Skip("deploys functions to three server processes")
+	}
+	enterProject(t, "")
+	expectCommand(t, "", "init", "Created")
+	t.Setenv("TRELLIS_PARTITIONS", "1")
+	port := devPort(t)
+	dev := &process{t: t, out: &syncBuffer{}, cmd: exec.Command(binary, "dev", "--nodes", "3", "--port", port)}
+	dev.cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+testPassword)
+	dev.cmd.Stdout, dev.cmd.Stderr = dev.out, dev.out
+	if err := dev.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { dev.stop(syscall.SIGTERM) })
+	await := func(want string) {
+		t.Helper()
+		waittest.Until(t, "the command prints "+want, func() bool { return strings.Contains(dev.out.String(), want) }, dev.out)
+	}
+	await("Ready.")
+	pid, err := strconv.Atoi(regexp.MustCompile(`node-1: .*, process (\d+)`).FindStringSubmatch(dev.out.String())[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	await("node-1 exited")
+
+	saveFile(t, "functions/index.ts", `import { mutation } from 'trellis'
+export const survive = mutation(() => { console.log('still running') })`)
+	await("survive  mutation")
+	expectCommand(t, "", "call survive", "")
+	await("log: still running")
+	expectCommand(t, "", "logs", "still running")
+	expectCommand(t, "", "dev", "!already runs")
+
+	t.Chdir(t.TempDir())
+	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", testPassword)
+	expectCommand(t, "", "logs --org acme --app demo --url http://127.0.0.1:"+port, "still running")
+	if err := dev.stop(syscall.SIGTERM); err != nil {
+		t.Errorf("stop: %v\n%s", err, dev.out)
+	}
 }
 
 // TestDevTrustsOnlyItsProject starts with the accounts of a data directory of release 0.3.0, and

@@ -144,7 +144,7 @@ func devPort(t *testing.T) string {
 	for range 100 {
 		port := 9100 + rand.N(800)
 		free := true
-		for _, above := range []int{0, 1, 1000, 1001, 2000, 2001} {
+		for _, above := range []int{0, 1, 2, 1000, 1001, 1002, 2000, 2001, 2002} {
 			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+above)))
 			if free = free && err == nil; err == nil {
 				_ = l.Close() // the listener was never used

@@ -72,9 +72,12 @@ data directory, and prints it.
 
 Elsewhere, run a cluster on this machine, with one process per node. By default,
 data is stored in ./trellis-dev and the APIs listen on ports 8080, 8081 and so on.
-You can kill a node to test failover. All nodes stop when this command exits.
 The available memory, or GOMEMLIMIT if it is set, is divided among the nodes.
-To run functions, create an organization and then restart with --functions-orgs.
+The first organization may run functions if the superuser creates it. Others
+must be listed in --functions-orgs.
+
+You can kill a node to test failover. If node 1 exits, its port forwards requests
+to another node. All nodes stop when this command exits.
 
 The superuser password is read from TRELLIS_SUPERUSER_PASSWORD. If that variable
 is not set, a password is generated and saved to a file.`,
@@ -94,7 +97,7 @@ is not set, a password is generated and saved to a file.`,
 	}
 	c.Flags().IntVar(&d.nodes, "nodes", 3, "number of nodes in the cluster, from 1 to 5; a new project has 1")
 	c.Flags().StringVar(&d.dataDir, "data-dir", "trellis-dev", "parent directory of the nodes' data directories; a project uses .trellis")
-	c.Flags().IntVar(&d.port, "port", 8080, "API port of the first node; the other nodes use the following ports, and each node also uses its API port plus 1000 and plus 2000")
+	c.Flags().IntVar(&d.port, "port", 8080, "API port of the first node; further nodes use the following ports. Except for a project's single node, each node also uses its API port plus 1000 and plus 2000")
 	webhooks := serve.Settings.Lookup("webhooks-allow-localhost")
 	c.Flags().BoolVar(&d.localWebhooks, webhooks.Key, false, webhooks.Help)
 	c.Flags().Int64Var(&d.maxAssetMB, "max-asset-mb", 0, "maximum size of an uploaded file, in MiB (default: as for \"trellis serve\")")
@@ -157,6 +160,13 @@ func (d *devCluster) run(ctx context.Context) error {
 			}
 			if remaining.Add(-1) == 0 {
 				stop(errAllNodesExited)
+			}
+			if i > 0 || ctx.Err() != nil {
+				return
+			}
+			err = d.forwardFirstPort(ctx)
+			if ctx.Err() == nil {
+				fmt.Fprintf(d.out, "Failed to forward port %d; use the URL of another node: %v\n", d.port, err)
 			}
 		})
 	}
