@@ -1,7 +1,8 @@
 # The container image of Trellis: static binaries on an empty base. See docs/operations/install.md.
 
 # The compiler runs on the build machine's platform and cross-compiles, so no emulation is needed.
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+# The version must be the toolchain in go.mod.
+FROM --platform=$BUILDPLATFORM golang:1.26.12 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
@@ -36,5 +37,6 @@ USER 65532:65532
 WORKDIR /var/lib/trellis
 VOLUME /var/lib/trellis
 EXPOSE 8080/tcp 8081/tcp 8082/tcp 8082/udp
+HEALTHCHECK --interval=10s --timeout=10s --start-period=5m CMD ["/trellis", "health"]
 ENTRYPOINT ["/trellis"]
 CMD ["serve"]

@@ -3,7 +3,7 @@
 #
 #   docker build --tag trellisdb/trellis:VERSION ../..
 #   export TRELLIS_VERSION=VERSION TRELLIS_CLUSTER_SECRET=$(openssl rand -base64 32) TRELLIS_SUPERUSER_PASSWORD=...
-#   docker compose up --detach
+#   docker compose up --detach --wait
 #
 # Save the cluster secret, because the nodes need the same value at every restart.
 name: trellis
@@ -16,6 +16,11 @@ x-node: &node
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   tmpfs: [/tmp]
+  healthcheck:
+    test: [CMD, /trellis, health]
+    interval: 10s
+    timeout: 10s
+    start_period: 5m
 
 x-environment: &environment
   TRELLIS_CLUSTER_SECRET: ${TRELLIS_CLUSTER_SECRET:?must be at least 32 characters long and the same at every start}

@@ -1,6 +1,7 @@
 // Package client contains the code that the commands of trellis share: the client of the REST API,
 // its credentials and flags, the project file that selects a server, and helpers for input, output
-// and progress. It also implements the commands that manage stored credentials.
+// and progress. It also implements the commands that manage stored credentials, and the health
+// check.
 package client
 
 import (

@@ -19,9 +19,9 @@ import (
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
 )
 
-// Commands returns the commands that manage stored credentials.
+// Commands returns the commands that manage stored credentials, and the health check.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newLogin(), newLogout(), newToken()}
+	return []*cobra.Command{newLogin(), newLogout(), newToken(), newHealth()}
 }
 
 // newAccountCommand completes cmd with the flags that select a server, and with run.
