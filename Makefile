@@ -4,6 +4,15 @@ GO ?= go
 GOLANGCI ?= golangci-lint
 FUZZTIME ?= 30s
 
+# Every target uses the build settings in .ci/env. To debug with Delve, build with plain Go instead.
+quote = '$(subst ','\'',$(1))'
+go_env = $(shell GO=$(call quote,$(GO)) GOFLAGS=$(call quote,$(GOFLAGS)) GOTOOLCHAIN=$(call quote,$(GOTOOLCHAIN)) \
+	sh -c '. .ci/env && echo "$$$(1)"')
+override CGO_ENABLED := $(call go_env,CGO_ENABLED)
+override GOFLAGS := $(call go_env,GOFLAGS)
+override GOTOOLCHAIN := $(call go_env,GOTOOLCHAIN)
+export GO CGO_ENABLED GOFLAGS GOTOOLCHAIN
+
 # SHORT=1 selects the short form of a check, which ".ci/run" uses for every change. The default is
 # the full form. Each SHORT_ list below contains prefixes of test names.
 SHORT ?=
@@ -50,13 +59,23 @@ JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 	'examples/chat/{public/*.js,test/*.mjs,functions/index.ts}' \
 	'examples/clients/{*.js,example.ts,functions/index.ts}'
 
-.PHONY: portal polyfills build release check format lint layers test test-short e2e core forwarded http2 race alerts alerts-faults \
+.PHONY: run trellis require-go portal polyfills build release check format lint layers test e2e core forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
 	campaign cost corpus upgrade proxies s3 s3-tests test-example test-generated race-build test-server
 
-build:
-	$(GO) build -trimpath -o trellis ./cmd/trellis
-	$(GO) build -trimpath -o trellis-import ./cmd/trellis-import
+build: trellis
+	$(GO) build -ldflags -w -o trellis-import ./cmd/trellis-import
+
+# Builds ./trellis and runs one node. TRELLIS_ variables configure it.
+run: trellis
+	@exec ./trellis serve
+
+trellis: require-go
+	@exec .ci/build
+
+# Downloads the toolchain if necessary, and fails if Go is missing or too old.
+require-go:
+	@$(GO) list -m >/dev/null || { echo 'Trellis requires Go 1.26 or later; see https://go.dev/doc/install' >&2; exit 1; }
 
 # Builds the server for the checks that start it. Go links it again only if its source has changed.
 # Tests of the guides add its directory to PATH, so the file must be named trellis.
@@ -81,11 +100,9 @@ lint:
 layers:
 	$(GO) test -run 'TestLayers|TestPackageComments' ./cmd/trellis
 
-test:
-	$(GO) test ./...
-
-test-short:
-	$(GO) test -short ./...
+# Runs all but the expensive tests. "make lint" and "go test ./..." run vet.
+test: require-go
+	$(GO) test -short -vet=off ./...
 
 # Runs the tests at full size, and those that need curl, openssl or Node.js. The packages run one at
 # a time, because several of them use all CPUs, and their servers have the timeouts of production.
@@ -109,7 +126,7 @@ http2:
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel. It
 # needs cgo and compiles every package again.
-RACE_TEST = $(GO) test -race -vet=off $(if $(SHORT),$(SHORT_RACE_PACKAGES),$(RACE))
+RACE_TEST = CGO_ENABLED=1 $(GO) test -race -vet=off $(if $(SHORT),$(SHORT_RACE_PACKAGES),$(RACE))
 SHORT_RACE_PACKAGES = $(sort $(dir $(shell grep -rlE '^func ($(subst $(space),|,$(strip $(SHORT_RACE))))' \
 	--include='*_test.go' ./node/*_test.go ./api/internal/resttest)))
 race:
@@ -230,8 +247,9 @@ quickjs:
 fuzz:
 	.ci/fuzz $(FUZZTIME)
 
+# Runs a load test. BENCH adds flags, such as --url for a running server.
 bench:
-	$(GO) run ./bench run
+	$(GO) run ./bench run $(BENCH)
 
 # Injects faults into a three-node cluster for hours. SOAK adds flags, such as --netns for network
 # faults, which requires root.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -45,6 +46,60 @@ func TestMakefileSelectsExistingTests(t *testing.T) {
 	for _, name := range names {
 		if !strings.Contains(declarations.String(), "func "+name) {
 			t.Errorf("the Makefile names %s, which matches no test", name)
+		}
+	}
+}
+
+// goToolchain returns the toolchain that go.mod names.
+func goToolchain(t *testing.T) string {
+	_, rest, _ := strings.Cut(readRepositoryFile(t, "go.mod"), "\ntoolchain ")
+	toolchain, _, _ := strings.Cut(rest, "\n")
+	return toolchain
+}
+
+func TestImageUsesTheModuleToolchain(t *testing.T) {
+	t.Parallel()
+	want := " golang:" + strings.TrimPrefix(goToolchain(t), "go") + " "
+	if !strings.Contains(readRepositoryFile(t, "Dockerfile"), want) {
+		t.Errorf("the Dockerfile must build with%s", want)
+	}
+}
+
+// TestMakeSelectsBuildSettings runs Make with a script in place of the go command.
+func TestMakeSelectsBuildSettings(t *testing.T) {
+	t.Parallel()
+	const script = `#!/bin/sh
+[ -n "$FAKE_VERSION" ] || exit 127
+case "$*" in
+"env GOVERSION") echo "$FAKE_VERSION" ;;
+"env GOFLAGS") echo "$GOFLAGS" ;;
+test*) echo "$CGO_ENABLED,$GOFLAGS,$GOTOOLCHAIN,$*" ;;
+build*) printf 'example/a\na.go:1:1: syntax error\n' >&2; exit 1 ;;
+esac
+`
+	fake := filepath.Join(t.TempDir(), "go")
+	syscall.ForkLock.RLock() // A child of another test would inherit the open file, and make it busy.
+	err := os.WriteFile(fake, []byte(script), 0o700)
+	syscall.ForkLock.RUnlock()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const flags = "0,-p=1 -trimpath -gcflags=all=-dwarf=false,"
+	for _, tc := range []struct {
+		version, target, want string
+		fails                 bool
+	}{
+		{"go1.27.3", "test", flags + "local,test -short -vet=off ./...", false},
+		{"go1.28rc1", "test", flags + goToolchain(t) + ",", false},
+		{"go1.30.0", "test", flags + goToolchain(t) + ",", false},
+		{"", "test", "Trellis requires Go", true},
+		{"go1.27.3", "trellis", "a.go:1:1: syntax error", true},
+	} {
+		cmd := exec.CommandContext(t.Context(), "make", "-C", filepath.Join("..", ".."), tc.target)
+		cmd.Env = append(os.Environ(), "GO="+fake, "FAKE_VERSION="+tc.version, "GOFLAGS=-p=1", "GOTOOLCHAIN=local", "CGO_ENABLED=1", "MAKEFLAGS=")
+		out, err := cmd.CombinedOutput()
+		if (err != nil) != tc.fails || !strings.Contains(string(out), tc.want) {
+			t.Errorf("make %s with Go %q: got %q and error %v, want %q", tc.target, tc.version, out, err, tc.want)
 		}
 	}
 }
