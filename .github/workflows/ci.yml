@@ -6,11 +6,11 @@ name: CI
 on:
   push:
     branches: [main]
-    tags: ["v*"]
   pull_request:
   schedule:
     - cron: "23 2 * * *"
   workflow_dispatch:
+  workflow_call: # release.yml calls this workflow for a tag
 
 permissions:
   contents: read
@@ -61,9 +61,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          # Use the latest patch release, because govulncheck also checks the standard library.
-          go-version: "1.26"
-          check-latest: true
+          # This selects the toolchain line, so govulncheck checks the standard library of releases.
+          go-version-file: go.mod
       - uses: actions/setup-node@v6
         if: contains(fromJSON('["e2e", "s3", "browser", "client", "generated", "example"]'), matrix.step)
         with:
@@ -74,4 +73,28 @@ jobs:
         run: .ci/run ${FULL:+full} "$STEP"
         env:
           FULL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '1' || '' }}
+          NO_SKIP: ${{ github.ref_type == 'tag' && '1' || '' }}
           STEP: ${{ matrix.step }}
+
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: .ci/image
+
+  # The README's commands must work with the newest Go, if necessary by selecting another toolchain.
+  newest-go:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          check-latest: true
+      - run: make trellis && ./trellis version && make test
