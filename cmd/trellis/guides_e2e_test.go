@@ -36,14 +36,6 @@ TOKEN=$(curl -s http://localhost:8080/management/token -d '{"grant_type":"passwo
 // the directory in which the page's commands run.
 var serverVariables = regexp.MustCompile(`<!-- server: (.*) -->`)
 
-// setupLinkScript sends the same requests as the portal's setup page with its default names.
-const setupLinkScript = `SETUP=$(curl -s http://localhost:8080/management/token \
-  -d "grant_type=authorization_code&client_id=portal&code=$CODE&code_verifier=$CODE" | sed 's/.*"access_token":"\([^"]*\)".*/\1/')
-send() { curl -sSf -o /dev/null -H "Authorization: Bearer $SETUP" -X "$1" "http://localhost:8080/management/orgs$2" -d "$3" || exit; }
-send POST '' '{"organization":"my-org","username":"me@example.org","email":"me@example.org","password":"s3same-open"}'
-send PUT /my-org/apps/sandbox/access '{"access":"owner"}'
-send POST /my-org/apps '{"name":"my-app","access":"owner"}'`
-
 // setupGuide creates the project in which the other guides run.
 const setupGuide = "docs/guides/setup.md"
 
@@ -184,13 +176,12 @@ func readerEnvironment(t *testing.T) []string {
 	}
 }
 
-// newGuideProject starts a server with the settings of a page, and follows the README and
+// newGuideProject starts a server with the settings of a page, and follows the quickstart and
 // [setupGuide].
 func newGuideProject(t *testing.T, page string) *guideProject {
-	data, dir := t.TempDir(), t.TempDir()
+	clone, dir := t.TempDir(), t.TempDir()
+	data := filepath.Join(clone, "trellis-data")
 	server := launch(t, data, pageEnvironment(t, page, dir)...)
-	link := regexp.MustCompile(`#setup\?code=(\S+)\n`)
-	waittest.Until(t, "the server has printed its setup link", func() bool { return link.MatchString(server.out.String()) })
 	password, err := os.ReadFile(filepath.Join(data, "superuser-password"))
 	if err != nil {
 		t.Fatal(err)
@@ -198,15 +189,14 @@ func newGuideProject(t *testing.T, page string) *guideProject {
 	url := startValidatingProxy(t, server.url)
 	p := &guideProject{url: url, dir: dir, env: append(readerEnvironment(t),
 		"TRELLIS_URL="+url, "SUPERUSER_PASSWORD="+strings.TrimSpace(string(password)))}
-	steps := []step{{command: "CODE=" + link.FindStringSubmatch(server.out.String())[1] + "\n" + setupLinkScript}}
-	runStepsAt(t, append(steps, parseSteps(t, "README.md", "Usergrid clients")...), url, dir, p.env...)
+	runStepsAt(t, parseSteps(t, "docs/tutorials/quickstart.md", "Create an organization"), url, clone)
 	if err := server.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	addr := strings.TrimPrefix(server.url, "http://")
 	spawn(t, addr, serveCommand(pageEnvironment(t, page, dir), "--data-dir", data, "--http-addr", addr,
-		"--functions-orgs", "acme", "--functions-base-url", url)).awaitServing()
-	runStepsAt(t, p.steps(t, setupGuide), url, dir, p.env...)
+		"--functions-base-url", url)).awaitServing()
+	runStepsAt(t, append([]step{{command: "PASSWORD=$SUPERUSER_PASSWORD"}}, p.steps(t, setupGuide)...), url, dir, p.env...)
 	return p
 }
 

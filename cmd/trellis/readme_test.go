@@ -13,7 +13,9 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,16 +76,28 @@ const documentURL = "http://localhost:8080"
 // deployCommand matches the commands that check the settings of a project.
 var deployCommand = regexp.MustCompile(`trellis (deploy|diff)`)
 
-// TestReadmeTour runs the commands of the README and of the quickstart, each against a new server.
+// TestReadmeTour runs the commands of the README and then those of the quickstart, against one
+// server with the default settings. Its directory has the files that "make run" leaves in a clone.
 func TestReadmeTour(t *testing.T) {
 	t.Parallel()
-	for page, minSteps := range map[string]int{"README.md": 3, "docs/tutorials/quickstart.md": 15} {
-		steps := parseSteps(t, page, "")
-		if len(steps) < minSteps {
-			t.Fatalf("%s has only %d commands", page, len(steps))
-		}
-		runSteps(t, steps, startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD=correct-horse"), ".")
+	readme := parseSteps(t, "README.md", "")
+	quickstart := parseSteps(t, "docs/tutorials/quickstart.md", "")
+	if len(readme) < 9 || len(quickstart) < 15 {
+		t.Fatalf("the README has only %d commands, and the quickstart %d", len(readme), len(quickstart))
 	}
+	if quickstart[1].command != readme[1].command {
+		t.Fatalf("the quickstart must create the organization as the README does, but runs %s", quickstart[1].command)
+	}
+	quickstart = slices.Delete(quickstart, 1, 2)
+
+	clone := t.TempDir()
+	if err := os.Symlink(binary, filepath.Join(clone, "trellis")); err != nil {
+		t.Fatal(err)
+	}
+	server := launch(t, filepath.Join(clone, "trellis-data"))
+	url := startValidatingProxy(t, server.url)
+	runStepsAt(t, readme, url, clone, "TRELLIS_URL="+url, "HOME="+t.TempDir(), "XDG_CONFIG_HOME=")
+	runStepsAt(t, quickstart, url, clone)
 }
 
 // runSteps runs the commands in a single shell in dir, and compares their output with the output in

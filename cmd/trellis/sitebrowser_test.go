@@ -388,7 +388,8 @@ func (tab *todoTab) addTask(text string, pictureWidth int) {
 // TestNewProjectInBrowser uses the page that "trellis init" creates, as two users.
 func TestNewProjectInBrowser(t *testing.T) {
 	url := startServer(t, t.TempDir(), "TRELLIS_PARTITIONS=1", "TRELLIS_FUNCTIONS_ORGS=*")
-	runSteps(t, parseSteps(t, "README.md", "Usergrid clients"), url, ".")
+	const register = `curl -sf -o /dev/null http://localhost:8080/management/orgs -d "organization=acme&username=dana&email=dana@example.org&password=s3same-open"`
+	runSteps(t, []step{{command: register}}, url, ".")
 	tab := &todoTab{t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP * 127.0.0.1"), chromedp.Flag("no-proxy-server", true))}
 	var snippets []string
 	for _, file := range []string{

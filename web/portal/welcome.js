@@ -32,8 +32,8 @@ export function Welcome() {
         <details onInvalidCapture=${(e) => (e.currentTarget.open = true)}>
           <summary class="quiet">Choose the names in your API's URL (optional)</summary>
           <div class="row">
-            <${Field} label="Organization" name="organization" defaultValue="my-org" disabled=${!!created} ...${name} />
-            <${Field} label="Application" name="application" defaultValue="my-app" ...${name} />
+            <${Field} label="Organization" name="organization" defaultValue="acme" disabled=${!!created} ...${name} />
+            <${Field} label="Application" name="application" defaultValue="demo" ...${name} />
           </div>
         </details>
       <//>

@@ -66,7 +66,7 @@ func TestBrowserFirstRunShowsAWorkingSnippetAndClosesTheSandbox(t *testing.T) {
 	v := visit(t, s.URL)
 	v.startSetup(s)
 	v.click("Get started")
-	v.see(`//pre[contains(., "/my-org/my-app")]`)
+	v.see(`//pre[contains(., "/acme/demo")]`)
 	snippet := v.run(`document.querySelector(".snippet pre").textContent`)
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
@@ -77,7 +77,7 @@ func TestBrowserFirstRunShowsAWorkingSnippetAndClosesTheSandbox(t *testing.T) {
 		v.do(chromedp.Navigate("about:blank"), chromedp.Navigate(site.URL))
 		v.see(`//body[text()="Hello, Trellis"]`)
 	}
-	if resp, err := s.Do("POST", "/my-org/sandbox/notes", "", `{}`); err != nil || resp.Status != http.StatusUnauthorized {
+	if resp, err := s.Do("POST", "/acme/sandbox/notes", "", `{}`); err != nil || resp.Status != http.StatusUnauthorized {
 		t.Errorf("a guest's write to the sandbox returned %d, %v; want 401", resp.Status, err)
 	}
 	if complaints := v.takeComplaints(); len(complaints) > 0 {
