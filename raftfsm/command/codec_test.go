@@ -311,7 +311,7 @@ func samples() []Command {
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: DeleteUpload{ID: idOf(7), Writer: 2}},
 		Command{App: 16, Protocol: 14, Budget: DefaultBudget, Op: UpsertRows{
 			Note: JobNote{Job: idOf(7)}, Rules: rules, Key: []string{"a", "b"}, Fixed: []string{"c"}, Rows: []UpsertRow{{Create: item, CreateError: "no", Patch: []byte(`{"a":1}`), Line: 2,
-				Doubts: []CellDoubt{{Column: "a", Value: []byte("1"), Error: "no"}}}},
+				Doubts: []CellDoubt{{Column: "a", Value: []byte("1"), Error: "no"}}, Lookalike: []byte(`{"a":2}`)}},
 		}},
 	)
 }

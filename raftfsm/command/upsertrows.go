@@ -19,6 +19,10 @@ type UpsertRow struct {
 	Patch       []byte // includes the values of any other key
 	Line        uint64 // line number in the file, for error messages
 	Doubts      []CellDoubt
+	// Lookalike, if not empty, is an object with the key in another Unicode normalization form. The
+	// row cannot create an entity if one has that key. The proposer computes it, because
+	// normalization depends on the Unicode version of the release.
+	Lookalike []byte
 }
 
 // CellDoubt describes a cell of an [UpsertRow] whose meaning depends on the entity. If the entity
@@ -59,11 +63,12 @@ func (o UpsertRows) fields(c *codec) Op {
 	o.Rules.fields(c)
 	c.TextList(&o.Key, &o.Fixed)
 	o.Note.fields(c)
-	for i := range record.List(&c.Codec, &o.Rows, minEntity+4) {
+	for i := range record.List(&c.Codec, &o.Rows, minEntity+5) {
 		row := &o.Rows[i]
 		row.Create.fields(c)
 		c.Text(&row.CreateError)
 		c.Bytes(&row.Patch)
+		c.Bytes(&row.Lookalike)
 		c.Uvarint(&row.Line)
 		for k := range record.List(&c.Codec, &row.Doubts, 3) {
 			doubt := &row.Doubts[k]

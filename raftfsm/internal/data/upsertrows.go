@@ -108,12 +108,31 @@ func (u *rowUpsert) prepareCreate(row *command.UpsertRow) (d *write.Draft, err e
 	if row.CreateError != "" {
 		return nil, command.Reject(fault.IllegalArgument, "no entity has the key of this row, and the row cannot create one: %s", fault.Truncate(row.CreateError, entity.MaxJobText))
 	}
+	if err := u.checkLookalike(row); err != nil {
+		return nil, err
+	}
 	item := row.Create
 	item.JSON, err = expandPaths(u.tx, &property{value: emptyObject}, item.JSON)
 	if err != nil {
 		return nil, err
 	}
 	return u.tx.Writer.PrepareCreate(u.tx.policy, u.collection, &u.Rules, &item)
+}
+
+// checkLookalike rejects a row if an entity has its [command.UpsertRow.Lookalike] as the key.
+func (u *rowUpsert) checkLookalike(row *command.UpsertRow) error {
+	if len(row.Lookalike) == 0 {
+		return nil
+	}
+	_, found, err := u.find(&command.UpsertRow{Patch: row.Lookalike})
+	if err != nil {
+		return err
+	}
+	if found {
+		return command.Reject(fault.Duplicate, "an entity has the key of this row with another encoding of its accents; "+
+			"convert the file to the Unicode form of the stored keys (usually NFC), or import by uuid")
+	}
+	return nil
 }
 
 func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*write.Draft, error) {

@@ -60,7 +60,6 @@ type fileImport struct {
 	Key         []string    `json:"Key,omitempty"`
 	StoredTypes []rows.Type `json:"StoredTypes,omitempty"` // see describeColumns
 	Managed     bool        `json:"Managed,omitempty"`     // whether a column was ignored; see isServerValue
-	Decomposed  bool        `json:"Decomposed,omitempty"`  // see hasDecomposedKey
 	NeedsOwner  bool        `json:"NeedsOwner,omitempty"`  // whether rows must specify their owner; see mayHaveOwners
 }
 
@@ -384,9 +383,6 @@ func (im *fileImport) warnings() (list []string) {
 	}
 	if im.Exported {
 		list = append(list, warnExported)
-	}
-	if im.Decomposed {
-		list = append(list, warnDecomposed)
 	}
 	if im.Managed {
 		list = append(list, warnManaged)

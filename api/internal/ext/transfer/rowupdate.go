@@ -26,10 +26,11 @@ import (
 
 // This file implements imports with a key, whose rows update the entities that have the same key.
 
-const (
-	warnManaged    = "the server manages uuid, type, created, modified and file-metadata, so those columns were not written"
-	warnDecomposed = "keys contain combining accents (Unicode NFD), so they did not match keys with precomposed letters; check for duplicates"
-)
+const warnManaged = "the server manages uuid, type, created, modified and file-metadata, so those columns were not written"
+
+// maxNormalizedKey is the length of the longest value of a key that an import normalizes, in bytes.
+// Normalization can triple the length, and the row must still fit into a command.
+const maxNormalizedKey = 4 << 10
 
 // ownedNameKey is the unique key that a new collection has in an "owner" application.
 var ownedNameKey = []string{"name", "owner"}
@@ -177,7 +178,8 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	} else {
 		item.Create = created
 	}
-	size := len(item.Patch) + len(item.Create.JSON)
+	item.Lookalike = im.lookalikeKey(item.Patch)
+	size := len(item.Patch) + len(item.Lookalike) + len(item.Create.JSON)
 	for _, doubt := range row.Doubts {
 		item.Doubts = append(item.Doubts, command.CellDoubt(doubt))
 		item.CreateError = cmp.Or(item.CreateError, doubt.Error)
@@ -190,7 +192,6 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	// A hook or a schema needs another attempt for each write to the same entity, so a repeated key
 	// starts the next batch.
 	key := im.comparableKey(&item)
-	im.Decomposed = im.Decomposed || im.hasDecomposedKey(item.Patch)
 	if b.keys[key] {
 		return errFull
 	}
@@ -235,12 +236,33 @@ func (im *fileImport) idOf(object []byte) (entity.ID, error) {
 	return id, nil
 }
 
-// hasDecomposedKey reports whether a value of a row's key is not in Unicode normalization form C.
-func (im *fileImport) hasDecomposedKey(row []byte) bool {
-	return slices.ContainsFunc(im.Key, func(name string) bool {
-		text, _ := jsontext.FindText(row, name)
-		return !norm.NFC.IsNormalString(text)
-	})
+// lookalikeKey returns the [command.UpsertRow.Lookalike] for the patch of a row: its key in Unicode
+// NFC, or in NFD if it already is in NFC. It returns nil if the key has only one form.
+func (im *fileImport) lookalikeKey(patch []byte) []byte {
+	if im.matchesByID() {
+		return nil
+	}
+	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
+		var key jsontext.Builder
+		differs := false
+		for _, name := range im.Key {
+			m, found := jsontext.Find(patch, name)
+			if !found {
+				continue
+			}
+			text, _ := m.Text()
+			if len(text) > maxNormalizedKey || form.IsNormalString(text) {
+				key.Key(m.Key).Raw(m.Value)
+				continue
+			}
+			key.Key(m.Key).Text(form.String(text))
+			differs = true
+		}
+		if differs {
+			return key.Finish()
+		}
+	}
+	return nil
 }
 
 // comparableKey returns a string that is equal for rows that are likely to have the same key.

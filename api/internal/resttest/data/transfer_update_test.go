@@ -64,7 +64,6 @@ func TestImportUpdatesByName(t *testing.T) {
 	wantExport(w, "json", "prices", "select name, cents, zip, note, kept",
 		`{"name":"tea","cents":350,"zip":"10117","kept":1}`+"\n"+`{"name":"jam","cents":1}`+"\n"+`{"name":"cocoa","cents":420}`+"\n")
 
-	wantParts(t, importWith(w, "prices", "csv", `"key":"name"`, "name\nKa\u0308se\n"), "combining accents")
 	wantParts(t, importWith(w, "prices", "csv", `"key":"name"`, "title,cents\ntea,1\n"), "0 created, 0 updated", `must have the column "name"`)
 	for fields, want := range map[string]string{
 		`"collection":"prices","key":"cents"`: "use one of: (uuid), (name)",
@@ -72,6 +71,20 @@ func TestImportUpdatesByName(t *testing.T) {
 		`"collection":"roles","key":"name"`:   "cannot update roles",
 	} {
 		wantFailure(w, 400, want, "POST", resttest.ShopManagement+"/imports", `{"format":"csv","size":1,`+fields+`}`)
+	}
+}
+
+func TestImportRejectsKeyWithOtherEncodingOfAccents(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	envFor(w, "shop", "PUT", "/wines/_settings", `{"unique":[["title","year"]]}`)
+	for collection, c := range map[string]struct{ key, header string }{
+		"foods": {`"key":"name"`, "name,year\n"},
+		"wines": {`"key":["title","year"]`, "title,year\n"},
+	} {
+		wantParts(t, importWith(w, collection, "csv", c.key, c.header+"K\u00e4se,1\nRose\u0301,1\n"), "2 created, 0 updated, 0 failed")
+		got := importWith(w, collection, "csv", c.key, c.header+"Ka\u0308se,1\nRos\u00e9,1\nRose\u0301,1\nO\u0308l,1\n\u00d6l,1\n")
+		wantParts(t, got, "1 created, 1 updated, 3 failed", "encoding of its accents", `"line":2`, `"line":3`, `"line":6`)
 	}
 }
 
