@@ -56,7 +56,7 @@ type Aggregation struct {
 }
 
 // cell is a value in a row. The zero value is null. If a number is an integer for which
-// [entity.IsAmbiguousInteger] is true, String holds its digits.
+// [entity.IsAmbiguousInteger] is true, String holds its digits. See also [hugeCell].
 type cell struct {
 	entity.Value
 	spelling string // JSON encoding of a string or an ambiguous integer as an entity has it, or of a sum

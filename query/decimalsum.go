@@ -6,6 +6,7 @@ import (
 	"math/big"
 	"math/bits"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -123,8 +124,8 @@ func (s *decimalSum) total() (units *big.Int, exponent int) {
 	return units, exponent
 }
 
-// sum returns the sum, or null if it exceeds the range of a float64. The cell has all digits, in
-// the form that an increment stores, or the nearest float64 if they exceed maxSumLength.
+// sum returns the sum. The cell has all digits, in the form that an increment stores, or the result
+// of [roundedQuotient] if they exceed maxSumLength.
 func (s *decimalSum) sum() cell {
 	if s.near == (int256{}) && len(s.far) == 0 {
 		return numberCell(entity.Int(s.integers))
@@ -156,10 +157,31 @@ func (s *decimalSum) average() cell {
 	return roundedQuotient(units, exponent, s.count)
 }
 
-// roundedQuotient returns the float64 that is nearest to units × 10^exponent / count, or null if
-// it is out of range. The first two arguments must be results of [decimalSum.total].
+// roundedQuotient returns units × 10^exponent / count with the precision of a float64, but without
+// its upper limit. The first two arguments must be results of [decimalSum.total].
 func roundedQuotient(units *big.Int, exponent int, count int64) cell {
 	divisor := new(big.Int).Mul(big.NewInt(count), blockFactors[-exponent/blockDigits])
+	f := nearestFloat(units, divisor)
+	if math.IsInf(f, 0) {
+		return hugeCell(nearestFloat(units, divisor.Mul(divisor, blockFactors[1])))
+	}
+	return numberCell(entity.Float(f))
+}
+
+// hugeCell returns the cell for scaled × 10^blockDigits, which must exceed the range of a float64.
+// Its Number is infinite, so its String holds bytes that order it among such cells.
+func hugeCell(scaled float64) cell {
+	digits, exponent, _ := strings.Cut(strconv.FormatFloat(scaled, 'e', -1, 64), "e+")
+	power, _ := strconv.Atoi(exponent)
+	c := numberCell(entity.Float(math.Copysign(math.Inf(1), scaled)))
+	c.spelling = digits + "e+" + strconv.Itoa(power+blockDigits)
+	c.String = string(binary.BigEndian.AppendUint64(nil, math.Float64bits(math.Abs(scaled))))
+	return c
+}
+
+// nearestFloat returns the float64 that is nearest to units / divisor, or an infinity if it is out
+// of range. The divisor must be positive.
+func nearestFloat(units, divisor *big.Int) float64 {
 	// Truncate the quotient to at least 64 bits. If that drops a remainder, set the lowest bit so
 	// that the quotient is not mistaken for a tie.
 	shift := max(0, divisor.BitLen()-units.BitLen()+65)
@@ -171,10 +193,7 @@ func roundedQuotient(units *big.Int, exponent int, count int64) cell {
 	}
 	exact := new(big.Float).SetInt(quotient)
 	f, _ := exact.SetMantExp(exact, -shift).Float64()
-	if math.IsInf(f, 0) {
-		return cell{}
-	}
-	return numberCell(entity.Float(f * float64(units.Sign())))
+	return f * float64(units.Sign())
 }
 
 // formatDecimal returns units × 10^exponent as a JSON number without an exponent or trailing zeros

@@ -65,7 +65,8 @@ func checkSum(t *testing.T, s *decimalSum, exact *big.Rat) {
 	rounded := func(r *big.Rat) string {
 		f, _ := r.Float64()
 		if math.IsInf(f, 0) {
-			return "null"
+			f, _ = new(big.Rat).Quo(r, new(big.Rat).SetInt(blockFactors[1])).Float64()
+			return hugeCell(f).spelling
 		}
 		c := numberCell(entity.Float(f))
 		return string(c.appendJSON(nil))

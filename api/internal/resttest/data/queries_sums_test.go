@@ -60,3 +60,13 @@ func TestIndexedSumsIncludeRepeatedNumbers(t *testing.T) {
 		})
 	}
 }
+
+func TestSumCanExceedTheRangeOfAFloat(t *testing.T) {
+	r := apitest.NewSharedRest(t)
+	r.OK("POST", "/sales", `[{"k":1,"n":[1e308,1.5e308]},{"k":2,"n":[1e308,1e308]},{"k":3,"n":1e308},
+		{"k":4,"n":[-1e308,-1.5e308]},{"k":5,"n":[-1e308,-1e308]}]`)
+	const want = `[{"k":4,"sum":-2.5e+308},{"k":5,"sum":-2e+308},{"k":3,"sum":1e+308},{"k":2,"sum":2e+308},{"k":1,"sum":2.5e+308}]`
+	if got := rawRows(r, "/sales", "select k, sum(n) group by k order by sum"); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

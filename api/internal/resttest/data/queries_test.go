@@ -98,13 +98,13 @@ func TestAggregatesAreExact(t *testing.T) {
 	r.OK("POST", "/sales/a/likes/sales/b", "")
 	r.OK("POST", "/sales/a/likes/sales/c", "")
 	for ql, want := range map[string]string{
-		"select sum(big), sum(f) as f, sum(huge) as huge, avg(huge), sum(none) as none, avg(none) as nothing": `[{"sum":9007199254740995,"f":0.3,"huge":null,"avg":1e+308,"none":0,"nothing":null}]`,
-		"select min(text), max(text), max(none) as none":                                                      `[{"min":"b","max":"C","none":null}]`,
-		"select count(*) where name = 'z'":                                                                    `[{"count":0}]`,
-		"select week(at, 'Europe/Oslo'), count(*) group by week":                                              `[{"week":1774220400000,"count":2},{"week":1774821600000,"count":1},{"week":null,"count":1}]`,
-		"select day(at), count(*) group by day order by day desc limit 1":                                     `[{"day":1774742400000,"count":3}]`,
-		"select hour(at, 'Asia/Kolkata'), count(*) name = 'a' group by hour":                                  `[{"hour":1774744200000,"count":1}]`,
-		"select type, year(at), count(*) name = 'b' group by type, year":                                      `[{"type":"sale","year":1767225600000,"count":1}]`,
+		"select sum(big), sum(f) as f, avg(huge), sum(none) as none, avg(none) as nothing": `[{"sum":9007199254740995,"f":0.3,"avg":1e+308,"none":0,"nothing":null}]`,
+		"select min(text), max(text), max(none) as none":                                   `[{"min":"b","max":"C","none":null}]`,
+		"select count(*) where name = 'z'":                                                 `[{"count":0}]`,
+		"select week(at, 'Europe/Oslo'), count(*) group by week":                           `[{"week":1774220400000,"count":2},{"week":1774821600000,"count":1},{"week":null,"count":1}]`,
+		"select day(at), count(*) group by day order by day desc limit 1":                  `[{"day":1774742400000,"count":3}]`,
+		"select hour(at, 'Asia/Kolkata'), count(*) name = 'a' group by hour":               `[{"hour":1774744200000,"count":1}]`,
+		"select type, year(at), count(*) name = 'b' group by type, year":                   `[{"type":"sale","year":1767225600000,"count":1}]`,
 	} {
 		if got := rawRows(r, "/sales", ql); got != want {
 			t.Errorf("%s:\ngot  %s\nwant %s", ql, got, want)
