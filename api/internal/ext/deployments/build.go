@@ -458,6 +458,7 @@ func (b *builder) process(ctx context.Context, cp *entity.Copy, check *schemaChe
 		if err != nil {
 			return nil, err
 		}
+		check.guards.findUnrelated(chain)
 		trusted = check.guards.newlyTrusted(chain)
 		n, err := b.migrator.Migrate(ctx, cp.Collection, trusted, results, 2*stepBytes)
 		if err != nil {

@@ -160,7 +160,7 @@ func (c *comparison) checkArrival(g *guard, path string, trusted pathSet) (reaso
 	if len(values) == 0 {
 		return "", nil
 	}
-	replacesPath := g.dropsPath()
+	replacesPath := g.dropsPath() && !slices.Contains(g.unrelated, path)
 	isPlanted := func(l *leaf) bool {
 		switch {
 		case trusted.contains(l), g.active.contains(l):

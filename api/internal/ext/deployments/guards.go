@@ -50,6 +50,9 @@ type guard struct {
 	hides        bool    // whether the guard is the setting hidden
 	isRule       bool
 	isEdited     bool // whether the deployment changes the text of the rule
+	// unrelated has the paths that a rule starts to read although they replace none of its former
+	// paths; see [guards.findUnrelated].
+	unrelated pathSet
 }
 
 // added returns the paths that the deployment adds to g.
@@ -89,6 +92,31 @@ func (gs *guards) newlyTrusted(chain *functions.DeclaredChain) pathSet {
 		}
 	}
 	return names
+}
+
+// findUnrelated sets the field unrelated of each rule whose dropped paths the chain renames to
+// paths that the rule reads instead. If a dropped path has no such successor, any added path can be
+// its replacement.
+func (gs *guards) findUnrelated(chain *functions.DeclaredChain) {
+	for _, g := range gs.list {
+		if g.isRule {
+			g.unrelated = g.addedWithoutRename(chain)
+		}
+	}
+}
+
+func (g *guard) addedWithoutRename(chain *functions.DeclaredChain) pathSet {
+	added := g.added()
+	var newNames []string
+	for _, path := range g.active.without(g.next) {
+		name := topLevelName(path)
+		newName := chain.FinalName(name)
+		if !slices.Contains(added, newName+path[len(name):]) {
+			return nil
+		}
+		newNames = append(newNames, newName)
+	}
+	return slices.DeleteFunc(added, func(path string) bool { return slices.Contains(newNames, topLevelName(path)) })
 }
 
 // isActive reports whether a guard names a top-level property before the deployment.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
@@ -95,4 +96,19 @@ func TestRenameIsCheckedWithoutEntities(t *testing.T) {
 		s.Fails("409 conflict", problem, s.Deploys("allowDestructive=true", next, code))
 	}
 	s.OK(s.Deploys("allowDestructive=true", settings("a2", "b2", "c2"), code))
+}
+
+func TestRenamedRuleCanReadAnotherStoredProperty(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Evaluators)
+	s.AsAdmin("POST", "/cubes", `[{"name":"old","a":1,"c":1}, {"name":"planted","b":1,"c":1}]`)
+	s.OK(s.Deploys("allowDestructive=true", `{"cubes": {"rules": {"read": "a = 1"}}}`, ""))
+	deploy := func(rule, migration string) apitest.Call {
+		return s.Deploys("allowDestructive=true", fmt.Sprintf(`{"cubes": {"rules": {"read": %q}}}`, rule), cubeMigrations(migration))
+	}
+	// In these deployments, c may be the replacement of a.
+	s.Fails("409 conflict", "stored in advance", deploy("b = 1 and c = 1", `(ctx, {a, b, ...e}) => ({...e, b: a ?? 0})`))
+	s.Fails("409 conflict", "reads c instead", deploy("c = 1", `rename: {a: 'b'}`))
+
+	s.OK(deploy("b = 1 and c = 1", `rename: {a: 'b'}`))
+	mentions(s, s.AsAdmin("GET", "/cubes/planted", nil), `"b_conflict":1`)
 }
