@@ -63,11 +63,14 @@ type builder struct {
 	rules     pendingRules
 	confirmed bool // see [command.SubmitDeployment.AllowDestructive]
 
-	progressed time.Time // last time at which the scan has advanced or the backlog has shrunk
+	progressed time.Time // last time at which the scan or a deletion has advanced, or the backlog has shrunk
 	backlog    int       // smallest number of marks since the scan
 	pauses     int
 	nextPause  time.Time
 	queued     time.Duration // time for which the current pass has waited for other builds
+
+	deletions deletionSample
+	sampled   time.Time // time at which deletions was read
 }
 
 // runBuild runs the task of a deployment until the deployment has ended, or until this node must
@@ -150,6 +153,9 @@ func (b *builder) advance(ctx context.Context) error {
 		return b.load(ctx)
 	}
 	if err := b.read(ctx, func(*storage.View) error { return nil }); err != nil {
+		return err
+	}
+	if err := b.followDeletions(ctx); err != nil {
 		return err
 	}
 	switch unscanned := slices.IndexFunc(b.Copies, func(c entity.Copy) bool { return !c.IsScanned() }); {
