@@ -1,6 +1,7 @@
 package functions_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -58,5 +59,31 @@ func TestCommonMistakesAreExplained(t *testing.T) {
 	s.OK(s.Eval("act", `ctx.app.collection('things').create({})`))
 	if log := functionLogs(s, "act").Text; strings.Count(log, "which were canceled") != 1 {
 		t.Error(log)
+	}
+}
+
+func TestLogHasTheLineOfAFailedRequest(t *testing.T) {
+	calls := []string{
+		`ctx.collection('cubes').update('00000000-0000-1000-8000-000000000001', {n: 1})`,
+		`ctx.collection('cubes').create({name: 'taken'})`,
+		"ctx.collection('cubes').find`n = = 1`.all()",
+		"ctx.collection('cubes').find`n = = 1`.first()",
+		"ctx.collection('cubes').aggregate`sum(`.rows()",
+		`ctx.app.request('GET', '/cubes/absent')`,
+	}
+	code := ""
+	for i, call := range calls {
+		code += fmt.Sprintf("\nexport const f%d = action(async ctx => { await null; await %s })", i, call)
+	}
+	s := resttest.NewShop(t, code)
+	s.AsAdmin("POST", "/cubes", `{"name": "taken"}`)
+	for i, call := range calls {
+		name := fmt.Sprint("f", i)
+		s.Request(resttest.FunctionCall(s.AdminToken, name, ""))
+		log := s.OK(s.Manage("GET", "/logs?function="+name))
+		line := strings.Count(resttest.Prelude, "\n") + 2 + i
+		if !strings.Contains(log.Str("data", 0, "stack"), fmt.Sprintf(":%d:", line)) {
+			t.Errorf("%s: got %s, want line %d", call, log.Text, line)
+		}
 	}
 }

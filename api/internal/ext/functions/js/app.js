@@ -39,12 +39,27 @@ function usePublicUrl(transport) {
   client.App.prototype.toJSON = () => null // Serializing ctx must not throw if the URL is unknown.
 }
 
+// Gives the errors of all clients the stack of the call that has sent the request. An error is
+// created after an await, when its own stack no longer has a frame of the function.
+function keepCallStacks(session) {
+  const prototype = Object.getPrototypeOf(session)
+  const { send } = prototype
+  prototype.send = function (...args) {
+    const call = new Error()
+    return send.apply(this, args).catch((error) => {
+      if (error instanceof client.TrellisError) error.stack = call.stack
+      throw error
+    })
+  }
+}
+
 function connect() {
   for (const name of ['blob', 'encoding', 'loop', 'url']) require(name) // The client uses them.
   preload()
   const app = new client.App(base, { fetch })
   app.session.transport.hasOwnTimeout = true // The server ends each request at its deadline.
   usePublicUrl(app.session.transport)
+  keepCallStacks(app.session)
   Object.getPrototypeOf(app.users.find``).toJSON = () => {
     throw new TypeError('The query was not run: call all(), first() or take(), and await it')
   }
