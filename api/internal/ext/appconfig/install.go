@@ -13,6 +13,7 @@ func Install(h *ext.Host, hooks *webhooks.Service, schemas *validation.Validator
 	s := &Service{Cluster: h.Node, Directory: h.Directory, Accounts: h.Accounts, Providers: settings, Webhooks: hooks, Schemas: schemas, Protocol: h.Node.Protocol}
 	guard := &saveGuard{service: s, log: h.Log.With("part", "appconfig")}
 	hooks.OnSave(guard.webhookSaved)
+	settings.OnSave(guard.providerSaved)
 	h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer { return recordSaves{next: next, guard: guard} })
 	h.AddRoutes(s.Routes()...)
 	return s

@@ -70,6 +70,15 @@ func (g *saveGuard) webhookSaved(ctx context.Context, app entity.ID, name string
 	})
 }
 
+func (g *saveGuard) providerSaved(ctx context.Context, app entity.ID, name string) {
+	g.saved(ctx, app, func(r *remaining) string {
+		if r.Providers != nil && r.changesProvider(name) {
+			return providerPrefix + name
+		}
+		return ""
+	})
+}
+
 // saved calls [saveGuard.failDeployment]. It only logs an error, because the save has succeeded,
 // and the settings in the registry must stay writable while the application is unavailable.
 func (g *saveGuard) saved(ctx context.Context, app entity.ID, overlap func(*remaining) string) {

@@ -319,6 +319,7 @@ func TestSaveThatChangesNoValueFailsDeployment(t *testing.T) {
 		resttest.ShopRequest(s.AdminToken, "PUT", "", `{"sign_in_settings": {"anonymous": false}}`),
 		s.manage("PUT", "/ratelimits", `{"user": 1001}`),
 		s.manage("PUT", "/branding", `{"displayName": "v1"}`),
+		s.manage("POST", "/sia-provider?provider_key=work", `{"issuer": "https://work.example", "client_ids": "v1"}`),
 		s.manage("PUT", "/webhooks/"+webhook, `{"url": "https://1.1.1.1/v1"}`),
 		resttest.ShopRequest(s.AdminToken, "POST", "/users/lee/roles/v1", nil), // Version 2 prunes the role.
 	} {
