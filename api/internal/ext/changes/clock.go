@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
@@ -26,6 +27,20 @@ func (f *feed) usesTime() bool { return slices.ContainsFunc(f.scopes, (*query.Sc
 // usesTime reports whether any watch in the set, which may be nil, has a time path.
 func (s *watchSet) usesTime() bool {
 	return s != nil && slices.ContainsFunc(s.list, func(x *watch) bool { return x.times != nil })
+}
+
+// checkClockIndex returns an error if following the clock would read a whole collection at every
+// tick. A collection that has any index also indexes the paths that read rules compare.
+func checkClockIndex(v *storage.View, app entity.AppID, t watchTarget) error {
+	settings, _, err := storage.SharedSettings(v, app, t.id)
+	if err != nil {
+		return err
+	}
+	if !settings.Plan.Indexes() {
+		return fault.New(fault.IllegalArgument, `a live query under a rule with ${now} needs an index, but the setting "fields" of collection %s is "none"; `+
+			`change it to a list of properties or to "all"`, t.name)
+	}
+	return nil
 }
 
 // timePaths returns the distinct time paths of the watches.

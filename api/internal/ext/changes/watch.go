@@ -261,6 +261,11 @@ func (f *feed) resolveTargets(v *storage.View, list []*watch) (err error) {
 			}
 			targets[t.name] = t
 		}
+		if x.times != nil {
+			if err := checkClockIndex(v, f.app.Number, t); err != nil {
+				return err
+			}
+		}
 		if x.needsJournal() && !checked[t.name] {
 			if _, kept, err := f.journalFloor(v, t.id); err != nil {
 				return err

@@ -146,7 +146,7 @@ func TestVariablesKeepStreamsEqualToLists(t *testing.T) {
 		a.OK("PUT", "/questions/_settings", `{`+reference+`,"rules":{"read":"exam.school = ${user.school} and exam.starts <= ${now}"}}`)
 		a.OK("PUT", "/hints/_settings", `{`+reference+`,"rules":{"read":"true"}}`)
 		a.OK("PUT", "/news/_settings", `{"rules":{"read":"created > ${now - 4000}"}}`)
-		a.OK("PUT", "/drafts/_settings", `{"fields":"none","rules":{"read":"starts > ${now}"}}`)
+		a.OK("PUT", "/drafts/_settings", `{"fields":["name"],"rules":{"read":"starts > ${now}"}}`)
 		a.OK("PUT", "/maps/_settings", `{"rules":{"read":"${user.school} = 'north'"}}`)
 		a.OK("POST", "/maps", `{"n":0}`)
 		queries := []string{
@@ -201,6 +201,21 @@ func TestVariablesKeepStreamsEqualToLists(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+func TestVariablesNeedAnIndexInLiveQueries(t *testing.T) {
+	simulateSchool(t, func(a *resttest.ModeledApp, ana resttest.Member) {
+		a.OK("PUT", "/questions/_settings", `{"references":{"exam":{"collection":"exams"}},"rules":{"read":"exam.starts <= ${now}"}}`)
+		a.OK("PUT", "/exams/_settings", `{"fields":"none"}`)
+		for _, path := range []string{"/exams", "/questions"} {
+			ana.OK("GET", path, "")
+			wantBody(a.Rest, ana.Request("GET", path+"/_changes", ""), 400, "needs an index")
+			wantBody(a.Rest, a.Request("GET", path+"/_changes", ""), 200, "") // No rule applies to an administrator.
+		}
+		a.OK("PUT", "/exams/_settings", `{"fields":["title"]}`)
+		wantBody(a.Rest, ana.Request("GET", "/exams/_changes", ""), 200, "")
+		wantBody(a.Rest, ana.Request("GET", "/questions/_changes", ""), 200, "")
 	})
 }
 
