@@ -277,6 +277,39 @@ func TestRepairKeepsTheWritesOfTheSurvivor(t *testing.T) {
 	})
 }
 
+func TestRepairWaitsForAReplicaThatIsBeingOpened(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		var armed, opening atomic.Bool
+		c := newCluster(t, 2, func(_ int, cfg *node.Config) {
+			cfg.Partitions, cfg.Replication = 1, 1
+			cfg.Log = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{
+				Level: slog.LevelDebug,
+				ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+					if strings.Contains(a.Value.String(), "initial configuration") && armed.Swap(false) {
+						opening.Store(true)
+						waittest.Pass(3 * time.Second)
+					}
+					return a
+				},
+			}))
+		})
+		c.start(2, 0, 1)
+		c.write(0, c.app(0, "acme"), "before")
+		hosts, others := c.hostsOf(1)
+		source, target := c.nodes[hosts[0]], c.nodes[others[0]]
+		armed.Store(true)
+		if err := source.SetMemberState(t.Context(), source.ID(), entity.Draining, false); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Until(t, "the new replica is being opened", opening.Load)
+		plan, err := source.Repairer().Repair(t.Context(), 1, node.RepairOptions{})
+		if err != nil || len(plan.Replicas) != 2 {
+			t.Errorf("got %+v, %v; want a plan that includes node %s", plan, err, target.ID())
+		}
+	})
+}
+
 // TestPlacementChangesDuringRepair delays a repair just before it writes its placement.
 func TestPlacementChangesDuringRepair(t *testing.T) {
 	if testing.Short() {

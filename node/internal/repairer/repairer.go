@@ -36,6 +36,8 @@ const (
 	indexGap = 1 << 32
 	// surveyTimeout is the time that a node has to stop its replica and to read its log.
 	surveyTimeout = 10 * time.Second
+	// openTimeout is the part of surveyTimeout for which a node waits for its replica to open.
+	openTimeout = 8 * time.Second
 	// placementAttempts limits the attempts to write a repair's placement. The leader of the system
 	// partition can change the placement concurrently, for example to replace the lost nodes.
 	placementAttempts = 5

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
@@ -66,17 +67,14 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 			return s, nil
 		}
 	}
-	s.Number, err = rp.cfg.Store.Replica(p)
+	r, err := rp.awaitReplica(ctx, p)
 	if err != nil {
 		return s, err
 	}
-	if s.Number == 0 {
+	if r == nil {
 		return s, nil
 	}
-	r := rp.cfg.Replicas.Get(p)
-	if r == nil || r.Number() != s.Number {
-		return s, fault.New(fault.NoQuorum, "the replica of partition %d is being opened or deleted", p)
-	}
+	s.Number = r.Number()
 	// Apply the latest verdicts first, so that a replica that failed verification is never chosen.
 	if p != entity.System {
 		if err := rp.host.ApplyVerdicts(ctx, p); err != nil {
@@ -128,6 +126,31 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 		s.Discarded = file
 	}
 	return s, err
+}
+
+// awaitReplica returns the local replica of partition p, or nil if the node has none. It waits up to
+// [openTimeout] while the replica is being opened or deleted, because an error would make the node
+// look lost.
+func (rp *Repairer) awaitReplica(ctx context.Context, p entity.Partition) (*replica.Replica, error) {
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
+	defer cancel()
+	for {
+		number, err := rp.cfg.Store.Replica(p)
+		if err != nil {
+			return nil, err
+		}
+		if number == 0 {
+			return nil, nil
+		}
+		r := rp.cfg.Replicas.Get(p)
+		if r != nil && r.Number() == number {
+			return r, nil
+		}
+		staysClosed := rp.cfg.Stopping() || rp.cfg.Tables.WasRemoved(rp.cfg.Members.Self())
+		if staysClosed || !backoff.Sleep(ctx, rp.cfg.Poll) {
+			return nil, fault.New(fault.NoQuorum, "the replica of partition %d is being opened or deleted", p)
+		}
+	}
 }
 
 // StopReplica returns when r can no longer vote or append entries, even after a restart.
