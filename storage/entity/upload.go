@@ -34,6 +34,10 @@ const (
 // share the quota of one user.
 func AllGuests() ID { return HashID([]byte("all guests")) }
 
+// UserClient returns the [Upload.Client] of an application user. It differs from the user's UUID,
+// which a tenant can choose to be that of another caller.
+func UserClient(user ID) ID { return HashID([]byte("uploads of user"), user[:]) }
+
 // Upload is the record of a resumable upload. Until the upload is finished, its data is a blob with
 // the same ID and the state [BlobUploading]. The record needs protocol 14.
 type Upload struct {

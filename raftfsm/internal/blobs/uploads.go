@@ -301,6 +301,29 @@ func DeleteUpload(tx *txn.Tx, op *command.DeleteUpload) (txn.Result, error) {
 	})
 }
 
+// DeleteUploadsOf deletes the unfinished uploads of a deleted user, of which there are at most about
+// [entity.MaxUploads].
+func DeleteUploadsOf(tx *txn.Tx, user entity.ID) error {
+	if tx.Protocol < 14 {
+		return nil
+	}
+	var unfinished []entity.ID
+	err := tables.Each(tx.Batch, tables.ClientUploads.In(tx.App).Of(entity.UserClient(user)), func(p entity.UploadPosition, state byte) {
+		if state == tables.UploadUnfinished {
+			unfinished = append(unfinished, p.ID)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	for _, id := range unfinished {
+		if _, err := DeleteUpload(tx, &command.DeleteUpload{ID: id}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // eraseUpload deletes the record of an upload and its index entries.
 func eraseUpload(tx *txn.Tx, id entity.ID, u *entity.Upload) {
 	tables.Uploads.In(tx.App).Delete(tx.Batch, id)

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/access"
+	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/constraints"
 	"github.com/trellisdb/trellis/raftfsm/internal/edges"
@@ -166,6 +167,11 @@ func (w *Writer) commitDeletion(d *Draft, cascades bool) error {
 	c.Deleted()
 	if err := w.removeBlob(e); err != nil {
 		return err
+	}
+	if c.Name == txn.Users && c.App != entity.Management {
+		if err := blobs.DeleteUploadsOf(tx, e.ID); err != nil {
+			return err
+		}
 	}
 	w.countUsage(c, e, nil)
 	return w.removeAccessData(d)

@@ -196,6 +196,9 @@ func (c *call) createCommand() (op command.CreateUpload, err error) {
 	}
 	op.Caller = c.req.Principal.Identity().Key()
 	op.Client = clientOf(op.Caller, c.req.Address())
+	if user, ok := c.req.User(); ok { // Deleting the user must find its uploads.
+		op.Client = entity.UserClient(user)
+	}
 	by := entities.CallerOf(c.req)
 	op.AsGuest = by.SubjectToRules && (by.User.IsZero() || c.req.Principal.AnonymousUser)
 	op.User = by.User
@@ -230,8 +233,8 @@ func (c *call) checkLimits(length uint64) error {
 	return c.store.CheckSpace()
 }
 
-// clientOf returns the [entity.Upload.Client] of a caller. Guests are told apart by their address,
-// or by their /64 network for IPv6.
+// clientOf returns the [entity.Upload.Client] of a caller who is not an application user. Guests are
+// told apart by their address, or by their /64 network for IPv6.
 func clientOf(caller entity.ID, address netip.Addr) entity.ID {
 	if !caller.IsZero() {
 		return caller

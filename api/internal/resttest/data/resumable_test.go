@@ -362,6 +362,29 @@ func TestDeletedUploadsLeaveNothing(t *testing.T) {
 	})
 }
 
+func TestDeletingAUserDeletesItsUnfinishedUploads(t *testing.T) {
+	withBothStores(t, func(t *testing.T, remote bool) {
+		e := openUploadEnv(t, remote, func(c *server.Config) { c.Bucket.Keep = 0 })
+		ann, bob := e.signUp("ann"), e.signUp("bob")
+		manageSite(e.SiteClient, "PUT", sandboxQuota, "", `{"userBytes":100000}`, 200)
+		e.allow(1 << 20)
+		e.create(ann, "finished").Resume()
+		other := e.create(bob, "hello")
+		other.Store(0, 2)
+		before := e.used()
+		for range 2 {
+			e.create(ann, randomText(9000)).Store(0, 8000)
+		}
+		e.OK("DELETE", "/users/ann", "")
+		if used := e.used(); used > before {
+			t.Errorf("application uses %d bytes, want at most %d", used, before)
+		}
+		other.Resume()
+		e.awaitObjects(2)
+		e.check()
+	})
+}
+
 func TestUnfinishedUploadsOfGuestsShareAQuota(t *testing.T) {
 	e := openUploadEnv(t, false, nil)
 	guest := e.As("")
