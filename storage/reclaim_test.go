@@ -151,6 +151,34 @@ func TestReclaimFreesBlobFilesFromBeforeARestart(t *testing.T) {
 	}
 }
 
+func TestReclaimFreesDataThatWasDeletedBeforeARestart(t *testing.T) {
+	t.Parallel()
+	const count, size = 8, 20 << 10
+	disk := storagetest.NewDisk()
+	store := storagetest.Open(t, disk)
+	commit(t, store, func(b *storage.Batch) {
+		for n := range count {
+			b.Set(appKey(n), randomBytes(n, size))
+		}
+	})
+	commit(t, store, func(b *storage.Batch) {
+		for n := range count {
+			b.Delete(appKey(n))
+			b.NoteDeletedEntity(entity.FirstApp, size)
+		}
+	})
+	waittest.Until(t, "the flush has saved the deletions", func() bool { return sizeOf(disk, ".", "deleted") > 0 })
+	if err := store.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	store = storagetest.Open(t, disk)
+	if err := store.Reclaim(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	waittest.Until(t, "the space is freed", func() bool { return sizeOf(disk, "state", ".sst") < size })
+}
+
 // TestReclaimFreesDataThatASnapshotKept lets Pebble compact a deletion while a view can see the
 // value.
 func TestReclaimFreesDataThatASnapshotKept(t *testing.T) {
