@@ -135,3 +135,27 @@ func BenchmarkUpdateOfLargeDocument(b *testing.B) {
 		})
 	}
 }
+
+func TestUserPaysForEachPropertyAsInProtocol13(t *testing.T) {
+	cost := func(protocol uint32, count int) work.Units {
+		f := &functionsFixture{fixture: newFixture(t, testPartition, 0)}
+		f.protocol = protocol
+		f.must(newOne("users", 7, `{"username":"ann"}`))
+		own := ruleOf(t, "owner = ${user}")
+		settings := command.PutSettings{Rules: &entity.RowRules{entity.RuleRead: own}, Stamp: new(`{"owner":"${user}"}`)}
+		f.declare(settings, entity.Model{Keys: [][]string{{"owner", "slug"}}})
+		var names strings.Builder
+		for i := range count {
+			fmt.Fprintf(&names, `"p%d":1,`, i)
+		}
+		by := command.Caller{SubjectToRules: true, User: idOf(7)}
+		out := f.apply(command.Command{App: 16, By: by, Op: newItem(1, `{`+names.String()+`"slug":"a"}`)})[0]
+		if out.Fault != nil {
+			t.Fatal(out.Fault)
+		}
+		return out.Work
+	}
+	if got, want := cost(14, 2000)-cost(14, 1500), cost(13, 2000)-cost(13, 1500); got > want {
+		t.Errorf("500 properties cost %d, and %d in protocol 13", got, want)
+	}
+}

@@ -60,21 +60,16 @@ func (p *Paths) watch(a ambiguousPath) {
 	p.ambiguous[name] = append(p.ambiguous[name], a)
 }
 
-// CheckUnambiguous returns an IllegalArgument error if a user or guest writes a value that a rule
-// and an index would read differently. The object must have passed [Paths.CheckUser], which
-// describes the other arguments.
-func (p *Paths) CheckUnambiguous(meter *work.Meter, object, stored []byte, mask *Mask) error {
-	if len(p.ambiguous) == 0 {
-		return nil
-	}
-	return eachMember(meter, object, func(m jsontext.Member) error {
-		name := m.Folded()
-		for i := range p.ambiguous[name] {
-			if violation := p.ambiguous[name][i].check(meter, m); violation != nil {
-				return unlessUnchanged(meter, violation, name, m.Value, stored, mask)
-			}
+// CheckUnambiguous is like [Paths.CheckUser], but also returns an IllegalArgument error for a value
+// that a rule and an index would read differently. It reads and charges each property only once.
+func (p *Paths) CheckUnambiguous(meter *work.Meter, object, stored []byte, mask *Mask) ([]byte, error) {
+	return p.check(meter, object, func(name string, m jsontext.Member) error {
+		violation := p.arrays.checkMember(meter, name, m.Value)
+		paths := p.ambiguous[name]
+		for i := 0; i < len(paths) && violation == nil; i++ {
+			violation = paths[i].check(meter, m)
 		}
-		return nil
+		return unlessUnchanged(meter, violation, name, m.Value, stored, mask)
 	})
 }
 

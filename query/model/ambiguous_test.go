@@ -41,10 +41,10 @@ func TestCheckUnambiguous(t *testing.T) {
 		`{"geo":{` + point + `,"lat":1,"lng":2}}`:                          false,
 	} {
 		meter := work.NewMeter(work.Millisecond)
-		if err := p.CheckUnambiguous(meter, []byte(object), nil, nil); (err == nil) != valid {
+		if _, err := p.CheckUnambiguous(meter, []byte(object), nil, nil); (err == nil) != valid {
 			t.Errorf("%s: got %v, want valid = %t", object, err, valid)
 		}
-		if err := p.CheckUnambiguous(meter, []byte(object), []byte(object), nil); err != nil {
+		if _, err := p.CheckUnambiguous(meter, []byte(object), []byte(object), nil); err != nil {
 			t.Errorf("%s: got %v for an unchanged value", object, err)
 		}
 	}

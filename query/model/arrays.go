@@ -65,9 +65,9 @@ func (p *Paths) forbidArrays(r *RulePath) {
 // value. The properties that mask hides count as changed, so that the result does not reveal them.
 // Both stored and mask may be nil.
 func (p *Paths) CheckUser(meter *work.Meter, object, stored []byte, mask *Mask) ([]byte, error) {
-	return p.check(meter, object, func(name string, value []byte) error {
-		violation := p.arrays.checkMember(meter, name, value)
-		return unlessUnchanged(meter, violation, name, value, stored, mask)
+	return p.check(meter, object, func(name string, m jsontext.Member) error {
+		violation := p.arrays.checkMember(meter, name, m.Value)
+		return unlessUnchanged(meter, violation, name, m.Value, stored, mask)
 	})
 }
 

@@ -311,12 +311,12 @@ func (n *pathNode) find(name string) (found, overlapped *pathNode) {
 // names of built-in properties corrected. A top-level null is always valid, so that a patch can
 // remove a property that was stored before its path was declared.
 func (p *Paths) Check(meter *work.Meter, object []byte) ([]byte, error) {
-	return p.check(meter, object, func(string, []byte) error { return nil })
+	return p.check(meter, object, func(string, jsontext.Member) error { return nil })
 }
 
-// check implements [Paths.Check]. It passes the case-folded name and the value of each correctly
-// spelled top-level property to checkValue.
-func (p *Paths) check(meter *work.Meter, object []byte, checkValue func(name string, value []byte) error) ([]byte, error) {
+// check implements [Paths.Check]. It passes each correctly spelled top-level property, and its
+// case-folded name, to checkValue.
+func (p *Paths) check(meter *work.Meter, object []byte, checkValue func(name string, m jsontext.Member) error) ([]byte, error) {
 	respell := false
 	for m := range jsontext.Members(object) {
 		if !meter.Charge(memberCost(m)) {
@@ -331,7 +331,7 @@ func (p *Paths) check(meter *work.Meter, object []byte, checkValue func(name str
 				return nil, err
 			}
 		}
-		err := checkValue(folded, m.Value)
+		err := checkValue(folded, m)
 		if err != nil {
 			return nil, err
 		}

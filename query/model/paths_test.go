@@ -178,7 +178,7 @@ func FuzzPaths(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_ = p.CheckUnambiguous(nil, accepted, nil, nil)
+		_, _ = p.CheckUnambiguous(nil, accepted, nil, nil)
 		var found [2]pathCounter
 		for i, object := range [][]byte{accepted, lookUpExactly(accepted, []string{"review", "isOk"})} {
 			if found[i].path = "review.isok"; index.FlattenPaths(object, []string{found[i].path}, &found[i], nil) != nil {

@@ -336,14 +336,12 @@ func (w *Writer) checkPaths(properties, stored []byte, mask *model.Mask) ([]byte
 	if !w.By.SubjectToRules || w.Source == Final {
 		return w.checkSpelling(properties)
 	}
-	properties, err := w.Paths.CheckUser(w.Meter, properties, stored, mask)
-	if err != nil {
-		return properties, rejection(err)
-	}
+	check := w.Paths.CheckUnambiguous
 	if w.Protocol < 14 {
-		return properties, nil
+		check = w.Paths.CheckUser
 	}
-	return properties, rejection(w.Paths.CheckUnambiguous(w.Meter, properties, stored, mask))
+	properties, err := check(w.Meter, properties, stored, mask)
+	return properties, rejection(err)
 }
 
 // checkSpelling applies [model.Paths.Check] to new properties.

@@ -97,11 +97,8 @@ func (v *Validator) scan(c *entities.Call, view *storage.View, col entity.Collec
 			return found, 0, err
 		}
 		if reason == "" {
-			_, err := paths.CheckUser(work.NewMeter(command.DefaultBudget), e.JSON, nil, nil)
+			_, err := paths.CheckUnambiguous(work.NewMeter(command.DefaultBudget), e.JSON, nil, nil)
 			reason = pathReason(err)
-		}
-		if reason == "" {
-			reason = pathReason(paths.CheckUnambiguous(work.NewMeter(command.DefaultBudget), e.JSON, nil, nil))
 		}
 		if reason == "" {
 			reason = pathReason(model.CheckVectors(nil, settings, nil, e.JSON))
