@@ -89,6 +89,8 @@ type Core interface {
 	CountTraffic(wire.Handler) wire.Handler
 	// IsHostedForm reports whether a request submits one of the server's own forms with a valid token.
 	IsHostedForm(*wire.Request) bool
+	// FailurePage returns the hosted page for status 429 or 503. app is nil if it is unknown.
+	FailurePage(ctx context.Context, req *wire.Request, app *wire.Application, status int) *wire.Response
 	// UploadBytes returns the maximum Content-Length of a file upload, which is not held in memory.
 	UploadBytes() int64
 	// FileBytes returns the maximum size of a file.

@@ -287,6 +287,7 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	}
 	var record requestlog.Record
 	record.Start(req)
+	segments := req.Segments() // The dispatcher removes the application from them.
 	var resp *wire.Response
 	if err == nil {
 		resp, err = s.safeDispatch(req)
@@ -319,7 +320,13 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 		parts.Audit(req, err)
 	}
 	record.Identify(req)
-	failure := s.finish(req, resp, err)
+	page, failure := t.parts.failurePage(req, segments, err)
+	if page == nil {
+		failure = s.finish(req, resp, err)
+	} else {
+		req.SetResponseHeader("Retry-After", cmp.Or(string(fh.Response.Header.Peek("Retry-After")), "1"))
+		s.finish(req, page, nil)
+	}
 	if declined {
 		fh.Response.Header.Set(declinedHeader, "true")
 	} else {

@@ -127,3 +127,7 @@ func (b stubbed) CheckForwarded() error {
 	}
 	return b.s.CheckForwarded()
 }
+
+func (stubbed) FailurePage(context.Context, *wire.Request, *wire.Application, int) *wire.Response {
+	return nil
+}

@@ -70,6 +70,10 @@ func (c apiCore) Replay(req *wire.Request, rec *command.Record) (*wire.Response,
 	return c.s.Data.Replay(req, rec)
 }
 
+func (c apiCore) FailurePage(ctx context.Context, req *wire.Request, app *wire.Application, status int) *wire.Response {
+	return c.s.Accounts.FailurePage(ctx, req, app, status)
+}
+
 func (c apiCore) CountTraffic(next wire.Handler) wire.Handler { return c.s.requests.Counting(next) }
 func (c apiCore) IsHostedForm(req *wire.Request) bool         { return c.s.Accounts.IsHostedForm(req) }
 func (c apiCore) FileBytes() int64                            { return c.s.Assets.Spool().FileBytes() }

@@ -33,6 +33,9 @@ const (
 	directionVariable = "dir"
 )
 
+// ChangeVariable holds the English description of the change that a security notice reports.
+const ChangeVariable = "change"
+
 // resetBaseVariable holds the URL of the hosted reset page, without a token.
 const resetBaseVariable = "reset_url_base"
 
@@ -52,6 +55,7 @@ type Branding struct {
 
 	// The following fields are not encoded.
 	Language string // BCP 47 tag of Template; empty means English
+	Change   string // replaces [ChangeVariable] in Template, unless it is empty
 	LinkURL  string // replaces the target of the email's link; must be a registered redirect URI
 }
 
@@ -237,6 +241,8 @@ func renderAppTemplate(m *Message) (Rendered, error) {
 			return language
 		case directionVariable:
 			return locale.Direction(language)
+		case ChangeVariable:
+			return oneLine(cmp.Or(m.Branding.Change, m.Variables[name]))
 		}
 		return oneLine(m.Variables[name])
 	}

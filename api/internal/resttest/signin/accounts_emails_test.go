@@ -132,3 +132,21 @@ func TestEmailLinkConflictsWithTheHostedPageInATemplate(t *testing.T) {
 		t.Errorf("got %d %s", a.Status, a.Text)
 	}
 }
+
+func TestSecurityNoticesTranslateTheChange(t *testing.T) {
+	t.Parallel()
+	w := newEmailWorld(t)
+	w.OK(apitest.Call{Method: "PUT", Path: sandboxManagement + "/branding", Token: w.Acme.Owner, Body: `{"translations":{"fr":{
+		"templates":{"user-sign-in-changed":{"subject":"Avis","text":"Avis : ${change}"}},
+		"messages":{"change.emailReplacedByAdmin":"adresse remplacée"}}}}`})
+	// The server's template never contains the application's text.
+	for language, want := range map[string]string{"fr": "Avis : adresse remplacée", "en": "an administrator replaced"} {
+		address := language + "@example.test"
+		user := apitest.Object{"username": language, "email": address, "language": language, "proven": true}
+		w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/users", Token: w.Acme.Owner, Body: user})
+		w.OK(apitest.Call{Method: "PUT", Path: "/acme/sandbox/users/" + language, Token: w.Acme.Owner, Body: apitest.Object{"email": "new." + address}})
+		if mail := w.Emails.Take(t, "user-sign-in-changed", address); !strings.Contains(mail.Text, want) {
+			t.Errorf("%s: got %q, want %q", language, mail.Text, want)
+		}
+	}
+}

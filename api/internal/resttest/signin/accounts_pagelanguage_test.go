@@ -1,15 +1,23 @@
 package signin_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"html"
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const shopBranding = "/management/orgs/acme/apps/shop/branding"
@@ -150,5 +158,49 @@ func TestHostedResetFormsShareARateLimit(t *testing.T) {
 	}
 	if sent := len(p.Emails.All()) - before; sent == 0 || sent >= rounds {
 		t.Errorf("%d requests to each form sent %d emails", rounds, sent)
+	}
+}
+
+// failingProposer rejects all commands while the flag is set, as during an outage.
+type failingProposer struct {
+	cluster.Proposer
+	down *atomic.Bool
+}
+
+func (p failingProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	if p.down.Load() {
+		return command.Outcome{}, fault.New(fault.NoQuorum, "injected outage")
+	}
+	return p.Proposer.Propose(ctx, app, cmd)
+}
+
+func TestHostedPagesReportOutagesAndRateLimits(t *testing.T) {
+	var down atomic.Bool
+	p := openHostedPage(t, func(c *server.Config) {
+		c.AccountProposer = func(next cluster.Proposer) cluster.Proposer { return failingProposer{next, &down} }
+	})
+	p.world.OK(p.setTranslations("fr", `{"fr":{"messages":{"error.unavailable":"En panne.","error.tooManyRequests":"Trop vite."}}}`))
+	form := formOf(p.world, p.form(), "username", "lee", "password", "pw4lee")
+	down.Store(true)
+	a := p.world.Request(form)
+	down.Store(false)
+	if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Text, "<p>En panne.") || a.Header.Get("Retry-After") == "" {
+		t.Errorf("outage: got %d %v %s", a.Status, a.Header, a.Text)
+	}
+
+	p.world.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/ratelimits", Token: p.Admin, Body: `{"address":1}`})
+	for _, c := range []struct{ path, accept, want string }{
+		{"/acme/shop/users/resetpw", "text/html", "<p>Trop vite."},
+		{"/orgs/acme/apps/shop/users/lee/confirm", "text/html", "<p>Trop vite."},
+		{"/acme/shop/users/resetpw", "*/*", `"error":`},
+		{"/acme/shop/items", "text/html", `"error":`},
+	} {
+		waittest.Until(t, "the rate limit is exceeded", func() bool {
+			a = p.world.Request(apitest.Call{Path: c.path, Header: map[string]string{"Accept": c.accept}})
+			return a.Status == http.StatusTooManyRequests
+		})
+		if !strings.Contains(a.Text, c.want) {
+			t.Errorf("%+v: got %s", c, a.Text)
+		}
 	}
 }

@@ -87,6 +87,12 @@ func TestSignInWithGitHub(t *testing.T) {
 	if _, to, page := ann.visit(callback, nil); to != "" || !strings.Contains(page, "could not verify your identity") {
 		t.Errorf("reused code: %s %s", to, page)
 	}
+	f.Manage("PUT", "/branding", map[string]any{"language": "fr", "translations": map[string]any{
+		"fr": map[string]any{"messages": map[string]string{"provider.github.label": "la forge"}},
+	}}, 200)
+	if _, _, page := ann.visit(callback, nil); !strings.Contains(page, "la forge could not") || !strings.Contains(page, "with la forge</a>") {
+		t.Errorf("translated label: %s", page)
+	}
 	exchange := func(token string) (int, string) {
 		a := f.Request("GET", "/auth/github?github_access_token="+token, "")
 		return a.Status, a.Body

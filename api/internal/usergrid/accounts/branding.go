@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Branding holds the settings with which the emails to an application's users, and the hosted
@@ -35,7 +36,12 @@ func (c *Call) Locale(preferred string) (locale.Locale, error) {
 	if c.Req.App == nil {
 		return locale.Locale{}, nil
 	}
-	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	return c.Accounts.localeOf(c.Req.Context(), c.Req.App.ID, preferred, c.Req.Header("Accept-Language"))
+}
+
+// localeOf selects one of an application's languages; see [locale.Catalog.Select].
+func (s *Accounts) localeOf(ctx context.Context, id entity.ID, preferences ...string) (locale.Locale, error) {
+	app, err := s.Directory.ApplicationByID(ctx, id)
 	if err != nil {
 		return locale.Locale{}, err
 	}
@@ -43,7 +49,7 @@ func (c *Call) Locale(preferred string) (locale.Locale, error) {
 	if err != nil {
 		return locale.Locale{}, err
 	}
-	return catalog.Select(preferred, c.Req.Header("Accept-Language")), nil
+	return catalog.Select(preferences...), nil
 }
 
 // BrandingOf returns the stored branding of an application.

@@ -2,6 +2,7 @@ package accounts
 
 import (
 	"cmp"
+	"context"
 	"errors"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
@@ -181,6 +182,19 @@ func (s *Accounts) IsHostedForm(req *wire.Request) bool {
 	c := s.CallFor(req)
 	form := wire.Args{Req: req}
 	return req.Method() == "POST" && s.pages.HasValidToken(c.Visit(), form.Get(pages.FormField))
+}
+
+// FailurePage returns the hosted page for a request that has failed with status 429 or 503. app may
+// be nil. The page is in English if the translations cannot be read within ctx.
+func (s *Accounts) FailurePage(ctx context.Context, req *wire.Request, app *wire.Application, status int) *wire.Response {
+	site := s.pages
+	if app != nil {
+		site = site.WithBranding(app.Branding, func() locale.Locale {
+			selected, _ := s.localeOf(ctx, app.ID, req.Header("Accept-Language")) // The request has already failed.
+			return selected
+		})
+	}
+	return Page(site.TemporaryFailure(status))
 }
 
 // Resolver returns the resolver that authorizes requests according to the settings of s.

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/email"
 	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
@@ -119,6 +120,13 @@ func (s *Accounts) DeliveryBranding(ctx context.Context, m *email.Message) (emai
 	}
 	b.ReturnURL = app.BrandingProperty(directory.ReturnURL)
 	b.Language = tag
+	if change := m.Variables[email.ChangeVariable]; change != "" {
+		catalog, err := app.Catalog()
+		if err != nil {
+			return b, err
+		}
+		b.Change = pages.TranslateChange(catalog.Select(tag), change)
+	}
 	b.Template, err = decompressTemplate(template)
 	return b, err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -68,7 +69,7 @@ func (c *Call) joinByEmail(a *directory.Account, link *entity.IdentityLink) erro
 
 // LinkNotice returns the description of a linked identity for a security notice.
 func LinkNotice(link *entity.IdentityLink) string {
-	return "the sign-in provider " + link.Provider + " was linked"
+	return pages.ProviderLinked.With("provider", link.Provider).String()
 }
 
 // IdentityInUse returns the error for an identity that is linked to another user.

@@ -105,7 +105,7 @@ func confirmSetup(c *accounts.Call, a *directory.Account, code string) (updated 
 		}
 		change, err := accounts.PutOwned(factor, a, accounts.FactorState{LastStep: step, Recovery: hashes})
 		if err == nil {
-			err = c.ChangeCredential(a, account.Add, account.Factor, "an authenticator app was set up", records.Change(change, passkeys, setup.Remove()))
+			err = c.ChangeCredential(a, account.Add, account.Factor, pages.AuthenticatorAdded.String(), records.Change(change, passkeys, setup.Remove()))
 		}
 		return err
 	})

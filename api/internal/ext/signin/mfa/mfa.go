@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -128,7 +129,7 @@ func serveRemoveMFA(c *accounts.Call) (*wire.Response, error) {
 		factor, err := enabledFactor(c, a)
 		if err == nil {
 			remove := command.ChangeRecords{Changes: []command.RecordChange{factor.Remove()}, Invalidate: true}
-			err = c.ChangeCredential(a, account.Remove, account.Factor, "the authenticator app was removed", remove)
+			err = c.ChangeCredential(a, account.Remove, account.Factor, pages.AuthenticatorRemoved.String(), remove)
 		}
 		return err
 	})
@@ -171,7 +172,7 @@ func serveReplaceRecoveryCodes(c *accounts.Call) (*wire.Response, error) {
 		factor.Value.Recovery = hashes
 		change, err := accounts.PutOwned(factor, a, factor.Value)
 		if err == nil {
-			err = c.ChangeCredential(a, account.Add, account.RecoveryCodes, "the recovery codes were replaced", records.Change(change))
+			err = c.ChangeCredential(a, account.Add, account.RecoveryCodes, pages.RecoveryCodesReplaced.String(), records.Change(change))
 		}
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
@@ -221,7 +222,7 @@ func storePasskey(c *accounts.Call, owner string, p *passkey, challenge string, 
 	list, err := accounts.PutOwned(index, a, stored.PasskeyIndex{Active: append(index.Value.Active, p.ID), BeforeFactor: index.Value.BeforeFactor})
 	if err == nil {
 		op.Changes = append(op.Changes, put, list)
-		err = c.ChangeCredential(a, account.Add, account.Passkey, "a passkey was added", op)
+		err = c.ChangeCredential(a, account.Add, account.Passkey, pages.PasskeyAdded.String(), op)
 	}
 	return err
 }
@@ -335,7 +336,7 @@ func serveRemovePasskey(c *accounts.Call) (*wire.Response, error) {
 		index.Value.Revoked = append(index.Value.Revoked, id)
 		change, err := accounts.PutOwned(index, a, index.Value)
 		if err == nil {
-			err = c.ChangeCredential(a, account.Remove, account.Passkey, "a passkey was removed", records.Change(append(checks, change)...))
+			err = c.ChangeCredential(a, account.Remove, account.Passkey, pages.PasskeyRemoved.String(), records.Change(append(checks, change)...))
 		}
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/signin/anonymous"
 	"github.com/trellisdb/trellis/api/internal/ext/signin/passkeys"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -242,5 +243,5 @@ func unlink(c *accounts.Call, a *directory.Account, key string) error {
 	if links[i].Identity == first {
 		ops = append(ops, unlinkFirstIdentity(a))
 	}
-	return c.ChangeCredential(a, account.Remove, account.Link, "a sign-in provider was unlinked", ops...)
+	return c.ChangeCredential(a, account.Remove, account.Link, pages.ProviderUnlinked.String(), ops...)
 }

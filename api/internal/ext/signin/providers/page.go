@@ -43,7 +43,7 @@ func (h *handlers) offerOnPage(c *accounts.Call, w *accounts.Authorization) erro
 			return err
 		}
 		if h.offers(c, p, name) {
-			list = append(list, pages.Provider{Key: name, Title: p.Button})
+			list = append(list, labelOf(name, p))
 		}
 	}
 	slices.SortFunc(list, func(a, b pages.Provider) int { return strings.Compare(a.Title+"\x00"+a.Key, b.Title+"\x00"+b.Key) })
@@ -89,7 +89,7 @@ func (h *handlers) redirectToProvider(c *accounts.Call, w *accounts.Authorizatio
 	}
 	to, err := h.client.Address(c.Req.Context(), p, callback, &authRequest)
 	if fault.Is(err, fault.InvalidRequest) {
-		return authorize.SignInForm(c, w, unavailableMessage(p))
+		return authorize.SignInForm(c, w, pages.ProviderUnavailable.WithProvider(labelOf(name, p)))
 	}
 	if err != nil {
 		return nil, err
@@ -97,8 +97,9 @@ func (h *handlers) redirectToProvider(c *accounts.Call, w *accounts.Authorizatio
 	return wire.Found(to).Header(cookie.Name, cookie.Value).Header("Referrer-Policy", "no-referrer"), nil
 }
 
-func unavailableMessage(p *Provider) pages.Message {
-	return pages.ProviderUnavailable.With("provider", p.Button)
+// labelOf returns the name under which the hosted pages display a provider.
+func labelOf(name string, p *Provider) pages.Provider {
+	return pages.Provider{Key: name, Title: p.Button}
 }
 
 // serveReturn handles the callback from an identity provider. If the user authenticated, it
@@ -148,10 +149,10 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 		if pending.Link {
 			return wire.Found(w.Target.Denied(w.State)), nil
 		}
-		return authorize.SignInForm(c, &w, pages.ProviderCanceled.With("provider", p.Button))
+		return authorize.SignInForm(c, &w, pages.ProviderCanceled.WithProvider(labelOf(name, p)))
 	case providerError != "":
 		c.Accounts.Log.Warn("identity provider rejected sign-in", "application", c.Req.App.ID, "provider", name, "error", fault.Ellipsize(providerError, 100))
-		return authorize.SignInForm(c, &w, unavailableMessage(p))
+		return authorize.SignInForm(c, &w, pages.ProviderUnavailable.WithProvider(labelOf(name, p)))
 	}
 	c.Req.AddExternalEffect() // The provider accepts a code only once.
 	person, err := h.client.Exchange(c.Req.Context(), p, callback, &authRequest, code, iss)
@@ -165,30 +166,30 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 		if pending.Link {
 			return redirectWithLinkCode(c, &w, &person)
 		}
-		return completeProviderSignIn(c, &w, p, &person)
+		return completeProviderSignIn(c, &w, labelOf(name, p), &person)
 	}
 	var f *fault.Error
 	switch {
 	case !errors.As(err, &f) || f.Code != fault.InvalidRequest:
 		return nil, err
 	case f.Message == "": // An InvalidRequest error without a message means that the provider is unavailable.
-		return authorize.SignInForm(c, &w, unavailableMessage(p))
+		return authorize.SignInForm(c, &w, pages.ProviderUnavailable.WithProvider(labelOf(name, p)))
 	}
-	return authorize.SignInForm(c, &w, pages.ProviderFailed.With("provider", p.Button))
+	return authorize.SignInForm(c, &w, pages.ProviderFailed.WithProvider(labelOf(name, p)))
 }
 
 // completeProviderSignIn signs in the user that an identity provider has authenticated, and
 // redirects to the client.
-func completeProviderSignIn(c *accounts.Call, w *accounts.Authorization, p *Provider, person *ExternalIdentity) (*wire.Response, error) {
+func completeProviderSignIn(c *accounts.Call, w *accounts.Authorization, label pages.Provider, person *ExternalIdentity) (*wire.Response, error) {
 	user, link, err := findOrCreateExternalUser(c, person)
 	if fault.Is(err, fault.AccountExists) {
-		return authorize.SignInForm(c, w, pages.ProviderAccountExists.With("provider", p.Button))
+		return authorize.SignInForm(c, w, pages.ProviderAccountExists.WithProvider(label))
 	}
 	if err == nil {
 		err = c.Accounts.CheckCanSignIn(user)
 	}
 	if fault.Is(err, fault.InvalidRequest) || fault.Is(err, fault.Unauthorized) {
-		return authorize.SignInForm(c, w, pages.ProviderAccountRejected.With("provider", p.Button))
+		return authorize.SignInForm(c, w, pages.ProviderAccountRejected.WithProvider(label))
 	}
 	if message := authorize.SignInMessage(err); message != nil {
 		return authorize.SignInForm(c, w, message)

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
@@ -191,7 +192,7 @@ func setPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	ch := call.NewChange(user, account.Event{Kind: account.Add, Access: account.PIN})
-	ch.Keyed, ch.Notice = true, "a PIN was set"
+	ch.Keyed, ch.Notice = true, pages.PINSet.String()
 	ch.Add(accounts.SetSecret(user.App, id, sealed))
 	if err := ch.Commit(); err != nil {
 		return nil, err

@@ -47,9 +47,9 @@ func newEdit(c *accounts.Call, a *directory.Account, e edit) (ch *accounts.Chang
 		}
 	}
 	ch = c.NewChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
-	ch.Notice = "the username was changed"
+	ch.Notice = pages.UsernameChanged.String()
 	if c.Administers() {
-		ch.Notice = "an administrator replaced the email address"
+		ch.Notice = pages.EmailReplacedByAdmin.String()
 	}
 	if e.explicit || e.proves {
 		ch.Event.Evidence |= account.Intent
@@ -244,7 +244,7 @@ func PrepareDeletion(s *accounts.Accounts, c *entities.Call) error {
 		return nil
 	}
 	ch := call.NewChange(a, account.Event{Kind: account.Delete})
-	ch.Notice = "the account was deleted"
+	ch.Notice = pages.AccountDeleted.String()
 	return attach(c, ch)
 }
 
@@ -362,7 +362,7 @@ func VerifyAddress(c *accounts.Call, a *directory.Account, token, password, code
 func Prove(c *accounts.Call, a *directory.Account, address string, ops ...command.Op) error {
 	ch := c.NewChange(a, account.Event{Kind: account.Prove, Evidence: account.Mailbox, Address: address})
 	ch.Keyed = true
-	ch.Notice = "the email address was replaced"
+	ch.Notice = pages.EmailReplaced.String()
 	ch.Ops = ops
 	return ch.Commit()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/records"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -145,7 +146,7 @@ func newRelease(c *accounts.Call, holder *directory.Account, address string) *ac
 	e := account.Event{Kind: account.Release, Evidence: account.Mailbox, Address: address}
 	e.Profile.Username = "user-" + strings.ToLower(rand.Text())
 	ch := c.NewChange(holder, e)
-	ch.Notice = "the username was another person's email address, and is now " + e.Profile.Username
+	ch.Notice = pages.UsernameReleased.With("username", e.Profile.Username).String()
 	return ch
 }
 

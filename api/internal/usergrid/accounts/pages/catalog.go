@@ -32,6 +32,7 @@ const (
 	errorSuffix     = ".error"
 	choiceInfix     = ".choice."
 	rejectionPrefix = "rejection."
+	providerPrefix  = "provider."
 )
 
 const (
@@ -40,7 +41,7 @@ const (
 )
 
 var (
-	applicationKey = regexp.MustCompile(`^(field\..+\.(label|error|choice\..+)|rejection\..+)$`)
+	applicationKey = regexp.MustCompile(`^(field\..+\.(label|error|choice\..+)|provider\..+\.label|rejection\..+)$`)
 
 	// placeholder also matches the mistakes "{name}", "{{name}}" and an unclosed "${name", so that
 	// [CheckTranslation] rejects them.

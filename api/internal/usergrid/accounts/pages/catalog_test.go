@@ -157,3 +157,17 @@ func FuzzCheckTranslation(f *testing.F) {
 		}
 	})
 }
+
+func TestEveryChangeIsTranslated(t *testing.T) {
+	for key, source := range Catalog() {
+		if !strings.HasPrefix(key, "change.") {
+			continue
+		}
+		translation := key + placeholder.FindString(source)
+		selected := locale.NewCatalog("fr", map[string]map[string]string{"fr": {key: translation}}).Select()
+		got := TranslateChange(selected, placeholder.ReplaceAllString(source, "value"))
+		if want := placeholder.ReplaceAllString(translation, "value"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -18,8 +18,9 @@ type Message []sentence
 type sentence struct {
 	key, override string
 	detail        string
-	name, value   string // placeholder and its value; no message has more than one
-	field         string // property whose label is the value of the placeholder "field"
+	name, value   string   // placeholder and its value; no message has more than one
+	field         string   // property whose label is the value of the placeholder "field"
+	provider      Provider // provider whose label is the value of the placeholder "provider"
 }
 
 func newMessage(key string) Message { return Message{{key: key}} }
@@ -28,6 +29,13 @@ func newMessage(key string) Message { return Message{{key: key}} }
 func (m Message) With(name, value string) Message {
 	m = slices.Clone(m)
 	m[0].name, m[0].value = name, value
+	return m
+}
+
+// WithProvider returns m with the label of p for the placeholder "provider". m must not be nil.
+func (m Message) WithProvider(p Provider) Message {
+	m = slices.Clone(m)
+	m[0].provider = p
 	return m
 }
 
@@ -111,6 +119,9 @@ func (t translator) sentence(s *sentence) string {
 	if s.field != "" {
 		name, value = "field", t.labelOf(s.field)
 	}
+	if s.provider.Key != "" {
+		name, value = "provider", t.ProviderLabel(s.provider)
+	}
 	if t.Direction == "rtl" {
 		value = "\u2068" + value + "\u2069" // Isolate the value, which may have the other direction.
 	}
@@ -125,6 +136,14 @@ func (t translator) Label(f ProfileField) string {
 		return text
 	}
 	return f.Label
+}
+
+// ProviderLabel returns the display name of an identity provider.
+func (t translator) ProviderLabel(p Provider) string {
+	if text, found := t.locale.Message(providerPrefix + p.Key + labelSuffix); found {
+		return text
+	}
+	return p.Title
 }
 
 // ChoiceLabel returns the label of an allowed value of a property.

@@ -65,6 +65,15 @@ func (s *Site) AwaitingActivation(subject Subject) Page {
 	return s.notice(notice{Title: "confirm.doneTitle", Text: newMessage("confirm.awaitingActivation")})
 }
 
+// TemporaryFailure renders the page for a request that has failed with status 429 or 503.
+func (s *Site) TemporaryFailure(status int) Page {
+	text := newMessage("error.unavailable")
+	if status == http.StatusTooManyRequests {
+		text = newMessage("error.tooManyRequests")
+	}
+	return s.render(Visit{}, pageSpec{template: "notice", status: status, title: "error.title", data: s.withReturnLink(notice{Text: text})})
+}
+
 // BadActivation renders the error page for an invalid activation link, with status 400.
 func (s *Site) BadActivation(subject Subject) Page {
 	title := "activate.failedTitle"

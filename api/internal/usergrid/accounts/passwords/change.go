@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -88,7 +89,7 @@ func changePassword(c *accounts.Call, a *directory.Account, password string, e a
 		return err
 	}
 	ch := c.NewChange(a, e)
-	ch.Keyed, ch.Notice = true, "the password was changed"
+	ch.Keyed, ch.Notice = true, pages.PasswordChanged.String()
 	if ch.Event.Evidence.Has(account.Administrator) && c.Evidence == 0 && historySize == 0 {
 		ch.Event.Revision = account.Revision{}
 	}
