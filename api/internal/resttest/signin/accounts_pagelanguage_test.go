@@ -3,6 +3,7 @@ package signin_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"html"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
@@ -203,4 +205,25 @@ func TestHostedPagesReportOutagesAndRateLimits(t *testing.T) {
 			t.Errorf("%+v: got %s", c, a.Text)
 		}
 	}
+}
+
+func TestFailurePageIsTranslatedWithoutAQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stops two nodes of a cluster")
+	}
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		nodes := apitest.StartSimulatedCluster(t, 3, func(c *server.Config) { c.Node.Secret = []byte("a secret that only the tests know") }).Nodes
+		w := nodes[0]
+		branding := `{"language":"fr","translations":{"fr":{"messages":{"error.unavailable":"En panne."}}}}`
+		w.OK(apitest.Call{Method: "PUT", Path: sandboxManagement + "/branding", Token: w.NewOrg("acme").Owner, Body: branding})
+		if err := errors.Join(nodes[1].Close(), nodes[2].Close()); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Pass(time.Minute)
+		a := w.Request(apitest.Call{Path: "/acme/sandbox/users/resetpw", Header: map[string]string{"Accept": "text/html"}})
+		if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Text, "<p>En panne.") {
+			t.Errorf("got %d %s", a.Status, a.Text)
+		}
+	})
 }
