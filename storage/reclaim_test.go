@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -151,23 +152,36 @@ func TestReclaimFreesBlobFilesFromBeforeARestart(t *testing.T) {
 	}
 }
 
+// TestReclaimFreesDataThatWasDeletedBeforeARestart deletes too few keys for Pebble to compact them.
 func TestReclaimFreesDataThatWasDeletedBeforeARestart(t *testing.T) {
 	t.Parallel()
-	const count, size = 8, 20 << 10
+	const count, size = 200, 20 << 10
 	disk := storagetest.NewDisk()
 	store := storagetest.Open(t, disk)
 	commit(t, store, func(b *storage.Batch) {
 		for n := range count {
 			b.Set(appKey(n), randomBytes(n, size))
 		}
+		b.NoteDeletedKeys(appKey(0), appKey(count), 1) // Move the values to the lowest level.
 	})
+	if err := store.Reclaim(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
 	commit(t, store, func(b *storage.Batch) {
-		for n := range count {
+		for n := range count / 20 {
 			b.Delete(appKey(n))
 			b.NoteDeletedEntity(entity.FirstApp, size)
 		}
 	})
-	waittest.Until(t, "the flush has saved the deletions", func() bool { return sizeOf(disk, ".", "deleted") > 0 })
+	waittest.Until(t, "the flush has saved the deletions", func() bool {
+		f, err := disk.Open(disk.PathJoin(storagetest.Dir, "deleted"))
+		if err != nil {
+			return false
+		}
+		defer f.Close()
+		saved, _ := io.ReadAll(f)
+		return bytes.Contains(saved, []byte(`"app"`))
+	})
 	if err := store.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +190,7 @@ func TestReclaimFreesDataThatWasDeletedBeforeARestart(t *testing.T) {
 	if err := store.Reclaim(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	waittest.Until(t, "the space is freed", func() bool { return sizeOf(disk, "state", ".sst") < size })
+	waittest.Until(t, "the space is freed", func() bool { return sizeOf(disk, "state", ".sst") < (count-count/40)*size })
 }
 
 // TestReclaimFreesDataThatASnapshotKept lets Pebble compact a deletion while a view can see the
