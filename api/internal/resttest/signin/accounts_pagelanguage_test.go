@@ -1,15 +1,25 @@
 package signin_test
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"html"
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const shopBranding = "/management/orgs/acme/apps/shop/branding"
@@ -151,4 +161,69 @@ func TestHostedResetFormsShareARateLimit(t *testing.T) {
 	if sent := len(p.Emails.All()) - before; sent == 0 || sent >= rounds {
 		t.Errorf("%d requests to each form sent %d emails", rounds, sent)
 	}
+}
+
+// failingProposer rejects all commands while the flag is set, as during an outage.
+type failingProposer struct {
+	cluster.Proposer
+	down *atomic.Bool
+}
+
+func (p failingProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	if p.down.Load() {
+		return command.Outcome{}, fault.New(fault.NoQuorum, "injected outage")
+	}
+	return p.Proposer.Propose(ctx, app, cmd)
+}
+
+func TestHostedPagesReportOutagesAndRateLimits(t *testing.T) {
+	var down atomic.Bool
+	p := openHostedPage(t, func(c *server.Config) {
+		c.AccountProposer = func(next cluster.Proposer) cluster.Proposer { return failingProposer{next, &down} }
+	})
+	p.world.OK(p.setTranslations("fr", `{"fr":{"messages":{"error.unavailable":"En panne.","error.tooManyRequests":"Trop vite."}}}`))
+	form := formOf(p.world, p.form(), "username", "lee", "password", "pw4lee")
+	down.Store(true)
+	a := p.world.Request(form)
+	down.Store(false)
+	if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Text, "<p>En panne.") || a.Header.Get("Retry-After") == "" {
+		t.Errorf("outage: got %d %v %s", a.Status, a.Header, a.Text)
+	}
+
+	p.world.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/ratelimits", Token: p.Admin, Body: `{"address":1}`})
+	for _, c := range []struct{ path, accept, want string }{
+		{"/acme/shop/users/resetpw", "text/html", "<p>Trop vite."},
+		{"/orgs/acme/apps/shop/users/lee/confirm", "text/html", "<p>Trop vite."},
+		{"/acme/shop/users/resetpw", "*/*", `"error":`},
+		{"/acme/shop/items", "text/html", `"error":`},
+	} {
+		waittest.Until(t, "the rate limit is exceeded", func() bool {
+			a = p.world.Request(apitest.Call{Path: c.path, Header: map[string]string{"Accept": c.accept}})
+			return a.Status == http.StatusTooManyRequests
+		})
+		if !strings.Contains(a.Text, c.want) {
+			t.Errorf("%+v: got %s", c, a.Text)
+		}
+	}
+}
+
+func TestFailurePageIsTranslatedWithoutAQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stops two nodes of a cluster")
+	}
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		nodes := apitest.StartSimulatedCluster(t, 3, func(c *server.Config) { c.Node.Secret = []byte("a secret that only the tests know") }).Nodes
+		w := nodes[0]
+		branding := `{"language":"fr","translations":{"fr":{"messages":{"error.unavailable":"En panne."}}}}`
+		w.OK(apitest.Call{Method: "PUT", Path: sandboxManagement + "/branding", Token: w.NewOrg("acme").Owner, Body: branding})
+		if err := errors.Join(nodes[1].Close(), nodes[2].Close()); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Pass(time.Minute)
+		a := w.Request(apitest.Call{Path: "/acme/sandbox/users/resetpw", Header: map[string]string{"Accept": "text/html"}})
+		if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Text, "<p>En panne.") {
+			t.Errorf("got %d %s", a.Status, a.Text)
+		}
+	})
 }
