@@ -1,4 +1,4 @@
-// Rule presets and completions that follow from the references of the collections.
+// The completions of rules that follow from the references of the collections.
 
 import { keyProperties } from './datamodel.js'
 import { quoteName } from './dataquery.js'
@@ -26,31 +26,24 @@ function subqueriesFor(target, collections) {
       .map(([column, user]) => ({
         inner,
         text: `(select ${quoteName(column)} from ${quoteName(inner)} where ${quoteName(user)} = ${currentUser})`,
-        role: `${user} in ${inner}.${column}`,
       }))
   })
 }
 
-/**
- * Returns typical conditions that use other collections, as a map from rule to description.
- * Exclusions such as blocking are optional, because on their own they admit almost every user.
- */
-export function relationRules(collection, collections, withExclusions) {
-  const rules = {}
+/** Returns typical conditions that use other collections. */
+function relationConditions(collection, collections) {
+  const conditions = []
   for (const [name, target] of [...linksOf(collections[collection]), ['uuid', collection]]) {
-    const subject = name === 'uuid' ? 'the entity' : `the ${name}`
-    for (const { inner, text, role } of subqueriesFor(target, collections)) {
+    for (const { inner, text } of subqueriesFor(target, collections)) {
       // An entity's own users, such as its author and its assignee, are compared directly.
       if (inner === collection && target === 'users') continue
-      rules[`${quoteName(name)} in ${text}`] = `Users listed for ${subject} as ${role}`
-      if (withExclusions && target === 'users')
-        rules[`${quoteName(name)} not in ${text}`] = `Users not listed for ${subject} as ${role}`
+      conditions.push(`${quoteName(name)} in ${text}`)
+      if (target === 'users') conditions.push(`${quoteName(name)} not in ${text}`)
     }
     for (const [user, type] of name === 'uuid' ? [] : linksOf(collections[target]))
-      if (type === 'users')
-        rules[`${quoteName(`${name}.${user}`)} = ${currentUser}`] = `The ${user} of ${subject}`
+      if (type === 'users') conditions.push(`${quoteName(`${name}.${user}`)} = ${currentUser}`)
   }
-  return rules
+  return conditions
 }
 
 /**
@@ -74,6 +67,6 @@ export function relationCompletions(collection, collections, names, before) {
   return [
     ...options([...(inner ? namesOf(inner) : names), 'uuid'], 'property'),
     ...options(paths, 'through a reference'),
-    ...keysOf(relationRules(scope, collections, true)).map((label) => ({ label })),
+    ...relationConditions(scope, collections).map((label) => ({ label })),
   ]
 }

@@ -2,24 +2,12 @@
 
 import { managementPath, isBuiltIn, parse, request, segment, stringify } from './api.js'
 import { html, useRequest, useState, Badge, Button, Card, Field, Form, Icon } from './ui.js'
-import { quoteName } from './dataquery.js'
 import { CodeEditor } from './editor.js'
 import { AccessReport } from './designaccess.js'
 import { Check, Input, Problem, Select, Tiles } from './designfields.js'
-import {
-  currentUser,
-  equal,
-  hasName,
-  keysOf,
-  patch,
-  presets,
-  propertyNames,
-  readProperty,
-  referencesTo,
-  ruleNames,
-  typeOf,
-} from './designmodel.js'
-import { relationCompletions, relationRules } from './designrelations.js'
+import { currentUser, equal, hasName, keysOf, patch, presets, ruleNames } from './designmodel.js'
+import { ruleMenu } from './designmenu.js'
+import { relationCompletions } from './designrelations.js'
 /** @import { State } from './ui.js' */
 
 /** Returns the rule that applies to an operation, even if the settings omit it. */
@@ -69,11 +57,7 @@ export function Rules({
   const builtIn = isBuiltIn(collection)
   const ruleOf = (name) => effectiveRule(config, collection, settings.rules, name)
   const collections = { ...config.collections, [collection]: settings }
-  const commonFor = (name) => ({
-    ...commonRules(design),
-    ...exampleRules(name, settings, collections.users),
-    ...relationRules(collection, collections, name === 'create'),
-  })
+  const menuOf = (name) => ruleMenu(name, ruleOf(name), collection, design, config)
   const completions = (before) => [
     ...relationCompletions(collection, collections, names, before),
     ...completionsOf(teams, collections.users),
@@ -97,7 +81,7 @@ export function Rules({
     ${ruleNames.map(
       (
         name,
-      ) => html`<${Rule} name=${name} rule=${ruleOf(name)} common=${commonFor(name)} problem=${problem}
+      ) => html`<${Rule} name=${name} rule=${ruleOf(name)} menu=${menuOf(name)} problem=${problem}
       completions=${completions} change=${(rule) => setRule(name, rule)} />`,
     )}
     <p class="quiet">
@@ -137,36 +121,18 @@ export function Rules({
   <${AccessReport} key=${stringify(base)} path=${path} />`
 }
 
-function Rule({ name, rule, common, completions, change, problem }) {
+function Rule({ name, rule, menu, completions, change, problem }) {
   const select = ({ target }) =>
     target.value ? change(target.value) : target.parentNode.querySelector('[role=textbox]').focus()
   return html`<div class="design-rule">
     <div><b>${name}</b> <${RuleState} rule=${rule}><${Badge} tone="good">Conditional<//><//></div>
-    <select aria-label="Who can ${name}" value=${Object.hasOwn(common, rule) ? rule : ''} onChange=${select}>
-      ${Object.entries(common).map(([text, title]) => html`<option key=${text} value=${text}>${title}</option>`)}
+    <select aria-label="Who can ${name}" value=${Object.hasOwn(menu, rule) ? rule : ''} onChange=${select}>
+      ${Object.entries(menu).map(([text, title]) => html`<option key=${text} value=${text}>${title}</option>`)}
       <option value="">Custom condition</option>
     </select>
     <${CodeEditor} language="rule" label="${name} rule" value=${rule} onChange=${change} completions=${completions} />
     <${Problem} of=${problem} at=${name} />
   </div>`
-}
-
-/** Returns typical rules for a design's properties, as a map from rule to description. */
-function commonRules({ settings, teams }) {
-  const stamped = keysOf(settings.stamp).filter((name) => settings.stamp[name] === currentUser)
-  const users = [...stamped, ...referencesTo(settings, 'users')]
-  const rules = { false: 'Denied to all users', true: 'Any caller with permission' }
-  for (const user of users) rules[`${user} = ${currentUser}`] = `The ${user}`
-  for (const team of referencesTo(settings, 'groups')) {
-    rules[team + ' = ${groups}'] = `Everyone in the ${team}`
-    if (!teams) continue
-    const admins = team + ' = ${groups:admin}'
-    rules[team + ' = ${groups:admin,member}'] = `Admins and members of the ${team}`
-    rules[admins] = `Admins of the ${team}`
-    for (const user of users)
-      rules[`${user} = ${currentUser} or ${admins}`] = `The ${user}, or admins of the ${team}`
-  }
-  return rules
 }
 
 /** Returns the custom properties of users that a rule can read, because users cannot change them. */
@@ -176,28 +142,6 @@ const trustedProperties = (users) =>
   )
 
 const userProperty = (name) => `\${user.${name}}`
-
-/** Returns the rules for one operation that use the time or the caller's properties. */
-function exampleRules(operation, settings, users) {
-  const rules = {}
-  for (const name of trustedProperties(users)) {
-    if (typeOf(readProperty(users, name)) === 'boolean')
-      rules[`${userProperty(name)} = true`] = `Users whose ${name} is true`
-    else if (hasName(propertyNames(settings), name))
-      rules[`${quoteName(name)} = ${userProperty(name)}`] = `Users with the same ${name}`
-  }
-  for (const name of propertyNames(settings)) {
-    const property = readProperty(settings, name)
-    const path = quoteName(name)
-    if (operation === 'read' && typeOf(property) === 'date') {
-      rules[path + ' <= ${now}'] = `Any caller, from ${name}`
-      rules[`${path} is null or ${path} > \${now}`] = `Any caller, until ${name}`
-    }
-    if (/update|delete/.test(operation) && property.stamp === currentUser)
-      rules[path + ' = ${user} and created > ${now - 900000}'] = `The ${name}, for 15 minutes`
-  }
-  return rules
-}
 
 const completionsOf = (teams, users) => [
   { label: currentUser, detail: 'the caller' },

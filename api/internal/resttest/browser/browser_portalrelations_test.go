@@ -3,6 +3,7 @@
 package browser_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -44,7 +45,7 @@ func TestBrowserPortalSuggestsRelations(t *testing.T) {
 		"delete": "room.host = ${user}",
 	}
 	for name, rule := range presets {
-		d.fill(`[aria-label="Who can `+name+`"]`, rule)
+		d.write(name+" rule", rule)
 		d.see(fmt.Sprintf(`//div[@aria-label="%s rule"][.=%q]`, name, rule))
 	}
 	// A subquery does not use the outer property of the same name.
@@ -59,6 +60,62 @@ func TestBrowserPortalSuggestsRelations(t *testing.T) {
 	}
 	for _, complaint := range d.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)
+	}
+}
+
+// TestBrowserPortalRuleMenus checks the entries of the menus, and that the server accepts each rule.
+func TestBrowserPortalRuleMenus(t *testing.T) {
+	m := startAppManager(t, "dana", "dana-secret")
+	m.call("POST", "/management/orgs/acme/apps", `{"name":"forum","access":"owner"}`)
+	const owned = `"stamp":{"owner":"${user}"},"rules":{"read":"owner = ${user}","update":"owner = ${user}"}`
+	m.call("PUT", "/management/orgs/acme/apps/forum/config", `{"version":1,"access":"owner",
+		"teams":{"invitationUrl":"https://app.example/join"},"collections":{
+		"posts":{`+owned+`},
+		"tags":{},
+		"notices":{"references":{"recipient":{"collection":"users"},"post":{"collection":"posts"},
+			"tag":{"collection":"tags"},"previous":{"collection":"notices"}},"rules":{"read":"false"}},
+		"issues":{"stamp":{"owner":"${user}"},"references":{"team":{"collection":"groups"}}}}}`)
+	const (
+		owner, registered = "owner = ${user}", "${groups} = '$registered'"
+		members, admins   = "team = ${groups:admin,member}", "team = ${groups:admin}"
+		recipient         = "recipient = ${user}"
+	)
+	for collection, menus := range map[string]map[string][]string{
+		"posts": {
+			"read":   {"false", owner, registered, "true"},
+			"create": {"false", owner, registered, "true"},
+			"delete": {"false", owner},
+		},
+		"notices": {
+			"read":   {"false", recipient, "readable(post)", "true"},
+			"create": {"false", "readable(post)", "updatable(post)"},
+			"update": {"false", recipient, "updatable(post)"},
+		},
+		"issues": {
+			"read":   {"false", owner, "team = ${groups}", admins, "true"},
+			"create": {"false", members, admins},
+			"delete": {"false", owner, members, admins, owner + " or " + admins},
+		},
+	} {
+		m.open("#/acme/forum/design/" + collection + "?tab=rules")
+		m.see(`//select[@aria-label="Who can read"]`)
+		for operation, want := range menus {
+			menu := fmt.Sprintf(`[aria-label="Who can %s"]`, operation)
+			got := m.run(fmt.Sprintf(`[...document.querySelector(%q).options].flatMap(o => o.value || []).join("\n")`, menu))
+			if got != strings.Join(want, "\n") {
+				t.Errorf("the %s menu of %s is %q, want %q", operation, collection, got, want)
+			}
+			for _, rule := range want {
+				// The rules read and update must remain, because another collection inherits them.
+				rules := map[string]string{"read": "true", "update": "true"}
+				rules[operation] = rule
+				body, err := json.Marshal(map[string]any{"rules": rules})
+				if err != nil {
+					t.Fatal(err)
+				}
+				m.call("PUT", "/acme/forum/"+collection+"/_settings", string(body))
+			}
+		}
 	}
 }
 
