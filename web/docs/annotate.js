@@ -53,6 +53,27 @@ function curl(method, url, operation) {
   return lines.join(' \\\n  ')
 }
 
+/** Returns the Markdown with which the reference opens. */
+function introduction(server, app) {
+  const base = server + (app || '/{org}/{app}')
+  const fence = '```'
+  return `An application stores JSON entities in collections, and each collection has a URL. This request lists ten entities of the collection \`users\`:
+
+${fence}bash
+${curl('get', base + '/users?limit=10', {})}
+${fence}
+
+### Authentication
+
+\`TOKEN\` is an API key or an access token. A user gets a token from \`POST ${app ? '' : '/{org}/{app}'}/token\`, and an administrator from \`trellis token\`. A request without a token has the permissions of a guest.
+
+### Responses
+
+Results are in the array \`entities\`, or in \`data\` if they are not entities. If a response has a \`cursor\`, send it as a parameter to get the next page.
+
+A failed request has a status of 400 or higher, a code in \`error\` and an explanation in \`error_description\`.`
+}
+
 /**
  * Gives each operation a title, a topic and code samples. An application's collections come first.
  * server is the URL of the API, and app is the escaped path of the document's application, if any.
@@ -80,5 +101,5 @@ export function annotate(spec, server, app = '') {
   }
   const names = [...collections.map((c) => '/' + c), ...Object.values(topics).flatMap(Object.keys)]
   spec.tags = names.map((name) => ({ name, 'x-tag-expanded': false }))
-  delete spec.info.description // The viewer has its own introduction.
+  spec.info.description = introduction(server, app)
 }

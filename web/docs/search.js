@@ -1,5 +1,6 @@
 // The search dialog. It downloads and indexes the documentation when it is first opened.
 
+import { bestMatches, createIndex } from './ranking.js'
 import { basePath, element, find } from './ui.js'
 
 const dialog = find('dialog')
@@ -7,49 +8,13 @@ const input = find('dialog input')
 const list = find('#searchResults')
 const status = find('dialog [role=status]')
 
-const stopWords = new Set('a an and are can do does how i in is it my of the to what'.split(' '))
-
-/** Removes common English endings, so that "deleting files" matches "delete a file". */
-const stem = (word) => word.replace(/(?<=...)(ies|ing|ed|es|e|y|(?<!s)s)$/, '')
-const termOf = (word) => (stopWords.has(word.toLowerCase()) ? null : stem(word.toLowerCase()))
-
 async function buildIndex() {
   const [{ default: MiniSearch }, response] = await Promise.all([
     import('minisearch'),
     fetch(basePath + '/docs/search.json'),
   ])
   if (!response.ok) throw new Error(`status ${response.status}`)
-  const index = new MiniSearch({
-    fields: ['page', 'title', 'text'],
-    storeFields: ['group', 'page', 'title', 'text'],
-    tokenize: (text) => text.split(/[^\p{L}\p{N}]+/u),
-    processTerm: termOf,
-    searchOptions: {
-      boost: { title: 3, page: 2 },
-      boostDocument: (_id, _term, { group }) => (group === 'Contributing' ? 0.4 : 1),
-      combineWith: 'AND',
-      prefix: (_, i, terms) => i === terms.length - 1,
-    },
-  })
-  await index.addAllAsync(await response.json(), { chunkSize: 100 })
-  return index
-}
-
-/** Returns the best sections for a query. It tolerates typos only if nothing matches exactly. */
-function bestMatches(index, query) {
-  const phrase = query.toLowerCase()
-  const score = (hit) =>
-    hit.score * (`${hit.title} ${hit.text}`.toLowerCase().includes(phrase) ? 2 : 1)
-  for (const options of [{}, { fuzzy: 0.3 }, { combineWith: 'OR' }]) {
-    const perPage = new Map()
-    const hits = index
-      .search(query, options)
-      .slice(0, 100)
-      .sort((a, b) => score(b) - score(a))
-      .filter(({ page }) => perPage.set(page, (perPage.get(page) ?? 0) + 1).get(page) <= 3)
-    if (hits.length) return hits.slice(0, 20)
-  }
-  return []
+  return createIndex(MiniSearch, await response.json())
 }
 
 function result({ id, group, page, title, text, terms }, position) {

@@ -4,11 +4,16 @@
 const viewer = document.querySelector('rapi-doc')
 
 // Long lines wrap, because the viewer's code blocks cannot be scrolled with the keyboard. Without
-// transitions, text stays readable while the theme changes.
+// transitions, text stays readable while the theme changes. Only HTTP methods change their case,
+// because paths and names are case-sensitive.
 const overrides = new CSSStyleSheet()
 overrides.replaceSync(`
   pre, pre code { white-space: pre-wrap !important; overflow-wrap: anywhere !important; }
-  * { transition: none !important; }`)
+  * { transition: none !important; text-transform: none !important; }
+  .method, .method-fg, .nav-method { text-transform: uppercase !important; }
+  #api-description { max-width: 46rem; }
+  #api-description pre { margin-top: 12px; }
+  #api-title { padding-right: 48px; }`)
 
 const observer = new MutationObserver(() => repair(viewer.shadowRoot))
 

@@ -70,22 +70,26 @@ func (s *site) addNavigation(p *page) error {
 // searchIndex returns the sections of the pages in the menu as JSON, which the browser indexes.
 // Other pages, such as the design pages, are omitted.
 func (s *site) searchIndex() ([]byte, error) {
-	listed := map[string]bool{}
+	labels := map[string]string{} // by URL
 	for _, g := range s.menu {
 		for _, l := range g.Links {
 			if s.pages[l.URL] != nil {
-				listed[l.URL] = true
+				labels[l.URL] = l.Title
 			}
 		}
 	}
 	entries := []map[string]string{}
-	for _, url := range slices.Sorted(maps.Keys(listed)) {
+	for _, url := range slices.Sorted(maps.Keys(labels)) {
 		p, err := s.pages[url]()
 		if err != nil {
 			return nil, err
 		}
-		for _, part := range p.Sections {
-			entries = append(entries, map[string]string{"id": url + "#" + part.ID, "group": p.Group, "page": p.Title, "title": part.Title, "text": part.Text})
+		for i, part := range p.Sections {
+			entry := map[string]string{"id": url + "#" + part.ID, "group": p.Group, "page": p.Title, "title": part.Title, "text": part.Text}
+			if i == 0 {
+				entry["label"] = labels[url] // The menu often names more subjects than the title.
+			}
+			entries = append(entries, entry)
 		}
 	}
 	return json.Marshal(entries)

@@ -49,15 +49,19 @@ more output
 // runs axe-core on request.
 const viewerProbe = `if (parent !== window) addEventListener('message', async ({data, ports: [port]}) => {
 	const text = n => n.nodeType === 3 ? n.data : [...(n.shadowRoot ?? n).childNodes].map(text).join('');
+	const all = n => [...(n.shadowRoot ?? n).children].flatMap(c => [c, ...all(c)]);
 	(window.received ??= []).push(data)
 	if (data === 'received') port.postMessage(JSON.stringify(received))
 	if (data === 'theme') port.postMessage(document.querySelector('rapi-doc').getAttribute('color-scheme'))
 	if (data === 'axe') port.postMessage(await ` + seriousViolations + `)
 	if (data.click) {
-		const all = n => [...(n.shadowRoot ?? n).children].flatMap(c => [c, ...all(c)])
 		const buttons = all(document.body).filter(e => e.matches('button') && RegExp(data.click, 'i').test(e.textContent.trim()))
 		buttons.forEach(b => b.click())
 		port.postMessage(buttons.length)
+	}
+	if (data === 'transformed') {
+		const texts = all(document.body).filter(e => getComputedStyle(e).textTransform !== 'none').map(e => e.textContent.trim())
+		port.postMessage(texts.filter(text => !/^(get|head|post|put|patch|delete|options)$/i.test(text)).join())
 	}
 	if (data === 'text') port.postMessage(text(document.body))
 	if (data === 'escape') {
@@ -138,6 +142,7 @@ func TestBrowserDocs(t *testing.T) {
 	v.do(chromedp.Click(chromedp.CSS(".open-menu")))
 	v.see(`//a[@aria-current="page"][.="Fruit"]`)
 	v.openReference("", "Rename a passkey")
+	v.seeInViewer("/{org}/{app}/users?limit=10")
 
 	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	if a, err := s.Do("POST", "/management/orgs/acme/apps", s.Admin, `{"name":"shop"}`); err != nil || a.Status != 200 {
@@ -156,10 +161,70 @@ func TestBrowserDocs(t *testing.T) {
 
 	v.run("location.hash = 'post-items'")
 	v.seeInViewer("Hostile text")
+	want("probe('transformed')", "") // Only HTTP methods change their case.
 	want("probe('escape')", "rejected,rejected,rejected")
 	waittest.Until(t, "the visitor receives the frame's violation", func() bool {
 		return slices.ContainsFunc(v.takeComplaints(), func(c string) bool { return strings.Contains(c, "Content Security Policy") })
 	})
+}
+
+// TestBrowserDocsSearch checks the first result for typical queries in the real documentation. To
+// fix a failure, improve a heading, a link in docs/README.md or the synonyms in web/docs/ranking.js.
+func TestBrowserDocsSearch(t *testing.T) {
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Docs = os.DirFS("../../../..") }})
+	v := visit(t, s.URL)
+	v.do(chromedp.Navigate(s.URL + "/docs"))
+	v.see(`//button[@class="theme"][@aria-pressed]`) // The page's script has run.
+	v.do(chromedp.KeyEvent("/"))
+	v.fill("dialog input", "delete")
+	v.see(`//a[@aria-selected="true"]`) // The index is complete, so later results appear immediately.
+	for path, queries := range map[string][]string{
+		"guides/api-keys":                  {"api key"},
+		"guides/constraints":               {"foreign key", "unique"},
+		"guides/data-migrations":           {"rename field", "rename a column"},
+		"guides/delete-account":            {"delete user"},
+		"guides/deploy-settings":           {"drop table"},
+		"guides/email-verification":        {"forgot password"},
+		"guides/expiring-data":             {"ttl"},
+		"guides/files":                     {"video", "image", "resize image", "upload"},
+		"guides/filtering":                 {"pagination"},
+		"guides/frameworks":                {"next.js"},
+		"guides/functions":                 {"cron"},
+		"guides/functions-checkout":        {"stripe"},
+		"guides/hosting":                   {"cors"},
+		"guides/import-export":             {"csv"},
+		"guides/offline":                   {"offline"},
+		"guides/other-languages":           {"flutter", "android"},
+		"guides/passwordless":              {"magic link"},
+		"guides/realtime":                  {"realtime", "websocket", "real-time"},
+		"guides/relations":                 {"join"},
+		"guides/row-level-security":        {"private account", "RLS"},
+		"guides/schemas":                   {"validation"},
+		"guides/search":                    {"full text search"},
+		"guides/sign-in":                   {"login", "logout", "sign in", "log in"},
+		"guides/social-login":              {"google login"},
+		"guides/transactions":              {"transaction"},
+		"guides/two-factor":                {"2fa"},
+		"operations/backup":                {"backup"},
+		"operations/cluster":               {"high availability"},
+		"operations/containers":            {"k8s", "docker"},
+		"operations/https":                 {"ssl"},
+		"operations/monitoring":            {"metrics"},
+		"operations/nodes":                 {"add node"},
+		"operations/quotas":                {"rate limit"},
+		"operations/runbooks/disk-is-full": {"disk full"},
+		"operations/s3":                    {"s3"},
+		"operations/troubleshooting":       {"lost quorum"},
+		"operations/upgrade":               {"upgrade"},
+		"reference/configuration":          {"environment variables"},
+	} {
+		for _, query := range queries {
+			v.fill("dialog input", query)
+			if got := v.run(`document.querySelector("#searchResults a")?.pathname`); got != "/docs/"+path {
+				t.Errorf("the first result for %q is %q, want /docs/%s", query, got, path)
+			}
+		}
+	}
 }
 
 // TestBrowserDocsSendRequests signs in and writes an entity from the API reference. The viewer's
