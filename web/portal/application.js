@@ -1,4 +1,4 @@
-// The application overview page: health, deployments, an example, client credentials and deletion.
+// The application overview page: health, deployments and, while it is empty, the first steps.
 
 import { collectionsOf, isBuiltIn, request, segment, serverURL } from './api.js'
 import {
@@ -9,22 +9,16 @@ import {
   useState,
   useWrites,
   Button,
-  Credentials,
-  Dialog,
   ErrorMessage,
-  Field,
-  Form,
   count,
-  Card,
   Icon,
-  Loaded,
   PageHeader,
   Stat,
 } from './ui.js'
-import { Connect } from './connect.js'
+import { GettingStarted } from './connect.js'
 import { DeploymentStat, RecentDeployments, useDeployments } from './deployments.js'
 import { FailedRequests, FunctionErrors, Traffic, periods } from './health.js'
-import { Choice, useResource } from './manage.js'
+import { Choice } from './manage.js'
 /** @import { RequestState } from './ui.js' */
 
 const refreshInterval = 10_000
@@ -40,84 +34,48 @@ export function Application({ path, org, app }) {
   const runs = useRequest(management + '/functions/logs', { outcome: 'failed', limit: 20 })
   const deployments = useDeployments(path)
   const loaded = useRequest(path)
-  const config = useResource(management + '/config')
-  const functions = useRequest(management + '/functions', undefined, { quiet: true })
   usePolling(refreshInterval, health.reload)
   usePolling(refreshInterval, () => Promise.all([runs, deployments, loaded].map((r) => r.reload())))
   const traffic = health.data?.data
+  const totals = loaded.data && totalsOf(collectionsOf(loaded.data))
+  const isEmpty = totals?.entities === 0 && totals.users === 0
+  // In an empty application, the first steps replace the notice that there are no requests.
+  const isIdle = traffic?.total.requests === 0 && !health.data.missing?.length
+  const hidesTraffic = isIdle && (isEmpty || !isSettled(loaded))
   const details = () => html`
+    ${isEmpty && html`<${GettingStarted} path=${path} />`}
     <div class="stats">
       <${DeploymentStat} deployments=${deployments.data?.data} />
-      ${loaded.data && html`<${Totals} collections=${collectionsOf(loaded.data)} />`}
+      ${totals && html`<${Totals} ...${totals} />`}
     </div>
     <${ErrorMessage} error=${loaded.error} retry=${loaded.reload} />
-    ${traffic?.total.requests > 0 && html`<${FailedRequests} failures=${traffic.failures} />`}
-    ${(functions.data || runs.data?.data.length > 0) && html`<${FunctionErrors} path=${path} runs=${runs} />`}
-    ${deployments.data?.data.length !== 0 && html`<${RecentDeployments} path=${path} loaded=${deployments} />`}
-    <${Loaded} of=${config}>
-      ${({ data }) => html`<${Connect} path=${path} config=${data} functions=${functions.data?.data.functions ?? []} />`}
-    <//>
-    <${Administration} path=${path} org=${org} app=${app} management=${management} />`
+    ${traffic?.failures.length > 0 && html`<${FailedRequests} failures=${traffic.failures} />`}
+    <${FunctionErrors} path=${path} runs=${runs} />
+    ${deployments.data?.data.length !== 0 && html`<${RecentDeployments} path=${path} loaded=${deployments} />`}`
   // The charts do not wait for the other requests, which fail slowly if the data is unavailable.
-  const isReady = [health, runs, deployments, loaded, config, functions].every(isSettled)
+  const isReady = [health, runs, deployments, loaded].every(isSettled)
   return html`<${PageHeader} title=${app} description=${html`<code>${serverURL + path}</code>`}>
       <${Choice} label="Period" options=${Object.entries(periods)} value=${period} select=${setPeriod} />
       <a class="button" href="${serverURL}/docs/api?app=${path.slice(1)}"><${Icon} name="code" />API reference</a>
     <//>
-    <${Traffic} health=${health} period=${period} />
+    ${!hidesTraffic && html`<${Traffic} health=${health} period=${period} />`}
     ${isReady ? details() : isSettled(health) && html`<p class="quiet">Loading …</p>`}`
 }
 
-function Administration({ path, org, app, management }) {
-  const [deleting, setDeleting] = useState(false)
-  return html`<div class="cards steps">${nextSteps.map(
-    ([page, icon, title, text]) => html`<a class="card" href="#${path}/${page}">
-        <b><${Icon} name=${icon} /> ${title}</b><small>${text}</small>
-      </a>`,
-  )}</div>
-    <${Card} title="Client credentials"><${Credentials} path=${management + '/credentials'} of="application" /><//>
-    <${Card} title="Delete this application" actions=${html`<button class="danger" onClick=${() => setDeleting(true)}>Delete ${app} …</button>`} />
-    ${
-      deleting &&
-      html`<${Dialog} title="Delete ${app}" close=${() => setDeleting(false)}>
-      <${Form} danger button="Delete application and data" action=${async ({ name }) => {
-        await request('DELETE', management, {
-          query: {
-            app_delete_confirm: 'confirm_delete_of_application_and_data',
-            confirm_application_identifier: name,
-          },
-        })
-        location.hash = '#/' + segment(org)
-      }}>
-        <${Field} label="Type the application name to confirm" name="name" required autofocus />
-      <//>
-    <//>`
-    }`
-}
-
-const nextSteps = [
-  ['design', 'table-2', 'Design a collection', 'Define properties, references and access rules.'],
-  [
-    'sign-in',
-    'log-in',
-    'Choose sign-in methods',
-    'Verify email addresses, or add passkeys and providers.',
-  ],
-  [
-    'functions',
-    'square-function',
-    'Run server code',
-    'Deploy transactions, triggers and scheduled jobs.',
-  ],
-]
-
-function Totals({ collections }) {
+/** Counts the application's own collections, their entities and the users. */
+function totalsOf(collections) {
   const own = collections.filter((c) => !isBuiltIn(c.name))
-  return html`
-    <${Stat} label="Your collections">${count(own.length)}<//>
-    <${Stat} label="Entities in them">${count(own.reduce((sum, c) => sum + (c.count ?? 0), 0))}<//>
-    <${Stat} label="Users">${count(collections.find((c) => c.name === 'users')?.count ?? 0)}<//>`
+  return {
+    collections: own.length,
+    entities: own.reduce((sum, c) => sum + (c.count ?? 0), 0),
+    users: collections.find((c) => c.name === 'users')?.count ?? 0,
+  }
 }
+
+const Totals = ({ collections, entities, users }) => html`
+  <${Stat} label="Your collections">${count(collections)}<//>
+  <${Stat} label="Entities in them">${count(entities)}<//>
+  <${Stat} label="Users">${count(users)}<//>`
 
 const openAccessWarnings = {
   guests: 'Anyone has full access to this application without signing in.',

@@ -1,7 +1,8 @@
-// The overview's example program, which follows the application's settings.
+// The first steps in an empty application, with an example program that follows its settings.
 
-import { serverURL } from './api.js'
-import { html, useState, Card, Snippet, Tabs } from './ui.js'
+import { managementPath, serverURL } from './api.js'
+import { useResource } from './manage.js'
+import { html, useRequest, useState, Card, Icon, Loaded, Snippet, Tabs } from './ui.js'
 /** @import { State } from './ui.js' */
 
 /** Reports whether one of the permissions allows the method on one of the path patterns. */
@@ -34,10 +35,21 @@ function chooseCollection({ collections = {}, access }, functions) {
   }
 }
 
+/** Reports whether a schema of users certainly accepts a user who has only a username. */
+function acceptsAnyUsername(schema) {
+  const { required = [], properties = {} } = schema
+  const harmless = /^(\$schema|title|description|type|required|properties|additionalProperties)$/
+  return (
+    Object.keys(schema).every((keyword) => harmless.test(keyword)) &&
+    required.every((name) => name === 'username') &&
+    Object.keys(properties.username ?? {}).every((keyword) => harmless.test(keyword))
+  )
+}
+
 /** Returns why a new user may be unable to sign up and write to the collection, if at all. */
 function findObstacle(config, functions, collection) {
   const { auth = {}, roles = {}, collections = {}, autoCreateCollections = true } = config
-  const { schema, rules, properties } = collections.users ?? {}
+  const { schema, rules } = collections.users ?? {}
   const data = ['/**', '/${data}/**', `/${collection}/**`]
   // The configuration omits a role that has its default permissions.
   if (roles.guest && !allows(roles.guest, 'post', ['/**', '/users', '/users/**']))
@@ -45,8 +57,9 @@ function findObstacle(config, functions, collection) {
   if (auth.requireEmailConfirmation) return 'New users must verify their email address'
   if (auth.requireApproval) return 'New users need approval'
   if (auth.signIn?.requireMfa) return 'Users need a second factor'
-  if (schema || rules || properties || hasHook(functions, 'users'))
-    return 'This application restricts sign-ups'
+  if (schema && !acceptsAnyUsername(schema)) return 'New users must match your schema'
+  if (rules && (rules.create ?? rules.update) !== 'true') return 'A rule applies to sign-ups'
+  if (hasHook(functions, 'users')) return 'A function handles changes to users'
   if (roles.default && !['get', 'post'].every((method) => allows(roles.default, method, data)))
     return `Users have no permission for ${collection}`
   if (!autoCreateCollections && !collections[collection]) return 'Users cannot create collections'
@@ -95,7 +108,7 @@ ${post(collection, 'TRELLIS_TOKEN')}`,
 })
 
 /** Displays an example. config is the application's configuration, and functions are deployed. */
-export function Connect({ path, config, functions }) {
+function Connect({ path, config, functions }) {
   const collection = chooseCollection(config, functions)
   const obstacle = findObstacle(config, functions, collection)
   const snippets = (obstacle ? serverSnippets : userSnippets)(serverURL + path, collection)
@@ -111,4 +124,36 @@ export function Connect({ path, config, functions }) {
       selected=${selected} select=${choose} />
     <${Snippet} code=${snippets[selected]} />
   <//>`
+}
+
+const nextSteps = [
+  ['design', 'table-2', 'Design a collection', 'Define properties, references and access rules.'],
+  [
+    'sign-in',
+    'log-in',
+    'Choose sign-in methods',
+    'Verify email addresses, or add passkeys and providers.',
+  ],
+  [
+    'functions',
+    'square-function',
+    'Run server code',
+    'Deploy transactions, triggers and scheduled jobs.',
+  ],
+]
+
+/** Displays the example, and links to the pages that a new application needs first. */
+export function GettingStarted({ path }) {
+  const config = useResource(managementPath(path) + '/config')
+  // This request fails if no functions are deployed.
+  const functions = useRequest(managementPath(path) + '/functions', undefined, { quiet: true })
+  if (!functions.data && !functions.error) return html`<p class="quiet">Loading …</p>`
+  return html`<${Loaded} of=${config}>
+      ${({ data }) => html`<${Connect} path=${path} config=${data} functions=${functions.data?.data.functions ?? []} />`}
+    <//>
+    <div class="cards steps">${nextSteps.map(
+      ([page, icon, title, text]) => html`<a class="card" href="#${path}/${page}">
+        <b><${Icon} name=${icon} /> ${title}</b><small>${text}</small>
+      </a>`,
+    )}</div>`
 }

@@ -94,6 +94,21 @@ export function DeploymentStatus({ path, deployment, reload }) {
 
 const stateTones = { active: 'good', building: 'warn', incomplete: 'warn', failed: 'bad' }
 
+/**
+ * Displays the state of one of the listed deployments. In the API, every deployment that has taken
+ * effect stays active. Here, only the last to take effect is, and the earlier ones are "applied".
+ */
+function State({ of: deployment, among }) {
+  let { state } = deployment
+  if (state === 'active') {
+    // A deployment that needs a build can finish after one that was submitted later.
+    const isLater = (d) => (d.finished - deployment.finished || d.id - deployment.id) > 0
+    if (among.some((d) => d.state === 'active' && isLater(d))) state = 'applied'
+    else if (deployment.error) state = 'incomplete'
+  }
+  return html`<${Badge} tone=${stateTones[state]}>${state}<//>`
+}
+
 function describeParts({ collections = [], bundle, release }) {
   const parts = [...collections, bundle && `bundle ${bundle}`, release && `site release ${release}`]
   return parts.filter(Boolean).join(', ') || '–'
@@ -111,9 +126,8 @@ export function useDeployments(path) {
 export function DeploymentStat({ deployments }) {
   if (!deployments) return null
   const last = deployments.find((d) => !d.dryRun)
-  const state = last?.state === 'active' && last.error ? 'incomplete' : last?.state
   return html`<${Stat} label="Last deployment">
-    ${last ? html`#${last.id} <${Badge} tone=${stateTones[state]}>${state}<//>` : 'None'}
+    ${last ? html`#${last.id} <${State} of=${last} among=${deployments} />` : 'None'}
   <//>`
 }
 
@@ -128,7 +142,7 @@ export function RecentDeployments({ path, loaded }) {
     ['ID', (d) => d.id],
     [
       'State',
-      (d) => html`<${Badge} tone=${stateTones[d.state]}>${d.state}<//>${d.dryRun && ' (dry run)'}`,
+      (d) => html`<${State} of=${d} among=${loaded.data.data} />${d.dryRun && ' (dry run)'}`,
     ],
     ['Started', (d) => html`<${Time} at=${d.created} />`],
     ['By', (d) => d.by],

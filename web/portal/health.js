@@ -145,7 +145,7 @@ export function FailedRequests({ failures }) {
   const options = Object.entries({ 400: 'All errors', 500: 'Server errors (5xx)' })
   const rows = failures.filter(({ status }) => status >= Number(lowest))
   return html`<${Card} title="Recent failed requests"
-    actions=${failures.length > 0 && html`<${Choice} label="Status" options=${options} value=${lowest} select=${setLowest} />`}>
+    actions=${html`<${Choice} label="Status" options=${options} value=${lowest} select=${setLowest} />`}>
     ${
       rows.length
         ? html`<${Shortened} rows=${rows}>${(rows) => html`<${RequestTable} requests=${rows} select=${select} />`}<//>`
@@ -155,10 +155,11 @@ export function FailedRequests({ failures }) {
   <//>`
 }
 
-/** Displays the result of useRequest for the failed runs in GET …/functions/logs. */
+/** Displays the result of useRequest for the failed runs in GET …/functions/logs, if there are any. */
 export function FunctionErrors({ path, runs }) {
   /** @type {State<FunctionRun>} */
   const [selected, select] = useState()
+  if (runs.data?.data.length === 0 && !runs.data.unreachable?.length) return null
   const columns = [
     ['Function', (run) => html`<button class="plain row-title">${run.function}</button>`],
     ['Error', (run) => html`<code>${run.error}</code>`, 'wrap'],

@@ -10,6 +10,7 @@ export function ApplicationMenu({ org, app, page, rest }) {
   const collection = applicationPages[page]?.perCollection ? rest[0] : undefined
   return html`<${Menu} label=${app} title=${collection ?? applicationPages[page]?.title}>
     <${Link} href="#${path}" icon="house" current=${page === ''}>Overview<//>
+    <${Link} href="#${path}/settings" icon="settings-2" current=${page === 'settings'}>Settings<//>
     <${Collections} path=${path} current=${collection} page=${collection ? page : 'data'} />
     ${['Authentication', 'Build', 'Operate'].map(
       (name) =>

@@ -16,6 +16,7 @@ import { Keys } from './keys.js'
 import { SignInMethods } from './methods.js'
 import { Push } from './push.js'
 import { Secrets } from './secrets.js'
+import { ApplicationSettings } from './settings.js'
 import { Site } from './site.js'
 import { Teams } from './teams.js'
 import { Transfer } from './transfer.js'
@@ -171,6 +172,12 @@ export const applicationPages = {
     group: 'Operate',
     guide: 'guides/import-export',
     View: Transfer,
+  },
+  settings: {
+    title: 'Settings',
+    icon: 'settings-2',
+    guide: 'guides/api-keys#client-credentials',
+    View: ApplicationSettings,
   },
 }
 

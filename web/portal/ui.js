@@ -356,7 +356,7 @@ export function Table({ columns, rows, empty = 'No items yet.', open }) {
 
 /** Shows only the first rows until the user expands the list. Its child renders the rows. */
 export function Shortened({ rows, children }) {
-  const limit = 5
+  const limit = 3
   const [expanded, expand] = useState(false)
   return html`${children(expanded ? rows : rows.slice(0, limit))}
     ${

@@ -77,7 +77,7 @@ func TestBrowserPortalAccess(t *testing.T) {
 		return header.Get("RateLimit-Policy") == ""
 	})
 
-	v.open("#" + s.App)
+	v.open("#" + s.App + "/settings")
 	v.click("Generate new secret")
 	v.see(`//pre[contains(., "client_secret=")]`)
 	text := v.run(`[...document.querySelectorAll("pre")].find(e => e.textContent.includes("client_secret=")).textContent`)
@@ -85,7 +85,7 @@ func TestBrowserPortalAccess(t *testing.T) {
 	if a, err := s.Do("POST", s.App+"/token", "", fmt.Sprintf(`{"grant_type":"client_credentials","client_id":%q,"client_secret":%q}`, id, secret)); err != nil || a.Status != 200 {
 		t.Errorf("cannot sign in with %q: %v %s", text, err, a.Body)
 	}
-	v.open("#" + s.App)
+	v.open("#" + s.App + "/settings")
 	v.see(`//pre[starts-with(., "client_id=")]`)
 	if text := v.run("document.body.textContent"); strings.Contains(text, secret) || strings.Contains(text, "client_secret=") {
 		t.Error("secret was displayed a second time")

@@ -21,11 +21,12 @@ func TestBrowserOverviewShowsHealth(t *testing.T) {
 	m.open("#/acme/store")
 	m.see(`//h2[.="Connect your app"]`)
 	m.open("#/acme/store") // The portal's own requests do not count.
-	m.see(`//h3[.="No requests in the last hour"]`)
+	m.see(`//main[.//h2="Connect your app"][not(.//figure)]`)
 
+	m.call("PUT", "/management/orgs/acme/apps/store/config", `{"version":1,"access":"owner","collections":{"teas":{"defaults":{"hot":true}}}}`)
 	m.call("PUT", "/management/orgs/acme/apps/store/functions",
 		`{"code":"import { query } from 'trellis'; export const crash = query(() => { throw Error('out of tea') })"}`)
-	m.call("POST", "/acme/store/teas", `{}`)
+	m.call("POST", "/acme/store/teas", `{"name":"sencha"}`)
 	for _, path := range []string{"/_functions/crash", "/_functions/absent"} {
 		if _, err := m.api.Do("POST", "/acme/store"+path, m.api.Admin, `{}`); err != nil {
 			t.Fatal(err)
@@ -38,7 +39,8 @@ func TestBrowserOverviewShowsHealth(t *testing.T) {
 	m.see(`//div[small="Last deployment"]//span[.="active"]`)
 	m.see(`//section[.//h2="Recent failed requests"]//tr[contains(., "404")][contains(., "/_functions/absent")]`)
 	m.see(`//section[.//h2="Recent function errors"]//tr[contains(., "crash")][contains(., "out of tea")]`)
-	m.see(`//p[starts-with(., "The client ID is public.")]`)
+	m.see(`//section[.//h2="Recent deployments"]//tbody[tr[1]//span="active"][tr[2]//span="applied"]`)
+	m.see(`//main[not(.//*[@class="cards steps"])][not(contains(., "Loading"))][not(contains(., "client_id"))]`)
 	m.do(chromedp.Click(chromedp.CSS(".chart-table summary")))
 	m.see(`//details//th[.="Server (5xx)"]`)
 	m.fill("[aria-label=Period]", "day")
@@ -46,6 +48,12 @@ func TestBrowserOverviewShowsHealth(t *testing.T) {
 	m.checkScreen("health")
 	m.click("POST /acme/store/_functions/crash")
 	m.see(`//dialog//dd[contains(., "function_failed")]`)
+
+	m.open("#/acme/store/settings")
+	m.see(`//p[starts-with(., "The client ID is public.")]`)
+	m.click("Delete store …")
+	m.choose("Delete application and data", "name", "store")
+	m.see(`//h1[.="acme"]`)
 }
 
 func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
@@ -54,6 +62,7 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	commands := map[string][]string{"Node.js": {"node", "--input-type=module"}, "curl": {"bash", "-e"}}
 	const hook = `"functions":{"code":"import { before } from 'trellis'; export const no = before('users', () => { throw Error() })"},`
 	for i, test := range []struct{ functions, settings, description string }{
 		{"", `"autoCreateCollections":true`, "signs up a user"},
@@ -63,7 +72,11 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 		{"", `"auth":{"requireEmailConfirmation":true}`, "must verify"},
 		{"", `"auth":{"signIn":{"requireMfa":true}}`, "second factor"},
 		{"", `"autoCreateCollections":false`, "cannot create collections"},
-		{hook, `"autoCreateCollections":true`, "restricts sign-ups"},
+		{"", `"collections":{"users":{"schema":{"additionalProperties":false,"properties":{"name":{"maxLength":9}}}}}`, "signs up a user"},
+		{"", `"collections":{"users":{"schema":{"required":["name"]}}}`, "must match your schema"},
+		{"", `"collections":{"users":{"rules":{"read":"true","create":"true"}}}`, "signs up a user"},
+		{"", `"collections":{"users":{"rules":{"read":"true"}}}`, "A rule applies"},
+		{hook, `"autoCreateCollections":true`, "A function handles"},
 	} {
 		name := fmt.Sprint("app", i)
 		management := "/management/orgs/acme/apps/" + name
@@ -72,10 +85,14 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 		created, _ := m.call("POST", management+"/keys", `{"name":"example","fullAccess":true}`).Fields["data"].(map[string]any)
 		m.open("#/acme/" + name)
 		m.see(fmt.Sprintf(`//section[.//h2="Connect your app"]//p[contains(., %q)]`, test.description))
-		for platform, command := range map[string][]string{"Node.js": {"node", "--input-type=module"}, "curl": {"bash", "-e"}} {
+		snippets := map[string]string{} // Read them all first, because the card disappears once one has run.
+		for platform := range commands {
 			m.click(platform)
 			m.see(fmt.Sprintf(`//button[@aria-selected="true"][.=%q]`, platform))
-			snippet := m.run(`document.querySelector(".snippet pre").textContent`)
+			snippets[platform] = m.run(`document.querySelector(".snippet pre").textContent`)
+		}
+		for platform, snippet := range snippets {
+			command := commands[platform]
 			cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 			cmd.Stdin = strings.NewReader(strings.ReplaceAll(snippet, "@trellisdb/client", client))
 			cmd.Env = append(os.Environ(), fmt.Sprint("TRELLIS_TOKEN=", created["key"]))
@@ -85,8 +102,6 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 			}
 		}
 	}
-	m.open("#/acme/app0") // The snippet keeps the collection that it has created.
-	m.see(`//pre[contains(., "app.collection('notes')")]`)
 }
 
 func TestBrowserPortalWarnsOfTheNextDeployment(t *testing.T) {

@@ -122,7 +122,7 @@ func TestBrowserPortalViews(t *testing.T) {
 	// Each entry describes how to open a dialog: the page to visit, followed by the labels of the
 	// controls to click.
 	opened := [][]string{
-		{"#/", "New organization"}, {"#security", "Set up authenticator app"}, {"#/acme", "New application"}, {"#/acme", "Add member"}, {app, "Delete sandbox …"},
+		{"#/", "New organization"}, {"#security", "Set up authenticator app"}, {"#/acme", "New application"}, {"#/acme", "Add member"}, {app + "/settings", "Delete sandbox …"},
 		{app + "/data/items", "New"}, {app + "/data/items", "Edit all …"}, {app + "/data/items", "Import"}, {app + "/data/items", "Download"}, {app + "/data/items", "Code"},
 		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Referenced by"},
 		{app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
