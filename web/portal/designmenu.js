@@ -65,7 +65,10 @@ function teamEntries(settings, teams, creator) {
   const [team] = singleReferences(settings, 'groups')
   if (!team) return []
   const hasRole = (roles) => `${quoteName(team)} = \${groups${roles}}`
-  if (!teams) return [[hasRole(''), 'Everyone in its group', everyOperation]]
+  // The server accepts roles only for a reference that users cannot change.
+  const isFixed = [settings.immutable, settings.readOnly].some((names) => names?.includes(team))
+  if (!teams || !isFixed)
+    return [[hasRole(''), `Everyone in its ${teams ? 'team' : 'group'}`, everyOperation]]
   /** @type {Entry[]} */
   const entries = [
     [hasRole(''), 'Everyone in its team', 'read'], // This includes roles such as viewer.
@@ -99,6 +102,7 @@ function parentEntries(collection, collections) {
       admitsUsers(parent, 'read') &&
       !leadsTo(parent, collection, collections),
   )
+  /** @type {Entry[]} */
   const entries = []
   for (const [name, { collection: parent }] of parents.slice(0, maxReferences)) {
     entries.push([

@@ -74,7 +74,8 @@ func TestBrowserPortalRuleMenus(t *testing.T) {
 		"tags":{},
 		"notices":{"references":{"recipient":{"collection":"users"},"post":{"collection":"posts"},
 			"tag":{"collection":"tags"},"previous":{"collection":"notices"}},"rules":{"read":"false"}},
-		"issues":{"stamp":{"owner":"${user}"},"references":{"team":{"collection":"groups"}}}}}`)
+		"drafts":{"references":{"team":{"collection":"groups"}}},
+		"issues":{"stamp":{"owner":"${user}"},"immutable":["team"],"references":{"team":{"collection":"groups"}}}}}`)
 	const (
 		owner, registered = "owner = ${user}", "${groups} = '$registered'"
 		members, admins   = "team = ${groups:admin,member}", "team = ${groups:admin}"
@@ -90,6 +91,9 @@ func TestBrowserPortalRuleMenus(t *testing.T) {
 			"read":   {"false", recipient, "readable(post)", "true"},
 			"create": {"false", "readable(post)", "updatable(post)"},
 			"update": {"false", recipient, "updatable(post)"},
+		},
+		"drafts": {
+			"update": {"false", "team = ${groups}"},
 		},
 		"issues": {
 			"read":   {"false", owner, "team = ${groups}", admins, "true"},
