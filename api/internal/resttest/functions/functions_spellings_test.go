@@ -109,3 +109,28 @@ export const remove = query((ctx, { shop }) => delete shop.approved?.by && 'abse
 		}
 	}
 }
+
+func TestMethodsOfAnArrayDoNotHideItsElements(t *testing.T) {
+	s := resttest.NewShop(t, `
+export const check = before('slots', ({ entity }) => {
+  if (entity.slot?.at < '2027' || entity.area?.map?.secret) throw new Rejection('denied', 'denied')
+  if (entity.shop && Object.hasOwn(entity.shop, 'verified')) throw new Rejection('denied', 'denied')
+  const { clips = [] } = entity
+  const lengths = clips.filter((clip) => clip.filter).map((clip) => clip.length)
+  return { ...entity, seen: [clips.length, lengths, clips.at(0)?.at ?? null, [...clips].length, Object.keys(clips)] }
+})`)
+	for body, want := range map[string]string{
+		`{"slot":{"at":"2020"}}`:                             "denied",
+		`{"slot":[{"at":"2020"}]}`:                           "elements of an array",
+		`{"slot":[[{"AT":"2020"}]]}`:                         "elements of an array",
+		`{"area":[{"map":{"secret":true}}]}`:                 "elements of an array",
+		`{"shop":[{"Verified":true}]}`:                       "elements of an array",
+		`{"slot":[{"n":1}],"shop":[{"n":1}]}`:                `"seen"`,
+		`{"clips":[{"length":9,"map":1,"filter":2,"at":3}]}`: `"seen":[1,[9],3,1,["0"]]`,
+	} {
+		a := s.Request(resttest.ShopRequest(s.AdminToken, "POST", "/slots", body))
+		if !strings.Contains(a.Text, want) {
+			t.Errorf("%s: got %s, want %s", body, a.Text, want)
+		}
+	}
+}

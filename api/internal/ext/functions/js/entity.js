@@ -296,14 +296,33 @@ const nestedInputTraps = {
 // Using a name of an array would miss that name in its elements.
 function checkNotInElements(array, name) {
   if (typeof name !== 'string' || name === 'length' || /^\d+$/.test(name)) return
-  if (array.some((element) => typeof element === 'object' && element && name in element))
+  const hasName = (element) =>
+    typeof element === 'object' && element && Object.hasOwn(element, name)
+  if (array.some(hasName))
     rejectAmbiguous(name, 'must be in an object, not in the elements of an array')
 }
 
+// Returns a method of an array. Code that calls it means the method, but code that converts it or
+// reads its properties, as in slot.at < '2027', expects data.
+const guardMethod = (array, name) =>
+  new Proxy(array[name], {
+    get(method, key) {
+      checkNotInElements(array, name)
+      return method[key]
+    },
+  })
+
 const inputArrayTraps = {
   get(array, name) {
+    const value = array[name]
+    const isMethod = typeof value === 'function' && !Object.hasOwn(array, name)
+    if (isMethod && name !== 'constructor') return guardMethod(array, name)
     if (!(name in array) && name !== 'then' && name !== 'toJSON') checkNotInElements(array, name)
-    return array[name]
+    return value
+  },
+  getOwnPropertyDescriptor(array, name) {
+    if (!Object.hasOwn(array, name)) checkNotInElements(array, name)
+    return Reflect.getOwnPropertyDescriptor(array, name)
   },
   has(array, name) {
     if (name in array) return true
