@@ -1,6 +1,7 @@
 package uploads
 
 import (
+	"cmp"
 	"encoding/base64"
 	"mime"
 	"strconv"
@@ -83,8 +84,7 @@ type metadata struct {
 	properties         []byte // not validated
 }
 
-// parseMetadata parses the header Upload-Metadata, which may be empty. It ignores unknown keys,
-// because clients add their own.
+// parseMetadata parses the header Upload-Metadata, which may be empty. It rejects unknown keys.
 func parseMetadata(header string) (metadata, error) {
 	if len(header) > entity.MaxUploadMetadata {
 		return metadata{}, fault.New(fault.IllegalArgument, "header %s must be at most %d bytes long (got %d); write large properties with a separate request", metadataHeader, entity.MaxUploadMetadata, len(header))
@@ -117,6 +117,11 @@ func (m *metadata) set(key string, value []byte) error {
 		m.fileName = string(value)
 	case "filetype":
 		m.fileType = string(value)
+	case "name": // Uppy sends name and type in addition to filename and filetype.
+		m.fileName = cmp.Or(m.fileName, string(value))
+	case "type":
+		m.fileType = cmp.Or(m.fileType, string(value))
+	case "relativePath", "absolutePath": // Uppy adds the file's location on the client by itself.
 	case "properties":
 		m.properties = value
 	case "entity":
@@ -124,6 +129,8 @@ func (m *metadata) set(key string, value []byte) error {
 		if !isPlainText(m.entity) {
 			return fault.New(fault.IllegalArgument, "value of \"entity\" in header %s must be a name or a UUID (got %.40q)", metadataHeader, value)
 		}
+	default:
+		return fault.New(fault.IllegalArgument, `unknown key %.40q in header %s; send the entity's properties as a JSON object in the key "properties"`, key, metadataHeader)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func FuzzParseMetadata(f *testing.F) {
 		if m.entity != "" && !isPlainText(m.entity) {
 			t.Errorf("accepted the entity %q", m.entity)
 		}
-		header := "other,filename " + base64.StdEncoding.EncodeToString([]byte(text))
+		header := "relativePath,filename " + base64.StdEncoding.EncodeToString([]byte(text))
 		m, err = parseMetadata(header)
 		if len(header) <= entity.MaxUploadMetadata && (err != nil || m.fileName != text) {
 			t.Errorf("got the file name %q, %v; want %q", m.fileName, err, text)

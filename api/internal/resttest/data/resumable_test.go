@@ -96,7 +96,7 @@ func TestResumableUploadStoresEveryByte(t *testing.T) {
 		var picture bytes.Buffer
 		png.Encode(&picture, image.NewGray(image.Rect(0, 0, 30, 20)))
 		content := picture.String() + randomText(2*objects.MinPart)
-		u := e.create(e.Rest, content, "filename", "../a.png", "filetype", "video/mp4", "properties", `{"n":3}`, "other", "x")
+		u := e.create(e.Rest, content, "filename", "../a.png", "filetype", "video/mp4", "properties", `{"n":3}`, "name", "b", "type", "a/b", "relativePath", "null")
 		at := 0
 		for _, end := range []int{0, 1, 100_000, objects.MinPart, objects.MinPart + 7, len(content) - 1} {
 			if id := u.Store(at, end); id != "" || u.Offset() != end {
@@ -150,7 +150,8 @@ func TestResumableUploadRejectsInvalidRequests(t *testing.T) {
 		{"clips", "Upload-Defer-Length", "1", 400, "not supported"},
 		{"clips", "Upload-Concat", "partial", 400, "not supported"},
 		{"clips", "Upload-Metadata", "filename !", 400, "base64"},
-		{"clips", "Upload-Metadata", "a,a", 400, "unique"},
+		{"clips", "Upload-Metadata", "name,name", 400, "unique"},
+		{"clips", "Upload-Metadata", meta("private", "true"), 400, "properties"},
 		{"clips", "Upload-Metadata", meta("properties", "[]"), 400, "JSON object"},
 		{"clips", "Upload-Metadata", meta("properties", `{"a":`), 400, ""},
 		{"clips", "Upload-Metadata", meta("properties", `{"file":1}`), 400, "reserved"},
