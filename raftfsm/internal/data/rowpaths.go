@@ -48,7 +48,11 @@ func expandPaths(tx *Tx, stored *property, row []byte) ([]byte, error) {
 	topLevel := jsontext.BuildObject(nil)
 	var paths []jsontext.Member
 	for m := range jsontext.Members(row) {
-		if command.IsColumnPath(m.Name()) {
+		isPath, err := stored.isPath(tx, m.Name())
+		if err != nil {
+			return nil, err
+		}
+		if isPath {
 			paths = append(paths, m)
 		} else {
 			topLevel.Key(m.Key).Raw(m.Value)
@@ -73,20 +77,31 @@ func expandPaths(tx *Tx, stored *property, row []byte) ([]byte, error) {
 	return expanded, revision.CheckSize(expanded)
 }
 
+// isPath reports whether a column is a path within p, as opposed to the whole name of a member.
+func (p *property) isPath(tx *Tx, column string) (bool, error) {
+	if !command.IsColumnPath(column) {
+		return false, nil
+	}
+	if err := p.parse(tx); err != nil {
+		return false, err
+	}
+	if err := tx.Charge(priceProperty + work.Of(len(column), priceNameByte)); err != nil {
+		return false, err
+	}
+	m := p.byName[casefold.String(column)]
+	return m == nil || m.value == nil, nil
+}
+
 // addPath extends a patch so that it sets or removes the property at a path.
 func addPath(tx *Tx, patch, stored *property, column string, value []byte) error {
+	if jsontext.IsEmpty(value) && strings.Count(column, ".") > maxColumnDots {
+		return nil // An export has such a column if any other entity has a property with that name.
+	}
 	name, rest, err := stored.resolve(tx, column)
 	if err != nil {
 		return err
 	}
 	sent := patch.member(name)
-	if rest == "" && sent.isEdited {
-		return errContradictsInner(column)
-	}
-	if rest == "" {
-		sent.value = value
-		return nil
-	}
 	if sent.value == nil { // The row has no column for the whole property.
 		parent := stored.member(name)
 		if err := parent.set(tx, column, rest, value); err != nil {

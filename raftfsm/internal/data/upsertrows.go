@@ -3,6 +3,7 @@ package data
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
@@ -132,6 +134,9 @@ func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*
 			return nil, err
 		}
 	}
+	if err := u.checkAddressOwner(old, patch); err != nil {
+		return nil, err
+	}
 	return u.tx.Writer.PrepareUpdate(u.tx.policy, u.collection, &u.Rules, old, patch)
 }
 
@@ -211,6 +216,13 @@ func (u *rowUpsert) errNoKey() error {
 }
 
 func (u *rowUpsert) findByConstraint(key *entity.Constraint, row []byte) (entity.Entity, bool, error) {
+	row, err := model.ConvertTimes(u.tx.Meter, u.collection.Settings.Times, row)
+	if errors.Is(err, work.ErrExceeded) {
+		return entity.Entity{}, false, txn.OverBudget(err)
+	}
+	if err != nil {
+		return entity.Entity{}, false, command.RejectWith(err)
+	}
 	values, err := u.tx.PropertyValues(row, key.Properties...)
 	if err != nil {
 		return entity.Entity{}, false, err

@@ -211,7 +211,7 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 func fixedProperties(typ *schema.Type) []string {
 	fixed := []string{"connection", "membership"}
 	if typ.Grantee == schema.User {
-		fixed = append(fixed, "username", "email", "activated", "confirmed", "disabled", "deactivated")
+		fixed = append(fixed, "username", "email", "activated", "confirmed", "disabled", "deactivated", "proven")
 	}
 	return fixed
 }
@@ -278,7 +278,7 @@ func (im *fileImport) writableColumns(typ *schema.Type, object []byte) ([]byte, 
 			im.Managed = im.Managed || !isEmpty
 		case typ.Secret(root):
 			return nil, fault.New(fault.IllegalArgument, "passwords cannot be imported from a file; omit property %.40q", m.Name())
-		case isPath && (schema.DroppedOnUpdate(root) || isScalar(typ, root)):
+		case isPath && !isEmpty && (schema.DroppedOnUpdate(root) || isScalar(typ, root)):
 			return nil, fault.New(fault.IllegalArgument, "column %.100q must not be inside the built-in property %q; rename it", m.Name(), root)
 		default:
 			kept.Key(m.Key).Raw(m.Value)

@@ -160,6 +160,46 @@ func TestImportUpdatesOnlyTheProfilesOfUsers(t *testing.T) {
 	wantExport(w, "csv", "users", "select email, city, age, activated", "email,city,age,activated\nana@example.com,Rome,3,true\nbo@example.com,,,true\n")
 }
 
+func TestImportGrantsNothingToAnUnprovenAddress(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	w.Must("PUT", "/acme/shop/users/_settings", w.Admin, `{"readOnly":["role"],"hidden":["plan"]}`)
+	w.Must("POST", "/acme/shop/users", "", `{"username":"cfo@example.com","email":"ceo@example.com","password":"s3same-open"}`)
+	envFor(w, "shop", "POST", "/users", `{"username":"ana","email":"ana@example.com"}`)
+
+	const file = "email,role,plan.level,city\nceo@example.com,admin,,\nceo@example.com,,1,\nceo@example.com,,,Oslo\nana@example.com,admin,1,\n"
+	wantParts(t, importWith(w, "users", "csv", `"key":"email"`, file), "0 created, 2 updated, 2 failed", "import by uuid")
+	wantParts(t, importWith(w, "users", "csv", `"key":"username"`, "username,role\ncfo@example.com,admin\n"), "0 updated, 1 failed", "has not proven")
+	wantParts(t, importWith(w, "users", "json", `"key":"email"`, `[{"email":"ceo@example.com","proven":true}]`), "0 updated, 1 failed")
+	wantExport(w, "csv", "users", "select email, role, city", "email,role,city\nceo@example.com,,Oslo\nana@example.com,admin,\n")
+
+	w.Must("PUT", "/acme/shop/users/ceo@example.com", w.Admin, `{"proven":true}`)
+	wantParts(t, importWith(w, "users", "csv", `"key":"email"`, file), "0 created, 4 updated, 0 failed")
+}
+
+func TestNamesOfOneEntityDoNotFailTheRowsOfOthers(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	deep := strings.Repeat("a.", 17) + "b"
+	long := strings.Repeat("x", 240_000) + strings.Repeat(".y", 16)
+	envFor(w, "shop", "POST", "/users", `[
+		{"username":"odd","uuid.x":1,"email.x":1,"activated.x":1,"metadata.x":1,"list.of.x":1,"home.at.x":1,"CITY":1,"":1},
+		{"username":"deep","`+deep+`":1,"`+long+`":1},
+		{"username":"ana","email":"ana@example.com","city":"Oslo","list.of":[1],"home.at":{"x":2}}]`)
+	file := strings.Replace(exportQuery(w, "csv", "users", ""), "Oslo", "Rome", 1)
+	wantParts(t, importWith(w, "users", "csv", `"key":"uuid"`, file), "0 created, 2 updated, 1 failed", `"line":2`)
+	wantParts(t, exportQuery(w, "json", "users", "where username = 'ana'"), `"email":"ana@example.com","city":"Rome","list.of":[1],"home.at":{"x":2}`)
+}
+
+func TestImportUpdatesByTime(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	w.Must("PUT", "/acme/shop/slots/_settings", w.Admin, `{"unique":[["at"]],"schema":{"properties":{"at":{"type":"string","format":"date-time"}}}}`)
+	const file = "at,n\n2027-02-01T10:00:00Z,1\n2027-02-01T11:00:00+01:00,2\n2027-02-01T10:00:00Z,3\n0000-01-01T00:00:00+01:00,4\n"
+	wantParts(t, importWith(w, "slots", "csv", `"key":"at"`, file), "1 created, 2 updated, 1 failed")
+	wantExport(w, "json", "slots", "select at, n", `{"at":"2027-02-01T10:00:00.000Z","n":3}`+"\n")
+}
+
 func TestImportOfAnObjectOfRecords(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)

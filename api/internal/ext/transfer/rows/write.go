@@ -95,11 +95,11 @@ func (w *Writer) Survey(e *entity.Entity) error {
 		if !known {
 			index = len(l.Columns)
 			if index == MaxColumns {
-				return fault.New(fault.IllegalArgument, "too many distinct properties for CSV (maximum %d); export as JSON instead", MaxColumns)
+				return fault.New(fault.IllegalArgument, "too many distinct properties for CSV (maximum %d); select columns, or export as JSON", MaxColumns)
 			}
 			w.headerBytes += len(m.Key)
 			if w.headerBytes > maxHeaderBytes {
-				return fault.New(fault.IllegalArgument, "property names exceed the limit of %d bytes for a CSV header; export as JSON instead", maxHeaderBytes)
+				return fault.New(fault.IllegalArgument, "property names exceed the limit of %d bytes for a CSV header; select columns, or export as JSON", maxHeaderBytes)
 			}
 			w.columnIndex[m.Folded()] = index
 			l.Columns, l.Types = append(l.Columns, string(m.Key)), append(l.Types, 0)
