@@ -119,6 +119,12 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
+	outline := rows.Outline{Records: records}
+	if outline.SelectsMembers() {
+		if err := h.requireProtocol(14, `"*" in field "records"`); err != nil {
+			return JobStatus{}, err
+		}
+	}
 	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
 		return JobStatus{}, err
 	}
@@ -138,7 +144,7 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
 	return h.startWithFile(ctx, order, app, job, task, &fileImport{
 		Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest,
-		Outline: rows.Outline{Records: records}, Key: key,
+		Outline: outline, Key: key,
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/internal/fairshare"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -89,4 +90,13 @@ type Handlers struct {
 // New returns the export and import handlers.
 func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine, schemas *validation.Validator) *Handlers {
 	return &Handlers{cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas}
+}
+
+// requireProtocol returns a NotImplemented error that names a feature if the cluster's protocol is
+// older than needed. A job must check it before it starts, because any node can run its steps.
+func (h *Handlers) requireProtocol(needed uint32, feature string) error {
+	if h.cluster.Protocol() < needed {
+		return fault.New(fault.NotImplemented, "%s needs protocol %d; retry after all nodes are upgraded", feature, needed)
+	}
+	return nil
 }

@@ -55,6 +55,7 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	}
 	im.options = options{
 		part: transfer.Part(req.Query("part")), replace: req.Query("replace") == "true", credentials: credentials, now: req.Time().UnixMilli(),
+		budget: req,
 	}
 	if im.options.renames, err = cluster.Renames(req.Context(), h.cluster, app.Number); err != nil {
 		return nil, err
@@ -80,6 +81,9 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		start := readPreamble(body)
 		if start.header != nil && start.undeclared&im.options.renames != 0 {
 			return nil, errUndeclaredRename()
+		}
+		if err := im.checkCollections(body); err != nil {
+			return nil, err
 		}
 		if err := im.compareMigrations(start); err != nil {
 			return nil, err

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/compiled"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
@@ -59,6 +60,8 @@ type options struct {
 	export  *transfer.Header
 	target  *restoreTarget
 	renames entity.Renames // those of the application, including the imported ones
+	// budget is charged for compiling an exported schema. It is nil for a job, which has no settings.
+	budget compiled.ResourceBudget
 	// lastMigration is the result of [history.Latest] when the import started; see [checkNotMigrated].
 	lastMigration *int64
 	// adoptMigrations records the export's migrations, once. It is called after all collections have
@@ -185,7 +188,7 @@ func (p *planner) fill() (*batch, error) {
 			f, isLineErr := asLineError(err)
 			isSettingsErr := isLineErr && p.line.Kind == transfer.KindCollection
 			if isSettingsErr && (p.options.export != nil || f.Code == fault.PreconditionFailed) {
-				return nil, fault.New(fault.PreconditionFailed, "cannot restore the settings of collection %.100q: %s", p.line.Collection.Name, f.Message)
+				return nil, errSettingsNotRestored(p.line.Collection.Name, f)
 			}
 		}
 		if errors.Is(err, errFull) {

@@ -99,6 +99,9 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 	if q.Direct != nil {
 		return nil, fault.New(fault.IllegalArgument, "export queries must not list entities by name")
 	}
+	if q.Limit != "" {
+		return nil, fault.New(fault.IllegalArgument, "export queries must not have a limit, because an export contains all matching entities; use a condition instead")
+	}
 	if q.HasNear() {
 		return nil, fault.New(fault.IllegalArgument, "export queries must not use near, because every page would repeat the search")
 	}

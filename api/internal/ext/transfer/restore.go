@@ -117,6 +117,11 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	if err != nil {
 		return err
 	}
+	if isExport { // The collection may have changed since [lineImport.checkCollections].
+		if err := p.checkRestorable(typ, &state, &change); err != nil {
+			return err
+		}
+	}
 	if isFirstPass {
 		if err := p.prepareCollection(b, typ, &change.Settings, isLocked(&state.settings)); err != nil {
 			return err

@@ -107,6 +107,7 @@ func TestExportQueryErrors(t *testing.T) {
 		"format=xls&collection=items":                         "illegal_argument",
 		"format=csv&collection=wides":                         "illegal_argument",
 		"format=json&collection=items&ql=select+name,NAME":    "illegal_argument",
+		"format=json&collection=items&ql=select+*+limit+2":    "illegal_argument",
 		"format=json&collection=items&ql=price+%3D%3D%3D":     "query_parse",
 		"format=json&collection=items&ql=price+%3D+'unclosed": "query_token",
 	} {
@@ -114,5 +115,7 @@ func TestExportQueryErrors(t *testing.T) {
 			t.Errorf("%s: %v %d %s", query, err, a.Status, a.Body)
 		}
 	}
+	job, _ := w.Do("POST", "/management/orgs/acme/apps/shop/exports", w.Admin, `{"collection":"items","format":"csv","ql":"select n order by n desc limit 2"}`)
+	wantResponse(t, job, 400, "must not have a limit")
 	waittest.Until(t, "the memory is returned", func() bool { return w.Resources.Memory.Used() == 0 })
 }

@@ -204,6 +204,38 @@ func TestRestoreKeepsTheMeaningOfTimes(t *testing.T) {
 	}
 }
 
+func TestRestoreDoesNotDropTheConversionOfTimes(t *testing.T) {
+	t.Parallel()
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	w := &resttest.TransferEnv{Server: s.Server, T: t}
+	const collections = `{"alarms": {"rules": {"read": "true"}}, "slots": {` + timeSchema + `, "unique": [["at"]]}}`
+	s.OK(s.Deploys("allowDestructive=true", collections, ""))
+	s.AsAdmin("POST", "/slots", withTimes(`{"name": "a", "at": "$W"}`))
+	export := w.Export("shop", s.AdminToken, "")
+	firstPass := apitest.Call{Method: "POST", Path: resttest.ShopManagement + "/import?part=entities&replace=true", Token: s.AdminToken, Body: export}
+	config := apitest.Call{Path: resttest.ShopManagement + "/config", Token: s.AdminToken}
+
+	for _, remedy := range []func(){
+		func() { s.OK(s.Deploys("allowDestructive=true", collections, "")) },
+		func() { s.AsAdmin("POST", "/slots/_clear", nil) },
+	} {
+		s.OK(s.Deploys("allowDestructive=true", `{"alarms": {"rules": {"read": "on = true"}}, "slots": {}}`, ""))
+		before := fmt.Sprint(s.OK(config).Get("data"))
+		s.Fails("412 precondition_failed", "POST /slots/_clear", firstPass)
+		if after := fmt.Sprint(s.OK(config).Get("data")); after != before {
+			t.Errorf("the rejected restore has changed the settings from %s to %s", before, after)
+		}
+		w.Load("shop", s.AdminToken, export, "") // A data import keeps the settings.
+
+		remedy()
+		s.OK(firstPass) // The next import resumes this one.
+		if sum := w.Load("shop", s.AdminToken, export, "&replace=true"); sum.Failed > 0 {
+			t.Fatalf("import: %s", sum)
+		}
+		wantNames(s, s.AdminToken, "slots", "where at = '$V'", "a")
+	}
+}
+
 // BenchmarkWriteOfTimes creates entities that have two times with offsets, with and without their
 // declaration in the schema.
 func BenchmarkWriteOfTimes(b *testing.B) {

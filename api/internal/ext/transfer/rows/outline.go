@@ -131,7 +131,7 @@ func (o *Outline) openObject(offset int64) {
 	}
 	o.Path = append(o.Path, allMembers)
 	switch {
-	case !o.selectsMembers() || strings.Join(o.Path, ".") != o.Records:
+	case !o.SelectsMembers() || strings.Join(o.Path, ".") != o.Records:
 	case o.Selected == 0:
 		o.Selected = offset
 	default:
@@ -139,7 +139,8 @@ func (o *Outline) openObject(offset int64) {
 	}
 }
 
-func (o *Outline) selectsMembers() bool {
+// SelectsMembers reports whether the records are the members of an object.
+func (o *Outline) SelectsMembers() bool {
 	return o.Records == allMembers || strings.HasSuffix(o.Records, "."+allMembers)
 }
 
@@ -196,9 +197,9 @@ func (o *Outline) locate() (offset int64, warning string, err error) {
 		return 0, "", nil
 	case !o.IsSingle:
 		return 0, "", fault.New(fault.IllegalArgument, `file must be one complete JSON object if "records" is the path of an array or an object`)
-	case o.selectsMembers() && o.Selected <= 0:
+	case o.SelectsMembers() && o.Selected <= 0:
 		return 0, "", fault.New(fault.IllegalArgument, "file must have exactly one object at %q; %s", strings.TrimSuffix(path, "."+allMembers), remedy)
-	case o.selectsMembers():
+	case o.SelectsMembers():
 		return o.Selected, "", nil
 	case path != "":
 	case o.Objects == o.Members && !o.isEnvelope():

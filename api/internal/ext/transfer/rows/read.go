@@ -135,7 +135,7 @@ func open(file io.ReaderAt, format Format, cfg *Config) (*Reader, error) {
 	}
 	switch {
 	case err != nil:
-	case offset > 0 && cfg.Outline.selectsMembers():
+	case offset > 0 && cfg.Outline.SelectsMembers():
 		r.next = r.member
 		r.isDocument = true
 		r.closer = '}'
