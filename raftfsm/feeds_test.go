@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -84,6 +85,49 @@ func TestActivitiesOfDeletedUserAreRetracted(t *testing.T) {
 	f.must(command.DeleteEntity{Collection: "users", Target: feedUser(0).Target})
 	if got := f.entries(); got != 0 {
 		t.Errorf("%d list entries remain, want 0", got)
+	}
+}
+
+func TestPartlyIndexedActivityDoesNotMakeDeletionsScan(t *testing.T) {
+	f := newFixture(t, 3, 0)
+	f.createUsersAndGroups(4, 0)
+	f.must(postActivities(fromUser(0), 1000, 300))
+	deleteUser := func(n int) command.Outcome {
+		return f.must(command.DeleteEntity{Collection: "users", Target: feedUser(n).Target})
+	}
+	before := deleteUser(1).Work
+
+	var members strings.Builder
+	for i := range 14_000 {
+		fmt.Fprintf(&members, `,"k%d":0`, i)
+	}
+	// The activities of user 3 fill more than one page of the search. Two have no entry for the UUID.
+	op := postActivities(fromUser(0), 2000, 100).Create
+	for i := range op.Items {
+		extra := `,"email":"a@example.org"`
+		if i == 10 || i == 90 {
+			extra += members.String()
+		}
+		op.Items[i].JSON = fmt.Appendf(nil, `{"actor":{"uuid":%q%s}}`, feedUser(3).Target.ID, extra)
+	}
+	f.must(op)
+	if n := f.peek("activities").PartiallyIndexed; n != 2 {
+		t.Fatalf("%d activities are partially indexed, want 2", n)
+	}
+	deleteUser(3)
+	activities := f.peek("activities").ID
+	for seq := entity.Seq(301); seq <= 400; seq++ {
+		if e := f.entityAt(activities, seq); strings.Contains(string(e.JSON), "example.org") {
+			t.Errorf("activity %d still has the email address of its deleted actor", seq)
+		}
+	}
+
+	f.must(creationIn("activities", 3000, `{"m":{"a":0`+members.String()+`}}`))
+	if n := f.peek("activities").PartiallyIndexed; n != 1 {
+		t.Fatalf("%d activities are partially indexed, want 1", n)
+	}
+	if after := deleteUser(2).Work; after > 2*before {
+		t.Errorf("a deletion used %d units, but %d without a partially indexed activity", after, before)
 	}
 }
 

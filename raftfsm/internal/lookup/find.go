@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/internal/casefold"
@@ -330,30 +331,57 @@ func (f *Finder) ResolveExisting(ref *command.Ref) (Located, error) {
 }
 
 // ListCandidates returns the sequence numbers of at most limit entities that may have a string at a
-// case-folded path, in descending order. Unless before is 0, they are less than before. It lists
-// all entities if the path's index is incomplete, so the caller must check each one.
+// case-folded path, in descending order. Unless before is 0, they are less than before. The caller
+// must check each one, because they include the entities that may be too large to have the path
+// indexed, or all entities if the path has no index.
 func (f *Finder) ListCandidates(c *catalog.Collection, path, text string, before entity.Seq, limit int) ([]entity.Seq, error) {
 	if !c.Live() {
 		return nil, nil
 	}
-	prefix, upper := keys.EntityRange(c.Partition, c.App, c.Storage)
-	if c.Settings.Plan.HasEntries(path) && len(c.Older) == 0 && c.PartiallyIndexed == 0 {
-		property, known, err := storage.PropertyID(f.tx.Batch, c.App, c.Storage, path)
-		if err != nil || !known {
-			return nil, err
-		}
-		prefix = keys.AppendOrdered(nil, c.Partition, c.App, c.Storage, property)
-		prefix = keys.AppendValue(prefix, &entity.Value{Class: entity.StringClass, String: text})
-		upper = keys.Successor(prefix)
-	}
-	lower := prefix
-	if before != 0 {
-		lower = keys.AppendTail(prefix, before-1) // Both kinds of keys end with the inverted number.
+	prefixes, err := f.candidatePrefixes(c, path, text)
+	if err != nil {
+		return nil, err
 	}
 	var seqs []entity.Seq
-	err := f.tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
-		seqs = append(seqs, keys.Tail(key))
-		return len(seqs) < limit
-	})
-	return seqs, err
+	for _, prefix := range prefixes {
+		lower, upper := prefix, keys.Successor(prefix)
+		if before != 0 {
+			lower = keys.AppendTail(prefix, before-1)
+		}
+		end := len(seqs) + limit
+		err := f.tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
+			seqs = append(seqs, keys.Tail(key))
+			return len(seqs) < end
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(seqs)
+	slices.Reverse(seqs)
+	seqs = slices.Compact(seqs)
+	return seqs[:min(len(seqs), limit)], nil
+}
+
+// candidatePrefixes returns the prefixes of the keys that [Finder.ListCandidates] scans. In each
+// key, the inverted sequence number follows the prefix.
+func (f *Finder) candidatePrefixes(c *catalog.Collection, path, text string) ([][]byte, error) {
+	if !c.Settings.Usable(path) {
+		all, _ := keys.EntityRange(c.Partition, c.App, c.Storage)
+		return [][]byte{all}, nil
+	}
+	property, known, err := storage.PropertyID(f.tx.Batch, c.App, c.Storage, path)
+	if err != nil {
+		return nil, err
+	}
+	var prefixes [][]byte
+	if known {
+		ordered := keys.AppendOrdered(nil, c.Partition, c.App, c.Storage, property)
+		prefixes = append(prefixes, keys.AppendValue(ordered, &entity.Value{Class: entity.StringClass, String: text}))
+	}
+	if c.PartiallyIndexed > 0 {
+		bucket, _ := index.OmissionMark(path)
+		prefixes = append(prefixes, keys.AppendLeftOut(nil, c.Partition, c.App, c.Storage, bucket))
+	}
+	return prefixes, nil
 }
