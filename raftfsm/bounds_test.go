@@ -108,6 +108,26 @@ func TestFeedTasksAreLimited(t *testing.T) {
 	f.want("", idOf(1), postOfUser(4000, 100))
 }
 
+func TestCleanupTasksDoNotCountTowardTaskLimit(t *testing.T) {
+	f := newAllowanceFixture(t)
+	task := func(id int, kind string) command.Op {
+		return command.PutTask{Task: command.NewTask{ID: idOf(id), Kind: kind}}
+	}
+	f.machine.tx.TaskCounts = map[entity.AppID]txn.TaskCount{16: {Others: entity.MaxTasks - 1}}
+	f.ok(task(100, entity.TaskDropEdges))
+	f.protocol = 13
+	f.want(fault.TooManyRequests, entity.ID{}, task(101, "test"))
+	f.protocol = 14
+	f.ok(task(101, "test"))
+	f.want(fault.TooManyRequests, entity.ID{}, task(102, "test"))
+
+	f.machine.tx.TaskCounts = nil // A restarted replica counts the stored tasks.
+	f.ok(task(102, "test"))
+	if got, want := f.machine.tx.TaskCounts[16], (txn.TaskCount{Others: 3, Unlimited: 1}); got != want {
+		t.Errorf("got the counts %+v, want %+v", got, want)
+	}
+}
+
 func emailTask(id, size int) command.Op {
 	return command.PutTask{Task: command.NewTask{ID: idOf(id), Kind: entity.TaskEmail, Priority: entity.Normal, Body: make([]byte, size)}}
 }

@@ -16,9 +16,9 @@ type savepoint struct {
 }
 
 type taskChange struct {
-	app     entity.AppID
-	isEmail bool
-	delta   int
+	app   entity.AppID
+	kind  string
+	delta int
 }
 
 // Atomically runs an operation that may fail after it has started writing. On failure, it reverts

@@ -48,14 +48,29 @@ var unlimitedTasks = []string{
 
 // TaskCount is the number of an application's tasks. Emails have their own limit, because accounts
 // cannot be changed or recovered without them.
-type TaskCount struct{ Emails, Others int }
+type TaskCount struct {
+	Emails, Others int
+	Unlimited      int // number of the other tasks that are exempt from the task limit
+}
 
-func (n *TaskCount) add(isEmail bool, change int) {
-	if isEmail {
+func (n *TaskCount) add(kind string, change int) {
+	if kind == entity.TaskEmail {
 		n.Emails += change
-	} else {
-		n.Others += change
+		return
 	}
+	n.Others += change
+	if slices.Contains(unlimitedTasks, kind) {
+		n.Unlimited += change
+	}
+}
+
+// limitedTasks returns the number of tasks that count toward the task limit. Since protocol 14,
+// exempt tasks do not, because one user can cause any number of them.
+func (tx *Tx) limitedTasks(count TaskCount) int {
+	if tx.Protocol < 14 {
+		return count.Others
+	}
+	return count.Others - count.Unlimited
 }
 
 // PutTask writes a task, replacing any task with the same ID. It rejects a new task if the
@@ -88,7 +103,7 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 // chargeTask counts a task that has been stored (sign 1) or removed (sign -1).
 func (tx *Tx) chargeTask(t *entity.Task, sign int) error {
 	tx.Ledger.ChargeTask(t, int64(sign))
-	tx.adjustTaskCount(taskChange{t.App, t.Kind == entity.TaskEmail, sign})
+	tx.adjustTaskCount(taskChange{t.App, t.Kind, sign})
 	if t.User == nil || t.App != tx.App {
 		return nil
 	}
@@ -98,7 +113,7 @@ func (tx *Tx) chargeTask(t *entity.Task, sign int) error {
 }
 
 func (tx *Tx) taskLevel(count TaskCount) usage.Level {
-	return usage.Level{App: tx.App, Resource: usage.TaskCount, Used: uint64(max(count.Others, 0)), Limit: commonTasks}
+	return usage.Level{App: tx.App, Resource: usage.TaskCount, Used: uint64(max(tx.limitedTasks(count), 0)), Limit: commonTasks}
 }
 
 // admitTask applies the task limit to a new task, unless the task removes the roles of deleted
@@ -142,7 +157,7 @@ func (tx *Tx) removeTask(id entity.ID) (existed bool, err error) {
 // adjustTaskCount applies a change to an application's cached task count.
 func (tx *Tx) adjustTaskCount(c taskChange) {
 	if n, known := tx.TaskCounts[c.app]; known {
-		n.add(c.isEmail, c.delta)
+		n.add(c.kind, c.delta)
 		tx.TaskCounts[c.app] = n
 	}
 	if tx.savepoint.open {
@@ -157,7 +172,7 @@ func (tx *Tx) countTasks() (TaskCount, error) {
 	if known {
 		return n, nil
 	}
-	err := tx.eachQueued(func(_ entity.ID, isEmail bool) bool { n.add(isEmail, 1); return true }, entity.TaskDead, entity.TaskReady)
+	err := tx.eachQueued(func(_ entity.ID, kind string) bool { n.add(kind, 1); return true }, entity.TaskDead, entity.TaskReady)
 	if err != nil {
 		return n, err
 	}
@@ -178,7 +193,7 @@ func (tx *Tx) CheckTaskLimit() error {
 	if err != nil {
 		return err
 	}
-	n, limit := count.Others, entity.MaxTasks
+	n, limit := tx.limitedTasks(count), entity.MaxTasks
 	if tx.ceiling() != usage.AdminCeiling {
 		limit -= reservedTasks
 	}
@@ -212,8 +227,8 @@ func (tx *Tx) admitEmail(priority entity.Priority) error {
 		return nil
 	}
 	var failed []entity.ID
-	err = tx.eachQueued(func(id entity.ID, isEmail bool) bool {
-		if isEmail {
+	err = tx.eachQueued(func(id entity.ID, kind string) bool {
+		if kind == entity.TaskEmail {
 			failed = append(failed, id)
 		}
 		return len(failed) < maxEvictedEmails
@@ -235,7 +250,7 @@ const maxRemovedTasks = 2 * entity.MaxTasks
 // failed ones. The task runner removes any others when they are due.
 func (tx *Tx) RemoveTasks() error {
 	var ids []entity.ID
-	err := tx.eachQueued(func(id entity.ID, _ bool) bool {
+	err := tx.eachQueued(func(id entity.ID, _ string) bool {
 		ids = append(ids, id)
 		return len(ids) < maxRemovedTasks
 	}, entity.TaskDead, entity.TaskReady)
@@ -256,13 +271,13 @@ func (tx *Tx) removeTasks(ids []entity.ID) error {
 
 // eachQueued calls visit for each of the application's tasks in the given states, in queue order,
 // until visit returns false.
-func (tx *Tx) eachQueued(visit func(id entity.ID, isEmail bool) bool, states ...entity.TaskState) error {
+func (tx *Tx) eachQueued(visit func(id entity.ID, kind string) bool, states ...entity.TaskState) error {
 	more := true
 	for _, state := range states {
 		for priority := entity.Urgent; priority <= entity.Idle; priority++ {
 			lower, upper := keys.QueuedRange(tx.Partition, state, priority, tx.App)
 			err := tx.Unmetered.Scan(lower, upper, func(key, kind []byte) bool {
-				more = visit(entity.ID(key[len(key)-len(entity.ID{}):]), string(kind) == entity.TaskEmail)
+				more = visit(entity.ID(key[len(key)-len(entity.ID{}):]), string(kind))
 				return more
 			})
 			if err != nil || !more {
