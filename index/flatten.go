@@ -2,6 +2,7 @@ package index
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"unicode/utf8"
 	"unsafe"
@@ -89,6 +90,8 @@ type Selection struct {
 	Paths []string // as in [FlattenPaths]
 	Below bool     // whether the values below Paths are also needed
 	Meter *work.Meter
+	// Tally, which must have no limit, counts the work if Meter is nil. It changes no result.
+	Tally *work.Meter
 }
 
 // Flatten is like [FlattenPaths]. It recognizes GeoJSON points unless it has a meter, because the
@@ -98,7 +101,7 @@ func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 	f.visitor = v
 	f.only = s.Paths
 	f.below = s.Below
-	f.meter = s.Meter
+	f.meter = cmp.Or(s.Meter, s.Tally)
 	f.geoJSON = s.Meter == nil
 	err := f.run(json)
 	f.visitor, f.meter = nil, nil
@@ -110,13 +113,13 @@ func (p *Flattener) Flatten(json []byte, s Selection, v Visitor) error {
 
 // Objects calls visit with the JSON of each object at a case-folded path, until visit returns
 // false. It reaches the same values as [Flatten], so it skips arrays within arrays, and passes a
-// location without other members as an empty object. It uses meter as [FlattenPaths] does.
-func (p *Flattener) Objects(json []byte, path string, meter *work.Meter, visit func(object []byte) bool) error {
+// location without other members as an empty object. It uses only the meters of s.
+func (p *Flattener) Objects(json []byte, path string, s Selection, visit func(object []byte) bool) error {
 	f := &p.flattener
 	p.path[0] = path
 	f.visitObject = visit
 	f.finished = false
-	err := p.Flatten(json, Selection{Paths: p.path[:], Meter: meter}, ignoredValues{})
+	err := p.Flatten(json, Selection{Paths: p.path[:], Meter: s.Meter, Tally: s.Tally}, ignoredValues{})
 	f.visitObject = nil
 	if f.finished {
 		return nil

@@ -78,3 +78,48 @@ func TestOnlyTimesInUTCAreTimes(t *testing.T) {
 		}
 	}
 }
+
+// keysFor returns the number of keys that a query is charged for evaluating a condition once.
+func keysFor(t *testing.T, condition, text string) int {
+	t.Helper()
+	q, err := ql.ParseStrict(condition)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b Builder
+	b.Add(q.Where)
+	var m Matcher
+	m.Use(b.Build("item"))
+	e := &entity.Entity{JSON: []byte(text)}
+	if err := m.Read(e); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.Result(e); err != nil {
+		t.Fatal(err)
+	}
+	return m.TakeWork()
+}
+
+func TestAnyIsChargedForEachValue(t *testing.T) {
+	const values = 1000
+	list := func(value string) string { return "[" + value + strings.Repeat(","+value, values-1) + "]" }
+	for _, tc := range []struct {
+		name, text string
+		minSteps   int // per value
+	}{
+		{"empty objects", `{"e":` + list(`{}`) + `}`, 8},
+		{"objects", `{"e":` + list(`{"x":1}`) + `}`, 10},
+		{"numbers", `{"e":` + list(`1`) + `}`, 1},
+		{"numbers in an object", `{"e":{"x":` + list(`1`) + `}}`, 1},
+		{"escaped strings", `{"e":{"x":` + list(`"\n"`) + `}}`, 16},
+	} {
+		steps := keysFor(t, "not e any (x is null and not x is null)", tc.text) * KeySteps
+		if steps < tc.minSteps*values {
+			t.Errorf("%s: got %d steps per value, want at least %d", tc.name, steps/values, tc.minSteps)
+		}
+		// An ordinary query must examine a million values within its limit of a million keys.
+		if keys := keysFor(t, "not e any (x = 2 and y = 3 and z is null)", tc.text); keys > values/2 {
+			t.Errorf("%s: got %d keys for %d values", tc.name, keys, values)
+		}
+	}
+}

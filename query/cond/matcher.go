@@ -100,6 +100,9 @@ type Matcher struct {
 	idText [36]byte
 	words  []string
 	inner  *Matcher // evaluates the condition of "any"; nil until it is needed
+	// tally counts the work of the traversals for "any" that has not been spent yet. It is nil
+	// except in an inner matcher.
+	tally *work.Meter
 
 	work  int   // steps that count toward the query's work limit and have not been reported yet
 	steps int   // steps since the meter was last called
@@ -198,6 +201,7 @@ func (m *Matcher) testVector(t vectorLeaf, e *entity.Entity) {
 
 func (m *Matcher) flatten(e *entity.Entity, s index.Selection, v index.Visitor) {
 	s.Meter = m.Price
+	s.Tally = m.tally
 	err := m.flat.Flatten(e.JSON, s, v)
 	if cap(m.words)*stringSize > MaxKeptScratch {
 		m.words = nil
@@ -309,6 +313,7 @@ func (m *Matcher) notePresent(path []byte) {
 	for end := len(path); m.condition.selection.Below && end > 0; end = bytes.LastIndexByte(path[:end], '.') {
 		m.steps += 1 + end/StepBytes
 		m.Price.Add(2 * comparisonPrice(path[:end]))
+		m.tally.Add(comparisonPrice(path[:end]))
 		if w := m.condition.paths[string(path[:end])]; w != nil {
 			m.setLeaves(w.present)
 		}
