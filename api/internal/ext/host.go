@@ -85,6 +85,7 @@ type Cluster interface {
 	Protocol() uint32
 	LivePeers() []string
 	CheckLeader(context.Context, entity.AppID) error
+	ForwardTargets(error) []string
 
 	LongView(context.Context, entity.AppID) (*storage.View, error)
 	LocalView(entity.Partition) (*storage.View, error)

@@ -329,3 +329,49 @@ func TestSaveThatChangesNoValueFailsDeployment(t *testing.T) {
 		}
 	}
 }
+
+func TestUnchangedSaveOnAnyNodeFailsDeployment(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster")
+	}
+	t.Parallel()
+	holdBuild := func(ctx context.Context, cmd command.Command) error {
+		if cmd.Kind() != command.KindBuildStep {
+			return nil
+		}
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	nodes := apitest.StartCluster(t, func(c *server.Config) {
+		c.Node.Replication = 1
+		c.TestExtension = func(h *ext.Host) {
+			h.Commands.Wrap(func(next cluster.Proposer) cluster.Proposer { return gate{next, holdBuild} })
+		}
+	})
+	org, err := nodes.NewOrganization()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const app = "/management/orgs/org1/apps/sandbox"
+	const config = `{"config": {"version": 1, "access": "open", "collections": ` + uniqueCubes + `,
+		"rateLimits": {"user": 1000}, "branding": {"displayName": "New"}}}`
+	w := &resttest.TransferEnv{Server: org, T: t}
+	for range 2 { // A request does not wait for a build of more than 1,000 entities.
+		w.Must("POST", org.App+"/cubes", org.Admin, "[{}"+strings.Repeat(",{}", 500)+"]")
+	}
+	for i, s := range nodes.Servers {
+		node := &resttest.TransferEnv{Server: s, T: t}
+		for _, save := range []struct{ path, body, setting string }{
+			{"/ratelimits", `{"user": 0}`, "rateLimits.user"},
+			{"/branding", `{}`, "branding"},
+		} {
+			w.Must("POST", app+"/deployments?allowDestructive=true", org.Admin, config)
+			node.Must("PUT", app+save.path, org.Admin, save.body)
+			list := w.Must("GET", app+"/deployments", org.Admin, "")
+			last := list.Fields["data"].([]any)[0].(map[string]any)
+			if !strings.HasPrefix(fmt.Sprint(last["error"]), save.setting+" was changed") {
+				t.Fatalf("node %d: got %v, want an error about %s", i, last, save.setting)
+			}
+		}
+	}
+}
