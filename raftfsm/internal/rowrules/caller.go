@@ -37,7 +37,7 @@ type caller struct {
 	exempt    []entity.ID // see [Checker.Exempt]
 	team      entity.ID   // see [Checker.AdmitTeamAdmin]
 	upgrading entity.ID   // see [Checker.AsSignUp]
-	deleted   *entity.End // see [Checker.AllowsUpdateByDeleted]
+	deleted   *entity.End // see [Checker.AllowsErasure]
 }
 
 // New returns a Checker for the commands of tx.

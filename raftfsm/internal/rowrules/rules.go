@@ -65,10 +65,10 @@ func (r *Checker) CheckDeleteRule(c *catalog.Collection, e *entity.Entity) error
 	return r.checkStored(c, e, entity.RuleDelete)
 }
 
-// AllowsUpdateByDeleted reports whether a stored entity satisfies the read and update rules for a
+// AllowsErasure reports whether a stored entity satisfies the read, update and delete rules for a
 // deleted user who still has links to groups. A rule that cannot be evaluated denies access, as
 // does one that reads the user's properties or team roles.
-func (r *Checker) AllowsUpdateByDeleted(user entity.End, id entity.ID, c *catalog.Collection, e *entity.Entity) (bool, error) {
+func (r *Checker) AllowsErasure(user entity.End, id entity.ID, c *catalog.Collection, e *entity.Entity) (bool, error) {
 	rules, err := c.Rules()
 	if err != nil {
 		return false, err
@@ -79,7 +79,7 @@ func (r *Checker) AllowsUpdateByDeleted(user entity.End, id entity.ID, c *catalo
 	original := r.caller
 	defer func() { r.caller = original }()
 	r.caller = caller{identity: rule.Caller{User: id}, deleted: &user}
-	for _, which := range []int{entity.RuleRead, entity.RuleUpdate} {
+	for _, which := range []int{entity.RuleRead, entity.RuleUpdate, entity.RuleDelete} {
 		allowed, err := r.allows(c, rules.Rows[which], e, rule.Stored)
 		if command.RejectionCause(err) != nil && !txn.IsOverBudget(err) {
 			return false, nil

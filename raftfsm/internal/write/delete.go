@@ -329,10 +329,10 @@ func cleanupWriters(setActor edges.ActorWriter, erase func(run func(*Deleter) er
 	}
 }
 
-// deleteDevice deletes a device if its deleted user could have overwritten it. A link does not
-// prove ownership.
+// deleteDevice deletes a device if its deleted user could have updated and deleted it. A link does
+// not prove ownership.
 func (x *Deleter) deleteDevice(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) error {
-	allowed, err := x.writer.rules.AllowsUpdateByDeleted(user, userID, c, e)
+	allowed, err := x.writer.rules.AllowsErasure(user, userID, c, e)
 	if err != nil || !allowed {
 		return err
 	}

@@ -72,9 +72,10 @@ func TestDeletedUserDestroysOnlyOwnDeviceData(t *testing.T) {
 	for name, tc := range map[string]struct{ rules, want string }{
 		"no rules":         {`{}`, ""},
 		"read-only":        {`{"read":"true","update":"false","delete":"false"}`, "phone"},
-		"other owner":      {`{"read":"true","update":"owner = ${user}"}`, "phone"},
-		"owner":            {`{"read":"true","update":"holder = ${user} or team = ${groups}"}`, ""},
-		"negated property": {`{"read":"true","update":"not name = ${user.blocked}"}`, "phone"},
+		"other owner":      {`{"read":"true","update":"owner = ${user}","delete":"true"}`, "phone"},
+		"owner":            {`{"read":"true","update":"holder = ${user} or team = ${groups}","delete":"holder = ${user}"}`, ""},
+		"undeletable":      {`{"read":"true","update":"true","delete":"false"}`, "phone"},
+		"negated property": {`{"read":"true","update":"not name = ${user.blocked}","delete":"true"}`, "phone"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
