@@ -84,14 +84,46 @@ func Changed(s entity.Settings, change *command.CollectionChange) entity.Setting
 	return s
 }
 
-// CheckRules applies [model.CheckRule] to the next rules of a collection. If a rejected rule is
-// already stored, it returns a warning instead of an error, so that other settings remain editable.
-func CheckRules(collection string, stored *entity.RowRules, next *entity.Settings, others model.SettingsLookup) (warnings []string, err error) {
-	lookup := func(name string) (*entity.Settings, error) {
-		if name == collection {
-			return next, nil
+// CheckRules applies [model.CheckRule] to the next rules of a collection. If a rule has the same
+// defects under the stored settings, it returns a warning instead of an error, so that other
+// settings remain editable.
+func CheckRules(collection string, stored, next model.SettingsLookup) (warnings []string, err error) {
+	// The update rule precedes the create rule, which may be a copy that the client has not written.
+	for _, i := range []int{entity.RuleRead, entity.RuleUpdate, entity.RuleCreate, entity.RuleDelete} {
+		text, defects, err := ruleDefects(collection, i, next)
+		if err != nil {
+			return nil, err
 		}
-		return others(name)
+		if len(defects) == 0 {
+			continue
+		}
+		storedText, storedDefects, err := ruleDefects(collection, i, stored)
+		if err != nil {
+			return nil, err
+		}
+		name := entity.RuleNames[i]
+		if text != storedText {
+			return nil, fault.New(defects[0].Code, "invalid %s rule: %s", name, defects[0].Message)
+		}
+		for _, f := range defects {
+			if !slices.ContainsFunc(storedDefects, func(old *fault.Error) bool { return old.Message == f.Message }) {
+				return nil, fault.New(f.Code, "change would make the %s rule of collection %s invalid, so change the rule too: %s", name, collection, f.Message)
+			}
+		}
+		warnings = append(warnings, fmt.Sprintf("the stored %s rule still applies, but should be corrected: %s", name, defects[0].Message))
+	}
+	return warnings, nil
+}
+
+// ruleDefects returns the text of a collection's rule, which is empty if there is none, and the
+// client errors of [model.CheckRule].
+func ruleDefects(collection string, which int, lookup model.SettingsLookup) (text string, defects []*fault.Error, err error) {
+	s, err := lookup(collection)
+	if err != nil {
+		return "", nil, err
+	}
+	if s == nil || s.Rules[which].Text == "" {
+		return "", nil, nil
 	}
 	typesOf := func(name string) model.PropertyTypes {
 		t, err := Of(name)
@@ -99,30 +131,19 @@ func CheckRules(collection string, stored *entity.RowRules, next *entity.Setting
 		case err != nil:
 			return nil
 		case name == collection:
-			return t.In(next.Model.Renames(name))
+			return t.In(s.Model.Renames(name))
 		}
 		return t.AsData()
 	}
-	// The update rule precedes the create rule, which may be a copy that the client has not written.
-	for _, i := range []int{entity.RuleRead, entity.RuleUpdate, entity.RuleCreate, entity.RuleDelete} {
-		row := next.Rules[i]
-		if row.Text == "" {
-			continue
-		}
-		err := model.CheckRule(collection, row.Text, lookup, typesOf)
-		if err == nil {
-			continue
-		}
+	text = s.Rules[which].Text
+	for _, err := range model.CheckRule(collection, which, text, lookup, typesOf) {
 		f := fault.ClientError(err)
 		if f == nil {
-			return nil, err
+			return "", nil, err
 		}
-		if row.Text != stored[i].Text {
-			return nil, fault.New(f.Code, "invalid %s rule: %s", entity.RuleNames[i], f.Message)
-		}
-		warnings = append(warnings, fmt.Sprintf("the stored %s rule still applies, but should be corrected: %s", entity.RuleNames[i], f.Message))
+		defects = append(defects, f)
 	}
-	return warnings, nil
+	return text, defects, nil
 }
 
 // CheckPaths returns an IllegalArgument error if a change to the stored settings of a collection

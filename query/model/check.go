@@ -79,6 +79,9 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 		}
 	}
 	err := q.Misleading
+	if err == nil && !place.subqueries { // Elsewhere, [ResolveQuery] or [CheckRule] checks the times.
+		err = newTimeCheck(q).check(q.Where, s.Times)
+	}
 	ql.Walk(q.Where, func(n ql.Node) {
 		if err == nil {
 			err = checkTest(place, n, s, types)
@@ -140,37 +143,37 @@ func errUnevaluable(path, reason string) error {
 }
 
 // CheckRule applies [Check] to the text of a collection's rule and to its subqueries, and rejects
-// misleading uses of nested paths. It leaves the errors of [ResolveRule] to the state machine.
-// lookup must include the collection itself.
-func CheckRule(collection, text string, lookup SettingsLookup, typesOf func(collection string) PropertyTypes) error {
+// misleading uses of nested paths. It returns the errors that it finds, which can include those of
+// lookup, and leaves the errors of [ResolveRule] to the state machine. which is the position of the
+// rule. lookup must include the collection itself.
+func CheckRule(collection string, which int, text string, lookup SettingsLookup, typesOf func(collection string) PropertyTypes) (errs []error) {
 	root, syntax, err := ql.ParseRuleSyntax(text)
 	if err != nil {
-		return err
+		return []error{err}
 	}
-	if syntax.Misleading != nil {
-		return syntax.Misleading
-	}
-	var check func(collection string, condition ql.Node, positive bool) error
-	check = func(collection string, condition ql.Node, positive bool) error {
+	errs = append(errs, syntax.Misleading)
+	var check func(collection string, condition ql.Node, positive bool)
+	check = func(collection string, condition ql.Node, positive bool) {
 		s, err := lookup(collection)
 		if err != nil {
-			return err
+			errs = append(errs, err)
+			return
 		}
 		s = cmp.Or(s, &entity.Settings{})
 		condition = ql.MapTests(expandAll(condition, s), positive, func(n ql.Node, positive bool) ql.Node {
-			err = cmp.Or(err, checkUnambiguousTest(collection, s, n, positive))
-			if sub, ok := n.(*ql.Subquery); ok && err == nil && !sub.IsInherited() {
-				err = cmp.Or(checkSameTarget(collection, s, sub, lookup), check(sub.Collection, sub.Where, positive != sub.Negated))
+			errs = append(errs, checkUnambiguousTest(collection, s, n, positive))
+			if sub, ok := n.(*ql.Subquery); ok && !sub.IsInherited() {
+				errs = append(errs, checkSameTarget(collection, s, sub, lookup))
+				check(sub.Collection, sub.Where, positive != sub.Negated)
 			}
 			return n
 		})
-		ownErr := Check(InRule, &ql.Query{Where: condition, Exact: true}, s, typesOf(collection))
-		return cmp.Or(err, ownErr)
+		errs = append(errs, Check(InRule, &ql.Query{Where: condition, Exact: true}, s, typesOf(collection)))
 	}
-	conditionErr := check(collection, root, true)
-	trustErr := CheckTrusted(rule.Compile(root).CallerProperties(), lookup)
-	nestingErr := checkNestedPaths(collection, root, lookup)
-	return cmp.Or(conditionErr, trustErr, nestingErr)
+	check(collection, root, true)
+	errs = append(errs, CheckTrusted(rule.Compile(root).CallerProperties(), lookup))
+	errs = append(errs, checkNestedPaths(collection, which, root, lookup)...)
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
 // checkSameTarget returns an IllegalArgument error if a subquery compares the UUIDs of two

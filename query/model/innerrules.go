@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -140,8 +141,8 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 }
 
 // SubqueryWarnings returns a warning for each missing create or update rule of a data collection
-// that the rules in s read, and for each subquery that [canBeFlooded]. The rules need not be
-// resolved; invalid rules are skipped.
+// that the rules in s read, for each subquery that [canBeFlooded], and the [writableWarnings]. The
+// rules need not be resolved; invalid rules are skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	for _, d := range s.Dependents {
@@ -149,8 +150,12 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		if err != nil {
 			return nil, err
 		}
-		if outer != nil && hasSubqueryOn(&outer.Rules, collection) {
+		if outer == nil {
+			continue
+		}
+		for _, sub := range subqueriesOn(&outer.Rules, collection) {
 			names = append(names, collection)
+			warnings = append(warnings, writableWarnings(sub, s)...)
 		}
 	}
 	for _, row := range s.Rules {
@@ -170,6 +175,7 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 			if err != nil {
 				return nil, err
 			}
+			warnings = append(warnings, writableWarnings(sub.Subquery, cmp.Or(inner, &entity.Settings{}))...)
 			if inner != nil && canBeFlooded(sub.Subquery, inner) {
 				warnings = append(warnings, fmt.Sprintf("a rule depends on collection %s, in which users can create enough entities with the same %s to make the subquery "+
 					"reach its limit and deny access to others; also compare a read-only property with =", sub.Collection, sub.Column))
@@ -180,7 +186,7 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 	warnings = slices.Compact(warnings)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if name == users || name == groups { // The access report shows who can update them.
+		if name == users || name == groups { // They are protected by property, not by rule.
 			continue
 		}
 		inner, err := lookup(name)
@@ -212,9 +218,52 @@ func canBeFlooded(n *ql.Subquery, inner *entity.Settings) bool {
 	return !slices.ContainsFunc(n.Key, isSelective) && slices.ContainsFunc(ql.AppendProperties(nil, n.Where), isOutsideLookup)
 }
 
-func hasSubqueryOn(rules *entity.RowRules, collection string) bool {
-	return slices.ContainsFunc(rules[:], func(row entity.RowRule) bool {
-		r, err := rule.Decode(row.Tree) // An empty tree does not decode.
-		return err == nil && slices.ContainsFunc(r.Subqueries(), func(s *rule.Subquery) bool { return s.Collection == collection && !s.Implied })
+// writableWarnings returns a warning for each property of users or groups that a subquery reads and
+// that users can write. It skips the comparison of an account with ${user}, by which the account's
+// holder admits or blocks other users.
+func writableWarnings(n *ql.Subquery, inner *entity.Settings) (warnings []string) {
+	if n.Collection != users && n.Collection != groups {
+		return nil
+	}
+	ql.Walk(n.Where, func(test ql.Node) {
+		_, isElement := test.(*ql.Element) // Its tests are visited next.
+		variable, isVariable := test.(*ql.Caller)
+		namesCaller := isVariable && variable.Variable == ql.User && n.Collection == users
+		name := topLevel(pathOf(test))
+		if name == "" || isElement || namesCaller || !isWritable(n.Collection, inner, name) {
+			return
+		}
+		warnings = append(warnings, fmt.Sprintf("a rule reads the property %.100s of collection %s, which users can write, so they can change their own access; "+
+			"use a custom property that is readOnly there, unless this one is meant to be their choice, such as a public profile", name, n.Collection))
 	})
+	return warnings
+}
+
+// isWritable reports whether a user can choose a case-folded property of an account or a group.
+func isWritable(collection string, s *entity.Settings, name string) bool {
+	_, isStamped := jsontext.Find([]byte(s.Stamp), name)
+	isNumbered := slices.ContainsFunc(s.Model.Sequences, func(q entity.Sequence) bool { return casefold.Equal(q.Property, name) })
+	if isStamped || isNumbered || systemClasses[name] != 0 {
+		return false
+	}
+	if collection == users {
+		return !slices.Contains(accountStatus, name) && !IsTrusted(&s.Model, name)
+	}
+	return !isReadOnly(&s.Model, name)
+}
+
+// subqueriesOn returns the subqueries of stored rules that select from a collection.
+func subqueriesOn(rules *entity.RowRules, collection string) (list []*ql.Subquery) {
+	for _, row := range rules {
+		r, err := rule.Decode(row.Tree)
+		if err != nil { // An empty tree does not decode.
+			continue
+		}
+		for _, s := range r.Subqueries() {
+			if s.Collection == collection && !s.Implied {
+				list = append(list, s.Subquery)
+			}
+		}
+	}
+	return list
 }

@@ -13,18 +13,20 @@ import (
 // This file rejects the rules whose nested paths do not read what their authors expect. The state
 // machine does not use it, so stored rules keep their meaning.
 
-// checkNestedPaths returns an IllegalArgument error if an unresolved rule joins tests that can
-// match different elements of an array, or relies on a nested path that may lack its reference.
-func checkNestedPaths(collection string, root ql.Node, lookup SettingsLookup) error {
-	c := nestingCheck{lookup: lookup, schemas: map[string]*Paths{}}
+// checkNestedPaths returns an IllegalArgument error for each place in which an unresolved rule
+// joins tests that can match different elements of an array, relies on a nested path that may lack
+// its reference, or has a test that the schema rules out. which is the position of the rule.
+func checkNestedPaths(collection string, which int, root ql.Node, lookup SettingsLookup) []error {
+	c := nestingCheck{lookup: lookup, schemas: map[string]*Paths{}, guardsWrite: which == entity.RuleCreate || which == entity.RuleUpdate}
 	c.visit(testContext{collection: collection}, root)
-	return c.err
+	return c.errs
 }
 
 type nestingCheck struct {
-	lookup  SettingsLookup
-	schemas map[string]*Paths // cache of [SchemaPaths], by collection
-	err     error             // first error
+	lookup      SettingsLookup
+	schemas     map[string]*Paths // cache of [SchemaPaths], by collection
+	guardsWrite bool              // whether the rule is a create or update rule
+	errs        []error
 }
 
 // testContext describes the position of a condition in its rule.
@@ -46,7 +48,11 @@ type testedPath struct {
 	selected string
 }
 
-func (c *nestingCheck) fail(err error) { c.err = cmp.Or(c.err, err) }
+func (c *nestingCheck) fail(err error) {
+	if err != nil {
+		c.errs = append(c.errs, err)
+	}
+}
 
 func (c *nestingCheck) settings(collection string) *entity.Settings {
 	s, err := c.lookup(collection)
@@ -86,15 +92,18 @@ func (c *nestingCheck) visit(in testContext, written ql.Node) []testedPath {
 	case *ql.Subquery:
 		return c.visitSubquery(in, n, expanded == written)
 	case *ql.Element:
+		c.checkPossible(in, n.Property+".")
 		c.checkPrefixes(in, n)
 		in.element = n.Property
 		c.visit(in, n.Where)
 		return []testedPath{{path: n.Property + ".", collection: in.collection, selected: n.Property}}
 	}
+	ql.Walk(expanded, func(test ql.Node) { c.checkTime(in, test) })
 	path := pathOf(expanded)
 	if path == "" {
 		return nil
 	}
+	c.checkPossible(in, path)
 	c.checkPrefixes(in, expanded)
 	return []testedPath{{path: path, collection: in.collection}}
 }
@@ -175,8 +184,9 @@ func (c *nestingCheck) checkPair(in testContext, a, b *testedPath) {
 	}
 }
 
-// checkPrefixes rejects a test outside "any" that is negated or depends on the caller, unless the
-// schema gives each proper prefix of its path a type. The author may have forgotten a reference.
+// checkPrefixes rejects a test outside "any" that is negated, depends on the caller or guards a
+// write, unless the schema gives each proper prefix of its path a type. The author may have
+// forgotten a reference.
 func (c *nestingCheck) checkPrefixes(in testContext, test ql.Node) {
 	path := pathOf(test)
 	if in.element != "" || c.isWrittenByServer(in.collection, path) {
@@ -187,7 +197,8 @@ func (c *nestingCheck) checkPrefixes(in testContext, test ql.Node) {
 			"${groups} = '$registered' for a signed-in user, and a plain name for a property", path))
 		return
 	}
-	if !in.negated && !rule.Compile(test).UsesCaller() {
+	isForgeable := c.guardsWrite && !isReadOnly(&c.settings(in.collection).Model, topLevel(path))
+	if !isForgeable && !in.negated && !rule.Compile(test).UsesCaller() {
 		return
 	}
 	for end := range len(path) {
@@ -204,8 +215,67 @@ func (c *nestingCheck) checkPrefixes(in testContext, test ql.Node) {
 		if !isTyped {
 			c.fail(illegal("%.100s is not a reference in %.100s, so the path %.100s reads a nested value that the writer chooses; "+
 				`declare the reference, declare "type": "object" in the schema, or write %.100s any (…)`, prefix, in.collection, path, prefix))
-			return
 		}
+	}
+}
+
+// fileMembers lists the members that the server writes in the metadata of a file.
+var fileMembers = []string{"content-type", "charset", "content-length", "last-modified", "etag", "checksum", "filename", "width", "height", "error"}
+
+// checkPossible rejects a path that cannot have a value, because negating its test would admit
+// every caller. The path of "any" has a final dot.
+func (c *nestingCheck) checkPossible(in testContext, path string) {
+	if member, inFile := strings.CutPrefix(path, fileMetadata+"."); inFile {
+		if member != "" && !slices.Contains(fileMembers, member) {
+			c.fail(illegal("path %.100s can never match, because %s has only the members %s", path, fileMetadata, strings.Join(fileMembers, ", ")))
+		}
+		return
+	}
+	for end := range len(path) {
+		if path[end] != '.' {
+			continue
+		}
+		prefix := path[:end]
+		member := topLevel(path[end+1:])
+		parent := c.declared(in.collection, prefix)
+		if parent.child(member) != nil {
+			continue
+		}
+		hasMembers := parent.allowsObject || parent.hasOpen || parent.hasClosed
+		isArray := parent.allowsArray || parent.hasItems
+		switch {
+		case parent.allowsScalar && !hasMembers:
+			c.fail(illegal("%.100s holds no objects in the schema of %.100s, so a test below it can never match; "+
+				"declare a reference, or compare %.100s itself, which in an array tests each element", prefix, in.collection, prefix))
+		case member == "":
+		case parent.hasClosed && !parent.hasOpen:
+			c.fail(illegal("path %.100s can never match, because the schema of %.100s does not allow %.100s in %.100s", path, in.collection, member, prefix))
+		case prefix == in.element && slices.Contains(strings.Split(prefix, "."), member):
+			c.fail(illegal("path inside %.100s any (…) is relative to the element, so it must not repeat %.100s, unless the schema declares %.100s", prefix, member, path))
+		case member == "length" && isArray && end > len(in.element):
+			c.fail(illegal("path %.100s does not count the elements of an array; use minItems or maxItems in the schema", path))
+		}
+	}
+}
+
+// checkTime rejects a test that compares a time of the schema with a literal that is not a time.
+func (c *nestingCheck) checkTime(in testContext, test ql.Node) {
+	collection := in.collection
+	var path string
+	var literal entity.Value
+	switch test := test.(type) {
+	case *ql.Compare:
+		path, literal = test.Property, test.Value
+	case *ql.Attribute:
+		collection, path, literal = users, test.Name, test.Value
+	default:
+		return
+	}
+	if path == "name" || !isFalseTime(literal) || !mayDeclareTimes(c.settings(collection).Schema) {
+		return
+	}
+	if c.declared(collection, path).isTime {
+		c.fail(errFalseTime(path))
 	}
 }
 

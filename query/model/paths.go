@@ -86,6 +86,9 @@ type pathNode struct {
 	// Only [checkNestedPaths] uses the following fields.
 	allowsObject bool // whether a branch of the schema has the type "object"
 	hasItems     bool // whether a branch of the schema describes the elements of an array
+	allowsScalar bool // whether a branch of the schema has the type of a string, number or boolean
+	hasClosed    bool // whether a branch of the schema forbids the members that it does not name
+	hasOpen      bool // whether a branch of the schema describes an object and allows other members
 }
 
 // Names of the sources that get special treatment.

@@ -21,8 +21,8 @@ type SubqueryCheck func(n *ql.Subquery, inner *entity.Settings) error
 
 // ResolveQuery returns a copy of q in which each path through a reference has become a subquery and
 // each subquery is resolved, and in which times have their stored form. It returns q itself, which
-// may be nil, if nothing changes. It returns an IllegalArgument error for an invalid subquery. It
-// leaves permissions and hidden properties to lookup and the optional check.
+// may be nil, if nothing changes. It returns an IllegalArgument error for an invalid subquery or
+// time. It leaves permissions and hidden properties to lookup and the optional check.
 func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, check SubqueryCheck) (*ql.Query, error) {
 	if q == nil {
 		return nil, nil
@@ -35,11 +35,15 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 			return nil, err
 		}
 	}
+	times := newTimeCheck(q)
+	if err := times.check(q.Where, outer.Times); err != nil {
+		return nil, err
+	}
 	joined := JoinedPaths(q, outer)
 	if joined == nil && !HasRelations(q.Where, outer) {
 		return withStoredForms(q, outer), nil
 	}
-	r, resolved := &resolver{lookup: lookup, check: check}, *q
+	r, resolved := &resolver{lookup: lookup, check: check, times: times}, *q
 	var err error
 	if resolved.Where, err = r.resolve(q.Where, outer); err != nil {
 		return nil, err
@@ -250,6 +254,7 @@ func trimPaths(n ql.Node, prefix string) ql.Node {
 type resolver struct {
 	lookup SettingsLookup
 	check  SubqueryCheck // may be nil
+	times  timeCheck     // zero for a rule
 	isRule bool
 	count  int // number of subqueries so far
 	level  int // number of subqueries that enclose the current node
@@ -486,6 +491,9 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	r.level--
+	if err := r.times.check(n.Where, inner.Times); err != nil {
+		return nil, err
+	}
 	n.Where = convertLiterals(n.Where, inner.Times)
 	n.Resolved = true
 	n.Key = nil

@@ -145,10 +145,7 @@ func (w *schemaWalker) collect(n *pathNode) (naming []subschema, key string) {
 			s.base = s.schema
 		}
 		w.follow(s)
-		types, _ := object["type"].([]any)
-		n.allowsArray = n.allowsArray || object["type"] == "array" || slices.Contains(types, "array")
-		n.allowsObject = n.allowsObject || object["type"] == "object" || slices.Contains(types, "object")
-		n.hasItems = n.hasItems || object["items"] != nil
+		n.addShape(object)
 		if object["format"] == "date-time" {
 			n.isTime = true
 			w.paths.hasTimes = true
@@ -164,6 +161,22 @@ func (w *schemaWalker) collect(n *pathNode) (naming []subschema, key string) {
 		encoded = binary.BigEndian.AppendUint64(encoded, uint64(address))
 	}
 	return naming, string(encoded)
+}
+
+// addShape records the kinds of values that a subschema allows at n.
+func (n *pathNode) addShape(object map[string]any) {
+	types, _ := object["type"].([]any)
+	hasType := func(name any) bool { return object["type"] == name || slices.Contains(types, name) }
+	n.allowsArray = n.allowsArray || hasType("array")
+	n.allowsObject = n.allowsObject || hasType("object")
+	n.allowsScalar = n.allowsScalar || hasType("string") || hasType("number") || hasType("integer") || hasType("boolean")
+	n.hasItems = n.hasItems || object["items"] != nil
+	allowsOthers, isBoolean := object["additionalProperties"].(bool)
+	if isBoolean && !allowsOthers && object["patternProperties"] == nil {
+		n.hasClosed = true
+	} else if hasType("object") || object["properties"] != nil {
+		n.hasOpen = true
+	}
 }
 
 // declare declares the properties that a subschema names, and queues their subschemas.

@@ -31,13 +31,17 @@ const (
 // which may be nil.
 func DeclaredTimes(meter *work.Meter, schema string) []string {
 	meter.Add(work.Of(len(schema), priceCopyByte))
-	mayDeclare := strings.Contains(schema, "date-time") || strings.Contains(schema, `\u00`)
-	if !mayDeclare {
+	if !mayDeclareTimes(schema) {
 		return nil
 	}
 	p := SchemaPaths(schema)
 	meter.Add(p.Cost)
 	return p.Times(meter)
+}
+
+// mayDeclareTimes reports whether the text of a schema can contain the format "date-time".
+func mayDeclareTimes(schema string) bool {
+	return strings.Contains(schema, "date-time") || strings.Contains(schema, `\u00`)
 }
 
 // Times returns the sorted, case-folded paths for which a branch of the schema has the format

@@ -63,9 +63,9 @@ func FuzzConvertTimes(f *testing.F) {
 func TestQueriesConvertOnlyListedTimes(t *testing.T) {
 	s := &entity.Settings{Times: []string{"at"}}
 	for condition, want := range map[string]string{
-		`at = '$W' and not (at < '$W' or other = '$W')`:   `at = '$S' and not (at < '$S' or other = '$W')`,
-		`at in ('$W', 1) and at == '$W' and at != '$W'`:   `at in ('$S', 1) and at == '$S' and at != '$S'`,
-		`at > '2027-02-01' and at = '2027-02-01T10:00:*'`: `at > '2027-02-01' and at = '2027-02-01T10:00:*'`,
+		`at = '$W' and not (at < '$W' or other = '$W')`:      `at = '$S' and not (at < '$S' or other = '$W')`,
+		`at in ('$W', '2027') and at == '$W' and at != '$W'`: `at in ('$S', '2027') and at == '$S' and at != '$S'`,
+		`at > '2027-02-01' and at = '2027-02-01T10:00:*'`:    `at > '2027-02-01' and at = '2027-02-01T10:00:*'`,
 	} {
 		parse := func(condition string) *ql.Query {
 			q, err := ql.ParseStrict("select * where " + withTimes(condition))

@@ -24,7 +24,12 @@ func isBuiltInProperty(name string) bool {
 // IsTrusted reports whether rules may use a case-folded property of the caller, given the model of
 // the users collection.
 func IsTrusted(m *entity.Model, name string) bool {
-	return !isBuiltInProperty(name) && (casefold.Contains(m.ReadOnly, name) || casefold.Contains(m.Hidden, name))
+	return !isBuiltInProperty(name) && isReadOnly(m, name)
+}
+
+// isReadOnly reports whether a model prevents users from writing a top-level property.
+func isReadOnly(m *entity.Model, name string) bool {
+	return casefold.Contains(m.ReadOnly, name) || casefold.Contains(m.Hidden, name)
 }
 
 // CheckTrusted returns an IllegalArgument error unless [IsTrusted] is true for each of the names.

@@ -64,13 +64,15 @@ func (t *target) reviewPaths(b compiled.ResourceBudget, st *state) error {
 // it and marks its collection to be saved.
 func (t *target) reviewRules(st *state) (changes []Change, err error) {
 	next := t.nextSettings(st)
+	nextLookup := func(name string) (*entity.Settings, error) { return next[name], nil }
+	storedLookup := func(name string) (*entity.Settings, error) { return new(st.settings[name]), nil }
 	for _, name := range slices.Sorted(maps.Keys(next)) {
-		warnings, err := model.SubqueryWarnings(name, next[name], func(name string) (*entity.Settings, error) { return next[name], nil })
+		warnings, err := model.SubqueryWarnings(name, next[name], nextLookup)
 		if err != nil {
 			return nil, err
 		}
 		stored := st.settings[name]
-		kept, err := schema.CheckRules(name, &stored.Rules, next[name], func(name string) (*entity.Settings, error) { return next[name], nil })
+		kept, err := schema.CheckRules(name, storedLookup, nextLookup)
 		if err != nil {
 			return nil, at(err, "collections", name)
 		}

@@ -79,6 +79,8 @@ func TestStoredRuleWithMisleadingPathsOnlyWarns(t *testing.T) {
 	admin.Fails("PUT", "/posts/_settings", "{"+rules+"}", 400, "illegal_argument")
 	admin.Fails("PUT", "/posts/_settings", "{"+rules+","+fmt.Sprintf(schema, "array")+"}", 400, "illegal_argument")
 	admin.OK("PUT", "/posts/_settings", "{"+rules+","+fmt.Sprintf(schema, "object")+"}")
+	admin.Fails("PUT", "/posts/_settings", "{"+fmt.Sprintf(schema, "array")+"}", 400, "illegal_argument")
+	storeSettings(admin, "posts", "{"+rules+","+fmt.Sprintf(schema, "array")+"}")
 	for _, change := range []string{fmt.Sprintf(schema, "array"), `"readOnly":["score"]`, rules} {
 		warnings := fmt.Sprint(admin.OK("PUT", "/posts/_settings", "{"+change+"}").Fields["warnings"])
 		if strings.Count(warnings, "two tests below the array members") != 1 {

@@ -368,7 +368,7 @@ func (w *conditionWorld) rule(collection, text string, _ []string) (apitest.Resp
 	return withBody(listed)
 }
 
-// saveRules sets the read and the update rule. A new rule can negate o.x only if a schema declares
+// saveRules sets the read and the update rule. A new rule can test o.x only if a schema declares
 // o. Some entities violate that schema, so saveRules removes it again, which leaves the rule
 // stored.
 func (w *conditionWorld) saveRules(collection, read, update string) apitest.Response {
@@ -377,12 +377,11 @@ func (w *conditionWorld) saveRules(collection, read, update string) apitest.Resp
 	if a.Status != 400 || !strings.Contains(a.Body, "o is not a reference") {
 		return a
 	}
-	setSchema := func(schema string) {
-		w.OK("PUT", "/rooms/_settings", `{"schema":`+schema+`}`)
-		w.OK("PUT", path, `{"schema":`+schema+`}`)
+	for _, name := range []string{"rooms", collection} {
+		w.OK("PUT", "/"+name+"/_settings", `{"schema":{"properties":{"o":{"type":"object"}}}}`)
 	}
-	setSchema(`{"properties":{"o":{"type":"object"}}}`)
-	defer setSchema("null")
+	defer storeSettings(w.Rest, "rooms", `{"schema":null}`)
+	defer storeSettings(w.Rest, collection, `{"schema":null}`)
 	return w.Request("PUT", path, rules)
 }
 

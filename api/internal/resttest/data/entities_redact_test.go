@@ -182,7 +182,7 @@ func TestSumsAndSchemaErrorsRequireGet(t *testing.T) {
 	sendBlind(guest, 404, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/tips/a","body":{},"if":"n > 5"}]}`)
 	admin.OK("PUT", "/tips/_settings", `{"rules":{"update":"n > 0"}}`)
 	sendBlind(guest, 401, "POST", "/_batch", add)
-	admin.OK("PUT", "/tips/_settings", `{"rules":{"update":"stats.likes <= 5 or name = 'a'"}}`)
+	storeSettings(admin, "tips", `{"rules":{"update":"stats.likes <= 5 or name = 'a'"}}`)
 	for nested, status := range map[string]int{`{"Stats.likes":1}`: 401, `{"stats":{"LIKES":1}}`: 401, `{"stats":{"views":1}}`: 200} {
 		sendBlind(guest, status, "POST", "/_batch", strings.Replace(add, `{"n":1}`, nested, 1))
 	}

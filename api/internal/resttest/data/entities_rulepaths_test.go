@@ -39,7 +39,7 @@ func TestRuleFollowsReference(t *testing.T) {
 	ana.OK("POST", "/posts", post)
 	ana.Fails("POST", "/posts", `{"room":{"members":"`+id+`"}}`, 401, "unauthorized")
 	admin.Fails("PUT", "/posts/_settings", `{"references":null}`, 400, "illegal_argument")
-	wantDryRun(`{"rules":{"create":"room.members = ${user}"}}`, "needs the reference")
+	wantDryRun(`{"rules":{"create":"room.members = ${user}"}}`, "room is not a reference")
 	admin.OK("PUT", "/rooms/r", `{"members":null}`)
 	ana.Fails("POST", "/posts", post, 401, "unauthorized")
 	wantDryRun("null", `"failed":"room in (select uuid from rooms where members = ${user})"`)

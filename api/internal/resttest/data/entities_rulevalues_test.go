@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	draftRules = `"rules":{"create":"status = 'draft'","update":"status = 'draft' or review.ok = true"}`
+	draftRules = `"rules":{"create":"status = 'draft'","update":"status = 'draft' or review.ok = true"},"schema":{"properties":{"review":{"anyOf":[{"type":"object"},{}]}}}`
 	twoStates  = `"status":["draft","published"]`
 )
 
@@ -177,7 +177,7 @@ func TestRulesAllowDeclaredArrays(t *testing.T) {
 	ana.OK("POST", "/posts", `{"tags":["a","b"],"lines":[{"n":1},{"n":2}],"members":["all","x"]}`)
 	wantRuleRejects(ana, "POST", "/posts", `{"tags":"a","kind":["x","y"]}`, "delete rule")
 	wantRuleRejects(ana, "POST", "/posts", `{"lines":[{"n":1},{"n":[1,2]}]}`, `"property":"lines.n"`)
-	admin.OK("PUT", "/posts/_settings", `{"schema":null}`)
+	admin.OK("PUT", "/posts/_settings", `{`+objectSchema("lines")+`}`)
 	wantRuleRejects(ana, "POST", "/posts", `{"tags":["a"]}`)
 }
 
@@ -185,7 +185,7 @@ func TestUnchangedArrayPassesRule(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	const review = `"review":{"ok":[true],"by":"x"}`
 	admin.OK("POST", "/posts", `[{"name":"p",`+twoStates+`,`+review+`},{"name":"secret",`+twoStates+`},{"name":"q","status":"draft"}]`)
-	admin.OK("PUT", "/posts/_settings", `{"rules":{"read":"name = 'p' or name = 'q'","create":"status = 'draft'","update":"status = 'draft' or review.ok = true"}}`)
+	admin.OK("PUT", "/posts/_settings", `{"rules":{"read":"name = 'p' or name = 'q'","create":"status = 'draft'","update":"status = 'draft' or review.ok = true"},`+objectSchema("review")+`}`)
 	const body = `{"n":1,` + twoStates + `,"review":{"by":"x","ok":[true]}}`
 	for _, path := range []string{"/posts/p", "/posts/p?strict=true", "/posts?ql=name='p'"} {
 		ana.WantProps(ana.OK("PUT", path, body).Entity(), `{"n":1,"name":"p","review":{"by":"x","ok":[true]},`+twoStates+`}`)
@@ -339,8 +339,8 @@ func TestRandomRulesRestrictDirectAndReferencedPathsAlike(t *testing.T) {
 		}
 		own, inner, which := fmt.Sprint("/own", round, "s"), fmt.Sprint("/inner", round, "s"), pick("read", "create", "update", "delete")
 		rules := fmt.Sprintf(`"rules":{%q:"n = 1 or n = 2 and (%s)"}`, which, condition)
-		admin.OK("PUT", own+"/_settings", "{"+strings.ReplaceAll(rules, "@", "")+"}")
-		admin.OK("PUT", fmt.Sprint("/outer", round, "s/_settings"), `{"references":{"to":{"collection":"`+inner[1:]+`"}},`+strings.ReplaceAll(rules, "@", "to.")+"}")
+		storeSettings(admin, own[1:], "{"+strings.ReplaceAll(rules, "@", "")+"}")
+		storeSettings(admin, fmt.Sprint("outer", round, "s"), `{"references":{"to":{"collection":"`+inner[1:]+`"}},`+strings.ReplaceAll(rules, "@", "to.")+"}")
 		for range 25 {
 			name, body := pick("/p", "/q", "/r"), `{"n":1,`+overlappingObject(r, 3)[1:]
 			direct, referenced := ana.Request("PUT", own+name, body), ana.Request("PUT", inner+name, body)
@@ -389,13 +389,15 @@ func TestPathOfAnotherCollectionsRuleHasOneSpelling(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	admin.OK("POST", "/rooms", `{"name":"old","Flags":{"isopen":true}}`)
 	admin.OK("PUT", "/seats/_settings", resttest.KeyedSeats)
+	admin.OK("PUT", "/seats/_settings", `{`+objectSchema("grant")+`}`)
+	admin.OK("PUT", "/users/_settings", `{`+objectSchema("billing")+`}`)
 	admin.OK("PUT", "/rooms/_settings", `{"references":{"org":{"collection":"orgs"}}}`)
 	admin.OK("PUT", "/posts/_settings", `{"stamp":{"owner":"${user}"},"references":{"room":{"collection":"rooms"}},"rules":{
 		"create":"owner.billing.plan = 'pro' or owner.billing.credits > 5",
 		"update":"room in (select room from seats where member = ${user} and grant.canEdit = true)",
 		"delete":"flags.ISOPEN = true or room.flags.isOpen = true or room.org.paidUp is not null"}}`)
 	for _, request := range [][3]string{
-		{"PUT", "/users/me", `{"billing":{"PLAN":"pro"}}`}, {"PUT", "/users/me", `{"billing.plan":"pro"}`}, {"PUT", "/users/me", `{"Billing":{"plan":"pro"}}`},
+		{"PUT", "/users/me", `{"billing":{"PLAN":"pro"}}`}, {"PUT", "/users/me", `{"billing.plan":"pro"}`}, {"POST", "/rooms", `{"Flags":{"isOpen":true}}`},
 		{"PUT", "/users/me", `{"billing":{"PLAN":"pro","plan":"free"}}`}, {"PUT", "/users/me", `{"billing":{"plan":["pro"]}}`},
 		{"PUT", "/users/me", `{"billing":[{"plan":"pro"}]}`}, {"POST", "/users", `{"username":"bo","billing":{"PLAN":"pro"}}`},
 		{"POST", "/_batch", batchOf(`{"method":"PUT","path":"/users/me","add":{"billing.CREDITS":9}}`)},
@@ -427,7 +429,7 @@ func TestFunctionsCannotStoreAnotherSpellingOfRulePath(t *testing.T) {
 	s := resttest.NewShop(t, `
 export const save = mutation((ctx, body) => ctx.collection('rooms').create(body))
 export const copy = before('rooms', ({ entity }) => ({ ...entity, ...entity.draft }))`)
-	s.AsAdmin("PUT", "/posts/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"create":"room.billing.plan = 'pro'"}}`)
+	s.AsAdmin("PUT", "/posts/_settings", `{"references":{"room":{"collection":"rooms"}},"rules":{"delete":"room.billing.plan = 'pro'"}}`)
 	const other = `{"billing":{"PLAN":"pro"}}`
 	for _, call := range []apitest.Call{resttest.FunctionCall(s.AdminToken, "save", other), resttest.ShopRequest(s.AdminToken, "POST", "/rooms", `{"draft":`+other+`}`)} {
 		if a := s.Request(call); !strings.Contains(a.Text, "must be spelled") {

@@ -353,7 +353,7 @@ func TestStoredRuleFollowsAReferenceThatBecomesAList(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewRest(t), "blog", `{"version":1,"access":"owner","collections":{"tags":{},
 		"posts":{"references":{"tags":{"collection":"tags"}},"rules":{"read":"not (tags.a = 1 and tags.b = 2)"}},
 		"notes":{"references":{"post":{"collection":"posts"}},"rules":{"read":"post.tags.a = 1 and post.tags.b = 2"}}}}`)
-	app.OK("PUT", "/posts/_settings", `{"references":{"tags":{"collection":"tags","list":true}}}`)
+	storeSettings(app.Rest, "posts", `{"references":{"tags":{"collection":"tags","list":true}}}`)
 	a, b := resttest.UUIDOf(app.Rest, "POST", "/tags", `{"a":1}`), resttest.UUIDOf(app.Rest, "POST", "/tags", `{"b":2}`)
 	post := resttest.UUIDOf(app.Rest, "POST", "/posts", `{"tags":[%q,%q]}`, a, b)
 	eve := app.SignUp("eve")

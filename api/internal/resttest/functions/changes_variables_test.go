@@ -89,7 +89,7 @@ func TestVariablesNeedProtectedProperties(t *testing.T) {
 		}
 		ana.Fails("PUT", "/users/me", `{"SCHOOL":"south"}`, 401, "unauthorized")
 		a.As("").Fails("POST", "/users", `{"username":"bo","password":"s3same-pw","sChool":"north"}`, 401, "unauthorized")
-		wantBody(a.Rest, a.Request("PUT", "/users/_settings", `{"readOnly":[]}`), 400, "collections.exams: invalid read rule")
+		wantBody(a.Rest, a.Request("PUT", "/users/_settings", `{"readOnly":[]}`), 400, "read rule of collection exams invalid")
 		a.OK("PUT", "/users/_settings", `{"readOnly":[],"hidden":["School"]}`)
 		a.OK("PUT", "/exams/_settings", `{"rules":{"read":"false"}}`)
 		a.OK("PUT", "/users/_settings", `{"hidden":[]}`)

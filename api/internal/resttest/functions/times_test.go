@@ -130,6 +130,49 @@ export const add = mutation(async ctx => {
 	checkConsistency(s)
 }
 
+func TestDeclaredTimeIsComparedOnlyWithTimes(t *testing.T) {
+	receiver := resttest.NewReceiver(t)
+	r := resttest.StartForReceiver(t, receiver)
+	admin := r.As(r.Admin)
+	receiver.Create(r, `"collection": "items", "ql": "select * where at < 'now'"`)
+	admin.OK("PUT", "/items/_settings", `{`+timeSchema+`}`)
+	admin.OK("PUT", "/notes/_settings", `{"references": {"items": {"collection": "items", "list": true}}}`)
+	id := apitest.UUIDOf(t, admin.OK("POST", "/items", withTimes(`{"name": "a", "at": "$W"}`)))
+	admin.OK("POST", "/notes", `{"name": "a", "items": ["`+id+`"]}`)
+	receiver.WaitForNames("a")
+
+	for _, condition := range []string{"at >= '2027-02-01 10:00:00Z'", "at < 'now'", "not at > 1700000000000", "at in ('2027', 1)", "at < ':'"} {
+		query := "ql=" + url.QueryEscape(condition)
+		for _, a := range []apitest.Response{
+			admin.Request("GET", "/items?"+query, ""),
+			admin.Request("GET", "/items?strict=true&"+query, ""),
+			admin.Request("GET", "/items/_changes?wait=0&"+query, ""),
+			admin.Request("GET", "/notes?ql="+url.QueryEscape("items in (select uuid from items where "+condition+")"), ""),
+			admin.Request("PUT", "/items?"+query, `{"n": 1}`),
+			admin.Request("DELETE", "/items?"+query, ""),
+			admin.Request("POST", "/_batch", `{"operations": [{"method": "DELETE", "path": "/items/a", "if": "`+condition+`"}]}`),
+		} {
+			if a.Status != 400 || !strings.Contains(a.Body, "date-time") {
+				t.Errorf("%s: got %d %s", condition, a.Status, a.Body)
+			}
+		}
+	}
+	for _, condition := range []string{
+		"@ > '2027-02-01'", "@ < '2027-02-01T09'", "@ = '2027-*'", "@ contains '2027*'",
+		// The SDK writes these for a Date.
+		"(@ > 1000 or @ > '1970-01-01T00:00:01.000Z' and @ < ':')", "@ in (1801468800000, '$S')",
+		"(@ < 8640000000000000 or @ < ':275760-09-13T00:00:00.000Z')",
+	} {
+		for collection, path := range map[string]string{"/items": "at", "/notes": "items.at"} {
+			query := url.QueryEscape(withTimes(strings.ReplaceAll(condition, "@", path)))
+			if got := apitest.Names(admin.OK("GET", collection+"?strict=true&ql="+query, "")); got != "a" {
+				t.Errorf("%s on %s: got %q, want a", condition, collection, got)
+			}
+		}
+	}
+	admin.OK("PUT", "/items?ql="+url.QueryEscape(withTimes("at = '$W'")), `{"n": 1}`)
+}
+
 func TestStoredTimesAreConvertedOnlyAfterConfirmation(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.AsAdmin("POST", "/calls", withTimes(`[{"name": "a", "at": "$W"}, {"name": "b", "at": "$V"}, {"name": "invalid", "at": "soon"}]`))

@@ -131,7 +131,7 @@ func ruleWarnings(c *entities.Call, v *storage.View) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	invalid, err := schema.CheckRules(name, &s.Rules, s, lookup)
+	invalid, err := schema.CheckRules(name, lookup, lookup)
 	if err != nil {
 		return nil, err
 	}
@@ -406,7 +406,8 @@ type Confirmation struct {
 // UseDeployer makes updates of settings deployments. It must be called before the first request.
 func (h *Handlers) UseDeployer(d Deployer) { h.deployer = d }
 
-// checkChange checks the paths and the rules of a settings update.
+// checkChange checks the paths and the rules of a settings update, and the rules of other
+// collections that read this one.
 func checkChange(c *entities.Call, v *storage.View, change *command.CollectionChange) error {
 	name := c.Type.Collection
 	stored, _, err := storage.SettingsByName(v, c.Req.App.Number, name)
@@ -414,8 +415,27 @@ func checkChange(c *entities.Call, v *storage.View, change *command.CollectionCh
 		return err
 	}
 	next := schema.Changed(stored, change)
-	if _, err := schema.CheckRules(name, &stored.Rules, &next, rule.ViewSource(v, c.Req.App.Number).Settings); err != nil {
+	storedLookup := rule.ViewSource(v, c.Req.App.Number).Settings
+	nextLookup := func(collection string) (*entity.Settings, error) {
+		if collection == name {
+			return &next, nil
+		}
+		return storedLookup(collection)
+	}
+	if _, err := schema.CheckRules(name, storedLookup, nextLookup); err != nil {
 		return err
+	}
+	for _, d := range stored.Dependents {
+		if d.Collection == name {
+			continue
+		}
+		err := c.Req.Compute(len(stored.Schema)+len(next.Schema), func() error {
+			_, err := schema.CheckRules(d.Collection, storedLookup, nextLookup)
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
 	return compiled.CheckChange(c.Req, name, stored, change)
 }
