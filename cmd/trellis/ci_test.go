@@ -87,7 +87,7 @@ esac
 	if err != nil {
 		t.Fatal(err)
 	}
-	const flags = "0,-p=1 -trimpath -gcflags=all=-dwarf=false,"
+	const flags = "0,-p=1 '-toolexec=env GOGC=off GOMEMLIMIT=2GiB' -trimpath -gcflags=all=-dwarf=false,"
 	for _, tc := range []struct {
 		version, target, want string
 		fails                 bool
