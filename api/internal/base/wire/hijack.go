@@ -46,28 +46,6 @@ func ClientContext(conn net.Conn) context.Context {
 // [ClientContext].
 func (r *Request) Abandoned() <-chan struct{} { return ClientContext(r.fh.Conn()).Done() }
 
-// IsAbandoned reports whether the client has abandoned the request. Unlike [Request.Abandoned], it
-// also detects on Linux that an HTTP/1.1 client has closed its side of the connection.
-func (r *Request) IsAbandoned() bool {
-	conn := r.fh.Conn()
-	for {
-		switch c := conn.(type) {
-		case MultiplexedConn:
-			return c.Context().Err() != nil
-		case *net.TCPConn:
-			return hasHungUp(c)
-		case *lingerConn:
-			conn = c.Conn
-		case lingerTLSConn:
-			conn = c.Conn
-		case wrapperConn:
-			conn = c.NetConn()
-		default:
-			return false
-		}
-	}
-}
-
 // Takeover returns a response that hands the client's connection over to the given callback. Use it
 // for long-lived streams, so that they hold few resources other than the socket.
 //

@@ -174,10 +174,12 @@ func (r *rendering) admit(ctx context.Context) error {
 			return errThumbnailsBusy()
 		}
 	}
-	if r.req.IsAbandoned() {
+	select {
+	case <-r.req.Abandoned():
 		return fault.New(fault.BadRequest, "client disconnected")
+	default:
+		return r.memory.Admit(ctx, int(r.file.Size+r.decoding))
 	}
-	return r.memory.Admit(ctx, int(r.file.Size+r.decoding))
 }
 
 // park exchanges the request's running slot for a stream's slot, as a long poll does, if the client

@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -193,7 +192,7 @@ func TestThumbnailsAreCreatedInOrder(t *testing.T) {
 	openGate := sync.OnceFunc(func() { close(bucket.proceed) })
 	defer openGate()
 	r.as(r.Admin).OK("PUT", "/pics/_settings", `{"thumbnails":["8x8"]}`)
-	for i := range photos + 1 {
+	for i := range photos {
 		file := photo(t, 16, 16)
 		file.content = append(file.content, make([]byte, firstSize+i-len(file.content))...)
 		r.upload("PUT", fmt.Sprint("/pics/p", i), file)
@@ -226,11 +225,6 @@ func TestThumbnailsAreCreatedInOrder(t *testing.T) {
 		waittest.Until(t, "the request waits", func() bool { return int(r.Metric(t, "trellis_thumbnails_waiting")) == i+1-slots })
 	}
 	conns[0].Close()
-	if runtime.GOOS == "linux" { // A request that is abandoned while it waits starts no rendering.
-		abandoned := request(nil, photos)
-		waittest.Until(t, "the request waits", func() bool { return int(r.Metric(t, "trellis_thumbnails_waiting")) == photos-slots })
-		abandoned.Close()
-	}
 	for i := slots; i < photos-2; i++ {
 		bucket.proceed <- struct{}{}
 		wantStarted(i)
@@ -244,9 +238,6 @@ func TestThumbnailsAreCreatedInOrder(t *testing.T) {
 		if err != nil || resp.StatusCode != 200 {
 			t.Fatal(resp, err)
 		}
-	}
-	if runtime.GOOS == "linux" {
-		waittest.Until(t, "the abandoned request fails", func() bool { return r.Metric(t, `trellis_thumbnails_total{result="failed"}`) == 1 })
 	}
 	waittest.Until(t, "the abandoned thumbnail is created too", func() bool { return r.thumbnailsCreated() == photos })
 	r.wantThumbnail(path(0), 8, 8)
