@@ -86,18 +86,18 @@ func Changed(s entity.Settings, change *command.CollectionChange) entity.Setting
 
 // CheckRules applies [model.CheckRule] to the next rules of a collection. If a rule has the same
 // defects under the stored settings, it returns a warning instead of an error, so that other
-// settings remain editable.
-func CheckRules(collection string, stored, next model.SettingsLookup) (warnings []string, err error) {
+// settings remain editable. Related calls should share schemas, which must not be nil.
+func CheckRules(collection string, stored, next model.SettingsLookup, schemas model.SchemaCache) (warnings []string, err error) {
 	// The update rule precedes the create rule, which may be a copy that the client has not written.
 	for _, i := range []int{entity.RuleRead, entity.RuleUpdate, entity.RuleCreate, entity.RuleDelete} {
-		text, defects, err := ruleDefects(collection, i, next)
+		text, defects, err := ruleDefects(collection, i, next, schemas)
 		if err != nil {
 			return nil, err
 		}
 		if len(defects) == 0 {
 			continue
 		}
-		storedText, storedDefects, err := ruleDefects(collection, i, stored)
+		storedText, storedDefects, err := ruleDefects(collection, i, stored, schemas)
 		if err != nil {
 			return nil, err
 		}
@@ -117,7 +117,7 @@ func CheckRules(collection string, stored, next model.SettingsLookup) (warnings 
 
 // ruleDefects returns the text of a collection's rule, which is empty if there is none, and the
 // client errors of [model.CheckRule].
-func ruleDefects(collection string, which int, lookup model.SettingsLookup) (text string, defects []*fault.Error, err error) {
+func ruleDefects(collection string, which int, lookup model.SettingsLookup, schemas model.SchemaCache) (text string, defects []*fault.Error, err error) {
 	s, err := lookup(collection)
 	if err != nil {
 		return "", nil, err
@@ -136,7 +136,7 @@ func ruleDefects(collection string, which int, lookup model.SettingsLookup) (tex
 		return t.AsData()
 	}
 	text = s.Rules[which].Text
-	for _, err := range model.CheckRule(collection, which, text, lookup, typesOf) {
+	for _, err := range model.CheckRule(collection, which, text, lookup, schemas, typesOf) {
 		f := fault.ClientError(err)
 		if f == nil {
 			return "", nil, err

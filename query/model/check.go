@@ -80,7 +80,7 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 	}
 	err := q.Misleading
 	if err == nil && !place.subqueries { // Elsewhere, [ResolveQuery] or [CheckRule] checks the times.
-		err = newTimeCheck(q).check(q.Where, s.Times)
+		err = newTimeCheck(q).check(q.Where, s)
 	}
 	ql.Walk(q.Where, func(n ql.Node) {
 		if err == nil {
@@ -146,7 +146,7 @@ func errUnevaluable(path, reason string) error {
 // misleading uses of nested paths. It returns the errors that it finds, which can include those of
 // lookup, and leaves the errors of [ResolveRule] to the state machine. which is the position of the
 // rule. lookup must include the collection itself.
-func CheckRule(collection string, which int, text string, lookup SettingsLookup, typesOf func(collection string) PropertyTypes) (errs []error) {
+func CheckRule(collection string, which int, text string, lookup SettingsLookup, schemas SchemaCache, typesOf func(collection string) PropertyTypes) (errs []error) {
 	root, syntax, err := ql.ParseRuleSyntax(text)
 	if err != nil {
 		return []error{err}
@@ -172,7 +172,7 @@ func CheckRule(collection string, which int, text string, lookup SettingsLookup,
 	}
 	check(collection, root, true)
 	errs = append(errs, CheckTrusted(rule.Compile(root).CallerProperties(), lookup))
-	errs = append(errs, checkNestedPaths(collection, which, root, lookup)...)
+	errs = append(errs, checkNestedPaths(collection, which, root, lookup, schemas)...)
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 

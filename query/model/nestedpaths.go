@@ -16,16 +16,16 @@ import (
 // checkNestedPaths returns an IllegalArgument error for each place in which an unresolved rule
 // joins tests that can match different elements of an array, relies on a nested path that may lack
 // its reference, or has a test that the schema rules out. which is the position of the rule.
-func checkNestedPaths(collection string, which int, root ql.Node, lookup SettingsLookup) []error {
-	c := nestingCheck{lookup: lookup, schemas: map[string]*Paths{}, guardsWrite: which == entity.RuleCreate || which == entity.RuleUpdate}
+func checkNestedPaths(collection string, which int, root ql.Node, lookup SettingsLookup, schemas SchemaCache) []error {
+	c := nestingCheck{lookup: lookup, schemas: schemas, guardsWrite: which == entity.RuleCreate || which == entity.RuleUpdate}
 	c.visit(testContext{collection: collection}, root)
 	return c.errs
 }
 
 type nestingCheck struct {
 	lookup      SettingsLookup
-	schemas     map[string]*Paths // cache of [SchemaPaths], by collection
-	guardsWrite bool              // whether the rule is a create or update rule
+	schemas     SchemaCache
+	guardsWrite bool // whether the rule is a create or update rule
 	errs        []error
 }
 
@@ -62,11 +62,7 @@ func (c *nestingCheck) settings(collection string) *entity.Settings {
 
 // declared returns the schema's node for a path. The node is empty if the schema lacks the path.
 func (c *nestingCheck) declared(collection, path string) *pathNode {
-	if c.schemas[collection] == nil {
-		c.schemas[collection] = SchemaPaths(c.settings(collection).Schema)
-	}
-	n, _ := c.schemas[collection].root.find(path)
-	return cmp.Or(n, &pathNode{})
+	return c.schemas.declared(c.settings(collection).Schema, path)
 }
 
 // visit checks a condition, and returns the paths of its tests.
@@ -274,7 +270,8 @@ func (c *nestingCheck) checkTime(in testContext, test ql.Node) {
 	if path == "name" || !isFalseTime(literal) || !mayDeclareTimes(c.settings(collection).Schema) {
 		return
 	}
-	if c.declared(collection, path).isTime {
+	n := c.declared(collection, path)
+	if n.isTime && !n.allowsOther {
 		c.fail(errFalseTime(path))
 	}
 }

@@ -67,7 +67,7 @@ func TestMisleadingNestedPathsAreRejected(t *testing.T) {
 		"topics in (select uuid from topics where owner = ${user} and open = true)":                           "",
 		"topics in (select uuid from topics where a = 1) and topics in (select uuid from topics where b = 1)": "",
 	} {
-		err := cmp.Or(CheckRule("media", entity.RuleRead, text, lookup, func(string) PropertyTypes { return nil })...)
+		err := cmp.Or(CheckRule("media", entity.RuleRead, text, lookup, SchemaCache{}, func(string) PropertyTypes { return nil })...)
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}

@@ -83,12 +83,13 @@ type pathNode struct {
 	builtIn     bool // whether other spellings are corrected instead of rejected
 	allowsArray bool // whether this is a list of references, or a branch of the schema has the type "array"
 	isTime      bool // whether a branch of the schema has the format "date-time"
-	// Only [checkNestedPaths] uses the following fields.
+	// Only [checkNestedPaths] and [timeCheck] use the following fields.
 	allowsObject bool // whether a branch of the schema has the type "object"
 	hasItems     bool // whether a branch of the schema describes the elements of an array
 	allowsScalar bool // whether a branch of the schema has the type of a string, number or boolean
 	hasClosed    bool // whether a branch of the schema forbids the members that it does not name
 	hasOpen      bool // whether a branch of the schema describes an object and allows other members
+	allowsOther  bool // whether a branch of the schema may allow a scalar that is not a time
 }
 
 // Names of the sources that get special treatment.

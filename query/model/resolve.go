@@ -36,7 +36,7 @@ func ResolveQuery(q *ql.Query, outer *entity.Settings, lookup SettingsLookup, ch
 		}
 	}
 	times := newTimeCheck(q)
-	if err := times.check(q.Where, outer.Times); err != nil {
+	if err := times.check(q.Where, outer); err != nil {
 		return nil, err
 	}
 	joined := JoinedPaths(q, outer)
@@ -491,7 +491,7 @@ func (r *resolver) subquery(n ql.Subquery, outer *entity.Settings) (ql.Node, err
 		return nil, err
 	}
 	r.level--
-	if err := r.times.check(n.Where, inner.Times); err != nil {
+	if err := r.times.check(n.Where, inner); err != nil {
 		return nil, err
 	}
 	n.Where = convertLiterals(n.Where, inner.Times)

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"maps"
@@ -47,6 +48,24 @@ func SchemaPaths(schema string) *Paths {
 	}
 	w.paths.Cost += work.Of(w.paths.Size, priceStep) + work.Of(len(schema), priceSchemaByte)
 	return w.paths
+}
+
+// SchemaCache holds recent results of [SchemaPaths], by schema. It is not safe for concurrent use.
+type SchemaCache map[string]*Paths
+
+// maxCachedSchemas bounds the memory of a [SchemaCache].
+const maxCachedSchemas = 16
+
+// declared returns a schema's node for a path. The node is empty if the schema lacks the path.
+func (c SchemaCache) declared(schema, path string) *pathNode {
+	if c[schema] == nil {
+		if len(c) == maxCachedSchemas {
+			clear(c)
+		}
+		c[schema] = SchemaPaths(schema)
+	}
+	n, _ := c[schema].root.find(path)
+	return cmp.Or(n, &pathNode{})
 }
 
 type schemaWalker struct {
@@ -169,12 +188,17 @@ func (n *pathNode) addShape(object map[string]any) {
 	hasType := func(name any) bool { return object["type"] == name || slices.Contains(types, name) }
 	n.allowsArray = n.allowsArray || hasType("array")
 	n.allowsObject = n.allowsObject || hasType("object")
-	n.allowsScalar = n.allowsScalar || hasType("string") || hasType("number") || hasType("integer") || hasType("boolean")
+	allowsAll := len(object) == 0
+	isNumber := hasType("number") || hasType("integer")
+	isText := hasType("string") || object["const"] != nil || object["enum"] != nil
+	isOtherText := isText && object["format"] != "date-time"
+	n.allowsScalar = n.allowsScalar || isNumber || hasType("string") || hasType("boolean")
+	n.allowsOther = n.allowsOther || allowsAll || isNumber || isOtherText
 	n.hasItems = n.hasItems || object["items"] != nil
 	allowsOthers, isBoolean := object["additionalProperties"].(bool)
 	if isBoolean && !allowsOthers && object["patternProperties"] == nil {
 		n.hasClosed = true
-	} else if hasType("object") || object["properties"] != nil {
+	} else if allowsAll || hasType("object") || object["properties"] != nil {
 		n.hasOpen = true
 	}
 }

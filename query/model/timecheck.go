@@ -14,6 +14,9 @@ import (
 // This file rejects the literals that cannot be compared with a declared time. The state machine
 // does not check them, so stored conditions keep their meaning.
 
+// storedTimeForm is a case-folded stored time in which each digit is zero.
+const storedTimeForm = "0000-00-00t00:00:00.000z"
+
 // isFalseTime reports whether a literal is a number, or a string that is neither a time of RFC 3339
 // nor a prefix of the stored form. Comparing it with a time would not compare instants.
 func isFalseTime(v entity.Value) bool {
@@ -29,7 +32,7 @@ func isFalseTime(v entity.Value) bool {
 		}
 		return r
 	}, v.String)
-	return !strings.HasPrefix("0000-00-00t00:00:00.000z", form)
+	return !strings.HasPrefix(storedTimeForm, form)
 }
 
 func errFalseTime(path string) error {
@@ -59,22 +62,23 @@ func newTimeCheck(q *ql.Query) timeCheck {
 	return timeCheck{whole: q.Where}
 }
 
-// check returns an IllegalArgument error if a part of the query compares one of the sorted paths
-// with a literal that [isFalseTime]. It does not enter subqueries.
-func (c timeCheck) check(condition ql.Node, times []string) (err error) {
-	if c.whole == nil || len(times) == 0 {
+// check returns an IllegalArgument error if a part of the query compares a path that holds only
+// times with a literal that [isFalseTime]. It does not enter subqueries.
+func (c timeCheck) check(condition ql.Node, s *entity.Settings) (err error) {
+	if c.whole == nil || len(s.Times) == 0 {
 		return nil
 	}
 	var dates []string
+	schemas := SchemaCache{}
 	ql.Walk(condition, func(n ql.Node) {
 		test, ok := n.(*ql.Compare)
-		if err != nil || !ok || !HasTime(times, test.Property) || test.IsPattern() || !isFalseTime(test.Value) {
+		if err != nil || !ok || !HasTime(s.Times, test.Property) || test.IsPattern() || !isFalseTime(test.Value) {
 			return
 		}
 		if dates == nil {
 			dates = c.dates()
 		}
-		if !isPartOfDate(test.Value, dates) {
+		if !isPartOfDate(test.Value, dates) && !schemas.declared(s.Schema, test.Property).allowsOther {
 			err = errFalseTime(test.Property)
 		}
 	})

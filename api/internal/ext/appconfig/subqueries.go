@@ -66,13 +66,14 @@ func (t *target) reviewRules(st *state) (changes []Change, err error) {
 	next := t.nextSettings(st)
 	nextLookup := func(name string) (*entity.Settings, error) { return next[name], nil }
 	storedLookup := func(name string) (*entity.Settings, error) { return new(st.settings[name]), nil }
+	schemas := model.SchemaCache{}
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		warnings, err := model.SubqueryWarnings(name, next[name], nextLookup)
 		if err != nil {
 			return nil, err
 		}
 		stored := st.settings[name]
-		kept, err := schema.CheckRules(name, storedLookup, nextLookup)
+		kept, err := schema.CheckRules(name, storedLookup, nextLookup, schemas)
 		if err != nil {
 			return nil, at(err, "collections", name)
 		}

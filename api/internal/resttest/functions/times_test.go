@@ -173,6 +173,19 @@ func TestDeclaredTimeIsComparedOnlyWithTimes(t *testing.T) {
 	admin.OK("PUT", "/items?ql="+url.QueryEscape(withTimes("at = '$W'")), `{"n": 1}`)
 }
 
+func TestTimeCanHaveAlternativeValues(t *testing.T) {
+	r := apitest.NewSharedRest(t)
+	const either = `{"anyOf": [{"type": "string", "format": "date-time"}, %s]}`
+	schema := fmt.Sprintf(`"schema": {"properties": {"ends": `+either+`, "starts": `+either+`, "paid": `+either+`}}`,
+		`{"const": "never"}`, `{"type": "integer"}`, `{"type": "null"}`)
+	r.OK("PUT", "/plans/_settings", `{`+schema+`, "rules": {"read": "ends = 'never' or ends > ${now}"}}`)
+	r.OK("POST", "/plans", `{"name": "a", "ends": "never", "starts": 5}`)
+	if got := apitest.Names(r.OK("GET", "/plans?ql="+url.QueryEscape("ends = 'never' and starts > 4"), "")); got != "a" {
+		t.Errorf("got %q, want a", got)
+	}
+	r.Fails("GET", "/plans?ql="+url.QueryEscape("paid < 'now'"), "", 400, "illegal_argument")
+}
+
 func TestStoredTimesAreConvertedOnlyAfterConfirmation(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.AsAdmin("POST", "/calls", withTimes(`[{"name": "a", "at": "$W"}, {"name": "b", "at": "$V"}, {"name": "invalid", "at": "soon"}]`))

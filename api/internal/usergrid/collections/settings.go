@@ -131,7 +131,7 @@ func ruleWarnings(c *entities.Call, v *storage.View) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	invalid, err := schema.CheckRules(name, lookup, lookup)
+	invalid, err := schema.CheckRules(name, lookup, lookup, model.SchemaCache{})
 	if err != nil {
 		return nil, err
 	}
@@ -422,7 +422,8 @@ func checkChange(c *entities.Call, v *storage.View, change *command.CollectionCh
 		}
 		return storedLookup(collection)
 	}
-	if _, err := schema.CheckRules(name, storedLookup, nextLookup); err != nil {
+	schemas := model.SchemaCache{}
+	if _, err := schema.CheckRules(name, storedLookup, nextLookup, schemas); err != nil {
 		return err
 	}
 	for _, d := range stored.Dependents {
@@ -430,7 +431,7 @@ func checkChange(c *entities.Call, v *storage.View, change *command.CollectionCh
 			continue
 		}
 		err := c.Req.Compute(len(stored.Schema)+len(next.Schema), func() error {
-			_, err := schema.CheckRules(d.Collection, storedLookup, nextLookup)
+			_, err := schema.CheckRules(d.Collection, storedLookup, nextLookup, schemas)
 			return err
 		})
 		if err != nil {
