@@ -239,6 +239,10 @@ func writableWarnings(n *ql.Subquery, inner *entity.Settings) (warnings []string
 	return warnings
 }
 
+// IsWritableInAccount reports whether users can choose a case-folded, top-level property of their
+// accounts, given the settings of the users collection.
+func IsWritableInAccount(s *entity.Settings, name string) bool { return isWritable(users, s, name) }
+
 // isWritable reports whether a user can choose a case-folded property of an account or a group.
 func isWritable(collection string, s *entity.Settings, name string) bool {
 	_, isStamped := jsontext.Find([]byte(s.Stamp), name)

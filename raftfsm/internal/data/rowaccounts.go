@@ -1,6 +1,7 @@
 package data
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -15,14 +16,14 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// checkAddressOwner rejects a patch that changes a protected property of an account if the row has
-// matched an address that anyone could have registered.
-func (u *rowUpsert) checkAddressOwner(old *entity.Entity, patch []byte) error {
-	isUnproven, err := u.matchesUnprovenAddress(old)
+// checkKeyOwner rejects a patch that changes a protected property of an account if the row has
+// matched a key that any user could have claimed.
+func (u *rowUpsert) checkKeyOwner(old *entity.Entity, patch []byte) error {
+	doubt, err := u.doubtAboutKey(old)
 	if err != nil {
 		return err
 	}
-	if !isUnproven {
+	if doubt == "" {
 		return nil
 	}
 	if err := u.tx.ChargeFind(patch, 2); err != nil {
@@ -42,11 +43,33 @@ func (u *rowUpsert) checkAddressOwner(old *entity.Entity, patch []byte) error {
 			return txn.OverBudget(err)
 		}
 		if !isUnchanged {
-			return command.Reject(fault.Conflict, "cannot change the protected property %s, because user %s has not proven its email address; "+
-				"have the user prove it, or check the account and import by uuid", command.Excerpt(m.Name()), old.ID)
+			return command.Reject(fault.Conflict, "cannot change the protected property %s, because %s, or check the account and import by uuid",
+				command.Excerpt(m.Name()), doubt)
 		}
 	}
 	return nil
+}
+
+// doubtAboutKey explains why the key does not identify the holder of an account, and names a
+// remedy. It returns "" if the key does, or if e is not an account.
+func (u *rowUpsert) doubtAboutKey(e *entity.Entity) (string, error) {
+	if !constraints.HoldsAccounts(u.collection) {
+		return "", nil
+	}
+	for _, name := range u.Key {
+		isBuiltIn := slices.Contains([]string{"uuid", "username", "email"}, name)
+		if !isBuiltIn && model.IsWritableInAccount(&u.collection.Settings, name) {
+			return fmt.Sprintf("users can choose their %s; review its values and make it readOnly", command.Excerpt(name)), nil
+		}
+	}
+	isUnproven, err := u.matchesUnprovenAddress(e)
+	if err != nil {
+		return "", err
+	}
+	if isUnproven {
+		return fmt.Sprintf("user %s has not proven its email address; have the user prove it", e.ID), nil
+	}
+	return "", nil
 }
 
 // matchesUnprovenAddress reports whether the key contains an email address of an account that is
@@ -54,7 +77,7 @@ func (u *rowUpsert) checkAddressOwner(old *entity.Entity, patch []byte) error {
 func (u *rowUpsert) matchesUnprovenAddress(e *entity.Entity) (bool, error) {
 	byEmail := slices.Contains(u.Key, "email")
 	byUsername := slices.Contains(u.Key, "username")
-	if !constraints.HoldsAccounts(u.collection) || (!byEmail && !byUsername) {
+	if !byEmail && !byUsername {
 		return false, nil
 	}
 	if err := u.tx.ChargeFind(e.JSON, 2); err != nil {

@@ -153,7 +153,7 @@ func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*
 			return nil, err
 		}
 	}
-	if err := u.checkAddressOwner(old, patch); err != nil {
+	if err := u.checkKeyOwner(old, patch); err != nil {
 		return nil, err
 	}
 	return u.tx.Writer.PrepareUpdate(u.tx.policy, u.collection, &u.Rules, old, patch)

@@ -190,6 +190,18 @@ func TestImportGrantsNothingToAnUnprovenAddress(t *testing.T) {
 	wantParts(t, importWith(w, "users", "csv", `"key":"email"`, file), "0 created, 4 updated, 0 failed")
 }
 
+func TestImportGrantsNothingByAKeyThatUsersChoose(t *testing.T) {
+	t.Parallel()
+	w := resttest.NewTransferEnv(t)
+	w.Must("PUT", "/acme/shop/users/_settings", w.Admin, `{"readOnly":["role"],"unique":[["badge"]]}`)
+	envFor(w, "shop", "POST", "/users", `{"username":"ana","badge":"E1"}`)
+
+	const file = "badge,role,city\nE1,admin,\nE1,,Oslo\n"
+	wantParts(t, importWith(w, "users", "csv", `"key":"badge"`, file), "1 updated, 1 failed", "make it readOnly")
+	w.Must("PUT", "/acme/shop/users/_settings", w.Admin, `{"readOnly":["role","badge"]}`)
+	wantParts(t, importWith(w, "users", "csv", `"key":"badge"`, file), "2 updated, 0 failed")
+}
+
 func TestNamesOfOneEntityDoNotFailTheRowsOfOthers(t *testing.T) {
 	t.Parallel()
 	w := resttest.NewTransferEnv(t)
