@@ -121,7 +121,7 @@ func (m *metadata) set(key string, value []byte) error {
 		m.fileName = cmp.Or(m.fileName, string(value))
 	case "type":
 		m.fileType = cmp.Or(m.fileType, string(value))
-	case "relativePath", "absolutePath": // Uppy adds the file's location on the client by itself.
+	case "relativePath", "absolutePath", "authorName", "authorUrl": // Uppy adds these by itself.
 	case "properties":
 		m.properties = value
 	case "entity":

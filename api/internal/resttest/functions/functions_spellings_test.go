@@ -116,7 +116,7 @@ export const check = before('slots', ({ entity }) => {
   if (entity.slot?.at < '2027' || entity.area?.map?.secret) throw new Rejection('denied', 'denied')
   if (entity.shop && Object.hasOwn(entity.shop, 'verified')) throw new Rejection('denied', 'denied')
   const { clips = [] } = entity
-  const lengths = clips.filter((clip) => clip.filter).map((clip) => clip.length)
+  const lengths = clips.filter.call(clips, (clip) => clip.filter).map((clip) => clip.length)
   return { ...entity, seen: [clips.length, lengths, clips.at(0)?.at ?? null, [...clips].length, Object.keys(clips)] }
 })`)
 	for body, want := range map[string]string{

@@ -307,7 +307,7 @@ function checkNotInElements(array, name) {
 const guardMethod = (array, name) =>
   new Proxy(array[name], {
     get(method, key) {
-      checkNotInElements(array, name)
+      if (!['call', 'apply', 'bind'].includes(key)) checkNotInElements(array, name)
       return method[key]
     },
   })
