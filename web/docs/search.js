@@ -21,7 +21,8 @@ function result({ id, group, page, title, text, terms }, position) {
   const words = new RegExp(`(?<![a-z])((?:${terms.join('|')})[a-z]*)`, 'i') // Terms are alphanumeric.
   const mark = (s) => s.split(words).map((part, i) => (i % 2 ? element('mark', {}, part) : part))
   const phrase = text.toLowerCase().indexOf(input.value.trim().toLowerCase())
-  const start = text.lastIndexOf(' ', (phrase < 0 ? text.search(words) : phrase) - 40) + 1
+  const lead = list.clientWidth < 500 ? 10 : 40 // A narrow list shows only the start of the text.
+  const start = text.lastIndexOf(' ', (phrase < 0 ? text.search(words) : phrase) - lead) + 1
   return element(
     'a',
     { href: basePath + id, id: 'searchResult' + position, role: 'option', tabIndex: -1 },

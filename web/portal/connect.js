@@ -29,7 +29,7 @@ const hasHook = (functions, collection) =>
 /** Returns a collection whose settings and hooks cannot reject the example's entity. */
 function chooseCollection({ collections = {}, access }, functions) {
   for (let n = 0; ; n++) {
-    const name = n === 0 ? 'notes' : n === 1 ? 'examples' : `trial${n}_examples`
+    const name = n === 0 ? 'examples' : `trial${n}_examples`
     const settings = collections[name]
     if (!hasHook(functions, name) && (!settings || isUnconstrained(settings, access))) return name
   }

@@ -144,6 +144,8 @@ func textOf(root ast.Node, source []byte) string {
 			if n.SoftLineBreak() {
 				b.WriteByte(' ')
 			}
+		case *ast.AutoLink:
+			b.Write(n.Label(source))
 		case *ast.FencedCodeBlock:
 			b.Write(n.Lines().Value(source))
 		}

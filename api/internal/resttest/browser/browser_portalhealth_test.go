@@ -66,7 +66,7 @@ func TestBrowserOverviewSnippetFollowsTheSettings(t *testing.T) {
 	const hook = `"functions":{"code":"import { before } from 'trellis'; export const no = before('users', () => { throw Error() })"},`
 	for i, test := range []struct{ functions, settings, description string }{
 		{"", `"autoCreateCollections":true`, "signs up a user"},
-		{"", `"collections":{"notes":{"schema":{"required":["title"]}}}`, "signs up a user"},
+		{"", `"collections":{"examples":{"schema":{"required":["title"]}}}`, "signs up a user"},
 		{"", `"roles":{"guest":[]}`, "Guests cannot sign up"},
 		{"", `"roles":{"default":["get:/**"]}`, "Users have no permission"},
 		{"", `"auth":{"requireEmailConfirmation":true}`, "must verify"},
