@@ -51,8 +51,8 @@ func (d *deletions) restore(list []savedDeletion) {
 }
 
 // deletionSaver keeps the [deletions] of both databases in a file. It saves them whenever the state
-// DB is flushed, because a restart replays, and so records again, only the later deletions. They are
-// only hints, so it logs its errors.
+// DB is flushed, because a restart replays, and so records again, only the later deletions. They
+// are only hints, so it logs its errors.
 type deletionSaver struct {
 	flushed    chan struct{} // signals the start of a flush
 	stop, done chan struct{} // nil until start is called

@@ -128,9 +128,9 @@ func (rp *Repairer) ServeSurvey(ctx context.Context, q rpc.Survey) (s Survivor, 
 	return s, err
 }
 
-// awaitReplica returns the local replica of partition p, or nil if the node has none. It waits up to
-// [openTimeout] while the replica is being opened or deleted, because an error would make the node
-// look lost.
+// awaitReplica returns the local replica of partition p, or nil if the node has none. It waits up
+// to [openTimeout] while the replica is being opened or deleted, because an error would make the
+// node look lost.
 func (rp *Repairer) awaitReplica(ctx context.Context, p entity.Partition) (*replica.Replica, error) {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()

@@ -233,8 +233,8 @@ func (c *call) checkLimits(length uint64) error {
 	return c.store.CheckSpace()
 }
 
-// clientOf returns the [entity.Upload.Client] of a caller who is not an application user. Guests are
-// told apart by their address, or by their /64 network for IPv6.
+// clientOf returns the [entity.Upload.Client] of a caller who is not an application user. Guests
+// are told apart by their address, or by their /64 network for IPv6.
 func clientOf(caller entity.ID, address netip.Addr) entity.ID {
 	if !caller.IsZero() {
 		return caller

@@ -169,7 +169,8 @@ func TestBrowserDocs(t *testing.T) {
 }
 
 // TestBrowserDocsSearch checks the first result for typical queries in the real documentation. To
-// fix a failure, improve a heading, a link in docs/README.md or the synonyms in web/docs/ranking.js.
+// fix a failure, improve a heading, a link in docs/README.md or the synonyms in
+// web/docs/ranking.js.
 func TestBrowserDocsSearch(t *testing.T) {
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Docs = os.DirFS("../../../..") }})
 	v := visit(t, s.URL)

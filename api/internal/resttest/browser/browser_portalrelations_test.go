@@ -63,7 +63,8 @@ func TestBrowserPortalSuggestsRelations(t *testing.T) {
 	}
 }
 
-// TestBrowserPortalRuleMenus checks the entries of the menus, and that the server accepts each rule.
+// TestBrowserPortalRuleMenus checks the entries of the menus, and that the server accepts each
+// rule.
 func TestBrowserPortalRuleMenus(t *testing.T) {
 	m := startAppManager(t, "dana", "dana-secret")
 	m.call("POST", "/management/orgs/acme/apps", `{"name":"forum","access":"owner"}`)
