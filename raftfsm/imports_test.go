@@ -67,12 +67,16 @@ func TestTasksOfAnApplicationAreBounded(t *testing.T) {
 // removes its own task. A running replica must enforce the task limit in the same way as a
 // restarted replica, which counts the stored tasks.
 func TestTasksAreCountedAsStored(t *testing.T) {
-	t.Run("last step", func(t *testing.T) { countAfterStep(t, true, 1) })
-	t.Run("intermediate step", func(t *testing.T) { countAfterStep(t, false, 0) })
+	t.Run("last step", func(t *testing.T) { countAfterStep(t, 14, true, 1) })
+	// Since protocol 14, the task does not count toward the limit even while it exists.
+	t.Run("intermediate step", func(t *testing.T) { countAfterStep(t, 14, false, 1) })
+	t.Run("last step in protocol 13", func(t *testing.T) { countAfterStep(t, 13, true, 1) })
+	t.Run("intermediate step in protocol 13", func(t *testing.T) { countAfterStep(t, 13, false, 0) })
 }
 
-func countAfterStep(t *testing.T, finish bool, capacity int) {
+func countAfterStep(t *testing.T, protocol uint32, finish bool, capacity int) {
 	f := newFixture(t, 3, 4)
+	f.protocol = protocol
 	put := func(n int) *fault.Error {
 		return f.try(command.PutTask{Task: command.NewTask{ID: idOf(n), Kind: "x", Priority: entity.Idle}}).Fault
 	}

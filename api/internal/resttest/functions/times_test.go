@@ -174,7 +174,8 @@ func TestDeclaredTimeIsComparedOnlyWithTimes(t *testing.T) {
 }
 
 func TestTimeCanHaveAlternativeValues(t *testing.T) {
-	r := apitest.NewSharedRest(t)
+	guest := apitest.NewSharedRest(t)
+	r := guest.As(guest.Admin)
 	const either = `{"anyOf": [{"type": "string", "format": "date-time"}, %s]}`
 	schema := fmt.Sprintf(`"schema": {"properties": {"ends": `+either+`, "starts": `+either+`, "paid": `+either+`}}`,
 		`{"const": "never"}`, `{"type": "integer"}`, `{"type": "null"}`)
