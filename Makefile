@@ -112,7 +112,7 @@ e2e:
 
 # Runs the tests of the Usergrid API against a server without extensions.
 core:
-	APITEST_CORE=1 $(GO) test -vet=off $(if $(SHORT),-short) -count 1 ./api/internal/resttest/usergrid/...
+	APITEST_CORE=1 $(GO) test -vet=off $(if $(SHORT),-short) -count 1 ./api/internal/resttest/usergrid
 
 # Runs the API tests with every request sent to a node that has no replica of the application.
 forwarded:

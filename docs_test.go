@@ -188,7 +188,7 @@ func TestDocumentationSite(t *testing.T) {
 			{"/docs/repository/CONTRIBUTING.md", 200, "text/markdown", "sandbox", "contributing_test.go` in the source repository"},
 			{"/llms.txt", 200, "text/plain", "", "# Trellis\n\n> Trellis is a backend"},
 			{"/llms.txt", 200, "text/plain", "", "\n## Data\n\n- [Create, read, update and delete data](" + c.server + "/docs/guides/crud.md): This guide shows the basic CRUD operations on JSON documents.\n"},
-			{"/docs/repository/CONTRIBUTING", 200, "text/html", strict, `In the source repository">api/internal/resttest/operations/contributing_test.go<`},
+			{"/docs/repository/CONTRIBUTING", 200, "text/html", strict, `In the source repository">api/internal/resttest/extensions/contributing_test.go<`},
 			{"/docs/examples/todo.html", 200, "text/html", strict, "&lt;script"},
 			{"/docs/examples/todo.html?raw", 200, "text/plain", "sandbox", "<script"},
 			{"/docs/api/viewer", 200, "text/html", "sandbox allow-scripts; default-src 'none'", "<rapi-doc"},

@@ -9,7 +9,7 @@ import (
 // by "make core".
 func WithoutExtensions() bool { return os.Getenv("APITEST_CORE") != "" }
 
-// RequireExtension skips a test if servers have no extensions. It is for the tests below
+// RequireExtension skips a test if servers have no extensions. It is for the tests in
 // resttest/usergrid that check how the named extension works with the Usergrid API.
 func RequireExtension(tb testing.TB, name string) {
 	tb.Helper()

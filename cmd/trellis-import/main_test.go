@@ -10,7 +10,7 @@ import (
 	"github.com/trellisdb/trellis/internal/buildinfo"
 )
 
-const parseExport = "internal/parse/testdata/mongo"
+const parseExport = "testdata/parse/mongo"
 
 func TestCommandLine(t *testing.T) {
 	for _, c := range []struct{ args, output, err string }{

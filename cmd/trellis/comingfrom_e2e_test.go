@@ -19,7 +19,7 @@ import (
 func TestMigrationGuideCommands(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	for name, from := range map[string]string{"usergrid-export": "internal/usergrid/testdata/management", "parse-export": "../trellis-import/internal/parse/testdata/mongo", "parse-odd": "../trellis-import/internal/parse/testdata/odd"} {
+	for name, from := range map[string]string{"usergrid-export": "testdata/usergrid/management", "parse-export": "../trellis-import/testdata/parse/mongo", "parse-odd": "../trellis-import/testdata/parse/odd"} {
 		if err := os.CopyFS(filepath.Join(dir, name), os.DirFS(from)); err != nil {
 			t.Fatal(err)
 		}

@@ -112,7 +112,7 @@ func TestTestsInDocumentsExist(t *testing.T) {
 var skipsIfShort = regexp.MustCompile(`testing\.Short\(\) \{\s*t\.Skip`)
 
 // checkNamedTests checks that the tests in text exist and, if short is true, run with -short. A
-// test without a package must be one of the sign-in tests.
+// test without a package must be in resttest/extensions.
 func checkNamedTests(t *testing.T, text string, short bool) {
 	t.Helper()
 	named := regexp.MustCompile("(?:`([a-z0-9/]+)` )?`(Test\\w+)`").FindAllStringSubmatch(text, -1)
@@ -120,7 +120,7 @@ func checkNamedTests(t *testing.T, text string, short bool) {
 		t.Errorf("%d test names are well formed, %d in all", len(named), strings.Count(text, "`Test"))
 	}
 	for _, m := range named {
-		dir := cmp.Or(m[1], "api/internal/resttest/signin")
+		dir := cmp.Or(m[1], "api/internal/resttest/extensions")
 		files, err := filepath.Glob(filepath.Join(repositoryRoot, filepath.FromSlash(dir), "*_test.go"))
 		if err != nil {
 			t.Fatal(err)

@@ -52,7 +52,7 @@ func checkMonitoredMetricsExist(t *testing.T, exposed string) {
 	// These metrics exist only if an object store is configured.
 	lazy = append(lazy, "trellis_tombstones_written_total", "trellis_tombstones_expired_total", "trellis_files_moved_bytes_total")
 	lazy = append(lazy, "trellis_application_quota_used_ratio", "trellis_application_allowance_used_ratio") // only if a quota is set
-	known, err := os.ReadFile("../../api/internal/resttest/operations/testdata/metrics.golden")
+	known, err := os.ReadFile("../../api/internal/resttest/extensions/testdata/metrics.golden")
 	if err != nil {
 		t.Fatal(err)
 	}

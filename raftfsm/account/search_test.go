@@ -103,7 +103,7 @@ func TestSearchDetectsEachMissingInvariant(t *testing.T) {
 	}
 }
 
-// TestSampleTraces records the traces that TestAccountTraces in resttest/signin replays over HTTP,
+// TestSampleTraces records the traces that TestAccountTraces in resttest/extensions replays over HTTP,
 // each with the state in which it must end.
 func TestSampleTraces(t *testing.T) {
 	// These actions need a link that the server sends only under other policies, need a deployed

@@ -31,4 +31,7 @@
 //   - email renders and delivers emails.
 //   - requestlog keeps a node's recent requests, and statistics for each application.
 //   - redact removes secrets from support bundles.
+//
+// Tests that need only the exported names of one of these packages are in this directory. They
+// share a test binary, because each further binary takes time to link.
 package base

@@ -1,13 +1,10 @@
 // Package resttest provides the fixtures that several packages of REST tests share. Those tests use
 // a whole server through its REST API, and are in the packages below this one:
 //
-//   - usergrid/entities: the Usergrid API of an application, including push notifications
-//   - usergrid/accounts: Usergrid's accounts, tokens and management API
-//   - signin: further sign-in methods, sessions, API keys and the audit log
+//   - usergrid: the Usergrid API, including accounts, management and push notifications
 //   - functions: functions, live queries and webhooks
-//   - data: schemas, teams, batches, retries, quotas, sites, exports and imports
+//   - extensions: all other extensions, such as sign-in methods, schemas, exports and metrics
 //   - routes: access, OpenAPI and resource limits, for every route
-//   - operations: metrics, HTTPS, key rotation, repairs and moves between nodes
 //   - browser: the portal and other pages, in Chromium
 //
 // There are only a few packages because each test binary that contains the server takes seconds to

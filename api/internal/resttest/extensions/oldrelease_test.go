@@ -1,0 +1,205 @@
+package extensions_test
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/internal/testutil/waittest"
+	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/raftfsm/verify"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// oldReleaseFile returns the contents of a file that an earlier release created; see create.sh in
+// the same directory.
+func oldReleaseFile(t *testing.T, name string) string {
+	t.Helper()
+	f, err := os.Open(filepath.Join("testdata", name+".gz"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	r, err := gzip.NewReader(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := io.ReadAll(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+// wantFirstReleaseData reads and changes the sandbox's data as a guest.
+func wantFirstReleaseData(c quotaClient) {
+	c.Helper()
+	guest := c.As("")
+	for path, want := range map[string]string{
+		"/items?ql=kind='light'+order+by+price+desc&limit=1": "lamp",
+		"/items?ql=text+contains+'bright'":                   "lamp",
+		"/notes":                                             "public",
+		"/users/ann/likes":                                   "lamp",
+		"/groups/staff/users":                                "ann@example.test",
+		"/users/ann/feed":                                    "hello",
+		"/counters?counter=visits&start_time=1600000000000&end_time=1800000000000": `"value":7`,
+	} {
+		if body := guest.OK("GET", path, "").Body; !strings.Contains(body, want) || strings.Contains(body, "secret") || strings.Contains(body, "bulb") {
+			c.Errorf("GET %s: got %s, want only %s", path, body, want)
+		}
+	}
+	if _, _, file := guest.Exchange("GET", c.App+"/items/lamp", "", "Accept", "image/png"); file != "picture of a lamp" {
+		c.Errorf("got the file %q", file)
+	}
+	guest.Fails("POST", "/items", `{"name":"lamp"}`, 400, "duplicate_unique_property_exists")
+	guest.Fails("PUT", "/items/lamp", `{"price":"high"}`, 400, "illegal_argument")
+	guest.OK("PUT", "/items/bulb", `{"price":3}`)
+	guest.OK("DELETE", "/items/lamp", "")
+	c.check()
+}
+
+// oldDataDirectory extracts the archive of a data directory, and returns its path.
+func oldDataDirectory(t *testing.T, name string) string {
+	t.Helper()
+	dir := t.TempDir()
+	archive := tar.NewReader(strings.NewReader(oldReleaseFile(t, name)))
+	for {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return dir
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		if header.Typeflag == tar.TypeDir {
+			continue
+		}
+		path := filepath.Join(dir, header.Name)
+		data, err := io.ReadAll(archive)
+		if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// restoreOldBackup restores a backup file into dir.
+func restoreOldBackup(t *testing.T, name, dir string) error {
+	backup := strings.NewReader(oldReleaseFile(t, name))
+	_, err := recovery.Restore(t.Context(), recovery.Config{Storage: storage.DefaultConfig(dir)}, backup)
+	return err
+}
+
+func TestOldBackupsAreRejected(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]struct{ release, reason string }{
+		"release-0.1.0/backup.tar":  {"0.3", "backup has protocol 9"},
+		"upgraded/backup-0.2.1.tar": {"0.3", `collection "books"`},
+		"upgraded/backup-0.3.0.tar": {"0.4", "backup has protocol 12"},
+	} {
+		dir := filepath.Join(t.TempDir(), "restored")
+		message := fmt.Sprint(restoreOldBackup(t, name, dir))
+		if !strings.Contains(message, "backup requires Trellis "+want.release) || !strings.Contains(message, want.reason) {
+			t.Errorf("%s: got %s, want release %s and %q", name, message, want.release, want.reason)
+		}
+		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s: the directory was not deleted: %v", name, err)
+		}
+	}
+}
+
+func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
+	t.Parallel()
+	dir := oldDataDirectory(t, "upgraded/data-0.3.0.tar")
+	// Opening Pebble replaces its bookkeeping files, and may compact the tables of the Raft log.
+	contents := func() map[string]string {
+		files := map[string]string{}
+		for _, pattern := range []string{"*", "state/*.sst"} {
+			paths, _ := filepath.Glob(filepath.Join(dir, pattern))
+			for _, path := range paths {
+				data, _ := os.ReadFile(path) // A directory has no contents.
+				files[path] = string(data)
+			}
+		}
+		return files
+	}
+	before := contents()
+	for range 2 {
+		_, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true})
+		if message := fmt.Sprint(err); !strings.Contains(message, "cluster uses protocol 12") || !strings.Contains(message, "to Trellis 0.4 first") {
+			t.Fatalf("got %s, want the remedy", message)
+		}
+	}
+	after := contents()
+	for path, want := range before {
+		if after[path] != want {
+			t.Errorf("%s has changed", path)
+		}
+	}
+}
+
+func TestUpgradedDataDirectoryOpens(t *testing.T) {
+	t.Parallel()
+	wantUpgradedData(t, oldDataDirectory(t, "upgraded/data-0.4.0.tar"))
+}
+
+func TestUpgradedBackupIsRestored(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "restored")
+	if err := restoreOldBackup(t, "upgraded/backup-0.4.0.tar", dir); err != nil {
+		t.Fatal(err)
+	}
+	wantUpgradedData(t, dir)
+}
+
+// wantUpgradedData starts a server on data that release 0.1.0 wrote and that 0.2.1, 0.3.0
+// and 0.4.0 upgraded, and reads, changes and verifies the data.
+func wantUpgradedData(t *testing.T, dir string) {
+	s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Direct: true, Config: func(c *server.Config) { c.Directory.NewApplicationQuota = 1 }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	apitest.Cleanup(t, func() { _ = s.Close() })
+	waittest.Until(t, "the protocol is raised", func() bool { return s.Node.Protocol() == entity.Protocol })
+	w := &apitest.World{T: t, Server: s}
+	w.Login("dana", apitest.Password)
+	w.OK(resttest.PasswordGrant(s.App+"/token", "ann", apitest.Password, ""))
+	c := quotaClient{resttest.SiteClient{Rest: &apitest.Rest{T: t, Server: s}}}
+
+	// Release 0.1.0 had no usage counters, and its applications must not get the quota of new ones.
+	waittest.Until(t, "the count is complete", func() bool { return c.get("", "counting") == false })
+	if used := c.used(); used < 513*258 || apitest.Number(c.get("", "bytes")) != 0 {
+		t.Errorf("usage is %d bytes and the quota is %v, want more than 513 entities and no quota", used, c.get("", "bytes"))
+	}
+	const search = "/books?ql=search('%E3%81%84%E3%82%84%E3%81%BB%E3%82%93',title)" // いやほん, which 0.2.1 did not find
+	if body := c.OK("GET", search, "").Body; !strings.Contains(body, "tea") || strings.Contains(body, "coffee") {
+		t.Errorf("search returned %s", body)
+	}
+	c.OK("PUT", "/books/tea", `{"title":"Green tea"}`)
+	wantFirstReleaseData(c)
+
+	v, err := s.Node.View(t.Context(), entity.Management)
+	if err != nil {
+		t.Fatal(err)
+	}
+	report, err := verify.Partition(t.Context(), v)
+	if err := errors.Join(err, v.Close()); err != nil || report.Found > 0 {
+		t.Errorf("verification of the system partition failed: %v %v", err, report.Problems)
+	}
+}
+
+func TestExportOfFirstReleaseIsImported(t *testing.T) {
+	c, export := openQuotaClient(t, nil), oldReleaseFile(t, "release-0.1.0/export.ndjson")
+	for _, part := range []string{"entities", "edges"} {
+		manageSite(c.SiteClient, "POST", sandboxManagement+"/import?part="+part, "application/x-ndjson", export, 200)
+	}
+	wantFirstReleaseData(c)
+}
