@@ -24,8 +24,8 @@ func TestMigrationGuideCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	createPocketBase(t, filepath.Join(dir, "pb_data"), "../trellis-import/internal/pocketbase/testdata/data.sql")
-	createPocketBase(t, filepath.Join(dir, "pb_odd"), "../trellis-import/internal/pocketbase/testdata/odd.sql")
+	createPocketBase(t, filepath.Join(dir, "pb_data"), "../trellis-import/testdata/pocketbase/data.sql")
+	createPocketBase(t, filepath.Join(dir, "pb_odd"), "../trellis-import/testdata/pocketbase/odd.sql")
 	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
 	request := func(method, path, body string) (int, string) {
 		t.Helper()

@@ -65,7 +65,7 @@ func TestImportExposesNoData(t *testing.T) {
 			t.Fatal(err)
 		}
 		dir := t.TempDir()
-		createPocketBase(t, dir, "../trellis-import/internal/pocketbase/testdata/access.sql")
+		createPocketBase(t, dir, "../trellis-import/testdata/pocketbase/access.sql")
 		uploads := map[string]string{"offer.docx": archive.String(), "log.gz": compressed.String(), "data.db": "an upload"}
 		writeFiles(t, filepath.Join(dir, "storage/d/d1"), uploads)
 		writeFiles(t, dir, map[string]string{"storage/d/d1/contract.pdf": "s3cret", "backups/old.zip": archive.String()})

@@ -9,6 +9,16 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 )
 
+func TestGravatar(t *testing.T) {
+	r := newSharedRest(t)
+	// This example is from the Gravatar documentation.
+	const want = "http://www.gravatar.com/avatar/0bc83cb571cd1c50ba6f3e8a78ef1346"
+	user := r.OK("POST", "/users", `{"username":"ana","email":" MyEmailAddress@example.com "}`).Entity()
+	if got := user["picture"]; got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
+}
+
 func TestUserCreate(t *testing.T) {
 	r := newSharedRest(t)
 	a := r.OK("POST", "/user", `{"username":"Ana","email":"MyEmailAddress@example.com","name":"Ana Ruiz","password":"sunny-day-9","pin":"1234","city":"Lugo","activated":false,"confirmed":true,"disabled":true,"uuid":"x"}`)

@@ -1,4 +1,4 @@
-package pocketbase_test
+package main
 
 import (
 	"os"
@@ -17,13 +17,13 @@ import (
 // TestDataDirectory builds PocketBase data directories from the files in testdata, and compares the
 // converted lines with the expected output.
 func TestDataDirectory(t *testing.T) {
-	datadriven.RunTest(t, "testdata/records", func(t *testing.T, d *datadriven.TestData) string {
+	datadriven.RunTest(t, "testdata/pocketbase/records", func(t *testing.T, d *datadriven.TestData) string {
 		statements := "data"
 		if d.HasArg("of") {
 			d.ScanArgs(t, "of", &statements)
 		}
 		dir := t.TempDir()
-		if err := pocketbasetest.Create(dir, "testdata/"+statements+".sql"); err != nil {
+		if err := pocketbasetest.Create(dir, "testdata/pocketbase/"+statements+".sql"); err != nil {
 			t.Fatal(err)
 		}
 		return strings.ReplaceAll(importertest.DumpConverted(t, dir, func(files []importer.File, to *importer.Spool) error {
@@ -51,6 +51,24 @@ func TestSignUpRequiresPasswordSignIn(t *testing.T) {
 		got := importertest.DumpConverted(t, dir, func(files []importer.File, to *importer.Spool) error { return pocketbase.Read(files, "", to) })
 		if strings.Contains(got, "create: true") != allowed || strings.Contains(got, "sign-up is disabled") == allowed {
 			t.Errorf("%s:\n%s", options, got)
+		}
+	}
+}
+
+func TestAttributesContainTheOriginalFileName(t *testing.T) {
+	dir := t.TempDir()
+	if err := pocketbasetest.Create(dir, "testdata/pocketbase/data.sql"); err != nil {
+		t.Fatal(err)
+	}
+	attributes := filepath.Join(dir, "storage/pbc_1125843985/postpostpost001/one_bfnfs21pyy.txt.attrs")
+	for _, key := range []string{"original-filename", "original_filename"} {
+		text := `{"user.content_type":"application/pdf","user.metadata":{"` + key + `":"Offer 2026.pdf"}}`
+		if err := os.WriteFile(attributes, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		got := importertest.Dump(t, dir, func(files []importer.File, to *importer.Spool) error { return pocketbase.Read(files, "", to) })
+		if want := `"metadata":{"content-type":"application/pdf","filename":"Offer 2026.pdf"}`; !strings.Contains(got, want) {
+			t.Errorf("%s: the conversion lacks %s:\n%s", key, want, got)
 		}
 	}
 }

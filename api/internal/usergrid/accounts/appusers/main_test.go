@@ -1,9 +1,0 @@
-package appusers
-
-import (
-	"testing"
-
-	"github.com/trellisdb/trellis/internal/testutil/leaktest"
-)
-
-func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }
