@@ -103,8 +103,8 @@ func TestSearchDetectsEachMissingInvariant(t *testing.T) {
 	}
 }
 
-// TestSampleTraces records the traces that TestAccountTraces in resttest/extensions replays over HTTP,
-// each with the state in which it must end.
+// TestSampleTraces records the traces that TestAccountTraces in resttest/extensions replays over
+// HTTP, each with the state in which it must end.
 func TestSampleTraces(t *testing.T) {
 	// These actions need a link that the server sends only under other policies, need a deployed
 	// function, or add no state.
