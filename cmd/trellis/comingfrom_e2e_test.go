@@ -19,13 +19,13 @@ import (
 func TestMigrationGuideCommands(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	for name, from := range map[string]string{"usergrid-export": "internal/usergrid/testdata/management", "parse-export": "../trellis-import/internal/parse/testdata/mongo", "parse-odd": "../trellis-import/internal/parse/testdata/odd"} {
+	for name, from := range map[string]string{"usergrid-export": "testdata/usergrid/management", "parse-export": "../trellis-import/testdata/parse/mongo", "parse-odd": "../trellis-import/testdata/parse/odd"} {
 		if err := os.CopyFS(filepath.Join(dir, name), os.DirFS(from)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	createPocketBase(t, filepath.Join(dir, "pb_data"), "../trellis-import/internal/pocketbase/testdata/data.sql")
-	createPocketBase(t, filepath.Join(dir, "pb_odd"), "../trellis-import/internal/pocketbase/testdata/odd.sql")
+	createPocketBase(t, filepath.Join(dir, "pb_data"), "../trellis-import/testdata/pocketbase/data.sql")
+	createPocketBase(t, filepath.Join(dir, "pb_odd"), "../trellis-import/testdata/pocketbase/odd.sql")
 	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
 	request := func(method, path, body string) (int, string) {
 		t.Helper()
