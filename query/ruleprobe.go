@@ -47,8 +47,7 @@ type costlyMemoKey struct{}
 // costlyProbesOf returns the results that all readers of a view share. They are valid only for a
 // caller whose groups and properties were read from that view.
 func costlyProbesOf(v *storage.View) *costlyProbes {
-	c, _ := v.Memo().LoadOrStore(costlyMemoKey{}, new(costlyProbes))
-	return c.(*costlyProbes)
+	return v.Memo(costlyMemoKey{}, new(costlyProbes)).(*costlyProbes)
 }
 
 func (c *costlyProbes) get(key costlyKey) (probeResult, bool) {

@@ -26,24 +26,26 @@ const corruptRetryDelay = 100 * time.Millisecond
 
 // corruptions caches the file that lists the partitions with corrupt files in the state DB.
 type corruptions struct {
-	writing sync.Mutex // held while the file is replaced
-	errors  atomic.Pointer[map[entity.Partition]string]
+	writing sync.Mutex   // held while the file is replaced
+	errors  atomic.Value // holds a map[entity.Partition]string
 	found   atomic.Uint64
 
-	stopReclaim atomic.Pointer[context.CancelFunc] // cancels the latest call of [Store.Reclaim]
+	stopReclaim atomic.Value // holds the context.CancelFunc of the latest call of [Store.Reclaim]
 }
 
 // Corrupt returns the first error of each partition whose state has a corrupt file. An entry
 // survives restarts, until the state is replaced or passes [View.Verify]. The caller must not
 // modify the result.
-func (s *Store) Corrupt() map[entity.Partition]string { return *s.corruptions.errors.Load() }
+func (s *Store) Corrupt() map[entity.Partition]string {
+	return s.corruptions.errors.Load().(map[entity.Partition]string)
+}
 
 // Corruptions returns the number of additions to [Store.Corrupt] since the store was opened.
 func (s *Store) Corruptions() uint64 { return s.corruptions.found.Load() }
 
 func (s *Store) loadCorruptions() error {
 	all := map[entity.Partition]string{}
-	s.corruptions.errors.Store(&all)
+	s.corruptions.errors.Store(all)
 	content, err := readFile(s.fs, s.path(corruptName), 16<<20)
 	if err == nil {
 		err = json.Unmarshal(content, &all)
@@ -77,9 +79,9 @@ func (s *Store) setCorrupt(p entity.Partition, cause error) bool {
 	if err != nil {
 		s.Halt(fmt.Errorf("record corruption of partition %d: %w", p, errors.Join(err, cause)))
 	}
-	s.corruptions.errors.Store(&all)
-	if stop := s.corruptions.stopReclaim.Load(); stop != nil {
-		(*stop)()
+	s.corruptions.errors.Store(all)
+	if stop, ok := s.corruptions.stopReclaim.Load().(context.CancelFunc); ok {
+		stop()
 	}
 	return true
 }
@@ -187,7 +189,7 @@ func (c *containment) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 
 func (c *containment) checkRewrite(input *pebble.BlobFileInfo) error {
 	cause := c.store.scrubFile(c.pacer.newThrottle(context.Background()), uint64(input.DiskFileNum), blobSuffix)
-	db := c.pacer.db.Load()
+	db, _ := c.pacer.db.Load().(*dbHandle)
 	if !isCorruption(cause) || db == nil {
 		return cause
 	}

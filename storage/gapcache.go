@@ -144,12 +144,12 @@ type gapTable struct {
 // gapCache holds the known gaps of a partition. It is safe for concurrent use. A writer must update
 // it after incrementing statePart.started, and before its changes become visible.
 type gapCache struct {
-	mu    sync.Mutex               // serializes updates
-	table atomic.Pointer[gapTable] // nil if both lists are empty
+	mu    sync.Mutex   // serializes updates
+	table atomic.Value // holds a *gapTable; nil if both lists are empty
 }
 
 func (c *gapCache) load() gapTable {
-	if t := c.table.Load(); t != nil {
+	if t, _ := c.table.Load().(*gapTable); t != nil {
 		return *t
 	}
 	return gapTable{}
@@ -161,7 +161,7 @@ func (c *gapCache) update(change func(gapTable) gapTable) {
 	if t := change(c.load()); len(t.gaps)+len(t.watched) > 0 {
 		c.table.Store(&gapTable{t.gaps, t.watched})
 	} else {
-		c.table.Store(nil)
+		c.table.Store((*gapTable)(nil))
 	}
 }
 
@@ -188,7 +188,7 @@ func (i *Iterator) loadGaps(lower, upper []byte) {
 	i.lower = lower
 	i.upper = upper
 	i.skipper = nil
-	t := i.part.gaps.table.Load()
+	t, _ := i.part.gaps.table.Load().(*gapTable)
 	if t == nil || lower == nil || upper == nil {
 		return
 	}

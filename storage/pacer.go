@@ -55,12 +55,12 @@ type pacer struct {
 	memtable uint64 // size of one memtable, in bytes
 	start    time.Time
 
-	db        atomic.Pointer[dbHandle] // nil while the database is being opened or closed
-	committed atomic.Int64             // time of the last commit, in nanoseconds since start
-	filled    atomic.Uint64            // bytes committed since the last flush started
-	urgent    atomic.Int32             // number of callers waiting for a flush
-	read      atomic.Bool              // whether a view was opened since a throttle last checked
-	flushing  sync.Mutex               // held while a Pebble flush is running
+	db        atomic.Value  // holds a *dbHandle; nil while the database is being opened or closed
+	committed atomic.Int64  // time of the last commit, in nanoseconds since start
+	filled    atomic.Uint64 // bytes committed since the last flush started
+	urgent    atomic.Int32  // number of callers waiting for a flush
+	read      atomic.Bool   // whether a view was opened since a throttle last checked
+	flushing  sync.Mutex    // held while a Pebble flush is running
 }
 
 // newPacer wraps opts.FS in a new pacer. The pacer must wrap the disk monitor, or its delays
@@ -130,7 +130,7 @@ func (p *pacer) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	if err != nil {
 		return f, err
 	}
-	db := p.db.Load()
+	db, _ := p.db.Load().(*dbHandle)
 	isThrottled := category == categoryFlush || category == categoryCompaction
 	if db == nil || !isThrottled {
 		return f, nil

@@ -6,7 +6,8 @@ import "github.com/cockroachdb/pebble/v2"
 // that other packages can reach. The compiler instantiates every generic type that is reachable
 // from an imported type, even through unexported fields and methods. For Pebble, that takes several
 // seconds in each importing package. For the same reason, a handle is unwrapped by a function
-// instead of a method. TestPebbleTypesAreHidden enforces the rule.
+// instead of a method, and the reachable types use atomic.Value instead of atomic.Pointer.
+// TestPebbleTypesAreHidden enforces the rule.
 
 // dbHandle refers to a [pebble.DB].
 type dbHandle struct{ db any }

@@ -10,9 +10,10 @@ import (
 	"testing"
 )
 
-// TestPebbleTypesAreHidden verifies that no exported declaration leads to a Pebble type; see
-// pebblehandles.go. The interfaces of package vfs are exempt, because they contain no generic
-// types. The test walks the source, because reflection cannot list unexported methods.
+// TestPebbleTypesAreHidden verifies that no exported declaration leads to a Pebble type, an
+// atomic.Pointer or a sync.Map; see pebblehandles.go. The interfaces of package vfs are exempt,
+// because they contain no generic types. The test walks the source, because reflection cannot list
+// unexported methods.
 func TestPebbleTypesAreHidden(t *testing.T) {
 	uses, forbidden := declaredTypeUses(t)
 	routes := map[string]string{} // how each reachable name is reached
@@ -25,7 +26,8 @@ func TestPebbleTypesAreHidden(t *testing.T) {
 	for ; len(queue) > 0; queue = queue[1:] {
 		from := queue[0]
 		for _, name := range uses[from] {
-			if qualifier, _, ok := strings.Cut(name, "."); ok && forbidden[qualifier] {
+			qualifier, _, qualified := strings.Cut(name, ".")
+			if (qualified && forbidden[qualifier]) || name == "atomic.Pointer" || name == "sync.Map" {
 				t.Errorf("other packages can reach %s through %s", name, routes[from])
 			} else if routes[name] == "" {
 				routes[name], queue = routes[from]+" -> "+name, append(queue, name)

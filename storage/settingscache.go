@@ -13,8 +13,9 @@ import (
 const maxCachedSettings = 4 << 10
 
 // settingsCache holds decoded collection settings. It is indexed by the hash of the stored record,
-// so it needs no invalidation. A collision replaces the older entry.
-type settingsCache [128]atomic.Pointer[decodedSettings]
+// so it needs no invalidation. A collision replaces the older entry. A slot holds a
+// *decodedSettings.
+type settingsCache [128]atomic.Value
 
 type decodedSettings struct {
 	record   []byte
@@ -32,7 +33,7 @@ func SharedSettings(v *View, app entity.AppID, c entity.CollectionID) (_ *entity
 		return new(entity.DefaultSettings()), 0, nil
 	}
 	slot := &v.state.settings[maphash.Bytes(v.state.rows.seed, record)%uint64(len(v.state.settings))]
-	if d := slot.Load(); d != nil && bytes.Equal(d.record, record) {
+	if d, ok := slot.Load().(*decodedSettings); ok && bytes.Equal(d.record, record) {
 		return &d.settings, len(record), nil
 	}
 	d := new(decodedSettings)

@@ -92,7 +92,7 @@ func (part *statePart) releaseSnapshot(snap *sharedSnapshot) error {
 
 // retireAll retires the shared snapshots of all partitions.
 func (s *State) retireAll() {
-	for _, part := range *s.parts.all.Load() {
+	for _, part := range s.allParts() {
 		part.snapshots.Lock()
 		part.retire()
 		part.snapshots.Unlock()

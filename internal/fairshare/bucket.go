@@ -17,22 +17,22 @@ func (b Bucket) Charged(now time.Time, cost time.Duration) Bucket {
 }
 
 // Buckets holds a [Bucket] for each key. A missing key has a full bucket. It is not safe for
-// concurrent use.
+// concurrent use. It has no methods, because every package that can reach it would compile them.
 type Buckets[K comparable] map[K]Bucket
 
 // Charge takes a cost from the bucket of a key. A negative cost is a refund. If the map already has
 // capacity entries, a new key replaces one of the fullest buckets.
-func (m Buckets[K]) Charge(now time.Time, key K, cost time.Duration, capacity int) {
+func Charge[K comparable](m Buckets[K], now time.Time, key K, cost time.Duration, capacity int) {
 	b, known := m[key]
 	if !known {
-		m.evict(now, capacity)
+		evictBucket(m, now, capacity)
 	}
 	m[key] = b.Charged(now, cost)
 }
 
-// evict samples a few buckets and picks the fullest. It deletes that bucket if the bucket is
+// evictBucket samples a few buckets and picks the fullest. It deletes that bucket if the bucket is
 // completely full or the map is at its capacity.
-func (m Buckets[K]) evict(now time.Time, capacity int) {
+func evictBucket[K comparable](m Buckets[K], now time.Time, capacity int) {
 	const sampleSize = 8
 	var victim K
 	var least time.Duration

@@ -95,7 +95,7 @@ func (m *RateLimiter) TakeSpare(limits []Limit, reserve time.Duration) (delay ti
 func (m *RateLimiter) count(now time.Time, limits []Limit) {
 	for _, l := range limits {
 		key := rateKey{l.Owner, l.Client}
-		m.buckets.Charge(now, key, refillInterval(l.Rate), m.capacity)
+		Charge(m.buckets, now, key, refillInterval(l.Rate), m.capacity)
 		if n := m.pending[key]; m.pending != nil && len(m.pending) < m.capacity {
 			m.pending[key] = countDelta{key, l.Rate, n.count + 1}
 			select {
@@ -193,7 +193,7 @@ func (m *RateLimiter) Merge(data []byte) bool {
 	now := time.Now()
 	for _, n := range all {
 		count := min(n.count, maxDeltaSeconds*n.rate)
-		m.buckets.Charge(now, n.rateKey, time.Duration(count)*refillInterval(n.rate), m.capacity)
+		Charge(m.buckets, now, n.rateKey, time.Duration(count)*refillInterval(n.rate), m.capacity)
 	}
 	return true
 }

@@ -68,10 +68,14 @@ type Part struct {
 
 // Bucket is a client for one bucket. It is safe for concurrent use.
 type Bucket struct {
-	core      minio.Core
+	client    any // see core
 	transport *http.Transport
 	name      string
 }
+
+// core returns the client of a bucket. Neither a field nor a method of Bucket has its type, because
+// every importing package would then compile the client's generic types again.
+func core(b *Bucket) minio.Core { return minio.Core{Client: b.client.(*minio.Client)} }
 
 // Open returns a client for a bucket without contacting the object store. It returns an
 // IllegalArgument error if cfg is invalid.
@@ -112,7 +116,7 @@ func Open(cfg Config) (*Bucket, error) {
 	if err != nil {
 		return nil, fault.New(fault.IllegalArgument, "invalid object store endpoint")
 	}
-	return &Bucket{core: minio.Core{Client: client}, transport: transport, name: cfg.Bucket}, nil
+	return &Bucket{client: client, transport: transport, name: cfg.Bucket}, nil
 }
 
 // guardedTransport rejects redirects, so that an object store cannot divert requests and their
@@ -159,7 +163,7 @@ func (b *Bucket) Put(ctx context.Context, key string, r io.Reader, size int64) e
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	_, err := b.core.Client.PutObject(ctx, b.name, key, r, size, minio.PutObjectOptions{PartSize: PutPartSize, NumThreads: 1})
+	_, err := core(b).Client.PutObject(ctx, b.name, key, r, size, minio.PutObjectOptions{PartSize: PutPartSize, NumThreads: 1})
 	return b.classify(ctx, "put", key, err)
 }
 
@@ -168,7 +172,7 @@ func (b *Bucket) PutBytes(ctx context.Context, key string, data []byte) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	_, err := b.core.Client.PutObject(ctx, b.name, key, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{DisableMultipart: true})
+	_, err := core(b).Client.PutObject(ctx, b.name, key, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{DisableMultipart: true})
 	return b.classify(ctx, "put", key, err)
 }
 
@@ -179,7 +183,7 @@ func (b *Bucket) PresignGet(ctx context.Context, key string, lifetime time.Durat
 	if err := checkKey(key); err != nil {
 		return "", err
 	}
-	presigned, err := b.core.Client.PresignedGetObject(ctx, b.name, key, lifetime, params)
+	presigned, err := core(b).Client.PresignedGetObject(ctx, b.name, key, lifetime, params)
 	if err != nil {
 		return "", b.classify(ctx, "presign", key, err)
 	}
@@ -207,7 +211,7 @@ func (b *Bucket) Get(ctx context.Context, key string, offset, length int64) (io.
 	if err != nil {
 		return nil, fault.New(fault.IllegalArgument, "invalid object range: %d bytes at offset %d", length, offset)
 	}
-	body, _, _, err := b.core.GetObject(ctx, b.name, key, opts)
+	body, _, _, err := core(b).GetObject(ctx, b.name, key, opts)
 	if err != nil {
 		return nil, b.classify(ctx, "get", key, err)
 	}
@@ -223,7 +227,7 @@ func (b *Bucket) Stat(ctx context.Context, key string) (Object, error) {
 	if err := checkKey(key); err != nil {
 		return Object{}, err
 	}
-	info, err := b.core.StatObject(ctx, b.name, key, minio.StatObjectOptions{})
+	info, err := core(b).StatObject(ctx, b.name, key, minio.StatObjectOptions{})
 	if err != nil {
 		return Object{}, b.classify(ctx, "stat", key, err)
 	}
@@ -235,7 +239,7 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	err := b.classify(ctx, "delete", key, b.core.RemoveObject(ctx, b.name, key, minio.RemoveObjectOptions{}))
+	err := b.classify(ctx, "delete", key, core(b).RemoveObject(ctx, b.name, key, minio.RemoveObjectOptions{}))
 	if fault.Is(err, fault.EntityNotFound) {
 		return nil
 	}
@@ -247,7 +251,7 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 func (b *Bucket) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
 	limit = min(limit, 1000)
 	var found []Object
-	for info := range b.core.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true, MaxKeys: limit}) {
+	for info := range core(b).Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true, MaxKeys: limit}) {
 		if info.Err != nil {
 			return nil, b.classify(ctx, "list", prefix, info.Err)
 		}
@@ -267,7 +271,7 @@ func (b *Bucket) List(ctx context.Context, prefix, after string, limit int) ([]O
 // listing, it cuts each key after the first slash that follows the prefix, and omits duplicates.
 func (b *Bucket) ListLevel(ctx context.Context, prefix string) ([]string, error) {
 	var keys []string
-	for info := range b.core.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+	for info := range core(b).Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if info.Err != nil {
 			return nil, b.classify(ctx, "list", prefix, info.Err)
 		}
@@ -287,7 +291,7 @@ func (b *Bucket) StartUpload(ctx context.Context, key string) (upload string, er
 	if err := checkKey(key); err != nil {
 		return "", err
 	}
-	upload, err = b.core.NewMultipartUpload(ctx, b.name, key, minio.PutObjectOptions{})
+	upload, err = core(b).NewMultipartUpload(ctx, b.name, key, minio.PutObjectOptions{})
 	return upload, b.classify(ctx, "begin", key, err)
 }
 
@@ -295,7 +299,7 @@ func (b *Bucket) StartUpload(ctx context.Context, key string) (upload string, er
 // [MaxParts], and all except the last must have at least [MinPart] bytes. It returns an
 // EntityNotFound error if the upload no longer exists.
 func (b *Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (Part, error) {
-	part, err := b.core.PutObjectPart(ctx, b.name, key, upload, number, r, size, minio.PutObjectPartOptions{})
+	part, err := core(b).PutObjectPart(ctx, b.name, key, upload, number, r, size, minio.PutObjectPartOptions{})
 	if err != nil {
 		return Part{}, b.classify(ctx, "upload part of", key, err)
 	}
@@ -309,7 +313,7 @@ func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, parts [
 	for i, p := range parts {
 		all[i] = minio.CompletePart{PartNumber: p.Number, ETag: p.ETag}
 	}
-	_, err := b.core.CompleteMultipartUpload(ctx, b.name, key, upload, all, minio.PutObjectOptions{})
+	_, err := core(b).CompleteMultipartUpload(ctx, b.name, key, upload, all, minio.PutObjectOptions{})
 	if minio.ToErrorResponse(err).Code == "InvalidPart" {
 		return fault.Wrap(ErrInvalidPart, fault.IllegalArgument, "object store rejected the parts of object %q", key)
 	}
@@ -322,7 +326,7 @@ var ErrInvalidPart = errors.New("part of multipart upload is missing or has chan
 // AbortUpload deletes a multipart upload and its parts. It returns nil if the upload does not
 // exist.
 func (b *Bucket) AbortUpload(ctx context.Context, key, upload string) error {
-	err := b.classify(ctx, "abandon", key, b.core.AbortMultipartUpload(ctx, b.name, key, upload))
+	err := b.classify(ctx, "abandon", key, core(b).AbortMultipartUpload(ctx, b.name, key, upload))
 	if fault.Is(err, fault.EntityNotFound) {
 		return nil
 	}
@@ -333,7 +337,7 @@ func (b *Bucket) AbortUpload(ctx context.Context, key, upload string) error {
 func (b *Bucket) AbortUploads(ctx context.Context, prefix string) error {
 	for {
 		// No marker is needed, because each round deletes the uploads that it has listed.
-		page, err := b.core.ListMultipartUploads(ctx, b.name, prefix, "", "", "", uploadsPerPage)
+		page, err := core(b).ListMultipartUploads(ctx, b.name, prefix, "", "", "", uploadsPerPage)
 		if minio.ToErrorResponse(err).Code == "NoSuchUpload" { // Some stores report an empty list like this.
 			return nil
 		}

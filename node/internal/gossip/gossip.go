@@ -97,9 +97,19 @@ const (
 	keyInfo = "trellis gossip 1"
 )
 
+// memberList hides a [memberlist.Memberlist], whose generic types every package that can reach a
+// [Gossip] would otherwise compile again.
+type memberList interface {
+	Join(addresses []string) (int, error)
+	LocalNode() *memberlist.Node
+	UpdateNode(timeout time.Duration) error
+	Leave(timeout time.Duration) error
+	Shutdown() error
+}
+
 // Gossip runs the gossip protocol for the local node.
 type Gossip struct {
-	list      *memberlist.Memberlist
+	list      memberList
 	transport *transport
 	roster    *roster
 	logWriter *logWriter

@@ -10,6 +10,14 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 )
 
+// requestQueue hides a [coalescer], whose methods every package that can reach a [Link] would
+// otherwise compile again.
+type requestQueue[Q, A any] interface {
+	submit(q Q, id any, callback func(A, error))
+	do(ctx context.Context, leaderChanged <-chan struct{}, q Q) (A, error)
+	close()
+}
+
 // coalescer combines requests of type Q for a single remote node into batched RPC calls. Requests
 // that arrive while calls are in flight are sent together in the next call. A coalescer is safe for
 // concurrent use.

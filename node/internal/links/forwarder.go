@@ -39,7 +39,7 @@ type forwardKey struct {
 }
 
 type appForwarder struct {
-	coalescer[rpc.Proposal, rpc.ProposalResult]
+	queue requestQueue[rpc.Proposal, rpc.ProposalResult]
 	users int // number of active calls to forwarder.forward that use this queue; guarded by forwarder.mu
 }
 
@@ -60,7 +60,7 @@ func (f *forwarder) forward(ctx context.Context, leaderChanged <-chan struct{}, 
 		defer f.mu.Unlock()
 		a.users--
 	}()
-	return a.do(ctx, leaderChanged, p)
+	return a.queue.do(ctx, leaderChanged, p)
 }
 
 // acquire returns the request queue for key and increments its reference count. It returns nil if
@@ -79,10 +79,10 @@ func (f *forwarder) acquire(key forwardKey) *appForwarder {
 		for other, idle := range f.mu.apps {
 			if idle.users == 0 && len(f.mu.apps) >= maxIdleForwards {
 				delete(f.mu.apps, other)
-				f.closing.Go(idle.close)
+				f.closing.Go(idle.queue.close)
 			}
 		}
-		a = &appForwarder{coalescer: coalescer[rpc.Proposal, rpc.ProposalResult]{
+		a = &appForwarder{queue: &coalescer[rpc.Proposal, rpc.ProposalResult]{
 			call: f.call, maxCalls: proposeCalls, maxBatch: rpc.MaxProposals, timeout: proposeTimeout,
 			size: func(p rpc.Proposal) int { return len(p.Data) }, maxSize: rpc.MaxBytes,
 		}}
@@ -96,7 +96,7 @@ func (f *forwarder) acquire(key forwardKey) *appForwarder {
 func (f *forwarder) close() {
 	f.mu.Lock()
 	for _, a := range f.mu.apps {
-		f.closing.Go(a.close)
+		f.closing.Go(a.queue.close)
 	}
 	f.mu.apps, f.mu.closed = nil, true
 	f.mu.Unlock()

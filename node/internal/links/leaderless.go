@@ -29,11 +29,28 @@ func (l LeaderlessTimes) of(p entity.Partition) (time.Duration, bool) {
 
 // RecordLeaderless stores the times with which a peer has responded to a poll.
 func (s *Set) RecordLeaderless(id entity.NodeID, times LeaderlessTimes) {
-	s.peerLeaderless.Store(id, times)
+	s.leaderless.Lock()
+	defer s.leaderless.Unlock()
+	if s.leaderless.byPeer == nil {
+		s.leaderless.byPeer = map[entity.NodeID]LeaderlessTimes{}
+	}
+	s.leaderless.byPeer[id] = times
 }
 
 // ForgetLeaderless discards the times of a peer that has not responded to the last poll.
-func (s *Set) ForgetLeaderless(id entity.NodeID) { s.peerLeaderless.Delete(id) }
+func (s *Set) ForgetLeaderless(id entity.NodeID) {
+	s.leaderless.Lock()
+	defer s.leaderless.Unlock()
+	delete(s.leaderless.byPeer, id)
+}
+
+// peerLeaderless returns the times of a peer, and whether it has responded to the last poll.
+func (s *Set) peerLeaderless(id entity.NodeID) (times LeaderlessTimes, responded bool) {
+	s.leaderless.RLock()
+	defer s.leaderless.RUnlock()
+	times, responded = s.leaderless.byPeer[id]
+	return times, responded
+}
 
 // IsCutOff reports whether a replica of an application partition has known no leader for
 // LeaderlessTimeout while another reachable replica knows one. If no replica knows a leader,
@@ -44,19 +61,18 @@ func (s *Set) IsCutOff(r *replica.Replica) bool {
 	}
 	return slices.ContainsFunc(r.Servers(), func(server raft.Server) bool {
 		other, _ := entity.ParseServerID(string(server.ID))
-		times, responded := s.peerLeaderless.Load(other.Node)
+		times, responded := s.peerLeaderless(other.Node)
 		if !responded {
 			return false
 		}
-		_, leaderless := times.(LeaderlessTimes).of(r.Partition())
+		_, leaderless := times.of(r.Partition())
 		return !leaderless
 	})
 }
 
 // MayServe reports whether another node is believed to be able to serve requests for partition p.
 func (s *Set) MayServe(id entity.NodeID, p entity.Partition) bool {
-	stored, _ := s.peerLeaderless.Load(id)
-	times, _ := stored.(LeaderlessTimes)
+	times, _ := s.peerLeaderless(id)
 	d, _ := times.of(p)
 	return d < LeaderlessTimeout && s.cfg.Members.Alive(id) && !s.HasFailed(id)
 }

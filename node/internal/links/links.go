@@ -38,8 +38,8 @@ const (
 type Link struct {
 	client   *rpc.Client
 	propose  forwarder
-	index    coalescer[rpc.ReadIndexRequest, rpc.Index]
-	progress coalescer[rpc.Replica, rpc.ReplicaProgress]
+	index    requestQueue[rpc.ReadIndexRequest, rpc.Index]
+	progress requestQueue[rpc.Replica, rpc.ReplicaProgress]
 
 	// heartbeatClient has its own connections. If other calls could occupy them, a heartbeat would
 	// wait for a handshake, which can take longer than the election timeout.
@@ -76,8 +76,8 @@ func newLink(dial func(context.Context) (net.Conn, error)) *Link {
 	l := &Link{}
 	l.client, l.heartbeatClient = l.newClient(dial), l.newClient(dial)
 	l.propose.call = l.client.Propose
-	l.index = coalescer[rpc.ReadIndexRequest, rpc.Index]{call: l.client.ReadIndex, maxCalls: indexCalls, maxBatch: 1024, timeout: replica.IndexTimeout}
-	l.progress = coalescer[rpc.Replica, rpc.ReplicaProgress]{call: l.client.Progress, maxCalls: progressCalls, maxBatch: 1024, timeout: replica.ProgressTimeout}
+	l.index = &coalescer[rpc.ReadIndexRequest, rpc.Index]{call: l.client.ReadIndex, maxCalls: indexCalls, maxBatch: 1024, timeout: replica.IndexTimeout}
+	l.progress = &coalescer[rpc.Replica, rpc.ReplicaProgress]{call: l.client.Progress, maxCalls: progressCalls, maxBatch: 1024, timeout: replica.ProgressTimeout}
 	l.heartbeats.call = l.heartbeatClient.Heartbeat
 	return l
 }
@@ -119,8 +119,11 @@ type Set struct {
 	network *peer.Network // nil on a standalone node
 
 	connectivity atomic.Pointer[connectivity] // never nil
-	// peerLeaderless maps the ID of each peer that responded to the last poll to its LeaderlessTimes.
-	peerLeaderless sync.Map
+
+	leaderless struct {
+		sync.RWMutex
+		byPeer map[entity.NodeID]LeaderlessTimes // has the peers that responded to the last poll
+	}
 
 	mu struct {
 		sync.RWMutex

@@ -29,12 +29,21 @@ func (n *Network) Dial(ctx context.Context, addr string, l StreamID) (net.Conn, 
 	return c, nil
 }
 
+// dialSlots returns the semaphore that limits the concurrent handshakes with addr.
+func (n *Network) dialSlots(addr string) chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.mu.dialSlots[addr] == nil {
+		n.mu.dialSlots[addr] = make(chan struct{}, maxQueuedDials)
+	}
+	return n.mu.dialSlots[addr]
+}
+
 // DialQueued is like [Network.Dial], but limits the number of concurrent handshakes with addr.
 // Hundreds of handshakes would otherwise share the CPU until all of them time out. The timeout
 // applies to the wait for a slot, and again to the dial.
 func (n *Network) DialQueued(ctx context.Context, addr string, l StreamID, timeout time.Duration) (net.Conn, error) {
-	stored, _ := n.dialSlots.LoadOrStore(addr, make(chan struct{}, maxQueuedDials))
-	slots := stored.(chan struct{})
+	slots := n.dialSlots(addr)
 	wait, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
 	select {

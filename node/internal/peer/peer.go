@@ -99,18 +99,18 @@ type Network struct {
 	tls      *reload.Files[tls.Config] // TLS configuration for both dialing and accepting
 	listener net.Listener
 
-	slots     chan struct{} // semaphore that limits inbound handshakes
-	dialSlots sync.Map      // maps an address to the semaphore of DialQueued, a chan struct{}
-	counts    counts
-	running   sync.WaitGroup // tracks the accept loop and all handshakes
-	closing   sync.Once
-	closed    chan struct{}
+	slots   chan struct{} // semaphore that limits inbound handshakes
+	counts  counts
+	running sync.WaitGroup // tracks the accept loop and all handshakes
+	closing sync.Once
+	closed  chan struct{}
 
 	mu struct {
 		sync.Mutex
 		closed     bool
 		streams    map[StreamID]*streamListener
 		handshakes map[*handshake]struct{}
+		dialSlots  map[string]chan struct{} // semaphores of DialQueued, by address
 	}
 }
 
@@ -179,6 +179,7 @@ func newNetwork(cfg Config) (*Network, error) {
 	}
 	n.mu.streams = make(map[StreamID]*streamListener)
 	n.mu.handshakes = make(map[*handshake]struct{})
+	n.mu.dialSlots = make(map[string]chan struct{})
 	return n, nil
 }
 

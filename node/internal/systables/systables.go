@@ -38,7 +38,11 @@ type Reader struct {
 	placementCache    tableCache[[]entity.Placement]
 	memberCache       tableCache[[]entity.Member]
 	verificationCache tableCache[map[entity.Partition]entity.Verification]
-	owners            sync.Map // maps an entity.AppID to the entity.ID of its organization
+
+	owners struct {
+		sync.RWMutex
+		byApp map[entity.AppID]entity.ID // caches the results of Organization
+	}
 
 	startupCluster entity.Cluster
 	partitionCount atomic.Uint32 // number of application partitions that Cluster has last read
@@ -209,8 +213,11 @@ func (t *Reader) Route(app entity.AppID) (tables.Route, bool, error) {
 // Organization returns the ID of the organization that owns app, according to the local replica of
 // the system partition. It returns the zero ID if the owner is unknown.
 func (t *Reader) Organization(app entity.AppID) entity.ID {
-	if known, ok := t.owners.Load(app); ok {
-		return known.(entity.ID)
+	t.owners.RLock()
+	known, ok := t.owners.byApp[app]
+	t.owners.RUnlock()
+	if ok {
+		return known
 	}
 	view := t.cfg.Store.State().View(entity.System)
 	defer func() { _ = view.Close() }() // A failure to close the view does not invalidate the result.
@@ -219,7 +226,12 @@ func (t *Reader) Organization(app entity.AppID) entity.ID {
 	// error need not be reported here, because other code that reads the system partition
 	// encounters and reports the same error.
 	if err == nil && !owner.IsZero() {
-		t.owners.Store(app, owner)
+		t.owners.Lock()
+		defer t.owners.Unlock()
+		if t.owners.byApp == nil {
+			t.owners.byApp = map[entity.AppID]entity.ID{}
+		}
+		t.owners.byApp[app] = owner
 	}
 	return owner
 }

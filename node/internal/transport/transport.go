@@ -99,8 +99,12 @@ type Transport struct {
 	}
 
 	heartbeatWaiters heartbeatWaiters
-	followers        sync.Map               // maps raft.ServerID to *followerState
 	learned          atomic.Pointer[Commit] // most recent argument to LearnCommit
+
+	followers struct {
+		sync.Mutex
+		byID map[raft.ServerID]*followerState
+	}
 
 	installed atomic.Pointer[position] // last entry covered by the most recently installed snapshot
 
@@ -252,11 +256,17 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 }
 
 func (t *Transport) follower(id raft.ServerID) *followerState {
-	a, ok := t.followers.Load(id)
-	if !ok {
-		a, _ = t.followers.LoadOrStore(id, &followerState{})
+	t.followers.Lock()
+	defer t.followers.Unlock()
+	if t.followers.byID == nil {
+		t.followers.byID = map[raft.ServerID]*followerState{}
 	}
-	return a.(*followerState)
+	f := t.followers.byID[id]
+	if f == nil {
+		f = &followerState{}
+		t.followers.byID[id] = f
+	}
+	return f
 }
 
 // RecordReadIndexRequest records that a follower has requested a read index. The follower then

@@ -84,7 +84,7 @@ func addCopies(tx *Tx, b *write.Build, list []plannedCopy) {
 		cp := &list[i]
 		if b.Copy(cp.ID) != nil {
 			b.Copies = slices.DeleteFunc(b.Copies, func(other entity.Copy) bool { return other.ID == cp.ID })
-			tx.Batch.DeleteRange(b.Marks(&cp.Copy).Range(tx.Partition))
+			tx.Batch.DeleteRange(write.Marks(b, &cp.Copy).Range(tx.Partition))
 		}
 		b.Copies = append(b.Copies, cp.Copy)
 		b.Total += cp.entities
@@ -258,7 +258,7 @@ func (s *buildStep) process(item *command.BuildItem, mustFinish bool) error {
 	cp := s.copy
 	scanning := cp.IsAhead(item.Seq)
 	if !scanning {
-		marked, err := b.Marks(cp).Has(tx.Batch, item.Seq)
+		marked, err := write.Marks(b, cp).Has(tx.Batch, item.Seq)
 		if err != nil {
 			return err
 		}
@@ -278,9 +278,9 @@ func (s *buildStep) process(item *command.BuildItem, mustFinish bool) error {
 	}
 	switch {
 	case scanning && changed:
-		b.Marks(cp).Put(tx.Batch, item.Seq, struct{}{})
+		write.Marks(b, cp).Put(tx.Batch, item.Seq, struct{}{})
 	case !scanning && !changed:
-		b.Marks(cp).Delete(tx.Batch, item.Seq)
+		write.Marks(b, cp).Delete(tx.Batch, item.Seq)
 	}
 	if scanning {
 		cp.Cursor = item.Seq
@@ -372,7 +372,7 @@ func storeMarked(tx *Tx, b *write.Build, cp *entity.Copy, active *catalog.Collec
 			return err
 		}
 	}
-	seqs, err := tables.Keys(tx.Batch, b.Marks(cp))
+	seqs, err := tables.Keys(tx.Batch, write.Marks(b, cp))
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,9 @@ import (
 // Residences holds all residence records of a partition, including uncommitted ones, but not the
 // progress of [entity.Residence.Sequence]. Any goroutine may read it.
 type Residences struct {
-	records atomic.Pointer[map[entity.AppID]entity.Residence]
+	// records holds the map that All returns. It is not an atomic.Pointer, which every package that
+	// uses a [Tx] would compile again.
+	records atomic.Value
 }
 
 // Load replaces the records with the stored ones.
@@ -19,20 +21,18 @@ func (r *Residences) Load(view tables.Scanner) error {
 	records := map[entity.AppID]entity.Residence{}
 	err := tables.Each(view, tables.Residences, func(app entity.AppID, stored entity.Residence) { records[app] = stored })
 	if err == nil {
-		r.records.Store(&records)
+		r.records.Store(records)
 	}
 	return err
 }
 
 // CopyFrom replaces the records with those of other. Later changes affect only one of the two.
-func (r *Residences) CopyFrom(other *Residences) { r.records.Store(other.records.Load()) }
+func (r *Residences) CopyFrom(other *Residences) { r.records.Store(other.All()) }
 
 // All returns the records. The result is immutable.
 func (r *Residences) All() map[entity.AppID]entity.Residence {
-	if records := r.records.Load(); records != nil {
-		return *records
-	}
-	return nil
+	records, _ := r.records.Load().(map[entity.AppID]entity.Residence)
+	return records
 }
 
 // PutResidence stores the residence of the command's application, and ends the log entry. A
@@ -41,7 +41,7 @@ func (tx *Tx) PutResidence(r entity.Residence) {
 	tables.Residences.Put(tx.Unmetered, tx.App, r)
 	records := maps.Clone(tx.Residences.All())
 	records[tx.App] = r
-	tx.Residences.records.Store(&records)
+	tx.Residences.records.Store(records)
 	tx.EndsEntry = true
 }
 

@@ -37,7 +37,7 @@ func (l *Ledger) Reserve(app entity.AppID, blob entity.ID, size int64) {
 	if l.failed(err) {
 		return
 	}
-	l.putByteCount(tables.Reservations.In(app), blob, size)
+	putByteCount(l, tables.Reservations.In(app), blob, size)
 	l.addFileBytes(app, u, size-reserved)
 }
 

@@ -59,7 +59,7 @@ func (l *Ledger) ChargeShare(v Level, user entity.ID, delta int64) {
 	l.meter.Add(priceMeasuredKey)
 	taken, _, err := shares.Get(l.batch, user)
 	if !l.failed(err) {
-		l.putByteCount(shares, user, min(max(taken+delta, 0), excess))
+		putByteCount(l, shares, user, min(max(taken+delta, 0), excess))
 	}
 }
 

@@ -319,7 +319,7 @@ func (l *Ledger) chargeUser(app entity.AppID, user entity.ID, delta, growth int6
 	if l.failed(err) {
 		return
 	}
-	l.putByteCount(tables.UserUsage.In(app), user, used+delta)
+	putByteCount(l, tables.UserUsage.In(app), user, used+delta)
 	if l.userGrowth == nil {
 		l.userGrowth = map[entity.ID]int64{}
 	}
@@ -341,8 +341,9 @@ func (l *Ledger) ChargeMigration(app entity.AppID, user entity.ID, delta int64) 
 	l.put(app, u)
 }
 
-// putByteCount stores a number of bytes, or deletes it if it is 0.
-func (l *Ledger) putByteCount(t tables.Table[entity.ID, int64], id entity.ID, n int64) {
+// putByteCount stores a number of bytes, or deletes it if it is 0. As a method, it would make
+// every package that uses a [Ledger] compile the methods of the table.
+func putByteCount(l *Ledger, t tables.Table[entity.ID, int64], id entity.ID, n int64) {
 	if n == 0 {
 		t.Delete(l.batch, id)
 	} else {
@@ -430,7 +431,7 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 	switch {
 	case !existed && next.State == entity.BlobOpen && next.Size > 0:
 		delta = next.Usage()
-		l.putByteCount(tables.Reservations.In(app), id, delta)
+		putByteCount(l, tables.Reservations.In(app), id, delta)
 	case old.State == entity.BlobOpen && next.State != entity.BlobOpen:
 		delta = -l.release(app, id)
 		if delta == 0 {

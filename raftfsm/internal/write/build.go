@@ -84,8 +84,9 @@ func (b *Build) store() error {
 // HasMarked reports whether the command has made a copy incomplete.
 func (b *Build) HasMarked() bool { return b.marked }
 
-// Marks returns the entities that have changed since the scan of a copy has passed them.
-func (b *Build) Marks(cp *entity.Copy) tables.Table[entity.Seq, struct{}] {
+// Marks returns the entities that have changed since the scan of a copy has passed them. As a
+// method, it would make every package that uses a [Writer] compile the methods of the table.
+func Marks(b *Build, cp *entity.Copy) tables.Table[entity.Seq, struct{}] {
 	return tables.Marks.In(b.writer.tx.App).Of(cp.ID)
 }
 
@@ -291,7 +292,7 @@ func (w *Writer) invalidate(at entity.End, remains bool) error {
 	}
 	cp := b.Copy(at.Collection)
 	// A marked entity is already stale, or is not in the copy.
-	marked, err := b.Marks(cp).Has(w.tx.Batch, at.Seq)
+	marked, err := Marks(b, cp).Has(w.tx.Batch, at.Seq)
 	if err != nil {
 		return err
 	}
@@ -310,10 +311,10 @@ func (w *Writer) invalidate(at entity.End, remains bool) error {
 
 func (b *Build) setMark(cp *entity.Copy, seq entity.Seq, marked bool) {
 	if !marked {
-		b.Marks(cp).Delete(b.writer.tx.Batch, seq)
+		Marks(b, cp).Delete(b.writer.tx.Batch, seq)
 		return
 	}
-	b.Marks(cp).Put(b.writer.tx.Batch, seq, struct{}{})
+	Marks(b, cp).Put(b.writer.tx.Batch, seq, struct{}{})
 	b.marked = true
 }
 

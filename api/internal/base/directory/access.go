@@ -398,12 +398,12 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 	size := auth.Size(rawPermissions...)
 	if size > freePermissions { // Let concurrent requests share one copy.
 		budget := cmp.Or(fairshare.BudgetOf(ctx), new(fairshare.ResourceBudget))
-		var lock *fairshare.Ticket[entity.AppID]
-		err := budget.Pause(ctx, func() { lock = d.compiling.Acquire(ctx, budget.Client(), []entity.AppID{h.app}) })
-		if lock == nil {
+		var release func()
+		err := budget.Pause(ctx, func() { release = d.compiling(ctx, budget.Client(), h.app) })
+		if release == nil {
 			return g, true, fault.New(fault.Overloaded, "too many requests are waiting for their permissions; retry later")
 		}
-		defer lock.Release()
+		defer release()
 		if g, at, ok := d.grants.get(h); ok && at == version.Grants {
 			return g, false, err
 		}

@@ -47,7 +47,7 @@ type organizationOrigin struct {
 // firstOrganization returns the first organization that the cluster created. It returns nil if
 // there is none, and may return nil if it has been purged. No other organization takes its place.
 func (d *Directory) firstOrganization(ctx context.Context) (*organizationOrigin, error) {
-	if first := d.first.Load(); first != nil {
+	if first, ok := d.first.Load().(*organizationOrigin); ok {
 		return first, nil
 	}
 	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
@@ -71,5 +71,6 @@ func (d *Directory) firstOrganization(ctx context.Context) (*organizationOrigin,
 		}
 		return err
 	})
-	return d.first.Load(), err
+	first, _ := d.first.Load().(*organizationOrigin)
+	return first, err
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/password"
-	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/seal"
 	"github.com/trellisdb/trellis/internal/setting"
@@ -62,11 +61,11 @@ type Directory struct {
 	passwords *password.Checker
 	hmacKey   [32]byte // per-process random key used to derive credential cache keys
 	ring      *seal.Ring
-	patching  fairshare.Locks[entity.ID]    // held during the update of a record; see AdmitPatch
-	compiling fairshare.Locks[entity.AppID] // held while a large set of permissions is compiled
+	patching  lockFunc[entity.ID]    // held during the update of a record; see AdmitPatch
+	compiling lockFunc[entity.AppID] // held while a large set of permissions is compiled
 
 	// A [loader] holds these locks. It may lock an organization after an application.
-	loadingApplications, loadingOrganizations fairshare.Locks[string]
+	loadingApplications, loadingOrganizations lockFunc[string]
 
 	organizations cache[string, *Organization]
 	routes        cache[route, entity.ID]
@@ -81,7 +80,7 @@ type Directory struct {
 	warned        cache[entity.AppID, struct{}]
 	usages        cache[[32]byte, *tokenUsage]
 
-	first atomic.Pointer[organizationOrigin] // caches the result of firstOrganization
+	first atomic.Value // caches the *organizationOrigin of firstOrganization
 
 	uses chan pendingUse // see [Directory.StartRecordingUses]
 }
@@ -107,6 +106,11 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		warned:        newCache[entity.AppID, struct{}](cfg.CacheEntries),
 		usages:        newCache[[32]byte, *tokenUsage](cfg.CacheEntries),
 		uses:          make(chan pendingUse, maxPendingUses),
+
+		patching:             newLockFunc[entity.ID](),
+		compiling:            newLockFunc[entity.AppID](),
+		loadingApplications:  newLockFunc[string](),
+		loadingOrganizations: newLockFunc[string](),
 	}
 	if _, err := rand.Read(d.hmacKey[:]); err != nil {
 		return nil, fmt.Errorf("directory: generate HMAC key: %w", err)

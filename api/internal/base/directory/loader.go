@@ -39,16 +39,16 @@ type loader struct {
 
 // exclusively calls load while it holds the lock of key. The request gives up its CPU slot in the
 // meantime, because the holder of the lock may need one.
-func exclusively(ctx context.Context, locks *fairshare.Locks[string], key string, load func() error) error {
+func exclusively(ctx context.Context, lock lockFunc[string], key string, load func() error) error {
 	budget := cmp.Or(fairshare.BudgetOf(ctx), new(fairshare.ResourceBudget))
 	var loadErr error
 	err := budget.Pause(ctx, func() {
-		lock := locks.Acquire(ctx, budget.Client(), []string{key})
-		if lock == nil {
+		release := lock(ctx, budget.Client(), key)
+		if release == nil {
 			loadErr = fault.Wrap(ctx.Err(), fault.Overloaded, "too many requests are waiting for the settings of their application; retry later")
 			return
 		}
-		defer lock.Release()
+		defer release()
 		loadErr = load()
 	})
 	return cmp.Or(loadErr, err)
@@ -58,7 +58,7 @@ func exclusively(ctx context.Context, locks *fairshare.Locks[string], key string
 // returns nil if there is none.
 func (l loader) organization(ctx context.Context, segment string) (org *Organization, err error) {
 	key := strings.Clone(segmentKey(segment))
-	err = exclusively(ctx, &l.d.loadingOrganizations, key, func() (err error) {
+	err = exclusively(ctx, l.d.loadingOrganizations, key, func() (err error) {
 		if cached, at, ok := l.d.organizations.get(key); ok && at == l.version {
 			org = cached
 			return nil
@@ -109,7 +109,7 @@ func (l loader) applicationAt(ctx context.Context, org, app string) (*Applicatio
 
 // applicationID returns the UUID of the application with the given full name, or the zero ID.
 func (l loader) applicationID(ctx context.Context, key route, name string) (id entity.ID, err error) {
-	err = exclusively(ctx, &l.d.loadingApplications, key.org+"/"+key.app, func() error {
+	err = exclusively(ctx, l.d.loadingApplications, key.org+"/"+key.app, func() error {
 		if cached, at, ok := l.d.routes.get(key); ok && at == l.version {
 			id = cached
 			return nil
@@ -132,7 +132,7 @@ func (l loader) application(ctx context.Context, id entity.ID) (app *Application
 		l.d.applications.put(id, app, l.version)
 		return app, nil
 	}
-	err = exclusively(ctx, &l.d.loadingApplications, id.String(), func() error {
+	err = exclusively(ctx, l.d.loadingApplications, id.String(), func() error {
 		cached, at, ok := l.d.applications.get(id)
 		if ok && at == l.version {
 			app = cached

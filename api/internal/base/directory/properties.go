@@ -108,11 +108,10 @@ func (d *Directory) AdmitPatch(ctx context.Context, collection string, id entity
 	if customSize(collection, patch) == 0 {
 		return func() {}, nil
 	}
-	lock := d.patching.Acquire(ctx, fairshare.Address(auth.AddressOf(ctx)), []entity.ID{id})
-	if lock == nil {
+	done = d.patching(ctx, fairshare.Address(auth.AddressOf(ctx)), id)
+	if done == nil {
 		return nil, fault.New(fault.Overloaded, "too many concurrent property updates; retry later")
 	}
-	done = lock.Release
 	fresh := entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
 	err = d.withView(fresh, entity.Management, func(v *storage.View) error {
 		e, ok, err := find(v, entity.Management, collection, id)

@@ -274,7 +274,7 @@ func (l *mailLimiter) take(now time.Time, charges []mailCharge, n int) (exceeded
 		return exceeded, wait
 	}
 	for i := range charges {
-		l.mu.buckets.Charge(now, maphash.Comparable(l.seed, charges[i].bucket), charges[i].duration(), l.capacity)
+		fairshare.Charge(l.mu.buckets, now, maphash.Comparable(l.seed, charges[i].bucket), charges[i].duration(), l.capacity)
 	}
 	l.accepted.Add(float64(n))
 	return nil, 0
@@ -285,7 +285,7 @@ func (l *mailLimiter) refund(now time.Time, charges []mailCharge) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := range charges {
-		l.mu.buckets.Charge(now, maphash.Comparable(l.seed, charges[i].bucket), -charges[i].duration(), l.capacity)
+		fairshare.Charge(l.mu.buckets, now, maphash.Comparable(l.seed, charges[i].bucket), -charges[i].duration(), l.capacity)
 	}
 }
 
@@ -297,7 +297,7 @@ func (l *mailLimiter) overflows(now time.Time, c mailCharge) bool {
 	if l.mu.buckets[key].Debt(now)+c.duration() > time.Hour {
 		return true
 	}
-	l.mu.buckets.Charge(now, key, c.duration(), l.capacity)
+	fairshare.Charge(l.mu.buckets, now, key, c.duration(), l.capacity)
 	return false
 }
 
