@@ -64,6 +64,16 @@ func Append(dst []byte, s string) []byte {
 			i++
 			continue
 		}
+		if c >= 0xc2 && c <= 0xdf && i+1 < len(s) && !utf8.RuneStart(s[i+1]) { // a valid two-byte rune
+			r := twoByteFolds[rune(c&0x1f)<<6|rune(s[i+1]&0x3f)]
+			if r >= utf8.RuneSelf && r < twoByteLimit {
+				dst = append(dst, 0xc0|byte(r>>6), 0x80|byte(r&0x3f)) // faster than utf8.AppendRune
+			} else {
+				dst = utf8.AppendRune(dst, r)
+			}
+			i += 2
+			continue
+		}
 		r, n := utf8.DecodeRuneInString(s[i:])
 		if r == utf8.RuneError && n == 1 {
 			dst = append(dst, c)
@@ -74,6 +84,18 @@ func Append(dst []byte, s string) []byte {
 	}
 	return dst
 }
+
+// twoByteLimit is the first rune that UTF-8 encodes in more than two bytes.
+const twoByteLimit = 0x800
+
+// twoByteFolds holds the results of foldRune for the runes below twoByteLimit, so that Latin, Greek
+// and Cyrillic text needs no binary search.
+var twoByteFolds = func() (folds [twoByteLimit]rune) {
+	for r := range rune(twoByteLimit) {
+		folds[r] = foldRune(r)
+	}
+	return folds
+}()
 
 func foldRune(r rune) rune {
 	i := sort.Search(len(foldTable), func(i int) bool { return foldTable[i].last >= r })
