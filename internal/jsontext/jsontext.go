@@ -18,6 +18,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"iter"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/internal/casefold"
@@ -211,6 +212,10 @@ func StringEnd(b []byte) int {
 	if len(b) == 0 || b[0] != '"' {
 		return -1
 	}
+	// The first quote usually ends the string, and IndexByte finds it much faster than the loop.
+	if n := bytes.IndexByte(b[1:], '"'); n >= 0 && b[n] != '\\' {
+		return n + 2
+	}
 	for i := 1; i < len(b); i++ {
 		switch b[i] {
 		case '\\':
@@ -288,6 +293,11 @@ func (n *BracketScanner) Feed(b []byte) (size int, complete bool) {
 // index of the closing quote, or len(b) if b ends before the string does.
 func (n *BracketScanner) skipString(b []byte, i int) int {
 	escaped := n.escaped
+	// See StringEnd.
+	if size := bytes.IndexByte(b[i:], '"'); size > 0 && b[i+size-1] != '\\' {
+		n.escaped = false
+		return i + size
+	}
 	for ; i < len(b); i++ {
 		if escaped {
 			escaped = false
@@ -307,12 +317,44 @@ func IsEmpty(value []byte) bool { return string(value) == "null" || string(value
 // Unquote returns the decoded contents of a JSON string.
 func Unquote(quoted []byte) string {
 	if bytes.IndexByte(quoted, '\\') >= 0 {
+		if s, ok := unquoteSimple(quoted); ok {
+			return s
+		}
 		var s string
 		if json.Unmarshal(quoted, &s) == nil { // If decoding fails, fall back to returning the text between the quotes.
 			return s
 		}
 	}
 	return string(quoted[1 : len(quoted)-1])
+}
+
+// simpleEscapes maps the second byte of each two-byte escape sequence to the byte that it encodes.
+var simpleEscapes = [256]byte{'"': '"', '\\': '\\', '/': '/', 'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t'}
+
+// unquoteSimple decodes a valid JSON string of ASCII characters and two-byte escape sequences,
+// several times faster than encoding/json. It returns false for any other input.
+func unquoteSimple(quoted []byte) (string, bool) {
+	last := len(quoted) - 1
+	if last < 1 || quoted[0] != '"' || quoted[last] != '"' {
+		return "", false
+	}
+	var s strings.Builder
+	s.Grow(last)
+	for i := 1; i < last; i++ {
+		c := quoted[i]
+		switch {
+		case c < ' ' || c == '"' || c >= utf8.RuneSelf:
+			return "", false
+		case c == '\\':
+			i++
+			c = simpleEscapes[quoted[i]]
+			if c == 0 || i == last {
+				return "", false
+			}
+		}
+		s.WriteByte(c)
+	}
+	return s.String(), true
 }
 
 // Name returns the decoded name of the member.

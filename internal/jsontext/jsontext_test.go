@@ -3,6 +3,7 @@ package jsontext_test
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -107,6 +108,38 @@ func TestValues(t *testing.T) {
 // FuzzWalk verifies that the scanner agrees with encoding/json on valid UTF-8 JSON and never panics
 // on other input. It also verifies that splitting a value into chunks does not change where it
 // ends.
+// TestShortStrings compares the fast paths for strings with encoding/json, on all short sequences
+// of the bytes that they treat specially.
+func TestShortStrings(t *testing.T) {
+	var check func(quoted []byte)
+	check = func(quoted []byte) {
+		want := string(quoted[1 : len(quoted)-1])
+		valid := json.Unmarshal(quoted, &want) == nil
+		if got := jsontext.Unquote(quoted); bytes.Contains(quoted, []byte(`\`)) && got != want {
+			t.Errorf("Unquote(%q) = %q, want %q", quoted, got, want)
+		}
+		array := []byte("[" + string(quoted) + `,""]`)
+		if got := jsontext.StringEnd(array[1:]); valid && got != len(quoted) {
+			t.Errorf("StringEnd(%q) = %d", array[1:], got)
+		}
+		for split := 1; valid && split < len(array); split++ {
+			var scanner jsontext.BracketScanner
+			_, early := scanner.Feed(array[:split])
+			size, complete := scanner.Feed(array[split:])
+			if early || !complete || split+size != len(array) {
+				t.Errorf("%q was scanned incorrectly when split at %d", array, split)
+			}
+		}
+		if len(quoted) == 6 {
+			return
+		}
+		for _, c := range []byte("\"\\/bfnrtu]\n\xff") {
+			check(slices.Concat([]byte{'"', c}, quoted[1:]))
+		}
+	}
+	check([]byte(`""`))
+}
+
 func FuzzWalk(f *testing.F) {
 	for _, text := range []string{`{"a":1,"b":[1,{"c":"]}"}],"\"":"\\"}`, " { \"a\" : 1 ,\"a\":\n{} } ", `[1, "a,b" ,[2,3],{"c":4}]`, `{"a":"\ud800"}`, `[`, `{"`, `"\`, `{"a":1}}`} {
 		f.Add([]byte(text), 3)
