@@ -239,7 +239,8 @@ func (w *world) fields(id entity.ID, names ...string) string {
 // awaitFinished waits for a notification to finish and returns a summary of its final state.
 func (w *world) awaitFinished(id entity.ID) string {
 	w.t.Helper()
-	waittest.Until(w.t, "the notification has finished", func() bool { return w.fields(id, "finished") != "-" && !w.hasTask(id) })
+	// Check the task first, because parsing a large notification on every poll is expensive.
+	waittest.Until(w.t, "the notification has finished", func() bool { return !w.hasTask(id) && w.fields(id, "finished") != "-" })
 	return w.fields(id, "state", "statistics", "deviceProcessedCount")
 }
 
