@@ -65,12 +65,26 @@ func runTests(m *testing.M) (int, error) {
 		os.Symlink(cmp.Or(os.Getenv("TRELLIS"), self), binary), // TRELLIS is the path of a prebuilt server
 		os.Setenv(runMainVariable, "1"),
 		os.Setenv("TRELLIS_SHUTDOWN_DELAY", "0s"), // inherited by the nodes that the tests start
+		tuneChildProcesses(),
 	)
 	if err != nil {
 		return 0, err
 	}
 	http.DefaultClient.Transport = newClient().Transport
 	return m.Run(), nil
+}
+
+// tuneChildProcesses saves CPU time in the default test suite, whose servers are too small and
+// short-lived to benefit from frequent garbage collection and huge pages. The full suite keeps the
+// settings of production, and variables that are already set take precedence.
+func tuneChildProcesses() error {
+	if testscale.Full {
+		return nil
+	}
+	return errors.Join(
+		os.Setenv("GOGC", cmp.Or(os.Getenv("GOGC"), "300")),
+		os.Setenv("GODEBUG", cmp.Or(os.Getenv("GODEBUG"), "disablethp=1")),
+	)
 }
 
 // process is a running "trellis serve" child process.
