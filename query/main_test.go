@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscale.ReduceGC()
+	testscale.ReduceGCOfSmallHeap()
 	m.Run()
 }

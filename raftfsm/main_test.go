@@ -7,7 +7,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscale.ReduceGC()
+	testscale.ReduceGCOfSmallHeap()
 	testscale.ReduceRapidChecks()
 	m.Run()
 }
