@@ -125,7 +125,7 @@ var CompileEngine = sync.OnceValue(func() error {
 	}
 	defer engine.Close()
 	run, err := engine.NewProgram(sandbox.Source{
-		Library: sandbox.Library{Modules: map[string]string{"trellis:main": "export default () => {}"}},
+		Library: &sandbox.Library{Modules: map[string]string{"trellis:main": "export default () => {}"}},
 		Bundle:  func(context.Context) (sandbox.Bundle, error) { return sandbox.Bundle{}, nil },
 	}).Start(context.Background(), sandbox.Options{})
 	if err == nil {

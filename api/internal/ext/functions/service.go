@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -85,7 +86,7 @@ type Parts struct {
 type Service struct {
 	parts     Parts
 	config    Config
-	libraries [programKinds]sandbox.Library
+	libraries [programKinds]*sandbox.Library
 	engine    *sandbox.Engine
 	programs  programs
 	logs      logs
@@ -110,8 +111,8 @@ type Service struct {
 var scripts embed.FS
 
 // loadLibraries returns the embedded modules for each kind of program. The file js/NAME.js is the
-// module "trellis:NAME".
-func loadLibraries() (libraries [programKinds]sandbox.Library, err error) {
+// module "trellis:NAME". The services of a process share the result, and so its compiled code.
+var loadLibraries = sync.OnceValues(func() (libraries [programKinds]*sandbox.Library, err error) {
 	modules := map[string]string{}
 	files, err := scripts.ReadDir("js")
 	if err != nil {
@@ -128,12 +129,13 @@ func loadLibraries() (libraries [programKinds]sandbox.Library, err error) {
 		}
 		modules[name] = string(text)
 	}
-	libraries[basicProgram].Modules = maps.Clone(modules)
+	precompiled := []string{"trellis", "trellis:app", "trellis:before", "trellis:migration", "trellis:query"}
+	libraries[basicProgram] = &sandbox.Library{Modules: maps.Clone(modules), Precompiled: precompiled}
 	library, err := sdk.Files.ReadFile("client.js")
 	modules["trellis:client"] = string(library)
-	libraries[actionProgram].Modules = modules
+	libraries[actionProgram] = &sandbox.Library{Modules: modules, Precompiled: precompiled}
 	return libraries, err
-}
+})
 
 // New returns a service, which the caller must close.
 func New(config Config, parts Parts) (*Service, error) {

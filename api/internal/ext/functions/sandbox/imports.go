@@ -198,6 +198,9 @@ func (r *Run) loadModule(args []uint64) uint64 {
 	var source string
 	switch name := r.readName(args[0]); name {
 	case bundleName:
+		if r.sourceMap == nil { // Only runs of a bundle have one.
+			abortOn(fmt.Errorf("%w: a precompiled module imports the bundle", ErrInternal))
+		}
 		source = r.code
 	case gateModule:
 		source = gateSource

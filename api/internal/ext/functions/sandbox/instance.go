@@ -224,10 +224,15 @@ func (r *Run) instantiate(ctx context.Context, size int) (err error) {
 	if err != nil {
 		return err
 	}
-	in.module.Memory().Grow((uint32(size) - in.module.Memory().Size()) / pageBytes)
+	in.grow(size)
 	in.stackPointer, in.depth = in.module.ExportedGlobal("__stack_pointer"), in.module.ExportedGlobal(meter.Depth)
 	in.depthLimit = in.module.ExportedGlobal(meter.DepthLimit).(api.MutableGlobal)
 	return nil
+}
+
+// grow extends the linear memory to size bytes, which must be a multiple of pageBytes.
+func (in *instance) grow(size int) {
+	in.module.Memory().Grow((uint32(size) - in.module.Memory().Size()) / pageBytes)
 }
 
 func (in *instance) footprint() int64 { return int64(in.memory.size + instanceOverhead) }

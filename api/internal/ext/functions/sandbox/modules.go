@@ -34,29 +34,39 @@ func (r *Run) evalModule(name string) uint64 {
 	return r.evalScript("trellis:"+name, "(function ("+moduleScope+") {'use strict';{", file, "}})")
 }
 
-// compileScript returns the bytecode of a trusted script. All organizations share the result, so it
-// uses an instance that has never run a bundle.
-func compileScript(name, source string) (bytecode string, err error) {
+// runTrusted calls f with a new instance. All organizations share the results of f, so they must
+// come from an instance that has never run a bundle.
+func runTrusted(library *Library, f func(*Run)) error {
 	e, err := New(Config{})
 	if err != nil {
-		return "", err
+		return err
 	}
-	r := (&Program{engine: e}).newRun(Options{CPU: time.Hour})
+	r := (&Program{engine: e, source: Source{Library: library}}).newRun(Options{CPU: time.Hour})
 	defer r.Close()
 	if err := r.instantiate(context.Background(), initialMemory); err != nil {
-		return "", err
+		return err
 	}
-	err = r.enter(context.Background(), func() {
-		const stripSource = 1 << 4
-		in := r.instance
-		in.initialize()
-		address := in.call("qjs_compile", in.cString(source), uint64(len(source)), in.cString(name), 0, stripSource, in.handles.scratch)
-		if address == 0 {
-			abortOn(fmt.Errorf("%w: compile %s: %s", ErrInternal, name, r.readName(in.call("qjs_get_string", in.call("qjs_get_exception")))))
-		}
-		bytecode = string(in.slice(address, uint64(binary.LittleEndian.Uint32(in.slice(in.handles.scratch, 4)))))
+	return r.enter(context.Background(), func() { f(r) })
+}
+
+// compileScript returns the bytecode of a trusted script.
+func compileScript(name, source string) (bytecode string, err error) {
+	err = runTrusted(nil, func(r *Run) {
+		r.instance.initialize()
+		bytecode = r.compile(name, source, 0)
 	})
 	return bytecode, err
+}
+
+// compile returns the bytecode of trusted code, without running it. The flags are those of JS_Eval.
+func (r *Run) compile(name, source string, flags uint64) string {
+	const stripSource = 1 << 4
+	in := r.instance
+	address := in.call("qjs_compile", in.cString(source), uint64(len(source)), in.cString(name), flags, stripSource, in.handles.scratch)
+	if address == 0 {
+		abortOn(fmt.Errorf("%w: compile %s: %s", ErrInternal, name, r.readName(in.call("qjs_get_string", in.call("qjs_get_exception")))))
+	}
+	return string(in.slice(address, uint64(binary.LittleEndian.Uint32(in.slice(in.handles.scratch, 4)))))
 }
 
 // evalScript runs the files that match pattern as one script, and returns a handle to its value,

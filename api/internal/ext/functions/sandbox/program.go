@@ -46,19 +46,10 @@ type Bundle struct {
 	SourceMap string // optional; if it is malformed, stack traces refer to bundle.js
 }
 
-// Library is the trusted code of a program.
-type Library struct {
-	// Modules maps names to ES modules. It must contain "trellis:main", whose default export is the
-	// function that [Run.Call] calls. Other names must be "trellis" or start with "trellis:". The
-	// modules can import each other, "trellis:bundle", and {host, inspect, describe, require,
-	// preload} from "trellis:host".
-	Modules map[string]string
-}
-
 // Source describes a program.
 type Source struct {
 	Org     entity.ID
-	Library Library
+	Library *Library
 	// Bundle returns the code. It is called again after the snapshot has been evicted, so that an
 	// unused program holds no memory, and must return the same bundle or an error.
 	Bundle func(context.Context) (Bundle, error)
@@ -282,7 +273,7 @@ func (p *Program) takeSnapshot(r *Run) (*image, error) {
 		r.code += "\n;import '" + gateModule + "'"
 	}
 	err := r.enter(p.engine.lifetime, func() {
-		r.instance.boot()
+		r.loadLibrary()
 		r.invoke("load", "", "")
 		if !r.gated {
 			r.requireLoaded()

@@ -21,7 +21,8 @@ func TestMain(m *testing.M) {
 	leaktest.Exit(m.Run())
 }
 
-var testLibrary = Library{
+var testLibrary = &Library{
+	Precompiled: []string{"trellis"},
 	Modules: map[string]string{
 		"trellis":      `export { host } from 'trellis:host'`,
 		"trellis:main": `import { host } from 'trellis:host'; import run from 'trellis:bundle'; export default async (op, code) => host('result', String(await run(code)))`,

@@ -42,3 +42,13 @@ func TestDeferredCodeReportsItsCost(t *testing.T) {
 		}
 	}
 }
+
+func TestPrecompiledModuleCannotImportTheBundle(t *testing.T) {
+	library := &Library{Modules: testLibrary.Modules, Precompiled: []string{mainModule}}
+	p := newEngine(t, 64<<20).NewProgram(Source{Library: library, Bundle: func(context.Context) (Bundle, error) {
+		return Bundle{Code: evalBundle}, nil
+	}})
+	if _, err := p.Start(t.Context(), Options{}); !errors.Is(err, ErrInternal) {
+		t.Errorf("got %v, want an internal error", err)
+	}
+}
