@@ -109,6 +109,10 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	if opts.inMemory {
 		useMemory(&cfg)
 	}
+	// Other servers may restart or belong to a cluster, where the cache could repeat a hash.
+	if opts.inMemory && !benchmarking() {
+		cfg.Accounts.Bcrypt = newCachedBcrypt(cfg.Accounts.Bcrypt)
+	}
 	if opts.Log != nil {
 		cfg.Log = slog.New(slog.NewTextHandler(opts.Log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}

@@ -16,6 +16,7 @@ import (
 
 // Config configures password hashing and throttling. All fields are required.
 type Config struct {
+	Bcrypt        Bcrypt // only tests replace the default
 	BcryptCost    int
 	PasswordSlots int // maximum number of concurrent hashes; rounded down to an even number, at least 2
 	ThrottleAfter int // failed attempts per account before throttling starts
@@ -27,6 +28,7 @@ type Config struct {
 // DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
 	return Config{
+		Bcrypt:        libraryBcrypt{},
 		BcryptCost:    10,
 		PasswordSlots: fairshare.NumCPU,
 		ThrottleAfter: 10,

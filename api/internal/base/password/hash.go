@@ -20,20 +20,41 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
+// Bcrypt computes bcrypt hashes. It must be safe for concurrent use.
+type Bcrypt interface {
+	// Generate behaves like [bcrypt.GenerateFromPassword].
+	Generate(password []byte, cost int) ([]byte, error)
+	// Compare behaves like [bcrypt.CompareHashAndPassword].
+	Compare(hash, password []byte) error
+}
+
+type libraryBcrypt struct{}
+
+func (libraryBcrypt) Generate(password []byte, cost int) ([]byte, error) {
+	return bcrypt.GenerateFromPassword(password, cost)
+}
+
+func (libraryBcrypt) Compare(hash, password []byte) error {
+	return bcrypt.CompareHashAndPassword(hash, password)
+}
+
 // Checker hashes and compares passwords with bounded concurrency, so that a flood of sign-ins
 // cannot starve other requests of CPU. It is safe for concurrent use.
 type Checker struct {
 	*throttle.Throttle // counts wrong passwords
 
-	cost  int
-	slots *fairshare.Queue   // separate from the CPU queue, because a hash cannot yield
-	dummy []byte             // hash that matches no password, used to equalize timing for unknown accounts
-	PINs  *throttle.Throttle // separate, so that PINs do not affect the limits for passwords
+	bcrypt Bcrypt
+	cost   int
+	slots  *fairshare.Queue   // separate from the CPU queue, because a hash cannot yield
+	dummy  []byte             // hash that matches no password, used to equalize timing for unknown accounts
+	PINs   *throttle.Throttle // separate, so that PINs do not affect the limits for passwords
 }
 
 // New returns a checker, or an error if cfg is invalid.
 func New(cfg Config) (*Checker, error) {
 	switch {
+	case cfg.Bcrypt == nil:
+		return nil, errors.New("password: Config.Bcrypt is required")
 	case cfg.PasswordSlots < 1:
 		return nil, fmt.Errorf("password: Config.PasswordSlots must be at least 1 (got %d)", cfg.PasswordSlots)
 	case cfg.MaxTracked < 1:
@@ -47,7 +68,7 @@ func New(cfg Config) (*Checker, error) {
 		return nil, fmt.Errorf("bcrypt cost must be between %d and %d (got %d)", bcrypt.MinCost, bcrypt.MaxCost, cfg.BcryptCost)
 	}
 	p := &Checker{
-		cost: cfg.BcryptCost, dummy: dummyHash(cfg.BcryptCost), slots: fairshare.NewQueue(max(1, cfg.PasswordSlots/2)),
+		bcrypt: cfg.Bcrypt, cost: cfg.BcryptCost, dummy: dummyHash(cfg.BcryptCost), slots: fairshare.NewQueue(max(1, cfg.PasswordSlots/2)),
 		Throttle: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 		PINs:     throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.MaxTracked),
 	}
@@ -92,7 +113,7 @@ func (p *Checker) Hash(ctx context.Context, password string) ([]byte, error) {
 		return nil, err
 	}
 	defer release()
-	h, err := bcrypt.GenerateFromPassword(bcryptInput(password), p.cost)
+	h, err := p.bcrypt.Generate(bcryptInput(password), p.cost)
 	if err != nil {
 		return nil, fmt.Errorf("hash password: %w", err)
 	}
@@ -136,7 +157,7 @@ func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, e
 	if !known {
 		hash = p.dummy
 	}
-	err = bcrypt.CompareHashAndPassword(hash, input)
+	err = p.bcrypt.Compare(hash, input)
 	switch {
 	// Check legacy hash formats only after running bcrypt, so that the response time does not
 	// reveal which format an account uses.
