@@ -13,8 +13,7 @@ import (
 // Mailbox is an [email.Sender] that renders messages and stores them in memory. It is safe for
 // concurrent use.
 type Mailbox struct {
-	templates *email.Templates
-	mu        struct {
+	mu struct {
 		sync.Mutex
 		emails  []Email
 		arrived chan struct{} // closed and replaced when an email arrives
@@ -26,12 +25,16 @@ type Email struct {
 	Key, To, Subject, Text, HTML, Link string
 }
 
-func newMailbox() *Mailbox {
-	m := &Mailbox{}
-	var err error
-	if m.templates, err = email.NewTemplates(nil); err != nil {
+var builtinTemplates = sync.OnceValue(func() *email.Templates {
+	templates, err := email.NewTemplates(nil)
+	if err != nil {
 		panic(err) // The built-in templates are always valid.
 	}
+	return templates
+})
+
+func newMailbox() *Mailbox {
+	m := &Mailbox{}
 	m.mu.arrived = make(chan struct{})
 	return m
 }
@@ -41,7 +44,7 @@ func (m *Mailbox) Send(_ context.Context, msg *email.Message) error {
 	if err := msg.Check(); err != nil {
 		return err
 	}
-	text, err := m.templates.Render(msg)
+	text, err := builtinTemplates().Render(msg)
 	if err != nil {
 		return err
 	}

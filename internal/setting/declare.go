@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -47,7 +48,7 @@ func appendFields(l List, config reflect.Value) List {
 func (s *Setting) declare(all List) (err error) {
 	s.Default, s.Requires = inputZero(s.field.Type()), all.Lookup(s.tag.Get("requires"))
 	switch {
-	case !validTags.MatchString(string(s.tag)):
+	case !isValidTag(s.tag):
 		return errors.New("unknown, empty or malformed tag")
 	case !validKey.MatchString(s.Key):
 		return errors.New("key must consist of lowercase words that are separated by hyphens")
@@ -78,6 +79,18 @@ func (s *Setting) declare(all List) (err error) {
 		}
 	}
 	return nil
+}
+
+// checkedTags maps a tag to whether it matches validTags, which is slow for a long help text.
+var checkedTags sync.Map
+
+func isValidTag(tag reflect.StructTag) bool {
+	valid, ok := checkedTags.Load(tag)
+	if !ok {
+		valid = validTags.MatchString(string(tag))
+		checkedTags.Store(tag, valid)
+	}
+	return valid.(bool)
 }
 
 // parseRange sets s.min and s.max from a range tag, and reports whether the tag is valid.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"reflect"
 	"strings"
+	"sync"
 )
 
 // JSON is the media type of a body, unless the route declares a [Content].
@@ -61,12 +62,25 @@ type Parameter struct {
 	Example  string // valid value; every required parameter has one
 }
 
-// Parameters returns the query parameters and headers that the route declares.
-func (r *Route) Parameters() (all []Parameter) {
+// parametersByType maps the type of a [Route.Params] to its parameters. Many routes share a type.
+var parametersByType sync.Map
+
+// Parameters returns the query parameters and headers that the route declares. The caller must not
+// modify the result.
+func (r *Route) Parameters() []Parameter {
 	if r.Params == nil {
 		return nil
 	}
-	for _, f := range reflect.VisibleFields(reflect.TypeOf(r.Params)) {
+	t := reflect.TypeOf(r.Params)
+	all, ok := parametersByType.Load(t)
+	if !ok {
+		all, _ = parametersByType.LoadOrStore(t, parametersOf(t))
+	}
+	return all.([]Parameter)
+}
+
+func parametersOf(t reflect.Type) (all []Parameter) {
+	for _, f := range reflect.VisibleFields(t) {
 		if f.Anonymous {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
@@ -22,22 +23,31 @@ var files embed.FS
 //go:embed webauthn.js
 var passkeyScript string
 
-// load parses the embedded templates and reads the style sheet.
-func (s *Site) load() error {
+// parseTemplates returns the template of each page. It parses them once per process.
+var parseTemplates = sync.OnceValues(func() (map[string]*template.Template, error) {
 	layout, err := template.ParseFS(files, "templates/layout.html")
 	if err != nil {
-		return fmt.Errorf("pages: parse layout template: %w", err)
+		return nil, fmt.Errorf("pages: parse layout template: %w", err)
 	}
-	s.templates = make(map[string]*template.Template)
+	all := make(map[string]*template.Template)
 	for _, name := range []string{"signin", "signup", "forgot", "mfa", "passwordless", "reset", "password", "address", "link", "notice"} {
 		t, err := layout.Clone()
 		if err == nil {
 			t, err = t.ParseFS(files, "templates/"+name+".html")
 		}
 		if err != nil {
-			return fmt.Errorf("pages: parse template %s: %w", name, err)
+			return nil, fmt.Errorf("pages: parse template %s: %w", name, err)
 		}
-		s.templates[name] = t
+		all[name] = t
+	}
+	return all, nil
+})
+
+// load obtains the embedded templates and the style sheet.
+func (s *Site) load() (err error) {
+	s.templates, err = parseTemplates()
+	if err != nil {
+		return err
 	}
 	style, err := files.ReadFile("templates/style.css")
 	if err != nil {
