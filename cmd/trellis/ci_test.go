@@ -87,7 +87,8 @@ esac
 	if err != nil {
 		t.Fatal(err)
 	}
-	const flags = "0,-p=1 '-toolexec=env GOGC=off GOMEMLIMIT=2GiB' -trimpath -gcflags=all=-dwarf=false,"
+	const flags = "0,-p=1 '-toolexec=env GOGC=off GOMEMLIMIT=2GiB' -trimpath -gcflags=all=-dwarf=false " +
+		"'-gcflags=github.com/trellisdb/trellis/api/internal/resttest/...=-N -l -dwarf=false',"
 	for _, tc := range []struct {
 		version, target, want string
 		fails                 bool

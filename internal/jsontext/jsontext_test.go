@@ -105,9 +105,6 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// FuzzWalk verifies that the scanner agrees with encoding/json on valid UTF-8 JSON and never panics
-// on other input. It also verifies that splitting a value into chunks does not change where it
-// ends.
 // TestShortStrings compares the fast paths for strings with encoding/json, on all short sequences
 // of the bytes that they treat specially.
 func TestShortStrings(t *testing.T) {
@@ -140,6 +137,9 @@ func TestShortStrings(t *testing.T) {
 	check([]byte(`""`))
 }
 
+// FuzzWalk verifies that the scanner agrees with encoding/json on valid UTF-8 JSON and never panics
+// on other input. It also verifies that splitting a value into chunks does not change where it
+// ends.
 func FuzzWalk(f *testing.F) {
 	for _, text := range []string{`{"a":1,"b":[1,{"c":"]}"}],"\"":"\\"}`, " { \"a\" : 1 ,\"a\":\n{} } ", `[1, "a,b" ,[2,3],{"c":4}]`, `{"a":"\ud800"}`, `[`, `{"`, `"\`, `{"a":1}}`} {
 		f.Add([]byte(text), 3)
