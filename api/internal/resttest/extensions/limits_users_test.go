@@ -150,9 +150,8 @@ func TestConnectionsAndAccountsCountAgainstTheirUser(t *testing.T) {
 	c.OK("DELETE", path(0), "")
 	ann.OK("POST", path(fit), "")
 	c.OK("DELETE", "/items?limit=1000&ql=select+*", "")
-	if got := used(); got != account {
-		t.Errorf("without connections, ann uses %d bytes, want %d", got, account)
-	}
+	// A background task removes the connections that exceed the cleanup quota of one command.
+	waittest.Until(t, "ann is no longer charged for connections", func() bool { return used() == account })
 
 	large := `{"note":"` + strings.Repeat("x", quota) + `"}`
 	c.OK("PUT", "/users/ann", large) // A user cannot block an administrator's change.
