@@ -52,6 +52,9 @@ func TestLargeStoredData(t *testing.T) {
 	}
 	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.MemoryBytes, c.API.RequestTimeout = 128<<20, time.Minute
+		// Without cgo, the memtables and the block cache grow on the heap, but are not in the pool.
+		c.Node.Storage.StateMemtableBytes, c.Node.Storage.LogMemtableBytes = 1<<20, 1<<20
+		c.Node.Storage.CacheBytes = 1 << 20
 		// An idle push connection and a call that waits for its next attempt hold memory.
 		c.Push.IdleTimeout, c.Node.Tasks.Backoff = time.Second, min(c.Node.Tasks.Backoff, 5*time.Second)
 	}}
