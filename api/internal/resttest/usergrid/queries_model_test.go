@@ -132,7 +132,8 @@ func naiveGroups(matches []ticket, values func(*ticket) []string, counts bool) s
 			g := groups[key]
 			g.row["count"] = g.row["count"].(int) + 1
 			for _, n := range k.N {
-				g.row["sum"], _ = g.sum.Add(&g.sum, new(big.Rat).SetFloat64(n)).Float64()
+				decimal, _ := new(big.Rat).SetString(fmt.Sprint(n)) // 0.1 counts as exactly a tenth.
+				g.row["sum"], _ = g.sum.Add(&g.sum, decimal).Float64()
 				if most, ok := g.row["max"].(float64); !ok || n > most {
 					g.row["max"] = n
 				}
