@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/internal/backoff"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -89,6 +91,10 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 			return background.Step{Idle: true, NotBefore: now.Add(s.wakeOnChange(app.Number, t.ID, listener, host.Waker()))}, nil
 		}
 	} else {
+		// The message may contain changes that followed an edit, which must govern their delivery.
+		if current, err := isCurrent(host, t); err != nil || !current {
+			return background.Step{Idle: true, NotBefore: now}, err
+		}
 		host.Release()
 		if err := s.send(ctx, t.ID, &h, &next); err != nil {
 			if h.shrink(&next, err) {
@@ -105,6 +111,17 @@ func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.H
 	}
 	h.Position, h.PositionSavedAt = next.Position, now.UnixMilli()
 	return h.step(t, time.Time{})
+}
+
+// isCurrent reports whether t has been neither edited nor deleted since its step started.
+func isCurrent(host background.Host, t *entity.Task) (bool, error) {
+	view, err := host.View()
+	if err != nil {
+		return false, err
+	}
+	stored, exists, err := tables.Tasks.Get(view, t.ID)
+	current := exists && stored.Revision == t.Revision && stored.State == t.State
+	return current, errors.Join(err, view.Close())
 }
 
 // step returns the step that stores h in its task.
