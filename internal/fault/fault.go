@@ -154,8 +154,11 @@ func New(code Code, format string, args ...any) *Error {
 func Replicated(code Code, format string, args ...any) *Error {
 	values := slices.Clone(args)
 	for i, arg := range args {
-		if inner, ok := arg.(*Error); ok {
-			values[i] = inner.Message
+		switch arg := arg.(type) {
+		case *Error:
+			values[i] = stableString(arg.Message)
+		case string:
+			values[i] = stableString(arg)
 		}
 	}
 	return New(code, format, values...)

@@ -699,3 +699,11 @@ func TestLimitIsIgnorableOnlyInUsergridSyntax(t *testing.T) {
 		}
 	}
 }
+
+func TestIdentifiersHaveOnlyLettersOfUnicode15(t *testing.T) {
+	for name, valid := range map[string]bool{"a\U00011f04": true, "a\ua7cb": false, "a\U00010d40": false} {
+		if _, err := ParseRule(name + " = 1"); (err == nil) != valid {
+			t.Errorf("%+q: got error %v, want valid = %v", name, err, valid)
+		}
+	}
+}

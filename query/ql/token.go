@@ -5,6 +5,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"golang.org/x/text/unicode/rangetable"
+
 	"github.com/trellisdb/trellis/internal/casefold"
 )
 
@@ -163,6 +165,10 @@ func wordLen(text string) int {
 	return len(text)
 }
 
+// unicode15 limits the characters of identifiers. Replicas parse rules, so the syntax must not
+// depend on the Go release that built them.
+var unicode15 = rangetable.Assigned("15.0.0")
+
 // inWord reports whether r is valid in an identifier. If first is true, it reports whether r
 // can start an identifier.
 func inWord(r rune, first bool) bool {
@@ -172,6 +178,9 @@ func inWord(r rune, first bool) bool {
 	case r >= '0' && r <= '9', r == '.', r == '-':
 		return !first
 	case r < utf8.RuneSelf:
+		return false
+	}
+	if !unicode.Is(unicode15, r) {
 		return false
 	}
 	return unicode.IsLetter(r) || (!first && unicode.IsDigit(r))
