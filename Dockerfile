@@ -2,7 +2,7 @@
 
 # The compiler runs on the build machine's platform and cross-compiles, so no emulation is needed.
 # The version must be the toolchain in go.mod.
-FROM --platform=$BUILDPLATFORM golang:1.26.12 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27.5 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

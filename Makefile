@@ -75,7 +75,7 @@ trellis: require-go
 
 # Downloads the toolchain if necessary, and fails if Go is missing or too old.
 require-go:
-	@$(GO) list -m >/dev/null || { echo 'Trellis requires Go 1.26 or later; see https://go.dev/doc/install' >&2; exit 1; }
+	@$(GO) list -m >/dev/null || { echo 'Trellis requires Go 1.27 or later; see https://go.dev/doc/install' >&2; exit 1; }
 
 # Builds the server for the checks that start it. Go links it again only if its source has changed.
 # Tests of the guides add its directory to PATH, so the file must be named trellis.

@@ -2287,8 +2287,7 @@ function createParser(config) {
   let pendingFragmentsLength = 0;
   let bomPrefix = "";
   let id;
-  let data = "";
-  let dataLines = 0;
+  let data;
   let eventType;
   let terminated = false;
   let skippingLine = false;
@@ -2368,10 +2367,8 @@ function createParser(config) {
     if (!trailing)
       return;
     if (trailing.charCodeAt(trailing.length - 1) === CR) {
-      parseLine(trailing, 0, trailing.length - 1);
-      if (checkForBufferOverflow())
-        return;
       skipNextLineFeed = true;
+      parseLine(trailing, 0, trailing.length - 1);
       return;
     }
     if (shouldBufferTrailing(trailing)) {
@@ -2390,14 +2387,13 @@ function createParser(config) {
       return true;
     if (maxBufferSize === void 0)
       return false;
-    if (pendingFragmentsLength + data.length <= maxBufferSize)
+    if (pendingFragmentsLength + (data ? data.length - 1 : 0) <= maxBufferSize)
       return false;
     terminated = true;
     pendingFragments.length = 0;
     pendingFragmentsLength = 0;
     id = void 0;
-    data = "";
-    dataLines = 0;
+    data = void 0;
     eventType = void 0;
     skippingLine = false;
     skipNextLineFeed = false;
@@ -2412,16 +2408,7 @@ function createParser(config) {
       let lfIndex2 = chunk.indexOf("\n", searchIndex);
       while (lfIndex2 !== -1) {
         if (searchIndex === lfIndex2) {
-          if (id !== void 0) {
-            onId === null || onId === void 0 ? void 0 : onId(id);
-          }
-          if (dataLines > 0) {
-            onEvent === null || onEvent === void 0 ? void 0 : onEvent({ id, event: eventType, data });
-          }
-          id = void 0;
-          data = "";
-          dataLines = 0;
-          eventType = void 0;
+          dispatchEvent();
           searchIndex = lfIndex2 + 1;
           lfIndex2 = chunk.indexOf("\n", searchIndex);
           continue;
@@ -2430,21 +2417,13 @@ function createParser(config) {
         if (isDataPrefix(chunk, searchIndex, firstCharCode)) {
           const valueStart = chunk.charCodeAt(searchIndex + 5) === SPACE ? searchIndex + 6 : searchIndex + 5;
           const value = chunk.slice(valueStart, lfIndex2);
-          if (dataLines === 0 && chunk.charCodeAt(lfIndex2 + 1) === LF) {
-            if (id !== void 0) {
-              onId === null || onId === void 0 ? void 0 : onId(id);
-            }
-            onEvent === null || onEvent === void 0 ? void 0 : onEvent({ id, event: eventType, data: value });
-            id = void 0;
-            data = "";
-            eventType = void 0;
+          if (data === void 0 && chunk.charCodeAt(lfIndex2 + 1) === LF) {
+            dispatchEvent(value);
             searchIndex = lfIndex2 + 2;
             lfIndex2 = chunk.indexOf("\n", searchIndex);
             continue;
           }
-          data = dataLines === 0 ? value : `${data}
-${value}`;
-          dataLines++;
+          appendData(value);
         } else if (isEventPrefix(chunk, searchIndex, firstCharCode)) {
           eventType = chunk.slice(chunk.charCodeAt(searchIndex + 6) === SPACE ? searchIndex + 7 : searchIndex + 6, lfIndex2) || void 0;
         } else {
@@ -2499,10 +2478,7 @@ ${value}`;
     const firstCharCode = chunk.charCodeAt(start);
     if (isDataPrefix(chunk, start, firstCharCode)) {
       const valueStart = chunk.charCodeAt(start + 5) === SPACE ? start + 6 : start + 5;
-      const value2 = chunk.slice(valueStart, end);
-      data = dataLines === 0 ? value2 : `${data}
-${value2}`;
-      dataLines++;
+      appendData(chunk.slice(valueStart, end));
       return;
     }
     if (isEventPrefix(chunk, start, firstCharCode)) {
@@ -2533,15 +2509,21 @@ ${value2}`;
     const value = line.slice(fieldSeparatorIndex + offset);
     processField(field, value, line);
   }
+  function appendData(value) {
+    if (maxBufferSize === void 0) {
+      data = data === void 0 ? value : data + "\n" + value;
+      return;
+    }
+    const prefix = data !== null && data !== void 0 ? data : "";
+    data = prefix + (prefix.length + value.length <= maxBufferSize ? [value, "\n"].join("") : value + "\n");
+  }
   function processField(field, value, line) {
     switch (field) {
       case "event":
         eventType = value || void 0;
         break;
       case "data":
-        data = dataLines === 0 ? value : `${data}
-${value}`;
-        dataLines++;
+        appendData(value);
         break;
       case "id":
         if (!value.includes("\0"))
@@ -2563,21 +2545,18 @@ ${value}`;
         break;
     }
   }
-  function dispatchEvent() {
-    if (id !== void 0) {
-      onId === null || onId === void 0 ? void 0 : onId(id);
-    }
-    if (dataLines > 0) {
-      onEvent === null || onEvent === void 0 ? void 0 : onEvent({
-        id,
-        event: eventType,
-        data
-      });
-    }
+  function dispatchEvent(payload = maxBufferSize === void 0 || data === void 0 ? data : data.slice(0, -1)) {
+    const eventId = id;
+    const event = eventType;
     id = void 0;
-    data = "";
-    dataLines = 0;
+    data = void 0;
     eventType = void 0;
+    if (eventId !== void 0) {
+      onId === null || onId === void 0 ? void 0 : onId(eventId);
+    }
+    if (payload !== void 0) {
+      onEvent === null || onEvent === void 0 ? void 0 : onEvent({ id: eventId, event, data: payload });
+    }
   }
   function reset(options = {}) {
     if (options.consume && pendingFragments.length > 0) {
@@ -2586,8 +2565,7 @@ ${value}`;
     }
     bomPrefix = "";
     id = void 0;
-    data = "";
-    dataLines = 0;
+    data = void 0;
     eventType = void 0;
     pendingFragments.length = 0;
     pendingFragmentsLength = 0;

@@ -53,8 +53,8 @@ function bundle(library, contents) {
 }
 
 const portal = {
-  'preact.js': read('preact/dist/preact.module.js'),
-  'hooks.js': read('preact/hooks/dist/hooks.module.js'),
+  'preact.js': read('preact/dist/preact.mjs'),
+  'hooks.js': read('preact/hooks/dist/hooks.mjs'),
   'preact.LICENSE': read('preact/LICENSE'),
   'htm.js': read('htm/dist/htm.module.js'),
   'htm.LICENSE': read('htm/LICENSE'),

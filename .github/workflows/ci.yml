@@ -66,7 +66,7 @@ jobs:
       - uses: actions/setup-node@v6
         if: contains(fromJSON('["e2e", "s3", "browser", "client", "generated", "example"]'), matrix.step)
         with:
-          node-version: "22"
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
         if: matrix.step == 's3'
       - name: Run ${{ matrix.step }}

@@ -279,7 +279,7 @@ export function reportCallbackError(error: unknown): void {
  */
 export function randomHex(): string {
   const bytes = new Uint8Array(16)
-  // Node.js 18 and React Native have no global crypto. There, the values are used only as
+  // React Native has no global crypto. There, the values are used only as
   // idempotency keys, UUIDs and multipart boundaries, which must be unique but not secret.
   const filled = globalThis.crypto?.getRandomValues?.(bytes) ?? bytes.map(() => Math.random() * 256)
   return Array.from(filled, (byte) => byte.toString(16).padStart(2, '0')).join('')
