@@ -399,22 +399,26 @@ func TestHTTP2RejectsInvalidRequests(t *testing.T) {
 	c.result(c.post(1<<40, "expect", "100-continue")).want(t, "long body", 413, "request_too_large")
 	const path = "/acme/shop/x"
 	for name, block := range map[string][]byte{
-		"method":              headerBlock("GET /system/database HTTP/1.1", path),
-		"space in the path":   headerBlock("GET", path+" HTTP/1.1"),
-		"absolute path":       headerBlock("GET", "https://other.test"+path),
-		"authority":           headerBlock("GET", path, ":authority", "a/b c"),
-		"second host":         headerBlock("GET", path, "host", "other.test"),
-		"length without data": headerBlock("POST", path, "content-length", "5"),
-		"signed length":       headerBlock("POST", path, "content-length", "+0"),
-		"two lengths":         headerBlock("POST", path, "content-length", "0", "content-length", "5"),
-		"two types":           headerBlock("POST", path, "content-type", "a/b", "content-type", "c/d"),
+		"method":            headerBlock("GET /system/database HTTP/1.1", path),
+		"space in the path": headerBlock("GET", path+" HTTP/1.1"),
+		"authority":         headerBlock("GET", path, ":authority", "a/b c"),
+		"second host":       headerBlock("GET", path, "host", "other.test"),
+		"signed length":     headerBlock("POST", path, "content-length", "+0"),
+		"two types":         headerBlock("POST", path, "content-type", "a/b", "content-type", "c/d"),
 	} {
 		c.result(c.openBlock(block, true)).want(t, name, 400, "bad_request")
 	}
 	// net/http rejects these requests itself.
-	for _, header := range [][]string{{"transfer-encoding", "chunked"}, {"x", "a\r\nx-trellis-client: 1.2.3.4"}, {"x: y", "z"}} {
-		if r := c.result(c.get("x", header...)); !r.reset && r.status != 400 {
-			t.Errorf("header %q: got status %d", header, r.status)
+	for name, block := range map[string][]byte{
+		"absolute path":       headerBlock("GET", "https://other.test"+path),
+		"length without data": headerBlock("POST", path, "content-length", "5"),
+		"two lengths":         headerBlock("POST", path, "content-length", "0", "content-length", "5"),
+		"chunked":             headerBlock("GET", path, "transfer-encoding", "chunked"),
+		"line break":          headerBlock("GET", path, "x", "a\r\nx-trellis-client: 1.2.3.4"),
+		"colon in a name":     headerBlock("GET", path, "x: y", "z"),
+	} {
+		if r := c.result(c.openBlock(block, true)); !r.reset && r.status != 400 {
+			t.Errorf("%s: got status %d", name, r.status)
 		}
 	}
 	c.result(c.get("x")).want(t, "valid request", 200, "")
