@@ -65,7 +65,7 @@ func TestLocalSecretsAcceptDotenvSyntax(t *testing.T) {
 			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
 		}
 	}
-	for _, text := range []string{`KEY="sesame`, "A=1\nsesame!", "KEY=${sesame", "sesame"} {
+	for _, text := range []string{`KEY="sesame`, "A=1\nsesame!", "KEY=${sesame", "sesame", "sesame\nA=1", "=sesame"} {
 		writeFile(t, client.LocalSecretsFile, text)
 		if _, err := p.LocalSecrets(); err == nil || strings.Contains(err.Error(), "sesame") {
 			t.Errorf("%q: got %v, want an error without the value", text, err)

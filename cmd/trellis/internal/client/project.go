@@ -302,7 +302,9 @@ func parseSecrets(file, text string) (map[string]string, error) {
 		}
 		return nil, fmt.Errorf("%s: invalid reference to a variable; %s", file, quoteAdvice)
 	}
-	if _, found := secrets[""]; found {
+	// Package dotenv skips a line that has only a word, unless that word names a variable that is set.
+	all, _ := dotenv.ParseWithLookup(strings.NewReader(text), func(string) (string, bool) { return "set", true })
+	if len(all) > len(secrets) {
 		return nil, fmt.Errorf("%s: every value must have a name, as in NAME=value", file)
 	}
 	if err := checkReferences(file, text); err != nil {
