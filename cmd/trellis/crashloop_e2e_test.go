@@ -175,7 +175,7 @@ func TestNodeLeavesTheCrashLoopOfRelease040(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	p = startLimited(t, old, dir) // A rollback is still possible.
+	p = startLimited(t, binary, dir) // The repair survives a restart.
 	p.awaitServing()
 	p.mustSendAsSuperuser("GET", "/acme/shop/items/item0", nil, nil)
 }
