@@ -84,7 +84,7 @@ func TestExportFromThePast(t *testing.T) {
 			api /acme/shop/users/ann -X DELETE
 			await 'trellis backup log --from store --org acme --app shop --since $member | grep -q "DeleteEntity  *users"'
 			trellis export --from store --at $member --org acme --app shop --collection users --connections --credentials -o users.ndjson
-			trellis import --org acme --app shop --credentials users.ndjson 2> import.log || cat import.log
+			trellis import --yes --org acme --app shop --credentials users.ndjson 2> import.log || cat import.log
 			ann`, want: `"role":"admin"`},
 
 		// An application that was purged, and then replaced, can be listed and exported.
