@@ -37,7 +37,7 @@ function notify(section) {
   const { method, path } = operations?.find(({ elementId }) => elementId === section) ?? {}
   parent.postMessage({ section, method, path }, new URL(location.href).origin)
 }
-viewer.addEventListener('nav-active-change', (event) => notify(event.detail.id))
+viewer.addEventListener('nav-active-change', (event) => notify(event.detail.elementId))
 
 addEventListener('message', async ({ source, data: { spec, theme, section } }) => {
   if (source !== parent) return
