@@ -30,6 +30,7 @@ func TestBrowserPortalImportRetriesReferences(t *testing.T) {
 	admin.OK("PUT", "/cats/_settings", `{"references":{"zoo":{"collection":"groups"},"keeper":{"collection":"users","memberOf":"zoo"}}}`)
 
 	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
+	v.run(`document.querySelector("[name=allowWidening]").click()`) // The user was deleted.
 	v.click("Import")
 	v.see(`//span[starts-with(., "2 entities imported")][contains(., "1 connections, 1 lines failed.")]`)
 }
@@ -57,6 +58,7 @@ func TestBrowserPortalEditsATable(t *testing.T) {
 	v.open("#" + s.App + "/data/prices")
 	v.click("Import")
 	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
+	v.run(`document.querySelector("[name=allowWidening]").click()`) // The user was deleted.
 	v.do(chromedp.SendKeys(chromedp.CSS("[name=key]"), "Update the entity with the same n"))
 	v.do(chromedp.Click(chromedp.CSS("dialog button.primary")))
 	v.see(`//span[.="1 created, 1 updated, 1 skipped."]`)
