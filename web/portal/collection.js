@@ -339,7 +339,8 @@ function BulkEdit({ collectionPath, ql, close }) {
   const [patch, setPatch] = useState('{\n  \n}')
   const [done, setDone] = useState(0)
   const stopped = useRef(false)
-  useEffect(() => {
+  // Unlike useEffect, this cleans up as soon as the dialog is removed.
+  useLayoutEffect(() => {
     const countMatches = async () => {
       const { total } = await request('GET', collectionPath, {
         query: { ql, limit: 1, total: true, strict: true },
