@@ -143,7 +143,7 @@ func (e *Error) WithProperty(path string) *Error {
 
 // New returns an error with the given code and formatted message.
 func New(code Code, format string, args ...any) *Error {
-	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
+	return &Error{Code: code, Message: Sprintf(format, args...)}
 }
 
 // Replicated is like [New], for an error that the state machine produces while it applies a
@@ -154,11 +154,8 @@ func New(code Code, format string, args ...any) *Error {
 func Replicated(code Code, format string, args ...any) *Error {
 	values := slices.Clone(args)
 	for i, arg := range args {
-		switch arg := arg.(type) {
-		case *Error:
-			values[i] = stableString(arg.Message)
-		case string:
-			values[i] = stableString(arg)
+		if inner, ok := arg.(*Error); ok {
+			values[i] = inner.Message
 		}
 	}
 	return New(code, format, values...)

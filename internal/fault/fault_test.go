@@ -27,10 +27,10 @@ func TestClientError(t *testing.T) {
 }
 
 // Release 0.4 was built with Unicode 15.0.0, which has U+1FAE8 but neither U+1FAE9 nor U+A7CB.
-func TestReplicatedQuotesLikeRelease04(t *testing.T) {
+func TestMessagesAreQuotedLikeRelease04(t *testing.T) {
 	const text = "é\n\xff\U0001fae8\U0001fae9\ua7cb"
 	const want = "\"é\\n\\xff\U0001fae8\\U0001fae9\\ua7cb\" " + text
-	if got := fault.Replicated(fault.IllegalArgument, "%q %s", text, text).Message; got != want {
+	if got := fault.New(fault.IllegalArgument, "%q %s", text, text).Message; got != want {
 		t.Errorf("got %+q, want %+q", got, want)
 	}
 }

@@ -2,6 +2,7 @@ package fault
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -10,6 +11,21 @@ import (
 )
 
 var unicode15 = rangetable.Assigned("15.0.0")
+
+// Sprintf is like [fmt.Sprintf], but quotes strings identically in every Go release. [New] uses it,
+// because the state machine stores many errors that are created elsewhere.
+func Sprintf(format string, args ...any) string {
+	if !strings.Contains(format, "q") {
+		return fmt.Sprintf(format, args...)
+	}
+	values := slices.Clone(args)
+	for i, arg := range args {
+		if text, ok := arg.(string); ok {
+			values[i] = stableString(text)
+		}
+	}
+	return fmt.Sprintf(format, values...)
+}
 
 // stableString is a string that the verb %q formats identically in every Go release. Package fmt
 // escapes the characters that its version of Unicode has not assigned, so its output varies.
