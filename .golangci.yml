@@ -13,6 +13,7 @@ linters:
     - copyloopvar
     - errcheck
     - errorlint
+    - forbidigo
     - gocritic
     - govet
     - ineffassign
@@ -35,6 +36,10 @@ linters:
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
+    forbidigo:
+      forbid:
+        - pattern: ^strings\.ToLower$
+          msg: use casefold.String, because stored names must not depend on Go's version of Unicode
     gocritic:
       disabled-checks:
         - ifElseChain # an if-else chain is clearer than a switch for unrelated conditions
@@ -82,6 +87,8 @@ linters:
     rules:
       - linters: [misspell] # benchmark data stays the same, so that results remain comparable
         path: ^bench/internal/data/|^raftfsm/bench_test\.go$
+      - linters: [forbidigo] # applies only to the packages that resolve names
+        path-except: ^api/internal/(base/(auth|directory|inflect)|usergrid/(management|roles))/
       - linters: [lll]
         source: '^\s*([^/\s]|//\t)'
       - linters: [revive] # string literals are not split, so that they can be searched
@@ -91,6 +98,7 @@ linters:
         linters:
           - bodyclose
           - errcheck
+          - forbidigo
       - path: _test\.go
         linters: [revive]
         text: exported

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/legacyhash"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -336,7 +337,7 @@ func (l *Line) self() EdgeEnd { return EdgeEnd{Collection: l.Entity.Collection, 
 // activity lists, and adds them to l.
 func (l *Line) addSubCollections(lists object) error {
 	return l.eachList(lists, func(name string, ids []entity.ID) error {
-		name = strings.ToLower(name)
+		name = casefold.String(name)
 		typ := singular(l.Entity.Collection)
 		hasActivities := typ == "user" || typ == "group"
 		if hasActivities && (name == ListFeed || name == ListOutbox) {
@@ -370,7 +371,7 @@ func (l *Line) ensureExtras() *Extras {
 // drop adds a description of data that cannot be imported to l.Extras.Dropped.
 func (l *Line) drop(what string) { l.ensureExtras().Dropped = append(l.ensureExtras().Dropped, what) }
 
-func singular(collection string) string { return strings.TrimSuffix(strings.ToLower(collection), "s") }
+func singular(collection string) string { return strings.TrimSuffix(casefold.String(collection), "s") }
 
 // isSubCollection reports whether Usergrid entities of the given type have a built-in
 // sub-collection with the given name.
@@ -381,7 +382,7 @@ func isSubCollection(typ, name string) bool {
 		"role":   {"users", "groups"},
 		"device": {"users", "receipts"},
 	}[singular(typ)]
-	return slices.Contains(names, strings.ToLower(name))
+	return slices.Contains(names, casefold.String(name))
 }
 
 // membership returns the membership edge between an entity and one member of its named Usergrid
@@ -405,7 +406,7 @@ func membership(self EdgeEnd, name string, id entity.ID) (Edge, bool) {
 // in the case of secrets, valid only in the source system.
 func (l *Line) addDictionaries(d object) error {
 	for _, name := range slices.Sorted(maps.Keys(d)) {
-		switch strings.ToLower(name) {
+		switch casefold.String(name) {
 		case "permissions":
 			l.Entity.Permissions = l.keysOf(d, name)
 		case "rolenames":

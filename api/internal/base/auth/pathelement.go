@@ -184,7 +184,7 @@ func element(elements []PathElement) elementLookup {
 	if len(elements) > 1 {
 		p.seconds = p.seconds[:0]
 		for _, spelling := range elements[1].Spellings {
-			p.seconds = append(p.seconds, strings.ToLower(spelling[0]))
+			p.seconds = append(p.seconds, casefold.String(spelling[0]))
 		}
 	}
 	return p

@@ -63,7 +63,7 @@ func ParsePermission(s string) (*Permission, error) {
 	if !utf8.ValidString(s) {
 		return nil, fault.New(fault.IllegalArgument, "permission is not valid UTF-8")
 	}
-	text := strings.ToLower(strings.TrimSpace(s))
+	text := casefold.String(strings.TrimSpace(s))
 	if text == "" {
 		return nil, fault.New(fault.IllegalArgument, "permission must not be empty")
 	}

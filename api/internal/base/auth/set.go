@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/inflect"
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 // Set is a collection of permissions indexed by operation and by the first two path segments, so
@@ -103,7 +104,7 @@ func newPathLookup(path []string) pathLookup {
 		s.first = inflect.Collection(path[0])
 	}
 	if len(path) > 1 {
-		s.second = strings.ToLower(path[1])
+		s.second = casefold.String(path[1])
 	}
 	return s
 }

@@ -3,8 +3,8 @@ package directory
 import (
 	"context"
 	"slices"
-	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -51,7 +51,7 @@ func (d *Directory) DeletedApplication(ctx context.Context, org, id entity.ID) (
 		if err != nil {
 			return err
 		}
-		deleted = &DeletedApplication{Name: strings.ToLower(text(record, "name")), Lock: text(record, RestoreLock)}
+		deleted = &DeletedApplication{Name: casefold.String(text(record, "name")), Lock: text(record, RestoreLock)}
 		return nil
 	})
 	return deleted, err

@@ -104,7 +104,11 @@ func (l loader) applicationAt(ctx context.Context, org, app string) (*Applicatio
 	if id.IsZero() {
 		return nil, nil
 	}
-	return l.application(ctx, id)
+	a, err := l.application(ctx, id)
+	if a == nil || a.Organization != o.ID {
+		return nil, err
+	}
+	return a, err
 }
 
 // applicationID returns the UUID of the application with the given full name, or the zero ID.

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/locale"
 	"github.com/trellisdb/trellis/api/internal/base/redirect"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -42,7 +43,7 @@ const (
 
 // Key returns the organization's name in lowercase. It is used as a map key and as the prefix of
 // the full names of the organization's applications.
-func (o *Organization) Key() string { return strings.ToLower(o.Name) }
+func (o *Organization) Key() string { return casefold.String(o.Name) }
 
 // size returns the size in bytes of the organization's properties and settings.
 func (o *Organization) size() int {
@@ -237,7 +238,7 @@ func applicationOf(e entity.Entity) (*Application, error) {
 		NotifyOfUsers: flag(v, "notify_admin_of_new_users", false),
 	}
 	a.properties = v
-	a.OrganizationName, a.Name, _ = strings.Cut(strings.ToLower(text(v, "name")), "/")
+	a.OrganizationName, a.Name, _ = strings.Cut(casefold.String(text(v, "name")), "/")
 	a.SignIn = signInSettingsOf(v)
 	a.TokenTTL, a.HasTTL = integer(v, "accesstokenttl")
 	a.Branding = brandingOf(v)

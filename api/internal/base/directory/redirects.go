@@ -45,7 +45,7 @@ func CheckSetting(name string, value []byte) ([]byte, error) {
 	}
 	// Reject a name that looks like a misspelled setting, because it would be stored as an ordinary
 	// property and have no effect.
-	return value, fault.CheckSpelling("setting", strings.ToLower(name), ApplicationSettings()...)
+	return value, fault.CheckSpelling("setting", casefold.String(name), ApplicationSettings()...)
 }
 
 // maxRedirects is the maximum number of redirect URIs per application.

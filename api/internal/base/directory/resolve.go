@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -199,7 +200,7 @@ func readApplicationNames(v *storage.View, rows *listing, org entity.ID, deleted
 		if err != nil {
 			return nil, err
 		}
-		names = append(names, AppName{ID: id, Name: strings.ToLower(name)})
+		names = append(names, AppName{ID: id, Name: casefold.String(name)})
 	}
 	slices.SortFunc(names, func(a, b AppName) int { return strings.Compare(a.Name, b.Name) })
 	return names, nil
@@ -231,7 +232,7 @@ func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int
 			if hidden[org] {
 				return nil
 			}
-			names = append(names, AppName{ID: e.ID, Name: strings.ToLower(name)})
+			names = append(names, AppName{ID: e.ID, Name: casefold.String(name)})
 			return nil
 		})
 	})

@@ -12,7 +12,11 @@
 // All functions are pure. Words are converted to lowercase and matched by suffix.
 package inflect
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/trellisdb/trellis/internal/casefold"
+)
 
 // Collection returns the canonical name under which the collection for a path segment is stored.
 func Collection(segment string) string {
@@ -34,13 +38,13 @@ func Collection(segment string) string {
 }
 
 // Type returns the entity type of the collection that a path segment refers to.
-func Type(segment string) string { return singular(plural(strings.ToLower(segment))) }
+func Type(segment string) string { return singular(plural(casefold.String(segment))) }
 
 // Plural returns the lowercase plural form of word.
-func Plural(word string) string { return plural(strings.ToLower(word)) }
+func Plural(word string) string { return plural(casefold.String(word)) }
 
 // Singular returns the lowercase singular form of word.
-func Singular(word string) string { return singular(strings.ToLower(word)) }
+func Singular(word string) string { return singular(casefold.String(word)) }
 
 // uncountable reports whether w has the same singular and plural form.
 func uncountable(w string) bool {

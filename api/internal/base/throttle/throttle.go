@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -27,7 +28,7 @@ type account struct {
 }
 
 func accountOf(app entity.AppID, name string) account {
-	return account{app, sha256.Sum256([]byte(strings.ToLower(strings.TrimSpace(name))))}
+	return account{app, sha256.Sum256([]byte(casefold.String(strings.TrimSpace(name))))}
 }
 
 // counterKey identifies a counter of failed attempts. A counter belongs to an account, to an IP

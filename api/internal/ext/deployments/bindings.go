@@ -3,9 +3,9 @@ package deployments
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -27,7 +27,7 @@ func (p *plan) checkBindings(manifest *entity.Manifest) error {
 	}
 	defined := map[string]bool{"admin": true, "default": true, "guest": true}
 	for role := range p.config.Roles {
-		defined[strings.ToLower(role)] = true
+		defined[casefold.String(role)] = true
 	}
 	for i := range manifest.Functions {
 		f := &manifest.Functions[i]
@@ -35,7 +35,7 @@ func (p *plan) checkBindings(manifest *entity.Manifest) error {
 			return invalid("function %s uses the collection %s, which prune would drop", f.Name, f.Collection)
 		}
 		for _, role := range f.Roles {
-			if !defined[strings.ToLower(role)] {
+			if !defined[casefold.String(role)] {
 				p.warnAboutFunction("function %s allows the role %.100q, which the settings do not define", f.Name, role)
 			}
 		}

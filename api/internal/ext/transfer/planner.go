@@ -487,7 +487,7 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 	}
 	if typ.Grantee == schema.Role {
 		name, _ := jsontext.FindText(item.JSON, "name")
-		err := p.options.checkGrant(strings.ToLower(name), item.Permissions)
+		err := p.options.checkGrant(casefold.String(name), item.Permissions)
 		replacesApplication := p.options.export != nil && p.options.export.Only == "" && p.options.replace
 		if fault.Is(err, fault.IllegalArgument) && replacesApplication {
 			err = p.options.target.lockOthers(b, "the restored roles let anyone join the groups in its rules", func(_ string, rules *entity.RowRules) (bool, error) {

@@ -357,3 +357,33 @@ func TestOrganizationSettings(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 }
+
+// Since Unicode 16, U+A7CB is the uppercase form of U+0264. Stored names follow Unicode 15, in
+// which the two letters are unrelated.
+func TestNamesDoNotFollowNewCasePairs(t *testing.T) {
+	r := apitest.NewRest(t)
+	send := func(method, path, token, body string, status int) apitest.Response {
+		t.Helper()
+		a, err := r.Do(method, path, token, body)
+		if err != nil || a.Status != status {
+			t.Fatalf("%s %+q: %v, %d %s; want status %d", method, path, err, a.Status, a.Body, status)
+		}
+		return a
+	}
+	register := func(org, user string) (token string) {
+		t.Helper()
+		account := fmt.Sprintf(`"username":%q,"password":"0pen-sesame-9"`, user)
+		send("POST", "/management/orgs", "", fmt.Sprintf(`{"organization":%q,"email":"%s@example.org",%s}`, org, user, account), 200)
+		login := send("POST", "/management/token", "", `{"grant_type":"password",`+account+`}`, 200)
+		return fmt.Sprint(login.Fields["access_token"])
+	}
+	victim, attacker := register("a\u0264", "victim"), register("a\ua7cb", "attacker")
+	send("POST", "/management/orgs/a\u0264/apps", victim, `{"name":"shop"}`, 200)
+	const credentials = "/management/orgs/a\ua7cb/apps/shop/credentials"
+	send("GET", credentials, attacker, "", 404)
+	send("POST", "/management/orgs/a\ua7cb/apps", attacker, `{"name":"shop"}`, 200)
+	send("GET", credentials, attacker, "", 200)
+
+	send("POST", r.App+"/x\ua7cbs", r.Admin, `{"name":"a"}`, 200)
+	send("GET", r.App+"/x\u0264s/a", r.Admin, "", 404)
+}

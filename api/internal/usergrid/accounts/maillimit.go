@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/metrics"
@@ -155,7 +156,7 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		byClient := b
 		byTemplate.tenant = from.organization
 		byTemplate.template = m.Key
-		byTemplate.mailbox = strings.ToLower(to.Address)
+		byTemplate.mailbox = casefold.String(to.Address)
 		byTenant.tenant = from.organization
 		byClient.client = from.client
 		add(byTemplate, factor*mailsPerTemplate, 1)
@@ -196,7 +197,7 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 // emails at an address, so each account that a reset by address can find has its own reserve.
 func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge {
 	own := slices.DeleteFunc(slices.Clone(charges), mailCharge.isShared)
-	reserve := bucket{scope: scopeRecipient, class: classReserve, tenant: from.app, mailbox: strings.ToLower(m.To[0].Address), template: m.Key}
+	reserve := bucket{scope: scopeRecipient, class: classReserve, tenant: from.app, mailbox: casefold.String(m.To[0].Address), template: m.Key}
 	reserve.proven = m.To[0].proven
 	reserve.named = m.To[0].named
 	reserve.addressee = m.To[0].addressee
@@ -223,7 +224,7 @@ func newcomerCharges(charges []mailCharge) (own []mailCharge) {
 // ignores case, dots, quotes and a "+tag" suffix. If two different mailboxes compare equal, the
 // only consequence is that they share a rate limit.
 func MailboxOf(address string) string {
-	local, domain, _ := strings.Cut(strings.ToLower(address), "@")
+	local, domain, _ := strings.Cut(casefold.String(address), "@")
 	local, _, _ = strings.Cut(local, "+")
 	return mailboxPunctuation.Replace(local) + "@" + strings.TrimRight(domain, ".")
 }

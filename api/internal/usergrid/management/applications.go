@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -49,7 +50,7 @@ func (h *Handlers) newApplication(name string, sandbox bool) (command.NewApplica
 // applicationName validates and normalizes the name of a new application. The name may be prefixed
 // with the organization's name and a slash.
 func applicationName(org *directory.Organization, name string) (string, error) {
-	name = strings.ToLower(name)
+	name = casefold.String(name)
 	if prefix, bare, ok := strings.Cut(name, "/"); ok {
 		if prefix != org.Key() {
 			return "", illegalArgument("application %q does not belong to organization %q", name, org.Name)

@@ -2,12 +2,12 @@ package management
 
 import (
 	"crypto/sha256"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -204,7 +204,7 @@ func clearApplication(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	confirmed := strings.ToLower(c.Req.Query("confirmApplicationName"))
+	confirmed := casefold.String(c.Req.Query("confirmApplicationName"))
 	if confirmed != app.Name && confirmed != app.FullName() {
 		return nil, illegalArgument("confirmApplicationName must be the name of the application")
 	}

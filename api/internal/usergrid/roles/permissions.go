@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/usergrid/connections"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -87,7 +88,7 @@ func canonicalForm(text string) string {
 	if p, err := auth.ParsePermission(text); err == nil {
 		return p.Canonical()
 	}
-	return strings.ToLower(strings.TrimSpace(text)) // An import may have stored a permission that cannot be parsed.
+	return casefold.String(strings.TrimSpace(text)) // An import may have stored a permission that cannot be parsed.
 }
 
 // addPermissions grants the requested permissions to a user, group or role, skipping any that it
@@ -139,7 +140,7 @@ func removePermissions(c *entities.Call, o *connections.Owner, held, permissions
 		seen[form] = true
 		stored := byForm[form]
 		if stored == nil {
-			missing = strings.ToLower(strings.TrimSpace(text))
+			missing = casefold.String(strings.TrimSpace(text))
 			stored = []string{missing}
 		}
 		op.Remove = append(op.Remove, stored...)

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
@@ -47,7 +48,7 @@ func prepareNewRole(group entity.ID, doc *document.Document) error {
 func Complete(doc *document.Document, name string) error {
 	if !doc.Has("roleName") {
 		own := name[strings.LastIndexByte(name, ':')+1:]
-		doc.SetAs("roleName", jsontext.AppendString(nil, strings.ToLower(own)))
+		doc.SetAs("roleName", jsontext.AppendString(nil, casefold.String(own)))
 	}
 	if !doc.Has("title") {
 		doc.SetString("title", name)
