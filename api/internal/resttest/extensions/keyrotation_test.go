@@ -204,9 +204,8 @@ func TestResealedDetectsABrieflyUsedKey(t *testing.T) {
 			waitForStatus(w, `"resealed":true`)
 			restart(oldClusterSecret)
 			waitForStatus(w, `"resealed":true`)
-			if got := w.Metric(t, "trellis_cluster_resealed"); got != 1 {
-				t.Errorf("trellis_cluster_resealed = %v, want 1", got)
-			}
+			// Unlike the status, the metric is collected periodically.
+			waittest.Until(t, "the metric is 1", func() bool { return w.Metric(t, "trellis_cluster_resealed") == 1 })
 		})
 	}
 }
