@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -28,7 +29,8 @@ type deadlineContext struct {
 	mu struct {
 		sync.Mutex
 		timed    context.Context
-		cancel   context.CancelFunc
+		cancel   context.CancelCauseFunc
+		timer    *time.Timer // cancels timed at the deadline
 		finished bool
 		req      *Request // nil after the request has finished
 	}
@@ -84,7 +86,7 @@ func (c *deadlineContext) Deadline() (time.Time, bool) {
 func (c *deadlineContext) Done() <-chan struct{} { return c.timed().Done() }
 
 // AfterFunc is used by package context to cancel derived contexts. Without it, each would need a
-// goroutine, which panics if it observes a channel that reset or extend has closed.
+// goroutine.
 func (c *deadlineContext) AfterFunc(f func()) (stop func() bool) {
 	return context.AfterFunc(c.timed(), func() {
 		if c.Err() != nil {
@@ -97,13 +99,32 @@ func (c *deadlineContext) AfterFunc(f func()) (stop func() bool) {
 func (c *deadlineContext) timed() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.timed == nil {
-		c.mu.timed, c.mu.cancel = context.WithDeadline(c.Context, c.deadline)
-		if c.mu.finished {
-			c.mu.cancel()
-		}
+	if c.mu.timed != nil {
+		return c.mu.timed
 	}
-	return c.mu.timed
+	timed, cancel := context.WithCancelCause(c.Context)
+	c.mu.timed, c.mu.cancel = timed, cancel
+	switch remaining := time.Until(c.deadline); {
+	case c.mu.finished:
+		cancel(context.Canceled)
+	case remaining <= 0:
+		cancel(context.DeadlineExceeded)
+	default:
+		c.mu.timer = time.AfterFunc(remaining, func() { cancel(context.DeadlineExceeded) })
+	}
+	return timed
+}
+
+// moveDeadline changes the deadline, and revives an expired context. The caller must hold c.mu. It
+// leaves the channel of a live context open, because package context panics if a parent is done
+// but has no error.
+func (c *deadlineContext) moveDeadline(deadline time.Time) {
+	c.deadline = deadline
+	if c.mu.timer != nil && c.mu.timer.Stop() {
+		c.mu.timer.Reset(time.Until(deadline))
+		return
+	}
+	c.mu.timed, c.mu.cancel, c.mu.timer = nil, nil, nil
 }
 
 // Err implements [context.Context] without starting the deadline timer.
@@ -112,7 +133,11 @@ func (c *deadlineContext) Err() error {
 	defer c.mu.Unlock()
 	switch {
 	case c.mu.timed != nil:
-		return c.mu.timed.Err()
+		err := c.mu.timed.Err()
+		if err != nil && errors.Is(context.Cause(c.mu.timed), context.DeadlineExceeded) {
+			return context.DeadlineExceeded
+		}
+		return err
 	case c.mu.finished:
 		return context.Canceled
 	case !time.Now().Before(c.deadline):
@@ -123,28 +148,20 @@ func (c *deadlineContext) Err() error {
 
 // reset restarts the context as if the request had begun at the given time. The deadline becomes
 // now.Add(timeout), and later reads that use the context must observe every write acknowledged
-// before the new start time. Any channel previously returned by Done is closed.
+// before the new start time.
 func (c *deadlineContext) reset(now time.Time, timeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.deadline = now.Add(timeout)
+	c.moveDeadline(now.Add(timeout))
 	c.fresh.Since = now
 	c.locality.outdated.Store(true)
-	if c.mu.cancel != nil {
-		c.mu.cancel()
-		c.mu.timed, c.mu.cancel = nil, nil
-	}
 }
 
-// extend postpones the deadline. It closes any channel previously returned by Done.
+// extend postpones the deadline.
 func (c *deadlineContext) extend(by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.deadline = c.deadline.Add(by)
-	if c.mu.cancel != nil {
-		c.mu.cancel()
-		c.mu.timed, c.mu.cancel = nil, nil
-	}
+	c.moveDeadline(c.deadline.Add(by))
 }
 
 // finish cancels the context, stops its timer and ends the charges for its reads.
@@ -154,7 +171,10 @@ func (c *deadlineContext) finish() {
 	defer c.mu.Unlock()
 	c.mu.finished, c.mu.req = true, nil
 	if c.mu.cancel != nil {
-		c.mu.cancel()
+		c.mu.cancel(context.Canceled)
+	}
+	if c.mu.timer != nil {
+		c.mu.timer.Stop()
 	}
 }
 
