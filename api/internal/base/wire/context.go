@@ -124,7 +124,9 @@ func (c *deadlineContext) moveDeadline(deadline time.Time) {
 		c.mu.timer.Reset(time.Until(deadline))
 		return
 	}
-	c.mu.timed, c.mu.cancel, c.mu.timer = nil, nil, nil
+	c.mu.timed = nil
+	c.mu.cancel = nil
+	c.mu.timer = nil
 }
 
 // Err implements [context.Context] without starting the deadline timer.
