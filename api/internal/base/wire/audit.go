@@ -63,7 +63,7 @@ func AuditOf(ctx context.Context) *Audit {
 }
 
 // MayHaveWritten is like [Request.Wrote], but also reports the commands of a GET request.
-func (r *Request) MayHaveWritten() bool { return r.budget.wrote || r.ctx.fresh.Wrote }
+func (r *Request) MayHaveWritten() bool { return r.budget.wrote || r.scope.fresh.Wrote }
 
 // Describe returns the status and the error code that a client receives for a non-nil error.
 func Describe(err error) (status int, code fault.Code) {

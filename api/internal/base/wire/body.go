@@ -68,8 +68,8 @@ type pausingReader struct {
 
 // Read implements io.Reader. It ignores the request's deadline, which an upload may exceed.
 func (p pausingReader) Read(b []byte) (n int, err error) {
-	if !p.req.budget.permit.Pause(p.req.ctx.Context, func() { n, err = p.src.Read(b) }) {
-		return 0, p.req.ctx.Context.Err()
+	if !p.req.budget.permit.Pause(p.req.scope.parent, func() { n, err = p.src.Read(b) }) {
+		return 0, p.req.scope.parent.Err()
 	}
 	return n, err
 }
@@ -118,7 +118,7 @@ func (r *Request) bodyStream() *stream {
 // node. That is the case if its [Locality] has counted one. A request other than a GET also counts
 // once it has prepared a command, unless [Locality.Retract] has succeeded since.
 func (r *Request) Wrote() bool {
-	l := &r.ctx.locality
+	l := &r.scope.locality
 	return l.effects.Load() > 0 || (r.method != "GET" && r.MayHaveWritten() && !l.retracted.Load())
 }
 

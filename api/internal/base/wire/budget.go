@@ -53,26 +53,26 @@ type charges struct {
 
 // useBudget makes the request and its views charge b.
 func (r *Request) useBudget(b *fairshare.ResourceBudget) {
-	r.ctx.reads.Budget = b
+	r.scope.reads.Budget = b
 	r.budget = &r.ownBudget
 	r.budget.body, r.budget.work = b.Reservation(freeWork), b.Reservation(freeWork)
 	r.budget.response = b.Reservation(responseCopies * smallResponseBytes)
 }
 
 // Budget returns the request's budget, which is closed when the request finishes.
-func (r *Request) Budget() *fairshare.ResourceBudget { return r.ctx.reads.Budget }
+func (r *Request) Budget() *fairshare.ResourceBudget { return r.scope.reads.Budget }
 
 // Identify charges the request's budget to the address, the tenant and the caller that are known so
 // far. The dispatcher calls it after it has set one of them.
 func (r *Request) Identify() {
-	client := fairshare.Address(r.ctx.address).For(r.organization())
+	client := fairshare.Address(r.scope.address).For(r.organization())
 	if r.App != nil {
 		client = client.In(uint32(r.App.Number))
 	}
 	if r.Principal != nil {
 		client = client.As(r.Principal.ID)
 	}
-	r.ctx.budget.SetClient(client)
+	r.scope.budget.SetClient(client)
 }
 
 // BudgetStats counts how often requests ran out of memory. It is safe for concurrent use.
@@ -91,7 +91,7 @@ func (r *Request) Run(h Handler) (*Response, error) {
 	if !r.Address().IsValid() { // A scheduled or queued action has no caller.
 		client = fairshare.ID(r.ActionOf)
 	}
-	if !r.limits.Running.Enter(r.ctx, client, &r.budget.permit) {
+	if !r.limits.Running.Enter(r.Context(), client, &r.budget.permit) {
 		return nil, overloaded("more concurrent requests")
 	}
 	defer r.budget.permit.Leave()
@@ -123,7 +123,7 @@ func (r *Request) chargeUnread(p *Response) error {
 	case size > MaxResponseBytes:
 		return errResponseSize()
 	}
-	return r.responseError(r.Budget().Charge(r.ctx, size-r.Budget().Used()))
+	return r.responseError(r.Budget().Charge(r.Context(), size-r.Budget().Used()))
 }
 
 // responseError replaces the error of a response's charge if the request may have written, because
@@ -139,7 +139,7 @@ func (r *Request) responseError(err error) error {
 // more memory than its body, its reads and its response account for. Reserve may block, and returns
 // the errors of [fairshare.ResourceBudget.Charge].
 func (r *Request) Reserve(n int) error {
-	if err := r.budget.work.Grow(r.ctx, r.budget.reserved+n); err != nil {
+	if err := r.budget.work.Grow(r.Context(), r.budget.reserved+n); err != nil {
 		return err
 	}
 	r.budget.reserved += n
@@ -169,9 +169,9 @@ func Hold(ctx context.Context, value any, size int) error {
 func (r *Request) chargeBody(size, members int) error {
 	cost := min(bodyCopies*size+memberBytes*members, max(size, r.Budget().Limit()*2/3))
 	if r.Budget().Used() == 0 && r.ActionOf.IsZero() { // An action's request is part of started work.
-		return r.budget.body.Admit(r.ctx, cost)
+		return r.budget.body.Admit(r.Context(), cost)
 	}
-	return r.budget.body.Grow(r.ctx, cost)
+	return r.budget.body.Grow(r.Context(), cost)
 }
 
 // admit charges the memory for processing a body that has been read.
@@ -233,10 +233,12 @@ func (r *Request) releaseBody() {
 }
 
 // Compute calls [fairshare.ResourceBudget.Compute] with the request's budget and context.
-func (r *Request) Compute(size int, f func() error) error { return r.Budget().Compute(r.ctx, size, f) }
+func (r *Request) Compute(size int, f func() error) error {
+	return r.Budget().Compute(r.Context(), size, f)
+}
 
 // Yield calls [fairshare.ResourceBudget.Yield] with the request's budget and context.
-func (r *Request) Yield() error { return r.Budget().Yield(r.ctx) }
+func (r *Request) Yield() error { return r.Budget().Yield(r.Context()) }
 
 // entityExtra is the approximate size of an entity's system properties and metadata.
 const entityExtra = 256
@@ -259,7 +261,7 @@ func (r *Request) ReserveResponse(n int) error {
 	if n > MaxResponseBytes {
 		return errResponseSize()
 	}
-	return r.budget.response.Grow(r.ctx, responseCost(n))
+	return r.budget.response.Grow(r.Context(), responseCost(n))
 }
 
 // envelopeSize estimates the size of a response, excluding its entities and extra fields. The
@@ -318,10 +320,10 @@ func (r *Request) Keep(n, uncharged int) bool {
 			return false
 		}
 		var timeout time.Duration
-		if deadline, _ := r.ctx.Deadline(); uncharged <= maxUncharged && !b.denied {
+		if deadline, _ := r.Context().Deadline(); uncharged <= maxUncharged && !b.denied {
 			timeout = time.Until(deadline) / 2
 		}
-		ctx, cancel := context.WithTimeout(r.ctx, timeout)
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		if b.response.Grow(ctx, cost) != nil {
 			b.denied = true
@@ -336,8 +338,8 @@ func (r *Request) Keep(n, uncharged int) bool {
 // outlives the request, until the returned function is called.
 func (r *Request) retain(n int) (release func()) {
 	r.budget.retained = true
-	r.ctx.budget.Retain(n)
-	return r.ctx.budget.Close
+	r.scope.budget.Retain(n)
+	return r.scope.budget.Close
 }
 
 func errResponseSize() error {

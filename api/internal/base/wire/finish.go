@@ -68,8 +68,8 @@ func (r *Request) Finish(p *Response, err error) Failure {
 	if err != nil {
 		p = nil // Do not hold memory while discarding a rejected body, which can take a long time.
 		r.response = Response{}
-		r.ctx.reads.Release()
-		r.ctx.budget.Close()
+		r.scope.reads.Release()
+		r.scope.budget.Close()
 	}
 	r.finishBody()
 	if r.site {

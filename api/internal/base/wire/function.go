@@ -74,7 +74,7 @@ func (r *Request) Headers() iter.Seq2[[]byte, []byte] {
 func (r *Request) AllowLong() {
 	if !r.long {
 		r.long = true
-		r.ctx.extend(MaxActionTime)
+		r.scope.extend(MaxActionTime)
 	}
 }
 
@@ -100,7 +100,7 @@ func (r *Request) Park(size int) (release func(), err error) {
 	}
 	r.Budget().Overdraw(covered)
 	r.releaseBody()
-	r.ctx.reads.Release()
+	r.scope.reads.Release()
 	r.budget.permit.Leave() // The action's own requests need slots.
 	r.AllowLong()
 	return func() { streams.Release(client, 1) }, nil

@@ -136,9 +136,9 @@ func (r *Request) TargetSize() int { return len(r.fh.Request.Header.RequestURI()
 // It must hold a slot in Limits.Streams, because the request no longer counts as running.
 // ExtendDeadline returns a BadRequest error if the client has disconnected.
 func (r *Request) ExtendDeadline(by time.Duration) error {
-	r.ctx.reads.Release()
+	r.scope.reads.Release()
 	r.budget.permit.Leave()
-	r.ctx.extend(by)
+	r.scope.extend(by)
 	if err := r.fh.SetWriteDeadline(time.Now().Add(by + r.limits.Timeout + r.limits.ChunkWriteTimeout)); err != nil {
 		return fault.Wrap(err, fault.BadRequest, "client disconnected")
 	}

@@ -76,7 +76,7 @@ func (r *Request) PrepareCommand(step int) (o IdempotencyKey, ok bool, err error
 		}
 	}
 	r.proposed, r.budget.wrote = true, true
-	r.ctx.locality.retracted.Store(false)
+	r.scope.locality.retracted.Store(false)
 	return r.IdempotencyKey(step)
 }
 

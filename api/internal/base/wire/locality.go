@@ -10,7 +10,7 @@ import (
 // Locality records what a request has done in its application, so that the request can continue if
 // the application moves to other nodes. It implements node.Request, which documents the methods.
 type Locality struct {
-	ctx       *deadlineContext
+	scope     *requestScope
 	app       entity.AppID
 	effects   atomic.Int32
 	first     atomic.Uint32 // first partition that has served the request, or 0
@@ -23,7 +23,8 @@ type localityKey struct{}
 
 // SetLocalApplication records that the request needs this node's replica of an application.
 func (r *Request) SetLocalApplication(app entity.AppID) {
-	r.ctx.locality.ctx, r.ctx.locality.app = r.ctx, app
+	r.scope.locality.scope = r.scope
+	r.scope.locality.app = app
 }
 
 // LocalityOf returns the Locality of the request to which ctx belongs. It returns nil unless
@@ -36,7 +37,7 @@ func LocalityOf(ctx context.Context) *Locality {
 // DownloadContext is like [Request.StreamContext], but its stale reads continue in the copy that a
 // move leaves behind. It must be used only for immutable data.
 func (r *Request) DownloadContext() context.Context {
-	return context.WithValue(r.StreamContext(), localityKey{}, LocalityOf(r.ctx))
+	return context.WithValue(r.StreamContext(), localityKey{}, LocalityOf(r.Context()))
 }
 
 // AddEffects implements node.Request.
@@ -44,7 +45,7 @@ func (l *Locality) AddEffects(n int32) { l.effects.Add(n) }
 
 // AddExternalEffect records that the request is about to have an effect outside the cluster, so
 // that it is not started again on another node.
-func (r *Request) AddExternalEffect() { r.ctx.locality.AddEffects(1) }
+func (r *Request) AddExternalEffect() { r.scope.locality.AddEffects(1) }
 
 // Served implements node.Request.
 func (l *Locality) Served(app entity.AppID, p entity.Partition, current bool) {
@@ -66,14 +67,14 @@ func (l *Locality) Origin(app entity.AppID) (p entity.Partition, ok bool) {
 // and the request's own unless another partition has served it. It cannot meet a requirement from
 // [Request.ResetDeadline] or [entity.WithFreshness], which may be later than a write to the target.
 func (l *Locality) IsOriginFresh(ctx context.Context) bool {
-	return l.current.Load() && !l.outdated.Load() && ctx.Value(entity.FreshnessKey{}) == &l.ctx.fresh
+	return l.current.Load() && !l.outdated.Load() && ctx.Value(entity.FreshnessKey{}) == &l.scope.fresh
 }
 
 // Retract implements node.Request.
 func (l *Locality) Retract(app entity.AppID) bool {
-	l.ctx.mu.Lock()
-	defer l.ctx.mu.Unlock()
-	req := l.ctx.mu.req
+	l.scope.mu.Lock()
+	defer l.scope.mu.Unlock()
+	req := l.scope.mu.req
 	if req == nil || app != l.app {
 		return false
 	}

@@ -9,10 +9,10 @@ import (
 
 func newLocalRequest(t *testing.T) (*Request, *Locality) {
 	r := &Request{method: "GET", limits: testLimits(), budget: new(charges)}
-	r.ctx = newDeadlineContext(t.Context(), time.Now(), time.Now().Add(time.Hour))
-	r.ctx.mu.req = r
+	r.scope = newRequestScope(t.Context(), time.Now(), time.Now().Add(time.Hour))
+	r.scope.mu.req = r
 	r.SetLocalApplication(5)
-	return r, LocalityOf(r.ctx)
+	return r, LocalityOf(r.Context())
 }
 
 func TestGetWithAnEffectIsNotRestarted(t *testing.T) {
@@ -28,14 +28,14 @@ func TestGetWithAnEffectIsNotRestarted(t *testing.T) {
 func TestFencedCopyMeetsOnlyTheInitialFreshness(t *testing.T) {
 	r, l := newLocalRequest(t)
 	for _, current := range []bool{false, true} {
-		if l.Served(5, 1, current); l.IsOriginFresh(r.ctx) != current {
+		if l.Served(5, 1, current); l.IsOriginFresh(r.Context()) != current {
 			t.Errorf("wrong result after a read with current=%t", current)
 		}
 	}
-	if l.IsOriginFresh(entity.WithFreshness(r.ctx, entity.Freshness{Since: time.Now()})) {
+	if l.IsOriginFresh(entity.WithFreshness(r.Context(), entity.Freshness{Since: time.Now()})) {
 		t.Error("the copy meets a later requirement")
 	}
-	if r.ResetDeadline(); l.IsOriginFresh(r.ctx) {
+	if r.ResetDeadline(); l.IsOriginFresh(r.Context()) {
 		t.Error("the copy is fresh after ResetDeadline")
 	}
 }

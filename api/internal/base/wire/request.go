@@ -119,7 +119,7 @@ type Request struct {
 	fh             *fasthttp.RequestCtx
 	limits         *Limits
 	session        *Session // portal session; nil for requests that do not come from the portal
-	ctx            *deadlineContext
+	scope          *requestScope
 	id             string
 	start          time.Time
 	method         string // see the method Method
@@ -196,10 +196,10 @@ func newRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	if r.start.IsZero() {
 		r.start = time.Now()
 	}
-	r.ctx = newDeadlineContext(parent, r.start, r.start.Add(limits.Timeout))
-	r.ctx.mu.req = r
-	r.ctx.budget.Init(limits.Resources)
-	r.useBudget(&r.ctx.budget)
+	r.scope = newRequestScope(parent, r.start, r.start.Add(limits.Timeout))
+	r.scope.mu.req = r
+	r.scope.budget.Init(limits.Resources)
+	r.useBudget(&r.scope.budget)
 	r.path, r.rawQuery = splitTarget(string(fh.Request.Header.RequestURI()))
 	r.method = methodOf(fh.Method())
 	return r
@@ -236,9 +236,9 @@ func Target(h *fasthttp.RequestHeader) (method string, segments []string) {
 
 // release returns the request to the pool. The request must not be used afterward.
 func (r *Request) release() {
-	r.ctx.finish()
+	r.scope.finish()
 	if !r.budget.retained {
-		r.ctx.budget.Close()
+		r.scope.budget.Close()
 	}
 	query, entities := r.query, r.response.entities
 	clear(query)
@@ -266,15 +266,16 @@ func methodOf(m []byte) string {
 }
 
 // Context returns the request's context. It is canceled when the deadline expires, the request
-// finishes or the server shuts down.
-func (r *Request) Context() context.Context { return r.ctx }
+// finishes or the server shuts down. A context that has expired remains done, so call Context again
+// after [Request.ResetDeadline], [Request.ExtendDeadline], [Request.AllowLong] or [Request.Park].
+func (r *Request) Context() context.Context { return r.scope.current.Load() }
 
 // As returns a synthetic request in the same application with the given caller, method and path,
 // and no body; see [Request.SetJSON]. [Request.Finish] must not be called on it.
 func (r *Request) As(p *auth.Principal, access auth.Access, method string, segments []string) *Request {
 	return &Request{
 		Principal: p, App: r.App, Access: access, ActionOf: r.ActionOf,
-		fh: r.fh, limits: r.limits, ctx: r.ctx, start: r.start, method: method, path: r.path, queryParsed: true, segments: segments,
+		fh: r.fh, limits: r.limits, scope: r.scope, start: r.start, method: method, path: r.path, queryParsed: true, segments: segments,
 		secure: r.secure, budget: r.budget, body: body{limit: r.body.limit},
 	}
 }
@@ -299,11 +300,11 @@ func Internal(ctx context.Context, app *Application, p *auth.Principal, access a
 	}
 	r = &Request{
 		Principal: p, App: app, Access: access,
-		fh: new(fasthttp.RequestCtx), limits: new(Limits), ctx: newDeadlineContext(ctx, now, deadline), start: now, method: "POST", queryParsed: true,
+		fh: new(fasthttp.RequestCtx), limits: new(Limits), scope: newRequestScope(ctx, now, deadline), start: now, method: "POST", queryParsed: true,
 	}
-	r.useBudget(cmp.Or(fairshare.BudgetOf(ctx), &r.ctx.budget))
+	r.useBudget(cmp.Or(fairshare.BudgetOf(ctx), &r.scope.budget))
 	return r, func() {
-		r.ctx.finish()
+		r.scope.finish()
 		r.releaseBody()
 		r.budget.response.Release()
 	}
@@ -407,7 +408,7 @@ func (r *Request) findConsistency() error {
 	case len(c) == 0, strings.EqualFold(string(c), "linearizable"):
 	case strings.EqualFold(string(c), "stale"):
 		r.stale = true
-		r.ctx.fresh.Stale = r.method == "GET"
+		r.scope.fresh.Stale = r.method == "GET"
 	default:
 		return fault.New(fault.IllegalArgument, "%s must be linearizable or stale (got %.40q)", ConsistencyHeader, c)
 	}
@@ -418,16 +419,16 @@ func (r *Request) findConsistency() error {
 func (r *Request) Stale() bool { return r.stale && r.method == "GET" }
 
 // IgnoreStale makes the request linearizable even if the client accepts stale data.
-func (r *Request) IgnoreStale() { r.stale, r.ctx.fresh.Stale = false, false }
+func (r *Request) IgnoreStale() { r.stale, r.scope.fresh.Stale = false, false }
 
 // AllowStale allows the request's auxiliary reads, such as the lookups for authentication, to
 // return stale data from now on, so that they do not need a quorum.
-func (r *Request) AllowStale() { r.ctx.fresh.Stale = true }
+func (r *Request) AllowStale() { r.scope.fresh.Stale = true }
 
 // RequireFresh undoes [Request.AllowStale]: auxiliary reads, such as the lookups for
 // authentication, are linearizable from now on. It does not change the consistency of the data that
 // the client requested.
-func (r *Request) RequireFresh() { r.ctx.fresh.Stale = false }
+func (r *Request) RequireFresh() { r.scope.fresh.Stale = false }
 
 // SetStaleness reports the maximum age of the response's data in [StalenessHeader]. A negative age
 // means that the age is unknown.
@@ -458,7 +459,7 @@ func setHeader(fh *fasthttp.RequestCtx, name, value string) {
 
 // SetClient records the client's IP address and whether the client uses TLS.
 func (r *Request) SetClient(addr netip.Addr, secure bool) {
-	r.ctx.address, r.secure = addr, secure
+	r.scope.address, r.secure = addr, secure
 	r.Identify()
 }
 
@@ -467,7 +468,7 @@ func (r *Request) Secure() bool { return r.secure }
 
 // Address returns the client's IP address. If the request came through an untrusted proxy, it
 // returns the address of the nearest such proxy.
-func (r *Request) Address() netip.Addr { return r.ctx.address }
+func (r *Request) Address() netip.Addr { return r.scope.address }
 
 func (r *Request) client() fairshare.Client { return r.Budget().Client() }
 

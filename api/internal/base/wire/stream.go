@@ -180,7 +180,7 @@ func (w *bufferedBody) Close() error {
 // StreamContext returns a context for work that outlives the request. The context carries the
 // client's address and is canceled when the server shuts down.
 func (r *Request) StreamContext() context.Context {
-	return context.WithValue(r.ctx.Context, auth.AddressKey{}, r.ctx.address)
+	return context.WithValue(r.scope.parent, auth.AddressKey{}, r.scope.address)
 }
 
 func (r *Request) sendStream(p *Response, body *streamBody) {

@@ -162,7 +162,7 @@ func (u *Upload) open(encoding string) error {
 	u.conn = r.fh.Conn()
 	u.timeout = r.limits.ChunkReadTimeout
 	// Interrupt the read on shutdown instead of waiting for a slow client.
-	u.stopWatch = context.AfterFunc(r.ctx.Context, func() {
+	u.stopWatch = context.AfterFunc(r.scope.parent, func() {
 		_ = u.conn.SetReadDeadline(time.Unix(1, 0))
 	})
 	return u.extend()
@@ -181,7 +181,7 @@ type pacedReader struct {
 func (p pacedReader) Read(b []byte) (int, error) {
 	n, err := p.src.Read(b)
 	if err == nil {
-		err = p.req.Budget().Compute(p.req.ctx.Context, n, func() error { return nil })
+		err = p.req.Budget().Compute(p.req.scope.parent, n, func() error { return nil })
 	}
 	return n, err
 }
@@ -189,14 +189,14 @@ func (p pacedReader) Read(b []byte) (int, error) {
 // extend sets the read deadline for the next chunk.
 func (u *Upload) extend() error {
 	u.chunkBytes = 0
-	if u.timeout <= 0 || u.req.ctx.Context.Err() != nil {
+	if u.timeout <= 0 || u.req.scope.parent.Err() != nil {
 		return nil
 	}
 	if err := u.conn.SetReadDeadline(time.Now().Add(u.timeout)); err != nil {
 		return err
 	}
 	// Do not undo a shutdown or an interruption that has already expired the deadline.
-	if u.req.ctx.Context.Err() != nil || u.interrupted.Load() {
+	if u.req.scope.parent.Err() != nil || u.interrupted.Load() {
 		return u.conn.SetReadDeadline(time.Unix(1, 0))
 	}
 	return nil
@@ -243,6 +243,6 @@ func IsAlwaysBuffered(contentType []byte) bool {
 func (r *Request) SetDigest(sum []byte) { r.body.read, r.body.digest = true, sum }
 
 // ResetDeadline restarts the request timeout. Call it after receiving an upload, so that time spent
-// waiting for the client is not counted. It closes any channel previously returned by the context's
-// Done method.
-func (r *Request) ResetDeadline() { r.ctx.reset(time.Now(), r.limits.Timeout) }
+// waiting for the client is not counted. If the old deadline has expired, [Request.Context] returns
+// a new context afterward.
+func (r *Request) ResetDeadline() { r.scope.reset(time.Now(), r.limits.Timeout) }

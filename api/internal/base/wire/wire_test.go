@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/visible"
 	"github.com/trellisdb/trellis/api/internal/base/visible/visibletest"
@@ -252,33 +251,4 @@ func TestKindOf(t *testing.T) {
 			t.Errorf("%q %q: %d, want %d", tc.contentType, tc.body, got, tc.want)
 		}
 	}
-}
-
-func TestDeadlineContext(t *testing.T) {
-	c := newDeadlineContext(context.Background(), time.Now(), time.Now().Add(time.Hour))
-	if err := c.Err(); err != nil {
-		t.Errorf("Err() of a new context = %v, want nil", err)
-	}
-	c.finish()
-	if err := c.Err(); !errors.Is(err, context.Canceled) {
-		t.Errorf("Err() after finish = %v, want Canceled", err)
-	}
-	<-c.Done() // A goroutine that still holds the context must not block forever.
-	c = newDeadlineContext(context.Background(), time.Now(), time.Now().Add(time.Millisecond))
-	<-c.Done()
-	if err := c.Err(); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Err() after the deadline = %v, want DeadlineExceeded", err)
-	}
-	c.finish()
-	if err := newDeadlineContext(context.Background(), time.Now(), time.Now()).Err(); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Err() without waiting for Done = %v, want DeadlineExceeded", err)
-	}
-	parent, cancel := context.WithCancel(context.Background())
-	c = newDeadlineContext(parent, time.Now(), time.Now().Add(time.Hour))
-	cancel()
-	<-c.Done()
-	if err := c.Err(); !errors.Is(err, context.Canceled) {
-		t.Errorf("after server shutdown: %v", err)
-	}
-	c.finish()
 }

@@ -398,14 +398,18 @@ func (p *plan) validateSettings() error {
 func (p *plan) await(id uint64) (*entity.Deployment, error) {
 	// The first read needs only the request's own write, which it finds even if the application has
 	// since left this node.
-	ctx, start := p.req.Context(), time.Now()
-	d, err := p.service.read(ctx, p.app, id)
+	start := time.Now()
+	d, err := p.service.read(p.req.Context(), p.app, id)
 	if err != nil {
 		return nil, err
 	}
 	// If the wait fails, the deployment continues, and the client can poll it.
 	for polls := 0; d.State == entity.DeploymentBuilding && d.Total <= maxAwaited && time.Since(start) <= maxWait; polls++ {
-		if p.park() != nil || !backoff.Sleep(ctx, backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
+		if p.park() != nil {
+			break
+		}
+		ctx := p.req.Context()
+		if !backoff.Sleep(ctx, backoff.Delay(2*time.Millisecond, 100*time.Millisecond, polls/2)) {
 			break
 		}
 		latest, err := p.service.read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now(), Wrote: true}), p.app, id)
