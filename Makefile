@@ -233,7 +233,7 @@ intl:
 
 # Replaces the JavaScript engine with QUICKJS_VERSION of the npm package quickjs-wasi, and prints the
 # checksum that TestEngineIsPinned must expect. Also compare LICENSE.quickjs-ng with its upstream.
-QUICKJS_VERSION ?= 3.7.1
+QUICKJS_VERSION ?= 3.12.0
 QUICKJS_DIR = api/internal/ext/functions/sandbox/quickjs
 .PHONY: quickjs
 quickjs:

@@ -105,7 +105,7 @@ func TestStartStopsWaitingForTheCompilation(t *testing.T) {
 }
 
 func TestEngineIsPinned(t *testing.T) {
-	if got := fmt.Sprintf("%x", sha256.Sum256(engineWasm)); got != "4dc2ff0d041a35fa89e2b08158c4fd4b625aafd134a297eb8da33a99f776ee21" {
+	if got := fmt.Sprintf("%x", sha256.Sum256(engineWasm)); got != "c1241b248bfb581220b8876206020ca88a746cc64e705116bbdf5e4db800a689" {
 		t.Errorf("checksum is %s", got)
 	}
 	c, err := compileOnce()
