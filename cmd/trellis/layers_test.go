@@ -83,7 +83,7 @@ var libraryUsers = map[string][]string{
 	"github.com/dlclark/regexp2":      {"api/internal/ext/validation/regex"},
 	"github.com/tetratelabs/wazero":   {"api/internal/ext/functions/sandbox"},
 	"github.com/evanw/esbuild":        {"cmd/trellis/internal/bundle"},
-	"github.com/yuin/goldmark":        {"api/internal/ext/docsite"},
+	"github.com/yuin/goldmark/v2":     {"api/internal/ext/docsite"},
 	"golang.org/x/image":              {"api/internal/ext/thumbnail"},
 	"github.com/gabriel-vasile":       {"api/internal/usergrid/assets", "api/internal/ext/sites"},
 	"go.mongodb.org/mongo-driver":     {"cmd/trellis-import/internal/parse"},

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/v2/ast"
 )
 
 // indexFile is the start page, which also defines the menu.
@@ -38,7 +38,7 @@ func (s *site) readMenu() error {
 				if a, ok := n.(*ast.Link); ok && a.HasChildren() {
 					title := []rune(textOf(a, source))
 					title[0] = unicode.ToUpper(title[0])
-					g.Links = append(g.Links, link{string(title), string(a.Destination)})
+					g.Links = append(g.Links, link{string(title), a.Destination.Value(source)})
 				}
 			})
 			s.menu = append(s.menu, g)

@@ -3,23 +3,26 @@ package docsite
 import (
 	"bytes"
 	"fmt"
-	"html"
 	"html/template"
 	"io/fs"
 	"path"
 	"strings"
 	"unicode"
 
-	"github.com/yuin/goldmark"
-	"github.com/yuin/goldmark/ast"
-	"github.com/yuin/goldmark/extension"
-	"github.com/yuin/goldmark/text"
+	"github.com/yuin/goldmark/v2/ast"
+	"github.com/yuin/goldmark/v2/extension"
+	"github.com/yuin/goldmark/v2/parser"
+	"github.com/yuin/goldmark/v2/renderer/html"
+	"github.com/yuin/goldmark/v2/text"
 )
 
-// markdown omits raw HTML. It aligns table cells by attribute, because inline styles are blocked.
-var markdown = goldmark.New(goldmark.WithExtensions(
-	extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute)),
-))
+var (
+	markdownParser = parser.New(parser.WithExtensions(extension.NewTableParser()))
+	// htmlRenderer omits raw HTML. It aligns table cells by attribute, because inline styles are blocked.
+	htmlRenderer = html.New(html.WithExtensions(
+		extension.NewTableHTMLRenderer(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute)),
+	))
+)
 
 type link struct{ Title, URL string }
 
@@ -74,7 +77,7 @@ func (s *site) render(name string, isDir bool) (*page, error) {
 		p.Title = p.Sections[0].Title
 	}
 	var body strings.Builder
-	if err := markdown.Renderer().Render(&body, source, doc); err != nil {
+	if err := htmlRenderer.Render(&body, source, doc); err != nil {
 		return nil, err
 	}
 	p.Body = template.HTML(body.String())
@@ -84,9 +87,9 @@ func (s *site) render(name string, isDir bool) (*page, error) {
 // parse parses the Markdown of the named file, and converts its relative links to URLs of the site.
 // A link to a file that the site lacks, such as Go source, becomes text that names the file.
 func (s *site) parse(name string, source []byte) ast.Node {
-	doc := markdown.Parser().Parse(text.NewReader(source))
+	doc := markdownParser.Parse(source)
 	walk(doc, func(n ast.Node) {
-		var destination *[]byte
+		var destination *text.SingleLineValue
 		switch n := n.(type) {
 		case *ast.Link:
 			destination = &n.Destination
@@ -95,23 +98,34 @@ func (s *site) parse(name string, source []byte) ast.Node {
 		default:
 			return
 		}
-		target, fragment, ok := resolveLink(name, string(*destination))
+		target, fragment, ok := resolveLink(name, destination.Value(source))
 		if !ok {
 			return
 		}
 		if url := urlOf(target); s.pages[url] != nil || s.files[url] != nil {
-			*destination = []byte(url + fragment)
+			*destination = text.NewSingleLineValueFromString(url+fragment, text.IdentityDecoder)
 			return
 		}
-		label := html.EscapeString(textOf(n, source))
-		if strings.HasSuffix(target, label) {
-			label = ""
-		}
-		mention := ast.NewString(fmt.Appendf(nil, `%s <code class="source" title="In the source repository">%s</code>`, label, html.EscapeString(target)))
-		mention.SetCode(true) // The renderer does not escape such a string.
-		n.Parent().ReplaceChild(n.Parent(), n, mention)
+		replaceWithFileName(n, target, source)
 	})
 	return doc
+}
+
+// replaceWithFileName replaces a link with its label, followed by the name of its target as code.
+func replaceWithFileName(n ast.Node, target string, source []byte) {
+	label := textOf(n, source)
+	if strings.HasSuffix(target, label) {
+		label = ""
+	}
+	code := ast.NewCodeSpan(text.NewMultiLineValueFromString(target, text.IdentityDecoder))
+	setAttribute(code, "class", "source")
+	setAttribute(code, "title", "In the source repository")
+	n.Parent().InsertBefore(n, ast.NewText(text.NewSingleLineValueFromString(label+" ", text.IdentityDecoder)))
+	n.Parent().ReplaceChild(n, code)
+}
+
+func setAttribute(n ast.Node, name, value string) {
+	n.SetAttribute(name, text.NewMultiLineValueFromString(value, text.IdentityDecoder))
 }
 
 // resolveLink returns the path in the repository to which a link in the named file refers, and the
@@ -140,16 +154,18 @@ func textOf(root ast.Node, source []byte) string {
 	walk(root, func(n ast.Node) {
 		switch n := n.(type) {
 		case *ast.Text:
-			b.Write(n.Value(source))
+			b.WriteString(n.Value.Value(source))
 			if n.SoftLineBreak() {
 				b.WriteByte(' ')
 			}
+		case *ast.CodeSpan:
+			b.WriteString(n.Value.Value(source))
 		case *ast.AutoLink:
-			b.Write(n.Label(source))
-		case *ast.FencedCodeBlock:
-			b.Write(n.Lines().Value(source))
+			b.WriteString(n.Label.Value(source))
+		case *ast.CodeBlock:
+			b.Write(n.Value.Bytes(source))
 		}
-		if n.Type() == ast.TypeBlock {
+		if _, isBlock := n.(ast.BlockNode); isBlock {
 			b.WriteByte(' ')
 		}
 	})
@@ -168,7 +184,7 @@ func splitSections(doc ast.Node, source []byte) (sections []section) {
 			if uses[id] > 1 {
 				id = fmt.Sprintf("%s-%d", id, uses[id]-1)
 			}
-			heading.SetAttributeString("id", []byte(id))
+			setAttribute(heading, "id", id)
 			sections = append(sections, section{Level: heading.Level, ID: id, Title: content})
 		} else if len(sections) > 0 {
 			sections[len(sections)-1].Text += content + " "
