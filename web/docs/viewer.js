@@ -9,6 +9,7 @@ const viewer = document.querySelector('rapi-doc')
 const overrides = new CSSStyleSheet()
 overrides.replaceSync(`
   pre, pre code { white-space: pre-wrap !important; overflow-wrap: anywhere !important; }
+  .toolbar-btn ~ pre { padding-right: 72px !important; } /* space for the Copy button */
   * { transition: none !important; text-transform: none !important; }
   .method, .method-fg, .nav-method { text-transform: uppercase !important; }
   #api-description { max-width: 46rem; }
