@@ -295,7 +295,8 @@ func (im *lineImport) runData(d *transfer.Data, line uint64) error {
 	op, err := im.handlers.importChunk(im.req.Context(), uploadCtx, im.app, d, &im.options)
 	if d.Last() && im.handlers.data.Remote() {
 		im.req.ResetDeadline()
-		im.handlers.installCallbacks(im.req.Context(), im.app, &im.options) // Their context may have expired.
+		// The context of the callbacks may have expired. Only the other part of an import replaces one.
+		im.handlers.installCallbacks(im.req.Context(), im.app, &im.options)
 	}
 	var out command.Outcome
 	if err == nil && op != nil {

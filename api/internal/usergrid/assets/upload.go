@@ -105,6 +105,7 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	default:
 		err = take(up)
 	}
+	c.Req.ResetDeadline()
 	if err == nil {
 		err = rejectChunk(c.Req, in.form)
 	}
@@ -122,7 +123,6 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	if err != nil {
 		return receivedUpload{}, errors.Join(err, in.file.Close())
 	}
-	c.Req.ResetDeadline()
 	c.Req.SetDigest(in.digest())
 	declared, name := up.Type, fileNameIn(c.Req.Header("Content-Disposition"))
 	if in.form != nil {
@@ -199,6 +199,7 @@ func (m *formMeter) Read(p []byte) (int, error) {
 	}
 	m.read += n
 	if m.read > freeFormBytes && m.read <= freeFormBytes+MaxFormProperties {
+		m.req.ResetDeadline() // Time spent waiting for the client does not count.
 		if err := m.req.Reserve(formCopies * n); err != nil {
 			return 0, err
 		}
