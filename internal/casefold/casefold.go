@@ -45,6 +45,17 @@ func Contains(words []string, s string) bool {
 	return slices.ContainsFunc(words, func(w string) bool { return Equal(w, s) })
 }
 
+// Host returns a host name with only its ASCII letters in lowercase (RFC 4343). Use it to compare a
+// host with an allowlist. [String] and strings.ToLower map U+0130 to "i", although a name with that
+// letter belongs to another domain.
+func Host(name string) string {
+	b := []byte(name)
+	for i, c := range b {
+		b[i] = lower(c)
+	}
+	return string(b)
+}
+
 func lower(c byte) byte {
 	if c >= 'A' && c <= 'Z' {
 		c += 'a' - 'A'

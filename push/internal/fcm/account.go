@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/egress"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/push/provider"
@@ -83,7 +84,7 @@ func invalidProjectRune(r rune) bool {
 }
 
 func isGoogle(u *url.URL) bool {
-	host := strings.ToLower(u.Hostname())
+	host := casefold.Host(u.Hostname())
 	return host == "accounts.google.com" || strings.HasSuffix(host, ".googleapis.com")
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/egress"
 	"github.com/trellisdb/trellis/push/provider"
 )
@@ -76,7 +77,7 @@ func (s *sender) isChannel(token string) bool {
 	if len(token) > maxChannelLen {
 		return false
 	}
-	host := strings.ToLower(u.Hostname())
+	host := casefold.Host(u.Hostname())
 	for _, known := range s.cfg.WNSHosts {
 		if host == known || (strings.HasPrefix(known, ".") && strings.HasSuffix(host, known)) {
 			return true

@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 // Allow is an allowlist of redirect URIs. The zero value permits nothing. An Allow is immutable and
@@ -81,7 +83,7 @@ func parseRule(entry string) (rule, error) {
 		if err != nil || u.Path != "" || u.RawQuery != "" {
 			return rule{}, fmt.Errorf("entry must be a host, a scheme or a URI: %w", errOrPath(u, err))
 		}
-		return bareHost(strings.ToLower(u.Host)), nil
+		return bareHost(casefold.Host(u.Host)), nil
 	}
 	u, err := parse(entry)
 	if err != nil {
@@ -117,7 +119,7 @@ func errOrPath(u *url.URL, err error) error {
 
 // HostOf returns the lowercase host of u, without the scheme's default port.
 func HostOf(u *url.URL) string {
-	host := strings.ToLower(u.Host)
+	host := casefold.Host(u.Host)
 	switch u.Scheme {
 	case "http":
 		return strings.TrimSuffix(host, ":80")

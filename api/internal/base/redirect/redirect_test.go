@@ -81,7 +81,7 @@ func TestAddresses(t *testing.T) {
 }
 
 func TestAllow(t *testing.T) {
-	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443"})
+	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,6 +90,8 @@ func TestAllow(t *testing.T) {
 		"http://app.example.org:80/":              true,
 		"https://app.example.org:443":             true,
 		"https://app.example.org:8443/":           false,
+		"https://LINK.example/":                   true,
+		"https://l%C4%B0nk.example/":              false, // U+0130 is not a form of "i" in a host name.
 		"https://app.example.org.evil.example/":   false,
 		"https://evil.example/app.example.org":    false,
 		"https://sub.app.example.org/":            false,

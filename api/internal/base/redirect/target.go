@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 )
 
@@ -30,7 +31,7 @@ func Parse(uri string, allow Allow) (Target, error) {
 	if !allow.permits(u) {
 		return Target{}, fault.New(fault.IllegalArgument, "redirect_uri is not in the list of allowed redirect URIs")
 	}
-	return Target{uri: uri, scheme: u.Scheme, host: strings.ToLower(u.Hostname())}, nil
+	return Target{uri: uri, scheme: u.Scheme, host: casefold.Host(u.Hostname())}, nil
 }
 
 // parse is like [Parse], but does not check the URI against an allowlist.

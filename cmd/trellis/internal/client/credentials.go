@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/serve"
+	"github.com/trellisdb/trellis/internal/casefold"
 )
 
 const (
@@ -41,7 +42,7 @@ func serverID(text string) string {
 	if err != nil {
 		return text
 	}
-	host := strings.TrimSuffix(strings.ToLower(u.Host), map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
+	host := strings.TrimSuffix(casefold.Host(u.Host), map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
 	if strings.EqualFold(u.Hostname(), "localhost") {
 		host = strings.Replace(host, "localhost", "127.0.0.1", 1)
 	}
