@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/notifier"
 	"github.com/trellisdb/trellis/push/provider"
@@ -47,7 +48,7 @@ func (r *route) label() string {
 
 // matchesKey reports whether a key in a notification's payloads refers to the notifier.
 func (r *route) matchesKey(key string) bool {
-	return (key != "" && strings.EqualFold(key, r.name)) || strings.EqualFold(key, r.id.String())
+	return (key != "" && casefold.Equal(key, r.name)) || strings.EqualFold(key, r.id.String())
 }
 
 // deviceToken is a device's token and the name of the property that stores it.

@@ -217,3 +217,12 @@ func TestChooseRouteStopsAtTheDeadline(t *testing.T) {
 		t.Errorf("got %v, want a transient deadline error", err)
 	}
 }
+
+func TestPayloadKeysMatchLikeStoredNames(t *testing.T) {
+	r := route{name: "s"}
+	for key, want := range map[string]bool{"s": true, "S": true, "\u017f": false} {
+		if got := r.matchesKey(key); got != want {
+			t.Errorf("key %+q: got %t, want %t", key, got, want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -85,9 +86,9 @@ func (f *Filter) matches(r *Record) bool {
 // invalid credentials and rate limits reject a request before its application is set.
 func (r *Record) belongsTo(application string) bool {
 	if r.application.length > 0 {
-		return strings.EqualFold(r.application.String(), application)
+		return casefold.Equal(r.application.String(), application)
 	}
-	return strings.HasPrefix(strings.ToLower(r.path.String())+"/", "/"+strings.ToLower(application)+"/")
+	return strings.HasPrefix(casefold.String(r.path.String())+"/", "/"+casefold.String(application)+"/")
 }
 
 func (r *Record) entry(node string) Entry {

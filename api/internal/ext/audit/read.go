@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -86,8 +87,8 @@ func (q *Query) matches(e *entity.AuditEvent) bool {
 	_, app, _ := strings.Cut(e.Application, "/")
 	return e.Last >= q.since && e.Time < q.until &&
 		(q.action == "" || strings.HasPrefix(e.Action+".", q.action+".")) &&
-		(q.actor == "" || strings.EqualFold(q.actor, e.ActorName) || strings.EqualFold(q.actor, e.Actor.String())) &&
-		(q.application == "" || strings.EqualFold(q.application, app) || strings.EqualFold(q.application, e.Application)) &&
+		(q.actor == "" || casefold.Equal(q.actor, e.ActorName) || strings.EqualFold(q.actor, e.Actor.String())) &&
+		(q.application == "" || casefold.Equal(q.application, app) || casefold.Equal(q.application, e.Application)) &&
 		(q.result == "" || q.result == e.Result) &&
 		(q.address == "" || q.address == e.Address) &&
 		strings.Contains(strings.ToLower(e.Target), q.target)

@@ -386,4 +386,11 @@ func TestNamesDoNotFollowNewCasePairs(t *testing.T) {
 
 	send("POST", r.App+"/x\ua7cbs", r.Admin, `{"name":"a"}`, 200)
 	send("GET", r.App+"/x\u0264s/a", r.Admin, "", 404)
+
+	// A PUT must not create an entity under another name than the one that was authorized.
+	for inPath, inBody := range map[string]string{"a\u0264": "a\ua7cb", "\u017fam": "sam"} {
+		send("PUT", r.App+"/things/"+inPath, r.Admin, `{"name":"`+inBody+`"}`, 200)
+		send("GET", r.App+"/things/"+inPath, r.Admin, "", 200)
+		send("GET", r.App+"/things/"+inBody, r.Admin, "", 404)
+	}
 }

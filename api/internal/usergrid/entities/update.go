@@ -142,7 +142,7 @@ func (c *Call) SetNameFromPath(doc *document.Document, t command.Target) error {
 	}
 	alias := t.Aliases[len(t.Aliases)-1]
 	if sent, ok := doc.Text(alias.Property); ok {
-		if strings.EqualFold(strings.TrimSpace(sent), alias.Value) {
+		if casefold.Equal(strings.TrimSpace(sent), alias.Value) {
 			return nil
 		}
 		if c.Kind.Namer != nil && c.Kind.Namer.KeepsName(sent, alias.Value) {

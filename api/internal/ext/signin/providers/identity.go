@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/google/uuid"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/ext/signin/anonymous"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/emailaddress"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -276,7 +276,7 @@ func normalizeValue(v any, depth int, left *int) any {
 		slices.Reverse(names) // If two keys differ only in case, the lowercase key wins.
 		for _, key := range names {
 			value := v[key]
-			folded := strings.ToLower(key)
+			folded := casefold.String(key)
 			isOverLimit := depth == 0 || *left == 0
 			isEmpty := value == nil || key == ""
 			if isOverLimit || isEmpty || seen[folded] {
