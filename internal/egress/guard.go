@@ -137,8 +137,8 @@ func isPublic(a netip.Addr) bool {
 	return true
 }
 
-// ParseURL parses the URL of a service. The URL must use https, have a host, and contain neither
-// user information nor a fragment. Errors never include any part of the URL.
+// ParseURL parses the URL of a service. The URL must use https, have a host, and contain no
+// IPv6 zone, user information or fragment. Errors never include any part of the URL.
 func ParseURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	switch {
@@ -146,6 +146,8 @@ func ParseURL(text string) (*url.URL, error) {
 		return nil, fmt.Errorf("invalid URL")
 	case u.Scheme != "https":
 		return nil, fmt.Errorf("URL must use https (got scheme %.40q)", u.Scheme)
+	case strings.Contains(u.Host, "%"): // A zone can end like an allowed host name.
+		return nil, fmt.Errorf("URL must not contain an IPv6 zone")
 	case u.User != nil:
 		return nil, fmt.Errorf("URL must not contain user information")
 	case u.Fragment != "":

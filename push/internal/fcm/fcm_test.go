@@ -337,7 +337,7 @@ func TestTokenEndpointIsGuarded(t *testing.T) {
 		"": true, "https://oauth2.googleapis.com/token": true, "https://accounts.google.com/o/oauth2/token": true,
 		"http://oauth2.googleapis.com/token": false, r.fcm.TokenURL(): false, "https://googleapis.com.example.test/token": false,
 		"https://evilgoogleapis.com/": false, "https://user@oauth2.googleapis.com/token": false, "https://169.254.169.254/token": false,
-		"https://oauth2.googleap\u0130s.com/token": false,
+		"https://oauth2.googleap\u0130s.com/token": false, "https://[2001:db8::1%25x.googleapis.com]/token": false,
 	} {
 		account, _ := providertest.ServiceAccount(t, "shop-1", email, uri)
 		_, err := provider.Set{provider.Google: r.provider}.Check(providertest.Input(t, map[string]any{"provider": "google", "serviceAccount": account}))

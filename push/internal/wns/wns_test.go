@@ -216,7 +216,7 @@ func TestForeignChannels(t *testing.T) {
 	s, p := r.open(t, body()), r.payload(t, `"hello"`)
 	for _, channel := range []string{
 		"", "x", "https://example.test/", "https://notify.windows.com.example.test/", "https://evilnotify.windows.com/", "https://notify.windows.com/",
-		"https://db5.notify.w\u0130ndows.com/", "https://db5.notify.w%C4%B0ndows.com/",
+		"https://db5.notify.w\u0130ndows.com/", "https://db5.notify.w%C4%B0ndows.com/", "https://[::1%25x.notify.windows.com]/",
 		strings.Replace(r.wns.Channel("t1"), "https", "http", 1), strings.Replace(r.wns.Channel("t1"), "127.0.0.1", "localhost", 1),
 		strings.Replace(r.wns.Channel("t1"), "127", "user:pw@127", 1), "https://127.0.0.1/" + strings.Repeat("x", 3000),
 	} {
