@@ -95,7 +95,7 @@ func parseRule(entry string) (rule, error) {
 	if hasDotSegment(u.Path) {
 		return rule{}, fmt.Errorf("URI path must not contain a dot segment")
 	}
-	return rule{scheme: u.Scheme, host: HostOf(u), path: strings.TrimSuffix(u.Path, "/")}, nil
+	return rule{scheme: u.Scheme, host: HostOf(u), path: strings.TrimSuffix(keepEscapedSlashes(u), "/")}, nil
 }
 
 // bareHost returns the rule for a host without a scheme. Port 443 implies HTTPS, and port 80
@@ -144,12 +144,27 @@ func (r rule) permits(u *url.URL) bool {
 		r.host != "" && r.host != HostOf(u):
 		return false
 	}
-	return r.path == "" || u.Path == r.path || strings.HasPrefix(u.Path, r.path+"/")
+	if r.path == "" {
+		return true
+	}
+	path := keepEscapedSlashes(u)
+	return path == r.path || strings.HasPrefix(path, r.path+"/")
 }
 
-// hasDotSegment reports whether a decoded path contains a "." or ".." segment.
+var slashEscaper = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
+
+// keepEscapedSlashes returns the decoded path of u, but leaves %2F escaped, because many servers do
+// not treat it as a separator.
+func keepEscapedSlashes(u *url.URL) string {
+	path, _ := url.PathUnescape(slashEscaper.Replace(u.EscapedPath())) // EscapedPath is always valid.
+	return path
+}
+
+// hasDotSegment reports whether a decoded path contains a "." or ".." segment. It ignores a
+// segment's parameters, as servlet containers do.
 func hasDotSegment(path string) bool {
 	for segment := range strings.SplitSeq(path, "/") {
+		segment, _, _ = strings.Cut(segment, ";")
 		if segment == "." || segment == ".." {
 			return true
 		}

@@ -90,6 +90,9 @@ func TestAllow(t *testing.T) {
 		"http://app.example.org:80/":              true,
 		"https://app.example.org:443":             true,
 		"https://app.example.org:8443/":           false,
+		"https://example.org/app/..;/other":       false,
+		"https://example.org/app%2Fx":             false,
+		"https://example.org/app/a%2Fb;c":         true,
 		"https://LINK.example/":                   true,
 		"https://l%C4%B0nk.example/":              false, // U+0130 is not a form of "i" in a host name.
 		"https://app.example.org.evil.example/":   false,
