@@ -51,7 +51,7 @@ func (s *requestScope) start(c *deadlineContext, deadline time.Time) {
 }
 
 // reset restarts the request as if it had started at the given time. The deadline becomes
-// now.Add(timeout), and later reads must observe every write acknowledged before the new start time.
+// now.Add(timeout), and later reads must observe every write acknowledged before that time.
 func (s *requestScope) reset(now time.Time, timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

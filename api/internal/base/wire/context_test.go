@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// newTimedRequest returns a request whose deadline is one second away, and whose timeout is a minute.
+// newTimedRequest returns a request that expires in a second, and whose timeout is a minute.
 func newTimedRequest(t *testing.T) *Request {
 	now := time.Now()
 	r := &Request{limits: &Limits{Timeout: time.Minute}, scope: newRequestScope(t.Context(), now, now.Add(time.Second))}

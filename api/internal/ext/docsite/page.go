@@ -18,7 +18,7 @@ import (
 
 var (
 	markdownParser = parser.New(parser.WithExtensions(extension.NewTableParser()))
-	// htmlRenderer omits raw HTML. It aligns table cells by attribute, because inline styles are blocked.
+	// htmlRenderer omits raw HTML. It aligns cells by attribute, because inline styles are blocked.
 	htmlRenderer = html.New(html.WithExtensions(
 		extension.NewTableHTMLRenderer(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute)),
 	))
