@@ -58,7 +58,6 @@ func TestBrowserPortalEditsATable(t *testing.T) {
 	v.open("#" + s.App + "/data/prices")
 	v.click("Import")
 	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
-	v.run(`document.querySelector("[name=allowWidening]").click()`) // The user was deleted.
 	v.do(chromedp.SendKeys(chromedp.CSS("[name=key]"), "Update the entity with the same n"))
 	v.do(chromedp.Click(chromedp.CSS("dialog button.primary")))
 	v.see(`//span[.="1 created, 1 updated, 1 skipped."]`)
