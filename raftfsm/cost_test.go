@@ -182,6 +182,7 @@ var hostileWorkloads = []string{
 	"batch-add composites cube short-names integers 1MB x500 move unindexed",
 	"clear-references references objects escaped-names blobs 5MB x60 cascade unindexed",
 	"clear-references any nested long-names blobs 5MB x8 build keys",
+	"follow-ups default nested long-names strings 5MB x8",
 }
 
 // FuzzCostPerUnit searches for commands that exceed their work budget or allocate more memory than

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/edges"
@@ -49,6 +50,7 @@ func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, erro
 	if err != nil {
 		return txn.Result{}, err
 	}
+	sourceSize := len(source.JSON)
 	source.JSON = nil
 	if err := checkGroupLimit(tx, &source, verb, &op.Target); err != nil {
 		return txn.Result{}, err
@@ -59,6 +61,13 @@ func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, erro
 	}
 	if verb.name == entity.VerbGroups { // A team cannot have been created or changed above.
 		if err := tx.rules.CheckNotTeam(target.Collection, target.ID); err != nil {
+			return txn.Result{}, err
+		}
+	}
+	returned := &res.Entities[0]
+	if !isImport && tx.Protocol >= 14 { // The slice of an import leaves enough budget.
+		cost := edgeFlagCost(sourceSize, source.HasOut) + edgeFlagCost(len(returned.JSON), returned.HasIn)
+		if err := tx.Afford(cost); err != nil {
 			return txn.Result{}, err
 		}
 	}
@@ -82,7 +91,6 @@ func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, erro
 			return txn.Result{}, err
 		}
 	}
-	returned := &res.Entities[0]
 	if !source.HasOut {
 		if err := markHasEdges(tx, e.Source, keys.Outbound); err != nil {
 			return txn.Result{}, err
@@ -294,6 +302,15 @@ func lookUpVerb(tx *Tx, name string) (v verbName, known bool, err error) {
 	}
 	v.id, known, err = tx.Catalog.Verb(tx.App, v.name)
 	return v, known, err
+}
+
+// edgeFlagCost returns the cost of [markHasEdges] for an entity of the given size, in bytes. It
+// rewrites the whole record, and is charged only afterward.
+func edgeFlagCost(size int, isMarked bool) work.Units {
+	if isMarked {
+		return 0
+	}
+	return work.Of(size, txn.PriceReadByte+txn.PriceWriteByte)
 }
 
 // markHasEdges records that an entity has at least one edge.
