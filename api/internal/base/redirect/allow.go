@@ -151,7 +151,8 @@ func (r rule) permits(u *url.URL) bool {
 	return path == r.path || strings.HasPrefix(path, r.path+"/")
 }
 
-var slashEscaper = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
+// slashEscaper also escapes %25 again, so that %252F remains distinct from %2F.
+var slashEscaper = strings.NewReplacer("%25", "%2525", "%2F", "%252F", "%2f", "%252F")
 
 // keepEscapedSlashes returns the decoded path of u, but leaves %2F escaped, because many servers do
 // not treat it as a separator.
@@ -161,8 +162,9 @@ func keepEscapedSlashes(u *url.URL) string {
 }
 
 // hasDotSegment reports whether a decoded path contains a "." or ".." segment. It ignores a
-// segment's parameters, as servlet containers do.
+// segment's parameters, as servlet containers do, and splits at a backslash, as IIS does.
 func hasDotSegment(path string) bool {
+	path = strings.ReplaceAll(path, `\`, "/")
 	for segment := range strings.SplitSeq(path, "/") {
 		segment, _, _ = strings.Cut(segment, ";")
 		if segment == "." || segment == ".." {

@@ -81,7 +81,7 @@ func TestAddresses(t *testing.T) {
 }
 
 func TestAllow(t *testing.T) {
-	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example"})
+	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example", "https://example.org/a%2Fb"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,6 +93,9 @@ func TestAllow(t *testing.T) {
 		"https://example.org/app/..;/other":       false,
 		"https://example.org/app%2Fx":             false,
 		"https://example.org/app/a%2Fb;c":         true,
+		"https://example.org/app/..%5Cother":      false,
+		"https://example.org/a%2fb/x":             true,
+		"https://example.org/a%252Fb/x":           false,
 		"https://LINK.example/":                   true,
 		"https://l%C4%B0nk.example/":              false, // U+0130 is not a form of "i" in a host name.
 		"https://app.example.org.evil.example/":   false,
