@@ -27,7 +27,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: restore
-      image: trellisdb/trellis:0.4.1
+      image: trellisdb/trellis:0.5.0
       args: [restore, --from=-, --node-id=trellis-0]
       # The image has no shell or tar, so "kubectl attach" supplies the backup.
       stdin: true

@@ -109,7 +109,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: trellis}
       containers:
         - name: trellis
-          image: trellisdb/trellis:0.4.1
+          image: trellisdb/trellis:0.5.0
           envFrom:
             - secretRef: {name: trellis-backup} # the settings of scheduled backups
           env:

@@ -326,7 +326,7 @@ func TestTimesNeedProtocol14(t *testing.T) {
 }
 
 func TestNewKindsDeclareTheirProtocol(t *testing.T) {
-	const lastReleased, releasedProtocol = KindStageSite, 13
+	const lastReleased, releasedProtocol = KindUpsertRows, 14
 	for _, s := range specs[lastReleased+1:] {
 		if s.op != nil && s.since <= releasedProtocol {
 			t.Errorf("%T must set since to a protocol above %d, because released nodes cannot decode it", s.op, releasedProtocol)
