@@ -138,10 +138,11 @@ func (a Allow) permits(u *url.URL) bool {
 
 func (r rule) permits(u *url.URL) bool {
 	web := u.Scheme == "http" || u.Scheme == "https"
+	anyHost := r.host == "" && r.path == "" // The entry is a bare scheme.
 	switch {
 	case r.scheme != "" && r.scheme != u.Scheme,
 		r.scheme == "" && !web, // A rule without a scheme matches only HTTP and HTTPS URIs.
-		r.host != "" && r.host != HostOf(u):
+		!anyHost && r.host != HostOf(u):
 		return false
 	}
 	if r.path == "" {

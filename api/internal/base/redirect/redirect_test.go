@@ -81,7 +81,7 @@ func TestAddresses(t *testing.T) {
 }
 
 func TestAllow(t *testing.T) {
-	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example", "https://example.org/a%2Fb"})
+	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example", "https://example.org/a%2Fb", "local:///cb"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +105,8 @@ func TestAllow(t *testing.T) {
 		"http://localhost:3000/cb":                true,
 		"http://localhost:3001/cb":                false,
 		"http://localhost/cb":                     false,
+		"local:///cb/x":                           true,
+		"local://evil/cb":                         false,
 		"myapp:anything":                          true,
 		"myapp://any/thing":                       true,
 		"myapps:anything":                         false,
