@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
@@ -29,7 +30,12 @@ type costlyBuild struct {
 // composite indexes on their arrays with the given query parameters. The room "attic" has one
 // dependent, which is connected to all boxes.
 func startCostlyBuild(t *testing.T, protocol uint32, parameters string) *costlyBuild {
-	s, awaitBuilt, release := newHeldShop(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
+	s, awaitBuilt, release := newHeldShop(t, func(c *server.Config) {
+		c.Node.MaxProtocol = protocol
+		// The costly writes wait for each other, which takes long under the race detector.
+		c.API.RequestTimeout = time.Minute
+		c.Node.ProposeTimeout = time.Minute
+	})
 	const references = `"references": {"room": {"collection": "rooms", "onDelete": "cascade"}}`
 	room := s.AsAdmin("POST", "/rooms", `{"name": "hall"}`).Str("entities", 0, "uuid")
 	const values = `["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"]`
