@@ -5,7 +5,7 @@ import "runtime/debug"
 
 // Version is the version of Trellis. A release has a version such as 0.1.0, and a development build
 // has the next version with the suffix -dev. See docs/versions.md for the release process.
-const Version = "0.5.0"
+const Version = "0.6.0-dev"
 
 // Commit returns the commit that the program was built from, with the suffix "+changes" if the
 // source had uncommitted changes. It returns "unknown" if the build did not record a commit, as in
