@@ -38,6 +38,7 @@ type Config struct {
 	WriteTimeout   time.Duration // timeout for the client to read a response
 	IdleTimeout    time.Duration // maximum idle time between requests on a connection
 	RequestTimeout time.Duration // timeout for a handler to produce a response
+	DialTimeout    time.Duration // timeout for connecting to another node
 	GzipFrom       int           // minimum response size for gzip compression, in bytes; 0 disables compression
 
 	// LocalOnly protects a development server from the web pages that its user visits. The server
@@ -87,6 +88,7 @@ func DefaultConfig() Config {
 		WriteTimeout:   30 * time.Second,
 		IdleTimeout:    90 * time.Second,
 		RequestTimeout: 15 * time.Second,
+		DialTimeout:    time.Second,
 		GzipFrom:       2 << 10,
 		Version:        "dev",
 	})
@@ -109,6 +111,7 @@ func (c *Config) validate() error {
 		{"write timeout", int64(c.WriteTimeout), 1},
 		{"idle timeout", int64(c.IdleTimeout), 1},
 		{"request timeout", int64(c.RequestTimeout), 1},
+		{"dial timeout", int64(c.DialTimeout), 1},
 	} {
 		if bound.value < bound.minimum {
 			return fmt.Errorf("api: %s must be at least %d (got %d)", bound.name, bound.minimum, bound.value)

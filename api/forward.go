@@ -21,9 +21,6 @@ import (
 	"github.com/trellisdb/trellis/internal/tracing"
 )
 
-// forwardDialTimeout is the timeout for connecting to another node.
-const forwardDialTimeout = time.Second
-
 const (
 	// peerIdleTimeout is the lifetime of an idle connection to another node. It is shorter than the
 	// default shutdown delay, because a write cannot be retried if the other node closes the
@@ -55,6 +52,8 @@ var (
 
 // peers holds the HTTP clients used to reach other nodes.
 type peers struct {
+	dialTimeout time.Duration
+
 	mu      sync.Mutex
 	clients map[string]*fasthttp.HostClient
 	avoided map[string]time.Time // nodes to try only as a last resort, each until the given time
@@ -92,7 +91,7 @@ func (p *peers) dial(ctx context.Context, node string, dial dialFunc) (net.Conn,
 	case <-g.failed:
 		return nil, errUnreachable
 	}
-	ctx, cancel := context.WithTimeout(ctx, forwardDialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.dialTimeout)
 	defer cancel()
 	conn, err := dial(ctx, node)
 	if err == nil {

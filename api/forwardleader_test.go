@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
@@ -75,7 +76,7 @@ func TestMutationRunsLocallyWithoutLeader(t *testing.T) {
 
 func TestDialsToOneNodeAreLimited(t *testing.T) {
 	t.Parallel()
-	var p peers
+	p := peers{dialTimeout: time.Minute}
 	var active atomic.Int32
 	var wg sync.WaitGroup
 	release := make(chan struct{})

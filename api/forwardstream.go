@@ -30,7 +30,7 @@ func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, out *
 		return fault.New(fault.Overloaded, "too many streams")
 	}
 	release := func() { s.limits.Streams.Release(from, 1) }
-	ctx, cancel := context.WithTimeout(s.ctx, forwardDialTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.DialTimeout)
 	defer cancel()
 	conn, err := dial(ctx, node)
 	if err != nil {

@@ -98,6 +98,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.stopping, s.beginStop = context.WithCancel(s.ctx)
 	s.open = fairshare.NewPool(int64(cfg.Connections))
+	s.peers.dialTimeout = cfg.DialTimeout
 	s.http2 = newHTTP2State()
 	s.limits = wire.Limits{
 		BodyBytes:         cfg.BodyBytes,

@@ -35,6 +35,7 @@ func (s *Server) startWithForwarder(ctx context.Context, cfg server.Config) erro
 	cfg.Node.Name = "data"
 	cfg.Node.ClusterAddr = addrs[0]
 	cfg.Node.GossipAddr = addrs[1]
+	front.API.DialTimeout = startStopTimeout // A busy machine delays handshakes.
 	front.Node.Name = "forwarder"
 	front.Node.ClusterAddr = addrs[2]
 	front.Node.GossipAddr = addrs[3]
