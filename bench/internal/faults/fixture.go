@@ -296,7 +296,7 @@ func compareFile(app client.Target, path string, want []byte) error {
 var volatileFields = []string{"allowances", "timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed"}
 
 // addedFields lists the response fields that the latest release does not have.
-var addedFields = []string{"updatedEntityCount"}
+var addedFields []string
 
 func removeFields(v any, names ...string) {
 	switch v := v.(type) {
