@@ -16,11 +16,13 @@ import (
 type Allow struct{ rules []rule }
 
 // rule is an allowlist entry. A URI is permitted if it matches all fields of the rule. An empty
-// field matches everything.
+// scheme matches HTTP and HTTPS, and an empty path matches every path.
 type rule struct {
 	scheme string
 	host   string // includes the port unless it is the scheme's default
 	path   string // allowed path prefix, matched by whole segments: /app matches /app and /app/x, but not /apple
+
+	anyHost bool // whether the entry is a bare scheme
 }
 
 // ParseAllow parses an allowlist. Each entry is one of the following:
@@ -74,7 +76,7 @@ func parseRule(entry string) (rule, error) {
 		}
 		u, err := parse(entry + "x")
 		if err == nil {
-			return rule{scheme: scheme}, nil
+			return rule{scheme: scheme, anyHost: true}, nil
 		}
 		return rule{}, fmt.Errorf("invalid scheme: %w", errOrPath(u, err))
 	}
@@ -138,11 +140,10 @@ func (a Allow) permits(u *url.URL) bool {
 
 func (r rule) permits(u *url.URL) bool {
 	web := u.Scheme == "http" || u.Scheme == "https"
-	anyHost := r.host == "" && r.path == "" // The entry is a bare scheme.
 	switch {
 	case r.scheme != "" && r.scheme != u.Scheme,
 		r.scheme == "" && !web, // A rule without a scheme matches only HTTP and HTTPS URIs.
-		!anyHost && r.host != HostOf(u):
+		!r.anyHost && r.host != HostOf(u):
 		return false
 	}
 	if r.path == "" {

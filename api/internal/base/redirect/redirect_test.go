@@ -9,7 +9,12 @@ import (
 )
 
 // permissive allows all HTTP and HTTPS URLs and two custom schemes.
-var permissive = Allow{rules: []rule{{scheme: "http"}, {scheme: "https"}, {scheme: "com.example.app"}, {scheme: "myapp"}}}
+var permissive = Allow{rules: []rule{
+	{scheme: "http", anyHost: true},
+	{scheme: "https", anyHost: true},
+	{scheme: "com.example.app", anyHost: true},
+	{scheme: "myapp", anyHost: true},
+}}
 
 func TestValidTargets(t *testing.T) {
 	for uri, name := range map[string]string{
@@ -81,7 +86,7 @@ func TestAddresses(t *testing.T) {
 }
 
 func TestAllow(t *testing.T) {
-	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example", "https://example.org/a%2Fb", "local:///cb"})
+	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example", "https://example.org/a%2Fb", "local:///cb", "root:///"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,6 +112,8 @@ func TestAllow(t *testing.T) {
 		"http://localhost/cb":                     false,
 		"local:///cb/x":                           true,
 		"local://evil/cb":                         false,
+		"root:/x":                                 true,
+		"root://evil/x":                           false,
 		"myapp:anything":                          true,
 		"myapp://any/thing":                       true,
 		"myapps:anything":                         false,
@@ -158,7 +165,7 @@ func FuzzTarget(f *testing.F) {
 			}
 			return
 		}
-		target, err := Parse(uri, Allow{rules: []rule{{scheme: before.Scheme}}})
+		target, err := Parse(uri, Allow{rules: []rule{{scheme: before.Scheme, anyHost: true}}})
 		if (err == nil) == (hasDotSegment(before.Path) || hasDotSegment(before.Opaque)) {
 			t.Fatalf("%q with its scheme allowed: got %v, want an error if and only if it has a dot segment", uri, err)
 		}
