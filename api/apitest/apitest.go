@@ -181,6 +181,7 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	cfg.Accounts.BcryptCost = 4
 	cfg.Accounts.SuperuserName = SuperuserName
 	cfg.SuperuserPassword = SuperuserPassword
+	cfg.Management.NewApplications = "open"
 	cfg.Uploads.FileBytes = assets.MinFileBytes
 	cfg.Bucket.Keep, cfg.Query.SlowAfter = 0, 0
 	cfg.Identity.Services = []providers.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_"}}

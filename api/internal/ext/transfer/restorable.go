@@ -52,7 +52,7 @@ func errSettingsNotRestored(collection string, cause *fault.Error) error {
 // checkCollection calls [planner.checkRestorable] unless the collection keeps its settings. s may
 // be nil.
 func (p *planner) checkCollection(name string, s *transfer.Settings) error {
-	isUpgraded := p.options.target.handlers.cluster.Protocol() >= entity.Protocol
+	isUpgraded := p.options.target.handlers.cluster.Protocol() >= 14
 	if s == nil || (isUpgraded && len(s.Times) == 0) {
 		return nil
 	}
