@@ -171,8 +171,27 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Respons
 		req.Audit.Action = wire.AccessDenied
 		return nil, err
 	}
+	caller := req.Principal
+	if err != nil { // An open route treats a caller of another tenant like a guest.
+		caller = auth.Guest()
+	}
+	if err := p.checkOpenAccess(req, caller); err != nil {
+		req.Access = auth.Access{}
+		return nil, err
+	}
 	resp, err := p.applicationRoute(req, path)
 	return resp, explainReserved(req, rest, path != nil, err)
+}
+
+// checkOpenAccess rejects the remote guests and users of an application that is open by default.
+// The server's own forms have the origin "null", so their token identifies them instead.
+func (p *Parts) checkOpenAccess(req *wire.Request, caller *auth.Principal) error {
+	if req.App.OpenChosen || req.App.ID == entity.ManagementID {
+		return nil
+	}
+	return p.CheckOpenAccess(req.Context(), caller, req.App, func() bool {
+		return req.IsLocal() || (req.IsFromThisMachine() && p.IsHostedForm(req))
+	})
 }
 
 // applicationRoute calls the handler for a result of [reservedWords.tablePath].

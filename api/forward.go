@@ -323,6 +323,9 @@ func (p *Parts) outgoingRequest(fh *fasthttp.RequestCtx, req *wire.Request, span
 			h.AddBytesKV(name, value)
 		}
 	}
+	if !fh.Request.Header.IsHTTP11() { // See mayBeRemote.
+		h.Add("Via", viaHTTP10)
+	}
 	// The receiving node treats a body without a Content-Type as JSON. Stop fasthttp from adding
 	// its default Content-Type, which would make the request look like a file upload.
 	h.SetNoDefaultContentType(true)

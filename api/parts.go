@@ -54,6 +54,9 @@ type Resolver interface {
 	// Access returns the permissions of a principal in an application. It returns an error if the
 	// credentials belong to another application.
 	Access(context.Context, *auth.Principal, *wire.Application) (auth.Access, error)
+	// CheckOpenAccess returns an error if the principal may not use an application that is open by
+	// default. isLocal reports whether the caller is local.
+	CheckOpenAccess(ctx context.Context, p *auth.Principal, app *wire.Application, isLocal func() bool) error
 	// Serve enforces the policy of a route and calls its handler.
 	Serve(*route.Entry, *wire.Request) (*wire.Response, error)
 }

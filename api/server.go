@@ -112,6 +112,9 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Streams:           fairshare.NewPool(int64(cfg.Streams)),
 		Running:           fairshare.NewAdmission(cfg.Handlers, s.lowMemory),
 	}
+	if cfg.LocalOnly {
+		s.limits.MayBeRemote = mayBeRemote
+	}
 	s.http = &fasthttp.Server{
 		Handler:        s.serve,
 		ErrorHandler:   s.handleReadError,

@@ -88,6 +88,9 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	return t
 }
 
+// viaHTTP10 is the element of the Via header with which a node forwards an HTTP/1.0 request.
+const viaHTTP10 = "1.0 trellis"
+
 // mayBeRemote reports whether a request shows signs of a proxy whose client may be on another
 // machine. HTTP/1.0 is the only sign of an unconfigured nginx. Unlike [parseHops], it reads every
 // header and splits lists even within quotes, so that a client cannot hide what the proxy adds.
@@ -95,6 +98,7 @@ func mayBeRemote(h *fasthttp.RequestHeader) bool {
 	isRemote := func(node string) bool { return !parseNode(node).IsLoopback() }
 	isRemoteElement := func(element string) bool { return !parseForwarded(element).addr.IsLoopback() }
 	return !h.IsHTTP11() || // HTTP/2 requests have been translated to HTTP/1.1.
+		slices.Contains(splitHeader(h, "Via"), viaHTTP10) ||
 		slices.ContainsFunc(splitHeader(h, "X-Forwarded-For"), isRemote) ||
 		slices.ContainsFunc(splitHeader(h, "X-Real-Ip"), isRemote) ||
 		slices.ContainsFunc(splitHeader(h, "Forwarded"), isRemoteElement) ||

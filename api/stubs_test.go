@@ -73,6 +73,10 @@ func (b stubbed) Access(ctx context.Context, p *auth.Principal, app *wire.Applic
 	return b.s.Access(ctx, p, app)
 }
 
+func (stubbed) CheckOpenAccess(context.Context, *auth.Principal, *wire.Application, func() bool) error {
+	return nil
+}
+
 func (stubbed) Serve(e *route.Entry, req *wire.Request) (*wire.Response, error) {
 	return new(route.Resolver).Serve(e, req)
 }

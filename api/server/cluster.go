@@ -205,6 +205,8 @@ type ClusterView struct {
 	// Unreachable lists the broken links that the responding nodes report.
 	Unreachable []BrokenLink `json:"unreachable"`
 
+	OpenByDefault []string `json:"openByDefault,omitempty" doc:"applications whose unrestricted access no administrator has chosen"`
+
 	Resealed      bool   `json:"resealed" doc:"whether all nodes encrypt with the same key, and no stored value needs another key"`
 	ResealPending string `json:"resealPending,omitempty" doc:"reason why resealed is false"`
 	ResealError   string `json:"resealError,omitempty" doc:"describes a stored value that cannot be re-encrypted"`
@@ -314,6 +316,9 @@ func (s *Server) clusterView(ctx context.Context) (ClusterView, error) {
 	v := viewOf(&status)
 	v.Paused = s.Node.Paused()
 	if err := s.addWriteLoads(&v, &status); err != nil {
+		return ClusterView{}, err
+	}
+	if err := s.addOpenApplications(ctx, &v); err != nil {
 		return ClusterView{}, err
 	}
 	v.diagnose(time.Now(), s.cfg.hasSpareKey())

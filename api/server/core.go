@@ -179,6 +179,10 @@ func (s *Server) openDirectory(passwords *password.Checker) (*directory.Director
 	if s.cfg.TestAccount.Enabled {
 		dc.TestUsername = s.cfg.TestAccount.Username
 	}
+	if s.cfg.Management.NewApplications == management.AccessOpen {
+		dc.OpenApplications = []string{directory.AllApplicationsEntry}
+	}
+	dc.RecordsOpenChoice = s.recordsOpenChoice
 	dc.Warn = func(app entity.ID) {
 		s.cfg.Log.Warn("default role grants unrestricted access to all users of the application", "part", "directory", "application", app.String())
 	}

@@ -92,6 +92,7 @@ func (d diagnostics) peerCalls() map[string]func([]byte) ([]byte, error) {
 		peerSlowQueriesPath: peerHandler(d.localSlowQueries),
 		peerShapesPath:      peerHandler(d.queries.ShapeRecords),
 		peerDebugPath:       peerHandler(d.server.localDebugFiles),
+		peerOpenAccessPath:  peerHandler(d.server.openVerdicts),
 	}
 }
 

@@ -42,13 +42,11 @@ func (c *Config) applyExposedDefaults() {
 		if len(c.Accounts.TemplateOrganizations) == 0 { // Functions can send any email anyway.
 			c.Accounts.TemplateOrganizations = c.Functions.Organizations
 		}
+		c.Management.LocalSandboxes = !c.explicit["new-applications"]
 		return
 	}
 	if !c.explicit["public-registration"] {
 		c.Accounts.PublicRegistration = false
-	}
-	if !c.explicit["new-applications"] {
-		c.Management.NewApplications = management.AccessOwner
 	}
 	if !c.explicit["admin-password-min-length"] {
 		c.Accounts.AdminPolicy.MinLength = exposedAdminPasswordLength
@@ -58,9 +56,12 @@ func (c *Config) applyExposedDefaults() {
 // logExposure logs the effective values of the settings whose defaults depend on whether the server
 // is reachable from other machines.
 func (c *Config) logExposure(log *slog.Logger) {
-	sandbox := "open"
-	if c.Management.NewApplications == management.AccessOwner {
-		sandbox = "closed"
+	sandbox := "closed"
+	switch {
+	case c.Management.NewApplications == management.AccessOpen:
+		sandbox = "open"
+	case c.Management.LocalSandboxes:
+		sandbox = "local"
 	}
 	log = log.With("part", "serve", "public-registration", c.Accounts.PublicRegistration, "new-applications", c.Management.NewApplications,
 		"new-sandboxes", sandbox, "admin-password-min-length", c.Accounts.AdminPolicy.MinLength)

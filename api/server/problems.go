@@ -77,6 +77,7 @@ func (v *ClusterView) diagnose(now time.Time, hasSpareKey bool) {
 	d.checkLoad()
 	d.checkArchive()
 	d.checkKeys(hasSpareKey)
+	d.checkOpenApplications()
 	d.noteVerification()
 	if v.Paused {
 		d.add(warning, "paused", "the cluster was restored, so it sends no webhooks, emails or notifications, runs no queued function calls, and deletes no objects",

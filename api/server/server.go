@@ -237,6 +237,7 @@ func (s *Server) finishStart(ctx context.Context) error {
 		return fmt.Errorf("flush registry: %w", err)
 	}
 	s.started.Store(true)
+	s.logOpenApplications()
 	return nil
 }
 

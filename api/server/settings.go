@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/internal/buildinfo"
@@ -121,6 +122,11 @@ func (c *Config) checkAPI() error {
 	if c.Traces.URL != "" {
 		if err := c.Traces.Check(); err != nil {
 			return fmt.Errorf("invalid --traces-to: %w", err)
+		}
+	}
+	for _, entry := range c.Directory.OpenApplications {
+		if !directory.IsApplicationEntry(entry) {
+			return fmt.Errorf("each entry of --open-applications must be ORG/APP, a UUID or * (got %q)", entry)
 		}
 	}
 	return c.checkOrigins()

@@ -39,7 +39,8 @@ func startConfigured(t *testing.T, dir, file string) (*apitest.Server, error) {
 
 func TestDefaultsDependOnExposure(t *testing.T) {
 	const (
-		development = "public-registration=true new-applications=open new-sandboxes=open admin-password-min-length=4"
+		development = "public-registration=true new-applications=owner new-sandboxes=local admin-password-min-length=4"
+		usergrid    = "public-registration=true new-applications=open new-sandboxes=open admin-password-min-length=4"
 		safe        = "public-registration=false new-applications=owner new-sandboxes=closed admin-password-min-length=8"
 		exposed     = "http-addr: ':8080'\n"
 	)
@@ -55,7 +56,8 @@ func TestDefaultsDependOnExposure(t *testing.T) {
 		{"", "TRELLIS_TRUSTED_PROXIES=127.0.0.1", safe},
 		{"cluster-addr: 10.0.0.1:8081", "TRELLIS_CLUSTER_SECRET=" + testSecret, safe},
 		{exposed + "public-registration:", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=", safe},
-		{exposed + "public-registration: true\nadmin-password-min-length: 4", "TRELLIS_NEW_APPLICATIONS=open", development},
+		{exposed + "public-registration: true\nadmin-password-min-length: 4", "TRELLIS_NEW_APPLICATIONS=open", usergrid},
+		{"", "TRELLIS_NEW_APPLICATIONS=owner", "new-applications=owner new-sandboxes=closed"},
 		{exposed + "public-registration: false", "", "public-registration=false new-applications=owner"},
 	} {
 		t.Run(tc.file+tc.variable, func(t *testing.T) {

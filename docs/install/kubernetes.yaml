@@ -125,8 +125,6 @@ spec:
               valueFrom: {secretKeyRef: {name: trellis, key: superuser-password}}
             - name: TRELLIS_PUBLIC_REGISTRATION # only the superuser creates organizations
               value: "false"
-            - name: TRELLIS_NEW_APPLICATIONS # guests have no access, even to the sandbox
-              value: owner
             # Set these to the public URL and to the network of the ingress controller's pods.
             # - name: TRELLIS_BASE_URL
             #   value: https://api.example.org

@@ -104,7 +104,8 @@ export interface CollectionSettings {
 /** The declarative configuration of an application. An omitted setting takes its default. */
 export interface Config {
   version: number
-  access: 'owner' | 'open'
+  /** Required unless the application is open by default, where setting it makes the choice. */
+  access?: 'owner' | 'open'
   autoCreateCollections?: boolean
   teams?: { roles?: string[]; invitationUrl?: string }
   collections?: Record<string, CollectionSettings>
@@ -174,7 +175,7 @@ export class Management extends Client<Admin> {
 
   /**
    * Creates an organization and signs in as its owner. The organization includes an application
-   * named `sandbox` that allows unauthenticated access.
+   * named `sandbox`, which local callers of a loopback server can use without signing in.
    */
   async createOrganization(
     organization: NewOrganization,
@@ -214,8 +215,8 @@ export class Management extends Client<Admin> {
   }
 
   /**
-   * Creates an application. With `access: 'owner'`, users can access only their own entities by
-   * default; use this mode for browser apps.
+   * Creates an application. By default, its `access` is `owner`, so users can access only their own
+   * entities.
    */
   async createApplication(
     organization: string,
@@ -253,6 +254,22 @@ export class Management extends Client<Admin> {
   ): Promise<void> {
     const query = { confirm_application_identifier: application, ...(purge && { purge: 'true' }) }
     await this.send('DELETE', applicationPath(organization, application), { ...options, query })
+  }
+
+  /**
+   * Sets an application's access mode, and returns the collections whose missing rules a switch to
+   * `owner` has closed. If users or groups have their own permissions or roles, that switch throws
+   * a `ConflictError` unless `grants` is set.
+   */
+  async setAccess(
+    organization: string,
+    application: string,
+    change: { access: 'owner' | 'open'; grants?: 'revoke' | 'keep' },
+    options?: RequestOptions,
+  ): Promise<{ closed: string[] }> {
+    const path = applicationPath(organization, application) + '/access'
+    const { data } = await this.send('PUT', path, { ...options, body: change })
+    return { closed: data.closed ?? [] }
   }
 
   /** Returns an application's configuration and its version, for use as `ifMatch`. */

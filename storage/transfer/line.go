@@ -132,6 +132,8 @@ type Application struct {
 	// Providers holds the settings of the application's identity providers, by name. The settings
 	// include secrets only if the export includes password hashes.
 	Providers map[string]json.RawMessage `json:"providers,omitempty"`
+	// OpenChosen is true if an administrator or the operator has chosen AccessOpen.
+	OpenChosen bool `json:"openChosen,omitempty"`
 	// AutoCreate is nil unless users are forbidden to create collections. Teams holds the team
 	// settings, and is nil if teams are disabled.
 	AutoCreate *bool           `json:"autoCreateCollections,omitempty"`

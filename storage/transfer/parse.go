@@ -81,6 +81,7 @@ type record struct {
 	AutoCreate  *bool           `json:"autoCreateCollections"`
 	Teams       json.RawMessage `json:"teams"`
 	UniqueNames bool            `json:"uniqueNames"`
+	OpenChosen  bool            `json:"openChosen"`
 	Migrations  []Migration     `json:"migrations"`
 	Role        string          `json:"role"`
 	Value       uint64          `json:"value"`
@@ -176,7 +177,7 @@ func parseLine(raw []byte) (*Line, error) {
 		}
 		return &Line{Kind: KindApplication, Application: &Application{
 			Kind: rec.Kind, Access: rec.Access, Properties: rec.Properties, Rates: rec.Rates, Providers: rec.Providers,
-			AutoCreate: rec.AutoCreate, Teams: rec.Teams, UniqueNames: rec.UniqueNames, Migrations: rec.Migrations,
+			AutoCreate: rec.AutoCreate, Teams: rec.Teams, UniqueNames: rec.UniqueNames, Migrations: rec.Migrations, OpenChosen: rec.OpenChosen,
 		}}, nil
 	case "collection":
 		c := &Collection{Kind: rec.Kind, Name: rec.Name, Settings: rec.Settings}

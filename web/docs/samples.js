@@ -15,6 +15,7 @@ export const samples = {
   [`POST ${apps}`]: `await management.createApplication('acme', { name: 'shop', access: 'owner' })`,
   [`GET ${apps}`]: `const names = await management.applications('acme')`,
   [`GET ${apps}/{app}/config`]: `const { config } = await management.getConfig('acme', 'shop')`,
+  [`PUT ${apps}/{app}/access`]: `await management.setAccess('acme', 'shop', { access: 'owner' })`,
   [`GET ${apps}/{app}/access-report`]: `const { access } = await management.accessReport('acme', 'shop')`,
   [`GET ${apps}/{app}/quota`]: `const quota = await management.getQuota('acme', 'shop')`,
   [`PUT ${apps}/{app}/functions/secrets/{name}`]: `await management.functions('acme', 'shop').setSecret('API_KEY', 'value')`,

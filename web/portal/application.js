@@ -15,6 +15,7 @@ import {
   PageHeader,
   Stat,
 } from './ui.js'
+import { restrictAccess } from './access/mode.js'
 import { GettingStarted } from './connect.js'
 import { DeploymentStat, RecentDeployments, useDeployments } from './deployments.js'
 import { FailedRequests, FunctionErrors, Traffic, periods } from './health.js'
@@ -80,6 +81,9 @@ const Totals = ({ collections, entities, users }) => html`
 const openAccessWarnings = {
   guests: 'Anyone has full access to this application without signing in.',
   users: 'Anyone who signs up can read, modify and delete all data in this application.',
+  byDefault:
+    'This application is open by default. Only programs and pages on the machine of a loopback ' +
+    'server may use it. All other guests and users are rejected until you choose its access.',
 }
 
 /**
@@ -95,22 +99,28 @@ export function Warnings({ org, app, deployed, children }) {
   useWrites(loaded.reload)
   // The project may have been deployed for the first time since the last page was opened.
   useEffect(() => void (deployed && isSettled(deployments) && deployments.reload()), [deployed])
-  const { access, open } = loaded.data?.data ?? {}
+  const { access, open, openByDefault } = loaded.data?.data ?? {}
   const managed = deployments.data?.managed ?? {}
   // Wait for the responses, because inserting a warning later would shift the layout.
   if (![loaded, deployments].every(isSettled)) return html`<p class="quiet">Loading …</p>`
   const question =
-    'Restrict users to their own entities? Clients that rely on broader access will stop working.' +
+    'Restrict users to their own entities? Collections without rules will deny all users, and clients that rely on broader access will stop working.' +
     (managed.config
       ? ' Also set “access: owner” in trellis.yaml, or the next deployment undoes this.'
       : '')
+  const warning = open?.includes('guests') ? openAccessWarnings.guests : openAccessWarnings.users
   return html`${
     open?.length > 0 &&
-    html`<div class="problem openness" role="alert"><span>${open.includes('guests') ? openAccessWarnings.guests : openAccessWarnings.users}</span>
+    html`<div class="problem openness" role="alert"><span>${openByDefault ? openAccessWarnings.byDefault : warning}</span>
+    ${
+      openByDefault &&
+      html`<${Button} confirm=${'Open this application to everyone? ' + warning}
+      action=${() => request('PUT', management + '/access', { body: { access: 'open' } })}>Open to everyone …<//>`
+    }
     ${
       access === 'open' &&
       html`<${Button} confirm=${question}
-      action=${() => request('PUT', management + '/access', { body: { access: 'owner' } })}>Restrict access …<//>`
+      action=${() => restrictAccess(management)}>Restrict access …<//>`
     }</div>`
   }
     ${deployed && managed[deployed.part] && html`<${OverwriteWarning} ...${deployed} />`}

@@ -32,7 +32,7 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
   const keyState = (key) => (position('unique', key) < 0 ? 'unsaved' : savedKeyState)
   const indexState = (index) =>
     position('indexes', index) < 0 ? 'unsaved' : build.indexes?.[position('indexes', index)]?.state
-  const uniqueByDefault = config.access === 'open'
+  const uniqueByDefault = config.access !== 'owner'
   const selective = Array.isArray(settings.fields)
   return html`
     ${

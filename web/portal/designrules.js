@@ -2,6 +2,7 @@
 
 import { managementPath, isBuiltIn, parse, request, segment, stringify } from './api.js'
 import { html, useRequest, useState, Badge, Button, Card, Field, Form, Icon } from './ui.js'
+import { restrictAccess } from './access/mode.js'
 import { CodeEditor } from './editor.js'
 import { AccessReport } from './designaccess.js'
 import { Check, Input, Problem, Select, Tiles } from './designfields.js'
@@ -12,7 +13,7 @@ import { relationCompletions } from './designrelations.js'
 
 /** Returns the rule that applies to an operation, even if the settings omit it. */
 export function effectiveRule(config, collection, rules, name) {
-  if (config.access === 'open' || isBuiltIn(collection)) return rules?.[name] ?? 'true'
+  if (config.access !== 'owner' || isBuiltIn(collection)) return rules?.[name] ?? 'true'
   return rules?.[name] ?? (name === 'create' ? rules?.update : undefined) ?? 'false'
 }
 
@@ -28,7 +29,7 @@ export function RuleState({ rule, children }) {
 /** Offers to switch an open application to the access mode that teams require. */
 export function OwnerModeNotice({ path, switched }) {
   const restrict = async () => {
-    await request('PUT', managementPath(path) + '/access', { body: { access: 'owner' } })
+    await restrictAccess(managementPath(path))
     await switched()
   }
   return html`<div class="notice design-progress">
@@ -77,7 +78,7 @@ export function Rules({
       value=${keysOf(presets).find((key) => equal(presets[key].apply(design), design))}
       change=${(key) => edit(presets[key].apply(design))} />`
     }
-    ${teams && config.access === 'open' && html`<${OwnerModeNotice} path=${path} switched=${reload} />`}
+    ${teams && config.access !== 'owner' && html`<${OwnerModeNotice} path=${path} switched=${reload} />`}
     ${ruleNames.map(
       (
         name,

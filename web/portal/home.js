@@ -92,6 +92,7 @@ function SandboxBadge({ org }) {
   const { data } = useRequest(`/management/orgs/${segment(org)}/apps/sandbox/access`, undefined, {
     quiet: true,
   })
+  if (data?.data.openByDefault) return html` <${Badge} tone="warn">Local only<//>`
   return data?.data.open?.length > 0 && html` <${Badge} tone="bad">Open to anyone<//>`
 }
 

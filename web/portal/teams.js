@@ -1,5 +1,6 @@
 // The teams page: team settings, members and invitations.
 
+import { restrictAccess } from './access/mode.js'
 import { managementPath, request, segment, ApiError } from './api.js'
 import {
   html,
@@ -48,7 +49,7 @@ export function Teams({ path, rest: [selected] }) {
           <p>Restrict users to their own data first. Rules can then share data within a team.</p>
           <${Button} class="primary"
             confirm="Switch to the access mode owner? Users and guests may lose access to existing data."
-            action=${() => request('PUT', management + '/access', { body: { access: 'owner' } })}>
+            action=${() => restrictAccess(management)}>
             Switch to owner access
           <//>
         <//>`

@@ -4,7 +4,7 @@ import { refreshUser, request, segment } from './api.js'
 import { html, useState, Card, Field, Form, PageHeader } from './ui.js'
 /** @import { State } from './ui.js' */
 
-/** Creates the first administrator, organization and application, and closes the sandbox. */
+/** Creates the first administrator, organization and application. */
 export function Welcome() {
   // The organization is remembered, so that the user can retry if a later request fails.
   /** @type {State<{name: string}>} */
@@ -17,7 +17,6 @@ export function Welcome() {
       setCreated((org = data.organization))
     }
     const apps = `/management/orgs/${segment(org.name)}/apps`
-    await request('PUT', `${apps}/sandbox/access`, { body: { access: 'owner' } })
     await request('POST', apps, { body: { name: application, access: 'owner' } })
     location.hash = `#/${segment(org.name)}/${segment(application)}`
     await refreshUser()
@@ -38,7 +37,7 @@ export function Welcome() {
         </details>
       <//>
     <//>
-    <p class="quiet">You also get an application named <code>sandbox</code> for experiments. In both applications, users can access only the data that they create.</p>
+    <p class="quiet">You also get an application named <code>sandbox</code> for experiments. In your own application, users can access only the data that they create.</p>
     <p class="quiet">This browser stays signed in as the superuser, who also manages the server.</p>
   </div>`
 }

@@ -201,6 +201,12 @@ func (p *Principal) Permissions(sets []*Set) Access {
 	return a
 }
 
+// MentionAccessMode makes the denials of a user name the setting that has restricted the user.
+func (a *Access) MentionAccessMode() {
+	a.denialMessage = "Subject does not have permission to access this resource " +
+		`(with the application's setting access "owner", users need a permission for anything but their own account and data)`
+}
+
 // NoGuests returns the access of a guest in an application whose guest role has been deleted. It
 // denies every operation.
 func NoGuests() Access { return Access{denialMessage: "No application guest access authorized"} }

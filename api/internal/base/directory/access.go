@@ -134,6 +134,9 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 	}
 	access = p.Permissions(sets)
 	access.SetRenames(renames)
+	if app.Owned && p.Kind == auth.AppUser {
+		access.MentionAccessMode()
+	}
 	return access, nil
 }
 

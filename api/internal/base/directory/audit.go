@@ -91,6 +91,9 @@ type Grant struct {
 	Name       string `json:"name" doc:"username, or the path of a group"`
 	Permission string `json:"permission,omitempty"`
 	Role       string `json:"role,omitempty"`
+
+	collection  string // "users" or "groups"
+	owner, role entity.ID
 }
 
 // Grants returns one page of the permissions and roles assigned to users and groups, with at most
@@ -175,7 +178,8 @@ type grantWalk struct {
 	// that entity is a role.
 	ownerGrant Grant
 	role       entity.End // most recently visited role
-	name       string     // name of the most recently visited role; empty if it has been deleted
+	roleID     entity.ID
+	name       string // name of the most recently visited role; empty if it has been deleted
 }
 
 // scan calls visit for each key in a range until the page is full.
@@ -244,6 +248,7 @@ func (w *grantWalk) membership(key []byte) error {
 			return wrapRead("read role", err)
 		}
 		w.role, w.name = role, ""
+		w.roleID = e.ID
 		if found {
 			record, err := parseRecord(&e)
 			if err != nil {
@@ -268,6 +273,7 @@ func (w *grantWalk) membership(key []byte) error {
 	g, err := grantFor(collection, &e)
 	if err == nil {
 		g.Role = w.name
+		g.role = w.roleID
 		w.list = append(w.list, g)
 	}
 	return err
@@ -280,5 +286,6 @@ func grantFor(collection string, e *entity.Entity) (Grant, error) {
 		return Grant{}, err
 	}
 	typ := schema.Default(collection)
-	return Grant{Type: typ.Name, UUID: e.ID.String(), Name: fault.Ellipsize(text(record, typ.Aliases[0]), maxReportedName)}, nil
+	name := fault.Ellipsize(text(record, typ.Aliases[0]), maxReportedName)
+	return Grant{Type: typ.Name, UUID: e.ID.String(), Name: name, collection: collection, owner: e.ID}, nil
 }

@@ -28,9 +28,14 @@ type Cluster interface {
 	Version(ctx context.Context, app entity.AppID) (entity.Version, error)
 }
 
-// Config configures a [Directory]. Only CacheEntries is required.
+// Config configures a [Directory]. Only CacheEntries and RecordsOpenChoice are required.
 type Config struct {
 	NewApplicationQuota int64 `key:"new-application-quota-mb" unit:"MiB" range:"0,1073741824" help:"storage quota of each new application, including sandboxes, in MiB; 0 means unlimited"`
+
+	OpenApplications []string `key:"open-applications" help:"applications (ORG/APP or UUID, or * for all) that are open by default and stay open to all callers"`
+	// RecordsOpenChoice reports whether all nodes store [OpenChosen]. Until they do, an administrator
+	// cannot rely on a choice being recorded, so [Directory.CheckOpenAccess] admits all callers.
+	RecordsOpenChoice func() bool
 
 	Loopback     bool   // whether the server is not exposed; see [Directory.IsApproved]
 	TestUsername string // username of the administrator account that is reserved for testing; empty if there is none
@@ -76,6 +81,7 @@ type Directory struct {
 	grantees      cache[callerIn, granteeList]
 	grants        cache[grantee, granteePermissions]
 	renames       cache[entity.AppID, entity.Renames]
+	unrestricted  cache[entity.AppID, bool]
 	seeded        cache[entity.AppID, struct{}]
 	warned        cache[entity.AppID, struct{}]
 	usages        cache[[32]byte, *tokenUsage]
@@ -102,6 +108,7 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		renames:       newCache[entity.AppID, entity.Renames](cfg.CacheEntries),
 		grantees:      newCache[callerIn, granteeList](cfg.CacheEntries),
 		grants:        newCache[grantee, granteePermissions](cfg.CacheEntries),
+		unrestricted:  newCache[entity.AppID, bool](cfg.CacheEntries),
 		seeded:        newCache[entity.AppID, struct{}](cfg.CacheEntries),
 		warned:        newCache[entity.AppID, struct{}](cfg.CacheEntries),
 		usages:        newCache[[32]byte, *tokenUsage](cfg.CacheEntries),

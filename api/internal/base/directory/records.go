@@ -231,6 +231,7 @@ func applicationOf(e entity.Entity) (*Application, error) {
 		Application: wire.Application{
 			Application: auth.Application{ID: e.ID, Organization: org, Open: flag(v, "open", false), Owned: flag(v, "owned", false)},
 			Number:      entity.AppID(number),
+			OpenChosen:  flag(v, OpenChosen, false),
 			Rates:       ratesOf(v),
 		},
 		Record:       e,

@@ -152,3 +152,8 @@ func (r *Resolver) Access(ctx context.Context, p *auth.Principal, app *wire.Appl
 	}
 	return r.Directory.Access(ctx, p, &app.Application, app.Number)
 }
+
+// CheckOpenAccess calls [directory.Directory.CheckOpenAccess].
+func (r *Resolver) CheckOpenAccess(ctx context.Context, p *auth.Principal, app *wire.Application, isLocal func() bool) error {
+	return r.Directory.CheckOpenAccess(ctx, p, app, isLocal)
+}

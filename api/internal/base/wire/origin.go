@@ -77,6 +77,22 @@ func (r *Request) HasForeignOrigin() bool {
 	return err != nil || (!isLocalhost(u.Hostname()) && !net.ParseIP(u.Hostname()).IsLoopback())
 }
 
+// IsFromThisMachine reports whether the server is a loopback server, and the request shows no sign
+// of a proxy, a tunnel or DNS rebinding. A page of any origin may still have sent it.
+func (r *Request) IsFromThisMachine() bool {
+	mayBeRemote := r.limits.MayBeRemote
+	if mayBeRemote == nil || mayBeRemote(&r.fh.Request.Header) {
+		return false
+	}
+	return r.Address().IsLoopback() && !IsRebindable(string(r.fh.Host()))
+}
+
+// IsLocal reports whether a program or a page on the machine of a loopback server has sent the
+// request. The origin "null" is never local, because any page can create a frame with it.
+func (r *Request) IsLocal() bool {
+	return r.IsFromThisMachine() && string(r.fh.Request.Header.Peek("Origin")) != "null" && !r.HasForeignOrigin()
+}
+
 // mayBeCrossSite reports whether a browser may have sent the request for another site. Browsers
 // omit Sec-Fetch-Site for an insecure URL such as http://0.0.0.0, which can still reach this
 // machine.

@@ -29,6 +29,7 @@ type Application struct {
 	Number           entity.AppID
 	Name             string // lowercase name, without the organization
 	OrganizationName string
+	OpenChosen       bool // whether an administrator or the operator has chosen the access mode "open"
 
 	// The following fields are organization settings. If a field is empty, the server's default
 	// applies.
@@ -77,6 +78,9 @@ type Limits struct {
 	Stats             BudgetStats
 
 	Running *fairshare.Admission // slots for running handlers
+
+	// MayBeRemote reports whether a request shows signs of a proxy. It is nil on an exposed server.
+	MayBeRemote func(*fasthttp.RequestHeader) bool
 }
 
 // Request is an HTTP request from a client. It is not safe for concurrent use.

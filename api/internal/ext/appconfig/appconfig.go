@@ -53,7 +53,7 @@ type Service struct {
 // Document is the configuration of an application. It contains no secrets and no times.
 type Document struct {
 	Version     int                    `json:"version"`
-	Access      string                 `json:"access" enum:"owner,open"`
+	Access      string                 `json:"access,omitempty" enum:"owner,open" doc:"required unless the application is open by default"`
 	AutoCreate  *bool                  `json:"autoCreateCollections,omitempty"`
 	Teams       *schema.Teams          `json:"teams,omitempty"`
 	Auth        Auth                   `json:"auth,omitzero"`
@@ -140,6 +140,7 @@ type Plan struct {
 	Unmanaged []string // paths of the objects that the document omits and that are kept
 	Warnings  []string
 	Empty     []string // collections whose changes would be destructive if they had entities
+	Widening  []string // reasons why the access mode needs the confirmation of wider access
 	// Settings holds the resulting settings by collection.
 	Settings map[string]*entity.Settings
 	Roles    map[string][]string // permissions of the roles in the resulting configuration

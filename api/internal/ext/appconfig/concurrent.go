@@ -87,6 +87,9 @@ func (s *Service) CheckRemaining(ctx context.Context, app entity.AppID, text []b
 	if err != nil {
 		return err
 	}
+	if err := s.checkLockdown(ctx, app, r.Lockdown); err != nil {
+		return err
+	}
 	return s.checkTransitions(ctx, app, r)
 }
 

@@ -41,6 +41,10 @@ type target struct {
 	// unresolved lists the collections that must be saved in order to resolve their stored rules.
 	unresolved []string
 	empty      []string // see [Plan.Empty]
+
+	openChosen *bool                      // whether the document chooses the access mode "open"; nil if it omits the mode
+	lockdown   *lockdown                  // nil unless the access mode changes to "owner"
+	closings   []command.CollectionChange // changes that close the unmanaged collections in that case
 }
 
 // at adds the path of a setting to a client error. The CLI uses the path to find the line.
@@ -81,8 +85,6 @@ func decode(text []byte) (d Document, collections map[string]json.RawMessage, er
 	switch {
 	case d.Version != version:
 		err = at(invalid("must be %d", version), "version")
-	case d.Access != accessOpen && d.Access != accessOwner:
-		err = at(invalid("must be %q or %q", accessOpen, accessOwner), "access")
 	case len(collections) > maxCollections:
 		err = at(invalid("must list at most %d collections", maxCollections), "collections")
 	case max(len(d.Roles), len(d.Groups)) > maxNames:
@@ -101,6 +103,9 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 		return err
 	})
 	if err != nil {
+		return nil, err
+	}
+	if err := t.parseAccess(st); err != nil {
 		return nil, err
 	}
 	t.renames = st.model.Renames

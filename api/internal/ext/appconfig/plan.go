@@ -74,6 +74,9 @@ func (s *Service) Plan(req *wire.Request, app *directory.Application, text []byt
 		}
 		res.Changes = append(res.Changes, conversions...)
 	}
+	if err := s.planAccessMode(req.Context(), st, t, o.By, res); err != nil {
+		return nil, err
+	}
 	op, err := t.command(req, st, o.By)
 	if err == nil {
 		err = t.checkWebhooks(op)
@@ -250,6 +253,7 @@ func (t *target) command(req *wire.Request, st *state, by string) (*command.Conf
 	if len(op.Collections)+len(op.Drop) > command.MaxConfigured {
 		return nil, invalid("one request can change or drop at most %d collections", command.MaxConfigured)
 	}
+	t.addClosings(op)
 	return op, nil
 }
 
@@ -308,6 +312,7 @@ type remaining struct {
 	// Release 0.4.0 neither sets nor reads the following fields.
 	ID          string                `json:"id,omitempty"` // unique for each plan
 	Transitions map[string]transition `json:"transitions,omitempty"`
+	Lockdown    *lockdown             `json:"lockdown,omitempty"`
 }
 
 func decodeRemaining(text []byte) (*remaining, error) {
@@ -320,7 +325,7 @@ func decodeRemaining(text []byte) (*remaining, error) {
 
 // remaining returns the argument for [Service.ApplyRemaining], or nil if it has nothing to do.
 func (t *target) remaining(st *state) []byte {
-	r := remaining{Record: t.recordPatch(st), Webhooks: map[string]*Webhook{}}
+	r := remaining{Record: t.recordPatch(st), Webhooks: map[string]*Webhook{}, Lockdown: t.lockdown}
 	if len(t.Auth.Providers)+len(st.Auth.Providers) > 0 && !equal(t.Auth.Providers, st.Auth.Providers) {
 		r.Providers = &map[string]directory.Fields{}
 		maps.Copy(*r.Providers, t.Auth.Providers)
@@ -334,7 +339,7 @@ func (t *target) remaining(st *state) []byte {
 			delete(r.Webhooks, name)
 		}
 	}
-	if len(r.Record)+len(r.Webhooks) == 0 && r.Providers == nil {
+	if len(r.Record)+len(r.Webhooks) == 0 && r.Providers == nil && r.Lockdown == nil {
 		return nil
 	}
 	r.ID = entity.NewID().String()
@@ -347,6 +352,9 @@ func (t *target) remaining(st *state) []byte {
 func (s *Service) ApplyRemaining(ctx context.Context, app *directory.Application, text []byte) error {
 	r, err := decodeRemaining(text)
 	if err != nil {
+		return err
+	}
+	if err := s.finishLockdown(ctx, app, r.Lockdown); err != nil {
 		return err
 	}
 	if len(r.Record) > 0 {
@@ -405,6 +413,9 @@ func (r *remaining) editProviders(all directory.Fields) error {
 func (t *target) recordPatch(st *state) directory.Fields {
 	patch := directory.Fields{}
 	maps.Copy(patch, t.branding)
+	if t.openChosen != nil && *t.openChosen != st.app.OpenChosen {
+		patch.SetOpenChosen(*t.openChosen)
+	}
 	for _, p := range []struct {
 		property string
 		from, to any

@@ -58,6 +58,8 @@ type state struct {
 	groupPaths map[entity.ID]string         // groups that rules refer to; the path of a deleted group is empty
 	bytes      int
 	maxBytes   int // limit on bytes
+
+	openByDefault bool // see [directory.Directory.IsOpenByDefault]
 }
 
 // Read returns the configuration of an application, without the settings that have their default
@@ -69,6 +71,9 @@ func (s *Service) Read(req *wire.Request, app *directory.Application) (*Document
 	}
 	etag, err := st.etag()
 	st.removeDefaults()
+	if st.openByDefault {
+		st.Access = ""
+	}
 	return &st.Document, etag, err
 }
 
@@ -88,6 +93,9 @@ func (s *Service) read(req *wire.Request, app *directory.Application, submitted 
 		maxBytes: maxMemory/memoryFactor - submittedWeight*submitted,
 	}
 	err := cluster.Read(ctx, s.Cluster, app.Number, st.readPartition)
+	if err == nil {
+		st.openByDefault, err = s.Directory.IsOpenByDefault(ctx, &app.Application)
+	}
 	if err == nil {
 		err = s.readRemaining(ctx, st)
 	}

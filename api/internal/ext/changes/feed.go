@@ -60,6 +60,7 @@ type feed struct {
 
 	credentials  directory.Credentials
 	address      netip.Addr
+	local        bool // see [wire.Request.IsLocal]
 	principal    *auth.Principal
 	viewer       query.Viewer
 	authVersions versions // version numbers of the credentials and permissions, as of the caller's last authorization
@@ -188,7 +189,8 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 	}
 	user, _ := req.User()
 	f := &feed{
-		handlers: h, app: req.App, renames: renames, address: req.Address(), principal: req.Principal, viewer: visible.ViewerOf(user, &req.Access),
+		handlers: h, app: req.App, renames: renames, address: req.Address(), local: req.IsLocal(),
+		principal: req.Principal, viewer: visible.ViewerOf(user, &req.Access),
 		credentials: directory.Credentials{
 			AccessToken: req.Query("access_token"), Authorization: req.Header("Authorization"), ClientID: req.Query("client_id"), ClientSecret: req.Query("client_secret"),
 		},
@@ -388,6 +390,9 @@ func (f *feed) reauthorize(ctx context.Context) (rebind bool, err error) {
 	}
 	f.setRateLimits(&app.Application)
 	access, err := dir.Access(ctx, f.principal, &app.Application.Application, f.app.Number)
+	if err == nil {
+		err = dir.CheckOpenAccess(ctx, f.principal, &app.Application, func() bool { return f.local })
+	}
 	if err == nil {
 		err = f.checkAccess(&access)
 	}

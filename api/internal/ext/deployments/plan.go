@@ -126,7 +126,11 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 		change.Collections = op.Collections
 		change.Drop = op.Drop
 	}
-	return p.reviewAccess(change)
+	if err := p.reviewAccess(change); err != nil {
+		return err
+	}
+	p.unverified = append(p.unverified, p.config.Widening...)
+	return nil
 }
 
 // reviewAccess adds the access report to the result, and marks the changes that make rules trust

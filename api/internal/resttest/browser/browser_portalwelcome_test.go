@@ -61,7 +61,7 @@ func (v *visitor) setUpShop(s *apitest.Server, item string) {
 	v.open("#/acme/shop/data/items")
 }
 
-func TestBrowserFirstRunShowsAWorkingSnippetAndClosesTheSandbox(t *testing.T) {
+func TestBrowserFirstRunShowsAWorkingSnippet(t *testing.T) {
 	s := startEmptyServer(t)
 	v := visit(t, s.URL)
 	v.startSetup(s)
@@ -77,8 +77,8 @@ func TestBrowserFirstRunShowsAWorkingSnippetAndClosesTheSandbox(t *testing.T) {
 		v.do(chromedp.Navigate("about:blank"), chromedp.Navigate(site.URL))
 		v.see(`//body[text()="Hello, Trellis"]`)
 	}
-	if resp, err := s.Do("POST", "/acme/sandbox/notes", "", `{}`); err != nil || resp.Status != http.StatusUnauthorized {
-		t.Errorf("a guest's write to the sandbox returned %d, %v; want 401", resp.Status, err)
+	if resp, err := s.Do("POST", "/acme/demo/notes", "", `{}`); err != nil || resp.Status != http.StatusUnauthorized {
+		t.Errorf("a guest's write to the application returned %d, %v; want 401", resp.Status, err)
 	}
 	if complaints := v.takeComplaints(); len(complaints) > 0 {
 		t.Errorf("console errors: %q", complaints)

@@ -59,8 +59,8 @@ func TestOwnerModeListsExistingGrants(t *testing.T) {
 		t.Errorf("unexpected initial access mode: %.300s", before.Text)
 	}
 	w.Rejected(resttest.IllegalArgument, apitest.Call{Method: "PUT", Path: accessOfShop, Token: w.Acme.Owner, Body: apitest.Object{"access": "closed"}})
-	closed := w.OK(apitest.Call{Method: "PUT", Path: accessOfShop, Token: w.Acme.Owner, Body: apitest.Object{"access": "owner"}})
-	if closed.Str("data", "access") != "owner" || fmt.Sprint(closed.Get("data", "open"), closed.Get("data", "unruled")) != "[] [books]" {
+	closed := w.OK(apitest.Call{Method: "PUT", Path: accessOfShop, Token: w.Acme.Owner, Body: apitest.Object{"access": "owner", "grants": "keep"}})
+	if closed.Str("data", "access") != "owner" || fmt.Sprint(closed.Get("data", "open"), closed.Get("data", "unruled")) != "[] []" {
 		t.Errorf("unexpected response to enabling owner mode: %.300s", closed.Text)
 	}
 	all := grantsOf(w, accessOfShop)

@@ -1,11 +1,8 @@
 package extensions_test
 
 import (
-	"archive/tar"
-	"compress/gzip"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,26 +17,6 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
-
-// oldReleaseFile returns the contents of a file that an earlier release created; see create.sh in
-// the same directory.
-func oldReleaseFile(t *testing.T, name string) string {
-	t.Helper()
-	f, err := os.Open(filepath.Join("testdata", name+".gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	r, err := gzip.NewReader(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, err := io.ReadAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(data)
-}
 
 // wantFirstReleaseData reads and changes the sandbox's data as a guest.
 func wantFirstReleaseData(c quotaClient) {
@@ -68,32 +45,9 @@ func wantFirstReleaseData(c quotaClient) {
 	c.check()
 }
 
-// oldDataDirectory extracts the archive of a data directory, and returns its path.
-func oldDataDirectory(t *testing.T, name string) string {
-	t.Helper()
-	dir := t.TempDir()
-	archive := tar.NewReader(strings.NewReader(oldReleaseFile(t, name)))
-	for {
-		header, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return dir
-		} else if err != nil {
-			t.Fatal(err)
-		}
-		if header.Typeflag == tar.TypeDir {
-			continue
-		}
-		path := filepath.Join(dir, header.Name)
-		data, err := io.ReadAll(archive)
-		if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600)); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // restoreOldBackup restores a backup file into dir.
 func restoreOldBackup(t *testing.T, name, dir string) error {
-	backup := strings.NewReader(oldReleaseFile(t, name))
+	backup := strings.NewReader(resttest.OldReleaseFile(t, name))
 	_, err := recovery.Restore(t.Context(), recovery.Config{Storage: storage.DefaultConfig(dir)}, backup)
 	return err
 }
@@ -118,7 +72,7 @@ func TestOldBackupsAreRejected(t *testing.T) {
 
 func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
 	t.Parallel()
-	dir := oldDataDirectory(t, "upgraded/data-0.3.0.tar")
+	dir := resttest.OldDataDirectory(t, "upgraded/data-0.3.0.tar")
 	// Opening Pebble replaces its bookkeeping files, and may compact the tables of the Raft log.
 	contents := func() map[string]string {
 		files := map[string]string{}
@@ -148,7 +102,7 @@ func TestOldDataDirectoryIsRejectedUnchanged(t *testing.T) {
 
 func TestUpgradedDataDirectoryOpens(t *testing.T) {
 	t.Parallel()
-	wantUpgradedData(t, oldDataDirectory(t, "upgraded/data-0.4.0.tar"))
+	wantUpgradedData(t, resttest.OldDataDirectory(t, "upgraded/data-0.4.0.tar"))
 }
 
 func TestUpgradedBackupIsRestored(t *testing.T) {
@@ -197,7 +151,7 @@ func wantUpgradedData(t *testing.T, dir string) {
 }
 
 func TestExportOfFirstReleaseIsImported(t *testing.T) {
-	c, export := openQuotaClient(t, nil), oldReleaseFile(t, "release-0.1.0/export.ndjson")
+	c, export := openQuotaClient(t, nil), resttest.OldReleaseFile(t, "release-0.1.0/export.ndjson")
 	for _, part := range []string{"entities", "edges"} {
 		manageSite(c.SiteClient, "POST", sandboxManagement+"/import?part="+part, "application/x-ndjson", export, 200)
 	}

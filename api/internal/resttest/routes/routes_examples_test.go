@@ -103,6 +103,7 @@ func adjustSystemExamples() {
 	adjust("POST /system/cluster/restore/{partition}", routeExample{path: "/system/cluster/restore/1", repeatable: true})
 	adjust("GET /docs/{path}", routeExample{path: "/docs/api"})
 	adjust("GET /portal/{file}", routeExample{path: "/portal/main.js"})
+	adjust("GET /portal/access/{file}", routeExample{path: "/portal/access/mode.js"})
 	adjust("GET /portal/lib/{file}", routeExample{path: "/portal/lib/preact.js"})
 	adjust("GET /system/cluster/verify/{partition}", routeExample{path: "/system/cluster/verify/1"})
 	adjust("DELETE /system/applications/{application}", routeExample{query: "confirmApplicationName={app}"})

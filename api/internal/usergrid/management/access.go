@@ -3,8 +3,11 @@ package management
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
+	"github.com/trellisdb/trellis/internal/fault"
 )
 
 // Access modes of an application. The mode determines the permissions of guests and users, and the
@@ -62,7 +65,11 @@ const maxGrants = 1000
 // applicationAccess responds with the application's access mode. The response also lists the
 // permission grants, role assignments and collections that allow broader access than the mode
 // implies.
-func applicationAccess(c *route.Call) (*wire.Response, error) {
+func applicationAccess(c *route.Call) (*wire.Response, error) { return describeAccess(c, nil) }
+
+// describeAccess implements [applicationAccess]. closed lists the collections that the request has
+// closed.
+func describeAccess(c *route.Call, closed []string) (*wire.Response, error) {
 	ctx, app := c.Req.Context(), c.App.Number
 	ownerOnly, err := c.Directory.Owned(ctx, c.App.Application.Application, app)
 	if err != nil {
@@ -80,12 +87,16 @@ func applicationAccess(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	byDefault, err := c.Directory.IsOpenByDefault(ctx, &c.App.Application)
+	if err != nil {
+		return nil, err
+	}
 	access := AccessOpen
 	if ownerOnly {
 		access = AccessOwner
 	}
 	resp := wire.Management("get application access").Field("status", "ok").
-		Field("data", accessReport{Access: access, Open: open, Grants: grants, Unruled: withoutReadRule})
+		Field("data", accessReport{Access: access, Open: open, Grants: grants, Unruled: withoutReadRule, OpenByDefault: byDefault, Closed: closed})
 	if warnings != nil {
 		resp.Field("warnings", warnings)
 	}
@@ -95,21 +106,99 @@ func applicationAccess(c *route.Call) (*wire.Response, error) {
 	return resp, nil
 }
 
-// setAccess changes an application's access mode. It does not modify existing permission grants or
-// collections; the response lists those that allow broader access than the new mode implies.
+// Values of the parameter "grants".
+const (
+	keepGrants   = "keep"
+	revokeGrants = "revoke"
+)
+
+// setAccess changes an application's access mode.
 func setAccess(c *route.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	access := a.Get("access")
+	grants := a.Get("grants")
 	if a.Err != nil {
 		return nil, a.Err
 	}
+	owned, err := parseAccessMode(access)
+	if err != nil {
+		return nil, err
+	}
+	if grants != "" && grants != keepGrants && grants != revokeGrants {
+		return nil, illegalArgument("grants must be %q or %q (got %.100q)", revokeGrants, keepGrants, grants)
+	}
+	if grants != "" && !owned {
+		return nil, illegalArgument("grants requires the access mode %q", AccessOwner)
+	}
+	var closed []string
+	if owned {
+		closed, err = switchToOwner(c, grants)
+	} else {
+		err = storeAccessMode(c, false)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Resolve(); err != nil { // Reload the record to get the choice.
+		return nil, err
+	}
+	return describeAccess(c, closed)
+}
+
+// storeAccessMode stores the access mode in the application, and the choice in the registry.
+func storeAccessMode(c *route.Call, owned bool) error {
 	app := c.App.Application.Application
-	var err error
-	if app.Owned, err = parseAccessMode(access); err != nil {
-		return nil, err
-	}
+	app.Owned = owned
 	if err := c.Directory.SetAccess(c.Req.Context(), app, c.App.Number, c.Apply); err != nil {
+		return err
+	}
+	chosen := !owned
+	if c.App.OpenChosen == chosen {
+		return nil
+	}
+	_, err := c.Propose(directory.RecordOpenChoice(app.ID, chosen))
+	return err
+}
+
+// switchToOwner sets the access mode "owner", and returns the collections that it has closed.
+func switchToOwner(c *route.Call, grants string) (closed []string, err error) {
+	ctx := c.Req.Context()
+	wasOwned, err := c.Directory.Owned(ctx, c.App.Application.Application, c.App.Number)
+	if err != nil {
 		return nil, err
 	}
-	return applicationAccess(c)
+	if !wasOwned && grants == "" {
+		found, err := c.Directory.DescribeGrants(ctx, c.App.Number)
+		if err != nil {
+			return nil, err
+		}
+		if found != "" {
+			return nil, fault.New(fault.ConfirmationRequired, "users of an open application can grant themselves access, and %s; "+
+				`review the grants with GET on this path, and repeat the request with "grants": %q or %q`, found, revokeGrants, keepGrants)
+		}
+		grants = revokeGrants // No grant existed before this request.
+	}
+	restrict := func() error {
+		if grants == revokeGrants {
+			if err := c.Directory.RevokeGrants(ctx, c.App.Number); err != nil {
+				return err
+			}
+		}
+		names, err := c.Directory.CloseCollections(ctx, c.App.Number, collections.CallerName(c.Req))
+		closed = append(closed, names...)
+		return err
+	}
+	// The switch admits the remote users of an application that is open by default, so restrict them
+	// first. A deployment's lock must not prevent the switch, which restricts all other users.
+	if err := restrict(); err != nil && !fault.Is(err, fault.Conflict) {
+		return nil, err
+	}
+	if err := storeAccessMode(c, true); err != nil {
+		return nil, err
+	}
+	err = restrict() // Until the switch, users could add grants and collections.
+	if f := fault.ClientError(err); f != nil {
+		return nil, fault.Wrap(err, f.Code, "the access mode is now owner, but some collections or grants are still open; repeat the request: %s", f.Message)
+	}
+	return closed, err
 }

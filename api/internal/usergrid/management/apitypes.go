@@ -155,6 +155,7 @@ type statusResult struct {
 
 type accessRequest struct {
 	Access string `json:"access" enum:"owner,open" doc:"access mode"`
+	Grants string `json:"grants,omitempty" enum:"revoke,keep" doc:"what happens to the permissions and roles of users and groups; a switch to owner requires it if there are any"`
 }
 
 type accessReport struct {
@@ -162,6 +163,9 @@ type accessReport struct {
 	Grants  []directory.Grant `json:"grants" doc:"permissions and roles of individual users and groups"`
 	Open    []string          `json:"open" doc:"kinds of callers with unrestricted access"`
 	Unruled []string          `json:"unruled" doc:"collections without a read rule"`
+
+	OpenByDefault bool     `json:"openByDefault,omitempty" doc:"whether no administrator has chosen the unrestricted access, so that only local callers have it"`
+	Closed        []string `json:"closed,omitempty" doc:"collections whose missing rules this request has set, so that they deny users"`
 }
 
 type accessResult struct {

@@ -44,7 +44,17 @@ func (h *Handlers) newApplication(name string, sandbox bool) (command.NewApplica
 		return command.NewApplication{}, err
 	}
 	partition, err := h.Cluster.ChoosePartition(sandbox)
-	return command.NewApplication{ID: id, Name: name, Partition: partition, Secret: string(secret.Value), Open: sandbox, Owned: h.cfg.NewApplications == AccessOwner}, err
+	open := h.cfg.NewApplications == AccessOpen || (sandbox && h.cfg.LocalSandboxes)
+	return command.NewApplication{ID: id, Name: name, Partition: partition, Secret: string(secret.Value), Open: sandbox, Owned: !open}, err
+}
+
+// choiceOps returns the commands that must follow the creation of app. They record that the access
+// mode "open" was chosen, unless app is a sandbox that is open by default.
+func (h *Handlers) choiceOps(app *command.NewApplication) []command.Op {
+	if app.Owned || (app.Open && h.cfg.NewApplications != AccessOpen) {
+		return nil
+	}
+	return []command.Op{directory.RecordOpenChoice(app.ID, true)}
 }
 
 // applicationName validates and normalizes the name of a new application. The name may be prefixed
@@ -119,7 +129,8 @@ func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.ProposeIn(entity.Management, c.Now(), command.CreateApplication{Organization: c.Org.ID, Application: app}, activity...); err != nil {
+	then := slices.Concat(activity, h.choiceOps(&app))
+	if _, err := c.ProposeIn(entity.Management, c.Now(), command.CreateApplication{Organization: c.Org.ID, Application: app}, then...); err != nil {
 		return nil, err
 	}
 	if c.App, err = c.Directory.Application(c.Req.Context(), c.Org.ID.String(), name); err != nil {

@@ -24,7 +24,7 @@ type Cluster interface {
 
 // Config configures the management API.
 type Config struct {
-	NewApplications   string        `key:"new-applications" default:"open" choices:"open,owner" help:"initial access mode of new applications: open (users have full access, as in Usergrid) or owner (users can see only their own entities); the default is owner on an exposed server"`
+	NewApplications   string        `key:"new-applications" default:"owner" choices:"open,owner" help:"initial access mode of new applications: owner (users can see only their own entities) or open (Usergrid's defaults: users have full access, and so do guests in a sandbox)"`
 	PurgeAfter        time.Duration `key:"purge-after" default:"720h" range:"0s," help:"retention period for the data of a deleted application or organization"`
 	DeleteUnconfirmed bool          `key:"delete-unconfirmed,noflag" help:"allows a request to delete an application without supplying the application's name as confirmation"`
 
@@ -37,6 +37,8 @@ type Config struct {
 	ReservedOrganizations []string
 
 	SandboxName string // name of the application that is created with each new organization
+	// LocalSandboxes makes new sandboxes open by default, so that only local callers can use them.
+	LocalSandboxes bool
 	// MaxMeasured is the maximum number of entities that one request to a _size endpoint may scan.
 	MaxMeasured uint64
 	// SettingPrefix is the name prefix of the custom settings that an organization may have in

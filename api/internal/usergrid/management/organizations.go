@@ -228,6 +228,9 @@ func (h *Handlers) commitOrganization(c *route.Call, n *pendingOrganization, own
 	activation.AdmitOrganization(o, n.org, owner, n.op.Owner != nil)
 	created := organizationEvent(n.org)
 	o.Add(created.createCommand(owner, []entity.ID{owner.ID}, c.Now()))
+	for _, op := range h.choiceOps(n.op.Application) {
+		o.Add(op)
+	}
 	out, err := o.ProposeIn(entity.Management, *n.op)
 	if err != nil {
 		return nil, nil, err

@@ -163,7 +163,8 @@ func (h *Handlers) applicationRoutes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/access", Handle: setAccess, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "application.access",
-		Doc: "Sets the access mode of an application.", Request: route.Form(accessRequest{}), Response: accessResult{},
+		Doc:     "Sets the access mode of an application. With owner, the missing rules of existing collections are set, so that they deny users.",
+		Request: route.Form(accessRequest{}), Response: accessResult{},
 		Example: `{"access": "owner"}`,
 	}, {
 		Pattern: "GET " + route.App + "/ratelimits", Handle: showRates, Needs: route.Registry,

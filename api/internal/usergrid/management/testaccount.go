@@ -106,7 +106,11 @@ func (h *Handlers) trySetUpTestAccount(ctx context.Context, t *TestAccount) erro
 	if err != nil {
 		return err
 	}
-	err = h.proposeAtStart(ctx, command.CreateApplication{Organization: org.ID, Application: app})
+	var op command.Op = command.CreateApplication{Organization: org.ID, Application: app}
+	if then := h.choiceOps(&app); then != nil {
+		op = command.Together{First: op, Then: then}
+	}
+	err = h.proposeAtStart(ctx, op)
 	if fault.Is(err, fault.ApplicationExists) {
 		err = nil // Another node created the application concurrently.
 	}
@@ -164,7 +168,7 @@ func (h *Handlers) createTestOrganization(ctx context.Context, t *TestAccount) e
 	created := organizationEvent(&directory.Organization{ID: org.ID, Name: t.Organization})
 	return h.proposeAtStart(ctx, command.Together{
 		First: op,
-		Then:  []command.Op{created.createCommand(admin, []entity.ID{admin.ID}, time.Now().UnixMilli())},
+		Then:  append(h.choiceOps(&sandbox), created.createCommand(admin, []entity.ID{admin.ID}, time.Now().UnixMilli())),
 	})
 }
 

@@ -52,6 +52,7 @@ func (s Settings) Carried(ctx context.Context, app entity.ID, secrets bool) (a t
 		return a, fault.Wrap(err, fault.Corrupt, "decode record of application %s", app)
 	}
 	maps.DeleteFunc(a.Properties, func(name string, _ json.RawMessage) bool { return directory.IsServerProperty(name) })
+	a.OpenChosen = found.OpenChosen
 	if found.Rates != (wire.Rates{}) {
 		rates := transfer.Rates(found.Rates)
 		a.Rates = &rates
@@ -88,6 +89,20 @@ func checkImportSize(a *transfer.Application) error {
 	}
 	if size > maxImportedNames || len(a.Providers) > maxImportedProviders {
 		return fault.New(fault.EntityTooLarge, "imported application must have at most %d bytes of property names and %d providers", maxImportedNames, maxImportedProviders)
+	}
+	return nil
+}
+
+// carryOpenChoice adds the choice of the access mode "open" to a patch for an application's record.
+// An open export without a choice keeps the application's own.
+func (s Settings) carryOpenChoice(ctx context.Context, app entity.ID, a *transfer.Application, patch directory.Fields) error {
+	found, err := s.Accounts.Directory.ApplicationByID(ctx, app)
+	if err != nil {
+		return err
+	}
+	chosen := a.Access == transfer.AccessOpen && (a.OpenChosen || found.OpenChosen)
+	if chosen != found.OpenChosen {
+		patch.SetOpenChosen(chosen)
 	}
 	return nil
 }
@@ -143,6 +158,9 @@ func (s Settings) Carry(ctx context.Context, app entity.ID, a *transfer.Applicat
 		return err
 	default:
 		defer done()
+	}
+	if err := s.carryOpenChoice(ctx, app, a, patch); err != nil {
+		return err
 	}
 	if former.Rates != nil {
 		for _, property := range []string{directory.RateOfAddress, directory.RateOfUser, directory.RateOfAll} {
