@@ -34,6 +34,11 @@ type CellDoubt struct {
 	Error  string
 }
 
+// ColumnModified is the column of a [CellDoubt] without an Error, whose Value is the modification
+// time that the entity had when the row was exported, or null if that time was rounded. From
+// protocol 15, such a row cannot overwrite a later change, and is not written if it changes nothing.
+const ColumnModified = "modified"
+
 // IsColumnPath reports whether the name of a column is a path, such as "address.city". A name with
 // an empty segment, such as "No.", is not.
 func IsColumnPath(name string) bool {

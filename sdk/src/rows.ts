@@ -7,6 +7,10 @@ export interface ImportOptions {
   format: 'csv' | 'json'
   /** `uuid`, or the properties of a unique key. A row updates the entity that has its key. */
   key?: string | string[]
+  /** With `key`, lets a row that has a `uuid` create an entity, which restores a deleted one. */
+  allowRecreate?: boolean
+  /** With `key`, lets a row overwrite a change that is later than its column `modified`. */
+  allowStale?: boolean
   encoding?: string
   separator?: string
   decimal?: '.' | ','

@@ -21,3 +21,20 @@ test('the client exports columns and imports the edited file', async () => {
   assert.deepEqual([cents, origin], [350, 'Assam'])
   await assert.rejects(load('title\ntea\n'), ConflictError)
 })
+
+test('an import undoes later changes only if the options allow it', async () => {
+  const stocks = management.app(org, 'sandbox').collection('stocks')
+  await stocks.create({ name: 'tea', count: 1 })
+  await stocks.create({ name: 'jam', count: 1 })
+  const file = await management.exportRows(org, 'sandbox', 'stocks', { format: 'csv' })
+  await stocks.update('tea', { count: 2 })
+  await stocks.delete('jam')
+
+  const load = async (options) => {
+    const all = { format: 'csv', key: 'uuid', ...options }
+    const result = await management.importRows(org, 'sandbox', 'stocks', file, all)
+    return [result.created, result.updated, result.failed]
+  }
+  assert.deepEqual(await load(), [0, 0, 2])
+  assert.deepEqual(await load({ allowRecreate: true, allowStale: true }), [1, 1, 0])
+})

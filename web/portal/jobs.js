@@ -129,6 +129,13 @@ function JSONOptions() {
     <input name="records" placeholder="Detect" /><//>`
 }
 
+/** The form fields of an import that updates entities. */
+function UpdateOptions() {
+  return html`<p class="quiet">An empty cell removes its property. Properties without a column are kept. Other lines become new entities if they have no <code>uuid</code>.</p>
+    <p><label><input type="checkbox" name="allowRecreate" /> Restore entities that were deleted after the export</label></p>
+    <p><label><input type="checkbox" name="allowStale" /> Overwrite changes that were made after the export</label></p>`
+}
+
 /** Returns the keys by which an import can update a collection. Each is a list of properties. */
 function importKeys(collection, settings) {
   const names = { users: ['username', 'email'], groups: ['path'] }[collection] ?? ['name']
@@ -163,6 +170,8 @@ export function Import({ path, collection, settings, open, changed, close }) {
       fileName: file.name,
       size: file.size,
       key: key ? JSON.parse(key) : undefined,
+      allowRecreate: elements.allowRecreate?.checked || undefined,
+      allowStale: elements.allowStale?.checked || undefined,
       typed: elements.typed?.checked,
       encoding: elements.encoding?.value || undefined,
       separator: elements.separator?.value || undefined,
@@ -190,7 +199,7 @@ export function Import({ path, collection, settings, open, changed, close }) {
       <${Field} label="Existing entities"><select name="key" value=${key} onChange=${(e) => setKey(e.target.value)}>
         <option value="">Do not update: each line is a new entity</option>
         ${importKeys(collection, settings).map((names) => html`<option value=${JSON.stringify(names)}>Update the entity with the same ${names.join(' and ')}</option>`)}</select><//>
-      ${key && html`<p class="quiet">An empty cell removes its property. Properties without a column are kept. Other lines become new entities.</p>`}
+      ${key && html`<${UpdateOptions} />`}
       <${csv ? CSVOptions : JSONOptions} />
       <${ErrorMessage} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button></p>
@@ -214,7 +223,7 @@ export function Export({ path, collection, ql: shown, close }) {
         }}>${title}<//>`
       : html`<${Download} path=${path + '/export'} query=${{ collection, format, ql, ...options }}>${title}<//>`
   return html`<${Dialog} title="Download ${collection}" close=${close}>
-    <p>${shown ? html`Entities that match <code>${shown}</code>` : 'All entities'}${task ? '. Changes during the export may be included.' : ', from a point-in-time snapshot.'}</p>
+    <p>${shown ? html`Entities that match <code>${shown}</code>` : 'All entities'}, from a point-in-time snapshot.</p>
     ${
       !analyze(shown).isProjection &&
       html`<${Field} label="Columns (include uuid to import your edits later)">

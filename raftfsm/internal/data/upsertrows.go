@@ -99,8 +99,10 @@ func (u *rowUpsert) write(row *command.UpsertRow) error {
 	if err != nil {
 		return err
 	}
-	if _, err := u.tx.Writer.Commit(d); err != nil {
-		return err
+	if d != nil {
+		if _, err := u.tx.Writer.Commit(d); err != nil {
+			return err
+		}
 	}
 	*count++
 	return nil
@@ -137,6 +139,7 @@ func (u *rowUpsert) checkLookalike(row *command.UpsertRow) error {
 	return nil
 }
 
+// prepareUpdate returns nil if the row need not be written.
 func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*write.Draft, error) {
 	stored := &property{value: old.JSON}
 	patch, err := u.resolveDoubts(row, stored)
@@ -152,6 +155,13 @@ func (u *rowUpsert) prepareUpdate(row *command.UpsertRow, old *entity.Entity) (*
 		if err != nil {
 			return nil, err
 		}
+	}
+	skip, err := u.checkVersion(row, old, patch)
+	if err != nil {
+		return nil, err
+	}
+	if skip {
+		return nil, nil
 	}
 	if err := u.checkKeyOwner(old, patch); err != nil {
 		return nil, err

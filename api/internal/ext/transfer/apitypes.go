@@ -23,6 +23,9 @@ type importRequest struct {
 	Records    string `json:"records,omitempty" doc:"path of the array to import from a JSON object, such as data.items; * or posts.* for the members of an object; or a dot to import the object itself"`
 
 	Key []string `json:"key,omitempty" doc:"uuid, or the properties of a unique key; a row updates the entity that has its key"`
+
+	AllowRecreate bool `json:"allowRecreate,omitempty" doc:"with key, let a row that has a uuid create an entity, which restores a deleted one"`
+	AllowStale    bool `json:"allowStale,omitempty" doc:"with key, let a row overwrite a change that is later than its column modified"`
 }
 
 type exportRequest struct {
@@ -51,7 +54,7 @@ type importParams struct {
 	Part    string `json:"part,omitempty" doc:"entities or edges; lines of other kinds are skipped"`
 	Replace bool   `json:"replace,omitempty" doc:"replace existing entities and, from an export, the settings"`
 
-	AllowWidening bool  `json:"allowWidening,omitempty" doc:"without replace, let the application's own export restore deleted users, permissions, memberships and team roles"`
+	AllowWidening bool  `json:"allowWidening,omitempty" doc:"without replace, restore deleted users, permissions, memberships and team roles"`
 	LastMigration int64 `json:"lastMigration,omitempty" doc:"value from the first response of the import; the request fails if the collection of an entity has been migrated since"`
 }
 

@@ -61,6 +61,9 @@ type fileImport struct {
 	StoredTypes []rows.Type `json:"StoredTypes,omitempty"` // see describeColumns
 	Managed     bool        `json:"Managed,omitempty"`     // whether a column was ignored; see isServerValue
 	NeedsOwner  bool        `json:"NeedsOwner,omitempty"`  // whether rows must specify their owner; see mayHaveOwners
+
+	AllowRecreate bool `json:"AllowRecreate,omitempty"` // whether a row with a UUID may create an entity
+	AllowStale    bool `json:"AllowStale,omitempty"`    // whether a row may overwrite a later change
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
@@ -132,6 +135,14 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	if err != nil {
 		return JobStatus{}, err
 	}
+	allowRecreate, err := parseConsent(body, "allowRecreate")
+	if err != nil {
+		return JobStatus{}, err
+	}
+	allowStale, err := parseConsent(body, "allowStale")
+	if err != nil {
+		return JobStatus{}, err
+	}
 	if err := h.read(ctx, app.Number, func(v *storage.View) error { return checkImportSize(v, app.Number, size) }); err != nil {
 		return JobStatus{}, err
 	}
@@ -144,7 +155,7 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
 	return h.startWithFile(ctx, order, app, job, task, &fileImport{
 		Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect, LastMigration: &latest,
-		Outline: outline, Key: key,
+		Outline: outline, Key: key, AllowRecreate: allowRecreate, AllowStale: allowStale,
 	})
 }
 

@@ -78,9 +78,16 @@ func isExportedEntity(object []byte) bool {
 // hasTimestamp reports whether a property holds a time between the years 2001 and 2286 in Unix
 // milliseconds. The range excludes Unix seconds and numeric dates such as 20240105.
 func hasTimestamp(object []byte, property string) bool {
+	_, _, ok := timestampOf(object, property)
+	return ok
+}
+
+// timestampOf is like [hasTimestamp], but also returns the time and its text, with a decimal point.
+func timestampOf(object []byte, property string) (ms int64, text string, ok bool) {
 	m, _ := jsontext.Find(object, property)
 	// A spreadsheet may have rewritten the timestamp in scientific notation, such as 1.8E+12 or
 	// 1,8E+12.
-	ms, err := strconv.ParseFloat(strings.Replace(strings.Trim(string(m.Value), `"`), ",", ".", 1), 64)
-	return err == nil && ms >= 1e12 && ms < 1e13
+	text = strings.Replace(strings.Trim(string(m.Value), `"`), ",", ".", 1)
+	value, err := strconv.ParseFloat(text, 64)
+	return int64(value), text, err == nil && value >= 1e12 && value < 1e13
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/text/unicode/norm"
@@ -27,6 +28,9 @@ import (
 // This file implements imports with a key, whose rows update the entities that have the same key.
 
 const warnManaged = "the server manages uuid, type, created, modified and file-metadata, so those columns were not written"
+
+// errRecreates completes the error of a row that has a UUID, but matches no entity.
+const errRecreates = "it has a uuid, so its entity may have been deleted since the export; empty that cell, or confirm with --allow-recreate (allowRecreate)"
 
 // maxNormalizedKey is the length of the longest value of a key that an import normalizes, in bytes.
 // Normalization can triple the length, and the row must still fit into a command.
@@ -63,6 +67,22 @@ func (h *Handlers) parseKey(ctx context.Context, body jsontext.Value, app entity
 		return err
 	})
 	return key, err
+}
+
+// parseConsent returns a boolean field of a request that lets the rows with a key do more.
+func parseConsent(body jsontext.Value, field string) (bool, error) {
+	value := body.Get(field)
+	if value == nil {
+		return false, nil
+	}
+	isAllowed, isBool := value.Bool()
+	if !isBool {
+		return false, fault.New(fault.IllegalArgument, "field %q must be true or false", field)
+	}
+	if isAllowed && body.Get("key") == nil {
+		return false, fault.New(fault.IllegalArgument, `field %q requires the field "key"`, field)
+	}
+	return isAllowed, nil
 }
 
 // findRowKey is like [revision.FindRowKey] for the current settings of a collection.
@@ -178,6 +198,12 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	} else {
 		item.Create = created
 	}
+	if hasUUID(row.JSON) && !im.AllowRecreate {
+		item.CreateError = errRecreates
+	}
+	if version := exportedVersion(row.JSON); version != nil && !im.AllowStale {
+		item.Doubts = append(item.Doubts, command.CellDoubt{Column: command.ColumnModified, Value: version})
+	}
 	item.Lookalike = im.lookalikeKey(item.Patch)
 	size := len(item.Patch) + len(item.Lookalike) + len(item.Create.JSON)
 	for _, doubt := range row.Doubts {
@@ -205,6 +231,30 @@ func (im *fileImport) addKeyedRow(p *planner, b *batch, typ *schema.Type, row ro
 	op.Fixed = fixedProperties(typ)
 	op.Rows = append(op.Rows, item)
 	return nil
+}
+
+// hasUUID reports whether a row has the UUID of an entity, as the rows of an export do.
+func hasUUID(object []byte) bool {
+	text, _ := jsontext.FindText(object, command.KeyID)
+	_, isID := entity.ParseID(strings.TrimSpace(text))
+	return isID
+}
+
+// timestampDigits is the number of digits of a time that [hasTimestamp] accepts.
+const timestampDigits = 13
+
+// exportedVersion returns the value for the [command.ColumnModified] of a row, or nil if the row has
+// no modification time.
+func exportedVersion(object []byte) []byte {
+	ms, text, ok := timestampOf(object, command.ColumnModified)
+	if !ok {
+		return nil
+	}
+	mantissa, _, hasExponent := strings.Cut(strings.ToLower(text), "e")
+	if hasExponent && len(strings.ReplaceAll(mantissa, ".", "")) < timestampDigits {
+		return []byte("null")
+	}
+	return strconv.AppendInt(nil, ms, 10)
 }
 
 // fixedProperties returns the properties that a PUT either ignores, or changes with effects that an

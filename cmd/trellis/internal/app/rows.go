@@ -100,12 +100,17 @@ type rowImport struct {
 	Separator  string   `json:"separator,omitempty"`
 	Decimal    string   `json:"decimal,omitempty"`
 	Records    string   `json:"records,omitempty"`
+
+	AllowRecreate bool `json:"allowRecreate,omitempty"`
+	AllowStale    bool `json:"allowStale,omitempty"`
 }
 
 func (r *rowImport) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&r.Collection, "collection", "", "import the rows of one CSV or JSON file into this collection")
 	flags.StringSliceVar(&r.Key, "key", nil, "uuid, or the properties of a unique key, by which rows update entities (requires --collection)")
+	flags.BoolVar(&r.AllowRecreate, "allow-recreate", false, "let a row that has a uuid create an entity, which restores a deleted one (requires --key)")
+	flags.BoolVar(&r.AllowStale, "allow-stale", false, "let a row overwrite a change that is later than its column modified (requires --key)")
 	flags.StringVar(&r.Format, "format", "", "csv or json (default: csv if the name ends in .csv, .tsv or .txt)")
 	flags.StringVar(&r.Encoding, "encoding", "", "character encoding of a CSV file (default: detected)")
 	flags.StringVar(&r.Separator, "separator", "", "field separator of a CSV file (default: detected)")
@@ -115,6 +120,11 @@ func (r *rowImport) addFlags(cmd *cobra.Command) {
 
 // checkFlags returns an error for input that does not apply to the chosen kind of import.
 func (r *rowImport) checkFlags(cmd *cobra.Command, files []string) error {
+	if len(r.Key) == 0 {
+		if err := rejectFlags(cmd, "requires --key", "allow-recreate", "allow-stale"); err != nil {
+			return err
+		}
+	}
 	switch {
 	case r.Collection == "":
 		return rejectFlags(cmd, "requires --collection", "key", "format", "encoding", "separator", "decimal", "records")
