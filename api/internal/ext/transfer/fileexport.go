@@ -1,10 +1,8 @@
 package transfer
 
 import (
-	"bytes"
 	"context"
 	"mime"
-	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +23,9 @@ import (
 //
 // The task makes two passes. The first counts the entities and collects the property names to use
 // as columns, and the second writes the entities. Progress is measured in entities.
+//
+// Both passes read one snapshot, because an entity could otherwise move past the cursor. The task
+// starts again if its node no longer has that snapshot, for example after a change of leader.
 type fileExport struct {
 	Collection string      `json:"Collection"`
 	Query      string      `json:"Query"`
@@ -34,6 +35,9 @@ type fileExport struct {
 	rows.Layout
 
 	LastMigration *int64 `json:"LastMigration,omitempty"` // see checkNotMigrated
+
+	Snapshot entity.ID `json:"Snapshot,omitzero"`  // ID of the snapshot, or zero before the first step
+	Surveyed uint64    `json:"Surveyed,omitempty"` // number of entities that the first pass has counted
 }
 
 type exportPhase byte
@@ -108,31 +112,69 @@ func (ex *fileExport) name() string { return ex.Collection + ex.Format.Extension
 func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
 	return fileStep(ctx, h, task, host, func(ex *fileExport, file *storedFile) (background.Step, error) {
 		if ex.Phase == written {
+			h.snapshots.drop(task.ID)
 			op, err := finishJobOp(file.view, task, nil, true)
 			return background.Step{Finish: true, Effect: op}, err
 		}
-		if err := checkNotMigrated(file.view, task.App, ex.Collection, ex.LastMigration); err != nil {
-			return background.Step{}, err
-		}
-		f, err := h.newResultSet(file.view, task.App, ex.Collection, ex.Query)
+		from, err := h.snapshotOf(ctx, file, ex.Snapshot)
 		if err != nil {
 			return background.Step{}, err
 		}
-		w := f.newWriter(ex.Format, ex.Layout)
-		if ex.Phase == surveying {
-			return ex.survey(ctx, task, f, w)
-		}
-		return ex.write(ctx, task, f, w, file.Size)
+		// The snapshot also outlives the last page, whose step may have to be repeated.
+		isUsable := false
+		defer func() {
+			if isUsable {
+				h.snapshots.keep(task.ID, from)
+			} else {
+				from.close()
+			}
+		}()
+		s, err := h.exportFrom(ctx, from, task, ex, file.Size)
+		isUsable = err == nil || fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Timeout)
+		return s, err
 	})
+}
+
+// exportFrom runs the next step of an export whose file has the given size.
+func (h *Handlers) exportFrom(ctx context.Context, from *snapshot, task *entity.Task, ex *fileExport, size uint64) (background.Step, error) {
+	if ex.Snapshot != from.id {
+		ex.restart(from.id)
+		if size > 0 {
+			truncate := command.Together{First: command.DropBlob{Blob: task.ID}, Then: []command.Op{emptyFile(task.ID)}}
+			return background.Step{Effect: truncate}, nil
+		}
+	}
+	// A migration can change the meaning of the query.
+	if err := checkNotMigrated(from.view, task.App, ex.Collection, ex.LastMigration); err != nil {
+		return background.Step{}, err
+	}
+	f, err := h.newResultSet(from.view, task.App, ex.Collection, ex.Query)
+	if err != nil {
+		return background.Step{}, err
+	}
+	w := f.newWriter(ex.Format, ex.Layout)
+	if ex.Phase == surveying {
+		return ex.survey(ctx, task, f, w)
+	}
+	return ex.write(ctx, task, f, w, size)
+}
+
+// restart returns to the start of the first pass, on another snapshot.
+func (ex *fileExport) restart(snapshot entity.ID) {
+	ex.Snapshot = snapshot
+	ex.Phase = surveying
+	ex.Cursor = ""
+	ex.Surveyed = 0
+	ex.Layout = rows.Layout{DecimalComma: ex.DecimalComma}
 }
 
 // survey runs one step of a file export's first pass, which counts the entities and assigns a
 // column to each new property.
 func (ex *fileExport) survey(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer) (s background.Step, err error) {
-	s = background.Step{Total: task.Total, Effect: progressOp(task.ID, entity.JobExport)}
+	s = background.Step{Effect: progressOp(task.ID, entity.JobExport)}
 	for until := time.Now().Add(surveyTime); err == nil && ex.Phase == surveying && time.Now().Before(until); {
 		ex.Cursor, err = f.page(ctx, ex.Cursor, func(e *entity.Entity) error {
-			s.Total++
+			ex.Surveyed++
 			return w.Survey(e)
 		})
 		if ex.Cursor == "" {
@@ -140,34 +182,26 @@ func (ex *fileExport) survey(ctx context.Context, task *entity.Task, f *resultSe
 		}
 	}
 	ex.Layout = w.Layout()
+	s.Total = max(task.Total, ex.Surveyed)
 	return s, err
 }
 
 // write appends the next page of entities to the file, whose current length is size.
 func (ex *fileExport) write(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer, size uint64) (s background.Step, err error) {
 	var data []byte
-	head := w.AppendHead(nil)
 	if size == 0 {
-		data = slices.Clone(head)
+		data = w.AppendHead(nil)
 	}
 	s.Done = task.Done
 	ex.Cursor, err = f.page(ctx, ex.Cursor, func(e *entity.Entity) (err error) {
 		s.Done++
-		if err = w.Survey(e); err == nil {
-			data, err = w.Append(data, e)
-		}
+		data, err = w.Append(data, e)
 		return err
 	})
-	ex.Layout = w.Layout()
 	end := size + uint64(len(data))
 	switch {
 	case err != nil:
 		return s, err
-	// An entity has changed since the first pass in a way that affects the header, for example by
-	// gaining a property, so write the file again from the start.
-	case !bytes.Equal(head, w.AppendHead(nil)):
-		ex.Cursor = ""
-		return background.Step{Effect: command.Together{First: command.DropBlob{Blob: task.ID}, Then: []command.Op{emptyFile(task.ID)}}}, nil
 	case end > maxFileBytes:
 		return s, fault.New(fault.IllegalArgument, "export file would exceed %d bytes; use a query to export fewer entities", uint64(maxFileBytes))
 	case ex.Cursor == "":
@@ -219,6 +253,7 @@ func (h *Handlers) deleteExport(c *route.Call) (*wire.Response, error) {
 	ctx, app := c.Req.Context(), c.App
 	var op command.Together
 	err := h.withJob(ctx, app.Number, entity.JobExport, app.Organization, c.Segment("job"), func(v *storage.View, j *entity.Job) (err error) {
+		h.snapshots.drop(j.ID)
 		op, err = finishJobOp(v, &entity.Task{ID: j.ID, App: app.Number}, nil, false)
 		op.Then = append(op.Then, command.CancelTask{ID: j.ID}, command.DropJobs{Jobs: []entity.ID{j.ID}})
 		return err

@@ -85,6 +85,8 @@ type Handlers struct {
 	engine  *query.Engine
 	schemas *validation.Validator
 	starts  fairshare.Locks[entity.AppID] // held while a job with a file is created
+
+	snapshots snapshots
 }
 
 // New returns the export and import handlers.

@@ -11,5 +11,6 @@ func Install(h *ext.Host, cfg Config, apps Settings, schemas *validation.Validat
 	t := New(cfg, h.Cluster, h.Directory, h.Assets, apps, h.Queries, schemas)
 	h.AddRoutes(t.Routes()...)
 	h.AddTasks(t.Tasks()...)
+	h.OnClose(t.Close)
 	h.Management.CancelTask = t.Cancel
 }

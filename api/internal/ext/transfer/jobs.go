@@ -347,8 +347,11 @@ func (h *Handlers) Cancel(ctx context.Context, task *entity.Task) error {
 			return err
 		}
 	}
-	_, err := h.do(ctx, task.App, op)
-	return err
+	if _, err := h.do(ctx, task.App, op); err != nil {
+		return err
+	}
+	h.snapshots.drop(task.ID)
+	return nil
 }
 
 // canceledMessage is the error message of a canceled job.
