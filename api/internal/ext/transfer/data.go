@@ -91,8 +91,11 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	o.hasData = h.hasData(ctx, app.Number, o.replace)
 	o.keepsSettings = func() (keeps, owned bool, err error) {
 		keeps, owned, err = h.keepsSettings(ctx, app.Number, o.replace)()
-		// An application that imports its own export is not a new copy, even if it has been emptied.
-		return keeps || (o.isOwnExport() && !o.replace), owned, err
+		if err != nil || keeps || o.replace {
+			return keeps, owned, err
+		}
+		keeps, err = o.isRepeated()
+		return keeps, owned, err
 	}
 	o.applySettings = func(a *transfer.Application, warn func(string)) error {
 		return h.apps.Carry(ctx, app.ID, a, o.export != nil, warn)

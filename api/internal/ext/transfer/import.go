@@ -34,8 +34,9 @@ const decodedGrowth = 40
 //     skipped. The part "edges" ends with the pass [transfer.Rules].
 //   - replace: if "true", entities in the file replace existing entities, and its settings replace
 //     those of collections that are in use.
-//   - allowWidening: if "true", the application's own export restores removed access even without
-//     replace. Otherwise, those lines fail.
+//   - allowWidening: if "true", the import restores removed access even without replace. Otherwise,
+//     those lines fail if they are from the application's own export, or if an earlier import from
+//     their source has sent its trailer in the part "edges".
 //   - lastMigration: the value from the import's first response. The request fails if its entities
 //     belong to a collection that has been migrated since.
 func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
@@ -143,17 +144,20 @@ func (im *lineImport) runPass(body []byte) error {
 		if err != nil {
 			return err
 		}
-		if im.options.isOwnExport() && !im.options.replace {
-			err = im.options.target.read(func(v *storage.View) error { return b.reviewRegainedAccess(v, im.app.Number, im.allowWidening) })
-			if err != nil {
-				return err
-			}
+		if err := im.options.reviewRegainedAccess(b, im.allowWidening); err != nil {
+			return err
+		}
+		if err := im.options.recordStart(b); err != nil {
+			return err
 		}
 		if err := im.run(b); err != nil {
 			return err
 		}
 		for _, line := range b.lines {
 			im.warn(b.itemWarnings[line])
+		}
+		if b.end && p.sawTrailer && im.options.part == transfer.Edges {
+			return im.options.recordFinish()
 		}
 		if b.end {
 			return nil
@@ -169,7 +173,7 @@ type lineImport struct {
 	options  options
 	sum      transfer.Result
 
-	allowWidening   bool // whether the application's own export may restore removed access
+	allowWidening   bool // whether the import may restore removed access
 	changedSettings bool
 }
 

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -251,6 +250,30 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	return true, nil
 }
 
+// checkRoleName returns a Duplicate error if an imported role would take the name of a role that an
+// administrator has created, whose permissions would be lost.
+func (p *planner) checkRoleName(item *command.ImportItem) error {
+	name, _ := jsontext.FindText(item.JSON, "name")
+	isInitial := slices.ContainsFunc(auth.DefaultRoles(auth.Application{}), func(r auth.Role) bool { return casefold.Equal(r.Name, name) })
+	isJob := p.options.batchSize != nil // A job never replaces roles.
+	if p.options.replace || isJob || isInitial || casefold.Contains(directory.PublicRoles(), name) {
+		return nil
+	}
+	app := p.options.target.app.Number
+	return p.options.target.read(func(v *storage.View) error {
+		_, exists, err := storage.LocateID(v, app, item.ID)
+		if err != nil || exists {
+			return err
+		}
+		ref := command.Ref{Collection: "roles", Target: command.Target{Aliases: []command.Alias{{Property: "name", Value: name}}}}
+		_, isTaken, err := readRef(v, app, &ref)
+		if err != nil || !isTaken {
+			return err
+		}
+		return fault.New(fault.Duplicate, "another role is already named %.100q; delete it and repeat the import, or import with --replace (replace=true)", name)
+	})
+}
+
 // permissionsBeyond returns the permissions that held does not contain. It compares them as
 // strings, except that the permission for everything includes all others.
 func permissionsBeyond(permissions, held []string) []string {
@@ -267,98 +290,4 @@ func permissionsBeyond(permissions, held []string) []string {
 // isOwnExport reports whether the input is an export of the application that imports it.
 func (o *options) isOwnExport() bool {
 	return o.export != nil && o.export.UUID == o.target.app.ID.String()
-}
-
-// reviewRegainedAccess finds the items that return access which was removed after the export,
-// because the import cannot tell an accidental deletion from a deliberate one. It adds a warning
-// for each of them if confirmed is true, and otherwise rejects them.
-func (b *batch) reviewRegainedAccess(v *storage.View, app entity.AppID, confirmed bool) error {
-	rejected := map[uint64]bool{}
-	for i, line := range b.lines {
-		access, err := b.regainedAccess(v, app, i)
-		switch {
-		case err != nil:
-			return err
-		case access == "":
-		case confirmed:
-			b.itemWarnings[line] = append(b.itemWarnings[line], "restored "+access)
-		default:
-			rejected[line] = true
-			delete(b.itemWarnings, line)
-			b.reject(line, fault.New(fault.ConfirmationRequired, "the import would restore %s; to confirm, repeat it with --yes (allowWidening=true)", access))
-		}
-	}
-	b.lines = slices.DeleteFunc(b.lines, func(line uint64) bool { return rejected[line] })
-	switch op := b.op.(type) {
-	case *command.ImportEntities:
-		op.Items = slices.DeleteFunc(op.Items, func(item command.ImportItem) bool { return rejected[item.Line] })
-	case *command.ImportEdges:
-		op.Edges = slices.DeleteFunc(op.Edges, func(e command.ImportEdge) bool { return rejected[e.Line] })
-	case *command.ImportModel:
-		op.Items = slices.DeleteFunc(op.Items, func(item command.ModelItem) bool { return rejected[item.Line] })
-	}
-	return nil
-}
-
-// regainedAccess describes the access that item i of b would restore, or returns "" if there is
-// none. It also keeps the item from replacing a team role that was assigned later.
-func (b *batch) regainedAccess(v *storage.View, app entity.AppID, i int) (access string, err error) {
-	exists := true
-	switch op := b.op.(type) {
-	case *command.ImportEntities:
-		// An account counts even without permissions, because it would return without its bans.
-		if item := &op.Items[i]; len(item.Permissions) > 0 || op.Rules.Collection == schema.User.Type().Collection {
-			_, exists, err = storage.LocateID(v, app, item.ID)
-			access = describeGrantee(op.Rules.Type, item)
-		}
-	case *command.ImportEdges:
-		if e := &op.Edges[i]; entity.ReservedVerb(e.Verb) {
-			exists, err = hasEdge(v, app, e)
-			access = fmt.Sprintf("the removed membership of %s/%s in %s/%s", e.Source.Collection, e.Source.Target.ID, e.Target.Collection, e.Target.Target.ID)
-		}
-	case *command.ImportModel:
-		if item := &op.Items[i]; !item.User.IsZero() {
-			var role string
-			role, err = storage.RoleIn(v, app, item.User, item.Target)
-			if role != "" && role != entity.TeamMember { // Keep a later role, which may be the last admin's.
-				item.Role = role
-			}
-			exists = role == item.Role
-			access = fmt.Sprintf("the role %.100s of user %s in team %s", item.Role, item.User, item.Target)
-		}
-	}
-	if exists {
-		return "", err
-	}
-	return access, err
-}
-
-// describeGrantee describes a deleted entity of the given type, and its permissions.
-func describeGrantee(typ string, item *command.ImportItem) string {
-	text := fmt.Sprintf("the deleted %s %s", typ, item.ID)
-	for _, property := range []string{"username", "path", "name"} {
-		if name, found := jsontext.FindText(item.JSON, property); found {
-			text += fmt.Sprintf(" (%.60q)", name)
-			break
-		}
-	}
-	if len(item.Permissions) == 0 {
-		return text
-	}
-	return text + " with the permissions " + fault.Ellipsize(strings.Join(item.Permissions, " "), 200)
-}
-
-// hasEdge reports whether an exported edge is already stored.
-func hasEdge(v *storage.View, app entity.AppID, e *command.ImportEdge) (bool, error) {
-	source, hasSource, sourceErr := storage.LocateID(v, app, e.Source.Target.ID)
-	target, hasTarget, targetErr := storage.LocateID(v, app, e.Target.Target.ID)
-	verb, hasVerb, err := storage.VerbID(v, app, e.Verb)
-	if err := cmp.Or(sourceErr, targetErr, err); err != nil {
-		return false, err
-	}
-	if !hasSource || !hasTarget || !hasVerb {
-		return false, nil
-	}
-	_, connected, err := storage.Connected(v, app, source, verb, target)
-	return connected, err
 }

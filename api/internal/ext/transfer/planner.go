@@ -118,6 +118,8 @@ type planner struct {
 	line      *transfer.Line    // line that has been read but did not fit in the previous batch
 	invalid   error             // error from parsing p.line, if any
 	afterLine transfer.Position // input position just after p.line
+
+	sawTrailer bool
 }
 
 // settings is a list of commands that change the access mode or create collections.
@@ -181,6 +183,8 @@ func (p *planner) fill() (*batch, error) {
 			err = nil // The error was already reported during the first pass, which imports the entities.
 		case err == nil && p.line.Kind == transfer.KindHeader:
 			p.startRestore(p.line.Header)
+		case err == nil && p.line.Kind == transfer.KindEnd:
+			p.sawTrailer = true
 		case err == nil && p.line.In(p.options.part):
 			err = p.add(b, p.line)
 			// The data of a restore must not be imported without the settings that protect it. Neither
@@ -386,6 +390,9 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 		return err
 	}
 	if typ.Grantee == schema.Role {
+		if err := p.checkRoleName(&item); err != nil {
+			return err
+		}
 		skip, err := p.skipRole(b, &item)
 		if err != nil {
 			return err
@@ -499,22 +506,38 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 		}
 	}
 	if typ.Grantee == schema.User {
-		// Exports omit the secret of a second factor. Disable such an account, so that its password
-		// is not sufficient until an administrator decides otherwise, unless it still has a factor.
-		if p.options.credentials && slices.ContainsFunc(e.Credentials, func(c transfer.Credential) bool { return c.Kind == transfer.SecondFactor }) {
-			enrolled, err := p.options.target.hasSecondFactor(e.ID)
-			if err != nil {
+		if slices.ContainsFunc(e.Credentials, func(c transfer.Credential) bool { return c.Kind == transfer.SecondFactor }) {
+			if err := p.disableWithoutFactor(b, &item); err != nil {
 				return item, err
-			}
-			if !enrolled {
-				if item.JSON, err = new(jsontext.Merger).Merge(item.JSON, []byte(`{"disabled":true}`), nil); err != nil {
-					return item, err
-				}
 			}
 		}
 		item.Credentials, err = p.credentialsOf(e, item.JSON)
 	}
 	return item, err
+}
+
+// disableWithoutFactor disables an imported user who had a second factor, unless the user still has
+// one. Exports omit its secret, so a password or a password reset would otherwise be sufficient.
+func (p *planner) disableWithoutFactor(b *batch, item *command.ImportItem) error {
+	var exists, enrolled bool
+	app := p.options.target.app.Number
+	err := p.options.target.read(func(v *storage.View) (err error) {
+		_, exists, err = storage.LocateID(v, app, item.ID)
+		if err != nil {
+			return err
+		}
+		enrolled, err = storage.HasSecondFactor(v, app, item.ID)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if enrolled || (exists && !p.options.replace) {
+		return nil
+	}
+	b.itemWarnings[item.Line] = []string{"users who had a second factor are disabled, because an export omits it; enable them, and have them enroll again"}
+	item.JSON, err = new(jsontext.Merger).Merge(item.JSON, []byte(`{"disabled":true}`), nil)
+	return err
 }
 
 // credentialsOf returns the credentials of an imported user, which can include a password hash and

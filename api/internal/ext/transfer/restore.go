@@ -309,10 +309,12 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 			return err
 		}
 		for i := range ids {
-			b.itemWarnings[op.Items[i].Line], err = t.conflictWarnings(v, &s, op, &op.Items[i], ids)
+			item := &op.Items[i]
+			warnings, err := t.conflictWarnings(v, &s, op, item, ids)
 			if err != nil {
 				return err
 			}
+			b.itemWarnings[item.Line] = append(b.itemWarnings[item.Line], warnings...)
 		}
 		return nil
 	})
@@ -324,7 +326,7 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 			return err
 		}
 	}
-	hasMembers := slices.Contains([]string{"users", "groups", "roles", "devices"}, op.Rules.Collection)
+	hasMembers := slices.Contains(memberCollections, op.Rules.Collection)
 	if !hasMembers || (p.options.export.Only != "" && !p.options.export.Connections) {
 		return nil
 	}
@@ -344,23 +346,11 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 	return nil
 }
 
-// lockUnprotected locks the data collections without rules if the restored access mode is "owner",
-// because the roles of that mode rely on rules. It adds a warning to b for each other data
-// collection without a read rule, because later permissions may have been its only protection.
+// lockUnprotected locks the data collections that have no read rule, because later permissions may
+// have been their only protection.
 func (p *planner) lockUnprotected(b *batch) error {
-	_, owned, err := p.options.keepsSettings()
-	if err != nil {
-		return err
-	}
-	return p.options.target.lockOthers(b, "the restored access mode is owner", func(collection string, rules *entity.RowRules) (bool, error) {
-		if p.options.renames.IsBuiltIn(collection) || rules[entity.RuleRead].Tree != "" {
-			return false, nil
-		}
-		if owned && *rules == (entity.RowRules{}) {
-			return true, nil
-		}
-		b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and has no read rule, so the restored permissions may expose it", collection))
-		return false, nil
+	return p.options.target.lockOthers(b, "it has no read rule and the restored permissions could expose it", func(collection string, rules *entity.RowRules) (bool, error) {
+		return !p.options.renames.IsBuiltIn(collection) && rules[entity.RuleRead].Tree == "", nil
 	})
 }
 
@@ -641,12 +631,4 @@ func namesakes(v *storage.View, app entity.AppID, s *entity.Settings, rules *com
 		}
 	}
 	return list, err
-}
-
-func (t *restoreTarget) hasSecondFactor(user entity.ID) (enrolled bool, err error) {
-	err = t.read(func(v *storage.View) (err error) {
-		enrolled, err = storage.HasSecondFactor(v, t.app.Number, user)
-		return err
-	})
-	return enrolled, err
 }

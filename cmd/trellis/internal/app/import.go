@@ -39,9 +39,9 @@ Any other collection keeps its settings, and the command names those that differ
 Its existing entities, files and counters are left unchanged, and each new entity
 must satisfy its schema, unique keys and references.
 
-If the application's own export would restore deleted users, permissions,
-memberships or team roles, the command lists and skips them, unless --yes or
---replace is set.
+If the application's own export, or a second import from the same source, would
+restore deleted users, permissions, memberships or team roles, the command lists
+and skips them, unless --yes or --replace is set.
 
 The import fails if the export and a collection have passed through different
 migrations, unless it restores the collection while it is empty.
@@ -55,7 +55,8 @@ files in a directory are imported, but zip archives in it are not extracted.
 
 With --collection, FILE is a CSV or JSON file whose rows become new entities.
 With --key, a row instead updates the entity that has its key, and an empty cell
-removes its property.
+removes its property. A row fails if it would restore a deleted entity or overwrite
+a later change, unless --allow-recreate or --allow-stale is set.
 
 Use --from to import from another system:
 
@@ -123,7 +124,8 @@ type importCommand struct {
 	sendingAhead bool // whether sendMemberships is running
 
 	part     transfer.Part
-	header   []byte // first line of the current export; each request repeats it, so that it is restored
+	header   []byte   // first line of the current export; each request repeats it, so that it is restored
+	headers  [][]byte // first lines of all exports
 	warned   map[string]bool
 	batch    lineBatch
 	total    transfer.Result
@@ -334,6 +336,9 @@ func (im *importCommand) send(ctx context.Context, from lineSource) error {
 			return err
 		}
 	}
+	if err := im.sendTrailers(ctx); err != nil {
+		return err
+	}
 	verb, skipped := "imported", "already existed"
 	if im.replace {
 		verb, skipped = "imported or replaced", "unchanged"
@@ -343,6 +348,30 @@ func (im *importCommand) send(ctx context.Context, from lineSource) error {
 		verb, im.total.Imported, im.total.Existing, skipped, im.total.Linked, im.total.Attached, im.total.AlreadyAttached, im.total.Listed, im.total.Counted, im.total.Failed)
 	if im.total.Failed > 0 {
 		return client.ErrReported
+	}
+	return nil
+}
+
+// trailer ends the input from one source. The server does not verify its counts.
+const trailer = `{"kind":"end","entities":0}` + "\n"
+
+// sendTrailers informs the server that the import has finished, so that a later one from the same
+// source does not restore removed access. It follows all files, because they may share a source.
+func (im *importCommand) sendTrailers(ctx context.Context) error {
+	headers := im.headers
+	if len(headers) == 0 {
+		headers = [][]byte{nil} // Data from other systems has no header.
+	}
+	im.part = transfer.Edges
+	for _, header := range headers {
+		im.header = header
+		im.progress.Total++
+		if err := im.put(ctx, importer.Location{}, []byte(trailer)); err != nil {
+			return err
+		}
+		if err := im.flush(ctx); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -426,6 +455,9 @@ type lineBatch struct {
 func (im *importCommand) put(ctx context.Context, at importer.Location, line []byte) error {
 	if im.isHeader(at) {
 		im.header = bytes.Clone(line)
+		if im.guarding { // This pass reads each file once.
+			im.headers = append(im.headers, im.header)
+		}
 		return im.flush(ctx)
 	}
 	p := &im.batch

@@ -128,8 +128,8 @@ func (im *importCommand) hasOnlyImported(ctx context.Context, spool *importer.Sp
 	}
 }
 
-// noteExistingRoles adds a note to the report for each imported role that has the name of another
-// role in the application.
+// noteExistingRoles adds a note to the report for each imported role that may replace another role
+// with the same name. Without --replace, that can only be the initial role admin.
 func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.Spool) error {
 	return spool.Guards(func(_ importer.Location, text []byte) error {
 		line, err := transfer.NewExcerptReader(bytes.NewReader(text)).Next()
@@ -141,6 +141,9 @@ func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.
 		}
 		if err := json.Unmarshal(line.Entity.JSON, &role); err != nil {
 			return nil //nolint:nilerr // The server also reports an invalid role.
+		}
+		if !im.replace && !strings.EqualFold(role.Name, "admin") {
+			return nil
 		}
 		var page entityPage
 		// A failed lookup must not stop the import, because not every name is a valid path segment.

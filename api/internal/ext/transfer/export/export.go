@@ -325,8 +325,8 @@ func (e *exporter) permissions(it *storage.Iterator, owner entity.ID) (list []st
 	return list, it.Err()
 }
 
-// credentials returns the stored email addresses of owner and, if password hashes are exported, the
-// password hash and the type of the second factor.
+// credentials returns the stored email addresses, the markers and the type of the second factor of
+// owner. If password hashes are exported, it also returns the hash and the linked identities.
 func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 	var list []transfer.Credential
 	for _, kind := range []struct {
@@ -363,6 +363,13 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 			list = append(list, transfer.Credential{Kind: transfer.Marker, Value: marker[0]})
 		}
 	}
+	enrolled, err := storage.HasSecondFactor(e.view, e.App, owner)
+	if err != nil {
+		return nil, err
+	}
+	if enrolled {
+		list = append(list, transfer.Credential{Kind: transfer.SecondFactor, Value: "totp"})
+	}
 	if !e.Credentials {
 		return list, nil
 	}
@@ -377,9 +384,5 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 		}
 		list = append(list, transfer.Credential{Kind: transfer.Link, Value: string(text)})
 	}
-	enrolled, err := storage.HasSecondFactor(e.view, e.App, owner)
-	if enrolled {
-		list = append(list, transfer.Credential{Kind: transfer.SecondFactor, Value: "totp"})
-	}
-	return list, err
+	return list, nil
 }
