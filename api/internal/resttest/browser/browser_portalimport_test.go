@@ -62,3 +62,26 @@ func TestBrowserPortalEditsATable(t *testing.T) {
 	v.do(chromedp.Click(chromedp.CSS("dialog button.primary")))
 	v.see(`//span[.="1 created, 1 updated, 1 skipped."]`)
 }
+
+func TestBrowserPortalImportUndoesLaterChangesOnRequest(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	admin.OK("POST", "/prices", `[{"name":"tea","cents":300},{"name":"jam","cents":200}]`)
+	file := t.TempDir() + "/prices.csv"
+	if err := os.WriteFile(file, []byte(admin.Request("GET", "/export?format=csv&collection=prices", "").Body), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	admin.OK("PUT", "/prices/tea", `{"cents":350}`)
+	admin.OK("DELETE", "/prices/jam", "")
+
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	v.open("#" + s.App + "/data/prices")
+	v.click("Import")
+	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
+	v.do(chromedp.SendKeys(chromedp.CSS("[name=key]"), "Update the entity with the same u"))
+	v.do(chromedp.Click(chromedp.CSS("[name=allowRecreate]")))
+	v.do(chromedp.Click(chromedp.CSS("[name=allowStale]")))
+	v.do(chromedp.Click(chromedp.CSS("dialog button.primary")))
+	v.see(`//span[.="1 created, 1 updated."]`)
+}
