@@ -226,6 +226,9 @@ func (im *lineImport) run(b *batch) error {
 		im.sum.Listed += done
 	case *command.ImportCounters:
 		im.sum.Counted += done
+		if !im.options.replace && out.Handled+len(out.Errors) < len(b.lines) {
+			im.warn([]string{"some counter records were skipped, because those counters already have values for the same time or have been reset"})
+		}
 	}
 	return nil
 }

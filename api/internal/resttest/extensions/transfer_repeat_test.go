@@ -139,3 +139,12 @@ func TestImportWithoutCredentialsDisablesUserWithSecondFactor(t *testing.T) {
 		}
 	}
 }
+
+func TestImportReportsSkippedCounters(t *testing.T) {
+	w := newRestoreEnv(t)
+	const line = `{"kind":"counter","name":"visits","named":true,"day":1728000000000,"minutes":[[0,5]]}`
+	if report := w.importReport("shop", line); !strings.Contains(report, `"counted":1`) || strings.Contains(report, "skipped") {
+		t.Errorf("first import: %s", report)
+	}
+	wantParts(t, w.importReport("shop", line), "counter records were skipped")
+}
