@@ -186,7 +186,8 @@ func missingProtection(current, imported *transfer.Settings) (names []string) {
 }
 
 // skipRole reports whether an imported role must be skipped because it would grant additional
-// permissions to all callers of an application that is in use. It then adds a warning to b.
+// permissions to all callers of an application that is in use, or Usergrid's unrestricted access to
+// those of an owner application. It then adds a warning to b.
 //
 // It returns an error if the existing role also has permissions that the imported role lacks,
 // because either role could then expose data that the other protects.
@@ -198,9 +199,15 @@ func (p *planner) skipRole(b *batch, item *command.ImportItem) (skip bool, err e
 	if isJob || !casefold.Contains(directory.PublicRoles(), name) {
 		return false, nil
 	}
-	keeps, _, err := p.options.keepsSettings()
+	keeps, owned, err := p.options.keepsSettings()
 	if err != nil {
 		return false, err
+	}
+	// Usergrid gives these permissions to every application, so they are not evidence of a choice.
+	if owned && p.options.export == nil && isUnrestricted(item.Permissions) {
+		b.warnings = append(b.warnings, fmt.Sprintf("role %s was skipped, because its permission /** would let any caller change all users and roles; "+
+			`to keep that permission, import into an application whose access is "open"`, name))
+		return true, nil
 	}
 	if !keeps {
 		return false, nil
@@ -274,10 +281,15 @@ func (p *planner) checkRoleName(item *command.ImportItem) error {
 	})
 }
 
+// isUnrestricted reports whether a role has the unrestricted permission of the access mode "open".
+func isUnrestricted(permissions []string) bool {
+	return slices.Contains(permissions, auth.UserEverything) || slices.Contains(permissions, auth.OpenEverything)
+}
+
 // permissionsBeyond returns the permissions that held does not contain. It compares them as
 // strings, except that the permission for everything includes all others.
 func permissionsBeyond(permissions, held []string) []string {
-	if slices.Contains(held, auth.UserEverything) || slices.Contains(held, auth.OpenEverything) {
+	if isUnrestricted(held) {
 		return nil
 	}
 	isHeld := make(map[string]bool, len(held))

@@ -165,6 +165,21 @@ func TestExportCarriesOpenChoice(t *testing.T) {
 	w.OK(copySandbox("chosen"))
 }
 
+func TestImportKeepsUsergridsDefaultRoleOutOfOwnerApplication(t *testing.T) {
+	t.Parallel()
+	w := startLaptop(t, t.TempDir())
+	const role = `{"kind":"entity","collection":"roles","uuid":"0a1b2c31-ad85-11e4-8a6f-0242ac110002","data":{"name":"default"},` +
+		`"permissions":["get,put,post,delete:/**"]}` + "\n"
+	for access, want := range map[string]string{"owner": "[]", "open": "[users]"} {
+		w.OK(apitest.Call{Method: "POST", Path: acmeApps, Token: w.Super, Body: apitest.Object{"name": access, "access": access}})
+		imported := w.OK(apitest.Call{Method: "POST", Path: acmeApps + "/" + access + "/import?part=entities", Token: w.Super, Type: "application/x-ndjson", Body: role})
+		open := w.OK(apitest.Call{Path: acmeApps + "/" + access + "/access", Token: w.Super}).Get("data", "open")
+		if fmt.Sprint(open) != want || strings.Contains(imported.Text, "role default was skipped") != (access == "owner") {
+			t.Errorf("%s: unrestricted callers are %v after %s", access, open, imported.Text)
+		}
+	}
+}
+
 // newLockdownWorld returns an open application in which the user lee has stored data and granted
 // access to themselves.
 func newLockdownWorld(t *testing.T) *apitest.World {
