@@ -28,7 +28,7 @@ type World struct {
 
 // Org is a test organization. Each one has an owner, a sandbox application and an application named
 // "shop". The owner's username is the organization's name followed by "owner". The shop application
-// has a user "lee" with the password "pw4lee".
+// has a user "lee" with the password "pw4lee", or with [Password] if that one is too short for it.
 type Org struct {
 	Name, ID     string
 	OwnerID      string
@@ -87,11 +87,23 @@ func (w *World) NewOrg(name string) Org {
 	o.App = credentials("/" + name + "/shop/credentials")
 	o.ClientToken = w.TokenOf("/management/token", o.Client)
 	o.AppToken = w.TokenOf("/"+name+"/shop/token", o.App)
-	o.UserID = w.OK(Call{Method: "POST", Path: "/" + name + "/shop/users", Body: Object{
-		"username": "lee", "name": "Lee", "email": "lee@example.org", "password": "pw4lee",
-	}}).Str("entities", 0, "uuid")
-	o.User = w.UserToken(name+"/shop", "lee", "pw4lee")
+	o.UserID, o.User = w.signUpLee(name + "/shop")
 	return o
+}
+
+// signUpLee creates the user of an [Org], and returns the user's UUID and access token.
+func (w *World) signUpLee(app string) (id, token string) {
+	w.T.Helper()
+	signUp := func(pw string) Call {
+		return Call{Method: "POST", Path: "/" + app + "/users", Body: Object{"username": "lee", "name": "Lee", "email": "lee@example.org", "password": pw}}
+	}
+	pw := "pw4lee"
+	created := w.Request(signUp(pw))
+	if created.Status != 200 {
+		pw = Password
+		created = w.OK(signUp(pw))
+	}
+	return created.Str("entities", 0, "uuid"), w.UserToken(app, "lee", pw)
 }
 
 // Login signs in an administrator and returns the access token.

@@ -50,6 +50,8 @@ func parseSettings(values map[string]any, budget MemoryBudget) (*Config, error) 
 	if err := settings.Apply(values); err != nil {
 		return nil, err
 	}
+	c.Accounts.ExplicitMinLength = c.explicit["password-min-length"]
+	c.Accounts.ExplicitPinSignIn = c.explicit["pin-sign-in"]
 	// For these settings, an empty value selects the default.
 	c.Accounts.SuperuserName = cmp.Or(c.Accounts.SuperuserName, defaults.Accounts.SuperuserName)
 	c.HTTPS.Addr = cmp.Or(c.HTTPS.Addr, defaults.HTTPS.Addr)

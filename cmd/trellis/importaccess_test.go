@@ -35,8 +35,8 @@ func TestImportExposesNoData(t *testing.T) {
 	start := func(t *testing.T, app, access string) (w *apitest.World, user string, run func(from, dir string, flags ...string) (string, error)) {
 		w = &apitest.World{T: t, Server: s}
 		w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: s.Admin, Body: apitest.Object{"name": app, "access": access}})
-		w.OK(apitest.Call{Method: "POST", Path: "/acme/" + app + "/users", Body: apitest.Object{"username": "eve", "password": "pw4eve"}})
-		return w, w.UserToken("acme/"+app, "eve", "pw4eve"), func(from, dir string, flags ...string) (string, error) {
+		w.OK(apitest.Call{Method: "POST", Path: "/acme/" + app + "/users", Body: apitest.Object{"username": "eve", "password": apitest.Password}})
+		return w, w.UserToken("acme/"+app, "eve", apitest.Password), func(from, dir string, flags ...string) (string, error) {
 			return runWithConverter(t, s, append([]string{"import", "--credentials", "--org", "acme", "--app", app, "--from", from, dir}, flags...)...)
 		}
 	}
@@ -84,11 +84,11 @@ func TestImportExposesNoData(t *testing.T) {
 		}
 		lee := w.UserToken("acme/pb", "lee@example.org", "pw4lee-long")
 		// Use a separate account, because wantAdminOnly sends a DELETE request that deletes it.
-		signUp := apitest.Call{Method: "POST", Path: "/acme/pb/users", Body: apitest.Object{"username": "mal", "password": "pw4mal"}}
+		signUp := apitest.Call{Method: "POST", Path: "/acme/pb/users", Body: apitest.Object{"username": "mal", "password": apitest.Password}}
 		w.Rejected("401 unauthorized", signUp) // Only verified users could sign in.
 		signUp.Token = s.Admin
 		w.OK(signUp)
-		wantAdminOnly(w, w.UserToken("acme/pb", "mal", "pw4mal"), "pb", "users")
+		wantAdminOnly(w, w.UserToken("acme/pb", "mal", apitest.Password), "pb", "users")
 		for _, user := range []string{eve, lee} {
 			wantAdminOnly(w, user, "pb", "keys", "links", "reports", "notes", "assets", "docs", "staff")
 		}

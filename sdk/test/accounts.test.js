@@ -138,7 +138,7 @@ test('client credentials obtain and replace tokens', async () => {
   assert.deepEqual([await orders.count(), tokens.length], [3, 2])
   assert.ok(!inspect(service, { depth: 9 }).includes(clientCredentials.secret))
   assert.ok(!JSON.stringify({ orders }).includes(service.token))
-  await assert.rejects(service.signIn('ana', 'secret'), TypeError)
+  await assert.rejects(service.signIn('ana', 's3same-pw'), TypeError)
 
   await management.request('POST', '/orgs/acme/apps/store/credentials')
   await assert.rejects(orders.all(), client.SignInError)
@@ -167,7 +167,7 @@ test('a write is applied once if its token is replaced after a lost response', a
 
 test('a live query renews the token, and an idle session reports its end', async (t) => {
   const admin = await createApp('board')
-  const user = { username: 'board', password: 'secret' }
+  const user = { username: 'board', password: 's3same-pw' }
   await new App(admin.url).signUp(user)
   // Report a short lifetime to the client only, so that a busy machine cannot expire the token.
   const shortLived = (seconds) => async (target, init) => {
@@ -203,7 +203,7 @@ test('a live query renews the token, and an idle session reports its end', async
 
 test("the server extends a token that has the application's short lifetime", async () => {
   const app = new App((await createApp('short', { accesstokenttl: 60_000 })).url)
-  await app.signUp({ username: 'lee', password: 'secret' })
+  await app.signUp({ username: 'lee', password: 's3same-pw' })
   assert.equal((await app.request('POST', '/token', {})).expires_in, 60)
   const { access_token } = await app.request('POST', '/token', { ttl: 50_000 })
   const link = new App(app.url, { token: access_token })
@@ -212,10 +212,10 @@ test("the server extends a token that has the application's short lifetime", asy
 
 test('signOut revokes a supplied token and cancels a sign-in', async () => {
   const app = new App((await createApp('logout')).url)
-  await app.signUp({ username: 'lee', password: 'secret' })
+  await app.signUp({ username: 'lee', password: 's3same-pw' })
   await new App(app.url, { token: app.token }).signOut()
   await assert.rejects(app.users.get('me'), client.SignedOutError)
-  const rejected = assert.rejects(app.signIn('lee', 'secret'), client.SignInError)
+  const rejected = assert.rejects(app.signIn('lee', 's3same-pw'), client.SignInError)
   await app.signOut()
   await rejected
   assert.equal(app.user, undefined)
@@ -231,7 +231,7 @@ test('an asynchronous store keeps the session', async () => {
     setItem: (key, value) => later(() => items.set(key, value)),
     removeItem: (key) => later(() => items.delete(key)),
   }
-  await new App(admin.url, { store }).signUp({ username: 'lee', password: 'secret' })
+  await new App(admin.url, { store }).signUp({ username: 'lee', password: 's3same-pw' })
 
   const app = new App(admin.url, { store })
   const users = []
@@ -265,10 +265,10 @@ test('a live query never delivers the results of the previous user', async (t) =
       assert.equal(results.texts, expected)
     }
   }
-  await app.signUp({ username: 'ana', password: 'secret' })
+  await app.signUp({ username: 'ana', password: 's3same-pw' })
   await app.collection('todos').create({ text: 'private' })
   await subscribe('private')
-  await app.signUp({ username: 'bob', password: 'secret' })
+  await app.signUp({ username: 'bob', password: 's3same-pw' })
   await subscribe('')
 })
 

@@ -281,7 +281,7 @@ test('users sign up, sign in and sign out', async () => {
   const app = connect('todo')
   const seen = []
   const unsubscribe = app.onAuthChange((user) => seen.push(user?.username))
-  const lee = await app.signUp({ username: 'lee', password: 'pw4lee', city: 'Oslo' })
+  const lee = await app.signUp({ username: 'lee', password: 'pw4lee-24', city: 'Oslo' })
   assert.deepEqual([lee.city, app.user.username], ['Oslo', 'lee'])
   const todos = app.collection('todos')
   await todos.create({ text: 'buy milk' })
@@ -290,9 +290,9 @@ test('users sign up, sign in and sign out', async () => {
   assert.equal(other.user, undefined)
   await assert.rejects(other.collection('todos').all(), client.NotAllowedError)
   await assert.rejects(other.signIn('lee', 'wrong'), client.SignInError)
-  await other.signUp({ username: 'kim', password: 'pw4kim' })
+  await other.signUp({ username: 'kim', password: 'pw4kim-24' })
   await assert.rejects(other.signUp({ username: 'max' }), TypeError)
-  const ann = await connect('todo').signUp({ email: 'ann@example.org', password: 'pw4ann' })
+  const ann = await connect('todo').signUp({ email: 'ann@example.org', password: 'pw4ann-24' })
   assert.equal(ann.username, 'ann@example.org')
   assert.deepEqual(await other.collection('todos').all(), [])
   assert.equal(
@@ -316,7 +316,7 @@ test('users sign up, sign in and sign out', async () => {
   assert.equal(app.user, undefined)
   await assert.rejects(connect('todo', { token }).collection('todos').all(), client.SignedOutError)
   unsubscribe()
-  await app.signIn('lee', 'pw4lee')
+  await app.signIn('lee', 'pw4lee-24')
   assert.deepEqual(seen, [undefined, 'lee', 'lee', undefined])
 
   // The client detects a revoked token on its next request.

@@ -17,7 +17,7 @@ const read = (path) => readFileSync(new URL(path, import.meta.url), 'utf8')
 /** Uses the main features of a client. `wrap` is applied to each object before it is used. */
 async function exercise(client, name, wrap = (value) => value) {
   const app = wrap(client)
-  await app.signUp({ username: name, password: 'secret' })
+  await app.signUp({ username: name, password: 's3same-pw' })
   const todos = wrap(app.collection(name))
   const results = latest(wrap(todos.find`due > ${new Date(0)} order by text`))
   const top = latest(wrap(todos.find`order by text`.limit(1)))

@@ -54,7 +54,7 @@ function launch(t, { items = new Map(), application = 'todo', ...settings } = {}
 }
 
 let users = 0
-const signUp = (app) => app.signUp({ username: 'user' + ++users, password: 'secret' })
+const signUp = (app) => app.signUp({ username: 'user' + ++users, password: 's3same-pw' })
 
 async function launchSignedIn(t, settings) {
   const device = launch(t, settings)
@@ -459,7 +459,7 @@ test('after a change of user, nothing of the previous user is shown or sent', as
   await until(() => !storedText(device).includes('private'))
   assert.deepEqual([device.sent, queue.state.pending, view.history.at(-2)], [[], [], '?'])
   device.onStore = undefined
-  await app.signIn(user.username, 'secret')
+  await app.signIn(user.username, 's3same-pw')
   await queue.flush()
   assert.equal(await device.read(), 'private unsent')
 })
@@ -502,7 +502,7 @@ test('an expired session sends nothing, and pauses the queue', async (t) => {
   ])
     await assert.rejects(attempt, SignedOutError)
   assert.deepEqual([sent, queue.state.connection, view.history], [[], 'expired', []])
-  await app.signIn(username, 'secret')
+  await app.signIn(username, 's3same-pw')
   await queue.flush()
   await view.shows('')
   assert.equal((await todos.get('counter')).count, 1)
@@ -715,7 +715,7 @@ test('a write whose attempts were all denied can wait for more than 23 hours', a
   await increment(device, 'counter')
   await until(() => !device.app.user)
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() + day })
-  await device.app.signIn(device.user.username, 'secret')
+  await device.app.signIn(device.user.username, 's3same-pw')
   await device.queue.flush()
   assert.deepEqual([device.rejected, (await device.todos.get('counter'))?.count], [[], 1])
 })

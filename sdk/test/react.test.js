@@ -65,7 +65,7 @@ async function signUp(username) {
     return globalThis.fetch(target, init)
   }
   const app = connect('todo', { fetch })
-  await app.signUp({ username, password: 'secret' })
+  await app.signUp({ username, password: 's3same-pw' })
   const pause = () => {
     let resume
     control.gate = new Promise((done) => (resume = done))
@@ -111,7 +111,7 @@ test('useLiveQuery follows the query and the user', async (t) => {
   await app.signOut()
   await until(() => list.view.error instanceof NotAllowedError)
   assert.equal(list.view.data, undefined)
-  await app.signUp({ username: 'bob', password: 'secret' })
+  await app.signUp({ username: 'bob', password: 's3same-pw' })
   await list.shows('')
   assert.equal(list.view.error, undefined)
 

@@ -56,6 +56,7 @@ function Methods({ settings, update }) {
     return update({
       sign_in_settings: {
         emailCode: !!values.emailCode,
+        pins: !!values.pins,
         passkeys: values.passkeys ? withoutEmpty({ rpId: values.rpId, origins }) : null,
         anonymous: !!values.anonymous,
         anonymousExpiryDays: optionalNumber(values.anonymousExpiryDays),
@@ -66,11 +67,9 @@ function Methods({ settings, update }) {
   }
   return html`<${Card} title="Methods"><${Form} action=${apply} button="Save methods">
     <${Toggle} name="emailCode" initial=${settings.emailCode} label="Emailed codes"
-      hint="Users sign in with a one-time code instead of a password.">
-      <p class="notice">
-        If a user's address is unverified, their first sign-in by code revokes their password.
-      </p>
-    <//>
+      hint="Users sign in with a one-time code instead of a password." />
+    <${Toggle} name="pins" initial=${settings.pins} label="PINs"
+      hint="Users can get a PIN, which is easier to guess than a password. An open application always allows PINs." />
     <${Toggle} name="passkeys" initial=${settings.passkeys} label="Passkeys"
       hint="Users sign in with a fingerprint, face recognition or a security key.">
       <${Field} label="Domain of your front end" name="rpId" placeholder="app.example"

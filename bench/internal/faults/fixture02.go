@@ -68,7 +68,7 @@ func (s *upgradeFixture) addRelease02(ctx context.Context) error {
 		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/{name}/functions", string(module)}, nil),
 		s.do(ctx, fixtureRequest{"root", "POST", "/management/orgs/{org}/apps/{name}/keys", `{"name":"reports","permissions":["get:/**"]}`}, &key),
 		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/config", fixtureConfig}, nil),
-		s.do(ctx, fixtureRequest{"root", "POST", "/{org}/closed/users", `{"username":"tia","password":"pw4tia"}`}, nil),
+		s.do(ctx, fixtureRequest{"root", "POST", "/{org}/closed/users", `{"username":"tia","password":"secret-tia"}`}, nil),
 		s.signIn(ctx, "tia", "/{org}/closed/token"),
 		s.do(ctx, fixtureRequest{"tia", "POST", "/{org}/closed/_teams", `{"name":"Support"}`}, &team),
 	); err != nil {

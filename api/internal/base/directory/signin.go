@@ -25,6 +25,7 @@ const SignInProperty = "sign_in_settings"
 type SignInSettings struct {
 	RequireMFA bool `json:"requireMfa,omitempty" doc:"whether every user must have a second factor"`
 	EmailCode  bool `json:"emailCode,omitempty" doc:"whether users can sign in with an emailed code"`
+	PINs       bool `json:"pins,omitempty" doc:"whether users of an owner application can get a PIN"`
 
 	Passkeys *PasskeySettings `json:"passkeys,omitempty" doc:"absent if passkeys are disabled"`
 
@@ -38,7 +39,7 @@ type SignInSettings struct {
 
 // SignInKeys returns the JSON names of the fields of [SignInSettings].
 func SignInKeys() []string {
-	return []string{"requireMfa", "emailCode", "passkeys", "trustedEmailIssuers", "anonymous", "anonymousExpiryDays", "maxAnonymousUsers"}
+	return []string{"requireMfa", "emailCode", "pins", "passkeys", "trustedEmailIssuers", "anonymous", "anonymousExpiryDays", "maxAnonymousUsers"}
 }
 
 // signInGuards detects concurrent merges of sign-in settings, by the application's UUID.

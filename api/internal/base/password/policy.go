@@ -13,7 +13,7 @@ import (
 // Policy specifies the requirements for passwords. Minimums are counted in characters. Special
 // characters are ASCII punctuation and symbols.
 type Policy struct {
-	MinLength    int `key:"password-min-length,noflag" default:"4" range:"0,100" help:"the minimum length of an application user's password"`
+	MinLength    int `key:"password-min-length,noflag" default:"4" range:"0,100" help:"the minimum length of an application user's password; the default is 8 in an owner application"`
 	MinUppercase int `key:"password-min-uppercase,noflag" range:"0,100" help:"the minimum number of uppercase letters in an application user's password"`
 	MinDigits    int `key:"password-min-digits,noflag" range:"0,100" help:"the minimum number of digits in an application user's password"`
 	MinSpecial   int `key:"password-min-special,noflag" range:"0,100" help:"the minimum number of special characters in an application user's password"`

@@ -359,8 +359,8 @@ func testForum(t *testing.T, seed uint64) {
 	f.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config", Token: f.AdminToken, Body: forumConfig})
 	f.Deploy(forumFunctions)
 	for i, name := range []string{"ana", "ben", "cyd"} {
-		f.users[i] = f.send(f.AdminToken, "POST", "/users", apitest.Object{"username": name, "password": "pw4" + name}, 200).Str("entities", 0, "uuid")
-		f.tokens[i] = f.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/token", Body: apitest.Object{"grant_type": "password", "username": name, "password": "pw4" + name}}).Str("access_token")
+		f.users[i] = f.send(f.AdminToken, "POST", "/users", apitest.Object{"username": name, "password": apitest.Password}, 200).Str("entities", 0, "uuid")
+		f.tokens[i] = f.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/token", Body: apitest.Object{"grant_type": "password", "username": name, "password": apitest.Password}}).Str("access_token")
 		f.rooms[i] = f.send(f.AdminToken, "POST", "/rooms", apitest.Object{"topic": 0}, 200).Str("entities", 0, "uuid")
 	}
 	f.defineQueries()

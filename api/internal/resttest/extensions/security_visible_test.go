@@ -30,7 +30,7 @@ func hiddenID(n int) string { return fmt.Sprintf("0a01000%d-5e11-11e7-8000-0242a
 // private properties, hidden files and additional credentials.
 func newTwinApp(r *apitest.Rest, name string, withSecrets bool) *twinApp {
 	const rules = `"rules": {"read": "open = true", "create": "true", "update": "true", "delete": "true"}`
-	app := resttest.NewModeledApp(r, name, `{"version": 1, "access": "owner", "teams": {"roles": ["admin", "member"]}, "collections": {
+	app := resttest.NewModeledApp(r, name, `{"version": 1, "access": "owner", "auth": {"signIn": {"pins": true}}, "teams": {"roles": ["admin", "member"]}, "collections": {
 		"users": {`+rules+`, "public": ["name", "username"], "hidden": ["secret"]},
 		"groups": {`+rules+`, "hidden": ["secret"]},
 		"notes": {`+rules+`, "hidden": ["secret"], "search": ["text"], "uniqueName": true},

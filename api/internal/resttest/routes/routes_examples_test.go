@@ -394,6 +394,7 @@ func adjustAccountExamples() {
 			f.app["session"] = f.doAs(self, "GET", path, "").Str("data", 0, "id")
 		}})
 	}
+	adjust("POST "+user+"/setpin", routeExample{before: needing("{signInApp}")})
 	adjust("POST "+user+"/sendpin", routeExample{before: running("POST " + user + "/setpin")})
 	adjust("PUT "+user+"/credentials", routeExample{after: func(f *fixture, r *exampleRequest) {
 		r.body = f.json(apitest.Object{"credentials": f.do("GET", r.path, "").Get("credentials")})

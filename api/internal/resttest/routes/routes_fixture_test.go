@@ -214,7 +214,7 @@ func (f *fixture) createInApplication(name string) string {
 		return app.ID.String()
 	case "signInApp": // the application's path, with all ways to sign in enabled
 		f.do("PUT", route.InApp, `{"redirect_uris": ["`+resttest.LandingURL+`"], "sign_in_settings":
-			{"anonymous": true, "emailCode": true, "passkeys": {"rpId": "localhost", "origins": ["`+resttest.LocalOrigin+`"]}}}`)
+			{"anonymous": true, "emailCode": true, "pins": true, "passkeys": {"rpId": "localhost", "origins": ["`+resttest.LocalOrigin+`"]}}}`)
 		return f.expand(route.InApp)
 	case "who":
 		user := apitest.Object{"username": "ann", "email": "{app}@example.com"}
@@ -271,7 +271,7 @@ func (f *fixture) createInApplication(name string) string {
 }
 
 // examplePassword is the password of all accounts, as in the examples of the routes.
-const examplePassword = "secret"
+const examplePassword = "sunny-day-1"
 
 // needsPassword reports whether the route may check ann's password. Other fixtures omit the
 // password, because hashing it would dominate their cost.

@@ -40,9 +40,13 @@ type Config struct {
 	// Exposed reports whether other machines can reach the server; see [Accounts.IsOwnerOf].
 	Exposed bool
 
+	// These report whether the operator has set password-min-length and pin-sign-in, which then
+	// replace the stricter defaults of owner applications.
+	ExplicitMinLength, ExplicitPinSignIn bool
+
 	PublicRegistration bool `key:"public-registration,noflag" default:"true" help:"lets any client register administrators and organizations; the default is false if the server is reachable from other machines"`
 	LegacyApproval     bool `key:"users-legacy-approval,noflag" help:"lets application users sign in before an administrator has approved them, as Usergrid does, provided that approval is the only remaining requirement"`
-	PinSignIn          bool `key:"pin-sign-in,noflag" default:"true" help:"lets application users sign in with a PIN"`
+	PinSignIn          bool `key:"pin-sign-in,noflag" default:"true" help:"lets application users sign in with a PIN; unless it is set explicitly, an owner application must also enable PINs before a user can get one"`
 	RevealAccounts     bool `key:"reveal-accounts,noflag" help:"lets password reset and activation routes reveal whether an account exists"`
 	// KeepTokens also keeps a user's PIN valid if an administrator changes the password. A password
 	// reset through an email link still revokes the tokens and the PIN.

@@ -1,7 +1,6 @@
 package accounts
 
 import (
-	"github.com/trellisdb/trellis/api/internal/base/password"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -43,12 +42,4 @@ func RealmOf(app entity.AppID) *Realm {
 		return &AdminRealm
 	}
 	return &UserRealm
-}
-
-// Policy returns the password policy for the accounts of app.
-func (s *Accounts) Policy(app entity.AppID) *password.Policy {
-	if app == entity.Management {
-		return (*password.Policy)(&s.Config.AdminPolicy)
-	}
-	return &s.Config.Policy
 }

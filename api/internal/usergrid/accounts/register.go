@@ -100,7 +100,7 @@ func (who *Applicant) check(id entity.ID) error {
 // Hash returns the credential to store for a password. It returns a PasswordPolicy error if the
 // password violates the policy.
 func (s *Accounts) Hash(ctx context.Context, app entity.AppID, password string) (command.Credential, error) {
-	if err := s.Policy(app).Check(password); err != nil {
+	if err := s.CheckNewPassword(ctx, app, password); err != nil {
 		return command.Credential{}, err
 	}
 	hash, err := s.Passwords.Hash(ctx, password)

@@ -8,7 +8,7 @@ import (
 
 // Routes returns the routes of the token endpoints.
 func (s *Accounts) Routes() []route.Route {
-	signIn := `{"grant_type": "password", "username": "ann", "password": "secret", "ttl": 86400000}`
+	signIn := `{"grant_type": "password", "username": "ann", "password": "sunny-day-1", "ttl": 86400000}`
 	return []route.Route{{
 		Pattern: "GET,POST /management/token", Handle: s.Handle(serveManagementToken),
 		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.ActsOnGet | route.OAuth | route.Lenient,

@@ -12,6 +12,6 @@ func routes(s *accounts.Accounts) []route.Route {
 		Allow: route.Self | route.AnonymousUsers, Audit: "user.upgrade",
 		Doc:     "Turns the calling anonymous user into a full user with the same UUID.",
 		Request: route.Form(upgradeRequest{}), Response: route.Result[upgradedUser]{},
-		Example: `{"email": "ana@example.org", "password": "secret", "username": "ana"}`,
+		Example: `{"email": "ana@example.org", "password": "sunny-day-1", "username": "ana"}`,
 	}}
 }

@@ -25,7 +25,7 @@ func routes(s *accounts.Accounts) []route.Route {
 	}, {
 		Pattern: "POST " + route.Admin + "/_mfa", Handle: s.Handle(serveStartMFA), Allow: route.Self, Audit: "admin.mfa.start",
 		Doc:     "Starts to set up an authenticator app. Requires the caller's `password`, or the `mfa_token` of a sign-in that requires enrollment.",
-		Request: route.Form(startMFARequest{}), Response: route.Result[mfaSetup]{}, Example: `{"password": "secret"}`,
+		Request: route.Form(startMFARequest{}), Response: route.Result[mfaSetup]{}, Example: `{"password": "sunny-day-1"}`,
 	}, {
 		Pattern: "PUT " + route.Admin + "/_mfa", Handle: s.Handle(serveConfirmMFA), Allow: route.Self, Audit: "admin.mfa.enable",
 		Doc:     "Enables the second factor with a first code, revokes all sessions, and returns a new token and the recovery codes.",
@@ -34,7 +34,7 @@ func routes(s *accounts.Accounts) []route.Route {
 		Pattern: "POST " + route.User + "/_mfa", Handle: s.Handle(serveStartMFA),
 		Allow: route.CheckedByHandler | route.AnonymousUsers | route.OtherTenants, Audit: route.NotAudited,
 		Doc:     "Starts to set up an authenticator app. Requires the caller's `password`, or the `mfa_token` of a sign-in that requires enrollment.",
-		Request: route.Form(startMFARequest{}), Response: route.Result[mfaSetup]{}, Example: `{"password": "secret"}`,
+		Request: route.Form(startMFARequest{}), Response: route.Result[mfaSetup]{}, Example: `{"password": "sunny-day-1"}`,
 	}, {
 		Pattern: "PUT " + route.User + "/_mfa", Handle: s.Handle(serveConfirmMFA),
 		Allow: route.CheckedByHandler | route.AnonymousUsers | route.OtherTenants, Audit: "user.mfa.enable",

@@ -29,7 +29,7 @@ func realmRoutes(s *accounts.Accounts, account, action string) []route.Route {
 		Allow: route.Self | route.AnonymousUsers, Audit: route.NotAudited,
 		Doc:     "Returns WebAuthn creation options. Requires the caller's `password` or `mfa_code`.",
 		Request: route.Form(accounts.ReauthRequest{}), Response: route.Result[passkeyOptions]{},
-		Example: `{"password": "secret"}`,
+		Example: `{"password": "sunny-day-1"}`,
 	}, {
 		Pattern: "PUT " + account + "/_passkeys", Handle: s.Handle(serveAddPasskey),
 		Allow: route.Self | route.AnonymousUsers, Audit: action + ".passkey.add",

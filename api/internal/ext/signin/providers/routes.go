@@ -37,7 +37,7 @@ func (h *handlers) routes() []route.Route {
 		Doc: "Links a provider to the caller, given `provider` and `token`, or `link_code` and `code_verifier`. Requires `password` or " +
 			"`mfa_code` if the account has one.",
 		Request: route.Form(linkProviderRequest{}), Response: route.Result[linkObject]{},
-		Example: `{"provider": "google", "token": "eyJ…", "password": "secret"}`,
+		Example: `{"provider": "google", "token": "eyJ…", "password": "sunny-day-1"}`,
 	}, {
 		Pattern: "DELETE " + route.User + "/_providers", Handle: s.Handle(serveUnlink),
 		Allow: route.Self | route.AnonymousUsers, Audit: "user.provider.unlink",

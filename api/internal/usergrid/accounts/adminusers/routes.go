@@ -8,7 +8,7 @@ import (
 
 // Routes returns the routes for administrators and their memberships in organizations.
 func Routes(s *accounts.Accounts) []route.Route {
-	const aMember = `{"username": "bo", "email": "bo@example.com", "name": "Bo", "password": "secret"}`
+	const aMember = `{"username": "bo", "email": "bo@example.com", "name": "Bo", "password": "sunny-day-1"}`
 	return []route.Route{{
 		Pattern: "POST /management/users", Handle: s.Handle(serveCreateAdmin), Allow: route.Public, Audit: "admin.create",
 		Flags:   route.Lenient,
@@ -25,7 +25,7 @@ func Routes(s *accounts.Accounts) []route.Route {
 		Pattern: "PUT,POST " + route.Admin + "/password", Aliases: []string{route.Member + "/password"},
 		Handle: s.Handle(serveAdminPassword), Flags: route.Lenient, Allow: route.Public, Audit: "admin.password",
 		Doc: "Changes a password.", Request: route.Form(accounts.PasswordRequest{}), Response: route.Envelope{},
-		Example: `{"oldpassword": "secret", "newpassword": "a better one"}`,
+		Example: `{"oldpassword": "sunny-day-1", "newpassword": "a better one"}`,
 	}, {
 		Pattern: "GET " + route.Admin + "/orgs", Handle: s.Handle(serveAdminOrganizations),
 		Allow: route.Self, Audit: route.NotAudited,

@@ -29,11 +29,11 @@ func Routes() []route.Route {
 	return route.DataOperations([]route.Route{{
 		Pattern: "PUT " + route.User + "/password",
 		Doc:     "Changes the password of a user.", Request: route.Form(accounts.PasswordRequest{}), Response: route.Envelope{},
-		Example: `{"oldpassword": "secret", "newpassword": "a better one"}`,
+		Example: `{"oldpassword": "sunny-day-1", "newpassword": "a better one"}`,
 	}, {
 		Pattern: "POST " + route.User + "/setpin",
-		Doc:     "Sets the PIN of a user.", Request: route.Form(pinRequest{}), Response: route.Envelope{},
-		Example: `{"pin": "1234", "password": "secret"}`,
+		Doc:     "Sets the PIN of a user. An owner application must enable PINs first.", Request: route.Form(pinRequest{}), Response: route.Envelope{},
+		Example: `{"pin": "1234", "password": "sunny-day-1"}`,
 	}, {
 		Pattern: "POST " + route.User + "/sendpin",
 		Doc:     "Sends a user's PIN to that user by email.", Response: route.Envelope{},
@@ -168,6 +168,9 @@ func setPin(s *accounts.Accounts, c *entities.Call) (*wire.Response, error) {
 	}
 	if pin == "" {
 		return nil, accounts.BadRequest("pin is required")
+	}
+	if err := s.CheckPinsEnabled(c.Req); err != nil {
+		return nil, err
 	}
 	call := s.CallFor(c.Req)
 	var user *directory.Account

@@ -134,6 +134,11 @@ func newUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, ite
 	who := &accounts.Applicant{App: c.Req.App.Number, Email: email, RequireValidEmail: sent && (t.Confirm || emailaddress.RequiresValidEmail(c, email))}
 	who.Password, _ = doc.Secret("password")
 	who.Pin, _ = doc.Secret("pin")
+	if who.Pin != "" {
+		if err := s.CheckPinsEnabled(c.Req); err != nil {
+			return err
+		}
+	}
 	if err := s.PrepareAccount(c.Req.Context(), item, who); err != nil {
 		return err
 	}

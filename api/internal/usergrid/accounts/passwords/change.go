@@ -72,7 +72,7 @@ func changePassword(c *accounts.Call, a *directory.Account, password string, e a
 	if err != nil {
 		return err
 	}
-	if err := c.Accounts.Policy(a.App).Check(password); err != nil {
+	if err := c.Accounts.CheckNewPassword(ctx, a.App, password); err != nil {
 		return err
 	}
 	if historySize > 0 {
