@@ -15,11 +15,13 @@ import (
 // checkAccountUpdate rejects an update of an account's entity unless [account.Step] allows it, and
 // keeps the resulting writes in d.
 func (w *Writer) checkAccountUpdate(d *Draft) (err error) {
-	if d.policy.SkipAccount {
-		return nil
+	if !d.policy.SkipAccount {
+		d.account, err = w.checkAccountEvent(d.policy, d.collection, d.old, &d.next)
+		if err != nil {
+			return err
+		}
 	}
-	d.account, err = w.checkAccountEvent(d.policy, d.collection, d.old, &d.next)
-	return err
+	return w.planSuspension(d)
 }
 
 // checkAccountEvent checks the event that a write implies for an account, and returns the resulting

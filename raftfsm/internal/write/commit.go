@@ -95,6 +95,9 @@ func (w *Writer) commitChange(d *Draft) error {
 			return err
 		}
 	}
+	if err := w.commitSuspension(d); err != nil {
+		return err
+	}
 	if e.Blob == old.Blob {
 		return nil
 	}

@@ -159,6 +159,7 @@ type Draft struct {
 
 	credentials []command.Credential // those of a new entity
 	account     *stored.Writes       // changes that accompany the update of an account, or nil
+	suspension  suspensionChange
 }
 
 // Size returns the size of the new version's properties, in bytes.
