@@ -148,6 +148,22 @@ func Load(r storage.Reader, app entity.AppID, e *entity.Entity) (a Account, err 
 	return a, err
 }
 
+// KeepsAssignedAddress reports whether an administrator created the account with the entity e, and
+// its unproven address has not changed since.
+func (a *Account) KeepsAssignedAddress(r storage.Reader, e *entity.Entity) (bool, error) {
+	if !a.Assigned || a.SelfNamed || a.Address == "" {
+		return false, nil
+	}
+	credentials := tables.Credentials.In(a.App).Of(a.ID)
+	address, _, err := credentials.Get(r, entity.CredentialUnverifiedEmail)
+	if err != nil {
+		return false, err
+	}
+	// A migrated account has an earlier creation time, but got its address together with its password.
+	password, _, err := credentials.Get(r, entity.CredentialPassword)
+	return address.Changed == e.Created || address.Changed == password.Changed, err
+}
+
 func addressRecord(address string) string {
 	return fmt.Sprintf("%s%x", AddressPrefix, sha256.Sum256([]byte(casefold.String(strings.TrimSpace(address)))))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
@@ -197,6 +198,13 @@ func (ch *Change) Compose(effects []account.Effect, t SignUpRules) (emails []acc
 		emails = append(emails, effect)
 	}
 	return emails
+}
+
+// NotifyOfRemovedPassword adds the notice that a claim has removed the account's password.
+func (ch *Change) NotifyOfRemovedPassword() {
+	a := ch.Subject.Account
+	to := Recipient{Address: ch.Event.Address, user: a, noticeOf: a.ID, changed: noticeTopic{kind: ch.Event.Kind}, proven: true}
+	ch.Inform(EmailKey(a, ch.noticeTemplate()), []Recipient{to}, map[string]string{"change": pages.PasswordRemoved.String()})
 }
 
 func (ch *Change) noticeTemplate() string {

@@ -3,7 +3,6 @@ package emailcode
 import (
 	"cmp"
 	"crypto/hmac"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -19,8 +18,6 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/raftfsm/account"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -229,32 +226,4 @@ func (s *service) useEmailCode(c *accounts.Call, address, code string) (*directo
 		return claim(c, a, records.Change(change, factor.Unchanged()))
 	}
 	return a, nil
-}
-
-// claim gives an account to the recipient of a code, which the command use marks as used. It
-// returns the updated account.
-func claim(c *accounts.Call, a *directory.Account, use command.Op) (*directory.Account, error) {
-	ctx := c.Req.Context()
-	ops := []command.Op{use}
-	// Store a random password, because a recent session could otherwise take the password's place.
-	if len(a.Password.Value) > 0 {
-		hash, err := c.Accounts.Passwords.Hash(ctx, rand.Text())
-		if err != nil {
-			return nil, err
-		}
-		ops = append(ops, accounts.SetSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialPassword, Value: hash}))
-	}
-	ch := c.NewChange(a, account.Event{Kind: account.Recover, Evidence: account.Mailbox, Address: a.DeliveryEmail})
-	ch.Ops = ops
-	if err := ch.Commit(); err != nil {
-		return nil, err
-	}
-	claimed, err := c.Directory.FindAccount(accounts.Latest(ctx), a.App, a.ID.String())
-	if err != nil {
-		return nil, err
-	}
-	if claimed == nil || claimed.Seq != a.Seq || !claimed.Proves(a.DeliveryEmail) {
-		return nil, badEmailCode()
-	}
-	return claimed, nil
 }

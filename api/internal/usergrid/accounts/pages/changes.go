@@ -16,6 +16,7 @@ var (
 	PasskeyAdded          = newMessage("change.passkeyAdded")
 	PasskeyRemoved        = newMessage("change.passkeyRemoved")
 	PasswordChanged       = newMessage("change.passwordChanged")
+	PasswordRemoved       = newMessage("change.passwordRemoved")
 	PINSet                = newMessage("change.pinSet")
 	ProviderLinked        = newMessage("change.providerLinked")
 	ProviderUnlinked      = newMessage("change.providerUnlinked")
