@@ -22,7 +22,10 @@ import { absoluteUrl } from './url.js'
 export interface UserProperties {
   username: string
   email?: string
-  /** Whether `email` is verified. Changing the address resets this flag. */
+  /**
+   * Whether a confirmation link for `email` was opened. Changing the address resets this flag. To
+   * trust the address, use `App.isEmailVerified`.
+   */
   confirmed?: boolean
   name?: string
   picture?: string
@@ -117,6 +120,14 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
   /** Whether the signed-in user was created by `signInAnonymously` and has not been upgraded. */
   get isAnonymous(): boolean {
     return !!this.session.current?.anonymous
+  }
+
+  /**
+   * Whether a user's `email` is proven to belong to the holder of the account. `user` is a UUID or
+   * a username, and defaults to the signed-in user. Only administrators can check other users.
+   */
+  async isEmailVerified(user = 'me'): Promise<boolean> {
+    return (await this.send('GET', `/users/${encodeSegment(user)}/_email`)).data.proven
   }
 
   /**

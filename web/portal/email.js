@@ -48,8 +48,8 @@ const emails = {
   },
   'user-confirmed': {
     title: 'Your account is awaiting approval',
-    when: 'A verified user still needs approval',
-    text: 'Your email address is verified. You will receive an email when you can sign in.',
+    when: 'A confirmed user still needs approval',
+    text: 'Your email address is confirmed. You will receive an email when you can sign in.',
   },
   'user-activated': {
     title: 'Your account is active',

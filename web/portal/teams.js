@@ -129,8 +129,9 @@ function Members({ path, url, settings: { roles } }) {
       },
     )
     // Anyone can sign up with another person's address as their username or unverified address.
-    const { username, email, confirmed } = entities[0]
-    const isVerified = confirmed && email?.toLowerCase() === user.trim().toLowerCase()
+    const { uuid, username } = entities[0]
+    const { email, proven } = (await request('GET', `${path}/users/${uuid}/_email`)).data
+    const isVerified = proven && email?.toLowerCase() === user.trim().toLowerCase()
     const warning = `The user “${username}” has not verified the address ${user}. Add them anyway?`
     if (user.includes('@') && !isVerified && !confirm(warning))
       throw new ApiError(0, '', 'The user was not added. You can invite the address instead.')

@@ -4,6 +4,8 @@ import { request, segment } from './api.js'
 import {
   html,
   size,
+  useEffect,
+  useRef,
   useRequest,
   useState,
   Badge,
@@ -26,12 +28,27 @@ export function UserStatus({ user }) {
   return user.activated ? html`<${Badge}>Active<//>` : html`<${Badge} tone="warn">Inactive<//>`
 }
 
-/** Shows whether a user's email address is verified. */
-export function Verification({ user }) {
-  if (!user.email) return null
-  return user.confirmed
-    ? html`<${Badge} tone="good">Verified<//>`
-    : html`<${Badge} tone="warn">Unverified<//>`
+/** Loads whether the address of the user at url is proven. The result is undefined until then. */
+function useProven(url, user) {
+  const loaded = useRequest(user.email && url + '/_email')
+  const version = user.metadata.etag
+  const loadedVersion = useRef(version)
+  useEffect(() => {
+    if (loadedVersion.current !== version) loaded.reload()
+    loadedVersion.current = version
+  }, [version])
+  return loaded.data?.data.proven
+}
+
+/** Shows whether a user's email address is verified. A confirmation alone does not prove that. */
+function VerificationBadge({ user, proven }) {
+  if (!user.email || proven === undefined) return null
+  if (proven) return html`<${Badge} tone="good">Verified<//>`
+  return html`<${Badge} tone="warn">${user.confirmed ? 'Confirmed only' : 'Unverified'}<//>`
+}
+
+export function Verification({ url, user }) {
+  return html`<${VerificationBadge} user=${user} proven=${useProven(url, user)} />`
 }
 
 export function UserDrawer({ path, management, id, close }) {
@@ -51,13 +68,14 @@ export function UserDrawer({ path, management, id, close }) {
 
 function Account({ path, management, url, user, close }) {
   const used = useRequest(`${management}/quota/users/${user.uuid}`).data?.data.used
+  const proven = useProven(url, user)
   const update = (body, headers) => () => request('PUT', url, { body, headers })
   // The user must not be able to substitute another address before it is marked as verified.
   const ifUnchanged = { 'If-Match': `"${user.metadata.etag}"` }
   const remove = () => request('DELETE', url).then(close)
   const details = {
     Name: user.name && html`<${Value} of=${user.name} />`,
-    Email: user.email && html`${user.email} <${Verification} user=${user} />`,
+    Email: user.email && html`${user.email} <${VerificationBadge} user=${user} proven=${proven} />`,
     Status: html`<${UserStatus} user=${user} />`,
     Created: html`<${Time} at=${user.created} />`,
     Storage: used && size(used),
@@ -70,11 +88,11 @@ function Account({ path, management, url, user, close }) {
   return html`<${Details} of=${details} />
     <div class="actions">
       <a class="button" href="#${path}/data/users/${user.uuid}">Edit properties and roles</a>
-      ${user.email && !user.confirmed && verify}
+      ${user.email && proven === false && verify}
       ${!user.activated && html`<${Button} action=${update({ activated: true })}>Activate<//>`}
     </div>
     <${Card} title="Disable or delete"
-      description="A disabled user keeps their data, but cannot sign in or use their sessions.">
+      description="A disabled user keeps their data, but is signed out and cannot sign in.">
       <div class="actions">
         <${Button} action=${update({ disabled: !user.disabled })}>
           ${user.disabled ? 'Enable user' : 'Disable user'}

@@ -15,8 +15,8 @@ import { UserDrawer, UserStatus, Verification } from './user.js'
 
 const filters = [
   ['', 'All users'],
-  ['confirmed = true', 'Verified'],
-  ['not confirmed = true', 'Unverified'],
+  ['confirmed = true', 'Confirmed'],
+  ['not confirmed = true', 'Unconfirmed'],
   ['activated = false', 'Inactive'],
   ['disabled = true', 'Disabled'],
 ]
@@ -37,7 +37,11 @@ export function Users({ path, rest: [selected] }) {
     ['Username', (user) => html`<a href=${link(user)}>${user.username}</a>`],
     ['Name', (user) => html`<${Value} of=${user.name} />`],
     ['Email', (user) => user.email],
-    ['Verification', (user) => html`<${Verification} user=${user} />`],
+    [
+      'Verification',
+      (user) => html`<${Verification} key=${user.uuid} url="${path}/users/${user.uuid}"
+        user=${user} />`,
+    ],
     ['Status', (user) => html`<${UserStatus} user=${user} />`],
     ['Created', (user) => html`<${Time} at=${user.created} />`],
   ]

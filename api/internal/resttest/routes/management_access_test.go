@@ -173,6 +173,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"DELETE", "/management/orgs/acme/apps/shop/keys/" + unknownID, nil, members(notFound)},
 		{"GET", "/management/users/acmeowner/sessions", nil, self(yes)},
 		{"DELETE", "/management/users/acmeowner/sessions/" + unknownID, nil, self(notFound)},
+		{"GET", "/acme/shop/users/lee/_email", nil, dataAccess(no, yes)},
 		{"GET", "/acme/shop/users/lee/_sessions", nil, dataAccess(no, yes)},
 		{"DELETE", "/acme/shop/users/lee/_sessions/" + unknownID, nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/management/orgs/acme/nope", nil, anyCaller(nowhere)},

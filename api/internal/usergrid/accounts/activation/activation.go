@@ -307,10 +307,9 @@ func restartActivation(c *accounts.Call, a *directory.Account) error {
 	}
 	o := c.Outbox()
 	p := c.MailSubject(a, entity.ID{})
-	// If the application does not require email confirmation, the user got no confirmation link at
-	// sign-up. Send a verification link now, because the user has no other way to verify the
-	// address.
-	unverified := a.App != entity.Management && a.Activated && !a.Confirmed && !t.Confirm
+	// If the application does not require email confirmation, the user gets no confirmation link,
+	// whose form can prove the address. Send a verification link instead.
+	unverified := a.App != entity.Management && a.Activated && !a.Proven && !t.Confirm
 	if auth.IsPlausibleEmail(a.Email) && (unverified || !casefold.Equal(a.Email, a.DeliveryEmail)) {
 		emailaddress.VerificationMail(o, p, a.Email)
 	}

@@ -5,11 +5,13 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
+	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/emailaddress"
 )
 
-// Routes returns the routes that send and redeem activation and confirmation links.
+// Routes returns the routes that send and redeem activation and confirmation links, and that report
+// the result.
 func Routes(s *accounts.Accounts) []route.Route {
-	return slices.Concat([]route.Route{{
+	return slices.Concat(emailaddress.Routes(s), []route.Route{{
 		Pattern: "GET " + route.Admin + "/activate", Aliases: []string{route.Member + "/activate"}, Handle: s.Handle(serveActivate),
 		Allow: route.Public, Audit: "admin.activate", Flags: route.ActsOnGet | route.EmailLink,
 		Doc:    "Activates an account or an organization, given the token from the activation email.",
@@ -86,6 +88,6 @@ func realmRoutes(s *accounts.Accounts, account, action string) []route.Route {
 		Pattern: "POST " + account + "/_confirm", Handle: s.Handle(serveConfirm), Flags: route.Lenient,
 		Allow: route.Public | route.Actions, Audit: action + ".confirm",
 		Doc:     "Submits the form that confirms an email address. With the optional `password`, it also proves the address.",
-		Request: route.Form(linkRequest{}), Response: PageOrJSON, Example: `{"token": "ZW0t…", "password": "secret"}`,
+		Request: route.Form(linkRequest{}), Response: PageOrJSON, Example: `{"token": "ZW0t…", "password": "sunny-day-1"}`,
 	}}
 }
