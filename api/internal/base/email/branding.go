@@ -236,7 +236,7 @@ func renderAppTemplate(m *Message) (Rendered, error) {
 		case returnURLVariable:
 			return m.Branding.ReturnURL
 		case userNameVariable:
-			return oneLine(m.Audience.UserName)
+			return displayName(m.Audience.UserName)
 		case languageVariable:
 			return language
 		case directionVariable:
@@ -244,7 +244,7 @@ func renderAppTemplate(m *Message) (Rendered, error) {
 		case ChangeVariable:
 			return oneLine(cmp.Or(m.Branding.Change, m.Variables[name]))
 		}
-		return oneLine(m.Variables[name])
+		return p.kind.displayValue(name, m.Variables[name])
 	}
 	return Rendered{
 		Subject: strings.TrimSpace(p.subject.fill(line)), Text: strings.TrimSpace(p.text.fill(line)), Link: line(p.kind.link),

@@ -32,7 +32,7 @@ func newAuthor(from string) (author, error) {
 // name, because net/mail leaves them unescaped in an encoded word. A relay could reject such a
 // header, and the holder of an account chooses the name.
 func headerAddress(to Recipient) *netmail.Address {
-	return &netmail.Address{Name: strings.ReplaceAll(oneLine(to.Name), `\`, ""), Address: to.Address}
+	return &netmail.Address{Name: strings.ReplaceAll(displayName(to.Name), `\`, ""), Address: to.Address}
 }
 
 // compose builds the email for one recipient of m, with UTF-8 text and HTML parts.

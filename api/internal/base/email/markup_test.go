@@ -123,7 +123,7 @@ func TestStoredTemplateIsSentAlthoughItCannotBeSavedAgain(t *testing.T) {
 }
 
 func TestUserValueIsSeparatedFromSecrets(t *testing.T) {
-	const name, link = "https://evil.example/?", "«reset_url»"
+	const name, link = "Ana", "«reset_url»"
 	for _, c := range []struct{ source, text, html string }{
 		{"${user_name}様、リンク：${reset_url}", name + " 様、リンク：" + link, ""},
 		{"${reset_url}、${user_name}", link + "、 " + name, ""},

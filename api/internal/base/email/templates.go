@@ -167,7 +167,7 @@ func (t *Templates) Render(m *Message) (Rendered, error) {
 		return renderAppTemplate(m)
 	}
 	p := t.mails[m.Key]
-	line := func(name string) string { return oneLine(m.Variables[name]) }
+	line := func(name string) string { return k.displayValue(name, m.Variables[name]) }
 	markup := func(name string) string { return html.EscapeString(line(name)) }
 
 	r := Rendered{Subject: strings.TrimSpace(oneLine(p.subject.fill(line)))}
