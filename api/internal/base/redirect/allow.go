@@ -29,7 +29,8 @@ type rule struct {
 //
 //   - a host, such as "app.example.org" or "localhost:3000", which permits HTTP and HTTPS
 //   - a custom scheme, such as "myapp:"
-//   - a URI, such as "https://example.org/app", which also permits the paths below it
+//   - a URI, such as "https://example.org/app" or "com.example.app:/callback", which also permits
+//     the paths below it
 //
 // A host does not match its subdomains. An empty list permits nothing.
 func ParseAllow(entries []string) (Allow, error) {
@@ -80,7 +81,7 @@ func parseRule(entry string) (rule, error) {
 		}
 		return rule{}, fmt.Errorf("invalid scheme: %w", errOrPath(u, err))
 	}
-	if !strings.Contains(entry, "://") {
+	if !strings.HasPrefix(rest, "/") {
 		u, err := parse("https://" + entry)
 		if err != nil || u.Path != "" || u.RawQuery != "" {
 			return rule{}, fmt.Errorf("entry must be a host, a scheme or a URI: %w", errOrPath(u, err))

@@ -86,7 +86,7 @@ func TestAddresses(t *testing.T) {
 }
 
 func TestAllow(t *testing.T) {
-	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example", "https://example.org/a%2Fb", "local:///cb", "root:///"})
+	allow, err := ParseAllow([]string{"App.example.org", "localhost:3000", "myapp:", "https://example.org/app/", "other://cb", "secure.example:443", "link.example", "https://example.org/a%2Fb", "local:///cb", "root:///", "com.example.app:/callback"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,6 +112,9 @@ func TestAllow(t *testing.T) {
 		"http://localhost/cb":                     false,
 		"local:///cb/x":                           true,
 		"local://evil/cb":                         false,
+		"com.example.app:/callback":               true,
+		"com.example.app:/other":                  false,
+		"com.example.app://evil.example/callback": false,
 		"root:/x":                                 true,
 		"root://evil/x":                           false,
 		"myapp:anything":                          true,
