@@ -45,6 +45,9 @@ type Writers struct {
 	// DeleteDevice is like DeleteReceipt, but also keeps a device that the rules protect from its
 	// deleted user.
 	DeleteDevice func(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) (done bool, err error)
+	// OwnsDevice reports whether the rules let a deleted user update and delete a device. done is
+	// false if it leaves the decision to a later command.
+	OwnsDevice func(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) (owns, done bool, err error)
 }
 
 // DropDeleted removes the edges and list entries of deleted entities, until the quota is used or

@@ -32,6 +32,10 @@ type erasure struct {
 	device, last entity.Seq
 }
 
+// erasesAllReceipts is the first protocol in which an erasure that deletes a device also deletes the
+// receipts that predate the user's link to it.
+const erasesAllReceipts = 15
+
 // searchPage is the number of keys that an erasure lists at a time.
 const searchPage = 64
 
@@ -198,8 +202,7 @@ func (x *erasure) releaseDevice(link *Edge) (done bool, err error) {
 	return true, err
 }
 
-// deleteDevice deletes the receipts of a linked device, and then the device. Receipts that predate
-// the link remain, because any user who knows the UUID of a device can link it.
+// deleteDevice deletes the receipts of a linked device, and then the device.
 func (x *erasure) deleteDevice(link *Edge) (done bool, err error) {
 	end := link.Target
 	finder := x.store.finder
@@ -214,8 +217,8 @@ func (x *erasure) deleteDevice(link *Edge) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	first, err := x.store.readFirstReceipt(link)
-	if err != nil {
+	first, done, err := x.firstErasedReceipt(link, &device)
+	if err != nil || !done {
 		return false, err
 	}
 	done, err = x.search(end.Seq, receipts, "deviceid", device.ID, func(seq entity.Seq) (bool, error) {
@@ -238,6 +241,25 @@ func (x *erasure) deleteDevice(link *Edge) (done bool, err error) {
 	}
 	x.quota.Bytes -= len(device.JSON)
 	return x.writers.DeleteDevice(devices, &device, x.user, x.userID)
+}
+
+// firstErasedReceipt returns the sequence number from which the receipts of a linked device are
+// deleted. A link does not prove ownership, so a device that the rules protect from the user keeps
+// the receipts that predate the link. done is false if a later command must decide.
+func (x *erasure) firstErasedReceipt(link *Edge, device *entity.Entity) (first entity.Seq, done bool, err error) {
+	first, err = x.store.readFirstReceipt(link)
+	if err != nil || first == 0 || x.store.tx.Protocol < erasesAllReceipts {
+		return first, true, err
+	}
+	devices, err := x.store.finder.OpenByID(link.Target.Collection)
+	if err != nil {
+		return 0, false, err
+	}
+	owns, done, err := x.writers.OwnsDevice(devices, device, x.user, x.userID)
+	if owns {
+		first = 0
+	}
+	return first, done, err
 }
 
 // deleteReceipt deletes a receipt if it belongs to the device.

@@ -332,6 +332,13 @@ func cleanupWriters(setActor edges.ActorWriter, erase func(run func(*Deleter) er
 		DeleteDevice: func(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) (bool, error) {
 			return erase(func(x *Deleter) error { return x.deleteDevice(c, e, user, userID) })
 		},
+		OwnsDevice: func(c *catalog.Collection, e *entity.Entity, user entity.End, userID entity.ID) (owns, done bool, err error) {
+			done, err = erase(func(x *Deleter) (err error) {
+				owns, err = x.writer.rules.AllowsErasure(user, userID, c, e)
+				return err
+			})
+			return owns, done, err
+		},
 	}
 }
 
