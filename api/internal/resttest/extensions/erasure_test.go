@@ -95,8 +95,8 @@ func TestDeletedUserDestroysOnlyOwnDeviceData(t *testing.T) {
 			s.AsAdmin("DELETE", "/users/mal", nil)
 			devices := namesIn(s, "devices", "name")
 			receipts := namesIn(s, "receipts", "notifierId")
-			if devices != tc.want || receipts != "phone" {
-				t.Errorf("devices = %q and receipts = %q, want %q and phone", devices, receipts, tc.want)
+			if devices != tc.want || receipts != tc.want {
+				t.Errorf("devices = %q and receipts = %q, want %q for both", devices, receipts, tc.want)
 			}
 		})
 	}
@@ -125,6 +125,22 @@ func TestReusedUUIDDoesNotStopErasure(t *testing.T) {
 	waittest.Until(t, "activities without Ana's name", func() bool {
 		left, _ := s.AsAdmin("GET", "/activities?ql=actor.displayName%3D'Ana'", nil).Get("entities").([]any)
 		return len(left) == 0
+	})
+}
+
+func TestDeletedUserLeavesNoProfileThatWasSentWithoutUUID(t *testing.T) {
+	t.Parallel()
+	s := resttest.ShopIn(apitest.NewWorld(t))
+	s.AsAdmin("POST", "/groups", `{"path":"club"}`)
+	for _, path := range []string{"/activities", "/groups/club/activities", "/groups/club/feed", "/users/me/feed"} {
+		for _, actor := range []string{`{"displayName":"Lee"}`, `{"username":"LEE"}`, `{"email":"lee@example.org"}`, `{"username":"bot"}`} {
+			s.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + path, Token: s.LeeToken, Body: `{"verb":"post","actor":` + actor + `}`})
+		}
+	}
+	s.AsAdmin("DELETE", "/users/lee", nil)
+	waittest.Until(t, "activities without Lee's profile", func() bool {
+		actors := strings.ToLower(namesIn(s, "activities", "actor"))
+		return !strings.Contains(actors, "lee") && strings.Count(actors, "map[username:bot]") == 4
 	})
 }
 

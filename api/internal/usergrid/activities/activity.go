@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
 	"github.com/trellisdb/trellis/internal/casefold"
@@ -11,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -63,6 +65,42 @@ func fillActor(doc *document.Document, poster *entity.Entity) error {
 	}
 	doc.SetAs("actor", actor)
 	return nil
+}
+
+// identifyActor adds the caller's UUID to an actor that has none and names no other user, because
+// the deletion of an account finds its profile only by that UUID.
+func identifyActor(doc *document.Document, caller *auth.Principal) {
+	if !doc.Has("actor") {
+		return
+	}
+	actor := doc.Value("actor")
+	username, _ := jsontext.FindText(actor, "username")
+	email, _ := jsontext.FindText(actor, "email")
+	namesUser := username != "" || email != ""
+	namesCaller := account.Same(username, caller.Username) || account.Same(email, caller.Email)
+	if namesCaller || !namesUser {
+		doc.SetAs("actor", setDefaultString(actor, "uuid", caller.ID.String()))
+	}
+}
+
+// checkActor rejects an actor whose UUID is not that of the publishing user, which is zero for a
+// guest. It applies only to the users and guests of an owner application.
+func checkActor(c *entities.Call, doc *document.Document, publisher entity.ID) error {
+	namesOther := false
+	for m := range jsontext.Members(doc.Value("actor")) {
+		if m.Is("uuid") {
+			id, _ := m.Text()
+			namesOther = namesOther || !strings.EqualFold(id, publisher.String())
+		}
+	}
+	if !namesOther || c.Req.Access.Everything() || c.Req.Principal.IsLimitedKey() {
+		return nil
+	}
+	isOwner, err := c.IsOwnerApplication()
+	if err != nil || !isOwner {
+		return err
+	}
+	return fault.New(fault.ForbiddenOperation, "actor.uuid must be omitted, or be the UUID of the user who publishes the activity").WithProperty("actor")
 }
 
 // fillFromUser adds the user's UUID and email address to actor if they are missing. If allFields is

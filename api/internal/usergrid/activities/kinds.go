@@ -26,8 +26,15 @@ func Kinds() []entities.Kind {
 // hooks implements the special behavior of the activities collection.
 type hooks struct{}
 
-func (hooks) BeforeCreate(_ *entities.Call, doc *document.Document, item *command.NewEntity) error {
-	return prepareNewActivity(doc, item.Created, nil)
+func (hooks) BeforeCreate(c *entities.Call, doc *document.Document, item *command.NewEntity) error {
+	if err := prepareNewActivity(doc, item.Created, nil); err != nil {
+		return err
+	}
+	user, isUser := c.Req.User()
+	if isUser && !c.Req.Access.Everything() {
+		identifyActor(doc, c.Req.Principal)
+	}
+	return checkActor(c, doc, user)
 }
 
 func (hooks) BeforeUpdate(_ *entities.Call, doc *document.Document, _ *command.Target) error {

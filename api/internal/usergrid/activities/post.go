@@ -49,7 +49,10 @@ func postToOutbox(c *entities.Call, v *storage.View, p *entities.Posting) (func(
 			return nil, err
 		}
 		p.Items.BeforeCreate = func(doc *document.Document, item *command.NewEntity) error {
-			return prepareNewActivity(doc, item.Created, &user)
+			if err := prepareNewActivity(doc, item.Created, &user); err != nil {
+				return err
+			}
+			return checkActor(c, doc, user.ID)
 		}
 	}
 	return func() (*wire.Response, error) { return post(c, p, by) }, nil
