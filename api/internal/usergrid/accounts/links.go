@@ -4,6 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"net/netip"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -28,6 +31,29 @@ func (s *Accounts) newLink(app entity.AppID, record entity.Token, created int64)
 	token, text := auth.NewEmailToken(s.tokenKey, app, created, entropy)
 	record.Created, record.Expires = created, created+linkLifetime.Milliseconds()
 	return text, command.PutToken{Hash: token.Hash, Token: record}, nil
+}
+
+// linkBase returns the base URL of emailed links. Without a configured one, it accepts only a site's
+// host or a loopback host from the request, because a client could otherwise direct another user's
+// token to its own server. For any other host it returns "", so that a link is only a path.
+func (c *Call) linkBase() string {
+	base := c.Req.BaseURL()
+	app := c.Req.App
+	isConfigured := c.Accounts.BaseURL != "" || (app != nil && app.BaseURL != "")
+	if isConfigured || c.Req.IsSite() || isLoopbackURL(base) {
+		return base
+	}
+	return ""
+}
+
+// isLoopbackURL reports whether text consists of a scheme and a host that is the client's machine.
+func isLoopbackURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || text != u.Scheme+"://"+u.Host {
+		return false
+	}
+	ip, _ := netip.ParseAddr(u.Hostname()) // The zero address of a host name is not a loopback address.
+	return ip.IsLoopback() || strings.HasSuffix("."+u.Hostname(), ".localhost")
 }
 
 // TokenRecord is the stored record of a token, together with its application and hash.

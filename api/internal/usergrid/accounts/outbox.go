@@ -163,7 +163,7 @@ func (o *Outbox) Link(record entity.Token, path string) string {
 		return ""
 	}
 	o.Add(op)
-	return o.Call.Req.BaseURL() + path + "?token=" + text
+	return o.Call.linkBase() + path + "?token=" + text
 }
 
 // MailSubject is the account that an email is about, with the context needed to build its links.
@@ -241,7 +241,7 @@ func (o *Outbox) LinkTo(p *MailSubject, purpose entity.TokenPurpose, page, addre
 
 // ResetMail adds a password reset email to the outbox.
 func (o *Outbox) ResetMail(p *MailSubject) {
-	variables := map[string]string{"user_uuid": p.ID.String(), "reset_url_base": o.Call.Req.BaseURL() + p.path + "/resetpw"}
+	variables := map[string]string{"user_uuid": p.ID.String(), "reset_url_base": o.Call.linkBase() + p.path + "/resetpw"}
 	if p.App != entity.Management {
 		variables["application_id"] = o.Call.Req.App.ID.String()
 	}
