@@ -27,6 +27,9 @@ func mayJoin(c *entities.Call, v *storage.View, o *Owner, r *relation, row *quer
 	if err := checkAccess(c, v, o, r, auth.Post, r.typ, row); err != nil {
 		return err
 	}
+	if err := checkJoiningUser(c, v, o, r, row); err != nil {
+		return err
+	}
 	if !needsGrantCheck(c, o, r) {
 		return nil
 	}
@@ -50,6 +53,18 @@ func mayJoin(c *entities.Call, v *storage.View, o *Owner, r *relation, row *quer
 		return nil // A new role or group has no permissions yet.
 	}
 	return authorizeGrant(c, v, grantor, grantee != nil && c.Reader().IsCaller(grantee.typ, grantee.id))
+}
+
+// checkJoiningUser calls [entities.Call.CheckGrantee] if an existing user joins a role or a group.
+func checkJoiningUser(c *entities.Call, v *storage.View, o *Owner, r *relation, row *query.Row) error {
+	switch {
+	case o.typ.Grantee == schema.NoGrantee || r.typ.Grantee == schema.NoGrantee:
+	case o.typ.Grantee == schema.User:
+		return c.CheckGrantee(v, o.id)
+	case r.typ.Grantee == schema.User && row != nil:
+		return c.CheckGrantee(v, row.Entity.ID)
+	}
+	return nil
 }
 
 // mayLeave checks that the caller may remove a membership. This requires permission for both paths

@@ -94,6 +94,11 @@ func canonicalForm(text string) string {
 // addPermissions grants the requested permissions to a user, group or role, skipping any that it
 // already holds in an equivalent form. Existing permissions keep their original spelling.
 func (h *Handlers) addPermissions(c *entities.Call, o *connections.Owner, held, permissions []string) error {
+	if o.Type().Grantee == schema.User {
+		if err := c.Read(func(v *storage.View) error { return c.CheckGrantee(v, o.ID()) }); err != nil {
+			return err
+		}
+	}
 	byForm := groupByCanonicalForm(held)
 	op := command.SetPermissions{Collection: o.Type().Collection, Owner: o.ID()}
 	for _, text := range permissions {
