@@ -75,7 +75,12 @@ test('verification, password reset and password change', async () => {
   await app.resetPassword(link, 'third-one')
   assert.equal(app.user, undefined)
   await assert.rejects(app.resetPassword(link, 'fourth-one'), client.InvalidError)
-  await admin.users.update(await app.signIn(email, 'third-one'), { disabled: true })
+  const user = await app.signIn(email, 'third-one')
+  assert.equal(await app.isEmailVerified(), true)
+  const other = await admin.users.create({ username: 'other', email: 'other@example.org' })
+  await admin.users.update(other, { confirmed: true })
+  assert.equal(await admin.isEmailVerified(other.uuid), false)
+  await admin.users.update(user, { disabled: true })
   await assert.rejects(app.signIn(email, 'third-one'), { code: 'user_disabled' })
 })
 

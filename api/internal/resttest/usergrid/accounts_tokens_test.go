@@ -402,7 +402,7 @@ func TestTokensOfInactiveUsersAreRejected(t *testing.T) {
 	lee := "/acme/shop/users/lee"
 	w.Usable(w.Acme.User, "/acme/shop/users/me")
 	w.OK(apitest.Call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: apitest.Object{"disabled": true}})
-	w.Rejected("401 authentication", apitest.Call{Path: "/acme/shop/users/me", Token: w.Acme.User})
+	w.Rejected("401 auth_invalid", apitest.Call{Path: "/acme/shop/users/me", Token: w.Acme.User})
 	login := apitest.Call{Method: "POST", Path: "/acme/shop/token", Body: apitest.Object{"grant_type": "password", "username": "lee", "password": "pw4lee"}}
 	if a := w.Rejected("400 invalid_grant", login); a.Str("error_description") != "user disabled" {
 		t.Error(a.Text)
@@ -413,6 +413,8 @@ func TestTokensOfInactiveUsersAreRejected(t *testing.T) {
 	}
 	w.Rejected("400 invalid_grant", apitest.Call{Path: lee + "/token", Token: w.Acme.Owner})
 	w.OK(apitest.Call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: apitest.Object{"activated": true}})
+	w.Rejected("401 auth_invalid", apitest.Call{Path: "/acme/shop/users/me", Token: w.Acme.User})
+	w.Acme.User = w.OK(login).Str("access_token")
 	w.Usable(w.Acme.User, "/acme/shop/users/me")
 	w.OK(apitest.Call{Method: "DELETE", Path: lee, Token: w.Acme.Owner})
 	w.Rejected("401 auth_bad_access_token", apitest.Call{Path: "/acme/shop/users/me", Token: w.Acme.User})
