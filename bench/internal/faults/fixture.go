@@ -50,7 +50,7 @@ var fixtureWrites = []fixtureRequest{
 	{"app", "POST", "{app}/memos", wideNote()},
 	{"app", "POST", "{app}/items/lamp/beside/items/chair", ""},
 	{"app", "POST", "{app}/events", `{"timestamp":1499817600000,"category":"ads","counters":{"clicks":5,"errors.db":1}}`},
-	{"app", "POST", "{app}/users", `[{"username":"ann","password":"pw4ann","email":"ann@example.com"},{"username":"bob","password":"pw4bob"}]`},
+	{"app", "POST", "{app}/users", `[{"username":"ann","password":"secret-ann","email":"ann@example.com"},{"username":"bob","password":"secret-bob"}]`},
 	{"app", "POST", "{app}/roles", `{"name":"editors","title":"Editors"}`},
 	{"app", "POST", "{app}/roles/editors/permissions", `{"permission":"get,put:/items/*"}`},
 	{"app", "POST", "{app}/roles/editors/users/ann", ""},
@@ -61,7 +61,7 @@ var fixtureWrites = []fixtureRequest{
 	{"app", "POST", "{app}/notifiers", `{"name":"bell","provider":"noop"}`},
 	{"app", "POST", "{app}/devices", `{"name":"phone","bell.notifier.id":"a token"}`},
 	{"root", "POST", "/management/orgs/{org}/apps", `{"name":"closed","access":"owner"}`},
-	{"root", "POST", "/management/orgs/{org}/users", `{"username":"eve","name":"Eve","email":"eve@example.com","password":"pw4eve"}`},
+	{"root", "POST", "/management/orgs/{org}/users", `{"username":"eve","name":"Eve","email":"eve@example.com","password":"secret-eve"}`},
 	{"root", "POST", "/management/orgs/{org}/apps/{name}/webhooks", `{"url":"https://example.com/hook","collection":"items","ql":"price > 5"}`},
 	{"root", "POST", "/management/orgs/{org}/apps/{name}/exports", `{"collection":"items","format":"csv","ql":"price > 5"}`},
 	{"root", "POST", "/management/orgs/{org}/apps/{name}/imports", `{"collection":"items","format":"csv","size":100}`},
@@ -190,7 +190,7 @@ func (s *upgradeFixture) signIn(ctx context.Context, username, path string) erro
 	var grant struct {
 		Token string `json:"access_token"`
 	}
-	body := fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"pw4%[1]s"}`, username)
+	body := fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"secret-%[1]s"}`, username)
 	err := s.do(ctx, fixtureRequest{"", "POST", path, body}, &grant)
 	s.callers[username] = "Authorization: Bearer " + grant.Token
 	return err

@@ -49,6 +49,7 @@ func withMovingShop(t *testing.T, test func(*testing.T, *movingShop)) {
 				m.nodes = apitest.StartSimulatedCluster(t, 3, func(c *server.Config) {
 					c.Node.Secret, c.Node.Replication = []byte("a secret that only the tests know"), replicas
 					c.Functions.Organizations, c.CheckPush, c.Management.NewApplications = []string{"*"}, nil, "owner"
+					c.Accounts.ExplicitMinLength = true
 					c.Node.BeforeMoveStep = func(ctx context.Context, _ entity.Move, step node.MoveStep) {
 						m.step.Store(string(step))
 						m.pass(ctx, string(step))

@@ -86,7 +86,7 @@ func TestClearDeletesAChainOrFails(t *testing.T) {
 
 func newShopWithTeams(t *testing.T) *resttest.Shop {
 	s := resttest.ShopIn(apitest.NewWorld(t))
-	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/config?allowDestructive=true", Token: s.AdminToken, Body: `{"version":1,"access":"owner","teams":{}}`})
+	s.OK(apitest.Call{Method: "PUT", Path: resttest.ShopManagement + "/config?allowDestructive=true", Token: s.AdminToken, Body: `{"version":1,"access":"owner","teams":{},"auth":{"signIn":{"pins":true}}}`})
 	return s
 }
 
