@@ -123,6 +123,7 @@ func (c *crashingNode) wantStopped(crashes int) *node.Node {
 func (c *crashingNode) wantRunning(entities uint64) {
 	c.t.Helper()
 	n := c.start()
+	waittest.Until(c.t, "the replica has started", func() bool { return n.CheckLocal(c.app) == nil })
 	if got := count(c.t, n, c.app); got != entities {
 		c.t.Errorf("got %d entities, want %d", got, entities)
 	}
@@ -136,10 +137,11 @@ func (c *crashingNode) wantRunning(entities uint64) {
 func TestRepairDiscardsAnEntryThatEndsTheProcess(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		c := newCrashingNode(t, "kept", "poison", "later")
-		c.crashAt("poison", useMemory, nil)
-		c.crashAt("poison", useMemory, nil)
-		stop(t, c.wantStopped(2))
-		n := c.wantStopped(2)
+		for range 3 {
+			c.crashAt("poison", useMemory, nil)
+		}
+		stop(t, c.wantStopped(3))
+		n := c.wantStopped(3)
 		waittest.Pass(2 * time.Second)
 		plan := mustRepair(t, n, accept)
 		if plan.Discarded == "" || !strings.Contains(plan.Losses[0], "--entry-retries") {
@@ -159,10 +161,11 @@ func TestOperatorRetriesAnEntryThatEndsTheProcess(t *testing.T) {
 			n.Propose(t.Context(), c.app, create("poison"))
 		})
 		c.crashAt("poison", useMemory, nil)
-		stop(t, c.wantStopped(2))
-		c.cfg.EntryRetries = 1
 		c.crashAt("poison", nil, nil)
 		stop(t, c.wantStopped(3))
+		c.cfg.EntryRetries = 1
+		c.crashAt("poison", nil, nil)
+		stop(t, c.wantStopped(4))
 		c.cfg.EntryRetries = 2
 		c.wantRunning(2)
 	})
@@ -175,7 +178,8 @@ func TestRetryDoesNotDependOnTheCrashCount(t *testing.T) {
 			c.crashAt("poison", nil, nil)
 		}
 		c.crashAt("poison", useMemory, nil)
-		stop(t, c.wantStopped(4))
+		c.crashAt("poison", nil, nil)
+		stop(t, c.wantStopped(5))
 		c.cfg.EntryRetries = 1
 		c.crashAt("poison", nil, nil)
 		c.cfg.EntryRetries = 2
@@ -217,6 +221,7 @@ func TestBackgroundReplayIsNotBlamedForMemory(t *testing.T) {
 			time.Sleep(6 * time.Second) // The node has started in the meantime.
 			useMemory()
 		}, nil)
+		c.crashAt("slow", nil, nil)
 		c.wantRunning(2)
 	})
 }
@@ -224,7 +229,7 @@ func TestBackgroundReplayIsNotBlamedForMemory(t *testing.T) {
 func TestOrderlyStopKeepsTheCrashCount(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		c := newCrashingNode(t, "kept", "poison")
-		for range 3 {
+		for range 5 {
 			c.crashAt("poison", nil, nil)
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
@@ -234,7 +239,7 @@ func TestOrderlyStopKeepsTheCrashCount(t *testing.T) {
 			}
 		}
 		c.crashAt("poison", nil, nil)
-		c.wantStopped(4)
+		c.wantStopped(6)
 	})
 }
 
@@ -247,6 +252,54 @@ func TestUnrelatedKillsStopNoReplica(t *testing.T) {
 		}
 		c.wantRunning(3)
 	})
+}
+
+// killEarly starts the node, and kills it at the named entry or after a second, whichever is first.
+// It reports whether the node has attempted the entry.
+func (c *crashingNode) killEarly(name string, before func()) (attempted bool) {
+	killed := make(chan *storagetest.Disk, 1)
+	c.cfg.BeforeCommand = func(cmd *command.Command) {
+		if creates(cmd, name) {
+			before()
+			killed <- c.copyDisk()
+		}
+	}
+	n := c.start()
+	waittest.Pass(time.Second)
+	attempted = len(killed) > 0
+	if !attempted {
+		killed <- c.copyDisk()
+	}
+	if got := count(c.t, n, c.other); got != 1 {
+		c.t.Errorf("the other partition has %d entities, want 1", got)
+	}
+	stop(c.t, n)
+	c.disk = <-killed
+	c.cfg.BeforeCommand = nil
+	return attempted
+}
+
+func TestValidEntryIsAppliedAfterManyEarlyKills(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before   func()
+		attempts int
+	}{"small": {func() {}, 4}, "large": {useMemory, 2}} {
+		t.Run(name, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
+				c := newCrashingNode(t, "kept", "valid")
+				attempts := 0
+				for range 10 {
+					if c.killEarly("valid", tc.before) {
+						attempts++
+					}
+				}
+				if attempts != tc.attempts {
+					t.Errorf("%d starts have attempted the entry, want %d", attempts, tc.attempts)
+				}
+				c.wantRunning(2)
+			})
+		})
+	}
 }
 
 func TestSystemReplicaIsNeverStopped(t *testing.T) {

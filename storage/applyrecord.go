@@ -26,9 +26,12 @@ type ApplyRecord struct {
 	// Crashes is the number of consecutive processes that have ended in these entries. It includes
 	// the process that writes the record, which removes the record if it survives.
 	Crashes int `json:"crashes"`
-	// Blamed reports that there is evidence against the entry: it has used much memory, or the Go
-	// runtime has reported a fatal error.
+	// Delayed is the number of those processes that had postponed the entry, and had run without it.
+	Delayed int `json:"delayed,omitempty"`
+	// Blamed reports that the Go runtime has reported a fatal error during the entry.
 	Blamed bool `json:"blamed,omitempty"`
+	// Large reports that the entry has used much memory.
+	Large bool `json:"large,omitempty"`
 	// Fatal reports that the node has decided not to attempt the entry again.
 	Fatal bool `json:"fatal,omitempty"`
 	// Retries is the operator's retry setting in the process that has written the record.

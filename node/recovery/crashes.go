@@ -22,12 +22,11 @@ import (
 // docs/design/repair.md#entries-that-end-the-process.
 
 const (
-	// An entry is fatal after blamedCrashes consecutive crashes if there is evidence against it.
-	// Without evidence, the crashes may be unrelated kills, so it takes unexplainedCrashes.
-	blamedCrashes      = 2
-	unexplainedCrashes = 4
-	// blamedBytes is the growth of the heap and the stacks that counts as evidence against an entry.
-	blamedBytes = 256 << 20
+	// retryDelay is the time for which a node runs without a postponed entry. It doubles after a
+	// crash in such an attempt.
+	retryDelay = 15 * time.Second
+	// largeBytes is the growth of the heap and the stacks from which an entry counts as large.
+	largeBytes = 256 << 20
 	// memoryInterval is the interval at which that growth is measured.
 	memoryInterval = 10 * time.Millisecond
 	// batchEntries is the number of entries that are applied together unless they are suspect.
@@ -36,13 +35,28 @@ const (
 	slowBatch = 250 * time.Millisecond
 )
 
+// attemptLimits returns the numbers of crashes that an entry may cause: first while the node
+// starts, and then after a delay. A kill during a start always hits some entry, so only the
+// runtime's report, or a crash after the node has run without the entry, shows that the entry is
+// the cause.
+func attemptLimits(r storage.ApplyRecord) (immediate, delayed int) {
+	switch {
+	case r.Blamed:
+		return 2, 0
+	case r.Large:
+		return 2, 1
+	}
+	return 4, 2
+}
+
 // Resume applies the entries at which the previous process has ended, if a [storage.ApplyRecord]
 // names any. Until the context alone is canceled, nothing else may run on the node, so that another
 // crash can be attributed to one entry. After that, Resume collects no evidence against an entry.
 //
-// If an entry has ended too many processes, Resume marks its record as fatal instead. It attempts a
-// fatal entry again if retries is higher than in the previous call. An entry of the system
-// partition is never fatal, because the node cannot run without it.
+// If several processes have ended in an entry, Resume postpones it, and finally marks its record as
+// fatal instead of applying it; see [attemptLimits]. It attempts such an entry immediately if
+// retries is higher than in the previous call. An entry of the system partition is never postponed
+// or fatal, because the node cannot run without it.
 func (s *Survivor) Resume(ctx, alone context.Context, number uint32, retries int) error {
 	p := s.Partition
 	suspect, found, err := s.Store.ApplyRecord(p, number)
@@ -66,29 +80,37 @@ func (s *Survivor) Resume(ctx, alone context.Context, number uint32, retries int
 		return s.Store.RemoveApplyRecord(p)
 	}
 
-	limit := unexplainedCrashes
-	if suspect.Blamed {
-		limit = blamedCrashes
-	}
+	immediate, delayed := attemptLimits(suspect)
+	isDelayed := false
 	log := s.Log.With("partition", p, "first", suspect.First, "last", suspect.Last, "crashes", suspect.Crashes)
 	switch {
-	case p == entity.System && suspect.Crashes >= limit:
+	case suspect.Crashes < immediate:
+		log.Warn("the previous process ended while applying log entries; applying them before the node starts")
+	case p == entity.System:
 		log.Error("a log entry of the system partition ends the process repeatedly; retrying", "command", suspect.Command,
 			"see", "docs/operations/runbooks/repair-a-partition.md#a-command-ends-the-process")
-	case suspect.Crashes >= limit && retries > suspect.Retries:
+	case retries > suspect.Retries:
 		log.Warn("retrying a log entry that has ended the process repeatedly")
-	case suspect.Crashes >= limit:
+	case suspect.Delayed >= delayed:
 		suspect.Fatal = true
 		suspect.Retries = retries
 		return s.Store.SetApplyRecord(p, suspect, true)
 	default:
-		log.Warn("the previous process ended while applying log entries; applying them before the node starts")
+		delay := retryDelay << suspect.Delayed
+		log.Warn("several processes ended while applying a log entry; starting without its replica, and retrying", "backoff", delay)
+		if s.OnDelay != nil {
+			s.OnDelay()
+		}
+		if !backoff.Sleep(ctx, delay) {
+			return ctx.Err()
+		}
+		isDelayed = true
 	}
 
 	if err := s.Store.RemoveApplyRecord(p); err != nil { // The file may end with a crash report.
 		return err
 	}
-	r := recordedReplay{Survivor: s, number: number, suspect: suspect, alone: alone, retries: retries}
+	r := recordedReplay{Survivor: s, number: number, suspect: suspect, alone: alone, retries: retries, isDelayed: isDelayed}
 	r.update(false, func(current *storage.ApplyRecord) { *current = suspect })
 	err = r.run(ctx, suspect.Last)
 	if ctx.Err() != nil {
@@ -107,9 +129,10 @@ type recordedReplay struct {
 	number uint32 // replica number
 
 	// Only [Survivor.Resume] sets the following fields.
-	suspect storage.ApplyRecord // record of the previous process
-	alone   context.Context
-	retries int
+	suspect   storage.ApplyRecord // record of the previous process
+	alone     context.Context
+	retries   int
+	isDelayed bool // whether the suspect entry has been postponed
 
 	mu struct {
 		sync.Mutex
@@ -152,8 +175,13 @@ func (r *recordedReplay) step(index uint64, apply func(through uint64) error) er
 	if r.isSuspect(index) {
 		next.Last = index
 		next.Crashes += r.suspect.Crashes
+		next.Delayed = r.suspect.Delayed
 		next.Blamed = r.suspect.Blamed
+		next.Large = r.suspect.Large
 		next.Retries = r.retries
+		if r.isDelayed {
+			next.Delayed++
+		}
 	}
 	r.update(false, func(current *storage.ApplyRecord) { *current = next })
 	if r.isSuspect(index) && r.alone.Err() == nil {
@@ -199,7 +227,7 @@ func (r *recordedReplay) update(sync bool, change func(*storage.ApplyRecord)) {
 	}
 }
 
-// collectEvidence blames the current entry for a fatal error or a growth of memory, until stop is
+// collectEvidence adds a fatal error or a growth of memory to the current record, until stop is
 // called or r.alone is canceled. Both concern the whole process.
 func (r *recordedReplay) collectEvidence() (stop func()) {
 	stopCapturing := r.Store.CaptureCrash(r.Partition)
@@ -215,16 +243,16 @@ func (r *recordedReplay) collectEvidence() (stop func()) {
 	}
 }
 
-// watchMemory blames the current entry if memory grows by blamedBytes before stop is called.
+// watchMemory marks the current entry as large if memory grows by largeBytes before stop is called.
 func (r *recordedReplay) watchMemory() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	limit := memoryInUse() + blamedBytes
+	limit := memoryInUse() + largeBytes
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for backoff.Sleep(ctx, memoryInterval) {
 			if memoryInUse() >= limit {
 				// Sync, because a lack of memory can also end the whole machine.
-				r.update(true, func(current *storage.ApplyRecord) { current.Blamed = true })
+				r.update(true, func(current *storage.ApplyRecord) { current.Large = true })
 				return
 			}
 		}

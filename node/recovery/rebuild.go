@@ -28,6 +28,9 @@ type Survivor struct {
 	Partition     entity.Partition
 	Log           *slog.Logger
 	BeforeCommand func(*command.Command) // see [raftfsm.Config.BeforeCommand]
+	// OnDelay, which may be nil, is called when Resume postpones an entry. The node must then start
+	// without the replica.
+	OnDelay func()
 	// Adjust corrects the state after the replay, without the log. It must be repeatable.
 	Adjust func(*storage.State) error
 	// MayDiscard returns an error if a failing entry must be kept.
