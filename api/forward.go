@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -47,8 +48,19 @@ const (
 // These errors guarantee that a forwarded request had no effect.
 var (
 	errUnreachable = errors.New("failed to connect to node")
+	errSlowDial    = fmt.Errorf("%w in time", errUnreachable)
 	errDeclined    = errors.New("node declined the forwarded request")
 )
+
+// dialError returns the error for a dial with ctx that has failed with err. The result wraps
+// errUnreachable, and also errSlowDial if the dial has timed out.
+func dialError(ctx context.Context, err error) error {
+	// A connection can notice the deadline just before the context does.
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %w", errSlowDial, err)
+	}
+	return fmt.Errorf("%w: %w", errUnreachable, err)
+}
 
 // peers holds the HTTP clients used to reach other nodes.
 type peers struct {
@@ -71,6 +83,7 @@ type dialFunc func(ctx context.Context, node string) (net.Conn, error)
 type dialGroup struct {
 	slots  chan struct{}
 	failed chan struct{} // closed when a dial fails, so that waiting dials do not time out in turn
+	err    error         // error of that dial; set before failed is closed
 }
 
 // dial connects to a node. Its error wraps errUnreachable.
@@ -89,7 +102,7 @@ func (p *peers) dial(ctx context.Context, node string, dial dialFunc) (net.Conn,
 	case g.slots <- struct{}{}:
 		defer func() { <-g.slots }()
 	case <-g.failed:
-		return nil, errUnreachable
+		return nil, g.err
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.dialTimeout)
 	defer cancel()
@@ -97,13 +110,15 @@ func (p *peers) dial(ctx context.Context, node string, dial dialFunc) (net.Conn,
 	if err == nil {
 		return conn, nil
 	}
+	err = dialError(ctx, err)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.dialing[node] == g {
 		delete(p.dialing, node)
+		g.err = err
 		close(g.failed)
 	}
-	return nil, fmt.Errorf("%w: %w", errUnreachable, err)
+	return nil, err
 }
 
 // isAvoided reports whether a node was recently unreachable or draining.
@@ -368,11 +383,12 @@ func (b clientBody) Close() error { return b.source.CloseBodyStream() }
 // If none does, it returns the error to send to the client.
 //
 // It tries the next node only if there is no risk of applying the request twice. A node may decline
-// the request, for example while a replica is being moved. In that case forwardToAny waits after
-// trying the remaining nodes, and then tries all nodes again.
+// the request, for example while a replica is being moved, or be alive but slow to accept a
+// connection. In these cases forwardToAny waits after trying the remaining nodes, and then tries
+// all nodes again.
 func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, span *tracing.Span, notHereErr error, repeatable bool) error {
 	for round := 1; ; round++ {
-		declined := false
+		mayRecover := false
 		for _, node := range s.peers.order(parts.ForwardTargets(notHereErr)) {
 			out := parts.outgoingRequest(fh, req, span, repeatable)
 			err := s.forwardTo(fh, req, out, parts, node)
@@ -386,13 +402,16 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 				return err
 			case errors.Is(err, errUnreachable):
 				s.peers.avoid(node)
+				if errors.Is(err, errSlowDial) && slices.Contains(parts.LivePeers(), node) {
+					mayRecover = true // The next dial continues the handshake.
+				}
 			// The failed attempt read an unknown amount of the request body, so close the client's
 			// connection.
 			case !repeatable:
 				wire.CloseUnread(fh)
 				return clientErrorOr(err, errInterrupted())
 			case errors.Is(err, errDeclined):
-				declined = true
+				mayRecover = true
 			case req.Method() != "GET": // The write may have been applied, so it must not be retried.
 				return errInterrupted()
 			}
@@ -400,7 +419,7 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 				return notHereErr
 			}
 		}
-		if !declined || round == forwardRounds {
+		if !mayRecover || round == forwardRounds {
 			return notHereErr
 		}
 		select {

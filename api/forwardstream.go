@@ -3,7 +3,6 @@ package api
 import (
 	"bufio"
 	"context"
-	"fmt"
 	"net"
 	"time"
 
@@ -35,7 +34,7 @@ func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, out *
 	conn, err := dial(ctx, node)
 	if err != nil {
 		release()
-		return fmt.Errorf("%w: %w", errUnreachable, err)
+		return dialError(ctx, err)
 	}
 	out.SetConnectionClose()
 	err = conn.SetDeadline(time.Now().Add(s.cfg.RequestTimeout))

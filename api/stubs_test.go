@@ -30,6 +30,7 @@ type stubs struct {
 
 	CheckLocal     func(entity.AppID) error
 	CheckForwarded func() error
+	LivePeers      []string
 	ForwardTargets func(error) []string
 	Dial           func(ctx context.Context, node string) (net.Conn, error)
 	Call           func(ctx context.Context, node, path string, body []byte) ([]byte, error)
@@ -98,7 +99,7 @@ func (stubbed) Replay(*wire.Request, *command.Record) (*wire.Response, error) {
 	return nil, errors.ErrUnsupported
 }
 
-func (stubbed) LivePeers() []string                                           { return nil }
+func (b stubbed) LivePeers() []string                                         { return b.s.LivePeers }
 func (stubbed) FirstPartition(context.Context, entity.AppID) entity.Partition { return 0 }
 func (stubbed) SyncRoutes(context.Context)                                    {}
 func (stubbed) CheckClock() error                                             { return nil }
