@@ -55,7 +55,8 @@ type Config struct {
 	SuperuserPassword string `key:"superuser-password,noflag" help:"the superuser's password; if it is empty, the first start generates one"`
 
 	TLS *tls.Config // TLS configuration of the REST API; nil means plain HTTP
-	// Exposed reports whether other machines can reach the server. It enables warnings.
+	// Exposed reports whether other machines can reach the server. It enables warnings, and keeps
+	// the links of emails out of the log.
 	Exposed bool
 	// Docs holds the files to serve at /docs, under their paths in the repository. It may be nil.
 	Docs fs.FS
@@ -162,7 +163,8 @@ func (c *Config) setDefaults() (err error) {
 		}
 	}
 	if c.EmailSender == nil {
-		if c.EmailSender, err = email.NewSender(c.Email, c.Log); err != nil {
+		c.EmailSender, err = email.NewSender(c.Email, c.Exposed, c.Log)
+		if err != nil {
 			return err
 		}
 	}

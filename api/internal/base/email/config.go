@@ -15,8 +15,8 @@ type Config struct {
 }
 
 // NewSender returns a sender that delivers to an SMTP server or a spool directory. If neither is
-// configured, the sender writes emails to the log.
-func NewSender(cfg Config, log *slog.Logger) (Sender, error) {
+// configured, the sender writes emails to the log, without their links if the server is exposed.
+func NewSender(cfg Config, isExposed bool, log *slog.Logger) (Sender, error) {
 	var overrides fs.FS
 	if cfg.TemplateDir != "" {
 		overrides = os.DirFS(cfg.TemplateDir)
@@ -30,5 +30,7 @@ func NewSender(cfg Config, log *slog.Logger) (Sender, error) {
 	case cfg.SpoolDir != "":
 		return NewSpool(cfg.SpoolDir, cfg.From, t)
 	}
-	return NewLog(log, t), nil
+	sender := NewLog(log, t)
+	sender.HideLinks = isExposed
+	return sender, nil
 }

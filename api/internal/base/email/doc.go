@@ -20,8 +20,8 @@
 //
 //   - [SMTP] sends a separate email to each recipient over one connection.
 //   - [Spool] writes the same emails to files for another program to pick up.
-//   - [Log] writes the email's link to the log, so that an installation without an SMTP server is
-//     still usable.
+//   - [Log] writes the email's subject to the log. On a loopback server it adds the link, so that
+//     development needs no SMTP server.
 //
 // The package guarantees the following:
 //

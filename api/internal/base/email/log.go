@@ -7,9 +7,11 @@ import (
 )
 
 // Log is a [Sender] that logs each email's subject and link instead of sending the email. It is
-// intended for installations without an SMTP server. Anyone who can read the log can use the links,
-// so only the operator should have access to it. PINs and other variables are not logged.
+// used by servers without an SMTP server. PINs and other variables are not logged.
 type Log struct {
+	// HideLinks omits the links, with which any reader of the log could take over accounts.
+	HideLinks bool
+
 	log       *slog.Logger
 	templates *Templates
 }
@@ -41,6 +43,10 @@ func (l *Log) Send(ctx context.Context, m *Message) error {
 		to = append(to, Mask(r.Address))
 	}
 	attrs := []slog.Attr{slog.String("mail", string(m.Key)), slog.String("id", m.ID.String()), slog.Any("to", to), slog.String("subject", text.Subject)}
+	if l.HideLinks {
+		l.log.LogAttrs(ctx, slog.LevelWarn, "email discarded; set smtp-host or mail-spool to deliver emails", attrs...)
+		return nil
+	}
 	if text.Link != "" {
 		attrs = append(attrs, slog.String("link", text.Link))
 	}
