@@ -26,6 +26,7 @@ type upgradeFixture struct {
 	team      string            // UUID of a team
 	reads     []fixtureRequest  // the reads that the older version supports
 	scheduled string            // UUID of the scheduled notification
+	upload    string            // path of an unfinished resumable upload
 }
 
 // fixtureRequest is a request sent as a named caller. Its path and body may contain the
@@ -33,7 +34,7 @@ type upgradeFixture struct {
 type fixtureRequest struct{ caller, method, path, body string }
 
 // fixtureWrites lists the requests that create the fixture. They are sent before the upgrade, so
-// the latest release must support all of them. fixture02.go to fixture04.go add more data.
+// the latest release must support all of them. fixture02.go to fixture05.go add more data.
 var fixtureWrites = []fixtureRequest{
 	{"root", "PUT", "{app}/items/_settings", `{"indexes":[["kind","price desc"]],"schema":{"type":"object","properties":{"price":{"type":"number"}}}}`},
 	{"root", "PUT", "{app}/notes/_settings", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}"},"stamp":{"owner":"${user}"}}`},
@@ -148,6 +149,9 @@ func createFixture(ctx context.Context, app client.Application, root string) (*u
 		return nil, err
 	}
 	if err := s.addRelease04(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.addRelease05(ctx); err != nil {
 		return nil, err
 	}
 	var page client.Page
@@ -329,9 +333,12 @@ func (s *upgradeFixture) compare(ctx context.Context, addr string) error {
 }
 
 // verifyResume checks that operations started before the upgrade continue correctly after it. A
-// change feed must return exactly the new change, a retried write must not be applied again, and a
-// scheduled notification must be delivered.
+// resumable upload must finish, a change feed must return exactly the new change, a retried write
+// must not be applied again, and a scheduled notification must be delivered.
 func (s *upgradeFixture) verifyResume(ctx context.Context) error {
+	if err := s.finishUpload(); err != nil {
+		return err
+	}
 	if err := s.do(ctx, fixtureRequest{"ann", "PUT", "{app}/notes/mine", `{"text":"later"}`}, nil); err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func (s *upgradeFixture) addRelease03(ctx context.Context) error {
 	})
 }
 
-// fixtureRename extends fixtureModule03 with a declarative migration, which needs protocol 13.
+// fixtureRename extends fixtureModule03 with a declarative migration.
 const fixtureRename = fixtureModule03 + `
 export const renameRuns = migration({ collection: 'plans', rename: { runs: 'migrated' } })`
 

@@ -52,9 +52,9 @@ func (u *upgrader) Prepare(ctx context.Context) (err error) {
 	return err
 }
 
-// run upgrades the nodes one at a time under load and verifies that the data is
-// unchanged. It then tests downgrading a node, restoring the log archive, and loading a backup and
-// an export that the older version created.
+// Run upgrades the nodes one at a time under load, tests downgrading a node, and verifies that the
+// data is unchanged. It then tests restoring the log archive, and loading a backup and an export
+// that the older version created.
 func (u *upgrader) Run(ctx context.Context) error {
 	oldProtocol, err := u.protocol()
 	if err != nil {
@@ -81,6 +81,10 @@ func (u *upgrader) Run(ctx context.Context) error {
 			}
 		}
 	}
+	// This waits for the new protocol, so that the remaining checks use it.
+	if err := u.verifyDowngrade(ctx, oldProtocol); err != nil {
+		return err
+	}
 	for _, addr := range u.Cluster.Addrs() {
 		if err := u.fixture.compare(ctx, addr); err != nil {
 			return fmt.Errorf("verify data through %s after the upgrade: %w", addr, err)
@@ -88,9 +92,6 @@ func (u *upgrader) Run(ctx context.Context) error {
 	}
 	if err := u.fixture.verifyResume(ctx); err != nil {
 		return fmt.Errorf("verify that pending work resumes after the upgrade: %w", err)
-	}
-	if err := u.verifyDowngrade(ctx, oldProtocol); err != nil {
-		return err
 	}
 	if err := u.verifyFunctions(ctx); err != nil {
 		return fmt.Errorf("run functions after the upgrade: %w", err)
@@ -127,6 +128,7 @@ func (u *upgrader) protocol() (uint32, error) {
 func (u *upgrader) upgrade(ctx context.Context, node int) error {
 	return u.underLoad(ctx, node, func() error {
 		if node > 0 && node == u.Nodes-1 {
+			u.Cluster.SetBinary(u.from)
 			if err := errors.Join(u.Cluster.Kill(node), u.Cluster.Wipe(node), u.Start(ctx)); err != nil {
 				return err
 			}

@@ -34,7 +34,7 @@ func (u *upgrader) verifyUsage(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		files := len(fileContent())
+		files := len(fileContent()) + len(uploadStart+uploadEnd)
 		if q.Counting || q.UsedByFiles != files || q.Used < files+len(wideNote()) {
 			return fmt.Errorf("got %+v, want a completed count with %d bytes of files and at least %d other bytes", q, files, len(wideNote()))
 		}
