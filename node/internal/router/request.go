@@ -62,13 +62,19 @@ func (rt *Router) proposeForRequest(ctx context.Context, p entity.Partition, rou
 	out, err := rt.ProposeIn(ctx, p, cmd)
 	unapplied := out.IsMoved() || len(out.Unvalidated)+len(out.Unhooked) > 0
 	// Extending the lifetime of a journal is harmless to repeat.
-	if unapplied || out.Conflict != nil || cmd.Kind() == command.KindKeepChanges {
+	if unapplied || isRejected(&out) || cmd.Kind() == command.KindKeepChanges {
 		req.AddEffects(-1)
 	}
 	if !unapplied { // After a conflict, the request must read what it conflicted with.
 		req.Served(cmd.App, p, err == nil)
 	}
 	return out, err
+}
+
+// isRejected reports whether an outcome shows that its command has changed nothing. A Timeout
+// replaces the evicted outcome of a command that may have succeeded.
+func isRejected(out *command.Outcome) bool {
+	return out.Fault != nil && out.Fault.Code != fault.Timeout
 }
 
 // wantedCopy identifies the copy of an application that a read needs.

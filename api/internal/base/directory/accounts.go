@@ -3,9 +3,9 @@ package directory
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -72,7 +72,7 @@ func (a *Account) loadProperties(ctx context.Context, e *entity.Entity) {
 // a ServiceResourceNotFound error if the account has been deleted.
 func (d *Directory) ReadProfile(ctx context.Context, a *Account, f func(*storage.View, *entity.Entity) error) error {
 	// The request may have created or changed the account.
-	ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
+	ctx = wire.Latest(ctx)
 	return d.withView(ctx, a.App, func(v *storage.View) error {
 		e, ok, err := find(v, a.App, AccountsCollection(a.App), a.ID)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -31,7 +32,7 @@ type latest struct {
 }
 
 func (l latest) Read(app entity.AppID, f func(*storage.View) error) error {
-	return cluster.Read(entity.WithFreshness(l.ctx, entity.Freshness{Since: time.Now()}), l.node, app, f)
+	return cluster.Read(wire.Latest(l.ctx), l.node, app, f)
 }
 
 func (l latest) Run(by command.Caller, cmd command.Command) (command.Outcome, error) {

@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -32,6 +33,29 @@ func (r *Request) SetLocalApplication(app entity.AppID) {
 func LocalityOf(ctx context.Context) *Locality {
 	l, _ := ctx.Value(localityKey{}).(*Locality)
 	return l
+}
+
+// latestKey is the context key for the requirement that [Latest] has derived from a request's own.
+type latestKey struct{}
+
+// Latest returns a context whose reads reflect all writes that were acknowledged before the call,
+// even if the request allows stale reads.
+//
+// If the application has moved to other nodes after the request's commands were applied, the reads
+// use the copy that was left behind, as if the request had ended just before the move.
+func Latest(ctx context.Context) context.Context {
+	latest := entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
+	if l := LocalityOf(ctx); l == nil || !l.hasOwnFreshness(ctx) {
+		return latest
+	}
+	return context.WithValue(latest, latestKey{}, latest.Value(entity.FreshnessKey{}))
+}
+
+// hasOwnFreshness reports whether the freshness requirement in ctx is the request's, or is derived
+// from it by [Latest].
+func (l *Locality) hasOwnFreshness(ctx context.Context) bool {
+	f := ctx.Value(entity.FreshnessKey{})
+	return f == &l.scope.fresh || f == ctx.Value(latestKey{})
 }
 
 // DownloadContext is like [Request.StreamContext], but its stale reads continue in the copy that a
@@ -67,7 +91,7 @@ func (l *Locality) Origin(app entity.AppID) (p entity.Partition, ok bool) {
 // and the request's own unless another partition has served it. It cannot meet a requirement from
 // [Request.ResetDeadline] or [entity.WithFreshness], which may be later than a write to the target.
 func (l *Locality) IsOriginFresh(ctx context.Context) bool {
-	return l.current.Load() && !l.outdated.Load() && ctx.Value(entity.FreshnessKey{}) == &l.scope.fresh
+	return l.current.Load() && !l.outdated.Load() && l.hasOwnFreshness(ctx)
 }
 
 // Retract implements node.Request.

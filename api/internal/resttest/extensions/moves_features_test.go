@@ -196,7 +196,7 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 			for range m.nodes {
 				rounds++
 				name := fmt.Sprint("n", rounds)
-				m.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/docs", Token: m.LeeToken, Body: []apitest.Object{{"name": name}, {"name": name + "x"}, {"name": name + "f"}}})
+				m.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/docs", Token: m.LeeToken, Body: []apitest.Object{{"name": name}, {"name": name + "x"}, {"name": name + "f"}, {"name": name + "q"}}})
 				user := func(method, path string, body any) apitest.Call {
 					return apitest.Call{Method: method, Path: resttest.ShopPath + path, Token: m.LeeToken, Body: body}
 				}
@@ -206,6 +206,9 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 					keyed, upload, user("POST", "/items", `{"a":1}`), user("POST", "/items", apitest.Object{"large": strings.Repeat("x", 100<<10)}),
 					user("POST", "/reviews", `{"a":1}`), user("PUT", "/docs/"+name, `{"a":1}`), user("DELETE", "/docs/"+name+"x", nil),
 					user("POST", "/users/me/likes/docs/"+name, nil), user("POST", "/_teams", apitest.Object{"name": name}), user("PUT", "/users/me", apitest.Object{name: 1}),
+					user("POST", "/_batch", `{"operations":[{"method":"POST","path":"/notes","body":{"a":1}}]}`), user("PUT", "/docs?ql=name='"+name+"'", `{"b":1}`),
+					user("POST", "/users/me/activities", `{"verb":"post"}`), user("POST", "/devices", `{}`),
+					user("DELETE", "/docs?ql=name='"+name+"q'", nil), user("PUT", "/docs/"+name+"new", `{"a":1}`),
 					user("GET", "/docs?ql=a=1", nil), user("GET", "/docs/_changes", nil),
 					{Method: "POST", Path: resttest.ShopPath + "/users", Body: apitest.Object{"username": name, "password": "pw4" + name}},
 					{Method: "POST", Path: resttest.ShopPath + "/token", Body: `{"grant_type":"password","username":"lee","password":"pw4lee"}`},
@@ -224,9 +227,6 @@ func TestRequestsSucceedDuringAMove(t *testing.T) {
 				for _, c := range calls[i] {
 					clients.Go(func() {
 						a, err := w.Try(c)
-						if gate == "respond" && c.Path == resttest.ShopPath+"/token" && a.Str("error") == "no_quorum" {
-							a, err = w.Try(c) // A sign-in needs the latest account after its write.
-						}
 						if err != nil || a.Status != 200 {
 							t.Errorf("held at %q, node %d: %s %s: %v %s", gate, i, c.Method, c.Path, err, a.Text)
 						}

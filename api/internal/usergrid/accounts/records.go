@@ -2,10 +2,10 @@ package accounts
 
 import (
 	"context"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/directory"
 	"github.com/trellisdb/trellis/api/internal/base/records"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -35,7 +35,7 @@ func (c *Call) SignInRecords() records.Store { return records.Latest(c.Req.Conte
 
 // Latest returns a context whose reads reflect all writes that were acknowledged before the call.
 func Latest(ctx context.Context) context.Context {
-	return entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
+	return wire.Latest(ctx)
 }
 
 // PutOwned returns the change that stores a record with the given owner and value.
