@@ -1,6 +1,7 @@
 // Actions and endpoints.
 import { host, require } from 'trellis:host'
 import { app, connectAs } from 'trellis:app'
+import { optionalToken, rejectSurplus } from 'trellis:arguments'
 import * as client from 'trellis:client'
 import { Rejection, respond, send } from 'trellis:core'
 import { scheduling } from 'trellis:schedule'
@@ -13,7 +14,7 @@ function context(caller) {
     id,
     secrets: Object.freeze(secrets),
     app,
-    collection: (name) => app.collection(name),
+    collection: (...args) => app.collection(...args),
   }
 }
 
@@ -32,7 +33,11 @@ export const event = (payload) => require('loop').dispatch(payload)
 
 export const action = (handler) => respond((caller, args) => run(handler, caller, args))
 
-const authenticate = async (token) => JSON.parse(host('authenticate', String(token)))
+async function authenticate(token, ...surplus) {
+  optionalToken(token)
+  rejectSurplus('authenticate', surplus)
+  return JSON.parse(host('authenticate', String(token)))
+}
 
 let request // the request of an endpoint
 let source // yields the chunks of a streamed response

@@ -1,5 +1,7 @@
 // The client for ctx.app. The host supplies the application and the credentials.
+import { optionalToken, rejectSurplus } from 'trellis:arguments'
 import * as client from 'trellis:client'
+import { checkClientCalls } from 'trellis:clientarguments'
 import { host, preload, require } from 'trellis:host'
 
 // A placeholder, which the function fetch below removes from each request.
@@ -66,6 +68,7 @@ function connect() {
   Object.getPrototypeOf(app.users.aggregate``).toJSON = () => {
     throw new TypeError('The query was not run: call rows(), and await it')
   }
+  checkClientCalls(app)
   const request = app.request.bind(app)
   // The client would treat the host's error as a network failure, and retry.
   app.request = async (method, path, ...rest) => {
@@ -80,7 +83,9 @@ function connect() {
 export const app = client.App && connect()
 
 // Implements ctx.client. It does not retry, so that the caller learns of a rate limit immediately.
-export function connectAs(token) {
+export function connectAs(token, ...surplus) {
+  optionalToken(token)
+  rejectSurplus('client', surplus)
   const app = new client.App(base, {
     token: token ? encodeURIComponent(token) : undefined,
     retryTimeout: 0,

@@ -1,4 +1,15 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
+import {
+  any,
+  checkCalls,
+  expansion,
+  options,
+  pageOptions,
+  rejectSurplus,
+  string,
+  takes,
+  takesQuery,
+} from 'trellis:arguments'
 import { encode, parseJSON, send } from 'trellis:core'
 import { loadOnUse, numbered, toEntity, toLazyEntity } from 'trellis:entity'
 import { Aggregate, Ql, Query, entityBody as checkedBody, ql } from 'trellis:sdk'
@@ -109,7 +120,7 @@ Aggregate.prototype.toJSON = () => {
 
 const textOf = (query, values) => (query instanceof Ql ? query : ql(query, ...values)).text
 
-export class Collection extends Query {
+class Collection extends Query {
   constructor(name) {
     if (typeof name !== 'string') throw new TypeError('Invalid collection name: must be a string')
     super(transport, { collection: name })
@@ -143,8 +154,6 @@ export class Collection extends Query {
   }
 
   async get(id, options) {
-    for (const name in options)
-      if (name !== 'expand') throw new TypeError(`Unknown option "${name}": must be expand`)
     return (
       this.#send('read', id, { source: 'entity', expand: options?.expand?.toString() }) ?? undefined
     )
@@ -200,4 +209,26 @@ export class Collection extends Query {
   async disconnect(id, verb, to) {
     this.#link('disconnect', id, verb, to)
   }
+}
+
+const takesLink = takes(any, string, any)
+
+checkCalls(Query.prototype, {
+  page: takes(options(pageOptions, ['hidesStatus', 'once'])),
+  limit: takes(any),
+  count: takes(noOptions),
+})
+checkCalls(Aggregate.prototype, { rows: takes(noOptions) })
+checkCalls(Collection.prototype, {
+  find: takesQuery,
+  aggregate: takesQuery,
+  get: takes(any, options({ expand: expansion })),
+  connected: takes(any, string),
+  connect: takesLink,
+  disconnect: takesLink,
+})
+
+export function collection(name, ...surplus) {
+  rejectSurplus('collection', surplus)
+  return new Collection(name)
 }

@@ -1,10 +1,5 @@
-import { Collection } from 'trellis:collection'
+import { collection } from 'trellis:collection'
 import { respond, transactionContext } from 'trellis:core'
 
 export default (handler) =>
-  respond((caller, args) =>
-    handler(
-      { __proto__: transactionContext, ...caller, collection: (name) => new Collection(name) },
-      args,
-    ),
-  )
+  respond((caller, args) => handler({ __proto__: transactionContext, ...caller, collection }, args))

@@ -1,19 +1,32 @@
 // The methods of a context that queue background work.
 import { host } from 'trellis:host'
+import { any, options, rejectSurplus } from 'trellis:arguments'
 import * as bundle from 'trellis:bundle'
 import { encode } from 'trellis:core'
 
-async function schedule(fn, args = {}, { at, ...unknown } = {}) {
-  for (const name in unknown) throw new TypeError(`Unknown option "${name}": must be at`)
+const atOption = options({ at: any })
+
+// Times before 1973 are probably delays, or seconds instead of milliseconds.
+const earliestTime = 1e11
+
+async function schedule(fn, args = {}, settings, ...surplus) {
+  atOption(settings)
+  rejectSurplus('schedule', surplus)
+  const at = settings?.at
   if (at !== undefined && !Number.isFinite(at))
     throw new TypeError('Invalid option "at": must be a number of milliseconds since the epoch')
+  if (at > 1 && at < earliestTime)
+    throw new RangeError(
+      `Invalid option "at": ${at} is not a recent time in milliseconds; for a delay, add Date.now()`,
+    )
   const name = Object.keys(bundle).find((name) => bundle[name] === fn)
   if (name === undefined)
     throw new TypeError('The first argument of schedule() must be an exported mutation or action')
   host('schedule', encode({ name, args, at }))
 }
 
-async function sendEmail(email) {
+async function sendEmail(email, ...surplus) {
+  rejectSurplus('sendEmail', surplus)
   host('sendEmail', encode(email) ?? 'null')
 }
 
