@@ -253,7 +253,8 @@ func (c *call) counterDelta(doc *document.Document, now int64) (t command.Counte
 	}
 	if doc.Has(countersProperty) {
 		var object []byte
-		if object, t.Increments, err = parseIncrements(doc.Value(countersProperty), c.cfg.ZeroResets); err == nil {
+		zeroResets := c.cfg.ZeroResets && !c.IsStrict() // Usergrid's SDKs reset a counter with 0.
+		if object, t.Increments, err = parseIncrements(doc.Value(countersProperty), zeroResets); err == nil {
 			// Set needs the JSON-encoded name only when it adds a property, so pass nil.
 			doc.Set(countersProperty, nil, object)
 		}
@@ -275,7 +276,8 @@ func uuidProperty(doc *document.Document, key string) (entity.ID, error) {
 
 // parseIncrements parses an event's counters, which must be a JSON object whose values are integers
 // or strings that contain integers. It returns the object with all values converted to integers,
-// and the corresponding increments. If zeroResets is set, a value of 0 resets the counter.
+// and the corresponding increments. The value "reset" resets a counter, and so does 0 if zeroResets
+// is set.
 func parseIncrements(value []byte, zeroResets bool) (object []byte, list []command.Increment, err error) {
 	if value[0] != '{' {
 		return nil, nil, fault.New(fault.PropertyTypeConversion, "counters must be a JSON object with integer values").WithProperty("counters")
@@ -289,6 +291,11 @@ func parseIncrements(value []byte, zeroResets bool) (object []byte, list []comma
 		name, err := counterName(key)
 		if err != nil {
 			return nil, nil, err
+		}
+		if string(m.Value) == `"reset"` {
+			b.Key(m.Key).Int(0)
+			list = append(list, command.Increment{Name: name, Reset: true})
+			continue
 		}
 		text, err := schema.Convert("counters."+key, schema.Integer, m.Value)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // Config configures events and counters.
 type Config struct {
-	ZeroResets bool `key:"counters-zero-resets" default:"true" help:"reset a counter when an event increments it by 0; if false, such an event leaves the counter unchanged"`
+	ZeroResets bool `key:"counters-zero-resets" default:"true" help:"reset a counter when an event without strict=true increments it by 0, as in Usergrid; if false, such an event leaves the counter unchanged"`
 }
 
 // Kinds returns the definitions of the events and counters collections. Before the handlers of

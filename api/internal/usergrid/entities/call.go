@@ -140,6 +140,9 @@ type requestState struct {
 	hidesOrphans bool // see [Direct.HideOrphans]
 }
 
+// IsStrict reports whether the request has strict=true or comes from a function.
+func (c *Call) IsStrict() bool { return c.strict }
+
 // AfterSuccess schedules a function to run after the request succeeds. The function is passed its
 // zero-based position among the scheduled functions. AfterSuccess does nothing if the number of
 // scheduled functions has already reached limit.
@@ -202,7 +205,7 @@ func (c *Call) ObjectBody() ([]byte, error) {
 // most once per request.
 func (c *Call) IsOwnerApplication() (bool, error) {
 	if c.ownerMode == nil {
-		err := c.ReadLatest(func(v *storage.View) error {
+		err := c.Read(func(v *storage.View) error {
 			defaults, _, err := tables.CollectionDefaults.In(c.Req.App.Number).Get(v)
 			if owner := !defaults.IsZero(); err == nil {
 				c.ownerMode = &owner
