@@ -23,9 +23,9 @@ type Query struct {
 	// Limit is the number in a final "limit n" clause, as the client wrote it, or empty. It is not
 	// part of the canonical form.
 	Limit string
-	// LimitIgnorable reports whether Usergrid accepts the query and ignores its limit clause, as it
-	// does after a condition or an order. Existing clients can rely on that.
-	LimitIgnorable bool
+	// Unparsed is the text after a complete query, which [Parse] has skipped. It is empty if that text
+	// is only a limit clause. It is not part of the canonical form.
+	Unparsed string
 	// Exact makes the query fail if a condition or sort key cannot be evaluated. By default, the
 	// property counts as missing, as in Usergrid. Exact is not part of the canonical form.
 	Exact bool

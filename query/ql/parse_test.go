@@ -69,8 +69,8 @@ func checkRoundTrip(t *testing.T, q *Query) {
 // of the trees, because package cmp takes time exponential in the depth of nested slices.
 func outline(q *Query) string {
 	flat := *q
-	flat.Where, flat.Aggregate, flat.Limit, flat.LimitIgnorable = nil, nil, "", false // String omits the limit.
-	flat.Misleading = nil                                                             // It has a position.
+	flat.Where, flat.Aggregate, flat.Limit, flat.Unparsed = nil, nil, "", "" // String omits the limit and the unparsed text.
+	flat.Misleading = nil                                                    // It has a position.
 	return string(appendOutline(fmt.Appendf(nil, "%#v\n%#v\n", flat, q.Aggregate), q.Where))
 }
 
@@ -689,13 +689,13 @@ func BenchmarkFormat(b *testing.B) {
 	}
 }
 
-func TestLimitIsIgnorableOnlyInUsergridSyntax(t *testing.T) {
-	for text, want := range map[string]bool{
-		"a = 1": true, "order by a": true,
-		"select *": false, `"a" = 1`: false, "a != 1": false, "a in (1)": false, "a is null": false,
+func TestParseReportsUnparsedText(t *testing.T) {
+	for text, want := range map[string]string{
+		"a = 1": "", "a = 1 limit 5": "", "order by a  ": "",
+		"a = 1 s = 'draft'": "s = 'draft'", "a = 1) or b = 2 limit 5": ") or b = 2 limit 5", "select *, a": ", a",
 	} {
-		if q, err := Parse(text + " limit 5"); err != nil || q.LimitIgnorable != want {
-			t.Errorf("%s: got %+v, %v; want LimitIgnorable to be %t", text, q, err, want)
+		if q, err := Parse(text); err != nil || q.Unparsed != want {
+			t.Errorf("%s: got %+v, %v; want the unparsed text %q", text, q, err, want)
 		}
 	}
 }

@@ -23,8 +23,9 @@ var start = Position{Line: 1, Column: 1}
 // other query that does not start with "select" is parsed as a condition. An empty query selects
 // every entity.
 //
-// A query that has only Usergrid's syntax also has its leniency: tokens that follow it are ignored,
-// and [Query.IndexedOnly] is set. Any other query has the meaning that [ParseStrict] gives it.
+// A query that has only Usergrid's syntax also has its leniency: tokens that follow it become
+// [Query.Unparsed], and [Query.IndexedOnly] is set. Any other query has the meaning that
+// [ParseStrict] gives it.
 func Parse(text string) (*Query, error) { return parse(text, false, (*parser).query) }
 
 // ParseStrict is like [Parse], but returns a QueryParse error if tokens follow a complete query,
@@ -720,11 +721,12 @@ func (p *parser) ignored(q *Query) error {
 		if p.atLimit() {
 			p.take()
 			q.Limit = p.tok.text
-			q.LimitIgnorable = !p.strict && (q.Where != nil || q.Order != nil || q.Direct != nil)
 		} else if p.strict && p.atWord("limit") {
 			return tokenError(p.tok, fault.QueryParse, "cannot be parsed. It must be followed by only a number; pass offset as a parameter")
 		} else if p.strict {
 			return unexpected(p.tok)
+		} else if q.Unparsed == "" {
+			q.Unparsed = p.tok.text + p.lex.rest
 		}
 		switch p.tok.kind {
 		case tokBadRune, tokBadEscape, tokOpenString, tokVariable, tokQuoted, tokNotEqual:

@@ -250,7 +250,8 @@ func (f *feed) addExpansions(req *wire.Request) error {
 
 // addOne adds the query of a request for one collection.
 func (f *feed) addOne(req *wire.Request, collection string) (err error) {
-	if f.strict, err = req.Strict(slices.Concat(wire.QueryAliases, []string{"expand", "filter", "limit", "since", "wait"})...); err != nil {
+	known := slices.Concat(wire.QueryAliases, []string{"expand", "filter", "limit", "since", "wait"})
+	if f.strict, err = req.Strict(known...); err != nil {
 		return err
 	}
 	params := &entities.Params{URLQuery: req}
@@ -258,12 +259,16 @@ func (f *feed) addOne(req *wire.Request, collection string) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := f.handlers.Data.NewCall(req).RejectIgnoredInRead(params, q, known); err != nil {
+		return err
+	}
 	return f.add(collection, q, entities.LimitsOf(params, q))
 }
 
 // addAll adds the queries in the parameter "on".
 func (f *feed) addAll(req *wire.Request) (err error) {
-	if f.strict, err = req.Strict(append(expandParams(req), "on", "since", "wait")...); err != nil {
+	known := append(expandParams(req), "on", "since", "wait")
+	if f.strict, err = req.Strict(known...); err != nil {
 		return err
 	}
 	if req.HasQuery("limit") {
@@ -273,9 +278,13 @@ func (f *feed) addAll(req *wire.Request) (err error) {
 	if len(on) == 0 || len(on) > maxQueries {
 		return fault.New(fault.IllegalArgument, "parameter \"on\" must be given 1 to %d times (got %d)", maxQueries, len(on))
 	}
+	c := f.handlers.Data.NewCall(req)
+	if err := c.RejectUnknownInRead(known...); err != nil {
+		return err
+	}
 	f.multiQuery = true
 	for i, text := range on {
-		if err := f.addOn(text); err != nil {
+		if err := f.addOn(c, text); err != nil {
 			return f.inQuery(i, err)
 		}
 		if f.queries[i].limit > 0 && !f.streaming {
@@ -287,7 +296,7 @@ func (f *feed) addAll(req *wire.Request) (err error) {
 }
 
 // addOn adds the query in one value of the parameter "on".
-func (f *feed) addOn(text string) error {
+func (f *feed) addOn(c *entities.Call, text string) error {
 	collection, condition, _ := strings.Cut(text, ":")
 	if teams.IsLiveList(collection) {
 		return f.addTeamList(text)
@@ -297,6 +306,9 @@ func (f *feed) addOn(text string) error {
 	}
 	q, err := entities.ParseAnyQuery(condition, f.strict)
 	if err != nil {
+		return err
+	}
+	if err := c.RejectIgnoredInRead(&entities.Params{}, q, nil); err != nil {
 		return err
 	}
 	return f.add(strings.TrimSpace(collection), q, entities.LimitsOf(&entities.Params{}, q))

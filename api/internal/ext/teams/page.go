@@ -47,6 +47,9 @@ func (c *call) writePage(v *storage.View, resp *wire.Response, lower, upper []by
 			return fault.New(fault.IllegalArgument, "parameter %s is not supported for teams and invitations", name)
 		}
 	}
+	if err := c.RejectUnknownInRead("limit", "cursor"); err != nil {
+		return err
+	}
 	limit := entities.LimitOf(c.Req.Query("limit"), defaultLimit)
 	// The binding omits the partition, so that a cursor survives a move.
 	binding := fmt.Appendf(nil, "teams in %x", lower[4:])

@@ -52,8 +52,8 @@ func TestWriteByQueryNamesEveryEntity(t *testing.T) {
 			}
 		}
 	}
-	if a := s.AsAdmin("DELETE", "/parents/p/has?ql=n=0&b=1&limit=1", nil); a.Str("ignoredParams", 0) != "b" || a.Get("more") != true {
-		t.Errorf("the response lacks the ignored parameter or the remaining work: %s", a.Text)
+	if a := s.AsAdmin("DELETE", "/parents/p/has?ql=n=0&limit=1", nil); a.Get("more") != true {
+		t.Errorf("the response does not report the remaining work: %s", a.Text)
 	}
 }
 

@@ -52,6 +52,11 @@ func walk(c *entities.Call, v *storage.View, owners []Owner, segments []string) 
 				return nil, nil, err
 			}
 		}
+		if r.target != nil && c.Req.Method() != "GET" {
+			if err := entities.RejectCondition(&entities.Params{Segment: r.params}); err != nil {
+				return nil, nil, err
+			}
+		}
 		if r.typ != nil && r.target == nil && r.width == 1 {
 			if err := c.ForType(r.typ).RejectAmbiguous(v, segments[r.end-1]); err != nil {
 				return nil, nil, err
@@ -208,7 +213,7 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 	pathBytes := 0
 	seen := map[entity.ID]bool{}
 	for i := range owners {
-		rows, err := rowsOf(reader, v, &owners[i], step)
+		rows, err := rowsOf(c, reader, v, &owners[i], step)
 		if err != nil {
 			return nil, err
 		}
@@ -237,9 +242,11 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 
 // rowsOf returns the entities that a path step selects from o: either the entity identified in the
 // path or one page of connected entities. The caller must drop them before its next query.
-func rowsOf(c *entities.Call, v *storage.View, o *Owner, r *relation) ([]query.Row, error) {
+//
+// reader reads the entities, but c parses the query, because a write must not ignore a part of it.
+func rowsOf(c, reader *entities.Call, v *storage.View, o *Owner, r *relation) ([]query.Row, error) {
 	if r.target != nil {
-		row, found, err := findConnected(c, v, o, r)
+		row, found, err := findConnected(reader, v, o, r)
 		if err != nil || !found {
 			return nil, err
 		}
@@ -250,7 +257,7 @@ func rowsOf(c *entities.Call, v *storage.View, o *Owner, r *relation) ([]query.R
 		return nil, err
 	}
 	queryReq.Transient = true
-	page, err := runEdges(c, v, o, r, &queryReq)
+	page, err := runEdges(reader, v, o, r, &queryReq)
 	if err != nil {
 		return nil, err
 	}

@@ -348,6 +348,9 @@ func withMessage(object []byte) []byte {
 	return b.Finish()
 }
 
+// queueParams lists the parameters that Usergrid's SDKs can send when they read a queue.
+var queueParams = []string{"last", "limit", "consumer", "pos", "prev", "next", "time", "update", "synchronized"}
+
 // queue handles a GET request for events that has no query. It returns the events created after the
 // one identified by the "last" parameter, oldest first.
 func (c *call) queue(p *entities.Params) (*wire.Response, error) {
@@ -365,6 +368,9 @@ func (c *call) queue(p *entities.Params) (*wire.Response, error) {
 	_, err := c.Req.Strict("last", "limit", "ql")
 	if entities.RejectExtended(p, &queryReq) != nil {
 		err = fault.New(fault.IllegalArgument, "parameters offset, total and expand require a query, because events are otherwise read as a queue; add ql=select *")
+	}
+	if err == nil {
+		err = c.RejectUnknownInRead(queueParams...)
 	}
 	if err != nil {
 		return nil, err

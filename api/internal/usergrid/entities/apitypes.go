@@ -81,9 +81,8 @@ type queryAnalysis struct {
 // BulkResponse describes the response to a write by query.
 type BulkResponse struct {
 	route.Entities
-	Errors        []route.ItemError `json:"errors,omitempty" doc:"selected entities that were skipped"`
-	More          bool              `json:"more,omitempty" doc:"whether more entities may match"`
-	IgnoredParams []string          `json:"ignoredParams,omitempty" doc:"unknown query parameters"`
+	Errors []route.ItemError `json:"errors,omitempty" doc:"selected entities that were skipped"`
+	More   bool              `json:"more,omitempty" doc:"whether more entities may match"`
 }
 
 // CreatedResponse describes the response to a request that can create entities.

@@ -17,8 +17,7 @@ import (
 type bulkResult struct {
 	items   []bulkItem
 	isArray bool
-	cursor  string   // position after the selected entities, if more may match
-	ignored []string // query parameters without an effect
+	cursor  string // position after the selected entities, if more may match
 }
 
 type bulkItem struct {
@@ -125,9 +124,6 @@ func reportBulk(c *Call, resp *wire.Response) {
 	skipped := b.itemErrors(errNoLongerMatches)
 	if len(skipped) > 0 {
 		resp.Field("errors", skipped)
-	}
-	if len(b.ignored) > 0 {
-		resp.Field("ignoredParams", b.ignored)
 	}
 	if b.cursor == "" {
 		return

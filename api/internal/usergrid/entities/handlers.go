@@ -221,11 +221,18 @@ func checkStrictWrite(c *Call) error {
 }
 
 // CheckStrictSingle applies strict=true to a write that does not select its entities by a query.
-// Such a write ignores a query, which the client may have intended as a condition.
+// Such a write would ignore a query, which the client may have intended as a condition. A PUT or
+// DELETE therefore rejects a condition even if it is not strict.
 func (c *Call) CheckStrictSingle() error {
 	strict, err := c.Req.Strict(c.forceParam()...)
-	if err != nil || !strict {
+	if err != nil {
 		return err
+	}
+	if !strict && c.Req.Method() == "POST" {
+		return nil
+	}
+	if !strict {
+		return RejectCondition(&Params{URLQuery: c.Req})
 	}
 	if segments := c.Req.Segments(); strings.ContainsRune(segments[len(segments)-1], wire.ParamMark) {
 		return fault.New(fault.IllegalArgument, "the last path segment must not have parameters, because this write does not select entities by a query")

@@ -24,6 +24,8 @@ var (
 	// extendedParams are supported only by [Call.BuildListQuery].
 	extendedParams = []string{"offset", "total", "expand"}
 	listParams     = slices.Concat(selectionParams, extendedParams, []string{"start", "explain", "analyzeOnly"})
+	// lenientListParams adds the parameters of a file download, and "permission" of Usergrid's Ruby SDK.
+	lenientListParams = slices.Concat(listParams, []string{"thumb", "download", "v", "permission"})
 )
 
 // BuildQuery builds a query request from p, using defaultLimit if p specifies no limit. The caller
@@ -76,7 +78,7 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	known, isGet := listParams, c.Req.Method() == "GET"
 	if !isGet {
 		known = slices.Concat(writeParams, c.forceParam())
-		err := c.rejectSplitQuery(p)
+		err := c.rejectIgnoredInWrite(p)
 		if err != nil {
 			return query.Request{}, err
 		}
@@ -94,20 +96,16 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	if err != nil {
 		return query.Request{}, err
 	}
-	if strict && !isGet && p.hasBlankQuery() {
-		return query.Request{}, fault.New(fault.IllegalArgument, "query of a strict write must not be empty; use ql=select * to select all entities (nothing was changed)")
+	if isGet {
+		err = c.RejectIgnoredInRead(p, q, lenientListParams)
+	} else {
+		err = c.checkWriteQuery(p, q, strict)
 	}
-	if !isGet && q.HasNear() {
-		return query.Request{}, fault.New(fault.IllegalArgument, "query of a write must not use near, which only sorts results; run the query, and change its results (nothing was changed)")
+	if err != nil {
+		return query.Request{}, err
 	}
 	// Functions have no Usergrid clients, even if they send a request that is not strict.
 	q.Exact, q.IndexedOnly = q.Exact || !isGet, q.IndexedOnly && c.Req.ActionOf.IsZero()
-	if !isGet && q.Limit != "" {
-		if strict || !q.LimitIgnorable {
-			return query.Request{}, fault.New(fault.IllegalArgument, "limit in ql requires a GET request; use the parameter limit (nothing was changed)")
-		}
-		q.Limit = ""
-	}
 	if q.Aggregate != nil {
 		defaultLimit = MaxLimit
 	}
@@ -125,6 +123,25 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 		queryReq.Limit = LimitOf(limits[0], defaultLimit)
 	}
 	return queryReq, err
+}
+
+// checkWriteQuery returns an IllegalArgument error if the query q of a write would select other
+// entities than its author expects.
+func (c *Call) checkWriteQuery(p *Params, q *ql.Query, strict bool) error {
+	if err := RejectIgnoredText(q); err != nil {
+		return err
+	}
+	if q.HasNear() {
+		return fault.New(fault.IllegalArgument, "query of a write must not use near, which only sorts results; run the query, and change its results (nothing was changed)")
+	}
+	if !p.hasBlankQuery() {
+		return nil
+	}
+	err := fault.New(fault.IllegalArgument, "query of a write must not be empty; use ql=select * to select all entities (nothing was changed)")
+	if strict {
+		return err
+	}
+	return c.RejectIfOwner(err)
 }
 
 // forceParam returns the name of the parameter "force" if a write can honor it. It selects how a

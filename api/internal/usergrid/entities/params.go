@@ -83,10 +83,12 @@ func (p *Params) HasQuery() bool { return p.Has(wire.QueryAliases...) || p.Has("
 
 // Selects reports whether the parameters select entities, for example with ql or limit. If they do,
 // a PUT or DELETE applies to the entities that match the query.
-func (p *Params) Selects() bool { return p.SelectAll || p.HasQuery() || p.Has("limit", "cursor") }
+func (p *Params) Selects() bool {
+	return p.SelectAll || p.HasQuery() || p.Has("limit") || p.First("cursor") != ""
+}
 
-// selectionParams lists the parameters that control which entities a bulk PUT or DELETE selects. If
-// the request has no query, any other parameter is rejected unless [Params.Neutral] allows it.
+// selectionParams lists the parameters that control which entities a bulk PUT or DELETE selects.
+// Any other parameter is rejected unless [Params.Neutral] allows it.
 var selectionParams = slices.Concat(wire.QueryAliases, []string{"filter", "limit", "cursor", "reversed", "connections"})
 
 // Neutral reports whether the named parameter is safe to ignore because it cannot have been
@@ -108,126 +110,6 @@ func (p *Params) Neutral(name string) bool {
 // unknownMember is a reserved Param name. When a path segment is a JSON object of parameters, each
 // unrecognized field is recorded as a Param with this name and with the field's name as its value.
 const unknownMember = "{}"
-
-// RejectUnknownParams returns an IllegalArgument error if a bulk PUT or DELETE would ignore a
-// parameter that the client intended as a filter. It checks the given parameters of one path step
-// and, if last is true, the URL's query string.
-func (c *Call) RejectUnknownParams(own []Param, last bool) error {
-	if method := c.Req.Method(); method != "PUT" && method != "DELETE" {
-		return nil
-	}
-	if !last {
-		return RejectIgnored(own, nil)
-	}
-	return c.RejectIgnoredParams(own)
-}
-
-// RejectIgnoredParams calls [RejectIgnored] on the parameters of the last path segment and of the
-// query string. It also rejects analyzeOnly and explain, because a client that sends them expects a
-// dry run, but the write would take effect.
-func (c *Call) RejectIgnoredParams(own []Param) error {
-	p := &Params{URLQuery: c.Req}
-	if p.Is("analyzeOnly", "true") || p.Is("explain", "true") {
-		return fault.New(fault.IllegalArgument, "analyzeOnly and explain require a GET request; nothing was changed")
-	}
-	if slices.ContainsFunc(own, func(param Param) bool { return param.Name == "filter" }) && p.Has("filter") {
-		return fault.New(fault.IllegalArgument, "filter must not appear in both the path and the query string; nothing was changed")
-	}
-	err := c.rejectSplitQuery(&Params{Segment: own, URLQuery: c.Req})
-	if err != nil {
-		return err
-	}
-	var rest []Param
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.Req.QueryNames()))) {
-		if p.Neutral(name) {
-			continue
-		}
-		for _, value := range p.All(name) {
-			rest = append(rest, Param{name, value})
-		}
-	}
-	return RejectIgnored(own, rest)
-}
-
-// rejectSplitQuery returns an IllegalArgument error if a write would run on only a part of its
-// condition, because an unencoded "&" has divided the condition into several parameters, or because
-// the request has a second query. It records other unknown parameters for the response.
-func (c *Call) rejectSplitQuery(p *Params) error {
-	if !p.Selects() {
-		return nil
-	}
-	if p.URLQuery != nil {
-		const remedy = `encode "&" in a query as %26, or write "and" (nothing was changed)`
-		if strings.Contains(c.Req.RawQuery(), "&&") {
-			return fault.New(fault.IllegalArgument, `query string of a write must not contain "&&"; %s`, remedy)
-		}
-		for _, name := range c.Req.QueryNames() {
-			if !p.HasQuery() || p.Neutral(name) || slices.Contains(selectionParams, name) {
-				continue
-			}
-			if resemblesCondition(name, c.Req.Query(name)) {
-				return fault.New(fault.IllegalArgument, "unknown parameter %.100q appears to be a part of the query; %s", name, remedy)
-			}
-			if c.Req.Method() != "POST" && !slices.Contains(c.bulk.ignored, name) {
-				c.bulk.ignored = append(c.bulk.ignored, name)
-			}
-		}
-	}
-	return rejectConflict(p)
-}
-
-// resemblesCondition reports whether a parameter has the syntax of a query. Other unknown
-// parameters must be ignored, because Usergrid's clients send them.
-func resemblesCondition(name, value string) bool {
-	return strings.ContainsAny(name, " \t\r\n<>!()';&") || strings.HasPrefix(value, "'") || strings.HasPrefix(value, `"`)
-}
-
-// rejectConflict returns an IllegalArgument error if p has two different queries.
-func rejectConflict(p *Params) error {
-	text := strings.TrimSpace(p.Text())
-	for _, name := range wire.QueryAliases {
-		for _, value := range p.All(name) {
-			value = strings.TrimSpace(value)
-			if value != "" && value != text {
-				return fault.New(fault.IllegalArgument, "parameter %s conflicts with another query in the request; nothing was changed", name)
-			}
-		}
-	}
-	return nil
-}
-
-// RejectIgnored checks the parameters that select the entities for a bulk write. The first argument
-// holds the parameters from the path, and the second holds those from the query string.
-// RejectIgnored returns an IllegalArgument error in two cases: the parameters contain conflicting
-// queries, or they contain an unknown parameter and no query. In the second case, the parameter was
-// probably meant as a filter, so ignoring it would modify unintended entities.
-func RejectIgnored(own, rest []Param) error {
-	p := &Params{Segment: slices.Concat(own, rest)}
-	if err := rejectConflict(p); err != nil {
-		return err
-	}
-	hasQuery := strings.TrimSpace(p.Text()+p.First("filter")) != ""
-	if hasQuery {
-		return nil
-	}
-	for _, param := range p.Segment {
-		name := param.Name
-		_, tail, _ := strings.Cut(param.Value, ";")
-		switch {
-		case name == unknownMember:
-			name = param.Value
-		case !slices.Contains(selectionParams, name):
-		case tail != "":
-			// The value contains a semicolon followed by another parameter. Report that parameter
-			// as the unknown one.
-			name = tail
-		default:
-			continue
-		}
-		return fault.New(fault.IllegalArgument, "unknown parameter %.100q; use ql to select entities (nothing was changed)", name)
-	}
-	return nil
-}
 
 // CutParams splits a path segment such as "likes;limit=5" into its name and its parameters. The
 // parameters are returned in reverse order.

@@ -22,6 +22,11 @@ func (c *Call) Target(segment string) (command.Target, error) {
 		if c.strict && len(ignored) > 0 {
 			return command.Target{}, fault.New(fault.IllegalArgument, "path segment %.100q names one entity, so it must not have parameters", segment)
 		}
+		if len(ignored) > 0 && c.Req.Method() != "GET" {
+			if err := RejectCondition(&Params{Segment: ignored}); err != nil {
+				return command.Target{}, err
+			}
+		}
 	}
 	if c.IsMe(segment) {
 		user, ok := c.Req.User()

@@ -171,6 +171,12 @@ func queryToken(collection string, p *entities.Params) (pathToken, error) {
 	if err != nil {
 		return pathToken{}, err
 	}
+	if q.Limit != "" {
+		return pathToken{}, fault.New(fault.IllegalArgument, "recipient query must not have a limit, because a notification reaches every match (nothing was sent)")
+	}
+	if err := entities.RejectIgnoredText(q); err != nil {
+		return pathToken{}, err
+	}
 	token := pathToken{Collection: collection}
 	switch {
 	case len(p.All("filter")) > 0:
@@ -213,8 +219,13 @@ func (c *call) notifyPath() (*wire.Response, bool, error) {
 			return nil, true, err
 		}
 	}
-	if p := (&entities.Params{URLQuery: c.Req}); strings.TrimSpace(p.Text()+p.First("filter")) != "" {
+	if p := (&entities.Params{URLQuery: c.Req}); strings.TrimSpace(p.Text()+strings.Join(p.All("filter"), "")) != "" {
 		return nil, true, fault.New(fault.IllegalArgument, "recipient query must be in the path, as in /devices;ql=QUERY/notifications (nothing was sent)")
+	}
+	if slices.ContainsFunc(target, func(t pathToken) bool { return t.Identifier == nil }) {
+		if err := c.RejectIgnoredParams(nil); err != nil {
+			return nil, true, err
+		}
 	}
 	resp, err := c.notify(target, path+"/notifications")
 	return resp, true, err
