@@ -222,7 +222,11 @@ func (s *search) checkQuery(p *collectionState) error {
 			return err
 		}
 	}
-	return model.Check(model.InQuery, q, settings, p.from.Properties)
+	place := model.InQuery
+	if s.req.Edges != nil && s.req.Edges.Only == 0 {
+		place = model.InMixedQuery
+	}
+	return model.Check(place, q, settings, p.from.Properties)
 }
 
 // hasClauses reports whether q has a condition, a sort order, columns or an aggregate.

@@ -28,21 +28,25 @@ var (
 type Place struct {
 	name                         string
 	variables, subqueries, joins bool // whether the query may have them
+	checksSchema                 bool // whether the query may name only the properties that the schema allows
 }
 
 // These are the places that differ in what their conditions may have.
 var (
-	InQuery     = Place{name: "a query", subqueries: true, joins: true}
-	InLiveQuery = Place{name: "a live query", subqueries: true}
+	InQuery     = Place{name: "a query", subqueries: true, joins: true, checksSchema: true}
+	InLiveQuery = Place{name: "a live query", subqueries: true, checksSchema: true}
 	InRule      = Place{name: "a rule", variables: true, subqueries: true}
-	InBatch     = Place{name: `an "if"`}
-	InWebhook   = Place{name: "a webhook"}
+	InBatch     = Place{name: `an "if"`, checksSchema: true}
+	// InWebhook ignores the schema, because a deployment checks a webhook under the former settings.
+	InWebhook = Place{name: "a webhook"}
+	// InMixedQuery is a query over connections to several collections, whose schemas may differ.
+	InMixedQuery = Place{name: "a query", subqueries: true, joins: true}
 )
 
 // Check returns an IllegalArgument error if a query is invalid in a place. Unless the query has
-// Usergrid's leniency, it must not use a path that entities do not store, or compare a built-in
-// property or a reference with a value of another type. Such a test is always false, so its
-// negation would match every entity.
+// Usergrid's leniency, it must not use a path that entities do not store or that the schema
+// forbids, or compare a built-in property or a reference with a value of another type. Such a test
+// is always false, so its negation would match every entity.
 //
 // If the place allows subqueries, q must be resolved, and the caller must also check their
 // conditions. The types argument may be nil.
@@ -66,7 +70,8 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 	if !q.Exact {
 		return q.Misleading
 	}
-	for _, path := range q.Properties() {
+	paths := q.Properties()
+	for _, path := range paths {
 		switch root, _, nested := strings.Cut(path, "."); {
 		case len(path) > index.MaxPath:
 			return errUnevaluable(path, "its path is longer than 512 bytes")
@@ -79,6 +84,9 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 		}
 	}
 	err := q.Misleading
+	if err == nil && place.checksSchema {
+		err = rejectForbidden(paths, q.Columns, s, types)
+	}
 	if err == nil && !place.subqueries { // Elsewhere, [ResolveQuery] or [CheckRule] checks the times.
 		err = newTimeCheck(q).check(q.Where, s)
 	}

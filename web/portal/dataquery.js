@@ -1,6 +1,6 @@
 // Builds and edits the queries of the data browser.
 
-import { isText, isUUID, own, titleNames } from './datamodel.js'
+import { flatten, isText, isUUID, own, titleNames } from './datamodel.js'
 
 // The size of the largest collection that is searched without an index.
 const maxScanned = 20_000
@@ -74,10 +74,13 @@ export function searchedNames({ settings, fields, example, indexed }) {
       !knownInLowerCase.includes(name) &&
       !/^(uuid|type|created|modified|file-metadata|location)(\.|$)/.test(name),
   )
-  const names = [...new Set([...known, ...others])].filter(
-    (name) => indexed.includes(name.toLowerCase()) && holdsText(name),
-  )
-  return names.length ? names.slice(0, 8) : ['name']
+  // Old entities can have properties that the schema now forbids, and that a query must not name.
+  const isClosed = flatten(settings.schema, settings.schema).additionalProperties === false
+  const candidates = isClosed ? known.filter((name) => fields.has(name)) : [...known, ...others]
+  const texts = [...new Set(candidates)].filter(holdsText)
+  const names = texts.filter((name) => indexed.includes(name.toLowerCase()))
+  if (names.length) return names.slice(0, 8)
+  return [isClosed ? (texts[0] ?? 'type') : 'name']
 }
 
 /** Returns a condition that finds the words, or the entity with that UUID. */

@@ -1,0 +1,54 @@
+package extensions_test
+
+import (
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/resttest"
+)
+
+func TestQueryRejectsPropertyThatSchemaForbids(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "forbidden", `{"collections":{
+		"users": {"schema":{"additionalProperties":false}},
+		"shops": {"schema":{"additionalProperties":false,"properties":{"name":{},"city":{}},
+			"if":{"properties":{"city":{"const":"x"}}},"then":{"required":["name"]}}},
+		"tags": {"schema":{"additionalProperties":false,"patternProperties":{"^x":{}}}},
+		"orders": {
+			"references":{"shop":{"collection":"shops"}}, "defaults":{"paid":false}, "hidden":["note"],
+			"schema":{"additionalProperties":false,"properties":{
+				"name":{}, "status":{}, "shop":{"type":"string"}, "extra":{"type":"object"},
+				"lines":{"type":"array","items":{"additionalProperties":false,"properties":{"unitPrice":{}}}}}}}}}`)
+	r := app.Rest
+	const forbidden = "schema does not allow it"
+	shop := apitest.UUIDOf(t, r.OK("POST", "/shops", `{"name":"s","city":"Oslo"}`))
+	r.OK("POST", "/orders", `{"name":"o","status":"open","shop":"`+shop+`","lines":[{"unitPrice":1}]}`)
+	r.OK("POST", "/shops/s/has/orders/o", "")
+	r.OK("POST", "/shops/s/has/shops/s", "")
+	for _, query := range []string{
+		"stauts != 'cancelled'", "stauts is null", "stauts.x is null", "not stauts = 'x'&strict=true",
+		"order by stauts&strict=true", "select stauts&strict=true", "select {s: stauts}&strict=true",
+		"select sum(totl)", "select stauts, count(*) group by stauts", "search('x', name, stauts)",
+		"lines.price != 1", "lines any (price = 1)", "shop.cty != 'x'", "order by shop.cty&strict=true",
+		"shop in (select uuid from shops where cty = 'x')",
+	} {
+		wantBadRequest(r, "GET", "/orders?ql="+query, "", forbidden)
+	}
+	wantBadRequest(r, "GET", "/shops/s/has/orders?ql=stauts != 'x'", "", forbidden)
+	wantBadRequest(r, "GET", "/shops?expand=orders:shop(stauts != 'x')", "", forbidden)
+	wantBadRequest(r, "GET", "/orders/_changes?ql=stauts != 'x'", "", forbidden)
+	wantBadRequest(r, "PUT", "/orders?ql=not stauts = 'x'", `{"status":"x"}`, forbidden)
+	wantBadRequest(r, "DELETE", "/orders?ql=not stauts = 'x'", "", forbidden)
+	wantBadRequest(r, "POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/orders/o","if":"stauts != 'x'"}]}`, forbidden)
+
+	for _, query := range []string{
+		"Status = 'open' order by created", "lines.unitprice = 1", "lines any (unitPrice = 1)", "shop.city = 'Oslo'",
+		"order by shop.city", "extra.any is null", "paid = false and note is null and owner is null",
+		"file-metadata.etag is null", "select uuid, name, type, modified",
+	} {
+		wantSelected(r, "GET", "/orders?strict=true&ql="+query, "", "o")
+	}
+	wantSelected(r, "GET", "/orders?ql=not stauts = 'x'", "", "o")
+	wantSelected(r, "GET", "/shops/s/has?strict=true&ql=status = 'open'", "", "o")
+	wantSelected(r, "GET", "/tags?ql=x1 != 1", "", "")
+	wantSelected(r, "GET", "/users?ql=search('x', username, email, name) and disabled != true", "", "")
+}
