@@ -47,7 +47,10 @@ function keepCallStacks(session) {
   const prototype = Object.getPrototypeOf(session)
   const { send } = prototype
   prototype.send = function (...args) {
+    const limit = Error.stackTraceLimit
+    Error.stackTraceLimit = 20 // The frames of the client and its checks can fill the default of 10.
     const call = new Error()
+    Error.stackTraceLimit = limit
     return send.apply(this, args).catch((error) => {
       if (error instanceof client.TrellisError) error.stack = call.stack
       throw error
