@@ -16,7 +16,7 @@ func TestStrictEventAddsZero(t *testing.T) {
 		{"?strict=true", `"reset"`, `"name":"sales"`},
 		{"", "2", `"value":2`},
 	} {
-		r.OK("POST", "/events"+step.query, `{"counters":{"sales":`+step.value+`}}`)
+		r.OK("POST", "/events"+step.query, `{"timestamp":0,"counters":{"sales":`+step.value+`}}`)
 		if a := r.OK("GET", "/counters?counter=sales", ""); !strings.Contains(a.Body, step.want) {
 			t.Errorf("after the value %s: got %s, want %s", step.value, a.Body, step.want)
 		}

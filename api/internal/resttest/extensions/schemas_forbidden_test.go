@@ -8,22 +8,23 @@ import (
 )
 
 func TestQueryRejectsPropertyThatSchemaForbids(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "forbidden", `{"collections":{
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "forbidden", `{"version":1,"access":"owner","collections":{
 		"users": {"schema":{"additionalProperties":false}},
 		"shops": {"schema":{"additionalProperties":false,"properties":{"name":{},"city":{}},
 			"if":{"properties":{"city":{"const":"x"}}},"then":{"required":["name"]}}},
 		"tags": {"schema":{"additionalProperties":false,"patternProperties":{"^x":{}}}},
 		"orders": {
-			"references":{"shop":{"collection":"shops"}}, "defaults":{"paid":false}, "hidden":["note"],
+			"references":{"shop":{"collection":"shops"}}, "defaults":{"paid":false}, "hidden":["note"], "stamp":{"owner":"${user}"},
 			"schema":{"additionalProperties":false,"properties":{
 				"name":{}, "status":{}, "shop":{"type":"string"}, "extra":{"type":"object"},
 				"lines":{"type":"array","items":{"additionalProperties":false,"properties":{"unitPrice":{}}}}}}}}}`)
 	r := app.Rest
 	const forbidden = "schema does not allow it"
 	shop := apitest.UUIDOf(t, r.OK("POST", "/shops", `{"name":"s","city":"Oslo"}`))
-	r.OK("POST", "/orders", `{"name":"o","status":"open","shop":"`+shop+`","lines":[{"unitPrice":1}]}`)
-	r.OK("POST", "/shops/s/has/orders/o", "")
-	r.OK("POST", "/shops/s/has/shops/s", "")
+	order := apitest.UUIDOf(t, r.OK("POST", "/orders", `{"name":"o","status":"open","shop":"`+shop+`","lines":[{"unitPrice":1}]}`))
+	has := "/shops/" + shop + "/has"
+	r.OK("POST", has+"/orders/"+order, "")
+	r.OK("POST", has+"/shops/"+shop, "")
 	for _, query := range []string{
 		"stauts != 'cancelled'", "stauts is null", "stauts.x is null", "not stauts = 'x'&strict=true",
 		"order by stauts&strict=true", "select stauts&strict=true", "select {s: stauts}&strict=true",
@@ -33,12 +34,12 @@ func TestQueryRejectsPropertyThatSchemaForbids(t *testing.T) {
 	} {
 		wantBadRequest(r, "GET", "/orders?ql="+query, "", forbidden)
 	}
-	wantBadRequest(r, "GET", "/shops/s/has/orders?ql=stauts != 'x'", "", forbidden)
+	wantBadRequest(r, "GET", has+"/orders?ql=stauts != 'x'", "", forbidden)
 	wantBadRequest(r, "GET", "/shops?expand=orders:shop(stauts != 'x')", "", forbidden)
 	wantBadRequest(r, "GET", "/orders/_changes?ql=stauts != 'x'", "", forbidden)
 	wantBadRequest(r, "PUT", "/orders?ql=not stauts = 'x'", `{"status":"x"}`, forbidden)
 	wantBadRequest(r, "DELETE", "/orders?ql=not stauts = 'x'", "", forbidden)
-	wantBadRequest(r, "POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/orders/o","if":"stauts != 'x'"}]}`, forbidden)
+	wantBadRequest(r, "POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/orders/`+order+`","if":"stauts != 'x'"}]}`, forbidden)
 
 	for _, query := range []string{
 		"Status = 'open' order by created", "lines.unitprice = 1", "lines any (unitPrice = 1)", "shop.city = 'Oslo'",
@@ -48,7 +49,7 @@ func TestQueryRejectsPropertyThatSchemaForbids(t *testing.T) {
 		wantSelected(r, "GET", "/orders?strict=true&ql="+query, "", "o")
 	}
 	wantSelected(r, "GET", "/orders?ql=not stauts = 'x'", "", "o")
-	wantSelected(r, "GET", "/shops/s/has?strict=true&ql=status = 'open'", "", "o")
+	wantSelected(r, "GET", has+"?strict=true&ql=status = 'open'", "", "o")
 	wantSelected(r, "GET", "/tags?ql=x1 != 1", "", "")
 	wantSelected(r, "GET", "/users?ql=search('x', username, email, name) and disabled != true", "", "")
 }

@@ -84,7 +84,7 @@ func TestWriteNeverIgnoresPartOfItsSelection(t *testing.T) {
 		}
 	}
 	wantBadRequest(admin, "POST", `/things/{"ql":"name = 'sent'","a":2}/likes/boxes/b`, "", "unknown parameter")
-	guest.Fails("DELETE", "/things?cursor=", "", 405, "unsupported_action")
+	guest.Fails("DELETE", "/things?cursor=", "", 405, "unsupported_service_operation")
 	wantSelected(admin, "GET", "/boxes/b/has?ql=not x = 1", "", "sent draft")
 
 	// These are the requests of Usergrid's SDKs.
@@ -118,7 +118,7 @@ func TestNotificationNeverIgnoresPartOfItsTarget(t *testing.T) {
 }
 
 func TestOwnerApplicationRejectsIgnoredInput(t *testing.T) {
-	r := resttest.NewModeledApp(apitest.NewSharedRest(t), "ignored", `{"teams":{}}`).Rest
+	r := resttest.NewModeledApp(apitest.NewSharedRest(t), "ignored", `{"version":1,"access":"owner","teams":{}}`).Rest
 	addThings(r)
 	for _, path := range []string{"/things", "/boxes/b/has", "/things/_changes"} {
 		wantBadRequest(r, "GET", path+"?name=Nope", "", "unknown parameter")

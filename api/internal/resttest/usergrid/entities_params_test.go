@@ -36,7 +36,7 @@ func TestUnknownParameterRejectsBulkWrite(t *testing.T) {
 	}
 	r.WantProps(r.OK("GET", "/users/ana/likes?name=x", "").Entity(), `{"name":"tom"}`)
 
-	r.OK("PUT", "/cats?ql=name='tom'&unknown=1", `{"n":1}`)
+	r.Fails("PUT", "/cats?ql=name='tom'&unknown=1", `{"n":1}`, 400, "illegal_argument")
 	r.OK("PUT", "/cats;ql=name='tom'?q=name='tom'&query=", `{"n":1}`)
 	r.OK("PUT", "/cats/tom?unknown=1", `{"n":2}`)
 	if got := apitest.Names(r.OK("DELETE", "/cats?limit=1&reversed=false&_=1", "")); got != "tom" {
@@ -81,7 +81,7 @@ func TestWriteRejectsSplitCondition(t *testing.T) {
 
 	r.WantProps(r.OK("GET", "/cats?ql=a='x'&&b=1", "").Entity(), `{"a":"x","b":"2","name":"tom"}`)
 	r.OK("PUT", "/cats/tom?x=1&&y=2", `{"n":1}`)
-	for _, query := range []string{"?ql=a='x'%20%26%26%20b='2'", ";ql=a='x'%20&&%20b='2'", "?&ql=a='x'&app-version=1.0&ids[]=1&", "?ql="} {
+	for _, query := range []string{"?ql=a='x'%20%26%26%20b='2'", ";ql=a='x'%20&&%20b='2'", "?&ql=a='x'&_=1&", "?ql="} {
 		if got := apitest.Names(r.OK("PUT", "/cats"+query, `{"n":1}`)); got != "tom" {
 			t.Errorf("%s updated %q, want tom", query, got)
 		}

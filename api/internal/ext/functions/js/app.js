@@ -48,7 +48,7 @@ function keepCallStacks(session) {
   const { send } = prototype
   prototype.send = function (...args) {
     const limit = Error.stackTraceLimit
-    Error.stackTraceLimit = 20 // The frames of the client and its checks can fill the default of 10.
+    Error.stackTraceLimit = 20 // The client and its checks can use all of the default 10 frames.
     const call = new Error()
     Error.stackTraceLimit = limit
     return send.apply(this, args).catch((error) => {
