@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -145,6 +146,11 @@ func (d guardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	count := func(s string) int { return bytes.Count(document, []byte(s)) }
 	if len(document) > maxDocumentBytes || count("<")-count("</") > maxElements || count("=") > maxAttributes {
 		return nil, errTooLarge
+	}
+	// The client reports any unexplained 404, such as a proxy's, as a missing object.
+	explainsErrors := req.Method != http.MethodHead && req.Method != http.MethodDelete
+	if resp.StatusCode == http.StatusNotFound && explainsErrors && count("<Code>") == 0 {
+		document = []byte("<Error><Code>NotFound</Code></Error>")
 	}
 	resp.Body = io.NopCloser(bytes.NewReader(document))
 	return resp, nil
@@ -361,7 +367,11 @@ func (b *Bucket) AbortUploads(ctx context.Context, prefix string) error {
 // uploadsPerPage is the number of multipart uploads that one request lists.
 const uploadsPerPage = 200
 
-// classify converts an error from minio-go to an error with the appropriate code.
+// temporaryCodes lists the errors of S3 that a retry can resolve, although their status is 4xx.
+var temporaryCodes = []string{"RequestTimeout", "IncompleteBody", "OperationAborted", "ConditionalRequestConflict", "SlowDown"}
+
+// classify converts an error from minio-go to an error with the appropriate code. Only a missing
+// object or multipart upload is EntityNotFound, because callers treat that as a permanent loss.
 func (b *Bucket) classify(ctx context.Context, action, key string, err error) error {
 	if err == nil {
 		return nil
@@ -375,15 +385,16 @@ func (b *Bucket) classify(ctx context.Context, action, key string, err error) er
 		return fault.Wrap(fmt.Errorf("%s: %w", where, err), fault.NoQuorum, "object store is unreachable")
 	}
 	err = fmt.Errorf("%s: unexpected status %d (%.100s)", where, resp.StatusCode, resp.Code)
+	isBusy := resp.StatusCode == http.StatusRequestTimeout || resp.StatusCode == http.StatusTooManyRequests
 	switch {
-	case resp.StatusCode == http.StatusNotFound:
+	case resp.Code == "NoSuchKey" || resp.Code == "NoSuchUpload":
 		return fault.Wrap(err, fault.EntityNotFound, "object %q not found in bucket %s", key, b.name)
 	case resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden:
 		return fault.Wrap(err, fault.Unauthorized, "object store denied access to bucket %s", b.name)
-	case resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests:
+	case resp.StatusCode >= 500 || isBusy || slices.Contains(temporaryCodes, resp.Code):
 		return fault.Wrap(err, fault.NoQuorum, "object store is temporarily unavailable")
 	}
-	return fault.Wrap(err, fault.IllegalArgument, "object store rejected the request: %.100s", resp.Code)
+	return fault.Wrap(err, fault.Uncaught, "object store rejected the request: %.100s", resp.Code)
 }
 
 // checkKey rejects keys that S3 does not allow (it requires 1 to 1024 bytes of UTF-8), and keys

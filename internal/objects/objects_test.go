@@ -191,7 +191,7 @@ func TestErrorsAreClassified(t *testing.T) {
 		want fault.Code
 	}{
 		"missing":         {missing(b), fault.EntityNotFound},
-		"other bucket":    {missing(open(t, s.Config("no-such-bucket"))), fault.EntityNotFound},
+		"other bucket":    {missing(open(t, s.Config("no-such-bucket"))), fault.Uncaught},
 		"wrong secret":    {missing(open(t, unauthorized)), fault.Unauthorized},
 		"redirected":      {missing(open(t, redirector)), fault.NoQuorum},
 		"path out of it":  {b.Put(t.Context(), "a/../../b", strings.NewReader(""), 0), fault.IllegalArgument},

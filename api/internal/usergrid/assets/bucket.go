@@ -19,7 +19,7 @@ type Bucket struct{ Client *objects.Bucket }
 func (b Bucket) Put(ctx context.Context, key string, body io.Reader, size int64) error {
 	err := b.Client.Put(ctx, key, body, size)
 	if fault.Is(err, fault.EntityNotFound) {
-		return fault.Wrap(err, fault.Uncaught, "the bucket for files does not exist")
+		return fault.Wrap(err, fault.NoQuorum, "object store has lost the parts of the file; retry")
 	}
 	return bucketError(err)
 }
@@ -41,7 +41,8 @@ func bucketError(err error) error {
 
 // PresignGet implements [Objects].
 func (b Bucket) PresignGet(ctx context.Context, key string, lifetime time.Duration, params url.Values) (string, error) {
-	return b.Client.PresignGet(ctx, key, lifetime, params)
+	location, err := b.Client.PresignGet(ctx, key, lifetime, params)
+	return location, bucketError(err)
 }
 
 // List returns, in key order, up to limit objects whose keys start with prefix and follow after.
@@ -51,11 +52,7 @@ func (b Bucket) List(ctx context.Context, prefix, after string, limit int) ([]ob
 
 // Delete deletes an object. It returns nil if the object does not exist.
 func (b Bucket) Delete(ctx context.Context, key string) error {
-	err := b.Client.Delete(ctx, key)
-	if fault.Is(err, fault.EntityNotFound) {
-		return nil
-	}
-	return err
+	return b.Client.Delete(ctx, key)
 }
 
 // AbortUploads deletes the multipart uploads of the objects whose keys start with prefix.
