@@ -127,6 +127,7 @@ func (s *Server) startData(signing auth.SigningKeys) (err error) {
 	}
 	s.Assets = assets.New(h.Cluster, uploads, s.registry)
 	if cfg.Objects != nil {
+		cfg.Objects = s.guardBucket(cfg.Objects)
 		s.Assets.WithObjects(cfg.Objects, cfg.NewObjects)
 	}
 	s.Recipients = notifications.NewRecipients(h.Queries)
