@@ -25,9 +25,8 @@ const (
 // container.
 var refinements = []struct{ detected, declared []string }{
 	{
-		// Any text with the same number of commas or tabs in each line is detected as a table.
-		detected: []string{"text/plain", "text/csv", "text/tab-separated-values"},
-		declared: []string{"text/css", "text/csv", "text/markdown", "text/calendar", "text/vtt"},
+		detected: []string{"text/plain"},
+		declared: []string{"text/css", "text/csv", "text/tab-separated-values", "text/markdown", "text/calendar", "text/vtt"},
 	}, {
 		// Markdown can start with a tag or a comment.
 		detected: []string{"text/html"},
@@ -122,6 +121,16 @@ func TypeOf(head []byte, contentType, filename string) ContentType {
 	if len(head) > 0 {
 		detected = ParseContentType(mimetype.Detect(head).String(), "")
 	}
+	byName := ParseContentType(mime.TypeByExtension(path.Ext(filename)), "")
+	claimed := declared.MediaType
+	if claimed == "" || claimed == unknownType {
+		claimed = byName.MediaType
+	}
+	// Any text with the same number of commas or tabs in each line is detected as a table.
+	isTable := detected.MediaType == "text/csv" || detected.MediaType == "text/tab-separated-values"
+	if isTable && strings.HasPrefix(claimed, "text/") && claimed != detected.MediaType {
+		detected.MediaType = "text/plain"
+	}
 	var t ContentType
 	switch {
 	case refines(declared.MediaType, detected.MediaType):
@@ -131,7 +140,6 @@ func TypeOf(head []byte, contentType, filename string) ContentType {
 	case declared.MediaType != "" && !strings.HasPrefix(declared.MediaType, "multipart/"):
 		t.MediaType = declared.MediaType
 	default:
-		byName := ParseContentType(mime.TypeByExtension(path.Ext(filename)), "")
 		t.MediaType = cmp.Or(byName.MediaType, unknownType)
 	}
 	if t.isText() {
