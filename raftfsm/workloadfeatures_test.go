@@ -45,7 +45,7 @@ var unsearchedKinds = map[string][]command.Kind{
 	"it is a wrapper or a variant of operations that have a workload": {
 		command.KindStepTask, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,
 		command.KindCount, command.KindCountEvent,
-		command.KindClearSettings, command.KindReindex, command.KindStageSite,
+		command.KindClearSettings, command.KindReindex, command.KindStageSite, command.KindTryAttachBlob,
 	},
 }
 

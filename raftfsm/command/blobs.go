@@ -77,15 +77,28 @@ func (o AppendBlob) fields(c *codec) Op {
 //
 // In addition to the errors of UpdateEntity, the operation is rejected with EntityNotFound if the
 // blob does not exist, and with Conflict if the blob is incomplete or already attached.
+//
+// From protocol 15, the operation advances the time in the file metadata by whole seconds if an
+// earlier file of the entity may have the same HTTP date.
 type AttachBlob struct {
 	Blob     entity.ID
 	Whole    bool
 	Data     []byte
 	Rejected []byte
 	Change   UpdateEntity
+
+	// Trial makes the operation a [KindTryAttachBlob], which uses only Change and is always rejected.
+	// The code is PreconditionFailed if Change has passed every check. In a collection with a hook,
+	// the trial ends before that hook.
+	Trial bool
 }
 
-func (AttachBlob) kind() Kind { return KindAttachBlob }
+func (o AttachBlob) kind() Kind {
+	if o.Trial {
+		return KindTryAttachBlob
+	}
+	return KindAttachBlob
+}
 
 func (o AttachBlob) fields(c *codec) Op {
 	c.Fixed(o.Blob[:])

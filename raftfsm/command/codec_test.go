@@ -313,6 +313,7 @@ func samples() []Command {
 			Note: JobNote{Job: idOf(7)}, Rules: rules, Key: []string{"a", "b"}, Fixed: []string{"c"}, Rows: []UpsertRow{{Create: item, CreateError: "no", Patch: []byte(`{"a":1}`), Line: 2,
 				Doubts: []CellDoubt{{Column: "a", Value: []byte("1"), Error: "no"}}, Lookalike: []byte(`{"a":2}`)}},
 		}},
+		Command{App: 16, Protocol: 15, Budget: DefaultBudget, Op: AttachBlob{Trial: true, Change: UpdateEntity{Rules: rules, Patch: []byte(`{"a":1}`)}}},
 	)
 }
 

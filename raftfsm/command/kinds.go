@@ -164,6 +164,8 @@ const (
 	KindDeleteUpload  Kind = 179
 
 	KindUpsertRows Kind = 187
+
+	KindTryAttachBlob Kind = 190
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -231,6 +233,7 @@ var specs = [...]spec{
 	KindClaimUpload:   {op: ClaimUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
 	KindAdvanceUpload: {op: AdvanceUpload{}, scope: ScopeFiles, tier: TierOrdinary, since: 14},
 	KindDeleteUpload:  {op: DeleteUpload{}, scope: ScopeFiles, tier: TierRecovery, role: effect, since: 14},
+	KindTryAttachBlob: {op: AttachBlob{Trial: true}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers, since: 15},
 
 	// Deletes, and the task steps that complete them.
 	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},

@@ -301,8 +301,8 @@ func DeleteUpload(tx *txn.Tx, op *command.DeleteUpload) (txn.Result, error) {
 	})
 }
 
-// DeleteUploadsOf deletes the unfinished uploads of a deleted user, of which there are at most
-// about [entity.MaxUploads].
+// DeleteUploadsOf deletes the unfinished uploads of a deleted or suspended user, of which there are
+// at most about [entity.MaxUploads].
 func DeleteUploadsOf(tx *txn.Tx, user entity.ID) error {
 	if tx.Protocol < 14 {
 		return nil

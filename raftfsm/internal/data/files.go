@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/verdicts"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -14,9 +15,17 @@ import (
 // updated first because the update can be rejected, and a rejected command must not have written
 // anything.
 func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
+	if op.Trial {
+		return txn.Result{}, tryAttachBlob(tx, &op.Change)
+	}
 	b, err := blobs.Attachable(tx.Tx, op)
 	if err != nil {
 		return txn.Result{}, err
+	}
+	if !op.Blob.IsZero() && tx.Protocol >= distinctFileDates {
+		if err := advanceFileDate(tx, &op.Change); err != nil {
+			return txn.Result{}, err
+		}
 	}
 	if op.Blob.IsZero() && len(op.Rejected) > 0 {
 		if err := recordRejectedUpload(tx, op); err != nil {
@@ -40,6 +49,20 @@ func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
 		return res, nil
 	}
 	return res, attachToEntity(tx, op, &b, &res)
+}
+
+// tryAttachBlob applies a [command.AttachBlob] with Trial. It always returns an error, which reverts
+// the change.
+func tryAttachBlob(tx *Tx, change *command.UpdateEntity) error {
+	_, err := AttachBlob(tx, &command.AttachBlob{Change: *change})
+	needsHook := command.RejectionCause(err) == verdicts.ErrUnhooked.Fault
+	if err != nil && !needsHook {
+		return err
+	}
+	if err := tx.constraints.CheckCollections(); err != nil {
+		return err
+	}
+	return command.Reject(fault.PreconditionFailed, "write has passed its trial, and was reverted")
 }
 
 // attachToEntity attaches a blob to the entity in res and removes the entity's previous blob.
