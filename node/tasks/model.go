@@ -14,20 +14,53 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// DropCollection returns the task kind that deletes the entities of a dropped collection, and then
-// its settings. Progress is measured in deleted entities.
+// DropCollection returns the task kind that deletes the entities of a dropped collection, then its
+// unfinished uploads, and then its settings. Progress is measured in deleted entities.
 func DropCollection() Kind { return walkKind(entity.TaskDropCollection, dropCollection) }
 
 func dropCollection(ctx context.Context, job *Job, view *storage.View, c *storage.Collection, w *entity.Walk) (s Step, err error) {
 	found, err := advance(ctx, view, job, c.ID, w, func(*entity.Entity) (bool, error) { return true, nil })
-	if err != nil || len(found.seqs) == 0 {
-		return Step{Finish: true, Effect: command.FinishDrop{Collection: w.Collection}}, err
+	if err != nil {
+		return Step{}, err
+	}
+	if len(found.seqs) == 0 {
+		return finishDrop(job, view, w)
 	}
 	s = job.Keep()
 	s.Done += uint64(len(found.seqs))
 	s.Body = entity.AppendWalk(nil, w)
 	s.Effect = command.ClearStep{Collection: w.Collection, Seqs: found.seqs}
 	return s, nil
+}
+
+// finishDrop deletes the next unfinished upload of a dropped collection, which would create that
+// collection again. If there is none, it deletes the collection's settings.
+func finishDrop(job *Job, view *storage.View, w *entity.Walk) (Step, error) {
+	step := job.Keep()
+	done := true
+	scanned := 0
+	from := entity.UploadPosition{Expires: uint64(w.Time)} // #nosec G115 -- not negative
+	err := tables.Scan(view, tables.UploadOrder.In(job.Task.App), from, func(p entity.UploadPosition, _ struct{}) (bool, error) {
+		u, _, err := tables.Uploads.In(job.Task.App).Get(view.Transient(), p.ID)
+		if err != nil {
+			return false, err
+		}
+		if u.Collection == w.Collection && tables.UploadState(&u) == tables.UploadUnfinished {
+			step.Effect = command.DeleteUpload{ID: p.ID}
+		}
+		scanned++
+		w.Time = u.Expires
+		done = step.Effect == nil && (scanned < walkScanLimit || p.Expires == from.Expires)
+		return done, nil
+	})
+	if err != nil {
+		return Step{}, err
+	}
+	if done {
+		return Step{Finish: true, Effect: command.FinishDrop{Collection: w.Collection}}, nil
+	}
+	step.Body = entity.AppendWalk(nil, w)
+	return step, nil
 }
 
 // Limits on one step of a cascade.

@@ -11,7 +11,8 @@ type Walk struct {
 	Next       Seq // sequence number of the next entity to process
 	Until      Seq // sequence number at which to stop (exclusive), so that entities created after the task are skipped
 	// Time is a cutoff in Unix milliseconds, or 0 for no cutoff. A reindex task processes only
-	// entities modified at or after it, and a clear task only entities modified before it.
+	// entities modified at or after it, and a clear task only entities modified before it. A
+	// [TaskDropCollection] task has deleted the collection's uploads that expire before it.
 	Time int64
 	// Generation has a different meaning for each task kind. For [TaskReindex], it is the minimum
 	// index plan generation that every entity must have when the task completes. For [TaskClear],
