@@ -53,6 +53,16 @@ func (r *Request) IdempotencyKey(step int) (o IdempotencyKey, ok bool, err error
 // commands that are safe to repeat by themselves.
 func (r *Request) IgnoreIdempotencyKey() { r.fh.Request.Header.Del("Idempotency-Key") }
 
+// WithoutIdempotencyKey calls f, whose commands ignore the request's Idempotency-Key. It is for
+// commands that change nothing. The caller must have validated the key.
+func (r *Request) WithoutIdempotencyKey(f func() error) error {
+	if key := r.Header("Idempotency-Key"); key != "" {
+		r.IgnoreIdempotencyKey()
+		defer r.fh.Request.Header.Set("Idempotency-Key", key)
+	}
+	return f()
+}
+
 // NewID returns an ID for a task that the request starts. A retry with the same Idempotency-Key
 // gets the same ID.
 func (r *Request) NewID() (entity.ID, error) {

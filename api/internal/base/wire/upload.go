@@ -71,8 +71,7 @@ func (r *Request) Upload(e UploadMode) (*Upload, error) {
 	case e == UploadForms, strings.HasPrefix(declared, "multipart/"), IsAlwaysBuffered([]byte(full)):
 		return nil, nil
 	}
-	encoding := r.contentEncoding()
-	zipped := encoding != "" && encoding != "identity"
+	zipped := r.IsCompressed()
 	if !u.Multipart && !binary {
 		// A compressed body with a generic content type could be JSON, but detecting JSON requires
 		// the uncompressed bytes. Do not treat such a body as an upload.
@@ -90,7 +89,13 @@ func (r *Request) Upload(e UploadMode) (*Upload, error) {
 			}
 		}
 	}
-	return u, u.open(encoding)
+	return u, u.open(r.contentEncoding())
+}
+
+// IsCompressed reports whether the request has a Content-Encoding other than identity.
+func (r *Request) IsCompressed() bool {
+	encoding := r.contentEncoding()
+	return encoding != "" && encoding != "identity"
 }
 
 // mayLabelJSON reports whether a body with the declared media type might be mislabeled JSON. That

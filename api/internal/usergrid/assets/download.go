@@ -219,7 +219,9 @@ func withMetadata(resp *wire.Response, h *storedFile) *wire.Response {
 		resp.Header("Content-Disposition", contentDisposition(h.attachment, h.name)).Header("Access-Control-Expose-Headers", "Content-Disposition")
 	}
 	if !h.modified.IsZero() {
-		resp.Header("Last-Modified", h.modified.UTC().Format(http.TimeFormat))
+		// A replacement can have a future time, which the next file of the entity might also get.
+		date := time.UnixMilli(min(h.modified.UnixMilli(), time.Now().UnixMilli()))
+		resp.Header("Last-Modified", date.UTC().Format(http.TimeFormat))
 	}
 	resp.Header("Accept-Ranges", "bytes")
 	if h.public {

@@ -38,13 +38,13 @@ func (f *Files) Finish(ec *entities.Call, file *ResumedFile) (entity.ID, error) 
 	start.Size = int64(file.Blob.Size) // #nosec G115 -- a file has at most 2^43 bytes
 	start.Checksum = file.Checksum
 	c.Req.ResetDeadline()
-	id, err := c.writeResumed(&in)
+	out, err := c.writeResumed(&in)
 	if err != nil {
 		return entity.ID{}, err
 	}
 	f.store.uploadedBytes.Add(float64(start.Size))
 	f.store.stored.Inc()
-	return id, nil
+	return out.Entities[0].ID, nil
 }
 
 // spoolStart copies the bytes that describe a stored file to the spool.
@@ -61,18 +61,13 @@ func (c *call) spoolStart(file *ResumedFile) (*File, error) {
 }
 
 // writeResumed creates an entity if the call's path is a collection, and otherwise updates one.
-func (c *call) writeResumed(in *receivedUpload) (entity.ID, error) {
-	write := c.createEntity
-	if c.Form() == entities.FormEntity {
-		t, err := c.Target(c.Segments()[1])
-		if err != nil {
-			return entity.ID{}, err
-		}
-		write = func(in *receivedUpload) (command.Outcome, error) { return c.updateEntity(t, in, true) }
+func (c *call) writeResumed(in *receivedUpload) (command.Outcome, error) {
+	if c.Form() != entities.FormEntity {
+		return c.createEntity(in)
 	}
-	out, err := write(in)
+	t, err := c.Target(c.Segments()[1])
 	if err != nil {
-		return entity.ID{}, err
+		return command.Outcome{}, err
 	}
-	return out.Entities[0].ID, nil
+	return c.updateEntity(t, in, true)
 }

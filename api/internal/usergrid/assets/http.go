@@ -129,8 +129,14 @@ func NotModified(noneMatch, since, etag string, modified time.Time) bool {
 	if noneMatch != "" {
 		return matchesETag(noneMatch, etag)
 	}
-	t, err := http.ParseTime(since)
-	return !modified.IsZero() && err == nil && !modified.Truncate(time.Second).After(t)
+	return matchesDate(since, modified)
+}
+
+// matchesDate reports whether an HTTP date is the time of a file. A later date does not match,
+// because a restore or a rename can replace a file with an older one.
+func matchesDate(date string, modified time.Time) bool {
+	t, err := http.ParseTime(date)
+	return err == nil && !modified.IsZero() && modified.Truncate(time.Second).Equal(t)
 }
 
 // matchesETag reports whether a comma-separated list of entity tags matches etag, using weak
@@ -148,9 +154,5 @@ func matchesETag(list, etag string) bool {
 // IfRangeMatches reports whether an If-Range header permits a partial response, because the header
 // is absent or matches the current file.
 func IfRangeMatches(ifRange, etag string, modified time.Time) bool {
-	if ifRange == "" || ifRange == etag {
-		return true
-	}
-	t, err := http.ParseTime(ifRange)
-	return err == nil && modified.Truncate(time.Second).Equal(t)
+	return ifRange == "" || ifRange == etag || matchesDate(ifRange, modified)
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -19,7 +20,9 @@ import (
 	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxFileText is the maximum size of a text file whose content is also stored as a property of its
@@ -45,6 +48,8 @@ type receivedUpload struct {
 	// blob is not zero if a resumable upload has stored the file. Only the start of the file can
 	// then be read from the field file.
 	blob entity.ID
+	// isTrial specifies that the file has only a size and a name; see [Files.Try].
+	isTrial bool
 }
 
 // Create implements entities.Blobs.
@@ -100,6 +105,9 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 			defer func() { src.inFile = false }()
 			return take(file)
 		})
+		if err == nil && c.Req.IsCompressed() {
+			err = readTrailer(up)
+		}
 	case up.Size > spool.FileBytes():
 		in.file = TooLargeFile(up.Size)
 	default:
@@ -108,6 +116,9 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	c.Req.ResetDeadline()
 	if err == nil {
 		err = rejectChunk(c.Req, in.form)
+	}
+	if err == nil && in.file != nil && in.file.TooLarge {
+		err = c.checkOversized(in.strict)
 	}
 	if err == nil && in.strict {
 		err = c.checkStrict(&in)
@@ -134,6 +145,33 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	return in, nil
 }
 
+// maxEpilogueBytes is the maximum size of the text that follows a compressed form.
+const maxEpilogueBytes = 64 << 10
+
+// readTrailer reads the rest of a compressed form, because only its end has the checksum.
+func readTrailer(up *wire.Upload) error {
+	n, err := io.Copy(io.Discard, io.LimitReader(up, maxEpilogueBytes+1))
+	if n > maxEpilogueBytes {
+		return fault.New(fault.BadRequest, "compressed form must end within %d bytes of its last boundary", maxEpilogueBytes)
+	}
+	return err
+}
+
+// checkOversized rejects a file that is too large, unless Usergrid's behavior applies: in an open
+// application, a request without strict=true succeeds and records the error in the entity.
+func (c *call) checkOversized(strict bool) error {
+	if strict {
+		return c.store.Spool().TooLargeError()
+	}
+	return c.Read(func(v *storage.View) error {
+		ownerDefaults, _, err := tables.CollectionDefaults.In(c.Req.App.Number).Get(v)
+		if err != nil || ownerDefaults.IsZero() {
+			return err
+		}
+		return c.store.Spool().TooLargeError()
+	})
+}
+
 // describe determines the metadata of the file from its first bytes, and from the type and name
 // that the client has declared.
 func (in *receivedUpload) describe(declared, name string) {
@@ -142,12 +180,8 @@ func (in *receivedUpload) describe(declared, name string) {
 	in.fileType = TypeOf(in.file.Head, declared, in.name)
 }
 
-// checkStrict rejects an upload of which any part would be discarded, and a form that does not
-// consist of a file and a JSON object.
+// checkStrict rejects a form that does not consist of a file and a JSON object.
 func (c *call) checkStrict(in *receivedUpload) error {
-	if in.file != nil && in.file.TooLarge {
-		return c.store.Spool().TooLargeError()
-	}
 	form := in.form
 	if form == nil {
 		return nil
@@ -251,14 +285,18 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 	}
 	b := jsontext.Extend(object)
 	b.Name(command.FileMetadata).StartObject()
-	b.Name("content-type").Text(in.fileType.MediaType)
+	if !in.isTrial {
+		b.Name("content-type").Text(in.fileType.MediaType)
+	}
 	if in.fileType.Charset != "" {
 		b.Name("charset").Text(in.fileType.Charset)
 	}
 	b.Name("content-length").Int(in.file.Size)
 	b.Name("last-modified").Int(now)
-	b.Name("etag").Text(`"` + in.file.Checksum + `"`)
-	b.Name("checksum").Text(in.file.Checksum)
+	if !in.isTrial {
+		b.Name("etag").Text(`"` + in.file.Checksum + `"`)
+		b.Name("checksum").Text(in.file.Checksum)
+	}
 	if in.name != "" {
 		b.Name("filename").Text(in.name)
 	}
@@ -460,31 +498,15 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		c.Echo(command.FileMetadata, op.Rejected)
 	default:
 		var err error
-		if op.Change.Patch != nil {
-			op.Change.Patch, err = in.appendFileProperties(op.Change.Patch, c.Now(), false)
-			if err != nil {
-				return command.Outcome{}, err
-			}
-		}
-		if change.Create != nil {
-			create := *change.Create
-			create.JSON, err = in.appendFileProperties(create.JSON, c.Now(), true)
-			if err != nil {
-				return command.Outcome{}, err
-			}
-			op.Change.Create = &create
-		}
-		if metadata, ok := jsontext.Find(op.Change.Patch, command.FileMetadata); ok {
-			c.Echo(command.FileMetadata, metadata.Value)
-		}
-		stored, err := c.storeFile(in)
+		op, err = c.storeFile(in)
 		if err != nil {
 			return command.Outcome{}, err
 		}
-		op.Blob = stored.Blob
-		op.Whole = stored.Whole
-		op.Data = stored.Data
 		c.Req.ResetDeadline()
+		op.Change, err = c.withFileProperties(in, change)
+		if err != nil {
+			return command.Outcome{}, err // The cleanup task deletes the blob.
+		}
 	}
 	all, err := c.WithCreation(c.Type, op.Change.Create, op)
 	// Storing the chunks can take long enough for another client to add a file.
@@ -509,10 +531,30 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 	return out, err
 }
 
-// storeFile is like [Store.Put], but does not store the file of a resumable upload again.
+// withFileProperties adds the properties that describe a stored file to a change. The file's time is
+// the current one, because another file may have been attached since the request started.
+func (c *call) withFileProperties(in *receivedUpload, change command.UpdateEntity) (_ command.UpdateEntity, err error) {
+	now := time.Now().UnixMilli()
+	if change.Patch != nil {
+		change.Patch, err = in.appendFileProperties(change.Patch, now, false)
+		if err != nil {
+			return change, err
+		}
+	}
+	if metadata, ok := jsontext.Find(change.Patch, command.FileMetadata); ok {
+		c.Echo(command.FileMetadata, metadata.Value)
+	}
+	if change.Create != nil {
+		change.Create = new(*change.Create)
+		change.Create.JSON, err = in.appendFileProperties(change.Create.JSON, now, true)
+	}
+	return change, err
+}
+
+// storeFile is like [Store.Put], but stores nothing for a resumable upload or its trial.
 func (c *call) storeFile(in *receivedUpload) (command.AttachBlob, error) {
-	if !in.blob.IsZero() {
-		return command.AttachBlob{Blob: in.blob}, nil
+	if !in.blob.IsZero() || in.isTrial {
+		return command.AttachBlob{Blob: in.blob, Trial: in.isTrial}, nil
 	}
 	user := entities.CallerOf(c.Req).User
 	return c.store.Put(c.Req.StreamContext(), c.Req.Budget(), c.Req.App.Number, c.Req.App.ID.String(), user, in.file)
