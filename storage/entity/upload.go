@@ -30,10 +30,6 @@ const (
 	TaskCleanUpload = "clean-upload"
 )
 
-// AllGuests returns the [Upload.User] of a guest's upload. The unfinished uploads of all guests
-// share the quota of one user.
-func AllGuests() ID { return HashID([]byte("all guests")) }
-
 // UserClient returns the [Upload.Client] of an application user. It differs from the user's UUID,
 // which a tenant can choose to be that of another caller.
 func UserClient(user ID) ID { return HashID([]byte("uploads of user"), user[:]) }
@@ -43,7 +39,7 @@ func UserClient(user ID) ID { return HashID([]byte("uploads of user"), user[:]) 
 type Upload struct {
 	Caller ID // identifies the caller who may continue the upload; zero for guests
 	Client ID // identifies the caller, or the address of a guest, for [MaxUploads]
-	User   ID // application user against whose quota the stored bytes count, if any
+	User   ID // user, or a guest's Client, against whose quota the stored bytes count, if any
 
 	Collection string
 	Metadata   string // description of the file, which only the API interprets; empty once finished
@@ -56,7 +52,7 @@ type Upload struct {
 	Checksum string // state of the checksum of the stored bytes
 
 	// In an object store, the stored bytes consist of the parts of a multipart upload, followed by
-	// the object Tail. Multipart and Tail are empty while there is none.
+	// the objects that Tail lists. Multipart and Tail are empty while there is none.
 	Multipart string
 	Parts     uint32
 	Tail      string

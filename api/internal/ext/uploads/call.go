@@ -17,7 +17,6 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
-	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -80,7 +79,7 @@ func (c *call) current() (u entity.Upload, err error) {
 		return u, err
 	}
 	isAllowed := c.anyCaller || u.Caller == c.req.Principal.Identity().Key()
-	exists := found && !u.Removed && u.Expires > time.Now().UnixMilli()
+	exists := found && !u.Removed && u.Expires > time.Now().UnixMilli() && !c.isOfOtherCluster(&u)
 	if !exists || !isAllowed {
 		return entity.Upload{}, errNotFound()
 	}
@@ -88,7 +87,7 @@ func (c *call) current() (u entity.Upload, err error) {
 }
 
 func errNotFound() error {
-	return fault.New(fault.EntityNotFound, "upload does not exist, has expired or belongs to another caller; create a new upload")
+	return fault.New(fault.EntityNotFound, "upload does not exist, has expired, was rejected or belongs to another caller; create a new upload")
 }
 
 // load reads the upload that the path names.
@@ -194,6 +193,9 @@ func (c *call) createCommand() (op command.CreateUpload, err error) {
 	if err != nil {
 		return op, err
 	}
+	if err := c.tryWrite(&op, &meta); err != nil {
+		return op, err
+	}
 	op.Caller = c.req.Principal.Identity().Key()
 	op.Client = clientOf(op.Caller, c.req.Address())
 	if user, ok := c.req.User(); ok { // Deleting the user must find its uploads.
@@ -203,15 +205,39 @@ func (c *call) createCommand() (op command.CreateUpload, err error) {
 	op.AsGuest = by.SubjectToRules && (by.User.IsZero() || c.req.Principal.AnonymousUser)
 	op.User = by.User
 	if op.Caller.IsZero() {
-		op.User = entity.AllGuests()
+		op.User = op.Client // The unfinished uploads of an address have the quota of one user.
 	}
 	op.Expires = time.Now().Add(c.cfg.Lifetime).UnixMilli()
 	op.Chunk = uint64(assets.ChunkSize(int64(op.Length))) // #nosec G115 -- at most the maximum size of a file
 	if c.store.Remote() && op.Length > 0 {
-		// The name is unique, because an idempotency key can repeat the ID of a deleted file.
-		op.Object = objects.UniqueName(c.req.App.ID.String() + "/" + op.ID.String())
+		op.Object = c.objectName(op.ID)
 	}
 	return op, nil
+}
+
+// tryWrite returns the rejection that the write of a new upload would get, so that the upload does
+// not store bytes that it can never attach.
+func (c *call) tryWrite(op *command.CreateUpload, meta *metadata) error {
+	// The creation of an empty upload performs the write itself.
+	if op.Length == 0 || c.node.Protocol() < command.KindTryAttachBlob.Protocol() {
+		return nil
+	}
+	// A retry must not be rejected because of the entity that its upload has already created.
+	var isRetry bool
+	err := c.read(func(v *storage.View) (err error) {
+		isRetry, err = tables.Uploads.In(c.req.App.Number).Has(v, op.ID)
+		return err
+	})
+	if err != nil || isRetry {
+		return err
+	}
+	audit := c.req.Audit
+	defer func() { c.req.Audit = audit }() // A trial changes nothing.
+	return c.req.WithoutIdempotencyKey(func() error {
+		return c.entities.WriteFile(c.req, c.pathCollection(), meta.entity, func(write *entities.Call) error {
+			return c.files.Try(write, int64(op.Length), meta.fileName, meta.properties) // #nosec G115 -- at most the maximum size of a file
+		})
+	})
 }
 
 // checkNoSecrets rejects properties that must not be stored in plain text, as the metadata of an

@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/usergrid/assets"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -16,8 +17,30 @@ import (
 )
 
 // This file stores uploads in an object store. All parts of a multipart upload except the last must
-// be large, so the bytes after the last full part are a separate object, the tail. The next request
-// starts its part with them. A task deletes the tails and parts that a failure has left behind.
+// be large, so the bytes after the last full part are separate objects, the [tail]. The next part
+// starts with them. A task deletes the tails and parts that a failure has left behind.
+
+// clusterTag precedes the ID of the cluster in the name of an upload's object.
+const clusterTag = "-cluster-"
+
+// objectName returns the name for the object of a new upload. The name is unique, because an
+// idempotency key can repeat the ID of a deleted file.
+func (c *call) objectName(id entity.ID) string {
+	return objects.UniqueName(c.req.App.ID.String() + "/" + id.String() + clusterTag + c.node.Cluster().ID.String())
+}
+
+// isOfOtherCluster reports whether an unfinished upload writes to the objects of the cluster from
+// whose backup this one was restored. That cluster may have finished the upload.
+func (h *handlers) isOfOtherCluster(u *entity.Upload) bool {
+	if u.Object == "" || u.IsFinished() {
+		return false
+	}
+	_, creator, isTagged := strings.Cut(u.Object, clusterTag)
+	if !isTagged { // Release 0.5 has created the upload.
+		return h.node.Paused()
+	}
+	return !strings.HasPrefix(creator, h.node.Cluster().ID.String())
+}
 
 // partSize returns the size of every part of a file except the last, in bytes.
 func partSize(length uint64) uint64 { return max(objects.MinPart, (length-1)/objects.MaxParts+1) }
@@ -33,11 +56,16 @@ func (c *call) objectContext(size int64) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.req.StreamContext(), assets.ObjectTimeout(size))
 }
 
-// storePart stores the next segment of the body, together with the tail, as a part or a new tail.
+// storePart stores the next segment of the body as a part, together with the tail, or adds it to
+// the tail.
 func (c *call) storePart(body *patchBody) error {
 	u := &c.upload
-	size := partSize(u.Length)
-	s, err := c.receiveAfterTail(body, size)
+	kept, err := parseTail(u)
+	if err != nil {
+		return err
+	}
+	missing := min(partSize(u.Length)-kept.size(), u.Length-u.Offset)
+	s, err := c.receive(body, missing)
 	if err != nil {
 		return err
 	}
@@ -45,53 +73,73 @@ func (c *call) storePart(body *patchBody) error {
 	if s.advance.Size == 0 {
 		return nil
 	}
+	isPart := s.advance.Size == missing
+	var joined tail
+	if isPart || c.node.Protocol() < tailLists {
+		kept, joined = nil, kept
+	} else {
+		kept, joined = kept.splitFor(s.advance.Size)
+	}
+	if err := c.prepend(joined, &s); err != nil {
+		return err
+	}
 	done, err := c.store.StartPart(c.req.StreamContext(), c.req.Budget(), s.file.Size, true)
 	if err != nil {
 		return err
 	}
 	defer done()
-	isPart := uint64(s.file.Size) == size || u.Offset+s.advance.Size == u.Length // #nosec G115 -- not negative
+	var added tail
 	if isPart {
 		s.advance.Part, err = c.putPart(s.file)
 	} else {
-		s.advance.Tail, err = c.putTail(s.file)
+		added, err = c.putTail(s.file)
 	}
 	if err != nil {
 		return err
 	}
 	s.advance.Multipart = u.Multipart
-	previous := u.Tail
+	s.advance.Tail = slices.Concat(kept, added).encode(u.Object)
 	err = c.advance(&s.advance)
 	switch {
 	case err == nil:
-		c.deleteTail(previous)
+		c.deleteTail(joined)
 	case assets.HadNoEffect(err):
-		c.deleteTail(s.advance.Tail)
+		c.deleteTail(added)
 	}
 	return err
 }
 
-// receiveAfterTail spools the tail, followed by the body, up to a total of size bytes.
-func (c *call) receiveAfterTail(body *patchBody, size uint64) (segment, error) {
-	u := &c.upload
-	if u.Tail == "" {
-		return c.receive(http.NoBody, body, size)
+// prepend replaces the file of a segment with one that starts with the given objects.
+func (c *call) prepend(t tail, s *segment) error {
+	if len(t) == 0 {
+		return nil
 	}
-	tailSize := int64(u.Offset - uint64(u.Parts)*size) // #nosec G115 -- less than size
-	ctx, cancel := c.objectContext(tailSize)
+	ctx, cancel := c.objectContext(int64(t.size())) // #nosec G115 -- less than the size of a part
 	defer cancel()
-	tail, err := c.objects.Get(ctx, u.Tail, 0, tailSize)
-	if fault.Is(err, fault.EntityNotFound) {
-		return segment{}, c.discard()
+	var sources []io.Reader
+	for _, object := range t {
+		size := int64(object.size) // #nosec G115 -- less than the size of a part
+		src, err := c.objects.Get(ctx, object.name, 0, size)
+		if fault.Is(err, fault.EntityNotFound) {
+			return c.discard()
+		}
+		if err != nil {
+			return errObjectStore(err)
+		}
+		defer src.Close()
+		sources = append(sources, &tailReader{src: src, left: size})
 	}
+	sources = append(sources, io.NewSectionReader(s.file, 0, s.file.Size))
+	file, err := c.store.Spool().ReceivePart(c.req.StreamContext(), io.MultiReader(sources...))
 	if err != nil {
-		return segment{}, errObjectStore(err)
+		return err
 	}
-	defer tail.Close()
-	return c.receive(&tailReader{src: tail, left: tailSize}, body, size-uint64(tailSize)) // #nosec G115 -- not negative
+	_ = s.file.Close() // The temporary file is discarded even if Close fails.
+	s.file = file
+	return nil
 }
 
-// tailReader reads a tail, and fails if that is shorter than expected.
+// tailReader reads an object of a tail, and fails if that is shorter than expected.
 type tailReader struct {
 	src  io.Reader
 	left int64
@@ -113,29 +161,28 @@ func (r *tailReader) Read(p []byte) (int, error) {
 	return n, errObjectStore(err)
 }
 
-// putTail stores a new tail and returns its name. The name is unique, so that a superseded request
+// putTail stores a file as a tail of one object. Its name is unique, so that a superseded request
 // cannot overwrite the current tail.
-func (c *call) putTail(file *assets.File) (string, error) {
+func (c *call) putTail(file *assets.File) (tail, error) {
 	if _, err := c.checkWriter(); err != nil {
-		return "", err
+		return nil, err
 	}
 	name := objects.UniqueName(entity.TailPrefix(c.upload.Object))
 	ctx, cancel := c.objectContext(file.Size)
 	defer cancel()
 	if err := c.objects.Put(ctx, name, io.NewSectionReader(file, 0, file.Size), file.Size); err != nil {
-		return "", errObjectStore(err)
+		return nil, errObjectStore(err)
 	}
-	return name, nil
+	return tail{{name: name, size: uint64(file.Size)}}, nil // #nosec G115 -- not negative
 }
 
-// deleteTail deletes a tail that the upload does not use, unless name is empty.
-func (c *call) deleteTail(name string) {
-	if name == "" {
-		return
-	}
+// deleteTail deletes objects that the upload does not use.
+func (c *call) deleteTail(t tail) {
 	ctx, cancel := c.objectContext(0)
 	defer cancel()
-	_ = c.objects.Delete(ctx, name) // After a failure, a task deletes the tail when the upload expires.
+	for _, object := range t {
+		_ = c.objects.Delete(ctx, object.name) // After a failure, a task deletes it when the upload expires.
+	}
 }
 
 // putPart stores the next part and returns its ETag.

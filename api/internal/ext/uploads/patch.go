@@ -78,6 +78,9 @@ func (c *call) resume(body *patchBody) error {
 	if u.Object != "" && c.objects == nil {
 		return fault.New(fault.NotImplemented, "upload is stored in an object store, but no object store is configured")
 	}
+	if err := c.authorize(); err != nil {
+		return c.reject(err)
+	}
 	if err := c.propose(command.ClaimUpload{ID: c.id, Writer: u.Writer, Offset: u.Offset}); err != nil {
 		return err
 	}
@@ -99,6 +102,37 @@ func (c *call) resume(body *patchBody) error {
 		return c.bodyError(body)
 	}
 	return c.finishPatch()
+}
+
+// authorize checks that the caller still has the permission for the upload's write.
+func (c *call) authorize() error {
+	meta, err := parseMetadata(c.upload.Metadata)
+	if err != nil {
+		return err
+	}
+	return c.entities.WriteFile(c.req, c.pathCollection(), meta.entity, func(*entities.Call) error { return nil })
+}
+
+// reject deletes the upload if failure is a final rejection of its write. It returns failure.
+func (c *call) reject(failure error) error {
+	if !isFinal(failure) {
+		return failure
+	}
+	// If the deletion fails, the client can repeat the write, or the upload expires.
+	if err := c.propose(command.DeleteUpload{ID: c.id, Writer: c.upload.Writer}); err == nil {
+		c.events.WithLabelValues(eventRejected).Inc()
+	}
+	return failure
+}
+
+// isFinal reports whether err rejects a write in a way that its client cannot resolve by waiting,
+// freeing space or signing in again.
+func isFinal(err error) bool {
+	switch fault.CodeOf(err) {
+	case fault.Conflict, fault.TooManyRequests, fault.RequestTimeout, fault.QuotaExceeded, fault.AuthInvalid:
+		return false
+	}
+	return fault.ClientError(err) != nil
 }
 
 // checkWriter returns the stored record. It fails if the request has been superseded.
@@ -167,9 +201,8 @@ type segment struct {
 	advance command.AdvanceUpload
 }
 
-// receive spools the stored bytes of prefix, followed by at most limit bytes of the body. The
-// caller must close the segment's file.
-func (c *call) receive(prefix io.Reader, body *patchBody, limit uint64) (segment, error) {
+// receive spools at most limit bytes of the body. The caller must close the segment's file.
+func (c *call) receive(body *patchBody, limit uint64) (segment, error) {
 	u := &c.upload
 	sum, err := c.checksum()
 	if err != nil {
@@ -178,7 +211,7 @@ func (c *call) receive(prefix io.Reader, body *patchBody, limit uint64) (segment
 	remaining := u.Length - u.Offset
 	before := body.read
 	fresh := io.TeeReader(io.LimitReader(body, int64(min(limit, remaining))), sum) // #nosec G115 -- a file has at most 2^43 bytes
-	file, err := c.store.Spool().ReceivePart(c.req.StreamContext(), io.MultiReader(prefix, fresh))
+	file, err := c.store.Spool().ReceivePart(c.req.StreamContext(), fresh)
 	if err != nil {
 		return segment{}, err
 	}
@@ -229,7 +262,7 @@ func (c *call) advance(op *command.AdvanceUpload) error {
 func (c *call) storeChunks(body *patchBody) error {
 	chunk := uint64(assets.ChunkSize(int64(c.upload.Length))) // #nosec G115 -- a file has at most 2^43 bytes
 	limit := entity.MaxBlobChunk/chunk*chunk - c.upload.Offset%chunk
-	s, err := c.receive(http.NoBody, body, limit)
+	s, err := c.receive(body, limit)
 	if err != nil {
 		return err
 	}
@@ -259,8 +292,11 @@ func (c *call) finish() error {
 	}
 	// The write may have succeeded after a timeout, or an earlier request may have been faster.
 	stored, readErr := c.current()
-	if readErr != nil || !stored.IsFinished() {
+	if readErr != nil {
 		return err
+	}
+	if !stored.IsFinished() {
+		return c.reject(err)
 	}
 	c.upload = stored
 	return nil

@@ -6,7 +6,8 @@
 // next writer number, and the state machine rejects the data of earlier writers. The request's body
 // is spooled to disk and stored one segment at a time, so a stalled client holds no memory and at
 // most one segment of the spool. When all bytes are stored, package assets attaches the file like
-// that of an ordinary upload. See docs/design/data.md.
+// that of an ordinary upload. The creation tries that write, and a final rejection deletes the
+// upload. Administrators can list and delete the unfinished uploads. See docs/design/data.md.
 package uploads
 
 import (
@@ -48,6 +49,7 @@ type Objects interface {
 // handlers serves the routes of resumable uploads. It is safe for concurrent use.
 type handlers struct {
 	cfg       Config
+	node      ext.Cluster
 	directory *directory.Directory
 	entities  *entities.Handlers
 	store     *assets.Store
@@ -64,21 +66,23 @@ const (
 	eventCreated    = "created"
 	eventFinished   = "finished"
 	eventTerminated = "terminated"
+	eventRejected   = "rejected"
 	eventDiscarded  = "discarded"
 )
 
 // Install adds the routes of resumable uploads. bucket is nil if no object store is configured.
 func Install(host *ext.Host, cfg Config, bucket Objects) {
 	h := &handlers{
-		cfg: cfg, directory: host.Directory, entities: host.Entities, store: host.Assets, files: host.Files, objects: bucket,
+		cfg: cfg, node: host.Node, directory: host.Directory, entities: host.Entities, store: host.Assets, files: host.Files, objects: bucket,
 
-		events:      metrics.CounterVec(host.Metrics, "trellis_resumable_uploads_total", "Total number of resumable uploads, by event: created, finished, terminated by the client, or discarded because the object store has lost their data.", "event"),
+		events:      metrics.CounterVec(host.Metrics, "trellis_resumable_uploads_total", "Total number of resumable uploads, by event: created, finished, terminated by the client or an administrator, rejected by the write of their entity, or discarded because the object store has lost their data.", "event"),
 		storedBytes: metrics.Counter(host.Metrics, "trellis_resumable_upload_bytes_total", "Total bytes stored for resumable uploads, whether or not they were finished."),
 	}
-	for _, event := range []string{eventCreated, eventFinished, eventTerminated, eventDiscarded} {
+	for _, event := range []string{eventCreated, eventFinished, eventTerminated, eventRejected, eventDiscarded} {
 		h.events.WithLabelValues(event)
 	}
 	host.AddRoutes(h.routes()...)
+	host.AddRoutes(h.managementRoutes()...)
 }
 
 type versionParams struct {
@@ -107,7 +111,8 @@ func (h *handlers) routes() []route.Route {
 	return []route.Route{{
 		Pattern: "POST " + uploadsPath, Handle: h.handler((*call).create), Allow: callers, Audit: route.AuditedByHandler, Flags: flags,
 		Doc: "Creates a resumable upload of the tus protocol, whose URL is in the header `Location`. Requires the permission to " +
-			"`PUT` the entity in the metadata, or otherwise to `POST` to the collection.",
+			"`PUT` the entity in the metadata, or otherwise to `POST` to the collection. Fails if that write would be rejected " +
+			"with the declared length and properties.",
 		Params: createParams{}, Response: route.Content{}, Status: 201,
 	}, {
 		Pattern: "GET " + uploadPath, Handle: h.handler((*call).status), Allow: callers, Audit: route.NotAudited, Flags: flags,
@@ -117,7 +122,7 @@ func (h *handlers) routes() []route.Route {
 	}, {
 		Pattern: "PATCH " + uploadPath, Handle: h.handler((*call).patch), Allow: callers, Audit: route.AuditedByHandler, Flags: flags | route.Upload,
 		Doc: "Appends bytes to the caller's upload. The last byte attaches the file, and the header `X-Trellis-Entity` then has " +
-			"the UUID of its entity.",
+			"the UUID of its entity. If that write is rejected permanently, the upload is deleted.",
 		Placeholders: placeholders, Params: patchParams{}, Request: route.Media(patchType), Response: route.Content{}, Status: 204,
 	}, {
 		Pattern: "DELETE " + uploadPath, Handle: h.handler((*call).terminate), Allow: callers, Audit: route.NotAudited, Flags: flags,

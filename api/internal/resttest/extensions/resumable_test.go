@@ -6,6 +6,7 @@ import (
 	"image"
 	"image/png"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -242,43 +243,6 @@ func TestResumableUploadWithIdempotencyKey(t *testing.T) {
 	}
 }
 
-func TestResumableUploadRepeatsARejectedFinish(t *testing.T) {
-	withBothStores(t, func(t *testing.T, remote bool) {
-		e := openUploadEnv(t, remote, nil)
-		guest := e.As("")
-		manageSite(e.SiteClient, "POST", "/management/orgs/acme/apps", "", `{"name":"closed"}`, 200)
-		const app = "/acme/closed"
-		admin := func(method, path, body string) { t.Helper(); manageSite(e.SiteClient, method, app+path, "", body, 200) }
-		wantStatus(t, "without permission", resttest.PostUpload(guest, app+"/clips", 5), 401, "")
-		admin("POST", "/roles/guest/permissions", `{"permission":"get,post:/clips/**"}`)
-		wantStatus(t, "without the put permission", resttest.PostUpload(guest, app+"/clips", 5, "entity", "a"), 401, "")
-
-		u := resttest.CreateUpload(guest, app+"/clips", "hello", "properties", `{"name":"a"}`)
-		rejected := func(what string, status int, text string) {
-			t.Helper()
-			wantStatus(t, what, u.Patch(u.Offset(), 5), status, text)
-			if offset := u.Offset(); offset != 4 {
-				t.Errorf("%s: offset is %d, want 4", what, offset)
-			}
-		}
-		admin("DELETE", "/roles/guest/permissions?permission=get,post:/clips/**", "")
-		rejected("revoked permission", 401, "unauthorized")
-		admin("POST", "/roles/guest/permissions", `{"permission":"get,post:/clips/**"}`)
-		admin("POST", "/clips", `{"name":"a"}`)
-		rejected("duplicate name", 400, "duplicate")
-		wantStatus(t, "empty file", resttest.PostUpload(guest, app+"/clips", 0, "properties", `{"name":"a"}`), 400, "duplicate")
-		admin("DELETE", "/clips/a", "")
-		admin("PUT", "/clips/_settings", `{"schema":{"required":["title"]}}`)
-		rejected("schema", 400, "title")
-		admin("PUT", "/clips/_settings", `{"schema":null,"rules":{"create":"name = 'b'"}}`)
-		wantStatus(t, "rule", u.Patch(4, 5), 401, "rule of collection")
-		admin("PUT", "/clips/_settings", `{"rules":null}`)
-		u.Store(4, 4)
-		wantStatus(t, "other last byte", resttest.Tus(guest, "PATCH", u.Path, "?", "Upload-Offset", "4"), 204, "")
-		u.Resume()
-	})
-}
-
 func TestResumableUploadCountsStoredBytes(t *testing.T) {
 	withBothStores(t, func(t *testing.T, remote bool) {
 		e := openUploadEnv(t, remote, nil)
@@ -350,9 +314,8 @@ func TestDeletedUploadsLeaveNothing(t *testing.T) {
 		before := e.used()
 		partial := e.create(e.Rest, randomText(objects.MinPart+100), "filename", "a")
 		partial.Store(0, objects.MinPart+50)
-		rejected := e.create(e.Rest, "hello", "properties", `{"name":"taken"}`)
-		wantStatus(t, "finish", rejected.Patch(0, 5), 400, "duplicate")
-		for _, u := range []resttest.Upload{kept, partial, rejected} {
+		wantStatus(t, "empty file", resttest.PostUpload(e.Rest, e.App+"/clips", 0, "properties", `{"name":"taken"}`), 400, "duplicate")
+		for _, u := range []resttest.Upload{kept, partial} {
 			wantStatus(t, "DELETE", resttest.Tus(e.Rest, "DELETE", u.Path, ""), 204, "")
 		}
 		e.awaitObjects(1)
@@ -386,8 +349,10 @@ func TestDeletingAUserDeletesItsUnfinishedUploads(t *testing.T) {
 	})
 }
 
-func TestUnfinishedUploadsOfGuestsShareAQuota(t *testing.T) {
-	e := openUploadEnv(t, false, nil)
+func TestUnfinishedUploadsOfAnAddressShareAQuota(t *testing.T) {
+	e := openUploadEnv(t, false, func(c *server.Config) {
+		c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	})
 	guest := e.As("")
 	manageSite(e.SiteClient, "PUT", sandboxQuota, "", `{"userBytes":10000}`, 200)
 	e.allow(1 << 20)
@@ -396,6 +361,8 @@ func TestUnfinishedUploadsOfGuestsShareAQuota(t *testing.T) {
 	first.Store(0, 8000)
 	wantStatus(t, "PATCH", second.Patch(0, 8000), 403, "per user")
 	wantStatus(t, "POST", resttest.PostUpload(guest, e.App+"/clips", 9000), 403, "per user")
+	elsewhere := resttest.Tus(guest, "POST", e.App+"/clips/_uploads", "", "Upload-Length", "9000", "X-Forwarded-For", "192.0.2.1")
+	wantStatus(t, "POST from another address", elsewhere, 201, "")
 	e.check()
 	wantStatus(t, "DELETE by an administrator", resttest.Tus(e.Rest, "DELETE", first.Path, ""), 204, "")
 	second.Resume()
