@@ -672,14 +672,15 @@ export class Collection<T extends object = Properties> extends Query<T> {
 
   /**
    * Returns a short-lived URL of an entity's file that works without an access token. Calls that
-   * are made together, such as for the rows of a list, share one request per 100 entities.
+   * are made together, such as for the rows of a list, share a request for up to 100 entities.
    */
   async signFileUrl(id: Id, options: SignOptions = {}): Promise<SignedUrl> {
     const { app } = this
     const path = `${this.path}/_fileurls?${fileQuery(options)}`
     const parameter = '&entity=' + encodeSegment(idToString(id))
     let batch = app.signing.get(path)
-    if (!batch || batch.entities.length > 99) {
+    const length = (path + batch?.entities.join('') + parameter).length
+    if (!batch || batch.entities.length > 99 || length > maxSigningPathLength) {
       const entities: string[] = []
       const response = Promise.resolve().then(() => {
         app.signing.delete(path)
@@ -736,6 +737,9 @@ async function entityOf<T>(response: Promise<any>): Promise<Entity<T> | undefine
     throw error
   }
 }
+
+/** The maximum length of a request for signed URLs. Proxies such as nginx limit a URL to 8 KiB. */
+const maxSigningPathLength = 6000
 
 function fileQuery({ thumb, download, ttl }: SignOptions, v?: string): string {
   return queryString(Object.entries({ thumb, download: download ? 'true' : '', ttl, v }))

@@ -149,7 +149,9 @@ async function createUpload(
   } catch (error) {
     // Version 0.4 treats the request as an empty write to an entity named "_uploads".
     const mayLackEndpoint = [400, 401, 404, 405, 501].includes((error as TrellisError)?.status)
-    if (!mayLackEndpoint || error instanceof SignedOutError) throw error
+    // A form would be rejected for the same property.
+    const isInvalid = (error as TrellisError)?.property !== undefined
+    if (!mayLackEndpoint || isInvalid || error instanceof SignedOutError) throw error
     return undefined
   }
 }

@@ -247,3 +247,32 @@ test('continues with a new token, for a caller who cannot read the entity', asyn
   assert.deepEqual([n, metadata.truncated, changed], [3, true, true])
   assert.equal((await admin.collection('reports').get(uuid))['file-metadata'].checksum, checksum)
 })
+
+test('signFileUrl splits a request whose URL would be too long', async () => {
+  const notes = app.collection('notes')
+  const names = Array.from({ length: 100 }, (_, i) => 'Фотография'.repeat(6) + i)
+  await notes.upload(names[99], file)
+  const results = await Promise.allSettled(names.map((name) => notes.signFileUrl(name)))
+  assert.equal(await (await fetch(results.pop().value.url)).text(), 'some text')
+  for (const { reason } of results) assert.ok(reason instanceof client.NotFoundError, reason)
+})
+
+test('a large file with an invalid property is not sent', async () => {
+  await app.collection('singles').create({ name: 'a' })
+  const urls = []
+  const recording = (url, init) => (urls.push(url), fetch(url, init))
+  const singles = connect(undefined, { fetch: recording }).collection('singles')
+  await assert.rejects(singles.createWithFile({ name: 'a' }, large), client.DuplicateError)
+  assert.deepEqual(urls, [app.url + '/singles/_uploads'])
+})
+
+test('an administrator lists and deletes unfinished uploads', async () => {
+  const headers = { 'Tus-Resumable': '1.0.0', 'Upload-Length': '5' }
+  await fetch(app.url + '/stalls/_uploads', { method: 'POST', headers })
+  const uploads = management.uploads(...app.url.split('/').slice(-2))
+  const stalled = async () => (await uploads.list()).filter((u) => u.collection === 'stalls')
+  const [upload] = await stalled()
+  assert.deepEqual([upload.length, upload.offset], [5, 0])
+  await uploads.delete(upload.id)
+  assert.deepEqual(await stalled(), [])
+})
