@@ -51,6 +51,9 @@ func (h *handlers) managementRoutes() []route.Route {
 
 // listUploads handles GET /management/orgs/{org}/apps/{app}/uploads.
 func listUploads(c *route.Call) (*wire.Response, error) {
+	if err := c.Req.CheckQuery("limit", "cursor"); err != nil { // An ignored filter would select too much.
+		return nil, err
+	}
 	limit, from, err := parsePage(c.Req)
 	if err != nil {
 		return nil, err

@@ -98,7 +98,6 @@ func openFailingBucket(t *testing.T, failure *atomic.Pointer[s3Failure]) server.
 }
 
 func TestErrorOfTheObjectStoreIsNeitherTheClientsNorPermanent(t *testing.T) {
-	t.Parallel()
 	var failure atomic.Pointer[s3Failure]
 	bucket := openFailingBucket(t, &failure)
 	e := openUploadEnv(t, false, func(c *server.Config) { c.Objects, c.NewObjects = bucket, true })

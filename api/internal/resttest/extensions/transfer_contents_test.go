@@ -57,7 +57,9 @@ func downloadFile(w *resttest.TransferEnv, app, path string) string {
 	if a.Status != 200 {
 		return fmt.Sprint(a.Status)
 	}
-	return fmt.Sprintf("%x %d %s %s %s %s", sha256.Sum256([]byte(a.Body)), len(a.Body), a.Header.Get("Content-Type"), a.Header.Get("ETag"), a.Header.Get("Last-Modified"), a.Header.Get("Content-Disposition"))
+	// Last-Modified can still change just after a replacement.
+	metadata, _ := w.Must("GET", req.URL.Path, w.Admin, "").Entity()["file-metadata"].(map[string]any)
+	return fmt.Sprintf("%x %d %s %s %v %s", sha256.Sum256([]byte(a.Body)), len(a.Body), a.Header.Get("Content-Type"), a.Header.Get("ETag"), metadata["last-modified"], a.Header.Get("Content-Disposition"))
 }
 
 // fillContents populates an application with attached files, feeds and counters.
