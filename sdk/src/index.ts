@@ -56,6 +56,7 @@ export type {
   WaitOptions,
 } from './deployments.js'
 export type { Site, SiteChanges, SiteStatus } from './site.js'
+export type { UnfinishedUpload, Uploads } from './unfinished.js'
 export type {
   Bundle,
   FunctionArgs,

@@ -14,6 +14,7 @@ import { Sessions } from './security.js'
 import { memoryStore } from './session.js'
 import { Site } from './site.js'
 import type { RequestOptions } from './transport.js'
+import { Uploads } from './unfinished.js'
 import { absoluteUrl } from './url.js'
 
 /** An administrator account. */
@@ -410,6 +411,11 @@ export class Management extends Client<Admin> {
   /** Returns the releases of an application's static site. */
   site(organization: string, application: string): Site {
     return new Site(this, applicationPath(organization, application) + '/site')
+  }
+
+  /** Returns the unfinished resumable uploads of an application. */
+  uploads(organization: string, application: string): Uploads {
+    return new Uploads(this, applicationPath(organization, application) + '/uploads')
   }
 
   /** Returns an application client that uses the administrator's token and has full access. */

@@ -5,6 +5,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/access"
+	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/sessions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -61,6 +62,11 @@ func (w *Writer) commitSuspension(d *Draft) error {
 	}
 	tx := w.tx
 	user := d.old.ID
+	if d.suspension == suspensionStarts {
+		if err := blobs.DeleteUploadsOf(tx, user); err != nil {
+			return err
+		}
+	}
 	defer tx.Ledger.Suspend(tables.AccountBytes)()
 	if _, err := sessions.Revoke(tx, &command.RevokeSessions{Account: user, Others: true}); err != nil {
 		return err

@@ -228,6 +228,8 @@ func matrix(w *apitest.World) []accessRow {
 		{"GET", "/management/orgs/acme/apps/shop/quota", nil, members(yes)},
 		{"PUT", "/management/orgs/acme/apps/shop/quota", json, members(yes)},
 		{"GET", "/management/orgs/acme/apps/shop/quota/users/nobody", nil, members(missing)},
+		{"GET", "/management/orgs/acme/apps/shop/uploads", nil, members(yes)},
+		{"DELETE", "/management/orgs/acme/apps/shop/uploads/nope", nil, members(notFound)},
 		{"GET", "/management/orgs/acme/apps/shop/sia-provider", nil, members(yes)},
 		{"GET", "/management/orgs/acme/apps/shop/access", nil, members(yes)},
 		{"PUT", "/management/orgs/acme/apps/shop/access", json, members(arg)},

@@ -314,6 +314,7 @@ func adjustDataExamples() {
 		_, f.app["upload"], _ = strings.Cut(a.Header.Get("Location"), "/_uploads/")
 	}
 	adjust("GET,DELETE "+collection+"/_uploads/{upload}", routeExample{before: createUpload})
+	adjust("DELETE "+route.App+"/uploads/{upload}", routeExample{before: createUpload})
 	adjust("PATCH "+collection+"/_uploads/{upload}", routeExample{before: createUpload, after: func(_ *fixture, r *exampleRequest) {
 		r.body, r.contentType = "hello", "application/offset+octet-stream"
 	}})

@@ -20,9 +20,7 @@ import (
 	"github.com/trellisdb/trellis/internal/imageinfo"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxFileText is the maximum size of a text file whose content is also stored as a property of its
@@ -163,13 +161,7 @@ func (c *call) checkOversized(strict bool) error {
 	if strict {
 		return c.store.Spool().TooLargeError()
 	}
-	return c.Read(func(v *storage.View) error {
-		ownerDefaults, _, err := tables.CollectionDefaults.In(c.Req.App.Number).Get(v)
-		if err != nil || ownerDefaults.IsZero() {
-			return err
-		}
-		return c.store.Spool().TooLargeError()
-	})
+	return c.RejectIfOwner(c.store.Spool().TooLargeError())
 }
 
 // describe determines the metadata of the file from its first bytes, and from the type and name
