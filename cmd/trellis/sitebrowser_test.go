@@ -137,8 +137,7 @@ func deployTodoSite(t *testing.T, p *process) {
 	}
 
 	// The client retries for longer than by default, because the test machine may stall.
-	page := strings.NewReplacer("http://localhost:8080", testAPIURL, "/acme/todo'", "/acme/todo', { retryTimeout: 300000 }").
-		Replace(readRepositoryFile(t, "examples/todo.html"))
+	page := strings.Replace(readRepositoryFile(t, "examples/todo.html"), "App(url)", "App(url, { retryTimeout: 300000 })", 1)
 	dir := writeSite(t, map[string]string{"index.html": page})
 	var out string
 	waittest.Until(t, "the site is deployed", func() bool {
@@ -237,6 +236,7 @@ func startSiteBrowser(t *testing.T, addr string, certs []*x509.Certificate) *sit
 func (b *siteBrowser) signUpAndAddTasks() (first, second *todoTab) {
 	b.t.Helper()
 	first = b.openTab()
+	first.await(`account.hidden ? 'loading' : 'loaded'`, "loaded")
 	first.evaluate(`account.username.value = 'ana'; account.password.value = 'sunny-day-1'; account.querySelector('[value=up]').click()`)
 	first.await(`add.hidden ? 'signed out' : 'signed in'`, "signed in")
 	first.addTask("milk", 0)

@@ -1,8 +1,6 @@
 import { defineConfig } from 'vite'
 
 export default defineConfig({
-  // "trellis deploy" sets these variables to the target environment.
-  envPrefix: ['VITE_', 'TRELLIS_URL', 'TRELLIS_ORG', 'TRELLIS_APP'],
   // The SDK is linked from this repository, where it has its own copy of React for its tests.
   resolve: { dedupe: ['react'] },
   build: {

@@ -28,10 +28,8 @@ test('the examples and generated types compile in strict mode', async (t) => {
     const page = readFileSync(join(root, 'examples', name), 'utf8')
     assert.ok(page.split('\n').length < 200, name)
     const [, script] = /<script type="module">(.*?)<\/script>/s.exec(page)
-    writeFileSync(
-      join(dir, name + '.js'),
-      script.replace('http://localhost:8080/client.js', './client.js'),
-    )
+    const module = script.replace('@trellisdb/client', './client.js') + 'export {}'
+    writeFileSync(join(dir, name + '.js'), module)
   }
 
   const shop = await management.createApplication('acme', { name: 'shop' })

@@ -31,15 +31,18 @@ interface Collections {
   attachments: { team: string; issue: string }
 }
 
-const {
-  TRELLIS_URL = 'http://localhost:8080',
-  TRELLIS_ORG = 'acme',
-  TRELLIS_APP = 'tracker',
-  VITE_TRELLIS_NODES,
-} = import.meta.env
+/** Returns the URL of the application to which this site was deployed. */
+async function findApplication(): Promise<string> {
+  if (import.meta.env.DEV) return 'http://localhost:8080/acme/tracker' // Vite serves the page.
+  const response = await fetch('/.well-known/trellis.json')
+  if (response.ok) return (await response.json()).url
+  const problem = await response.text()
+  document.body.textContent = problem
+  throw new Error(problem)
+}
 
-export const app = new App<Collections>(`${TRELLIS_URL}/${TRELLIS_ORG}/${TRELLIS_APP}`, {
-  nodes: VITE_TRELLIS_NODES?.split(','),
+export const app = new App<Collections>(await findApplication(), {
+  nodes: import.meta.env.VITE_TRELLIS_NODES?.split(','),
 })
 
 export const issues = app.collection('issues')

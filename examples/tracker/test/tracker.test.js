@@ -11,6 +11,8 @@ import { chromium } from 'playwright-core'
 import { password, startCluster, timeout, waitFor } from './cluster.js'
 
 const host = 'tracker.test'
+// The built site must not depend on the name in trellis.yaml, or on the default port.
+const appName = 'renamed'
 const desktop = { width: 1240, height: 640 }
 const title = 'Checkout fails when a coupon expires'
 const backlog = [
@@ -70,17 +72,22 @@ async function deploy({ nodes }) {
     APP_URL: `https://${host}`,
   }
   const run = async (file, ...args) => (await promisify(execFile)(file, args, { env })).stdout
-  const trellis = (...args) => run(env.TRELLIS, ...args)
+  const trellis = (...args) => run(env.TRELLIS, ...args, '--app', appName)
 
   const leader = await waitFor('partitions that survive a failure', async () => {
-    const { partitions } = JSON.parse(await trellis('cluster', 'status', '--json'))
+    const { partitions } = JSON.parse(await run(env.TRELLIS, 'cluster', 'status', '--json'))
     if (partitions.some(({ survives }) => survives < 1)) return
     return nodes.find(({ name }) => partitions[1].leader?.startsWith(name))
   })
   const survivors = urls.filter((url) => url !== leader.url)
-  env.TRELLIS_URL = leader.url
+  const configured = await fetch(`${leader.url}/management/orgs/acme/config`, {
+    method: 'PUT',
+    headers: { Authorization: `Basic ${btoa(`superuser:${password}`)}` },
+    body: JSON.stringify({ 'usergrid.api.url.base': leader.url }),
+  })
+  assert.equal(configured.status, 200)
   env.VITE_TRELLIS_NODES = survivors.join()
-  const deployment = await promisify(execFile)(env.TRELLIS, ['deploy'], { env })
+  const deployment = await promisify(execFile)(env.TRELLIS, ['deploy', '--app', appName], { env })
   assert.doesNotMatch(deployment.stderr, /^warning:/m)
   await trellis('hosts', 'approve', host)
   await run('node_modules/.bin/tsc', '-p', 'functions')
@@ -113,7 +120,7 @@ test('two users work together while a node is killed', async (t) => {
   const maya = await newPage()
   const leo = await newPage()
   // Leo also uses the API directly, to show that the server enforces the roles.
-  const api = new App(`${survivors[1]}/acme/tracker`, { retryTimeout: timeout })
+  const api = new App(`${survivors[1]}/acme/${appName}`, { retryTimeout: timeout })
   const issues = api.collection('issues')
 
   /** Runs a step. Each step depends on the previous ones, so a failure stops the test. */
@@ -262,7 +269,7 @@ test('two users work together while a node is killed', async (t) => {
 
   await step('run the nightly job', async () => {
     assert.match(await trellis('calls'), /flagOverdue +waiting/)
-    await management.app('acme', 'tracker').call('flagOverdue')
+    await management.app('acme', appName).call('flagOverdue')
     await see(region(leo, 'In progress'), 'Overdue')
     await screenshot(leo, 'board')
     await leo.getByLabel('Status of #6').selectOption('closed')

@@ -31,7 +31,7 @@ func TestTodoPageAsSiteInBrowser(t *testing.T) {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for name, text := range map[string]string{
-		"index.html":  strings.ReplaceAll(string(page), "http://localhost:8080", s.URL),
+		"index.html":  string(page),
 		"worker.html": `<script>navigator.serviceWorker.register("sw.js"); navigator.serviceWorker.ready.then(() => location = "/trapped")</script>`,
 		"sw.js": `onfetch = e => e.respondWith(new Response('<p id="trapped">x<script>setTimeout(() => navigator.serviceWorker.getRegistration()` +
 			`.then(r => r?.update()).finally(() => location.reload()), 300)</script>', {headers: {"Content-Type": "text/html"}}))`,
@@ -50,7 +50,7 @@ func TestTodoPageAsSiteInBrowser(t *testing.T) {
 	}
 	manage("PUT", archive.String())
 
-	ctx := browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP todo.acme.localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
+	ctx := browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP todo.acme.localhost 127.0.0.1, MAP localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
 	site := strings.Replace(s.URL, "127.0.0.1", "todo.acme.localhost", 1)
 	do := func(actions ...chromedp.Action[chromedp.Void]) {
 		t.Helper()

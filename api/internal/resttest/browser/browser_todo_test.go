@@ -54,7 +54,8 @@ func TestTodoPageInBrowser(t *testing.T) {
 	}
 	resttest.NewTodo(t, org)
 	open := func(node int) func(...chromedp.Action[chromedp.Void]) {
-		return openExample(t, "todo.html", "http://localhost:8080", cluster.Servers[node].URL, "/acme/todo'", "/org1/todo', { nodes: ['"+cluster.Servers[2].URL+"'] }")
+		return openExample(t, "todo.html", "http://localhost:8080", cluster.Servers[node].URL, "/acme/todo'", "/org1/todo'",
+			"App(url)", "App(url, { nodes: ['"+cluster.Servers[2].URL+"'] })")
 	}
 	ana, bo := open(0), open(1)
 	// waitForItems waits until the page displays exactly these items.
