@@ -158,6 +158,7 @@ func PutCall(tx *txn.Tx, call *entity.Call) error {
 		q.Calls++
 		q.Bytes += call.Size()
 		chargeShare(tx, &q, call, 1)
+		markQueued(tx, call)
 		err = wakeCalls(tx)
 	}
 	tables.Calls.In(tx.App).Put(tx.Batch, call.ID, *call)
