@@ -27,7 +27,10 @@ func ParseConfig(text []byte) *Config {
 		Collections map[string]json.RawMessage
 	}
 	_ = json.Unmarshal(text, &config)
-	c := &Config{collections: map[string]Collection{}, exhaustive: config.AutoCreate != nil && !*config.AutoCreate}
+	c := &Config{collections: map[string]Collection{}, exhaustive: len(config.Collections) > 0}
+	if config.AutoCreate != nil {
+		c.exhaustive = !*config.AutoCreate
+	}
 	var implied []string
 	if c.exhaustive {
 		implied = append(schema.AlwaysListed(), "notifiers", "receipts")

@@ -232,7 +232,7 @@ func (p *guideProject) steps(t *testing.T, page string) (steps []step) {
 		case strings.HasPrefix(code, "# trellis.yaml\n"):
 			addCallback(func() error { return p.addSettings(strings.ReplaceAll(code, documentURL, p.url)) })
 			if directive != "no-deploy" {
-				steps = append(steps, step{command: "trellis deploy --yes || exit", want: "…"})
+				steps = append(steps, step{command: "trellis deploy --yes --allow-widening || exit", want: "…"})
 			}
 		case language == "js":
 			addCallback(func() error { return paste(strings.ReplaceAll(code, documentURL, p.url)) })

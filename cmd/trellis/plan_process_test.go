@@ -238,7 +238,7 @@ func TestProjectRenameMovesProtections(t *testing.T) {
 	f.write("functions/rename.ts", fmt.Sprintf(declare, "rename", "(ctx, e) => Object.fromEntries(Object.entries(e).map(([k, v]) => [k.replace('0', '1'), v]))"))
 	f.write("functions/index.ts", "export * from './rename'\nexport * from './first'")
 	f.expect(`failed: .*not confirmed.*"trellis diff --app sandbox".*--yes`, "deploy")
-	f.expect(`^[^!]*rename is declared before first[^!]*changed 2 of 2[^!]*ok$`, "deploy", "--yes")
+	f.expect(`^[^!]*rename is declared before first[^!]*changed 2 of 2[^!]*ok$`, "deploy", "--yes", "--allow-widening")
 	if a, err := f.Do("GET", f.App+"/listings/a", "", ""); err != nil || a.Status != 200 || strings.Contains(a.Body, "cost") {
 		t.Errorf("guest read: got %v %s", err, a.Body)
 	}

@@ -113,14 +113,22 @@ func TestWideningIsPrintedAndNeedsConfirmation(t *testing.T) {
 	f.addListings(3)
 	f.request(200, "POST", f.App+"/drafts", `{"n":1}`)
 	write := func(read string) {
-		f.writeSchema("{}", "    rules: {read: "+read+", update: 'false', delete: 'false'}\n  drafts:\n    rules: {read: n = 1}\n")
+		f.writeSchema("{}", "    rules: {read: "+read+", create: 'true', update: 'false', delete: 'false'}\n  drafts:\n    rules: {read: n = 1}\n")
 	}
 	write("price = 0")
 	f.expect(`warning: collections.drafts: the rule update is missing.*ok$`, "deploy")
 	write("price < 2")
 	f.expect(`new user\ndrafts +1 +1/1/1 +1/1/1\nlistings +3 +2/0/0 +2/0/0 +widened: 1\n.*warning: collections.drafts`, "diff")
-	f.expect(`failed: .*use --yes.*access widens on 1 of 3 sampled entities of collection listings`, "deploy")
-	f.expect(`new user\nlistings [^\n]*widened: 1\n\nDeployment .*ok$`, "deploy", "--yes")
+	const rejection = `failed: wider access was not confirmed.*use --allow-widening.*access widens on 1 of 3 sampled entities of collection listings`
+	f.expect(rejection, "deploy")
+	f.expect(rejection, "deploy", "--yes")
+	f.expect(rejection, "apply", "trellis.yaml", "--yes")
+	f.expect(`failed: .*cannot be combined`, "deploy", "--watch", "--allow-widening")
+	f.expect(`new user\nlistings [^\n]*widened: 1\n\nDeployment .*ok$`, "deploy", "--allow-widening")
+	write("'true'")
+	f.expect(`failed: destructive changes and wider access .*use --yes --allow-widening`, "deploy")
+	f.expect(`failed: destructive changes were .*use --yes to`, "deploy", "--allow-widening")
+	f.expect(`\(destructive\) \(widens access\).*ok$`, "deploy", "--yes", "--allow-widening")
 }
 
 // writeMigration declares one migration with the given arguments.

@@ -1,6 +1,5 @@
 version: 1
 access: owner
-autoCreateCollections: false
 
 environments:
   local: { app: tracker }

@@ -25,8 +25,8 @@ export interface DeployOptions extends RequestOptions {
    */
   allowDestructive?: boolean
   /**
-   * Permits changes that give a guest or a new user more access to the sampled entities, which
-   * otherwise fail in the same way. `allowDestructive` implies it.
+   * Permits changes that widen the access to the sampled entities, or remove a protection. They
+   * otherwise fail in the same way, even with `allowDestructive`.
    */
   allowWidening?: boolean
   /**
@@ -77,7 +77,9 @@ export interface ConfigChange {
   from?: unknown
   to?: unknown
   destructive: boolean
-  /** Why the change of a function or of a trusted property is destructive, with a remedy. */
+  /** Whether the change removes a protection, and therefore needs `allowWidening`. */
+  widening?: boolean
+  /** Why the change is destructive, with a remedy. Absent if that is evident. */
   reason?: string
 }
 
@@ -98,6 +100,8 @@ export interface CollectionAccess {
   newUser: OperationCounts
   /** The number of sampled entities on which a deployment gives either caller another operation. */
   widened: number
+  /** The number of sampled entities that some user can delete through a cascade. */
+  cascaded: number
   /** Whether a part of the sample was not evaluated. */
   incomplete: boolean
 }

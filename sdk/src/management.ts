@@ -107,6 +107,7 @@ export interface Config {
   version: number
   /** Required unless the application is open by default, where setting it makes the choice. */
   access?: 'owner' | 'open'
+  /** Whether users can create collections. By default, only if `collections` lists none. */
   autoCreateCollections?: boolean
   teams?: { roles?: string[]; invitationUrl?: string }
   collections?: Record<string, CollectionSettings>
@@ -436,8 +437,8 @@ export class Management extends Client<Admin> {
    * `null` removes a setting. In an `owner` application, a missing rule becomes `false`, except
    * that a missing `create` rule copies `update`.
    *
-   * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
-   * changes unless `allowDestructive` is false or `allowWidening` is given.
+   * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits every change
+   * unless `allowDestructive` or `allowWidening` is given. It then permits only what they allow.
    */
   async configure(
     organization: string,

@@ -132,7 +132,7 @@ test('live team lists follow changes, and contain only what the user may read', 
       org,
       'live',
       { version: 1, access: 'owner', ...more },
-      { allowDestructive: true },
+      { allowDestructive: true, allowWidening: true },
     )
   await configure({ teams: {}, collections: { groups: { hidden: ['billing'] } } })
   const [ann, bob] = [await signUp('ann', 'Ann', 'live'), await signUp('bob', 'Bob', 'live')]

@@ -10,6 +10,7 @@ const columns = [
   ['Sampled', (row) => row.sampled],
   ['Guest: read / update / delete', (row) => formatCounts(row.guest)],
   ['New user', (row) => formatCounts(row.newUser)],
+  ['Deletable by cascade', (row) => row.cascaded],
   [
     '',
     (row) => html`${row.widened > 0 && html`<${Badge} tone="bad">Widened: ${row.widened}<//>`}

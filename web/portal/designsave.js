@@ -72,6 +72,7 @@ async function putDesign(snapshot, name, { settings, teams, guestRead }, query) 
     config.collections[r.collection],
   ])
   const body = {
+    autoCreateCollections: true, // Listing the first collection must not change this setting.
     ...config,
     teams,
     collections: { ...Object.fromEntries(targets), [name]: settings },
@@ -148,6 +149,8 @@ export function Review({ name, plan, replan, submitted, close }) {
   const [outdated, setOutdated] = useState(false)
   /** @type {State<Plan | false>} */
   const [confirmedPlan, setConfirmedPlan] = useState()
+  /** @type {State<Plan | false>} */
+  const [widenedPlan, setWidenedPlan] = useState()
   const polled = useDeployment(path, isBuilding(plan) && plan.id)
   const dryRun = polled.deployment ?? plan
   const { violations } = dryRun
@@ -158,8 +161,11 @@ export function Review({ name, plan, replan, submitted, close }) {
   const isUnverified = (row) =>
     plan.warnings.some((text) => text.includes(`collection ${row.collection} is incomplete`))
   const widened = (plan.access ?? []).filter((row) => row.widened > 0 || isUnverified(row))
-  const allowWidening = widened.length > 0
-  const risky = allowDestructive || allowWidening || plan.conflicts.length > 0
+  const allowWidening = widened.length > 0 || plan.changes.some((change) => change.widening)
+  const needsConfirmation = allowDestructive || plan.conflicts.length > 0
+  const risky = needsConfirmation || allowWidening
+  const unconfirmed =
+    (needsConfirmation && confirmedPlan !== plan) || (allowWidening && widenedPlan !== plan)
   const [apply, busy, error] = useAction(async () => {
     let deployment
     try {
@@ -201,32 +207,39 @@ export function Review({ name, plan, replan, submitted, close }) {
         (change) =>
           html`<${Change} ...${change} title=${titleOf(change.path.replace(prefix + '.', ''))} />`,
       )}
-    ${allowWidening && html`<p class="problem" role="alert">Guests or new users can gain access to stored entities.</p>`}
+    ${allowWidening && html`<p class="problem" role="alert">Users or guests can gain access to stored entities.</p>`}
     <${AccessTable} rows=${widened} warnings=${plan.warnings} />
     <${DryRunStatus} path=${path} dryRun=${dryRun} invalidates=${invalidates} />
     <${ErrorMessage} error=${polled.error} retry=${polled.reload} />
     ${warnings.map((text) => html`<p class="notice">Warning${text.slice(prefix.length)}</p>`)}
     ${
-      risky &&
+      needsConfirmation &&
       deployable &&
       html`<p><label>
       <input type="checkbox" name="confirmed" checked=${confirmedPlan === plan}
         onChange=${(e) => setConfirmedPlan(e.target.checked && plan)} />
       ${
         destructive
-          ? 'I understand that destructive changes can expose or delete data, or remove checks on it.'
+          ? 'I understand that destructive changes can delete data, or remove checks on it.'
           : invalidates
             ? 'I understand that an update of an invalid entity fails unless it makes the entity valid.'
-            : allowWidening
-              ? 'I understand that guests or new users can gain access to stored entities.'
-              : 'Replace the conflicting changes with mine.'
+            : 'Replace the conflicting changes with mine.'
       }
+    </label></p>`
+    }
+    ${
+      allowWidening &&
+      deployable &&
+      html`<p><label>
+      <input type="checkbox" name="allowWidening" checked=${widenedPlan === plan}
+        onChange=${(e) => setWidenedPlan(e.target.checked && plan)} />
+      I understand that users or guests can gain access to stored entities.
     </label></p>`
     }
     <${ErrorMessage} error=${error} />
     <p class="save">
       <button class=${risky ? 'danger' : 'primary'} onClick=${apply}
-        disabled=${busy || !deployable || (risky && confirmedPlan !== plan)}>Apply changes</button>
+        disabled=${busy || !deployable || unconfirmed}>Apply changes</button>
       <button onClick=${dismiss}>Keep editing</button>
     </p>
   <//>`

@@ -23,9 +23,10 @@ func (d Deployments) Submit(code string, collections map[string]any) (Deployment
 		return Deployment{}, err
 	}
 	config.Data["collections"] = collections // The server keeps the omitted collections.
+	config.Data["autoCreateCollections"] = true
 	parts := map[string]any{"config": config.Data, "functions": map[string]string{"code": code}}
 	var result struct{ Data Deployment }
-	err := Functions(d).call(http.MethodPost, "/deployments?allowDestructive=true", parts, &result)
+	err := Functions(d).call(http.MethodPost, "/deployments?allowDestructive=true&allowWidening=true", parts, &result)
 	return result.Data, err
 }
 

@@ -63,6 +63,9 @@ func (f *Finder) load(name string) (*catalog.Collection, error) {
 	return tx.Catalog.Read(tx.App, name)
 }
 
+// explainsAutoCreate is the first protocol in which [Finder.checkAutoCreate] names the remedy.
+const explainsAutoCreate = 15
+
 // checkAutoCreate rejects a user's command for a collection that does not exist, if the application
 // forbids users to create collections.
 func (f *Finder) checkAutoCreate(c *catalog.Collection) error {
@@ -70,10 +73,14 @@ func (f *Finder) checkAutoCreate(c *catalog.Collection) error {
 	if err != nil {
 		return err
 	}
-	if app.NoAutoCreate && !c.Settings.Model.IsBuiltIn(c.Name) {
-		return command.Reject(fault.CollectionNotFound, "collection %s not found", command.Excerpt(c.Name))
+	if !app.NoAutoCreate || c.Settings.Model.IsBuiltIn(c.Name) {
+		return nil
 	}
-	return nil
+	remedy := ""
+	if f.tx.Protocol >= explainsAutoCreate {
+		remedy = ", and users cannot create collections; list it in trellis.yaml, or create it as an administrator"
+	}
+	return command.Reject(fault.CollectionNotFound, "collection %s not found%s", command.Excerpt(c.Name), remedy)
 }
 
 // OpenByID is like [Finder.Open] for the ID of a collection that exists.

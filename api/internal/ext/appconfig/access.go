@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/work"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -39,7 +38,8 @@ type CollectionAccess struct {
 	Sampled    int             `json:"sampled" doc:"number of evaluated entities, from the oldest 100 and the newest 100"`
 	Guest      OperationCounts `json:"guest" doc:"access of a caller without credentials"`
 	NewUser    OperationCounts `json:"newUser" doc:"access of a user who has just signed up"`
-	Widened    int             `json:"widened" doc:"number of sampled entities on which the deployment gives either caller another operation"`
+	Cascaded   int             `json:"cascaded" doc:"number of sampled entities that a cascade deletes if some user deletes a team, an account or another entity"`
+	Widened    int             `json:"widened" doc:"number of sampled entities on which the deployment gives either caller another operation, or that it lets users delete through another cascade"`
 	Incomplete bool            `json:"incomplete" doc:"whether a part of the sample was not evaluated"`
 }
 
@@ -64,8 +64,12 @@ func (c *OperationCounts) add(allowed operationSet) {
 
 // Widening describes a row whose Widened is not 0.
 func (a *CollectionAccess) Widening() string {
-	return fmt.Sprintf("access widens on %d of %d sampled entities of collection %s: a guest could read/update/delete %d/%d/%d, and a new user %d/%d/%d",
+	text := fmt.Sprintf("access widens on %d of %d sampled entities of collection %s: a guest could read/update/delete %d/%d/%d, and a new user %d/%d/%d",
 		a.Widened, a.Sampled, a.Collection, a.Guest.Read, a.Guest.Update, a.Guest.Delete, a.NewUser.Read, a.NewUser.Update, a.NewUser.Delete)
+	if a.Cascaded > 0 {
+		text += fmt.Sprintf("; users could delete %d through a cascade, whatever the delete rule (use onDelete: restrict to keep them)", a.Cascaded)
+	}
+	return text
 }
 
 // AccessChange holds the parts of a deployment that can change access. The zero value changes
@@ -76,6 +80,8 @@ type AccessChange struct {
 	Roles       map[string][]string // permissions of all roles; nil keeps the stored ones
 	Renames     entity.Renames      // renames in addition to the stored ones
 	Migrated    []string            // collections that have pending migrations
+	// Declared holds the migrations of those collections whose pending migrations have no handlers.
+	Declared map[string]DeclaredMigrations
 	// OnlyAffected omits the collections whose access cannot change.
 	OnlyAffected bool
 }
@@ -88,6 +94,8 @@ type AccessReport struct {
 	// Unverified describes each collection whose access can change, but was not fully evaluated.
 	Unverified []string
 	Warnings   []string
+
+	closed []closedCollection
 }
 
 // ReportAccess returns the access report for a change that has not been applied. A collection whose
@@ -115,6 +123,7 @@ type reporter struct {
 
 	counts       map[string]uint64 // number of entities, by collection name
 	active, next *policy
+	affected     map[string]bool // see [reporter.findAffected]
 
 	remaining work.Units
 	meter     *work.Meter // limits the work for the current collection
@@ -136,6 +145,9 @@ func (r *reporter) run() error {
 	if err := r.loadPolicies(); err != nil {
 		return err
 	}
+	if err := r.findAffected(); err != nil {
+		return err
+	}
 	for _, affected := range []bool{true, false} {
 		if !affected && r.change.OnlyAffected {
 			break
@@ -155,7 +167,7 @@ func (r *reporter) run() error {
 
 // isAffected reports whether the change can alter the access to a collection.
 func (r *reporter) isAffected(collection string) bool {
-	return r.next.stale[collection] || r.next.permissions != r.active.permissions
+	return r.affected[collection] || r.next.permissions != r.active.permissions
 }
 
 // charge counts work, and lets other requests run. It returns [work.ErrExceeded] if the report must
@@ -204,7 +216,7 @@ func (r *reporter) addCollection(col *storage.Collection) error {
 	r.remaining -= r.meter.Used()
 	switch {
 	case errors.Is(err, errMigrated):
-		s.row.Incomplete = true
+		s.skipMigrated()
 	case errors.Is(err, work.ErrExceeded):
 		s.skip("its rules need too much work")
 	case isRuleFailure(err):
@@ -231,6 +243,8 @@ type sampler struct {
 	after  []*evaluator // the guest and the new user under the next policy
 	before []*evaluator // the same under the active policy; nil if the collection is not affected
 
+	cascadesAfter, cascadesBefore *cascadeGraph
+
 	row          CollectionAccess
 	skipReason   string // first reason why an entity was not evaluated
 	exposed      int    // number of entities for which [evaluator.hiddenSource] has a result
@@ -250,15 +264,20 @@ func (s *sampler) run() (err error) {
 	if err != nil {
 		return err
 	}
-	if s.readsMigratedData() {
-		return errMigrated
-	}
 	if s.isAffected(s.col.Name) {
 		s.before, err = s.evaluators(s.active, s.col)
 		if err != nil {
 			return err
 		}
+		if err := s.compareWriters(); err != nil {
+			return err
+		}
 	}
+	if s.readsMigratedData(s.col.Name, s.after[0]) {
+		return errMigrated
+	}
+	s.cascadesAfter = s.newCascadeGraph(s.next)
+	s.cascadesBefore = s.newCascadeGraph(s.active)
 	it, err := storage.ScanEntities(s.view, s.app, s.col.ID, 0, 0)
 	if err != nil {
 		return err
@@ -269,27 +288,6 @@ func (s *sampler) run() (err error) {
 		return err
 	}
 	return s.scan(it, it.Last, it.Prev, min(s.col.Count-newest, sampleEnd))
-}
-
-// readsMigratedData reports whether the next rules read stored entities that a migration changes.
-func (s *sampler) readsMigratedData() bool {
-	isMigrated := func(collection string) bool {
-		return s.counts[collection] > 0 && slices.Contains(s.change.Migrated, collection)
-	}
-	for _, r := range s.after[0].rules {
-		if r == nil {
-			continue
-		}
-		if isMigrated(s.col.Name) && len(r.Properties()) > 0 {
-			return true
-		}
-		for _, subquery := range r.Subqueries() {
-			if isMigrated(subquery.Collection) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // scan evaluates n entities. It positions it with start, and then with step.
@@ -317,29 +315,40 @@ func (s *sampler) scan(it *storage.Iterator, start, step func() bool, n uint64) 
 // evaluate adds one entity to the row. It changes nothing if it fails.
 func (s *sampler) evaluate(e *entity.Entity) error {
 	path := entityPath(s.typ, e)
-	converted := *e
-	var err error
-	converted.JSON, err = model.ConvertTimes(s.meter, s.after[0].own.Times, e.JSON)
+	converted, err := s.nextForm(s.typ, s.after[0].own, e)
 	if err != nil {
 		return err
 	}
-	var allowed [2]operationSet
-	widened := false
-	hiddenSource := ""
-	for i, caller := range s.after {
-		allowed[i], err = caller.operations(path, &converted)
+	cascades, err := s.cascadesAfter.startersOf(s.after[0].own, converted)
+	if err != nil {
+		return err
+	}
+	var formerCascades starterSet
+	if s.before != nil {
+		formerCascades, err = s.cascadesBefore.startersOf(s.before[0].own, e)
 		if err != nil {
 			return err
 		}
+	}
+	var allowed [2]operationSet
+	widened := s.before != nil && cascades&^formerCascades&byRelatedUsers != 0
+	hiddenSource := ""
+	for i, caller := range s.after {
+		allowed[i], err = caller.operations(path, converted)
+		if err != nil {
+			return err
+		}
+		allowed[i] |= cascades.operationsOf(i)
 		if s.before != nil && allowed[i] != 0 {
 			former, err := s.before[i].operations(path, e)
 			if err != nil {
 				return err
 			}
+			former |= formerCascades.operationsOf(i)
 			widened = widened || allowed[i]&^former != 0
 		}
 		if hiddenSource == "" && allowed[i].has(entity.RuleRead) {
-			hiddenSource, err = caller.hiddenSource(&converted)
+			hiddenSource, err = caller.hiddenSource(converted)
 			if err != nil {
 				return err
 			}
@@ -348,6 +357,9 @@ func (s *sampler) evaluate(e *entity.Entity) error {
 	s.row.Sampled++
 	s.row.Guest.add(allowed[0])
 	s.row.NewUser.add(allowed[1])
+	if cascades != 0 {
+		s.row.Cascaded++
+	}
 	if widened {
 		s.row.Widened++
 	}

@@ -54,7 +54,7 @@ type Service struct {
 type Document struct {
 	Version     int                    `json:"version"`
 	Access      string                 `json:"access,omitempty" enum:"owner,open" doc:"required unless the application is open by default"`
-	AutoCreate  *bool                  `json:"autoCreateCollections,omitempty"`
+	AutoCreate  *bool                  `json:"autoCreateCollections,omitempty" doc:"whether users can create collections; by default, only if the configuration lists none"`
 	Teams       *schema.Teams          `json:"teams,omitempty"`
 	Auth        Auth                   `json:"auth,omitzero"`
 	Branding    accounts.Branding      `json:"branding,omitzero"`
@@ -131,7 +131,8 @@ type Change struct {
 	From        any    `json:"from" doc:"previous value"`
 	To          any    `json:"to" doc:"new value"`
 	Destructive bool   `json:"destructive"`
-	Reason      string `json:"reason,omitempty" doc:"why the change of a function or of a trusted property is destructive, and how to avoid or reverse it"`
+	Widening    bool   `json:"widening,omitempty" doc:"whether the change removes a protection, and therefore needs allowWidening"`
+	Reason      string `json:"reason,omitempty" doc:"why the change is destructive, and how to avoid or reverse it; absent if that is evident"`
 }
 
 // Plan describes how to apply a configuration.

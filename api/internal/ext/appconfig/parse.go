@@ -112,12 +112,11 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 	for name, settings := range collections {
 		t.renames |= schema.DeclaredRename(name, settings)
 	}
-	autoCreate := t.AutoCreate == nil || *t.AutoCreate
-	if t.teams, err = t.Teams.Settings(); err != nil {
-		return nil, at(err, "teams")
+	// Users could otherwise fill a collection that a later configuration reserves for the server.
+	t.AutoCreate = cmp.Or(t.AutoCreate, new(len(collections) == 0))
+	if err := t.parseTeams(); err != nil {
+		return nil, err
 	}
-	t.AutoCreate = &autoCreate
-	t.Teams = schema.FormatTeams(&t.teams)
 	t.Collections = map[string]*Collection{}
 	if r := t.RateLimits; min(r.Address, r.User, r.All) < 0 || max(r.Address, r.User, r.All) > wire.MaxRate {
 		return nil, at(invalid("each limit must be between 0 and %d requests per second", wire.MaxRate), "rateLimits")
@@ -140,6 +139,19 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 		return nil, err
 	}
 	return t, s.parseSchemas(ctx, st, t, collections)
+}
+
+func (t *target) parseTeams() (err error) {
+	if t.Teams != nil && len(t.Teams.Roles) > 0 && !slices.Contains(t.Teams.Roles, entity.TeamAdmin) {
+		return at(invalid("must include %[1]s, because a team's creator gets that role, and only it can manage the team; "+
+			"use %[1]s in place of a role such as owner, or add it", entity.TeamAdmin), "teams", "roles")
+	}
+	t.teams, err = t.Teams.Settings()
+	if err != nil {
+		return at(err, "teams")
+	}
+	t.Teams = schema.FormatTeams(&t.teams)
+	return nil
 }
 
 func (t *target) parseRoles(st *state) error {

@@ -393,7 +393,7 @@ func canonicalPermissions(list []string) (canonical []string, err error) {
 
 // removeDefaults removes the settings that a document can omit.
 func (st *state) removeDefaults() {
-	if *st.AutoCreate {
+	if *st.AutoCreate && len(st.Collections) == 0 {
 		st.AutoCreate = nil
 	}
 	roles, _ := defaultRoles(st.app.Application.Application, st.Access) // The default permissions are valid.

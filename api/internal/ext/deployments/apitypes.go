@@ -15,8 +15,8 @@ type deployParams struct {
 	route.ConditionParams
 	DryRun           bool `json:"dryRun,omitempty" doc:"validate, build and report the changes, but apply nothing"`
 	Prune            bool `json:"prune,omitempty" doc:"drop the collections, roles, providers and webhooks that the configuration omits"`
-	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that delete, expose or migrate data or make queued calls fail, and schemas that stored entities violate; implies allowWidening"`
-	AllowWidening    bool `json:"allowWidening,omitempty" doc:"allow changes that give a guest or a new user more access to the sampled entities"`
+	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that delete, expose or migrate data or make queued calls fail, and schemas that stored entities violate"`
+	AllowWidening    bool `json:"allowWidening,omitempty" doc:"allow changes that widen the access to the sampled entities, or remove a protection; no other parameter implies it"`
 }
 
 type deploymentRequest struct {

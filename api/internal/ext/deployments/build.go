@@ -260,12 +260,13 @@ func (b *builder) activate(ctx context.Context, pause bool) error {
 	op := command.ActivateDeployment{Deployment: b.ID, Pause: pause}
 	pausedAt := b.PausedAt
 	err := b.read(ctx, func(v *storage.View) error {
-		if !b.confirmed && !b.DryRun { // Calls may have been queued since the submission.
-			if err := b.migrator.CheckQueuedCalls(ctx, v); err != nil {
-				return err
-			}
+		if err := b.migrator.PrepareActivation(v, &b.Build, &op); err != nil {
+			return err
 		}
-		return b.migrator.PrepareActivation(v, &b.Build, &op)
+		if b.confirmed || b.DryRun {
+			return nil
+		}
+		return b.migrator.CheckQueuedCalls(ctx, v, &op) // Calls may have been queued since the submission.
 	})
 	if err == nil {
 		err = b.propose(ctx, op)

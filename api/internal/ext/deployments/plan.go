@@ -47,6 +47,9 @@ type plan struct {
 	config        *appconfig.Plan // nil if the deployment keeps the configuration
 	manifestBytes int             // size of the manifests that result.Changes may repeat
 
+	declared   map[string]appconfig.DeclaredMigrations // see [appconfig.AccessChange.Declared]
+	callGuards functions.CallGuards
+
 	parked  bool
 	release []func()
 }
@@ -121,7 +124,8 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 	if p.config == nil {
 		return nil
 	}
-	change := &appconfig.AccessChange{Roles: p.config.Roles, Renames: p.config.Renames, Migrated: p.op.Migrated}
+	change := &appconfig.AccessChange{Roles: p.config.Roles, Renames: p.config.Renames, Migrated: p.op.Migrated, Declared: p.declared}
+	appconfig.FollowRenames(p.result.Changes, p.declared)
 	if op := p.config.Configure; op != nil {
 		change.Collections = op.Collections
 		change.Drop = op.Drop
@@ -133,8 +137,8 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 	return nil
 }
 
-// reviewAccess adds the access report to the result, and marks the changes that make rules trust
-// stored values.
+// reviewAccess adds the access report to the result, and marks the changes after which values that
+// users have stored count as trusted.
 func (p *plan) reviewAccess(change *appconfig.AccessChange) error {
 	report, err := p.service.Config.ReportAccess(p.req, p.app, change)
 	if err != nil {
@@ -143,6 +147,7 @@ func (p *plan) reviewAccess(change *appconfig.AccessChange) error {
 	p.result.Access = report.Rows
 	p.unverified = report.Unverified
 	p.result.Warnings = append(p.result.Warnings, report.Warnings...)
+	p.result.Changes = report.MarkClosed(p.result.Changes)
 	p.result.Changes, err = p.service.Config.MarkTrustedValues(p.req, p.app, change.Collections, p.result.Changes)
 	return err
 }
@@ -233,7 +238,13 @@ func (p *plan) addFunctions(c *route.Call, source []byte, always bool) (*entity.
 		code := entity.HashID(bundle.Deploy.Code)
 		p.add(bundle.Deploy, code[:], bundle.Deploy.SourceMap)
 	}
-	if len(bundle.Migrations) > 0 {
+	if !p.op.AllowDestructive && !p.op.DryRun {
+		p.callGuards = bundle.Guards
+	}
+	if err := p.callGuards.AddTo(&bundle.History); err != nil {
+		return nil, err
+	}
+	if len(bundle.History.Changes) > 0 {
 		p.add(bundle.History)
 	}
 	for i := range bundle.Migrations {
@@ -296,7 +307,7 @@ func (p *plan) submit() error {
 		out, err = p.propose(p.op)
 	}
 	if err != nil {
-		return err
+		return p.service.Functions.ExplainConflict(p.req.Context(), p.app, p.callGuards, err)
 	}
 	d := p.withoutBuild(&out)
 	if out.Deployment != 0 {
@@ -342,34 +353,46 @@ func (p *plan) withoutBuild(out *command.Outcome) *entity.Deployment {
 }
 
 // checkConfirmed returns a ConfirmationRequired error if a change is destructive or widens access,
-// and the request does not allow that. The error has no data, because clients take data for a
-// deployment that has been submitted.
+// and the request does not allow that. Neither consent implies the other. The error has no data,
+// because clients take data for a deployment that has been submitted.
 func (p *plan) checkConfirmed() error {
-	if p.op.AllowDestructive || p.op.DryRun {
+	if p.op.DryRun {
 		return nil
 	}
-	reasons := p.destructiveReasons()
+	var widening []string
 	if !p.allowWidening {
-		reasons = append(reasons, p.wideningReasons()...)
+		widening = p.wideningReasons()
 	}
 	at := slices.IndexFunc(p.result.Changes, func(c appconfig.Change) bool { return c.Destructive })
-	if at < 0 && len(reasons) == 0 {
+	isDestructive := at >= 0 && !p.op.AllowDestructive
+	if !isDestructive && len(widening) == 0 {
 		return nil
 	}
 	if err := p.validateSettings(); err != nil { // Invalid settings take precedence.
 		return err
 	}
-	if at < 0 {
-		return functions.ErrUnconfirmed("change can widen access to stored entities", "allowWidening", reasons)
+	if !isDestructive {
+		return functions.ErrUnconfirmed("change can widen access", widening, "allowWidening")
 	}
-	return functions.ErrDestructive(p.result.Changes[at].Path, reasons)
+	path := p.result.Changes[at].Path
+	if len(widening) == 0 {
+		return functions.ErrDestructive(path, p.destructiveReasons())
+	}
+	problem := fmt.Sprintf("change of %.300s is destructive, and access can widen", path)
+	return functions.ErrUnconfirmed(problem, append(widening, p.destructiveReasons()...), "allowDestructive", "allowWidening")
 }
 
-// wideningReasons describes the collections whose access widens, or may do so unnoticed.
+// wideningReasons describes the changes that remove a protection, and the collections whose access
+// widens or may do so unnoticed.
 func (p *plan) wideningReasons() (reasons []string) {
 	for i := range p.result.Access {
 		if row := &p.result.Access[i]; row.Widened > 0 {
 			reasons = append(reasons, row.Widening())
+		}
+	}
+	for _, change := range p.result.Changes {
+		if change.Widening {
+			reasons = append(reasons, fmt.Sprintf("change of %.300s removes a protection", change.Path))
 		}
 	}
 	return append(reasons, p.unverified...)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/route"
+	"github.com/trellisdb/trellis/api/internal/ext/appconfig"
 	"github.com/trellisdb/trellis/api/internal/ext/functions"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -15,12 +16,16 @@ import (
 // checkRenames rejects a declarative rename that moves a property away from its guard. Unlike the
 // build, it does not depend on an entity that has the property. It examines only the paths of the
 // active guards, because a new application also runs renames whose old names have since been
-// reused.
+// reused. It also sets p.declared.
 func (p *plan) checkRenames(c *route.Call, migrations []entity.Function) error {
+	p.declared = map[string]appconfig.DeclaredMigrations{}
 	for _, collection := range slices.Compact(slices.Sorted(slices.Values(p.op.Migrated))) {
 		chain, err := functions.NewDeclaredChain(migrations, collection)
 		if err != nil {
 			return err
+		}
+		if chain.IsComplete() {
+			p.declared[collection] = chain
 		}
 		var gs *guards
 		err = c.Read(p.app, func(v *storage.View) (err error) {

@@ -238,7 +238,7 @@ func (s *service) DeploySettings(c *entities.Call, change *command.CollectionCha
 	defer p.close()
 	p.op.By = change.Settings.By
 	p.op.AllowDestructive = confirmed.Destructive
-	if !confirmed.Destructive {
+	if !confirmed.Destructive || !confirmed.Widening {
 		owned, err := c.IsOwnerApplication()
 		if err != nil {
 			return nil, err

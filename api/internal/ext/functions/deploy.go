@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
 	"github.com/trellisdb/trellis/api/internal/ext/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/usergrid/collections"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -82,6 +83,7 @@ type Plan struct {
 	Changed    bool              // whether the code or the source map differs from the active bundle
 
 	Destructive DestructiveChanges
+	Guards      CallGuards
 	Empty       []string // collections whose migrations would be destructive if they had entities
 }
 
@@ -148,6 +150,7 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	var guards CallGuards
 	err = c.Read(c.App.Number, func(v *storage.View) error {
 		header, _, err := tables.Bundle.In(c.App.Number).Get(v)
 		if err != nil {
@@ -159,33 +162,38 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 		if confirmed {
 			return nil
 		}
-		return s.checkQueuedCalls(c.Req.Context(), v, &c.App.Application, &entity.Manifest{})
+		guards, err = s.checkQueuedCalls(c.Req.Context(), v, &c.App.Application, &entity.Manifest{})
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	out, err := c.ProposeIn(c.App.Number, 0, command.Deploy{})
+	var op command.Op = command.Deploy{}
+	if len(guards) > 0 { // Only a deployment can combine both operations.
+		op = command.SubmitDeployment{Ops: []command.Op{op, command.ChangeRecords{Changes: guards}}, By: collections.CallerName(c.Req)}
+	}
+	out, err := c.ProposeIn(c.App.Number, 0, op)
 	if err != nil {
-		return nil, err
+		return nil, s.ExplainConflict(c.Req.Context(), c.App.Number, guards, err)
 	}
 	return wire.Management("delete functions").Field("data", deploymentReference{Number: out.Handled}), nil
 }
 
 // checkQueuedCalls returns a ConfirmationRequired error if the active functions have calls that
-// would fail with those of next.
-func (s *Service) checkQueuedCalls(ctx context.Context, v *storage.View, app *wire.Application, next *entity.Manifest) error {
+// would fail with those of next. Otherwise, it returns the guards that keep this result valid.
+func (s *Service) checkQueuedCalls(ctx context.Context, v *storage.View, app *wire.Application, next *entity.Manifest) (CallGuards, error) {
 	manifest, err := s.programs.manifest(v, app)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	stranded, err := s.findStrandedCalls(ctx, v, app.Number, manifest, next)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(stranded) > 0 {
-		return ErrDestructive("functions", slices.Sorted(maps.Values(stranded)))
+		return nil, ErrDestructive("functions", slices.Sorted(maps.Values(stranded)))
 	}
-	return nil
+	return s.readCallGuards(v, app.Number, manifest, next)
 }
 
 // newProgram returns the program of a bundle that is not active. The caller must close it.

@@ -3,6 +3,7 @@ package functions
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/ext/functions/history"
 	"github.com/trellisdb/trellis/internal/fairshare"
@@ -26,14 +27,15 @@ type DestructiveChanges map[string]string
 
 // ErrDestructive calls [ErrUnconfirmed] for the destructive change at a path.
 func ErrDestructive(path string, reasons []string) error {
-	return ErrUnconfirmed(fmt.Sprintf("change of %.300s is destructive", path), "allowDestructive", reasons)
+	return ErrUnconfirmed(fmt.Sprintf("change of %.300s is destructive", path), reasons, "allowDestructive")
 }
 
-// ErrUnconfirmed returns the ConfirmationRequired error for a problem that a parameter confirms.
-// Each further line of its message is one of the first few reasons.
-func ErrUnconfirmed(problem, parameter string, reasons []string) error {
+// ErrUnconfirmed returns the ConfirmationRequired error for a problem that the parameters confirm.
+// The first line of its message names them, and the command line reads them from there. Each
+// further line is one of the first few reasons.
+func ErrUnconfirmed(problem string, reasons []string, parameters ...string) error {
 	const maxReasons = 10
-	message := fmt.Sprintf("%s; set %s=true to apply it (nothing was changed)", problem, parameter)
+	message := fmt.Sprintf("%s; set %s=true to apply it (nothing was changed)", problem, strings.Join(parameters, "=true and "))
 	for _, reason := range reasons[:min(len(reasons), maxReasons)] {
 		message += "\n" + reason
 	}
@@ -43,9 +45,13 @@ func ErrUnconfirmed(problem, parameter string, reasons []string) error {
 	return fault.New(fault.ConfirmationRequired, "%s", message)
 }
 
-// findDestructiveChanges sets p.Destructive and p.Empty.
+// findDestructiveChanges sets p.Destructive, p.Guards and p.Empty.
 func (s *Service) findDestructiveChanges(ctx context.Context, v *storage.View, app entity.AppID, p *Plan) (err error) {
 	p.Destructive, err = s.findStrandedCalls(ctx, v, app, &p.Previous, &p.Deploy.Manifest)
+	if err != nil {
+		return err
+	}
+	p.Guards, err = s.readCallGuards(v, app, &p.Previous, &p.Deploy.Manifest)
 	if err != nil {
 		return err
 	}

@@ -180,14 +180,21 @@ func applyPatch(typ *schema.Type, e *entity.Entity, patch []byte) error {
 }
 
 // DeclaredChain holds the declarative migrations of one collection, in order.
-type DeclaredChain struct{ list []edits }
+type DeclaredChain struct {
+	list       []edits
+	hasHandler bool
+}
 
 // NewDeclaredChain returns the chain of a collection. It omits the migrations that have a handler.
 func NewDeclaredChain(migrations []entity.Function, collection string) (*DeclaredChain, error) {
 	chain := new(DeclaredChain)
 	for i := range migrations {
 		f := &migrations[i]
-		if f.Collection != collection || f.Args == "" {
+		if f.Collection != collection {
+			continue
+		}
+		if f.Args == "" {
+			chain.hasHandler = true
 			continue
 		}
 		var e edits
@@ -197,6 +204,28 @@ func NewDeclaredChain(migrations []entity.Function, collection string) (*Declare
 		chain.list = append(chain.list, e)
 	}
 	return chain, nil
+}
+
+// IsComplete reports whether the chain has all migrations of its collection.
+func (c *DeclaredChain) IsComplete() bool { return !c.hasHandler }
+
+// Apply replaces e.JSON with the result of the chain. Before each migration, it calls charge with
+// the number of bytes to process, and stops if that fails.
+func (c *DeclaredChain) Apply(typ *schema.Type, e *entity.Entity, charge func(size int) error) error {
+	for i := range c.list {
+		edits := &c.list[i]
+		if err := charge(len(e.JSON) * (1 + len(edits.Rename))); err != nil {
+			return err
+		}
+		patch := edits.patchFor(e.JSON, nil)
+		if err := charge(len(patch)); err != nil {
+			return err
+		}
+		if err := applyPatch(typ, e, patch); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // FinalName returns the case-folded name that the value of a top-level property has after the

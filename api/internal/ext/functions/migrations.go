@@ -92,7 +92,9 @@ func submitted(op *command.SubmitDeployment) (bundle *command.Deploy, migrations
 			bundle = &part
 		case command.ChangeRecords: // It follows the bundle.
 			for _, change := range part.Changes {
-				migrations = append(migrations, *bundle.Manifest.Function(history.NameOf(&change)))
+				if !change.CheckOnly { // The other changes are [CallGuards].
+					migrations = append(migrations, *bundle.Manifest.Function(history.NameOf(&change)))
+				}
 			}
 		}
 	}

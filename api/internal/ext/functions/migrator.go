@@ -74,12 +74,16 @@ func (m *Migrator) Close() {
 }
 
 // CheckQueuedCalls returns a ConfirmationRequired error if the activation would make queued calls
-// fail.
-func (m *Migrator) CheckQueuedCalls(ctx context.Context, v *storage.View) error {
+// fail. Otherwise, it adds the [CallGuards] to op, which must have been prepared with the same view.
+func (m *Migrator) CheckQueuedCalls(ctx context.Context, v *storage.View, op *command.ActivateDeployment) error {
 	if m.bundle == nil {
 		return nil
 	}
-	return m.service.checkQueuedCalls(ctx, v, m.app, &m.bundle.manifest)
+	guards, err := m.service.checkQueuedCalls(ctx, v, m.app, &m.bundle.manifest)
+	if err != nil {
+		return err
+	}
+	return guards.AddTo(&op.History)
 }
 
 // PrepareActivation sets the values of op that depend on the time of the activation.

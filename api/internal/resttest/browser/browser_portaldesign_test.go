@@ -107,7 +107,7 @@ func TestBrowserPortalConfirmsWidening(t *testing.T) {
 	d.write("read rule", "price = 5")
 	d.click("Review and save")
 	d.see(`//dialog[.//span[.="Widened: 1"]]//button[.="Apply changes"][@disabled]`)
-	d.tap("[name=confirmed]")
+	d.tap("[name=allowWidening]")
 	d.apply()
 	d.see(`//main[not(.//dialog[@open])]//tr[td[1]="items"][td[3]="1 / 0 / 0"]`)
 	for _, complaint := range d.takeComplaints() {
@@ -234,9 +234,12 @@ func TestBrowserPortalDesignKeepsSettings(t *testing.T) {
 	d.see(`//dialog[contains(., "2 of 2 entities would become invalid")]//div[div/b="Property “price”: minimum"]/ins[contains(., "10")]`)
 	admin.OK("PUT", "/items/_settings", `{"search":["title"],"hidden":["cost","margin"]}`)
 	d.tap("[name=confirmed]")
+	d.see(`//dialog[.//input[@name="allowWidening"]]//button[.="Apply changes"][@disabled]`)
+	d.tap("[name=allowWidening]")
 	d.tap("dialog .danger:enabled")
 	d.see(`//dialog[contains(., "Nothing was saved")][contains(., "editing: Hidden properties")]//button[@disabled]`)
 	d.tap("[name=confirmed]")
+	d.tap("[name=allowWidening]")
 	d.apply()
 	d.see(`//summary[.="Invalid entities: 2 of 2 checked"]`)
 	d.expect("items", `{"search":["title"],"unique":[["price"]],"schema":{"maxProperties":9,

@@ -125,7 +125,7 @@ func TestAccessReportEqualsRealRequests(t *testing.T) {
 	}
 	for round := range testscale.Pick(8, 100) {
 		config := randomAccessConfig(rng)
-		predicted := accessRows(t, app.Manage("PUT", "/config?allowDestructive=true", config, 200))
+		predicted := accessRows(t, app.Manage("PUT", "/config?allowDestructive=true&allowWidening=true", config, 200))
 		active := accessRows(t, app.Manage("GET", "/access-report", "", 200))
 		callers := []*apitest.Rest{app.As(""), app.SignUp(fmt.Sprint("user", round)).Rest}
 		want := map[string]appconfig.CollectionAccess{}
@@ -284,7 +284,7 @@ func TestAccessReportSkipsMigratedData(t *testing.T) {
 	s := resttest.NewShop(t, resttest.Evaluators)
 	s.OK(s.Deploys("", `{"notes":{"rules":{"read":"secret != true"}}}`, ""))
 	s.AsAdmin("POST", "/notes", `{"secret":true}`)
-	const rename = `export const m = migration({collection: 'notes', rename: {secret: 'private'}})`
+	const rename = `export const m = migration({collection: 'notes'}, (ctx, {secret, ...e}) => ({...e, private: secret}))`
 	resp := s.OK(s.Deploys("dryRun=true", `{"notes":{"rules":{"read":"private != true"}}}`, rename))
 	rows, _ := resp.Get("data", "access").([]any)
 	isSkipped := func(row any) bool {
@@ -294,6 +294,8 @@ func TestAccessReportSkipsMigratedData(t *testing.T) {
 	if !slices.ContainsFunc(rows, isSkipped) {
 		t.Errorf("got %s, want an incomplete row for notes", resp.Text)
 	}
+	s.Fails("409 confirmation_required", "notes is incomplete", s.Deploys("allowDestructive=true", `{"notes":{"rules":{"read":"private != true"}}}`, rename))
+	s.OK(s.Deploys("allowDestructive=true&allowWidening=true", `{"notes":{"rules":{"read":"private != true"}}}`, rename))
 }
 
 func TestStoredValuesOfTrustedPropertiesNeedConfirmation(t *testing.T) {

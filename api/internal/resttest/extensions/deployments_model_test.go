@@ -290,7 +290,7 @@ func (m *deploymentModel) deploy(disturb func(id any)) bool {
 	var returned atomic.Bool
 	submitted.Go(func() {
 		defer returned.Store(true)
-		a := m.send(m.Deploys(fmt.Sprint("allowDestructive=", confirm), next.collections(), next.code()))
+		a := m.send(m.Deploys(fmt.Sprint("allowWidening=true&allowDestructive=", confirm), next.collections(), next.code()))
 		if a.Status != 200 && a.Str("data", "state") != "failed" {
 			m.T.Errorf("deploy %+v over %+v: %s", next, m.active, a.Text)
 		}
@@ -345,7 +345,7 @@ func (m *deploymentModel) disturbance(first bool) func(id any) {
 
 // run makes three deployments, and reports whether a build has activated.
 func (m *deploymentModel) run() (activated bool) {
-	m.OK(m.Deploys("allowDestructive=true", m.active.collections(), m.active.code()))
+	m.OK(m.Deploys("allowDestructive=true&allowWidening=true", m.active.collections(), m.active.code()))
 	m.room = m.write("POST", "/rooms", `{"floor": 1}`)
 	initial := make([]apitest.Object, 300)
 	for i := range initial {

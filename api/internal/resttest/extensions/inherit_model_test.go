@@ -126,7 +126,7 @@ func (c *chain) deploy(rules [len(chainLevels)]chainRules) bool {
 		c.Logf("%s: read: %s; write: %s", level.name, rules[i].read.text, write)
 	}
 	config, _ := json.Marshal(apitest.Object{"version": 1, "access": "owner", "groups": []string{"staff"}, "collections": collections})
-	a, err := c.Do("PUT", c.ManagementPath+"/config?allowDestructive=true", c.Admin, string(config))
+	a, err := c.Do("PUT", c.ManagementPath+"/config?allowDestructive=true&allowWidening=true", c.Admin, string(config))
 	if err != nil {
 		c.Fatal(err)
 	}

@@ -102,7 +102,7 @@ func TestChildInheritsVariablesOfParent(t *testing.T) {
 	app.OK("PUT", "/users/bo", `{"pro":false}`)
 	wantRows(0)
 	// The child is unchanged, and must neither keep the property protected nor reject the new role.
-	app.Manage("PUT", "/config?allowDestructive=true", config(`{"readOnly": ["other"]}`, "team = ${groups:viewer}"), 200)
+	app.Manage("PUT", "/config?allowDestructive=true&allowWidening=true", config(`{"readOnly": ["other"]}`, "team = ${groups:viewer}"), 200)
 	wantRows(1)
 	bo.OK("DELETE", "/_teams/"+team+"/members/me", "")
 	wantRows(0)

@@ -155,7 +155,7 @@ func TestUsersAndGroupsHaveConstraints(t *testing.T) {
 	bo.OK("PUT", "/users/me", `{"phone":"1"}`)
 	app.Fails("PUT", "/users/_settings", `{"unique":[["phone"]]}`, 409, "conflict")
 	bo.OK("PUT", "/users/me", `{"phone":"2"}`)
-	app.Manage("PUT", "/config?allowDestructive=true", config(""), 200)
+	app.Manage("PUT", "/config?allowDestructive=true&allowWidening=true", config(""), 200)
 	app.Manage("PUT", "/config", config(`"editors"`), 200)
 	app.Login(app.App, "ana", "s3same-pw")
 

@@ -453,7 +453,7 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 		}
 	}
 	exposing := strings.Replace(config, `"hidden": ["a"],`, "", 1)
-	if got := resttest.RawData(t, app.Manage("PUT", "/config?dryRun=true", exposing, 200)); !strings.Contains(got, `{"path":"collections.memos.hidden","from":["a"],"to":null,"destructive":true}`) {
+	if got := resttest.RawData(t, app.Manage("PUT", "/config?dryRun=true", exposing, 200)); !strings.Contains(got, `{"path":"collections.memos.hidden","from":["a"],"to":null,"destructive":true,"widening":true}`) {
 		t.Errorf("dry run returns %s", got)
 	}
 	app.Manage("PUT", "/config?dryrun=true", exposing, 400)
@@ -464,7 +464,7 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 		t.Errorf("rejected requests changed the configuration to %s", again.Body)
 	}
 	for _, want := range []int{200, 412} {
-		status, _, text := app.Exchange("PUT", app.ManagementPath+"/config?allowDestructive=true", exposing, "Authorization", "Bearer "+app.Admin, "If-Match", pulled.Header.Get("ETag"))
+		status, _, text := app.Exchange("PUT", app.ManagementPath+"/config?allowDestructive=true&allowWidening=true", exposing, "Authorization", "Bearer "+app.Admin, "If-Match", pulled.Header.Get("ETag"))
 		if status != want || pulled.Header.Get("ETag") == "" {
 			t.Errorf("conditional request: got status %d, want %d: %s", status, want, text)
 		}
@@ -474,7 +474,7 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 	if got := resttest.RawData(t, app.Manage("PUT", "/config?dryRun=true", minimal, 200)); !strings.Contains(got, `"collections.users","roles.editor","webhooks.closed"]`) {
 		t.Errorf("unmanaged objects are missing from %s", got)
 	}
-	app.Manage("PUT", "/config?prune=true&allowDestructive=true", minimal, 200)
+	app.Manage("PUT", "/config?prune=true&allowDestructive=true&allowWidening=true", minimal, 200)
 	if got := resttest.RawData(t, app.Manage("GET", "/config", "", 200)); strings.Contains(got, "issues") || strings.Contains(got, "editor") || !strings.Contains(got, "billingId") {
 		t.Errorf("configuration after pruning is %s", got)
 	}
@@ -483,7 +483,7 @@ func TestConfigurationIsDeclarative(t *testing.T) {
 }
 
 func TestDroppedCollectionStartsAgain(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","collections":{"items":{"rules":{"read":"true"},"sequences":{"n":{}},"unique":[["n"]]}}}`)
+	app := resttest.NewModeledApp(apitest.NewRest(t), "shop", `{"version":1,"access":"owner","autoCreateCollections":true,"collections":{"items":{"rules":{"read":"true"},"sequences":{"n":{}},"unique":[["n"]]}}}`)
 	ana := app.SignUp("ana")
 	app.OK("POST", "/items", "["+strings.Repeat(`{"a":1},`, 300)+`{"a":1}]`)
 	app.Manage("DELETE", "/collections/items", "", 400)
@@ -624,7 +624,7 @@ func TestUpdateByQuerySetsOrdinaryNames(t *testing.T) {
 func TestNestedIntegersAreComparedExactly(t *testing.T) {
 	const config = `{"version":1,"access":"open","collections":{"notes":{"immutable":["ids"],"defaults":{"ids":[{"a":1,"b":%d}]}}}}`
 	app := resttest.NewModeledApp(apitest.NewRest(t), "integers", "")
-	app.Manage("PUT", "/config?allowDestructive=true", fmt.Sprintf(config, int64(1<<53)), 200)
+	app.Manage("PUT", "/config?allowDestructive=true&allowWidening=true", fmt.Sprintf(config, int64(1<<53)), 200)
 	ana := app.SignUp("ana")
 	ana.OK("POST", "/notes", `{"name":"old"}`)
 	ana.OK("PUT", "/notes/old", `{"ids":[{"b":9007199254740992,"a":1.0}]}`)

@@ -74,7 +74,7 @@ func TestImportAndPutAgreeOnSelfReferences(t *testing.T) {
 
 func TestImportNamesTheAccessThatItReturns(t *testing.T) {
 	w := newRestoreEnv(t)
-	w.run("shop", `PUT ~/config?allowDestructive=true {"version":1,"access":"owner","teams":{"roles":["editor"]}}`,
+	w.run("shop", `PUT ~/config?allowDestructive=true {"version":1,"access":"owner","teams":{"roles":["admin","editor"]}}`,
 		`PUT /users/`+importedAna+` {"username":"ana"}`, `PUT /users/`+importedBo+` {"username":"bo"}`)
 	team := envFor(w.TransferEnv, "shop", "POST", "/_teams", `{"name":"crew"}`)
 	members := "/_teams/" + team + "/members"

@@ -36,7 +36,7 @@ func (s *racingShop) racingConfig(version int, collections string) apitest.Call 
 			"providers": {"work": {"issuer": "https://work.example", "client_ids": "v%[2]d"}}},
 		"rateLimits": {"user": 100%[2]d}, "branding": {"displayName": "v%[2]d"},
 		"webhooks": {"audit": {"url": "https://1.1.1.1/v%[2]d", "collection": "orders"}}}`, collections, version, version == 2)
-	return s.manage("PUT", "/config?prune=true&allowDestructive=true", body)
+	return s.manage("PUT", "/config?prune=true&allowDestructive=true&allowWidening=true", body)
 }
 
 func (s *racingShop) manage(method, path string, body any) apitest.Call {

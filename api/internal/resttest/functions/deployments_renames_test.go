@@ -103,7 +103,7 @@ func TestRenamedRuleCanReadAnotherStoredProperty(t *testing.T) {
 	s.AsAdmin("POST", "/cubes", `[{"name":"old","a":1,"c":1}, {"name":"planted","b":1,"c":1}]`)
 	s.OK(s.Deploys("allowDestructive=true", `{"cubes": {"rules": {"read": "a = 1"}}}`, ""))
 	deploy := func(rule, migration string) apitest.Call {
-		return s.Deploys("allowDestructive=true", fmt.Sprintf(`{"cubes": {"rules": {"read": %q}}}`, rule), cubeMigrations(migration))
+		return s.Deploys("allowDestructive=true&allowWidening=true", fmt.Sprintf(`{"cubes": {"rules": {"read": %q}}}`, rule), cubeMigrations(migration))
 	}
 	// In these deployments, c may be the replacement of a.
 	s.Fails("409 conflict", "stored in advance", deploy("b = 1 and c = 1", `(ctx, {a, b, ...e}) => ({...e, b: a ?? 0})`))

@@ -59,7 +59,7 @@ func TestEveryRouteGivesTheSameVerdict(t *testing.T) {
 	s.AsAdmin("POST", "/cubes", `{"n": 1}`) // No setting has taken effect.
 	s.AsAdmin("PUT", "/cubes/_settings", `{"schema": {"required": ["price"]}, "hidden": ["secret"]}`)
 	s.Rejected("409 confirmation_required", resttest.ShopRequest(s.AdminToken, "PUT", "/cubes/_settings?strict=true", `{"hidden": []}`))
-	s.AsAdmin("PUT", "/cubes/_settings?strict=true&allowDestructive=true", `{"hidden": []}`)
+	s.AsAdmin("PUT", "/cubes/_settings?strict=true&allowDestructive=true&allowWidening=true", `{"hidden": []}`)
 	checkConsistency(s)
 }
 

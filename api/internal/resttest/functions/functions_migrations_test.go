@@ -175,7 +175,7 @@ func TestMigrationsAreCheckedByTheirEffect(t *testing.T) {
 		code := strings.NewReplacer("'cubes'", "'"+collection+"'", "const m", "const "+id).Replace(cubeMigrations(c.chain...))
 		s.AsAdmin("POST", "/"+collection, c.entity)
 		s.OK(s.Deploys("allowDestructive=true", `{"`+collection+`": `+c.active+`}`, ""))
-		deploy := s.Deploys("allowDestructive=true", `{"`+collection+`": `+cmp.Or(c.next, c.active)+`}`, code)
+		deploy := s.Deploys("allowDestructive=true&allowWidening=true", `{"`+collection+`": `+cmp.Or(c.next, c.active)+`}`, code)
 		if c.problem == "" {
 			s.OK(deploy)
 		} else {
@@ -209,7 +209,7 @@ func TestUserCannotStoreRenamedPathDuringBuild(t *testing.T) {
 	})
 	deploy := func(property, code string) apitest.Call {
 		const collections = `{"users": {"readOnly": [%q]}, "posts": {"stamp": {"owner": "${user}"}, "rules": {"create": "owner.%[1]s.plan = 'pro'"}}}`
-		return s.Deploys("allowDestructive=true", fmt.Sprintf(collections, property), code)
+		return s.Deploys("allowDestructive=true&allowWidening=true", fmt.Sprintf(collections, property), code)
 	}
 	s.OK(deploy("billing", ""))
 	const rename = `export const m = migration({collection: 'users', rename: {billing: 'account'}});`

@@ -219,7 +219,7 @@ func TestStoredTimesAreConvertedOnlyAfterConfirmation(t *testing.T) {
 func TestTimesAndNowDependOnTheProtocol(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, s *racingShop) {
 		const collections = `{"calls": {` + timeSchema + `}, "posts": {"rules": {"read": "true", "create": "at < ${now}"}}}`
-		s.OK(s.Deploys("allowDestructive=true", collections, ""))
+		s.OK(s.Deploys("allowDestructive=true&allowWidening=true", collections, ""))
 		mentions(s.Shop, s.OK(s.Deploys("dryRun=true", collections, "")), `"changes":[]`)
 		created := s.AsAdmin("POST", "/calls", withTimes(`{"at": "$W"}`))
 		invalid := resttest.ShopRequest(s.Acme.User, "POST", "/posts", `{"at": "2020-01-04T99:99:99Z"}`)

@@ -53,7 +53,7 @@ type changeSettingsParams struct {
 	Strict           bool `json:"strict,omitempty" doc:"reject unknown parameters, and destructive changes unless allowDestructive is true"`
 	ReplaceAll       bool `json:"replace_all,omitempty" doc:"also reset the index settings that the body omits"`
 	AllowDestructive bool `json:"allowDestructive,omitempty" doc:"allow changes that expose data or make entities invalid; true by default, unless the request is strict or has allowWidening"`
-	AllowWidening    bool `json:"allowWidening,omitempty" doc:"allow changes that give a guest or a new user more access to the sampled entities; implied by allowDestructive"`
+	AllowWidening    bool `json:"allowWidening,omitempty" doc:"allow changes that widen the access to the sampled entities, or remove a protection; true by default, unless the request is strict or has allowDestructive"`
 }
 
 type dryRunRequest struct {

@@ -398,8 +398,8 @@ type Deployer interface {
 
 // Confirmation specifies the effects that an update of settings may have.
 type Confirmation struct {
-	Destructive bool // implies Widening
-	Widening    bool // whether a guest or a new user may gain access to stored entities
+	Destructive bool // whether protections may be removed, and entities may become invalid
+	Widening    bool // whether users or guests may gain access to stored entities
 	isExplicit  bool // whether the request is strict or has one of the parameters
 }
 
@@ -467,7 +467,7 @@ func readConfirmation(req *wire.Request) (Confirmation, error) {
 	destructive, destructiveErr := req.BoolQuery("allowDestructive")
 	widening, wideningErr := req.BoolQuery("allowWidening")
 	isExplicit := strict || req.HasQuery("allowDestructive") || req.HasQuery("allowWidening")
-	confirmed := Confirmation{Destructive: destructive || !isExplicit, Widening: widening, isExplicit: isExplicit}
+	confirmed := Confirmation{Destructive: destructive || !isExplicit, Widening: widening || !isExplicit, isExplicit: isExplicit}
 	return confirmed, cmp.Or(strictErr, destructiveErr, wideningErr)
 }
 

@@ -26,7 +26,7 @@ func (c *Call) checkKnown(v *storage.View) error {
 		return err
 	}
 	if a.NoAutoCreate {
-		return fault.New(fault.CollectionNotFound, "collection %s not found", c.Type.Collection)
+		return fault.New(fault.CollectionNotFound, "collection %s not found, and users cannot create collections; list it in trellis.yaml, or create it as an administrator", c.Type.Collection)
 	}
 	return nil
 }

@@ -71,8 +71,9 @@ func newApply() *cobra.Command {
 		Use:   "apply FILE",
 		Short: "Make an application match a configuration file",
 		Long: `Deploy only the settings in a configuration file, and wait until they are active.
-They take effect completely or not at all. A change that is destructive, widens
-access or makes entities invalid must be confirmed.`,
+They take effect completely or not at all. A change that is destructive or makes
+entities invalid needs --yes, and one that widens access needs --allow-widening.
+On a terminal, the command asks for each instead.`,
 		Args: cobra.ExactArgs(1),
 	}
 	options := addDeployFlags(cmd)
@@ -96,15 +97,15 @@ func (c *functionsClient) fetchConfig(ctx context.Context) (config json.RawMessa
 	return body.Data, `"` + body.ETag + `"`, err
 }
 
-// confirmationPrompt returns a function that asks the user whether to apply destructive changes. It
-// returns nil if the standard input is not a terminal.
-func confirmationPrompt(cmd *cobra.Command) func() bool {
+// confirmationPrompt returns a function that asks the user a question, and reports whether the
+// answer is yes. It returns nil if the standard input is not a terminal.
+func confirmationPrompt(cmd *cobra.Command) func(question string) bool {
 	in, ok := cmd.InOrStdin().(*os.File)
 	if !ok || !isatty.IsTerminal(in.Fd()) {
 		return nil
 	}
-	return func() bool {
-		fmt.Fprint(cmd.ErrOrStderr(), "Apply these changes, including the destructive ones? [y/N] ")
+	return func(question string) bool {
+		fmt.Fprint(cmd.ErrOrStderr(), question, " [y/N] ")
 		// A read of a terminal cannot be interrupted, so the reader may run until the process exits.
 		input := make(chan string, 1)
 		go func() {

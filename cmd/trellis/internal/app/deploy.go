@@ -22,9 +22,10 @@ together or not at all. If stored entities must be migrated or checked, the
 command shows the progress. If you interrupt it, the server continues: run the
 command again to wait for the result, or use --cancel.
 
-A destructive change must be confirmed. That includes giving a guest or a new user
-more access to stored entities, migrating stored entities, omitting a migration
-that has run, and removing a function that has queued calls.
+A destructive change needs --yes. That includes migrating stored entities, omitting
+a migration that has run, and removing a function that has queued calls. Giving
+users or guests more access to stored entities needs --allow-widening, which --yes
+does not imply. On a terminal, the command asks for each instead.
 
 Before it builds the site, the command generates trellis-app.d.ts from trellis.yaml.
 
@@ -58,8 +59,8 @@ keys and symbolic links that leave DIR are rejected.`,
 			return d.cancelPending(cmd.Context())
 		case (options.prune || options.create) && (*watch || len(args) > 0):
 			return errors.New("--prune and --create cannot be combined with DIR or --watch")
-		case options.yes && (*watch || *site):
-			return errors.New("--yes cannot be combined with --site or --watch")
+		case (options.yes || options.allowWidening) && (*watch || *site):
+			return errors.New("--yes and --allow-widening cannot be combined with --site or --watch")
 		case *site && *watch:
 			return errors.New("--watch cannot be combined with --site")
 		case *site && (len(args) == 0 || args[0] == ""):

@@ -23,13 +23,14 @@ import (
 )
 
 // deployOptions holds the flags that the commands apply and deploy share.
-type deployOptions struct{ prune, yes, create bool }
+type deployOptions struct{ prune, yes, allowWidening, create bool }
 
 func addDeployFlags(cmd *cobra.Command) *deployOptions {
 	var o deployOptions
 	cmd.Flags().BoolVar(&o.prune, "prune", false, "drop the collections, roles, providers and webhooks that the file omits")
 	cmd.Flags().BoolVar(&o.create, "create", false, "create the application if it does not exist")
-	cmd.Flags().BoolVar(&o.yes, "yes", false, "confirm changes that are destructive, widen access, migrate entities or make them invalid")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "confirm changes that are destructive, migrate entities or make them invalid")
+	cmd.Flags().BoolVar(&o.allowWidening, "allow-widening", false, "confirm changes that give users or guests more access to stored entities")
 	return &o
 }
 
@@ -43,7 +44,7 @@ type deployment struct {
 	*functionsClient
 	deployOptions
 	cmd         *cobra.Command
-	confirm     func() bool // asks the user about destructive changes; nil if no user can be asked
+	confirm     func(question string) bool // asks the user for consent; nil if no user can be asked
 	isProject   bool
 	unattended  bool // whether a changed file, rather than the user, has started the deployment
 	isDevServer bool // whether "trellis dev" has started the deployment on its own server
@@ -107,8 +108,9 @@ func (d *deployment) runSiteBuild(p *client.Project) error {
 	builder.Dir = p.Dir
 	builder.Stdout = d.cmd.ErrOrStderr()
 	builder.Stderr = d.cmd.ErrOrStderr()
-	// Build tools can copy variables into public files, so they get no credentials.
+	// Build tools can copy variables into public files, so they get the target, but no credentials.
 	builder.Env = slices.DeleteFunc(builder.Environ(), func(v string) bool { return strings.HasPrefix(v, serve.EnvPrefix) })
+	builder.Env = append(builder.Env, serve.EnvPrefix+"URL="+strings.TrimSuffix(d.URL, "/"), serve.EnvPrefix+"ORG="+d.Org, serve.EnvPrefix+"APP="+d.App)
 	if err := builder.Run(); err != nil {
 		return fmt.Errorf("build the site with %q: %w", p.Site.Build, err)
 	}
@@ -232,13 +234,15 @@ func (d *deployment) deploy(ctx context.Context) (*deploymentResult, error) {
 			return nil, err
 		}
 	}
-	if d.confirm != nil && !d.isSiteOnly() && !d.yes {
-		return d.deployInteractively(ctx)
+	given := consent{destructive: d.yes, widening: d.allowWidening}
+	if d.confirm != nil && !d.isSiteOnly() && given != fullConsent {
+		return d.deployInteractively(ctx, given)
 	}
 	if err := d.checkUnattendedMigrations(ctx); err != nil {
 		return nil, err
 	}
-	result, err := d.submit(ctx, submission{allowDestructive: d.yes})
+	result, err := d.submit(ctx, submission{consent: given})
+	missing := missingConsent(err)
 	if d.isDevServer && destructiveReasons(err) != "" {
 		result, err = d.submitOnDevServer(ctx, err)
 	}
@@ -248,15 +252,21 @@ func (d *deployment) deploy(ctx context.Context) (*deploymentResult, error) {
 	case err != nil:
 		return nil, err
 	case result.needsConfirmation():
-		return nil, d.unconfirmed(d.migrationAdvice())
+		missing.destructive = true
+		return nil, d.unconfirmed(missing, d.migrationAdvice())
 	}
 	return result, result.err()
 }
 
-// submitOnDevServer confirms the removal of migrations, and of functions with queued calls, so that
-// "trellis dev" follows every edit and branch. If anything else needs confirmation, it returns
-// rejection, which is the error of the unconfirmed submission.
+// submitOnDevServer confirms wider access, and the removal of migrations and of functions with
+// queued calls, so that "trellis dev" follows every edit and branch. Only the developer can reach
+// its server. If anything else needs confirmation, it returns rejection, which is the error of the
+// unconfirmed submission.
 func (d *deployment) submitOnDevServer(ctx context.Context, rejection error) (*deploymentResult, error) {
+	missing := missingConsent(rejection)
+	if !missing.destructive {
+		return d.submit(ctx, submission{consent: missing})
+	}
 	plan, err := d.dryRun(ctx)
 	if err != nil {
 		return nil, err
@@ -266,7 +276,7 @@ func (d *deployment) submitOnDevServer(ctx context.Context, rejection error) (*d
 		return nil, rejection
 	}
 	d.printf("Applying these changes, because this is a development server")
-	return d.submit(ctx, submission{allowDestructive: true})
+	return d.submit(ctx, submission{consent: missing})
 }
 
 // explainRejection returns the error for a submission that the server has rejected because it lacks
@@ -276,7 +286,7 @@ func (d *deployment) explainRejection(rejection error) error {
 	if d.settings != nil { // "trellis diff" cannot compare a directory of functions.
 		advice = d.reviewAdvice()
 	}
-	return withReasons(d.unconfirmed(advice), rejection)
+	return withReasons(d.unconfirmed(missingConsent(rejection), advice), rejection)
 }
 
 // warnOfMissingMigrations warns if a project has no functions although migrations have run, and
@@ -306,24 +316,22 @@ func (d *deployment) confirmMissingMigrations(ctx context.Context) error {
 	if !missing || d.yes || d.isDevServer {
 		return nil
 	}
-	if d.confirm == nil {
-		return d.unconfirmed("")
-	}
-	confirmed := d.confirm()
-	if !confirmed {
-		return d.unconfirmed("")
+	needed := consent{destructive: true}
+	if !d.ask(needed) {
+		return d.unconfirmed(needed, "")
 	}
 	return nil
 }
 
 // deployInteractively submits the deployment, and submits it again if it needs confirmation and the
 // user gives it. The confirmation applies only to the settings that the user has seen.
-func (d *deployment) deployInteractively(ctx context.Context) (*deploymentResult, error) {
+func (d *deployment) deployInteractively(ctx context.Context, given consent) (*deploymentResult, error) {
 	_, etag, err := d.fetchConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
-	result, err := d.submit(ctx, submission{})
+	result, err := d.submit(ctx, submission{consent: given})
+	missing := missingConsent(err)
 	if hasCode(err, fault.ConfirmationRequired) { // The server has not examined the entities yet.
 		result, err = d.dryRun(ctx)
 	} else if err == nil && !result.needsConfirmation() {
@@ -332,13 +340,15 @@ func (d *deployment) deployInteractively(ctx context.Context) (*deploymentResult
 	if err != nil {
 		return nil, err
 	}
-	if !d.confirm() {
-		if result.needsConfirmation() {
-			return nil, d.unconfirmed(d.migrationAdvice())
-		}
-		return nil, d.unconfirmed("")
+	advice := ""
+	if result.needsConfirmation() && !given.destructive {
+		missing.destructive = true
+		advice = d.migrationAdvice()
 	}
-	result, err = d.submit(ctx, submission{allowDestructive: true, etag: etag})
+	if !d.ask(missing) {
+		return nil, d.unconfirmed(missing, advice)
+	}
+	result, err = d.submit(ctx, submission{consent: given.with(missing), etag: etag})
 	if err != nil {
 		return nil, err
 	}
@@ -359,26 +369,7 @@ func (d *deployment) checkUnattendedMigrations(ctx context.Context) error {
 	if !result.migratesEntities() {
 		return nil
 	}
-	return fmt.Errorf("migrations do not run when a file is saved, so nothing was changed; run %s to migrate the entities", d.confirmCommand())
-}
-
-// confirmCommand returns the quoted command that confirms an unattended deployment.
-func (d *deployment) confirmCommand() string {
-	command := "trellis deploy"
-	if !d.isProject {
-		command += " DIR"
-	}
-	return `"` + command + " --yes" + d.AppFlags + `"`
-}
-
-// unconfirmed returns the error for a deployment that lacks confirmation. advice is empty or the
-// start of the sentence that suggests a remedy.
-func (d *deployment) unconfirmed(advice string) error {
-	remedy := "use --yes"
-	if d.unattended {
-		remedy = "run " + d.confirmCommand()
-	}
-	return fmt.Errorf("destructive changes were not confirmed, so nothing was changed; %s%s to apply the changes", advice, remedy)
+	return fmt.Errorf("migrations do not run when a file is saved, so nothing was changed; run %s to migrate the entities", d.confirmCommand(consent{destructive: true}))
 }
 
 func (d *deployment) reviewAdvice() string {

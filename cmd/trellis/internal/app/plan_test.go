@@ -37,6 +37,7 @@ func TestConfirmation(t *testing.T) {
 	request("POST", "/items", `{"price":1}`)
 	request("PUT", "/items/_settings", `{"hidden":["cost"]}`)
 	yes, no := func() bool { return true }, func() bool { return false }
+	answers := 0
 	for _, step := range []struct {
 		settings string
 		answer   func() bool
@@ -48,8 +49,10 @@ func TestConfirmation(t *testing.T) {
 		{"{hidden: [cost], schema: {required: [price]}}", no, 0, `^[^?]*up to date`},
 		// The server rejects a destructive change before it examines the entities.
 		{"{schema: {required: [a]}}", no, 1, `^[^\n]*hidden[^\n]*destructive.*! 1 of 1 entities.*\?\n.*not confirmed`},
+		// Revealing a property needs a second answer.
+		{"{}", func() bool { answers++; return answers == 1 }, 1, `\?\n\?\n.*not confirmed.*--allow-widening`},
 		{"{}", func() bool { request("PUT", "/items/_settings", `{"hidden":["cost","tax"]}`); return true }, 1, `\?\n.*changed concurrently`},
-		{"{schema: {required: [a]}}", yes, 2, `! 1 of 1 entities.*\?\nDeployment \d+ of acme/sandbox is active`},
+		{"{schema: {required: [a]}}", yes, 2, `! 1 of 1 entities[^?]*\?\n\?\nDeployment \d+ of acme/sandbox is active`},
 	} {
 		var out strings.Builder
 		cmd := new(cobra.Command)
@@ -57,9 +60,9 @@ func TestConfirmation(t *testing.T) {
 		cmd.SetErr(io.Discard)
 		d := newDeployment(cmd, new(functionsClient))
 		d.URL, d.Org, d.App, d.UserToken, d.ContentType = s.URL, "acme", "sandbox", strings.TrimPrefix(s.Admin, "Bearer "), "application/json"
-		d.confirm = func() bool { out.WriteString("?\n"); return step.answer() }
+		d.confirm = func(string) bool { out.WriteString("?\n"); return step.answer() }
 		var err error
-		d.settings, err = parseConfigFile("app.yaml", []byte("{version: 1, access: open, collections: {items: "+step.settings+"}}"), nil)
+		d.settings, err = parseConfigFile("app.yaml", []byte("{version: 1, access: open, autoCreateCollections: true, collections: {items: "+step.settings+"}}"), nil)
 		if err == nil {
 			err = d.run(t.Context())
 		}

@@ -20,7 +20,8 @@ type configChange struct {
 	Path        string
 	From, To    json.RawMessage
 	Destructive bool
-	Reason      string // why the change of a function or of a trusted property is destructive
+	Widening    bool
+	Reason      string // why the change is destructive; empty if that is evident
 }
 
 // isFunction reports whether the change concerns one function.
@@ -48,6 +49,9 @@ func (c configChange) String() string {
 	}
 	if c.Destructive {
 		line += " (destructive)"
+	}
+	if c.Widening {
+		line += " (widens access)"
 	}
 	return line
 }
@@ -130,10 +134,10 @@ func (c configChange) concerns(warning string) bool {
 
 // collectionAccess is one row of the access report.
 type collectionAccess struct {
-	Collection       string
-	Sampled, Widened int
-	Guest, NewUser   operationCounts
-	Incomplete       bool
+	Collection                 string
+	Sampled, Cascaded, Widened int
+	Guest, NewUser             operationCounts
+	Incomplete                 bool
 }
 
 // operationCounts holds the number of sampled entities that a caller can read, update and delete.
@@ -153,6 +157,9 @@ func (d *deployment) printAccess(rows []collectionAccess) {
 		add("collection", "sampled", "guest read/update/delete", "new user")
 		for _, row := range rows {
 			cells := []any{client.EscapeLine(row.Collection), row.Sampled, row.Guest, row.NewUser}
+			if row.Cascaded > 0 {
+				cells = append(cells, fmt.Sprint("deletable by cascade: ", row.Cascaded))
+			}
 			if row.Widened > 0 {
 				cells = append(cells, fmt.Sprint("widened: ", row.Widened))
 			}

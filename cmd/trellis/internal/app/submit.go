@@ -82,8 +82,9 @@ func (s *deploymentStatus) err() error {
 
 // submission holds the options of one request that submits a deployment.
 type submission struct {
-	dryRun, allowDestructive bool
-	etag                     string // required version of the stored settings; empty means any
+	consent
+	dryRun bool
+	etag   string // required version of the stored settings; empty means any
 }
 
 // submit sends the parts, prints the plan, waits until the deployment has ended, and prints its
@@ -134,10 +135,7 @@ func (d *deployment) post(ctx context.Context, s submission) (*deploymentResult,
 	}
 	api := d.Client
 	api.IfMatch = s.etag
-	path := d.AppPath(fmt.Sprintf("/deployments?dryRun=%t&prune=%t&allowDestructive=%t", s.dryRun, d.prune, s.allowDestructive))
-	if d.isDevServer {
-		path += "&allowWidening=true"
-	}
+	path := d.AppPath(fmt.Sprintf("/deployments?dryRun=%t&prune=%t&allowDestructive=%t&allowWidening=%t", s.dryRun, d.prune, s.destructive, s.widening))
 	var response struct{ Data deploymentResult }
 	err := api.Exchange(ctx, callTimeout, http.MethodPost, path, request, &response)
 	if rejected, ok := errors.AsType[*client.RequestError](err); ok && len(rejected.Data) > 0 {

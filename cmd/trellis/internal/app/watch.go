@@ -67,6 +67,7 @@ func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*deployme
 	if p == nil {
 		return cmp.Or(c.ProjectErr, client.ErrNoProject)
 	}
+	builtFor := "" // The site is built once for each target, because a build may contain its URL.
 	c.watch(cmd, func(d *deployment, files watchedFiles) error {
 		files.add(p.File(), p.Path(".env.local"), p.Path("functions"), p.Path("package.json"))
 		loaded, err := client.LoadProject(p.Dir)
@@ -85,7 +86,12 @@ func (c *functionsClient) watchProject(cmd *cobra.Command, before func(*deployme
 			}
 		}
 		_, missing := os.Stat(p.SiteDir())
-		return d.addProject(p, missing != nil)
+		target := d.URL + d.AppPath("")
+		if err := d.addProject(p, builtFor != target || missing != nil); err != nil {
+			return err
+		}
+		builtFor = target
+		return nil
 	}, func() {
 		if after != nil {
 			after(p)

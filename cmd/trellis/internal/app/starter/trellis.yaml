@@ -2,6 +2,7 @@
 version: 1
 access: owner # Users can access only their own entities, unless a rule allows more.
 
+# Users cannot create collections, so list each one here.
 collections:
   notes:
     stamp: { owner: '${user}' }

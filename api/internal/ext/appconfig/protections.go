@@ -1,0 +1,74 @@
+package appconfig
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/base/auth"
+	"github.com/trellisdb/trellis/internal/casefold"
+)
+
+// propertyLists names the settings of a collection that limit the access to properties.
+var propertyLists = []string{"readOnly", "immutable", "hidden", "public"}
+
+// isProtection reports whether a destructive change of the setting at a path widens access. The
+// access report cannot replace this test, because it covers neither properties nor create.
+func isProtection(path []string) bool {
+	if path[0] == "collections" {
+		return len(path) >= 3 && (path[2] == "rules" || slices.Contains(propertyLists, path[2]))
+	}
+	return path[0] == "access" || slices.Equal(path, []string{"auth", "signIn", "requireMfa"})
+}
+
+// opensSignUp reports whether a change lets more people become users. Such a change can result from
+// omitting a setting that an administrator has made in the portal.
+func opensSignUp(path []string, from, to json.RawMessage) bool {
+	switch strings.Join(path, ".") {
+	case "auth.requireApproval", "auth.requireEmailConfirmation":
+		return string(from) == "true"
+	case "roles.guest":
+		return !allowsSignUp(from) && allowsSignUp(to)
+	}
+	return false
+}
+
+// allowsSignUp reports whether a guest with a JSON array of permissions may create a user.
+func allowsSignUp(permissions json.RawMessage) bool {
+	texts, _ := stringsOf(permissions)
+	set, _ := permissionSet(texts)
+	access := auth.Guest().Permissions([]*auth.Set{set})
+	return access.MayAt(auth.Post, auth.Literal([]string{usersCollection}))
+}
+
+// FollowRenames clears [Change.Widening] in each change of a list of properties that only follows
+// the renames of a collection's migrations.
+func FollowRenames(changes []Change, declared map[string]DeclaredMigrations) {
+	for i := range changes {
+		c := &changes[i]
+		dot := strings.LastIndexByte(c.Path, '.')
+		if !c.Widening || dot < 0 {
+			continue
+		}
+		setting := c.Path[dot+1:]
+		migrations := declared[strings.TrimPrefix(c.Path[:dot], "collections.")]
+		from, hasFrom := stringsOf(c.From)
+		to, hasTo := stringsOf(c.To)
+		if migrations == nil || !slices.Contains(propertyLists, setting) || !hasFrom || !hasTo {
+			continue
+		}
+		for j, name := range from {
+			from[j] = migrations.FinalName(name)
+		}
+		if setting == "public" { // This list names the exposed properties.
+			from, to = to, from
+		}
+		c.Widening = slices.ContainsFunc(from, func(name string) bool { return !casefold.Contains(to, name) })
+	}
+}
+
+// stringsOf decodes a value of a [Change], and reports whether it is a list of strings.
+func stringsOf(value any) (names []string, ok bool) {
+	err := json.Unmarshal(mustMarshal(value), &names)
+	return names, err == nil && names != nil
+}
