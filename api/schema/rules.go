@@ -194,13 +194,14 @@ func CloseRules(rules *entity.RowRules) (warnings []string) {
 	return warnings
 }
 
-// CopiedCreateWarnings returns a warning if [CloseRules] would copy an update rule that ignores a
-// reference that the read rule follows. Users could then add entities to any parent that they can
-// read.
-func CopiedCreateWarnings(s *entity.Settings) []string {
+// CheckCopiedCreate returns an IllegalArgument error if [CloseRules] would copy an update rule that
+// ignores a reference that the read rule follows. Users could then add entities to any parent that
+// they can read.
+func CheckCopiedCreate(s *entity.Settings) error {
 	update := s.Rules[entity.RuleUpdate]
 	isCopied := s.Rules[entity.RuleCreate].Tree == "" && update.Tree != ""
-	if !isCopied || update.Tree == rule.Never().Tree {
+	// Under the rule true, users can move any entity to any parent anyway.
+	if !isCopied || update.Tree == rule.Never().Tree || update.Text == "true" {
 		return nil
 	}
 	read, err := rule.Decode(s.Rules[entity.RuleRead].Tree)
@@ -216,8 +217,8 @@ func CopiedCreateWarnings(s *entity.Settings) []string {
 			return casefold.Equal(property, r.Property)
 		})
 		if isFollowed && !isStamped && !isTested {
-			return []string{fmt.Sprintf("the rule create is missing and was copied from the rule update, which does not test the reference %[1]s, "+
-				"so users can create entities for any %[1]s that they can read; set the rule create", r.Property)}
+			return fault.New(fault.IllegalArgument, "missing create rule: the update rule cannot replace it, because it does not test the reference %[1]s; "+
+				"set it to readable(%[1]s) or updatable(%[1]s), and add any other tests", r.Property)
 		}
 	}
 	return nil

@@ -141,8 +141,8 @@ func RequiredProperties(read *rule.Rule, dependents []entity.Dependent) (list []
 }
 
 // SubqueryWarnings returns a warning for each missing create or update rule of a data collection
-// that the rules in s read, for each subquery that [canBeFlooded], and the [writableWarnings]. The
-// rules need not be resolved; invalid rules are skipped.
+// that the rules in s read, and the [writableWarnings]. The rules need not be resolved; invalid
+// rules are skipped.
 func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLookup) (warnings []string, err error) {
 	var names []string
 	for _, d := range s.Dependents {
@@ -176,10 +176,6 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 				return nil, err
 			}
 			warnings = append(warnings, writableWarnings(sub.Subquery, cmp.Or(inner, &entity.Settings{}))...)
-			if inner != nil && canBeFlooded(sub.Subquery, inner) {
-				warnings = append(warnings, fmt.Sprintf("a rule depends on collection %s, in which users can create enough entities with the same %s to make the subquery "+
-					"reach its limit and deny access to others; also compare a read-only property with =", sub.Collection, sub.Column))
-			}
 		}
 	}
 	slices.Sort(warnings)
@@ -200,22 +196,6 @@ func SubqueryWarnings(collection string, s *entity.Settings, lookup SettingsLook
 		}
 	}
 	return warnings, nil
-}
-
-// canBeFlooded reports whether a user can give the probes of other users any number of candidates
-// that do not match. That needs a lookup that lacks a test of the subquery's condition, and whose
-// properties neither identify the caller nor are protected.
-func canBeFlooded(n *ql.Subquery, inner *entity.Settings) bool {
-	if !n.Lookup || inner.Rules[entity.RuleCreate].Tree == rule.Never().Tree {
-		return false
-	}
-	isSelective := func(property string) bool {
-		_, isCaller := ql.Fixed(n.Where, property).(*ql.Caller)
-		_, isStamped := jsontext.Find([]byte(inner.Stamp), property)
-		return isCaller || isStamped || casefold.Contains(slices.Concat(inner.Model.ReadOnly, inner.Model.Hidden), property)
-	}
-	isOutsideLookup := func(path string) bool { return !slices.Contains(n.Key, path) }
-	return !slices.ContainsFunc(n.Key, isSelective) && slices.ContainsFunc(ql.AppendProperties(nil, n.Where), isOutsideLookup)
 }
 
 // writableWarnings returns a warning for each property of users or groups that a subquery reads and

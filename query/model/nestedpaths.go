@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -17,12 +18,14 @@ import (
 // joins tests that can match different elements of an array, relies on a nested path that may lack
 // its reference, or has a test that the schema rules out. which is the position of the rule.
 func checkNestedPaths(collection string, which int, root ql.Node, lookup SettingsLookup, schemas SchemaCache) []error {
-	c := nestingCheck{lookup: lookup, schemas: schemas, guardsWrite: which == entity.RuleCreate || which == entity.RuleUpdate}
+	c := nestingCheck{collection: collection, lookup: lookup, schemas: schemas, guardsWrite: which == entity.RuleCreate || which == entity.RuleUpdate}
 	c.visit(testContext{collection: collection}, root)
+	c.checkFlooding(collection, root)
 	return c.errs
 }
 
 type nestingCheck struct {
+	collection  string // collection that has the rule
 	lookup      SettingsLookup
 	schemas     SchemaCache
 	guardsWrite bool // whether the rule is a create or update rule
@@ -110,6 +113,8 @@ func (c *nestingCheck) visitSubquery(in testContext, n *ql.Subquery, isWritten b
 	if n.IsInherited() { // The parent's rule has been checked itself.
 		return nil
 	}
+	c.checkTopLevel(in, n.Property)
+	c.checkTopLevel(testContext{collection: n.Collection}, n.Column)
 	paths := c.visit(testContext{collection: n.Collection, negated: in.negated != n.Negated}, n.Where)
 	if n.Column != "uuid" { // Two such subqueries are not expected to select the same entity.
 		return []testedPath{{path: n.Property, negated: n.Negated, collection: in.collection}}
@@ -227,6 +232,7 @@ func (c *nestingCheck) checkPossible(in testContext, path string) {
 		}
 		return
 	}
+	c.checkTopLevel(in, path)
 	for end := range len(path) {
 		if path[end] != '.' {
 			continue
@@ -254,7 +260,43 @@ func (c *nestingCheck) checkPossible(in testContext, path string) {
 	}
 }
 
-// checkTime rejects a test that compares a time of the schema with a literal that is not a time.
+// checkTopLevel rejects a path whose first segment the schema forbids.
+func (c *nestingCheck) checkTopLevel(in testContext, path string) {
+	s := c.settings(in.collection)
+	name := topLevel(path)
+	root := c.schemas.root(s.Schema)
+	if !root.hasClosed || root.hasOpen || root.child(name) != nil || isUnvalidated(in.collection, s, name) {
+		return
+	}
+	c.fail(illegal("property %.100s can never match, because the schema of %.100s does not allow it; correct the name, or declare it", name, in.collection))
+}
+
+// isUnvalidated reports whether an entity can have a case-folded property that its schema omits.
+func isUnvalidated(collection string, s *entity.Settings, name string) bool {
+	_, isStamped := jsontext.Find([]byte(s.Stamp), name)
+	if isStamped || systemClasses[name] != 0 {
+		return true
+	}
+	completed := *s // Settings that are not stored yet lack the list.
+	err := Compile(s).completeSchema(nil, collection, &completed)
+	return err != nil || slices.Contains(completed.Unvalidated, name)
+}
+
+// checkInnerTime rejects a comparison of ${now} with a path of another collection that can hold
+// times with an offset. Such a time never matches, and only the rule's own collection rejects it.
+func (c *nestingCheck) checkInnerTime(in testContext, test *ql.Caller) {
+	if test.Variable != ql.Now || in.collection == c.collection || c.isWrittenByServer(in.collection, test.Property) {
+		return
+	}
+	isDeclared := c.declared(in.collection, test.Property).isTime
+	if !isDeclared && c.schemas.MayHoldTimes(c.settings(in.collection), test.Property) {
+		c.fail(illegal(`${now} cannot be compared with a time that has an offset, which %.100s of collection %.100s can hold; `+
+			`in that schema, declare it with "format": "date-time", or with "type": "integer" for milliseconds`, test.Property, in.collection))
+	}
+}
+
+// checkTime rejects a test that compares a time of the schema with a literal that is not a time. It
+// also calls [nestingCheck.checkInnerTime].
 func (c *nestingCheck) checkTime(in testContext, test ql.Node) {
 	collection := in.collection
 	var path string
@@ -262,6 +304,9 @@ func (c *nestingCheck) checkTime(in testContext, test ql.Node) {
 	switch test := test.(type) {
 	case *ql.Compare:
 		path, literal = test.Property, test.Value
+	case *ql.Caller:
+		c.checkInnerTime(in, test)
+		return
 	case *ql.Attribute:
 		collection, path, literal = users, test.Name, test.Value
 	default:

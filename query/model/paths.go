@@ -87,6 +87,7 @@ type pathNode struct {
 	allowsObject bool // whether a branch of the schema has the type "object"
 	hasItems     bool // whether a branch of the schema describes the elements of an array
 	allowsScalar bool // whether a branch of the schema has the type of a string, number or boolean
+	allowsText   bool // whether a branch of the schema allows a string that is not a date or time
 	hasClosed    bool // whether a branch of the schema forbids the members that it does not name
 	hasOpen      bool // whether a branch of the schema describes an object and allows other members
 	allowsOther  bool // whether a branch of the schema may allow a scalar that is not a time

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/cond"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // CheckRuleTimes returns an IllegalArgument error if next has a time with an offset at a path that
@@ -19,13 +20,7 @@ func (p *Paths) CheckRuleTimes(meter *work.Meter, former, next []byte) error {
 	for i := range p.timed {
 		r := &p.timed[i]
 		path := casefold.String(r.Path)
-		found, err := index.AnyOnPath(meter, next, path, func(value []byte, rest string) bool {
-			if rest != "" || jsontext.First(value) != '"' {
-				return false
-			}
-			meter.Add(priceTime + work.Of(len(value), priceFoldByte))
-			return needsConversion(jsontext.Unquote(value))
-		})
+		found, err := HasOffset(meter, next, path)
 		if err != nil {
 			return err
 		}
@@ -47,6 +42,43 @@ func (p *Paths) CheckRuleTimes(meter *work.Meter, former, next []byte) error {
 		}
 	}
 	return nil
+}
+
+// HasOffset reports whether an entity has a time at a case-folded path that ${now} does not match.
+// The meter may be nil.
+func HasOffset(meter *work.Meter, object []byte, path string) (bool, error) {
+	return index.AnyOnPath(meter, object, path, func(value []byte, rest string) bool {
+		if rest != "" || jsontext.First(value) != '"' {
+			return false
+		}
+		meter.Add(priceTime + work.Of(len(value), priceFoldByte))
+		return needsConversion(jsontext.Unquote(value))
+	})
+}
+
+// MayHoldTimes reports whether a collection's schema allows a time of RFC 3339 at a case-folded
+// path.
+func (c SchemaCache) MayHoldTimes(s *entity.Settings, path string) bool {
+	if systemClasses[path] != 0 {
+		return false
+	}
+	n := c.declared(s.Schema, path)
+	return n.isTime || n.allowsText || !n.allowsScalar
+}
+
+// A TimedPath is a case-folded path of a collection that a rule compares with ${now}.
+type TimedPath struct{ Collection, Path string }
+
+// TimedPaths returns the distinct paths that the rules of a collection compare with ${now},
+// including those of other collections. The arguments are those of [RulePaths].
+func TimedPaths(collection string, s *entity.Settings, lookup SettingsLookup) (list []TimedPath) {
+	for _, p := range RulePaths(collection, s, lookup) {
+		timed := TimedPath{p.Collection, casefold.String(p.Path)}
+		if p.timed && !slices.Contains(list, timed) {
+			list = append(list, timed)
+		}
+	}
+	return list
 }
 
 // needsConversion reports whether text is a time of RFC 3339 in a form that ${now} does not match.

@@ -56,15 +56,20 @@ type SchemaCache map[string]*Paths
 // maxCachedSchemas bounds the memory of a [SchemaCache].
 const maxCachedSchemas = 16
 
-// declared returns a schema's node for a path. The node is empty if the schema lacks the path.
-func (c SchemaCache) declared(schema, path string) *pathNode {
+// root returns a schema's node for the entity itself.
+func (c SchemaCache) root(schema string) *pathNode {
 	if c[schema] == nil {
 		if len(c) == maxCachedSchemas {
 			clear(c)
 		}
 		c[schema] = SchemaPaths(schema)
 	}
-	n, _ := c[schema].root.find(path)
+	return &c[schema].root
+}
+
+// declared returns a schema's node for a path. The node is empty if the schema lacks the path.
+func (c SchemaCache) declared(schema, path string) *pathNode {
+	n, _ := c.root(schema).find(path)
 	return cmp.Or(n, &pathNode{})
 }
 
@@ -193,6 +198,7 @@ func (n *pathNode) addShape(object map[string]any) {
 	isText := hasType("string") || object["const"] != nil || object["enum"] != nil
 	isOtherText := isText && object["format"] != "date-time"
 	n.allowsScalar = n.allowsScalar || isNumber || hasType("string") || hasType("boolean")
+	n.allowsText = n.allowsText || (isOtherText && object["format"] != "date")
 	n.allowsOther = n.allowsOther || allowsAll || isNumber || isOtherText
 	n.hasItems = n.hasItems || object["items"] != nil
 	allowsOthers, isBoolean := object["additionalProperties"].(bool)

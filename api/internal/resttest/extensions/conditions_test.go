@@ -508,11 +508,13 @@ func TestUnknownTestsDenyAccess(t *testing.T) {
 }
 
 func TestNegationsCannotBeEvaded(t *testing.T) {
-	a := resttest.NewModeledApp(apitest.NewRest(t), "negations", `{"version":1,"access":"owner","collections":{"bans":{},"tags":{},
+	a := resttest.NewModeledApp(apitest.NewRest(t), "negations", `{"version":1,"access":"owner","collections":{
+		"bans":{"schema":{"properties":{"until":{"type":["integer","boolean"]}}}},
+		"tags":{"schema":{"properties":{"until":{"type":["integer","boolean"]}}}},
 		"posts":{"references":{"one":{"collection":"tags"},"many":{"collection":"tags","list":true}}}}}`)
 	ana := a.SignUp("ana")
 	var tags []string
-	for i, until := range []string{`"2001-01-01"`, `"2099-01-01T00:00:00Z"`, `"2099-01-01T00:00:00+01:00"`} {
+	for i, until := range []string{"1000", "4102444800000", "true"} {
 		by := entity.NewID()
 		a.OK("POST", "/bans", fmt.Sprintf(`{"who":"%s","until":%s,"n":%d}`, by, until, i))
 		tags = append(tags, resttest.UUIDOf(a.Rest, "POST", "/tags", `{"by":"%s","until":%s}`, by, until))

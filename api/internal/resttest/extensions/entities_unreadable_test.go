@@ -60,7 +60,7 @@ func TestTimeThatRuleCannotReadIsRejected(t *testing.T) {
 	admin, ana := newSignedIn(t)
 	const offset = `"at":"2001-01-01T00:00:00+01:00"`
 	admin.OK("POST", "/offers", `{"name":"old",`+offset+`}`)
-	admin.OK("PUT", "/offers/_settings", `{"rules":{"read":"not at > ${now}","create":"at <= ${now}"}}`)
+	storeSettings(admin, "offers", `{"rules":{"read":"not at > ${now}","create":"at <= ${now}"}}`)
 	for _, caller := range []*apitest.Rest{admin, ana} {
 		wantRuleRejects(caller, "POST", "/offers", `{`+offset+`}`, `"property":"at"`, "date-time")
 	}

@@ -160,20 +160,3 @@ func TestConnectionsAndAccountsCountAgainstTheirUser(t *testing.T) {
 	c.Login(c.App, "ann", "s3same-open")
 	c.check()
 }
-
-func TestSubqueryThatOthersCanExhaustCausesWarning(t *testing.T) {
-	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "flood", "")
-	app.OK("PUT", "/reports/_settings", `{"readOnly":["state"],`+rulesOf("false", "true")+`}`)
-	for condition, warns := range map[string]bool{
-		"state in ('upheld', 'removed')": true,
-		"score > 5 and kind = 'spam'":    true,
-		"score > 5 and state = 'upheld'": false,
-		"score > 5 and about = ${user}":  false,
-		"kind = 'spam'":                  false,
-	} {
-		resp := app.OK("PUT", "/docs/_settings", `{`+rulesOf("uuid not in (select doc from reports where "+condition+")", "true")+`}`)
-		if strings.Contains(resp.Body, "reach its limit") != warns {
-			t.Errorf("%s: got %s, want a warning: %t", condition, resp.Body, warns)
-		}
-	}
-}

@@ -140,9 +140,13 @@ func TestVariablesFailClosedAfterAnImport(t *testing.T) {
 	}
 }
 
+// startsSchema lets the rules of other collections compare the start of an exam with ${now}.
+const startsSchema = `{"schema":{"properties":{"starts":{"type":["integer","string"],"format":"date-time"}}}}`
+
 func TestVariablesKeepStreamsEqualToLists(t *testing.T) {
 	simulateSchool(t, func(a *resttest.ModeledApp, ana resttest.Member) {
 		const reference = `"references":{"exam":{"collection":"exams","onDelete":"cascade"}}`
+		a.OK("PUT", "/exams/_settings", startsSchema)
 		a.OK("PUT", "/questions/_settings", `{`+reference+`,"rules":{"read":"exam.school = ${user.school} and exam.starts <= ${now}"}}`)
 		a.OK("PUT", "/hints/_settings", `{`+reference+`,"rules":{"read":"true"}}`)
 		a.OK("PUT", "/news/_settings", `{"rules":{"read":"created > ${now - 4000}"}}`)
@@ -206,6 +210,7 @@ func TestVariablesKeepStreamsEqualToLists(t *testing.T) {
 
 func TestVariablesNeedAnIndexInLiveQueries(t *testing.T) {
 	simulateSchool(t, func(a *resttest.ModeledApp, ana resttest.Member) {
+		a.OK("PUT", "/exams/_settings", startsSchema)
 		a.OK("PUT", "/questions/_settings", `{"references":{"exam":{"collection":"exams"}},"rules":{"read":"exam.starts <= ${now}"}}`)
 		a.OK("PUT", "/exams/_settings", `{"fields":"none"}`)
 		for _, path := range []string{"/exams", "/questions"} {
