@@ -37,8 +37,9 @@ type costlyKey struct {
 }
 
 type probeResult struct {
-	found bool
-	err   error // nil or [rule.ErrProbeLimit]
+	found   bool
+	err     error // nil or [rule.ErrProbeLimit]
+	limited bool  // whether this probe or a nested one may have reached its limit
 }
 
 // costlyMemoKey is the key of the [costlyProbes] in [storage.View.Memo].
@@ -79,24 +80,29 @@ func (c *probeCache) ruleProbe(source *rule.Source) func(*rule.Caller, *rule.Sub
 	if c.costly == nil {
 		c.costly = new(costlyProbes)
 	}
+	if c.reachedLimit == nil {
+		c.reachedLimit = new(bool)
+	}
 	return func(caller *rule.Caller, n *rule.Subquery, value entity.ID) (bool, error) {
 		if found, ok := c.results[probeKey{n.Subquery, value}]; ok {
 			return found, nil
 		}
 		key := costlyKey{app: source.App, subquery: n.Identity, value: value, user: caller.User, registered: caller.Registered, now: caller.Now}
 		if result, ok := c.costly.get(key); ok {
+			*c.reachedLimit = *c.reachedLimit || result.limited
 			return result.found, result.err
 		}
 		effortBefore := source.Effort
 		found, err := limitedProbe(source, caller, n, value)
 		if errors.Is(err, rule.ErrProbeLimit) {
-			c.costly.put(key, probeResult{err: err})
+			*c.reachedLimit = true
+			c.costly.put(key, probeResult{err: err, limited: true})
 		}
 		if err != nil {
 			return false, err
 		}
 		if source.Effort-effortBefore >= minCostlyEffort {
-			c.costly.put(key, probeResult{found: found})
+			c.costly.put(key, probeResult{found: found, limited: *c.reachedLimit})
 		}
 		c.put(n.Subquery, value, found)
 		return found, nil

@@ -205,6 +205,13 @@ func (s *Scope) On(v *storage.View, m EvaluationMeter) *Scope {
 	return &bound
 }
 
+// ReachedLimit reports whether a rule's subquery has reached its limit since [Scope.On] returned s,
+// which may be nil. The rule then hides entities that the viewer may have received earlier, without
+// any change of a [Scope.Contribution].
+func (s *Scope) ReachedLimit() bool {
+	return s != nil && s.search != nil && s.search.caller.reachedLimit
+}
+
 // finishProbes closes the iterators of a result of [Scope.On], and yields if necessary.
 func (s *Scope) finishProbes() error {
 	if s.search == nil {

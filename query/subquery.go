@@ -44,6 +44,10 @@ type probeCache struct {
 
 	costly  *costlyProbes // results of rules' probes that took long; nil until first used
 	targets targetCache   // large targets of joins
+
+	// reachedLimit is set to true when a rule's probe reaches its limit, and when a result that may
+	// depend on such a probe is reused.
+	reachedLimit *bool
 }
 
 type probeKey struct {
@@ -86,6 +90,9 @@ func (s *search) enableProbes(cache *probeCache) {
 	}
 	if cache == nil {
 		cache = &probeCache{meter: &s.meter, costly: costlyProbesOf(s.view)}
+	}
+	if cache.reachedLimit == nil {
+		cache.reachedLimit = &s.caller.reachedLimit
 	}
 	p := &prober{View: s.view, meter: &s.meter, source: rule.ViewSource(s.view, s.req.App), cache: cache, searches: map[*ql.Subquery]*search{}}
 	s.caller.Probe = cache.ruleProbe(p.source)
@@ -247,7 +254,7 @@ func (s *search) inner(n *ql.Subquery) (_ *search, err error) {
 	q := innerQuery(n)
 	req := &Request{App: s.req.App, From: Collection{Name: n.Collection}, For: Unrestricted, Query: q, Inner: s.req.Inner, HideOrphans: s.req.HideOrphans}
 	if !n.Stored {
-		req.For = s.req.For
+		req.For = s.req.For.inSubquery(n.Collection)
 		q.Exact = s.req.Query != nil && s.req.Query.Exact
 		if req.From, err = s.req.innerCollection(n.Collection); err == nil {
 			err = validateProperties(q)

@@ -26,16 +26,45 @@ type Viewer struct {
 	// anonymous, even if the account has been upgraded to a registered one in the meantime.
 	Anonymous    bool
 	unrestricted bool
+	// bypassesRules exempts the viewer from read rules, but not from masks. bypassesProfiles extends
+	// that to the subqueries on users, which need no permission.
+	bypassesRules, bypassesProfiles bool
 }
 
 // Unrestricted is the viewer that is exempt from row-level rules. It is used for administrators and
 // for the server's internal operations.
 var Unrestricted = Viewer{unrestricted: true}
 
+// Bypassing returns a viewer to which no read rule applies, and which is otherwise a guest. The
+// caller must check its permission for each collection. Because a subquery on users needs no
+// permission, it still applies the rule unless mayListUsers is true.
+func Bypassing(mayListUsers bool) Viewer {
+	return Viewer{bypassesRules: true, bypassesProfiles: mayListUsers}
+}
+
+// BypassesRules reports whether the viewer is a result of [Bypassing].
+func (w Viewer) BypassesRules() bool { return w.bypassesRules }
+
+// WithoutBypass returns the viewer for data that no permission protects: a guest in place of a
+// result of [Bypassing], and otherwise w itself.
+func (w Viewer) WithoutBypass() Viewer {
+	w.bypassesRules = false
+	w.bypassesProfiles = false
+	return w
+}
+
+// inSubquery returns the viewer for a query's subquery on the named collection.
+func (w Viewer) inSubquery(collection string) Viewer {
+	if collection == usersName && !w.bypassesProfiles {
+		return w.WithoutBypass()
+	}
+	return w
+}
+
 // RestrictedBy reports whether the given collection settings contain a read rule that applies to
 // the viewer.
 func (w Viewer) RestrictedBy(settings *entity.Settings) bool {
-	return !w.unrestricted && settings.Rules[entity.RuleRead].Tree != ""
+	return !w.unrestricted && !w.bypassesRules && settings.Rules[entity.RuleRead].Tree != ""
 }
 
 // RestrictedIn is like [Viewer.RestrictedBy], but reads the settings of collection c from v.
@@ -196,7 +225,7 @@ func isOrphan(src *rule.Source, settings *entity.Settings, e *entity.Entity) (bo
 // RuleMatcher returns a function that reports whether a stored entity satisfies a row-level rule
 // for the viewer. An absent rule matches every entity. The function is valid while v is open.
 func (w Viewer) RuleMatcher(v *storage.View, app entity.AppID, row entity.RowRule) (func(*entity.Entity) (bool, error), error) {
-	if w.unrestricted || row.Tree == "" {
+	if w.unrestricted || w.bypassesRules || row.Tree == "" {
 		return func(*entity.Entity) (bool, error) { return true, nil }, nil
 	}
 	caller := caller{viewer: w}
@@ -215,6 +244,7 @@ type caller struct {
 	viewer       Viewer
 	groupsLoaded bool       // whether the group memberships have been loaded
 	probes       work.Meter // limits the subquery work of one call to [caller.matches]
+	reachedLimit bool       // see [probeCache.reachedLimit]
 }
 
 // probeOn prepares c to evaluate the subqueries of a rule by reading v. Each evaluation is a probe,
@@ -224,7 +254,7 @@ func (c *caller) probeOn(v *storage.View, app entity.AppID, r *rule.Rule) {
 	if len(r.Subqueries()) > 0 {
 		source := rule.ViewSource(v.Streaming(), app)
 		source.Meter = &c.probes
-		cache := &probeCache{costly: costlyProbesOf(v)}
+		cache := &probeCache{costly: costlyProbesOf(v), reachedLimit: &c.reachedLimit}
 		c.Probe = cache.ruleProbe(source)
 	}
 }

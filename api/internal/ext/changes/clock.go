@@ -114,12 +114,15 @@ func (s *watchScan) affectsTimed(entry *watchEntry, former, current *entity.Enti
 			return false, err
 		}
 		after, err := now.Contribution(x.dependency, current)
-		return before != after, err
+		return before != after || then.ReachedLimit() || now.ReachedLimit(), err
 	}
 	was, errThen := contains(then, former)
 	is, errNow := contains(now, former)
 	if err := cmp.Or(errThen, errNow); err != nil {
 		return was != is, err
+	}
+	if then.ReachedLimit() || now.ReachedLimit() { // The client may have an entity that has expired.
+		return true, nil
 	}
 	if was == is || entry.owner.passed == nil {
 		return was != is, nil

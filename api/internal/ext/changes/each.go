@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"slices"
 	"strings"
 
@@ -170,10 +169,10 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 	if d.at.listing {
 		return nil
 	}
-	err = f.addChanges(w, v, applied, d.at.pending|f.results.queries, d)
-	if errors.Is(err, errTooLarge) {
-		d.at, err = positionAfter(applied), nil
-		resend(plain, resetLarge)
+	reason, err := f.addChanges(w, v, applied, d.at.pending|f.results.queries, d)
+	if reason != noReset {
+		d.at = positionAfter(applied)
+		resend(plain, reason)
 	}
 	if d.at.pending != 0 {
 		d.at.listing, d.more = !d.more, true

@@ -457,11 +457,8 @@ func (f *feed) draftAll(w *worker, v *storage.View, applied, floor uint64, d *dr
 		}
 	}
 	if d.reason == noReset && !d.at.listing {
-		// If a changed entity matches several queries, a copy for each may exceed the message size
-		// limit. Resend the full query results instead, because they can be split across messages.
-		if err = f.addChanges(w, v, applied, skipped, d); errors.Is(err, errTooLarge) {
-			d.reason, err = resetLarge, nil
-		} else if polls && d.count() > 0 {
+		d.reason, err = f.addChanges(w, v, applied, skipped, d)
+		if d.reason == noReset && polls && d.count() > 0 {
 			d.reason = resetNew
 		}
 	}
@@ -473,7 +470,8 @@ func (f *feed) draftAll(w *worker, v *storage.View, applied, floor uint64, d *dr
 }
 
 // addChanges adds the changes after the draft's position, for all queries except the skipped ones.
-func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped querySet, d *draft) error {
+// If the results must be sent again instead, it adds nothing and returns the reason.
+func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped querySet, d *draft) (resetReason, error) {
 	scopes := make([]*query.Scope, len(f.scopes))
 	for i, s := range f.scopes {
 		if !skipped.has(i) {
@@ -481,8 +479,18 @@ func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped qu
 		}
 	}
 	g, err := scanJournals(w, v, f.app.Number, d.at.Change, groupScopes(scopes, w), f.messageLimit(), f.handlers.cfg.MaxRecords)
+	if errors.Is(err, errTooLarge) {
+		// If a changed entity matches several queries, a copy for each may exceed the message size
+		// limit. The full results can be split across messages.
+		return resetLarge, nil
+	}
 	if err != nil {
-		return err
+		return noReset, err
+	}
+	// It is unknown whether the client has an entity that a limit hides, and a removal would reveal
+	// the UUID of one that it never had.
+	if slices.ContainsFunc(scopes, (*query.Scope).ReachedLimit) {
+		return resetAltered, nil
 	}
 	for _, c := range g.list {
 		c.distribute(func(e *encodedEntity, set bool, on int) { d.add(e, set, f.queryLabel(on)) })
@@ -493,7 +501,7 @@ func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped qu
 	} else {
 		d.at.Change = positionAfter(applied).Change
 	}
-	return nil
+	return noReset, nil
 }
 
 func (f *feed) messageLimit() batchLimit { return cmp.Or(f.limit, messageLimit) }

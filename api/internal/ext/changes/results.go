@@ -360,9 +360,11 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *upd
 		return err
 	}
 	byCollection := map[entity.CollectionID][]int{}
+	var bound [maxQueries]*query.Scope
 	for i := range f.results.queries.all {
 		if s := f.scopes[i]; len(s.Dependencies()) > 0 {
-			shared.live[i].SetScope(s.On(v, probeMeter{w}))
+			bound[i] = s.On(v, probeMeter{w})
+			shared.live[i].SetScope(bound[i])
 		}
 		if id := f.scopes[i].From.ID; floors[i] > after || changed.has(i) {
 			shared.live[i].Invalidate()
@@ -373,6 +375,11 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *upd
 	for id, queries := range byCollection {
 		if err := f.applyJournal(w, v, id, after, queries); err != nil {
 			return err
+		}
+	}
+	for i, s := range bound {
+		if s.ReachedLimit() { // The result may include a changed entity that now seems hidden.
+			shared.live[i].Invalidate()
 		}
 	}
 	return nil

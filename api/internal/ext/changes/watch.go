@@ -147,7 +147,7 @@ func (x *watch) affectedBy(w *worker, v *storage.View, former, current *entity.E
 			return true, nil
 		}
 	}
-	return values[0] != values[1], nil
+	return values[0] != values[1] || bound.ReachedLimit(), nil
 }
 
 // watchSet holds the watches of all queries of a feed, as of one view. It is immutable.
