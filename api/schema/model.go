@@ -20,6 +20,7 @@ import (
 // Model is the JSON form of a collection's data modeling settings.
 type Model struct {
 	BuiltIn    *bool                `json:"builtIn,omitempty" doc:"false permanently makes activities, assets, events, folders, notifications or receipts a data collection, and moves the built-in one to the same name with a leading underscore"`
+	GuestRead  bool                 `json:"guestRead,omitempty" nullable:"true" doc:"whether guests may read the entities that the read rule allows"`
 	ReadOnly   []string             `json:"readOnly,omitempty" nullable:"true" doc:"properties that users cannot write"`
 	Immutable  []string             `json:"immutable,omitempty" nullable:"true" doc:"properties that users cannot change"`
 	Hidden     []string             `json:"hidden,omitempty" nullable:"true" doc:"properties that users cannot read"`
@@ -121,6 +122,7 @@ func FormatModel(collection string, m *entity.Model) Model {
 	for i, properties := range m.AllKeys() {
 		f.Unique = append(f.Unique, UniqueKey{properties, i >= len(m.Keys)})
 	}
+	f.GuestRead = m.GuestRead
 	if m.Renamed {
 		f.BuiltIn = new(m.IsBuiltIn(collection))
 	}
@@ -163,6 +165,7 @@ const nameList = "an array of property names"
 
 var modelSettings = []modelSetting{
 	{"builtIn", 0, "true or false", func(m *Model) any { return &m.BuiltIn }},
+	{"guestRead", command.ModelGuestRead, "true or false", func(m *Model) any { return &m.GuestRead }},
 	{"readOnly", command.ModelReadOnly, nameList, func(m *Model) any { return &m.ReadOnly }},
 	{"immutable", command.ModelImmutable, nameList, func(m *Model) any { return &m.Immutable }},
 	{"hidden", command.ModelHidden, nameList, func(m *Model) any { return &m.Hidden }},
@@ -208,6 +211,7 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 	}
 	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Search: f.Search, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
 	m.Vectors, m.Dimensions = parseVectors(f.Vectors)
+	m.GuestRead = f.GuestRead
 	m.Renamed = t.IsRenamed()
 	if f.BuiltIn != nil && *f.BuiltIn != t.Default {
 		return m, 0, fault.New(fault.IllegalArgument, "setting builtIn of collection %s must be %t; "+

@@ -56,6 +56,14 @@ func TestKeysCommands(t *testing.T) {
 	if strings.Count(events, `target="`+id+`" detail="reports: get:/orders"`) != 2 || !strings.Contains(events, "signin success by=api_key") {
 		t.Errorf("events of the key:\n%s", events)
 	}
+	if _, err := run("keys", s.Admin, "create all --permission get:/orders"); err == nil || !strings.Contains(err.Error(), "--bypass-rules=false") {
+		t.Errorf("a key that can reach rules, without a choice: %v", err)
+	}
+	must("keys", s.Admin, "create guest --permission get:/a --bypass-rules=false")
+	must("keys", s.Admin, "create server --permission get:/b --bypass-rules")
+	if list := must("keys", s.Admin, "list"); strings.Count(list, "bypasses rules") != 1 || !strings.Contains(list, "get:/b; bypasses rules") {
+		t.Errorf("keys:\n%s", list)
+	}
 	if _, err := run("keys", s.Admin, "create ci --full-access --app="); err == nil {
 		t.Error("an empty --app was accepted")
 	}

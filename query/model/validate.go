@@ -66,6 +66,8 @@ func ValidateLimits(collection string, m *entity.Model) error {
 	switch builtIn := m.IsBuiltIn(collection); {
 	case m.GuestBytes > 0 && !entity.HasGuestLimit(collection):
 		return invalid("setting guestBytes is allowed only for collections users and devices")
+	case builtIn && m.GuestRead:
+		return invalid("built-in collection %s does not support the setting guestRead; give the role guest a permission instead", collection)
 	case builtIn && collection != users && collection != groups && len(m.Vectors) > 0:
 		return invalid("built-in collection %s does not support the setting vectors", collection)
 	case builtIn && collection != users && collection != groups && !restricted.IsZero():

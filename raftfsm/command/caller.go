@@ -12,6 +12,9 @@ import (
 type Caller struct {
 	SubjectToRules bool      // whether row-level rules apply to the caller
 	User           entity.ID // user ID if SubjectToRules is set; zero for a guest
+	// BypassRules exempts a caller with SubjectToRules from the four rules and the stamp, but from no
+	// other restriction of guests. It needs [entity.BypassRulesProtocol].
+	BypassRules bool
 }
 
 // Unrestricted returns a caller that is exempt from row-level rules, such as an administrator or
@@ -89,7 +92,7 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		source := cmd.Source != 0 && versioned
 		actor := cmd.OnBehalfOf.Kind != 0 && versioned
 		hideOrphans := cmd.HideOrphans && cmd.Protocol >= 14
-		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor, &hideOrphans)
+		c.Flags(&cmd.Throttled, &versioned, &strict, &session, &source, &actor, &hideOrphans, &cmd.By.BypassRules)
 		c.Check(versioned || (!strict && !session && !source && !actor))
 		if c.Reading() {
 			cmd.Strict = strict
@@ -100,6 +103,7 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 			c.Check(cmd.Protocol >= firstEncodedProtocol && cmd.Protocol <= entity.Protocol)
 		}
 		c.Check(!hideOrphans || cmd.Protocol >= 14)
+		c.Check(!cmd.By.BypassRules || cmd.Protocol >= entity.BypassRulesProtocol)
 		c.Varint((*int64)(&cmd.Budget))
 		c.Check(cmd.Budget >= MinBudget && cmd.Budget <= maxBudget)
 		if session {

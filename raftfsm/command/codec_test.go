@@ -314,6 +314,11 @@ func samples() []Command {
 				Doubts: []CellDoubt{{Column: "a", Value: []byte("1"), Error: "no"}}, Lookalike: []byte(`{"a":2}`)}},
 		}},
 		Command{App: 16, Protocol: 15, Budget: DefaultBudget, Op: AttachBlob{Trial: true, Change: UpdateEntity{Rules: rules, Patch: []byte(`{"a":1}`)}}},
+		Command{App: 1, Protocol: 15, Budget: DefaultBudget, Op: CreateAPIKey{Owner: idOf(1), Key: entity.APIKey{BypassRules: true}}},
+		Command{App: 16, Protocol: 15, Budget: DefaultBudget, By: Caller{SubjectToRules: true, BypassRules: true}, Op: DeleteEntity{Collection: "posts"}},
+		Command{App: 16, Protocol: 15, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
+			Changed: ModelGuestRead, Model: entity.Model{GuestRead: true},
+		}}}},
 	)
 }
 

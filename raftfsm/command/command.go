@@ -530,10 +530,18 @@ func (c *Command) IsSupported() bool {
 // MinProtocol returns the oldest supported protocol version that has all of the command's
 // operations.
 func (c *Command) MinProtocol() (version uint32) {
+	if c.By.BypassRules {
+		version = entity.BypassRulesProtocol
+	}
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
-		if configure, ok := op.(Configure); ok && configure.needsProtocol14() {
-			version = max(version, 14)
+		switch op := op.(type) {
+		case Configure:
+			version = max(version, op.minProtocol())
+		case CreateAPIKey:
+			if op.Key.BypassRules {
+				version = max(version, entity.BypassRulesProtocol)
+			}
 		}
 	}
 	return version

@@ -1,8 +1,6 @@
 package command
 
 import (
-	"slices"
-
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -87,8 +85,9 @@ const (
 	ModelEntityBytes
 	ModelVectors
 	ModelWords
+	ModelGuestRead
 
-	AllModelFields = ModelWords<<1 - 1
+	AllModelFields = ModelGuestRead<<1 - 1
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -113,6 +112,7 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelEntityBytes, func() { m.EntityBytes = c.Model.EntityBytes }},
 		{ModelVectors, func() { m.Vectors, m.Dimensions = c.Model.Vectors, c.Model.Dimensions }},
 		{ModelWords, func() { m.Words = c.Model.Words }},
+		{ModelGuestRead, func() { m.GuestRead = c.Model.GuestRead }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()
@@ -127,12 +127,19 @@ func (o Configure) kind() Kind {
 	return KindConfigure
 }
 
-// needsProtocol14 reports whether a change of a collection uses a field that concerns times or
-// declares the dimensions of vectors.
-func (o Configure) needsProtocol14() bool {
-	return slices.ContainsFunc(o.Collections, func(change CollectionChange) bool {
-		return change.hasTimes() || change.Model.Dimensions != nil
-	})
+// minProtocol returns the oldest protocol version that has all fields that the changes use, or 0 if
+// every version has them.
+func (o Configure) minProtocol() (version uint32) {
+	for i := range o.Collections {
+		change := &o.Collections[i]
+		if change.hasTimes() || change.Model.Dimensions != nil {
+			version = max(version, 14)
+		}
+		if change.Model.GuestRead || toggleGuestRead(change.Changed)&ModelGuestRead != 0 {
+			version = max(version, entity.GuestReadProtocol)
+		}
+	}
+	return version
 }
 
 func (o Configure) fields(c *codec) Op {
@@ -168,16 +175,26 @@ func (o Configure) fields(c *codec) Op {
 // concern times.
 const timesFollow ModelFields = 1 << 31
 
+// toggleGuestRead converts a set of fields to or from its encoded form. In that form, the bit
+// [ModelGuestRead] is inverted if all other bits are set, so that [AllModelFields] has the same
+// encoding in every protocol.
+func toggleGuestRead(fields ModelFields) ModelFields {
+	if fields|ModelGuestRead == AllModelFields {
+		return fields ^ ModelGuestRead
+	}
+	return fields
+}
+
 // changedFields encodes or decodes the fields of a change that follow its model.
 func (c *codec) changedFields(change *CollectionChange) {
-	bits := change.Changed & AllModelFields
+	bits := toggleGuestRead(change.Changed & AllModelFields)
 	if change.hasTimes() {
 		bits |= timesFollow
 	}
 	c.Uvarint32((*uint32)(&bits))
 	c.Check(bits&^timesFollow <= AllModelFields)
 	if c.Reading() {
-		change.Changed = bits & AllModelFields
+		change.Changed = toggleGuestRead(bits & AllModelFields)
 	}
 	if bits&timesFollow != 0 {
 		c.Bool(&change.ConvertTimes)

@@ -5,6 +5,7 @@ export {
   type CollectionSettings,
   type Config,
   type InefficientQuery,
+  type NewApiKey,
   type NewOrganization,
   type Quota,
 } from './management.js'

@@ -44,10 +44,20 @@ type Model struct {
 	// [DefaultEntityBytes] in the access mode "owner".
 	EntityBytes uint64
 
+	// GuestRead gives guests and users the permission to read the collection, in addition to those of
+	// their roles. It needs [GuestReadProtocol].
+	GuestRead bool
+
 	// Renamed reports whether the application's [Renames] affect the collection. In a change of the
 	// settings, it declares that rename.
 	Renamed bool
 }
+
+// GuestReadProtocol is the first protocol version that has [Model.GuestRead].
+const GuestReadProtocol = 15
+
+// MaxGuestRead is the maximum number of an application's collections that have [Model.GuestRead].
+const MaxGuestRead = 100
 
 // DimensionsAt returns the required number of dimensions for element i of Vectors, or 0.
 func (m *Model) DimensionsAt(i int) int {
@@ -279,7 +289,8 @@ func (s *Settings) UseNameKey() {
 // IsZero reports whether the model declares nothing.
 func (m *Model) IsZero() bool {
 	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.AllKeys())+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Vectors)+len(m.Thumbnails) == 0 &&
-		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && m.EntityBytes == 0 && !m.Renamed && !m.Words.Limited
+		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0 && m.EntityBytes == 0 && !m.Renamed && !m.Words.Limited &&
+		!m.GuestRead
 }
 
 // AllKeys returns Keys followed by ExactKeys. The caller must not modify the result.
@@ -342,7 +353,7 @@ func (m *Model) Fields(c *record.Codec) {
 		c.Uvarint(&m.EntityBytes)
 		c.TextList(&m.Vectors, &m.Words.Paths)
 		hasDimensions := m.Dimensions != nil
-		c.Flags(&m.Words.Limited, &hasDimensions)
+		c.Flags(&m.Words.Limited, &hasDimensions, &m.GuestRead)
 		if hasDimensions {
 			m.dimensionFields(c)
 		}
@@ -363,7 +374,9 @@ func (m *Model) dimensionFields(c *record.Codec) {
 }
 
 // hasTail reports whether the encoding has the last optional part.
-func (m *Model) hasTail() bool { return m.EntityBytes > 0 || len(m.Vectors) > 0 || m.Words.Limited }
+func (m *Model) hasTail() bool {
+	return m.EntityBytes > 0 || len(m.Vectors) > 0 || m.Words.Limited || m.GuestRead
+}
 
 // modelFields encodes or decodes the optional model section of the settings: a flags byte (Modeled,
 // Dropping, the presence of Times), the model, Unvalidated, Referrers and, if present, Times.
@@ -444,21 +457,28 @@ type AppModel struct {
 	// since the Unix epoch.
 	Invitations    uint64
 	InvitationHour int64
+
+	GuestRead []string // sorted names of the collections that have [Model.GuestRead]
 }
 
 // Fields encodes or decodes the record: a version byte; a flags byte (NameKeys, NoAutoCreate,
-// HasTeams, the presence of Renames); Revision, Dropped, Queued and Invitations as uvarints;
-// InvitationHour (varint); the team settings; and Renames (a byte).
+// HasTeams, the presence of Renames and of GuestRead); Revision, Dropped, Queued and Invitations as
+// uvarints; InvitationHour (varint); the team settings; Renames (a byte); and GuestRead.
 func (a *AppModel) Fields(c *record.Codec) {
 	c.Version(1)
 	hasRenames := a.Renames != 0
-	c.Flags(&a.NameKeys, &a.NoAutoCreate, &a.HasTeams, &hasRenames)
+	hasGuestRead := len(a.GuestRead) > 0
+	c.Flags(&a.NameKeys, &a.NoAutoCreate, &a.HasTeams, &hasRenames, &hasGuestRead)
 	c.Uvarint(&a.Revision, &a.Dropped, &a.Queued, &a.Invitations)
 	c.Varint(&a.InvitationHour)
 	a.Teams.Fields(c)
 	if hasRenames {
 		c.Byte((*byte)(&a.Renames))
 		c.Check(a.Renames != 0)
+	}
+	if hasGuestRead {
+		c.TextList(&a.GuestRead)
+		c.Check(len(a.GuestRead) > 0)
 	}
 }
 

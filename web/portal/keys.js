@@ -27,9 +27,10 @@ import {
 
 const day = 86400_000
 
-function access({ fullAccess, roles = [], permissions = [] }) {
+function access({ fullAccess, bypassRules, roles = [], permissions = [] }) {
   if (fullAccess) return html`<${Badge} tone="warn">Full access<//>`
-  return html`${roles.map((role) => html`<${Badge}>${role}<//> `)}
+  return html`${bypassRules && html`<${Badge} tone="warn">Bypasses rules<//> `}
+    ${roles.map((role) => html`<${Badge}>${role}<//> `)}
     ${permissions.map((permission) => html`<div><code>${permission}</code></div>`)}`
 }
 
@@ -85,18 +86,22 @@ export function Keys({ path: appPath }) {
 
 function NewKey({ create, close }) {
   const [scope, setScope] = useState('limited')
-  const submit = ({ name, days, permissions, roles }) =>
+  const submit = ({ name, days, permissions, roles, rules }) =>
     create({
       name,
       expires: days ? Date.now() + days * day : undefined,
       ...(scope === 'full'
         ? { fullAccess: true }
-        : { permissions: splitLines(permissions), roles: splitWords(roles) }),
+        : {
+            permissions: splitLines(permissions),
+            roles: splitWords(roles),
+            bypassRules: rules === 'bypass',
+          }),
     })
   const hint =
     scope === 'full'
       ? "The key controls the application's data, users, settings and code."
-      : 'Row-level rules treat a limited key as a guest.'
+      : 'The key can use only the paths that its permissions and roles allow.'
   const scopes = Object.entries({ limited: 'Limited', full: 'Full access' })
   return html`<${FormDialog} title="New key" button="Create key" action=${submit} close=${close}>
     <${Field} label="Name" name="name" placeholder="reports" required autofocus />
@@ -108,6 +113,13 @@ function NewKey({ create, close }) {
         <textarea name="permissions" class="json" placeholder="get:/orders/**" spellcheck=${false} />
       <//>
       <${Field} label="Roles" name="roles" hint="Separated by commas. The key has their permissions." />
+      <${Field} label="Row-level rules" hint="A key is not a user, so a rule that needs a user denies it unless it bypasses the rules.">
+        <select name="rules" required=${scope !== 'full'}>
+          <option value="">Choose …</option>
+          <option value="bypass">Bypass them within the key's permissions</option>
+          <option value="guest">Apply them as to a guest</option>
+        </select>
+      <//>
     </div>
     <${Field} label="Days until expiration" name="days" type="number" min="1" placeholder="Never" />
   <//>`

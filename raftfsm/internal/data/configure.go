@@ -160,6 +160,9 @@ func configureCollection(tx *Tx, change *command.CollectionChange, origin settin
 	if err := applySettings(tx, c, next, change.Settings.Task); err != nil {
 		return err
 	}
+	if err := listGuestRead(tx, c.Name, before.Model.GuestRead, next.Model.GuestRead); err != nil {
+		return err
+	}
 	if err := continueSequences(tx, c, &before.Plan, &next.Plan); err != nil {
 		return err
 	}
@@ -346,6 +349,9 @@ func startDrop(tx *Tx, name string, saved *[]savedRules) error {
 		if err := linkReferrers(tx, c, c.Settings.Plan.Constraints, nil); err != nil {
 			return err
 		}
+	}
+	if err := listGuestRead(tx, c.Name, c.Settings.Model.GuestRead, false); err != nil {
+		return err
 	}
 	*saved = append(*saved, savedRules{collection: name, before: c.Settings.Rules})
 	s, never := c.Settings, rule.Never()

@@ -149,7 +149,7 @@ func IsDenial(err error) bool {
 
 // rulesFor returns the rules that apply to the caller's access to an entity, or nil if none apply.
 func (r *Checker) rulesFor(c *catalog.Collection, id entity.ID) (*catalog.Rules, error) {
-	if !r.tx.By.SubjectToRules || slices.Contains(r.caller.exempt, id) {
+	if !r.tx.By.SubjectToRules || r.tx.By.BypassRules || slices.Contains(r.caller.exempt, id) {
 		return nil, nil
 	}
 	rules, err := c.Rules()

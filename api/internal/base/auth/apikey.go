@@ -32,6 +32,8 @@ type KeyInfo struct {
 	Name       string
 	Owner      entity.ID // organization or application
 	FullAccess bool
+	// BypassRules exempts a key without full access from row-level rules, within its permissions.
+	BypassRules bool
 	// Permissions and Roles define the access of a key without full access. Permissions may be nil.
 	// Roles holds names of roles of the owning application.
 	Permissions *Set

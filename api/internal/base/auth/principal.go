@@ -130,6 +130,7 @@ type Access struct {
 
 	everything    bool
 	cannotGrant   bool // set for limited API keys, whose grants would outlive them
+	bypassesRules bool // see [KeyInfo.BypassRules]
 	grants        []*Set
 	caller        Caller
 	denialMessage string // error message for denied operations; empty means the default message
@@ -191,12 +192,13 @@ func (p *Principal) Permissions(sets []*Set) Access {
 		a.grants = append(append(state.sets[:0], sets...), builtin)
 	case APIKey:
 		a.cannotGrant = true
+		a.bypassesRules = p.Key.BypassRules
 		a.denialMessage = "API key does not have permission to access this resource"
 		if p.Key.Permissions != nil {
 			a.grants = append(append(state.sets[:0], sets...), p.Key.Permissions)
 		}
 	default:
-		a.denialMessage = "Guests are not allowed to perform this operation; sign in first"
+		a.denialMessage = guestDenial
 	}
 	return a
 }
@@ -214,6 +216,10 @@ func NoGuests() Access { return Access{denialMessage: "No application guest acce
 // Everything reports whether the caller has full access without permission checks, as clients, the
 // organization's administrators and the superuser do.
 func (a *Access) Everything() bool { return a.everything }
+
+// BypassesRules reports whether the caller is a limited API key to which row-level rules do not
+// apply.
+func (a *Access) BypassesRules() bool { return a.bypassesRules }
 
 // May reports whether op is allowed on any of the equivalent spellings of a path. Each spelling
 // consists of decoded segments and is relative to the application.

@@ -83,12 +83,19 @@ func (o *opIndex) find(first, second string) []*pattern {
 
 // MayReadIn reports whether a permission might allow reading some entity of a collection. It
 // assumes that a pattern that does not start with a literal does.
-func (a *Access) MayReadIn(collection string) bool {
+func (a *Access) MayReadIn(collection string) bool { return a.mayReach(Get, collection) }
+
+// MayUse is like [Access.MayReadIn] for any operation.
+func (a *Access) MayUse(collection string) bool {
+	return slices.ContainsFunc([]Op{Get, Put, Post, Delete}, func(op Op) bool { return a.mayReach(op, collection) })
+}
+
+func (a *Access) mayReach(op Op, collection string) bool {
 	first := inflect.Collection(collection)
 	return a.everything || slices.ContainsFunc(a.grants, func(s *Set) bool {
-		o := &s.byOp[bits.TrailingZeros8(byte(Get))]
+		o := &s.byOp[bits.TrailingZeros8(byte(op))]
 		_, found := sort.Find(len(o.sorted), func(i int) int { return strings.Compare(first, o.sorted[i].segments[0].canonical) })
-		return found || s.everything&Get != 0 || len(o.rest) > 0
+		return found || s.everything&op != 0 || len(o.rest) > 0
 	})
 }
 

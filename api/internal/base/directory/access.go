@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
-	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -128,28 +127,19 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 		}
 		sets = append(sets, g.set)
 	}
-	renames, err := d.renamesAt(ctx, number, version)
+	model, err := d.modelAt(ctx, number, version)
 	if err != nil {
 		return auth.Access{}, err
 	}
+	if model.guestRead != nil && p.Kind != auth.APIKey {
+		sets = append(sets, model.guestRead)
+	}
 	access = p.Permissions(sets)
-	access.SetRenames(renames)
+	access.SetRenames(model.renames)
 	if app.Owned && p.Kind == auth.AppUser {
 		access.MentionAccessMode()
 	}
 	return access, nil
-}
-
-// renamesAt returns an application's renames, which are cached like its permissions.
-func (d *Directory) renamesAt(ctx context.Context, app entity.AppID, version entity.Version) (entity.Renames, error) {
-	if renames, at, ok := d.renames.get(app); ok && at == version.Grants {
-		return renames, nil
-	}
-	renames, err := cluster.Renames(ctx, d.cluster, app)
-	if err == nil {
-		d.renames.put(app, renames, version.Grants)
-	}
-	return renames, err
 }
 
 // freePermissions is the total [auth.Size] of the permissions that a request holds without charge.

@@ -53,18 +53,57 @@ func keyPrincipal(v *storage.View, owner entity.ID, k *entity.APIKey) (*auth.Pri
 	if err != nil {
 		return nil, err
 	}
+	return p, setKey(p, owner, k)
+}
+
+// setKey turns the principal of an owner's client into the principal of its API key.
+func setKey(p *auth.Principal, owner entity.ID, k *entity.APIKey) error {
 	permissions, err := parsePermissions(k.Permissions)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	p.Kind = auth.APIKey
 	p.ID = k.ID()
 	p.Expires = k.Expires
-	p.Key = &auth.KeyInfo{Name: k.Name, Owner: owner, FullAccess: k.FullAccess, Roles: k.Roles, Size: auth.Size(k.Permissions...)}
+	p.Key = &auth.KeyInfo{Name: k.Name, Owner: owner, FullAccess: k.FullAccess, BypassRules: k.BypassRules, Roles: k.Roles, Size: auth.Size(k.Permissions...)}
 	if len(permissions) > 0 {
 		p.Key.Permissions = auth.NewSet(permissions)
 	}
-	return p, nil
+	return nil
+}
+
+// RuledCollection returns the name of a collection with row-level rules that the permissions or
+// roles of an application's new key may reach, or "" if there is none.
+func (d *Directory) RuledCollection(ctx context.Context, app *Application, k *entity.APIKey) (name string, err error) {
+	p := &auth.Principal{App: app.ID}
+	if err := setKey(p, app.ID, k); err != nil {
+		return "", err
+	}
+	access, err := d.Access(ctx, p, &app.Application.Application, app.Number)
+	if err != nil {
+		return "", err
+	}
+	err = d.withView(ctx, app.Number, func(v *storage.View) error {
+		all, err := storage.Collections(v, app.Number)
+		if err != nil {
+			return wrapRead("read collections", err)
+		}
+		for i := range all {
+			if !access.MayUse(all[i].Name) {
+				continue
+			}
+			settings, _, err := storage.SharedSettings(v, app.Number, all[i].ID)
+			if err != nil {
+				return wrapRead("read settings", err)
+			}
+			if settings.Rules != (entity.RowRules{}) {
+				name = all[i].Name
+				return nil
+			}
+		}
+		return nil
+	})
+	return name, err
 }
 
 // findRoles returns the UUIDs of the named roles, and the names of those that do not exist.

@@ -80,7 +80,7 @@ type Directory struct {
 	clients       cache[[32]byte, *auth.Principal]
 	grantees      cache[callerIn, granteeList]
 	grants        cache[grantee, granteePermissions]
-	renames       cache[entity.AppID, entity.Renames]
+	models        cache[entity.AppID, accessModel]
 	unrestricted  cache[entity.AppID, bool]
 	seeded        cache[entity.AppID, struct{}]
 	warned        cache[entity.AppID, struct{}]
@@ -105,7 +105,7 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
 		tokens:        newCache[[32]byte, session](cfg.CacheEntries),
 		clients:       newCache[[32]byte, *auth.Principal](cfg.CacheEntries),
-		renames:       newCache[entity.AppID, entity.Renames](cfg.CacheEntries),
+		models:        newCache[entity.AppID, accessModel](cfg.CacheEntries),
 		grantees:      newCache[callerIn, granteeList](cfg.CacheEntries),
 		grants:        newCache[grantee, granteePermissions](cfg.CacheEntries),
 		unrestricted:  newCache[entity.AppID, bool](cfg.CacheEntries),

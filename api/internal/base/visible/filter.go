@@ -95,11 +95,21 @@ func (f *Filter) canSee(row *query.Row) (bool, error) {
 	return f.reader.CanSee(f.view, f.typ, row)
 }
 
+// canSeeProfile is like [Filter.canSee] for a user whom the caller may lack the permission to read.
+// A key bypasses the read rule only if it has that permission.
+func (f *Filter) canSeeProfile(row *query.Row) (bool, error) {
+	r := f.reader
+	if r.Access.BypassesRules() && !r.May(auth.Get, f.typ, &row.Entity) {
+		return query.Viewer{}.Admit(f.view, r.App, row)
+	}
+	return f.canSee(row)
+}
+
 // Referenced is like [Filter.Read], for the target of a reference. Another user needs no permission
 // but is reduced to a profile, and a team is always visible to its members.
 func (f *Filter) Referenced(row *query.Row) (Entity, error) {
 	if f.typ.Grantee == schema.User && !f.reader.IsCaller(f.typ, row.Entity.ID) {
-		ok, err := f.canSee(row)
+		ok, err := f.canSeeProfile(row)
 		if err != nil {
 			return Entity{}, err
 		}

@@ -29,6 +29,9 @@ func ViewerOf(user entity.ID, access *auth.Access) query.Viewer {
 	if access.Everything() {
 		return query.Unrestricted
 	}
+	if access.BypassesRules() {
+		return query.Bypassing(access.May(auth.Get, []string{schema.User.Type().Collection}))
+	}
 	return query.Viewer{User: user, Anonymous: access.AnonymousUser}
 }
 
@@ -42,11 +45,12 @@ func (r Reader) CanSee(v *storage.View, typ *schema.Type, row *query.Row) (bool,
 	if r.IsCaller(typ, row.Entity.ID) {
 		return true, nil
 	}
-	if row.Entity.Truncated && !r.Access.Everything() { // A rule cannot be evaluated without properties.
-		settings, err := storage.ReadSettings(v, r.App, row.Collection)
-		return settings.Rules[entity.RuleRead].Tree == "", err
+	viewer := ViewerOf(r.User, r.Access)
+	if row.Entity.Truncated { // A rule cannot be evaluated without properties.
+		restricted, err := viewer.RestrictedIn(v, r.App, row.Collection)
+		return !restricted && err == nil, err
 	}
-	return ViewerOf(r.User, r.Access).Admit(v, r.App, row)
+	return viewer.Admit(v, r.App, row)
 }
 
 // MayList reports whether the caller has the permission to query a collection.

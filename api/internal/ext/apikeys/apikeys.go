@@ -34,9 +34,9 @@ func routes() []route.Route {
 		Pattern: "POST " + route.Org + "/keys", Aliases: []string{route.App + "/keys"}, Handle: createAPIKey, Needs: route.Registry,
 		Allow: route.Members, Audit: "key.create",
 		Doc: "Creates an API key, which only this response contains. Requires `permissions`, `roles` (for applications only) or " +
-			"`\"fullAccess\": true`.",
+			"`\"fullAccess\": true`. A limited key also requires `bypassRules` if it can reach a collection with rules.",
 		Request: keyRequest{}, Response: route.Result[keyObject]{},
-		Example: `{"name": "reports", "permissions": ["get:/orders/**"], "expires": 4102444800000}`,
+		Example: `{"name": "reports", "permissions": ["get:/orders/**"], "bypassRules": true, "expires": 4102444800000}`,
 	}, {
 		Pattern: "DELETE " + route.Org + "/keys/{key}", Aliases: []string{route.App + "/keys/{key}"}, Handle: revokeAPIKey,
 		Needs: route.Registry,
@@ -60,6 +60,7 @@ type keyObject struct {
 	Key         string   `json:"key,omitempty" doc:"set only in the response that creates the key"`
 	Suffix      string   `json:"suffix"`
 	FullAccess  bool     `json:"fullAccess"`
+	BypassRules bool     `json:"bypassRules" doc:"whether a limited key is exempt from row-level rules"`
 	Roles       []string `json:"roles,omitempty"`
 	Permissions []string `json:"permissions,omitempty"`
 	Creator     string   `json:"creator"`
@@ -69,7 +70,7 @@ type keyObject struct {
 }
 
 func newKeyObject(k *entity.APIKey) keyObject {
-	return keyObject{k.ID().String(), k.Name, "", k.Suffix, k.FullAccess, k.Roles, k.Permissions, k.Creator.String(), k.Created, k.Expires, k.LastUsed}
+	return keyObject{k.ID().String(), k.Name, "", k.Suffix, k.FullAccess, k.BypassRules, k.Roles, k.Permissions, k.Creator.String(), k.Created, k.Expires, k.LastUsed}
 }
 
 // keyOwner returns the organization or application whose keys the path names.
@@ -98,7 +99,7 @@ func createAPIKey(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	k, err := parseAPIKey(body, c.App != nil, c.Now())
+	k, bypassIsSet, err := parseAPIKey(body, c.App != nil, c.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -114,6 +115,11 @@ func createAPIKey(c *route.Call) (*wire.Response, error) {
 	k.Hash = sha256.Sum256([]byte(text))
 	k.Suffix = text[len(text)-4:]
 	k.Creator = c.Req.Principal.ID
+	if !k.FullAccess && !bypassIsSet {
+		if err := checkReachesNoRules(c, &k); err != nil {
+			return nil, err
+		}
+	}
 	if _, err := c.Propose(command.CreateAPIKey{Owner: keyOwner(c), Key: k}); err != nil {
 		return nil, err
 	}
@@ -132,6 +138,29 @@ func createAPIKey(c *route.Call) (*wire.Response, error) {
 	return wire.Management("create API key").Field("data", object), nil
 }
 
+// checkReachesNoRules returns an IllegalArgument error if a limited key can reach a collection that
+// has rules, or that will get rules by default. Its creator must then decide whether they apply.
+func checkReachesNoRules(c *route.Call, k *entity.APIKey) error {
+	var reason string
+	switch {
+	case c.App == nil:
+		reason = "an organization's key can reach collections that have row-level rules"
+	case c.App.Owned:
+		reason = "the collections of this application have row-level rules"
+	default:
+		name, err := c.Directory.RuledCollection(c.Req.Context(), c.App, k)
+		if err != nil {
+			return err
+		}
+		if name == "" {
+			return nil
+		}
+		reason = "collection " + name + " has row-level rules"
+	}
+	message := "missing bypassRules: %s; set it to true to ignore them within the key's permissions, or to false to have them treat the key as a guest"
+	return fault.New(fault.IllegalArgument, message, reason).WithProperty("bypassRules")
+}
+
 // describeAccess summarizes what a key can do, for the audit log.
 func describeAccess(k *entity.APIKey) string {
 	if k.FullAccess {
@@ -141,53 +170,61 @@ func describeAccess(k *entity.APIKey) string {
 	for _, role := range k.Roles {
 		access = append(access, "role "+role)
 	}
+	if k.BypassRules {
+		access = append(access, "bypasses rules")
+	}
 	return strings.Join(access, "; ")
 }
 
 // parseAPIKey parses and validates the body of a request that creates an API key.
-func parseAPIKey(body []byte, forApplication bool, now int64) (k entity.APIKey, err error) {
+// bypassIsSet reports whether the body specifies bypassRules.
+func parseAPIKey(body []byte, forApplication bool, now int64) (k entity.APIKey, bypassIsSet bool, err error) {
 	if len(body) > maxKeyRequest {
-		return k, fault.New(fault.IllegalArgument, "the definition of an API key must be at most %d bytes long", maxKeyRequest)
+		return k, false, fault.New(fault.IllegalArgument, "the definition of an API key must be at most %d bytes long", maxKeyRequest)
 	}
 	var in keyRequest
 	if json.Unmarshal(body, &in) != nil {
-		return k, fault.New(fault.IllegalArgument, "body must be a JSON object with name (string), fullAccess (boolean), roles and permissions (lists of strings), and expires (integer)")
+		return k, false, fault.New(fault.IllegalArgument, "body must be a JSON object with name (string), fullAccess and bypassRules (booleans), roles and permissions (lists of strings), and expires (integer)")
 	}
 	for m := range jsontext.Members(body) {
-		if err := fault.CheckKnown("property", m.Name(), "name", "fullAccess", "roles", "permissions", "expires"); err != nil {
-			return k, err
+		if err := fault.CheckKnown("property", m.Name(), "name", "fullAccess", "roles", "permissions", "bypassRules", "expires"); err != nil {
+			return k, false, err
 		}
 	}
 	k = entity.APIKey{Application: forApplication, FullAccess: in.FullAccess, Name: strings.TrimSpace(in.Name), Roles: in.Roles, Created: now}
 	if in.Expires != nil {
 		k.Expires = *in.Expires
 	}
+	bypassIsSet = in.BypassRules != nil
+	k.BypassRules = bypassIsSet && *in.BypassRules && !in.FullAccess
 	switch limited := len(in.Roles)+len(in.Permissions) > 0; {
 	case k.Name == "" || len(k.Name) > maxKeyName || strings.ContainsFunc(k.Name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return k, fault.New(fault.IllegalArgument, "name must be 1 to %d bytes of printable characters", maxKeyName)
+		return k, false, fault.New(fault.IllegalArgument, "name must be 1 to %d bytes of printable characters", maxKeyName)
 	case limited == in.FullAccess:
-		return k, fault.New(fault.IllegalArgument, `an API key must have either "fullAccess": true, or permissions or roles`)
+		return k, false, fault.New(fault.IllegalArgument, `an API key must have either "fullAccess": true, or permissions or roles`)
+	case in.FullAccess && bypassIsSet && !*in.BypassRules:
+		return k, false, fault.New(fault.IllegalArgument, "bypassRules must not be false for a key with full access, to which no rules apply")
 	case len(in.Roles) > 0 && !forApplication:
-		return k, fault.New(fault.IllegalArgument, "an organization's key cannot have roles, because roles belong to one application; use permissions")
+		return k, false, fault.New(fault.IllegalArgument, "an organization's key cannot have roles, because roles belong to one application; use permissions")
 	case len(in.Roles) > maxKeyRoles:
-		return k, fault.New(fault.IllegalArgument, "too many roles (maximum %d)", maxKeyRoles)
+		return k, false, fault.New(fault.IllegalArgument, "too many roles (maximum %d)", maxKeyRoles)
 	case in.Expires != nil && (k.Expires <= now || k.Expires > maxKeyExpiry):
-		return k, fault.New(fault.IllegalArgument, "expires must be a future time in milliseconds since the Unix epoch; omit it for a key that never expires")
+		return k, false, fault.New(fault.IllegalArgument, "expires must be a future time in milliseconds since the Unix epoch; omit it for a key that never expires")
 	}
 	for _, text := range in.Permissions {
 		p, err := auth.ParsePermission(text)
 		if err != nil {
-			return k, err
+			return k, false, err
 		}
 		if ops, _, ok := strings.Cut(strings.TrimSpace(text), ":"); !ok || ops == "" || ops[0] == '/' {
-			return k, fault.New(fault.IllegalArgument, `permission %.100q must start with its operations, as in "get:/orders/**" or "get,post,put,delete:/orders/**"`, text)
+			return k, false, fault.New(fault.IllegalArgument, `permission %.100q must start with its operations, as in "get:/orders/**" or "get,post,put,delete:/orders/**"`, text)
 		}
 		if strings.Contains(p.String(), "${user}") {
-			return k, fault.New(fault.IllegalArgument, "permissions of an API key must not contain ${user}, because a key is not a user")
+			return k, false, fault.New(fault.IllegalArgument, "permissions of an API key must not contain ${user}, because a key is not a user")
 		}
 		k.Permissions = append(k.Permissions, p.String())
 	}
-	return k, auth.CheckSize(k.Permissions)
+	return k, bypassIsSet, auth.CheckSize(k.Permissions)
 }
 
 func revokeAPIKey(c *route.Call) (*wire.Response, error) {

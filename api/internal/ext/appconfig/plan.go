@@ -207,7 +207,7 @@ func (t *target) diff(st *state) ([]Change, error) {
 	if d.pathBytes > maxPathBytes {
 		return nil, invalid("paths of the changes exceed %d bytes; apply the configuration in several steps", maxPathBytes)
 	}
-	return d.changes, nil
+	return markLostSignUp(d.changes, st.Roles[guestRole], t.Roles[guestRole]), nil
 }
 
 func (t *target) enablesNameKeys(st *state) bool {

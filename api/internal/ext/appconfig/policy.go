@@ -246,9 +246,13 @@ func (r *reporter) evaluators(p *policy, col *storage.Collection) ([]*evaluator,
 	}
 	id := entity.NewID()
 	principal := &auth.Principal{Kind: auth.AppUser, ID: id, Username: "user-" + id.String()}
+	guestRead := auth.GuestRead()
+	if s.Model.GuestRead {
+		guestRead = auth.GuestRead(col.Name)
+	}
 	return []*evaluator{
-		shared.forCaller(auth.Guest().Permissions([]*auth.Set{p.permissions.guest}), rule.Caller{}),
-		shared.forCaller(principal.Permissions([]*auth.Set{p.permissions.user}), rule.Caller{User: id, Registered: true, Values: p.values}),
+		shared.forCaller(auth.Guest().Permissions([]*auth.Set{p.permissions.guest, guestRead}), rule.Caller{}),
+		shared.forCaller(principal.Permissions([]*auth.Set{p.permissions.user, guestRead}), rule.Caller{User: id, Registered: true, Values: p.values}),
 	}, nil
 }
 

@@ -226,7 +226,7 @@ func TestBrowserPortalManagesKeysAndAudit(t *testing.T) {
 	m := startAppManager(t, "dana", "dana-secret")
 	m.openPage("keys")
 	m.choose("New key")
-	m.choose("Create key", "name", "reports", "permissions", "get:/roles/**", "days", "30")
+	m.choose("Create key", "name", "reports", "permissions", "get:/roles/**", "rules", "bypass", "days", "30")
 	m.see(`//main//pre`)
 	key := m.run(`document.querySelector("main pre").textContent`)
 	m.wantStatus(key, "/roles", 200)

@@ -438,7 +438,7 @@ func sessionsFlow(p *tab) func() {
 }
 
 func apiKeyFlow(p *tab) func() {
-	key := p.asOwner("POST", shopSettings+"/keys", apitest.Object{"name": "display", "permissions": []string{"get:/orders/**"}})
+	key := p.asOwner("POST", shopSettings+"/keys", apitest.Object{"name": "display", "bypassRules": true, "permissions": []string{"get:/orders/**"}})
 	p.asOwner("POST", "/acme/shop/orders", apitest.Object{"name": "a"})
 	p.eval(`(window.until = async condition => { while (!condition()) await new Promise(resolve => setTimeout(resolve, 10)) },
 		new App(shop.url, { apiKey: %q }).collection("orders").live(

@@ -134,7 +134,7 @@ func TestAPIKeysCannotObtainCredentials(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	full, _ := createKey(w, orgKeys, apitest.Object{"fullAccess": true})
-	limited, _ := createKey(w, orgKeys, apitest.Object{"permissions": []string{"get,post,put,delete:/**"}})
+	limited, _ := createKey(w, orgKeys, apitest.Object{"bypassRules": true, "permissions": []string{"get,post,put,delete:/**"}})
 	names := strings.NewReplacer("{org}", "acme", "{app}", "shop", "{user}", "acmeowner", "{who}", "lee", "{", "", "}", "")
 	sensitive := regexp.MustCompile(`/(credentials|keys|token|me|password|resetpw|authorize|auth|sessions)(/|$)|^/management.*/users`)
 	secret := regexp.MustCompile(`YWMt|YXA6|b3U6|trellis_`)
@@ -181,7 +181,7 @@ func TestLimitedAPIKey(t *testing.T) {
 	admin("POST", "/roles/clerk/permissions", apitest.Object{"permission": "post:/orders"})
 	admin("POST", "/things/_settings", apitest.Object{"rules": apitest.Object{"read": "public = true"}})
 	admin("POST", "/things", []apitest.Object{{"name": "shown", "public": true}, {"name": "private"}})
-	key, id := createKey(w, shopKeys, apitest.Object{"permissions": []string{"get:/things/**"}, "roles": []string{"clerk"}})
+	key, id := createKey(w, shopKeys, apitest.Object{"bypassRules": false, "permissions": []string{"get:/things/**"}, "roles": []string{"clerk"}})
 
 	if a := w.OK(apitest.Call{Path: "/acme/shop/things", Token: key}); strings.Join(a.Each("entities", "name"), ",") != "shown" {
 		t.Errorf("the read rule was not applied: %s", a.Text)

@@ -18,7 +18,7 @@ func TestIdleStreamsCloseOnRevocation(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Changes.KeepAliveInterval = time.Hour }})
 	w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: apitest.Object{"n": 1}})
-	key, id := createKey(w, orgKeys, apitest.Object{"permissions": []string{"get:/notes"}})
+	key, id := createKey(w, orgKeys, apitest.Object{"bypassRules": false, "permissions": []string{"get:/notes"}})
 	survivor := resttest.OpenStream(w, w.Acme.AppToken)
 	for token, path := range map[string]string{key: orgKeys + "/" + id, w.Acme.User: "/acme/shop/users/lee/_sessions/others"} {
 		stream := resttest.OpenStream(w, token)
@@ -103,7 +103,7 @@ func TestLimitedKeyCannotReadProtectedData(t *testing.T) {
 			t.Fatalf("file of %s: %s", path, a.Text)
 		}
 	}
-	key, _ := createKey(w, shopKeys, apitest.Object{"permissions": []string{"get:/things", "get:/things/*"}})
+	key, _ := createKey(w, shopKeys, apitest.Object{"bypassRules": false, "permissions": []string{"get:/things", "get:/things/*"}})
 	for _, c := range []apitest.Call{
 		{Path: "/things"},
 		{Path: "/things/shown"},

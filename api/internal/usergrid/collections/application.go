@@ -64,7 +64,7 @@ func (h *Handlers) rootResponse(c *entities.Call) (*wire.Response, error) {
 			return err
 		}
 		for i := range collections {
-			restricted, err := c.Viewer().RestrictedIn(v, c.Req.App.Number, collections[i].ID)
+			restricted, err := c.Viewer().WithoutBypass().RestrictedIn(v, c.Req.App.Number, collections[i].ID)
 			if err != nil {
 				return err
 			}

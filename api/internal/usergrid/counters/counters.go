@@ -208,7 +208,7 @@ func (c *call) hiddenCounters(v *storage.View) (map[string]bool, error) {
 	}
 	hidden := map[string]bool{}
 	for i := range all {
-		restricted, err := c.Viewer().RestrictedIn(v, c.Req.App.Number, all[i].ID)
+		restricted, err := c.Viewer().WithoutBypass().RestrictedIn(v, c.Req.App.Number, all[i].ID)
 		if err != nil {
 			return nil, err
 		}

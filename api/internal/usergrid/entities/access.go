@@ -22,6 +22,9 @@ func (c *Call) authorize() error {
 	if err != nil {
 		return err
 	}
+	if !granted && c.Req.Method() == "GET" {
+		return c.Req.Access.ReadDenialError(c.Type)
+	}
 	if !granted {
 		return c.Req.Access.DenialError()
 	}

@@ -223,7 +223,7 @@ func CallerOf(req *wire.Request) command.Caller {
 		return command.Unrestricted()
 	}
 	user, _ := req.User()
-	return command.Caller{SubjectToRules: true, User: user}
+	return command.Caller{SubjectToRules: true, User: user, BypassRules: req.Access.BypassesRules()}
 }
 
 // ProposeIn proposes a command in any application on behalf of the given caller. Unlike

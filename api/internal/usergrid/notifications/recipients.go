@@ -73,6 +73,9 @@ type step struct {
 // all reports whether the step selects every entity.
 func (s *step) all() bool { return s.query != nil && s.query.Where == nil && s.query.Direct == nil }
 
+// bypassingKey is the stored sender of a notification from an API key that bypasses rules.
+const bypassingKey = "bypass"
+
 // parseTarget parses the stored target of a notification and returns its steps and the identity of
 // the sender. If the target ends with users or groups, parseTarget appends the steps that select
 // their devices. A target without steps has no recipients.
@@ -91,6 +94,8 @@ func parseTarget(pathQuery []byte) (steps []step, by query.Viewer, err error) {
 	}
 	if target.For == nil {
 		by = query.Unrestricted
+	} else if *target.For == bypassingKey {
+		by = query.Bypassing(false)
 	} else if *target.For != guest {
 		var ok bool
 		if by.User, ok = entity.ParseID(*target.For); !ok {

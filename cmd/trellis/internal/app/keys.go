@@ -25,6 +25,7 @@ type apiKey struct {
 	Key         string   `json:"key,omitempty"`
 	Suffix      string   `json:"suffix,omitempty"`
 	FullAccess  bool     `json:"fullAccess,omitempty"`
+	BypassRules *bool    `json:"bypassRules,omitempty"`
 	Roles       []string `json:"roles,omitempty"`
 	Permissions []string `json:"permissions,omitempty"`
 	Expires     int64    `json:"expires,omitempty"`
@@ -61,21 +62,29 @@ func newKeys() *cobra.Command {
 func newKeysCreate() *cobra.Command {
 	var key apiKey
 	var expiresIn string
+	var bypassRules bool
 	create := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create an API key and print it",
 		Long: `Create an API key and print it. The key cannot be shown again. Specify either
---full-access, or --permission and --role.
+--full-access, or --permission and --role. A limited key that can reach a
+collection with row-level rules also needs --bypass-rules, which ignores the
+rules within its permissions, or --bypass-rules=false, with which they treat
+it as a guest.
 
-  trellis keys create reports --org acme --app shop --permission 'get:/orders/**'`,
+  trellis keys create reports --org acme --app shop --permission 'get:/orders/**' --bypass-rules`,
 		Args: cobra.ExactArgs(1),
 	}
 	create.Flags().BoolVar(&key.FullAccess, "full-access", false, "give the key full access")
 	create.Flags().StringArrayVar(&key.Permissions, "permission", nil, "path permission of the key; can be repeated")
 	create.Flags().StringArrayVar(&key.Roles, "role", nil, "role of the key; can be repeated")
+	create.Flags().BoolVar(&bypassRules, "bypass-rules", false, "exempt the key from row-level rules within its permissions")
 	create.Flags().StringVar(&expiresIn, "expires-in", "", "lifetime of the key, such as 12h or 30d (default: no expiry)")
 	return newKeysCommand(create, func(c *functionsClient, args []string) error {
 		key.Name = args[0]
+		if create.Flags().Changed("bypass-rules") {
+			key.BypassRules = &bypassRules
+		}
 		if create.Flags().Changed("expires-in") {
 			lifetime, err := client.ParseDuration(expiresIn)
 			if err != nil || lifetime <= 0 {
@@ -84,10 +93,14 @@ func newKeysCreate() *cobra.Command {
 			key.Expires = time.Now().Add(lifetime).UnixMilli()
 		}
 		var response struct{ Data apiKey }
-		if err := c.manageKeys(create.Context(), http.MethodPost, "", key, &response); err != nil {
+		err := c.manageKeys(create.Context(), http.MethodPost, "", key, &response)
+		if r, ok := errors.AsType[*client.RequestError](err); ok && r.Property == "bypassRules" {
+			return fmt.Errorf("%w; pass --bypass-rules or --bypass-rules=false", err)
+		}
+		if err != nil {
 			return err
 		}
-		_, err := fmt.Fprintln(create.OutOrStdout(), client.EscapeLine(response.Data.Key))
+		_, err = fmt.Fprintln(create.OutOrStdout(), client.EscapeLine(response.Data.Key))
 		return err
 	})
 }
@@ -130,6 +143,9 @@ func printKeys(out io.Writer, keys []apiKey) error {
 		access := slices.Clone(k.Permissions)
 		for _, role := range k.Roles {
 			access = append(access, "role "+role)
+		}
+		if k.BypassRules != nil && *k.BypassRules {
+			access = append(access, "bypasses rules")
 		}
 		if k.FullAccess {
 			access = []string{"full"}

@@ -280,6 +280,7 @@ type RequestError struct {
 	Description string // the error_description field of the response, if any
 	Run         string // ID of the function run that failed, if any
 	Code        string // the error field of the response, if any
+	Property    string // the property field of the response, if any
 	// Data is the data field of the response, if any. It describes a failed deployment.
 	Data json.RawMessage
 }
@@ -337,6 +338,7 @@ func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) 
 		Description string `json:"error_description"`
 		Reason      string `json:"reason"` // the code of a function's Rejection
 		Run         string `json:"run"`    // the ID of a function's failed run
+		Property    string `json:"property"`
 
 		Data json.RawMessage `json:"data"`
 	}
@@ -356,7 +358,7 @@ func (o *Client) Send(ctx context.Context, method, path string, body io.Reader) 
 	}
 	return nil, &RequestError{
 		Status: resp.StatusCode, Message: fmt.Sprintf("%s returned status %s: %s: %s", o.URL, resp.Status, respBody.Error, respBody.Description),
-		Description: respBody.Description, Run: respBody.Run, Code: code, Data: respBody.Data,
+		Description: respBody.Description, Run: respBody.Run, Code: code, Property: respBody.Property, Data: respBody.Data,
 	}
 }
 
