@@ -360,7 +360,7 @@ func sampleConfigure() Configure {
 		NameKeys: true, AutoCreate: new(true), Teams: &entity.TeamSettings{Roles: []string{"admin", "member"}, InvitationURL: "https://example.org/join"},
 		Drop: []string{"drafts"},
 		Collections: []CollectionChange{{
-			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ (ModelThumbnails | ModelGuestBytes | ModelEntityBytes | ModelVectors | ModelWords),
+			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ (ModelThumbnails | ModelGuestBytes | ModelEntityBytes | ModelVectors | ModelWords | ModelGuestRead),
 			Model: entity.Model{
 				ReadOnly: []string{"plan"}, Immutable: []string{"team"}, Hidden: []string{"score"}, Public: []string{"name"}, HasPublic: true,
 				Search: []string{"title"}, Defaults: `{"plan":"free"}`, OrdinaryName: true, Keys: [][]string{{"team", "name"}},

@@ -132,3 +132,17 @@ func TestKeyBypassesRulesWithinItsPermissions(t *testing.T) {
 		wantContains(t, wider.OK("GET", order+"?expand=secret,owner", ""), want, true)
 	}
 }
+
+func TestNotificationOfKeyBypassesRules(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "pushkey", "")
+	app.OK("PUT", "/devices/_settings", `{"rules":{"read":"false"}}`)
+	app.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
+	app.OK("POST", "/devices", `{"name":"phone","fake.notifier.id":"token"}`)
+	for bypassRules, want := range map[bool]int{false: 0, true: 1} {
+		key := keyWith(app, bypassRules, "post:/devices/*/notifications")
+		path := "/notifications/" + resttest.UUIDOf(key, "POST", "/devices/*/notifications", `{"payloads":{"fake":"hello"}}`)
+		if got := app.OK("GET", path+"/queue", "").Entities(); len(got) != want {
+			t.Errorf("bypassRules %t: got the recipients %v, want %d", bypassRules, got, want)
+		}
+	}
+}

@@ -221,7 +221,7 @@ func TestThumbnails(t *testing.T) {
 	}
 	admin.OK("PUT", "/assets/_settings", `{"thumbnails":["8x8"]}`)
 	config := "/management/orgs/acme/apps/sandbox/config"
-	if a, err := r.Do("PUT", config, r.Admin, `{"version":1,"access":"open","roles":{"guest":["get,put:/**"]},"collections":{"pics":{"thumbnails":["20x20","20x20f"]}}}`); err != nil || a.Status != 200 {
+	if a, err := r.Do("PUT", config, r.Admin, `{"version":1,"access":"open","roles":{"guest":["get,put:/**","post:/users"]},"collections":{"pics":{"thumbnails":["20x20","20x20f"]}}}`); err != nil || a.Status != 200 {
 		t.Fatal(a.Body, err)
 	}
 	if a, err := r.Do("GET", config, r.Admin, ""); err != nil || !strings.Contains(strings.Join(strings.Fields(a.Body), ""), `"thumbnails":["20x20","20x20f"]`) {
