@@ -84,6 +84,8 @@ export interface CollectionSettings {
   guestBytes?: number | null
   /** The maximum size of an entity that a user or guest writes, excluding its file. */
   entityBytes?: number | null
+  /** Whether guests can read the entities that the read rule allows. No role changes. */
+  guestRead?: boolean | null
   /** False permanently makes a name such as `events` a data collection. The built-in one moves to `_events`. */
   builtIn?: boolean
   /**
@@ -151,6 +153,23 @@ export interface Quota {
   allowances?: Record<string, { bytes: number; used: number }>
   /** Whether existing data is still being counted. If it is, quotas are not enforced. */
   counting: boolean
+}
+
+/** The definition of an API key. It has either `fullAccess`, or permissions and roles. */
+export interface NewApiKey {
+  name: string
+  fullAccess?: boolean
+  /** Path permissions, such as `get:/orders/*`. */
+  permissions?: string[]
+  /** The names of the application's roles, whose current permissions the key has. */
+  roles?: string[]
+  /**
+   * True exempts a limited key from row-level rules within its permissions. With false, they treat
+   * it as a guest. Required if the key can reach a collection with rules.
+   */
+  bypassRules?: boolean
+  /** The expiration time, in Unix milliseconds. */
+  expires?: number
 }
 
 /**
@@ -272,6 +291,28 @@ export class Management extends Client<Admin> {
     const path = applicationPath(organization, application) + '/access'
     const { data } = await this.send('PUT', path, { ...options, body: change })
     return { closed: data.closed ?? [] }
+  }
+
+  /** Creates an API key of an application. The key cannot be retrieved again. */
+  async createApiKey(
+    organization: string,
+    application: string,
+    definition: NewApiKey,
+    options?: RequestOptions,
+  ): Promise<{ id: string; key: string }> {
+    const path = applicationPath(organization, application) + '/keys'
+    return (await this.request('POST', path, definition, options)).data
+  }
+
+  /** Revokes an API key of an application, and closes its live queries. */
+  async revokeApiKey(
+    organization: string,
+    application: string,
+    id: string,
+    options?: RequestOptions,
+  ): Promise<void> {
+    const path = `${applicationPath(organization, application)}/keys/${encodeURIComponent(id)}`
+    await this.send('DELETE', path, options)
   }
 
   /** Returns an application's configuration and its version, for use as `ifMatch`. */

@@ -1,7 +1,7 @@
 // Loads, reviews and saves the design of a collection through the application's configuration.
 //
-// A design is {settings, teams, guestRead}: the collection's settings, and the two application
-// settings that its rules can depend on.
+// A design is {settings, teams, guestRead}: the collection's settings, the application's teams, and
+// whether guests can read it, by its setting or by a permission of their role.
 
 import { managementPath, ApiError, isBuiltIn, request, stringify } from './api.js'
 import { html, count, useAction, useState, Badge, Dialog, ErrorMessage } from './ui.js'
@@ -14,7 +14,7 @@ import {
   Violations,
 } from './deployments.js'
 import { AccessTable } from './designaccess.js'
-import { equal, hasName, isObject, keysOf, merge, toggle } from './designmodel.js'
+import { equal, hasName, isObject, keysOf, merge, patch, toggle } from './designmodel.js'
 /** @import { Settings } from './designmodel.js' */
 /** @import { State } from './ui.js' */
 
@@ -60,7 +60,7 @@ const readPermission = (name) => `get:/${name}/**`
 export const designOf = ({ config, guest }, name) => ({
   settings: config.collections[name] ?? (isBuiltIn(name) ? {} : undefined),
   teams: config.teams,
-  guestRead: hasName(guest, readPermission(name)),
+  guestRead: Boolean(config.collections[name]?.guestRead) || hasName(guest, readPermission(name)),
 })
 
 /** Submits a design and returns its deployment. The status 412 means that snapshot is outdated. */
@@ -78,7 +78,9 @@ async function putDesign(snapshot, name, { settings, teams, guestRead }, query) 
     collections: { ...Object.fromEntries(targets), [name]: settings },
   }
   if (guestRead !== designOf(snapshot, name).guestRead)
-    body.roles = { ...config.roles, guest: toggle(guest, readPermission(name), guestRead) ?? [] }
+    body.collections[name] = patch(settings, { guestRead: guestRead || undefined })
+  if (!guestRead && hasName(guest, readPermission(name)))
+    body.roles = { ...config.roles, guest: toggle(guest, readPermission(name), false) ?? [] }
   const headers = { 'If-Match': etag }
   return (await request('PUT', managementPath(path) + '/config', { body, query, headers })).data
 }
@@ -296,6 +298,7 @@ const titles = {
   words: 'Word index',
   fields: 'Automatic indexes',
   thumbnails: 'Thumbnail sizes',
+  guestRead: 'Guests can read',
   entityBytes: 'Size limit for users',
   guestBytes: 'Size limit for guests',
   teams: 'Teams',

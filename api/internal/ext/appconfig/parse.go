@@ -380,11 +380,15 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 	op.Task = entity.NewID()
 	op.Rules = cmp.Or(op.Rules, new(entity.RowRules))
 	op.Stamp = cmp.Or(op.Stamp, new(string))
-	copied := schema.CopiedCreateWarnings(&entity.Settings{Rules: *op.Rules, Stamp: *op.Stamp, Model: change.Model})
+	if schema.FailsClosed(typ.Default, t.Access == accessOwner, op.Rules) {
+		if err := schema.CheckCopiedCreate(&entity.Settings{Rules: *op.Rules, Stamp: *op.Stamp, Model: change.Model}); err != nil {
+			return err
+		}
+	}
 	warnings := schema.CompleteRules(typ.Default, t.Access == accessOwner, op.Rules)
 	if t.Access == accessOwner && !typ.Default {
 		change.Model.OrdinaryName = change.Model.OrdinaryName || given&command.ModelUniqueName == 0
-		warnings = copied // Omitting a rule is the usual way to deny an operation here.
+		warnings = nil // Omitting a rule is the usual way to deny an operation here.
 	}
 	t.warn(typ.Collection, warnings)
 	t.warn(typ.Collection, schema.VectorWarnings(&change.Model))

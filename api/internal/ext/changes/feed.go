@@ -364,8 +364,8 @@ func (f *feed) checkAccess(access *auth.Access) error {
 		if f.queries[i].typ == nil {
 			continue // A team list or a function is authorized whenever its result is refreshed.
 		}
-		if err := access.Check(auth.Get, []string{f.queries[i].typ.Collection}); err != nil {
-			return f.inQuery(i, err)
+		if !access.May(auth.Get, []string{f.queries[i].typ.Collection}) {
+			return f.inQuery(i, access.ReadDenialError(f.queries[i].typ))
 		}
 	}
 	return nil

@@ -140,6 +140,9 @@ func (p *plan) addParts(c *route.Call, in parts) error {
 // reviewAccess adds the access report to the result, and marks the changes after which values that
 // users have stored count as trusted.
 func (p *plan) reviewAccess(change *appconfig.AccessChange) error {
+	if err := p.service.Config.CheckRuleTimes(p.req, p.app, change.Collections); err != nil {
+		return err
+	}
 	report, err := p.service.Config.ReportAccess(p.req, p.app, change)
 	if err != nil {
 		return err

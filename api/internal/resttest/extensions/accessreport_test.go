@@ -205,17 +205,23 @@ func TestDeclaredTimeCanWidenAccess(t *testing.T) {
 	wantContains(t, app.Fails("PUT", "/calls/_settings?strict=true", `{`+schema+`}`, 409, "confirmation_required"), "access widens on 1 of 1", true)
 }
 
-func TestCopiedCreateRuleThatIgnoresTheParentCausesWarning(t *testing.T) {
+func TestCopiedCreateRuleThatIgnoresTheParentIsRejected(t *testing.T) {
 	const posts = `"posts":{"rules":{"read":"true","update":"false"}},`
 	app := resttest.NewModeledApp(apitest.NewRest(t), "copied", accessConfig(posts+`"comments":{}`))
-	for rules, warns := range map[string]bool{
+	for rules, rejected := range map[string]bool{
 		`"update":"owner = ${user}"`:                           true,
 		`"update":"owner = ${user}","create":"readable(post)"`: false,
 		`"update":"owner = ${user} and post.open = true"`:      false,
 		`"update":"false"`:                                     false,
 	} {
-		comments := `"comments":{"references":{"post":{"collection":"posts"}},"rules":{"read":"readable(post)",` + rules + `}}`
-		wantContains(t, app.Manage("PUT", "/config?dryRun=true", accessConfig(posts+comments), 200), "does not test the reference post", warns)
+		comments := `{"references":{"post":{"collection":"posts"}},"rules":{"read":"readable(post)",` + rules + `}}`
+		status := 200
+		if rejected {
+			status = 400
+		}
+		const problem = "does not test the reference post"
+		wantContains(t, app.Manage("PUT", "/config?dryRun=true", accessConfig(posts+`"comments":`+comments), status), problem, rejected)
+		wantContains(t, app.Request("PUT", "/comments/_settings", comments), problem, rejected)
 	}
 }
 
@@ -336,7 +342,7 @@ func BenchmarkAccessReport(b *testing.B) {
 		list := []string{`"posts":{"rules":{"read":"owner = ${user} or published = true"}}`}
 		for i := range collections - 1 {
 			list = append(list, fmt.Sprintf(`"c%ditems":{"references":{"post":{"collection":"posts"}},"rules":{`+
-				`"read":"post.owner = ${user} or post.published = true","update":"owner = ${user} and n < %d","delete":"owner = ${user}"}}`, i, limit))
+				`"read":"post.owner = ${user} or post.published = true","create":"false","update":"owner = ${user} and n < %d","delete":"owner = ${user}"}}`, i, limit))
 		}
 		return accessConfig(strings.Join(list, ","))
 	}

@@ -43,7 +43,7 @@ func newTwinApp(r *apitest.Rest, name string, withSecrets bool) *twinApp {
 	app.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
 	app.OK("POST", "/roles/default/permissions", `{"permission":"get:/**"}`)
 	app.OK("POST", "/roles/guest/permissions", `{"permission":"get:/**"}`)
-	key := app.Manage("POST", "/keys", `{"name":"reader","permissions":["get:/**"]}`, 200).Fields["data"].(map[string]any)["key"].(string)
+	key := app.Manage("POST", "/keys", `{"name":"reader","permissions":["get:/**"],"bypassRules":false}`, 200).Fields["data"].(map[string]any)["key"].(string)
 
 	common := fmt.Sprintf(`"level":1,"text":"milk","location":{"latitude":1,"longitude":1},"refs":[%q,%q,%q,%q,%q]`, bo.ID, team, hiddenID(0), hiddenID(1), hiddenID(2))
 	link := func(note, user, group, device, properties string) {

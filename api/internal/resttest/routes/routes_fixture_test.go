@@ -145,7 +145,7 @@ func (f *fixture) value(name string) string {
 	return f.app[name]
 }
 
-const fullKey, restrictedKey = `"fullAccess": true`, `"permissions": ["get:/items/**"]`
+const fullKey, restrictedKey = `"fullAccess": true`, `"permissions": ["get:/items/**"], "bypassRules": true`
 
 func (f *fixture) createInServer(name string) string {
 	switch name {

@@ -45,6 +45,9 @@ func (h *Handlers) serveSettings(c *entities.Call) (*wire.Response, error) {
 			return nil, err
 		}
 		op := &change.Settings
+		if err := checkCopiedCreate(c, &change); err != nil {
+			return nil, err
+		}
 		if warnings, err = completeRules(c, op.Rules); err != nil {
 			return nil, err
 		}

@@ -57,6 +57,8 @@ func appendPathQuery(dst []byte, target []pathToken, by query.Viewer) []byte {
 	b.EndArray()
 	switch {
 	case by == query.Unrestricted:
+	case by.BypassesRules():
+		b.Name("for").Text(bypassingKey)
 	case by.User.IsZero():
 		b.Name("for").Text(guest)
 	default:
