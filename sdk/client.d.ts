@@ -790,7 +790,7 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     fileUrl(id: Id, { thumb, download }?: FileUrlOptions): string;
     /**
      * Returns a short-lived URL of an entity's file that works without an access token. Calls that
-     * are made together, such as for the rows of a list, share one request per 100 entities.
+     * are made together, such as for the rows of a list, share a request for up to 100 entities.
      */
     signFileUrl(id: Id, options?: SignOptions): Promise<SignedUrl>;
     /** Deletes an entity's file and keeps the entity. */
@@ -834,6 +834,10 @@ declare interface ImportOptions {
     format: 'csv' | 'json';
     /** `uuid`, or the properties of a unique key. A row updates the entity that has its key. */
     key?: string | string[];
+    /** With `key`, lets a row that has a `uuid` create an entity, which restores a deleted one. */
+    allowRecreate?: boolean;
+    /** With `key`, lets a row overwrite a change that is later than its column `modified`. */
+    allowStale?: boolean;
     encoding?: string;
     separator?: string;
     decimal?: '.' | ',';
@@ -1242,7 +1246,10 @@ declare class Providers {
 declare interface UserProperties {
     username: string;
     email?: string;
-    /** Whether `email` is verified. Changing the address resets this flag. */
+    /**
+     * Whether a confirmation link for `email` was opened. Changing the address resets this flag. To
+     * trust the address, use `App.isEmailVerified`.
+     */
     confirmed?: boolean;
     name?: string;
     picture?: string;
@@ -1290,6 +1297,11 @@ declare class App<C extends {
     get providers(): Providers;
     /** Whether the signed-in user was created by `signInAnonymously` and has not been upgraded. */
     get isAnonymous(): boolean;
+    /**
+     * Whether a user's `email` is proven to belong to the holder of the account. `user` is a UUID or
+     * a username, and defaults to the signed-in user. Only administrators can check other users.
+     */
+    isEmailVerified(user?: string): Promise<boolean>;
     /**
      * Signs in with a token that the app has obtained from an identity provider, for example with a
      * native SDK. Like `signIn`, it throws an `MfaRequiredError` if the account needs a second factor.
@@ -1420,8 +1432,8 @@ declare interface DeployOptions extends RequestOptions {
      */
     allowDestructive?: boolean;
     /**
-     * Permits changes that give a guest or a new user more access to the sampled entities, which
-     * otherwise fail in the same way. `allowDestructive` implies it.
+     * Permits changes that widen the access to the sampled entities, or remove a protection. They
+     * otherwise fail in the same way, even with `allowDestructive`.
      */
     allowWidening?: boolean;
     /**
@@ -1476,7 +1488,9 @@ declare interface ConfigChange {
     from?: unknown;
     to?: unknown;
     destructive: boolean;
-    /** Why the change of a function or of a trusted property is destructive, with a remedy. */
+    /** Whether the change removes a protection, and therefore needs `allowWidening`. */
+    widening?: boolean;
+    /** Why the change is destructive, with a remedy. Absent if that is evident. */
     reason?: string;
 }
 /** The number of sampled entities that a caller can read, update and delete. */
@@ -1495,6 +1509,8 @@ declare interface CollectionAccess {
     newUser: OperationCounts;
     /** The number of sampled entities on which a deployment gives either caller another operation. */
     widened: number;
+    /** The number of sampled entities that some user can delete through a cascade. */
+    cascaded: number;
     /** Whether a part of the sample was not evaluated. */
     incomplete: boolean;
 }
@@ -1605,6 +1621,8 @@ declare interface CollectionSettings {
     guestBytes?: number | null;
     /** The maximum size of an entity that a user or guest writes, excluding its file. */
     entityBytes?: number | null;
+    /** Whether guests can read the entities that the read rule allows. No role changes. */
+    guestRead?: boolean | null;
     /** False permanently makes a name such as `events` a data collection. The built-in one moves to `_events`. */
     builtIn?: boolean;
     /**
@@ -1625,7 +1643,9 @@ declare interface CollectionSettings {
 /** The declarative configuration of an application. An omitted setting takes its default. */
 declare interface Config {
     version: number;
-    access: 'owner' | 'open';
+    /** Required unless the application is open by default, where setting it makes the choice. */
+    access?: 'owner' | 'open';
+    /** Whether users can create collections. By default, only if `collections` lists none. */
     autoCreateCollections?: boolean;
     teams?: {
         roles?: string[];
@@ -1674,6 +1694,22 @@ declare interface Quota {
     /** Whether existing data is still being counted. If it is, quotas are not enforced. */
     counting: boolean;
 }
+/** The definition of an API key. It has either `fullAccess`, or permissions and roles. */
+declare interface NewApiKey {
+    name: string;
+    fullAccess?: boolean;
+    /** Path permissions, such as `get:/orders/*`. */
+    permissions?: string[];
+    /** The names of the application's roles, whose current permissions the key has. */
+    roles?: string[];
+    /**
+     * True exempts a limited key from row-level rules within its permissions. With false, they treat
+     * it as a guest. Required if the key can reach a collection with rules.
+     */
+    bypassRules?: boolean;
+    /** The expiration time, in Unix milliseconds. */
+    expires?: number;
+}
 /**
  * A client for the management API, which administers organizations and applications.
  *
@@ -1688,7 +1724,7 @@ declare class Management extends Client<Admin> {
     get sessions(): Sessions;
     /**
      * Creates an organization and signs in as its owner. The organization includes an application
-     * named `sandbox` that allows unauthenticated access.
+     * named `sandbox`, which local callers of a loopback server can use without signing in.
      */
     createOrganization(organization: NewOrganization, options?: RequestOptions): Promise<Admin>;
     /** Returns the names of the signed-in administrator's organizations. */
@@ -1698,8 +1734,8 @@ declare class Management extends Client<Admin> {
     /** Restores a deleted organization and gives it a new client secret. */
     restoreOrganization(organization: string, options?: RequestOptions): Promise<void>;
     /**
-     * Creates an application. With `access: 'owner'`, users can access only their own entities by
-     * default; use this mode for browser apps.
+     * Creates an application. By default, its `access` is `owner`, so users can access only their own
+     * entities.
      */
     createApplication(organization: string, application: {
         name: string;
@@ -1714,6 +1750,24 @@ declare class Management extends Client<Admin> {
     deleteApplication(organization: string, application: string, { purge, ...options }?: RequestOptions & {
         purge?: boolean;
     }): Promise<void>;
+    /**
+     * Sets an application's access mode, and returns the collections whose missing rules a switch to
+     * `owner` has closed. If users or groups have their own permissions or roles, that switch throws
+     * a `ConflictError` unless `grants` is set.
+     */
+    setAccess(organization: string, application: string, change: {
+        access: 'owner' | 'open';
+        grants?: 'revoke' | 'keep';
+    }, options?: RequestOptions): Promise<{
+        closed: string[];
+    }>;
+    /** Creates an API key of an application. The key cannot be retrieved again. */
+    createApiKey(organization: string, application: string, definition: NewApiKey, options?: RequestOptions): Promise<{
+        id: string;
+        key: string;
+    }>;
+    /** Revokes an API key of an application, and closes its live queries. */
+    revokeApiKey(organization: string, application: string, id: string, options?: RequestOptions): Promise<void>;
     /** Returns an application's configuration and its version, for use as `ifMatch`. */
     getConfig(organization: string, application: string, options?: RequestOptions): Promise<{
         config: Config;
@@ -1765,6 +1819,8 @@ declare class Management extends Client<Admin> {
     functions(organization: string, application: string): Functions;
     /** Returns the releases of an application's static site. */
     site(organization: string, application: string): Site;
+    /** Returns the unfinished resumable uploads of an application. */
+    uploads(organization: string, application: string): Uploads;
     /** Returns an application client that uses the administrator's token and has full access. */
     app(organization: string, application: string): App;
     /**
@@ -1772,13 +1828,13 @@ declare class Management extends Client<Admin> {
      * `null` removes a setting. In an `owner` application, a missing rule becomes `false`, except
      * that a missing `create` rule copies `update`.
      *
-     * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
-     * changes unless `allowDestructive` is false or `allowWidening` is given.
+     * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits every change
+     * unless `allowDestructive` or `allowWidening` is given. It then permits only what they allow.
      */
     configure(organization: string, application: string, collection: string, settings: CollectionSettings, options?: WaitOptions & Pick<DeployOptions, 'allowDestructive' | 'allowWidening'>): Promise<CollectionSettings>;
 }
 export { App, type CollectionName, type User, type UserProperties };
-export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewOrganization, type Quota, };
+export { Management, type Admin, type CollectionSettings, type Config, type InefficientQuery, type NewApiKey, type NewOrganization, type Quota, };
 export type { ExportOptions, ImportOptions, ImportResult };
 export { ql, pattern, property, vector, type Ql, type Pattern, type Value };
 export { playFile, type MediaElement, type PlayOptions };
@@ -1789,6 +1845,7 @@ export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
 export type { CollectionAccess, ConfigChange, Deployment, DeploymentParts, DeploymentResult, Deployments, DeployOptions, OperationCounts, WaitOptions, };
 export type { Site, SiteChanges, SiteStatus };
+export type { UnfinishedUpload, Uploads };
 export type { Bundle, FunctionArgs, FunctionName, FunctionResult, FunctionRun, Functions, Migration, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
 export type { PasskeyAuthenticator, PasskeyPrompt };

@@ -884,7 +884,8 @@ async function createUpload({ app, path }, size, metadata, { signal, idempotency
     return id && `${path}/_uploads/${id}`;
   } catch (error) {
     const mayLackEndpoint = [400, 401, 404, 405, 501].includes(error?.status);
-    if (!mayLackEndpoint || error instanceof SignedOutError) throw error;
+    const isInvalid = error?.property !== void 0;
+    if (!mayLackEndpoint || isInvalid || error instanceof SignedOutError) throw error;
     return void 0;
   }
 }
@@ -1326,14 +1327,15 @@ var Collection = class extends Query {
   }
   /**
    * Returns a short-lived URL of an entity's file that works without an access token. Calls that
-   * are made together, such as for the rows of a list, share one request per 100 entities.
+   * are made together, such as for the rows of a list, share a request for up to 100 entities.
    */
   async signFileUrl(id, options = {}) {
     const { app } = this;
     const path = `${this.path}/_fileurls?${fileQuery(options)}`;
     const parameter = "&entity=" + encodeSegment(idToString(id));
     let batch = app.signing.get(path);
-    if (!batch || batch.entities.length > 99) {
+    const length = (path + batch?.entities.join("") + parameter).length;
+    if (!batch || batch.entities.length > 99 || length > maxSigningPathLength) {
       const entities = [];
       const response = Promise.resolve().then(() => {
         app.signing.delete(path);
@@ -1380,6 +1382,7 @@ async function entityOf(response) {
     throw error;
   }
 }
+var maxSigningPathLength = 6e3;
 function fileQuery({ thumb, download: download2, ttl }, v) {
   return queryString(Object.entries({ thumb, download: download2 ? "true" : "", ttl, v }));
 }
@@ -3514,6 +3517,13 @@ var App = class extends Client {
     return !!this.session.current?.anonymous;
   }
   /**
+   * Whether a user's `email` is proven to belong to the holder of the account. `user` is a UUID or
+   * a username, and defaults to the signed-in user. Only administrators can check other users.
+   */
+  async isEmailVerified(user = "me") {
+    return (await this.send("GET", `/users/${encodeSegment(user)}/_email`)).data.proven;
+  }
+  /**
    * Signs in with a token that the app has obtained from an identity provider, for example with a
    * native SDK. Like `signIn`, it throws an `MfaRequiredError` if the account needs a second factor.
    */
@@ -3803,6 +3813,31 @@ var Site = class {
   }
 };
 
+// src/unfinished.ts
+var Uploads = class {
+  /** @internal */
+  constructor(management, path) {
+    __publicField(this, "management", management);
+    __publicField(this, "path", path);
+  }
+  /** Returns the unfinished uploads, oldest first. */
+  async list(options) {
+    const uploads = [];
+    let cursor;
+    do {
+      const query = { limit: 1e3, cursor };
+      const page = await this.management.send("GET", this.path, { ...options, query });
+      uploads.push(...page.data);
+      cursor = page.cursor;
+    } while (cursor);
+    return uploads;
+  }
+  /** Deletes an upload and frees its bytes. */
+  async delete(id, options) {
+    await this.management.send("DELETE", `${this.path}/${encodeURIComponent(id)}`, options);
+  }
+};
+
 // src/management.ts
 var Management = class extends Client {
   constructor(server, options = {}) {
@@ -3818,7 +3853,7 @@ var Management = class extends Client {
   }
   /**
    * Creates an organization and signs in as its owner. The organization includes an application
-   * named `sandbox` that allows unauthenticated access.
+   * named `sandbox`, which local callers of a loopback server can use without signing in.
    */
   async createOrganization(organization, options) {
     await this.ready;
@@ -3850,8 +3885,8 @@ var Management = class extends Client {
     );
   }
   /**
-   * Creates an application. With `access: 'owner'`, users can access only their own entities by
-   * default; use this mode for browser apps.
+   * Creates an application. By default, its `access` is `owner`, so users can access only their own
+   * entities.
    */
   async createApplication(organization, application, options) {
     await this.request(
@@ -3879,6 +3914,26 @@ var Management = class extends Client {
   async deleteApplication(organization, application, { purge, ...options } = {}) {
     const query = { confirm_application_identifier: application, ...purge && { purge: "true" } };
     await this.send("DELETE", applicationPath(organization, application), { ...options, query });
+  }
+  /**
+   * Sets an application's access mode, and returns the collections whose missing rules a switch to
+   * `owner` has closed. If users or groups have their own permissions or roles, that switch throws
+   * a `ConflictError` unless `grants` is set.
+   */
+  async setAccess(organization, application, change, options) {
+    const path = applicationPath(organization, application) + "/access";
+    const { data } = await this.send("PUT", path, { ...options, body: change });
+    return { closed: data.closed ?? [] };
+  }
+  /** Creates an API key of an application. The key cannot be retrieved again. */
+  async createApiKey(organization, application, definition, options) {
+    const path = applicationPath(organization, application) + "/keys";
+    return (await this.request("POST", path, definition, options)).data;
+  }
+  /** Revokes an API key of an application, and closes its live queries. */
+  async revokeApiKey(organization, application, id, options) {
+    const path = `${applicationPath(organization, application)}/keys/${encodeURIComponent(id)}`;
+    await this.send("DELETE", path, options);
   }
   /** Returns an application's configuration and its version, for use as `ifMatch`. */
   async getConfig(organization, application, options) {
@@ -3959,6 +4014,10 @@ var Management = class extends Client {
   site(organization, application) {
     return new Site(this, applicationPath(organization, application) + "/site");
   }
+  /** Returns the unfinished resumable uploads of an application. */
+  uploads(organization, application) {
+    return new Uploads(this, applicationPath(organization, application) + "/uploads");
+  }
   /** Returns an application client that uses the administrator's token and has full access. */
   app(organization, application) {
     return new App(
@@ -3975,8 +4034,8 @@ var Management = class extends Client {
    * `null` removes a setting. In an `owner` application, a missing rule becomes `false`, except
    * that a missing `create` rule copies `update`.
    *
-   * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits destructive
-   * changes unless `allowDestructive` is false or `allowWidening` is given.
+   * It waits for a build like `Deployments.wait`. Unlike a deployment, it permits every change
+   * unless `allowDestructive` or `allowWidening` is given. It then permits only what they allow.
    */
   async configure(organization, application, collection, settings, options = {}) {
     const app = this.app(organization, application);

@@ -20,8 +20,9 @@ func markLostSignUp(changes []Change, stored, next []string) []Change {
 	return markDestructive(changes, "roles."+guestRole, reason)
 }
 
+// allowsSignUp reports whether a guest with the given permissions may create a user.
 func allowsSignUp(permissions []string) bool {
 	set, _ := permissionSet(permissions)
 	access := auth.Guest().Permissions([]*auth.Set{set})
-	return access.May(auth.Post, []string{usersCollection})
+	return access.MayAt(auth.Post, auth.Literal([]string{usersCollection}))
 }

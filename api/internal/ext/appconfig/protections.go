@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/internal/casefold"
 )
 
@@ -28,17 +27,11 @@ func opensSignUp(path []string, from, to json.RawMessage) bool {
 	case "auth.requireApproval", "auth.requireEmailConfirmation":
 		return string(from) == "true"
 	case "roles.guest":
-		return !allowsSignUp(from) && allowsSignUp(to)
+		before, _ := stringsOf(from)
+		after, _ := stringsOf(to)
+		return !allowsSignUp(before) && allowsSignUp(after)
 	}
 	return false
-}
-
-// allowsSignUp reports whether a guest with a JSON array of permissions may create a user.
-func allowsSignUp(permissions json.RawMessage) bool {
-	texts, _ := stringsOf(permissions)
-	set, _ := permissionSet(texts)
-	access := auth.Guest().Permissions([]*auth.Set{set})
-	return access.MayAt(auth.Post, auth.Literal([]string{usersCollection}))
 }
 
 // FollowRenames clears [Change.Widening] in each change of a list of properties that only follows
