@@ -325,6 +325,24 @@ test('users sign up, sign in and sign out', async () => {
   assert.equal(app.user, undefined)
 })
 
+test('setAccess closes an open application, and a key can bypass its rules', async () => {
+  const legacy = await management.createApplication(org, { name: 'legacy', access: 'open' })
+  await legacy.collection('orders').create({ name: 'first' })
+  await legacy.users.create({ username: 'eve' })
+  await legacy.request('POST', '/users/eve/permissions', { permission: 'get:/**' })
+  const close = (grants) => management.setAccess(org, 'legacy', { access: 'owner', grants })
+  await assert.rejects(close(), client.ConflictError)
+  assert.deepEqual(await close('revoke'), { closed: ['orders'] })
+
+  const definition = { name: 'reports', permissions: ['get:/orders/**'], bypassRules: true }
+  const { id, key } = await management.createApiKey(org, 'legacy', definition)
+  const orders = connect('legacy', { token: key }).collection('orders')
+  assert.equal((await orders.all()).length, 1)
+  await management.revokeApiKey(org, 'legacy', id)
+  await assert.rejects(orders.all(), client.NotAllowedError)
+  await management.deleteApplication(org, 'legacy')
+})
+
 test('administrators manage organizations and applications', async () => {
   assert.deepEqual(await management.organizations(), [org])
   const shop = await management.createApplication(org, { name: 'shop', access: 'owner' })
