@@ -14,8 +14,8 @@ import (
 // change.
 func TestReservedWords(t *testing.T) {
 	reserved := featureTables().reserved
-	if len(reserved.first) != 10 || len(reserved.users) != 18 {
-		t.Errorf("first segments %v, user paths %v; want 10 and 18", reserved.first, reserved.users)
+	if len(reserved.first) != 10 || len(reserved.users) != 19 {
+		t.Errorf("first segments %v, user paths %v; want 10 and 19", reserved.first, reserved.users)
 	}
 	for want, requests := range map[string][]string{
 		"open": {

@@ -98,11 +98,19 @@ func mayBeRemote(h *fasthttp.RequestHeader) bool {
 	isRemote := func(node string) bool { return !parseNode(node).IsLoopback() }
 	isRemoteElement := func(element string) bool { return !parseForwarded(element).addr.IsLoopback() }
 	return !h.IsHTTP11() || // HTTP/2 requests have been translated to HTTP/1.1.
+		hidesClient(h) ||
 		slices.Contains(splitHeader(h, "Via"), viaHTTP10) ||
 		slices.ContainsFunc(splitHeader(h, "X-Forwarded-For"), isRemote) ||
 		slices.ContainsFunc(splitHeader(h, "X-Real-Ip"), isRemote) ||
 		slices.ContainsFunc(splitHeader(h, "Forwarded"), isRemoteElement) ||
 		slices.ContainsFunc(splitHeader(h, "X-Forwarded-Host"), wire.IsRebindable)
+}
+
+// hidesClient reports whether a request has a proxy's header, but none that names the client.
+func hidesClient(h *fasthttp.RequestHeader) bool {
+	has := func(name string) bool { return len(h.Peek(name)) > 0 }
+	isProxied := has("Via") || has("X-Forwarded-Proto") || has("Cf-Connecting-Ip")
+	return isProxied && !has("X-Forwarded-For") && !has("X-Real-Ip") && !has("Forwarded")
 }
 
 // isProxiedManagement reports whether a proxy may have passed on a management request from another

@@ -177,6 +177,11 @@ func CompleteRules(builtIn, owned bool, rules *entity.RowRules) (warnings []stri
 	return OpenRuleWarnings(rules)
 }
 
+// HasAllRules reports whether a collection has a rule for reading, updating and deleting.
+func HasAllRules(rules *entity.RowRules) bool {
+	return rules[entity.RuleRead].Tree != "" && rules[entity.RuleUpdate].Tree != "" && rules[entity.RuleDelete].Tree != ""
+}
+
 // CloseRules fills in missing rules so that access is denied by default. A missing read, update or
 // delete rule is set to false, and a missing create rule is copied from the update rule. CloseRules
 // returns a warning for each rule that it fills in.

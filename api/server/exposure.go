@@ -67,6 +67,9 @@ func (c *Config) logExposure(log *slog.Logger) {
 		"new-sandboxes", sandbox, "admin-password-min-length", c.Accounts.AdminPolicy.MinLength)
 	if key := c.exposedBy(); key != "" {
 		log.Info("server is exposed; using safe defaults for settings that are not set", "because", key)
+		if sandbox == "open" {
+			log.Warn("new-applications is open, so any guest can read and change every sandbox, and any user all data of an open application")
+		}
 	} else {
 		log.Info("server listens on loopback only; using development defaults for settings that are not set")
 	}

@@ -86,13 +86,22 @@ func openApplications(verdicts []openVerdict) (names []string) {
 	return slices.Compact(names)
 }
 
-// logOpenApplications logs the applications on this node that are open by default.
+// logOpenApplications logs the applications on this node that are open by default, and the entries
+// of the setting open-applications that name no application.
 func (s *Server) logOpenApplications() {
+	effect := "get status 403"
+	if !s.recordsOpenChoice() {
+		effect = "will get status 403 after the last node is upgraded"
+	}
 	for _, v := range s.openVerdicts(struct{}{}) {
 		if v.Open && v.Exact {
-			s.log.Warn("application is open by default, so its remote guests and users get status 403 once all nodes run 0.6 or later",
-				"app", v.Name, "remedy", openAccessRemedy)
+			s.log.Warn("application is open by default, so its remote guests and users "+effect, "app", v.Name, "remedy", openAccessRemedy)
 		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for _, entry := range s.Directory.UnknownOpenApplications(entity.WithFreshness(ctx, entity.Freshness{Stale: true})) {
+		s.log.Warn("open-applications lists an application that does not exist; check its spelling", "app", entry)
 	}
 }
 

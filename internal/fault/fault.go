@@ -74,7 +74,7 @@ const (
 	Management                      Code = "management"                         // a management operation was rejected
 	ApplicationExists               Code = "application_already_exists"         // an application with this name already exists
 	Conflict                        Code = "conflict"                           // the request conflicts with the resource's current state
-	ConfirmationRequired            Code = "confirmation_required"              // a configuration change is destructive and was not confirmed
+	ConfirmationRequired            Code = "confirmation_required"              // a change is destructive or gives wider access, and was not confirmed
 	UnableToLeave                   Code = "unable_to_leave_organization"       // the last member cannot leave an organization
 
 	// Authentication and authorization errors.

@@ -173,7 +173,7 @@ function Import({ path }) {
   }}>
       <${Field} label="Export file (.ndjson or .ndjson.gz)"><input type="file" name="file" required accept=".ndjson,.gz" onChange=${() => setState()} /><//>
       <p><label><input type="checkbox" name="replace" /> Overwrite existing entities and settings (by default, they are left unchanged)</label></p>
-      <p><label><input type="checkbox" name="allowWidening" /> Restore users, roles and memberships that were deleted after the export or an earlier import (by default, they are only listed)</label></p>
+      <p><label><input type="checkbox" name="allowWidening" /> Restore users, roles and memberships that were deleted after the export or an earlier import, and access that is open to all users (by default, they are only listed)</label></p>
       <p class="quiet">Unless you overwrite, a collection that has entities or settings keeps its settings. An import can still change access control, because the file contains roles and memberships. If you overwrite, or copy into an empty application, users cannot access the imported collections until the import has finished, so keep this page open.</p>
       <${ErrorMessage} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button> ${busy && state?.total && html`<progress aria-label="Progress" value=${state.done} max=${state.total} />`}

@@ -66,7 +66,7 @@ func (s *upgradeFixture) addRelease02(ctx context.Context) error {
 		archive.AddFS(fstest.MapFS{"index.html": {Data: []byte("<p>Hello")}}), archive.Close(),
 		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/site", site.String()}, nil),
 		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/{name}/functions", string(module)}, nil),
-		s.do(ctx, fixtureRequest{"root", "POST", "/management/orgs/{org}/apps/{name}/keys", `{"name":"reports","permissions":["get:/**"]}`}, &key),
+		s.do(ctx, fixtureRequest{"root", "POST", "/management/orgs/{org}/apps/{name}/keys", `{"name":"reports","permissions":["get:/tickets/**"]}`}, &key),
 		s.do(ctx, fixtureRequest{"root", "PUT", "/management/orgs/{org}/apps/closed/config", fixtureConfig}, nil),
 		s.do(ctx, fixtureRequest{"root", "POST", "/{org}/closed/users", `{"username":"tia","password":"secret-tia"}`}, nil),
 		s.signIn(ctx, "tia", "/{org}/closed/token"),

@@ -20,6 +20,8 @@ export async function restrictAccess(management) {
 }
 
 const maxListedGrants = 10
+const keptConnections =
+  'Users keep their groups, devices and followed users, to which they may have connected themselves.'
 
 /**
  * Asks what to do with the grants, and returns undefined if the administrator cancels the switch.
@@ -27,12 +29,15 @@ const maxListedGrants = 10
  * @returns {'revoke' | 'keep' | undefined}
  */
 function chooseGrants(grants) {
+  if (grants.length === 0) {
+    return confirm(keptConnections + ' Restrict all other access?') ? 'revoke' : undefined
+  }
   const lines = grants
     .slice(0, maxListedGrants)
     .map((grant) => `${grant.name}: ${grant.permission ?? 'role ' + grant.role}`)
   if (grants.length > maxListedGrants) lines.push('and others')
-  const found = `Users may have granted themselves this access:\n\n${lines.join('\n')}\n\n`
-  if (confirm(found + 'Revoke it?')) return 'revoke'
+  const found = `Users may have granted themselves this access:\n\n${lines.join('\n')}\n\n${keptConnections}\n\n`
+  if (confirm(found + 'Revoke the listed access?')) return 'revoke'
   if (confirm(found + 'Keep it, and restrict all other users?')) return 'keep'
   return undefined
 }

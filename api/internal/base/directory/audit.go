@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -84,15 +85,15 @@ func (d *Directory) AuditRules(ctx context.Context, app entity.AppID) (names, wa
 }
 
 // Grant is a permission or role assigned to a specific user or group, in addition to the
-// permissions that all users have.
+// permissions that all users have, or a permission of the role that anonymous users hold.
 type Grant struct {
-	Type       string `json:"type" enum:"user,group"`
+	Type       string `json:"type" enum:"user,group,role"`
 	UUID       string `json:"uuid"`
-	Name       string `json:"name" doc:"username, or the path of a group"`
+	Name       string `json:"name" doc:"username, path of a group, or anonymous"`
 	Permission string `json:"permission,omitempty"`
 	Role       string `json:"role,omitempty"`
 
-	collection  string // "users" or "groups"
+	collection  string // "users", "groups" or "roles"
 	owner, role entity.ID
 }
 
@@ -175,7 +176,7 @@ type grantWalk struct {
 	last  []byte // key of the last grant, set when the page is full
 	owner entity.ID
 	// ownerGrant caches the type and name of the entity identified by w.owner. Its Type is empty if
-	// that entity is a role.
+	// that entity is a role other than anonymous.
 	ownerGrant Grant
 	role       entity.End // most recently visited role
 	roleID     entity.ID
@@ -205,7 +206,8 @@ func (w *grantWalk) scan(lower, upper []byte, visit func(key []byte) error) (err
 	return wrapRead("read grants", it.Err())
 }
 
-// permission adds the permission stored at key to the page, if it belongs to a user or group.
+// permission adds the permission stored at key to the page, if it belongs to a user, a group or the
+// role anonymous.
 func (w *grantWalk) permission(key []byte) error {
 	owner, permission, _, err := tables.DecodeGrouped(tables.Grants.In(w.app), key, nil)
 	if err != nil {
@@ -213,7 +215,7 @@ func (w *grantWalk) permission(key []byte) error {
 	}
 	if owner != w.owner {
 		w.owner, w.ownerGrant = owner, Grant{}
-		for _, collection := range [...]string{"users", "groups"} {
+		for _, collection := range [...]string{"users", "groups", "roles"} {
 			e, found, err := find(w.view, w.app, collection, owner)
 			if err != nil {
 				return err
@@ -223,6 +225,9 @@ func (w *grantWalk) permission(key []byte) error {
 					return err
 				}
 			}
+		}
+		if w.ownerGrant.collection == "roles" && !casefold.Equal(w.ownerGrant.Name, anonymousRole) {
+			w.ownerGrant = Grant{}
 		}
 	}
 	if w.ownerGrant.Type != "" {
@@ -279,7 +284,7 @@ func (w *grantWalk) membership(key []byte) error {
 	return err
 }
 
-// grantFor returns a Grant that identifies the user or group e.
+// grantFor returns a Grant that identifies the user, group or role e.
 func grantFor(collection string, e *entity.Entity) (Grant, error) {
 	record, err := parseRecord(e)
 	if err != nil {

@@ -25,8 +25,7 @@ const (
 // rule. It returns false if no such change is needed. by is the name of the caller.
 func ClosingChange(collection string, s *entity.Settings, by string) (command.CollectionChange, bool) {
 	rules := s.Rules
-	isComplete := rules[entity.RuleRead].Tree != "" && rules[entity.RuleUpdate].Tree != "" && rules[entity.RuleDelete].Tree != ""
-	if isComplete || s.Dropping || s.Model.IsBuiltIn(collection) {
+	if schema.HasAllRules(&rules) || s.Dropping || s.Model.IsBuiltIn(collection) {
 		return command.CollectionChange{}, false
 	}
 	schema.CloseRules(&rules)
@@ -82,8 +81,8 @@ func (d *Directory) planClosing(ctx context.Context, app entity.AppID, by string
 	return op, err
 }
 
-// DescribeGrants returns a text that lists the first results of [Directory.Grants], or "" if there
-// are none.
+// DescribeGrants returns a text that lists the first results of [Directory.Grants], and the kinds
+// of connections that give users access. It returns "" if there are none.
 func (d *Directory) DescribeGrants(ctx context.Context, app entity.AppID) (string, error) {
 	grants, _, err := d.Grants(ctx, app, "", maxDescribedGrants+1)
 	if err != nil {
@@ -100,7 +99,30 @@ func (d *Directory) DescribeGrants(ctx context.Context, app entity.AppID) (strin
 			parts = append(parts, fmt.Sprintf("%s %.100q has the permission %.100q", g.Type, g.Name, g.Permission))
 		}
 	}
-	return strings.Join(parts, ", "), nil
+	connected, err := d.connectedKinds(ctx, app)
+	if len(connected) > 0 {
+		parts = append(parts, "users may have connected themselves to "+strings.Join(connected, " and ")+" (no switch removes such connections)")
+	}
+	return strings.Join(parts, ", "), err
+}
+
+// connectedKinds names the kinds of entities to which any user has ever had a connection that gives
+// access.
+func (d *Directory) connectedKinds(ctx context.Context, app entity.AppID) (names []string, err error) {
+	kinds := [...]struct{ verb, name string }{{entity.VerbGroups, "groups"}, {entity.VerbDevices, "devices"}, {"following", "others' feeds"}}
+	err = d.withView(ctx, app, func(v *storage.View) error {
+		for _, kind := range kinds {
+			_, used, err := storage.VerbID(v, app, kind.verb)
+			if err != nil {
+				return wrapRead("read verbs", err)
+			}
+			if used {
+				names = append(names, kind.name)
+			}
+		}
+		return nil
+	})
+	return names, err
 }
 
 // RevokeGrants removes everything that [Directory.Grants] lists, in several commands.

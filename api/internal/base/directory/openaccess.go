@@ -63,6 +63,21 @@ func (d *Directory) MayStayOpen(app *wire.Application) bool {
 	})
 }
 
+// UnknownOpenApplications returns the entries of [Config.OpenApplications] that certainly name no
+// application.
+func (d *Directory) UnknownOpenApplications(ctx context.Context) (entries []string) {
+	for _, entry := range d.cfg.OpenApplications {
+		org, name, isName := strings.Cut(entry, "/")
+		if !isName {
+			continue
+		}
+		if _, err := d.Application(ctx, org, name); fault.Is(err, fault.OrganizationApplicationNotFound) {
+			entries = append(entries, entry)
+		}
+	}
+	return entries
+}
+
 // IsOpenByDefault reports whether an application's guests or users have the unrestricted access of
 // the mode "open", although [Directory.MayStayOpen] is false.
 func (d *Directory) IsOpenByDefault(ctx context.Context, app *wire.Application) (open bool, err error) {

@@ -141,24 +141,31 @@ func createAPIKey(c *route.Call) (*wire.Response, error) {
 // checkReachesNoRules returns an IllegalArgument error if a limited key can reach a collection that
 // has rules, or that will get rules by default. Its creator must then decide whether they apply.
 func checkReachesNoRules(c *route.Call, k *entity.APIKey) error {
-	var reason string
-	switch {
-	case c.App == nil:
-		reason = "an organization's key can reach collections that have row-level rules"
-	case c.App.Owned:
-		reason = "the collections of this application have row-level rules"
-	default:
-		name, err := c.Directory.RuledCollection(c.Req.Context(), c.App, k)
-		if err != nil {
-			return err
-		}
-		if name == "" {
-			return nil
-		}
-		reason = "collection " + name + " has row-level rules"
+	reason, err := describeReachableRules(c, k)
+	if err != nil || reason == "" {
+		return err
 	}
 	message := "missing bypassRules: %s; set it to true to ignore them within the key's permissions, or to false to have them treat the key as a guest"
 	return fault.New(fault.IllegalArgument, message, reason).WithProperty("bypassRules")
+}
+
+// describeReachableRules says why a limited key can meet rules, or returns "".
+func describeReachableRules(c *route.Call, k *entity.APIKey) (string, error) {
+	if c.App == nil {
+		return "an organization's key can reach collections that have row-level rules", nil
+	}
+	owned, err := c.Directory.Owned(c.Req.Context(), c.App.Application.Application, c.App.Number)
+	if err != nil {
+		return "", err
+	}
+	if owned {
+		return "the collections of this application have row-level rules", nil
+	}
+	name, err := c.Directory.RuledCollection(c.Req.Context(), c.App, k)
+	if err != nil || name == "" {
+		return "", err
+	}
+	return "collection " + name + " has row-level rules", nil
 }
 
 // describeAccess summarizes what a key can do, for the audit log.

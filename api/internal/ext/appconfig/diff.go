@@ -93,7 +93,7 @@ func (d *differ) compare(path []string, from, to json.RawMessage) {
 		return
 	}
 	change := Change{Path: strings.Join(path, "."), Destructive: d.isDestructive(path, from, to)}
-	change.Widening = (change.Destructive && isProtection(path)) || opensSignUp(path, from, to)
+	change.Widening = (change.Destructive && isProtection(path)) || opensSignUp(path, from, to) || d.admitsAnonymous(path, from, to)
 	if from != nil {
 		change.From = from
 	}

@@ -22,7 +22,12 @@ func markLostSignUp(changes []Change, stored, next []string) []Change {
 
 // allowsSignUp reports whether a guest with the given permissions may create a user.
 func allowsSignUp(permissions []string) bool {
-	set, _ := permissionSet(permissions)
-	access := auth.Guest().Permissions([]*auth.Set{set})
+	access := accessWith(permissions)
 	return access.MayAt(auth.Post, auth.Literal([]string{usersCollection}))
+}
+
+// accessWith returns the access of a guest who has only the given permissions.
+func accessWith(permissions []string) auth.Access {
+	set, _ := permissionSet(permissions)
+	return auth.Guest().Permissions([]*auth.Set{set})
 }

@@ -317,7 +317,7 @@ func (t *target) parseCollections(st *state, v *storage.View, collections map[st
 		return group.ID, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(collections)) {
-		err := st.req.Compute(memoryFactor*len(collections[name]), func() error { return t.parseCollection(name, collections[name], find) })
+		err := st.req.Compute(memoryFactor*len(collections[name]), func() error { return t.parseCollection(st, name, collections[name], find) })
 		if err != nil {
 			return at(err, "collections", name)
 		}
@@ -353,7 +353,7 @@ func (t *target) addGroup(st *state, path string) error {
 }
 
 // parseCollection parses the settings of one collection and gives each omitted setting its default.
-func (t *target) parseCollection(name string, text json.RawMessage, find schema.GroupFinder) error {
+func (t *target) parseCollection(st *state, name string, text json.RawMessage, find schema.GroupFinder) error {
 	typ, err := schema.Lookup(name, t.renames)
 	switch {
 	case err != nil:
@@ -385,10 +385,18 @@ func (t *target) parseCollection(name string, text json.RawMessage, find schema.
 			return err
 		}
 	}
+	isOwned := t.Access == accessOwner && !typ.Default
+	if isOwned && change.Model.GuestRead && op.Rules[entity.RuleRead].Tree == "" {
+		return invalid(`guestRead needs a read rule, because a missing one denies everyone; to show all entities, add rules: {read: "true"}`)
+	}
 	warnings := schema.CompleteRules(typ.Default, t.Access == accessOwner, op.Rules)
-	if t.Access == accessOwner && !typ.Default {
-		change.Model.OrdinaryName = change.Model.OrdinaryName || given&command.ModelUniqueName == 0
+	if isOwned {
 		warnings = nil // Omitting a rule is the usual way to deny an operation here.
+	}
+	if given&command.ModelUniqueName == 0 {
+		// Names cannot become unique while the collection has entities.
+		staysOrdinary := st.settings[typ.Collection].Model.OrdinaryName && st.counts[typ.Collection] > 0
+		change.Model.OrdinaryName = change.Model.OrdinaryName || isOwned || staysOrdinary
 	}
 	t.warn(typ.Collection, warnings)
 	t.warn(typ.Collection, schema.VectorWarnings(&change.Model))

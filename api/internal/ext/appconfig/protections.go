@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // propertyLists names the settings of a collection that limit the access to properties.
@@ -30,6 +32,28 @@ func opensSignUp(path []string, from, to json.RawMessage) bool {
 		before, _ := stringsOf(from)
 		after, _ := stringsOf(to)
 		return !allowsSignUp(before) && allowsSignUp(after)
+	}
+	return false
+}
+
+// admitsAnonymous reports whether a change lets anonymous users, whom the access report does not
+// cover, reach the stored entities of a collection.
+func (d *differ) admitsAnonymous(path []string, from, to json.RawMessage) bool {
+	if !slices.Equal(path, []string{"roles", "anonymous"}) {
+		return false
+	}
+	former, _ := stringsOf(from)
+	next, _ := stringsOf(to)
+	before := accessWith(former)
+	after := accessWith(next)
+	for name, count := range d.state.counts {
+		stored := auth.Literal([]string{name, entity.ID{}.String()})
+		for _, op := range []auth.Op{auth.Get, auth.Put, auth.Delete} {
+			isGained := func(path []auth.PathElement) bool { return after.MayAt(op, path) && !before.MayAt(op, path) }
+			if count > 0 && (isGained(stored) || isGained(stored[:1])) {
+				return true
+			}
+		}
 	}
 	return false
 }

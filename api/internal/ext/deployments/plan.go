@@ -406,6 +406,8 @@ func (p *plan) destructiveReasons() (reasons []string) {
 	for _, change := range p.result.Changes {
 		if change.Reason != "" {
 			reasons = append(reasons, change.Reason)
+		} else if change.Destructive && change.Widening && p.allowWidening { // Otherwise, [plan.wideningReasons] names it.
+			reasons = append(reasons, fmt.Sprintf("change of %.300s removes a protection", change.Path))
 		}
 	}
 	return reasons

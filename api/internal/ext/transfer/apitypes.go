@@ -54,7 +54,7 @@ type importParams struct {
 	Part    string `json:"part,omitempty" doc:"entities or edges; lines of other kinds are skipped"`
 	Replace bool   `json:"replace,omitempty" doc:"replace existing entities and, from an export, the settings"`
 
-	AllowWidening bool  `json:"allowWidening,omitempty" doc:"without replace, restore deleted users, permissions, memberships and team roles"`
+	AllowWidening bool  `json:"allowWidening,omitempty" doc:"restore deleted users, permissions, memberships and team roles even without replace, and the open access of an export"`
 	LastMigration int64 `json:"lastMigration,omitempty" doc:"value from the first response of the import; the request fails if the collection of an entity has been migrated since"`
 }
 

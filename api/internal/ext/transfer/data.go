@@ -115,6 +115,13 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 		return modeled, err
 	}
 	o.closeRoles = func() error { return h.dir.RestrictRoles(cluster.KeepRevision(ctx), authApp, app.Number) }
+	o.isOpenByDefault = func() (bool, error) {
+		found, err := h.dir.ApplicationByID(ctx, app.ID)
+		if err != nil {
+			return false, err
+		}
+		return h.dir.IsOpenByDefault(ctx, &found.Application)
+	}
 	o.checkGrant = func(role string, permissions []string) error {
 		return h.dir.CheckRole(ctx, authApp, app.Number, role, permissions)
 	}

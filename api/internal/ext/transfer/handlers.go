@@ -6,6 +6,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
+	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/ext/validation"
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -43,6 +45,10 @@ type Directory interface {
 	// RestrictRoles revokes the permission to join arbitrary groups. It changes only the roles that
 	// callers hold by default.
 	RestrictRoles(ctx context.Context, app auth.Application, number entity.AppID) error
+	// ApplicationByID and IsOpenByDefault find out whether nobody has chosen an application's open
+	// access.
+	ApplicationByID(ctx context.Context, id entity.ID) (*directory.Application, error)
+	IsOpenByDefault(ctx context.Context, app *wire.Application) (bool, error)
 }
 
 // Settings reads and writes an application's configuration: its properties, rate limits and

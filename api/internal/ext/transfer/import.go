@@ -36,7 +36,8 @@ const decodedGrowth = 40
 //     those of collections that are in use.
 //   - allowWidening: if "true", the import restores removed access even without replace. Otherwise,
 //     those lines fail if they are from the application's own export, or if an earlier import from
-//     their source has sent its trailer in the part "edges".
+//     their source has sent its trailer in the part "edges". It also confirms the access mode "open"
+//     of an export, and the missing rules of an exported collection.
 //   - lastMigration: the value from the import's first response. The request fails if its entities
 //     belong to a collection that has been migrated since.
 func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
@@ -50,13 +51,13 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	im := &lineImport{handlers: h, req: req, app: App{Number: app.Number, ID: app.ID}, sum: transfer.Result{Errors: []transfer.LineError{}}}
-	im.allowWidening, err = req.BoolQuery("allowWidening")
+	allowWidening, err := req.BoolQuery("allowWidening")
 	if err != nil {
 		return nil, err
 	}
 	im.options = options{
 		part: transfer.Part(req.Query("part")), replace: req.Query("replace") == "true", credentials: credentials, now: req.Time().UnixMilli(),
-		budget: req,
+		budget: req, allowWidening: allowWidening,
 	}
 	if im.options.renames, err = cluster.Renames(req.Context(), h.cluster, app.Number); err != nil {
 		return nil, err
@@ -144,7 +145,7 @@ func (im *lineImport) runPass(body []byte) error {
 		if err != nil {
 			return err
 		}
-		if err := im.options.reviewRegainedAccess(b, im.allowWidening); err != nil {
+		if err := im.options.reviewRegainedAccess(b); err != nil {
 			return err
 		}
 		if err := im.options.recordStart(b); err != nil {
@@ -173,7 +174,6 @@ type lineImport struct {
 	options  options
 	sum      transfer.Result
 
-	allowWidening   bool // whether the import may restore removed access
 	changedSettings bool
 }
 

@@ -123,6 +123,24 @@ func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
 	return declared == 0 || (p.options.export != nil && declared < len(entity.RuleNames))
 }
 
+// closeMissingRules denies the operations for which the export of one collection has no rule, if
+// the application's access mode is "owner". That export lacks the roles that protected its entities.
+func (p *planner) closeMissingRules(b *batch, typ *schema.Type, rules *entity.RowRules) error {
+	if p.options.export.Only == "" || p.options.allowWidening || typ.Default || schema.HasAllRules(rules) {
+		return nil
+	}
+	_, owned, err := p.options.keepsSettings()
+	if err != nil || !owned {
+		return err
+	}
+	schema.CloseRules(rules)
+	if p.options.part == transfer.Entities {
+		b.warnings = append(b.warnings, fmt.Sprintf("collection %s lacks rules in the file, so its missing rules deny all users; "+
+			"write its rules, or repeat the import with --replace and --yes (allowWidening=true) to leave it open to all users", typ.Collection))
+	}
+	return nil
+}
+
 // continuesRestore reports whether a collection is locked by an unfinished restore that this import
 // may finish. An older export must not finish it, because its rules may be outdated.
 func (o *options) continuesRestore(s *entity.Settings) bool {

@@ -60,6 +60,9 @@ type options struct {
 	export  *transfer.Header
 	target  *restoreTarget
 	renames entity.Renames // those of the application, including the imported ones
+	// allowWidening is true if the import may restore removed access, or lift the restrictions of the
+	// access mode "owner".
+	allowWidening bool
 	// budget is charged for compiling an exported schema. It is nil for a job, which has no settings.
 	budget compiled.ResourceBudget
 	// lastMigration is the result of [history.Latest] when the import started; see [checkNotMigrated].
@@ -87,6 +90,8 @@ type options struct {
 	// closeRoles changes the default roles of a new application so that they no longer let callers
 	// join arbitrary groups.
 	closeRoles func() error
+	// isOpenByDefault reports whether only local callers may use the application's open access.
+	isOpenByDefault func() (bool, error)
 	// checkSchema validates the JSON Schema of a collection. See validation.Validator.ParseSchema.
 	checkSchema func(*schema.Type, json.RawMessage) (*string, error)
 	// isModeled reports whether the application has ever been configured by a command.Configure.
@@ -307,9 +312,23 @@ func (p *planner) addAccess(b *batch, line *transfer.Line) error {
 	if err := p.addAppModel(b, line, seed); err != nil {
 		return err
 	}
-	return p.options.applySettings(line.Application, func(warning string) {
+	settings := *line.Application
+	settings.OpenChosen = settings.OpenChosen && p.options.allowWidening
+	if owned && !owner {
+		b.warnings = append(b.warnings, openedWarning(settings.OpenChosen))
+	}
+	return p.options.applySettings(&settings, func(warning string) {
 		b.warnings = append(b.warnings, warning)
 	})
+}
+
+// openedWarning describes the effect of an import that changes the access mode to "open".
+func openedWarning(chosen bool) string {
+	const change = "the application's access mode changed from owner to open, as in the file"
+	if chosen {
+		return change
+	}
+	return change + "; if its users have unrestricted access, remote ones get status 403 until an administrator sets the access mode"
 }
 
 // parseSettings returns the command that stores the settings in s, except for the data model. The
@@ -344,10 +363,18 @@ func (p *planner) parseSettings(typ *schema.Type, s *transfer.Settings) (put com
 // permission from the default roles, or returns an error if keeps is true.
 func (p *planner) protectGroups(rules *entity.RowRules, keeps bool) error {
 	err := p.options.checkRules(rules)
-	if !keeps && fault.Is(err, fault.IllegalArgument) {
-		return p.options.closeRoles()
+	if keeps || !fault.Is(err, fault.IllegalArgument) {
+		return err
 	}
-	return err
+	open, err := p.options.isOpenByDefault()
+	if err != nil {
+		return err
+	}
+	if open { // Narrower roles would admit remote users to the collections without rules.
+		return fault.New(fault.PreconditionFailed, "the imported rules depend on groups, which anyone can join in an application that is open by default; "+
+			"switch the application to the access mode owner, and repeat the import")
+	}
+	return p.options.closeRoles()
 }
 
 // groupByID resolves a group that a row-level rule refers to. It accepts only UUIDs, because rules

@@ -27,8 +27,8 @@ type accessReview struct {
 }
 
 // reviewRegainedAccess finds the items of b that return access which the application has had and
-// removed. It adds a warning for each of them if confirmed is true, and otherwise rejects them.
-func (o *options) reviewRegainedAccess(b *batch, confirmed bool) error {
+// removed. It adds a warning for each of them if o.allowWidening is true, and otherwise rejects them.
+func (o *options) reviewRegainedAccess(b *batch) error {
 	if o.replace {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (o *options) reviewRegainedAccess(b *batch, confirmed bool) error {
 				return err
 			}
 		}
-		return r.review(b, confirmed)
+		return r.review(b, o.allowWidening)
 	})
 }
 

@@ -118,6 +118,9 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		return err
 	}
 	if isExport { // The collection may have changed since [lineImport.checkCollections].
+		if err := p.closeMissingRules(b, typ, change.Settings.Rules); err != nil {
+			return err
+		}
 		if err := p.checkRestorable(typ, &state, &change); err != nil {
 			return err
 		}

@@ -112,6 +112,9 @@ const withHashes, withoutHashes = "with password hashes", "without password hash
 // exportApplication streams all of an application's data, or the results of a query on one
 // collection.
 func (h *Handlers) exportApplication(c *route.Call) (*wire.Response, error) {
+	if err := c.RejectUndeclared(); err != nil { // An ignored filter would export too much.
+		return nil, err
+	}
 	switch format := rows.Format(strings.ToLower(c.Req.Query("format"))); format {
 	case rows.JSON, rows.CSV:
 		c.Req.Audit.Detail = withoutHashes

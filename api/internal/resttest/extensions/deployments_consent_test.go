@@ -39,6 +39,29 @@ func TestAllowDestructiveDoesNotAllowWidening(t *testing.T) {
 	app.Manage("PUT", "/config?allowDestructive=true", open, 409)
 }
 
+func TestAdmittingAnonymousUsersToStoredDataNeedsConsent(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewRest(t), "anonymous", "")
+	app.OK("POST", "/users", `{"username":"ann"}`)
+	config := func(permission string) string {
+		return `{"version":1,"access":"owner","auth":{"signIn":{"anonymous":true}},"roles":{"anonymous":["` + permission + `"]}}`
+	}
+	app.Manage("PUT", "/config", config("get,post:/baskets/**"), 200)
+	for _, permission := range []string{"get:/users", "delete:/users/*", "get,put,post,delete:/**"} {
+		wantContains(t, app.Manage("PUT", "/config?allowDestructive=true", config(permission), 409), "set allowWidening=true to", true)
+	}
+	app.Manage("PUT", "/config?allowWidening=true", config("get:/users"), 200)
+}
+
+func TestOpeningApplicationKeepsOrdinaryNames(t *testing.T) {
+	config := accessConfig(`"notes":{"rules":{"read":"false"}}`)
+	app := resttest.NewModeledApp(apitest.NewRest(t), "names", config)
+	app.OK("POST", "/notes", `[{"name":"a"},{"name":"a"}]`)
+	open := strings.Replace(config, "owner", "open", 1)
+	wantContains(t, app.Manage("PUT", "/config?allowWidening=true", open, 409), "change of access removes a protection", true)
+	app.Manage("PUT", "/config?"+bothConsents, open, 200)
+	app.OK("POST", "/notes", `{"name":"a"}`)
+}
+
 func TestOmittingARestrictionOfSignUpsNeedsConsent(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewRest(t), "signups", "")
 	for _, restriction := range []string{`"auth":{"requireApproval":true}`, `"auth":{"requireEmailConfirmation":true}`, `"roles":{"guest":[]}`} {

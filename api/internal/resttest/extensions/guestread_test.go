@@ -53,6 +53,11 @@ func TestGuestReadGrantsOnlyReading(t *testing.T) {
 	wantRuleRejects(app.Rest, "PUT", "/users/_settings", `{"guestRead":true}`, "guestRead")
 }
 
+func TestGuestReadWithoutReadRuleIsRejected(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewRest(t), "unread", "")
+	wantContains(t, app.Manage("PUT", "/config", accessConfig(`"posts":{"guestRead":true}`), 400), "needs a read rule", true)
+}
+
 func TestGuestReadSurvivesExport(t *testing.T) {
 	w := resttest.NewTransferEnv(t)
 	w.NewApp("source")

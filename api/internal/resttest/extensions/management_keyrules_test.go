@@ -47,6 +47,8 @@ func TestKeyThatReachesRulesMustChoose(t *testing.T) {
 	const future = `{"name":"k","permissions":["get:/future/**"]}`
 	owned := resttest.NewModeledApp(admin, "owned", "")
 	wantContains(t, owned.Manage("POST", "/keys", future, 400), `"property":"bypassRules"`, true)
+	open.Manage("PUT", "/access", `{"access":"owner","grants":"keep"}`, 200)
+	wantContains(t, open.Manage("POST", "/keys", future, 400), `"property":"bypassRules"`, true)
 	owned.ManagementPath = "/management/orgs/" + org
 	wantContains(t, owned.Manage("POST", "/keys", future, 400), `"property":"bypassRules"`, true)
 }

@@ -47,6 +47,7 @@ func wantOnlyLocalCallers(w *apitest.World) {
 	for _, header := range []map[string]string{
 		{"Origin": "https://evil.example"}, {"Origin": "null"}, {"Origin": "null", "Sec-Fetch-Site": "same-origin"},
 		{"X-Forwarded-For": "203.0.113.7"}, {"Forwarded": "for=203.0.113.7"}, {"X-Forwarded-Host": "tunnel.example"},
+		{"Via": "1.1 proxy"}, {"X-Forwarded-Proto": "https"}, {"CF-Connecting-IP": "203.0.113.7"},
 	} {
 		w.Rejected(openByDefault, apitest.Call{Path: items, Header: header})
 		w.Rejected(openByDefault, apitest.Call{Path: items + "/_changes", Header: header})
@@ -136,7 +137,10 @@ func TestOpenByDefaultUntilChosen(t *testing.T) {
 	}
 
 	// Saving the configuration as it was read is not a choice.
-	w = restartWith(w, dir, map[string]any{"open-applications": "acme/other"})
+	w = restartWith(w, dir, map[string]any{"open-applications": "acme/other,acme/wide"})
+	if log := w.Log.String(); !strings.Contains(log, "app=acme/other") || strings.Contains(log, "app=acme/wide") {
+		t.Errorf("the log must name only the missing application:\n%s", log)
+	}
 	config := w.OK(apitest.Call{Path: acmeApps + "/sandbox/config", Token: w.Super}).Get("data").(apitest.Object)
 	config["rateLimits"] = apitest.Object{"all": 1000}
 	deploy := apitest.Call{Method: "PUT", Path: acmeApps + "/sandbox/config", Token: w.Super, Body: config}
@@ -148,93 +152,4 @@ func TestOpenByDefaultUntilChosen(t *testing.T) {
 	deploy.Path += "?allowWidening=true"
 	w.OK(deploy)
 	w.OK(items)
-}
-
-func TestExportCarriesOpenChoice(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	w := restartWith(startLaptop(t, dir), dir, map[string]any{})
-	copySandbox := func(name string) apitest.Call {
-		export := w.OK(apitest.Call{Path: "/acme/sandbox/export?format=ndjson", Token: w.Super}).Text
-		w.OK(apitest.Call{Method: "POST", Path: acmeApps, Token: w.Super, Body: apitest.Object{"name": name}})
-		w.OK(apitest.Call{Method: "POST", Path: acmeApps + "/" + name + "/import?part=entities", Token: w.Super, Type: "application/x-ndjson", Body: export})
-		return apitest.Call{Method: "POST", Path: "/acme/" + name + "/users", Body: apitest.Object{"username": "lee"}}
-	}
-	w.Rejected(openByDefault, copySandbox("unchosen"))
-	w.OK(apitest.Call{Method: "PUT", Path: acmeApps + "/sandbox/access", Token: w.Super, Body: apitest.Object{"access": "open"}})
-	w.OK(copySandbox("chosen"))
-}
-
-func TestImportKeepsUsergridsDefaultRoleOutOfOwnerApplication(t *testing.T) {
-	t.Parallel()
-	w := startLaptop(t, t.TempDir())
-	const role = `{"kind":"entity","collection":"roles","uuid":"0a1b2c31-ad85-11e4-8a6f-0242ac110002","data":{"name":"default"},` +
-		`"permissions":["get,put,post,delete:/**"]}` + "\n"
-	for access, want := range map[string]string{"owner": "[]", "open": "[users]"} {
-		w.OK(apitest.Call{Method: "POST", Path: acmeApps, Token: w.Super, Body: apitest.Object{"name": access, "access": access}})
-		imported := w.OK(apitest.Call{Method: "POST", Path: acmeApps + "/" + access + "/import?part=entities", Token: w.Super, Type: "application/x-ndjson", Body: role})
-		open := w.OK(apitest.Call{Path: acmeApps + "/" + access + "/access", Token: w.Super}).Get("data", "open")
-		if fmt.Sprint(open) != want || strings.Contains(imported.Text, "role default was skipped") != (access == "owner") {
-			t.Errorf("%s: unrestricted callers are %v after %s", access, open, imported.Text)
-		}
-	}
-}
-
-// newLockdownWorld returns an open application in which the user lee has stored data and granted
-// access to themselves.
-func newLockdownWorld(t *testing.T) *apitest.World {
-	w := apitest.NewWorld(t)
-	for _, step := range [][2]string{
-		{"/books", `{"name": "dune"}`}, {"/notes", `{"name": "open", "shared": true}`},
-		{"/users/lee/permissions", `{"permission": "get:/**"}`}, {"/roles", `{"name": "spy"}`},
-		{"/roles/spy/permissions", `{"permission": "delete:/**"}`}, {"/users/lee/roles/spy", `{}`},
-	} {
-		w.OK(apitest.Call{Method: "POST", Path: "/acme/shop" + step[0], Token: w.Acme.User, Body: step[1]})
-	}
-	w.OK(apitest.Call{Method: "PUT", Path: "/acme/shop/notes/_settings", Token: w.Acme.Owner, Body: `{"rules": {"read": "shared = true"}}`})
-	return w
-}
-
-// wantClosedCollections checks that the missing rules deny lee, and that the stored rule remains.
-func wantClosedCollections(w *apitest.World) {
-	w.T.Helper()
-	if books := w.OK(apitest.Call{Path: "/acme/shop/books", Token: w.Acme.User}); strings.Contains(books.Text, "dune") {
-		w.T.Errorf("a user reads a collection that had no rules: %s", books.Text)
-	}
-	w.Rejected(resttest.Unauthorized, apitest.Call{Method: "POST", Path: "/acme/shop/books", Token: w.Acme.User, Body: `{"name": "emma"}`})
-	w.OK(apitest.Call{Path: "/acme/shop/notes/open", Token: w.Acme.User})
-	w.Rejected(resttest.Unauthorized, apitest.Call{Method: "DELETE", Path: "/acme/shop/notes/open", Token: w.Acme.User})
-	w.OK(apitest.Call{Path: "/acme/shop/books/dune", Token: w.Acme.Owner})
-}
-
-func TestSwitchToOwnerClosesCollectionsAndRevokesGrants(t *testing.T) {
-	t.Parallel()
-	w := newLockdownWorld(t)
-	request := apitest.Call{Method: "PUT", Path: accessOfShop, Token: w.Acme.Owner, Body: `{"access": "owner"}`}
-	unconfirmed := w.Rejected("409 confirmation_required", request).Str("error_description")
-	if !strings.Contains(unconfirmed, `"lee" has the permission "get:/**"`) || !strings.Contains(unconfirmed, `the role "spy"`) {
-		t.Errorf("the error does not list the grants: %s", unconfirmed)
-	}
-	w.OK(apitest.Call{Path: "/acme/shop/books/dune", Token: w.Acme.User})
-	request.Body = `{"access": "owner", "grants": "revoke"}`
-	switched := w.OK(request)
-	if got := fmt.Sprint(switched.Get("data", "closed"), switched.Get("data", "grants")); got != "[books notes] []" {
-		t.Errorf("got %s", switched.Text)
-	}
-	w.Rejected(resttest.Unauthorized, apitest.Call{Path: "/acme/shop/users", Token: w.Acme.User})
-	wantClosedCollections(w)
-}
-
-func TestDeployingOwnerClosesUnlistedCollections(t *testing.T) {
-	t.Parallel()
-	w := newLockdownWorld(t)
-	deploy := apitest.Call{Method: "PUT", Path: acmeApps + "/shop/config", Token: w.Acme.Owner, Body: `{"version": 1, "access": "owner"}`}
-	if a := w.Rejected("409 confirmation_required", deploy); !strings.Contains(a.Str("error_description"), `"lee" has the permission`) {
-		t.Errorf("the error does not list the grants: %s", a.Text)
-	}
-	deploy.Path += "?allowWidening=true"
-	if a := w.OK(deploy); !strings.Contains(a.Text, "collections.books.rules.read") {
-		t.Errorf("the changes omit the closed collection: %s", a.Text)
-	}
-	wantClosedCollections(w)
 }

@@ -127,7 +127,6 @@ func TestStatusWarnsAboutMissingWriteRules(t *testing.T) {
 	app := resttest.NewModeledApp(apitest.NewRest(t), "legacy", "")
 	app.Manage("PUT", "/access", `{"access":"open"}`, 200)
 	app.OK("PUT", "/notes/_settings", `{"rules":{"read":"true","update":"false"}}`)
-	app.Manage("PUT", "/access", `{"access":"owner"}`, 200)
 	for _, path := range []string{"/status", "/access"} {
 		if body := app.Manage("GET", path, "", 200).Body; !strings.Contains(body, "collection notes: the rule delete is missing") {
 			t.Errorf("%s returns %s", path, body)

@@ -38,6 +38,7 @@ func TestUploadThatCannotBeAttachedIsNotCreated(t *testing.T) {
 	e.OK("POST", "/clips", `{"name":"taken","title":"a"}`)
 	e.OK("PUT", "/locked/_settings", `{"rules":{"create":"false","update":"false"}}`)
 	e.OK("POST", "/locked", `{"name":"a"}`)
+	e.OK("PUT", "/sealed/_settings", `{"rules":{"create":"false","update":"file-metadata.content-type = 'image/gif'"}}`)
 	const titled = `{"title":"a"}`
 	for _, test := range []struct {
 		collection string
@@ -51,6 +52,7 @@ func TestUploadThatCannotBeAttachedIsNotCreated(t *testing.T) {
 		{"clips", 101, []string{"entity", "taken"}, 400, "content-length"},
 		{"clips", 5, []string{"properties", `{"name":"taken","title":"a"}`}, 400, "duplicate"},
 		{"clips", 5, []string{"entity", "7c1d2e3f-0a4b-4c5d-8e6f-708192a3b4c5"}, 404, ""},
+		{"sealed", 5, nil, 401, "rule of collection"},
 		{"locked", 5, nil, 401, "rule of collection"},
 		{"locked", 5, []string{"entity", "a"}, 401, "rule of collection"},
 	} {

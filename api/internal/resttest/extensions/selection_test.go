@@ -62,6 +62,7 @@ func TestWriteNeverIgnoresPartOfItsSelection(t *testing.T) {
 					"?ql=a = 1&limit=5;s=draft":          "unknown parameter",
 					"?ql=a = 1&start=" + box:             "unknown parameter",
 					"?ql=a = 1&ql=s = 'draft'":           "conflicts",
+					"?ql=*&q=s = 'draft'":                "conflicts",
 					"?ql=a = 1&limit=100&limit=1":        "two different values",
 					";limit=100?ql=a = 1&limit=1":        "two different values",
 					";filter=a = 1?filter=s = 'draft'":   "both the path and the query string",
@@ -74,6 +75,7 @@ func TestWriteNeverIgnoresPartOfItsSelection(t *testing.T) {
 				"/things;ql=name = 'sent' a = 2/in/boxes/b":          "follows a complete query",
 				"/boxes/b/has;ql=name = 'sent' a = 2/in/boxes/b":     "follows a complete query",
 				"/things/sent?ql=s = 'draft'":                        "names one entity",
+				"/things/sent?ql=name = 'draft'":                     "names one entity",
 				"/things/sent;ql=s = 'draft'":                        "names one entity",
 				"/boxes/b/has/things/sent?filter=s = 'draft'":        "names one entity",
 				"/things/sent/in;ql=name = 'other'/" + box:           "names one entity",
@@ -91,6 +93,8 @@ func TestWriteNeverIgnoresPartOfItsSelection(t *testing.T) {
 	wantSelected(guest, "GET", "/things?ql=a = 1 s = 'draft'&name=x", "", "sent draft")
 	wantSelected(guest, "PUT", "/things/?limit=1&ql=&cursor=&_=1", `{"x":1}`, "sent draft")
 	wantSelected(guest, "PUT", "/things/sent?ql=select *", `{"x":2}`, "sent")
+	wantSelected(guest, "PUT", "/things/sent?ql=select * where name = 'sent'", `{"name":"sent","x":3}`, "sent")
+	wantSelected(guest, "DELETE", "/things?ql=select * where x > 5&limit=2&q=*", "", "")
 	wantSelected(guest, "DELETE", "/things?ql=select * where s = 'draft'&limit=10&reversed=true&access_token="+guest.Admin, "", "draft")
 }
 
@@ -127,15 +131,17 @@ func TestOwnerApplicationRejectsIgnoredInput(t *testing.T) {
 		wantBadRequest(r, "GET", path+"?ql=a = 1&q=s = 'draft'", "", "conflicts")
 	}
 	for target, want := range map[string]string{
-		"/things;limit=5;name=Nope":             "unknown parameter",
-		`/things/{"name":"Nope"}`:               "unknown parameter",
-		"/things;ql=a = 1?ql=s = 'draft'":       "conflicts",
-		"/things;ql=a = 1 s = 'draft'/in":       "follows a complete query",
-		"/things?ql=order by a order by s":      "follows a complete query",
-		"/_changes?on=things:a = 1 s = 'draft'": "follows a complete query",
-		"/_changes?on=things&s=draft":           "unknown parameter",
-		"/events?category=x":                    "unknown parameter",
-		"/_teams?name=Nope":                     "unknown parameter",
+		"/things;limit=5;name=Nope":                    "unknown parameter",
+		`/things/{"name":"Nope"}`:                      "unknown parameter",
+		"/things;ql=a = 1?ql=s = 'draft'":              "conflicts",
+		"/things;ql=a = 1 s = 'draft'/in":              "follows a complete query",
+		"/things?ql=order by a order by s":             "follows a complete query",
+		"/_changes?on=things:a = 1 s = 'draft'":        "follows a complete query",
+		"/_changes?on=things&s=draft":                  "unknown parameter",
+		"/events?category=x":                           "unknown parameter",
+		"/export?collection=things&format=csv&s=draft": "unknown parameter",
+		"/export?collections=things":                   "unknown parameter",
+		"/_teams?name=Nope":                            "unknown parameter",
 	} {
 		wantBadRequest(r, "GET", target, "", want)
 	}

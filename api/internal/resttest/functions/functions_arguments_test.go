@@ -17,6 +17,9 @@ func TestContextRejectsWrongArguments(t *testing.T) {
 	for _, function := range []string{"write", "act"} {
 		for code, want := range map[string]string{
 			"ctx.schedule(later, {}, Date.now() + 86400000)":          "Invalid options",
+			"ctx.schedule(later, Date.now() + 86400000)":              "to run it later",
+			"ctx.schedule(later, new Date())":                         "to run it later",
+			"ctx.schedule(later, {at: Date.now() + 86400000})":        "to run it later",
 			"ctx.schedule(later, {}, new Date())":                     "Invalid options",
 			"ctx.schedule(later, {}, {at: new Date()})":               `option "at"`,
 			"ctx.schedule(later, {}, {at: 86400000})":                 "add Date.now()",

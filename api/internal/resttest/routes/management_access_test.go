@@ -389,6 +389,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"GET", "/llms.txt", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/main.js", nil, ignoresCredentials(yes)},
+		{"GET", "/portal/access/mode.js", nil, ignoresCredentials(yes)},
 		{"GET", "/portal/lib/preact.js", nil, ignoresCredentials(yes)},
 		{"GET", "/client.js", nil, ignoresCredentials(yes)},
 		{"GET", "/client.js.map", nil, ignoresCredentials(yes)},

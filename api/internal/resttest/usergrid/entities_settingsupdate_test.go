@@ -105,7 +105,7 @@ func TestRulesFailClosedInOwnerApplication(t *testing.T) {
 
 	a := admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"true"}}`)
 	check(a, "true", "false", "false", "false")
-	if warnings, _ := a.Fields["warnings"].([]any); len(warnings) != 3 {
+	if strings.Count(a.Body, " is missing and ") != 3 {
 		t.Errorf("want a warning for each missing rule: %s", a.Body)
 	}
 	user.OK("GET", "/notes/a", "")

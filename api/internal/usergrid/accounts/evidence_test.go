@@ -14,6 +14,7 @@ import (
 func TestOnlyVerifiersAddEvidence(t *testing.T) {
 	want := map[string]int{
 		"ext/signin/anonymous/anonymous.go":         1,
+		"ext/signin/emailcode/claim.go":             1,
 		"ext/signin/mfa/enrollment.go":              1,
 		"ext/signin/passkeys/passkeys.go":           1,
 		"usergrid/accounts/core.go":                 3,

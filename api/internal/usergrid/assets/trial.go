@@ -43,7 +43,10 @@ func (f *Files) Try(ec *entities.Call, size int64, name string, properties []byt
 func mayDependOnContent(rejection *fault.Error, s *entity.Settings) bool {
 	switch rejection.Code {
 	case fault.Unauthorized:
-		return namesContent(s.Rules[entity.RuleCreate].Text) || namesContent(s.Rules[entity.RuleUpdate].Text)
+		if strings.Contains(rejection.Message, `"create" rule`) {
+			return namesContent(s.Rules[entity.RuleCreate].Text)
+		}
+		return namesContent(s.Rules[entity.RuleUpdate].Text)
 	case fault.Duplicate:
 		return namesContent(fmt.Sprint(s.Model.AllKeys()))
 	case fault.IllegalArgument:

@@ -231,10 +231,17 @@ func (c *Call) CheckStrictSingle() error {
 	if !strict && c.Req.Method() == "POST" {
 		return nil
 	}
+	segments := c.Req.Segments()
+	last := segments[len(segments)-1]
 	if !strict {
-		return RejectCondition(&Params{URLQuery: c.Req})
+		p := &Params{URLQuery: c.Req}
+		namesData := c.resource.form == FormEntity && !c.Type.Default
+		if namesData && p.HasQuery() && repeatsName(p, last) {
+			return nil
+		}
+		return RejectCondition(p)
 	}
-	if segments := c.Req.Segments(); strings.ContainsRune(segments[len(segments)-1], wire.ParamMark) {
+	if strings.ContainsRune(last, wire.ParamMark) {
 		return fault.New(fault.IllegalArgument, "the last path segment must not have parameters, because this write does not select entities by a query")
 	}
 	return nil

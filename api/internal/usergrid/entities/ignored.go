@@ -5,8 +5,10 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Usergrid ignores unknown parameters and the text after a complete query, so a mistake selects too
@@ -89,11 +91,12 @@ func RejectIgnored(own, rest []Param) error {
 }
 
 // conflictingQuery returns the name of a parameter whose query differs from [Params.Text], or "".
+// It allows "*", which Usergrid's Node.js SDK sends in addition to a query.
 func (p *Params) conflictingQuery() string {
 	text := strings.TrimSpace(p.Text())
 	for _, name := range wire.QueryAliases {
 		for _, value := range p.All(name) {
-			value = strings.TrimSpace(value)
+			value = strings.TrimSpace(expandWildcard(value))
 			if value != "" && value != text {
 				return name
 			}
@@ -145,6 +148,18 @@ func RejectCondition(p *Params) error {
 		return nil
 	}
 	return fault.New(fault.IllegalArgument, "write that names one entity must not have a query; send the query to the collection, or use If-Match (nothing was changed)")
+}
+
+// repeatsName reports whether the only query in p selects the entity with the given name, which
+// Usergrid's Node.js SDK also puts in the path of an update by query.
+func repeatsName(p *Params, name string) bool {
+	q, err := p.Query()
+	if err != nil || q.Unparsed != "" || p.conflictingQuery() != "" {
+		return false
+	}
+	_, isID := entity.ParseID(name)
+	test, ok := q.Where.(*ql.Compare)
+	return ok && !isID && test.Property == "name" && test.Op == ql.Equal && test.Exact == "" && casefold.Equal(test.Value.String, name)
 }
 
 // RejectIfOwner returns the rejection if the application's access mode is "owner", and otherwise

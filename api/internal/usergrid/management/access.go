@@ -65,11 +65,13 @@ const maxGrants = 1000
 // applicationAccess responds with the application's access mode. The response also lists the
 // permission grants, role assignments and collections that allow broader access than the mode
 // implies.
-func applicationAccess(c *route.Call) (*wire.Response, error) { return describeAccess(c, nil) }
+func applicationAccess(c *route.Call) (*wire.Response, error) {
+	return describeAccess(c, "get application access", nil)
+}
 
 // describeAccess implements [applicationAccess]. closed lists the collections that the request has
 // closed.
-func describeAccess(c *route.Call, closed []string) (*wire.Response, error) {
+func describeAccess(c *route.Call, action string, closed []string) (*wire.Response, error) {
 	ctx, app := c.Req.Context(), c.App.Number
 	ownerOnly, err := c.Directory.Owned(ctx, c.App.Application.Application, app)
 	if err != nil {
@@ -95,7 +97,7 @@ func describeAccess(c *route.Call, closed []string) (*wire.Response, error) {
 	if ownerOnly {
 		access = AccessOwner
 	}
-	resp := wire.Management("get application access").Field("status", "ok").
+	resp := wire.Management(action).Field("status", "ok").
 		Field("data", accessReport{Access: access, Open: open, Grants: grants, Unruled: withoutReadRule, OpenByDefault: byDefault, Closed: closed})
 	if warnings != nil {
 		resp.Field("warnings", warnings)
@@ -142,7 +144,7 @@ func setAccess(c *route.Call) (*wire.Response, error) {
 	if err := c.Resolve(); err != nil { // Reload the record to get the choice.
 		return nil, err
 	}
-	return describeAccess(c, closed)
+	return describeAccess(c, "set application access", closed)
 }
 
 // storeAccessMode stores the access mode in the application, and the choice in the registry.

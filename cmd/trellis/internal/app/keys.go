@@ -81,6 +81,9 @@ it as a guest.
 	create.Flags().BoolVar(&bypassRules, "bypass-rules", false, "exempt the key from row-level rules within its permissions")
 	create.Flags().StringVar(&expiresIn, "expires-in", "", "lifetime of the key, such as 12h or 30d (default: no expiry)")
 	return newKeysCommand(create, func(c *functionsClient, args []string) error {
+		if !key.FullAccess && len(key.Permissions)+len(key.Roles) == 0 {
+			return errors.New("a key needs --full-access, --permission or --role")
+		}
 		key.Name = args[0]
 		if create.Flags().Changed("bypass-rules") {
 			key.BypassRules = &bypassRules

@@ -380,7 +380,7 @@ func (d *deployment) reviewAdvice() string {
 	if d.prune {
 		command += " --prune"
 	}
-	return fmt.Sprintf(`review them with "%s%s", and `, command, d.AppFlags)
+	return fmt.Sprintf(`review the plan with "%s%s", and `, command, d.AppFlags)
 }
 
 func (d *deployment) migrationAdvice() string {

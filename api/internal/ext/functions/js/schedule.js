@@ -9,7 +9,17 @@ const atOption = options({ at: any })
 // Times before 1973 are probably delays, or seconds instead of milliseconds.
 const earliestTime = 1e11
 
+const isTime = (value) =>
+  value instanceof Date || (typeof value === 'number' && value >= earliestTime)
+
+// Reports whether a call's arguments are probably the time at which it should run.
+const resemblesTime = (args) => isTime(args) || (isTime(args?.at) && Object.keys(args).length === 1)
+
 async function schedule(fn, args = {}, settings, ...surplus) {
+  if (settings === undefined && resemblesTime(args))
+    throw new TypeError(
+      'The second argument of schedule() is the arguments of the function: write schedule(fn, {}, { at }) to run it later, or schedule(fn, args, {}) to pass it a time',
+    )
   atOption(settings)
   rejectSurplus('schedule', surplus)
   const at = settings?.at
