@@ -155,7 +155,8 @@ func TestLoopbackServerRejectsForeignPages(t *testing.T) {
 	for _, origin := range []string{"http://localhost:5173", "http://127.0.0.1:3000", "http://[::1]", "https://a.b.localhost", "https://admin.example"} {
 		w.OK(apitest.Call{Path: "/management/orgs/acme", Token: acme.Owner, Header: from(origin)})
 	}
-	w.OK(apitest.Call{Path: "/acme/sandbox/items", Header: from("https://app.example")})
+	w.Rejected(forbidden, apitest.Call{Path: "/acme/sandbox/items", Header: from("https://app.example")})
+	w.OK(apitest.Call{Path: "/acme/sandbox/items", Token: acme.Owner, Header: from("https://app.example")})
 	for referrer, want := range map[string]bool{"": false, "https://evil.example/": false, "http://localhost:5173/": true} {
 		for _, site := range []string{"cross-site", ""} {
 			a := w.Request(apitest.Call{

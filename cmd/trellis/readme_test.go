@@ -97,6 +97,11 @@ func TestReadmeTour(t *testing.T) {
 	server := launch(t, filepath.Join(clone, "trellis-data"))
 	url := startValidatingProxy(t, server.url)
 	runStepsAt(t, readme, url, clone, "TRELLIS_URL="+url, "HOME="+t.TempDir(), "XDG_CONFIG_HOME=")
+	_, page, _ := strings.Cut(readRepositoryFile(t, "docs/tutorials/quickstart.md"), "```html\n")
+	page, _, _ = strings.Cut(page, "```")
+	if err := os.WriteFile(filepath.Join(clone, "index.html"), []byte(page), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	runStepsAt(t, quickstart, url, clone)
 }
 
