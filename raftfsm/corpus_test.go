@@ -54,9 +54,12 @@ func TestCorpus(t *testing.T) {
 	}
 }
 
+// eachFile runs a test for each matching file in the corpus and in its directories for releases.
 func eachFile(t *testing.T, pattern string, test func(t *testing.T, path string)) {
-	paths, err := filepath.Glob(filepath.Join(*corpusDir, pattern))
-	if err != nil || len(paths) == 0 {
+	direct, directErr := filepath.Glob(filepath.Join(*corpusDir, pattern))
+	ofReleases, releasesErr := filepath.Glob(filepath.Join(*corpusDir, "*", pattern))
+	paths := slices.Concat(direct, ofReleases)
+	if err := errors.Join(directErr, releasesErr); err != nil || len(paths) == 0 {
 		t.Fatalf("found no files %s in %s: %v", pattern, *corpusDir, err)
 	}
 	for _, path := range paths {

@@ -173,7 +173,8 @@ func TestLoopbackServerRejectsForeignPages(t *testing.T) {
 		for _, path := range []string{"/management/orgs/acme", "//%6danagement/orgs/acme", "/system/cluster"} {
 			w.Rejected(forbidden, apitest.Call{Path: path, Token: acme.Owner, Header: proxied})
 		}
-		w.OK(apitest.Call{Path: "/acme/sandbox/items", Header: proxied})
+		w.Rejected(forbidden, apitest.Call{Path: "/acme/sandbox/items", Header: proxied})
+		w.OK(apitest.Call{Path: "/acme/sandbox/items", Token: acme.Owner, Header: proxied})
 	}
 	w.OK(apitest.Call{Path: "/management/orgs/acme", Token: acme.Owner, Header: map[string]string{"X-Forwarded-For": "::1"}})
 

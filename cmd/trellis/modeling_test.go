@@ -57,7 +57,7 @@ func TestDataModelSurvivesLeaderKills(t *testing.T) {
 		c.start(victim)
 		c.waitReady(victim)
 	}
-	must("PUT", "/management/orgs/acme/apps/sandbox/config", `{"version":1,"access":"open","collections":{
+	must("PUT", "/management/orgs/acme/apps/sandbox/config?allowWidening=true", `{"version":1,"access":"open","collections":{
 		"items":{"references":{"project":{"collection":"projects","onDelete":"cascade"}}},
 		"issues":{"references":{"project":{"collection":"projects","onDelete":"cascade"}},"immutable":["project"],
 			"sequences":{"number":{"per":"project"}},"schema":{"required":["title"]}}}}`)

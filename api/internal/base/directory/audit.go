@@ -226,7 +226,7 @@ func (w *grantWalk) permission(key []byte) error {
 				}
 			}
 		}
-		if w.ownerGrant.collection == "roles" && !casefold.Equal(w.ownerGrant.Name, anonymousRole) {
+		if w.ownerGrant.Type == schema.Role.Type().Name && !casefold.Equal(w.ownerGrant.Name, anonymousRole) {
 			w.ownerGrant = Grant{}
 		}
 	}

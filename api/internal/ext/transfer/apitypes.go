@@ -44,9 +44,12 @@ type downloadParams struct {
 	Data        bool `json:"data,omitempty" doc:"if false, omit the files of entities"`
 	Connections bool `json:"connections,omitempty" doc:"also export the connections of the collection, unless the format is json or csv"`
 	csvOptions
-	Collection string `json:"collection,omitempty" doc:"export only this collection"`
-	Format     string `json:"format,omitempty" enum:"zip,ndjson,json,csv" doc:"json and csv contain only the entities of one collection"`
-	QL         string `json:"ql,omitempty" doc:"with json or csv, the query that selects the entities and their columns"`
+	Collection     string `json:"collection,omitempty" doc:"export only this collection"`
+	Format         string `json:"format,omitempty" enum:"zip,ndjson,json,csv" doc:"json and csv contain only the entities of one collection"`
+	QL             string `json:"ql,omitempty" doc:"with json or csv, the query that selects the entities and their columns"`
+	Q              string `json:"q,omitempty" doc:"alias of ql"`
+	Query          string `json:"query,omitempty" doc:"alias of ql"`
+	QueryStatement string `json:"queryStatement,omitempty" doc:"alias of ql"`
 }
 
 type importParams struct {

@@ -71,9 +71,9 @@ func TestImportedGroupRuleDoesNotEndOpenByDefault(t *testing.T) {
 	w := restartWith(startLaptop(t, dir), dir, map[string]any{})
 	createDefaultApp(w, "source")
 	w.OK(apitest.Call{Method: "PUT", Path: "/acme/source/docs/_settings", Token: w.Super, Body: `{"rules":{"read":"team = ${groups}"}}`})
-	if text := copyExport(w, "source/export?format=ndjson&collection=docs", "sandbox", "&replace=true"); !strings.Contains(text, "open by default") {
-		t.Errorf("the import was not rejected: %s", text)
-	}
+	export := w.OK(apitest.Call{Path: "/acme/source/export?format=ndjson&collection=docs", Token: w.Super}).Text
+	path := acmeApps + "/sandbox/import?part=entities&replace=true"
+	w.Rejected("412 precondition_failed", apitest.Call{Method: "POST", Path: path, Token: w.Super, Type: "application/x-ndjson", Body: export})
 	w.Rejected(openByDefault, signUpAt("sandbox"))
 }
 

@@ -102,7 +102,7 @@ func (w restoreEnv) checkRestores(app string, change func()) {
 		w.Errorf("export of the copy of %s (-want +got):\n%s", app, d)
 	}
 	change()
-	w.restore(app, file, "&replace=true")
+	w.restore(app, file, "&replace=true&allowWidening=true")
 	w.awaitTasks(app)
 	if d := cmp.Diff(contentOf(file), contentOf(w.snapshot(app))); d != "" {
 		w.Errorf("export of %s after replacing (-want +got):\n%s", app, d)

@@ -94,7 +94,7 @@ func TestInterruptedWrites(t *testing.T) {
 	// twice.
 	changes("things", 3000, func() {
 		for cursor, pages := "", 0; pages == 0 || cursor != ""; pages++ {
-			cursor = retryUntilDone("PUT", "/things?cursor="+cursor, `{"m":1}`).Cursor()
+			cursor = retryUntilDone("PUT", "/things?ql=*&cursor="+cursor, `{"m":1}`).Cursor()
 		}
 	})
 	retryUntilDone("DELETE", "/things?limit=1000&ql=n=2", "")
