@@ -116,6 +116,7 @@ try {
     'collection',
     'media',
     'rows',
+    'unfinished',
     'batch',
     'teams',
     'functions',

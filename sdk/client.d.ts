@@ -870,6 +870,31 @@ declare interface ExportOptions {
     decimal?: '.' | ',';
     signal?: AbortSignal;
 }
+/** A resumable upload whose file has not been attached. */
+declare interface UnfinishedUpload {
+    id: string;
+    collection: string;
+    filename?: string;
+    /** The size of the whole file, in bytes. */
+    length: number;
+    /** The number of bytes stored. */
+    offset: number;
+    /** The time at which the server deletes the upload, in Unix milliseconds. */
+    expires: number;
+    /** The UUID of the user who has created the upload, if any. */
+    user?: string;
+    /** An opaque identifier of the caller, or of a guest's address. */
+    client: string;
+}
+/** Manages an application's unfinished uploads. Obtain an instance from `Management.uploads`. */
+declare class Uploads {
+    private readonly management;
+    private readonly path;
+    /** Returns the unfinished uploads, oldest first. */
+    list(options?: RequestOptions): Promise<UnfinishedUpload[]>;
+    /** Deletes an upload and frees its bytes. */
+    delete(id: string, options?: RequestOptions): Promise<void>;
+}
 /** The result of one operation in a batch. */
 declare interface Result {
     result: string;

@@ -228,7 +228,7 @@ test('sessions', async () => {
 })
 
 test('API keys', async () => {
-  const body = { name: 'reports', permissions: ['get:/users/**'] }
+  const body = { name: 'reports', permissions: ['get:/users/**'], bypassRules: false }
   const { data } = await management.request('POST', '/orgs/acme/apps/club/keys', body)
   const store = { getItem: assert.fail, setItem: assert.fail, removeItem: assert.fail }
   const app = connect('club', { apiKey: data.key, store })
