@@ -43,6 +43,7 @@ async function createApplication(name) {
   const permission = 'get,post,put:/**'
   await request('POST', app + '/roles/default/permissions', admin, { permission })
   await request('PUT', app + '/items/_settings', admin, {
+    uniqueName: true, // The function finds an item by its name, whoever owns it.
     defaults: { stock: 2, note: 'new' },
     schema: {
       type: 'object',
