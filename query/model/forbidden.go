@@ -75,7 +75,8 @@ func (n *pathNode) forbids(path string) bool {
 // large schemas from evicting all others from the cache.
 const maxCheckedPaths = 8192
 
-// allowedPathsCache holds the results of [allowedPaths] by schema, so that queries do not decode it.
+// allowedPathsCache holds the results of [allowedPaths] by schema, so that queries do not decode
+// it.
 var allowedPathsCache = bytecache.New[string, *pathNode](8 << 20)
 
 // allowedPaths returns the root of a schema's paths. The caller must not modify it.

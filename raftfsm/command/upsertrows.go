@@ -36,7 +36,8 @@ type CellDoubt struct {
 
 // ColumnModified is the column of a [CellDoubt] without an Error, whose Value is the modification
 // time that the entity had when the row was exported, or null if that time was rounded. From
-// protocol 15, such a row cannot overwrite a later change, and is not written if it changes nothing.
+// protocol 15, such a row cannot overwrite a later change, and is not written if it changes
+// nothing.
 const ColumnModified = "modified"
 
 // IsColumnPath reports whether the name of a column is a path, such as "address.city". A name with

@@ -36,7 +36,7 @@ var fixtureWrites05 = []fixtureRequest{
 	{"root", "POST", "/management/orgs/{org}/apps", `{"name":"recent","access":"owner"}`},
 	{"root", "PUT", "/{org}/recent", `{"redirect_uris":["todo://account"]}`},
 	{"root", "PUT", "/management/orgs/{org}/apps/recent/branding", `{"language":"de","links":{"user-password-reset":"todo://account"},
-		"translations":{"fr":{"messages":{"signIn.title":"Connexion"},
+		"translations":{"fr":{"messages":{"signIn.title":"Se connecter"},
 		"templates":{"user-password-reset":{"subject":"Mot de passe","text":"Bonjour ${user_name} : ${reset_url}"}}}}}`},
 }
 
@@ -93,7 +93,8 @@ func (s *upgradeFixture) startUpload() error {
 	return s.patchUpload(0, uploadStart)
 }
 
-// finishUpload sends the rest of the upload that the older version has started, and checks the file.
+// finishUpload sends the rest of the upload that the older version has started, and checks the
+// file.
 func (s *upgradeFixture) finishUpload() error {
 	if err := s.patchUpload(len(uploadStart), uploadEnd); err != nil {
 		return err

@@ -327,15 +327,15 @@ func (w *importWork) verify(ctx context.Context) error {
 	return compareExports(before, after)
 }
 
-// blobIDPattern matches the blob IDs in an export. An import assigns new blob IDs, so comparisons
-// ignore them.
-var blobIDPattern = regexp.MustCompile(`"blob":"[^"]*"`)
+// unstablePattern matches the parts of an export that comparisons ignore. An import assigns new
+// blob IDs, and its target keeps its own choice of the access mode "open".
+var unstablePattern = regexp.MustCompile(`"blob":"[^"]*"|,"openChosen":true`)
 
 // compareExports returns an error if two exports do not contain the same data.
 func compareExports(before, after []byte) error {
 	// Ignore the temporary "probes" entities that findPartition writes to locate an application.
 	lines := func(b []byte) [][]byte {
-		return slices.DeleteFunc(bytes.Split(blobIDPattern.ReplaceAll(bytes.TrimSpace(b), nil), []byte{'\n'}), func(line []byte) bool { return bytes.Contains(line, []byte(`"probes"`)) })
+		return slices.DeleteFunc(bytes.Split(unstablePattern.ReplaceAll(bytes.TrimSpace(b), nil), []byte{'\n'}), func(line []byte) bool { return bytes.Contains(line, []byte(`"probes"`)) })
 	}
 	oldLines := lines(before)
 	newLines := lines(after)

@@ -51,8 +51,8 @@ func AttachBlob(tx *Tx, op *command.AttachBlob) (txn.Result, error) {
 	return res, attachToEntity(tx, op, &b, &res)
 }
 
-// tryAttachBlob applies a [command.AttachBlob] with Trial. It always returns an error, which reverts
-// the change.
+// tryAttachBlob applies a [command.AttachBlob] with Trial. It always returns an error, which
+// reverts the change.
 func tryAttachBlob(tx *Tx, change *command.UpdateEntity) error {
 	_, err := AttachBlob(tx, &command.AttachBlob{Change: *change})
 	needsHook := command.RejectionCause(err) == verdicts.ErrUnhooked.Fault

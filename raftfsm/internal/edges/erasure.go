@@ -32,8 +32,8 @@ type erasure struct {
 	device, last entity.Seq
 }
 
-// erasesAllReceipts is the first protocol in which an erasure that deletes a device also deletes the
-// receipts that predate the user's link to it.
+// erasesAllReceipts is the first protocol in which an erasure that deletes a device also deletes
+// the receipts that predate the user's link to it.
 const erasesAllReceipts = 15
 
 // searchPage is the number of keys that an erasure lists at a time.

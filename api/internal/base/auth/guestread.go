@@ -20,8 +20,8 @@ func GuestRead(collections ...string) *Set {
 	return NewSet([]*Permission{p})
 }
 
-// ReadDenialError is like [Access.DenialError] for reading a collection, but tells a guest about the
-// setting guestRead. The error does not depend on whether the collection exists.
+// ReadDenialError is like [Access.DenialError] for reading a collection, but tells a guest about
+// the setting guestRead. The error does not depend on whether the collection exists.
 func (a *Access) ReadDenialError(typ *schema.Type) error {
 	if a.denialMessage != guestDenial || typ.Default || a.Err() != nil {
 		return a.DenialError()

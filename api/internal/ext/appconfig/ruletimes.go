@@ -14,8 +14,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// ${now} never matches a time with an offset. A collection rejects such times once its rules compare
-// them, and this file rejects a new rule for the times that are already stored.
+// ${now} never matches a time with an offset. A collection rejects such times once its rules
+// compare them, and this file rejects a new rule for the times that are already stored.
 
 // maxTimeScanBytes limits the total size of the entities that one change searches for offsets.
 const maxTimeScanBytes = 16 << 20

@@ -74,7 +74,8 @@ func (m *Migrator) Close() {
 }
 
 // CheckQueuedCalls returns a ConfirmationRequired error if the activation would make queued calls
-// fail. Otherwise, it adds the [CallGuards] to op, which must have been prepared with the same view.
+// fail. Otherwise, it adds the [CallGuards] to op, which must have been prepared with the same
+// view.
 func (m *Migrator) CheckQueuedCalls(ctx context.Context, v *storage.View, op *command.ActivateDeployment) error {
 	if m.bundle == nil {
 		return nil

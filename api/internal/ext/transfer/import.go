@@ -36,8 +36,8 @@ const decodedGrowth = 40
 //     those of collections that are in use.
 //   - allowWidening: if "true", the import restores removed access even without replace. Otherwise,
 //     those lines fail if they are from the application's own export, or if an earlier import from
-//     their source has sent its trailer in the part "edges". It also confirms the access mode "open"
-//     of an export, and the missing rules of an exported collection.
+//     their source has sent its trailer in the part "edges". It also confirms the access mode
+//     "open" of an export, and the missing rules of an exported collection.
 //   - lastMigration: the value from the import's first response. The request fails if its entities
 //     belong to a collection that has been migrated since.
 func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {

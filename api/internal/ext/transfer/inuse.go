@@ -124,7 +124,8 @@ func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
 }
 
 // closeMissingRules denies the operations for which the export of one collection has no rule, if
-// the application's access mode is "owner". That export lacks the roles that protected its entities.
+// the application's access mode is "owner". That export lacks the roles that protected its
+// entities.
 func (p *planner) closeMissingRules(b *batch, typ *schema.Type, rules *entity.RowRules) error {
 	if p.options.export.Only == "" || p.options.allowWidening || typ.Default || schema.HasAllRules(rules) {
 		return nil

@@ -27,7 +27,8 @@ type accessReview struct {
 }
 
 // reviewRegainedAccess finds the items of b that return access which the application has had and
-// removed. It adds a warning for each of them if o.allowWidening is true, and otherwise rejects them.
+// removed. It adds a warning for each of them if o.allowWidening is true, and otherwise rejects
+// them.
 func (o *options) reviewRegainedAccess(b *batch) error {
 	if o.replace {
 		return nil

@@ -243,8 +243,8 @@ func hasUUID(object []byte) bool {
 // timestampDigits is the number of digits of a time that [hasTimestamp] accepts.
 const timestampDigits = 13
 
-// exportedVersion returns the value for the [command.ColumnModified] of a row, or nil if the row has
-// no modification time.
+// exportedVersion returns the value for the [command.ColumnModified] of a row, or nil if the row
+// has no modification time.
 func exportedVersion(object []byte) []byte {
 	ms, text, ok := timestampOf(object, command.ColumnModified)
 	if !ok {

@@ -45,8 +45,8 @@ func checkProtocol(req *wire.Request) error {
 	return req.CheckQuery()
 }
 
-// checkPatchType rejects a body that does not consist of the file's bytes. A compressed body has its
-// checksum at the end, so it could be verified only after its bytes had been stored.
+// checkPatchType rejects a body that does not consist of the file's bytes. A compressed body has
+// its checksum at the end, so it could be verified only after its bytes had been stored.
 func checkPatchType(req *wire.Request) error {
 	if req.IsCompressed() {
 		return fault.New(fault.NotSupported, "PATCH of an upload must not have a Content-Encoding; send the bytes uncompressed")

@@ -33,9 +33,9 @@ func (s *Accounts) newLink(app entity.AppID, record entity.Token, created int64)
 	return text, command.PutToken{Hash: token.Hash, Token: record}, nil
 }
 
-// linkBase returns the base URL of emailed links. Without a configured one, it accepts only a site's
-// host or a loopback host from the request, because a client could otherwise direct another user's
-// token to its own server. For any other host it returns "", so that a link is only a path.
+// linkBase returns the base URL of emailed links. Without a configured one, it accepts only a
+// site's host or a loopback host from the request, because a client could otherwise direct another
+// user's token to its own server. For any other host it returns "", so that a link is only a path.
 func (c *Call) linkBase() string {
 	base := c.Req.BaseURL()
 	app := c.Req.App

@@ -523,8 +523,8 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 	return out, err
 }
 
-// withFileProperties adds the properties that describe a stored file to a change. The file's time is
-// the current one, because another file may have been attached since the request started.
+// withFileProperties adds the properties that describe a stored file to a change. The file's time
+// is the current one, because another file may have been attached since the request started.
 func (c *call) withFileProperties(in *receivedUpload, change command.UpdateEntity) (_ command.UpdateEntity, err error) {
 	now := time.Now().UnixMilli()
 	if change.Patch != nil {

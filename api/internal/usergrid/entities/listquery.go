@@ -24,7 +24,8 @@ var (
 	// extendedParams are supported only by [Call.BuildListQuery].
 	extendedParams = []string{"offset", "total", "expand"}
 	listParams     = slices.Concat(selectionParams, extendedParams, []string{"start", "explain", "analyzeOnly"})
-	// lenientListParams adds the parameters of a file download, and "permission" of Usergrid's Ruby SDK.
+	// lenientListParams adds the parameters of a file download, and "permission" of Usergrid's Ruby
+	// SDK.
 	lenientListParams = slices.Concat(listParams, []string{"thumb", "download", "v", "permission"})
 )
 

@@ -75,8 +75,8 @@ func hasAssignedPassword(c *accounts.Call, a *directory.Account) (assigned bool,
 	return assigned, err
 }
 
-// sendResetLink emails the link with which the owner replaces a removed password. A failure does not
-// fail the sign-in, because the code is already used and the owner can request another link.
+// sendResetLink emails the link with which the owner replaces a removed password. A failure does
+// not fail the sign-in, because the code is already used and the owner can request another link.
 func sendResetLink(c *accounts.Call, a *directory.Account) {
 	c.Recovery = true
 	o := c.Outbox()
