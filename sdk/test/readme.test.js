@@ -30,7 +30,8 @@ test('the README examples compile and run', async (t) => {
       .join('\n')
   const dir = mkdtempSync(join(tmpdir(), 'trellis-readme-'))
   t.after(() => rmSync(dir, { recursive: true }))
-  writeFileSync(join(dir, 'trellis.yaml'), 'version: 1\naccess: owner\n' + code('yaml'))
+  const guideProject = 'version: 1\naccess: owner\nautoCreateCollections: true\n'
+  writeFileSync(join(dir, 'trellis.yaml'), guideProject + code('yaml'))
   const env = { ...process.env, TRELLIS_URL: url, TRELLIS_TOKEN: management.token }
   execFileSync(process.env.TRELLIS, ['deploy'], { cwd: dir, env })
   for (const file of ['client.js', 'client.d.ts']) copyFileSync(here + file, join(dir, file))
