@@ -142,8 +142,11 @@ func createAPIKey(c *route.Call) (*wire.Response, error) {
 // has rules, or that will get rules by default. Its creator must then decide whether they apply.
 func checkReachesNoRules(c *route.Call, k *entity.APIKey) error {
 	reason, err := describeReachableRules(c, k)
-	if err != nil || reason == "" {
+	if err != nil {
 		return err
+	}
+	if reason == "" {
+		return nil
 	}
 	message := "missing bypassRules: %s; set it to true to ignore them within the key's permissions, or to false to have them treat the key as a guest"
 	return fault.New(fault.IllegalArgument, message, reason).WithProperty("bypassRules")
@@ -162,8 +165,11 @@ func describeReachableRules(c *route.Call, k *entity.APIKey) (string, error) {
 		return "the collections of this application have row-level rules", nil
 	}
 	name, err := c.Directory.RuledCollection(c.Req.Context(), c.App, k)
-	if err != nil || name == "" {
+	if err != nil {
 		return "", err
+	}
+	if name == "" {
+		return "", nil
 	}
 	return "collection " + name + " has row-level rules", nil
 }

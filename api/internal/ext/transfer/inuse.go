@@ -127,12 +127,18 @@ func (p *planner) lacksRules(imported *transfer.Settings, keeps bool) bool {
 // the application's access mode is "owner". That export lacks the roles that protected its
 // entities.
 func (p *planner) closeMissingRules(b *batch, typ *schema.Type, rules *entity.RowRules) error {
-	if p.options.export.Only == "" || p.options.allowWidening || typ.Default || schema.HasAllRules(rules) {
+	if p.options.export.Only == "" || p.options.allowWidening {
+		return nil
+	}
+	if typ.Default || schema.HasAllRules(rules) {
 		return nil
 	}
 	_, owned, err := p.options.keepsSettings()
-	if err != nil || !owned {
+	if err != nil {
 		return err
+	}
+	if !owned {
+		return nil
 	}
 	schema.CloseRules(rules)
 	if p.options.part == transfer.Entities {

@@ -154,7 +154,10 @@ func RejectCondition(p *Params) error {
 // Usergrid's Node.js SDK also puts in the path of an update by query.
 func repeatsName(p *Params, name string) bool {
 	q, err := p.Query()
-	if err != nil || q.Unparsed != "" || p.conflictingQuery() != "" {
+	if err != nil {
+		return false
+	}
+	if q.Unparsed != "" || p.conflictingQuery() != "" {
 		return false
 	}
 	_, isID := entity.ParseID(name)
