@@ -3,6 +3,7 @@ package query
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trellisdb/trellis/internal/work"
 	"github.com/trellisdb/trellis/query/rule"
@@ -20,6 +21,8 @@ const (
 // reached their limit. A request with expansions checks many entities and runs many queries on one
 // view, and would otherwise repeat such a probe for each. It is safe for concurrent use.
 type costlyProbes struct {
+	reachedLimit atomic.Bool // see [ReachedLimit]
+
 	mu struct {
 		sync.Mutex
 		results map[costlyKey]probeResult
@@ -50,6 +53,10 @@ type costlyMemoKey struct{}
 func costlyProbesOf(v *storage.View) *costlyProbes {
 	return v.Memo(costlyMemoKey{}, new(costlyProbes)).(*costlyProbes)
 }
+
+// ReachedLimit reports whether a rule's subquery has reached its limit in a query or a lookup on v.
+// The rule may then have hidden an entity that returns when the inner collection shrinks.
+func ReachedLimit(v *storage.View) bool { return costlyProbesOf(v).reachedLimit.Load() }
 
 func (c *costlyProbes) get(key costlyKey) (probeResult, bool) {
 	c.mu.Lock()
@@ -94,6 +101,9 @@ func (c *probeCache) ruleProbe(source *rule.Source) func(*rule.Caller, *rule.Sub
 		}
 		effortBefore := source.Effort
 		found, err := limitedProbe(source, caller, n, value)
+		if errors.Is(err, rule.ErrProbeLimit) || errors.Is(err, work.ErrExceeded) {
+			c.costly.reachedLimit.Store(true)
+		}
 		if errors.Is(err, rule.ErrProbeLimit) {
 			*c.reachedLimit = true
 			c.costly.put(key, probeResult{err: err, limited: true})

@@ -22,7 +22,7 @@
 //   - watch.go describes the dependencies of subqueries, expansions and functions as watches.
 //     watchtable.go finds the watches that a change affects, and tailwatch.go wakes their streams.
 //   - clock.go follows rules that use ${now}. referrers.go rules out the changes to targets that no
-//     entity refers to.
+//     entity refers to. probelimit.go follows the entities that a subquery's limit hides.
 //   - gather.go reads the journals and matches each change against many conditions together.
 //   - tail.go follows the log on behalf of all up-to-date streams of an application. It builds one
 //     message for all streams with identical queries. A stream that falls behind builds its own

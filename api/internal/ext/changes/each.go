@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // This file implements feeds that reset their queries individually. Their positions list the
@@ -99,7 +98,8 @@ func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 	if len(b) < eachHeader || (len(b)-eachHeader)%len(queryHash{}) != 0 {
 		return at, false
 	}
-	at.Change, at.pending = keys.Change{Index: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint32(b[8:])}, f.plainQueries()
+	at.decodeChange(b)
+	at.pending = f.plainQueries()
 	if b[12]&hasClock != 0 && len(b) > eachHeader {
 		b[12] &^= hasClock
 		at.clock = int64(binary.BigEndian.Uint64(b[eachHeader:]))
@@ -132,7 +132,7 @@ func (f *feed) draftEach(w *worker, v *storage.View, applied uint64, floors []ui
 	plain, known := f.plainQueries(), true
 	resend := func(queries querySet, reason resetReason) {
 		if queries&plain != 0 {
-			d.at = feedPosition{Change: d.at.Change, pending: d.at.pending | queries&plain, clock: d.at.clock}
+			d.at = feedPosition{Change: d.at.Change, pending: d.at.pending | queries&plain, clock: d.at.clock, limited: d.at.limited}
 			d.reason = reason
 		}
 	}

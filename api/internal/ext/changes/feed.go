@@ -159,6 +159,7 @@ type feedPosition struct {
 	cursor      string   // cursor for the next page of the result being listed
 	pending     querySet // queries that must still be listed; used only if feed.resetsEach is true
 	clock       int64    // value of ${now} for which the client's results hold; 0 if it is irrelevant
+	limited     bool     // whether a subquery's limit may hide an entity from the client's results
 }
 
 // positionAfter returns the position that follows all changes made by the log entry at index.
@@ -173,6 +174,24 @@ func (p *feedPosition) lastCompleteIndex() uint64 {
 		return p.Index - 1
 	}
 	return p.Index
+}
+
+// appendChange appends the 12 bytes with which every encoded position starts.
+func (p *feedPosition) appendChange(b []byte) []byte {
+	index := p.Index
+	if p.limited {
+		index |= limitedFlag
+	}
+	b = binary.BigEndian.AppendUint64(b, index)
+	return binary.BigEndian.AppendUint32(b, p.Number)
+}
+
+// decodeChange is the inverse of [feedPosition.appendChange].
+func (p *feedPosition) decodeChange(b []byte) {
+	index := binary.BigEndian.Uint64(b)
+	p.Index = index &^ limitedFlag
+	p.Number = binary.BigEndian.Uint32(b[8:])
+	p.limited = index&limitedFlag != 0
 }
 
 // newFeed creates a feed from a request and checks the caller's permissions. It does not reserve
@@ -500,8 +519,7 @@ func (f *feed) computeSharingKey() fingerprint {
 // encodePosition returns the opaque string with which a client can resume the feed at the given
 // position.
 func (f *feed) encodePosition(at *feedPosition) string {
-	b := binary.BigEndian.AppendUint64(nil, at.Index)
-	b = binary.BigEndian.AppendUint32(b, at.Number)
+	b := at.appendChange(nil)
 	if f.resetsEach() {
 		return f.encodeEach(b, at)
 	}
@@ -533,7 +551,7 @@ func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 	if len(b) < 12 || listing != (len(b) == 13) {
 		return at, false
 	}
-	at.Change = keys.Change{Index: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint32(b[8:])}
+	at.decodeChange(b)
 	if listing {
 		at.listing = true
 		at.queryIndex = int(b[12])

@@ -401,6 +401,7 @@ func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*messag
 		}
 	}
 	d.at.clock = v.Now()
+	f.recordLimit(v, &d.at)
 	reset := d.reason != noReset && !f.resetsEach()
 	var m *message
 	if f.results.queries != 0 {

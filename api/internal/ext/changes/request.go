@@ -132,7 +132,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 			// The tailer's message only signals that something has changed. Discard it, because
 			// f.next builds the response below.
 			case <-f.waiter.inbox:
-				f.at = f.waiter.position()
+				f.at = f.waitedPosition()
 				// If this node is stopping or can no longer serve the application, return the empty message.
 			// The client's next request will be forwarded to another node or fail.
 			case <-t.ctx.Done():

@@ -92,6 +92,9 @@ type update struct {
 	seen     versions  // versions of the credentials and permissions after the view was opened
 	outdated querySet  // queries whose read sets have changed since the previous update
 	watches  *watchSet // value of feed.watches for the feeds that have sent the update
+	// resultsLimited is like [feedPosition.limited], for the results. limited also covers the other
+	// queries.
+	resultsLimited, limited bool
 
 	// message is the message for feeds that have sent base; it is nil until first needed.
 	message *message
@@ -263,7 +266,7 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 	if !holdsSharedResults || isListing {
 		return f.withoutResults(d), nil
 	}
-	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, clock: d.at.clock, changes: d.changeSet, watches: f.watches}
+	u := &update{from: max(d.from, d.checkedFrom), at: d.at.Index, clock: d.at.clock, changes: d.changeSet, watches: f.watches, limited: d.at.limited}
 	started := time.Now()
 	err := panics.Catch(f.handlers.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
 	r.shared.notBefore = time.Now().Add(delayFactor * time.Since(started))
@@ -330,6 +333,11 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		}
 		u.watches = u.watches.with(u.results[i].reads)
 	}
+	u.resultsLimited = u.resultsLimited || query.ReachedLimit(v)
+	if u.resultsLimited {
+		u.limited = true
+		u.watches = u.watches.withLimitWatches()
+	}
 	return nil
 }
 
@@ -355,6 +363,17 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *upd
 	}
 	if u.outdated, err = f.affectedQueries(w, v, reads, since, nil); err != nil {
 		return err
+	}
+	if shared.last.resultsLimited {
+		mayLeave, err := f.mayLeaveLimit(w, v, shared.last.watches, after)
+		if err != nil {
+			return err
+		}
+		u.resultsLimited = !mayLeave
+		if mayLeave {
+			changed = f.results.queries
+			u.outdated = f.results.queries
+		}
 	}
 	if err := f.admitRuns(u.outdated); err != nil {
 		return err
@@ -481,6 +500,7 @@ func (f *feed) messageOf(w *worker, u *update) (*message, error) {
 		}
 		at := positionAfter(u.at)
 		at.clock = u.clock
+		at.limited = u.limited
 		m = f.newMessage(at, r.resetDue, false, &p)
 	}
 	if err := w.Scratch(messageCopies*m.size + max(0, size-f.readsSize)); err != nil {

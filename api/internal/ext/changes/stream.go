@@ -282,7 +282,7 @@ func (s *stream) receive() (*message, error) {
 // if the stream must build its own message instead. This happens if m is nil, if the client's share
 // of memory is exhausted, or if the identity used to evaluate read rules has changed.
 func (s *stream) acceptMessage(m *message) (*message, error) {
-	s.at = s.waiter.position()
+	s.at = s.waitedPosition()
 	// For a feed with windows or aggregates, the message only signals that something has changed.
 	if m == nil || s.results.queries != 0 {
 		return nil, nil

@@ -158,10 +158,11 @@ type waiter struct {
 	stream *stream // stream to wake when the wait ends; nil if a goroutine is blocked on inbox
 }
 
-// position returns the subscriber's position at the end of its last wait.
-func (w *waiter) position() feedPosition {
-	at := positionAfter(w.from)
-	at.clock = w.clock
+// waitedPosition returns the feed's position at the end of its last wait.
+func (f *feed) waitedPosition() feedPosition {
+	at := positionAfter(f.waiter.from)
+	at.clock = f.waiter.clock
+	at.limited = f.at.limited
 	return at
 }
 
@@ -346,7 +347,7 @@ func (t *tailer) leave(f *feed) bool {
 	}
 	delete(w.subscriberGroup.waiting, w)
 	t.skipUnaffected(w)
-	f.at = w.position()
+	f.at = f.waitedPosition()
 	return true
 }
 

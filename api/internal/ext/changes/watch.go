@@ -45,6 +45,8 @@ type watch struct {
 	times     []query.TimePath // paths that are compared with ${now}
 	timeOnly  bool             // whether other watches cover the writes
 	referrers *query.Referrers // see [query.Dependency.Referrers]
+	// anyReplacement makes every update and deletion affect the watch; see [watchSet.limitWatches].
+	anyReplacement bool
 }
 
 // ownEntities marks the watch for the entities that a scope itself selects.
@@ -125,6 +127,9 @@ func (x *watch) matchesAny(versions ...*entity.Entity) (matches bool, err error)
 // affectedBy reports whether the result can depend on the difference between a replaced version of
 // an entity and its version in v. A nil version means that the entity does not exist.
 func (x *watch) affectedBy(w *worker, v *storage.View, former, current *entity.Entity) (bool, error) {
+	if x.anyReplacement {
+		return former != nil, nil
+	}
 	var values [2]string
 	var bound *query.Scope
 	for i, e := range []*entity.Entity{former, current} {
@@ -322,8 +327,19 @@ func (f *feed) affectedQueries(w *worker, v *storage.View, list []*watch, since 
 // also calls [feed.findPassed].
 func (f *feed) changedSubqueries(w *worker, v *storage.View, queries querySet, d *draft) (querySet, error) {
 	list := slices.DeleteFunc(f.subqueryWatches(queries), func(x *watch) bool { return x.timeOnly })
+	checkedFrom := max(d.at.lastCompleteIndex(), f.checkedIndex)
 	if len(list) > 0 {
-		d.checkedFrom = max(d.at.lastCompleteIndex(), f.checkedIndex)
+		d.checkedFrom = checkedFrom
+	}
+	if d.at.limited {
+		mayLeave, err := f.mayLeaveLimit(w, v, f.watches, checkedFrom)
+		if err != nil {
+			return 0, err
+		}
+		if mayLeave {
+			d.at.limited = false
+			return queries, nil
+		}
 	}
 	changed, err := f.affectedQueries(w, v, list, scanStart{index: d.checkedFrom, received: d.at.lastCompleteIndex(), clock: d.at.clock}, nil)
 	if err != nil {

@@ -101,6 +101,20 @@ func TestLiveQueryFollowsEntityWhoseSubqueryReachesItsLimit(t *testing.T) {
 		}
 	}
 	awaitStream(0)
+
+	// These votes satisfy neither subquery, but their deletion ends the limit.
+	admin.OK("POST", "/pages", fmt.Sprintf(`{"name":"flooded","doc":%q}`, flooded))
+	for _, c := range clients {
+		c.CatchUp()
+	}
+	admin.OK("DELETE", "/votes?ql=score=1&limit=5", "")
+	for _, c := range clients {
+		c.CatchUp()
+		if len(c.Rows) != 1 {
+			t.Errorf("%s: got %v, want the entity that is below the limit again", c.Path, c.Rows)
+		}
+	}
+	awaitStream(1)
 }
 
 // streamSizes opens a strict stream. The returned function waits until the result of each query has
