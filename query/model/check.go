@@ -37,9 +37,9 @@ var (
 	InLiveQuery = Place{name: "a live query", subqueries: true, checksSchema: true}
 	InRule      = Place{name: "a rule", variables: true, subqueries: true}
 	InBatch     = Place{name: `an "if"`, checksSchema: true}
-	// InWebhook ignores the schema, because a deployment checks a webhook under the former settings.
-	InWebhook = Place{name: "a webhook"}
-	// InMixedQuery is a query over connections to several collections, whose schemas may differ.
+	InWebhook   = Place{name: "a webhook", checksSchema: true}
+	// InMixedQuery is a query over connections to several collections. It may name a property that
+	// only some of their schemas allow, unless it would match all entities of the others.
 	InMixedQuery = Place{name: "a query", subqueries: true, joins: true}
 )
 
@@ -86,6 +86,9 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 	err := q.Misleading
 	if err == nil && place.checksSchema {
 		err = rejectForbidden(paths, q.Columns, s, types)
+	}
+	if err == nil && place == InMixedQuery {
+		err = rejectForbiddenNegations(q.Where, s, types)
 	}
 	if err == nil && !place.subqueries { // Elsewhere, [ResolveQuery] or [CheckRule] checks the times.
 		err = newTimeCheck(q).check(q.Where, s)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/bytecache"
 	"github.com/trellisdb/trellis/internal/casefold"
+	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -42,6 +43,33 @@ func rejectForbidden(paths []string, columns []ql.Column, s *entity.Settings, ty
 		}
 	}
 	return nil
+}
+
+// rejectForbiddenNegations is like [rejectForbidden], for the paths of the tests that an entity
+// passes by lacking the property.
+func rejectForbiddenNegations(condition ql.Node, s *entity.Settings, types PropertyTypes) error {
+	var paths []string
+	ql.MapTests(condition, true, func(n ql.Node, positive bool) ql.Node {
+		if !positive {
+			paths = ql.AppendProperties(paths, n)
+		}
+		return n
+	})
+	f := fault.ClientError(rejectForbidden(paths, nil, s, types))
+	if f != nil {
+		return fault.New(f.Code, "%s; to select one type of entity, end the path with its collection", f.Message)
+	}
+	return nil
+}
+
+// WithUnvalidated returns a copy of settings that are not stored yet, with the properties that
+// their schema does not validate. It omits the schema if the settings are invalid.
+func WithUnvalidated(collection string, s *entity.Settings) *entity.Settings {
+	completed := *s
+	if Compile(s).completeSchema(nil, collection, &completed) != nil {
+		completed.Schema = ""
+	}
+	return &completed
 }
 
 // escapesSchema reports whether a query may name a top-level property that the schema omits.

@@ -265,7 +265,7 @@ func (c *nestingCheck) checkTopLevel(in testContext, path string) {
 	s := c.settings(in.collection)
 	name := topLevel(path)
 	root := c.schemas.root(s.Schema)
-	if !root.hasClosed || root.hasOpen || root.child(name) != nil || isUnvalidated(in.collection, s, name) {
+	if !root.forbids(name) || isUnvalidated(in.collection, s, name) {
 		return
 	}
 	c.fail(illegal("property %.100s can never match, because the schema of %.100s does not allow it; correct the name, or declare it", name, in.collection))
@@ -277,9 +277,8 @@ func isUnvalidated(collection string, s *entity.Settings, name string) bool {
 	if isStamped || systemClasses[name] != 0 {
 		return true
 	}
-	completed := *s // Settings that are not stored yet lack the list.
-	err := Compile(s).completeSchema(nil, collection, &completed)
-	return err != nil || slices.Contains(completed.Unvalidated, name)
+	completed := WithUnvalidated(collection, s)
+	return completed.Schema != s.Schema || slices.Contains(completed.Unvalidated, name)
 }
 
 // checkInnerTime rejects a comparison of ${now} with a path of another collection that can hold

@@ -32,7 +32,7 @@ func SchemaPaths(schema string) *Paths {
 	w.index(root)
 	// The traversal is breadth-first, so that the limit affects only the deepest paths.
 	queue := []*pathNode{&w.paths.root}
-	w.pending[queue[0]] = []subschema{{root, root, queue[0]}}
+	w.pending[queue[0]] = []subschema{{schema: root, base: root, at: queue[0]}}
 	for i := 0; i < len(queue); i++ {
 		n := queue[i]
 		w.expand(n)
@@ -88,6 +88,8 @@ type subschema struct {
 	schema any
 	base   any // enclosing schema resource, against which a JSON pointer is resolved
 	at     *pathNode
+	// sealed is true if an enclosing schema for the same object forbids unevaluated properties.
+	sealed bool
 }
 
 func sortedKeys[V any](object map[string]V) []string {
@@ -156,20 +158,30 @@ func (w *schemaWalker) expand(n *pathNode) {
 // Keys differ between replicas, so they may only be compared for equality.
 func (w *schemaWalker) collect(n *pathNode) (naming []subschema, key string) {
 	var addresses []uintptr
-	visited := map[uintptr]bool{}
+	visited := map[uintptr]bool{} // by address; the value is [subschema.sealed]
 	for i := 0; i < len(w.pending[n]) && !w.isFull(); i++ {
 		s := w.pending[n][i]
 		object, _ := s.schema.(map[string]any)
 		address := reflect.ValueOf(object).Pointer()
-		if len(object) == 0 || visited[address] {
+		wasSealed, isVisited := visited[address]
+		if wasSealed && !s.sealed { // Another branch reaches the subschema without the seal.
+			n.hasOpen = true
+		}
+		if len(object) == 0 || isVisited {
 			continue
 		}
-		visited[address] = true
+		visited[address] = s.sealed
 		if id := idOf(object); id != "" && id[0] != '#' {
 			s.base = s.schema
 		}
+		s.sealed = s.sealed || w.seals(object)
+		followed := len(w.pending[n])
 		w.follow(s)
-		n.addShape(object)
+		describesElements := object["items"] != nil || object["prefixItems"] != nil || object["contains"] != nil
+		for j := followed; j < len(w.pending[n]); j++ {
+			w.pending[n][j].sealed = s.sealed && !describesElements
+		}
+		n.addShape(object, s.sealed)
 		if object["format"] == "date-time" {
 			n.isTime = true
 			w.paths.hasTimes = true
@@ -187,8 +199,15 @@ func (w *schemaWalker) collect(n *pathNode) (naming []subschema, key string) {
 	return naming, string(encoded)
 }
 
-// addShape records the kinds of values that a subschema allows at n.
-func (n *pathNode) addShape(object map[string]any) {
+// seals reports whether a subschema forbids unevaluated properties, which needs draft 2019-09.
+func (w *schemaWalker) seals(object map[string]any) bool {
+	root, _ := w.root.(map[string]any)
+	draft, _ := root["$schema"].(string)
+	return object["unevaluatedProperties"] == false && !strings.Contains(draft, "/draft-0")
+}
+
+// addShape records the kinds of values that a subschema allows at n. See [subschema.sealed].
+func (n *pathNode) addShape(object map[string]any, sealed bool) {
 	types, _ := object["type"].([]any)
 	hasType := func(name any) bool { return object["type"] == name || slices.Contains(types, name) }
 	n.allowsArray = n.allowsArray || hasType("array")
@@ -201,10 +220,12 @@ func (n *pathNode) addShape(object map[string]any) {
 	n.allowsText = n.allowsText || (isOtherText && object["format"] != "date")
 	n.allowsOther = n.allowsOther || allowsAll || isNumber || isOtherText
 	n.hasItems = n.hasItems || object["items"] != nil
-	allowsOthers, isBoolean := object["additionalProperties"].(bool)
-	if isBoolean && !allowsOthers && object["patternProperties"] == nil {
+	allows := func(keyword string) bool { return object[keyword] != nil && object[keyword] != false }
+	evaluatesOthers := allows("additionalProperties") || allows("unevaluatedProperties")
+	forbidsOthers := object["additionalProperties"] == false || (sealed && !evaluatesOthers)
+	if forbidsOthers && object["patternProperties"] == nil {
 		n.hasClosed = true
-	} else if allowsAll || hasType("object") || object["properties"] != nil {
+	} else if sealed || allowsAll || hasType("object") || object["properties"] != nil {
 		n.hasOpen = true
 	}
 }
@@ -270,7 +291,7 @@ func (w *schemaWalker) add(value, base any, at *pathNode) {
 			w.paths.addMember(at, element, schemaSource)
 		case map[string]any:
 			w.paths.Size += stepsPerSubschema
-			w.pending[at] = append(w.pending[at], subschema{element, base, at})
+			w.pending[at] = append(w.pending[at], subschema{schema: element, base: base, at: at})
 		}
 	}
 }

@@ -132,13 +132,13 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 			return nil, err
 		}
 	}
-	if err := s.parseWebhooks(ctx, st, t); err != nil {
-		return nil, err
-	}
 	if err := cluster.Read(ctx, s.Cluster, st.app.Number, func(v *storage.View) error { return t.parseCollections(st, v, collections) }); err != nil {
 		return nil, err
 	}
-	return t, s.parseSchemas(ctx, st, t, collections)
+	if err := s.parseSchemas(ctx, st, t, collections); err != nil {
+		return nil, err
+	}
+	return t, s.parseWebhooks(ctx, st, t)
 }
 
 func (t *target) parseTeams() (err error) {
@@ -259,6 +259,17 @@ func (s *Service) parseWebhooks(ctx context.Context, st *state, t *target) error
 	if len(t.Webhooks) > webhooks.MaxHooks {
 		return at(invalid("must list at most %d webhooks", webhooks.MaxHooks), "webhooks")
 	}
+	next := t.nextSettings(st)
+	settingsOf := func(collection string) (*entity.Settings, error) {
+		if t.changes[collection] == nil {
+			stored, exists := st.settings[collection]
+			if !exists {
+				stored = entity.DefaultSettings()
+			}
+			return &stored, nil
+		}
+		return model.WithUnvalidated(collection, next[collection]), nil
+	}
 	for _, name := range slices.Sorted(maps.Keys(t.Webhooks)) {
 		w := t.Webhooks[name].canonical()
 		err := error(nil)
@@ -268,8 +279,8 @@ func (s *Service) parseWebhooks(ctx context.Context, st *state, t *target) error
 		} else if !exists || !equal(stored, w) {
 			change := w.change()
 			change.Name = &name
-			err = s.Webhooks.Validate(ctx, &st.app.Application, t.renames, st.hooks[name], change)
-		} else if f := fault.ClientError(s.Webhooks.CheckCondition(ctx, &st.app.Application, t.renames, w.Collection, w.Condition)); f != nil {
+			err = s.Webhooks.Validate(ctx, &st.app.Application, t.renames, st.hooks[name], change, settingsOf)
+		} else if f := fault.ClientError(s.Webhooks.CheckCondition(t.renames, w.Collection, w.Condition, settingsOf)); f != nil {
 			t.warnings = append(t.warnings, "webhooks."+name+": the stored condition still applies, but should be corrected: "+f.Message)
 		}
 		if err != nil {

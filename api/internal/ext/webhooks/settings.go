@@ -342,9 +342,9 @@ func (s *Service) RemoveUnchanged(ctx context.Context, app *wire.Application, id
 }
 
 // Validate returns a client error unless c is valid for the stored webhook, which is nil if c
-// describes a new webhook. The name, URL, collection and condition in c must be set. Validate
-// changes nothing.
-func (s *Service) Validate(ctx context.Context, app *wire.Application, renames entity.Renames, stored *Webhook, c Change) error {
+// describes a new webhook. The name, URL, collection and condition in c must be set. settingsOf
+// is passed to [Service.CheckCondition]. Validate changes nothing.
+func (s *Service) Validate(ctx context.Context, app *wire.Application, renames entity.Renames, stored *Webhook, c Change, settingsOf model.SettingsLookup) error {
 	if max(len(*c.Name), len(*c.URL), len(*c.Collection), len(*c.Condition)) > maxFieldBytes {
 		return fault.New(fault.IllegalArgument, "name, url, collection and ql must each be at most %d bytes long", maxFieldBytes)
 	}
@@ -359,8 +359,12 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, renames e
 			return err
 		}
 	}
-	isNew := stored == nil || stored.Collection != *c.Collection || stored.Condition != *c.Condition
-	listener, err := s.listen(ctx, app, renames, *c.Collection, *c.Condition, isNew)
+	if stored == nil || stored.Collection != *c.Collection || stored.Condition != *c.Condition {
+		if err := s.CheckCondition(renames, *c.Collection, *c.Condition, settingsOf); err != nil {
+			return err
+		}
+	}
+	listener, err := s.Feeds.Listen(app, renames, *c.Collection, *c.Condition)
 	if err == nil {
 		listener.Close()
 	}
@@ -370,15 +374,22 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, renames e
 // listen returns a listener for a webhook. It checks only a new condition.
 func (s *Service) listen(ctx context.Context, app *wire.Application, renames entity.Renames, collection, condition string, isNew bool) (*changes.Listener, error) {
 	if isNew {
-		if err := s.CheckCondition(ctx, app, renames, collection, condition); err != nil {
+		err := cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
+			return s.CheckCondition(renames, collection, condition, func(name string) (*entity.Settings, error) {
+				settings, _, err := storage.SettingsByName(v, app.Number, name)
+				return &settings, err
+			})
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
 	return s.Feeds.Listen(app, renames, collection, condition)
 }
 
-// CheckCondition returns an error if a new webhook cannot have a condition.
-func (s *Service) CheckCondition(ctx context.Context, app *wire.Application, renames entity.Renames, collection, condition string) error {
+// CheckCondition returns an error if a new webhook cannot have a condition under the given
+// settings, which must not be nil.
+func (s *Service) CheckCondition(renames entity.Renames, collection, condition string, settingsOf model.SettingsLookup) error {
 	q, err := entities.ParseStrictQuery(condition)
 	typ, nameErr := schema.Lookup(collection, renames)
 	if err != nil {
@@ -392,11 +403,9 @@ func (s *Service) CheckCondition(ctx context.Context, app *wire.Application, ren
 	if nameErr != nil {
 		return nil // Listen reports an invalid name.
 	}
-	return cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
-		settings, _, err := storage.SettingsByName(v, app.Number, typ.Collection)
-		if err != nil {
-			return err
-		}
-		return model.Check(model.InWebhook, q, &settings, typ)
-	})
+	settings, err := settingsOf(typ.Collection)
+	if err != nil {
+		return err
+	}
+	return model.Check(model.InWebhook, q, settings, typ)
 }

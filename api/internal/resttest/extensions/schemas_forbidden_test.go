@@ -1,6 +1,7 @@
 package extensions_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -35,6 +36,8 @@ func TestQueryRejectsPropertyThatSchemaForbids(t *testing.T) {
 		wantBadRequest(r, "GET", "/orders?ql="+query, "", forbidden)
 	}
 	wantBadRequest(r, "GET", has+"/orders?ql=stauts != 'x'", "", forbidden)
+	wantBadRequest(r, "GET", has+"?ql=stauts != 'x'", "", forbidden)
+	wantBadRequest(r, "PUT", has+"?ql=not stauts = 'x'", `{"name":"x"}`, forbidden)
 	wantBadRequest(r, "GET", "/shops?expand=orders:shop(stauts != 'x')", "", forbidden)
 	wantBadRequest(r, "GET", "/orders/_changes?ql=stauts != 'x'", "", forbidden)
 	wantBadRequest(r, "PUT", "/orders?ql=not stauts = 'x'", `{"status":"x"}`, forbidden)
@@ -52,4 +55,46 @@ func TestQueryRejectsPropertyThatSchemaForbids(t *testing.T) {
 	wantSelected(r, "GET", has+"?strict=true&ql=status = 'open'", "", "o")
 	wantSelected(r, "GET", "/tags?ql=x1 != 1", "", "")
 	wantSelected(r, "GET", "/users?ql=search('x', username, email, name) and disabled != true", "", "")
+}
+
+func TestQueryRejectsUnevaluatedProperty(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "unevaluated", "")
+	const (
+		base   = `"$defs":{"base":{"type":"object","properties":{"status":{}}}},`
+		sealed = `"unevaluatedProperties":false`
+		ref    = `{"$ref":"#/$defs/base"}`
+	)
+	for i, c := range []struct {
+		schema  string
+		forbids bool
+	}{
+		{`"type":"object","properties":{"status":{}},` + sealed, true},
+		{`"allOf":[` + ref + `],` + sealed, true},
+		{`"$ref":"#/$defs/base",` + sealed, true},
+		{`"allOf":[` + ref + `,{"additionalProperties":true}],` + sealed, false},
+		{`"allOf":[` + ref + `,{"patternProperties":{"^s":{}}}],` + sealed, false},
+		{`"anyOf":[{"allOf":[` + ref + `],` + sealed + `},{"allOf":[` + ref + `]}]`, false},
+	} {
+		path := fmt.Sprintf("/sealed%ds", i)
+		app.OK("PUT", path+"/_settings", `{"schema":{`+base+c.schema+`}}`)
+		wantSelected(app.Rest, "GET", path+"?ql=status != 'x'", "", "")
+		if c.forbids {
+			wantBadRequest(app.Rest, "GET", path+"?ql=stauts != 'x'", "", "schema does not allow it")
+		} else {
+			wantSelected(app.Rest, "GET", path+"?ql=stauts != 'x'", "", "")
+		}
+	}
+}
+
+func TestWebhookIsCheckedAgainstTheDeployedSchema(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "hookschema", "")
+	const url = `"url":"https://hooks.example.org/orders","collection":"orders"`
+	config := func(property, condition string) string {
+		return fmt.Sprintf(`{"version":1,"access":"owner","webhooks":{"sync":{%s,"ql":%q}},"collections":{"orders":{
+			"defaults":{"paid":false},"schema":{"additionalProperties":false,"properties":{%q:{}}}}}}`, url, condition, property)
+	}
+	wantContains(t, app.Manage("PUT", "/config", config("status", "stauts != 'x'"), 400), "schema does not allow it", true)
+	app.Manage("PUT", "/config", config("status", "status != 'x' and paid = true"), 200)
+	app.Manage("PUT", "/config?allowDestructive=true", config("state", "state != 'x'"), 200)
+	wantContains(t, app.Manage("POST", "/webhooks", `{`+url+`,"ql":"status != 'x'"}`, 400), "schema does not allow it", true)
 }
