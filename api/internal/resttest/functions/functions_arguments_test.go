@@ -69,6 +69,23 @@ func TestContextRejectsWrongArguments(t *testing.T) {
 	} {
 		s.Fails("500 function_failed", want, s.Eval("act", "await "+code))
 	}
+	for code, want := range map[string]string{
+		"signIn({username: 'lee', password: 'x'})":       "argument 1 of signIn()",
+		"signUp({username: 'a', password: 'x'}, true)":   "Invalid options",
+		"changePassword('only the new one')":             "argument 2 of changePassword()",
+		"resetPassword('link', 'x', {keep: true})":       `Unknown option "keep"`,
+		"upgrade({email: 'a', password: 'x', name: ''})": `Unknown option "name"`,
+		"isEmailVerified({uuid: 'u'})":                   "must be a string",
+		"signOut({everywhere: true})":                    "Too many arguments",
+		"mfa.confirm(123456)":                            "must be a string",
+		"passkeys.remove('id', 'password')":              "Invalid options",
+		"sessions.revoke(true)":                          "must be an ID",
+		"providers.link('github', {token: 't'})":         "must be a string",
+		"invitations.accept(5)":                          "an invitation or its link",
+		"teams.members('t', {role: 'admin'})":            `Unknown option "role"`,
+	} {
+		s.Fails("500 function_failed", want, s.Eval("route", "await ctx.client()."+code))
+	}
 	s.Fails("500 function_failed", "Invalid token", s.Eval("route", "ctx.client(false)"))
 	s.Fails("500 function_failed", "Invalid token", s.Eval("route", "await ctx.authenticate({token: 'x'})"))
 	s.Returns("1", s.Eval("read", "return (await c('items').get('a')).n"))

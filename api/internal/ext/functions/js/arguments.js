@@ -23,9 +23,12 @@ export const expansion = type('an array of paths', (value) =>
   Array.isArray(value) ? value.every(isPath) : isPath(value),
 )
 
-export function optionalToken(token) {
-  if (!isAbsent(token)) string(token, 'token')
+// Returns a check that also accepts null and undefined.
+export const optional = (check) => (value, label) => {
+  if (!isAbsent(value)) check(value, label)
 }
+
+export const optionalToken = (token) => optional(string)(token, 'token')
 
 // Returns a check for an optional object of options. The checks are indexed by option name. The
 // internal options are those that the SDK passes between its own methods.

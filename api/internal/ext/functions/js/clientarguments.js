@@ -6,6 +6,7 @@ import {
   checkCalls,
   isObject,
   number,
+  optional,
   options,
   pageOptions,
   string,
@@ -41,6 +42,7 @@ export function checkClientCalls(app) {
     request: takes(string, string, any, options({ ...common, query: object }, ['headers'])),
     batch: takes(),
   })
+  checkAccountCalls(app, { object, request, check })
   check(app.users.find``, {
     limit: takes(any),
     first: takes(request),
@@ -88,5 +90,63 @@ export function checkClientCalls(app) {
     revoke: takes(any, any, request),
     setRole: takes(any, any, string, request),
     remove: takes(any, any, request),
+    get: takes(any, request),
+    leave: takes(any, request),
+    members: takes(any, request),
+    invitations: takes(any, request),
+  })
+}
+
+// Adds the checks of the methods that only the client of ctx.client has a use for.
+function checkAccountCalls(app, { object, request, check }) {
+  const optionalString = optional(string)
+  const id = type(
+    'an ID, or an object with an id',
+    (value) => typeof (value?.id ?? value) === 'string',
+  )
+  const invitation = type(
+    'an invitation or its link',
+    (value) => typeof (value?.uuid ?? value) === 'string',
+  )
+  const secrets = { password: string, mfaCode: string }
+  const proof = options(secrets)
+
+  check(app, {
+    signIn: takes(string, string),
+    signInWithMfa: takes(string, string),
+    requestEmailCode: takes(string),
+    signInWithEmailCode: takes(string, string),
+    signInWithProvider: takes(string, object),
+    signInAnonymously: takes(),
+    signUp: takes(object, request),
+    upgrade: takes(options({ email: string, password: string, username: string, profile: object })),
+    changePassword: takes(string, string),
+    requestPasswordReset: takes(string, optionalString),
+    resetPassword: takes(string, string, options({ mfaCode: string, keepCredentials: boolean })),
+    verifyEmail: takes(string, proof),
+    resendVerificationEmail: takes(optionalString),
+    isEmailVerified: takes(optionalString),
+    renew: takes(),
+    signOut: takes(),
+  })
+  check(app.mfa, {
+    status: takes(),
+    enroll: takes(options({ ...secrets, mfaToken: string })),
+    confirm: takes(string, options({ mfaToken: string })),
+    replaceRecoveryCodes: takes(string),
+    remove: takes(string),
+  })
+  check(app.passkeys, { all: takes(), rename: takes(id, string), remove: takes(id, proof) })
+  check(app.sessions, { all: takes(), revoke: takes(id), revokeOthers: takes() })
+  check(app.providers, {
+    all: takes(),
+    link: takes(string, string, proof),
+    unlink: takes(id, proof),
+  })
+  check(app.invitations, {
+    describe: takes(string),
+    all: takes(request),
+    accept: takes(invitation, request),
+    decline: takes(invitation, request),
   })
 }
