@@ -234,7 +234,25 @@ func TestUnprovenAddressReceivesNoGrant(t *testing.T) {
 			w.Rejected(resttest.IllegalArgument, c)
 		}
 	}
+	w.OK(shopCall("PUT", "/users/_settings", admin, `{"readOnly":["plan"]}`))
+	const plan = `{"plan":"pro"}`
+	for _, c := range []apitest.Call{
+		shopCall("POST", "/users;ql=email='ana@example.org'/roles/admin", admin, nil),
+		shopCall("POST", "/users/all;ql=EMAIL='a*'/groups/staff", admin, nil),
+		shopCall("POST", "/users;ql=username='boss@example.org'/roles/admin", admin, nil),
+		shopCall("PUT", "/users/ana@example.org", admin, plan),
+		shopCall("PUT", "/users?ql=email='a*'", admin, plan),
+	} {
+		if got := w.Rejected(resttest.IllegalArgument, c); !strings.Contains(got.Text, "by its UUID") {
+			t.Errorf("%s: got %s, want the remedy", c.Path, got.Text)
+		}
+	}
+	w.OK(shopCall("PUT", "/users/ana@example.org", admin, `{"city":"Oslo","disabled":false}`))
+	w.OK(shopCall("PUT", "/users?ql=username='ana'", admin, plan))
+	w.OK(shopCall("POST", "/users;ql=username='ana'/roles/admin", admin, nil))
 	signUpInShop(w, admin, "assigned")
+	w.OK(shopCall("PUT", "/users/assigned@example.org", admin, plan))
+	w.OK(shopCall("POST", "/users;ql=email='assigned@example.org'/groups/staff", admin, nil))
 	w.OK(shopCall("PUT", "/users/lee", admin, `{"proven":true}`))
 	for _, user := range []string{id, "assigned@example.org", "lee@example.org"} {
 		for _, c := range grants(user) {

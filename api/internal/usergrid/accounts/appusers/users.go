@@ -246,6 +246,9 @@ func updateUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, 
 	if err := rejectSecretChange(s, c, doc, t); err != nil {
 		return err
 	}
+	if err := c.CheckTrustedUpdate(doc, t); err != nil {
+		return err
+	}
 	stripStatusProperties(c, doc)
 	for _, property := range statusProperties {
 		if doc.Value(property) != nil {
