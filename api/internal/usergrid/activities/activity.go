@@ -7,12 +7,14 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -81,6 +83,33 @@ func identifyActor(doc *document.Document, caller *auth.Principal) {
 	if namesCaller || !namesUser {
 		doc.SetAs("actor", setDefaultString(actor, "uuid", caller.ID.String()))
 	}
+}
+
+// identifyNamedActor is like [identifyActor], for an administrator who posts on behalf of the user
+// that the actor names.
+func identifyNamedActor(c *entities.Call, doc *document.Document) error {
+	if !doc.Has("actor") {
+		return nil
+	}
+	actor := doc.Value("actor")
+	if _, hasID := jsontext.Find(actor, "uuid"); hasID {
+		return nil
+	}
+	var aliases []command.Alias
+	for _, property := range []string{"username", "email"} {
+		name, _ := jsontext.FindText(actor, property)
+		if name != "" {
+			aliases = append(aliases, command.Alias{Property: property, Value: name})
+		}
+	}
+	if aliases == nil {
+		return nil
+	}
+	user, found, err := c.ForType(schema.User.Type()).Lookup(&command.Target{Aliases: aliases})
+	if found {
+		doc.SetAs("actor", setDefaultString(actor, "uuid", user.ID.String()))
+	}
+	return err
 }
 
 // checkActor rejects an actor whose UUID is not that of the publishing user, which is zero for a

@@ -30,8 +30,11 @@ func (hooks) BeforeCreate(c *entities.Call, doc *document.Document, item *comman
 	if err := prepareNewActivity(doc, item.Created, nil); err != nil {
 		return err
 	}
+	if c.Req.Access.Everything() {
+		return identifyNamedActor(c, doc)
+	}
 	user, isUser := c.Req.User()
-	if isUser && !c.Req.Access.Everything() {
+	if isUser {
 		identifyActor(doc, c.Req.Principal)
 	}
 	return checkActor(c, doc, user)
