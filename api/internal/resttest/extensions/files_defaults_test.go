@@ -52,8 +52,7 @@ func TestCorruptCompressedFileIsNotAttached(t *testing.T) {
 func TestDateOfAReplacedFileMatchesNoLaterFile(t *testing.T) {
 	e := openUploadEnv(t, false, nil)
 	e.OK("PUT", "/clips/_settings", `{"schema":{"required":["name"]}}`)
-	e.OK("POST", "/clips", `{"name":"a"}`)
-	path := e.App + "/clips/a"
+	path := e.App + "/clips/" + resttest.UUIDOf(e.Rest, "POST", "/clips", `{"name":"a"}`)
 	get := func(headers ...string) apitest.Response {
 		return resttest.Tus(e.Rest, "GET", path+"/_file", "", headers...)
 	}
@@ -76,6 +75,8 @@ func TestDateOfAReplacedFileMatchesNoLaterFile(t *testing.T) {
 		date := get().Header.Get("Last-Modified")
 		if i == 0 {
 			wantStatus(t, "unchanged file", get("If-Modified-Since", date), 304, "")
+			byName := resttest.Tus(e.Rest, "GET", e.App+"/clips/a/_file", "", "If-Modified-Since", date)
+			wantStatus(t, "name that another entity may have had", byName, 200, content)
 		}
 		dates[date] = true
 	}

@@ -530,7 +530,7 @@ func TestRangesAndConditions(t *testing.T) { runAssetTest(t, rangesAndConditions
 
 func rangesAndConditions(t *testing.T, r *assetClient) {
 	data := jpeg(1300 << 10) // The file spans multiple chunks.
-	r.OK("POST", "/items", `{"name":"a"}`)
+	byID := "/items/" + apitest.UUIDOf(t, r.OK("POST", "/items", `{"name":"a"}`))
 	if a := r.bytes("PUT", "/items/a", data, "Content-Type", "image/jpeg"); a.Status != 200 {
 		t.Fatalf("%d %s", a.Status, a.Body)
 	}
@@ -584,7 +584,7 @@ func rangesAndConditions(t *testing.T, r *assetClient) {
 		{"If-Modified-Since", modified, 304}, {"If-Modified-Since", then.UTC().Format(time.RFC850), 304}, {"If-Modified-Since", then.UTC().Format(time.ANSIC), 304},
 		{"If-Modified-Since", earlier.Format(http.TimeFormat), 200}, {"If-Modified-Since", "yesterday", 200},
 	} {
-		a := r.get("/items/a", "image/jpeg", tc.header, tc.value)
+		a := r.get(byID, "image/jpeg", tc.header, tc.value)
 		if a.Status != tc.status || a.Header.Get("ETag") != etag || tc.status == 304 && a.Body != "" {
 			t.Errorf("%s: %s: %d, %d bytes, %v", tc.header, tc.value, a.Status, len(a.Body), a.Header)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -76,7 +77,7 @@ func (f *Files) Find(c *entities.Call, v *storage.View, e *visible.Entity) (func
 	if c.Req.Query("thumb") != "" {
 		return nil, fault.New(fault.IllegalArgument, "parameter \"thumb\" requires a file URL; append /%s to the path of the entity", entities.FileWord)
 	}
-	h, err := findFile(v, c.Req.App.Number, e.Content())
+	h, err := findFile(v, c.Req, e.Content())
 	return func() (*wire.Response, error) { return f.store.send(c.Req, c.Req.App.Number, &h) }, err
 }
 
@@ -90,6 +91,9 @@ type storedFile struct {
 	checksum  string    // may be empty for an imported file
 	modified  time.Time // zero if only the entity tag identifies the version
 	name      string    // original file name; may be empty
+	// byName is true if the URL lacks the entity's UUID. It may then have selected another entity's
+	// file of the same date before.
+	byName bool
 
 	attachment bool // whether browsers save the file instead of displaying it
 	// cacheControl is the Cache-Control header of a file URL. It is empty for other downloads, which
@@ -116,12 +120,12 @@ func errNoFile(e *entity.Entity) error {
 
 // findFile returns the file attached to an entity. It returns an EntityNotFound error if the entity
 // has no file.
-func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile, err error) {
+func findFile(v *storage.View, req *wire.Request, e *entity.Entity) (h storedFile, err error) {
 	if e.Blob.IsZero() {
 		return h, errNoFile(e)
 	}
 	var found bool
-	h.blob, found, err = tables.Blobs.In(app).Get(v, e.Blob)
+	h.blob, found, err = tables.Blobs.In(req.App.Number).Get(v, e.Blob)
 	if err != nil {
 		return h, err
 	}
@@ -137,6 +141,10 @@ func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile
 	}
 	_ = json.Unmarshal(withMetadata, &m) // Malformed fields are ignored.
 	h.id = e.Blob
+	h.byName = !slices.ContainsFunc(req.Segments(), func(segment string) bool {
+		id, isID := entity.ParseID(segment)
+		return isID && id == e.ID
+	})
 	// Earlier releases stored JavaScript types, and imported types with parameters.
 	h.mediaType = cmp.Or(ParseContentType(m.Type, m.Charset).String(), unknownType)
 	h.etag = m.ETag
@@ -172,7 +180,15 @@ func (s *Store) send(req *wire.Request, app entity.AppID, h *storedFile) (*wire.
 
 // isCachedBy reports whether the conditional headers of req show that the client has the file.
 func (h *storedFile) isCachedBy(req *wire.Request) bool {
-	return NotModified(req.Header("If-None-Match"), req.Header("If-Modified-Since"), h.etag, h.modified)
+	return NotModified(req.Header("If-None-Match"), req.Header("If-Modified-Since"), h.etag, h.validDate())
+}
+
+// validDate returns the time that identifies this version of the file, or zero if none does.
+func (h *storedFile) validDate() time.Time {
+	if h.byName {
+		return time.Time{}
+	}
+	return h.modified
 }
 
 // respond builds the response for the range that req selects from content of the given size. The
@@ -181,7 +197,7 @@ func (h *storedFile) respond(req *wire.Request, size int64, open func(status int
 	part := Range{Size: size}
 	whole := true
 	ok := true
-	if !req.Head() && IfRangeMatches(req.Header("If-Range"), h.etag, h.modified) {
+	if !req.Head() && IfRangeMatches(req.Header("If-Range"), h.etag, h.validDate()) {
 		part, whole, ok = ParseRange(req.Header("Range"), size)
 	}
 	if !ok {

@@ -170,7 +170,7 @@ func (f *Files) serveSign(c *entities.Call) (*wire.Response, error) {
 		loaded := 0
 		err := c.ForEntity(name).ReadAuthorized(func(v *storage.View, e *entity.Entity) error {
 			loaded = len(e.JSON)
-			file, err := findFile(v, req.App.Number, e)
+			file, err := findFile(v, req, e)
 			if err == nil && !sizeChecked {
 				err = o.checkSize(c, v)
 				sizeChecked = err == nil

@@ -111,7 +111,7 @@ func (f *Files) ServeURL(c *entities.Call, name string) (*wire.Response, error) 
 // findByURL authorizes the request for a file URL, and returns the current version of its file.
 func (f *Files) findByURL(c *entities.Call, name string, o urlOptions) (file storedFile, err error) {
 	find := func(v *storage.View, e *entity.Entity) (err error) {
-		if file, err = findFile(v, c.Req.App.Number, e); err != nil {
+		if file, err = findFile(v, c.Req, e); err != nil {
 			return err
 		}
 		return o.checkSize(c, v)
