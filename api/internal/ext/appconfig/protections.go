@@ -71,7 +71,8 @@ func FollowRenames(changes []Change, declared map[string]DeclaredMigrations) {
 		migrations := declared[strings.TrimPrefix(c.Path[:dot], "collections.")]
 		from, hasFrom := stringsOf(c.From)
 		to, hasTo := stringsOf(c.To)
-		if migrations == nil || !slices.Contains(propertyLists, setting) || !hasFrom || !hasTo {
+		isPropertyList := slices.Contains(propertyLists, setting) && hasFrom && hasTo
+		if migrations == nil || !isPropertyList {
 			continue
 		}
 		for j, name := range from {

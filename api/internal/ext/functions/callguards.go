@@ -73,7 +73,10 @@ func (s *Service) ExplainConflict(ctx context.Context, app entity.AppID, guards 
 		}
 		return nil
 	})
-	if err != nil || called == "" {
+	if err != nil { // The rejection is correct, and only lacks the function's name.
+		return rejection
+	}
+	if called == "" {
 		return rejection
 	}
 	return fault.New(fault.Conflict, "a call of function %s was queued during the deployment and might fail, so nothing was changed; deploy again", called)
