@@ -147,16 +147,22 @@ func ruleDefects(collection string, which int, lookup model.SettingsLookup, sche
 }
 
 // CheckPaths returns an IllegalArgument error if a change to the stored settings of a collection
-// would spell a path in two ways. A defect that the stored settings already have is accepted, so
-// that the other settings remain editable.
+// would spell a path in two ways, or have one of the [model.Mistakes]. A defect that the stored
+// settings already have is accepted, so that the other settings remain editable.
 func CheckPaths(collection string, stored entity.Settings, change *command.CollectionChange) error {
 	next := Changed(stored, change)
-	conflicts := model.CompilePaths(collection, &next).Conflicts
+	defectsOf := func(s *entity.Settings) []string {
+		return slices.Concat(model.CompilePaths(collection, s).Conflicts, model.Mistakes(collection, s))
+	}
+	conflicts := defectsOf(&next)
 	if len(conflicts) == 0 {
 		return nil
 	}
-	existing := model.CompilePaths(collection, &stored).Conflicts
-	if i := slices.IndexFunc(conflicts, func(c string) bool { return !slices.Contains(existing, c) }); i >= 0 {
+	existing := map[string]bool{}
+	for _, defect := range defectsOf(&stored) {
+		existing[defect] = true
+	}
+	if i := slices.IndexFunc(conflicts, func(c string) bool { return !existing[c] }); i >= 0 {
 		return fault.New(fault.IllegalArgument, "invalid property declarations: %s", conflicts[i])
 	}
 	return nil

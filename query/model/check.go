@@ -90,6 +90,9 @@ func Check(place Place, q *ql.Query, s *entity.Settings, types PropertyTypes) er
 	if err == nil && place == InMixedQuery {
 		err = rejectForbiddenNegations(q.Where, s, types)
 	}
+	if err == nil {
+		err = rejectImpossible(place, q.Where, s)
+	}
 	if err == nil && !place.subqueries { // Elsewhere, [ResolveQuery] or [CheckRule] checks the times.
 		err = newTimeCheck(q).check(q.Where, s)
 	}

@@ -66,7 +66,8 @@ func rejectForbiddenNegations(condition ql.Node, s *entity.Settings, types Prope
 // their schema does not validate. It omits the schema if the settings are invalid.
 func WithUnvalidated(collection string, s *entity.Settings) *entity.Settings {
 	completed := *s
-	if Compile(s).completeSchema(nil, collection, &completed) != nil {
+	completed.Plan.Stamped = foldAll(memberNames(s.Stamp))
+	if Compile(&completed).completeSchema(nil, collection, &completed) != nil {
 		completed.Schema = ""
 	}
 	return &completed
@@ -127,7 +128,8 @@ func allowedPaths(schema string) *pathNode {
 		root.hasClosed = true
 		root.hasOpen = false
 	}
-	allowedPathsCache.Add(strings.Clone(schema), root, 2*len(schema)+(stepsPerNode+steps)*BytesPerStep)
+	root.addValues([]byte(schema))
+	allowedPathsCache.Add(strings.Clone(schema), root, 8*len(schema)+(stepsPerNode+steps)*BytesPerStep)
 	return root
 }
 

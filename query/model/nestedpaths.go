@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -273,8 +272,7 @@ func (c *nestingCheck) checkTopLevel(in testContext, path string) {
 
 // isUnvalidated reports whether an entity can have a case-folded property that its schema omits.
 func isUnvalidated(collection string, s *entity.Settings, name string) bool {
-	_, isStamped := jsontext.Find([]byte(s.Stamp), name)
-	if isStamped || systemClasses[name] != 0 {
+	if systemClasses[name] != 0 {
 		return true
 	}
 	completed := WithUnvalidated(collection, s)

@@ -91,6 +91,8 @@ type pathNode struct {
 	hasClosed    bool // whether a branch of the schema forbids the members that it does not name
 	hasOpen      bool // whether a branch of the schema describes an object and allows other members
 	allowsOther  bool // whether a branch of the schema may allow a scalar that is not a time
+
+	values *allowedValues // set only by [allowedPaths], and only at the top level
 }
 
 // Names of the sources that get special treatment.

@@ -98,3 +98,49 @@ func TestWebhookIsCheckedAgainstTheDeployedSchema(t *testing.T) {
 	app.Manage("PUT", "/config?allowDestructive=true", config("state", "state != 'x'"), 200)
 	wantContains(t, app.Manage("POST", "/webhooks", `{`+url+`,"ql":"status != 'x'"}`, 400), "schema does not allow it", true)
 }
+
+func TestNegationRejectsConstantThatSchemaRulesOut(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "constants", "")
+	const schema = `"schema":{"properties":{"paid":{"type":"boolean"},"due":{"type":["integer","null"]},"code":{"type":"string"},
+		"state":{"enum":["Draft","live"]},"tags":{"type":"array","items":{"enum":["a"]}},"free":{}}}`
+	app.OK("PUT", "/orders/_settings", `{`+schema+`}`)
+	app.OK("POST", "/orders", `{"name":"o","paid":true,"state":"live"}`)
+	for _, condition := range []string{
+		"paid != 'true'", "paid != 1", "not due = '5'", "code != 5", "state != 'darft'", "state not in ('live', 'darft')", "tags != 'b'",
+	} {
+		wantBadRequest(app.Rest, "DELETE", "/orders?ql="+condition, "", "collection's schema")
+		wantBadRequest(app.Rest, "GET", "/orders?strict=true&ql="+condition, "", "collection's schema")
+		wantRuleRejects(app.Rest, "PUT", "/orders/_settings", fmt.Sprintf(`{"rules":{"read":%q}}`, condition), "collection's schema")
+	}
+	for _, condition := range []string{
+		"paid != false", "state != 'DRAFT'", "state != 'd*'", "free != 'x'", "tags != 'a'", "state = 'other' or paid = true",
+		"not (due = 978307200000 or due = '2001-01-01T00:00:00.000Z')",
+	} {
+		wantSelected(app.Rest, "GET", "/orders?strict=true&ql="+condition, "", "o")
+	}
+}
+
+func TestSettingsRejectProtectionsWithoutEffect(t *testing.T) {
+	app := resttest.NewModeledApp(apitest.NewSharedRest(t), "mistakes", "")
+	const closed = `"schema":{"additionalProperties":false,"properties":{"approved":{},"owner":{}}}`
+	for settings, want := range map[string]string{
+		closed + `,"readOnly":["aproved"]`:                             "aproved",
+		closed + `,"immutable":["aproved"]`:                            "aproved",
+		closed + `,"unique":[["owner","numbr"]]`:                       "numbr",
+		closed + `,"references":{"onwer":{"collection":"users"}}`:      "onwer",
+		`"schema":{"additionalproperties":false}`:                      "additionalProperties",
+		`"schema":{"allOf":[{"properties":{"a":{"requierd":["b"]}}}]}`: "required",
+		`"schema":{"properties":{"at":{"format":"datetime"}}}`:         "date-time",
+		`"schema":{"properties":{"fee":{"readOnly":true}}}`:            "setting readOnly",
+	} {
+		wantRuleRejects(app.Rest, "PUT", "/orders/_settings", `{`+settings+`}`, want)
+		wantContains(t, app.Manage("PUT", "/config", accessConfig(`"orders":{`+settings+`}`), 400), want, true)
+	}
+	app.OK("PUT", "/orders/_settings", `{`+closed+`,"readOnly":["approved","state"],"defaults":{"state":"new"},
+		"stamp":{"by":"${user}"},"references":{"by":{"collection":"users"}},"unique":[["by","owner"]]}`)
+	app.OK("PUT", "/fees/_settings", `{"readOnly":["fee"],"schema":{"x-note":1,"properties":{
+		"fee":{"readOnly":true,"example":1,"nullable":true},"requierd":{"format":"guid","default":{"types":1}}}}}`)
+
+	storeSettings(app.Rest, "notes", `{`+closed+`,"readOnly":["aproved"]}`)
+	app.OK("PUT", "/notes/_settings", `{"immutable":["owner"]}`)
+}
