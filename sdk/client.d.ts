@@ -626,7 +626,7 @@ declare class Aggregate<Row extends object = Properties> {
      * Returns the rows. Throws an `InvalidError` if there are more than 1,000, unless the query ends
      * with a `limit`.
      */
-    rows({ signal }?: RequestOptions): Promise<Row[]>;
+    rows(options?: RequestOptions): Promise<Row[]>;
     /** Like `Query.live`, but calls `callback` with the rows initially and whenever they change. */
     live(callback: (rows: Row[], status: LiveStatus) => void, onError?: (error: Error) => void): () => void;
 }

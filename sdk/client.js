@@ -956,6 +956,12 @@ function tusMessage(message) {
 }
 
 // src/collection.ts
+function checkOptions(options, known = []) {
+  if (typeof options !== "object") return;
+  for (const name in options)
+    if (!["signal", "idempotencyKey", "mfaCode", ...known].includes(name))
+      throw new TypeError(`Unknown option "${name}": use find\`\u2026\` to filter or sort`);
+}
 function sendRead(read, message, path = read.query.path) {
   const { app } = read.query;
   return app.queue?.read(path, message, read) ?? app.send("GET", path, message);
@@ -971,7 +977,9 @@ var Aggregate = class {
    * Returns the rows. Throws an `InvalidError` if there are more than 1,000, unless the query ends
    * with a `limit`.
    */
-  async rows({ signal } = {}) {
+  async rows(options = {}) {
+    checkOptions(options);
+    const { signal } = options;
     const query = { ql: this.text, strict: "true" };
     const { rows, more } = await sendRead({ query: this }, { signal, query });
     if (!rows) throw new TypeError("The query must select count(*), sum, avg, min or max");
@@ -1069,6 +1077,7 @@ var Query = class _Query {
   }
   /** Returns up to `count` results. */
   async take(count, options) {
+    checkOptions(options);
     if (count === 0) return [];
     return (await this.page({ ...options, limit: count ?? NaN, hidesStatus: true })).entities;
   }
@@ -1077,6 +1086,7 @@ var Query = class _Query {
     return this.take(Infinity, options);
   }
   async page({ signal, expand, hidesStatus, ...options } = {}) {
+    checkOptions(options, ["limit", "cursor", "offset", "total", "once"]);
     const read = { query: expand ? this.expand(...[expand].flat()) : this, hidesStatus };
     const { expansions } = read.query;
     const { body, limit: most } = splitLimit(this.text);
@@ -1383,7 +1393,9 @@ async function entityOf(response) {
   }
 }
 var maxSigningPathLength = 6e3;
-function fileQuery({ thumb, download: download2, ttl }, v) {
+function fileQuery({ thumb, download: download2, ttl, ...others }, v) {
+  for (const name in others)
+    throw new TypeError(`Unknown option "${name}": must be thumb, download or ttl`);
   return queryString(Object.entries({ thumb, download: download2 ? "true" : "", ttl, v }));
 }
 function upsertBody(collection, id, properties) {

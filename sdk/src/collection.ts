@@ -173,6 +173,14 @@ export interface Read {
   hidesStatus?: boolean
 }
 
+/** Throws a `TypeError` for an option that a read would ignore, such as a filter. */
+function checkOptions(options: object | undefined, known: readonly string[] = []): void {
+  if (typeof options !== 'object') return // A method such as map passes an index.
+  for (const name in options)
+    if (!['signal', 'idempotencyKey', 'mfaCode', ...known].includes(name))
+      throw new TypeError(`Unknown option "${name}": use find\`…\` to filter or sort`)
+}
+
 function sendRead(read: Read, message: Message, path = read.query.path): Promise<any> {
   const { app } = read.query
   return app.queue?.read(path, message, read) ?? app.send('GET', path, message)
@@ -194,7 +202,9 @@ export class Aggregate<Row extends object = Properties> {
    * Returns the rows. Throws an `InvalidError` if there are more than 1,000, unless the query ends
    * with a `limit`.
    */
-  async rows({ signal }: RequestOptions = {}): Promise<Row[]> {
+  async rows(options: RequestOptions = {}): Promise<Row[]> {
+    checkOptions(options)
+    const { signal } = options
     const query = { ql: this.text, strict: 'true' }
     const { rows, more } = await sendRead({ query: this }, { signal, query })
     if (!rows) throw new TypeError('The query must select count(*), sum, avg, min or max')
@@ -315,6 +325,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
 
   /** Returns up to `count` results. */
   async take(count: number, options?: RequestOptions): Promise<Entity<T>[]> {
+    checkOptions(options)
     if (count === 0) return []
     return (await this.page({ ...options, limit: count ?? NaN, hidesStatus: true })).entities
   }
@@ -331,6 +342,7 @@ export class Query<T extends object = Properties> implements AsyncIterable<Entit
   page(options: PageOptions & { total: true }): Promise<Page<T> & { total: number }>
   page(options?: PageOptions): Promise<Page<T>>
   async page({ signal, expand, hidesStatus, ...options }: PageOptions = {}): Promise<Page<T>> {
+    checkOptions(options, ['limit', 'cursor', 'offset', 'total', 'once'])
     const read = { query: expand ? this.expand(...[expand].flat()) : this, hidesStatus }
     const { expansions } = read.query
     const { body, limit: most } = splitLimit(this.text)
@@ -741,7 +753,9 @@ async function entityOf<T>(response: Promise<any>): Promise<Entity<T> | undefine
 /** The maximum length of a request for signed URLs. Proxies such as nginx limit a URL to 8 KiB. */
 const maxSigningPathLength = 6000
 
-function fileQuery({ thumb, download, ttl }: SignOptions, v?: string): string {
+function fileQuery({ thumb, download, ttl, ...others }: SignOptions, v?: string): string {
+  for (const name in others)
+    throw new TypeError(`Unknown option "${name}": must be thumb, download or ttl`)
   return queryString(Object.entries({ thumb, download: download ? 'true' : '', ttl, v }))
 }
 

@@ -159,6 +159,17 @@ test('paginates query results', async () => {
   )
 })
 
+test('rejects a filter that is passed as options', async () => {
+  const orders = new client.App('http://localhost/acme/unused', { fetch: assert.fail }).collection(
+    'orders',
+  )
+  const filter = { status: 'paid' }
+  for (const method of ['first', 'all', 'count', 'page'])
+    await assert.rejects(orders[method](filter), /Unknown option "status"/)
+  await assert.rejects(orders.all({ limit: 5 }), /Unknown option "limit"/)
+  await assert.rejects(orders.signFileUrl('a', { expiresIn: 60 }), /must be thumb, download or ttl/)
+})
+
 test('live queries receive changes', { timeout: 300_000 }, async (t) => {
   const app = connect()
   const todos = app.collection('todos')

@@ -186,6 +186,12 @@ function entityBody(input, target) {
 }
 
 // src/collection.ts
+function checkOptions(options, known = []) {
+  if (typeof options !== "object") return;
+  for (const name in options)
+    if (!["signal", "idempotencyKey", "mfaCode", ...known].includes(name))
+      throw new TypeError(`Unknown option "${name}": use find\`\u2026\` to filter or sort`);
+}
 function sendRead(read, message, path = read.query.path) {
   const { app } = read.query;
   return app.queue?.read(path, message, read) ?? app.send("GET", path, message);
@@ -204,7 +210,9 @@ var Aggregate = class {
    * Returns the rows. Throws an `InvalidError` if there are more than 1,000, unless the query ends
    * with a `limit`.
    */
-  async rows({ signal } = {}) {
+  async rows(options = {}) {
+    checkOptions(options);
+    const { signal } = options;
     const query = { ql: this.text, strict: "true" };
     const { rows, more } = await sendRead({ query: this }, { signal, query });
     if (!rows) throw new TypeError("The query must select count(*), sum, avg, min or max");
@@ -306,6 +314,7 @@ var Query = class _Query {
   }
   /** Returns up to `count` results. */
   async take(count, options) {
+    checkOptions(options);
     if (count === 0) return [];
     return (await this.page({ ...options, limit: count ?? NaN, hidesStatus: true })).entities;
   }
@@ -314,6 +323,7 @@ var Query = class _Query {
     return this.take(Infinity, options);
   }
   async page({ signal, expand, hidesStatus, ...options } = {}) {
+    checkOptions(options, ["limit", "cursor", "offset", "total", "once"]);
     const read = { query: expand ? this.expand(...[expand].flat()) : this, hidesStatus };
     const { expansions } = read.query;
     const { body, limit: most } = splitLimit(this.text);
