@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/ext/batches"
 	"github.com/trellisdb/trellis/api/internal/ext/teams"
@@ -15,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -155,8 +157,23 @@ func (tx *transaction) update(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
+	return tx.changeNamed(ctx, c, former, in)
+}
+
+// changeNamed is like [transaction.change] for a request whose name or UUID has selected former.
+func (tx *transaction) changeNamed(ctx context.Context, c *collection, former *version, in *request) ([]byte, error) {
 	if err := in.checkCopy(former); err != nil {
 		return nil, err
+	}
+	if account.IsAddress(strings.TrimSpace(in.ID)) && jsontext.First(in.Body) == '{' {
+		var names []string
+		for m := range jsontext.Members(in.Body) {
+			names = append(names, m.Name())
+		}
+		call := tx.data.Call(c.Type, "PUT", in.ID)
+		if err := call.CheckTrustedWrite(tx.view, &command.Target{ID: former.ID}, names); err != nil {
+			return nil, err
+		}
 	}
 	return tx.change(ctx, c, former, in.Body)
 }
@@ -236,10 +253,7 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 		return nil, invalid(`property "created" can be set only by an upsert that creates an entity under a UUID`)
 	}
 	if former != nil {
-		if err := in.checkCopy(former); err != nil {
-			return nil, err
-		}
-		return tx.change(ctx, c, former, in.Body)
+		return tx.changeNamed(ctx, c, former, in)
 	}
 	if err := c.checkCreatable(in.ID); err != nil {
 		return nil, err

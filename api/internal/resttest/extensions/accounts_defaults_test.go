@@ -242,6 +242,7 @@ func TestUnprovenAddressReceivesNoGrant(t *testing.T) {
 		shopCall("POST", "/users;ql=username='boss@example.org'/roles/admin", admin, nil),
 		shopCall("PUT", "/users/ana@example.org", admin, plan),
 		shopCall("PUT", "/users?ql=email='a*'", admin, plan),
+		shopCall("POST", "/_batch", admin, `{"operations":[{"method":"PUT","path":"/users/ana@example.org","add":{"plan":1}}]}`),
 	} {
 		if got := w.Rejected(resttest.IllegalArgument, c); !strings.Contains(got.Text, "by its UUID") {
 			t.Errorf("%s: got %s, want the remedy", c.Path, got.Text)
@@ -293,4 +294,16 @@ func TestEmailedLinkIgnoresHostHeader(t *testing.T) {
 	if link := w.Emails.Take(t, resttest.ResetEmail, "lee@example.org").Link; !strings.HasPrefix(link, resttest.ShopUsers) {
 		t.Errorf("got the link %s, want only a path", link)
 	}
+}
+
+func TestPasswordIsNeverAnOrdinaryProperty(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	restrictShop(w)
+	for _, name := range []string{"pasword", "passwordConfirm", "confirm_password", "password2", "passwd", "new_password"} {
+		w.Rejected(resttest.IllegalArgument, shopCall("POST", "/users", "", apitest.Object{"username": "ana", name: apitest.Password}))
+		w.Rejected(resttest.IllegalArgument, shopCall("PUT", "/users/me", w.Acme.User, apitest.Object{name: apitest.Password}))
+	}
+	w.OK(shopCall("POST", "/users", "", apitest.Object{"username": "ana", "password": apitest.Password, "passwordHint": "pet", "passport": "x"}))
+	w.OK(shopCall("PUT", "/users/me", w.Acme.User, `{"passwordConfirm":null,"password2":""}`))
 }

@@ -3,6 +3,7 @@ package functions_test
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 )
 
@@ -72,6 +73,7 @@ func TestContextRejectsWrongArguments(t *testing.T) {
 	for code, want := range map[string]string{
 		"signIn({username: 'lee', password: 'x'})":       "argument 1 of signIn()",
 		"signUp({username: 'a', password: 'x'}, true)":   "Invalid options",
+		"signUp({username: 'a', password: 12345678})":    "password of type string",
 		"changePassword('only the new one')":             "argument 2 of changePassword()",
 		"resetPassword('link', 'x', {keep: true})":       `Unknown option "keep"`,
 		"upgrade({email: 'a', password: 'x', name: ''})": `Unknown option "name"`,
@@ -92,4 +94,17 @@ func TestContextRejectsWrongArguments(t *testing.T) {
 	if calls := s.Queued(""); len(calls) > 0 {
 		t.Errorf("got the queued calls %+v, want none", calls)
 	}
+}
+
+func TestMutationGrantsNothingToAnUnprovenAddress(t *testing.T) {
+	s := resttest.NewShop(t, resttest.Actor)
+	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/config?allowDestructive=true&allowWidening=true", Token: s.Acme.Owner,
+		Body: `{"version":1,"access":"owner","collections":{"users":{"readOnly":["credit"]}}}`})
+	s.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + "/users", Body: apitest.Object{"username": "mal", "email": "boss@example.org", "password": apitest.Password}})
+	for _, method := range []string{"update", "upsert", "add"} {
+		code := "try { await c('users')." + method + "('boss@example.org', {credit: 5}) } catch (e) { return /not verified/.test(e.message) }"
+		s.Returns("true", s.Eval("write", code))
+	}
+	s.Returns("1", s.Eval("write", "return (await c('users').update('boss@example.org', {level: 1})).level"))
+	s.Returns("5", s.Eval("write", "return (await c('users').update('mal', {credit: 5})).credit"))
 }

@@ -217,6 +217,9 @@ func mergeOperation(c *Call, t command.Target, op *Operation) (p preparedOp, err
 	if err := requireObject(body); err != nil {
 		return p, err
 	}
+	if err := checkTrustedAddends(c, &t, op.Add); err != nil {
+		return p, err
+	}
 	if err := validateAddends(c, t, body, op.Add); err != nil {
 		return p, err
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
@@ -55,40 +54,70 @@ func (c *Call) CheckGrantee(v *storage.View, user entity.ID) error {
 	return nil
 }
 
-// CheckTrustedUpdate applies [Call.CheckGrantee] to a patch of a user that sets a property which
-// rules can trust. t is nil for an update by query, which must then not select by email at all.
-func (c *Call) CheckTrustedUpdate(doc *document.Document, t *command.Target) error {
-	byQuery := t == nil && slices.Contains(c.queriedProperties(), "email")
-	byName := t != nil && len(addressesIn(c.Req.Segments())) > 0
-	if !byQuery && !byName {
+// CheckTrustedUpdate calls [Call.CheckTrustedWrite] with the latest data, if the request may select
+// a user by an address.
+func (c *Call) CheckTrustedUpdate(t *command.Target, names []string) error {
+	if !c.selectsByAddress(t) {
 		return nil
 	}
-	isOwner, err := c.IsOwnerApplication()
-	if err != nil || !isOwner {
+	return c.ReadLatest(func(v *storage.View) error { return c.CheckTrustedWrite(v, t, names) })
+}
+
+// checkTrustedAddends is like [Call.CheckTrustedUpdate], for increments.
+func checkTrustedAddends(c *Call, t *command.Target, addends []command.Addend) error {
+	if len(addends) == 0 {
+		return nil
+	}
+	var names []string
+	for _, a := range addends {
+		names = append(names, a.Property)
+	}
+	return c.CheckTrustedUpdate(t, names)
+}
+
+// CheckTrustedWrite applies [Call.CheckGrantee] to an update of a user if one of the named
+// properties is protected. t is nil for an update by query, which must then not select by email.
+func (c *Call) CheckTrustedWrite(v *storage.View, t *command.Target, names []string) error {
+	if !c.selectsByAddress(t) {
+		return nil
+	}
+	app := c.Req.App.Number
+	defaults, _, err := tables.CollectionDefaults.In(app).Get(v)
+	if err != nil || defaults.IsZero() {
 		return err
 	}
-	return c.ReadLatest(func(v *storage.View) error {
-		settings, _, err := storage.SettingsByName(v, c.Req.App.Number, c.Type.Collection)
-		if err != nil {
-			return err
-		}
-		at := slices.IndexFunc(doc.Properties, func(p document.Property) bool {
-			name, _, _ := strings.Cut(casefold.String(p.Key), ".")
-			return model.IsTrusted(&settings.Model, name)
-		})
-		if at < 0 {
-			return nil
-		}
-		if byQuery {
-			const message = "cannot set the protected property %.100q by a query of email, because an address may be unverified; check each account and identify it by its UUID"
-			return fault.New(fault.IllegalArgument, message, doc.Properties[at].Key)
-		}
-		e, found, err := c.Find(v, t)
-		if err != nil || !found {
-			return err
-		}
-		return c.CheckGrantee(v, e.ID)
+	settings, _, err := storage.SettingsByName(v, app, c.Type.Collection)
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(names, func(name string) bool {
+		root, _, _ := strings.Cut(casefold.String(name), ".")
+		return model.IsTrusted(&settings.Model, root)
 	})
+	if at < 0 {
+		return nil
+	}
+	if t == nil {
+		const message = "cannot set the protected property %.100q by a query of email, because an address may be unverified; check each account and identify it by its UUID"
+		return fault.New(fault.IllegalArgument, message, names[at])
+	}
+	e, found, err := c.Find(v, t)
+	if err != nil || !found {
+		return err
+	}
+	return c.CheckGrantee(v, e.ID)
+}
+
+// selectsByAddress reports whether an update may select a user by an email address. t is nil for an
+// update by query.
+func (c *Call) selectsByAddress(t *command.Target) bool {
+	if c.Type.Grantee != schema.User {
+		return false
+	}
+	if t == nil {
+		return slices.Contains(c.queriedProperties(), "email")
+	}
+	return len(addressesIn(c.Req.Segments())) > 0
 }
 
 // addressesIn returns the names in path segments that could be email addresses.

@@ -108,6 +108,10 @@ function checkAccountCalls(app, { object, request, check }) {
     'an invitation or its link',
     (value) => typeof (value?.uuid ?? value) === 'string',
   )
+  const newUser = type(
+    'a user with a password of type string',
+    (value) => typeof value?.password === 'string',
+  )
   const secrets = { password: string, mfaCode: string }
   const proof = options(secrets)
 
@@ -118,7 +122,7 @@ function checkAccountCalls(app, { object, request, check }) {
     signInWithEmailCode: takes(string, string),
     signInWithProvider: takes(string, object),
     signInAnonymously: takes(),
-    signUp: takes(object, request),
+    signUp: takes(newUser, request),
     upgrade: takes(options({ email: string, password: string, username: string, profile: object })),
     changePassword: takes(string, string),
     requestPasswordReset: takes(string, optionalString),

@@ -122,6 +122,9 @@ func newUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, ite
 	if err := doc.RequireAll(c.Type); err != nil {
 		return err
 	}
+	if err := rejectStrayPassword(c, doc); err != nil {
+		return err
+	}
 	t, err := s.SignUpRulesOf(c.Req)
 	if err != nil {
 		return err
@@ -246,7 +249,14 @@ func updateUser(s *accounts.Accounts, c *entities.Call, doc *document.Document, 
 	if err := rejectSecretChange(s, c, doc, t); err != nil {
 		return err
 	}
-	if err := c.CheckTrustedUpdate(doc, t); err != nil {
+	if err := rejectStrayPassword(c, doc); err != nil {
+		return err
+	}
+	var names []string
+	for _, p := range doc.Properties {
+		names = append(names, p.Key)
+	}
+	if err := c.CheckTrustedUpdate(t, names); err != nil {
 		return err
 	}
 	stripStatusProperties(c, doc)
