@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -19,23 +20,29 @@ func TestEmbeddingFromAnotherModule(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	// Copying the requirements and checksums makes the build independent of the network.
-	for _, name := range []string{"go.mod", "go.sum", "example_test.go"} {
+	read := func(name string) string {
 		content, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if name == "go.mod" {
-			const module = "github.com/trellisdb/trellis"
-			_, requirements, _ := strings.Cut(string(content), "\n")
-			content = fmt.Appendf(nil, "module example.test/app\n%s\nrequire %s v0.0.0\nreplace %[2]s => %q\n", requirements, module, root)
-		}
-		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
+		return string(content)
+	}
+	if strings.Contains(read("go.mod"), "=>") {
+		t.Error("go.mod has a replace directive, which an importing module would ignore")
+	}
+	// Unlike a requirement, a workspace lets the build reuse the compiled packages of this module.
+	goLine := regexp.MustCompile(`(?m)^go .*\n`).FindString(read("go.mod"))
+	for name, content := range map[string]string{
+		"go.mod":          "module example.test/app\n" + goLine,
+		"go.work":         goLine + fmt.Sprintf("use .\nuse %q\n", root),
+		"example_test.go": read("example_test.go"),
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-v", "-vet=off", ".")
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOPROXY=off")
+	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: ExampleStart") {
 		t.Fatalf("go test: %v\n%s", err, out)
 	}
