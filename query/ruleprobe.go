@@ -1,7 +1,9 @@
 package query
 
 import (
+	"bytes"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -21,7 +23,7 @@ const (
 // reached their limit. A request with expansions checks many entities and runs many queries on one
 // view, and would otherwise repeat such a probe for each. It is safe for concurrent use.
 type costlyProbes struct {
-	reachedLimit atomic.Bool // see [ReachedLimit]
+	limited atomic.Uint64 // see [LimitedValuesOf]
 
 	mu struct {
 		sync.Mutex
@@ -54,9 +56,34 @@ func costlyProbesOf(v *storage.View) *costlyProbes {
 	return v.Memo(costlyMemoKey{}, new(costlyProbes)).(*costlyProbes)
 }
 
-// ReachedLimit reports whether a rule's subquery has reached its limit in a query or a lookup on v.
-// The rule may then have hidden an entity that returns when the inner collection shrinks.
-func ReachedLimit(v *storage.View) bool { return costlyProbesOf(v).reachedLimit.Load() }
+// LimitedValues is a Bloom filter of the values for which a rule's subquery has reached its limit.
+// It has the same meaning on every node. The zero value is empty.
+type LimitedValues uint64
+
+// limitedValue returns the filter that holds one value. It uses bytes that are random in a UUID.
+func limitedValue(id entity.ID) LimitedValues { return 1<<(id[14]%64) | 1<<(id[15]%64) }
+
+// LimitedValuesOf returns the values that have reached a limit in a query or a lookup on v. A rule
+// may then have hidden an entity that returns when fewer inner entities have such a value.
+func LimitedValuesOf(v *storage.View) LimitedValues {
+	return LimitedValues(costlyProbesOf(v).limited.Load())
+}
+
+// MayBeIn reports whether an entity may have one of the values, in any property.
+func (l LimitedValues) MayBeIn(e *entity.Entity) bool {
+	has := func(id entity.ID) bool { return l&limitedValue(id) == limitedValue(id) }
+	for text := range bytes.SplitSeq(e.JSON, []byte{'"'}) {
+		const uuidLength = 36
+		if len(text) != uuidLength {
+			continue
+		}
+		id, isID := entity.ParseID(string(text))
+		if isID && has(id) {
+			return true
+		}
+	}
+	return has(e.ID)
+}
 
 func (c *costlyProbes) get(key costlyKey) (probeResult, bool) {
 	c.mu.Lock()
@@ -101,10 +128,11 @@ func (c *probeCache) ruleProbe(source *rule.Source) func(*rule.Caller, *rule.Sub
 		}
 		effortBefore := source.Effort
 		found, err := limitedProbe(source, caller, n, value)
-		if errors.Is(err, rule.ErrProbeLimit) || errors.Is(err, work.ErrExceeded) {
-			c.costly.reachedLimit.Store(true)
+		if errors.Is(err, work.ErrExceeded) { // Any of the entity's other values may have used the work.
+			c.costly.limited.Store(math.MaxUint64)
 		}
 		if errors.Is(err, rule.ErrProbeLimit) {
+			c.costly.limited.Or(uint64(limitedValue(value)))
 			*c.reachedLimit = true
 			c.costly.put(key, probeResult{err: err, limited: true})
 		}

@@ -84,7 +84,7 @@ func (f *feed) encodeEach(b []byte, at *feedPosition) string {
 			b = append(b, f.hashes[i][:]...)
 		}
 	}
-	return strings.TrimSuffix(f.handlers.Engine.EncodeCursor(f.eachBinding(), b)+"."+at.cursor, ".")
+	return strings.TrimSuffix(f.handlers.Engine.EncodeCursor(f.eachBinding(), at.insertLimited(b))+"."+at.cursor, ".")
 }
 
 // decodeEach parses a position, which may have been issued for other queries. The queries that it
@@ -95,10 +95,10 @@ func (f *feed) decodeEach(text string) (at feedPosition, ok bool) {
 	if err != nil {
 		return at, false
 	}
+	b = at.decodeChange(b)
 	if len(b) < eachHeader || (len(b)-eachHeader)%len(queryHash{}) != 0 {
 		return at, false
 	}
-	at.decodeChange(b)
 	at.pending = f.plainQueries()
 	if b[12]&hasClock != 0 && len(b) > eachHeader {
 		b[12] &^= hasClock

@@ -91,6 +91,8 @@ type feed struct {
 	tail *tailer // set by acquireTailer
 
 	rebound bool // true if the fingerprint has changed since the last message
+	// owesEnd is true if the request's position is from a message with "more": true.
+	owesEnd bool
 
 	budget     *fairshare.ResourceBudget // pays for the current message; empty while the feed is idle
 	message    fairshare.Reservation     // part of budget that the worker charges
@@ -159,7 +161,10 @@ type feedPosition struct {
 	cursor      string   // cursor for the next page of the result being listed
 	pending     querySet // queries that must still be listed; used only if feed.resetsEach is true
 	clock       int64    // value of ${now} for which the client's results hold; 0 if it is irrelevant
-	limited     bool     // whether a subquery's limit may hide an entity from the client's results
+	// limited holds the values for which a subquery's limit may hide an entity from the client.
+	limited query.LimitedValues
+	// announcesMore is true if the message with this position had "more": true.
+	announcesMore bool
 }
 
 // positionAfter returns the position that follows all changes made by the log entry at index.
@@ -176,22 +181,54 @@ func (p *feedPosition) lastCompleteIndex() uint64 {
 	return p.Index
 }
 
-// appendChange appends the 12 bytes with which every encoded position starts.
+// These flags are set in the encoded log index of a position.
+const (
+	hasLimited    = 1 << 63 // [feedPosition.limited] follows the change number
+	announcesMore = 1 << 62 // see [feedPosition.announcesMore]
+)
+
+// changeLength is the length of an encoded log index and change number.
+const changeLength = 8 + 4
+
+// appendChange appends the log index with its flags, and the change number.
 func (p *feedPosition) appendChange(b []byte) []byte {
 	index := p.Index
-	if p.limited {
-		index |= limitedFlag
+	if p.limited != 0 {
+		index |= hasLimited
+	}
+	if p.announcesMore {
+		index |= announcesMore
 	}
 	b = binary.BigEndian.AppendUint64(b, index)
 	return binary.BigEndian.AppendUint32(b, p.Number)
 }
 
-// decodeChange is the inverse of [feedPosition.appendChange].
-func (p *feedPosition) decodeChange(b []byte) {
+// insertLimited completes an encoded position that starts with [feedPosition.appendChange].
+func (p *feedPosition) insertLimited(b []byte) []byte {
+	if p.limited == 0 {
+		return b
+	}
+	return slices.Insert(b, changeLength, binary.BigEndian.AppendUint64(nil, uint64(p.limited))...)
+}
+
+// decodeChange decodes the parts that [feedPosition.appendChange] and [feedPosition.insertLimited]
+// have added, and returns b without the latter. It returns nil if b is too short.
+func (p *feedPosition) decodeChange(b []byte) []byte {
+	if len(b) < changeLength {
+		return nil
+	}
 	index := binary.BigEndian.Uint64(b)
-	p.Index = index &^ limitedFlag
+	p.Index = index &^ (hasLimited | announcesMore)
 	p.Number = binary.BigEndian.Uint32(b[8:])
-	p.limited = index&limitedFlag != 0
+	p.announcesMore = index&announcesMore != 0
+	if index&hasLimited == 0 {
+		return b
+	}
+	if len(b) < changeLength+8 {
+		return nil
+	}
+	p.limited = query.LimitedValues(binary.BigEndian.Uint64(b[changeLength:]))
+	return slices.Delete(b, changeLength, changeLength+8)
 }
 
 // newFeed creates a feed from a request and checks the caller's permissions. It does not reserve
@@ -527,9 +564,9 @@ func (f *feed) encodePosition(at *feedPosition) string {
 		b = binary.BigEndian.AppendUint64(b, uint64(at.clock))
 	}
 	if !at.listing {
-		return f.handlers.Engine.EncodeCursor(f.fingerprint[:], b)
+		return f.handlers.Engine.EncodeCursor(f.fingerprint[:], at.insertLimited(b))
 	}
-	return f.handlers.Engine.EncodeCursor(f.fingerprint[:], append(b, byte(at.queryIndex))) + "." + at.cursor
+	return f.handlers.Engine.EncodeCursor(f.fingerprint[:], append(at.insertLimited(b), byte(at.queryIndex))) + "." + at.cursor
 }
 
 // decodePosition parses a position string. It returns false if the string is invalid or was issued
@@ -541,6 +578,7 @@ func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 		legacy := f.computeFingerprint((*query.Scope).LegacyFingerprint)
 		b, err = f.handlers.Engine.DecodeCursor(legacy[:], text)
 	}
+	b = at.decodeChange(b)
 	if len(b) >= 20 {
 		at.clock = int64(binary.BigEndian.Uint64(b[12:]))
 		b = slices.Delete(b, 12, 20)
@@ -551,7 +589,6 @@ func (f *feed) decodePosition(text string) (at feedPosition, ok bool) {
 	if len(b) < 12 || listing != (len(b) == 13) {
 		return at, false
 	}
-	at.decodeChange(b)
 	if listing {
 		at.listing = true
 		at.queryIndex = int(b[12])

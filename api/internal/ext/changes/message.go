@@ -60,6 +60,7 @@ type encoding struct {
 // through receives the whole message again. Encoding is deferred until first use, and f must not
 // change before then.
 func (f *feed) newMessage(at feedPosition, reset, more bool, parts ...*changeSet) *message {
+	at.announcesMore = more
 	m := &message{at: at, reset: reset, more: more}
 	for _, p := range parts {
 		m.changeCount += p.count()
@@ -390,6 +391,9 @@ func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*messag
 	if err != nil {
 		return nil, err
 	}
+	if f.since != "" {
+		f.owesEnd = d.at.announcesMore
+	}
 	if d.at.listing {
 		if err := f.addListing(w, v, applied, d); err != nil {
 			return nil, err
@@ -401,7 +405,7 @@ func (f *feed) buildMessage(w *worker, v *storage.View, applied uint64) (*messag
 		}
 	}
 	d.at.clock = v.Now()
-	f.recordLimit(v, &d.at)
+	f.recordLimits(v, &d.at)
 	reset := d.reason != noReset && !f.resetsEach()
 	var m *message
 	if f.results.queries != 0 {

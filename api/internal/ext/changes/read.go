@@ -154,7 +154,7 @@ func (f *feed) pollExpansions(w *worker, v *storage.View, applied uint64) (*mess
 	m := f.newMessage(positionAfter(applied), reset, false, p)
 	f.since = m.encoded().position
 	f.watches = f.watches.with(r.reads)
-	f.recordLimit(v, &feedPosition{}) // The position is bound to the result, so it needs no mark.
+	f.recordLimits(v, &feedPosition{}) // The position is bound to the result, so it needs none.
 	f.readsSize = r.readsSize
 	return m, nil
 }

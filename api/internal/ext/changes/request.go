@@ -41,7 +41,7 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if wait > 0 && m.isEmpty() {
+	if wait > 0 && f.mayWithhold(m) {
 		m, err = f.longPoll(c.Req, time.Duration(wait)*time.Second, m)
 		if err != nil {
 			return nil, err
@@ -105,6 +105,12 @@ func (f *feed) acquireSlot(req *wire.Request) (free func(), err error) {
 // isEmpty reports whether the message contains neither changes nor a reset.
 func (m *message) isEmpty() bool { return m.changeCount == 0 && !m.reset }
 
+// mayWithhold reports whether a long poll may wait instead of returning a message.
+func (f *feed) mayWithhold(m *message) bool {
+	completesResult := f.owesEnd && !m.more
+	return m.isEmpty() && !completesResult
+}
+
 // longPoll waits for the next nonempty message. If the timeout expires first, it returns the most
 // recent empty message.
 func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*message, error) {
@@ -125,7 +131,7 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	ctx := entity.WithFreshness(req.Context(), entity.Freshness{Stale: true})
-	for expired := false; m.isEmpty() && !expired; {
+	for expired := false; f.mayWithhold(m) && !expired; {
 		f.releaseMessage()
 		if !m.more && t.join(f, false) {
 			select {

@@ -94,7 +94,7 @@ type update struct {
 	watches  *watchSet // value of feed.watches for the feeds that have sent the update
 	// resultsLimited is like [feedPosition.limited], for the results. limited also covers the other
 	// queries.
-	resultsLimited, limited bool
+	resultsLimited, limited query.LimitedValues
 
 	// message is the message for feeds that have sent base; it is nil until first needed.
 	message *message
@@ -333,11 +333,9 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		}
 		u.watches = u.watches.with(u.results[i].reads)
 	}
-	u.resultsLimited = u.resultsLimited || query.ReachedLimit(v)
-	if u.resultsLimited {
-		u.limited = true
-		u.watches = u.watches.withLimitWatches()
-	}
+	u.resultsLimited |= query.LimitedValuesOf(v)
+	u.limited |= u.resultsLimited
+	u.watches = u.watches.with(u.watches.limitWatches(u.resultsLimited))
 	return nil
 }
 
@@ -364,16 +362,15 @@ func (f *feed) applyJournals(w *worker, v *storage.View, floors []uint64, u *upd
 	if u.outdated, err = f.affectedQueries(w, v, reads, since, nil); err != nil {
 		return err
 	}
-	if shared.last.resultsLimited {
-		mayLeave, err := f.mayLeaveLimit(w, v, shared.last.watches, after)
-		if err != nil {
-			return err
-		}
-		u.resultsLimited = !mayLeave
-		if mayLeave {
-			changed = f.results.queries
-			u.outdated = f.results.queries
-		}
+	mayLeave, err := f.mayLeaveLimit(w, v, shared.last.watches.limitWatches(shared.last.resultsLimited), after)
+	if err != nil {
+		return err
+	}
+	if mayLeave {
+		changed = f.results.queries
+		u.outdated = f.results.queries
+	} else {
+		u.resultsLimited = shared.last.resultsLimited
 	}
 	if err := f.admitRuns(u.outdated); err != nil {
 		return err

@@ -42,11 +42,10 @@ type watch struct {
 	scope      *query.Scope // nil for an entry of a read set
 	dependency int          // index in the dependencies of scope, or ownEntities
 
-	times     []query.TimePath // paths that are compared with ${now}
-	timeOnly  bool             // whether other watches cover the writes
-	referrers *query.Referrers // see [query.Dependency.Referrers]
-	// anyReplacement makes every update and deletion affect the watch; see [watchSet.limitWatches].
-	anyReplacement bool
+	times     []query.TimePath    // paths that are compared with ${now}
+	timeOnly  bool                // whether other watches cover the writes
+	referrers *query.Referrers    // see [query.Dependency.Referrers]
+	limited   query.LimitedValues // set only by [watchSet.limitWatches]
 }
 
 // ownEntities marks the watch for the entities that a scope itself selects.
@@ -127,8 +126,8 @@ func (x *watch) matchesAny(versions ...*entity.Entity) (matches bool, err error)
 // affectedBy reports whether the result can depend on the difference between a replaced version of
 // an entity and its version in v. A nil version means that the entity does not exist.
 func (x *watch) affectedBy(w *worker, v *storage.View, former, current *entity.Entity) (bool, error) {
-	if x.anyReplacement {
-		return former != nil, nil
+	if x.limited != 0 {
+		return former != nil && x.limited.MayBeIn(former), nil
 	}
 	var values [2]string
 	var bound *query.Scope
@@ -331,15 +330,13 @@ func (f *feed) changedSubqueries(w *worker, v *storage.View, queries querySet, d
 	if len(list) > 0 {
 		d.checkedFrom = checkedFrom
 	}
-	if d.at.limited {
-		mayLeave, err := f.mayLeaveLimit(w, v, f.watches, checkedFrom)
-		if err != nil {
-			return 0, err
-		}
-		if mayLeave {
-			d.at.limited = false
-			return queries, nil
-		}
+	mayLeave, err := f.mayLeaveLimit(w, v, f.watches.limitWatches(d.at.limited), checkedFrom)
+	if err != nil {
+		return 0, err
+	}
+	if mayLeave {
+		d.at.limited = 0
+		return queries, nil
 	}
 	changed, err := f.affectedQueries(w, v, list, scanStart{index: d.checkedFrom, received: d.at.lastCompleteIndex(), clock: d.at.clock}, nil)
 	if err != nil {

@@ -9,8 +9,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/ext/changes"
 	"github.com/trellisdb/trellis/api/internal/resttest"
 	"github.com/trellisdb/trellis/internal/testutil/waittest"
 	"github.com/trellisdb/trellis/query/rule"
@@ -74,7 +76,9 @@ func TestLiveQueryFollowsEntityWhoseSubqueryReachesItsLimit(t *testing.T) {
 	for collection, text := range rules {
 		admin.OK("PUT", "/"+collection+"/_settings", `{"rules":{"read":"`+text+`"}}`)
 	}
-	flooded := resttest.UUIDOf(admin, "POST", "/docs", `{"name":"flooded"}`)
+	// These UUIDs have different bits in a query.LimitedValues.
+	const flooded, other = "7d444840-9dc0-41d1-b245-5ffdce740102", "7d444840-9dc0-41d1-b245-5ffdce740304"
+	admin.OK("PUT", "/docs/"+flooded, `{"name":"flooded"}`)
 	admin.OK("POST", "/pages", fmt.Sprintf(`{"name":"flooded","doc":%q}`, flooded))
 	admin.OK("POST", "/votes", fmt.Sprintf(`{"doc":%q,"score":9}`, flooded))
 	var clients []*resttest.LiveClient
@@ -104,8 +108,15 @@ func TestLiveQueryFollowsEntityWhoseSubqueryReachesItsLimit(t *testing.T) {
 
 	// These votes satisfy neither subquery, but their deletion ends the limit.
 	admin.OK("POST", "/pages", fmt.Sprintf(`{"name":"flooded","doc":%q}`, flooded))
+	admin.OK("PUT", "/votes/"+other, `{"score":1}`)
 	for _, c := range clients {
 		c.CatchUp()
+		resets := c.Resets
+		admin.OK("PUT", "/votes/"+other, fmt.Sprintf(`{"n":%d}`, c.MessageCount))
+		c.CatchUp()
+		if c.Resets != resets {
+			t.Errorf("%s was reset by a vote that has not reached the limit", c.Path)
+		}
 	}
 	admin.OK("DELETE", "/votes?ql=score=1&limit=5", "")
 	for _, c := range clients {
@@ -204,5 +215,22 @@ func TestRuleCannotUsePropertyThatSchemaForbids(t *testing.T) {
 	app.OK("POST", "/notes", `{"status":"draft"}`)
 	if got := app.SignUp("ana").OK("GET", "/notes", "").Entities(); len(got) != 1 {
 		t.Errorf("the stored rule admits %v, want the note", got)
+	}
+}
+
+func TestLongPollCompletesAListingImmediately(t *testing.T) {
+	admin, _ := newSignedIn(t)
+	createCopies(admin, "/docs", changes.MaxMessageChanges+1, `{"n":1}`)
+	c := resttest.Follow(admin, "docs", "select *")
+	c.Poll(0)
+	admin.OK("POST", "/others", `{"n":1}`)
+	if !c.Poll(0).More {
+		t.Fatal("the last page does not announce the later write")
+	}
+	// A request that waited would return this entity.
+	late := time.AfterFunc(30*time.Second, func() { _, _ = admin.Do("POST", admin.App+"/docs", admin.Token, `{"n":2}`) })
+	defer late.Stop()
+	if m := c.Poll(60); m.More || len(m.Changes) > 0 {
+		t.Errorf("got %+v, want an empty message that completes the result", m)
 	}
 }
