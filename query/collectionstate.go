@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 
+	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/query/internal/rankset"
 	"github.com/trellisdb/trellis/query/model"
@@ -225,6 +226,10 @@ func (s *search) checkQuery(p *collectionState) error {
 	place := model.InQuery
 	if s.req.Edges != nil && s.req.Edges.Only == 0 {
 		place = model.InMixedQuery
+		fixed, _ := ql.Fixed(q.Where, "type").(*ql.Compare)
+		if fixed != nil && !casefold.Equal(fixed.Value.String, p.from.Type) {
+			return nil // No entity of the collection can match.
+		}
 	}
 	return model.Check(place, q, settings, p.from.Properties)
 }

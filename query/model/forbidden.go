@@ -48,13 +48,22 @@ func rejectForbidden(paths []string, columns []ql.Column, s *entity.Settings, ty
 // rejectForbiddenNegations is like [rejectForbidden], for the paths of the tests that an entity
 // passes by lacking the property.
 func rejectForbiddenNegations(condition ql.Node, s *entity.Settings, types PropertyTypes) error {
+	if s.Schema == "" {
+		return nil
+	}
 	var paths []string
-	ql.MapTests(condition, true, func(n ql.Node, positive bool) ql.Node {
+	rest := ql.MapTests(condition, true, func(n ql.Node, positive bool) ql.Node {
+		_, isComparison := n.(*ql.Compare)
 		if !positive {
 			paths = ql.AppendProperties(paths, n)
+		} else if isComparison && rejectForbidden(ql.AppendProperties(nil, n), nil, s, types) != nil {
+			return &ql.Truth{}
 		}
 		return n
 	})
+	if truth, isConstant := rest.(*ql.Truth); isConstant && !truth.Value {
+		return nil // The condition is meant for another collection.
+	}
 	f := fault.ClientError(rejectForbidden(paths, nil, s, types))
 	if f != nil {
 		return fault.New(f.Code, "%s; to select one type of entity, end the path with its collection", f.Message)

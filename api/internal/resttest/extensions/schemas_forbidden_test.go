@@ -53,6 +53,8 @@ func TestQueryRejectsPropertyThatSchemaForbids(t *testing.T) {
 	}
 	wantSelected(r, "GET", "/orders?ql=not stauts = 'x'", "", "o")
 	wantSelected(r, "GET", has+"?strict=true&ql=status = 'open'", "", "o")
+	wantSelected(r, "GET", has+"?ql=type = 'order' and status != 'x'", "", "o")
+	wantSelected(r, "GET", has+"?ql=status = 'open' and status != 'x'", "", "o")
 	wantSelected(r, "GET", "/tags?ql=x1 != 1", "", "")
 	wantSelected(r, "GET", "/users?ql=search('x', username, email, name) and disabled != true", "", "")
 }
