@@ -94,6 +94,8 @@ type AccessReport struct {
 	// Unverified describes each collection whose access can change, but was not fully evaluated.
 	Unverified []string
 	Warnings   []string
+	// Empty lists the collections whose changed rules have no row, because they have no entities.
+	Empty []string
 
 	closed []closedCollection
 }

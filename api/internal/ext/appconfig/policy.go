@@ -54,6 +54,11 @@ func (r *reporter) loadPolicies() error {
 		}
 		next := schema.Changed(stored, change)
 		next.Times = nextTimes(&stored, change)
+		sameText := func(a, b entity.RowRule) bool { return a.Text == b.Text }
+		keepsAccess := slices.EqualFunc(stored.Rules[:], next.Rules[:], sameText) && stored.Model.GuestRead == next.Model.GuestRead
+		if !keepsAccess && r.counts[name] == 0 {
+			r.report.Empty = append(r.report.Empty, name)
+		}
 		r.next.changed[name] = &next
 		r.next.stale[name] = true
 		for _, d := range stored.Dependents {

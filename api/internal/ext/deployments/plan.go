@@ -149,6 +149,9 @@ func (p *plan) reviewAccess(change *appconfig.AccessChange) error {
 	}
 	p.result.Access = report.Rows
 	p.unverified = report.Unverified
+	if !p.allowWidening { // Entities that arrive during a build must not be exposed without consent.
+		p.op.Empty = slices.Concat(p.op.Empty, report.Empty)
+	}
 	p.result.Warnings = append(p.result.Warnings, report.Warnings...)
 	p.result.Changes = report.MarkClosed(p.result.Changes)
 	p.result.Changes, err = p.service.Config.MarkTrustedValues(p.req, p.app, change.Collections, p.result.Changes)

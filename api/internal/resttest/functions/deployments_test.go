@@ -152,6 +152,20 @@ func TestChangeThatBecomesDestructiveFails(t *testing.T) {
 	}
 }
 
+func TestAccessThatWidensDuringBuildNeedsConsent(t *testing.T) {
+	for query, state := range map[string]string{"allowDestructive=true": "failed", "allowWidening=true&allowDestructive=true": "active"} {
+		t.Run(state, func(t *testing.T) {
+			s, awaitBuilt, release := newHeldShop(t)
+			s.AsAdmin("PUT", "/cards/_settings", `{"rules": {"read": "owner = ${user}"}}`)
+			s.OK(s.Deploys(query, `{"cards": {"rules": {"read": "pin > 0"}}, "cubes": {"unique": [["slug"]]}}`, ""))
+			awaitBuilt()
+			s.AsAdmin("POST", "/cards", `{"pin": 1234}`)
+			release()
+			s.AwaitDeployment(state)
+		})
+	}
+}
+
 func TestCancelAndDryRun(t *testing.T) {
 	s, awaitBuilt, release := newHeldShop(t)
 	const key = `{"cubes": {"unique": [["slug"]]}}`
