@@ -1233,7 +1233,8 @@ var Collection = class extends Query {
       const original = { ...entity };
       const body = entityBody(await changes(entity), original);
       try {
-        return await this.put(original, body, headers, options);
+        const isAddress = this.name === "users" && typeof id === "string" && id.includes("@");
+        return await this.put(isAddress ? id : original, body, headers, options);
       } catch (error) {
         if (error.code !== "precondition_failed") throw error;
       }

@@ -546,7 +546,9 @@ export class Collection<T extends object = Properties> extends Query<T> {
       const original = { ...entity } // The function may modify its argument.
       const body = entityBody(await changes(entity), original)
       try {
-        return await this.put(original, body, headers, options)
+        // The server checks whether an email address is verified only if the path has it.
+        const isAddress = this.name === 'users' && typeof id === 'string' && id.includes('@')
+        return await this.put(isAddress ? id : original, body, headers, options)
       } catch (error) {
         if ((error as NotFoundError).code !== 'precondition_failed') throw error
       }

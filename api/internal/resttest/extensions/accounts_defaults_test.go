@@ -242,6 +242,7 @@ func TestUnprovenAddressReceivesNoGrant(t *testing.T) {
 		shopCall("POST", "/users;ql=username='boss@example.org'/roles/admin", admin, nil),
 		shopCall("PUT", "/users/ana@example.org", admin, plan),
 		shopCall("PUT", "/users?ql=email='a*'", admin, plan),
+		shopCall("PUT", "/users?ql=username='boss@example.org'", admin, plan),
 		shopCall("POST", "/_batch", admin, `{"operations":[{"method":"PUT","path":"/users/ana@example.org","add":{"plan":1}}]}`),
 	} {
 		if got := w.Rejected(resttest.IllegalArgument, c); !strings.Contains(got.Text, "by its UUID") {
@@ -306,4 +307,16 @@ func TestPasswordIsNeverAnOrdinaryProperty(t *testing.T) {
 	}
 	w.OK(shopCall("POST", "/users", "", apitest.Object{"username": "ana", "password": apitest.Password, "passwordHint": "pet", "passport": "x"}))
 	w.OK(shopCall("PUT", "/users/me", w.Acme.User, `{"passwordConfirm":null,"password2":""}`))
+}
+
+func TestAdministratorsActorIsNotASquatter(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	signUpInShop(w, "", "ana")
+	for _, actor := range []string{`{"email":"ana@example.org"}`, `{"username":"bot","email":"lee@example.org"}`} {
+		posted := w.OK(shopCall("POST", "/activities", w.Acme.Owner, `{"verb":"post","actor":`+actor+`}`))
+		if id := posted.Get("entities", 0, "actor", "uuid"); id != nil {
+			t.Errorf("%s got the UUID %v", actor, id)
+		}
+	}
 }

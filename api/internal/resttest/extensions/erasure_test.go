@@ -137,6 +137,7 @@ func TestDeletedUserLeavesNoProfileThatWasSentWithoutUUID(t *testing.T) {
 			s.OK(apitest.Call{Method: "POST", Path: resttest.ShopPath + path, Token: s.LeeToken, Body: `{"verb":"post","actor":` + actor + `}`})
 		}
 	}
+	s.AsAdmin("PUT", "/users/lee", `{"proven":true}`)
 	for _, path := range []string{"/activities", "/groups/club/activities", "/groups/club/feed"} {
 		for _, actor := range []string{`{"username":"LEE"}`, `{"email":"lee@example.org","displayName":"Lee"}`} {
 			s.AsAdmin("POST", path, `{"verb":"post","actor":`+actor+`}`)

@@ -105,6 +105,10 @@ func TestMutationGrantsNothingToAnUnprovenAddress(t *testing.T) {
 		code := "try { await c('users')." + method + "('boss@example.org', {credit: 5}) } catch (e) { return /not verified/.test(e.message) }"
 		s.Returns("true", s.Eval("write", code))
 	}
+	for _, function := range []string{"write", "act"} {
+		code := "try { await c('users').update('boss@example.org', () => ({credit: 5})) } catch (e) { return /not verified/.test(e.message) }"
+		s.Returns("true", s.Eval(function, code))
+	}
 	s.Returns("1", s.Eval("write", "return (await c('users').update('boss@example.org', {level: 1})).level"))
 	s.Returns("5", s.Eval("write", "return (await c('users').update('mal', {credit: 5})).credit"))
 }

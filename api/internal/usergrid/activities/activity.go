@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -86,7 +87,7 @@ func identifyActor(doc *document.Document, caller *auth.Principal) {
 }
 
 // identifyNamedActor is like [identifyActor], for an administrator who posts on behalf of the user
-// that the actor names.
+// that the actor names. Anyone can sign up with an address, so an unproven one names no user.
 func identifyNamedActor(c *entities.Call, doc *document.Document) error {
 	if !doc.Has("actor") {
 		return nil
@@ -95,21 +96,30 @@ func identifyNamedActor(c *entities.Call, doc *document.Document) error {
 	if _, hasID := jsontext.Find(actor, "uuid"); hasID {
 		return nil
 	}
-	var aliases []command.Alias
-	for _, property := range []string{"username", "email"} {
-		name, _ := jsontext.FindText(actor, property)
-		if name != "" {
-			aliases = append(aliases, command.Alias{Property: property, Value: name})
-		}
+	alias := command.Alias{Property: "username"}
+	alias.Value, _ = jsontext.FindText(actor, alias.Property)
+	if alias.Value == "" {
+		alias.Property = "email"
+		alias.Value, _ = jsontext.FindText(actor, alias.Property)
 	}
-	if aliases == nil {
+	if alias.Value == "" {
 		return nil
 	}
-	user, found, err := c.ForType(schema.User.Type()).Lookup(&command.Target{Aliases: aliases})
-	if found {
-		doc.SetAs("actor", setDefaultString(actor, "uuid", user.ID.String()))
-	}
-	return err
+	return c.Read(func(v *storage.View) error {
+		user, found, err := c.ForType(schema.User.Type()).Find(v, &command.Target{Aliases: []command.Alias{alias}})
+		if err != nil || !found {
+			return err
+		}
+		state, err := stored.Load(v, c.Req.App.Number, &user)
+		if err != nil {
+			return err
+		}
+		isUnproven := account.IsAddress(alias.Value) && state.Releases(alias.Value)
+		if !isUnproven {
+			doc.SetAs("actor", setDefaultString(actor, "uuid", user.ID.String()))
+		}
+		return nil
+	})
 }
 
 // checkActor rejects an actor whose UUID is not that of the publishing user, which is zero for a

@@ -76,7 +76,7 @@ func checkTrustedAddends(c *Call, t *command.Target, addends []command.Addend) e
 }
 
 // CheckTrustedWrite applies [Call.CheckGrantee] to an update of a user if one of the named
-// properties is protected. t is nil for an update by query, which must then not select by email.
+// properties is protected. t is nil for an update by query, which must not select by address.
 func (c *Call) CheckTrustedWrite(v *storage.View, t *command.Target, names []string) error {
 	if !c.selectsByAddress(t) {
 		return nil
@@ -98,7 +98,7 @@ func (c *Call) CheckTrustedWrite(v *storage.View, t *command.Target, names []str
 		return nil
 	}
 	if t == nil {
-		const message = "cannot set the protected property %.100q by a query of email, because an address may be unverified; check each account and identify it by its UUID"
+		const message = "cannot set the protected property %.100q by a query of an email address, because it may be unverified; check each account and identify it by its UUID"
 		return fault.New(fault.IllegalArgument, message, names[at])
 	}
 	e, found, err := c.Find(v, t)
@@ -115,7 +115,9 @@ func (c *Call) selectsByAddress(t *command.Target) bool {
 		return false
 	}
 	if t == nil {
-		return slices.Contains(c.queriedProperties(), "email")
+		queried := c.queriedProperties()
+		hasAddress := strings.Contains(c.Params().Text(), "@")
+		return slices.Contains(queried, "email") || (hasAddress && slices.Contains(queried, "username"))
 	}
 	return len(addressesIn(c.Req.Segments())) > 0
 }

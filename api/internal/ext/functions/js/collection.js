@@ -169,13 +169,18 @@ class Collection extends Query {
 
   async update(id, changes, options) {
     noOptions(options)
+    // The host checks whether an email address is verified only if it receives the address.
+    const address = this.name === 'users' && typeof id === 'string' && id.includes('@') && id
     if (typeof changes === 'function') {
       const entity = this.#send('read', id, { source: 'entity' })
       if (!entity) throw new Error(`Entity "${idOf(id)}" not found in collection ${this.name}`)
       id = { ...entity } // The function may modify its argument.
       changes = await changes(entity)
     }
-    return this.#send('update', id, { body: entityBody(changes, id), system: systemOf(changes) })
+    return this.#send('update', address || id, {
+      body: entityBody(changes, id),
+      system: systemOf(changes),
+    })
   }
 
   async upsert(id, properties, options) {
