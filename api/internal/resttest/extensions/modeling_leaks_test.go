@@ -89,7 +89,7 @@ func TestConstraintsCannotBeProbedOrBypassed(t *testing.T) {
 	app.Fails("PUT", "/tasks/_settings", `{"uniqueName":false,"unique":[["owner","name"]],"references":{"owner":{"collection":"users","onDelete":"clear"}}}`, 400, "illegal_argument")
 	app.Fails("PUT", "/tasks/_settings", `{"rules":{"read":"false"},"Rules":{"read":"true"}}`, 400, "illegal_argument")
 
-	app.OK("PUT", "/tasks/_settings", `{"schema":{"additionalProperties":false}}`)
+	app.OK("PUT", "/tasks/_settings", `{"schema":{"additionalProperties":false,"properties":{"team":{},"assignee":{}}}}`)
 	eve.OK("POST", "/tasks", `{"source":"app"}`)
 	eve.Fails("POST", "/tasks", `{"owner.x":1}`, 400, "illegal_argument")
 	eve.Fails("POST", "/tasks", `{"source.x":1}`, 400, "illegal_argument")
