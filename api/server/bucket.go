@@ -88,7 +88,7 @@ func (b *guardedBucket) StartUpload(ctx context.Context, key string) (string, er
 }
 
 // PutPart implements [Objects].
-func (b *guardedBucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (objects.Part, error) {
+func (b *guardedBucket) PutPart(ctx context.Context, key, upload string, number int, r io.ReaderAt, size int64) (objects.Part, error) {
 	if b.isProtected(key) {
 		return objects.Part{}, errProtected(key)
 	}

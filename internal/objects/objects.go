@@ -3,7 +3,9 @@ package objects
 import (
 	"bytes"
 	"context"
+	"crypto/md5" // #nosec G501 -- S3 specifies this checksum
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -164,12 +166,13 @@ var errRedirected = errors.New("object store responded with a redirect; check th
 func (b *Bucket) Close() { b.transport.CloseIdleConnections() }
 
 // Put stores the contents of r under key, replacing any existing object. The size is in bytes, or
-// -1 if unknown.
+// -1 if unknown. Like all uploads, it sends Content-MD5, which a bucket with Object Lock requires.
 func (b *Bucket) Put(ctx context.Context, key string, r io.Reader, size int64) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	_, err := core(b).Client.PutObject(ctx, b.name, key, r, size, minio.PutObjectOptions{PartSize: PutPartSize, NumThreads: 1})
+	options := minio.PutObjectOptions{PartSize: PutPartSize, NumThreads: 1, SendContentMd5: true}
+	_, err := core(b).Client.PutObject(ctx, b.name, key, r, size, options)
 	return b.classify(ctx, "put", key, err)
 }
 
@@ -178,7 +181,8 @@ func (b *Bucket) PutBytes(ctx context.Context, key string, data []byte) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	_, err := core(b).Client.PutObject(ctx, b.name, key, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{DisableMultipart: true})
+	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true}
+	_, err := core(b).Client.PutObject(ctx, b.name, key, bytes.NewReader(data), int64(len(data)), options)
 	return b.classify(ctx, "put", key, err)
 }
 
@@ -304,8 +308,13 @@ func (b *Bucket) StartUpload(ctx context.Context, key string) (upload string, er
 // PutPart uploads one part, replacing any part with the same number. Parts are numbered from 1 to
 // [MaxParts], and all except the last must have at least [MinPart] bytes. It returns an
 // EntityNotFound error if the upload no longer exists.
-func (b *Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (Part, error) {
-	part, err := core(b).PutObjectPart(ctx, b.name, key, upload, number, r, size, minio.PutObjectPartOptions{})
+func (b *Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.ReaderAt, size int64) (Part, error) {
+	hash := md5.New() // #nosec G401 -- S3 specifies this checksum
+	if _, err := io.Copy(hash, io.NewSectionReader(r, 0, size)); err != nil {
+		return Part{}, fmt.Errorf("read part %d of object %q: %w", number, key, err)
+	}
+	options := minio.PutObjectPartOptions{Md5Base64: base64.StdEncoding.EncodeToString(hash.Sum(nil))}
+	part, err := core(b).PutObjectPart(ctx, b.name, key, upload, number, io.NewSectionReader(r, 0, size), size, options)
 	if err != nil {
 		return Part{}, b.classify(ctx, "upload part of", key, err)
 	}

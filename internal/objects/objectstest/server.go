@@ -68,6 +68,9 @@ func Start(tb testing.TB, bucket string) *Server {
 			s.rejected.Add(1)
 			w.WriteHeader(http.StatusForbidden)
 			_, _ = io.WriteString(w, `<Error><Code>SignatureDoesNotMatch</Code></Error>`)
+		case lacksChecksum(r):
+			w.WriteHeader(http.StatusBadRequest)
+			_, _ = io.WriteString(w, `<Error><Code>InvalidRequest</Code><Message>missing Content-MD5</Message></Error>`)
 		case unchunk(r) != nil:
 			w.WriteHeader(http.StatusBadRequest)
 		default:
@@ -77,6 +80,13 @@ func Start(tb testing.TB, bucket string) *Server {
 	tb.Cleanup(server.Close)
 	s.URL = server.URL
 	return s
+}
+
+// lacksChecksum reports whether a bucket with a retention period would reject an upload; see
+// https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObject.html.
+func lacksChecksum(r *http.Request) bool {
+	isUpload := r.Method == http.MethodPut && r.Header.Get("X-Amz-Copy-Source") == ""
+	return isUpload && r.Header.Get("Content-MD5") == ""
 }
 
 // Config returns a client configuration for a bucket on the server.

@@ -193,7 +193,7 @@ func (c *call) putPart(file *assets.File) (string, error) {
 	u := &c.upload
 	ctx, cancel := c.objectContext(file.Size)
 	defer cancel()
-	part, err := c.objects.PutPart(ctx, u.Object, u.Multipart, int(u.Parts)+1, io.NewSectionReader(file, 0, file.Size), file.Size)
+	part, err := c.objects.PutPart(ctx, u.Object, u.Multipart, int(u.Parts)+1, file, file.Size)
 	if fault.Is(err, fault.EntityNotFound) {
 		return "", c.discard()
 	}

@@ -42,7 +42,7 @@ type Objects interface {
 	Stat(ctx context.Context, key string) (objects.Object, error)
 	Delete(ctx context.Context, key string) error
 	StartUpload(ctx context.Context, key string) (string, error)
-	PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (objects.Part, error)
+	PutPart(ctx context.Context, key, upload string, number int, r io.ReaderAt, size int64) (objects.Part, error)
 	CompleteUpload(ctx context.Context, key, upload string, parts []objects.Part) error
 }
 

@@ -166,7 +166,7 @@ func (b crashingBucket) StartUpload(ctx context.Context, key string) (id string,
 	return id, err
 }
 
-func (b crashingBucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (p objects.Part, err error) {
+func (b crashingBucket) PutPart(ctx context.Context, key, upload string, number int, r io.ReaderAt, size int64) (p objects.Part, err error) {
 	err = b.around(func() error { p, err = b.Objects.PutPart(ctx, key, upload, number, r, size); return err })
 	return p, err
 }

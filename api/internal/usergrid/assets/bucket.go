@@ -73,7 +73,7 @@ func (b Bucket) StartUpload(ctx context.Context, key string) (string, error) {
 }
 
 // PutPart calls [objects.Bucket.PutPart].
-func (b Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.Reader, size int64) (objects.Part, error) {
+func (b Bucket) PutPart(ctx context.Context, key, upload string, number int, r io.ReaderAt, size int64) (objects.Part, error) {
 	part, err := b.Client.PutPart(ctx, key, upload, number, r, size)
 	return part, bucketError(err)
 }
