@@ -40,10 +40,11 @@ func Start(t *testing.T, extra ...chromedp.ExecAllocatorOption) context.Context 
 	return ctx
 }
 
-// executable returns the path of an installed Chromium or Chrome binary.
+// executable returns the path of an installed Chromium or Chrome binary. It prefers Chrome, because
+// AppArmor on Ubuntu 24.04 denies Chromium its sandbox.
 func executable(t *testing.T) string {
 	t.Helper()
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome", "google-chrome-stable"} {
+	for _, name := range []string{"google-chrome", "google-chrome-stable", "chromium", "chromium-browser"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
 		}

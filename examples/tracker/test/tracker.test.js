@@ -99,7 +99,7 @@ test('two users work together while a node is killed', async (t) => {
   const cluster = await startCluster(t)
   const { leader, survivors, management, trellis } = await deploy(cluster)
   const findBrowser =
-    'command -v chromium || command -v google-chrome || command -v chromium-browser'
+    'command -v google-chrome || command -v chromium || command -v chromium-browser'
   const browser = await chromium.launch({
     executablePath: execSync(findBrowser).toString().trim(),
     args: [`--host-resolver-rules=MAP ${host} 127.0.0.1`, '--no-proxy-server', '--disable-gpu'],
