@@ -162,6 +162,9 @@ func (c *Config) setDefaults() (err error) {
 			os.Exit(1)
 		}
 	}
+	if c.Email.Host != "" && c.Email.Hello == "" {
+		c.Email.Hello = email.HelloFor(c.API.BaseURL)
+	}
 	if c.EmailSender == nil {
 		c.EmailSender, err = email.NewSender(c.Email, c.Exposed, c.Log)
 		if err != nil {

@@ -1,6 +1,7 @@
 package email
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,7 +37,7 @@ type SMTPConfig struct {
 	Security Security `key:"smtp-security,noflag" default:"starttls" choices:"tls,starttls,opportunistic,none" requires:"smtp-host" help:"the encryption of SMTP connections: tls, starttls, opportunistic or none"`
 	Username string   `key:"smtp-username,noflag" requires:"smtp-host" help:"the username for SMTP authentication"`
 	Password string   `key:"smtp-password,noflag" requires:"smtp-host" help:"the password for SMTP authentication"`
-	Hello    string   `key:"smtp-hello,noflag" default:"localhost" requires:"smtp-host" help:"the host name sent in the SMTP EHLO command"`
+	Hello    string   `key:"smtp-hello,noflag" requires:"smtp-host" help:"the host name sent in the SMTP EHLO command (default: the host of base-url)"`
 	From     string   `key:"mail-from,noflag" help:"the sender address of emails"`
 
 	// Timeout applies to the connection setup and, separately, to each email.
@@ -56,7 +57,7 @@ func (c *SMTPConfig) check() error {
 	switch {
 	case badName(c.Host):
 		return fmt.Errorf("email: invalid SMTP host %q", c.Host)
-	case badName(c.Hello):
+	case c.Hello != "" && badName(c.Hello):
 		return fmt.Errorf("email: invalid HELO name %q", c.Hello)
 	case c.Timeout <= 0:
 		return fmt.Errorf("email: SMTP timeout must be positive (got %s)", c.Timeout)
@@ -216,7 +217,7 @@ func (s *SMTP) options(tlsConfig *tls.Config, dial gomail.DialContextFunc) []gom
 	}[s.cfg.Security]
 	options := []gomail.Option{
 		gomail.WithPort(s.cfg.Port),
-		gomail.WithHELO(s.cfg.Hello),
+		gomail.WithHELO(cmp.Or(s.cfg.Hello, "localhost")),
 		gomail.WithoutNoop(), // Do not send NOOP commands, because the per-email timeout does not apply to them.
 		gomail.WithTimeout(s.cfg.Timeout),
 		gomail.WithTLSConfig(tlsConfig),
