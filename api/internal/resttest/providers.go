@@ -128,6 +128,11 @@ func (l *FakeProvider) Authorize(w http.ResponseWriter, r *http.Request) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	q := r.URL.Query()
+	// Safari's sheet for Sign in with Apple does not decode a plus sign.
+	if strings.Contains(r.URL.RawQuery, "+") {
+		http.Error(w, "spaces must be encoded as %20", http.StatusBadRequest)
+		return
+	}
 	if q.Get("tenant") != "1" || q.Get("response_type") != "code" || q.Get("client_id") != l.ClientID || q.Get("scope") != "openid email profile" ||
 		q.Get("code_challenge_method") != "S256" || !auth.IsCodeChallenge(q.Get("code_challenge")) || q.Get("nonce") == "" || q.Get("state") == "" {
 		http.Error(w, "bad request "+r.URL.RawQuery, http.StatusBadRequest)

@@ -42,7 +42,9 @@ func (t *Tenants) AuthorizationURL(ctx context.Context, c Client, e AuthRequest)
 	if c.Apple != nil { // Apple requires this mode for the scopes name and email.
 		options = append(options, oauth2.SetAuthURLParam("response_mode", "form_post"))
 	}
-	return config.AuthCodeURL(e.State, options...), nil
+	// Safari's sheet for Sign in with Apple does not decode a plus sign in the scope as a space.
+	endpoint, query, _ := strings.Cut(config.AuthCodeURL(e.State, options...), "?")
+	return endpoint + "?" + strings.ReplaceAll(query, "+", "%20"), nil
 }
 
 // Exchange exchanges an authorization code for an ID token, verifies the token and returns the
