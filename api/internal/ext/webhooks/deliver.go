@@ -29,6 +29,8 @@ const (
 	// maxFailureDuration is the period of continuous failures after which delivery to a receiver
 	// stops.
 	maxFailureDuration = 3 * 24 * time.Hour
+	// maxRequestedDelay caps a receiver's Retry-After.
+	maxRequestedDelay = time.Hour
 )
 
 // Tasks returns the kind of task that delivers a webhook. It has no retry limit, because only
@@ -153,7 +155,9 @@ func (s *Service) recordFailure(h *hook, err error) time.Time {
 	h.LastError = fault.Truncate(err.Error(), entity.MaxTaskError)
 	h.Abandoned = statusOf(err) == http.StatusGone || now.Sub(time.UnixMilli(h.FailingSince)) > maxFailureDuration
 	delay := backoff.Delay(s.Backoff, s.MaxBackoff, h.Failures-1)
-	return time.UnixMilli(h.dueTime(now.Add(delay*3/4 + rand.N(delay/2+1)).UnixMilli()))
+	delay = delay*3/4 + rand.N(delay/2+1)
+	delay = max(delay, min(retryAfterOf(err), maxRequestedDelay))
+	return time.UnixMilli(h.dueTime(now.Add(delay).UnixMilli()))
 }
 
 // messageID returns the ID of a webhook message. A retry with the same content has the same ID. A

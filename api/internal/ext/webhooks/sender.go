@@ -48,9 +48,12 @@ type Config struct {
 	RootCAs *x509.CertPool // trusted certificate authorities; nil selects the system's
 }
 
+// defaultTimeout is within the 15 to 30 seconds that Standard Webhooks recommends.
+const defaultTimeout = 20 * time.Second
+
 // DefaultConfig returns the default configuration, which blocks private addresses.
 func DefaultConfig() Config {
-	return setting.WithDefaults(Config{Timeout: egress.DefaultConfig().Timeout})
+	return setting.WithDefaults(Config{Timeout: defaultTimeout})
 }
 
 // Sender posts messages that are signed as specified by https://www.standardwebhooks.com. It blocks
@@ -114,20 +117,28 @@ func (s *Sender) Check(ctx context.Context, text string) error {
 }
 
 // statusError is a response whose status is not 2xx.
-type statusError int
+type statusError struct {
+	status     int
+	retryAfter time.Duration // delay that the receiver has requested, or 0
+}
 
 func (e statusError) Error() string {
-	if e >= 300 && e < 400 {
-		return fmt.Sprintf("receiver returned status %d; redirects are not followed", int(e))
+	if e.status >= 300 && e.status < 400 {
+		return fmt.Sprintf("receiver returned status %d; redirects are not followed", e.status)
 	}
-	return fmt.Sprintf("receiver returned status %d", int(e))
+	return fmt.Sprintf("receiver returned status %d", e.status)
 }
 
 // statusOf returns the response status in an error from [Sender.Send], or 0 if there is none.
 func statusOf(err error) int {
-	var status statusError
-	errors.As(err, &status)
-	return int(status)
+	e, _ := errors.AsType[statusError](err)
+	return e.status
+}
+
+// retryAfterOf returns the delay that the receiver has requested in an error from [Sender.Send].
+func retryAfterOf(err error) time.Duration {
+	e, _ := errors.AsType[statusError](err)
+	return e.retryAfter
 }
 
 // noResponseError means that the receiver accepted the connection, but then closed it or did not
@@ -165,7 +176,7 @@ func (s *Sender) Send(ctx context.Context, m Message) error {
 	case err != nil:
 		return errors.New(egress.Describe(err))
 	case resp.Status < 200 || resp.Status >= 300:
-		return statusError(resp.Status)
+		return statusError{resp.Status, egress.RetryAfter(resp.Header, time.Now())}
 	}
 	return nil
 }

@@ -131,3 +131,23 @@ func TestDeliveriesToOneHostDoNotWaitForEachOther(t *testing.T) {
 	}
 	senders.Wait()
 }
+
+func TestRetryAfterExtendsTheBackoff(t *testing.T) {
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Retry-After", r.URL.RawQuery)
+		w.WriteHeader(http.StatusTooManyRequests)
+	}))
+	defer receiver.Close()
+	cfg := DefaultConfig()
+	cfg.AllowLocalhost = true
+	sender := NewSender(cfg)
+	defer sender.Close()
+	service := &Service{Parts: Parts{Backoff: time.Second, MaxBackoff: time.Second}}
+	for seconds, want := range map[string]time.Duration{"600": 10 * time.Minute, "86400": maxRequestedDelay} {
+		h := &hook{}
+		next := service.recordFailure(h, sender.Send(t.Context(), Message{URL: receiver.URL + "?" + seconds}))
+		if got := next.Sub(time.UnixMilli(h.FailingSince)); got != want {
+			t.Errorf("Retry-After: %s delays the next attempt by %v, want %v", seconds, got, want)
+		}
+	}
+}
