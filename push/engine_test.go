@@ -233,22 +233,23 @@ func TestTransientFailuresAreRetried(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.start(nil, nil)
 		w.notifier("n", "noop")
-		w.devices("n", "a", "retry:1", "retry:4", "retry:99")
+		w.devices("n", "a", "retry:1", "retry:10", "retry:99")
 		start := time.Now()
 		id := w.notify(`{"n":"x"}`, `,"debug":true`)
+		time.Sleep(retryLifetime - 2*time.Minute)
 		if got, want := w.awaitFinished(id), `"FINISHED" {"sent":3,"errors":1} 4`; got != want {
 			t.Errorf("final state = %s, want %s", got, want)
 		}
 		by := w.receipts()
-		for token, attempts := range map[string]string{"a": "1", "retry:1": "2", "retry:4": "5", "retry:99": "5"} {
+		for token, attempts := range map[string]string{"a": "1", "retry:1": "2", "retry:10": "11"} {
 			if len(by[token]) != 1 || string(by[token][0].GetFold("attempts")) != attempts {
 				t.Errorf("%s: %s", token, by[token])
 			}
 		}
-		if took := time.Since(start); took < 12*time.Second || took > 20*time.Second {
-			t.Errorf("five attempts took %s", took)
+		if took := time.Since(start); took < retryLifetime-time.Minute || took > retryLifetime+time.Minute {
+			t.Errorf("the last delivery failed after %s of simulated time", took)
 		}
-		if sent, retries, failed := w.nodes[0].engine.Counts("retry"); sent != 3 || retries != 1+4+4 || failed != 1 {
+		if sent, retries, failed := w.nodes[0].engine.Counts("retry"); sent != 3 || retries < 1+10+15 || failed != 1 {
 			t.Errorf("%d sent, %d retries, %d failed", sent, retries, failed)
 		}
 	})

@@ -8,32 +8,37 @@ import (
 
 // Retry policy for deliveries.
 const (
-	maxAttempts   = 5
-	retryBase     = time.Second
-	retryLifetime = time.Hour // maximum time between queuing a delivery and its last attempt
+	retryBase    = time.Second
+	maxDoublings = 16 // keeps the backoff from overflowing
+	// retryLifetime is the time after queuing for which a delivery is retried if its notification
+	// does not expire.
+	retryLifetime = time.Hour
+	// lastAttemptLead is the time between the last attempt and the end of the retries.
+	lastAttemptLead = time.Second
 )
 
 // nextAttempt returns the time at which to retry a delivery that failed with the result r. It
-// returns false if no attempts remain, or if the delivery would have outlived retryLifetime or its
-// notification would have expired by then.
+// returns false if no attempt is possible before the notification expires, or within retryLifetime
+// if it has no expiration time.
 //
 // Attempts are numbered from 1. The backoff never exceeds the limit argument, unless the push
 // service requests a longer delay. The jitter must be in [0, 1).
 func nextAttempt(r provider.Result, attempt int, limit time.Duration, now, queuedAt, expires time.Time, jitter float64) (time.Time, bool) {
-	if attempt >= maxAttempts {
+	if expires.IsZero() {
+		expires = queuedAt.Add(retryLifetime)
+	}
+	remaining := expires.Sub(now) - lastAttemptLead
+	if remaining < max(r.RetryAfter, lastAttemptLead) {
 		return time.Time{}, false
 	}
 	wait := retryBase
 	if r.Backoff > 0 {
 		wait = r.Backoff
 	}
-	wait = min(wait<<(attempt-1), limit)
+	wait = min(wait<<min(attempt-1, maxDoublings), limit)
 	wait = max(r.RetryAfter, time.Duration(float64(max(wait, r.RetryAfter))*(0.8+0.4*jitter)))
+	wait = min(wait, remaining)
 	// Round up to a whole millisecond, so that storing the time in milliseconds does not shorten
 	// the delay.
-	at := now.Add(wait + time.Millisecond - 1).Truncate(time.Millisecond)
-	if at.After(queuedAt.Add(retryLifetime)) || (!expires.IsZero() && !at.Before(expires)) {
-		return time.Time{}, false
-	}
-	return at, true
+	return now.Add(wait + time.Millisecond - 1).Truncate(time.Millisecond), true
 }

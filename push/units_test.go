@@ -35,7 +35,7 @@ func TestNextAttempt(t *testing.T) {
 		{"doubles", provider.Result{}, 4, 0, 0, 0.5, second(8)},
 		{"a fifth less", provider.Result{}, 1, 0, 0, 0, second(0.8)},
 		{"a fifth more", provider.Result{}, 1, 0, 0, 1, second(1.2)},
-		{"last attempt", provider.Result{}, 5, 0, 0, 0.5, 0},
+		{"many attempts", provider.Result{}, 500, 0, 0, 0.5, second(300)},
 		{"base of the service", provider.Result{Backoff: second(60)}, 2, 0, 0, 0.5, second(120)},
 		{"cap", provider.Result{Backoff: second(60)}, 4, 0, 0, 0.5, second(300)},
 		{"Retry-After", provider.Result{RetryAfter: second(30)}, 1, 0, 0, 0.5, second(30)},
@@ -44,7 +44,9 @@ func TestNextAttempt(t *testing.T) {
 		{"Retry-After exceeds the cap", provider.Result{RetryAfter: second(1200)}, 1, 0, 0, 0.5, second(1200)},
 		{"within an hour", provider.Result{}, 1, time.Hour - second(2), 0, 0.5, second(1)},
 		{"after an hour", provider.Result{}, 1, time.Hour - second(0.5), 0, 0.5, 0},
-		{"before it expires", provider.Result{}, 1, 0, second(1.1), 0.5, second(1)},
+		{"just before it expires", provider.Result{}, 9, 0, second(100), 0.5, second(99)},
+		{"expires after more than an hour", provider.Result{}, 9, 2 * time.Hour, time.Hour, 0.5, second(256)},
+		{"Retry-After is too late", provider.Result{RetryAfter: second(100)}, 1, 0, second(100), 0.5, 0},
 		{"after it expires", provider.Result{}, 1, 0, second(1), 0.5, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -3,7 +3,6 @@ package provider
 import (
 	"context"
 	"errors"
-	"net/http"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -13,9 +12,6 @@ import (
 
 // MaxMessageBytes is the maximum length of Result.Message.
 const MaxMessageBytes = 1 << 10
-
-// maxRetryAfter caps the delay that a push service can request.
-const maxRetryAfter = 24 * time.Hour
 
 // Outcome classifies the result of a delivery attempt.
 type Outcome int
@@ -173,34 +169,6 @@ func (r Result) Scrub(secrets ...string) Result {
 	}
 	r.Message = Clip(r.Message)
 	return r
-}
-
-// RetryAfter parses the Retry-After header, which is a number of seconds or a date. It returns 0 if
-// the header is absent or invalid.
-func RetryAfter(h http.Header, now time.Time) time.Duration {
-	text := h.Get("Retry-After")
-	if text == "" {
-		return 0
-	}
-	var wait time.Duration
-	if seconds, ok := parseDigits(text); ok {
-		wait = min(time.Duration(seconds), maxRetryAfter/time.Second) * time.Second
-	} else if at, err := http.ParseTime(text); err == nil {
-		wait = at.Sub(now)
-	}
-	return min(max(wait, 0), maxRetryAfter)
-}
-
-// parseDigits parses a string of decimal digits, saturating at 1<<40.
-func parseDigits(text string) (int64, bool) {
-	var n int64
-	for i := range len(text) {
-		if text[i] < '0' || text[i] > '9' {
-			return 0, false
-		}
-		n = min(n*10+int64(text[i]-'0'), 1<<40)
-	}
-	return n, text != ""
 }
 
 // NetResult converts an error from [egress.Client.Post] to a delivery result. It uses the request's

@@ -41,7 +41,7 @@ func Simulate(ctx context.Context, m Message) Result {
 			return Transient(TokenLevel, "retry", "simulated transient failure")
 		}
 	case "slow":
-		if ms, ok := parseDigits(argument); ok {
+		if ms, err := strconv.ParseUint(argument, 10, 32); err == nil {
 			return simulateDelay(ctx, min(time.Duration(ms), maxSimulatedDelay/time.Millisecond)*time.Millisecond)
 		}
 	}

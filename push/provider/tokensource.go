@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"strconv"
 	"sync"
 	"time"
 
@@ -118,7 +119,7 @@ func FetchGrant(ctx context.Context, c *egress.Client, now func() time.Time, end
 		return Grant{Token: parsed.Token, Expires: expiry(now(), parsed.Expires)}, Result{}
 	case resp.Status == http.StatusTooManyRequests || resp.Status >= 500:
 		r := Transient(NotifierLevel, CodeUnreachable, "token endpoint returned "+http.StatusText(resp.Status))
-		r.RetryAfter = RetryAfter(resp.Header, now())
+		r.RetryAfter = egress.RetryAfter(resp.Header, now())
 		return Grant{}, r
 	case resp.Status == http.StatusBadRequest || resp.Status == http.StatusUnauthorized || resp.Status == http.StatusForbidden:
 		code := clip(parsed.Error, 64)
@@ -152,7 +153,7 @@ func expiry(now time.Time, expiresIn any) time.Time {
 	case float64:
 		seconds = v
 	case string:
-		if n, ok := parseDigits(v); ok {
+		if n, err := strconv.ParseUint(v, 10, 64); err == nil {
 			seconds = float64(n)
 		}
 	}

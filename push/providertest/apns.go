@@ -228,6 +228,7 @@ func (a *APNs) verify(token string) (time.Time, bool) {
 var topicSuffixes = map[string]string{
 	"alert": "", "background": "", "mdm": "", "voip": ".voip", "complication": ".complication", "fileprovider": ".pushkit.fileprovider",
 	"location": ".location-query", "liveactivity": ".push-type.liveactivity", "pushtotalk": ".voip-ptt",
+	"controls": ".push-type.controls", "widgets": ".push-type.widgets",
 }
 
 func (a *APNs) validateTopic(r *http.Request) (int, string) {
@@ -259,9 +260,7 @@ func (a *APNs) checkHeaders(r *http.Request) {
 	if r.Header.Get("apns-push-type") == "background" && priority != "5" {
 		a.reportViolation("APNs: background notification has priority %q, want 5", priority)
 	}
-	if _, err := strconv.ParseUint(r.Header.Get("apns-expiration"), 10, 63); err != nil {
-		a.reportViolation("APNs: invalid expiration %q", r.Header.Get("apns-expiration"))
-	}
+	a.checkExpiration(r.Header)
 	if id := r.Header.Get("apns-id"); id != "" {
 		if parsed, ok := entity.ParseID(id); !ok || parsed.String() != id {
 			a.reportViolation("APNs: invalid ID %q", id)
@@ -274,5 +273,22 @@ func (a *APNs) checkHeaders(r *http.Request) {
 		if strings.HasPrefix(strings.ToLower(name), "apns-") && len(values) > 1 {
 			a.reportViolation("APNs: duplicate header %s", name)
 		}
+	}
+}
+
+// checkExpiration records a violation if an offline device would never get a message, or would ring
+// for a call that has ended. See "Sending notification requests to APNs" at
+// https://developer.apple.com/documentation/usernotifications.
+func (a *APNs) checkExpiration(h http.Header) {
+	expiration := h.Get("apns-expiration")
+	isCall := slices.Contains([]string{"voip", "pushtotalk"}, h.Get("apns-push-type"))
+	_, err := strconv.ParseUint(expiration, 10, 63)
+	switch {
+	case expiration == "" && isCall:
+		a.reportViolation("APNs: call has no expiration, so it would be stored")
+	case expiration == "0" && !isCall:
+		a.reportViolation("APNs: expiration 0 discards the message if the device is offline")
+	case expiration != "" && err != nil:
+		a.reportViolation("APNs: invalid expiration %q", expiration)
 	}
 }

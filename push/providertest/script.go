@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -53,6 +54,7 @@ type Request struct {
 
 // service contains the state and methods shared by all fake services.
 type service struct {
+	down   atomic.Bool // whether new connections are closed immediately
 	t      testing.TB
 	server *httptest.Server
 	quit   chan struct{}
@@ -81,7 +83,10 @@ func (s *service) start(t testing.TB, h http.Handler, configure func(*httptest.S
 	if configure != nil {
 		configure(s.server)
 	}
-	s.server.Config.ConnState = func(_ net.Conn, to http.ConnState) {
+	s.server.Config.ConnState = func(conn net.Conn, to http.ConnState) {
+		if to == http.StateNew && s.down.Load() {
+			_ = conn.Close() // The client sees the error.
+		}
 		if to == http.StateNew {
 			s.mu.Lock()
 			s.mu.connections++
@@ -102,11 +107,14 @@ func (s *service) start(t testing.TB, h http.Handler, configure func(*httptest.S
 // URL returns the service's base URL, which uses https on a loopback address.
 func (s *service) URL() string { return s.server.URL }
 
-// Crash simulates a machine failure by closing the listener and all connections.
+// Crash simulates a machine failure by closing all current and future connections.
 func (s *service) Crash() {
-	_ = s.server.Listener.Close() // Ignore the error, because test cleanup closes the server anyway.
+	s.down.Store(true)
 	s.server.CloseClientConnections()
 }
+
+// Recover makes the service accept connections again after [service.Crash].
+func (s *service) Recover() { s.down.Store(false) }
 
 // On appends scripted responses for a device. They are used in order, after which requests succeed
 // again.

@@ -133,6 +133,11 @@ func (s *WebPush) checkHeaders(r *http.Request) {
 	if r.Header.Get("Content-Encoding") != "aes128gcm" {
 		s.reportViolation("web push: invalid content encoding %q", r.Header.Get("Content-Encoding"))
 	}
+	// RFC 8030, section 5.4, limits the length. Apple also decodes the topic.
+	_, err := base64.RawURLEncoding.DecodeString(r.Header.Get("Topic"))
+	if err != nil {
+		s.reportViolation("web push: topic %q is not base64url", r.Header.Get("Topic"))
+	}
 	if len(r.Header.Get("Topic")) > 32 {
 		s.reportViolation("web push: invalid topic %q", r.Header.Get("Topic"))
 	}

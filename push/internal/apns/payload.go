@@ -32,6 +32,7 @@ var topicSuffixes = map[string]string{
 	"alert": "", "background": "", "mdm": "", "voip": ".voip", "complication": ".complication",
 	"fileprovider": ".pushkit.fileprovider", "location": ".location-query",
 	"liveactivity": ".push-type.liveactivity", "pushtotalk": ".voip-ptt",
+	"controls": ".push-type.controls", "widgets": ".push-type.widgets",
 }
 
 // Translate builds an APNs payload from a JSON object or a string. A string is either an alert

@@ -91,7 +91,7 @@ func (s *sender) result(a egress.Response) provider.Result {
 	if body.Reason == "IdleTimeout" {
 		s.client.Reconnect()
 	}
-	r.RetryAfter = provider.RetryAfter(a.Header, s.cfg.Now())
+	r.RetryAfter = egress.RetryAfter(a.Header, s.cfg.Now())
 	r.ProviderID = id
 	return r
 }

@@ -80,9 +80,12 @@ func (s *sender) errorResult(ctx context.Context, err error) provider.Result {
 func (s *sender) header(m provider.Message, p *payload) http.Header {
 	h := http.Header{}
 	h["apns-push-type"] = []string{p.pushType}
-	h["apns-expiration"] = []string{"0"}
-	if !m.Expires.IsZero() {
+	// Without this header, APNs stores a message for an offline device. 0 discards it.
+	switch {
+	case !m.Expires.IsZero():
 		h["apns-expiration"] = []string{strconv.FormatInt(m.Expires.Unix(), 10)}
+	case p.pushType == "voip" || p.pushType == "pushtotalk": // A late call must not ring.
+		h["apns-expiration"] = []string{"0"}
 	}
 	if priority := priority(m, p); priority != "" {
 		h["apns-priority"] = []string{priority}

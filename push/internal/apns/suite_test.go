@@ -232,7 +232,10 @@ func TestHeaders(t *testing.T) {
 		message provider.Message
 		want    map[string]string
 	}{
-		{`"hi"`, provider.Message{}, map[string]string{"topic": bundle, "push-type": "alert", "priority": "", "expiration": "0"}},
+		{`"hi"`, provider.Message{}, map[string]string{"topic": bundle, "push-type": "alert", "priority": "", "expiration": ""}},
+		{`{"_apns":{"push-type":"pushtotalk"}}`, provider.Message{}, map[string]string{"expiration": "0"}},
+		{`{"_apns":{"push-type":"widgets"}}`, provider.Message{}, map[string]string{"topic": bundle + ".push-type.widgets"}},
+		{`{"_apns":{"push-type":"controls"}}`, provider.Message{}, map[string]string{"topic": bundle + ".push-type.controls"}},
 		{`"hi"`, provider.Message{Priority: provider.PriorityHigh}, map[string]string{"priority": "10"}},
 		{`"hi"`, provider.Message{Priority: provider.PriorityNormal}, map[string]string{"priority": "5"}},
 		{`"hi"`, provider.Message{Expires: expires}, map[string]string{"expiration": "1900000000"}},

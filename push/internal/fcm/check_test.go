@@ -128,7 +128,7 @@ func TestTranslateRejectsInvalidPayloads(t *testing.T) {
 	p := set(t)[provider.Google]
 	n := provider.Notifier{Properties: map[string]json.RawMessage{"projectId": json.RawMessage(`"shop-1"`)}}
 	for _, payload := range []string{
-		`1`, `[]`, `null`, `true`, `{"from":1}`, `{"message_type":1}`, `{"gcm":1}`, `{"gcm.x":1}`, `{"google":1}`, `{"googleX":1}`,
+		`1`, `[]`, `null`, `true`, `{"from":1}`, `{"message_type":1}`, `{"gcm":1}`, `{"gcm.x":1}`, `{"google.c":1}`,
 		`{"time_to_live":"x"}`, `{"time_to_live":-1}`, `{"time_to_live":1.5}`, `{"priority":5}`, `{"collapse_key":1}`,
 		`{"message":{"topic":"x"}}`, `{"message":{"condition":"x"}}`, `"` + strings.Repeat("x", 4096) + `"`, `{"a":"` + strings.Repeat("x", 4096) + `"}`,
 	} {

@@ -252,30 +252,39 @@ func TestTokenEndpointErrors(t *testing.T) {
 
 // TestBodies verifies the request body for combinations of payload, notifier and message.
 func TestBodies(t *testing.T) {
-	r := newFixture(t, nil)
+	now := time.Now()
+	r := newFixture(t, func(c *provider.Config) { c.Now = func() time.Time { return now } })
 	asNotification := r.body()
 	asNotification["stringPayloadAs"] = "notification"
-	in := time.Now().Add(time.Hour + 500*time.Millisecond)
+	in := now.Add(time.Hour)
+	lifetime := func(seconds int64) string {
+		return fmt.Sprintf(`"android":{"ttl":"%ds"},"webpush":{"headers":{"TTL":"%[1]d"}},"apns":{"headers":{"apns-expiration":"%d"}}`, seconds, now.Unix()+seconds)
+	}
 	for _, tc := range []struct {
 		body    map[string]any
 		payload string
 		message provider.Message
 		want    string
 	}{
-		{r.body(), `"hi"`, provider.Message{}, `{"message":{"data":{"data":"hi"},"android":{"priority":"NORMAL"},"token":"t1"}}`},
-		{r.body(), `"hi"`, provider.Message{Priority: provider.PriorityHigh}, `{"message":{"data":{"data":"hi"},"android":{"priority":"HIGH"},"token":"t1"}}`},
-		{r.body(), `"hi"`, provider.Message{Expires: in}, `{"message":{"data":{"data":"hi"},"android":{"priority":"NORMAL","ttl":"3600s"},"token":"t1"}}`},
-		{r.body(), `"hi"`, provider.Message{Expires: in.Add(-10 * time.Hour)}, `{"message":{"data":{"data":"hi"},"android":{"priority":"NORMAL","ttl":"0s"},"token":"t1"}}`},
-		{r.body(), `"hi"`, provider.Message{Expires: in.Add(10000 * time.Hour)}, `{"message":{"data":{"data":"hi"},"android":{"priority":"NORMAL","ttl":"2419200s"},"token":"t1"}}`},
-		{r.body(), `{"n":3,"s":"x","o":{"a":[1]},"b":true,"z":null}`, provider.Message{},
-			`{"message":{"data":{"n":"3","s":"x","o":"{\"a\":[1]}","b":"true","z":"null"},"android":{"priority":"NORMAL"},"token":"t1"}}`},
-		{r.body(), `{"a":"x","time_to_live":60,"priority":"High","collapse_key":"c"}`, provider.Message{Expires: in},
-			`{"message":{"data":{"a":"x"},"android":{"priority":"HIGH","ttl":"60s","collapse_key":"c"},"token":"t1"}}`},
+		{r.body(), `"hi"`, provider.Message{}, `{"message":{"data":{"data":"hi"},"token":"t1"}}`},
+		{r.body(), `"hi"`, provider.Message{Priority: provider.PriorityHigh},
+			`{"message":{"data":{"data":"hi"},"android":{"priority":"HIGH"},"webpush":{"headers":{"Urgency":"high"}},"token":"t1"}}`},
+		{r.body(), `"hi"`, provider.Message{Expires: in}, `{"message":{"data":{"data":"hi"},` + lifetime(3600) + `,"token":"t1"}}`},
+		{r.body(), `"hi"`, provider.Message{Expires: in.Add(-10 * time.Hour)}, `{"message":{"data":{"data":"hi"},` + lifetime(0) + `,"token":"t1"}}`},
+		{r.body(), `"hi"`, provider.Message{Expires: in.Add(10000 * time.Hour)}, `{"message":{"data":{"data":"hi"},` + lifetime(2419200) + `,"token":"t1"}}`},
+		{r.body(), `{"n":3,"s":"x","o":{"a":[1]},"b":true,"z":null,"googleMapsUrl":"u"}`, provider.Message{},
+			`{"message":{"data":{"n":"3","s":"x","o":"{\"a\":[1]}","b":"true","z":"null","googleMapsUrl":"u"},"token":"t1"}}`},
+		{r.body(), `{"a":"x","time_to_live":60}`, provider.Message{Expires: in}, `{"message":{"data":{"a":"x"},` + lifetime(60) + `,"token":"t1"}}`},
+		{r.body(), `{"a":"x","priority":"High","collapse_key":"c"}`, provider.Message{Priority: provider.PriorityNormal},
+			`{"message":{"data":{"a":"x"},"android":{"priority":"HIGH","collapse_key":"c"},"webpush":{"headers":{"Urgency":"high"}},"token":"t1"}}`},
 		{r.body(), `{"message":{"notification":{"title":"x"},"token":"other","android":{"ttl":"1s"}}}`, provider.Message{},
 			`{"message":{"notification":{"title":"x"},"android":{"ttl":"1s"},"token":"t1"}}`},
-		{r.body(), `{"message":{},"b":1}`, provider.Message{}, `{"message":{"data":{"message":"{}","b":"1"},"android":{"priority":"NORMAL"},"token":"t1"}}`},
-		{r.body(), `{"message":"x"}`, provider.Message{}, `{"message":{"data":{"message":"x"},"android":{"priority":"NORMAL"},"token":"t1"}}`},
-		{asNotification, `"hi"`, provider.Message{}, `{"message":{"notification":{"body":"hi"},"android":{"priority":"NORMAL"},"token":"t1"}}`},
+		{r.body(), `{"message":{"android":{"ttl":"1s"},"webpush":{"headers":{"ttl":"2"}}}}`, provider.Message{Expires: in, Priority: provider.PriorityNormal},
+			`{"message":{"android":{"ttl":"1s","priority":"NORMAL"},"webpush":{"headers":{"ttl":"2","Urgency":"normal"}},` +
+				fmt.Sprintf(`"apns":{"headers":{"apns-priority":"5","apns-expiration":"%d"}},"token":"t1"}}`, in.Unix())},
+		{r.body(), `{"message":{},"b":1}`, provider.Message{}, `{"message":{"data":{"message":"{}","b":"1"},"token":"t1"}}`},
+		{r.body(), `{"message":"x"}`, provider.Message{}, `{"message":{"data":{"message":"x"},"token":"t1"}}`},
+		{asNotification, `"hi"`, provider.Message{}, `{"message":{"notification":{"body":"hi"},"token":"t1"}}`},
 	} {
 		t.Run(tc.payload, func(t *testing.T) {
 			s, n := r.open(t, tc.body)

@@ -143,7 +143,7 @@ func (p *payload) addMember(m jsontext.Field) error {
 
 // isReservedKey reports whether FCM forbids name as a data key.
 func isReservedKey(name string) bool {
-	return name == "from" || name == "message_type" || name == "gcm" || strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm.")
+	return name == "from" || name == "message_type" || name == "gcm" || strings.HasPrefix(name, "google.") || strings.HasPrefix(name, "gcm.")
 }
 
 // wholeNumber parses a non-negative integer from a JSON number or string.

@@ -84,7 +84,7 @@ func v1Result(a egress.Response, now time.Time) provider.Result {
 	f := parseError(a.Body)
 	r := f.result(a.Status)
 	if r.Outcome == provider.Retry {
-		r.RetryAfter = provider.RetryAfter(a.Header, now)
+		r.RetryAfter = egress.RetryAfter(a.Header, now)
 	}
 	return r
 }

@@ -2,10 +2,8 @@ package fcm
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/egress"
@@ -78,56 +76,13 @@ func (s *v1Sender) send(ctx context.Context, body []byte, token string) provider
 
 // body builds the request body for a message.
 func (s *v1Sender) body(m provider.Message, p *payload, validateOnly bool) []byte {
-	message := slices.Clone(p.message)
-	if p.message == nil {
-		message = s.message(m, p)
-	}
+	message := withDeliveryOptions(p.content(), deliveryOptions(&s.cfg, m, p))
 	message = append(message, jsontext.Field{Name: "token", Value: provider.Marshal(m.Token)})
 	request := jsontext.Fields{{Name: "message", Value: provider.Object(message)}}
 	if validateOnly {
 		request = append(request, jsontext.Field{Name: "validate_only", Value: []byte("true")})
 	}
 	return provider.Object(request)
-}
-
-func (s *v1Sender) message(m provider.Message, p *payload) jsontext.Fields {
-	var message jsontext.Fields
-	if p.isNotification {
-		body := provider.Object(jsontext.Fields{{Name: "body", Value: provider.Marshal(p.notification)}})
-		message = append(message, jsontext.Field{Name: "notification", Value: body})
-	} else {
-		message = append(message, jsontext.Field{Name: "data", Value: provider.Object(p.stringData())})
-	}
-	android := jsontext.Fields{{Name: "priority", Value: provider.Marshal(strings.ToUpper(priority(m, p)))}}
-	if seconds := ttl(&s.cfg, m, p); seconds >= 0 {
-		android = append(android, jsontext.Field{Name: "ttl", Value: provider.Marshal(fmt.Sprintf("%ds", seconds))})
-	}
-	if p.collapseKey != "" {
-		android = append(android, jsontext.Field{Name: "collapse_key", Value: provider.Marshal(p.collapseKey)})
-	}
-	return append(message, jsontext.Field{Name: "android", Value: provider.Object(android)})
-}
-
-// priority returns the message's priority, which is either "high" or "normal".
-func priority(m provider.Message, p *payload) string {
-	switch {
-	case p.priority != "":
-		return p.priority
-	case m.Priority == provider.PriorityHigh:
-		return "high"
-	}
-	return "normal"
-}
-
-// ttl returns the message's time to live in seconds, or -1 if it is unspecified.
-func ttl(cfg *provider.Config, m provider.Message, p *payload) int64 {
-	switch {
-	case p.ttl >= 0:
-		return p.ttl
-	case m.Expires.IsZero():
-		return -1
-	}
-	return min(max(int64(m.Expires.Sub(cfg.Now()).Seconds()), 0), maxTTL)
 }
 
 // Probe verifies the credentials. It fetches an access token, and then requests that FCM validate a

@@ -1,6 +1,7 @@
 package webpush
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -66,7 +67,7 @@ func (p *payload) applyOptions(options json.RawMessage) error {
 		switch m.Name {
 		case "topic":
 			ok = ok && text != "" && len(text) <= 32 && !strings.ContainsFunc(text, notBase64URL)
-			p.topic = text
+			p.topic = topicHeader(text)
 		case "urgency":
 			ok = slices.Contains([]string{"very-low", "low", "normal", "high"}, text)
 			p.urgency = text
@@ -80,6 +81,13 @@ func (p *payload) applyOptions(options json.RawMessage) error {
 		}
 	}
 	return nil
+}
+
+// topicHeader returns a 32-character digest of a topic. Apple decodes the header as base64, and
+// rejects the lengths that this encoding cannot have.
+func topicHeader(topic string) string {
+	sum := sha256.Sum256([]byte(topic))
+	return encode(sum[:24])
 }
 
 func notBase64URL(r rune) bool {

@@ -140,13 +140,13 @@ func (s *sender) result(a egress.Response, origin, endpoint string) provider.Res
 		return provider.Fail(code, text)
 	case a.Status == http.StatusNotFound, a.Status == http.StatusGone:
 		return provider.FailInvalidToken(code, text, time.Time{})
-	case a.Status == http.StatusTooManyRequests:
+	case a.Status == http.StatusTooManyRequests, a.Status == http.StatusNotAcceptable: // Edge uses WNS, which throttles with 406.
 		r := provider.Transient(provider.TokenLevel, code, text)
-		r.RetryAfter = provider.RetryAfter(a.Header, s.cfg.Now())
+		r.RetryAfter = egress.RetryAfter(a.Header, s.cfg.Now())
 		return r
 	case a.Status >= 500:
 		r := provider.Transient(provider.NotifierLevel, code, text)
-		r.RetryAfter = provider.RetryAfter(a.Header, s.cfg.Now())
+		r.RetryAfter = egress.RetryAfter(a.Header, s.cfg.Now())
 		return r
 	}
 	return provider.Fail(code, text)

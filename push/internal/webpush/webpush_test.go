@@ -125,6 +125,7 @@ func TestResponses(t *testing.T) {
 		{404, provider.Failed, provider.TokenLevel, true},
 		{410, provider.Failed, provider.TokenLevel, true},
 		{413, provider.Failed, provider.TokenLevel, false},
+		{406, provider.Retry, provider.TokenLevel, false},
 		{429, provider.Retry, provider.TokenLevel, false},
 		{500, provider.Retry, provider.NotifierLevel, false},
 		{502, provider.Retry, provider.NotifierLevel, false},
@@ -206,7 +207,7 @@ func TestHeadersAndPlaintext(t *testing.T) {
 		{r.notifier, `"hi"`, provider.Message{Expires: in.Add(-2 * time.Hour)}, "hi", map[string]string{"TTL": "0"}},
 		{short, `"hi"`, provider.Message{}, "hi", map[string]string{"TTL": "600"}},
 		{r.notifier, `{"a": 1, "_webpush": {"topic": "t-1_", "urgency": "very-low", "ttl": 5}, "b": "ü"}`, provider.Message{Priority: provider.PriorityHigh, Expires: in},
-			`{"a":1,"b":"ü"}`, map[string]string{"TTL": "5", "Urgency": "very-low", "Topic": "t-1_"}},
+			`{"a":1,"b":"ü"}`, map[string]string{"TTL": "5", "Urgency": "very-low", "Topic": "SpcTurHRMIp4j6vj9F7xATODBDPj2Hvo"}},
 		{r.notifier, `""`, provider.Message{}, "", nil},
 		{r.notifier, `"` + longest + `"`, provider.Message{}, longest, nil},
 	} {

@@ -138,15 +138,16 @@ func result(a egress.Response, now time.Time) provider.Result {
 		r = provider.FailNotifier(code, text)
 	case a.Status == http.StatusNotFound, a.Status == http.StatusGone:
 		r = provider.FailInvalidToken(code, text, time.Time{})
-	case a.Status == http.StatusNotAcceptable, a.Status == http.StatusTooManyRequests:
-		r = provider.Transient(provider.TokenLevel, code, text)
+	case a.Status == http.StatusNotAcceptable, a.Status == http.StatusTooManyRequests: // The limit is the sender's.
+		r = provider.Transient(provider.NotifierLevel, code, text)
+		r.SlowDown = true
 	case a.Status >= 500:
 		r = provider.Transient(provider.NotifierLevel, code, text)
 	default:
 		r = provider.Fail(code, text)
 	}
 	if r.Outcome == provider.Retry {
-		r.RetryAfter = provider.RetryAfter(a.Header, now)
+		r.RetryAfter = egress.RetryAfter(a.Header, now)
 	}
 	r.ProviderID = provider.ClipID(a.Header.Get("X-WNS-Msg-ID"))
 	return r

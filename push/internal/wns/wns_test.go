@@ -122,7 +122,7 @@ func TestResponses(t *testing.T) {
 		{403, "", provider.Failed, notifier, "403", false},
 		{404, "", provider.Failed, token, "404", true},
 		{405, "", provider.Failed, token, "405", false},
-		{406, "", provider.Retry, token, "406", false},
+		{406, "", provider.Retry, notifier, "406", false},
 		{410, "", provider.Failed, token, "410", true},
 		{413, "", provider.Failed, token, "413", false},
 		{500, "", provider.Retry, notifier, "500", false},
@@ -134,6 +134,9 @@ func TestResponses(t *testing.T) {
 			got := s.Send(t.Context(), provider.Message{Token: r.wns.Channel("t1"), Payload: p})
 			if got.Outcome != tc.outcome || got.Level != tc.level || got.Code != tc.code || got.TokenInvalid != tc.tokenInvalid || got.ProviderID == "" {
 				t.Errorf("unexpected result: %+v", got)
+			}
+			if got.SlowDown != (tc.status == 406) {
+				t.Errorf("SlowDown = %t", got.SlowDown)
 			}
 			if tc.outcome == provider.Retry && got.RetryAfter != 11*time.Second {
 				t.Errorf("RetryAfter = %s, want the value of the Retry-After header", got.RetryAfter)

@@ -149,7 +149,7 @@ func codesOfAPNs(t *testing.T, w *pushWorld) {
 		{responses: once(500, "InternalServerError"), attempts: 2},
 		{responses: once(503, "ServiceUnavailable"), attempts: 2},
 		{responses: once(503, "Shutdown"), attempts: 2},
-		{responses: repeatResponse(9, cannedResponse{Status: 503, Reason: "ServiceUnavailable"}), end: pushFailed, code: "ServiceUnavailable", attempts: 5, requests: 5},
+		{responses: repeatResponse(9, cannedResponse{Status: 503, Reason: "ServiceUnavailable"}), attempts: 10, requests: 10},
 		{responses: repeatResponse(2, cannedResponse{Status: 502, Body: "<html>Bad Gateway</html>"}), attempts: 3},
 		{responses: []cannedResponse{{GoAway: true}}, attempts: 1},
 		{responses: []cannedResponse{{Abort: true}}},
@@ -191,7 +191,7 @@ func codesOfFCM(t *testing.T, w *pushWorld) {
 		{responses: once(502, "UNAVAILABLE"), attempts: 2},
 		{responses: once(503, "UNAVAILABLE"), attempts: 2},
 		{responses: []cannedResponse{{Status: 504, Body: "<html>Gateway Timeout</html>"}}, attempts: 2},
-		{responses: repeatResponse(9, cannedResponse{Status: 503, Reason: "UNAVAILABLE"}), end: pushFailed, code: "UNAVAILABLE", attempts: 5, requests: 5, words: "(Unavailable)"},
+		{responses: repeatResponse(9, cannedResponse{Status: 503, Reason: "UNAVAILABLE"}), attempts: 10, requests: 10},
 		{responses: once(400, "UNSPECIFIED_ERROR"), end: failing, code: "UNSPECIFIED_ERROR"},
 		{responses: []cannedResponse{{Abort: true}}},
 	})
@@ -215,7 +215,7 @@ func codesOfWNS(t *testing.T, w *pushWorld) {
 		{responses: once(413, ""), end: failing, code: "413"},
 		{responses: once(500, ""), attempts: 2},
 		{responses: once(503, ""), attempts: 2},
-		{responses: repeatResponse(9, cannedResponse{Status: 503}), end: pushFailed, code: "503", attempts: 5, requests: 5},
+		{responses: repeatResponse(9, cannedResponse{Status: 503}), attempts: 10, requests: 10},
 		{responses: []cannedResponse{{Abort: true}}},
 	})
 }
@@ -236,7 +236,7 @@ func codesOfWebPush(t *testing.T, w *pushWorld) {
 		{responses: once(429, ""), attempts: 2},
 		{responses: once(500, ""), attempts: 2},
 		{responses: once(503, ""), attempts: 2},
-		{responses: repeatResponse(9, cannedResponse{Status: 503}), end: pushFailed, code: "503", attempts: 5, requests: 5},
+		{responses: repeatResponse(9, cannedResponse{Status: 503}), attempts: 10, requests: 10},
 		{responses: []cannedResponse{{Abort: true}}},
 	})
 	// If a push service rejects messages for several subscriptions, the notifier's VAPID key is

@@ -2,6 +2,7 @@ package usergrid_test
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -91,21 +92,22 @@ func TestUnresponsiveServiceIsIsolated(t *testing.T) {
 }
 
 // TestUnresponsiveServiceTimesOut verifies that requests to a hanging service time out, and that
-// the notification fails if no message could be sent.
+// the message is retried until the service responds.
 func TestUnresponsiveServiceTimesOut(t *testing.T) {
 	w := newPushWorld(t, pushOptions{services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = 50 * time.Millisecond }})
 	w.notifier(w.services.WebPushBody("web"))
 	w.device("d", "web", w.services.WebPush.Subscribe("d", ""))
-	w.services.WebPush.Always("d", hang)
-	n := w.wantEnd(w.notify("/devices/d", `{"web":"x"}`, ""), pushFailed)
+	const hangs = 6
+	w.services.WebPush.On("d", repeatResponse(hangs, hang)...)
+	n := w.wantEnd(w.notify("/devices/d", `{"web":"x"}`, ""), finished)
 	r := w.receipt(fmt.Sprint(n["uuid"]))
-	if r["errorCode"] != "Timeout" || fmt.Sprint(r["attempts"]) != "5" || !strings.Contains(fmt.Sprint(n["errorMessage"]), "Timeout") {
-		t.Errorf("%v; %v", n, r)
+	if attempts, _ := strconv.Atoi(fmt.Sprint(r["attempts"])); attempts <= hangs {
+		t.Errorf("got %v, want more than %d attempts", r, hangs)
 	}
 }
 
-// TestServiceOutageDuringBroadcast verifies that messages accepted before an outage count as sent,
-// the rest eventually fail, and each delivery is counted once.
+// TestServiceOutageDuringBroadcast verifies that an outage loses no message, and that each delivery
+// is counted once.
 func TestServiceOutageDuringBroadcast(t *testing.T) {
 	const inFlight = 4
 	w := newPushWorld(t, pushOptions{
@@ -128,11 +130,15 @@ func TestServiceOutageDuringBroadcast(t *testing.T) {
 		return n == inFlight
 	})
 	w.services.FCM.Crash()
-	n := w.awaitFinished(id)
-	codes := w.codes(id)
-	if got, want := summary(n), fmt.Sprintf("FINISHED %d %d 60", codes[""], codes["Unreachable"]); got != want || codes[""] == 0 || codes["Unreachable"] == 0 {
-		t.Errorf("final state = %s, want %s; %v", got, want, codes)
+	for _, name := range held {
+		w.services.FCM.Always(name, cannedResponse{})
 	}
+	before := w.services.FCM.Connections()
+	waittest.Until(w, "the remaining messages have failed repeatedly", func() bool {
+		return w.services.FCM.Connections() > before+6*len(list)
+	})
+	w.services.FCM.Recover()
+	w.wantEnd(id, "FINISHED 60 0 60")
 	for _, name := range list {
 		if !w.isRegistered(name, "droid") {
 			t.Errorf("%s has lost its token", name)

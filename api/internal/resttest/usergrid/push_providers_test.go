@@ -36,7 +36,7 @@ func payloadsOfApple(t *testing.T, w *pushWorld) {
 		payload, more, body string
 		header              map[string]string
 	}{
-		{`"hi"`, "", `{"aps":{"alert":"hi"}}`, map[string]string{"topic": "test.example.shop", "push-type": "alert", "expiration": "0", "priority": ""}},
+		{`"hi"`, "", `{"aps":{"alert":"hi"}}`, map[string]string{"topic": "test.example.shop", "push-type": "alert", "expiration": "", "priority": ""}},
 		{`"a \"quoted\" word"`, "", `{"aps":{"alert":"a \"quoted\" word"}}`, nil},
 		{`"escaped \\\"before\\\""`, "", `{"aps":{"alert":"escaped \"before\""}}`, nil},
 		{`"{\"aps\":{\"badge\":3}}"`, "", `{"aps":{"badge":3}}`, nil},
@@ -184,11 +184,11 @@ func TestFCM(t *testing.T) {
 	w.device("d", "droid", quoted("d"))
 	w.device("s", "shows", quoted("s"))
 	for _, tc := range []struct{ device, payloads, more, want string }{
-		{"d", `{"droid":{"n":3,"s":"x","o":{"a":[1]},"b":true}}`, "", `{"message":{"data":{"n":"3","s":"x","o":"{\"a\":[1]}","b":"true"},"android":{"priority":"NORMAL"},"token":"d"}}`},
-		{"d", `{"droid":"text"}`, `,"priority":"high"`, `{"message":{"data":{"data":"text"},"android":{"priority":"HIGH"},"token":"d"}}`},
-		{"d", `{"droid":{"a":"x","time_to_live":60,"collapse_key":"c"}}`, "", `{"message":{"data":{"a":"x"},"android":{"priority":"NORMAL","ttl":"60s","collapse_key":"c"},"token":"d"}}`},
+		{"d", `{"droid":{"n":3,"s":"x","o":{"a":[1]},"b":true}}`, "", `{"message":{"data":{"n":"3","s":"x","o":"{\"a\":[1]}","b":"true"},"token":"d"}}`},
+		{"d", `{"droid":"text"}`, `,"priority":"high"`, `{"message":{"data":{"data":"text"},"android":{"priority":"HIGH"},"webpush":{"headers":{"Urgency":"high"}},"token":"d"}}`},
+		{"d", `{"droid":{"a":"x","collapse_key":"c"}}`, "", `{"message":{"data":{"a":"x"},"android":{"collapse_key":"c"},"token":"d"}}`},
 		{"d", `{"droid":{"message":{"notification":{"title":"x"},"apns":{"headers":{}}}}}`, "", `{"message":{"notification":{"title":"x"},"apns":{"headers":{}},"token":"d"}}`},
-		{"s", `{"shows":"text"}`, "", `{"message":{"notification":{"body":"text"},"android":{"priority":"NORMAL"},"token":"s"}}`},
+		{"s", `{"shows":"text"}`, "", `{"message":{"notification":{"body":"text"},"token":"s"}}`},
 	} {
 		t.Run(""+tc.payloads, func(t *testing.T) {
 			id := w.notify("/devices/"+tc.device, tc.payloads, tc.more)
@@ -288,7 +288,7 @@ func webPush(t *testing.T, w *pushWorld) {
 	}{
 		{`"plain text"`, "", "plain text", map[string]string{"TTL": "77", "Urgency": "normal", "Topic": "", "Content-Encoding": "aes128gcm"}},
 		{`{"title":"x","n":[1]}`, `,"priority":"high"`, `{"title":"x","n":[1]}`, map[string]string{"Urgency": "high"}},
-		{`{"a":1,"_webpush":{"topic":"t","urgency":"very-low","ttl":5}}`, "", `{"a":1}`, map[string]string{"TTL": "5", "Urgency": "very-low", "Topic": "t"}},
+		{`{"a":1,"_webpush":{"topic":"t","urgency":"very-low","ttl":5}}`, "", `{"a":1}`, map[string]string{"TTL": "5", "Urgency": "very-low", "Topic": "47mKTaMaEn1L3m5DAz9muidMqw636xxw"}},
 		{`"` + strings.Repeat("x", 3993) + `"`, "", strings.Repeat("x", 3993), nil},
 	} {
 		id := w.notify("/devices/d", `{"web":`+tc.payload+`}`, tc.more)
