@@ -223,9 +223,10 @@ func (n *pathNode) addShape(object map[string]any, sealed bool) {
 	allows := func(keyword string) bool { return object[keyword] != nil && object[keyword] != false }
 	evaluatesOthers := allows("additionalProperties") || allows("unevaluatedProperties")
 	forbidsOthers := object["additionalProperties"] == false || (sealed && !evaluatesOthers)
+	describesObject := hasType("object") || object["properties"] != nil
 	if forbidsOthers && object["patternProperties"] == nil {
 		n.hasClosed = true
-	} else if sealed || allowsAll || hasType("object") || object["properties"] != nil {
+	} else if sealed || allowsAll || describesObject {
 		n.hasOpen = true
 	}
 }

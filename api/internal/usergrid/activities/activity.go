@@ -107,8 +107,11 @@ func identifyNamedActor(c *entities.Call, doc *document.Document) error {
 	}
 	return c.Read(func(v *storage.View) error {
 		user, found, err := c.ForType(schema.User.Type()).Find(v, &command.Target{Aliases: []command.Alias{alias}})
-		if err != nil || !found {
+		if err != nil {
 			return err
+		}
+		if !found {
+			return nil
 		}
 		state, err := stored.Load(v, c.Req.App.Number, &user)
 		if err != nil {

@@ -83,8 +83,11 @@ func (c *Call) CheckTrustedWrite(v *storage.View, t *command.Target, names []str
 	}
 	app := c.Req.App.Number
 	defaults, _, err := tables.CollectionDefaults.In(app).Get(v)
-	if err != nil || defaults.IsZero() {
+	if err != nil {
 		return err
+	}
+	if defaults.IsZero() { // The application is open.
+		return nil
 	}
 	settings, _, err := storage.SettingsByName(v, app, c.Type.Collection)
 	if err != nil {
@@ -102,8 +105,11 @@ func (c *Call) CheckTrustedWrite(v *storage.View, t *command.Target, names []str
 		return fault.New(fault.IllegalArgument, message, names[at])
 	}
 	e, found, err := c.Find(v, t)
-	if err != nil || !found {
+	if err != nil {
 		return err
+	}
+	if !found {
+		return nil
 	}
 	return c.CheckGrantee(v, e.ID)
 }

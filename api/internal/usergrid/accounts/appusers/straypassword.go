@@ -26,8 +26,11 @@ func rejectStrayPassword(c *entities.Call, doc *document.Document) error {
 		return nil
 	}
 	isOwner, err := c.IsOwnerApplication()
-	if err != nil || !isOwner {
+	if err != nil {
 		return err
+	}
+	if !isOwner {
+		return nil
 	}
 	name := doc.Properties[at].Key
 	const message = `property %q would be stored as plain text; send a new user's password only as "password", ` +
