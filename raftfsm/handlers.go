@@ -70,6 +70,7 @@ var handlers = handlerTable(
 	handle(data.Disconnect),
 	handle(data.DropEdges),
 	handle(data.UnlinkDevices),
+	handle(data.DropEndedLinks),
 	handle(data.EndDeployment),
 	handle(data.ExpireRecords),
 	handle(data.FinishDrop),

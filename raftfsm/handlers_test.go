@@ -372,6 +372,8 @@ func backgroundExamples(r *rejectionTest) {
 			Results: []command.DeliveryResult{{Device: 1, State: entity.DeliverySent, Receipt: new(exampleEntity(2, `{}`))}},
 		},
 		command.ClearDeliveries{Number: 1},
+		command.QueueDeliveries{Rules: items, Number: 2, ByToken: true, Items: []command.NewDelivery{{Device: 1, Notifier: 1, User: 1, Token: [16]byte{1}}}},
+		command.DropEndedLinks{Links: entity.DeviceLinks{User: entity.End{Collection: 1, Seq: 1}, Before: 100}},
 		deployOf(itemsTrigger),
 		command.SetSecret{Name: "KEY", Sealed: []byte("secret")},
 		command.QueueCalls{Calls: []command.NewCall{{ID: call}}},

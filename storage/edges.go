@@ -8,7 +8,6 @@ import (
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // VerbCount is the number of edges that an entity has with a given verb.
@@ -135,26 +134,4 @@ func Connected(r Reader, app entity.AppID, source entity.End, verb entity.VerbID
 		return 0, false, fault.New(fault.Corrupt, "partition %d: malformed edge from entity %d in collection %d of application %d", r.Partition(), source.Seq, source.Collection, app)
 	}
 	return eseq, true, nil
-}
-
-// IsRevokedDevice reports whether a recovery of the user's account has ended the link to a device,
-// although the link is still waiting for an [entity.TaskUnlinkDevices] task to remove it.
-func IsRevokedDevice(v *View, app entity.AppID, user, device entity.End) (bool, error) {
-	task, found, err := tables.Tasks.Get(v, entity.EdgeTaskID(entity.TaskUnlinkDevices, app, user, 0))
-	if err != nil {
-		return false, err
-	}
-	if !found {
-		return false, nil // No recovery is removing links.
-	}
-	links, err := entity.DecodeDeviceLinks(task.Body)
-	if err != nil {
-		return false, err
-	}
-	verb, _, err := VerbID(v, app, entity.VerbDevices)
-	if err != nil {
-		return false, err
-	}
-	eseq, linked, err := Connected(v, app, user, verb, device)
-	return linked && eseq < links.Before, err
 }

@@ -43,37 +43,6 @@ func dropEdges(_ context.Context, job *Job) (Step, error) {
 	return step, nil
 }
 
-// UnlinkDevices returns the task kind that removes the links from a recovered account to devices.
-// The recovery creates this task if there are too many links for one command.
-func UnlinkDevices() Kind { return Kind{Name: entity.TaskUnlinkDevices, Run: unlinkDevices} }
-
-func unlinkDevices(_ context.Context, job *Job) (_ Step, err error) {
-	links, err := entity.DecodeDeviceLinks(job.Task.Body)
-	if err != nil {
-		return Step{}, Permanent(fmt.Errorf("decode task body %x: %w", job.Task.Body, err))
-	}
-	view, err := job.View()
-	if err != nil {
-		return Step{}, err
-	}
-	defer func() { err = errors.Join(err, view.Close()) }()
-	verb, _, err := storage.VerbID(view, job.Task.App, entity.VerbDevices)
-	if err != nil {
-		return Step{}, err
-	}
-	lower, upper := keys.DeviceLinksRange(view.Partition(), job.Task.App, verb, &links)
-	remain, err := hasKeyInRange(view, lower, upper)
-	if err != nil {
-		return Step{Finish: true}, err
-	}
-	if !remain {
-		return Step{Finish: true}, nil
-	}
-	step := job.Keep()
-	step.Effect = command.UnlinkDevices{Links: links}
-	return step, nil
-}
-
 // skipDisconnected removes from the front of the list the entities that have no remaining edges,
 // activity list entries or unfinished erasure, and returns the rest of the list.
 func skipDisconnected(v *storage.View, app entity.AppID, ends []entity.End) ([]entity.End, error) {

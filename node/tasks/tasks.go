@@ -228,7 +228,7 @@ func (c *Config) validate() error {
 // no object store is configured.
 func Kinds(files *Files) []Kind {
 	kinds := []Kind{
-		PurgeApplication(files), PurgeOrganization(), ExpireTokens(), ExpireResponses(), ExpireJobs(), DropEdges(), UnlinkDevices(), Reindex(), ClearCollection(), DropBlob(files), FanOut(), Follow(),
+		PurgeApplication(files), PurgeOrganization(), ExpireTokens(), ExpireResponses(), ExpireJobs(), DropEdges(), UnlinkDevices(), DropEndedLinks(), Reindex(), ClearCollection(), DropBlob(files), FanOut(), Follow(),
 		DropCollection(), Cascade(), MoveFiles(files), ExpireUploads(), CleanUpload(files), CountUsage(), UpgradeRules(), Removed(entity.TaskUpgradeSearch),
 	}
 	if files != nil {

@@ -319,6 +319,10 @@ func samples() []Command {
 		Command{App: 16, Protocol: 15, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
 			Changed: ModelGuestRead, Model: entity.Model{GuestRead: true},
 		}}}},
+		Command{App: 16, Protocol: 16, Budget: DefaultBudget, Op: DropEndedLinks{Links: entity.DeviceLinks{User: entity.End{Collection: 3, Seq: 300}, Before: 7}}},
+		Command{App: 16, Protocol: 16, Budget: DefaultBudget, Op: QueueDeliveries{
+			Rules: rules, Number: 300, ByToken: true, Items: []NewDelivery{{Device: entity.DeliveryNumber(5, 1), Notifier: 2, User: 300, Token: idOf(9)}},
+		}},
 	)
 }
 

@@ -53,23 +53,40 @@ type QueueDeliveries struct {
 	Notification entity.ID
 	Number       entity.Seq // sequence number of the notification
 	Items        []NewDelivery
+	// ByToken also skips an item whose token already has a delivery, and stores the user of each
+	// item. It makes the operation a [KindQueueTokens].
+	ByToken bool
 }
 
-func (QueueDeliveries) kind() Kind { return KindQueueDeliveries }
+func (o QueueDeliveries) kind() Kind {
+	if o.ByToken {
+		return KindQueueTokens
+	}
+	return KindQueueDeliveries
+}
 
 func (o QueueDeliveries) fields(c *codec) Op {
 	o.Rules.fields(c)
 	c.Fixed(o.Notification[:])
 	c.Uvarint((*uint64)(&o.Number))
 	for i := range record.List(&c.Codec, &o.Items, 2) {
-		c.Uvarint((*uint64)(&o.Items[i].Device), (*uint64)(&o.Items[i].Notifier))
+		item := &o.Items[i]
+		c.Uvarint((*uint64)(&item.Device), (*uint64)(&item.Notifier))
+		if o.ByToken {
+			c.Uvarint((*uint64)(&item.User))
+			c.Fixed(item.Token[:])
+		}
 	}
 	return o
 }
 
-// NewDelivery identifies a target device and the notifier that sends notifications to it. Both are
-// given as entity sequence numbers.
-type NewDelivery struct{ Device, Notifier entity.Seq }
+// NewDelivery identifies a target device and the notifier that sends notifications to it.
+type NewDelivery struct {
+	Device   entity.Seq // see [entity.DeliveryNumber]
+	Notifier entity.Seq
+	User     entity.Seq // see [entity.Recipient]
+	Token    [16]byte   // digest of the notifier and the token
+}
 
 // RecordDeliveryResults stores the results of attempts to deliver a push notification, creates
 // their receipts, and updates the notification's statistics. A result is stale if the delivery is

@@ -122,6 +122,17 @@ func (o DropEdges) fields(c *codec) Op {
 	return o
 }
 
+// DropEndedLinks examines the newest of the selected links, and removes those whose session has
+// been revoked. Each step of an [entity.TaskDropEndedLinks] task applies this operation.
+type DropEndedLinks struct{ Links entity.DeviceLinks }
+
+func (DropEndedLinks) kind() Kind { return KindDropEndedLinks }
+
+func (o DropEndedLinks) fields(c *codec) Op {
+	o.Links.Fields(&c.Codec)
+	return o
+}
+
 // UnlinkDevices removes some of the selected links. Each step of an [entity.TaskUnlinkDevices] task
 // applies this operation.
 type UnlinkDevices struct{ Links entity.DeviceLinks }

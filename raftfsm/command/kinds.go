@@ -166,6 +166,9 @@ const (
 	KindUpsertRows Kind = 187
 
 	KindTryAttachBlob Kind = 190
+
+	KindDropEndedLinks Kind = 191
+	KindQueueTokens    Kind = 192
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -246,6 +249,7 @@ var specs = [...]spec{
 	KindMarkBlobForDeletion: {op: MarkBlobForDeletion{}, scope: ScopeFiles, tier: TierRecovery, role: effect},
 	KindDropEdges:           {op: DropEdges{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
 	KindUnlinkDevices:       {op: UnlinkDevices{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindDropEndedLinks:      {op: DropEndedLinks{}, scope: ScopeConnections, tier: TierRecovery, role: effect, since: entity.PushProtocol},
 	KindDropMemberships:     {op: DropMemberships{}, scope: ScopeConnections, tier: TierRecovery},
 	KindDropJobs:            {op: DropJobs{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
 	KindClearStep:           {op: ClearStep{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
@@ -365,6 +369,7 @@ var specs = [...]spec{
 	KindImportModel:          {op: ImportModel{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindNoteJob:              {op: NoteJob{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
 	KindQueueDeliveries:      {op: QueueDeliveries{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindQueueTokens:          {op: QueueDeliveries{ByToken: true}, scope: ScopeConnections, tier: TierOrdinary, role: effect, since: entity.PushProtocol},
 	KindCreateTeam:           {op: CreateTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: byUsers},
 	KindUpdateTeam:           {op: UpdateTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: byUsers},
 	KindInviteToTeam:         {op: InviteToTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: effect | byUsers},

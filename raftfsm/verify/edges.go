@@ -42,7 +42,9 @@ func (c *checker) edge(k, v []byte) error {
 	direction, near, verb, eseq, far, ok := keys.DecodeEdge(k)
 	_, isSeq := keys.DecodeSeq(v)
 	hasFirstReceipt := isSeq && direction == keys.Outbound
-	if !ok || (len(v) != 0 && !hasFirstReceipt) {
+	hasSession := len(v) == 2*len(entity.ID{}) && direction == keys.Inbound
+	isValidValue := len(v) == 0 || hasFirstReceipt || hasSession
+	if !ok || !isValidValue {
 		c.problem(k, "malformed edge entry")
 		return nil
 	}

@@ -1,7 +1,9 @@
 package verify
 
 import (
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -38,4 +40,20 @@ func (c *checker) session(k []byte, account, id entity.ID, s *entity.Session) er
 		c.problem(k, "session has no token")
 	}
 	return nil
+}
+
+// sessionDevice checks that a listed link to a device exists and names its session.
+func (c *checker) sessionDevice(k []byte, user entity.ID, link entity.SessionDevice, _ *struct{}) error {
+	verb, _, err := storage.VerbID(c.view, c.app, entity.VerbDevices)
+	if err != nil {
+		return err
+	}
+	want := string(user[:]) + string(link.Session[:])
+	found := false
+	lower, upper := keys.EdgeRange(c.view.Partition(), c.app, keys.Inbound, link.Device, verb)
+	err = c.view.While(lower, upper, func(_, value []byte) (bool, error) {
+		found = string(value) == want
+		return !found, nil
+	})
+	return c.require(found, err, k, "session lists a device that it has not linked")
 }

@@ -37,6 +37,7 @@ func (c *checker) newTableChecks() tableChecks {
 	onGroups(m, tables.Credentials.In(app), c.credential)
 	onGroups(m, tables.Sessions.In(app), c.session)
 	onTable(m, tables.SessionEpochs.In(app), c.sessionEpoch)
+	onGroups(m, tables.SessionDevices.In(app), c.sessionDevice)
 	onGroups(m, tables.Grants.In(app), c.grant)
 	onTable(m, tables.Records.In(app), c.namedRecord)
 	onGroups(m, tables.OwnedRecords.In(app), c.ownedRecord)

@@ -45,7 +45,7 @@ func (c *checker) body(k []byte, t *entity.Task) {
 	switch t.Kind {
 	case entity.TaskDropEdges:
 		c.notePendingCleanup(k, t)
-	case entity.TaskUnlinkDevices:
+	case entity.TaskUnlinkDevices, entity.TaskDropEndedLinks:
 		_, err = entity.DecodeDeviceLinks(t.Body)
 	case entity.TaskFanOut:
 		_, err = entity.DecodeFanOut(t.Body)

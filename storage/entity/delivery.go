@@ -4,14 +4,25 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// Delivery tracks the sending of one notification to one device.
+// Delivery tracks the sending of one notification to one token of a device.
 type Delivery struct {
 	State    DeliveryState
 	Notifier Seq    // sequence number of the notifier that sends the notification
 	Due      int64  // earliest time of the next attempt, in Unix milliseconds; never negative
 	Queued   int64  // time when the delivery was queued, in Unix milliseconds; never negative
 	Attempts uint32 // number of delivery attempts that failed with a retryable error
+	User     Seq    // [Recipient.User]; it needs [PushProtocol]
 }
+
+// deviceBits is the number of bits that a device's sequence number has in a delivery number.
+const deviceBits = 48
+
+// DeliveryNumber returns the number that identifies one of a notification's deliveries. The slot
+// counts the deliveries to one device from 0, so the first has the device's sequence number.
+func DeliveryNumber(device Seq, slot uint16) Seq { return Seq(slot)<<deviceBits | device }
+
+// DeviceOfDelivery returns the sequence number of the device in a [DeliveryNumber].
+func DeviceOfDelivery(number Seq) Seq { return number & (1<<deviceBits - 1) }
 
 // DeliveryState is the state of a delivery.
 type DeliveryState byte
@@ -55,8 +66,8 @@ func (d *Deliveries) Of(s DeliveryState) *uint64 {
 	return nil
 }
 
-// Fields encodes or decodes the delivery: a version byte, State (1 byte), and Notifier, Due, Queued
-// and Attempts as uvarints.
+// Fields encodes or decodes the delivery: a version byte, State (1 byte), and Notifier, Due, Queued,
+// Attempts and a nonzero User as uvarints.
 func (d *Delivery) Fields(c *record.Codec) {
 	c.Version(1)
 	c.Byte((*byte)(&d.State))
@@ -64,6 +75,10 @@ func (d *Delivery) Fields(c *record.Codec) {
 	c.Uvarint((*uint64)(&d.Notifier))
 	c.Unsigned(&d.Due, &d.Queued)
 	c.Uvarint32(&d.Attempts)
+	if d.User != 0 || (c.Reading() && !c.Done()) {
+		c.Uvarint((*uint64)(&d.User))
+		c.Check(d.User != 0)
+	}
 }
 
 // Fields encodes or decodes the counts: a version byte followed by Open, Sent, Failed, Dropped and

@@ -25,8 +25,8 @@ func EdgeTaskID(kind string, app AppID, end End, eseq Seq) ID {
 	return id
 }
 
-// DeviceLinks selects the links from a user to devices that existed when the account was recovered.
-// It is the body of a [TaskUnlinkDevices] task.
+// DeviceLinks selects the older links from a user to devices. It is the body of a
+// [TaskUnlinkDevices] or [TaskDropEndedLinks] task.
 type DeviceLinks struct {
 	User   End
 	Before Seq // edge number of the first link that is not selected

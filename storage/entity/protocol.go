@@ -12,7 +12,7 @@ import (
 // constants.
 const (
 	// Protocol is the newest protocol version that this binary supports.
-	Protocol = 15
+	Protocol = 16
 	// OldestProtocol is the oldest protocol version that this binary supports. A node can run only
 	// in a cluster whose other members all support at least this version.
 	OldestProtocol = 13

@@ -59,6 +59,7 @@ const (
 	TaskReseal           = "reseal"
 	TaskDropEdges        = "drop-edges"
 	TaskUnlinkDevices    = "unlink-devices"
+	TaskDropEndedLinks   = "drop-ended-links"
 	TaskReindex          = "reindex"
 	TaskClear            = "clear-collection"
 	TaskEmail            = "mail"

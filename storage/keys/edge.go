@@ -11,7 +11,7 @@ import (
 // bitwise inverted in keys so that the newest edge sorts first.
 const (
 	KindEdgeOut = 'C' // key: source, verb, inverted edge number and target; value: empty, or first receipt
-	KindEdgeIn  = 'c' // key: target, verb, inverted edge number and source; empty value
+	KindEdgeIn  = 'c' // key: target, verb, inverted edge number and source; value: empty, or session
 	KindEdge    = 'D' // key: source, verb and target; value: edge number
 	KindVerb    = 'V' // key: entity, direction and verb; value: edge count and verb name
 	KindEdges   = 'e' // single key per application; value: the next edge number to assign

@@ -124,7 +124,7 @@ var bounds = []Bound{
 	// individually must be measured instead, because one of them may forget the deletion.
 	{scope: appScope, Prefixes: "W U I T Z G P O K", Class: Proportional},
 	// Edges, which are written and deleted together with their connection.
-	{scope: appScope, Prefixes: "C c V", Class: Proportional},
+	{scope: appScope, Prefixes: "C c V yd", Class: Proportional},
 	// The records of quotas and allowances, per entity, connection or file.
 	{scope: appScope, Prefixes: "vu vr vw vc ve vt vs", Class: Proportional},
 	// Resumable uploads, of which each caller has a limited number. Their metadata is counted.
@@ -150,7 +150,7 @@ var bounds = []Bound{
 	{scope: appScope, Prefixes: "N n", Class: Limited, Allowance: CounterBytes},
 	{scope: appScope, Prefixes: "d", Class: Limited, Allowance: NameBytes},
 	{scope: appScope, Prefixes: "s", Class: Limited, Allowance: SettingsBytes},
-	{scope: appScope, Prefixes: "q Q", Class: Limited, Allowance: DeliveryBytes},
+	{scope: appScope, Prefixes: "q Q yt", Class: Limited, Allowance: DeliveryBytes},
 	// The tasks that send emails are charged to EmailBytes.
 	{scope: partitionScope, Prefixes: "t q", Class: Limited, Allowance: TaskBytes},
 

@@ -90,6 +90,10 @@ func keyFields(c *record.Codec, p any) {
 	case *entity.End:
 		c.Uint32((*uint32)(&p.Collection))
 		c.Uint64((*uint64)(&p.Seq))
+	case *entity.SessionDevice:
+		c.Fixed(p.Session[:])
+		c.Uint32((*uint32)(&p.Device.Collection))
+		c.Uint64((*uint64)(&p.Device.Seq))
 	case *entity.CallPosition:
 		c.Uint64(&p.Order)
 		c.Fixed(p.ID[:])

@@ -111,6 +111,9 @@ var (
 	Sessions = perApp(groups[entity.ID, entity.ID, entity.Session]("m", "session"))
 	// SessionEpochs holds the session epoch of each account, unless it is 0.
 	SessionEpochs = perApp(table[entity.ID, entity.SessionEpoch]("l", "session epoch"))
+	// SessionDevices lists each user's links to devices whose session has not been revoked. It needs
+	// [entity.PushProtocol].
+	SessionDevices = perApp(groups[entity.ID, entity.SessionDevice, struct{}]("yd", "session device"))
 	// Grants lists the permissions of each user, group and role, in canonical form.
 	Grants = perApp(groups[entity.ID, string, struct{}]("g", "permission"))
 )
@@ -273,8 +276,11 @@ var (
 var (
 	// DeliveryStats holds the statistics of each notification that has had deliveries.
 	DeliveryStats = perApp(table[entity.Seq, entity.Deliveries]("q", "delivery statistics"))
-	// Deliveries holds each notification's deliveries, by device.
+	// Deliveries holds each notification's deliveries, by [entity.DeliveryNumber].
 	Deliveries = perApp(groups[entity.Seq, entity.Seq, entity.Delivery]("q", "delivery"))
+	// DeliveryTokens lists the digests of the tokens for which each notification has a delivery. It
+	// needs [entity.PushProtocol].
+	DeliveryTokens = perApp(groups[entity.Seq, [16]byte, struct{}]("yt", "delivery token"))
 )
 
 // Stored responses to idempotent requests, which are divided into shards.

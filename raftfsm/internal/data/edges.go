@@ -86,6 +86,11 @@ func addConnection(tx *Tx, op *command.Connect, isImport bool) (txn.Result, erro
 	if err != nil {
 		return txn.Result{}, err
 	}
+	if verb.name == entity.VerbDevices {
+		if err := bindLink(tx, op, &e, source.ID, fresh); err != nil {
+			return txn.Result{}, err
+		}
+	}
 	if fresh && !isImport && isFollow(&source, &target, verb.name) {
 		if err := backfillFeed(tx, &e); err != nil {
 			return txn.Result{}, err

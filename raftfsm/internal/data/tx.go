@@ -95,6 +95,9 @@ func (tx *Tx) Run(cmd *command.Command) (txn.Result, error) {
 	if err := tx.verdicts.CheckNumbers(err); err != nil {
 		return txn.Result{}, err
 	}
+	if err := dropLinksOfRevokedSessions(tx); err != nil {
+		return txn.Result{}, err
+	}
 	if err := replanOutdated(tx); err != nil {
 		return txn.Result{}, err
 	}

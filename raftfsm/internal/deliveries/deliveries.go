@@ -97,17 +97,35 @@ func Queue(tx *data.Tx, op *command.QueueDeliveries) (txn.Result, error) {
 		if err != nil {
 			return txn.Result{}, err
 		}
+		if op.ByToken && !known {
+			known, err = noteToken(tx, op.Number, it.Token)
+			if err != nil {
+				return txn.Result{}, err
+			}
+		}
 		if known {
 			continue
 		}
 		fresh = true
 		tx.Ledger.Charge(tx.App, tables.DeliveryBytes, deliveryBytes)
-		putDelivery(tx, &d, it.Device, nil, &entity.Delivery{State: entity.DeliveryOpen, Notifier: it.Notifier, Due: now, Queued: now})
+		putDelivery(tx, &d, it.Device, nil, &entity.Delivery{State: entity.DeliveryOpen, Notifier: it.Notifier, Due: now, Queued: now, User: it.User})
 	}
 	if !fresh {
 		return txn.Result{}, nil
 	}
 	return txn.Result{}, writeDeliveryStats(tx, &d, &op.Rules, op.Notification)
+}
+
+// noteToken records that a notification has a delivery for a token, and reports whether it already
+// had one.
+func noteToken(tx *data.Tx, notification entity.Seq, token [16]byte) (known bool, err error) {
+	tokens := tables.DeliveryTokens.In(tx.App).Of(notification)
+	known, err = tokens.Has(tx.Batch, token)
+	if err != nil || known {
+		return known, err
+	}
+	tokens.Put(tx.Batch, token, struct{}{})
+	return false, nil
 }
 
 // RecordResults applies a [command.RecordDeliveryResults].
@@ -167,5 +185,15 @@ func Clear(tx *data.Tx, op *command.ClearDeliveries) (txn.Result, error) {
 	}
 	tx.Ledger.Charge(tx.App, tables.DeliveryBytes, -deliveryBytes*int64(d.stats.Total()))
 	tx.Batch.DeleteRange(tables.Deliveries.In(tx.App).Of(op.Number).Range(tx.Partition))
-	return txn.Result{}, nil
+	// A command of any protocol can follow one that has stored tokens.
+	lower, upper := tables.DeliveryTokens.In(tx.App).Of(op.Number).Range(tx.Partition)
+	hasTokens := false
+	err = tx.Unmetered.Scan(lower, upper, func(_, _ []byte) bool {
+		hasTokens = true
+		return false
+	})
+	if hasTokens {
+		tx.Batch.DeleteRange(lower, upper)
+	}
+	return txn.Result{}, err
 }

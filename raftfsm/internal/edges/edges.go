@@ -44,7 +44,7 @@ func New(tx *txn.Tx, finder *lookup.Finder, pause *writepause.Guard, records Rec
 }
 
 // Put makes e the newest edge of its verb, sets e.Number, and reports whether the edge is new. If
-// the edge exists and keep is true, Put writes nothing. The caller must set the flags of both
+// the edge exists and keep is true, Put writes nothing. An edge keeps its session. The caller must set the flags of both
 // entities.
 func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 	tx := s.tx
@@ -53,6 +53,7 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 		return false, err
 	}
 	if exists && keep {
+		e.Number = oldNumber
 		return false, nil
 	}
 	s.notePause(e)
@@ -60,9 +61,14 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	var session []byte
 	if exists {
 		old := *e
 		old.Number = oldNumber
+		session, err = s.encodedSession(&old)
+		if err != nil {
+			return false, err
+		}
 		if e.FirstReceipt != 0 {
 			e.FirstReceipt, err = s.readFirstReceipt(&old)
 			if err != nil {
@@ -81,7 +87,7 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 	}
 	tx.Batch.Set(tx.Key, value)
 	tx.Key = keys.AppendEdge(tx.Key[:0], tx.Partition, tx.App, keys.Inbound, e.Target, e.Verb, e.Number, e.Source)
-	tx.Batch.Set(tx.Key, nil)
+	tx.Batch.Set(tx.Key, session)
 	tx.Key = keys.AppendConnected(tx.Key[:0], tx.Partition, tx.App, e.Source, e.Verb, e.Target)
 	tx.Value = keys.AppendSeq(tx.Value[:0], e.Number)
 	tx.Batch.Set(tx.Key, tx.Value)
@@ -100,6 +106,9 @@ func (s *Store) Put(e *Edge, verb string, keep bool) (isNew bool, err error) {
 func (s *Store) Drop(e *Edge) (written int, err error) {
 	tx := s.tx
 	if err := s.dropRole(e); err != nil {
+		return 0, err
+	}
+	if err := s.leaveSession(e); err != nil {
 		return 0, err
 	}
 	s.notePause(e)

@@ -146,7 +146,7 @@ func revokeOtherSessions(tx *txn.Tx, op *command.RevokeSessions) error {
 		writeSession(tx, op.Account, &kept)
 	}
 	tx.TouchPrincipals()
-	return nil
+	return endOtherLinks(tx, op.Account, entity.SessionID(kept.First))
 }
 
 // removeSession deletes the record of the session that starts with the given token, if there is

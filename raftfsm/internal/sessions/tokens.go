@@ -182,7 +182,11 @@ func RevokeToken(tx *txn.Tx, op *command.RevokeToken) (txn.Result, error) {
 	if !t.HasSession() {
 		return txn.Result{}, nil
 	}
-	return txn.Result{}, removeSession(tx, tx.App, t.Principal, t.SessionStart(op.Hash))
+	first := t.SessionStart(op.Hash)
+	if err := endLinks(tx, t.Principal, entity.SessionID(first)); err != nil {
+		return txn.Result{}, err
+	}
+	return txn.Result{}, removeSession(tx, tx.App, t.Principal, first)
 }
 
 // TouchToken applies a [command.TouchToken].

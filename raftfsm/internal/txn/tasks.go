@@ -43,7 +43,7 @@ var userTasks = []string{entity.TaskFanOut, entity.TaskFollow, entity.TaskPush}
 // deletion or a recovery, or exist once per application.
 var unlimitedTasks = []string{
 	entity.TaskDropEdges, entity.TaskUnlinkDevices, entity.TaskDropBlob, entity.TaskDropCollection, entity.TaskCascade, entity.TaskCalls,
-	entity.TaskDeploy, entity.TaskExpireUploads, entity.TaskCleanUpload,
+	entity.TaskDropEndedLinks, entity.TaskDeploy, entity.TaskExpireUploads, entity.TaskCleanUpload,
 }
 
 // TaskCount is the number of an application's tasks. Emails have their own limit, because accounts

@@ -31,7 +31,8 @@ type Tx struct {
 	// own authority; see rowrules.Checker.AsServer.
 	By      command.Caller
 	Request command.RequestID
-	Time    int64 // time at which the command was proposed, in milliseconds since the epoch
+	Session [32]byte // see [command.Command.Session]
+	Time    int64    // time at which the command was proposed, in milliseconds since the epoch
 	// Protocol is the protocol version whose rules apply to the command.
 	Protocol uint32
 	// Unversioned reports that the header has no version; see [command.Command.IsSupported].
@@ -54,6 +55,10 @@ type Tx struct {
 	CopyWorkExceeded bool
 
 	Calls CallContext
+
+	// Unlinked lists the users for whom the command has ended links to devices, whose edges must be
+	// removed after the command's operation.
+	Unlinked []entity.ID
 
 	IsTaskStep bool
 	TaskUser   *entity.ID // [entity.Task.User] of the task whose step this is
@@ -118,6 +123,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		App:         cmd.App,
 		By:          cmd.By,
 		Request:     cmd.Request,
+		Session:     cmd.Session,
 		Time:        cmd.Time,
 		Protocol:    max(cmd.Protocol, entity.OldestProtocol),
 		Unversioned: cmd.Protocol == 0,
