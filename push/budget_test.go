@@ -203,7 +203,7 @@ func TestExpiryWritesReceiptsInLimitedBatches(t *testing.T) {
 		s.state.number = s.notif.number
 		v := w.view()
 		defer v.Close()
-		if got, err := s.abortVerdicts(v, expiredOutcome); err != nil || len(got) != 2 || s.state.cursor != got[1].Device {
+		if got, err := s.abortVerdicts(v, true); err != nil || len(got) != 2 || s.state.cursor != got[1].Device {
 			t.Errorf("got %d results, cursor %d and error %v; want 2 results", len(got), s.state.cursor, err)
 		}
 		if w.awaitFinished(id); len(w.receipts()) != 10 {

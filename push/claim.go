@@ -190,6 +190,7 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 		}
 	}
 	n.payloads = nil
+	n.content = nil
 	n.pathQuery = nil
 	n.filters = nil
 	return fresh, nil
@@ -206,7 +207,7 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 		return nil
 	}
 	it := &item{deliveryKey: deliveryKey{at.Notification, at.Device}, notif: n.storedNotification, route: t.route, payload: n.payload, queuedAt: time.UnixMilli(d.Queued), attempts: d.Attempts}
-	failure, err := t.readDevice(it)
+	failure, err := t.readDevice(it, d.User)
 	if err != nil {
 		return err
 	}
@@ -224,7 +225,7 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 	case n.storedNotification == nil || n.facts.Canceled:
 		t.drop(it)
 	case n.expired(t.now):
-		t.finishDelivery(it, expiredOutcome(attempts), t.now)
+		t.finishDelivery(it, t.queue.expiredOutcome(t.notifier, attempts), t.now)
 	case t.route == nil:
 		t.finishDelivery(it, failedOutcome(provider.FailNotifier(codeNotifierDeleted, "the notifier was deleted"), attempts), t.now)
 	case t.giveUp:
@@ -233,6 +234,8 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 		t.finishDelivery(it, failedOutcome(*failure, attempts), t.now)
 	case n.translateErr != nil:
 		t.finishDelivery(it, failedOutcome(provider.FailNotifier(provider.CodeBadPayload, n.translateErr.Error()), attempts), t.now)
+	case t.outageOf(it).isDown() && it.isOverdue(t.now):
+		t.finishDelivery(it, failedOutcome(t.outageOf(it).last, attempts), t.now)
 	default:
 		t.ready = append(t.ready, it)
 	}
@@ -240,9 +243,9 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 }
 
 // readDevice loads the device's ID and token into the item. It returns a failure result if the
-// device has been deleted or has no token.
-func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
-	e, ok, err := readDevice(t.view, t.queue.app, it.device)
+// device has been deleted, has no token, or has left the user to whom the delivery is addressed.
+func (t *claimPass) readDevice(it *item, user entity.Seq) (failure *provider.Result, err error) {
+	e, ok, err := readDevice(t.view, t.queue.app, entity.DeviceOfDelivery(it.device))
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +261,16 @@ func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
 		r := provider.Fail(codeNotRegistered, "the device is no longer registered with the notifier")
 		return &r, nil
 	}
-	return nil, nil
+	if user == 0 {
+		return nil, nil
+	}
+	reaches, err := t.engine.targets.Reaches(t.view, t.queue.app, user, e.Seq)
+	if err != nil || reaches {
+		return nil, err
+	}
+	it.payload = nil // The device's next user may be able to read the receipt.
+	r := provider.Fail(codeUnlinked, "the device has left the user, or the user was deactivated")
+	return &r, nil
 }
 
 func readDevice(v storage.Reader, app entity.AppID, number entity.Seq) (entity.Entity, bool, error) {

@@ -31,6 +31,9 @@ type Config struct {
 	InFlight     InFlightLimits
 
 	Providers provider.Set
+	// SharedTokens lets a token receive the notifications of every device that has it, instead of only
+	// those of the device that registered it last.
+	SharedTokens bool
 
 	MaxConcurrentWrites int // maximum number of concurrent outcome writes per notifier
 

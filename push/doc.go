@@ -7,9 +7,10 @@
 //     (entity.TaskPush), and a record for each delivery. [Engine.Step] is the task's handler.
 //     Memory holds only the current work of the partition's leader, and a new leader resumes from
 //     the stored records.
-//   - A device receives a notification at most once, unless leadership changes or the node fails
+//   - A token receives a notification at most once, unless leadership changes or the node fails
 //     after the message was sent but before the outcome was written. A repeated message has the
 //     same ID.
+//   - A message for a user goes only to devices that are still linked to that user when it is sent.
 //   - Each notifier has its own pool with a limit on in-flight messages, so an unresponsive or
 //     failing push service affects only that notifier. Within a pool, notifications are served
 //     round-robin.

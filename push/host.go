@@ -23,6 +23,8 @@ type Host interface {
 	// Propose replicates a command through Raft in the application's partition and returns its
 	// outcome.
 	Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error)
+	// Protocol returns the cluster's protocol version.
+	Protocol() uint32
 	// Organization returns the ID of the organization that owns app, or the zero ID if the owner is
 	// unknown.
 	Organization(app entity.AppID) entity.ID
@@ -36,7 +38,9 @@ type Targets interface {
 	// a target throughout the scan is returned at least once. If Devices returns an error because
 	// the target is invalid, the engine marks the notification as failed and stores the error's
 	// message in it.
-	Devices(ctx context.Context, v *storage.View, app entity.AppID, pathQuery, filters []byte, useGraph bool, position []byte, limit int) (devices []entity.Entity, next []byte, err error)
+	Devices(ctx context.Context, v *storage.View, app entity.AppID, pathQuery, filters []byte, useGraph bool, position []byte, limit int) (devices []entity.Recipient, next []byte, err error)
+	// Reaches reports whether a user's notifications go to a device. Devices applies the same check.
+	Reaches(v *storage.View, app entity.AppID, user, device entity.Seq) (bool, error)
 	// DevicesWithToken returns up to limit devices that store the token in the given property. The
 	// token must be given in its display form; see provider.Token.Display. A device matches
 	// regardless of how its copy of the token is encoded.

@@ -19,7 +19,8 @@ type storedNotification struct {
 	rev           entity.Seq
 	facts         entity.NotificationProperties
 	payloads      jsontext.Fields
-	payloadsErr   error // reason why the payloads were not parsed
+	content       *provider.Content // message for all notifiers; nil if there are payloads
+	payloadsErr   error             // reason why the payloads or the content were not parsed
 	pathQuery     []byte
 	filters       []byte
 	useGraph      bool
@@ -78,6 +79,9 @@ func parseNotification(e *entity.Entity) (*storedNotification, error) {
 		if n.payloads, err = jsontext.ParseFields(p.Payloads); err != nil {
 			return nil, fmt.Errorf("decode payloads of notification %s: %w", e.ID, err)
 		}
+	}
+	if isNull(p.Payloads) && !isNull(p.PathQuery) {
+		n.content, n.payloadsErr = provider.ParseContent(e.JSON)
 	}
 	if !isNull(p.PathQuery) {
 		n.pathQuery = p.PathQuery

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/notifier"
@@ -91,6 +93,24 @@ func (e *Engine) CheckPayload(notifier, payload []byte) error {
 	}
 	_, err = p.Translate(*n, payload)
 	return err
+}
+
+// CheckContent validates the properties of a notification without payloads. It returns an
+// IllegalArgument error unless every provider can send them.
+func (e *Engine) CheckContent(notification []byte) error {
+	content, err := provider.ParseContent(notification)
+	if err != nil {
+		return err
+	}
+	// Only a Google notifier with a project accepts a complete message.
+	n := provider.Notifier{Properties: map[string]json.RawMessage{"projectId": provider.Marshal("any")}}
+	for _, kind := range slices.Sorted(maps.Keys(e.cfg.Providers)) {
+		p := e.cfg.Providers[kind]
+		if _, err := p.Translate(n, p.Compose(content)); err != nil {
+			return fault.New(fault.IllegalArgument, "notification is too long: %s; shorten its title, body, url or data", fault.ClientError(err).Message)
+		}
+	}
+	return nil
 }
 
 // CheckToken validates a device token for the given notifier. It returns an IllegalArgument error

@@ -62,9 +62,10 @@ type pool struct {
 	route          *route // nil if the notifier has been deleted
 	sender         *senderHandle
 	breaker        breaker
-	giveUp         bool // whether to fail unfinished deliveries instead of sending them
-	limit          int  // current limit on in-flight messages
-	successes      int  // number of successful sends since the limit last changed
+	outages        map[string]*outage // keyed by host
+	giveUp         bool               // whether to fail unfinished deliveries instead of sending them
+	limit          int                // current limit on in-flight messages
+	successes      int                // number of successful sends since the limit last changed
 	throttledUntil time.Time
 	inFlight       int
 	ready          []*item
@@ -88,7 +89,7 @@ type pool struct {
 func newPool(l *appQueue, notifier entity.Seq) *pool {
 	p := &pool{
 		queue: l, engine: l.engine, budget: l.newBudget(), notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
-		accepted: map[deliveryKey]int{}, scans: scanQueue{states: map[entity.Seq]*scanState{}, needsDiscovery: true}, lastUsed: time.Now(),
+		accepted: map[deliveryKey]int{}, outages: map[string]*outage{}, scans: scanQueue{states: map[entity.Seq]*scanState{}, needsDiscovery: true}, lastUsed: time.Now(),
 	}
 	p.resetClaims()
 	return p
@@ -190,6 +191,9 @@ func (p *pool) work(now time.Time) (until time.Time) {
 		if now.Before(p.throttledUntil) {
 			return p.throttledUntil
 		}
+		if o := p.outages[ownHost]; o != nil && now.Before(o.until) {
+			return o.until
+		}
 	}
 	if !p.next.IsZero() && !now.Before(p.next) {
 		p.drained, p.next = false, time.Time{}
@@ -202,7 +206,7 @@ func (p *pool) work(now time.Time) (until time.Time) {
 			return now // The scan stopped at its size limit without finding a due delivery, so scan again immediately.
 		}
 	}
-	if p.startSends() {
+	if p.startSends(now) {
 		return now.Add(slotRetryDelay)
 	}
 	if now.Before(p.memoryRetry) {
@@ -243,30 +247,52 @@ func (p *pool) refreshNotifier(now time.Time) error {
 
 // startSends sends ready deliveries up to the pool's in-flight limit. It reports whether it stopped
 // because a node-wide limit was reached.
-func (p *pool) startSends() (slotsExhausted bool) {
+func (p *pool) startSends(now time.Time) (slotsExhausted bool) {
 	if p.sender == nil {
 		return false
 	}
 	limit := max(1, min(p.limit, p.engine.cfg.inFlight(p.route.kind)))
-	if p.breaker.halfOpen() {
+	if p.breaker.halfOpen() || p.outages[ownHost].isDown() {
 		limit = 1
 	}
 	for p.inFlight < limit && len(p.ready) > 0 && p.queue.isLeader() {
+		if p.postponeFirst(now) {
+			continue
+		}
 		needsSlot := p.inFlight >= reservedInFlight
 		if needsSlot && !p.engine.slots.Take(p.budget.Client(), 1) {
 			return true
 		}
-		it := p.ready[0]
-		p.ready[0] = nil // The array must not keep items alive after their memory is refunded.
-		p.ready = p.ready[1:]
-		if len(p.ready) == 0 {
-			p.ready = nil
+		it := p.popReady()
+		if o := p.outageOf(it); o.isDown() {
+			o.trial = it
 		}
 		p.inFlight++
 		p.sender.inFlight++
 		p.sendAsync(p.sender, it, needsSlot)
 	}
 	return false
+}
+
+func (p *pool) popReady() *item {
+	it := p.ready[0]
+	p.ready[0] = nil // The array must not keep items alive after their memory is refunded.
+	p.ready = p.ready[1:]
+	if len(p.ready) == 0 {
+		p.ready = nil
+	}
+	return it
+}
+
+// postponeFirst reschedules the first ready delivery if its host is down and already has a trial
+// message. It reports whether it did so.
+func (p *pool) postponeFirst(now time.Time) bool {
+	o := p.outageOf(p.ready[0])
+	if !o.isDown() || o.trial == nil {
+		return false
+	}
+	p.retryLater(p.popReady(), o.last, now)
+	return true
 }
 
 // releaseReady releases the claimed but unsent deliveries for which match returns true.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/push/providertest"
 )
 
@@ -90,5 +91,39 @@ func TestServicesRejectInvalidRequests(t *testing.T) {
 				t.Error("no protocol violation was recorded")
 			}
 		})
+	}
+}
+
+func TestMessageThatIsNeverShownIsViolation(t *testing.T) {
+	s := providertest.Start(t)
+	set, err := NewProviders(s.Config())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tc := range []struct {
+		notifier       map[string]any
+		token, payload string
+		violations     func() []string
+	}{
+		{s.AppleBody(t, "ios"), "ab12", `{"alert":"outside of aps"}`, s.APNs.TakeViolations},
+		{s.GoogleBody(t, "droid"), "t1", `{"notification":{"title":"becomes data"}}`, s.FCM.TakeViolations},
+		{s.WindowsBody("win"), s.WNS.Channel("c1"), `"<toast><text>without a binding</text></toast>"`, s.WNS.TakeViolations},
+		{s.WebPushBody("web"), s.WebPush.Subscribe("b1", ""), `{"text":"unknown to the worker"}`, s.WebPush.TakeViolations},
+	} {
+		p := set[tc.notifier["provider"].(string)]
+		n := providertest.Check(t, p, tc.notifier)
+		payload, err := p.Translate(n, []byte(tc.payload))
+		if err != nil {
+			t.Fatal(err)
+		}
+		sender, err := p.Open(n)
+		if err != nil {
+			t.Fatal(err)
+		}
+		result := sender.Send(t.Context(), provider.Message{Token: tc.token, Payload: payload})
+		sender.Close()
+		if got := tc.violations(); result.Outcome != provider.Sent || len(got) != 1 || !strings.Contains(got[0], "never shown") {
+			t.Errorf("%s: got %+v and the violations %q", tc.payload, result, got)
+		}
 	}
 }

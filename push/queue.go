@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/internal/fairshare"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -25,8 +26,9 @@ type appQueue struct {
 
 	mu struct {
 		sync.Mutex
-		pools        map[entity.Seq]*pool // keyed by notifier
-		memoryDenied time.Time            // last time at which a pool or a claim was denied
+		pools        map[entity.Seq]*pool           // keyed by notifier
+		outages      map[entity.Seq]provider.Result // latest failure of each notifier whose service is failing
+		memoryDenied time.Time                      // last time at which a pool or a claim was denied
 		// The following maps are keyed by notification. When a notification finishes or restarts,
 		// its task removes it from the maps by calling forget.
 		halted  map[entity.Seq]bool // notifications for which sending has been stopped
@@ -36,7 +38,7 @@ type appQueue struct {
 	}
 }
 
-// deliveryKey identifies a delivery.
+// deliveryKey identifies a delivery. The device is an [entity.DeliveryNumber].
 type deliveryKey struct{ notification, device entity.Seq }
 
 // claimSet is the set of deliveries that pools have claimed but whose outcomes are not yet written.
@@ -85,6 +87,7 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 	l := &appQueue{engine: e, app: app, partition: p, claims: b}
 	l.ctx, l.stop = context.WithCancel(e.running)
 	l.mu.pools = map[entity.Seq]*pool{}
+	l.mu.outages = map[entity.Seq]provider.Result{}
 	l.mu.halted = map[entity.Seq]bool{}
 	l.mu.awaited = map[entity.Seq]bool{}
 	l.mu.rejections = map[entity.Seq]string{}
@@ -169,6 +172,7 @@ func (l *appQueue) remove(p *pool) bool {
 		return false
 	}
 	delete(l.mu.pools, p.notifier)
+	delete(l.mu.outages, p.notifier)
 	return true
 }
 

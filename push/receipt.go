@@ -3,6 +3,7 @@ package push
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/trellisdb/trellis/push/provider"
@@ -14,6 +15,7 @@ import (
 const (
 	codeNotifierDeleted = "NotifierDeleted"
 	codeDeviceDeleted   = "DeviceDeleted"
+	codeUnlinked        = "DeviceUnlinked"
 	codeNotRegistered   = "NotRegistered"
 	codeUnusable        = "InvalidNotifier"
 )
@@ -27,6 +29,9 @@ type outcome struct {
 	attempts int
 }
 
+// reason describes a failure.
+func (o *outcome) reason() string { return fmt.Sprintf("%v: %s", o.code, o.message) }
+
 func sentOutcome(r provider.Result, attempts int) outcome {
 	return outcome{state: entity.DeliverySent, id: r.ProviderID, attempts: attempts}
 }
@@ -38,11 +43,6 @@ func failedOutcome(r provider.Result, attempts int) outcome {
 		o.state = entity.DeliveryRejected
 	}
 	return o
-}
-
-// expiredOutcome returns the outcome of a delivery whose notification has expired.
-func expiredOutcome(attempts int) outcome {
-	return outcome{state: entity.DeliveryFailed, code: 0, message: "the notification has expired", attempts: attempts}
 }
 
 // maxReceiptPayload is the size of the largest payload that a receipt repeats. It exceeds the

@@ -42,3 +42,9 @@ func nextAttempt(r provider.Result, attempt int, limit time.Duration, now, queue
 	// the delay.
 	return now.Add(wait + time.Millisecond - 1).Truncate(time.Millisecond), true
 }
+
+// isOverdue reports whether the item has outlived retryLifetime, and has no expiration time that
+// would end it.
+func (it *item) isOverdue(now time.Time) bool {
+	return it.notif.expires().IsZero() && now.Sub(it.queuedAt) >= retryLifetime
+}

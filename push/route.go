@@ -1,7 +1,6 @@
 package push
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
@@ -25,17 +24,14 @@ type route struct {
 	provider provider.Provider
 }
 
-// tokenSuffix is the suffix of the device properties that store tokens.
-const tokenSuffix = ".notifier.id"
-
 // properties returns the names of the device properties that may store a token for the notifier, in
 // order of precedence.
 func (r *route) properties() []string {
-	byID := r.id.String() + tokenSuffix
+	byID := r.id.String() + entity.TokenSuffix
 	if r.name == "" {
 		return []string{byID}
 	}
-	return []string{r.name + tokenSuffix, byID}
+	return []string{r.name + entity.TokenSuffix, byID}
 }
 
 // label returns the notifier's name, or its UUID if it is unnamed.
@@ -76,8 +72,11 @@ func valueOf(device []byte, property string) []byte {
 	return m.Value
 }
 
-// payloadOf returns the notification's first payload for the notifier, or nil.
+// payloadOf returns the notification's payload for the notifier, or nil.
 func (r *route) payloadOf(n *storedNotification) []byte {
+	if n.content != nil {
+		return r.provider.Compose(n.content)
+	}
 	for i := range n.payloads {
 		if r.matchesKey(n.payloads[i].Name) && !isNull(n.payloads[i].Value) {
 			return n.payloads[i].Value
@@ -161,18 +160,4 @@ func findNotifier(v storage.Reader, app entity.AppID, c entity.CollectionID, key
 		}
 	}
 	return storage.ReadEntityByAlias(v, app, c, "name", key)
-}
-
-// chooseRoute returns the first route for which the device has a token, or nil. It fails once ctx
-// is canceled, because each route searches the whole device.
-func chooseRoute(ctx context.Context, routes []*route, device []byte) (*route, error) {
-	for _, r := range routes {
-		if err := ctx.Err(); err != nil {
-			return nil, fmt.Errorf("choose notifier of device: %w", err)
-		}
-		if _, ok := r.tokenOf(device); ok {
-			return r, nil
-		}
-	}
-	return nil, nil
 }

@@ -43,6 +43,8 @@ func (p *pool) refreshSender(v *storage.View, r *route, properties []byte) error
 	changed := r == nil || p.route == nil || p.route.rev != r.rev
 	if changed {
 		p.breaker = breaker{}
+		p.endOutage(ownHost)
+		clear(p.outages)
 		p.giveUp = false
 		p.scans.needsDiscovery = true
 		p.releaseReady(func(*item) bool { return true })
@@ -179,6 +181,9 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 	// A result may change the notifier's state (for example, by throttling the notifier) only if
 	// the sender that produced the result has not been replaced in the meantime.
 	current := sender == p.sender
+	if current {
+		p.noteAvailability(it, r, now)
+	}
 	if r.SlowDown && current {
 		p.slowDown(now, r.RetryAfter)
 	}
@@ -201,12 +206,20 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 		// The notifier's credentials were at fault, so retry the delivery without counting this
 		// attempt.
 		p.reopen([]deliveryKey{it.deliveryKey})
+		p.releaseReady(func(*item) bool { return true })
 		return
 	}
 	if r.Code == provider.CodeClosed || r.Code == provider.CodeCanceled {
 		p.reopen([]deliveryKey{it.deliveryKey})
 		return
 	}
+	p.retryLater(it, r, now)
+}
+
+// retryLater reschedules a delivery after the transient failure r, or fails it if it has no time
+// left.
+func (p *pool) retryLater(it *item, r provider.Result, now time.Time) {
+	attempt := int(it.attempts) + 1
 	at, ok := nextAttempt(r, attempt, p.engine.cfg.RetryCap, now, it.queuedAt, it.notif.expires(), rand.Float64())
 	if !ok {
 		p.finishDelivery(it, failedOutcome(r, attempt), now)
@@ -245,7 +258,7 @@ func (p *pool) recordOutcome(notification entity.Seq, o outcome) {
 		code := fmt.Sprint(o.code)
 		p.engine.counts.fail(p.kind(), code)
 		if o.state == entity.DeliveryRejected {
-			why := code + ": " + o.message
+			why := o.reason()
 			if p.route != nil {
 				why = "notifier " + p.route.label() + ", " + why
 			}
@@ -283,4 +296,5 @@ func (p *pool) slowDown(now time.Time, wait time.Duration) {
 	}
 	p.limit, p.successes = max(1, p.limit/2), 0
 	p.throttledUntil = now.Add(min(max(wait, time.Second), time.Minute))
+	p.releaseReady(func(*item) bool { return true })
 }

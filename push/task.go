@@ -3,7 +3,6 @@ package push
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -131,7 +130,7 @@ func (s *stepper) startNotification() (Step, error) {
 		return Step{}, err
 	}
 	if stats.Open > 0 { // Abort deliveries left over from an earlier attempt to send this notification.
-		return s.abortDeliveries(nil)
+		return s.abortDeliveries(false)
 	}
 	s.queue.forget(s.state.number)
 	s.state.cursor, s.state.waits = 0, 0
@@ -217,56 +216,12 @@ func (s *stepper) resolve() (Step, error) {
 	}
 	var effect command.Op
 	if len(items) > 0 {
-		effect = command.QueueDeliveries{Rules: notifications, Notification: s.notif.id, Number: s.notif.number, Items: items}
+		effect = command.QueueDeliveries{
+			Rules: notifications, Notification: s.notif.id, Number: s.notif.number, Items: items,
+			ByToken: s.host.Protocol() >= entity.PushProtocol,
+		}
 	}
 	return s.nextStep(effect, 0), nil
-}
-
-// page reads the next page of devices that the notification targets, and chooses the notifier
-// through which to reach each device.
-func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
-	// Space is freed only when a notification ends, so notifications that wait for it could block
-	// each other forever.
-	if s.task.Attempts >= maxUncaught && strings.HasPrefix(s.task.LastError, string(fault.QuotaExceeded)+":") {
-		return nil, nil, fault.New(fault.QuotaExceeded, "the application's storage quota allows no more deliveries in progress")
-	}
-	if s.notif.pathQuery == nil || s.notif.payloadsErr != nil {
-		return nil, nil, s.notif.payloadsErr
-	}
-	err = s.view(func(v *storage.View) error {
-		routes, err := routesOf(v, s.task.App, s.notif, s.cfg.Providers)
-		if err != nil {
-			return err
-		}
-		if len(routes) == 0 {
-			return nil
-		}
-		var found []entity.Entity
-		for _, r := range routes {
-			s.queue.wake(r.number, s.notif.number) // Start sending the deliveries queued by the previous step.
-		}
-		found, next, err = s.targets.Devices(s.ctx, v, s.task.App, s.notif.pathQuery, s.notif.filters, s.notif.useGraph, s.state.rest, s.cfg.PageSize)
-		if err != nil {
-			return err
-		}
-		for i := range found {
-			r, err := chooseRoute(s.ctx, routes, found[i].JSON)
-			if err != nil {
-				return err
-			}
-			if r != nil {
-				items = append(items, command.NewDelivery{Device: found[i].Seq, Notifier: r.number})
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(next) > maxPosition {
-		return nil, nil, fault.New(fault.IllegalArgument, "notification target is too long to resolve")
-	}
-	return items, next, nil
 }
 
 // isTransient reports whether the step should be retried after err instead of failing the
@@ -327,9 +282,9 @@ func (s *stepper) awaitDeliveries() (Step, error) {
 	}
 	switch {
 	case s.notif.facts.Canceled:
-		return s.abortDeliveries(nil)
+		return s.abortDeliveries(false)
 	case s.notif.expired(s.task.Now):
-		return s.abortDeliveries(expiredOutcome)
+		return s.abortDeliveries(true)
 	}
 	if err := s.wake(s.task.Partition, s.task.App); err != nil {
 		return Step{}, err
@@ -352,90 +307,6 @@ func (s *stepper) markResolved(n *storedNotification, patch map[string]any) {
 		n.facts.Queued = s.now()
 		patch["queued"] = n.facts.Queued
 	}
-}
-
-// abortDeliveries finishes the notification's remaining deliveries without sending them. Deliveries
-// that are already in flight are not affected. The callback returns the outcome to record for each
-// aborted delivery. If the callback is nil, the deliveries are dropped.
-func (s *stepper) abortDeliveries(end func(attempts int) outcome) (Step, error) {
-	s.queue.halt(s.state.number)
-	var verdicts []command.DeliveryResult
-	err := s.view(func(v *storage.View) (err error) {
-		verdicts, err = s.abortVerdicts(v, end)
-		return err
-	})
-	if err != nil {
-		return Step{}, err
-	}
-	if len(verdicts) == 0 {
-		s.state.cursor = 0
-		return s.nextStep(nil, abortPollInterval), nil
-	}
-	op := command.RecordDeliveryResults{Rules: notifications, Number: s.state.number, Results: verdicts, Receipts: receipts}
-	if s.notif != nil {
-		op.Notification = s.notif.id
-	}
-	return s.nextStep(op, 0), nil
-}
-
-func (s *stepper) abortVerdicts(v *storage.View, end func(attempts int) outcome) (verdicts []command.DeliveryResult, err error) {
-	type open struct {
-		device entity.Seq
-		entity.Delivery
-	}
-	var list []open
-	limit := abortBatchSize
-	if s.task.BatchSize != nil {
-		limit = s.task.BatchSize(limit)
-	}
-	err = storage.OpenDeliveries(v, s.task.App, s.state.number, s.state.cursor, func(device entity.Seq, d entity.Delivery) (bool, error) {
-		if !s.queue.claims.has(deliveryKey{s.state.number, device}) {
-			list = append(list, open{device, d})
-		}
-		return len(list) < limit, nil
-	})
-	size := 0
-	for i := 0; err == nil && i < len(list) && size < maxBatchBytes; i++ {
-		d := &list[i]
-		s.state.cursor = d.device
-		verdict := command.DeliveryResult{Device: d.device, Attempts: d.Attempts, State: entity.DeliveryDropped}
-		if end != nil {
-			o := end(int(d.Attempts))
-			verdict.State = o.state
-			if s.notif.wantsReceipt(false, s.cfg.allReceipts()) {
-				verdict.Receipt, err = s.unsentReceipt(v, d.device, d.Notifier, &o)
-			}
-		}
-		if verdict.Receipt != nil {
-			size += len(verdict.Receipt.JSON)
-		}
-		verdicts = append(verdicts, verdict)
-	}
-	return verdicts, err
-}
-
-// unsentReceipt builds the receipt for an aborted delivery.
-func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, o *outcome) (*command.NewEntity, error) {
-	r, properties, err := routeByNumber(v, s.task.App, notifier, s.cfg.Providers)
-	if err != nil {
-		return nil, err
-	}
-	e, ok, err := readDevice(v, s.task.App, device)
-	if err != nil {
-		return nil, err
-	}
-	var token string
-	var payload []byte
-	if r != nil {
-		if translated, err := s.translate(r, properties, s.notif); err == nil {
-			payload = translated.Receipt()
-		}
-		if ok {
-			h, _ := r.tokenOf(e.JSON)
-			token = h.token.Display
-		}
-	}
-	return newReceipt(s.notif, e.ID, r, token, payload, o, s.task.Now), nil
 }
 
 // finish completes a notification whose deliveries have all finished. It marks the notification as
@@ -490,7 +361,7 @@ func (s *stepper) cleanUpDeleted() (Step, error) {
 		case err != nil:
 			return Step{}, err
 		case stats.Open > 0:
-			return s.abortDeliveries(nil)
+			return s.abortDeliveries(false)
 		case stats.Total() > 0:
 			return s.nextStep(command.ClearDeliveries{Number: s.state.number}, 0), nil
 		}

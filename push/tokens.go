@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/internal/notifier"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -94,7 +95,7 @@ func deadTokenPatch(r *route, token string, since time.Time) func(*entity.Entity
 // registrationProperty returns the name of the device property in which the API records when the
 // token in the given property was registered. Its value has the form {"at": <Unix milliseconds>}.
 func registrationProperty(property string) string {
-	return strings.TrimSuffix(property, tokenSuffix) + ".notifier.registration"
+	return strings.TrimSuffix(property, entity.TokenSuffix) + ".notifier.registration"
 }
 
 // registeredAt returns the time at which a device registered a token, in Unix milliseconds. If the
@@ -124,7 +125,7 @@ func tokenPatch(device *entity.Entity, r *route, token string, value any, wanted
 		if isNull(stored) || !wanted(registeredAt(device, property)) {
 			continue
 		}
-		if t, ok := r.provider.Token(stored); ok && t.Display == token {
+		if t, ok := r.provider.Token(stored); ok && notifier.CanonicalToken(t.Display) == notifier.CanonicalToken(token) {
 			patch[property], patch[registrationProperty(property)] = value, registration
 		}
 	}

@@ -214,7 +214,8 @@ func TestStoredSecretsStaySecret(t *testing.T) {
 func TestChooseRouteStopsAtTheDeadline(t *testing.T) {
 	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
 	defer cancel()
-	_, err := chooseRoute(ctx, []*route{{name: "a"}}, []byte(`{}`))
+	r := resolver{stepper: &stepper{ctx: ctx, notif: &storedNotification{}}, routes: []*route{{name: "a"}}}
+	_, err := r.appendDeliveries(nil, &entity.Recipient{})
 	if s := (&stepper{}); !errors.Is(err, context.DeadlineExceeded) || !s.isTransient(err) {
 		t.Errorf("got %v, want a transient deadline error", err)
 	}

@@ -111,7 +111,7 @@ func (w *world) devices(notifier string, tokens ...string) (list []entity.Entity
 		op := command.CreateEntities{Rules: devices}
 		now := time.Now().UnixMilli()
 		for _, token := range part {
-			op.Items = append(op.Items, command.NewEntity{ID: entity.NewID(), Created: now, Modified: now, JSON: fmt.Appendf(nil, `{%q:%q}`, notifier+tokenSuffix, token)})
+			op.Items = append(op.Items, command.NewEntity{ID: entity.NewID(), Created: now, Modified: now, JSON: fmt.Appendf(nil, `{%q:%q}`, notifier+entity.TokenSuffix, token)})
 		}
 		list = append(list, w.do(op).Entities...)
 	}
@@ -270,6 +270,7 @@ func (n *fakeNode) LedPartitions() []entity.Partition {
 	return nil
 }
 func (n *fakeNode) Leads(p entity.Partition) bool                               { return p == partition && n.leads.Load() }
+func (*fakeNode) Protocol() uint32                                              { return entity.Protocol }
 func (*fakeNode) Residences(entity.Partition) map[entity.AppID]entity.Residence { return nil }
 func (n *fakeNode) View(p entity.Partition) (*storage.View, error) {
 	return n.w.View(p), nil
@@ -346,7 +347,7 @@ func (plainSecrets) Open(_ entity.ID, _ byte, sealed []byte) ([]byte, error) { r
 // the devices that have the named property.
 type everyDevice struct{}
 
-func (everyDevice) Devices(_ context.Context, v *storage.View, _ entity.AppID, pathQuery, _ []byte, _ bool, position []byte, limit int) ([]entity.Entity, []byte, error) {
+func (everyDevice) Devices(_ context.Context, v *storage.View, _ entity.AppID, pathQuery, _ []byte, _ bool, position []byte, limit int) ([]entity.Recipient, []byte, error) {
 	target, err := jsontext.ParseFields(pathQuery)
 	if err != nil {
 		return nil, nil, err
@@ -375,10 +376,18 @@ func (everyDevice) Devices(_ context.Context, v *storage.View, _ entity.AppID, p
 		o, err := jsontext.ParseFields(e.JSON)
 		return e.Seq <= after || err != nil || having != "" && o.GetFold(having) == nil
 	})
-	if len(list) <= limit {
-		return list, nil, nil
+	var found []entity.Recipient
+	for _, e := range list {
+		found = append(found, entity.Recipient{Entity: e, IsBroadcast: true})
 	}
-	return list[:limit], fmt.Appendf(nil, "%d", list[limit-1].Seq), nil
+	if len(list) <= limit {
+		return found, nil, nil
+	}
+	return found[:limit], fmt.Appendf(nil, "%d", list[limit-1].Seq), nil
+}
+
+func (everyDevice) Reaches(*storage.View, entity.AppID, entity.Seq, entity.Seq) (bool, error) {
+	return true, nil
 }
 
 func (everyDevice) DevicesWithToken(_ context.Context, v *storage.View, _ entity.AppID, property, token string, limit int) (found []entity.Entity, err error) {

@@ -46,6 +46,17 @@ for (const [entry, outfile, banner] of [
   for (const { path, text } of outputFiles) outputs[basename(path)] = text
 }
 
+// A service worker loads this file with importScripts, which cannot load a module.
+const { outputFiles: workerFiles } = await build({
+  entryPoints: ['src/push-worker.ts'],
+  bundle: true,
+  format: 'iife',
+  target: 'es2020',
+  write: false,
+  banner: { js: '// @trellisdb/client. Generated from sdk/src. Do not edit.' },
+})
+outputs['push-worker.js'] = workerFiles[0].text
+
 // Every run of a function copies its snapshot, so omit the error classes, uploads and the sorting
 // of live results, which queries and mutations do not need.
 const omitUnused = {
@@ -121,6 +132,7 @@ try {
     'teams',
     'functions',
     'providers',
+    'push',
     'app',
     'site',
     'deployments',

@@ -1267,6 +1267,45 @@ declare class Providers {
     /** The key includes the user's UUID, so that another user cannot finish the link. */
     private storageKey;
 }
+/**
+ * Who gets a push notification: the devices of a user or of a group's members, one device, or all
+ * devices. Each is identified by its name or UUID.
+ */
+declare type Recipients = {
+    user: string;
+} | {
+    group: string;
+} | {
+    device: string;
+} | 'everyone';
+/** A push notification. It needs a `title`, a `body` or `payloads`. */
+declare interface PushMessage {
+    title?: string;
+    body?: string;
+    /** A web address, a link to an app, or a path that starts with `/`. */
+    url?: string;
+    /** Values that the app receives with the notification. */
+    data?: Properties;
+    /** Native payloads by the name of the notifier, which are sent instead of the message above. */
+    payloads?: Record<string, unknown>;
+    /** When to send the notification, in Unix milliseconds. */
+    deliver?: number;
+    /** When to stop trying, in Unix milliseconds. */
+    expire?: number;
+    priority?: 'high' | 'normal';
+    /** Whether successful deliveries also get a receipt. */
+    debug?: boolean;
+    saveReceipts?: boolean;
+}
+/** A stored push notification. */
+declare type PushNotification = Entity<PushMessage & {
+    state: 'CREATED' | 'SCHEDULED' | 'STARTED' | 'FINISHED' | 'CANCELED' | 'EXPIRED' | 'FAILED';
+    statistics?: {
+        sent: number;
+        errors: number;
+    };
+    errorMessage?: string;
+}>;
 /** The properties of an application user. */
 declare interface UserProperties {
     username: string;
@@ -1377,6 +1416,14 @@ declare class App<C extends {
     live(name: 0 extends 1 & F ? string : never, args: unknown, callback: (result: any, status: LiveStatus) => void, onError?: (error: Error) => void): () => void;
     /** Subscribes to a query function, with the argument and result types from the module `F`. */
     live<N extends FunctionName<F, 'query'>>(name: N, args: FunctionArgs<F, N>, callback: (result: FunctionResult<F, N>, status: LiveStatus) => void, onError?: (error: Error) => void): () => void;
+    /**
+     * Stores a device's push token for a notifier, and links the device to the signed-in user until
+     * their session is revoked. Call it after each sign-in. `device` is a random UUID that the app
+     * stores and keeps secret. For Web Push, `token` is the browser's subscription.
+     */
+    registerDevice(device: string, notifier: string, token: string | object): Promise<void>;
+    /** Sends a push notification. It returns once the notification is stored, before its delivery. */
+    notify(to: Recipients, message: PushMessage, options?: RequestOptions): Promise<PushNotification>;
     /** Starts a batch: a set of operations that are applied atomically. */
     batch(): Batch;
     /** Returns a new time-ordered UUID (version 7). Pass it to `upsert` to create an entity. */
@@ -1875,5 +1922,6 @@ export type { Bundle, FunctionArgs, FunctionName, FunctionResult, FunctionRun, F
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
 export type { PasskeyAuthenticator, PasskeyPrompt };
 export type { LinkedProvider, Providers, ProviderToken };
+export type { PushMessage, PushNotification, Recipients };
 export type { Progress, RequestOptions };
 export { TrellisError, InvalidError, NotFoundError, DuplicateError, ConflictError, ChangedError, SignInError, NotActivatedError, MfaRequiredError, PartialWriteError, NotAllowedError, SignedOutError, QuotaExceededError, TooManyRequestsError, UnavailableError, RejectedError, FunctionFailedError, type ErrorCode, };

@@ -3326,6 +3326,15 @@ var Providers = class {
   }
 };
 
+// src/push.ts
+function recipientPath(to) {
+  if (to === "everyone") return "/devices/*";
+  const kind = Object.keys(to ?? {}).join();
+  if (!/^(user|group|device)$/.test(kind))
+    throw new TypeError("Invalid recipients: must be { user }, { group }, { device } or 'everyone'");
+  return `/${kind}s/${encodeSegment(to[kind])}`;
+}
+
 // src/teams.ts
 var TeamQuery = class {
   /** @internal */
@@ -3594,6 +3603,21 @@ var App = class extends Client {
     checkFunctionName(name);
     const path = `/_functions/${name}:${encodeJson(args)}`;
     return this.feed.addList(path, ([result], status) => callback(result, status), onError);
+  }
+  /**
+   * Stores a device's push token for a notifier, and links the device to the signed-in user until
+   * their session is revoked. Call it after each sign-in. `device` is a random UUID that the app
+   * stores and keeps secret. For Web Push, `token` is the browser's subscription.
+   */
+  async registerDevice(device, notifier, token) {
+    const path = "/devices/" + encodeSegment(device);
+    await this.request("PUT", path, { [notifier + ".notifier.id"]: token });
+    if (this.user) await this.request("POST", "/users/me" + path);
+  }
+  /** Sends a push notification. It returns once the notification is stored, before its delivery. */
+  async notify(to, message, options) {
+    const path = recipientPath(to) + "/notifications";
+    return (await this.request("POST", path, message, options)).entities[0];
   }
   /** Starts a batch: a set of operations that are applied atomically. */
   batch() {

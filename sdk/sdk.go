@@ -10,5 +10,5 @@ import "embed"
 // Files holds the contents of the npm package. It must match "files" in package.json.
 //
 //go:embed package.json README.md LICENSE client.js client.js.map client.d.ts react.js react.js.map react.d.ts
-//go:embed offline.js offline.js.map offline.d.ts
+//go:embed offline.js offline.js.map offline.d.ts push-worker.js
 var Files embed.FS

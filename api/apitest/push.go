@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/usergrid/notifications"
 	"github.com/trellisdb/trellis/internal/fault"
+	"github.com/trellisdb/trellis/push/provider"
 )
 
 // Providers is a fake [notifications.Push] that contacts no external service. The noop provider
@@ -81,6 +82,12 @@ func (Providers) CheckPayload(_, payload []byte) error {
 		return nil
 	}
 	return fault.New(fault.IllegalArgument, "payload must be a string or an object")
+}
+
+// CheckContent implements notifications.Push.
+func (Providers) CheckContent(content []byte) error {
+	_, err := provider.ParseContent(content)
+	return err
 }
 
 // CheckToken implements notifications.Push.

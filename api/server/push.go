@@ -18,6 +18,7 @@ func (s *Server) startPush() (notifications.Push, error) {
 	if s.cfg.CheckPush != nil {
 		return s.cfg.CheckPush, nil
 	}
+	s.cfg.Push.SharedTokens = !s.cfg.Notifications.UniqueTokens
 	var err error
 	s.Push, err = push.Start(s.cfg.Push, pushHost{s.Node}, s.Recipients, s.Directory, s.cfg.Log)
 	return pusher{s.Push}, err

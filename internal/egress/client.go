@@ -57,6 +57,8 @@ type Config struct {
 	Timeout      time.Duration  // timeout for each request
 	RootCAs      *x509.CertPool // trusted certificate authorities; nil selects the system's
 	AllowPrivate bool           // if set, private addresses are allowed even when ClientOptions.Guarded is set
+	// Dial, if not nil, replaces the network and its address checks. It is for simulations.
+	Dial DialFunc
 }
 
 // DefaultConfig returns a Config with a timeout of 10 seconds that blocks private addresses.
@@ -96,6 +98,9 @@ func NewClient(cfg Config, opt ClientOptions) *Client {
 			return dialForRequest(&net.Dialer{Timeout: cfg.Timeout})(ctx, network, address)
 		}
 		return dialForRequest(dialer)(ctx, network, address)
+	}
+	if cfg.Dial != nil {
+		dial = cfg.Dial
 	}
 	tlsConfig := &tls.Config{RootCAs: cfg.RootCAs, MinVersion: tls.VersionTLS12}
 	if opt.Certificate != nil {

@@ -44,7 +44,8 @@ type Config struct {
 
 	// Now returns the current time. Providers use it to determine when certificates, access tokens
 	// and messages expire.
-	Now func() time.Time
+	Now  func() time.Time
+	Dial egress.DialFunc // see [egress.Config.Dial]
 }
 
 // DefaultConfig returns a configuration that uses the public push services.
@@ -88,5 +89,5 @@ func (c *Config) Check() error {
 
 // Egress returns the settings for the providers' HTTP clients.
 func (c Config) Egress() egress.Config {
-	return egress.Config{Timeout: c.Timeout, RootCAs: c.RootCAs, AllowPrivate: c.AllowPrivate}
+	return egress.Config{Timeout: c.Timeout, RootCAs: c.RootCAs, AllowPrivate: c.AllowPrivate, Dial: c.Dial}
 }

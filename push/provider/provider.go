@@ -30,6 +30,9 @@ type Provider interface {
 	// pure function and does not read the notifier's secrets.
 	Translate(n Notifier, payload json.RawMessage) (Payload, error)
 
+	// Compose returns the payload, as Translate accepts it, that shows c on a device.
+	Compose(c *Content) json.RawMessage
+
 	// Token parses the token that a device stores for a notifier. It returns false if the value
 	// contains no token. Token is a pure function. It accepts a malformed token, which causes an
 	// error only when a message is sent to it.

@@ -25,7 +25,8 @@ import (
 var unknownToken = strings.Repeat("0", 64)
 
 // APNs is a fake Apple Push Notification service. Devices are identified by their hexadecimal
-// token.
+// token. It follows "Sending notification requests to APNs" and "Handling notification responses
+// from APNs" at https://developer.apple.com/documentation/usernotifications.
 type APNs struct {
 	service
 	keys struct {
@@ -44,15 +45,15 @@ type apnsKey struct {
 }
 
 // NewAPNs starts a fake APNs. It rejects all credentials until AddKey or AddCertificate is called.
-func NewAPNs(t testing.TB) *APNs {
+func NewAPNs(t testing.TB, options ...Option) *APNs {
 	t.Helper()
 	a := &APNs{clock: time.Now}
 	a.keys.byID = map[string]apnsKey{}
 	a.keys.certs = map[string]bool{}
 	a.keys.seen = map[string]time.Time{}
-	a.start(t, http.HandlerFunc(a.serve), func(s *httptest.Server) {
+	a.start(t, http.HandlerFunc(a.serve), append(options, func(s *httptest.Server) {
 		s.TLS = &tls.Config{ClientAuth: tls.RequestClientCert, MinVersion: tls.VersionTLS12}
-	})
+	}))
 	return a
 }
 
@@ -115,6 +116,7 @@ func (a *APNs) serve(w http.ResponseWriter, r *http.Request) {
 		resp.Status, resp.Reason = a.validateRequest(r, device, body)
 	}
 	if resp.Status == http.StatusOK {
+		a.show(r.Header, device, body)
 		return
 	}
 	if resp.Body == "" {
@@ -277,8 +279,7 @@ func (a *APNs) checkHeaders(r *http.Request) {
 }
 
 // checkExpiration records a violation if an offline device would never get a message, or would ring
-// for a call that has ended. See "Sending notification requests to APNs" at
-// https://developer.apple.com/documentation/usernotifications.
+// for a call that has ended.
 func (a *APNs) checkExpiration(h http.Header) {
 	expiration := h.Get("apns-expiration")
 	isCall := slices.Contains([]string{"voip", "pushtotalk"}, h.Get("apns-push-type"))

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -39,7 +38,7 @@ type fcmAccount struct {
 const OAuth = "oauth"
 
 // NewFCM starts a fake FCM.
-func NewFCM(t testing.TB) *FCM {
+func NewFCM(t testing.TB, options ...Option) *FCM {
 	t.Helper()
 	f := &FCM{}
 	f.accounts.byEmail = map[string]fcmAccount{}
@@ -51,7 +50,7 @@ func NewFCM(t testing.TB) *FCM {
 		f.reportViolation("FCM: unexpected request %s %s", r.Method, r.URL.Path)
 		http.NotFound(w, r)
 	})
-	f.start(t, mux, nil)
+	f.start(t, mux, options)
 	return f
 }
 
@@ -155,36 +154,20 @@ func (f *FCM) verify(assertion string) (project, why string) {
 	return account.project, ""
 }
 
-// fcmMessage contains the fields of a v1 API request that the fake validates.
-type fcmMessage struct {
-	ValidateOnly bool `json:"validate_only"`
-	Message      struct {
-		Token     string `json:"token"`
-		Topic     string `json:"topic"`
-		Condition string `json:"condition"`
-		// FCM requires all data values to be strings. Any other value fails to decode, which is
-		// recorded as a protocol violation.
-		Data         map[string]string `json:"data"`
-		Notification map[string]any    `json:"notification"`
-		Android      struct {
-			TTL      string `json:"ttl"`
-			Priority string `json:"priority"`
-		} `json:"android"`
-	} `json:"message"`
-}
-
 func (f *FCM) send(w http.ResponseWriter, r *http.Request) {
 	body := f.body(r)
-	var m fcmMessage
-	malformed := json.Unmarshal(body, &m) != nil
-	resp := f.record(r, m.Message.Token, body)
+	m, problem := parseFCMRequest(body)
+	resp := f.record(r, m.Message.device(), body)
 	f.prepareResponse(w, r, resp)
 	if resp.Status == 0 {
-		resp = f.validateRequest(r, m, malformed, resp)
+		resp = f.validateRequest(r, m.ValidateOnly, problem, resp)
+		if resp.Status == http.StatusOK {
+			f.show(&m.Message, body)
+		}
 	}
 	switch {
 	case resp.Status != http.StatusOK:
-		writeFCMError(w, r, resp, m.Message.Token)
+		writeFCMError(w, r, resp, m.Message.device())
 		return
 	case resp.Body != "":
 		fmt.Fprint(w, resp.Body)
@@ -195,7 +178,7 @@ func (f *FCM) send(w http.ResponseWriter, r *http.Request) {
 
 // validateRequest validates a request and returns the response to send if the test has not scripted
 // a status.
-func (f *FCM) validateRequest(r *http.Request, m fcmMessage, malformed bool, a Response) Response {
+func (f *FCM) validateRequest(r *http.Request, validateOnly bool, problem error, a Response) Response {
 	token, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	f.accounts.Lock()
 	project, ok := f.accounts.granted[token]
@@ -208,18 +191,13 @@ func (f *FCM) validateRequest(r *http.Request, m fcmMessage, malformed bool, a R
 		return Response{Status: http.StatusNotFound, Body: "<html>not found</html>"}
 	case project != r.PathValue("project"):
 		return Response{Status: http.StatusForbidden, Body: googleError(http.StatusForbidden, "PERMISSION_DENIED", "The caller does not have permission", "")}
-	case malformed || m.Message.Token == "":
-		f.reportViolation("FCM: message is malformed or has no token")
-	case m.Message.Topic != "" || m.Message.Condition != "":
-		f.reportViolation("FCM: message is addressed to a topic or condition")
-	case !slices.Contains([]string{"", "HIGH", "NORMAL"}, m.Message.Android.Priority):
-		f.reportViolation("FCM: invalid priority %q", m.Message.Android.Priority)
-	case m.Message.Android.TTL != "" && !strings.HasSuffix(m.Message.Android.TTL, "s"):
-		f.reportViolation("FCM: invalid ttl %q", m.Message.Android.TTL)
+	case problem != nil:
+		f.reportViolation("FCM: %v", problem)
+		return Response{Status: http.StatusBadRequest, Body: googleError(http.StatusBadRequest, "INVALID_ARGUMENT", problem.Error(), "INVALID_ARGUMENT")}
 	case r.Header.Get("Content-Type") != "application/json":
 		f.reportViolation("FCM: invalid content type %q", r.Header.Get("Content-Type"))
 	}
-	if m.ValidateOnly {
+	if validateOnly {
 		return Response{Status: http.StatusBadRequest, Body: googleError(http.StatusBadRequest, "INVALID_ARGUMENT", "The registration token is not a valid FCM registration token", "INVALID_ARGUMENT")}
 	}
 	a.Status = http.StatusOK

@@ -55,6 +55,7 @@ type Request struct {
 // service contains the state and methods shared by all fake services.
 type service struct {
 	down   atomic.Bool // whether new connections are closed immediately
+	silent atomic.Bool // see [service.AllowSilent]
 	t      testing.TB
 	server *httptest.Server
 	quit   chan struct{}
@@ -62,6 +63,8 @@ type service struct {
 		sync.Mutex
 		scripts     map[string][]Response
 		counts      map[string]int
+		outage      *Response
+		shown       map[string][]Alert
 		total       int
 		requests    []Request
 		violations  []string
@@ -70,17 +73,29 @@ type service struct {
 	}
 }
 
+// Option changes the server of a fake service before it starts.
+type Option func(*httptest.Server)
+
+// Listening makes a service accept the connections of l, for example on a simulated network.
+func Listening(l net.Listener) Option {
+	return func(s *httptest.Server) {
+		_ = s.Listener.Close() // It has not been used.
+		s.Listener = l
+	}
+}
+
 // start starts the service's server, which is stopped when the test finishes.
-func (s *service) start(t testing.TB, h http.Handler, configure func(*httptest.Server)) {
+func (s *service) start(t testing.TB, h http.Handler, options []Option) {
 	t.Helper()
 	s.t, s.quit = t, make(chan struct{})
 	s.mu.scripts = map[string][]Response{}
+	s.mu.shown = map[string][]Alert{}
 	s.mu.counts = map[string]int{}
 	s.mu.arrived = map[string]chan struct{}{}
 	s.server = httptest.NewUnstartedServer(h)
 	s.server.EnableHTTP2 = true
 	s.server.Config.ErrorLog = log.New(io.Discard, "", 0)
-	if configure != nil {
+	for _, configure := range options {
 		configure(s.server)
 	}
 	s.server.Config.ConnState = func(conn net.Conn, to http.ConnState) {
@@ -113,8 +128,20 @@ func (s *service) Crash() {
 	s.server.CloseClientConnections()
 }
 
-// Recover makes the service accept connections again after [service.Crash].
-func (s *service) Recover() { s.down.Store(false) }
+// Fail makes the service return the given response for all devices.
+func (s *service) Fail(a Response) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.outage = &a
+}
+
+// Recover undoes [service.Crash] and [service.Fail].
+func (s *service) Recover() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.outage = nil
+	s.down.Store(false)
+}
 
 // On appends scripted responses for a device. They are used in order, after which requests succeed
 // again.
@@ -239,6 +266,9 @@ func (s *service) record(r *http.Request, device string, body []byte) Response {
 	case <-arrival:
 	default:
 		close(arrival)
+	}
+	if s.mu.outage != nil {
+		return *s.mu.outage
 	}
 	script := s.mu.scripts[device]
 	if len(script) == 0 {

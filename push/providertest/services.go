@@ -2,6 +2,7 @@ package providertest
 
 import (
 	"encoding/json"
+	"net"
 	"sync"
 	"testing"
 
@@ -25,6 +26,23 @@ type Services struct {
 func Start(t testing.TB) *Services {
 	t.Helper()
 	return &Services{APNs: NewAPNs(t), FCM: NewFCM(t), WNS: NewWNS(t), WebPush: NewWebPush(t)}
+}
+
+// StartOn is like [Start], but each service accepts the connections of a new listener.
+func StartOn(t testing.TB, listen func() net.Listener) *Services {
+	t.Helper()
+	return &Services{
+		APNs: NewAPNs(t, Listening(listen())), FCM: NewFCM(t, Listening(listen())),
+		WNS: NewWNS(t, Listening(listen())), WebPush: NewWebPush(t, Listening(listen())),
+	}
+}
+
+// AllowSilent lets all services accept messages that a device would not show.
+func (s *Services) AllowSilent() {
+	s.APNs.AllowSilent()
+	s.FCM.AllowSilent()
+	s.WNS.AllowSilent()
+	s.WebPush.AllowSilent()
 }
 
 // Config returns a provider configuration that uses the fake services.

@@ -27,7 +27,8 @@ import (
 )
 
 // WebPush is a fake Web Push service. It also simulates the subscribed browsers by decrypting the
-// messages that it receives. Devices are identified by the names passed to Subscribe.
+// messages that it receives. Devices are identified by the names passed to Subscribe. It follows
+// RFC 8030, RFC 8291 and RFC 8292.
 type WebPush struct {
 	service
 	browsers struct {
@@ -44,12 +45,12 @@ type browser struct {
 }
 
 // NewWebPush starts a fake Web Push service.
-func NewWebPush(t testing.TB) *WebPush {
+func NewWebPush(t testing.TB, options ...Option) *WebPush {
 	t.Helper()
 	s := &WebPush{}
 	s.browsers.byDevice = map[string]browser{}
 	s.browsers.tokens = map[string]bool{}
-	s.start(t, http.HandlerFunc(s.serve), nil)
+	s.start(t, http.HandlerFunc(s.serve), options)
 	return s
 }
 
@@ -113,6 +114,7 @@ func (s *WebPush) serve(w http.ResponseWriter, r *http.Request) {
 		resp.Status = s.authorize(r, b)
 	}
 	if resp.Status == http.StatusCreated {
+		s.show(device, plain)
 		w.Header().Set("Location", s.URL()+"/message/"+strconv.Itoa(s.Total()))
 	}
 	if resp.Echo {

@@ -15,7 +15,8 @@ import (
 
 // WNS is a fake implementation of Microsoft's token endpoint and notification channels. Devices are
 // identified by the names passed to Channel. To script the token endpoint's responses, pass [OAuth]
-// as the device name.
+// as the device name. It follows
+// https://learn.microsoft.com/windows/apps/develop/notifications/push-notifications/push-request-response-headers.
 type WNS struct {
 	service
 	clients struct {
@@ -30,7 +31,7 @@ type WNS struct {
 }
 
 // NewWNS starts a fake WNS.
-func NewWNS(t testing.TB) *WNS {
+func NewWNS(t testing.TB, options ...Option) *WNS {
 	t.Helper()
 	s := &WNS{}
 	s.clients.secrets = map[string]string{}
@@ -42,7 +43,7 @@ func NewWNS(t testing.TB) *WNS {
 		s.reportViolation("WNS: unexpected request %s %s", r.Method, r.URL.Path)
 		http.NotFound(w, r)
 	})
-	s.start(t, mux, nil)
+	s.start(t, mux, options)
 	return s
 }
 
@@ -117,6 +118,9 @@ func (s *WNS) send(w http.ResponseWriter, r *http.Request) {
 	s.prepareResponse(w, r, resp)
 	if resp.Status == 0 {
 		resp.Status = s.validateRequest(r, body)
+		if resp.Status == http.StatusOK {
+			s.show(r.Header, device, body)
+		}
 	}
 	w.Header().Set("X-WNS-Msg-ID", fmt.Sprintf("%X", s.Total()))
 	switch {
@@ -163,6 +167,9 @@ func (s *WNS) validateRequest(r *http.Request, body []byte) int {
 		if _, err := strconv.ParseUint(ttl, 10, 63); err != nil {
 			s.reportViolation("WNS: invalid TTL %q", ttl)
 		}
+	}
+	if kind == "raw" && r.Header.Get("X-WNS-Cache-Policy") != "cache" {
+		s.reportViolation("WNS: raw notification is dropped if the device is offline")
 	}
 	if r.ContentLength < 0 {
 		s.reportViolation("WNS: request has no Content-Length")

@@ -13,6 +13,7 @@ import { Feed, type LiveSource } from './live.js'
 import type { OfflineQueue } from './offline.js'
 import { applyWrites } from './overlay.js'
 import { Providers, type ProviderToken } from './providers.js'
+import { recipientPath, type PushMessage, type PushNotification, type Recipients } from './push.js'
 import { Sessions, sendToAccount } from './security.js'
 import { Invitations, Teams } from './teams.js'
 import { randomHex, type RequestOptions } from './transport.js'
@@ -250,6 +251,27 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
     checkFunctionName(name)
     const path = `/_functions/${name}:${encodeJson(args)}`
     return this.feed.addList(path, ([result], status) => callback(result, status), onError)
+  }
+
+  /**
+   * Stores a device's push token for a notifier, and links the device to the signed-in user until
+   * their session is revoked. Call it after each sign-in. `device` is a random UUID that the app
+   * stores and keeps secret. For Web Push, `token` is the browser's subscription.
+   */
+  async registerDevice(device: string, notifier: string, token: string | object): Promise<void> {
+    const path = '/devices/' + encodeSegment(device)
+    await this.request('PUT', path, { [notifier + '.notifier.id']: token })
+    if (this.user) await this.request('POST', '/users/me' + path)
+  }
+
+  /** Sends a push notification. It returns once the notification is stored, before its delivery. */
+  async notify(
+    to: Recipients,
+    message: PushMessage,
+    options?: RequestOptions,
+  ): Promise<PushNotification> {
+    const path = recipientPath(to) + '/notifications'
+    return (await this.request('POST', path, message, options)).entities[0]
   }
 
   /** Starts a batch: a set of operations that are applied atomically. */

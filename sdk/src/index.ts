@@ -80,6 +80,7 @@ export type {
 } from './security.js'
 export type { PasskeyAuthenticator, PasskeyPrompt } from './webauthn.js'
 export type { LinkedProvider, Providers, ProviderToken } from './providers.js'
+export type { PushMessage, PushNotification, Recipients } from './push.js'
 export type { Progress, RequestOptions } from './transport.js'
 export {
   TrellisError,

@@ -26,7 +26,9 @@ const isFinished = (n) => ['FINISHED', 'FAILED', 'CANCELED', 'EXPIRED'].includes
 
 const stateTones = { FINISHED: 'good', FAILED: 'bad', EXPIRED: 'warn' }
 
-const summarize = (n) => html`<div><${Value} of=${Object.values(n.payloads ?? {})[0]} /></div>
+const textOf = (n) => (n.payloads ? Object.values(n.payloads)[0] : n.title || n.body)
+
+const summarize = (n) => html`<div><${Value} of=${textOf(n)} /></div>
   <small><${Time} at=${n.created} /></small>
   ${n.errorMessage && html`<div class="bad">${n.errorMessage}</div>`}`
 
@@ -40,7 +42,7 @@ export function Push({ path }) {
   /** @type {State<StoredEntity>} */
   const [selected, setSelected] = useState()
   usePolling(3000, () => sent.data?.entities.some((n) => !isFinished(n)) && sent.reload())
-  const send = async ({ notifier, to, who, text }, form) => {
+  const send = async ({ to, who, title, body, url }, form) => {
     // Without a name, the path would address all devices.
     if (to !== 'devices' && !who.trim()) throw new SyntaxError('enter a name or UUID.')
     if (to === 'devices' && who) throw new SyntaxError('clear the name to send to all devices.')
@@ -51,10 +53,10 @@ export function Push({ path }) {
       devices: '/devices/*',
     }[to]
     const { entities } = await request('POST', `${path}${target}/notifications`, {
-      body: { payloads: { [notifier]: text }, debug: true },
+      body: { title: title || undefined, body, url: url || undefined, debug: true },
     })
     setSelected(entities[0])
-    form.elements.text.value = ''
+    for (const name of ['title', 'body', 'url']) form.elements[name].value = ''
     sent.reload()
   }
   return html`<${PageHeader} title="Push notifications"
@@ -72,10 +74,12 @@ export function Push({ path }) {
         entities.length > 0 &&
         html`<h3>Send a notification</h3>
         <${Form} action=${send} button="Send"><div class="row">
-          <${Field} label="Notifier"><select name="notifier">${entities.map((n) => html`<option>${n.name}</option>`)}</select><//>
           <${Field} label="To"><select name="to"><option value="user">User</option><option value="group">Group</option><option value="device">Device</option><option value="devices">All devices</option></select><//>
           <${Field} label="Name or UUID" name="who" />
-          <${Field} label="Message" name="text" required />
+        </div><div class="row">
+          <${Field} label="Title" name="title" />
+          <${Field} label="Message" name="body" required />
+          <${Field} label="Link" name="url" placeholder="/orders/17" />
         </div><//>`
       }`}<//><//>
     <${Card} title="Recent notifications">

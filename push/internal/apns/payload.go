@@ -35,6 +35,12 @@ var topicSuffixes = map[string]string{
 	"controls": ".push-type.controls", "widgets": ".push-type.widgets",
 }
 
+// Compose returns an alert with the default sound. The app's data is stored beside "aps".
+func (p *Provider) Compose(c *provider.Content) json.RawMessage {
+	aps := provider.Marshal(map[string]any{"alert": c.Text(), "sound": "default"})
+	return provider.Object(append(jsontext.Fields{{Name: "aps", Value: aps}}, c.AppData()...))
+}
+
 // Translate builds an APNs payload from a JSON object or a string. A string is either an alert
 // message or a complete payload encoded as JSON.
 func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/egress"
+	"github.com/trellisdb/trellis/internal/notifier"
 	"github.com/trellisdb/trellis/push/provider"
 )
 
@@ -133,16 +134,11 @@ func priority(m provider.Message, p *payload) string {
 // normalizeToken lowercases a device token and removes the angle brackets and spaces that some
 // clients include. It returns false if the token is invalid.
 func normalizeToken(token string) (string, bool) {
-	token = strings.ToLower(strings.NewReplacer("<", "", ">", "", " ", "").Replace(token))
-	if token == "" || len(token) > maxTokenLen {
+	if !notifier.IsHexToken(token) {
 		return "", false
 	}
-	for i := range len(token) {
-		if c := token[i]; (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return "", false
-		}
-	}
-	return token, true
+	token = notifier.CanonicalToken(token)
+	return token, token != "" && len(token) <= maxTokenLen
 }
 
 // Probe verifies the credentials by sending to a nonexistent device. APNs checks the credentials

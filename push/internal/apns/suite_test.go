@@ -224,6 +224,7 @@ func TestRetryAfterIsReported(t *testing.T) {
 // TestHeaders verifies the request headers that APNs receives.
 func TestHeaders(t *testing.T) {
 	r := newFixture(t, nil)
+	r.apns.AllowSilent() // Some payloads have only options.
 	s := r.open(t, r.body())
 	expires := time.Unix(1900000000, 0)
 	id, _ := entity.ParseID("0c1a3d5e-7b9f-5a1c-8e3d-5f7a9b1c3d5e")

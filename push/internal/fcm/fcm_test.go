@@ -30,6 +30,7 @@ type fixture struct {
 func newFixture(t testing.TB, change func(*provider.Config)) *fixture {
 	t.Helper()
 	r := &fixture{fcm: providertest.NewFCM(t), cfg: provider.DefaultConfig()}
+	r.fcm.AllowSilent() // Usergrid's payloads are data messages.
 	r.cfg.FCM, r.cfg.FCMToken, r.cfg.RootCAs = r.fcm.URL(), r.fcm.TokenURL(), r.fcm.RootCAs()
 	if change != nil {
 		change(&r.cfg)

@@ -19,7 +19,7 @@ func (p *payload) content() jsontext.Fields {
 		body := provider.Object(jsontext.Fields{{Name: "body", Value: provider.Marshal(p.notification)}})
 		return jsontext.Fields{{Name: "notification", Value: body}}
 	}
-	return jsontext.Fields{{Name: "data", Value: provider.Object(p.stringData())}}
+	return jsontext.Fields{{Name: "data", Value: provider.Object(asStrings(p.data))}}
 }
 
 // option is a string at a path of a v1 API message.

@@ -36,6 +36,20 @@ type payload struct {
 // Receipt returns the payload as submitted by the client, in the form of a JSON object.
 func (p *payload) Receipt() json.RawMessage { return p.receipt }
 
+// Compose returns a notification message, which the Firebase SDK shows on Android, on iOS and in a
+// browser.
+func (p *Provider) Compose(c *provider.Content) json.RawMessage {
+	message := jsontext.Fields{{Name: "notification", Value: c.Text()}}
+	if data := c.AppData(); len(data) > 0 {
+		message = append(message, jsontext.Field{Name: "data", Value: provider.Object(asStrings(data))})
+	}
+	message = withDefault(message, []string{"apns", "payload", "aps", "sound"}, provider.Marshal("default"))
+	if strings.HasPrefix(c.URL, "https://") { // FCM rejects any other link.
+		message = withDefault(message, []string{"webpush", "fcm_options", "link"}, provider.Marshal(c.URL))
+	}
+	return provider.Object(jsontext.Fields{{Name: "message", Value: provider.Object(message)}})
+}
+
 // Translate builds an FCM payload from a string, a data object, or a complete v1 API message.
 func (p *Provider) Translate(n provider.Notifier, raw json.RawMessage) (provider.Payload, error) {
 	if err := provider.CheckRawPayload(raw); err != nil {
@@ -88,7 +102,7 @@ func fromText(text string, notification bool) (provider.Payload, error) {
 	return out, checkSize(out.receipt)
 }
 
-// setRawMessage uses a complete v1 API message as the payload, discarding any token in it.
+// setRawMessage uses a complete v1 API message as the payload, discarding any device in it.
 func (p *payload) setRawMessage(message json.RawMessage) error {
 	members, err := provider.Members(message)
 	if err != nil {
@@ -98,7 +112,7 @@ func (p *payload) setRawMessage(message json.RawMessage) error {
 		switch m.Name {
 		case "topic", "condition":
 			return fault.New(fault.IllegalArgument, "message in google payload must not specify a %s", m.Name)
-		case "token":
+		case "token", "fid":
 		default:
 			p.message = append(p.message, m)
 		}
@@ -162,11 +176,10 @@ func wholeNumber(raw json.RawMessage) (int64, bool) {
 	return int64(min(n, 1<<40)), true
 }
 
-// stringData returns the payload's data with all values converted to strings, as the v1 API
-// requires.
-func (p *payload) stringData() jsontext.Fields {
-	out := make(jsontext.Fields, len(p.data))
-	for i, m := range p.data {
+// asStrings returns data with all values converted to strings, as the v1 API requires.
+func asStrings(data jsontext.Fields) jsontext.Fields {
+	out := make(jsontext.Fields, len(data))
+	for i, m := range data {
 		out[i] = m
 		if _, ok := provider.JSONString(m.Value); !ok {
 			out[i].Value = provider.Marshal(string(m.Value))

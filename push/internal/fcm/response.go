@@ -59,7 +59,7 @@ func parseError(body []byte) apiError {
 			f.code, f.reason = d.ErrorCode, true
 		}
 		for _, v := range d.Violations {
-			f.badToken = f.badToken || v.Field == "message.token"
+			f.badToken = f.badToken || v.Field == "message.token" || v.Field == "message.fid"
 		}
 	}
 	text := strings.ToLower(f.message)

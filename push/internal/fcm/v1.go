@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/trellisdb/trellis/internal/egress"
@@ -77,12 +78,23 @@ func (s *v1Sender) send(ctx context.Context, body []byte, token string) provider
 // body builds the request body for a message.
 func (s *v1Sender) body(m provider.Message, p *payload, validateOnly bool) []byte {
 	message := withDeliveryOptions(p.content(), deliveryOptions(&s.cfg, m, p))
-	message = append(message, jsontext.Field{Name: "token", Value: provider.Marshal(m.Token)})
+	message = append(message, jsontext.Field{Name: targetField(m.Token), Value: provider.Marshal(m.Token)})
 	request := jsontext.Fields{{Name: "message", Value: provider.Object(message)}}
 	if validateOnly {
 		request = append(request, jsontext.Field{Name: "validate_only", Value: []byte("true")})
 	}
 	return provider.Object(request)
+}
+
+// installationID matches a Firebase installation ID. A registration token is much longer.
+var installationID = regexp.MustCompile(`^[c-f][\w-]{21}$`)
+
+// targetField returns the field of a message that addresses a device with the given token.
+func targetField(token string) string {
+	if installationID.MatchString(token) {
+		return "fid"
+	}
+	return "token"
 }
 
 // Probe verifies the credentials. It fetches an access token, and then requests that FCM validate a

@@ -25,6 +25,9 @@ type payload json.RawMessage
 // necessary.
 func (p payload) Receipt() json.RawMessage { return provider.ReceiptPayload(json.RawMessage(p)) }
 
+// Compose returns the content as JSON.
+func (Provider) Compose(c *provider.Content) json.RawMessage { return provider.Marshal(c) }
+
 // Translate accepts any valid JSON value.
 func (Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {
 	if !json.Valid(raw) {

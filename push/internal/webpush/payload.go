@@ -23,6 +23,9 @@ type payload struct {
 // necessary.
 func (p *payload) Receipt() json.RawMessage { return p.receipt }
 
+// Compose returns the content as JSON, which the SDK's service worker shows.
+func (p *Provider) Compose(c *provider.Content) json.RawMessage { return provider.Marshal(c) }
+
 // Translate builds a payload from a string or a JSON object. The browser receives the value
 // unchanged, except that the _webpush member is removed.
 func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {

@@ -190,6 +190,7 @@ func TestSubscribedWithAnotherKey(t *testing.T) {
 // receives.
 func TestHeadersAndPlaintext(t *testing.T) {
 	r := newFixture(t, nil)
+	r.service.AllowSilent() // Some payloads need a service worker of their own.
 	withTTL := body()
 	withTTL["defaultTtl"] = 600
 	short := providertest.Check(t, r.provider, withTTL)

@@ -40,6 +40,23 @@ type payload struct {
 // Receipt returns the payload as submitted by the client, in the form of a JSON object.
 func (p *payload) Receipt() json.RawMessage { return p.receipt }
 
+// Compose returns a toast. The app receives its data as a JSON object in the launch argument.
+func (p *Provider) Compose(c *provider.Content) json.RawMessage {
+	var text strings.Builder
+	text.WriteString("<toast")
+	if data := c.AppData(); len(data) > 0 {
+		text.WriteString(` launch="` + escapeXML(string(provider.Object(data))) + `"`)
+	}
+	text.WriteString(`><visual><binding template="ToastGeneric">`)
+	for _, line := range []string{c.Title, c.Body} {
+		if line != "" {
+			text.WriteString("<text>" + escapeXML(line) + "</text>")
+		}
+	}
+	text.WriteString("</binding></visual></toast>")
+	return provider.Marshal(map[string]string{"toast": text.String()})
+}
+
 // Translate builds a WNS payload from a string, which is sent as a toast, or from an object with
 // toast, badge, tile or raw members.
 func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {

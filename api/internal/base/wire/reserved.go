@@ -12,7 +12,7 @@ import (
 var reservedNames = []string{
 	"a", "applications", "apps", "o", "organizations", "orgs", "management", "system",
 	"status", "lb-status", "metrics", "testproperties",
-	"docs", "llms.txt", "openapi.json", "client.js", "client.js.map", "client.d.ts", "client.tgz", "offline.js", "offline.js.map", "portal", "mcp",
+	"docs", "llms.txt", "openapi.json", "client.js", "client.js.map", "client.d.ts", "client.tgz", "offline.js", "offline.js.map", "push-worker.js", "portal", "mcp",
 	"resources.json", "applications.json", "management.json", "favicon.ico", "robots.txt", ".well-known", "css", "js", "images",
 }
 

@@ -36,6 +36,8 @@ func routes() []route.Route {
 			sdk.Files.ReadFile, "text/javascript; charset=utf-8"),
 		fileRoute("offline.js.map", "Returns the source map of the offline support.",
 			sdk.Files.ReadFile, "application/json"),
+		fileRoute("push-worker.js", "Returns a service worker that shows push notifications.",
+			sdk.Files.ReadFile, "text/javascript; charset=utf-8"),
 		fileRoute("client.tgz", "Returns the client library and its React hooks as an npm package.",
 			func(string) ([]byte, error) { return tarball() }, "application/gzip"),
 	}

@@ -395,6 +395,7 @@ func matrix(w *apitest.World) []accessRow {
 		{"GET", "/client.js.map", nil, ignoresCredentials(yes)},
 		{"GET", "/offline.js", nil, ignoresCredentials(yes)},
 		{"GET", "/offline.js.map", nil, ignoresCredentials(yes)},
+		{"GET", "/push-worker.js", nil, ignoresCredentials(yes)},
 		{"GET", "/client.tgz", nil, ignoresCredentials(yes)},
 		{"GET", "/client.d.ts", nil, ignoresCredentials(yes)},
 

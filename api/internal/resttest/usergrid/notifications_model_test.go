@@ -215,7 +215,7 @@ func TestTraversalDuringConcurrentChanges(t *testing.T) {
 	}
 }
 
-func (r *notificationClient) devicesFromCorruptPosition(target []byte) (devices []entity.Entity, next []byte, err error) {
+func (r *notificationClient) devicesFromCorruptPosition(target []byte) (devices []entity.Recipient, next []byte, err error) {
 	r.withView(func(v *storage.View, app entity.AppID) error {
 		devices, next, err = r.Recipients.Devices(r.Context(), v, app, target, nil, false, []byte{1, 2, 3}, 1)
 		return nil

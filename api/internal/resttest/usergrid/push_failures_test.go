@@ -135,7 +135,7 @@ func TestServiceOutageDuringBroadcast(t *testing.T) {
 	}
 	before := w.services.FCM.Connections()
 	waittest.Until(w, "the remaining messages have failed repeatedly", func() bool {
-		return w.services.FCM.Connections() > before+6*len(list)
+		return w.services.FCM.Connections() > before+len(list)
 	})
 	w.services.FCM.Recover()
 	w.wantEnd(id, "FINISHED 60 0 60")

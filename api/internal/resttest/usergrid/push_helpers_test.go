@@ -31,6 +31,7 @@ type pushWorld struct {
 type pushOptions struct {
 	services func(*providertest.Services, *provider.Config)
 	engine   func(*push.Config)
+	silent   bool      // whether the test sends payloads that no device shows, such as data messages
 	log      io.Writer // log destination; if nil, errors are written to standard error
 }
 
@@ -40,6 +41,9 @@ func newPushWorld(t *testing.T, o pushOptions) *pushWorld {
 	t.Helper()
 	t.Parallel()
 	w := &pushWorld{T: t, services: providertest.Start(t)}
+	if o.silent {
+		w.services.AllowSilent()
+	}
 	pc := w.services.Config()
 	pc.Timeout = time.Minute
 	if o.services != nil {

@@ -44,6 +44,7 @@ type Destination struct {
 	// the account already has.
 	NeedsFactor bool
 	Link        *entity.IdentityLink // identity that joins the account once all factors are passed; may be nil
+	Devices     []entity.ID          // devices that pass to the new session; see [Call.SessionDevices]
 }
 
 // Purpose returns the purpose of the challenge that continues a sign-in. It binds a sign-in on the
@@ -135,6 +136,9 @@ func (c *Call) FinishSignIn(a *directory.Account, to Destination) (*wire.Respons
 	if err != nil {
 		c.Result = resultFailure
 		return nil, OAuthError(err)
+	}
+	if err := c.Relink(a, to.Devices, g.Token); err != nil {
+		return nil, err
 	}
 	return c.tokenResponse(a, g)
 }

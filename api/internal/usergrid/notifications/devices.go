@@ -1,20 +1,14 @@
 package notifications
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/trellisdb/trellis/api/internal/base/auth"
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
-	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // checkTokens validates each push token in a device document against its provider's requirements
@@ -42,15 +36,6 @@ func (c *call) checkTokens(doc *document.Document) error {
 	if len(tokens) > maxTokens {
 		return fault.New(fault.IllegalArgument, "device must not be registered for more than %d notifiers", maxTokens)
 	}
-	if c.UniqueTokens {
-		for _, p := range tokens {
-			if token, ok := tokenIdentity(p.Value); ok {
-				c.AfterSuccess(maxTokens, func(i int) error {
-					return c.claimToken(casefold.String(p.Key), token, entities.Step{Phase: entities.PhaseTokens, Item: i})
-				})
-			}
-		}
-	}
 	return c.ReadLatest(func(v *storage.View) error {
 		for _, p := range tokens {
 			name, _ := notifierOfToken(p.Key)
@@ -63,6 +48,7 @@ func (c *call) checkTokens(doc *document.Document) error {
 					return err
 				}
 			}
+			c.claimAfterSuccess(p, &n)
 		}
 		return nil
 	})
@@ -98,34 +84,6 @@ const (
 func CheckTokenSize(property string, value []byte) error {
 	if _, isToken := notifierOfToken(property); isToken && len(value) > maxTokenBytes {
 		return fault.New(fault.IllegalArgument, "push token must be at most %d bytes long (got %d)", maxTokenBytes, len(value))
-	}
-	return nil
-}
-
-// claimToken removes a push token from every device that has it, except the device that was updated
-// most recently.
-func (c *call) claimToken(property, token string, step entities.Step) error {
-	var devices []entity.Entity
-	err := c.ReadLatest(func(v *storage.View) (err error) {
-		devices, err = c.DevicesWithToken(c.Req.Context(), v, c.Req.App.Number, property, token, entities.MaxLimit)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	slices.SortFunc(devices, func(a, b entity.Entity) int { return cmp.Compare(b.Rev, a.Rev) })
-	var b jsontext.Builder
-	b.Name(property).Null()
-	b.Name(registrationProperty(property)).Null()
-	patch := b.Finish()
-	for i := 1; i < len(devices); i++ {
-		step.Attempt = i
-		_, err := c.ProposeInternal(command.ReviseEntity{
-			Rules: schema.Default(deviceCollection).Rules(), ID: devices[i].ID, Rev: devices[i].Rev, Patch: patch,
-		}, step)
-		if err != nil && !fault.Is(err, fault.Conflict) && !fault.Is(err, fault.ServiceResourceNotFound) {
-			return err
-		}
 	}
 	return nil
 }
@@ -177,24 +135,24 @@ func (c *call) interceptDevices() (*wire.Response, bool, error) {
 	return resp, true, err
 }
 
-// containsNotification reports whether body has a "payloads" object. If body is an array, it
-// reports whether any element has one.
+// containsNotification reports whether body has a "payloads" object or a message for all
+// notifiers. If body is an array, it reports whether any element has one.
 func containsNotification(body []byte) bool {
 	if jsontext.First(body) != '[' {
-		return hasPayloads(body)
+		return isNotification(body)
 	}
 	for element := range jsontext.Elements(body) {
-		if hasPayloads(element) {
+		if isNotification(element) {
 			return true
 		}
 	}
 	return false
 }
 
-func hasPayloads(value []byte) bool {
+func isNotification(value []byte) bool {
 	if jsontext.First(value) != '{' {
 		return false
 	}
 	payloads, ok := jsontext.Find(value, "payloads")
-	return ok && payloads.Value[0] == '{'
+	return (ok && payloads.Value[0] == '{') || hasContent(value)
 }

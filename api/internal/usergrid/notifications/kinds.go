@@ -18,7 +18,7 @@ import (
 
 // Config contains the dependencies and settings for [Kinds].
 type Config struct {
-	UniqueTokens bool `key:"push-unique-tokens,noflag" help:"removes a push token from all other devices when a device registers it"`
+	UniqueTokens bool `key:"push-unique-tokens,noflag" default:"true" help:"removes a push token from all other devices when a device registers it"`
 
 	Push     Push
 	Secrets  Secrets

@@ -85,6 +85,10 @@ func (c *call) revisePending(v *storage.View, e *entity.Entity, f entity.Notific
 			return revision{}, err
 		}
 		a.doc.SetAs("payloads", payloads)
+	} else if hasContent(e.JSON) {
+		if err := c.checkContent(e.JSON, a.doc); err != nil {
+			return revision{}, err
+		}
 	}
 	if a.deliver != nil {
 		deliver, err := due(a.deliver, c.Now())

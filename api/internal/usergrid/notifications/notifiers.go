@@ -263,14 +263,10 @@ func (c *call) briefNotifier(v *storage.View, name string) (n entity.Entity, fou
 	return n, err == nil, err
 }
 
-// tokenSuffix is the name suffix of each device property that holds a push token. The rest of the
-// name identifies the notifier.
-const tokenSuffix = ".notifier.id"
-
 // notifierOfToken returns the notifier name or UUID from the name of a push token property. It
 // returns false for any other property.
 func notifierOfToken(property string) (string, bool) {
-	name, ok := strings.CutSuffix(casefold.String(property), tokenSuffix)
+	name, ok := strings.CutSuffix(casefold.String(property), entity.TokenSuffix)
 	return name, ok && name != ""
 }
 

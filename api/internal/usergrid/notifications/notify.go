@@ -315,7 +315,7 @@ func (c *call) newNotification(v *storage.View, text []byte, id entity.ID, targe
 		return n, err
 	}
 	now := c.Now()
-	payloads, err := c.checkPayloads(v, a.payloads)
+	payloads, err := c.checkMessage(v, text, a, target)
 	if err != nil {
 		return n, err
 	}
@@ -355,7 +355,10 @@ func (c *call) newNotification(v *storage.View, text []byte, id entity.ID, targe
 // setDefaults sets the server-managed and default properties of a new notification.
 func setDefaults(doc *document.Document, payloads []byte, deliver int64, canceled bool) {
 	type value struct{ name, text string }
-	values := []value{{"payloads", string(payloads)}, {"scheduled", strconv.FormatBool(deliver != 0)}, {"deviceProcessedCount", "0"}, {"processingFinished", "0"}}
+	if payloads != nil {
+		doc.SetAs("payloads", payloads)
+	}
+	values := []value{{"scheduled", strconv.FormatBool(deliver != 0)}, {"deviceProcessedCount", "0"}, {"processingFinished", "0"}}
 	if deliver != 0 {
 		values = append(values, value{"deliver", strconv.FormatInt(deliver, 10)})
 	}

@@ -53,7 +53,8 @@ func (c *call) targetDevices(v *storage.View, target []pathToken) (ids []entity.
 	}
 	var position []byte
 	for range maxOwnedReads {
-		devices, next, err := c.Devices(c.Req.Context(), v, c.Req.App.Number, appendPathQuery(nil, target, c.Viewer()), nil, false, position, entities.MaxLimit-len(ids))
+		w := walk{Recipients: c.Recipients, ctx: c.Req.Context(), view: v, app: c.Req.App.Number}
+		devices, next, err := w.run(appendPathQuery(nil, target, c.Viewer()), position, entities.MaxLimit-len(ids))
 		if err != nil {
 			return nil, err
 		}

@@ -15,6 +15,9 @@ type Push interface {
 	// CheckPayload returns an IllegalArgument error if payload cannot be sent through a notifier.
 	// The notifier argument contains the notifier's stored properties.
 	CheckPayload(notifier, payload []byte) error
+	// CheckContent returns an IllegalArgument error unless every provider can send the title, body,
+	// url and data of a JSON object.
+	CheckContent(content []byte) error
 	// CheckToken returns an IllegalArgument error if value is not a valid push token for the
 	// notifier, of which only the name and provider properties are given.
 	CheckToken(notifier, value []byte) error

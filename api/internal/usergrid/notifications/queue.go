@@ -2,10 +2,12 @@ package notifications
 
 import (
 	"encoding/binary"
+	"iter"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/base/wire"
 	"github.com/trellisdb/trellis/api/internal/usergrid/entities"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/internal/jsontext"
@@ -14,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -215,18 +218,34 @@ func (c *call) inFlightDevices(v *storage.View, notification entity.Seq, positio
 	if err != nil || !ok {
 		return nil, nil, err
 	}
-	err = storage.OpenDeliveries(v, app, notification, after, func(device entity.Seq, _ entity.Delivery) (bool, error) {
-		e, found, err := storage.ReadEntity(v, app, col, device)
+	err = storage.OpenDeliveries(v, app, notification, after, func(number entity.Seq, _ entity.Delivery) (bool, error) {
+		listed, err := hasEarlierDelivery(v, app, notification, number)
+		if err != nil || listed {
+			return true, err
+		}
+		e, found, err := storage.ReadEntity(v, app, col, entity.DeviceOfDelivery(number))
 		if found {
 			devices = append(devices, e)
 		}
 		if len(devices) == limit {
-			next = binary.BigEndian.AppendUint64([]byte{positionInFlight}, uint64(device))
+			next = binary.BigEndian.AppendUint64([]byte{positionInFlight}, uint64(number))
 			return false, err
 		}
 		return true, err
 	})
 	return devices, next, err
+}
+
+// hasEarlierDelivery reports whether the device of a delivery has a pending one in a lower slot.
+func hasEarlierDelivery(v *storage.View, app entity.AppID, notification, number entity.Seq) (bool, error) {
+	device := entity.DeviceOfDelivery(number)
+	for slot := uint16(0); entity.DeliveryNumber(device, slot) < number; slot++ {
+		d, _, err := tables.Deliveries.In(app).Of(notification).Get(v, entity.DeliveryNumber(device, slot))
+		if err != nil || d.State == entity.DeliveryOpen {
+			return true, err
+		}
+	}
+	return false, nil
 }
 
 // prospectiveDevices returns the devices that would receive a notification if it were sent now.
@@ -257,7 +276,7 @@ func (c *call) prospectiveDevices(v *storage.View, e *entity.Entity, position []
 			size += len(batch[i].JSON)
 			err := c.Req.Compute(len(batch[i].JSON), func() error {
 				if c.hasToken(batch[i].JSON, notifiers) {
-					devices = append(devices, batch[i])
+					devices = append(devices, batch[i].Entity)
 				}
 				return nil
 			})
@@ -279,17 +298,14 @@ func (c *call) prospectiveDevices(v *storage.View, e *entity.Entity, position []
 // payloadNotifiers returns the notifiers for which a notification has payloads, as from
 // [call.briefNotifier]. Each is listed under its UUID and its case-folded name.
 func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (map[string][][]byte, error) {
-	payloads, ok := jsontext.Find(e.JSON, "payloads")
-	if !ok || payloads.Value[0] != '{' {
-		return nil, nil
+	keys, err := c.notifierKeys(v, e)
+	if err != nil {
+		return nil, err
 	}
 	notifiers := map[string][][]byte{}
 	seen := map[entity.Seq]bool{}
-	for m := range jsontext.Members(payloads.Value) {
-		if m.Value[0] == 'n' {
-			continue
-		}
-		n, found, err := c.briefNotifier(v, m.Name())
+	for key := range keys {
+		n, found, err := c.briefNotifier(v, key)
 		if err != nil {
 			return nil, err
 		}
@@ -303,4 +319,39 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (map[string][
 		}
 	}
 	return notifiers, nil
+}
+
+// notifierKeys returns the names or UUIDs of the notifiers through which a notification is sent.
+func (c *call) notifierKeys(v *storage.View, e *entity.Entity) (iter.Seq[string], error) {
+	if hasContent(e.JSON) {
+		ids, err := c.notifierIDs(v)
+		return slices.Values(ids), err
+	}
+	payloads, _ := jsontext.Find(e.JSON, "payloads")
+	return func(yield func(string) bool) {
+		for m := range jsontext.Members(payloads.Value) {
+			if m.Value[0] != 'n' && !yield(m.Name()) {
+				return
+			}
+		}
+	}, nil
+}
+
+// notifierIDs returns the UUIDs of the application's newest notifiers.
+func (c *call) notifierIDs(v *storage.View) (ids []string, err error) {
+	col, ok, err := storage.ReadCollectionID(v, c.Req.App.Number, notifierCollection)
+	if err != nil || !ok {
+		return nil, err
+	}
+	page, err := c.engine.Run(c.Req.Context(), v, &query.Request{
+		App: c.Req.App.Number, For: query.Unrestricted, From: entities.SourceOf(col, schema.Default(notifierCollection)),
+		Query: &ql.Query{}, Limit: maxPayloads, OmitJSON: true,
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i := range page.Rows {
+		ids = append(ids, page.Rows[i].Entity.ID.String())
+	}
+	return ids, nil
 }

@@ -164,17 +164,23 @@ func targetQuery(text string) (*ql.Query, error) {
 // query in the target is invalid.
 func (r Recipients) Devices(
 	ctx context.Context, v *storage.View, app entity.AppID, pathQuery, filters []byte, useGraph bool, position []byte, limit int,
-) (devices []entity.Entity, next []byte, err error) {
-	w := walk{Recipients: r, ctx: ctx, view: v, app: app, limit: max(limit, 1), left: maxWalkEntities}
+) (devices []entity.Recipient, next []byte, err error) {
+	w := walk{Recipients: r, ctx: ctx, view: v, app: app, skipsSuspended: true}
+	if useGraph {
+		w.filters = filters
+	}
+	return w.run(pathQuery, position, limit)
+}
+
+// run collects one batch of devices; see [Recipients.Devices].
+func (w *walk) run(pathQuery, position []byte, limit int) (devices []entity.Recipient, next []byte, err error) {
+	w.limit, w.left = max(limit, 1), maxWalkEntities
 	w.steps, w.sender, err = parseTarget(pathQuery)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(w.steps) == 0 {
 		return nil, nil, nil
-	}
-	if useGraph {
-		w.filters = filters
 	}
 	if w.positions, err = decodePositions(position, len(w.steps)); err != nil {
 		return nil, nil, err
@@ -183,7 +189,7 @@ func (r Recipients) Devices(
 	if err != nil {
 		return w.found, nil, err
 	}
-	if err := ctx.Err(); err != nil {
+	if err := w.ctx.Err(); err != nil {
 		return w.found, nil, err
 	}
 	if done {
@@ -205,8 +211,10 @@ type walk struct {
 	filters   []byte
 	limit     int
 	left      int // number of entities that may still be visited in this batch
-	found     []entity.Entity
+	found     []entity.Recipient
 	bytes     int // total size of found
+
+	skipsSuspended bool // whether to omit the devices of deactivated and disabled users
 }
 
 // stepPosition records how far a traversal has advanced at one level of a notification's recipient
@@ -298,18 +306,21 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 	w.left--
 	if i < len(w.steps)-1 {
 		row.Entity.JSON = nil
+		if w.skipsSuspended && w.steps[i].collection == userCollection {
+			suspended, err := isSuspended(w.view, w.app, col, row.Entity.Seq)
+			if err != nil || suspended {
+				return true, err
+			}
+		}
 		return w.walkStep(i+1, entity.End{Collection: col, Seq: row.Entity.Seq})
 	}
 	if !w.matchesFilters(row.Entity.JSON) {
 		return true, nil
 	}
 	if i > 0 {
-		revoked, err := storage.IsRevokedDevice(w.view, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq})
-		if err != nil {
+		linked, err := storage.IsDeviceLinked(w.view, w.app, owner, entity.End{Collection: col, Seq: row.Entity.Seq})
+		if err != nil || !linked {
 			return true, err
-		}
-		if revoked {
-			return true, nil
 		}
 	}
 	w.bytes += len(row.Entity.JSON)
@@ -317,8 +328,14 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 		return false, err
 	}
 	row.Entity.JSON = slices.Clone(row.Entity.JSON) // Small rows share blocks with rejected rows.
-	w.found = append(w.found, row.Entity)
+	w.found = append(w.found, entity.Recipient{Entity: row.Entity, User: owner.Seq, IsBroadcast: w.isBroadcast()})
 	return true, nil
+}
+
+// isBroadcast reports whether the walk selects every device. Rules can hide some from a sender.
+func (w *walk) isBroadcast() bool {
+	hasFilters := len(w.filters) > len("{}")
+	return len(w.steps) == 1 && w.steps[0].all() && !hasFilters && w.sender == query.Unrestricted
 }
 
 // walkNamed is like walkStep, for a step that selects a single entity by ID.
@@ -440,53 +457,6 @@ func sameValue(a, b []byte) bool {
 		return x.Compare(y) == 0
 	}
 	return string(a) == string(b)
-}
-
-// DevicesWithToken returns up to limit devices that have the given push token in property. The
-// property's value is either the token itself or a push subscription (a JSON object, possibly
-// encoded as a string) whose endpoint is the token. The devices are returned without their JSON.
-func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app entity.AppID, property, token string, limit int) ([]entity.Entity, error) {
-	typ := schema.Default(deviceCollection)
-	property, token = casefold.String(property), strings.TrimSpace(token)
-	if _, ok := notifierOfToken(property); token == "" || !ok {
-		return nil, nil
-	}
-	col, ok, err := storage.ReadCollectionID(v, app, typ.Collection)
-	if err != nil || !ok {
-		return nil, err
-	}
-	text := entity.Value{Class: entity.StringClass, String: casefold.String(token)}
-	where := &ql.Or{}
-	for _, name := range []string{property, property + ".endpoint", registrationProperty(property) + ".endpoint"} {
-		where.List = append(where.List, &ql.Compare{Property: name, Op: ql.Equal, Value: text})
-	}
-	q := &ql.Query{Where: where, IndexedOnly: true} // A scan for each invalid token would be too slow.
-	req := query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Limit: entities.MaxLimit, Query: q, Transient: true}
-	var held []entity.Entity
-	for {
-		page, err := r.engine.Run(ctx, v, &req)
-		if err != nil {
-			return nil, err
-		}
-		for i := range page.Rows {
-			registration, ok := jsontext.Find(page.Rows[i].Entity.JSON, property)
-			if !ok {
-				continue
-			}
-			// The query ignores case, but tokens are case-sensitive.
-			if identity, ok := tokenIdentity(registration.Value); ok && identity == token {
-				page.Rows[i].Entity.JSON = nil
-				held = append(held, page.Rows[i].Entity)
-				if len(held) == limit {
-					return held, nil
-				}
-			}
-		}
-		req.Cursor = page.Cursor
-		if req.Cursor == "" {
-			return held, nil
-		}
-	}
 }
 
 // Receipts returns the IDs of up to limit receipts of a notification.

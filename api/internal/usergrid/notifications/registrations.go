@@ -7,19 +7,21 @@ import (
 	"github.com/trellisdb/trellis/api/internal/base/document"
 	"github.com/trellisdb/trellis/internal/casefold"
 	"github.com/trellisdb/trellis/internal/jsontext"
+	"github.com/trellisdb/trellis/internal/notifier"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // registrationSuffix is the name suffix of the device properties that record when each push token
 // was registered. If the token is a Web Push subscription, the property also records the
 // subscription's endpoint URL, so that the device can be found regardless of how the subscription's
-// JSON is formatted.
+// JSON is formatted. For the same reason, it records the digits of a token such as "<ab12 cd34>".
 const registrationSuffix = ".notifier.registration"
 
 // registrationProperty takes the name of a device property that holds a push token, and returns the
 // name of the property that records when the token was registered. It preserves the case of the
 // notifier name where possible.
 func registrationProperty(property string) string {
-	if start := len(property) - len(tokenSuffix); start > 0 && casefold.String(property[start:]) == tokenSuffix {
+	if start := len(property) - len(entity.TokenSuffix); start > 0 && casefold.String(property[start:]) == entity.TokenSuffix {
 		return property[:start] + registrationSuffix
 	}
 	name, _ := notifierOfToken(property)
@@ -50,6 +52,9 @@ func recordRegistrations(doc *document.Document, now int64) error {
 			if endpoint, ok := endpointOf(p.Value); ok && p.Value[0] == '"' {
 				b.Name("endpoint").Text(endpoint)
 			}
+			if p.Value[0] == '"' && isPunctuatedHex(jsontext.Unquote(p.Value)) {
+				b.Name("digits").Text(notifier.CanonicalToken(jsontext.Unquote(p.Value)))
+			}
 			n.value = b.Finish()
 		}
 		list = append(list, n)
@@ -58,6 +63,10 @@ func recordRegistrations(doc *document.Document, now int64) error {
 		doc.SetAs(n.name, n.value)
 	}
 	return nil
+}
+
+func isPunctuatedHex(token string) bool {
+	return notifier.IsHexToken(token) && strings.ContainsAny(token, "<> ")
 }
 
 // endpointOf returns the endpoint of a push subscription, which is a JSON object or a string that
@@ -80,7 +89,7 @@ func endpointOf(value []byte) (string, bool) {
 }
 
 // tokenIdentity returns the string that identifies a push token: the endpoint for a push
-// subscription, and otherwise the token itself.
+// subscription, and otherwise the canonical form of the token.
 func tokenIdentity(value []byte) (string, bool) {
 	if endpoint, ok := endpointOf(value); ok {
 		return endpoint, true
@@ -88,5 +97,5 @@ func tokenIdentity(value []byte) (string, bool) {
 	if value[0] != '"' {
 		return "", false
 	}
-	return strings.TrimSpace(jsontext.Unquote(value)), true
+	return notifier.CanonicalToken(jsontext.Unquote(value)), true
 }

@@ -151,7 +151,7 @@ declare module 'trellis' {
      */
     readonly app: Pick<
       import('./trellis-client.js').App<Collections>,
-      'collection' | 'users' | 'teams' | 'batch' | 'call' | 'request' | 'newUuid'
+      'collection' | 'users' | 'teams' | 'batch' | 'call' | 'notify' | 'request' | 'newUuid'
     >
     /** The same as `app.collection`. */
     readonly collection: ActionContext['app']['collection']

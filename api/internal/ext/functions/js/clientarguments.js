@@ -41,6 +41,8 @@ export function checkClientCalls(app) {
     call: takes(string, any, request),
     request: takes(string, string, any, options({ ...common, query: object }, ['headers'])),
     batch: takes(),
+    notify: takes(any, object, request),
+    registerDevice: takes(string, string, any),
   })
   checkAccountCalls(app, { object, request, check })
   check(app.users.find``, {

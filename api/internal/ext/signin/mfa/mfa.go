@@ -93,11 +93,15 @@ func serveConfirmMFA(c *accounts.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	devices, err := c.SessionDevices(a)
+	if err != nil {
+		return nil, err
+	}
 	a, codes, err := confirmSetup(c, a, code)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.FinishSignIn(a, accounts.Destination{Life: life})
+	resp, err := c.FinishSignIn(a, accounts.Destination{Life: life, Devices: devices})
 	if err != nil {
 		return nil, err
 	}

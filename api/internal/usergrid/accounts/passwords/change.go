@@ -94,6 +94,7 @@ func changePassword(c *accounts.Call, a *directory.Account, password string, e a
 		ch.Event.Revision = account.Revision{}
 	}
 	then = append(then, accounts.SetSecret(a.App, a.ID, hash))
+	var devices []entity.ID
 	if !c.Accounts.Config.KeepTokens {
 		own, err := c.Accounts.ReadAccessToken(ctx, requestToken)
 		if err != nil {
@@ -106,13 +107,20 @@ func changePassword(c *accounts.Call, a *directory.Account, password string, e a
 			own.First = [32]byte{}
 			then = append(then, command.PutToken{Hash: own.Hash, Token: own.Token})
 			then = append(then, accounts.RecordSession(ctx, own.Hash))
+			devices, err = c.SessionDevices(a)
+			if err != nil {
+				return err
+			}
 		}
 	}
 	if kept := former[:min(len(former), historySize)]; len(kept) > 0 {
 		then = append(then, accounts.SetSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialHistory, Value: AppendHistory(nil, kept)}))
 	}
 	ch.Ops = then
-	return ch.Commit()
+	if err := ch.Commit(); err != nil {
+		return err
+	}
+	return c.Relink(a, devices, requestToken)
 }
 
 // MaxHistory is the maximum length of the password history. Each entry costs one hash comparison
