@@ -9,7 +9,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -39,13 +38,17 @@ type Device struct {
 	IDs      int // number of distinct apns-id values, one per notification
 }
 
+// message identifies a message by its device token and its apns-id.
+type message struct{ token, id string }
+
 // Service is a fake APNs server. It is safe for concurrent use.
 type Service struct {
 	server *httptest.Server
 	key    *ecdsa.PrivateKey
 
 	mu       sync.Mutex
-	devices  map[string]map[string]int // request counts by device token and apns-id
+	requests map[message]int // number of accepted requests for each message
+	observe  func(r *http.Request, payload []byte)
 	verified map[string]bool           // provider tokens that have been verified
 	rejected int
 }
@@ -56,7 +59,7 @@ func Start() (*Service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("generate APNs signing key: %w", err)
 	}
-	s := &Service{key: key, devices: map[string]map[string]int{}, verified: map[string]bool{}}
+	s := &Service{key: key, requests: map[message]int{}, verified: map[string]bool{}}
 	s.server = httptest.NewUnstartedServer(http.HandlerFunc(s.serve))
 	s.server.EnableHTTP2 = true
 	s.server.StartTLS()
@@ -91,15 +94,28 @@ func (s *Service) AuthKey() (string, error) {
 func (s *Service) Devices() map[string]Device {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make(map[string]Device, len(s.devices))
-	for token, ids := range s.devices {
-		d := Device{IDs: len(ids)}
-		for n := range maps.Values(ids) {
-			d.Requests += n
-		}
-		all[token] = d
+	all := map[string]Device{}
+	for m, n := range s.requests {
+		d := all[m.token]
+		all[m.token] = Device{Requests: d.Requests + n, IDs: d.IDs + 1}
 	}
 	return all
+}
+
+// Observe makes the service pass each accepted request to f instead of recording it. The calls are
+// not concurrent.
+func (s *Service) Observe(f func(r *http.Request, payload []byte)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.observe = f
+}
+
+// Notifier returns the properties of a notifier that sends to the service.
+func (s *Service) Notifier(name string) (map[string]string, error) {
+	key, err := s.AuthKey()
+	return map[string]string{
+		"name": name, "provider": "apple", "environment": "production", "authKey": key, "keyId": KeyID, "teamId": TeamID, "bundleId": Topic,
+	}, err
 }
 
 // Rejected returns the number of rejected requests, not counting credential probes.
@@ -131,12 +147,12 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request) {
 	case id == "" || !json.Valid(payload):
 		status, reason = http.StatusBadRequest, "BadMessageId"
 	}
-	if status == http.StatusOK {
-		if s.devices[token] == nil {
-			s.devices[token] = map[string]int{}
-		}
-		s.devices[token][id]++
-	} else if token != probeToken {
+	switch {
+	case status == http.StatusOK && s.observe != nil:
+		s.observe(r, payload)
+	case status == http.StatusOK:
+		s.requests[message{token, id}]++
+	case token != probeToken:
 		s.rejected++
 	}
 	s.mu.Unlock()

@@ -32,17 +32,15 @@ type notificationStatus struct {
 }
 
 // token returns the push token of device k.
-func (w *broadcastWork) token(k int) string { return fmt.Sprintf("%064x", k+1) }
+func (w *broadcastWork) token(k int) string { return apns.Token(k) }
 
 func (w *broadcastWork) prepare(ctx context.Context) error {
-	notifier := map[string]any{"name": "bell", "provider": w.provider}
+	notifier := map[string]string{"name": "bell", "provider": w.provider}
 	if w.apple != nil {
-		key, err := w.apple.AuthKey()
+		var err error
+		notifier, err = w.apple.Notifier("bell")
 		if err != nil {
 			return err
-		}
-		for name, value := range map[string]string{"environment": "production", "authKey": key, "keyId": apns.KeyID, "teamId": apns.TeamID, "bundleId": apns.Topic} {
-			notifier[name] = value
 		}
 	}
 	body, err := json.Marshal(notifier)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -122,26 +120,12 @@ func (s *survivalTest) Prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if slices.Contains(s.names, "apns") {
-		return s.startFakeAPNs()
+	if !slices.Contains(s.names, "apns") {
+		return nil
 	}
-	return nil
-}
-
-// startFakeAPNs starts a fake APNs service and configures the nodes to use it.
-func (s *survivalTest) startFakeAPNs() (err error) {
-	if s.apple, err = apns.Start(); err != nil {
-		return err
-	}
-	s.Cleanups = append(s.Cleanups, s.apple.Close)
-	ca := filepath.Join(s.Scratch, "ca.pem")
-	config := filepath.Join(s.Scratch, "trellis.yaml")
-	text := fmt.Sprintf("push-apns-production: %s\npush-ca-file: %s\n", s.apple.URL(), ca)
-	if err := errors.Join(os.WriteFile(ca, s.apple.CA(), 0o600), os.WriteFile(config, []byte(text), 0o600)); err != nil {
-		return fmt.Errorf("configure push service: %w", err)
-	}
-	s.Args = append(s.Args, "--config", config)
-	return nil
+	var err error
+	s.apple, err = s.StartAPNs()
+	return err
 }
 
 func (s *survivalTest) Run(ctx context.Context) error {

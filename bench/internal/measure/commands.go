@@ -1,5 +1,5 @@
 // Package measure implements the bench commands that measure throughput, latency and downtime: run,
-// scale, peers and failover. They share one driver, which runs measurements and writes reports.
+// scale, peers, push and failover. They share one driver, which runs measurements and writes reports.
 package measure
 
 import (
@@ -32,6 +32,12 @@ func Commands() []*cobra.Command {
 			Short:   "Measure queries, streams and functions on large collections against PostgreSQL, PocketBase or another build",
 			Cluster: harness.TestCluster{Nodes: 1, Seed: randomSeed, SkipsMetrics: true},
 			NewJob:  func(b *harness.TestCluster) harness.Job { return &peerBench{driver: driver{TestCluster: b}} },
+		},
+		{
+			Name:    "push",
+			Short:   "Measure a broadcast to a fake APNs against a plain client that sends the same requests",
+			Cluster: harness.TestCluster{Nodes: 1, Seed: 1, SkipsMetrics: true},
+			NewJob:  func(b *harness.TestCluster) harness.Job { return &pushBench{TestCluster: b} },
 		},
 		{
 			Name:    "failover",

@@ -37,6 +37,11 @@ func limitCommand() *cobra.Command {
 		Short: "Commit entries to a hashicorp/raft group on Pebble according to a JSON load.Plan, and print the result as JSON",
 		Args:  cobra.ExactArgs(3),
 		RunE:  commitEntries,
+	}, &cobra.Command{
+		Use:   "push",
+		Short: "Send the requests of a JSON apns.Broadcast on standard input with a plain client",
+		Args:  cobra.NoArgs,
+		RunE:  sendPlainBroadcast,
 	})
 	return c
 }
