@@ -172,6 +172,30 @@ func TestMultipartUpload(t *testing.T) {
 	}
 }
 
+func TestMockRejectsPartsLikeR2(t *testing.T) {
+	t.Setenv("TEST_S3_ENDPOINT", "") // Other stores accept unequal parts.
+	const size = objects.MinPart
+	b := open(t, objectstest.Start(t, bucket).Config(bucket))
+	for name, sizes := range map[string][]int64{
+		"small part": {size - 1, 1}, "unequal parts": {size, size + 1, 1}, "larger last part": {size, size + 1},
+	} {
+		upload, err := b.StartUpload(t.Context(), name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		parts := make([]objects.Part, len(sizes))
+		for i, n := range sizes {
+			parts[i], err = b.PutPart(t.Context(), name, upload, i+1, bytes.NewReader(make([]byte, n)), n)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := b.CompleteUpload(t.Context(), name, upload, parts); err == nil {
+			t.Errorf("%s: the upload was completed", name)
+		}
+	}
+}
+
 func TestErrorsAreClassified(t *testing.T) {
 	t.Parallel()
 	s := objectstest.Start(t, bucket)

@@ -1,5 +1,6 @@
 // Package objectstest runs an in-memory S3-compatible object store on the loopback interface for
-// tests. The server rejects requests with an invalid signature.
+// tests. The server rejects requests with an invalid signature, and uploads that Amazon S3 with
+// Object Lock or Cloudflare R2 would reject.
 //
 // If TEST_S3_ENDPOINT is set, as by .ci/with-s3, the same tests use that real store instead. They
 // must therefore take the credentials and the name of the bucket from [Server.Config].
@@ -43,6 +44,7 @@ type Server struct {
 	backend  *s3mem.Backend
 	external *external    // replaces backend if it is not nil
 	store    http.Handler // serves backend without checking signatures
+	rules    uploadRules
 	down     atomic.Bool
 	requests atomic.Int64
 	rejected atomic.Int64
@@ -68,13 +70,10 @@ func Start(tb testing.TB, bucket string) *Server {
 			s.rejected.Add(1)
 			w.WriteHeader(http.StatusForbidden)
 			_, _ = io.WriteString(w, `<Error><Code>SignatureDoesNotMatch</Code></Error>`)
-		case lacksChecksum(r):
-			w.WriteHeader(http.StatusBadRequest)
-			_, _ = io.WriteString(w, `<Error><Code>InvalidRequest</Code><Message>missing Content-MD5</Message></Error>`)
 		case unchunk(r) != nil:
 			w.WriteHeader(http.StatusBadRequest)
 		default:
-			s.store.ServeHTTP(w, r)
+			s.serveSigned(w, r)
 		}
 	}))
 	tb.Cleanup(server.Close)
@@ -82,11 +81,13 @@ func Start(tb testing.TB, bucket string) *Server {
 	return s
 }
 
-// lacksChecksum reports whether a bucket with a retention period would reject an upload; see
-// https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObject.html.
-func lacksChecksum(r *http.Request) bool {
-	isUpload := r.Method == http.MethodPut && r.Header.Get("X-Amz-Copy-Source") == ""
-	return isUpload && r.Header.Get("Content-MD5") == ""
+// serveSigned serves a request whose signature is valid.
+func (s *Server) serveSigned(w http.ResponseWriter, r *http.Request) {
+	if rejected := s.rules.check(r); rejected != nil {
+		rejected.write(w)
+		return
+	}
+	s.store.ServeHTTP(w, r)
 }
 
 // Config returns a client configuration for a bucket on the server.
@@ -228,6 +229,10 @@ func validPresignedURL(r *http.Request) bool {
 	}
 	lifetime, err := time.ParseDuration(query.Get("X-Amz-Expires") + "s")
 	if err != nil {
+		return false
+	}
+	// See https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-query-string-auth.html.
+	if lifetime < time.Second || lifetime > 7*24*time.Hour {
 		return false
 	}
 	scope := []string{AccessKey, signed.Format("20060102"), Region, "s3", "aws4_request"}
