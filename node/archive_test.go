@@ -73,11 +73,11 @@ func (s *faultyStore) Put(ctx context.Context, name string, data []byte) error {
 	return s.Dir.Put(ctx, name, data)
 }
 
-func (s *faultyStore) Write(ctx context.Context, name string, write func(io.Writer) error) error {
+func (s *faultyStore) Write(ctx context.Context, name string, expectedBytes int64, write func(io.Writer) error) error {
 	if err := s.fault(ctx); err != nil {
 		return err
 	}
-	return s.Dir.Write(ctx, name, write)
+	return s.Dir.Write(ctx, name, expectedBytes, write)
 }
 
 // archiveTo configures a node with one application partition that archives its logs to store and

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/manager"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/internal/status"
 	"github.com/trellisdb/trellis/storage/archive"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -67,6 +68,20 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	}, b.checkedSection)
 	n.log.Info("backup started", "partitions", b.cluster.Partitions+1)
 	return b, nil
+}
+
+// EstimateBackupSize returns the disk usage that the reachable nodes last measured for one replica
+// of each partition, in bytes. A backup has about that size, because it uses the same compression.
+func (n *Node) EstimateBackupSize(ctx context.Context) (int64, error) {
+	members, _, err := n.tables.Members()
+	if err != nil {
+		return 0, err
+	}
+	var size int64
+	for _, load := range status.MergeLoads(n.reports.Fetch(ctx, members)) {
+		size += int64(load.Bytes) // #nosec G115 -- the size of a replica is far below 2^63
+	}
+	return size, nil
 }
 
 // readLayout performs a linearizable read of the cluster record and the moves.

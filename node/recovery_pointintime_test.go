@@ -51,7 +51,7 @@ func archiveCommands(t *testing.T, l backup.Log, start time.Time, cmds ...comman
 	must(t, err)
 	snapshot, err := spool.Open()
 	must(t, err)
-	timeline, err := l.StartTimeline(t.Context(), snapshot, time.Time{}, nil)
+	timeline, err := l.StartTimeline(t.Context(), snapshot, 0, time.Time{}, nil)
 	must(t, errors.Join(err, snapshot.Close()))
 	for i := 2; i <= len(cmds); i++ {
 		_, err := l.Append(t.Context(), timeline.Name, &backup.Segment{Protocol: entity.Protocol, Entries: entry(i)})

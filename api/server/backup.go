@@ -43,7 +43,7 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 			return step, nil
 		}
 	}
-	created, err := s.runBackup(ctx)
+	created, err := s.runBackup(ctx, last)
 	if created == nil {
 		s.auditBackup("")
 		return tasks.Step{}, err
@@ -64,13 +64,22 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 	return step, nil
 }
 
-// runBackup stores a scheduled backup, unless that would use up the node's own disk space.
-func (s *Server) runBackup(ctx context.Context) (*backup.Backup, error) {
+// runBackup stores a scheduled backup, unless that would use up the node's own disk space. The
+// last backup is nil if there is none.
+func (s *Server) runBackup(ctx context.Context, last *backup.Backup) (*backup.Backup, error) {
 	guard := s.Node.BackupGuard(s.cfg.Backups.Store)
 	if err := guard.Check(ctx); err != nil {
 		return nil, err
 	}
+	expected, err := s.Node.EstimateBackupSize(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if last != nil {
+		expected = max(expected, last.Bytes) // Nodes that have just started have no measurements.
+	}
 	schedule := *s.cfg.Backups
+	schedule.ExpectedBytes = expected
 	schedule.EntryTime = s.Node.EntryTime
 	return schedule.Run(ctx, s.Node.Cluster().ID, func(ctx context.Context) (io.ReadCloser, error) {
 		content, err := s.Node.Backup(ctx)

@@ -27,6 +27,8 @@ type Schedule struct {
 	Store    Store
 	Interval time.Duration // time between the starts of consecutive backups
 	Keep     int           // number of backups to retain; must be at least 1
+	// ExpectedBytes is the estimated size of the next backup; see [Store.Write].
+	ExpectedBytes int64
 	// EntryTime returns the time at which an applied log entry was appended, or the zero time if
 	// that is unknown. It may be nil.
 	EntryTime func(ctx context.Context, p entity.Partition, index uint64) time.Time
@@ -62,7 +64,7 @@ func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context
 		return nil, err
 	}
 	index := Index{Format: metadataFormat}
-	err = s.Store.Write(ctx, b.Name, func(w io.Writer) error {
+	err = s.Store.Write(ctx, b.Name, s.ExpectedBytes, func(w io.Writer) error {
 		count := &countingWriter{writer: w}
 		var section Section
 		_, err := verify(ctx, io.TeeReader(from, count), func() {

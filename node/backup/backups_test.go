@@ -30,7 +30,7 @@ func stores(t *testing.T) map[string]backup.Store {
 
 func put(t *testing.T, s backup.Store, name string, content []byte) {
 	t.Helper()
-	if err := s.Write(t.Context(), name, func(w io.Writer) error { _, err := w.Write(content); return err }); err != nil {
+	if err := s.Write(t.Context(), name, 0, func(w io.Writer) error { _, err := w.Write(content); return err }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -50,7 +50,7 @@ func TestWriteIsAtomic(t *testing.T) {
 	for kind, s := range stores(t) {
 		put(t, s, "trellis-long.tar", bytes.Repeat([]byte("0123456789"), 2_000_000)) // large enough for a multipart upload
 		broken := errors.New("a checksum is wrong")
-		err := s.Write(t.Context(), "trellis-broken.tar", func(w io.Writer) error {
+		err := s.Write(t.Context(), "trellis-broken.tar", 0, func(w io.Writer) error {
 			_, err := w.Write(make([]byte, 9<<20))
 			return errors.Join(err, broken)
 		})

@@ -69,7 +69,7 @@ func (d Dir) path(name string) string { return filepath.Join(string(d), filepath
 
 // Write implements [Store]. Writing a backup also deletes the cluster's partial backups that a
 // crash left behind.
-func (d Dir) Write(ctx context.Context, name string, write func(io.Writer) error) error {
+func (d Dir) Write(ctx context.Context, name string, _ int64, write func(io.Writer) error) error {
 	r, w := io.Pipe()
 	defer context.AfterFunc(ctx, func() { r.CloseWithError(ctx.Err()) })()
 	done, err := startIO(ctx, func() error {

@@ -113,8 +113,9 @@ func (l Log) Probe(ctx context.Context) error {
 // StartTimeline verifies and stores a snapshot stream as the start of a new timeline. The snapshot
 // must have been captured before the call. If entries were lost, gapSince is the time of the last
 // archived entry; otherwise it is zero. The timeline exists only after its snapshot is complete.
-// If hashAt is not nil, it supplies [Timeline.Hash] for the snapshot's index.
-func (l Log) StartTimeline(ctx context.Context, snapshot io.Reader, gapSince time.Time, hashAt func(index uint64) Hash) (Timeline, error) {
+// If hashAt is not nil, it supplies [Timeline.Hash] for the snapshot's index. The size of the
+// snapshot is in bytes, and may be an estimate; see [Store.Write].
+func (l Log) StartTimeline(ctx context.Context, snapshot io.Reader, size int64, gapSince time.Time, hashAt func(index uint64) Hash) (Timeline, error) {
 	t := Timeline{Format: metadataFormat, Started: time.Now().UTC(), GapSince: gapSince.UTC()}
 	names, err := l.timelineNames(ctx)
 	if err != nil {
@@ -138,7 +139,7 @@ func (l Log) StartTimeline(ctx context.Context, snapshot io.Reader, gapSince tim
 	if hashAt != nil {
 		t.Hash = hashAt(t.Index)
 	}
-	err = l.Store.Write(ctx, l.snapshotName(&t), func(w io.Writer) error {
+	err = l.Store.Write(ctx, l.snapshotName(&t), size, func(w io.Writer) error {
 		_, err := storage.VerifyStream(ctx, io.TeeReader(io.MultiReader(&head, snapshot), w), discardTable)
 		return err
 	})

@@ -29,7 +29,7 @@ func stream(p entity.Partition, applied uint64) []byte {
 
 func startTimeline(t *testing.T, l backup.Log, applied uint64) backup.Timeline {
 	t.Helper()
-	timeline, err := l.StartTimeline(t.Context(), bytes.NewReader(stream(l.Partition, applied)), time.Time{}, nil)
+	timeline, err := l.StartTimeline(t.Context(), bytes.NewReader(stream(l.Partition, applied)), 0, time.Time{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestTimelineEndsWithItsLastEntry(t *testing.T) {
 		if err := l.Probe(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := l.StartTimeline(t.Context(), bytes.NewReader(stream(1, 5)[:40]), time.Time{}, nil); err == nil {
+		if _, err := l.StartTimeline(t.Context(), bytes.NewReader(stream(1, 5)[:40]), 0, time.Time{}, nil); err == nil {
 			t.Errorf("%s: started a timeline with a truncated snapshot", kind)
 		}
 		first, second := startTimeline(t, l, 5), startTimeline(t, l, 9)

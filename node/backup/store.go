@@ -1,20 +1,14 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/trellisdb/trellis/internal/fault"
-	"github.com/trellisdb/trellis/internal/objects"
 	"github.com/trellisdb/trellis/storage"
 )
 
@@ -22,9 +16,10 @@ import (
 // safe for concurrent use, and return when their context is canceled, even if the storage hangs. A
 // canceled write may still take effect.
 type Store interface {
-	// Write atomically stores a new file of any size. It calls the provided function once to
-	// produce the contents. If that function fails, nothing is stored.
-	Write(ctx context.Context, name string, write func(io.Writer) error) error
+	// Write atomically stores a new file. It calls the provided function once to produce the
+	// contents. If that function fails, nothing is stored. Write may fail if the file is larger than
+	// both 78 GiB and four times expectedBytes.
+	Write(ctx context.Context, name string, expectedBytes int64, write func(io.Writer) error) error
 	// Put atomically stores or replaces a file with a single request. The caller must not modify
 	// data afterward.
 	Put(ctx context.Context, name string, data []byte) error
@@ -85,108 +80,4 @@ func WriteFile(path string, write func(io.Writer) error) error {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return storage.SyncDir(filepath.Dir(path))
-}
-
-// Bucket is a [Store] backed by an object store bucket.
-type Bucket struct {
-	Client *objects.Bucket
-	Prefix string // optional prefix for all object keys, such as "nightly/"
-}
-
-// initialPartSize is the initial part size of a multipart upload, in bytes. The size doubles after
-// every partsPerSize parts, so that small backups use small buffers and large backups need few
-// parts.
-const (
-	initialPartSize = 8 << 20
-	partsPerSize    = 1000
-)
-
-// Write implements [Store].
-func (b Bucket) Write(ctx context.Context, name string, write func(io.Writer) error) error {
-	key := b.Prefix + name
-	upload, err := b.Client.StartUpload(ctx, key)
-	if err != nil {
-		return err
-	}
-	w := &partWriter{ctx: ctx, client: b.Client, key: key, upload: upload}
-	if err = write(w); err == nil {
-		err = w.send() // Upload the final part, which may be smaller than the part size.
-	}
-	if err == nil {
-		return b.Client.CompleteUpload(ctx, key, upload, w.done)
-	}
-	// Abort the upload, because the object store charges for orphaned parts.
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-	defer cancel()
-	return errors.Join(err, b.Client.AbortUpload(cleanup, key, upload))
-}
-
-// abortTimeout limits the time for aborting an upload, so that an unresponsive object store cannot
-// block a shutdown.
-const abortTimeout = 3 * time.Second
-
-// partWriter buffers written data and uploads it as the parts of a multipart upload.
-type partWriter struct {
-	ctx         context.Context
-	client      *objects.Bucket
-	key, upload string
-	part        bytes.Buffer
-	done        []objects.Part
-}
-
-// Write implements io.Writer.
-func (p *partWriter) Write(b []byte) (n int, err error) {
-	for len(b) > 0 {
-		remaining := initialPartSize<<(len(p.done)/partsPerSize) - p.part.Len()
-		k, _ := p.part.Write(b[:min(len(b), remaining)]) // bytes.Buffer.Write never returns an error.
-		n, b = n+k, b[k:]
-		if k == remaining {
-			if err := p.send(); err != nil {
-				return n, err
-			}
-		}
-	}
-	return n, nil
-}
-
-func (p *partWriter) send() error {
-	if p.part.Len() == 0 && len(p.done) > 0 {
-		return nil
-	}
-	part, err := p.client.PutPart(p.ctx, p.key, p.upload, len(p.done)+1, bytes.NewReader(p.part.Bytes()), int64(p.part.Len()))
-	p.done = append(p.done, part)
-	p.part.Reset()
-	return err
-}
-
-// Put implements [Store].
-func (b Bucket) Put(ctx context.Context, name string, data []byte) error {
-	return b.Client.PutBytes(ctx, b.Prefix+name, data)
-}
-
-// Open implements [Store].
-func (b Bucket) Open(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	r, err := b.Client.Get(ctx, b.Prefix+name, offset, length)
-	if fault.Is(err, fault.EntityNotFound) {
-		return nil, &fs.PathError{Op: "open", Path: b.Prefix + name, Err: fs.ErrNotExist}
-	}
-	return r, err
-}
-
-// List implements [Store].
-func (b Bucket) List(ctx context.Context, prefix string) ([]string, error) {
-	names, err := b.Client.ListLevel(ctx, b.Prefix+prefix)
-	if err != nil {
-		return nil, err
-	}
-	for i, key := range names {
-		names[i] = strings.TrimPrefix(key, b.Prefix)
-	}
-	slices.Sort(names)
-	return slices.Compact(names), nil
-}
-
-// Remove implements [Store].
-func (b Bucket) Remove(ctx context.Context, name string) error {
-	return b.Client.Delete(ctx, b.Prefix+name)
 }

@@ -290,7 +290,7 @@ func (u *upload) uploadSnapshot(ctx context.Context, gapSince time.Time) (backup
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout+time.Duration(size/minSnapshotRate)*time.Second)
 	defer cancel()
-	timeline, err := u.store.StartTimeline(ctx, u.guard.Reader(ctx, snapshot), gapSince, func(index uint64) backup.Hash {
+	timeline, err := u.store.StartTimeline(ctx, u.guard.Reader(ctx, snapshot), size, gapSince, func(index uint64) backup.Hash {
 		// Ignore errors: without the hash, only the task's body can identify the timeline.
 		_ = u.replica.Machine().WaitApplied(ctx, index)
 		if entries, _ := u.replica.ReadLog(index, 0); len(entries) > 0 {
