@@ -29,9 +29,9 @@ const (
 	MaxParts = 10_000
 )
 
-// PutPartSize is the part size, in bytes, that Put uses for large objects. Put buffers one part in
-// memory.
-const PutPartSize = 8 << 20
+// PutPartSize returns the size of the equal parts in which [Bucket.Put] uploads an object of the
+// given size, in bytes. Put buffers one part in memory.
+func PutPartSize(size int64) int64 { return max(8<<20, (size-1)/MaxParts+1) }
 
 // Limits on responses, which may come from a server that a tenant controls. A document is any body
 // other than the data of an object. The limits allow a listing of 1,000 keys of the maximum length.
@@ -171,7 +171,8 @@ func (b *Bucket) Put(ctx context.Context, key string, r io.Reader, size int64) e
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	options := minio.PutObjectOptions{PartSize: PutPartSize, NumThreads: 1, SendContentMd5: true}
+	partSize := uint64(PutPartSize(size)) // #nosec G115 -- positive
+	options := minio.PutObjectOptions{PartSize: partSize, NumThreads: 1, SendContentMd5: true}
 	_, err := core(b).Client.PutObject(ctx, b.name, key, r, size, options)
 	return b.classify(ctx, "put", key, err)
 }

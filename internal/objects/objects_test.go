@@ -3,6 +3,7 @@ package objects_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -169,6 +171,17 @@ func TestMultipartUpload(t *testing.T) {
 	}
 	if _, err := b.PutPart(t.Context(), "never", aborted, 1, strings.NewReader("x"), 1); !fault.Is(err, fault.EntityNotFound) {
 		t.Errorf("part of an abandoned upload: %v", err)
+	}
+}
+
+// TestPutStartsTheLargestFile verifies that the limit on the number of parts does not reject a file
+// of the maximum value of max-asset-mb before its data is read.
+func TestPutStartsTheLargestFile(t *testing.T) {
+	b := open(t, objectstest.Start(t, bucket).Config(bucket))
+	unreadable := errors.New("unreadable")
+	err := b.Put(t.Context(), "largest", iotest.ErrReader(unreadable), 256<<30)
+	if !errors.Is(err, unreadable) {
+		t.Errorf("got %v, want the error of the reader", err)
 	}
 }
 

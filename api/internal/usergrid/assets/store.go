@@ -167,7 +167,7 @@ func (s *Store) Put(ctx context.Context, b *fairshare.ResourceBudget, app entity
 func (s *Store) start(ctx context.Context, b *fairshare.ResourceBudget, size int64) (done func(), err error) {
 	memory := chunkCopies * min(size, maxInFlightChunks*ChunkSize(size))
 	if s.remote {
-		memory = min(size, objects.PutPartSize)
+		memory = min(size, objects.PutPartSize(size))
 	}
 	return s.charge(ctx, b, memory)
 }
@@ -176,7 +176,7 @@ func (s *Store) start(ctx context.Context, b *fairshare.ResourceBudget, size int
 // with one command. The caller must call done when it has stored them.
 func (s *Store) StartPart(ctx context.Context, b *fairshare.ResourceBudget, size int64, remote bool) (done func(), err error) {
 	if remote {
-		return s.charge(ctx, b, min(size, objects.PutPartSize))
+		return s.charge(ctx, b, min(size, objects.PutPartSize(size)))
 	}
 	return s.charge(ctx, b, chunkCopies*size)
 }
