@@ -1,8 +1,10 @@
 package email
 
 import (
+	"encoding/base64"
 	"fmt"
 	netmail "net/mail"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,12 +37,26 @@ func headerAddress(to Recipient) *netmail.Address {
 	return &netmail.Address{Name: strings.ReplaceAll(displayName(to.Name), `\`, ""), Address: to.Address}
 }
 
+// foldable returns a subject that fits in header lines of 998 bytes (RFC 5322, section 2.1.1). The
+// mail library folds only at spaces, so a long subject becomes encoded words (RFC 2047).
+func foldable(subject string) string {
+	if len("Subject: ")+len(subject) <= 998 {
+		return subject
+	}
+	const wordRunes = 11 // An encoded word has at most 75 bytes.
+	var words []string
+	for chunk := range slices.Chunk([]rune(subject), wordRunes) {
+		words = append(words, "=?UTF-8?b?"+base64.StdEncoding.EncodeToString([]byte(string(chunk)))+"?=")
+	}
+	return strings.Join(words, " ")
+}
+
 // compose builds the email for one recipient of m, with UTF-8 text and HTML parts.
 func (a author) compose(m *Message, r Rendered, to Recipient, now time.Time) *gomail.Msg {
 	msg := gomail.NewMsg(gomail.WithCharset(gomail.CharsetUTF8), gomail.WithEncoding(gomail.EncodingQP), gomail.WithNoDefaultUserAgent())
 	msg.FromMailAddress(a.address)
 	msg.ToMailAddress(headerAddress(to))
-	msg.Subject(r.Subject)
+	msg.Subject(foldable(r.Subject))
 	msg.SetDateWithValue(now)
 	msg.SetMessageIDWithValue(mailID(m, to) + "@" + a.domain)
 	// Suppress automatic responses, such as out-of-office messages (RFC 3834).

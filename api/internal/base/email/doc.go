@@ -18,7 +18,8 @@
 // A [Sender] renders and delivers messages. There are three implementations, all safe for
 // concurrent use:
 //
-//   - [SMTP] sends a separate email to each recipient over one connection.
+//   - [SMTP] sends a separate email to each recipient over one connection. It authenticates with a
+//     password, or with tokens that it obtains as [OAuthConfig] specifies.
 //   - [Spool] writes the same emails to files for another program to pick up.
 //   - [Log] writes the email's subject to the log. On a loopback server it adds the link, so that
 //     development needs no SMTP server.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/textproto"
 	"strconv"
 	"strings"
 	"time"
@@ -40,7 +41,9 @@ type SMTPConfig struct {
 	Hello    string   `key:"smtp-hello,noflag" requires:"smtp-host" help:"the host name sent in the SMTP EHLO command (default: the host of base-url)"`
 	From     string   `key:"mail-from,noflag" help:"the sender address of emails"`
 
-	// Timeout applies to the connection setup and, separately, to each email.
+	OAuth OAuthConfig
+
+	// Timeout applies separately to a token request, to the connection setup and to each email.
 	Timeout time.Duration
 	RootCAs *x509.CertPool // trusted certificate authorities; nil means the system roots
 }
@@ -64,6 +67,9 @@ func (c *SMTPConfig) check() error {
 	case c.Username == "" && c.Password != "":
 		return fmt.Errorf("email: SMTP password requires a username")
 	}
+	if err := c.checkOAuth(); err != nil {
+		return err
+	}
 	return setting.Of(c).Check()
 }
 
@@ -73,6 +79,7 @@ type SMTP struct {
 	cfg       SMTPConfig
 	from      author
 	templates *Templates
+	tokens    *tokenCache // nil without OAuth
 }
 
 // NewSMTP validates cfg and returns an SMTP sender. It does not connect to the server.
@@ -84,7 +91,11 @@ func NewSMTP(cfg SMTPConfig, t *Templates) (*SMTP, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &SMTP{cfg: cfg, from: from, templates: t}, nil
+	s := &SMTP{cfg: cfg, from: from, templates: t}
+	if cfg.OAuth.TokenURL != "" {
+		s.tokens = newTokenCache(&cfg)
+	}
+	return s, nil
 }
 
 // Send implements [Sender]. A 5xx response to an RCPT or DATA command is a permanent failure. All
@@ -98,7 +109,7 @@ func (s *SMTP) Send(ctx context.Context, m *Message) error {
 	if err != nil {
 		return err
 	}
-	session, err := s.dial(ctx)
+	session, err := s.connect(ctx)
 	if err != nil {
 		return undelivered(failAll(m.Recipients, withContextCause(ctx, fmt.Errorf("connect to SMTP server %s: %w", s.address(), err))))
 	}
@@ -137,6 +148,10 @@ func isPermanent(err error) bool {
 	switch sent.Reason {
 	case gomail.ErrSMTPRcptTo, gomail.ErrSMTPData, gomail.ErrSMTPDataClose:
 	default:
+		return false
+	}
+	switch sent.EnhancedStatusCode() {
+	case "5.2.252", "5.7.60": // Microsoft 365 rejects the sender address only after DATA.
 		return false
 	}
 	switch code := sent.ErrorCode(); code {
@@ -181,13 +196,36 @@ type session struct {
 	stopCloseOnCancel func() bool // unregisters the function that closes raw when ctx is canceled
 }
 
-// dial connects to the server, negotiates TLS and authenticates. The go-mail library honors ctx
-// only while dialing, and leaks the connection if the greeting or authentication fails. The session
-// therefore keeps the raw connection, so that it can be closed on cancellation or failure.
-func (s *SMTP) dial(ctx context.Context) (*session, error) {
+// connect opens a session with the password or with an access token.
+func (s *SMTP) connect(ctx context.Context) (*session, error) {
+	if s.tokens == nil {
+		return s.dial(ctx, s.cfg.Password)
+	}
+	token, err := s.tokens.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.dial(ctx, token.AccessToken)
+	if isRejectedCredential(err) {
+		s.tokens.discard(token) // It may have been revoked, or lack a permission that was granted later.
+	}
+	return c, err
+}
+
+// isRejectedCredential reports whether the server has rejected the AUTH command (RFC 4954).
+func isRejectedCredential(err error) bool {
+	response, ok := errors.AsType[*textproto.Error](err)
+	return ok && response.Code == 535
+}
+
+// dial connects to the server, negotiates TLS and authenticates with a password or token. The
+// go-mail library honors ctx only while dialing, and leaks the connection if the greeting or
+// authentication fails. The session therefore keeps the raw connection, so that it can be closed on
+// cancellation or failure.
+func (s *SMTP) dial(ctx context.Context, credential string) (*session, error) {
 	tlsConfig := &tls.Config{ServerName: s.cfg.Host, RootCAs: s.cfg.RootCAs, MinVersion: tls.VersionTLS12}
 	c := &session{stopCloseOnCancel: func() bool { return true }}
-	client, err := gomail.NewClient(s.cfg.Host, s.options(tlsConfig, func(dialCtx context.Context, network, _ string) (net.Conn, error) {
+	client, err := gomail.NewClient(s.cfg.Host, s.options(tlsConfig, credential, func(dialCtx context.Context, network, _ string) (net.Conn, error) {
 		raw, err := (&net.Dialer{}).DialContext(dialCtx, network, s.address())
 		if err != nil {
 			return nil, err
@@ -211,7 +249,7 @@ func (s *SMTP) dial(ctx context.Context) (*session, error) {
 	return c, nil
 }
 
-func (s *SMTP) options(tlsConfig *tls.Config, dial gomail.DialContextFunc) []gomail.Option {
+func (s *SMTP) options(tlsConfig *tls.Config, credential string, dial gomail.DialContextFunc) []gomail.Option {
 	policy := map[Security]gomail.TLSPolicy{
 		StartTLS: gomail.TLSMandatory, Opportunistic: gomail.TLSOpportunistic, Plain: gomail.NoTLS, ImplicitTLS: gomail.NoTLS,
 	}[s.cfg.Security]
@@ -224,12 +262,15 @@ func (s *SMTP) options(tlsConfig *tls.Config, dial gomail.DialContextFunc) []gom
 		gomail.WithTLSPolicy(policy),
 		gomail.WithDialContextFunc(dial),
 	}
-	if s.cfg.Username != "" {
-		options = append(options,
-			gomail.WithUsername(s.cfg.Username), gomail.WithPassword(s.cfg.Password),
-			gomail.WithOpportunisticSMTPAuth(gomail.SMTPAuthSCRAMSHA256, gomail.SMTPAuthSCRAMSHA1, gomail.SMTPAuthCramMD5, gomail.SMTPAuthPlain, gomail.SMTPAuthLogin))
+	if s.cfg.Username == "" {
+		return options
 	}
-	return options
+	options = append(options, gomail.WithUsername(s.cfg.Username), gomail.WithPassword(credential))
+	if s.tokens != nil {
+		return append(options, gomail.WithSMTPAuth(gomail.SMTPAuthXOAUTH2))
+	}
+	return append(options, gomail.WithOpportunisticSMTPAuth(
+		gomail.SMTPAuthSCRAMSHA256, gomail.SMTPAuthSCRAMSHA1, gomail.SMTPAuthCramMD5, gomail.SMTPAuthPlain, gomail.SMTPAuthLogin))
 }
 
 // quit sends QUIT. Its error is ignored because the outcome of every email is already known.

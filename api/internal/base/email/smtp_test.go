@@ -3,16 +3,10 @@ package email
 import (
 	"bufio"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"errors"
 	"io"
-	"log"
-	"math/big"
+	"mime"
 	"net"
 	"net/textproto"
 	"slices"
@@ -21,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/emersion/go-sasl"
 	gosmtp "github.com/emersion/go-smtp"
 
 	"github.com/trellisdb/trellis/internal/fault"
@@ -30,177 +23,6 @@ import (
 )
 
 func TestMain(m *testing.M) { leaktest.Exit(m.Run()) }
-
-// receivedEmail is an email that the test server has accepted.
-type receivedEmail struct {
-	from, body string
-	to         []string
-	encrypted  bool
-	user       string
-}
-
-// testServer is a configurable SMTP server on a loopback address.
-type testServer struct {
-	host  string
-	port  int
-	roots *x509.CertPool
-
-	rcpt func(to string) error // handles RCPT commands; nil accepts every recipient
-	data func(n int, body string) error
-	mu   struct {
-		sync.Mutex
-		emails   []receivedEmail
-		tried    int
-		commands []string
-	}
-}
-
-// startServer starts an SMTP server that is configured by the edit callback.
-func startServer(t *testing.T, edit func(*testServer, *gosmtp.Server), implicit bool) *testServer {
-	t.Helper()
-	p := &testServer{host: "127.0.0.1"}
-	certificate, roots := newCertificate(t)
-	p.roots = roots
-	server := gosmtp.NewServer(gosmtp.BackendFunc(func(c *gosmtp.Conn) (gosmtp.Session, error) { return &serverSession{testServer: p, conn: c}, nil }))
-	server.Domain = "post.test"
-	server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{certificate}}
-	server.ErrorLog = log.New(io.Discard, "", 0)
-	server.MaxRecipients = 10
-	if edit != nil {
-		edit(p, server)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.port = l.Addr().(*net.TCPAddr).Port
-	if implicit {
-		l = tls.NewListener(l, server.TLSConfig)
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = server.Serve(l)
-	}()
-	t.Cleanup(func() {
-		server.Close()
-		<-done
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		_ = server.Shutdown(ctx)
-	})
-	return p
-}
-
-func (p *testServer) emails() []receivedEmail {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.Clone(p.mu.emails)
-}
-
-// sender returns a sender for the test server. Encryption is off unless the edit callback enables
-// it.
-func (p *testServer) sender(t *testing.T, edit func(*SMTPConfig)) *SMTP {
-	t.Helper()
-	cfg := DefaultSMTPConfig()
-	cfg.Host, cfg.Port, cfg.RootCAs = p.host, p.port, p.roots
-	cfg.Security, cfg.From, cfg.Timeout = Plain, "Acme <noreply@acme.test>", time.Minute
-	if edit != nil {
-		edit(&cfg)
-	}
-	s, err := NewSMTP(cfg, templates(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
-// serverSession is the server side of one SMTP connection.
-type serverSession struct {
-	testServer *testServer
-	conn       *gosmtp.Conn
-	user       string
-	receivedEmail
-}
-
-func (v *serverSession) Reset()        { v.receivedEmail = receivedEmail{} }
-func (v *serverSession) Logout() error { return nil }
-
-func (v *serverSession) Mail(from string, _ *gosmtp.MailOptions) error {
-	v.from = from
-	return nil
-}
-
-func (v *serverSession) Rcpt(to string, _ *gosmtp.RcptOptions) error {
-	if v.testServer.rcpt != nil {
-		if err := v.testServer.rcpt(to); err != nil {
-			return err
-		}
-	}
-	v.to = append(v.to, to)
-	return nil
-}
-
-func (v *serverSession) Data(r io.Reader) error {
-	body, err := io.ReadAll(r)
-	if err != nil {
-		return err
-	}
-	v.testServer.mu.Lock()
-	v.testServer.mu.tried++
-	n := v.testServer.mu.tried
-	v.testServer.mu.Unlock()
-	if v.testServer.data != nil {
-		if err := v.testServer.data(n, string(body)); err != nil {
-			return err
-		}
-	}
-	v.body = string(body)
-	_, v.encrypted = v.conn.TLSConnectionState()
-	v.receivedEmail.user = v.user
-	v.testServer.mu.Lock()
-	defer v.testServer.mu.Unlock()
-	v.testServer.mu.emails = append(v.testServer.mu.emails, v.receivedEmail)
-	return nil
-}
-
-func (v *serverSession) AuthMechanisms() []string { return []string{sasl.Plain} }
-
-func (v *serverSession) Auth(string) (sasl.Server, error) {
-	return sasl.NewPlainServer(func(_, username, password string) error {
-		if username != "acme" || password != "s3same" {
-			return gosmtp.ErrAuthFailed
-		}
-		v.user = username
-		return nil
-	}), nil
-}
-
-// newCertificate returns a certificate for 127.0.0.1 and a pool that trusts it.
-func newCertificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "post.test"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
-		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	parsed, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	roots := x509.NewCertPool()
-	roots.AddCert(parsed)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, roots
-}
 
 func templates(t testing.TB) *Templates {
 	t.Helper()
@@ -640,6 +462,37 @@ func TestInjection(t *testing.T) {
 	}
 	if n := len(p.emails()); n != 1 {
 		t.Errorf("received %d emails, want 1", n)
+	}
+}
+
+func TestRelayRejectsLocalhost(t *testing.T) {
+	m := reset("ann@example.org")
+	err := startServer(t, nil, false).sender(t, func(c *SMTPConfig) { c.Hello = "localhost" }).Send(t.Context(), m)
+	if _, some := Remaining(m, err); !some {
+		t.Errorf("got %v, want a temporary error", err)
+	}
+}
+
+// TestLongestFieldsArrive relies on the server to reject long lines and headers that are not ASCII.
+func TestLongestFieldsArrive(t *testing.T) {
+	for _, unit := range []string{"x", "ü", "x "} {
+		p := startServer(t, nil, false)
+		fill := func(size int) string { return strings.TrimSpace(strings.Repeat(unit, size/len(unit))) }
+		m := &Message{
+			ID: someID(), Recipients: []Recipient{{Name: fill(MaxNameBytes), Address: "ann@example.org"}},
+			Custom: &Custom{Subject: fill(maxSubjectBytes), Text: fill(3000) + "\n.\rend", HTML: fill(3000)},
+		}
+		if err := p.sender(t, nil).Send(t.Context(), m); err != nil {
+			t.Errorf("%q: %v", unit, err)
+			continue
+		}
+		subject, err := new(mime.WordDecoder).DecodeHeader(open(t, p.emails()[0].body).header.Get("Subject"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if subject != m.Custom.Subject {
+			t.Errorf("%q: got the subject %q", unit, subject)
+		}
 	}
 }
 
