@@ -167,7 +167,8 @@ func (b *backupReader) Close() error {
 	log := b.node.log.With("bytes", b.bytes, "took", time.Since(b.startTime))
 	switch {
 	case errors.Is(b.err, io.EOF):
-		log.Info("backup completed")
+		// Only the reader can report that the backup is stored.
+		log.Info("finished reading data for backup")
 	case b.err == nil:
 		log.Warn("backup abandoned by reader")
 	default:

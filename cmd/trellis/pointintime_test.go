@@ -86,20 +86,27 @@ type archivedCluster struct {
 // startArchivedCluster starts a cluster and waits until all its partitions are being archived.
 func startArchivedCluster(t *testing.T, setup archiveSetup, env ...string) *archivedCluster {
 	t.Helper()
-	cfg := archiveBucket(t)
+	return startArchivedClusterIn(t, archiveBucket(t), setup, env...)
+}
+
+// s3Settings returns the variables with the given prefix that select the store of cfg.
+func s3Settings(prefix string, cfg objects.Config) []string {
+	return []string{prefix + "ENDPOINT=" + cfg.Endpoint, prefix + "REGION=" + cfg.Region, prefix + "PATH_STYLE=true",
+		prefix + "ACCESS_KEY=" + cfg.AccessKey, prefix + "SECRET_KEY=" + cfg.SecretKey}
+}
+
+// startArchivedClusterIn is like startArchivedCluster, but uses the given bucket.
+func startArchivedClusterIn(t *testing.T, cfg objects.Config, setup archiveSetup, env ...string) *archivedCluster {
+	t.Helper()
 	bucket, err := objects.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(bucket.Close)
-	s3Settings := func(prefix string) []string {
-		return []string{prefix + "ENDPOINT=" + cfg.Endpoint, prefix + "REGION=" + cfg.Region, prefix + "PATH_STYLE=true",
-			prefix + "ACCESS_KEY=" + cfg.AccessKey, prefix + "SECRET_KEY=" + cfg.SecretKey}
-	}
 	c := &archivedCluster{t: t, bucket: bucket, store: filepath.Join(t.TempDir(), "store"), nodeEnv: make([][]string, setup.nodes)}
-	c.env = slices.Concat(s3Settings("TRELLIS_ASSET_S3_"), env, []string{"TRELLIS_ASSET_S3_BUCKET=" + cfg.Bucket, "TRELLIS_CACHE_MB=16"})
+	c.env = slices.Concat(s3Settings("TRELLIS_ASSET_S3_", cfg), env, []string{"TRELLIS_ASSET_S3_BUCKET=" + cfg.Bucket, "TRELLIS_CACHE_MB=16"})
 	if setup.s3 {
-		c.store, c.storeEnv = "s3://"+cfg.Bucket+"/test-"+rand.Text(), s3Settings("TRELLIS_BACKUP_S3_")
+		c.store, c.storeEnv = "s3://"+cfg.Bucket+"/test-"+rand.Text(), s3Settings("TRELLIS_BACKUP_S3_", cfg)
 	}
 	c.archiveEnv = append([]string{"TRELLIS_BACKUP_TO=" + c.store, "TRELLIS_BACKUP_LOG_EVERY=1s"}, c.storeEnv...)
 	var gossip []string

@@ -30,9 +30,8 @@ type external struct {
 	transport *http.Transport
 }
 
-// startExternal creates a bucket in the store at endpoint, and deletes it when the test finishes.
-// Requests pass unchanged through a proxy, so that the test can count them and simulate an outage.
-func startExternal(tb testing.TB, endpoint, bucket string) *Server {
+// connectExternal returns a client for the store at endpoint.
+func connectExternal(tb testing.TB, endpoint string) *external {
 	tb.Helper()
 	e := &external{suffix: "-" + strings.ToLower(rand.Text()[:10]), config: objects.Config{
 		Region: os.Getenv("TEST_S3_REGION"), PathStyle: true,
@@ -53,6 +52,14 @@ func startExternal(tb testing.TB, endpoint, bucket string) *Server {
 	if err != nil {
 		tb.Fatal(err)
 	}
+	return e
+}
+
+// startExternal creates a bucket in the store at endpoint, and deletes it when the test finishes.
+// Requests pass unchanged through a proxy, so that the test can count them and simulate an outage.
+func startExternal(tb testing.TB, endpoint, bucket string) *Server {
+	tb.Helper()
+	e := connectExternal(tb, endpoint)
 	if err := e.client.MakeBucket(tb.Context(), bucket+e.suffix, minio.MakeBucketOptions{}); err != nil {
 		tb.Fatal(err)
 	}
