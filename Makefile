@@ -61,7 +61,7 @@ JS_SOURCES = 'web/**/*.{js,ts}' 'sdk/{src,test}/**/*.{js,ts}' \
 
 .PHONY: run trellis require-go portal polyfills build release check format lint layers test e2e core forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
-	campaign cost corpus upgrade proxies s3 s3-tests test-example test-generated race-build test-server
+	campaign cost corpus upgrade proxies services s3 s3-tests test-example test-generated race-build test-server
 
 build: trellis
 	$(GO) build -ldflags -w -o trellis-import ./cmd/trellis-import
@@ -150,11 +150,16 @@ alerts-faults:
 proxies:
 	$(GO) test -tags proxies -vet=off -run TestProxyConfigurations -count 1 ./cmd/trellis
 
+# Sends email to a real SMTP server, and webhooks to a real HTTPS server. Requires mailpit and nginx.
+services:
+	TEST_SERVICES=1 $(GO) test -vet=off -count 1 -run $(call pattern,TestService) ./cmd/trellis
+
 # Runs the tests of S3 against a real server instead of the in-process one. Requires weed (SeaweedFS),
 # npm and Chromium.
 S3_REST = Test.*(ObjectStore|S3) TestResumableUpload TestDeletedUploads TestFailedUpload TestFileIsMoved \
 	TestExportReportsMissingFiles TestUserQuota$$ TestSiteServesFiles TestThumbnailOfFileThatIsBeingReplaced
-S3_CLUSTER = TestMoveFilesToObjectStore TestClearIsUndoneFromTheArchive TestLostClusterIsRestoredPaused
+S3_CLUSTER = TestArchiveSurvivesObjectLock \
+	$(if $(SHORT),,TestMoveFilesToObjectStore TestClearIsUndoneFromTheArchive TestLostClusterIsRestoredPaused)
 S3_TEST = $(GO) test -vet=off -count 1
 s3: sdk/node_modules test-server
 	.ci/with-s3 $(MAKE) s3-tests
@@ -164,7 +169,7 @@ s3-tests:
 	$(S3_TEST) ./internal/objects ./node/backup
 	$(S3_TEST) -run $(call pattern,$(S3_REST)) \
 		$(sort $(dir $(shell grep -rl --exclude-dir=routes --exclude-dir=browser objectstest.Start ./api/internal/resttest)))
-	$(if $(SHORT),,$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis)
+	$(S3_TEST) -run $(call pattern,$(S3_CLUSTER)) ./cmd/trellis
 	TRELLIS=$(TEST_SERVER) node --test sdk/test/resumable.test.js
 
 # Tests the portal, the hosted pages and a deployed site in a headless browser.

@@ -42,6 +42,7 @@ jobs:
           - race
           - alerts
           - proxies
+          - services
           - s3
           - browser
           - client
@@ -68,7 +69,7 @@ jobs:
         with:
           node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.step == 's3'
+        if: matrix.step == 's3' || matrix.step == 'services'
       - name: Run ${{ matrix.step }}
         run: .ci/run ${FULL:+full} "$STEP"
         env:
