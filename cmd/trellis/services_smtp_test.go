@@ -82,7 +82,7 @@ func (p *process) requestPasswordReset() {
 	p.superuserCall("POST", "/management/users/resetpw", `{"email":"dana@example.org"}`, "Content-Type", "application/json")
 }
 
-// TestServiceMailpitDeliversPasswordReset changes a password with the link that Mailpit has decoded.
+// TestServiceMailpitDeliversPasswordReset changes a password with the link in the email.
 func TestServiceMailpitDeliversPasswordReset(t *testing.T) {
 	startServiceTest(t, "Mailpit")
 	for _, security := range []string{"starttls", "tls"} {
@@ -129,8 +129,8 @@ func TestServiceMailpitDeliversPasswordReset(t *testing.T) {
 	}
 }
 
-// TestServiceMailpitGetsEmailOnlyAfterCorrection verifies that the log explains a wrong setting, and
-// that the email waits until the operator has corrected it.
+// TestServiceMailpitGetsEmailOnlyAfterCorrection verifies that the log explains a wrong setting,
+// and that the email waits until the operator has corrected it.
 func TestServiceMailpitGetsEmailOnlyAfterCorrection(t *testing.T) {
 	startServiceTest(t, "Mailpit")
 	otherCert, _, _ := writeCertificate(t)

@@ -14,7 +14,7 @@ import (
 // build tag would compile this package's tests again.
 const servicesVariable = "TEST_SERVICES"
 
-// startServiceTest skips the test unless servicesVariable is set, and otherwise runs it in parallel.
+// startServiceTest runs the test in parallel if servicesVariable is set, and otherwise skips it.
 func startServiceTest(t *testing.T, program string) {
 	t.Helper()
 	if os.Getenv(servicesVariable) == "" {

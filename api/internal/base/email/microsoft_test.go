@@ -20,8 +20,9 @@ const (
 	tenantSecret  = "cl1ent~s3cret"
 )
 
-// microsoftTenant mocks the token endpoint and the SMTP authentication of Microsoft 365; see
-// https://learn.microsoft.com/exchange/client-developer/legacy-protocols/how-to-authenticate-an-imap-pop-smtp-application-by-using-oauth.
+// microsoftTenant mocks the token endpoint and the SMTP authentication of Microsoft 365; see:
+//
+//	https://learn.microsoft.com/exchange/client-developer/legacy-protocols/how-to-authenticate-an-imap-pop-smtp-application-by-using-oauth
 type microsoftTenant struct {
 	smtp     *testServer
 	tokenURL string
