@@ -8,7 +8,7 @@ import { NotAllowedError } from '../client.js'
 import { chromiumPath } from './chromium.js'
 import { setUpOrganization } from './server.js'
 
-const { org, management, connect } = await setUpOrganization()
+const { url, org, management, connect } = await setUpOrganization()
 
 /** Repeats `read` until it returns a truthy value. */
 async function eventually(read) {
@@ -19,7 +19,8 @@ async function eventually(read) {
 }
 
 test('registerDevice and notify', { timeout: 120_000 }, async () => {
-  SETUP
+  const admin = await management.createApplication(org, { name: 'shop', access: 'owner' })
+  const app = connect('shop')
   await admin.collection('notifiers').create({ name: 'fake', provider: 'noop' })
   const [phone, tablet] = [crypto.randomUUID(), crypto.randomUUID()]
   await app.registerDevice(tablet, 'fake', 'guest-token')
@@ -43,7 +44,7 @@ test('registerDevice and notify', { timeout: 120_000 }, async () => {
 })
 
 test('the service worker shows messages in Chromium', { timeout: 120_000 }, async (t) => {
-  const worker = await (await fetch(new URL('/push-worker.js', management.url))).text()
+  const worker = await (await fetch(url + '/push-worker.js')).text()
   const site = http.createServer((request, response) => {
     const isWorker = request.url === '/push-worker.js'
     response.setHeader('Content-Type', isWorker ? 'text/javascript' : 'text/html')

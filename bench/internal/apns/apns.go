@@ -49,7 +49,7 @@ type Service struct {
 	mu       sync.Mutex
 	requests map[message]int // number of accepted requests for each message
 	observe  func(r *http.Request, payload []byte)
-	verified map[string]bool           // provider tokens that have been verified
+	verified map[string]bool // provider tokens that have been verified
 	rejected int
 }
 

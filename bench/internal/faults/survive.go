@@ -123,7 +123,6 @@ func (s *survivalTest) Prepare(ctx context.Context) (err error) {
 	if !slices.Contains(s.names, "apns") {
 		return nil
 	}
-	var err error
 	s.apple, err = s.StartAPNs()
 	return err
 }

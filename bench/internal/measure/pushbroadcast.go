@@ -26,9 +26,9 @@ const (
 
 // arrivals tracks the requests of one broadcast at the fake service.
 type arrivals struct {
-	service  *apns.Service
-	started  chan struct{} // closed after the first message of the broadcast
-	single   chan struct{} // receives a value for each single message
+	service *apns.Service
+	started chan struct{} // closed after the first message of the broadcast
+	single  chan struct{} // receives a value for each single message
 
 	// Only the service's callback changes these fields.
 	counts  []uint8 // messages by device
