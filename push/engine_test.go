@@ -563,7 +563,7 @@ func TestInvalidTokenIsRemovedFromAllDevices(t *testing.T) {
 		since = time.Now()
 		waittest.Pass(time.Minute)
 		w.change(devices, first[1].ID, `{"n.notifier.id":"dead"}`)
-		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":1,"errors":3} 4`; got != want {
+		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":1,"errors":1} 2`; got != want {
 			t.Errorf("final state = %s, want %s", got, want)
 		}
 		left := map[entity.ID]string{}

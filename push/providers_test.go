@@ -17,6 +17,7 @@ import (
 // to the corresponding fake push service.
 func TestAllProvidersSend(t *testing.T) {
 	s := providertest.Start(t)
+	s.FCM.AllowSilent() // A string is a data message.
 	all, err := NewProviders(s.Config())
 	if err != nil {
 		t.Fatal(err)

@@ -48,7 +48,7 @@ func TestRejectedCommandChangesNothing(t *testing.T) {
 		return &rejectionTest{t: t, app: app, covered: covered, control: newFixture(t, p, 0), subject: newFixture(t, p, 0)}
 	}
 	registryExamples(start(entity.System, entity.Management))
-	for _, examples := range []func(*rejectionTest){entityExamples, modelExamples, deploymentExamples, accountExamples, fileExamples, backgroundExamples} {
+	for _, examples := range []func(*rejectionTest){entityExamples, modelExamples, deploymentExamples, accountExamples, deviceLinkExamples, fileExamples, backgroundExamples} {
 		examples(start(testPartition, entity.FirstApp))
 	}
 	for op := range handlers {
@@ -373,7 +373,6 @@ func backgroundExamples(r *rejectionTest) {
 		},
 		command.ClearDeliveries{Number: 1},
 		command.QueueDeliveries{Rules: items, Number: 2, ByToken: true, Items: []command.NewDelivery{{Device: 1, Notifier: 1, User: 1, Token: [16]byte{1}}}},
-		command.DropEndedLinks{Links: entity.DeviceLinks{User: entity.End{Collection: 1, Seq: 1}, Before: 100}},
 		deployOf(itemsTrigger),
 		command.SetSecret{Name: "KEY", Sealed: []byte("secret")},
 		command.QueueCalls{Calls: []command.NewCall{{ID: call}}},
