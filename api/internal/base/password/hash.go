@@ -82,10 +82,13 @@ func dummyHash(cost int) []byte {
 	return fmt.Appendf(nil, "$2a$%02d$%s", cost, bytes.Repeat([]byte("."), saltLen+digestLen))
 }
 
-// bcryptInput returns the bytes to pass to bcrypt. Because bcrypt accepts at most 72 bytes, a
-// longer password is first hashed with SHA-256.
+// maxBcryptInput is the number of bytes of a password that bcrypt uses.
+const maxBcryptInput = 72
+
+// bcryptInput returns the bytes to pass to bcrypt. A password that is too long for bcrypt is first
+// hashed with SHA-256.
 func bcryptInput(password string) []byte {
-	if len(password) <= 72 {
+	if len(password) <= maxBcryptInput {
 		return []byte(password)
 	}
 	sum := sha256.Sum256([]byte("long password\x00" + password))
@@ -158,6 +161,9 @@ func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, e
 		hash = p.dummy
 	}
 	err = p.bcrypt.Compare(hash, input)
+	if err != nil && len(password) > maxBcryptInput {
+		err = p.compareTruncated(hash, password, legacyhash.Is(old))
+	}
 	switch {
 	// Check legacy hash formats only after running bcrypt, so that the response time does not
 	// reveal which format an account uses.
@@ -170,6 +176,17 @@ func (p *Checker) Is(ctx context.Context, hash []byte, password string) (bool, e
 	}
 	// Treat a malformed imported hash as a mismatch rather than an internal error.
 	return false, nil
+}
+
+// compareTruncated compares the start of a long password with hash, because other systems, such as
+// Parse Server, let bcrypt ignore the rest. Their hashes have the same format as native ones. Among
+// native hashes, only the hash of a password with exactly these bytes matches. A legacy hash never
+// matches, but takes the same time.
+func (p *Checker) compareTruncated(hash []byte, password string, isLegacy bool) error {
+	if isLegacy {
+		hash = p.dummy
+	}
+	return p.bcrypt.Compare(hash, []byte(password[:maxBcryptInput]))
 }
 
 // Check is like [Checker.Is], but throttles failures. hash is nil if the account does not exist.

@@ -54,6 +54,42 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
+// TestLongPasswordMatchesImportedHash uses a hash from bcryptjs, the library of Parse Server. It
+// truncates this password in the middle of a character.
+func TestLongPasswordMatchesImportedHash(t *testing.T) {
+	p, err := New(singleSlotConfig(bcrypt.MinCost))
+	if err != nil {
+		t.Fatal(err)
+	}
+	imported := []byte("$2b$04$Yj9kY8uR1LhoZETvn1m9LeKT383UZgpHeXj6RTN3h2PiuIHY4Fp0y")
+	long := strings.Repeat("correct horse battery staple ", 2) + "0123456789012ü and more text after the limit"
+	native, err := p.Hash(t.Context(), long)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tc := range []struct {
+		name, password string
+		hash           []byte
+		want           bool
+	}{
+		{"imported", long, imported, true},
+		{"imported, wrong start", "x" + long[1:], imported, false},
+		{"imported, 71 bytes", long[:71], imported, false},
+		{"native", long, native, true},
+		{"native, wrong end", long + "x", native, false},
+		{"native, 72 bytes", long[:72], native, false},
+		{"no account", long, nil, false},
+	} {
+		got, err := p.Is(t.Context(), tc.hash, tc.password)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got != tc.want {
+			t.Errorf("%s: got %t, want %t", tc.name, got, tc.want)
+		}
+	}
+}
+
 // TestPasswordSlots verifies that requests queue while all slots are busy, and stop waiting at
 // their deadline.
 func TestPasswordSlots(t *testing.T) {
