@@ -185,18 +185,29 @@ type ProviderFixture struct {
 // set, the server may connect to providers at private addresses.
 func NewProviderFixture(t *testing.T, provider *httptest.Server, allowPrivate bool) *ProviderFixture {
 	t.Helper()
+	return NewProviderFixtureWith(t, provider.Certificate(), func(cfg *idp.TenantsConfig, _ *providers.Config) { cfg.AllowPrivate = allowPrivate })
+}
+
+// NewProviderFixtureWith starts a server that trusts a certificate and may connect to private
+// addresses. edit can change the settings of the server's client and of the extension.
+func NewProviderFixtureWith(t *testing.T, trusted *x509.Certificate, edit func(*idp.TenantsConfig, *providers.Config)) *ProviderFixture {
+	t.Helper()
 	cfg := idp.DefaultTenantsConfig()
-	cfg.AllowPrivate = allowPrivate
+	cfg.AllowPrivate = true
 	cfg.HTTP.RootCAs = x509.NewCertPool()
 	cfg.HTTP.Timeout = 12 * cfg.HTTP.Timeout
-	cfg.HTTP.RootCAs.AddCert(provider.Certificate())
+	cfg.HTTP.RootCAs.AddCert(trusted)
+	var identity providers.Config
+	edit(&cfg, &identity)
 	all, err := idp.NewTenants(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(all.Close)
+	identity.Client = providers.NewClient(all, slog.New(slog.DiscardHandler))
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
-		c.Identity.Client = providers.NewClient(all, slog.New(slog.DiscardHandler))
+		identity.Services = c.Identity.Services
+		c.Identity = identity
 	}})
 	f := &ProviderFixture{&apitest.Rest{T: t, Server: s}, cfg.HTTP.RootCAs}
 	f.As(f.Admin).OK("PUT", "", fmt.Sprintf(`{"redirect_uris":[%q]}`, LandingURL))

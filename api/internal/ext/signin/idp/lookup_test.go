@@ -18,7 +18,7 @@ import (
 func graph(t *testing.T, people map[string]string, debug map[string]string) *httptest.Server {
 	t.Helper()
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v21.0/me", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET /v26.0/me", func(w http.ResponseWriter, r *http.Request) {
 		body, ok := people[r.FormValue("access_token")]
 		if !ok || !strings.Contains(r.FormValue("fields"), "id") {
 			w.WriteHeader(http.StatusBadRequest)
@@ -26,7 +26,7 @@ func graph(t *testing.T, people map[string]string, debug map[string]string) *htt
 		}
 		fmt.Fprint(w, body)
 	})
-	mux.HandleFunc("GET /v21.0/debug_token", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET /v26.0/debug_token", func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("access_token") != "4711|s3same" {
 			w.WriteHeader(http.StatusBadRequest)
 			return
@@ -36,9 +36,9 @@ func graph(t *testing.T, people map[string]string, debug map[string]string) *htt
 	return startTLS(t, mux)
 }
 
-func facebook(t *testing.T, s *httptest.Server, edit func(*FacebookConfig)) *Lookup {
+func facebook(t *testing.T, s *httptest.Server, edit func(*FacebookConfig)) *Facebook {
 	t.Helper()
-	cfg := FacebookConfig{URL: s.URL + "/v21.0", HTTP: HTTP{Timeout: time.Minute, RootCAs: certPool(s)}}
+	cfg := FacebookConfig{URL: s.URL + "/v26.0", HTTP: HTTP{Timeout: time.Minute, RootCAs: certPool(s)}}
 	if edit != nil {
 		edit(&cfg)
 	}
@@ -102,6 +102,21 @@ func TestFacebookApplication(t *testing.T) {
 	wantError(t, "our secret is wrong", got, err, ErrUnavailable)
 	if _, err := NewFacebook(FacebookConfig{URL: s.URL, AppID: "4711", HTTP: DefaultHTTP()}); err == nil {
 		t.Error("app ID without a secret was accepted")
+	}
+}
+
+func TestLimitedLoginKeysFollowTheGraphAPI(t *testing.T) {
+	for graph, want := range map[string]string{
+		DefaultTenantsConfig().Facebook: "https://limited.facebook.com/.well-known/oauth/openid/jwks/",
+		"http://localhost:81/v26.0":     "http://localhost:81/.well-known/oauth/openid/jwks/",
+	} {
+		base, err := parseURL(graph)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := limitedLoginKeys(base).String(); got != want {
+			t.Errorf("%s: got %s, want %s", graph, got, want)
+		}
 	}
 }
 
@@ -253,7 +268,7 @@ func TestUserInfo(t *testing.T) {
 // TestServiceURLs verifies the validation of provider URLs.
 func TestServiceURLs(t *testing.T) {
 	for text, good := range map[string]bool{
-		"https://graph.facebook.com/v21.0": true, "http://127.0.0.1:8080": true, "http://localhost/x": true, "http://[::1]:1/": true,
+		"https://graph.facebook.com/v26.0": true, "http://127.0.0.1:8080": true, "http://localhost/x": true, "http://[::1]:1/": true,
 		"http://graph.facebook.com": false, "http://127.0.0.1.example.org": false, "http://169.254.169.254/": false,
 		"": false, "graph.facebook.com": false, "https:": false, "file:///etc/passwd": false, "https://a@b.c": false, "https://b.c/#d": false, "https://b.c:x/": false,
 	} {

@@ -45,6 +45,8 @@ type OIDC struct {
 	now      func() time.Time
 	metadata *documentCache[metadata]
 	keys     *documentCache[[]jose.JSONWebKey]
+
+	issuerAlias string // if not empty, another accepted value of the iss claim
 }
 
 // metadata holds the relevant fields of an issuer's discovery document.
@@ -121,6 +123,7 @@ func (p *OIDC) checkIDToken(ctx context.Context, token string, clients []string)
 	verifier := gooidc.NewVerifier(p.cfg.Issuer, keys, &gooidc.Config{
 		SupportedSigningAlgs: doc.value.algorithms,
 		SkipClientIDCheck:    true, // go-oidc can check only one client ID, so call checkAudience below instead.
+		SkipIssuerCheck:      p.issuerAlias != "",
 		Now:                  p.now,
 	})
 	verified, err := verifier.Verify(ctx, token)
@@ -131,6 +134,9 @@ func (p *OIDC) checkIDToken(ctx context.Context, token string, clients []string)
 	}
 	if err != nil {
 		return Profile{}, rejected("%v", err)
+	}
+	if p.issuerAlias != "" && verified.Issuer != p.cfg.Issuer && verified.Issuer != p.issuerAlias {
+		return Profile{}, rejected("token has unexpected issuer %q", fault.Ellipsize(verified.Issuer, 200))
 	}
 	profile, err := standardProfile(keys.payload)
 	if err != nil {

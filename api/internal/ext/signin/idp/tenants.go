@@ -3,7 +3,6 @@ package idp
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"strings"
 	"time"
 
@@ -23,15 +22,14 @@ type TenantsConfig struct {
 
 // DefaultTenantsConfig returns the default configuration.
 func DefaultTenantsConfig() TenantsConfig {
-	return TenantsConfig{Facebook: "https://graph.facebook.com/v21.0", Issuers: 256, HTTP: DefaultHTTP()}
+	return TenantsConfig{Facebook: "https://" + graphHost + "/v26.0", Issuers: 256, HTTP: DefaultHTTP()}
 }
 
 // Tenants verifies tokens on behalf of tenants that have registered their own clients with identity
 // providers. It accepts only tokens issued to those clients. It is safe for concurrent use, and its
 // methods return the same errors as [Provider.Check].
 type Tenants struct {
-	graph    *url.URL
-	facebook *client
+	facebook *Facebook // has no app of its own
 	// issuers is the HTTP client that all cached OpenID Connect providers share. The providers have
 	// no connections of their own, so they need not be closed when they are evicted from the cache.
 	issuers *client
@@ -42,7 +40,7 @@ type Tenants struct {
 
 // NewTenants validates cfg and returns a Tenants. It sends no requests.
 func NewTenants(cfg TenantsConfig) (*Tenants, error) {
-	graph, facebook, err := parseConfig(cfg.Facebook, cfg.HTTP)
+	facebook, err := NewFacebook(FacebookConfig{URL: cfg.Facebook, HTTP: cfg.HTTP})
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +54,7 @@ func NewTenants(cfg TenantsConfig) (*Tenants, error) {
 	if err != nil {
 		return nil, fmt.Errorf("idp: create issuer cache: %w", err)
 	}
-	return &Tenants{graph: graph, facebook: facebook, issuers: issuers, cache: cache, guarded: guarded.Guarded, timeout: guarded.Timeout}, nil
+	return &Tenants{facebook: facebook, issuers: issuers, cache: cache, guarded: guarded.Guarded, timeout: guarded.Timeout}, nil
 }
 
 // CheckIssuer returns an error if the issuer URL is invalid or its host has a loopback or private
@@ -77,7 +75,7 @@ func (t *Tenants) CheckIssuer(ctx context.Context, issuer string) error {
 
 // Close closes idle connections. No other method may be called afterward.
 func (t *Tenants) Close() {
-	t.facebook.close()
+	t.facebook.Close()
 	t.issuers.close()
 }
 
@@ -120,5 +118,5 @@ func (t *Tenants) Facebook(ctx context.Context, id, secret, token string) (Profi
 	if id == "" || secret == "" {
 		return Profile{}, rejected("cannot verify the token's audience without an app ID and app secret")
 	}
-	return newFacebookLookup(t.graph, t.facebook, FacebookConfig{AppID: id, AppSecret: secret}).Check(ctx, token)
+	return t.facebook.forApp(id, secret).Check(ctx, token)
 }

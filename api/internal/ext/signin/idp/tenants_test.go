@@ -76,7 +76,7 @@ func TestTenantsCannotReachPrivateNetworks(t *testing.T) {
 // TestTenantFacebookApps verifies that tokens are checked against each tenant's own Facebook app.
 func TestTenantFacebookApps(t *testing.T) {
 	s := graph(t, map[string]string{"ours": annOfFacebook}, map[string]string{"ours": `{"data":{"app_id":"4711","is_valid":true}}`})
-	all := tenants(t, &issuer{Server: s}, func(c *TenantsConfig) { c.Facebook = s.URL + "/v21.0" })
+	all := tenants(t, &issuer{Server: s}, func(c *TenantsConfig) { c.Facebook = s.URL + "/v26.0" })
 	got, err := all.Facebook(t.Context(), "4711", "s3same", "ours")
 	wantError(t, "ours", got, err, nil)
 	got, err = all.Facebook(t.Context(), "4712", "s3same", "ours")
