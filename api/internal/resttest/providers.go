@@ -44,6 +44,7 @@ type FakeProvider struct {
 		codes          map[string]url.Values // parameters of each authorization request, by code
 		Metadata       map[string]any        // additional discovery metadata
 		Claims         map[string]any        // additional ID token claims
+		UserInfo       string                // response of the userinfo endpoint
 		CallbackParams url.Values            // overrides the parameters of the redirect back to the client
 		Token          http.HandlerFunc      // overrides the token endpoint
 	}
@@ -56,6 +57,7 @@ func StartFakeProvider(t *testing.T) *FakeProvider {
 	l.Mu.codes = map[string]url.Values{}
 	l.Mu.Claims = map[string]any{}
 	l.Mu.Metadata = map[string]any{}
+	l.Mu.UserInfo = `{"sub":"Ann-1","name":"Ann","email":"ann@work.example","email_verified":true}`
 	usual := l.Config.Handler
 	mux := http.NewServeMux()
 	mux.Handle("/", usual)
@@ -76,7 +78,9 @@ func StartFakeProvider(t *testing.T) *FakeProvider {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
-		_, _ = io.WriteString(w, `{"sub":"Ann-1","name":"Ann","email":"ann@work.example","email_verified":true}`)
+		l.Mu.Lock()
+		defer l.Mu.Unlock()
+		_, _ = io.WriteString(w, l.Mu.UserInfo)
 	})
 	l.Config.Handler = mux
 	return l

@@ -106,6 +106,11 @@ func (t *Tenants) Exchange(ctx context.Context, c Client, e AuthRequest, code, i
 	if err != nil || more.ID != profile.ID {
 		return Profile{}, unavailable(errors.New("userinfo response does not match the ID token's subject"))
 	}
+	// Microsoft reports the verification of an address only in the ID token.
+	if profile.EmailVerified && (more.Email == "" || more.Email == profile.Email) {
+		more.Email = profile.Email
+		more.EmailVerified = true
+	}
 	more.Expires = profile.Expires
 	return more, nil
 }

@@ -30,12 +30,14 @@ type OIDCConfig struct {
 	// MinFetchInterval is the minimum time between fetches of the keys or metadata. Tokens signed
 	// with a new key may be rejected for up to this long.
 	MinFetchInterval time.Duration
-	HTTP             HTTP
+	// MicrosoftHosts lists the hosts of the issuers whose claim xms_edov verifies an address.
+	MicrosoftHosts []string
+	HTTP           HTTP
 }
 
 // DefaultOIDCConfig returns the default configuration. The caller must set Issuer and ClientIDs.
 func DefaultOIDCConfig() OIDCConfig {
-	return OIDCConfig{KeysMaxAge: time.Hour, MinFetchInterval: 5 * time.Second, HTTP: DefaultHTTP()}
+	return OIDCConfig{KeysMaxAge: time.Hour, MinFetchInterval: 5 * time.Second, MicrosoftHosts: microsoftHosts(), HTTP: DefaultHTTP()}
 }
 
 // OIDC is a [Provider] that verifies OpenID Connect ID tokens.
@@ -146,6 +148,9 @@ func (p *OIDC) checkIDToken(ctx context.Context, token string, clients []string)
 	}
 	if err := checkAudience(clients, keys.payload); err != nil {
 		return Profile{}, err
+	}
+	if profile.Email != "" && isHostedBy(p.cfg.Issuer, p.cfg.MicrosoftHosts) {
+		profile.EmailVerified = profile.EmailVerified || hasVerifiedDomain(keys.payload)
 	}
 	profile.Expires = verified.Expiry
 	return profile, nil

@@ -14,15 +14,16 @@ import (
 // TenantsConfig configures access to the identity providers that tenants choose. Use
 // [DefaultTenantsConfig] for the defaults.
 type TenantsConfig struct {
-	Facebook     string // base URL of the Graph API
-	AllowPrivate bool   // allows issuers on loopback and private network addresses
-	Issuers      int    // maximum number of issuers whose keys and metadata are cached
-	HTTP         HTTP
+	Facebook       string   // base URL of the Graph API
+	AllowPrivate   bool     // allows issuers on loopback and private network addresses
+	Issuers        int      // maximum number of issuers whose keys and metadata are cached
+	MicrosoftHosts []string // see [OIDCConfig]
+	HTTP           HTTP
 }
 
 // DefaultTenantsConfig returns the default configuration.
 func DefaultTenantsConfig() TenantsConfig {
-	return TenantsConfig{Facebook: "https://" + graphHost + "/v26.0", Issuers: 256, HTTP: DefaultHTTP()}
+	return TenantsConfig{Facebook: "https://" + graphHost + "/v26.0", Issuers: 256, MicrosoftHosts: microsoftHosts(), HTTP: DefaultHTTP()}
 }
 
 // Tenants verifies tokens on behalf of tenants that have registered their own clients with identity
@@ -36,6 +37,8 @@ type Tenants struct {
 	cache   *lru.Cache[string, *OIDC] // providers by issuer URL; they hold no tenant data, so all tenants share them
 	guarded bool
 	timeout time.Duration
+
+	microsoftHosts []string
 }
 
 // NewTenants validates cfg and returns a Tenants. It sends no requests.
@@ -54,7 +57,7 @@ func NewTenants(cfg TenantsConfig) (*Tenants, error) {
 	if err != nil {
 		return nil, fmt.Errorf("idp: create issuer cache: %w", err)
 	}
-	return &Tenants{facebook: facebook, issuers: issuers, cache: cache, guarded: guarded.Guarded, timeout: guarded.Timeout}, nil
+	return &Tenants{facebook: facebook, issuers: issuers, cache: cache, guarded: guarded.Guarded, timeout: guarded.Timeout, microsoftHosts: cfg.MicrosoftHosts}, nil
 }
 
 // CheckIssuer returns an error if the issuer URL is invalid or its host has a loopback or private
@@ -105,6 +108,7 @@ func (t *Tenants) issuer(name string) (*OIDC, error) {
 	}
 	cfg := DefaultOIDCConfig()
 	cfg.Issuer = name
+	cfg.MicrosoftHosts = t.microsoftHosts
 	created := newOIDCWithClient(cfg, t.issuers, time.Now)
 	if cached, ok, _ := t.cache.PeekOrAdd(name, created); ok {
 		return cached, nil // A concurrent request added the issuer first.
