@@ -22,6 +22,14 @@ const fields = {
     hint: 'Separated by commas. List the web client first.',
   },
   client_secret: { label: 'Client secret', secret: true },
+  token_endpoint_auth_method: {
+    label: 'Client authentication',
+    options: [
+      ['', 'Automatic'],
+      ['client_secret_basic', 'HTTP Basic (client_secret_basic)'],
+      ['client_secret_post', 'Request body (client_secret_post)'],
+    ],
+  },
   base_url: { label: 'GitHub Enterprise URL (optional)', type: 'url' },
   team_id: { label: 'Team ID', required: true },
   key_id: { label: 'Key ID', required: true },
@@ -55,7 +63,11 @@ const kinds = {
     initial: { type: 'apple', button: 'Apple' },
   },
   facebook: { title: 'Facebook', names: ['app_id', 'app_secret'], initial: {} },
-  oidc: { title: 'Microsoft, Keycloak or other OpenID Connect', names: oidcFields, initial: {} },
+  oidc: {
+    title: 'Microsoft, Keycloak or other OpenID Connect',
+    names: [...oidcFields, 'token_endpoint_auth_method'],
+    initial: {},
+  },
 }
 
 export function Providers({ path, management }) {
@@ -130,7 +142,11 @@ function ProviderDialog({ path, management, providers, name, close }) {
 }
 
 function ProviderField({ name, value = '', editing }) {
-  const { secret, ...props } = fields[name]
+  const { secret, options, ...props } = fields[name]
+  if (options)
+    return html`<${Field} ...${props}><select name=${name}>
+      ${options.map(([key, title]) => html`<option value=${key} defaultSelected=${key === value}>${title}</option>`)}
+    </select><//>`
   if (!secret)
     return html`<${Field} ...${props} name=${name} defaultValue=${[value].flat().join(', ')} />`
   const control =

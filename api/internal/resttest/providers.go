@@ -45,6 +45,8 @@ type FakeProvider struct {
 		Metadata       map[string]any        // additional discovery metadata
 		Claims         map[string]any        // additional ID token claims
 		UserInfo       string                // response of the userinfo endpoint
+		AuthMethod     string                // method of authentication that the client is registered for
+		Attempts       []string              // method of authentication of each token request
 		CallbackParams url.Values            // overrides the parameters of the redirect back to the client
 		Token          http.HandlerFunc      // overrides the token endpoint
 	}
@@ -57,6 +59,7 @@ func StartFakeProvider(t *testing.T) *FakeProvider {
 	l.Mu.codes = map[string]url.Values{}
 	l.Mu.Claims = map[string]any{}
 	l.Mu.Metadata = map[string]any{}
+	l.Mu.AuthMethod = idp.SecretBasic
 	l.Mu.UserInfo = `{"sub":"Ann-1","name":"Ann","email":"ann@work.example","email_verified":true}`
 	usual := l.Config.Handler
 	mux := http.NewServeMux()
@@ -98,13 +101,23 @@ func (l *FakeProvider) exchange(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
 		_ = json.NewEncoder(w).Encode(map[string]string{"error": code})
 	}
-	id, secret, _ := r.BasicAuth()
+	// A client must use the one method that it is registered for, even if the issuer lists others:
+	// https://openid.net/specs/openid-connect-core-1_0.html#ClientAuthentication
+	method := idp.SecretBasic
+	id, secret, inHeader := r.BasicAuth()
 	id, _ = url.QueryUnescape(id)
 	secret, _ = url.QueryUnescape(secret)
-	if l.Mu.Metadata["token_endpoint_auth_methods_supported"] != nil || l.ClientSecret == "" {
+	if !inHeader {
+		method = idp.SecretPost
 		id, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
 	}
-	if id != l.ClientID || secret != l.ClientSecret {
+	l.Mu.Attempts = append(l.Mu.Attempts, method)
+	usesBoth := inHeader && r.PostForm.Has("client_secret")
+	isRegistered := method == l.Mu.AuthMethod
+	if l.ClientSecret == "" {
+		isRegistered = !inHeader
+	}
+	if usesBoth || !isRegistered || id != l.ClientID || secret != l.ClientSecret {
 		fail("invalid_client")
 		return
 	}

@@ -302,6 +302,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	provider("google", map[string]any{"issuer": google.URL, "client_ids": "web", "button": "Google"})
 	ann.signedIn(ann.follow(signInAtProvider(ann, "Sign in with Google")))
 	posting := resttest.StartFakeProvider(t)
+	posting.Mu.AuthMethod = idp.SecretPost
 	posting.Mu.Metadata = map[string]any{
 		"token_endpoint_auth_methods_supported": []string{"client_secret_basic", "client_secret_post"}, "userinfo_endpoint": posting.URL + "/userinfo",
 	}

@@ -17,8 +17,10 @@ import (
 type Client struct {
 	Issuer string
 	ID     string
-	Secret string   // empty for a public client
-	Scopes []string // scopes to request; must include openid, except for Apple
+	Secret string // empty for a public client
+	// AuthMethod is [SecretBasic], [SecretPost], or empty to choose from the issuer's metadata.
+	AuthMethod string
+	Scopes     []string // scopes to request; must include openid, except for Apple
 	// Apple, if not nil, selects the form_post response mode, and signs the client secret.
 	Apple *AppleKey
 }
@@ -62,17 +64,9 @@ func (t *Tenants) Exchange(ctx context.Context, c Client, e AuthRequest, code, i
 	if iss != c.Issuer && (iss != "" || doc.value.sendsIssuer) {
 		return Profile{}, rejected("authorization response has unexpected issuer %q", fault.Ellipsize(iss, 200))
 	}
-	if !wellFormed(code) {
-		return Profile{}, rejected("malformed authorization code")
-	}
-	if c.Apple != nil {
-		if config.ClientSecret, err = c.Apple.clientSecret(c.Issuer, c.ID, p.now()); err != nil {
-			return Profile{}, unavailable(err)
-		}
-	}
-	got, err := config.Exchange(gooidc.ClientContext(ctx, p.client.http), code, oauth2.VerifierOption(e.Verifier))
+	got, err := p.redeem(ctx, c, config, code, e.Verifier)
 	if err != nil {
-		return Profile{}, exchangeError(err, code, config.ClientSecret, e.Verifier)
+		return Profile{}, err
 	}
 	token, _ := got.Extra("id_token").(string)
 	if !isJWT(token) || !wellFormed(token) {
@@ -130,28 +124,8 @@ func (t *Tenants) oauthConfig(ctx context.Context, c Client, e AuthRequest) (*OI
 	if m.authorization == nil || m.token == nil {
 		return nil, nil, unavailable(errors.New("issuer metadata has no authorization or token endpoint"))
 	}
-	style := oauth2.AuthStyleInHeader
-	// Send the client credentials as request parameters if the issuer requires that, or if the
-	// client has only an ID and no secret.
-	if m.secretInBody || c.Secret == "" {
-		style = oauth2.AuthStyleInParams
-	}
 	return p, &oauth2.Config{
 		ClientID: c.ID, ClientSecret: c.Secret, RedirectURL: e.RedirectURI, Scopes: c.Scopes,
-		Endpoint: oauth2.Endpoint{AuthURL: m.authorization.String(), TokenURL: m.token.String(), AuthStyle: style},
+		Endpoint: oauth2.Endpoint{AuthURL: m.authorization.String(), TokenURL: m.token.String()},
 	}, nil
-}
-
-// exchangeError converts a token endpoint error to ErrRejected if the code is invalid, and to
-// ErrUnavailable if the provider is unreachable or rejects the client's credentials.
-func exchangeError(err error, secrets ...string) error {
-	var retrieveErr *oauth2.RetrieveError
-	if !errors.As(err, &retrieveErr) {
-		return unavailable(truncateError(withoutURL(err, secrets...)))
-	}
-	if retrieveErr.ErrorCode == "invalid_grant" || retrieveErr.ErrorCode == "bad_verification_code" { // The latter is GitHub's.
-		return rejected("provider rejected the authorization code")
-	}
-	idClaims := truncateError(withoutURL(fmt.Errorf("token endpoint returned status %d with error %q", retrieveErr.Response.StatusCode, strings.ToValidUTF8(retrieveErr.ErrorCode, "")), secrets...))
-	return unavailable(idClaims)
 }

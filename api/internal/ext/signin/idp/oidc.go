@@ -61,8 +61,8 @@ type metadata struct {
 	// authorization URL and the token URL are set.
 	authorization *url.URL
 	token         *url.URL
-	secretInBody  bool // send the client secret in the body instead of the Authorization header
-	sendsIssuer   bool // authorization responses include the iss parameter (RFC 9207)
+	authMethods   []string // supported methods of client authentication, in order of preference
+	sendsIssuer   bool     // authorization responses include the iss parameter (RFC 9207)
 }
 
 // NewOIDC validates cfg and returns an OpenID Connect provider. It sends no requests.
@@ -192,7 +192,7 @@ func (p *OIDC) discover(ctx context.Context) (metadata, error) {
 	if err := provider.Claims(&doc); err != nil {
 		return metadata{}, unavailable(fmt.Errorf("decode issuer metadata: %w", err))
 	}
-	m := metadata{secretInBody: slices.Contains(doc.Methods, "client_secret_post"), sendsIssuer: doc.SendsIssuer}
+	m := metadata{authMethods: preferredAuthMethods(doc.Methods), sendsIssuer: doc.SendsIssuer}
 	for _, alg := range doc.Algorithms {
 		if slices.Contains(algorithms(), jose.SignatureAlgorithm(alg)) && !slices.Contains(m.algorithms, alg) {
 			m.algorithms = append(m.algorithms, alg)

@@ -43,6 +43,7 @@ type providerRequest struct {
 	Issuer       string   `json:"issuer,omitempty" doc:"OpenID Connect issuer URL"`
 	ClientIDs    []string `json:"client_ids,omitempty" doc:"accepted token audiences"`
 	ClientSecret string   `json:"client_secret,omitempty"`
+	AuthMethod   string   `json:"token_endpoint_auth_method,omitempty" doc:"how to send client_secret to an OpenID Connect issuer: client_secret_basic or client_secret_post"`
 	Button       string   `json:"button,omitempty" doc:"label on the sign-in page"`
 	Scope        string   `json:"scope,omitempty" doc:"scopes to request"`
 	AppID        string   `json:"app_id,omitempty" doc:"Facebook app ID"`

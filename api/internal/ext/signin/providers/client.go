@@ -111,7 +111,7 @@ func oauthClient(p *Provider) idp.Client {
 	if p.Type == providerApple {
 		scope = "name email"
 	}
-	return idp.Client{Issuer: p.Issuer, ID: p.ClientIDs[0], Secret: p.ClientSecret, Scopes: strings.Fields(scope), Apple: appleKey(p)}
+	return idp.Client{Issuer: p.Issuer, ID: p.ClientIDs[0], Secret: p.ClientSecret, AuthMethod: p.AuthMethod, Scopes: strings.Fields(scope), Apple: appleKey(p)}
 }
 
 func gitHubApp(p *Provider) idp.GitHubApp {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/base/cluster"
 	"github.com/trellisdb/trellis/api/internal/base/directory"
+	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts"
 	"github.com/trellisdb/trellis/internal/fault"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -21,6 +22,13 @@ import (
 )
 
 const facebookName = "facebook"
+
+// authMethodKey is the JSON name of [Provider.AuthMethod].
+const authMethodKey = "token_endpoint_auth_method"
+
+// authMethodProtocol is the first protocol whose nodes all accept [authMethodKey]. An older node
+// cannot render the sign-in page of an application that has the setting.
+const authMethodProtocol = 15
 
 // usergridProviders returns the names of the identity providers that Usergrid supports. For
 // compatibility, their settings are stored even if they are insufficient to verify tokens.
@@ -41,6 +49,7 @@ func settingsOf(p *Provider) map[string]*string {
 	return map[string]*string{
 		"issuer": &p.Issuer, "app_id": &p.AppID, "app_secret": &p.AppSecret, "button": &p.Button, "scope": &p.Scope, "client_secret": &p.ClientSecret,
 		"type": &p.Type, "base_url": &p.BaseURL, "team_id": &p.TeamID, "key_id": &p.KeyID, "private_key": &p.PrivateKey,
+		authMethodKey: &p.AuthMethod,
 	}
 }
 
@@ -58,7 +67,7 @@ func ReadProvider(name string, settings []byte) (*Provider, error) {
 	fields := settingsOf(p)
 	// Settings in Usergrid's format may use these names for values that have no effect.
 	if all["client_ids"] == nil && slices.Contains(usergridProviders(), name) {
-		for _, key := range []string{"type", "base_url", "team_id", "key_id", "private_key"} {
+		for _, key := range []string{"type", "base_url", "team_id", "key_id", "private_key", authMethodKey} {
 			delete(fields, key)
 		}
 	}
@@ -105,7 +114,7 @@ func ReadProvider(name string, settings []byte) (*Provider, error) {
 	p.Active = true
 	known := []string{"app_id", "app_secret"}
 	if p.Issuer != "" {
-		known = []string{"issuer", "client_ids", "client_secret", "button", "scope"}
+		known = []string{"issuer", "client_ids", "client_secret", "button", "scope", authMethodKey}
 	}
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		if err := fault.CheckKnown("provider setting", key, known...); err != nil {
@@ -133,6 +142,8 @@ func checkIssuer(p *Provider) error {
 		return fault.New(fault.IllegalArgument, "button label must be at most %d bytes long (got %d)", maxButtonBytes, len(p.Button))
 	case p.Scope != "" && !slices.Contains(strings.Fields(p.Scope), "openid"):
 		return fault.New(fault.IllegalArgument, "scope must include openid (got %.100q)", p.Scope)
+	case !slices.Contains([]string{"", idp.SecretBasic, idp.SecretPost}, p.AuthMethod):
+		return fault.New(fault.IllegalArgument, "%s must be %s or %s (got %.100q)", authMethodKey, idp.SecretBasic, idp.SecretPost, p.AuthMethod)
 	}
 	return nil
 }
@@ -148,8 +159,12 @@ func isIssuerURL(text string) bool {
 }
 
 // CheckProvider returns an IllegalArgument error if the server is not allowed to connect to the
-// address of the provider's issuer.
+// address of the provider's issuer, and a NotImplemented error if some nodes could not read the
+// provider's settings.
 func (s Settings) CheckProvider(ctx context.Context, p *Provider) error {
+	if p.AuthMethod != "" && s.protocol() < authMethodProtocol {
+		return fault.New(fault.NotImplemented, "%s needs protocol %d; retry after all nodes are upgraded", authMethodKey, authMethodProtocol)
+	}
 	if p.Issuer == "" || s.client == nil {
 		return nil
 	}

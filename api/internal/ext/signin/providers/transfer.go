@@ -30,6 +30,7 @@ type Settings struct {
 	Accounts *accounts.Accounts
 	client   Client // nil if applications cannot use their own providers
 	saves    *saveListener
+	protocol func() uint32 // returns the protocol version of the cluster
 }
 
 // saveListener holds the argument of [Settings.OnSave] for all copies of the settings.

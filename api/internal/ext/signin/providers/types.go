@@ -23,6 +23,7 @@ type Provider struct {
 	Button       string `json:"button,omitempty" doc:"label on the sign-in page; if empty, the page omits the provider"`
 	Scope        string `json:"scope,omitempty" doc:"scopes to request; defaults to openid, email and profile"`
 	ClientSecret string `json:"-"`
+	AuthMethod   string `json:"token_endpoint_auth_method,omitempty" doc:"client_secret_basic or client_secret_post; if empty, the methods that the issuer lists are tried in that order"`
 	RedirectURI  string `json:"redirect_uri,omitempty" doc:"callback URL, which must be registered with the provider"`
 
 	AppID     string `json:"app_id,omitempty" doc:"Facebook app ID"`
