@@ -54,12 +54,12 @@ const kinds = {
   },
   github: {
     title: 'GitHub',
-    names: ['client_ids', 'client_secret', 'base_url', 'scope', 'button'],
+    names: ['client_ids', 'client_secret', 'base_url', 'button'],
     initial: { type: 'github', button: 'GitHub' },
   },
   apple: {
     title: 'Apple',
-    names: ['client_ids', 'team_id', 'key_id', 'private_key', 'scope', 'button'],
+    names: ['client_ids', 'team_id', 'key_id', 'private_key', 'button'],
     initial: { type: 'apple', button: 'Apple' },
   },
   facebook: { title: 'Facebook', names: ['app_id', 'app_secret'], initial: {} },

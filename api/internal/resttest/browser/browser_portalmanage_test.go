@@ -202,8 +202,13 @@ func TestBrowserPortalManagesSignInAndEmail(t *testing.T) {
 	m.choose("Save", "provider_key", "acme-id", "issuer", "https://id.example.test", "client_ids", "web", "client_secret", "hush")
 	m.await(managedApp+"/roles/guest/permissions", "/auth/acme-id")
 	m.choose("Edit")
-	m.choose("Save", "client_ids", "web, ios")
-	m.await(managedSettings+"/sia-provider", `["web","ios"]`)
+	m.choose("Save", "client_ids", "web, ios", "token_endpoint_auth_method", "client_secret_post")
+	m.await(managedSettings+"/sia-provider", `["web","ios"]`, "client_secret_post")
+	m.see(`//main[not(.//dialog)]`)
+	m.choose("Edit")
+	m.see(`//dialog[@open]//input[@name="client_ids"][@value="web, ios"]`) // The list has been reloaded.
+	m.choose("Save", "client_ids", "web")
+	m.await(managedSettings+"/sia-provider", `["web"]`, "client_secret_post")
 	m.choose("Remove")
 	m.await(managedSettings+"/sia-provider", `"data":{}`)
 
