@@ -1219,6 +1219,8 @@ declare class Functions {
 /** A token from an identity provider. The property depends on the provider's type. */
 declare type ProviderToken = {
     id_token: string;
+    /** Apple's code, with which the server revokes the authorization of a deleted user. */
+    authorization_code?: string;
 } | {
     github_access_token: string;
 } | {

@@ -6,7 +6,11 @@ import { encodeId, encodeProof, sendToAccount, type Reauthentication } from './s
 
 /** A token from an identity provider. The property depends on the provider's type. */
 export type ProviderToken =
-  | { id_token: string }
+  | {
+      id_token: string
+      /** Apple's code, with which the server revokes the authorization of a deleted user. */
+      authorization_code?: string
+    }
   | { github_access_token: string }
   | { fb_access_token: string }
   | { fq_access_token: string }

@@ -1,7 +1,6 @@
 package resttest
 
 import (
-	"crypto/ecdsa"
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
@@ -14,9 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	jose "github.com/go-jose/go-jose/v4"
-	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/base/auth"
@@ -160,36 +156,6 @@ func (l *FakeProvider) Authorize(w http.ResponseWriter, r *http.Request) {
 	callbackParams := url.Values{"code": {code}, "state": {q.Get("state")}, "iss": {l.URL}}
 	maps.Copy(callbackParams, l.Mu.CallbackParams)
 	http.Redirect(w, r, q.Get("redirect_uri")+"?"+callbackParams.Encode(), http.StatusFound)
-}
-
-// StartFakeApple starts an issuer that accepts client secrets signed with key. To keep the fake
-// stateless, an authorization code is the nonce of its request.
-func StartFakeApple(t *testing.T, key *ecdsa.PrivateKey) *apitest.Issuer {
-	t.Helper()
-	apple := apitest.StartIssuer(t)
-	mux := http.NewServeMux()
-	mux.Handle("/", apple.Config.Handler)
-	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(map[string]any{
-			"issuer": apple.URL, "jwks_uri": apple.URL + "/keys", "id_token_signing_alg_values_supported": []string{"ES256"},
-			"authorization_endpoint": apple.URL + "/auth/authorize", "token_endpoint": apple.URL + "/auth/token", "token_endpoint_auth_methods_supported": []string{"client_secret_post"},
-		})
-	})
-	mux.HandleFunc("POST /auth/token", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		var claims jwt.Claims
-		secret, err := jwt.ParseSigned(r.PostFormValue("client_secret"), []jose.SignatureAlgorithm{jose.ES256})
-		if err != nil || secret.Claims(key.Public(), &claims) != nil || secret.Headers[0].KeyID != "KEY" || claims.Expiry == nil ||
-			claims.Validate(jwt.Expected{Issuer: "TEAM", Subject: "web", AnyAudience: jwt.Audience{apple.URL}}) != nil {
-			w.WriteHeader(http.StatusBadRequest)
-			_, _ = io.WriteString(w, `{"error":"invalid_client"}`)
-			return
-		}
-		token := apple.Sign("web", map[string]any{"nonce": r.PostFormValue("code"), "name": nil, "email": "ann@relay.example", "email_verified": "true"})
-		_ = json.NewEncoder(w).Encode(map[string]any{"access_token": "at", "token_type": "Bearer", "id_token": token})
-	})
-	apple.Config.Handler = mux
-	return apple
 }
 
 // ProviderFixture is a server that trusts one fake provider.

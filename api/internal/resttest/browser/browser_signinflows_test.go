@@ -3,11 +3,6 @@
 package browser_test
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"html"
 	"io"
@@ -100,15 +95,7 @@ func startConsentingProvider(t *testing.T) *resttest.FakeProvider {
 // returns its provider settings.
 func startPostingApple(t *testing.T) apitest.Object {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	apple := resttest.StartFakeApple(t, key)
+	apple := resttest.StartFakeApple(t)
 	mux := http.NewServeMux()
 	mux.Handle("/", apple.Config.Handler)
 	mux.HandleFunc("GET /auth/authorize", func(w http.ResponseWriter, r *http.Request) {
@@ -117,10 +104,7 @@ func startPostingApple(t *testing.T) apitest.Object {
 			<input name="user" value='{"name":{"firstName":"Ann","lastName":"Lee"}}'><button>Allow</button></form>`, param("redirect_uri"), param("state"), param("nonce"))
 	})
 	apple.Config.Handler = mux
-	return apitest.Object{
-		"type": "apple", "issuer": apple.URL, "client_ids": "web", "team_id": "TEAM", "key_id": "KEY", "button": "Apple",
-		"private_key": string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
-	}
+	return apple.Settings()
 }
 
 func (c *browserCluster) asOwner(method, path string, body any) apitest.Result {

@@ -1,12 +1,8 @@
 package extensions_test
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"maps"
@@ -117,21 +113,13 @@ func TestSignInWithGitHub(t *testing.T) {
 
 func TestSignInWithApple(t *testing.T) {
 	t.Parallel()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	apple := resttest.StartFakeApple(t, key)
+	apple := resttest.StartFakeApple(t)
 	f := resttest.NewProviderFixture(t, apple.Server, true)
 	const path = "/sia-provider?provider_key=apple"
-	settings := map[string]any{"type": "apple", "issuer": apple.URL, "client_ids": "web", "team_id": "TEAM", "key_id": "KEY", "private_key": "x", "button": "Apple"}
-	f.Manage("POST", path, settings, 400)
-	settings["private_key"] = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
-	shown := f.Manage("POST", path, settings, 200) + f.Manage("GET", "/config", nil, 200)
+	invalid := apple.Settings()
+	invalid["private_key"] = "x"
+	f.Manage("POST", path, invalid, 400)
+	shown := f.Manage("POST", path, apple.Settings(), 200) + f.Manage("GET", "/config", nil, 200)
 	if strings.Contains(shown, "PRIVATE KEY") {
 		t.Errorf("private key is returned: %s", shown)
 	}

@@ -87,6 +87,10 @@ func (t *Tenants) Exchange(ctx context.Context, c Client, e AuthRequest, code, i
 	case idClaims["azp"] != nil && idClaims.text("azp") != c.ID:
 		return Profile{}, rejected("ID token was issued to a different client")
 	}
+	if c.Apple != nil { // Apple has no userinfo endpoint.
+		profile.Grant, err = newAppleGrant(c.ID, got)
+		return profile, err
+	}
 	if doc.value.userInfo == nil || (profile.Name != "" && profile.Email != "") {
 		return profile, nil
 	}

@@ -39,6 +39,8 @@ type Profile struct {
 	Picture       string    // HTTP or HTTPS image URL, at most 2,048 bytes
 	Expires       time.Time // expiry of the ID token, or zero if unknown
 	Raw           []byte    // provider's full JSON profile, at most MaxProfileBytes
+
+	Grant *AppleGrant // set only after the exchange of an authorization code with Apple
 }
 
 // wellFormed reports whether token has a valid length and consists only of visible ASCII

@@ -19,13 +19,15 @@ type callbackRequest struct {
 type socialRequest struct {
 	accounts.TTLParams
 	IDToken       string `json:"id_token,omitempty" doc:"token issued by an OpenID Connect provider"`
-	FBAccessToken string `json:"fb_access_token,omitempty" doc:"token issued by Facebook"`
+	FBAccessToken string `json:"fb_access_token,omitempty" doc:"token issued by Facebook: an access token, or the ID token of Limited Login"`
+	AppleCode     string `json:"authorization_code,omitempty" doc:"code that Apple issued with id_token; lets the server revoke the authorization when the user is deleted or unlinks Apple"`
 }
 
 type linkProviderRequest struct {
 	accounts.ReauthRequest
 	Provider     string `json:"provider,omitempty" doc:"name of the identity provider"`
 	Token        string `json:"token,omitempty" doc:"token issued by the provider"`
+	AppleCode    string `json:"authorization_code,omitempty" doc:"code that Apple issued with token"`
 	LinkCode     string `json:"link_code,omitempty" doc:"result of authorizing with link=true"`
 	CodeVerifier string `json:"code_verifier,omitempty" doc:"PKCE verifier of link_code"`
 }

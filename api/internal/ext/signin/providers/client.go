@@ -104,6 +104,30 @@ func (t *tenants) Exchange(ctx context.Context, p *Provider, redirectURI string,
 	return identityFromProfile(profile, err, p.Issuer, t.log)
 }
 
+// Redeem implements [Client].
+func (t *tenants) Redeem(ctx context.Context, p *Provider, token, code string) (ExternalIdentity, error) {
+	leave, err := t.enter(ctx)
+	if err != nil {
+		return ExternalIdentity{}, err
+	}
+	defer leave()
+	profile, err := t.all.RedeemAppleCode(ctx, p.Issuer, p.ClientIDs, appleKey(p), token, code)
+	if errors.Is(err, idp.ErrUnavailable) {
+		t.log.Warn("failed to exchange authorization code with identity provider", "issuer", p.Issuer, "error", err)
+	}
+	return identityFromProfile(profile, err, p.Issuer, t.log)
+}
+
+// Revoke implements [Client].
+func (t *tenants) Revoke(ctx context.Context, p *Provider, grant idp.AppleGrant) error {
+	leave, err := t.enter(ctx)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return t.all.RevokeAppleGrant(ctx, p.Issuer, appleKey(p), grant)
+}
+
 // oauthClient returns the OAuth client settings that an application has configured for the identity
 // provider p.
 func oauthClient(p *Provider) idp.Client {
@@ -133,7 +157,7 @@ func identityFromProfile(profile idp.Profile, err error, service string, log *sl
 		}
 		return ExternalIdentity{}, fault.Wrap(err, fault.InvalidRequest, "%s", text)
 	}
-	v := ExternalIdentity{ID: profile.ID, Name: profile.Name, Picture: profile.Picture, Profile: profile.Raw}
+	v := ExternalIdentity{ID: profile.ID, Name: profile.Name, Picture: profile.Picture, Profile: profile.Raw, Grant: profile.Grant}
 	if profile.EmailVerified && auth.Mailbox(profile.Email) == profile.Email {
 		v.Email = profile.Email
 	} else {

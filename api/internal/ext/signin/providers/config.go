@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
 )
@@ -24,6 +25,14 @@ type Config struct {
 	// [Config.Resolve] creates these from the settings above.
 	Services []Service // server-wide identity providers; may be empty
 	Client   Client    // client for the providers of applications; nil disables those providers
+
+	Revocation Revocation // only tests change it
+}
+
+// Revocation holds the delays of the revocation of Apple's grants. Zero selects a default.
+type Revocation struct {
+	Interval time.Duration // minimum time between two scans of an application's grants
+	Grace    time.Duration // time in which a sign-in must link the identity of a new grant
 }
 
 // Check returns an error if the settings enable an insecure provider without accepting the risk.

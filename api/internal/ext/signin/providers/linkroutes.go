@@ -119,11 +119,8 @@ func (h *handlers) identityToLink(c *accounts.Call) (*ExternalIdentity, []comman
 	if err != nil {
 		return nil, nil, err
 	}
-	p, err := s.Check(c.Req.Context(), token)
-	if err != nil {
-		return nil, nil, err
-	}
-	return &p, nil, identify(c, &p, name, s)
+	p, err := h.checkToken(c, name, s, token)
+	return p, nil, err
 }
 
 // linkableService returns the provider with the given name if it checks the audience of its tokens.

@@ -163,6 +163,9 @@ func (h *handlers) serveReturn(c *accounts.Call) (*wire.Response, error) {
 		if err := identify(c, &person, name, h.applicationService(p)); err != nil {
 			return nil, err
 		}
+		if err := h.storeGrant(c, &person); err != nil {
+			return nil, err
+		}
 		if pending.Link {
 			return redirectWithLinkCode(c, &w, &person)
 		}

@@ -308,6 +308,11 @@ func (h *handlers) applicationService(p *Provider) *Service {
 			return h.client.Check(ctx, p, token)
 		}
 	}
+	if h.client != nil && p.Type == providerApple {
+		svc.Redeem = func(ctx context.Context, token, code string) (ExternalIdentity, error) {
+			return h.client.Redeem(ctx, p, token, code)
+		}
+	}
 	return &svc
 }
 

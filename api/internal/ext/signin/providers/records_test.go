@@ -9,6 +9,7 @@ import (
 // TestSignInRecordsAreStable pins the JSON values that one node writes and another reads.
 func TestSignInRecordsAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "records.golden", map[string]any{
-		"link code": linkCode{},
+		"link code":   linkCode{},
+		"apple grant": storedGrant{},
 	})
 }

@@ -3,6 +3,7 @@ package providers
 import (
 	"context"
 
+	"github.com/trellisdb/trellis/api/internal/ext/signin/idp"
 	"github.com/trellisdb/trellis/api/internal/usergrid/accounts/pages"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -49,6 +50,10 @@ type Service struct {
 	// the operator has not configured the provider.
 	Check func(ctx context.Context, token string) (ExternalIdentity, error)
 
+	// Redeem is like Check, but also exchanges the authorization code that came with the token. It
+	// is nil unless the provider has the type apple.
+	Redeem func(ctx context.Context, token, code string) (ExternalIdentity, error)
+
 	Issuer string // issuer of an application's own provider; empty for a server-wide provider
 }
 
@@ -65,6 +70,8 @@ type ExternalIdentity struct {
 	// UnverifiedEmail is the address that the provider reported if Email is empty. Anyone may have
 	// entered it, so it must never be used to find or link an account.
 	UnverifiedEmail string
+
+	Grant *idp.AppleGrant // set only after the exchange of an authorization code with Apple
 
 	Issuer string              // copied from Service.Issuer
 	Link   entity.IdentityLink // set by identify
@@ -85,4 +92,8 @@ type Client interface {
 	// Exchange exchanges an authorization code for the identity of the user who signed in. code and
 	// iss are the callback parameters; iss is empty if the provider did not send it.
 	Exchange(ctx context.Context, p *Provider, redirectURI string, a *pages.AuthRequest, code, iss string) (ExternalIdentity, error)
+	// Redeem implements [Service.Redeem] for a provider of type apple.
+	Redeem(ctx context.Context, p *Provider, token, code string) (ExternalIdentity, error)
+	// Revoke revokes a grant at a provider of type apple. Its errors are intended for the log.
+	Revoke(ctx context.Context, p *Provider, grant idp.AppleGrant) error
 }
