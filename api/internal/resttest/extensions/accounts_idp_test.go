@@ -65,6 +65,7 @@ func (p *simulatedBrowser) visit(address string, form url.Values) (status int, t
 		if err != nil {
 			p.Fatal(err)
 		}
+		p.jar.SetCookies(req.URL, res.Cookies())
 		return res.StatusCode, res.Header.Get("Location"), string(text)
 	}
 	if form != nil {
