@@ -28,7 +28,7 @@ const authMethodKey = "token_endpoint_auth_method"
 
 // authMethodProtocol is the first protocol whose nodes all accept [authMethodKey]. An older node
 // cannot render the sign-in page of an application that has the setting.
-const authMethodProtocol = 15
+const authMethodProtocol = 16
 
 // usergridProviders returns the names of the identity providers that Usergrid supports. For
 // compatibility, their settings are stored even if they are insufficient to verify tokens.
