@@ -82,7 +82,7 @@ func (p *pool) noteAvailability(it *item, r provider.Result, now time.Time) {
 	o.failures++
 	if o.isDown() {
 		pause := min(retryBase<<min(o.failures-outageThreshold, maxDoublings), maxOutagePause)
-		o.until = now.Add(max(pause, min(r.RetryAfter, p.engine.cfg.RetryCap)))
+		o.until = now.Add(min(max(pause, r.RetryAfter), p.engine.cfg.RetryCap))
 		// The devices must be read again after the pause, because they can change hands.
 		p.releaseReady(func(*item) bool { return true })
 	}

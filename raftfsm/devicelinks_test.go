@@ -62,7 +62,7 @@ func TestLinkEndsWithSessionAcrossProtocols(t *testing.T) {
 				t.Fatal(out.Fault)
 			}
 		}
-		v := valueOrPanic(f.state.View(testPartition))
+		v := f.state.View(testPartition)
 		verb, _, _ := storage.VerbID(v, entity.FirstApp, entity.VerbDevices)
 		_, linked, err := storage.Connected(v, entity.FirstApp, linkUser, verb, linkDevice)
 		if err != nil || linked != tc.want {

@@ -65,7 +65,7 @@ jobs:
           # This selects the toolchain line, so govulncheck checks the standard library of releases.
           go-version-file: go.mod
       - uses: actions/setup-node@v6
-        if: contains(fromJSON('["e2e", "s3", "browser", "client", "generated", "example"]'), matrix.step)
+        if: contains(fromJSON('["e2e", "services", "s3", "browser", "client", "generated", "example"]'), matrix.step)
         with:
           node-version: "26"
       - uses: mamba-org/setup-micromamba@v2

@@ -19,6 +19,8 @@ const maxSimulatedDelay = time.Minute
 //	move:NEW    the message is sent, and the token is replaced with NEW
 //	slow:MS     the message is sent after MS milliseconds, at most one minute
 //	block:CODE  the credentials are rejected with the given code
+//
+// A number can be followed by a colon and any text, which makes the token unique.
 func Simulate(ctx context.Context, m Message) Result {
 	if ctx.Err() != nil {
 		return NetResult(ctx, ctx.Err())
@@ -27,6 +29,7 @@ func Simulate(ctx context.Context, m Message) Result {
 	if !ok {
 		return Result{}
 	}
+	number, _, _ := strings.Cut(argument, ":")
 	switch verb {
 	case "fail":
 		return Fail(clip(argument, 64), "simulated failure")
@@ -37,11 +40,11 @@ func Simulate(ctx context.Context, m Message) Result {
 	case "move":
 		return Result{NewToken: argument}
 	case "retry":
-		if n, err := strconv.Atoi(argument); err == nil && m.Attempt <= n {
+		if n, err := strconv.Atoi(number); err == nil && m.Attempt <= n {
 			return Transient(TokenLevel, "retry", "simulated transient failure")
 		}
 	case "slow":
-		if ms, err := strconv.ParseUint(argument, 10, 32); err == nil {
+		if ms, err := strconv.ParseUint(number, 10, 32); err == nil {
 			return simulateDelay(ctx, min(time.Duration(ms), maxSimulatedDelay/time.Millisecond)*time.Millisecond)
 		}
 	}

@@ -156,11 +156,11 @@ func TestTokens(t *testing.T) {
 	}
 	r.Fails("GET", "/devices/nothing/notifiers", "", 404, "entity_not_found")
 	r.Fails("POST", "/devices/d/notifiers", `{"provider":"noop"}`, 405, "unsupported_service_operation")
-	// By default, two devices can have the same push token.
+	// By default, a push token belongs to one device.
 	r.OK("POST", "/devices", `{"name":"e","fake.notifier.id":"same"}`)
 	r.OK("POST", "/devices", `{"name":"f","fake.notifier.id":"same"}`)
-	if got := apitest.Names(r.Query("/devices", "fake.notifier.id='same'")); got != "f e" {
-		t.Errorf("devices with the same token = %s, want f e", got)
+	if got := apitest.Names(r.Query("/devices", "fake.notifier.id='same'")); got != "f" {
+		t.Errorf("devices with the same token = %s, want f", got)
 	}
 }
 

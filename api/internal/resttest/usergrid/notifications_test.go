@@ -23,7 +23,7 @@ func newPush(t *testing.T) *notificationClient {
 	for _, name := range []string{"ana", "bo", "cy"} {
 		r.OK("POST", "/users", `{"username":"`+name+`","city":"c-`+name+`"}`)
 		for i := range 2 {
-			r.OK("POST", "/users/"+name+"/devices", fmt.Sprintf(`{"name":"%s%d","n":%d,"fake.notifier.id":"t"}`, name, i, i))
+			r.OK("POST", "/users/"+name+"/devices", fmt.Sprintf(`{"name":"%s%d","n":%d,"fake.notifier.id":"%[1]s%[2]d"}`, name, i, i))
 		}
 	}
 	r.OK("POST", "/devices", `{"name":"lone","location":{"latitude":37.5,"longitude":-122.2},"fake.notifier.id":"t"}`)

@@ -26,7 +26,7 @@ func (w *pushWorld) createUsersAndDevices() map[string]string {
 		w.ok("POST", "/users", fmt.Sprintf(`{"username":%q,"email":"%s@example.test","city":"c-%s"}`, user, user, user))
 		for i := range 2 {
 			name := fmt.Sprintf("%s%d", user, i)
-			a := w.ok("POST", "/users/"+user+"/devices", fmt.Sprintf(`{"name":%q,"n":%d,"fake.notifier.id":"t"}`, name, i))
+			a := w.ok("POST", "/users/"+user+"/devices", fmt.Sprintf(`{"name":%q,"n":%d,"fake.notifier.id":%[1]q}`, name, i))
 			names[entityUUID(a)] = name
 		}
 	}
@@ -290,7 +290,7 @@ func oneMessagePerDevice(t *testing.T, w *pushWorld) {
 func TestNotificationTermination(t *testing.T) {
 	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight.Noop = 5 }})
 	w.ok("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
-	w.devices(300, "d", "fake", func(string) string { return quoted("slow:50") })
+	w.devices(300, "d", "fake", func(name string) string { return quoted("slow:50:" + name) })
 	id := w.notify("/devices/*", `{"fake":"x"}`, "")
 	waittest.Until(w, "some are sent", func() bool { return len(w.receipts(id)) > 3 })
 	t.Run("while it is sent", func(*testing.T) {
@@ -357,7 +357,7 @@ func largeBroadcast(t *testing.T, w *pushWorld) {
 	// fit within the engine's in-memory limit.
 	batches := testscale.Pick(4, 10)
 	for i := range batches {
-		w.devices(1000, fmt.Sprintf("d%d-", i), "fake", func(string) string { return quoted("t") })
+		w.devices(1000, fmt.Sprintf("d%d-", i), "fake", quoted)
 	}
 	a := w.ok("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"}}`)
 	if n := a.Entity(); n["finished"] != nil || fmt.Sprint(n["deviceProcessedCount"]) != "0" {

@@ -50,6 +50,7 @@ func (w *pushWorld) codes(id string) map[string]int {
 // nor other notifiers, even those that use the same push service.
 func TestUnresponsiveServiceIsIsolated(t *testing.T) {
 	w := newPushWorld(t, pushOptions{
+		silent:   true,
 		services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = time.Minute },
 		engine: func(c *push.Config) {
 			c.InFlight.Apple, c.NodeInFlight = 8, 4
@@ -111,6 +112,7 @@ func TestUnresponsiveServiceTimesOut(t *testing.T) {
 func TestServiceOutageDuringBroadcast(t *testing.T) {
 	const inFlight = 4
 	w := newPushWorld(t, pushOptions{
+		silent:   true,
 		services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = time.Minute },
 		engine:   func(c *push.Config) { c.InFlight.Google = inFlight },
 	})
@@ -135,7 +137,7 @@ func TestServiceOutageDuringBroadcast(t *testing.T) {
 	}
 	before := w.services.FCM.Connections()
 	waittest.Until(w, "the remaining messages have failed repeatedly", func() bool {
-		return w.services.FCM.Connections() > before+len(list)
+		return w.services.FCM.Connections() > before+6*len(list)
 	})
 	w.services.FCM.Recover()
 	w.wantEnd(id, "FINISHED 60 0 60")
@@ -198,7 +200,7 @@ func retryAfterIsHonored(t *testing.T, w *pushWorld) {
 // TestSlowDown verifies that a notifier stops sending for a while after the push service rate
 // limits it.
 func TestSlowDown(t *testing.T) {
-	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight.Google = 1 }})
+	w := newPushWorld(t, pushOptions{silent: true, engine: func(c *push.Config) { c.InFlight.Google = 1 }})
 	w.notifier(w.services.GoogleBody(t, "droid"))
 	for _, name := range w.devices(10, "d", "droid", quoted) {
 		if name == "d004" {

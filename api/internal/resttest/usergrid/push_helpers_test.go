@@ -106,7 +106,7 @@ func TestPush(t *testing.T) {
 	if testing.Short() {
 		t.Skip("checks every response code of the push services and broadcasts to 4,000 devices")
 	}
-	w := newPushWorld(t, pushOptions{})
+	w := newPushWorld(t, pushOptions{silent: true})
 	for _, c := range []struct {
 		name  string
 		check func(*testing.T, *pushWorld)

@@ -176,7 +176,7 @@ func deadTokens(t *testing.T, w *pushWorld) {
 // TestFCM checks the requests that FCM receives. Error codes are covered by codesOfFCM, and
 // Retry-After by retryAfterIsHonored.
 func TestFCM(t *testing.T) {
-	w := newPushWorld(t, pushOptions{})
+	w := newPushWorld(t, pushOptions{silent: true})
 	both := w.services.GoogleBody(t, "droid")
 	both["apiKey"] = "legacy-server-key" // The service account takes precedence over the API key.
 	w.notifier(both)
@@ -221,7 +221,7 @@ func legacyNotifier(name string) map[string]any {
 // TestLegacyNotifierFails verifies that even strict verification stores a notifier with only an API
 // key, that the server starts with it, and that its messages fail until it has a service account.
 func TestLegacyNotifierFails(t *testing.T) {
-	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.Verify = push.VerifyStrict }})
+	w := newPushWorld(t, pushOptions{silent: true, engine: func(c *push.Config) { c.Verify = push.VerifyStrict }})
 	if n := w.notifier(legacyNotifier("old")); n["verified"] != false || !strings.Contains(fmt.Sprint(n["verifyMessage"]), "serviceAccount") {
 		t.Errorf("notifier %v", n)
 	}

@@ -2,7 +2,6 @@ package idp
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -22,12 +21,14 @@ type AppleGrant struct {
 	RefreshToken string
 }
 
-func newAppleGrant(clientID string, response *oauth2.Token) (*AppleGrant, error) {
+// newAppleGrant returns the grant in a token response. It returns nil if there is no valid refresh
+// token, because a sign-in does not need one.
+func newAppleGrant(clientID string, response *oauth2.Token) *AppleGrant {
 	token := response.RefreshToken
 	if !wellFormed(token) || len(token) > maxRefreshTokenBytes {
-		return nil, unavailable(errors.New("token response has no valid refresh token"))
+		return nil
 	}
-	return &AppleGrant{ClientID: clientID, RefreshToken: token}, nil
+	return &AppleGrant{ClientID: clientID, RefreshToken: token}
 }
 
 // RedeemAppleCode verifies the ID token that a native app has received from Apple, and exchanges
@@ -61,8 +62,8 @@ func (t *Tenants) RedeemAppleCode(ctx context.Context, issuer string, clients []
 	if owner.ID != profile.ID {
 		return Profile{}, rejected("authorization code belongs to another user than the ID token")
 	}
-	profile.Grant, err = newAppleGrant(c.ID, got)
-	return profile, err
+	profile.Grant = newAppleGrant(c.ID, got)
+	return profile, nil
 }
 
 // RevokeAppleGrant revokes a grant. It also succeeds if the grant is no longer valid. Any error

@@ -88,8 +88,8 @@ func (t *Tenants) Exchange(ctx context.Context, c Client, e AuthRequest, code, i
 		return Profile{}, rejected("ID token was issued to a different client")
 	}
 	if c.Apple != nil { // Apple has no userinfo endpoint.
-		profile.Grant, err = newAppleGrant(c.ID, got)
-		return profile, err
+		profile.Grant = newAppleGrant(c.ID, got)
+		return profile, nil
 	}
 	if doc.value.userInfo == nil || (profile.Name != "" && profile.Email != "") {
 		return profile, nil
