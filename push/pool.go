@@ -38,14 +38,6 @@ type item struct {
 	sendBytes    int    // part of the claim that is released after the send
 }
 
-// sendResult reports the result of a completed send to the pool.
-type sendResult struct {
-	sender  *senderHandle
-	hasSlot bool // whether the send counts against Config.NodeInFlight
-	item    *item
-	result  provider.Result
-}
-
 // pool sends the deliveries for a single notifier.
 type pool struct {
 	queue        *appQueue
@@ -68,6 +60,7 @@ type pool struct {
 	successes      int                // number of successful sends since the limit last changed
 	throttledUntil time.Time
 	inFlight       int
+	idleWorkers    []worker
 	ready          []*item
 	claimed        map[deliveryKey]int // bytes charged for each delivery whose outcome is not yet written
 	bytes          int                 // sum of claimed
@@ -132,6 +125,7 @@ func (p *pool) run() {
 			until = now.Add(p.engine.cfg.LeadershipPollInterval)
 			p.releaseReady(func(*item) bool { return true })
 		}
+		p.stopIdleWorkers()
 		until = earlier(until, p.flushBatches(now, !isLeader))
 		stopped := p.queue.ctx.Err() != nil
 		if p.inFlight == 0 && p.writes == 0 && len(p.claimed) == 0 {
@@ -156,7 +150,7 @@ func (p *pool) run() {
 		case <-p.woken:
 			p.drained = false
 		case l := <-p.sendResults:
-			p.handleSendResult(l)
+			p.handleSendResults(l)
 		case w := <-p.writeResults:
 			p.writes--
 			p.handleWriteResult(w)
@@ -201,6 +195,9 @@ func (p *pool) work(now time.Time) (until time.Time) {
 	if p.wantsClaims() && !now.Before(p.memoryRetry) {
 		if err := p.queue.limitRead(p.queue.ctx, func(context.Context) error { return p.claimDue(time.Now()) }); err != nil {
 			p.drained, p.next = true, p.logReadError(now, err)
+		}
+		if !p.queue.isLeader() { // The read may have waited.
+			return now
 		}
 		if !now.Before(p.memoryRetry) && p.wantsClaims() && len(p.ready) == 0 {
 			return now // The scan stopped at its size limit without finding a due delivery, so scan again immediately.
@@ -255,7 +252,7 @@ func (p *pool) startSends(now time.Time) (slotsExhausted bool) {
 	if p.breaker.halfOpen() || p.outages[ownHost].isDown() {
 		limit = 1
 	}
-	for p.inFlight < limit && len(p.ready) > 0 && p.queue.isLeader() {
+	for p.inFlight < limit && len(p.ready) > 0 {
 		if p.postponeFirst(now) {
 			continue
 		}

@@ -132,34 +132,6 @@ func MessageID(notification, device entity.ID) entity.ID {
 	return id
 }
 
-// sendAsync sends the message of a delivery in a new goroutine.
-func (p *pool) sendAsync(o *senderHandle, it *item, hasSlot bool) {
-	m := provider.Message{
-		ID: MessageID(it.notif.id, it.id), Token: it.registration.token.Text, Payload: it.payload, Expires: it.notif.expires(),
-		Priority: it.notif.priority, Attempt: int(it.attempts) + 1, Accepted: p.accepted[it.deliveryKey],
-	}
-	p.engine.done.Go(func() {
-		result := p.engine.send(o.sender, m)
-		switch {
-		case result.TokenInvalid:
-			panics.Run(p.engine.log, "push token", func() { p.engine.clearToken(p.queue, it, result.InvalidSince) })
-		case result.NewToken != "":
-			panics.Run(p.engine.log, "push token", func() { p.engine.replaceToken(p.queue, it, result.NewToken) })
-		}
-		p.sendResults <- sendResult{o, hasSlot, it, result}
-	})
-}
-
-// send sends a message to a push service. If the sender panics, the message fails.
-func (e *Engine) send(s provider.Sender, m provider.Message) (result provider.Result) {
-	ctx, cancel := context.WithTimeout(e.sending, sendTimeout)
-	defer cancel()
-	if panics.Run(e.log, "push provider", func() { result = s.Send(ctx, m) }) {
-		return result
-	}
-	return provider.FailNotifier("InternalError", "internal error in the push service client")
-}
-
 // closeSender closes a sender in a new goroutine.
 func (e *Engine) closeSender(s provider.Sender) {
 	e.done.Go(func() { panics.Run(e.log, "push provider", s.Close) })
@@ -167,6 +139,7 @@ func (e *Engine) closeSender(s provider.Sender) {
 
 func (p *pool) handleSendResult(l sendResult) {
 	p.inFlight--
+	p.idleWorkers = append(p.idleWorkers, l.worker)
 	p.releaseSend(l)
 	l.sender.inFlight--
 	if l.sender.retired && l.sender.inFlight == 0 {

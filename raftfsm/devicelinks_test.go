@@ -6,12 +6,12 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// The user, the first device and the token of the tests of device links.
+// The user and the token of the tests of device links.
 var (
 	linkUser    = entity.End{Collection: 1, Seq: 1}
-	linkDevice  = entity.End{Collection: 2, Seq: 1}
 	linkSession = [32]byte{1}
 )
 
@@ -64,9 +64,12 @@ func TestLinkEndsWithSessionAcrossProtocols(t *testing.T) {
 		}
 		v := f.state.View(testPartition)
 		verb, _, _ := storage.VerbID(v, entity.FirstApp, entity.VerbDevices)
-		_, linked, err := storage.Connected(v, entity.FirstApp, linkUser, verb, linkDevice)
-		if err != nil || linked != tc.want {
-			t.Errorf("%+v: linked = %t, %v", tc, linked, err)
+		links, err := storage.EdgeCount(v, entity.FirstApp, linkUser, keys.Outbound, verb)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if (links == 1) != tc.want {
+			t.Errorf("%+v: the user has %d links", tc, links)
 		}
 		if err := v.Close(); err != nil {
 			t.Error(err)

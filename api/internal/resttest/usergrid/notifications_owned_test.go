@@ -123,8 +123,9 @@ func TestRegistrations(t *testing.T) {
 // TestFindDevicesBySubscription verifies that a push subscription is found regardless of how its
 // JSON is formatted.
 func TestFindDevicesBySubscription(t *testing.T) {
-	r := newNotificationClient(t)
-	r.Token = r.Admin
+	t.Parallel()
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Notifications.UniqueTokens = false }})
+	r := notificationClientFor(t, s, s.Admin)
 	const endpoint = "https://push.example.test/v1/Abc"
 	for name, value := range map[string]string{
 		"object":  `{"endpoint":"` + endpoint + `","keys":{"p256dh":"x","auth":"y"}}`,

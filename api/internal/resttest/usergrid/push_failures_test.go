@@ -248,9 +248,10 @@ func TestRejectedCredentials(t *testing.T) {
 	w.wantEnd(id, "FINISHED 30 0 30")
 }
 
-// deadSubscriptions verifies that an expired subscription is removed from every device that has it,
+// TestDeadSharedSubscriptions verifies that an expired subscription is removed from every device that has it,
 // not only from the message's recipient.
-func deadSubscriptions(t *testing.T, w *pushWorld) {
+func TestDeadSharedSubscriptions(t *testing.T) {
+	w := newPushWorld(t, pushOptions{shared: true})
 	web := w.notifier(w.services.WebPushBody("web"))
 	text := w.services.WebPush.Subscribe("browser", fmt.Sprint(web["vapidPublicKey"]))
 	spellings := map[string]string{

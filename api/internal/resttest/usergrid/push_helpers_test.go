@@ -32,6 +32,7 @@ type pushOptions struct {
 	services func(*providertest.Services, *provider.Config)
 	engine   func(*push.Config)
 	silent   bool      // whether the test sends payloads that no device shows, such as data messages
+	shared   bool      // whether several devices can hold one token
 	log      io.Writer // log destination; if nil, errors are written to standard error
 }
 
@@ -55,6 +56,7 @@ func newPushWorld(t *testing.T, o pushOptions) *pushWorld {
 	}
 	w.dir, w.opts = t.TempDir(), apitest.Options{Log: o.log, Config: func(sc *server.Config) {
 		sc.CheckPush = nil
+		sc.Notifications.UniqueTokens = !o.shared
 		c := &sc.Push
 		c.Providers, c.BatchDelay, c.LeadershipPollInterval, c.RetryCap, c.BreakerPause = set, 5*time.Millisecond, 20*time.Millisecond, 20*time.Millisecond, 20*time.Millisecond
 		c.CloseTimeout = 100 * time.Millisecond
@@ -118,14 +120,12 @@ func TestPush(t *testing.T) {
 		{"receipts and queues", receiptsAndQueues},
 		{"one message a device", oneMessagePerDevice},
 		{"payloads of apple", payloadsOfApple},
-		{"dead tokens", deadTokens},
 		{"codes of APNs", codesOfAPNs},
 		{"codes of FCM", codesOfFCM},
 		{"windows", windows},
 		{"codes of WNS", codesOfWNS},
 		{"web push", webPush},
 		{"codes of web push", codesOfWebPush},
-		{"dead subscriptions", deadSubscriptions},
 		{"a large broadcast", largeBroadcast},
 		{"Retry-After", retryAfterIsHonored},
 		{"verbatim calls", verbatimCalls},

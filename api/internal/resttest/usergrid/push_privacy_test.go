@@ -52,7 +52,7 @@ func (w *pushWorld) signInOn(device string) string {
 
 func (w *pushWorld) refreshed(token string) string {
 	w.Helper()
-	return fmt.Sprint(w.as(token, "POST", "/token", `{"grant_type":"refresh_token"}`).Fields["access_token"])
+	return fmt.Sprint(w.as(token, "POST", "/token", `{}`).Fields["access_token"])
 }
 
 func (w *pushWorld) signOut(token string) {

@@ -132,10 +132,11 @@ func TestAppleCredentials(t *testing.T) {
 	})
 }
 
-// deadTokens verifies that a token that APNs reports as invalid is removed from every device,
+// TestDeadSharedTokens verifies that a token that APNs reports as invalid is removed from every device,
 // except a device that has since registered the token again. Other error codes are covered by
 // codesOfAPNs.
-func deadTokens(t *testing.T, w *pushWorld) {
+func TestDeadSharedTokens(t *testing.T) {
+	w := newPushWorld(t, pushOptions{shared: true})
 	ios := w.notifier(w.services.AppleBody(t, "ios"))
 	uuid := fmt.Sprint(ios["uuid"])
 	token := quoted(hexOf("same"))
