@@ -151,8 +151,10 @@ proxies:
 	$(GO) test -tags proxies -vet=off -run TestProxyConfigurations -count 1 ./cmd/trellis
 
 # Sends email to a real SMTP server, and webhooks to a real HTTPS server. Requires mailpit and nginx.
-services:
+# The small run of the push benchmark fails unless each device gets a broadcast once.
+services: test-server
 	TEST_SERVICES=1 $(GO) test -vet=off -count 1 -run $(call pattern,TestService) ./cmd/trellis
+	$(GO) run ./bench push --server $(TEST_SERVER) --devices 2000 --rounds 1
 
 # Runs the tests of S3 against a real server instead of the in-process one. Requires weed (SeaweedFS),
 # npm and Chromium.

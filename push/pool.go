@@ -20,9 +20,6 @@ const (
 	readRetryDelay          = time.Second     // delay before retrying after a failed partition read
 	notifierRefreshInterval = time.Second     // interval at which the notifier is reloaded while deliveries are waiting
 	growAfter               = 50              // number of successful sends after which a throttled pool raises its limit by one
-	// sendTimeout is the overall timeout for a send. It is a safeguard in case the sender does not
-	// time out by itself.
-	sendTimeout = 2 * time.Minute
 )
 
 // item is a claimed delivery, with the data needed to send it.

@@ -1,8 +1,6 @@
 package push
 
 import (
-	"context"
-
 	"github.com/trellisdb/trellis/internal/panics"
 	"github.com/trellisdb/trellis/push/provider"
 )
@@ -85,11 +83,10 @@ func (p *pool) deliver(job sendJob) provider.Result {
 	return result
 }
 
-// send sends a message to a push service. If the sender panics, the message fails.
+// send sends a message to a push service. The sender limits the time of each of its requests. If it
+// panics, the message fails.
 func (e *Engine) send(s provider.Sender, m provider.Message) (result provider.Result) {
-	ctx, cancel := context.WithTimeout(e.sending, sendTimeout)
-	defer cancel()
-	if panics.Run(e.log, "push provider", func() { result = s.Send(ctx, m) }) {
+	if panics.Run(e.log, "push provider", func() { result = s.Send(e.sending, m) }) {
 		return result
 	}
 	return provider.FailNotifier("InternalError", "internal error in the push service client")

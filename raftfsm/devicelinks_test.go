@@ -58,6 +58,7 @@ func TestLinkEndsWithSessionAcrossProtocols(t *testing.T) {
 			inProtocol(tc.linked, linkSession, linkOf(2)),
 			inProtocol(tc.revoked, [32]byte{}, command.RevokeToken{Hash: linkSession}),
 		} {
+			f.protocol = cmd.Protocol
 			if out := f.apply(cmd)[0]; out.Fault != nil {
 				t.Fatal(out.Fault)
 			}

@@ -43,8 +43,8 @@ func TestPushConfiguration(t *testing.T) {
 	}
 }
 
-// TestPushSettingsAreDocumented verifies that docs/operations/push-delivery.md lists exactly the
-// existing push settings.
+// TestPushSettingsAreDocumented verifies that docs/operations/push-delivery.md names only push settings
+// that exist. The generated reference lists all of them.
 func TestPushSettingsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "push-delivery.md"))
 	if err != nil {
@@ -62,8 +62,12 @@ func TestPushSettingsAreDocumented(t *testing.T) {
 		}
 	}
 	known := slices.DeleteFunc(setting.Of(new(Config)).Keys(), func(key string) bool { return !strings.HasPrefix(key, "push-") })
-	slices.Sort(documented)
-	if !slices.Equal(documented, known) {
-		t.Errorf("documented settings = %v, want %v", documented, known)
+	if len(documented) == 0 {
+		t.Error("the page names no setting")
+	}
+	for _, key := range documented {
+		if !slices.Contains(known, key) {
+			t.Errorf("the page names the unknown setting %s", key)
+		}
 	}
 }

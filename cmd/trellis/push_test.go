@@ -55,7 +55,7 @@ func TestBroadcastSurvivesLeaderKills(t *testing.T) {
 	for i := 0; i < devices; i += batch {
 		list := make([]string, batch)
 		for j := range list {
-			list[j] = fmt.Sprintf(`{"fake.notifier.id":"slow:250","n":%d}`, i+j)
+			list[j] = fmt.Sprintf(`{"fake.notifier.id":"slow:250:%d","n":%[1]d}`, i+j)
 		}
 		must(fmt.Sprint("devices", i), "POST", "/acme/sandbox/devices", "["+strings.Join(list, ",")+"]")
 	}

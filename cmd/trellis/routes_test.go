@@ -66,7 +66,7 @@ func TestRoutesOnEveryNode(t *testing.T) {
 	}
 	for _, r := range tables {
 		pattern, data := strings.CutSuffix(r.Pattern, "/{path:*}")
-		for _, public := range []string{"/client.", "/offline.js", "/portal", "/docs", "/llms.txt"} {
+		for _, public := range []string{"/client.", "/offline.js", "/push-worker.js", "/portal", "/docs", "/llms.txt"} {
 			data = data || strings.HasPrefix(pattern, public)
 		}
 		routes = append(routes, route{r.Method, rest.ReplaceAllString(known.Replace(pattern), unknownID), data}, route{r.Method, rest.ReplaceAllString(pattern, "nope"), data})

@@ -91,11 +91,21 @@ func Queue(tx *data.Tx, op *command.QueueDeliveries) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	now := max(tx.Time, 0)
-	fresh := false
-	for _, it := range op.Items {
-		_, known, err := tables.Deliveries.In(tx.App).Of(op.Number).Get(tx.Batch, it.Device)
+	mayExist := true
+	if op.ByToken {
+		mayExist, err = overlapsStored(tx, op)
 		if err != nil {
 			return txn.Result{}, err
+		}
+	}
+	queued := make(map[entity.Seq]bool, len(op.Items))
+	for _, it := range op.Items {
+		known := queued[it.Device]
+		if mayExist {
+			_, known, err = tables.Deliveries.In(tx.App).Of(op.Number).Get(tx.Batch, it.Device)
+			if err != nil {
+				return txn.Result{}, err
+			}
 		}
 		if op.ByToken && !known {
 			known, err = noteToken(tx, op.Number, it.Token)
@@ -106,14 +116,34 @@ func Queue(tx *data.Tx, op *command.QueueDeliveries) (txn.Result, error) {
 		if known {
 			continue
 		}
-		fresh = true
+		queued[it.Device] = true
 		tx.Ledger.Charge(tx.App, tables.DeliveryBytes, deliveryBytes)
 		putDelivery(tx, &d, it.Device, nil, &entity.Delivery{State: entity.DeliveryOpen, Notifier: it.Notifier, Due: now, Queued: now, User: it.User})
 	}
-	if !fresh {
+	if len(queued) == 0 {
 		return txn.Result{}, nil
 	}
 	return txn.Result{}, writeDeliveryStats(tx, &d, &op.Rules, op.Notification)
+}
+
+// overlapsStored reports whether the notification has a delivery whose number is in the range of
+// the items. The pages of a broadcast do not overlap, which saves a read for each item.
+func overlapsStored(tx *data.Tx, op *command.QueueDeliveries) (found bool, err error) {
+	if len(op.Items) == 0 {
+		return false, nil
+	}
+	lowest, highest := op.Items[0].Device, op.Items[0].Device
+	for _, it := range op.Items {
+		lowest = min(lowest, it.Device)
+		highest = max(highest, it.Device)
+	}
+	stored := tables.Deliveries.In(tx.App).Of(op.Number)
+	afterHighest := append(stored.Key(tx.Partition, highest), 0)
+	err = tx.Batch.Scan(stored.Key(tx.Partition, lowest), afterHighest, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	return found, err
 }
 
 // noteToken records that a notification has a delivery for a token, and reports whether it already

@@ -306,7 +306,7 @@ func (w *walk) visit(i int, col entity.CollectionID, owner entity.End, row *quer
 	w.left--
 	if i < len(w.steps)-1 {
 		row.Entity.JSON = nil
-		if w.skipsSuspended && w.steps[i].collection == userCollection {
+		if w.skipsSuspended && hops[w.steps[i].collection].verb == entity.VerbDevices {
 			suspended, err := isSuspended(w.view, w.app, col, row.Entity.Seq)
 			if err != nil || suspended {
 				return true, err
