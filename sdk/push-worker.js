@@ -17,6 +17,8 @@
   });
   scope.addEventListener("notificationclick", (event) => {
     event.notification.close();
-    event.waitUntil(scope.clients.openWindow(event.notification.data?.url ?? scope.registration.scope));
+    event.waitUntil(
+      scope.clients.openWindow(event.notification.data?.url ?? scope.registration.scope)
+    );
   });
 })();

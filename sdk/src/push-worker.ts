@@ -44,7 +44,9 @@ scope.addEventListener('push', (event) => {
 
 scope.addEventListener('notificationclick', (event) => {
   event.notification.close()
-  event.waitUntil(scope.clients.openWindow(event.notification.data?.url ?? scope.registration.scope))
+  event.waitUntil(
+    scope.clients.openWindow(event.notification.data?.url ?? scope.registration.scope),
+  )
 })
 
 export {}

@@ -37,7 +37,14 @@ test('registerDevice and notify', { timeout: 120_000 }, async () => {
   assert.equal(await sent({ device: tablet }), 1)
   assert.equal(await sent('everyone'), 2)
   await assert.rejects(app.notify('everyone', { title: 'Spam' }), NotAllowedError)
-  for (const to of [undefined, 'ana', {}, { user: '*' }, { user: undefined }, { user: 'a', group: 'b' }])
+  for (const to of [
+    undefined,
+    'ana',
+    {},
+    { user: '*' },
+    { user: undefined },
+    { user: 'a', group: 'b' },
+  ])
     await assert.rejects(admin.notify(to, { title: 'Hello' }), TypeError)
   await app.signOut()
   assert.equal(await sent({ user: 'ana' }), 0)
